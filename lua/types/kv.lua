@@ -34,9 +34,12 @@ keys = {}
 ---@field next? kv.U64 id of the right neighbour, which begins at `end_key`
 ---@field reads_per_s number
 ---@field writes_per_s number
+---@field read_bytes_per_s number of the keys and values that are read
+---@field write_bytes_per_s number of the log entries that are written
+---@field request_zones table<string, number> zone -> its share of the leader's requests, 0 to 1; at most 8 zones
 ---@field reads number total reads that the leader's store has counted since its node started
 ---@field writes number total writes that the leader's store has counted since its node started
----@field samples string[] some of the keys that were read or written lately, sorted
+---@field samples string[] some of the keys that were read or written lately, sorted; a busy key occurs several times
 ---@field middle_key? string half of the region's bytes are before this key; nil: not known
 ---@field leader? kv.U64 id of the store that leads the region; nil: not known
 ---@field replicas number voters that the region should have: as set for its namespace, else `replicas` of repair.lua
@@ -54,6 +57,10 @@ keys = {}
 ---@field leaders number
 ---@field bytes number
 ---@field ops_per_s number operations on the regions that the store leads
+---@field reads_per_s number of the regions that the store leads
+---@field read_bytes_per_s number
+---@field writes_per_s number of all regions with a replica on the store
+---@field write_bytes_per_s number
 
 ---@class kv.Flags set by `flotilla store set`; a flag that is not set is nil
 ---@field leaders? boolean false: the store leads no region that another store can lead
@@ -74,6 +81,10 @@ keys = {}
 ---@field leaders number
 ---@field reads_per_s number
 ---@field writes_per_s number
+---@field read_bytes_per_s number
+---@field write_bytes_per_s number
+---@field cpu number cores that the store's process keeps busy: 1.5 is one and a half
+---@field sync_ms number usual time to write and sync a batch of the store's log; 0: not known
 ---@field incoming number replicas that directives bring to the store
 ---@field outgoing number replicas that directives take away from the store
 ---@field uncertainty_ms number the store knows the true time within an interval of this length; 0: not known

@@ -31,3 +31,11 @@ bool config_labels_read(const char *text, struct pd_store *ret)
     }
     return true;
 }
+
+struct bytes config_labels_find(const struct pd_store *store, const char *key)
+{
+    for (unsigned i = 0; i < store->label_count; i++)
+        if (strcmp(store->labels[i].key, key) == 0)
+            return BYTES(store->labels[i].value);
+    return (struct bytes){ 0 };
+}

@@ -5,3 +5,5 @@
 
 /* Sets the labels of `ret`. False: the text is malformed, has too many labels, or one that is too long. */
 bool config_labels_read(const char *text, struct pd_store *ret);
+/* Returns the value of a label, borrowed from `store`; empty: it has no such label. */
+struct bytes config_labels_find(const struct pd_store *store, const char *key);

@@ -62,6 +62,11 @@ uint64_t env_wall(struct env *env)
     return env->ops->wall(env);
 }
 
+uint64_t env_cpu(struct env *env)
+{
+    return env->ops->cpu(env);
+}
+
 void env_random(struct env *env, void *out, size_t len)
 {
     env->ops->random(env, out, len);

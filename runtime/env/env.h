@@ -34,6 +34,9 @@ uint64_t env_now(struct env *env);
 /* Nanoseconds since 1970 on the wall clock, which can be set back. Only for timestamps and dates (HLC, TSO, logger,
  * certificates), never for durations. */
 uint64_t env_wall(struct env *env);
+/* Nanoseconds of CPU time that all threads of the process have used. The simulator charges a fixed time for each event
+ * of a machine. */
+uint64_t env_cpu(struct env *env);
 /* Fills `out` with random bytes; in the simulator they depend on the seed. */
 void env_random(struct env *env, void *out, size_t len);
 uint64_t env_random_u64(struct env *env);

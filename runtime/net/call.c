@@ -14,6 +14,21 @@
 #include "net/status.h"
 #include "net/trace.h"
 
+/* Returns what follows the trace id of a request (zone.h). */
+static struct bytes forwarded_zone(const struct net_frame *f)
+{
+    return f->raw.len > NET_TRACE_BYTES
+               ? bytes_from(f->raw.data + NET_TRACE_BYTES, f->raw.len - NET_TRACE_BYTES)
+               : (struct bytes){ 0 };
+}
+
+/* Returns true if the body is followed by nothing, by a trace id, or, from a store, by a trace id and a zone. */
+static bool has_valid_raw(const struct net_conn *c, const struct net_frame *f)
+{
+    return f->raw.len == 0 || f->raw.len == NET_TRACE_BYTES ||
+           (c->store != 0 && f->raw.len > NET_TRACE_BYTES && net_zone_is_valid(forwarded_zone(f)));
+}
+
 enum {
     IDLE_CALLS_MAX = 1024, /* freed calls that are kept for later requests */
     MEAN_OF = 16,          /* a new response has the weight 1/16 in the moving average of sizes */
@@ -176,7 +191,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
         respond_status(c, f->method, f->request_id, ERR_SERVER_IS_BUSY,
                        "too many requests of this store are unanswered; nothing was done",
                        NET_BUSY_BACKOFF_MS);
-    } else if (f->raw.len > 0 && f->raw.len != NET_TRACE_BYTES) {
+    } else if (!has_valid_raw(c, f)) {
         snprintf(text, sizeof text, "only a trace id of %d bytes may follow the body",
                  NET_TRACE_BYTES);
         respond_status(c, f->method, f->request_id, ERR_INVALID_ARGUMENT, text, /* backoff_ms */ 0);
@@ -225,10 +240,12 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
     /* Another store forwards a part of its client's request. No memory is reserved for the response to such a part: see
      * net_handler.fans_out. */
     bool is_forwarded_part = c->store != 0 && h->fans_out;
+    struct bytes zone = forwarded_zone(f);
     *call = (struct net_call){ .conn = c,
                                .slab = slab_ref(c->in),
                                .body = f->body,
-                               .trace = f->raw,
+                               .trace = bytes_from(f->raw.data, f->raw.len - zone.len),
+                               .zone = zone.len > 0 ? zone : net_zone_name(&c->zone),
                                .id = f->request_id,
                                .deadline = deadline,
                                .mean = &s->response_sizes[h - s->handlers].mean,
@@ -370,6 +387,11 @@ struct bytes net_call_body(const struct net_call *call)
 struct bytes net_call_trace(const struct net_call *call)
 {
     return call->trace;
+}
+
+struct bytes net_call_zone(const struct net_call *call)
+{
+    return call->zone;
 }
 
 size_t net_call_response_max(const struct net_call *call)

@@ -19,7 +19,7 @@ enum { PROTOCOL_MIN = 1, PROTOCOL_MAX = 1, IDENTITY_SHOWN = 64 };
 struct hello {
     uint64_t protocol_min, protocol_max;
     uint64_t features, node_id, incarnation;
-    struct bytes cluster_id, identity, starts, address;
+    struct bytes cluster_id, identity, starts, address, zone;
 };
 
 static err_t hello_read(struct bytes body, struct hello *ret)
@@ -45,6 +45,8 @@ static err_t hello_read(struct bytes body, struct hello *ret)
             h.starts = f.bytes;
         else if (f.number == 9 && f.type == PB_BYTES)
             h.address = f.bytes;
+        else if (f.number == 10 && f.type == PB_BYTES)
+            h.zone = f.bytes;
     }
     if (body.len != 0)
         return ERR_CORRUPTION;
@@ -122,6 +124,11 @@ static err_t check_hello(const struct net_conn *c, const struct hello *h, char *
                  hex(h->cluster_id, theirs), hex(buf_bytes(&s->cluster_id), ours));
         return ERR_FAILED_PRECONDITION;
     }
+    if (!net_zone_is_valid(h->zone)) {
+        snprintf(why, size, "a zone has at most %d bytes of UTF-8, without control characters",
+                 NET_ZONE_MAX);
+        return ERR_INVALID_ARGUMENT;
+    }
     return h->node_id == 0 ? ERR_OK : check_store(c, h, why, size);
 }
 
@@ -154,7 +161,7 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     pb_put_bytes(&at, 3, buf_bytes(&s->cluster_id));
     pb_put_u64(&at, 4, s->node_id);
     pb_put_bytes(&at, 5, buf_bytes(&s->identity));
-    pb_put_u64(&at, 6, NET_FEATURE_TRACES);
+    pb_put_u64(&at, 6, NET_FEATURE_TRACES | NET_FEATURE_ZONES);
     pb_put_u64(&at, 7, is_store ? NET_FRAME_MAX : l->frame_max);
     pb_put_u64(&at, 8, l->inflight_max);
     pb_put_u64(&at, 9, l->idle_ms);
@@ -252,6 +259,8 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
             c->state = NET_CONN_OPEN;
         if (h.node_id != 0)
             mark_as_store(c, &h);
+        else
+            net_zone_set(&c->zone, h.zone.len > 0 ? h.zone : net_zone_name(&s->zone));
         net_server_update_stranger(c);
         return;
     }

@@ -52,4 +52,6 @@ enum net_feature {
     NET_FEATURE_USERS = 1,
     /* from a server: requests may have a trace id after their bodies (trace.h) */
     NET_FEATURE_TRACES = 2,
+    /* from a server: requests of stores may have a zone after their trace ids (zone.h) */
+    NET_FEATURE_ZONES = 4,
 };

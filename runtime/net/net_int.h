@@ -16,6 +16,7 @@
 #include "base/slab.h"
 #include "net/frame.h"
 #include "net/rpc.h"
+#include "net/zone.h"
 #include "wheel.h"
 
 enum {
@@ -112,6 +113,7 @@ struct net_conn {
      * - linger_until: when a lingering connection will be closed */
     uint64_t partial_since, slow_since, linger_until;
     struct env_peer peer;
+    struct net_zone zone;     /* of a client; empty for a store */
     struct net_caller caller; /* for server->authorize */
     struct {
         uint16_t method; /* of the request that has begun the session; 0: there is no session */
@@ -123,7 +125,7 @@ struct net_call {
     struct net_conn *conn;
     struct slab *slab; /* holds the body */
     struct list link;  /* conn->calls, or server->idle_calls */
-    struct bytes body, trace;
+    struct bytes body, trace, zone;
     uint64_t id, deadline;
     uint32_t *mean;  /* net_response_sizes.mean of the method */
     size_t expected; /* expected response size */
@@ -150,6 +152,7 @@ struct net_server {
     size_t handler_count;
     struct net_response_sizes *response_sizes; /* one for each handler */
     struct buf cluster_id, identity;
+    struct net_zone zone;
     uint64_t node_id;
     bool (*admit)(void *user, const struct env_peer *peer);
     void *admit_user;

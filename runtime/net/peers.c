@@ -457,7 +457,10 @@ void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *c
         abort(); /* no memory for a copy of the request, whose size call_bytes_max limits */
     f->has_trace = call->trace.len == NET_TRACE_BYTES;
     if (f->has_trace)
-        memcpy(f->trace, call->trace.data, NET_TRACE_BYTES);
+        memcpy(f->raw, call->trace.data, NET_TRACE_BYTES);
+    f->zone_len = net_zone_is_valid(call->zone) ? (uint8_t)call->zone.len : 0;
+    if (f->zone_len > 0)
+        memcpy(f->raw + NET_TRACE_BYTES, call->zone.data, f->zone_len);
     f->call = call;
     call->frame = f;
     call->store = s;

@@ -120,6 +120,7 @@ struct net_peer_call {
     struct bytes body; /* copied by net_peers_call() */
     /* net_call_trace() of the request for which this call is made; empty: none. Copied by net_peers_call() */
     struct bytes trace;
+    struct bytes zone; /* the same for net_call_zone() */
     /* The value of env_now() at which the caller gives up; UINT64_MAX: never. The other store gets
      * the remaining time. */
     uint64_t deadline;
@@ -145,7 +146,7 @@ struct net_peer_call {
     uint64_t id;
     err_t rc;
 };
-/* Starts a call. The caller sets method, body, trace, deadline, urgent and done; other fields may be
+/* Starts a call. The caller sets method, body, trace, zone, deadline, urgent and done; other fields may be
  * uninitialised. */
 void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call);
 /* Cancels a running call: `done` will not be called. Returns true if the other store may have received the request. It

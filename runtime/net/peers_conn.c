@@ -86,23 +86,24 @@ static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
         uint64_t left = due > now ? (due - now + ms - 1) / ms : 1;
         left_ms = left > UINT32_MAX ? UINT32_MAX : (uint32_t)left;
     }
-    struct bytes trace = { 0 };
-    if (f->has_trace && c->takes_traces &&
-        NET_FRAME_HEADER + f->body.len + NET_TRACE_BYTES <= c->frame_max)
-        trace = bytes_from(f->trace, NET_TRACE_BYTES);
+    size_t zone_len = c->takes_zones ? f->zone_len : 0;
+    struct bytes raw = { 0 };
+    if (((f->has_trace && c->takes_traces) || zone_len > 0) &&
+        NET_FRAME_HEADER + f->body.len + NET_TRACE_BYTES + zone_len <= c->frame_max)
+        raw = bytes_from(f->raw, NET_TRACE_BYTES + zone_len);
     net_frame_encode(&(struct net_frame){ .kind = f->kind,
                                           .method = f->method,
                                           .deadline_ms = left_ms,
                                           .request_id = f->id,
                                           .body = buf_bytes(&f->body),
-                                          .raw = trace },
+                                          .raw = raw },
                      f->header);
-    struct bytes iov[] = { bytes_from(f->header, sizeof f->header), buf_bytes(&f->body), trace };
+    struct bytes iov[] = { bytes_from(f->header, sizeof f->header), buf_bytes(&f->body), raw };
     f->conn = c;
     f->write.done = written;
     list_push_back(&c->being_written, &f->link);
     c->given_bytes += sizeof f->header + f->body.len;
-    env_stream_write(c->stream, iov, trace.len > 0 ? 3 : 2, &f->write);
+    env_stream_write(c->stream, iov, raw.len > 0 ? 3 : 2, &f->write);
 }
 
 void peers_conn_write_queue(struct peers_conn *c)
@@ -248,6 +249,7 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
                    : h.frame_max > NET_FRAME_MAX            ? NET_FRAME_MAX
                                                             : (uint32_t)h.frame_max;
     c->takes_traces = (h.features & NET_FEATURE_TRACES) != 0;
+    c->takes_zones = (h.features & NET_FEATURE_ZONES) != 0;
     s->ping_ns = p->limits.ping_ms * ms;
     /* The other store closes connections that are idle for h.idle_ms. So ping within about a third of that time. */
     if (h.idle_ms > 0 && h.idle_ms / 3 < p->limits.ping_ms)

@@ -13,6 +13,7 @@
 #include "net/frame.h"
 #include "net/peers.h"
 #include "net/trace.h"
+#include "net/zone.h"
 
 enum {
     /* Limit for bytes that were passed to the stream, but that the kernel has not accepted yet. There are two reasons
@@ -42,7 +43,8 @@ struct net_peers_frame {
     uint64_t id;
     bool counted; /* included in the limits of its store */
     bool has_trace;
-    uint8_t trace[NET_TRACE_BYTES];
+    uint8_t zone_len;
+    uint8_t raw[NET_TRACE_BYTES + NET_ZONE_MAX]; /* the trace id or zeros, then the zone */
     uint8_t header[NET_FRAME_HEADER];
 };
 
@@ -59,6 +61,7 @@ struct peers_conn {
     uint8_t spare_byte; /* the buffer for that read */
     uint32_t frame_max;
     bool takes_traces; /* the other store accepts trace ids */
+    bool takes_zones;  /* and zones after them */
     uint64_t last_read;
 };
 

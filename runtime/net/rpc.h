@@ -82,6 +82,7 @@ struct net_server_config {
     struct bytes cluster_id;
     uint64_t node_id;
     const char *identity; /* program and version, for example "flotilla/0.1.0" */
+    struct bytes zone;    /* of clients that name none (zone.h); copied */
     /* Returns false to refuse a peer as soon as it has connected, before its hello. NULL: everybody is accepted. */
     bool (*admit)(void *user, const struct env_peer *peer);
     void *admit_user;
@@ -140,6 +141,8 @@ uint16_t net_call_method(const struct net_call *call);
 struct bytes net_call_body(const struct net_call *call); /* borrowed until the response */
 /* Returns the trace id that the client has given the request (trace.h), borrowed until the response; empty: none. */
 struct bytes net_call_trace(const struct net_call *call);
+/* Returns the zone that the request comes from (zone.h), borrowed until the response; empty: not known. */
+struct bytes net_call_zone(const struct net_call *call);
 /* Returns the size of the largest possible response. A longer one is replaced by TOO_LARGE, which
  * does not say whether the request was done. */
 size_t net_call_response_max(const struct net_call *call);

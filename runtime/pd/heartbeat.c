@@ -92,6 +92,10 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
     pb_append_u64(out, 19, b->min_version);
     pb_append_u64(out, 20, b->uncertainty_ms);
     pb_append_u64(out, 21, b->disk_hangs);
+    pb_append_u64(out, 22, (uint64_t)b->read_bytes_per_s);
+    pb_append_u64(out, 23, (uint64_t)b->write_bytes_per_s);
+    pb_append_u64(out, 24, (uint64_t)(b->cpu * thousand));
+    pb_append_u64(out, 25, (uint64_t)(b->sync_ms * thousand));
 }
 
 static void read_varint_field(const struct pb_field *f, struct pd_heartbeat *b)
@@ -124,6 +128,14 @@ static void read_varint_field(const struct pb_field *f, struct pd_heartbeat *b)
         b->uncertainty_ms = f->value;
     else if (f->number == 21)
         b->disk_hangs = f->value != 0;
+    else if (f->number == 22)
+        b->read_bytes_per_s = (double)f->value;
+    else if (f->number == 23)
+        b->write_bytes_per_s = (double)f->value;
+    else if (f->number == 24)
+        b->cpu = (double)f->value / thousand;
+    else if (f->number == 25)
+        b->sync_ms = (double)f->value / thousand;
 }
 
 err_t pd_heartbeat_read(struct bytes in, struct pd_heartbeat *ret, struct err *e)

@@ -48,7 +48,8 @@ struct pd_heartbeat {
     uint64_t uncertainty_ms; /* region_uncertainty_ms(); 0: the store runs an earlier version */
     /* how many writes to eventual namespaces the store has accepted that may not have reached their regions yet */
     uint64_t pending_writes;
-    double reads_per_s, writes_per_s;
+    /* as in struct pd_store_view */
+    double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     struct pd_cursor cursor;
 };
 /* Numbers of the repeated fields. */

@@ -30,6 +30,10 @@ struct pd_peer_view {
     bool alive;      /* the leader has received messages from it lately */
     uint64_t behind; /* log entries that it lacks */
 };
+struct pd_zone_share {
+    struct bytes name;
+    double share; /* of a region's requests, 0 to 1 */
+};
 struct pd_region_view {
     uint64_t id, conf_ver, version;
     struct bytes start_key, end_key; /* `end_unbounded`: there is no end key */
@@ -38,8 +42,12 @@ struct pd_region_view {
     /* `approx_bytes` and `approx_keys` were counted; false: they are estimates, as after a split or a merge */
     bool measured;
     double reads_per_s, writes_per_s; /* means of about the last minute; new requests weigh most */
-    uint64_t reads, writes;           /* counted by the leader's store since it started */
-    /* sorted sample of the keys that were read or written lately */
+    /* the same for the keys and values that are read, and for the log entries that are written */
+    double read_bytes_per_s, write_bytes_per_s;
+    const struct pd_zone_share *zones; /* that the leader's requests come from */
+    size_t zone_count;
+    uint64_t reads, writes; /* counted by the leader's store since it started */
+    /* sorted sample of the keys that were read or written lately; a busy key occurs several times */
     const struct bytes *samples;
     size_t sample_count;
     uint64_t leader_store;   /* 0: not known */
@@ -93,7 +101,9 @@ struct pd_store_view {
     uint64_t heartbeat_age_ms; /* in Lua: last_heartbeat_ms */
     /* How many replicas the directives add to the store and take away from it. Policies count them as moved already. */
     uint32_t incoming, outgoing;
-    double reads_per_s, writes_per_s;
+    double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s;
+    double cpu;       /* cores that its process keeps busy: the mean of about the last minute */
+    double sync_ms;   /* usual time to write and sync a batch of its log; 0: not known */
     uint32_t version; /* newest cluster version that its program knows; 0: no heartbeat yet */
     /* The store knows the true time within an interval of this length. The interval grows when stamps run ahead of the
      * store's clock. 0: not known. */

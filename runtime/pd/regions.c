@@ -43,19 +43,27 @@ static void replace_view(struct pd_regions *t, struct pd_region *r,
                         r->view.leader_store != from->leader_store;
     size_t peers_size = from->peer_count * sizeof *from->peers;
     size_t samples_size = from->sample_count * sizeof *from->samples;
-    size_t size =
-        peers_size + samples_size + from->start_key.len + from->end_key.len + from->middle_key.len;
+    size_t zones_size = from->zone_count * sizeof *from->zones;
+    size_t size = peers_size + samples_size + zones_size + from->start_key.len + from->end_key.len +
+                  from->middle_key.len;
     for (size_t i = 0; i < from->sample_count; i++)
         size += from->samples[i].len;
-    /* layout: the peers, the array of samples, the bytes of all keys */
+    for (size_t i = 0; i < from->zone_count; i++)
+        size += from->zones[i].name.len;
+    /* layout: the peers, the array of samples, the zones, the bytes of all keys and names */
     struct pd_peer_view *memory = malloc(size);
     if (memory == NULL)
         abort();
     struct bytes *sample_keys = (struct bytes *)(void *)((uint8_t *)memory + peers_size);
-    uint8_t *at = (uint8_t *)sample_keys + samples_size;
+    struct pd_zone_share *zones =
+        (struct pd_zone_share *)(void *)(sample_keys + from->sample_count);
+    uint8_t *at = (uint8_t *)zones + zones_size;
     memcpy(memory, from->peers, peers_size);
     for (size_t i = 0; i < from->sample_count; i++)
         sample_keys[i] = copy_bytes(&at, from->samples[i]);
+    for (size_t i = 0; i < from->zone_count; i++)
+        zones[i] =
+            (struct pd_zone_share){ copy_bytes(&at, from->zones[i].name), from->zones[i].share };
     if (load_changed)
         change_loads(t, &r->view, -1);
     void *old = r->memory; /* `from` may still point into it */
@@ -63,6 +71,7 @@ static void replace_view(struct pd_regions *t, struct pd_region *r,
     r->view = *from;
     r->view.peers = memory;
     r->view.samples = sample_keys;
+    r->view.zones = zones;
     r->view.start_key = copy_bytes(&at, from->start_key);
     r->view.end_key = copy_bytes(&at, from->end_key);
     r->view.middle_key = copy_bytes(&at, from->middle_key);
@@ -241,21 +250,27 @@ static void record_change(struct pd_regions *t, struct pd_region *r)
     list_push_back(&t->changes, &r->changes_node);
 }
 
-/* Returns the part of the region's reads per second that former leaders have served. It decays exponentially, to 37%
- * in a minute. Without this part a busy region would look idle after a leader change, and would be merged. */
-static double former_leaders_reads(const struct pd_region *r, uint64_t now)
+/* Adds to the rates in `view` the part that only former leaders have counted. It decays exponentially, to 37% in a
+ * minute. Without this part a busy region would look idle after a leader change, and would be merged. */
+static void add_former_rates(const struct pd_region *r, uint64_t now, struct pd_region_view *view)
 {
-    return r->former_reads * exp(-(double)(now - r->leader_since) / (double)(60000 * MS));
+    double left = exp(-(double)(now - r->leader_since) / (double)(60000 * MS));
+    view->reads_per_s += r->former.reads * left;
+    view->writes_per_s += r->former.writes * left;
+    view->read_bytes_per_s += r->former.read_bytes * left;
+    view->write_bytes_per_s += r->former.write_bytes * left;
 }
 
-/* Records a change of the leader. `reads`: reads per second that the new leader has served itself; 0 unless it has led
- * the region lately. The rest of the region's reads per second becomes `former_reads`. */
-static void change_leader(struct pd_region *r, double reads, uint64_t now)
+/* Records a change of the leader. What the new leader's report lacks of the region's rates becomes `former`. */
+static void change_leader(struct pd_region *r, const struct pd_region_view *reported, uint64_t now)
 {
-    double all = r->view.reads_per_s + former_leaders_reads(r, now);
-    r->former_reads = all > reads ? all - reads : 0;
+    struct pd_region_view all = r->view;
+    add_former_rates(r, now, &all);
+    r->former = (struct pd_rates){ fdim(all.reads_per_s, reported->reads_per_s),
+                                   fdim(all.writes_per_s, reported->writes_per_s),
+                                   fdim(all.read_bytes_per_s, reported->read_bytes_per_s),
+                                   fdim(all.write_bytes_per_s, reported->write_bytes_per_s) };
     r->leader_since = now;
-    r->view.reads_per_s = 0;
 }
 
 /* Replaces the view by the reported one. If the report has only estimated sizes, as that of a new leader does, sizes
@@ -389,7 +404,7 @@ static enum pd_report_effect handle_leader_report(struct pd_regions *t, struct p
         r = region_new(t, reported->id);
     bool new_leader = reported->leader_store != r->view.leader_store;
     if (new_leader && report->term > r->term)
-        change_leader(r, reported->reads_per_s, now);
+        change_leader(r, reported, now);
     if (newer_epoch) {
         apply_epoch(t, r, report, now);
     } else {
@@ -535,7 +550,7 @@ struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now)
 {
     struct pd_region_view view = r->view;
     view.measured = r->measured;
-    view.reads_per_s += former_leaders_reads(r, now);
+    add_former_rates(r, now, &view);
     view.cooldown_ms = pd_regions_cooldown_ms(r, now);
     view.age_ms = (now - r->created) / MS;
     view.report_age_ms = (now - r->last_report) / MS;

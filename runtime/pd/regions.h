@@ -30,9 +30,11 @@ struct pd_region {
     /* env_now() from which pd_region_view.age_ms counts */
     uint64_t created;
     bool measured; /* its sizes were counted, not estimated */
-    /* Each leader counts only the reads that it serves itself, so the read rate of a new leader starts from 0. The next
-     * two fields carry the former rate over a leader change. */
-    double former_reads;   /* reads per second of former leaders when the leader changed last */
+    /* A replica counts only the reads that it serves and the writes that it applies, so the rates of a new leader may
+     * start from 0. The next two fields carry the former rates over a leader change. */
+    struct pd_rates {
+        double reads, writes, read_bytes, write_bytes; /* per second */
+    } former;              /* what the new leader had not counted when the leader changed last */
     uint64_t leader_since; /* env_now() when the leader changed last */
     /* A replica has reported in this PD session that the region has committed an entry, so a majority has its rows. */
     bool has_committed;

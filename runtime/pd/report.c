@@ -1,6 +1,7 @@
 #include "pd/report.h"
 
 #include "base/pb.h"
+#include "pd/store_record.h"
 #include "region/meta.h"
 
 enum { VOTER = 0, LEARNER = 1 };     /* kv.Peer.role */
@@ -145,6 +146,14 @@ static void put_report_fields(struct buf *out, const struct pd_report *report)
     pb_append_u64(out, 16, r->differing);
     pb_append_u64(out, 17, r->replicas);
     pb_append_u64(out, 18, report->is_new);
+    pb_append_u64(out, 19, encode_rate(r->read_bytes_per_s));
+    pb_append_u64(out, 20, encode_rate(r->write_bytes_per_s));
+    for (size_t i = 0; i < r->zone_count && i < PD_ZONES_MAX; i++) { /* nested ZoneShare */
+        uint64_t share = (uint64_t)(r->zones[i].share * thousand);
+        pb_append_head(out, 21, pb_item_size(1, r->zones[i].name.len) + pb_u64_size(2, share));
+        pb_append_item(out, 1, r->zones[i].name);
+        pb_append_u64(out, 2, share);
+    }
 }
 
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report)
@@ -169,6 +178,19 @@ static bool read_peer_report(struct bytes in, struct pd_peer_view *p)
             p->alive = f.value != 0;
     }
     return in.len == 0;
+}
+
+/* Decodes a ZoneShare. */
+static bool read_zone(struct bytes in, struct pd_zone_share *ret)
+{
+    struct pb_field f;
+    while (pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_BYTES)
+            ret->name = f.bytes;
+        if (f.number == 2 && f.type == PB_VARINT)
+            ret->share = (double)f.value / thousand;
+    }
+    return in.len == 0 && ret->name.len > 0 && ret->name.len < PD_LABEL_MAX && ret->share <= 1;
 }
 
 /* Decodes one numeric field of a RegionReport. */
@@ -218,6 +240,12 @@ static void read_number(const struct pb_field *f, struct pd_report *ret)
     case 18:
         ret->is_new = f->value != 0;
         break;
+    case 19:
+        r->read_bytes_per_s = (double)f->value / thousand;
+        break;
+    case 20:
+        r->write_bytes_per_s = (double)f->value / thousand;
+        break;
     default:
         break;
     }
@@ -254,9 +282,12 @@ err_t pd_report_read(struct bytes in, struct pd_report *ret, struct err *e)
                    read_peer_report(f.bytes, &ret->peers[peer_reports++]);
         } else if (f.number == 13 && r->sample_count < PD_SAMPLES_MAX && is_inside(r, f.bytes)) {
             ret->samples[r->sample_count++] = f.bytes;
+        } else if (f.number == 21 && r->zone_count < PD_ZONES_MAX) {
+            good = read_zone(f.bytes, &ret->zones[r->zone_count++]);
         }
     }
     r->samples = ret->samples;
+    r->zones = ret->zones;
     if (!good || in.len != 0 || r->id == 0 || ret->peer == 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "a report of region %llu is malformed",
                        (unsigned long long)r->id);

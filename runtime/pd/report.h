@@ -11,7 +11,7 @@
 #include "pd/policy.h"
 #include "raft/raft.h"
 
-enum { PD_SAMPLES_MAX = 32 }; /* sampled keys in one report */
+enum { PD_SAMPLES_MAX = 32, PD_ZONES_MAX = 8 }; /* sampled keys and zones in one report */
 
 struct pd_report {
     struct pd_region_view region; /* its pointers point into this struct or into the message */
@@ -25,9 +25,10 @@ struct pd_report {
     bool measured;
     struct pd_peer_view peers[RAFT_MAX_PEERS];
     struct bytes samples[PD_SAMPLES_MAX];
+    struct pd_zone_share zones[PD_ZONES_MAX];
 };
 
-/* Appends the report as field `number`. Uses the peers and samples to which report->region points, not the arrays in
+/* Appends the report as field `number`. Uses the peers, samples and zones to which report->region points, not the arrays in
  * `report`. */
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report);
 /* Decodes a report; its keys are borrowed from `in`. ERR_INVALID_ARGUMENT: it is malformed. */

@@ -141,6 +141,10 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->snapshots = heartbeat->snapshots;
     s->reads_per_s = heartbeat->reads_per_s;
     s->writes_per_s = heartbeat->writes_per_s;
+    s->read_bytes_per_s = heartbeat->read_bytes_per_s;
+    s->write_bytes_per_s = heartbeat->write_bytes_per_s;
+    s->cpu = heartbeat->cpu;
+    s->sync_ms = heartbeat->sync_ms;
     return ERR_OK;
 }
 
@@ -237,6 +241,10 @@ struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t no
         .heartbeat_age_ms = pd_stores_silence_ms(s, now),
         .reads_per_s = s->reads_per_s,
         .writes_per_s = s->writes_per_s,
+        .read_bytes_per_s = s->read_bytes_per_s,
+        .write_bytes_per_s = s->write_bytes_per_s,
+        .cpu = s->cpu,
+        .sync_ms = s->sync_ms,
         .version = s->version,
         .uncertainty_ms = s->uncertainty_ms,
     };

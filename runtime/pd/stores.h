@@ -31,13 +31,13 @@ struct pd_store_status {
     uint64_t saved_silence_ms; /* the silence in its row; 0: none */
     /* number of the last synced log batch that it has reported in this session */
     uint64_t synced;
-    /* from here to `writes_per_s`: as in the last heartbeat */
+    /* from here to `sync_ms`: as in the last heartbeat */
     bool suspect; /* its clock is wrong, so it serves nothing */
     uint64_t capacity, available;
     uint64_t replicas, snapshots;
     uint64_t pending_writes, uncertainty_ms;
     uint32_t version, min_version; /* as in struct pd_heartbeat; 0: no heartbeat in this session */
-    double reads_per_s, writes_per_s;
+    double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     struct pd_label labels[PD_LABELS_MAX]; /* pointers into `store` */
 };
 struct pd_stores {

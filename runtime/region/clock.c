@@ -344,6 +344,14 @@ static bool must_wait_for_clock(struct region_store *rs)
     return is_contradicted(rs, stamp_clock_ms(rs)) && !is_the_cluster(rs);
 }
 
+void region_clock_save_again(struct region_store *rs)
+{
+    const struct hlc *hlc = &rs->clock.hlc;
+    uint64_t bound = atomic_load(&hlc->bound), earlier = hlc->config.saved_bound_ms;
+    bound = bound > earlier ? bound : earlier;
+    rs->clock.bound_to_save = bound > 0 ? bound : 1; /* 0 would mean: nothing to save */
+}
+
 bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
 {
     if (must_wait_for_clock(rs))

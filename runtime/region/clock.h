@@ -54,6 +54,8 @@ MUST_USE err_t region_clock_open(struct region_store *rs, struct err *e);
 /* Makes the stamp of a new entry. If the stamp needs a higher upper bound, the log batch of the entry also saves this
  * bound. Returns false if no stamp is left until the clock advances, or if the wall clock may be wrong. */
 MUST_USE bool region_clock_stamp(struct region_store *rs, uint64_t *ret);
+/* Makes the next log batch save the upper bound of the stamps again: a write to the log that changes nothing. */
+void region_clock_save_again(struct region_store *rs);
 /* Checks the stamp of a batch of messages from another store. Returns ERR_HLC_REFUSED if it is too far ahead; then the
  * batch must be dropped. A store that shares no region with other stores refuses nothing: otherwise it could not get
  * its first region from stores whose stamps are ahead.

@@ -2,6 +2,9 @@
  * its disk had not synced. d54 is the number of a trap in docs/internals/traps.md. */
 #include "region/meta.h"
 #include "region/region.h"
+#include "size_and_load.h"
+
+#include <stdlib.h>
 
 #include "base/container.h"
 #include "base/hlc.h"
@@ -681,7 +684,44 @@ TEST(region_scan_stops_at_its_limit_and_returns_the_next_key)
     machine_free(m);
 }
 
-TEST(region_samples_are_sorted_distinct_keys_with_their_namespace)
+static double share_of(const struct region_zones *zones, const char *name)
+{
+    for (unsigned i = 0; i < zones->count; i++)
+        if (bytes_equal(bytes_from(zones->items[i].name, zones->items[i].len), BYTES(name)))
+            return zones->items[i].requests / zones->total;
+    return 0;
+}
+
+TEST(region_zones_keep_a_busy_zone_among_a_thousand_names)
+{
+    struct region_zones *zones = NULL;
+    char name[16];
+    region_load_zones_add(&zones, BYTES(""), 1);
+    CHECK(zones == NULL);
+    for (int i = 0; i < 1000; i++) {
+        snprintf(name, sizeof name, "z%d", i);
+        region_load_zones_add(&zones, BYTES(name), 1);
+        region_load_zones_add(&zones, BYTES("busy"), 3);
+    }
+    CHECK_EQ(zones->count, REGION_ZONES_MAX);
+    CHECK(share_of(zones, "busy") == 0.75);
+    free(zones);
+}
+
+TEST(region_zones_forget_a_zone_whose_requests_have_ended)
+{
+    struct region_zones *zones = NULL;
+    region_load_zones_add(&zones, BYTES("east"), 100);
+    for (int i = 0; i < 12; i++) {
+        region_load_zones_decay(zones, 0.5);
+        region_load_zones_add(&zones, BYTES("west"), 100);
+    }
+    CHECK_EQ(zones->count, 1);
+    CHECK(share_of(zones, "west") > 0.99);
+    free(zones);
+}
+
+TEST(region_samples_are_sorted_keys_with_their_namespace)
 {
     struct machine *m = machine_new(13);
     char key[16];
@@ -696,7 +736,7 @@ TEST(region_samples_are_sorted_distinct_keys_with_their_namespace)
         CHECK_EQ(keys[i].len, 4 + 3); /* namespace 1, then a key such as "k07" */
         CHECK_EQ(memcmp(keys[i].data, "\0\0\0\1k", 5), 0);
         if (i > 0)
-            CHECK(bytes_compare(keys[i - 1], keys[i]) < 0);
+            CHECK(bytes_compare(keys[i - 1], keys[i]) <= 0);
     }
     sim_world_run_for(m->world, 5 * SECOND);
     CHECK(region_stats(m->regions)->writes_per_s > 0);

@@ -1,7 +1,8 @@
 /* Measures the size and the rates of regions, for the policies that split, merge and move them.
  *
  *   bytes, keys, middle key    measured by reading all rows of the region
- *   reads, writes a second     decayed means of the last minute
+ *   reads, writes, bytes       decayed means of the last minute
+ *   zones of the requests      decayed counts
  *
  * Between two measurements the size is estimated: the measured size, plus a fraction of the bytes written since then.
  * The other bytes only replace older rows. The last two measurements show how large this fraction is.
@@ -16,6 +17,8 @@
  * BUDGET_NS_PER_S of each second. */
 #include "region_int.h"
 
+#include <stdlib.h>
+
 #include "base/container.h"
 #include "storage/rows.h"
 
@@ -25,8 +28,9 @@
 #define SHORTAGE_S      10 /* seconds without measurements after a shortage */
 /* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least GROWTH_MIN bytes */
 enum { GROWTH_MIN = 1 << 20, GROWTH_DIVISOR = 8 };
-static const double RATE_MIN = 0.01; /* requests per second; lower rates are treated as 0 */
-static const double QUIET_MAX = 10;  /* a region with fewer writes per second is quiet */
+static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
+static const double QUIET_MAX = 10;    /* a region with fewer writes per second is quiet */
+static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with less is forgotten */
 
 uint64_t region_load_bytes(const struct region_load *load)
 {
@@ -189,14 +193,26 @@ void region_load_tick(struct region_store *rs)
     measure_next(rs);
 }
 
+/* Moves the fraction `share` of a rate from `left` to `right`. */
+static void divide(double *left, double *right, double share)
+{
+    *right = *left * share;
+    *left -= *right;
+}
+
 void region_load_split(struct region *r, struct region *right)
 {
     struct region_load *load = &r->load;
     buf_free(&load->middle);
     load->bytes = right->load.bytes = region_load_bytes(load) / 2;
     load->keys = right->load.keys = load->keys / 2;
-    load->reads_per_s = right->load.reads_per_s = load->reads_per_s / 2;
-    load->writes_per_s = right->load.writes_per_s = load->writes_per_s / 2;
+    /* without samples, as on a follower, each half gets half */
+    double in_left = region_stats_samples_in(r), in_right = region_stats_samples_in(right);
+    double share = (in_right + 0.5) / (in_left + in_right + 1);
+    divide(&load->reads_per_s, &right->load.reads_per_s, share);
+    divide(&load->writes_per_s, &right->load.writes_per_s, share);
+    divide(&load->read_bytes_per_s, &right->load.read_bytes_per_s, share);
+    divide(&load->write_bytes_per_s, &right->load.write_bytes_per_s, share);
     load->grown = 0;
     load->measured = false;
 }
@@ -210,8 +226,49 @@ void region_load_merged(struct region *r, struct region *right)
     load->keys += other->keys;
     load->reads_per_s += other->reads_per_s;
     load->writes_per_s += other->writes_per_s;
+    load->read_bytes_per_s += other->read_bytes_per_s;
+    load->write_bytes_per_s += other->write_bytes_per_s;
     load->grown = 0;
     load->measured = false;
+}
+
+/* Returns the item of a zone. If there is none, makes one, in a free place or in that of the least busy zone. */
+static struct region_zone *item_of(struct region_zones *zones, struct bytes name)
+{
+    struct region_zone *least = zones->items;
+    for (struct region_zone *z = zones->items; z < zones->items + zones->count; z++) {
+        if (bytes_equal(bytes_from(z->name, z->len), name))
+            return z;
+        least = z->requests < least->requests ? z : least;
+    }
+    struct region_zone *z = zones->count < REGION_ZONES_MAX ? &zones->items[zones->count++] : least;
+    z->requests = 0;
+    z->len = (uint8_t)name.len;
+    memcpy(z->name, name.data, name.len);
+    return z;
+}
+
+void region_load_zones_add(struct region_zones **zones, struct bytes name, uint64_t requests)
+{
+    if (name.len == 0 || name.len > REGION_ZONE_NAME_MAX || requests == 0 ||
+        (*zones == NULL && (*zones = calloc(1, sizeof **zones)) == NULL))
+        return;
+    item_of(*zones, name)->requests += (double)requests;
+    (*zones)->total += (double)requests;
+}
+
+void region_load_zones_decay(struct region_zones *zones, double factor)
+{
+    unsigned kept = 0;
+    if (zones == NULL)
+        return;
+    zones->total *= factor;
+    for (unsigned i = 0; i < zones->count; i++) {
+        zones->items[i].requests *= factor;
+        if (zones->items[i].requests > zones->total * SHARE_MIN)
+            zones->items[kept++] = zones->items[i];
+    }
+    zones->count = kept;
 }
 
 /* Returns true if the region had requests since its rates were updated last. */
@@ -221,7 +278,7 @@ static bool had_requests(const struct region_load *load)
 }
 
 /* Updates the region's rates, and has them reported to the PD leader if the region had requests. Without requests the
- * rates fall, and they are reported only when they have halved. */
+ * rates fall, and they are reported only when they have fallen by a fifth. */
 static void update_rates(struct region *r, double seconds)
 {
     struct region_load *load = &r->load;
@@ -230,14 +287,23 @@ static void update_rates(struct region *r, double seconds)
         region_stats_decay(load->reads_per_s, load->reads - load->last_reads, seconds);
     load->writes_per_s =
         region_stats_decay(load->writes_per_s, load->writes - load->last_writes, seconds);
+    load->read_bytes_per_s =
+        region_stats_decay(load->read_bytes_per_s, load->new_read_bytes, seconds);
+    load->write_bytes_per_s =
+        region_stats_decay(load->write_bytes_per_s, load->new_write_bytes, seconds);
+    region_load_zones_decay(load->zones, region_stats_decay(1, 0, seconds));
+    load->new_read_bytes = load->new_write_bytes = 0;
     load->last_reads = load->reads;
     load->last_writes = load->writes;
     if (load->reads_per_s < RATE_MIN && load->writes_per_s < RATE_MIN) {
-        load->reads_per_s = load->writes_per_s = 0;
+        load->reads_per_s = load->writes_per_s = load->read_bytes_per_s = load->write_bytes_per_s =
+            0;
+        free(load->zones);
+        load->zones = NULL;
         list_remove(&r->rated);
     }
     double rate = load->reads_per_s + load->writes_per_s;
-    if (!is_in_use && rate > load->reported / 2)
+    if (!is_in_use && rate > load->reported * 0.8)
         return;
     load->reported = rate;
     region_mark_changed(r);

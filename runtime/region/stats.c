@@ -1,6 +1,6 @@
-/* Statistics of the store (stats.h): rates of requests, its size, and a reservoir of keys. Each of the last
- * ACCESSES_REMEMBERED accesses is about equally likely to be in the reservoir (Vitter's algorithm R with a bounded
- * count). */
+/* Statistics of the store (stats.h): rates of requests, its size, and a reservoir of keys. Each access of about the last
+ * minute, up to ACCESSES_REMEMBERED, is about equally likely to be in the reservoir (Vitter's algorithm R with a bounded
+ * and decayed count). */
 #include "region_int.h"
 
 #include <stdlib.h>
@@ -16,6 +16,10 @@ enum {
     FIRST_ROWS = 1000,
     /* at this number of rows, the sums for the mean row size are halved, so that newer rows have more weight */
     ROWS_BEFORE_HALVING = 1 << 20,
+    /* An idle store whose syncs took at least PROBE_ABOVE_MS syncs once in PROBE_SECONDS. Otherwise nobody would learn
+     * that its disk is well again. */
+    PROBE_ABOVE_MS = 10,
+    PROBE_SECONDS = 10,
 };
 
 /* ---- The reservoir ------------------------------------------------------------------------ */
@@ -67,12 +71,19 @@ size_t region_samples(struct region_store *rs, const struct bytes **keys)
         rs->reservoir.sorted[i] =
             bytes_from(rs->reservoir.samples[i].key, rs->reservoir.samples[i].len);
     qsort(rs->reservoir.sorted, rs->reservoir.count, sizeof *rs->reservoir.sorted, compare_samples);
-    size_t distinct = 0;
-    for (uint32_t i = 0; i < rs->reservoir.count; i++)
-        if (distinct == 0 ||
-            !bytes_equal(rs->reservoir.sorted[distinct - 1], rs->reservoir.sorted[i]))
-            rs->reservoir.sorted[distinct++] = rs->reservoir.sorted[i];
-    return distinct;
+    return rs->reservoir.count;
+}
+
+uint32_t region_stats_samples_in(const struct region *r)
+{
+    const struct region_reservoir *reservoir = &r->rs->reservoir;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < reservoir->count; i++) {
+        const struct region_sample *s = &reservoir->samples[i];
+        count +=
+            region_meta_holds(&r->meta, load_u32_be(s->key), bytes_from(s->key + 4, s->len - 4));
+    }
+    return count;
 }
 
 /* ---- Rates and size ----------------------------------------------------------------------- */
@@ -85,7 +96,7 @@ double region_stats_decay(double mean, uint64_t count, double seconds)
 
 static void update_rates(struct region_store *rs)
 {
-    uint64_t now = env_now(rs->env);
+    uint64_t now = env_now(rs->env), cpu_ns = env_cpu(rs->env);
     double seconds = (double)(now - rs->traffic.last_update_ns) / 1e9;
     if (seconds <= 0)
         return;
@@ -93,10 +104,51 @@ static void update_rates(struct region_store *rs)
                                                rs->stats.reads - rs->traffic.last_reads, seconds);
     rs->stats.writes_per_s = region_stats_decay(
         rs->stats.writes_per_s, rs->stats.writes - rs->traffic.last_writes, seconds);
+    rs->stats.read_bytes_per_s =
+        region_stats_decay(rs->stats.read_bytes_per_s, rs->traffic.new_read_bytes, seconds);
+    rs->stats.write_bytes_per_s =
+        region_stats_decay(rs->stats.write_bytes_per_s,
+                           rs->traffic.written_bytes - rs->traffic.last_written_bytes, seconds);
+    rs->stats.cpu =
+        region_stats_decay(rs->stats.cpu * 1e9, cpu_ns - rs->traffic.last_cpu_ns, seconds) / 1e9;
+    double remembered = region_stats_decay((double)rs->reservoir.accesses, 0, seconds);
+    rs->reservoir.accesses =
+        remembered > rs->reservoir.count ? (uint64_t)remembered : rs->reservoir.count;
     region_load_rates(rs, seconds);
     rs->traffic.last_reads = rs->stats.reads;
     rs->traffic.last_writes = rs->stats.writes;
+    rs->traffic.last_written_bytes = rs->traffic.written_bytes;
+    rs->traffic.last_cpu_ns = cpu_ns;
+    rs->traffic.new_read_bytes = 0;
     rs->traffic.last_update_ns = now;
+}
+
+static int compare_doubles(const void *a, const void *b)
+{
+    return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
+}
+
+/* Updates stats.sync_ms. It is a median, so a single long sync does not change it. */
+static void update_sync_time(struct region_store *rs)
+{
+    struct region_syncs *s = &rs->syncs;
+    const struct histogram *all = &rs->stats.sync_us;
+    double sorted[REGION_SYNC_SECONDS];
+    if (all->count == s->last_count) {
+        if (++s->idle_seconds >= PROBE_SECONDS && rs->stats.sync_ms >= PROBE_ABOVE_MS &&
+            !rs->stats.disk_full)
+            region_clock_save_again(rs);
+        return;
+    }
+    s->means_ms[s->seconds++ % REGION_SYNC_SECONDS] =
+        (double)(all->sum - s->last_sum) / (double)(all->count - s->last_count) / 1000;
+    s->last_count = all->count;
+    s->last_sum = all->sum;
+    s->idle_seconds = 0;
+    size_t count = s->seconds < REGION_SYNC_SECONDS ? s->seconds : REGION_SYNC_SECONDS;
+    memcpy(sorted, s->means_ms, sizeof sorted);
+    qsort(sorted, count, sizeof *sorted, compare_doubles);
+    rs->stats.sync_ms = sorted[(count - 1) / 2];
 }
 
 /* Estimates the number of bytes and keys on this store. */
@@ -120,6 +172,7 @@ static void update_size(struct region_store *rs)
 void region_stats_update(struct region_store *rs)
 {
     update_rates(rs);
+    update_sync_time(rs);
     update_size(rs);
 }
 
@@ -156,6 +209,7 @@ err_t region_stats_open(struct region_store *rs, struct err *e)
             return rc;
     }
     rs->traffic.last_update_ns = env_now(rs->env);
+    rs->traffic.last_cpu_ns = env_cpu(rs->env);
     storage_stats(rs->store, &rs->maintenance.storage);
     update_size(rs);
     return ERR_OK;

@@ -6,6 +6,7 @@
 
 enum {
     REGION_SAMPLE_BYTES = 256, /* of a longer key only the first bytes are sampled */
+    REGION_SYNC_SECONDS = 9,   /* region_stats.sync_ms is the median of this many seconds */
 };
 
 /* A key that was read or written lately: namespace and user key. */
@@ -25,12 +26,24 @@ struct region_reservoir {
 
 /* Counters from which the rates and the size in struct region_stats are computed. */
 struct region_traffic {
-    uint64_t last_update_ns;          /* env_now() of the last update of the rates */
-    uint64_t last_reads, last_writes; /* stats.reads and stats.writes at that time */
-    uint64_t written_bytes;           /* keys and values, since the start */
+    uint64_t last_update_ns;                  /* env_now() of the last update of the rates */
+    uint64_t last_reads, last_writes;         /* stats.reads and stats.writes at that time */
+    uint64_t written_bytes;                   /* keys and values, since the start */
+    uint64_t last_written_bytes, last_cpu_ns; /* `written_bytes` and env_cpu() at the last update */
+    uint64_t new_read_bytes;                  /* since the last update */
     /* number and total size of the rows that were read or written, for the mean size of a row; newer ones count more */
     uint64_t row_count, row_bytes;
 };
+
+/* The times of the latest syncs of the log. */
+struct region_syncs {
+    uint64_t last_count, last_sum;        /* of stats.sync_us, when `means_ms` last got a value */
+    double means_ms[REGION_SYNC_SECONDS]; /* a ring: the mean time in each second that had syncs */
+    uint64_t seconds;                     /* number of those seconds */
+    unsigned idle_seconds;                /* since the last sync */
+};
+
+struct region;
 
 /* Called while the store opens. Reads some rows, so that the statistics are not empty. */
 MUST_USE err_t region_stats_open(struct region_store *rs, struct err *e);
@@ -40,6 +53,8 @@ void region_stats_update(struct region_store *rs);
 /* Called for each key that is read or written, in namespace `ns`. Some of these keys become samples
  * (region_samples()). */
 void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key);
+/* Returns how many of the sampled keys are in the region. */
+uint32_t region_stats_samples_in(const struct region *r);
 /* Called for each row that is read or written: updates the mean size of rows. */
 void region_stats_row(struct region_store *rs, size_t key_len, size_t value_len);
 /* Returns the new value of a decayed mean of events per second. `mean`: the old value; `count`: number of events in the

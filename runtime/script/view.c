@@ -1,6 +1,6 @@
 /* A view is one block of memory with these arrays. Each has the items of all stores or of all regions.
  *
- *   stores | regions | peers | samples | labels | flags | expected | summaries | store_indexes | ids | texts, keys */
+ *   stores | regions | peers | samples | zones | labels | flags | expected | summaries | store_indexes | ids | texts, keys */
 #include "view.h"
 
 #include <stdlib.h>
@@ -27,7 +27,7 @@ struct view {
 /* ---- Copying ------------------------------------------------------------------------------- */
 
 struct sizes {
-    size_t peers, samples, labels, flags, bytes; /* `bytes`: size of all texts and keys */
+    size_t peers, samples, zones, labels, flags, bytes; /* `bytes`: size of all texts and keys */
 };
 
 static size_t text_size(const char *text)
@@ -54,6 +54,9 @@ static struct sizes measure(const struct pd_view *v)
         s.bytes += r->start_key.len + r->end_key.len + r->middle_key.len;
         for (size_t k = 0; k < r->sample_count; k++)
             s.bytes += r->samples[k].len;
+        s.zones += r->zone_count;
+        for (size_t k = 0; k < r->zone_count; k++)
+            s.bytes += r->zones[k].name.len;
     }
     return s;
 }
@@ -64,6 +67,7 @@ struct parts {
     struct pd_region_view *regions;
     struct pd_peer_view *peers;
     struct bytes *samples;
+    struct pd_zone_share *zones;
     struct pd_label *labels;
     struct pd_flag *flags;
     char *bytes;
@@ -98,6 +102,7 @@ static size_t lay_out(struct view *view, const struct pd_view *from, const struc
     p->regions = reserve_bytes(view, &used, from->region_count * sizeof *p->regions);
     p->peers = reserve_bytes(view, &used, s->peers * sizeof *p->peers);
     p->samples = reserve_bytes(view, &used, s->samples * sizeof *p->samples);
+    p->zones = reserve_bytes(view, &used, s->zones * sizeof *p->zones);
     p->labels = reserve_bytes(view, &used, s->labels * sizeof *p->labels);
     p->flags = reserve_bytes(view, &used, s->flags * sizeof *p->flags);
     to->expected = reserve_bytes(view, &used, from->store_count * sizeof *to->expected);
@@ -157,6 +162,10 @@ static void copy_region(struct parts *p, const struct pd_region_view *from)
     to->samples = p->samples;
     for (size_t i = 0; i < from->sample_count; i++)
         *p->samples++ = copy_bytes(p, from->samples[i]);
+    to->zones = p->zones;
+    for (size_t i = 0; i < from->zone_count; i++)
+        *p->zones++ =
+            (struct pd_zone_share){ copy_bytes(p, from->zones[i].name), from->zones[i].share };
 }
 
 /* Returns `view` if its block has at least `size` bytes. Otherwise frees it and returns a new view, whose block has an
@@ -263,6 +272,14 @@ uint32_t script_view_find_region(struct view *view, uint64_t id)
 
 /* ---- Sums ---------------------------------------------------------------------------------- */
 
+static void add_replica(struct script_view_expected *to, const struct pd_region_view *r)
+{
+    to->regions++;
+    to->bytes += r->approx_bytes;
+    to->writes_per_s += r->writes_per_s;
+    to->write_bytes_per_s += r->write_bytes_per_s;
+}
+
 /* Fills the region's summary and its store indexes, and adds the region to the sums in `view->expected`. A replica that
  * is moving from store `r->from` to store `r->to` is counted only for `r->to`. */
 static void add_region(struct view *view, const struct pd_region_view *r,
@@ -285,8 +302,7 @@ static void add_region(struct view *view, const struct pd_region_view *r,
         alive_voters += !p->learner && (p->alive || p->leader);
         if (store_indexes[i] == SCRIPT_VIEW_NONE || p->store == r->from)
             continue; /* its store is not in the view, or the replica is about to be removed */
-        view->expected[store_indexes[i]].regions++;
-        view->expected[store_indexes[i]].bytes += r->approx_bytes;
+        add_replica(&view->expected[store_indexes[i]], r);
     }
     uint32_t leader =
         r->leader_store != 0 ? script_view_find_store(view, r->leader_store) : SCRIPT_VIEW_NONE;
@@ -295,13 +311,13 @@ static void add_region(struct view *view, const struct pd_region_view *r,
                           view->pd.stores[leader].heartbeat_age_ms < PD_DOWN_MS;
         view->expected[leader].leaders++;
         view->expected[leader].ops_per_s += summary->ops_per_s;
+        view->expected[leader].reads_per_s += r->reads_per_s;
+        view->expected[leader].read_bytes_per_s += r->read_bytes_per_s;
     }
     /* count the replica that the directive has yet to create */
     uint32_t to = r->to != 0 && !arrived ? script_view_find_store(view, r->to) : SCRIPT_VIEW_NONE;
-    if (to != SCRIPT_VIEW_NONE) {
-        view->expected[to].regions++;
-        view->expected[to].bytes += r->approx_bytes;
-    }
+    if (to != SCRIPT_VIEW_NONE)
+        add_replica(&view->expected[to], r);
 }
 
 /* Fills `store_indexes`, `expected` and `summaries` at the first call for a view. */

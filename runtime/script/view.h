@@ -31,6 +31,8 @@ const uint32_t *script_view_store_indexes(struct view *view, const struct pd_reg
 struct script_view_expected {
     uint64_t regions, leaders, bytes;
     double ops_per_s; /* of the regions that the store leads */
+    /* reads of the regions that the store leads, and writes of all regions with a replica on it */
+    double reads_per_s, read_bytes_per_s, writes_per_s, write_bytes_per_s;
 };
 /* `store`: the index of the store, not its id. */
 const struct script_view_expected *script_view_expected(struct view *view, uint32_t store);

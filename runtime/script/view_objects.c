@@ -134,6 +134,17 @@ static void push_samples(lua_State *L, struct view *view, size_t index)
     }
 }
 
+static void push_request_zones(lua_State *L, struct view *view, size_t index)
+{
+    const struct pd_region_view *r = region_at(view, index);
+    lua_createtable(L, 0, (int)r->zone_count);
+    for (size_t i = 0; i < r->zone_count; i++) {
+        push_bytes(L, r->zones[i].name);
+        lua_pushnumber(L, r->zones[i].share);
+        lua_rawset(L, -3);
+    }
+}
+
 static const struct field peer_fields[] = {
     { "id", ID, offsetof(struct pd_peer_view, id), NULL },
     { "store", ID, offsetof(struct pd_peer_view, store), NULL },
@@ -172,6 +183,9 @@ static const struct field region_fields[] = {
     { "measured", BOOLEAN, AT(measured) },
     { "reads_per_s", RATE, AT(reads_per_s) },
     { "writes_per_s", RATE, AT(writes_per_s) },
+    { "read_bytes_per_s", RATE, AT(read_bytes_per_s) },
+    { "write_bytes_per_s", RATE, AT(write_bytes_per_s) },
+    { "request_zones", COMPUTED, 0, push_request_zones },
     { "reads", COUNT, AT(reads) },
     { "writes", COUNT, AT(writes) },
     { "samples", COMPUTED, 0, push_samples },
@@ -227,7 +241,7 @@ static void push_flags(lua_State *L, struct view *view, size_t index)
 static void push_expected(lua_State *L, struct view *view, size_t index)
 {
     const struct script_view_expected *expected = script_view_expected(view, (uint32_t)index);
-    lua_createtable(L, 0, 4);
+    lua_createtable(L, 0, 8);
     lua_pushnumber(L, (lua_Number)expected->regions);
     lua_setfield(L, -2, "regions");
     lua_pushnumber(L, (lua_Number)expected->leaders);
@@ -236,6 +250,14 @@ static void push_expected(lua_State *L, struct view *view, size_t index)
     lua_setfield(L, -2, "bytes");
     lua_pushnumber(L, expected->ops_per_s);
     lua_setfield(L, -2, "ops_per_s");
+    lua_pushnumber(L, expected->reads_per_s);
+    lua_setfield(L, -2, "reads_per_s");
+    lua_pushnumber(L, expected->writes_per_s);
+    lua_setfield(L, -2, "writes_per_s");
+    lua_pushnumber(L, expected->read_bytes_per_s);
+    lua_setfield(L, -2, "read_bytes_per_s");
+    lua_pushnumber(L, expected->write_bytes_per_s);
+    lua_setfield(L, -2, "write_bytes_per_s");
 }
 
 #define AT(member) offsetof(struct pd_store_view, member), NULL
@@ -254,6 +276,10 @@ static const struct field store_fields[] = {
     { "outgoing", COUNT32, AT(outgoing) },
     { "reads_per_s", RATE, AT(reads_per_s) },
     { "writes_per_s", RATE, AT(writes_per_s) },
+    { "read_bytes_per_s", RATE, AT(read_bytes_per_s) },
+    { "write_bytes_per_s", RATE, AT(write_bytes_per_s) },
+    { "cpu", RATE, AT(cpu) },
+    { "sync_ms", RATE, AT(sync_ms) },
     { "uncertainty_ms", COUNT, AT(uncertainty_ms) },
     { "expected", COMPUTED, 0, push_expected },
     /* aliases: names of these fields up to version 0.1 */

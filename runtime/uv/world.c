@@ -59,6 +59,12 @@ static uint64_t ops_wall(struct env *env)
     return read_clock(CLOCK_REALTIME);
 }
 
+static uint64_t ops_cpu(struct env *env)
+{
+    (void)env;
+    return read_clock(CLOCK_PROCESS_CPUTIME_ID);
+}
+
 static void ops_random(struct env *env, void *out, size_t len)
 {
     (void)env;
@@ -322,6 +328,7 @@ static void on_signal_closed(uv_handle_t *handle)
 static const struct env_ops ops = {
     .now = ops_now,
     .wall = ops_wall,
+    .cpu = ops_cpu,
     .random = ops_random,
     .lane_open = world_lane_open,
     .work = world_lane_work,

@@ -114,6 +114,7 @@ static void run_event(struct sim *sim, struct sim_event *event)
         return;
     }
     world->had_event = true;
+    world->events++;
     sim_record_event(sim, world, event->what, event->id, 0, 0);
     event->fire(event);
 }

@@ -269,6 +269,10 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
                                       .available = s->disk_available,
                                       .reads_per_s = s->reads_per_s,
                                       .writes_per_s = s->writes_per_s,
+                                      .read_bytes_per_s = s->read_bytes_per_s,
+                                      .write_bytes_per_s = s->write_bytes_per_s,
+                                      .cpu = s->cpu,
+                                      .sync_ms = s->sync_ms,
                                       .cursor = pd_metadata_cursor(&a->metadata) };
     heartbeat.store.id = n->node_id;
     heartbeat.store.incarnation = storage_ident(n->store)->incarnation;

@@ -90,6 +90,19 @@ static void add_samples(const struct heartbeat_builder *builder, const struct re
     report->region.sample_count = kept;
 }
 
+/* Adds the zones of the region's requests to the report. `zones` may be NULL. */
+static void add_zones(const struct region_zones *zones, struct pd_report *report)
+{
+    _Static_assert((int)REGION_ZONES_MAX <= (int)PD_ZONES_MAX, "a report has room for all zones");
+    report->region.zones = report->zones;
+    report->region.zone_count = zones != NULL ? zones->count : 0;
+    for (size_t i = 0; i < report->region.zone_count; i++) {
+        const struct region_zone *z = &zones->items[i];
+        report->zones[i] =
+            (struct pd_zone_share){ bytes_from(z->name, z->len), z->requests / zones->total };
+    }
+}
+
 void node_reports_fill(const struct region_info *info, struct pd_report *ret)
 {
     *ret = (struct pd_report){ .term = info->leads ? info->term : 0,
@@ -109,6 +122,8 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
                                            .approx_keys = info->keys,
                                            .reads_per_s = info->reads_per_s,
                                            .writes_per_s = info->writes_per_s,
+                                           .read_bytes_per_s = info->read_bytes_per_s,
+                                           .write_bytes_per_s = info->write_bytes_per_s,
                                            .reads = info->reads,
                                            .writes = info->writes,
                                            .middle_key = info->middle,
@@ -181,6 +196,7 @@ static bool report_region(void *user, const struct region_info *info)
         return true;
     builder->unchanged += !changed;
     add_samples(builder, info, &report);
+    add_zones(info->zones, &report);
     pd_report_put(builder->out, PD_HEARTBEAT_REPORT, &report);
     return true;
 }

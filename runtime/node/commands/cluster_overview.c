@@ -70,8 +70,8 @@ void node_cluster_put_region(struct buf *out, const struct pd_region_view *regio
                                 .peer = leader_peer != 0 ? leader_peer : region->peers[0].id,
                                 .changing = region->busy,
                                 .measured = region->measured };
-    /* the sampled keys and the middle key are left out */
-    report.region.sample_count = 0;
+    /* the sampled keys, the zones and the middle key are left out */
+    report.region.sample_count = report.region.zone_count = 0;
     report.region.middle_key = (struct bytes){ 0 };
     pd_report_put(out, PD_HEARTBEAT_REPORT, &report);
 }

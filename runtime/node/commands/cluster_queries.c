@@ -122,6 +122,10 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     set_number(v, "incoming", s->incoming);
     set_number(v, "outgoing", s->outgoing);
     pd_flags_describe(s, v);
+    set_number(v, "read_bytes_per_s", s->read_bytes_per_s);
+    set_number(v, "write_bytes_per_s", s->write_bytes_per_s);
+    set_number(v, "cpu", s->cpu);
+    set_number(v, "sync_ms", s->sync_ms);
 }
 
 NODE_CLUSTER_COMMAND(stores)
@@ -232,6 +236,22 @@ NODE_CLUSTER_COMMAND(regions)
     return ERR_OK;
 }
 
+/* Like put_region(), with the fields that only the answer for a single region has. */
+static void put_one_region(struct value *v, const struct pd_region_view *r)
+{
+    put_region(v, r);
+    set_number(v, "read_bytes_per_s", r->read_bytes_per_s);
+    set_number(v, "write_bytes_per_s", r->write_bytes_per_s);
+    struct value *zones = value_set(v, "request_zones");
+    value_put_map(zones);
+    for (size_t i = 0; i < r->zone_count; i++) {
+        char name[PD_LABEL_MAX];
+        snprintf(name, sizeof name, "%.*s", (int)r->zones[i].name.len,
+                 (const char *)r->zones[i].name.data);
+        set_number(zones, name, r->zones[i].share);
+    }
+}
+
 err_t node_cluster_find_by_id(struct node *n, uint64_t id, struct pd_region_view *ret,
                               struct err *e)
 {
@@ -250,7 +270,7 @@ NODE_CLUSTER_COMMAND(region)
     (void)durable;
     err_t rc = node_cluster_find_by_id(n, value_get_u64(arguments, "id", REGION_SYSTEM), &r, e);
     if (rc == ERR_OK)
-        put_region(ret, &r);
+        put_one_region(ret, &r);
     return rc;
 }
 
@@ -299,7 +319,7 @@ NODE_CLUSTER_COMMAND(at)
     if (rc == ERR_OK)
         rc = node_cluster_find(n, buf_bytes(&key), &r, e);
     if (rc == ERR_OK)
-        put_region(ret, &r);
+        put_one_region(ret, &r);
     buf_free(&key);
     return rc;
 }

@@ -132,7 +132,10 @@ static void find_bucket_done(struct env_job *job)
         return;
     }
     op->region = (struct region_read){
-        .context = { .hlc = q->context.hlc, .stale_ms = q->context.stale_ms, .at = q->context.at },
+        .context = { .hlc = q->context.hlc,
+                     .stale_ms = q->context.stale_ms,
+                     .at = q->context.at,
+                     .zone = q->context.zone },
         .cas = q->cas,
         .ns = q->ns,
         /* without the 4 bytes of the namespace */

@@ -331,6 +331,7 @@ static void write_here(struct part *p)
                                       .bodies = p->bodies,
                                       .count = p->count,
                                       .deadline = op->deadline,
+                                      .zone = op->request->zone,
                                       .done = write_here_done };
     region_propose(op->owner->node->regions, &p->write);
 }
@@ -426,6 +427,7 @@ static void write_there(struct part *p)
         .method = NET_HASHED_WRITES,
         .body = buf_bytes(&body),
         .trace = op->request->trace,
+        .zone = op->request->zone,
         /* Only exactly-once writes can be sent again after a timeout, so only they get the shorter deadline. */
         .deadline = op->exactly_once && call_deadline < op->deadline ? call_deadline : op->deadline,
         .done = write_there_done,

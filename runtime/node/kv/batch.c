@@ -200,6 +200,7 @@ void kv_handle_batch(void *user, struct net_call *call)
     op->write.count = (uint32_t)count;
     op->write.when_full = false; /* a pooled operation still has data of its last request */
     op->write.trace = net_call_trace(call);
+    op->write.zone = net_call_zone(call);
     op->write.deadline = net_call_deadline(call);
     op->write.done = batch_done;
     const struct kv_backend *b = &m->kv->backend;

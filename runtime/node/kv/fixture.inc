@@ -29,6 +29,11 @@ struct bytes net_call_body(const struct net_call *call)
     return buf_bytes(&call->body);
 }
 
+struct bytes net_call_zone(const struct net_call *call)
+{
+    (void)call;
+    return (struct bytes){ 0 };
+}
 struct bytes net_call_trace(const struct net_call *call)
 {
     (void)call;

@@ -86,6 +86,7 @@ static void send(struct forwarded *f)
     f->peer = (struct net_peer_call){ .method = net_call_method(net),
                                       .body = net_call_body(net),
                                       .trace = net_call_trace(net),
+                                      .zone = net_call_zone(net),
                                       .deadline = net_call_deadline(net),
                                       .done = call_done };
     f->owner->config.call(f->owner->config.self, f->to.leader_store, &f->peer);

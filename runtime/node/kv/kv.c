@@ -226,6 +226,7 @@ void kv_handle_write(void *user, struct net_call *call)
     op->write.count = 1;
     op->write.when_full = false; /* a pooled operation still has data of its last request */
     op->write.trace = net_call_trace(call);
+    op->write.zone = net_call_zone(call);
     op->write.deadline = net_call_deadline(call);
     op->write.done = write_done;
     m->kv->backend.write(m->kv->backend.self, &op->write);
@@ -275,8 +276,9 @@ void kv_handle_get(void *user, struct net_call *call)
         return;
     }
     struct region_read *q = &op->read;
-    q->context = (struct region_context){ c.region_id,  c.conf_ver, c.epoch_version, c.peer_id,
-                                          c.client_hlc, c.stale_ms, c.read_at };
+    q->context =
+        (struct region_context){ c.region_id,  c.conf_ver, c.epoch_version, c.peer_id,
+                                 c.client_hlc, c.stale_ms, c.read_at,       net_call_zone(call) };
     q->cas = m->cas;
     q->ns = c.namespace_id;
     q->key = c.key;

@@ -120,6 +120,7 @@ void kv_handle_scan(void *user, struct net_call *call)
     s->row = scan_row;
     s->user = op;
     s->trace = net_call_trace(call);
+    s->context.zone = net_call_zone(call);
     s->deadline = net_call_deadline(call);
     s->done = scan_done;
     /* scan_row() appends the rows after this status; after an error the response is not used */
