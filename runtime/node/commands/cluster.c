@@ -29,6 +29,7 @@ static const struct {
     enum {
         READS,   /* may be repeated after a lost response */
         CHANGES, /* may not be repeated: it would change something twice */
+        WAITS,   /* as CHANGES, but is tried again for up to WAIT_NS while the PD says "soon" */
         STEP,    /* changes a region; the response is sent when that is done, or after `wait_ms` */
         USERS,   /* runs in node_users_change() */
     } kind;
@@ -41,7 +42,7 @@ static const struct {
     { "store.set", node_cluster_set_flags, CHANGES },
     { "store.drain", node_cluster_drain, CHANGES },
     { "store.serve", node_cluster_serve, CHANGES },
-    { "store.remove", node_cluster_remove, CHANGES },
+    { "store.remove", node_cluster_remove, WAITS },
     { "cluster.finalize", node_cluster_finalize, READS }, /* a change, but idempotent */
     { "region.list", node_cluster_regions, READS },
     { "region.show", node_cluster_region, READS },
@@ -272,10 +273,10 @@ static void poll_step(struct env_timer *timer)
     }
 }
 
-/* Runs a command of the kind STEP. It waits at most as long as the argument `wait_ms` says, and never longer than
- * WAIT_NS. */
-static void run_step(struct node *n, size_t command, const struct value *arguments,
-                     struct node_cluster_request *request)
+/* Runs a command that may wait: `poll` drives it. It waits at most as long as the argument `wait_ms` says, and never
+ * longer than WAIT_NS. */
+static void run_waiting(struct node *n, size_t command, const struct value *arguments,
+                        void (*poll)(struct env_timer *timer), struct node_cluster_request *request)
 {
     double wait_ns = value_get_number(arguments, "wait_ms", -1) * MS;
     request->node = n;
@@ -285,10 +286,10 @@ static void run_step(struct node *n, size_t command, const struct value *argumen
     request->has_failed_before = false;
     request->until =
         env_now(n->env) + (wait_ns >= 0 && wait_ns < WAIT_NS ? (uint64_t)wait_ns : WAIT_NS);
-    request->timer = (struct env_timer){ .fire = poll_step };
+    request->timer = (struct env_timer){ .fire = poll };
     list_init(&request->link);
     list_push_back(&n->waiting_steps, &request->link);
-    poll_step(&request->timer);
+    poll(&request->timer);
 }
 
 /* ---- Running a command on this store ------------------------------------------------------ */
@@ -301,6 +302,40 @@ static void durable_wait_done(struct pd_wait *w)
         err_set(&request->error, ERR_UNDETERMINED,
                 "the PD leader has changed before this was durable: check whether it was done");
     end_request(request, w->rc == ERR_OK ? ERR_OK : ERR_UNDETERMINED);
+}
+
+/* Ends a command that has run: at once, or when its change is durable. */
+static void end_when_durable(struct node *n, struct node_cluster_request *request, err_t rc,
+                             bool durable)
+{
+    if (rc != ERR_OK || !durable) {
+        end_request(request, rc);
+        return;
+    }
+    request->wait.done = durable_wait_done;
+    pd_wait(n->pd, &request->wait);
+}
+
+/* Drives a command of the kind WAITS. ERR_SERVER_IS_BUSY means that it has changed nothing. */
+static void poll_change(struct env_timer *timer)
+{
+    struct node_cluster_request *request = container_of(timer, struct node_cluster_request, timer);
+    struct node *n = request->node;
+    bool durable = false;
+    if (!pd_is_leader(n->pd)) {
+        handle_lost_pd_leadership(request, /* proposal */ NULL);
+        return;
+    }
+    value_put_nil(request->result);
+    request->error = (struct err){ 0 };
+    err_t rc = commands[request->command].answer(n, request->arguments, request->result, &durable,
+                                                 &request->error);
+    if (rc == ERR_SERVER_IS_BUSY && env_now(n->env) < request->until) {
+        env_timer_start(n->env, &request->timer, RETRY_NS);
+        return;
+    }
+    list_remove(&request->link);
+    end_when_durable(n, request, rc, durable);
 }
 
 void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,
@@ -327,8 +362,8 @@ void node_cluster_run_here(struct node *n, struct bytes name, const struct value
                     err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
         return;
     }
-    if (commands[i].kind == STEP) {
-        run_step(n, i, arguments, request);
+    if (commands[i].kind == STEP || commands[i].kind == WAITS) {
+        run_waiting(n, i, arguments, commands[i].kind == STEP ? poll_step : poll_change, request);
         return;
     }
     if (commands[i].kind == USERS) {
@@ -336,12 +371,7 @@ void node_cluster_run_here(struct node *n, struct bytes name, const struct value
         return;
     }
     err_t rc = commands[i].answer(n, arguments, request->result, &durable, &request->error);
-    if (rc != ERR_OK || !durable) {
-        end_request(request, rc);
-        return;
-    }
-    request->wait.done = durable_wait_done;
-    pd_wait(n->pd, &request->wait);
+    end_when_durable(n, request, rc, durable);
 }
 
 /* ---- Forwarding a command ----------------------------------------------------------------- */
