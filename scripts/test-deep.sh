@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards
-    fsyncgate upgrades upgrade-kills flush-cuts fuzz-seconds)
+    fsyncgate upgrades upgrade-kills released-specs flush-cuts fuzz-seconds)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -115,6 +115,7 @@ while [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind fsyncgate 1 scripts/fsyncgate.sh
     run_kind upgrades 1 scripts/gate-upgrade.sh
     run_kind upgrade-kills 2 scripts/gate-upgrade-killed.sh 2
+    [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/released_specs.sh all # its seeds are fixed
     run_kind flush-cuts 500 env HUNT_CUTS=500 build/release/bin/storage_engine_rocks_test never_split
     run_kind fuzz-seconds 10 env FUZZ_SEED="$seed" scripts/fuzz.sh 10
     seed=$((seed + 1000))

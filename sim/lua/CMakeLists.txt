@@ -28,3 +28,9 @@ if(BUSTED AND (NOT FLOTILLA_SANITIZE OR (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND 
   endif()
   set_tests_properties(spec.sim PROPERTIES LABELS spec TIMEOUT 600 ENVIRONMENT "${env}")
 endif()
+
+if(NOT FLOTILLA_SANITIZE)
+  add_test(NAME node.released_specs COMMAND ${CMAKE_SOURCE_DIR}/tests/released_specs.sh)
+  set_tests_properties(node.released_specs PROPERTIES LABELS node TIMEOUT 300 SKIP_RETURN_CODE 77
+                       ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")
+endif()
