@@ -17,6 +17,7 @@
 
 local core = require 'flotilla.simcore'
 local cluster = require 'flotilla.sim.cluster'
+local describe_on_failure = require 'flotilla.sim.busted'
 local folder = require 'flotilla.sim.folder'
 local tables = require 'flotilla.sim.tables'
 
@@ -100,9 +101,12 @@ function sim.cluster(options)
   local now, wall = self.core:now()
   self.began = wall - now + self.clock_offset
   local ok, why = pcall(start, self, stores)
-  if ok then return self end
-  self.core:close()
-  error(why, 2)
+  if not ok then
+    self.core:close()
+    error(why, 2)
+  end
+  describe_on_failure(self)
+  return self
 end
 
 --- Frees the cluster. Then raises an error if a script was refused or a plan has failed, and the spec has not looked at

@@ -95,4 +95,17 @@ describe('a failure', function()
     assert.matches('\n  seed 5$', why)
     c:close()
   end)
+
+  it("of one of busted's assertions describes the cluster too, whose seed is $SEED", function()
+    local reserved = os.tmpname()
+    local path = reserved .. '.lua'
+    finally(function() return os.remove(path), os.remove(reserved) end)
+    local file = assert(io.open(path, 'w'))
+    file:write "it('fails', function() local c = require('flotilla.sim').cluster() assert.same({}, c:holders()) end)"
+    file:close()
+    local pipe = assert(io.popen(('SEED=17 busted --run=sim -o plainTerminal %s; echo "exit $?"'):format(path)))
+    local output = pipe:read '*a'
+    pipe:close()
+    assert.matches('0 successes / 1 failure / 0 errors.*Expected objects to be the same.*  region  start.*  seed 17\n.*exit 1', output)
+  end)
 end)
