@@ -2,10 +2,12 @@
  *
  *   1. LOG lane      storage_maintain(); measures the free disk space; gets the statistics of log and engine
  *   2. loop thread   sets or lifts DISK_FULL, updates the statistics, and does the periodic work of all regions
- *   3. BULK lane     creates log segments in advance; the next second does not wait for this step */
+ *   3. BULK lane     frees the space of deleted rows, and creates log segments in advance; the next second does not
+ *                    wait for this step */
 #include "region_int.h"
 
 #include "base/container.h"
+#include "storage/rows.h"
 
 #define TICK_NS (1000 * UINT64_C(1000000))
 
@@ -28,6 +30,7 @@ static void maintenance_run(struct env_job *job)
 static void preallocate_run(struct env_job *job)
 {
     struct region_store *rs = container_of(job, struct region_store, preallocation.job);
+    storage_reclaim(rs->store, rs->preallocation.disk_full);
     rs->preallocation.rc = storage_preallocate(rs->store, &rs->preallocation.error);
 }
 
@@ -46,6 +49,7 @@ static void start_preallocation(struct region_store *rs)
     if (rs->preallocation.running)
         return;
     rs->preallocation.running = true;
+    rs->preallocation.disk_full = rs->stats.disk_full;
     env_work(rs->lanes.bulk, &rs->preallocation.job);
 }
 

@@ -26,7 +26,8 @@ struct region_preallocation {
     struct env_job job;
     /* The job is queued or runs. It could block an apply on the loop thread, so may_apply_inline() avoids that. */
     bool running;
-    bool no_room; /* the last job found no room for a segment */
+    bool disk_full; /* when the job was queued */
+    bool no_room;   /* the last job found no room for a segment */
     err_t rc;
     struct err error;
 };

@@ -61,6 +61,16 @@ struct engine_stats {
     bool stalled;               /* writes are delayed or stopped */
 };
 
+/* The arguments and results of `reclaim`. The caller keeps it between calls, and begins with {0}. */
+struct engine_reclaim {
+    bool disk_full; /* frees space sooner, and also where that is expensive */
+    /* A full compaction frees the space of all rows that were deleted or replaced before it began, unless a snapshot
+     * or an iterator has them. The caller sets BEGIN; the engine sets RUNNING, and NONE at the end. */
+    enum { ENGINE_FULL_NONE, ENGINE_FULL_BEGIN, ENGINE_FULL_RUNNING } full;
+    uint64_t
+        lacks_bytes; /* a compaction was left out, because it needs this much more free space */
+};
+
 struct engine_ops {
     const char *name; /* "rocks", "mem" */
     /* Opens the database. With `create`, creates it if there is none; then the caller must sync the parent directory.
@@ -128,6 +138,9 @@ struct engine_ops {
                      struct engine_iter **ret, struct err *e);
 
     void (*stats)(struct engine *engine, struct engine_stats *ret);
+    /* Starts background work that frees the disk space of deleted and replaced rows, and does not wait for it. Call it
+     * and `durable` about once a second; one thread at a time. */
+    void (*reclaim)(struct engine *engine, struct engine_reclaim *r);
 };
 
 extern const struct engine_ops engine_rocks;

@@ -666,6 +666,13 @@ static void mem_stats(struct engine *engine, struct engine_stats *ret)
     env_lock_leave(engine->lock);
 }
 
+/* A deleted row is freed as soon as no reader needs it. */
+static void mem_reclaim(struct engine *engine, struct engine_reclaim *r)
+{
+    (void)engine;
+    r->full = ENGINE_FULL_NONE;
+}
+
 const struct engine_ops engine_mem = {
     .name = "mem",
     .open = mem_open,
@@ -691,4 +698,5 @@ const struct engine_ops engine_mem = {
     .snapshot_free = mem_snapshot_free,
     .scan_at = mem_scan_at,
     .stats = mem_stats,
+    .reclaim = mem_reclaim,
 };

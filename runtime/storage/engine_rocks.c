@@ -1,4 +1,4 @@
-/* Implements the engine with RocksDB 7.8 and its C API. Apart from benchmarks, no other file includes rocksdb/c.h.
+/* Implements the engine with RocksDB 7.8 and its C API. engine_rocks_space.c has the part about disk space.
  *
  *   batch n  { rows of any family, tick: "n" = n } --write, own log off--> memtables of all families
  *                                                                              | automatic flush: all families
@@ -27,6 +27,7 @@
 #include <unistd.h>
 
 #include "engine_int.h"
+#include "engine_rocks.h"
 
 enum {
     /* size of one family's memtable; a larger one does not fit into the CPU's cache */
@@ -36,13 +37,12 @@ enum {
     FILL_BYTES = TICK_BYTES + TICK_BYTES / 4,
     BLOCK_BYTES = 16 << 10,
     BLOOM_BITS = 10,
-    JOBS_MIN = 3, /* with fewer threads, a long compaction can delay a flush */
-    LEVELS = 7,
-    LOG_FATAL = 4, /* rocksdb::InfoLogLevel: see options_new() */
+    JOBS_MIN = 3,                 /* with fewer threads, a long compaction can delay a flush */
+    COMPACTION_BYTES = 256 << 20, /* about the most that one compaction reads */
+    LOG_FATAL = 4,                /* rocksdb::InfoLogLevel: see options_new() */
 };
 static const uint64_t memtables_default = 64 << 20, cache_default = 64 << 20; /* bytes */
 static const uint64_t flush_limit_ns = 60000000000u, flush_poll_ns = 1000000u;
-static const char background_errors[] = "rocksdb.background-errors";
 enum read_tier { TIER_ALL = 0, TIER_CACHED = 1, TIER_PERSISTED = 2 }; /* rocksdb::ReadTier */
 
 /* Options without a setter in the C API. */
@@ -51,22 +51,6 @@ static const char more_options[] = "avoid_flush_during_shutdown=true;"
                                    "verify_sst_unique_id_in_manifest=true;"
                                    "force_consistency_checks=true;"
                                    "memtable_whole_key_filtering=true";
-
-struct engine {
-    struct env *env;
-    struct env_lock *lock; /* for waiting, in pause_for() */
-    rocksdb_t *db;
-    /* known families in the order of enum engine_family, then unknown ones */
-    rocksdb_column_family_handle_t **handles;
-    size_t handle_count;
-    /* `probing`: while writes are stalled, a write returns an error instead of waiting */
-    rocksdb_writeoptions_t *writing, *probing;
-    /* `cached`: without disk I/O; `persisted`: only what survives a crash */
-    rocksdb_readoptions_t *reading, *cached, *persisted;
-    _Atomic uint64_t last;    /* the number of the last written batch */
-    _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
-    char *path;
-};
 
 struct engine_batch {
     struct engine *engine;
@@ -180,7 +164,10 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_max_write_buffer_number(base, 4);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
     /* level 1 may grow as large as level 0 is when RocksDB compacts it: four files, each of one memtable */
-    rocksdb_options_set_max_bytes_for_level_base(base, 4 * MEMTABLE_BYTES);
+    rocksdb_options_set_max_bytes_for_level_base(base, ROCKS_LEVEL0_FILES * MEMTABLE_BYTES);
+    rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
+    /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
+    rocksdb_options_set_max_compaction_bytes(base, COMPACTION_BYTES);
     rocksdb_options_set_compression(base, rocksdb_lz4_compression);
     rocksdb_options_set_bottommost_compression(base, rocksdb_zstd_compression);
     /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
@@ -323,13 +310,6 @@ static void families_free(struct families *families)
 
 /* ---- Open and close ---- */
 
-/* Returns a numeric property of RocksDB; 0 if it cannot be read. */
-static uint64_t property(struct engine *engine, const char *name)
-{
-    uint64_t value = 0;
-    return rocksdb_property_int(engine->db, name, &value) == 0 ? value : 0;
-}
-
 /* Ends the process without waiting for its threads. */
 static void exit_without_closing(int status, void *unused)
 {
@@ -342,7 +322,7 @@ static void rocks_close(struct engine *engine)
 {
     if (engine == NULL)
         return;
-    if (engine->db != NULL && property(engine, background_errors) != 0) {
+    if (engine->db != NULL && rocks_property(engine, ROCKS_BACKGROUND_ERRORS) != 0) {
         /* A thread of RocksDB may hang. Closing the database and a normal exit would both wait for
          * it. So the database stays open, and the process will exit without waiting. */
         on_exit(exit_without_closing, NULL);
@@ -543,16 +523,6 @@ static err_t rocks_last(struct engine *engine, uint64_t *n, struct err *e)
     return ERR_OK;
 }
 
-/* Returns the sum of a property of RocksDB over all families. */
-static uint64_t property_sum(struct engine *engine, const char *name)
-{
-    uint64_t sum = 0, value;
-    for (size_t i = 0; i < engine->handle_count; i++)
-        if (rocksdb_property_int_cf(engine->db, engine->handles[i], name, &value) == 0)
-            sum += value;
-    return sum;
-}
-
 /* Writes a single row to the family `tick`, either to fill its write buffer or to test whether RocksDB accepts writes.
  * The row belongs to no numbered batch. If writes are stalled, the function writes nothing, but returns ERR_OK. */
 static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struct bytes value,
@@ -572,7 +542,7 @@ static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struc
  * RocksDB accepts writes after a compaction has run out of disk space. So a successful write means a full disk. */
 static err_t check_background(struct engine *engine, struct err *e)
 {
-    uint64_t errors = property(engine, background_errors);
+    uint64_t errors = rocks_property(engine, ROCKS_BACKGROUND_ERRORS);
     if (errors == 0)
         return ERR_OK;
     err_t rc = write_unnumbered_row(engine, bytes_from("fill", 4), (struct bytes){ 0 }, e);
@@ -633,7 +603,7 @@ static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill
                 "%llu): the disk is too slow or hangs",
                 (unsigned long long)want, (unsigned long long)(flush_limit_ns / 1000000000u),
                 (unsigned long long)durable,
-                (unsigned long long)property(engine, "rocksdb.num-running-flushes"));
+                (unsigned long long)rocks_property(engine, "rocksdb.num-running-flushes"));
         bool fill_again = filled_at == 0 || now - filled_at > 1000000000u;
         if (fill_again)
             filled_at = now;
@@ -651,11 +621,25 @@ static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill
  * the database. */
 static err_t check_room(struct engine *engine, struct err *e)
 {
-    uint64_t available, need = property_sum(engine, "rocksdb.cur-size-all-mem-tables");
+    uint64_t available, need = rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
     if (!env_disk_lacks(engine->env, engine->path, need + FILL_BYTES + 1, &available))
         return ERR_OK;
     return err_set(e, ERR_DISK_FULL, "no room to flush %llu bytes: %llu are free on the disk",
                    (unsigned long long)need, (unsigned long long)available);
+}
+
+err_t rocks_request_flush(struct engine *engine, struct err *e)
+{
+    uint8_t *fill = calloc(1, FILL_BYTES);
+    err_t rc = fill != NULL ? check_room(engine, e)
+                            : err_set(e, ERR_NOMEM, "no memory to ask for a flush");
+    if (rc == ERR_OK)
+        rc = write_unnumbered_row(engine, bytes_from("fill", 4), bytes_from(fill, FILL_BYTES), e);
+    free(fill);
+    /* the write after the one that fills the buffer starts the flush */
+    return rc == ERR_OK
+               ? write_unnumbered_row(engine, bytes_from("fill", 4), (struct bytes){ 0 }, e)
+               : rc;
 }
 
 static err_t rocks_flush(struct engine *engine, struct err *e)
@@ -834,42 +818,6 @@ static void rocks_iter_close(struct engine_iter *iter)
     free(iter);
 }
 
-/* ---- Statistics ---- */
-
-static uint64_t count_sst_files(struct engine *engine)
-{
-    uint64_t sum = 0;
-    for (int level = 0; level < LEVELS; level++) {
-        char name[64];
-        snprintf(name, sizeof name, "rocksdb.num-files-at-level%d", level);
-        for (size_t i = 0; i < engine->handle_count; i++) {
-            char *text = rocksdb_property_value_cf(engine->db, engine->handles[i], name);
-            if (text != NULL)
-                sum += strtoull(text, NULL, 10);
-            rocksdb_free(text);
-        }
-    }
-    return sum;
-}
-
-static void rocks_stats(struct engine *engine, struct engine_stats *ret)
-{
-    *ret = (struct engine_stats){
-        .memtable_bytes = property_sum(engine, "rocksdb.cur-size-all-mem-tables"),
-        .block_cache_bytes = property(engine, "rocksdb.block-cache-usage"),
-        .sst_files = count_sst_files(engine),
-        .running_compactions = property(engine, "rocksdb.num-running-compactions"),
-        .running_flushes = property(engine, "rocksdb.num-running-flushes"),
-        .background_errors = property(engine, background_errors),
-        .stalled = property(engine, "rocksdb.is-write-stopped") != 0 ||
-                   property(engine, "rocksdb.actual-delayed-write-rate") != 0,
-    };
-    /* The size of all files. RocksDB's estimate of live data would be too low: it leaves out overlapping files of level
-     * 0, and most files of a new store are such files. */
-    ret->approximate_bytes =
-        property_sum(engine, "rocksdb.live-sst-files-size") + ret->memtable_bytes;
-}
-
 const struct engine_ops engine_rocks = {
     .name = "rocks",
     .open = rocks_open,
@@ -895,4 +843,5 @@ const struct engine_ops engine_rocks = {
     .snapshot_free = rocks_snapshot_free,
     .scan_at = rocks_scan_at,
     .stats = rocks_stats,
+    .reclaim = rocks_reclaim,
 };

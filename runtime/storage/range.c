@@ -46,6 +46,7 @@ err_t range_init(struct range *ret, const struct storage_range *from, struct err
     add_part(&range, ENGINE_CAS, key_start, key_end);
     if (has_system_rows)
         add_part(&range, ENGINE_META, BYTES(""), tombstone_start);
+    range.tombstones = range.count;
     add_part(&range, ENGINE_META, tombstone_start,
              from->end_unbounded ? BYTES(LAYOUT_TOMBSTONES_END) : tombstone_end);
     if (has_system_rows) {

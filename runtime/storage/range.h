@@ -24,6 +24,7 @@ struct range {
      * With the prefix 't', the keys bound the tombstones. The two ids bound the deduplication records. */
     struct buf keys;
     unsigned count;
+    unsigned tombstones;                  /* index of their part */
     struct range_part parts[RANGE_PARTS]; /* the first two: `default` and `cas` */
 };
 

@@ -52,10 +52,21 @@ MUST_USE err_t storage_import(struct storage *store, const struct storage_range 
  * the store has failed. */
 MUST_USE err_t storage_reload(struct storage *store, struct err *e);
 
-/* The size of a range: its raw and versioned rows, without tombstones. */
+/* BULK lane, about once a second. Starts the engine's compactions that free the space of deleted rows. */
+void storage_reclaim(struct storage *store, bool disk_full);
+/* Any thread. Requests a full compaction (engine.h), which the next calls of storage_reclaim() carry out. */
+void storage_compact(struct storage *store);
+struct storage_compaction {
+    bool was_requested;   /* since the store was opened */
+    bool running;         /* a requested compaction has not ended */
+    uint64_t lacks_bytes; /* as in struct engine_reclaim */
+};
+struct storage_compaction storage_compaction(struct storage *store); /* any thread */
+
+/* The size of a range. */
 struct storage_size {
-    uint64_t bytes; /* of user keys and values */
-    uint64_t keys;  /* a key that exists both raw and versioned counts twice */
+    uint64_t bytes; /* of user keys and values, and of the keys and versions of tombstones */
+    uint64_t keys;  /* without tombstones; a key that exists both raw and versioned counts twice */
     /* The encoded key at which a split would make two halves of about equal size. It is strictly inside the range,
      * with rows on both sides. Empty: there is none. The caller frees it. */
     struct buf middle;

@@ -472,8 +472,8 @@ TEST(a_damaged_block_is_an_error_not_a_short_export)
         buf_free(&chunk);
         rows_left = rows;
         CHECK_EQ(storage_digest_range(fixture.store, &all.range, &digest, &e), ERR_CORRUPTION);
-        /* the scan fails earlier here, because measuring reads fewer rows: no tombstones, no
-         * system rows */
+        /* the scan fails earlier here, because measuring reads fewer rows: no system
+         * rows */
         rows_left = rows / 2;
         CHECK_EQ(storage_measure(fixture.store, &all.range, &size, &e), ERR_CORRUPTION);
         CHECK_EQ(size.keys, 99);
@@ -520,8 +520,13 @@ TEST(a_range_is_measured_to_the_byte)
     expect_size(&fixture, "1:c", NULL, 20, 1, "");
     cas(fixture.store, 1, "bb", 0, "1234567890123456789012345678901234567890", 1);
     expect_size(&fixture, "", NULL, 78, 5, "1:bb");
-    del(fixture.store, 1, "bb"); /* tombstones are not counted */
-    expect_size(&fixture, "", NULL, 36, 4, "1:c");
+    del(fixture.store, 1, "bb"); /* its tombstone has a key and a version, and is no key */
+    expect_size(&fixture, "", NULL, 46, 4, "1:bb");
+    cas(fixture.store, 1, "d", 0, "", 1);
+    cas(fixture.store, 1, "e", 0, "", 1);
+    del(fixture.store, 1, "d");
+    del(fixture.store, 1, "e");
+    expect_size(&fixture, "1:d", NULL, 18, 0, "1:e"); /* nothing but tombstones can be split */
     fixture_free(&fixture);
 }
 

@@ -84,6 +84,14 @@ struct storage {
     struct namespaces *namespaces;
     struct system *system;
 
+    struct {
+        struct engine_reclaim reclaim;
+        uint64_t begun; /* `requested` when the last full compaction began */
+        /* calls of storage_compact(), and how many of them were carried out */
+        _Atomic uint64_t requested, ended;
+        _Atomic uint64_t lacks_bytes;
+    } space; /* store_space.c */
+
     struct env_lock *failure_lock;
     _Atomic bool failed;
     struct err failure; /* once set, never changes */

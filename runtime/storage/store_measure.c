@@ -1,21 +1,19 @@
 /* Measures a range and finds its middle, where a split by size would cut.
  *
- *   default   a=..      c=....      e=.            reads both families together, in key order, so that both rows
- *   cas            b=.  c=..  d=...                of `c` are on the same side of the cut
- *                           ^ the key with the middle byte */
+ *   default      a=..      c=....      e=.         reads the three parts together, in key order, so that all rows
+ *   cas               b=.  c=..                    of `c` are on the same side of the cut
+ *   tombstones             c      d
+ *                          ^ the key with the middle byte */
 #include <stdlib.h>
 
 #include "range.h"
 #include "store_int.h"
 
-enum {
-    /* a side is one of the families `default` (0) and `cas` (1), which are the first two parts of a range */
-    SIDES = 2,
-    SAMPLES_MAX = 256,
-};
+enum side { RAW, VERSIONED, TOMBSTONES, SIDES };
+enum { SAMPLES_MAX = 256 };
 
-/* Reads the rows of both families together, in the order of their keys. `keys` and `values` have the next row of each
- * family, if `has` is true for it. */
+/* Reads the rows of all sides together, in the order of their keys. `keys` and `values` have the next row of each
+ * side, if `has` is true for it. */
 struct reader {
     const struct engine_ops *ops;
     struct engine_iter *iters[SIDES];
@@ -23,7 +21,7 @@ struct reader {
     struct bytes keys[SIDES], values[SIDES];
 };
 
-/* A key of the range, with the size and number of its rows in both families. */
+/* A key of the range, with the size and number of its rows on all sides. */
 struct key_size {
     struct bytes key;
     uint64_t bytes, rows;
@@ -33,6 +31,8 @@ static err_t read_next_row(struct reader *reader, unsigned side, struct err *e)
 {
     reader->has[side] =
         reader->ops->iter_next(reader->iters[side], &reader->keys[side], &reader->values[side]);
+    if (reader->has[side] && side == TOMBSTONES) /* without the byte LAYOUT_TOMBSTONE */
+        reader->keys[side] = bytes_from(reader->keys[side].data + 1, reader->keys[side].len - 1);
     return reader->has[side] ? ERR_OK : reader->ops->iter_error(reader->iters[side], e);
 }
 
@@ -42,7 +42,8 @@ static err_t reader_open(struct storage *store, const struct range *range, struc
     err_t rc = ERR_OK;
     *reader = (struct reader){ .ops = store->ops };
     for (unsigned side = 0; side < SIDES && rc == ERR_OK; side++) {
-        const struct range_part *part = &range->parts[side];
+        const struct range_part *part =
+            &range->parts[side == TOMBSTONES ? range->tombstones : side];
         rc = store->ops->scan(store->engine, part->family, part->start, part->end,
                               &reader->iters[side], e);
         if (rc == ERR_OK)
@@ -57,11 +58,11 @@ static void reader_close(struct reader *reader)
         reader->ops->iter_close(reader->iters[side]);
 }
 
-/* Returns the size of the user's key and value in the current row, without the bytes that layout.h adds. */
+/* Returns the size of the user's key and value in the current row, without the bytes that layout.h adds. The value of
+ * a tombstone is its version. */
 static uint64_t user_bytes(const struct reader *reader, unsigned side)
 {
-    /* a row of `cas` (side 1) also has a version */
-    size_t head = LAYOUT_KEY_HEAD + (side == 1 ? LAYOUT_VERSION : 0);
+    size_t head = LAYOUT_KEY_HEAD + (side == VERSIONED ? LAYOUT_VERSION : 0);
     size_t all = reader->keys[side].len + reader->values[side].len;
     return all > head ? all - head : 0;
 }
@@ -70,14 +71,15 @@ static uint64_t user_bytes(const struct reader *reader, unsigned side)
 static err_t read_next_key(struct reader *reader, struct buf *key, struct key_size *ret, bool *end,
                            struct err *e)
 {
-    *end = !reader->has[0] && !reader->has[1];
+    const struct bytes *lowest = NULL;
+    for (unsigned side = 0; side < SIDES; side++)
+        if (reader->has[side] && (lowest == NULL || bytes_compare(reader->keys[side], *lowest) < 0))
+            lowest = &reader->keys[side];
+    *end = lowest == NULL;
     if (*end)
         return ERR_OK;
-    /* the side whose next key is the lower one: 1 if side 0 has no more rows, or if side 1 has the smaller key */
-    unsigned lower_side =
-        !reader->has[0] || (reader->has[1] && bytes_compare(reader->keys[1], reader->keys[0]) < 0);
     buf_clear(key);
-    err_t rc = buf_append(key, reader->keys[lower_side]);
+    err_t rc = buf_append(key, *lowest);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for a key");
     *ret = (struct key_size){ .key = buf_bytes(key) };
@@ -85,7 +87,7 @@ static err_t read_next_key(struct reader *reader, struct buf *key, struct key_si
         if (!reader->has[side] || !bytes_equal(reader->keys[side], ret->key))
             continue;
         ret->bytes += user_bytes(reader, side);
-        ret->rows++;
+        ret->rows += side != TOMBSTONES;
         rc = read_next_row(reader, side, e);
     }
     return rc;

@@ -1,0 +1,56 @@
+/* Shared by engine_rocks.c and engine_rocks_space.c. Include <rocksdb/c.h> first. */
+#pragma once
+
+#include <stdatomic.h>
+
+#include "storage/engine.h"
+
+enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 4 /* RocksDB compacts level 0 at this many files */ };
+#define ROCKS_BACKGROUND_ERRORS "rocksdb.background-errors"
+
+/* The state of rocks_reclaim(). */
+struct rocks_space {
+    unsigned pause; /* calls until the files are examined again */
+    /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
+    unsigned hiding_for[ENGINE_FAMILIES];
+    bool eager[ENGINE_FAMILIES]; /* the family's level 0 is compacted at a single file */
+    /* A full compaction waits until `batch` is durable. Then it moves the files down level by level. */
+    struct {
+        uint64_t batch;
+        int level;
+        uint64_t
+            newest; /* files with greater numbers were written after the work on `level` began; 0: not begun */
+    } full;
+};
+
+struct engine {
+    struct env *env;
+    struct env_lock *lock; /* for waiting, in pause_for() */
+    rocksdb_t *db;
+    /* known families in the order of enum engine_family, then unknown ones */
+    rocksdb_column_family_handle_t **handles;
+    size_t handle_count;
+    /* `probing`: while writes are stalled, a write returns an error instead of waiting */
+    rocksdb_writeoptions_t *writing, *probing;
+    /* `cached`: without disk I/O; `persisted`: only what survives a crash */
+    rocksdb_readoptions_t *reading, *cached, *persisted;
+    _Atomic uint64_t last;    /* the number of the last written batch */
+    _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
+    char *path;
+    struct rocks_space space;
+};
+
+/* ---- engine_rocks.c ---- */
+
+/* Begins a flush of all families, and does not wait for it. Does nothing while writes are stalled. Any thread.
+ * ERR_DISK_FULL, ERR_NOMEM: nothing was done. */
+MUST_USE err_t rocks_request_flush(struct engine *engine, struct err *e);
+
+/* ---- engine_rocks_space.c ---- */
+
+/* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
+uint64_t rocks_property(struct engine *engine, const char *name);
+uint64_t rocks_property_sum(struct engine *engine, const char *name);
+/* As in struct engine_ops. */
+void rocks_stats(struct engine *engine, struct engine_stats *ret);
+void rocks_reclaim(struct engine *engine, struct engine_reclaim *r);

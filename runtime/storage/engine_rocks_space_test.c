@@ -1,0 +1,230 @@
+/* RocksDB frees the space of rows that went away. A "second" is a call of reclaim and the work that it has started. */
+#include "base/test.h"
+
+#include <rocksdb/c.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "base/prng.h"
+#include "engine_rocks.h"
+#include "uv/world.h"
+
+enum { MIB = 1 << 20, LARGE = 64 << 10, DELETE = -1 };
+
+static uint64_t free_bytes; /* what the statvfs() below reports, in place of the system's */
+
+int statvfs(const char *path, struct statvfs *ret)
+{
+    (void)path;
+    *ret = (struct statvfs){ .f_frsize = 1, .f_blocks = UINT64_C(1) << 40, .f_bavail = free_bytes };
+    return 0;
+}
+
+struct db {
+    struct world *world;
+    char *dir;
+    struct engine *engine;
+    struct engine_reclaim reclaim;
+    struct prng prng;
+};
+
+static void db_open(struct db *db)
+{
+    struct err e = { 0 };
+    struct engine_config config = { .path = db->dir, .create = true, .open_files_max = 100 };
+    db->reclaim = (struct engine_reclaim){ 0 };
+    CHECK_OK(engine_rocks.open(world_env(db->world), &config, &db->engine, &e), e);
+}
+
+static struct db db_new(void)
+{
+    struct db db = { .dir = test_dir() };
+    struct err e = { 0 };
+    free_bytes = UINT64_C(1) << 40;
+    prng_seed(&db.prng, 1);
+    CHECK_OK(world_open(NULL, &db.world, &e), e);
+    db_open(&db);
+    return db;
+}
+
+static void db_free(struct db *db)
+{
+    engine_rocks.close(db->engine);
+    world_close(db->world);
+    free(db->dir);
+}
+
+/* Writes random values of `len` bytes to every `step`-th key in [from, to), or deletes the keys. */
+static void write_keys(struct db *db, unsigned from, unsigned to, unsigned step, int len)
+{
+    static uint64_t value[LARGE / 8];
+    struct engine_batch *batch = engine_rocks.batch_new(db->engine);
+    struct err e = { 0 };
+    for (unsigned i = from; i < to; i += step) {
+        char key[16];
+        snprintf(key, sizeof key, "%09u", i);
+        for (int word = 0; word * 8 < len; word++)
+            value[word] = prng_u64(&db->prng);
+        if (len == DELETE)
+            engine_rocks.del(batch, ENGINE_DEFAULT, BYTES(key));
+        else
+            engine_rocks.put(batch, ENGINE_DEFAULT, BYTES(key), bytes_from(value, (size_t)len));
+    }
+    CHECK_OK(engine_rocks.write(db->engine, batch, db->engine->last + 1, &e), e);
+    engine_rocks.batch_free(batch);
+}
+
+static void wait_until_idle(struct db *db)
+{
+    static const char *const busy[] = { "rocksdb.num-immutable-mem-table",
+                                        "rocksdb.compaction-pending", "rocksdb.num-running-flushes",
+                                        "rocksdb.num-running-compactions" };
+    for (unsigned tries = 0, idle = 0; idle < 8; tries++) {
+        CHECK(tries < 400000);
+        idle = rocks_property_sum(db->engine, busy[tries % 4]) == 0 ? idle + 1 : 0;
+        usleep(250);
+    }
+}
+
+static void run_seconds(struct db *db, unsigned seconds)
+{
+    struct err e = { 0 };
+    uint64_t durable;
+    for (unsigned i = 0; i < seconds; i++) {
+        CHECK_OK(engine_rocks.durable(db->engine, &durable, &e), e);
+        engine_rocks.reclaim(db->engine, &db->reclaim);
+        wait_until_idle(db);
+    }
+}
+
+static void flush(struct db *db)
+{
+    struct err e = { 0 };
+    CHECK_OK(engine_rocks.flush(db->engine, &e), e);
+    wait_until_idle(db);
+}
+
+/* Writes 16 large values, 1 MiB, for each of `files` files. Four files leave level 0. */
+static void fill(struct db *db, unsigned files)
+{
+    for (unsigned i = 0; i < files; i++) {
+        write_keys(db, 16 * i, 16 * (i + 1), 1, LARGE);
+        flush(db);
+    }
+}
+
+static uint64_t file_bytes(struct db *db)
+{
+    return rocks_property(db->engine, "rocksdb.live-sst-files-size"); /* of the family `default` */
+}
+
+/* Returns over how many tombstones a scan steps to find the first row. */
+static uint64_t steps_to_first_row(struct db *db)
+{
+    rocksdb_perfcontext_t *counters = rocksdb_perfcontext_create();
+    rocksdb_iterator_t *rows = rocksdb_create_iterator(db->engine->db, db->engine->reading);
+    rocksdb_set_perf_level(rocksdb_enable_count);
+    rocksdb_perfcontext_reset(counters);
+    rocksdb_iter_seek_to_first(rows);
+    CHECK(rocksdb_iter_valid(rows));
+    uint64_t steps = rocksdb_perfcontext_metric(counters, rocksdb_internal_delete_skipped_count);
+    rocksdb_iter_destroy(rows);
+    rocksdb_perfcontext_destroy(counters);
+    return steps;
+}
+
+TEST(deleted_and_shrunk_rows_free_their_space_in_any_level)
+{
+    for (unsigned files = 2; files <= 4; files += 2)
+        for (int len = DELETE; len <= 0; len++) {
+            struct db db = db_new();
+            fill(&db, files);
+            write_keys(&db, 1, 16 * files, 1, len);
+            CHECK(file_bytes(&db) > files * MIB);
+            run_seconds(&db, 40);
+            CHECK(file_bytes(&db) > LARGE && file_bytes(&db) < 2 * LARGE); /* one row is left */
+            db_free(&db);
+        }
+}
+
+TEST(a_few_large_rows_among_many_small_ones_are_freed_after_a_restart)
+{
+    struct db db = db_new();
+    write_keys(&db, 1000, 50000, 1, 8);
+    flush(&db);
+    fill(&db, 3);
+    write_keys(&db, 0, 48, 1, DELETE);
+    write_keys(&db, 1000, 50000, 1000, 8);
+    flush(&db);
+    engine_rocks.close(db.engine);
+    db_open(&db);
+    run_seconds(&db, 3);
+    CHECK(file_bytes(&db) < MIB);
+    db_free(&db);
+}
+
+TEST(a_snapshot_delays_the_space_until_it_is_freed)
+{
+    struct db db = db_new();
+    fill(&db, 4);
+    struct engine_snapshot *snapshot = engine_rocks.snapshot(db.engine);
+    write_keys(&db, 0, 64, 1, DELETE);
+    run_seconds(&db, 40);
+    CHECK(file_bytes(&db) > 4 * MIB);
+    engine_rocks.snapshot_free(db.engine, snapshot);
+    run_seconds(&db, 3);
+    CHECK_EQ(file_bytes(&db), 0);
+    db_free(&db);
+}
+
+TEST(the_head_of_a_queue_is_found_in_a_bounded_number_of_steps)
+{
+    enum { PER_SECOND = 3000 };
+    struct db db = db_new();
+    write_keys(&db, 0, PER_SECOND, 1, 16);
+    for (unsigned head = 0; head < 30 * PER_SECOND; head += PER_SECOND) {
+        write_keys(&db, head + PER_SECOND, head + 2 * PER_SECOND, 1, 16);
+        write_keys(&db, head, head + PER_SECOND, 1, DELETE);
+        run_seconds(&db, 1);
+        CHECK(steps_to_first_row(&db) < 20000);
+    }
+    db_free(&db);
+}
+
+TEST(new_rows_and_little_garbage_wait_for_a_full_compaction)
+{
+    struct db db = db_new();
+    fill(&db, 4);
+    uint64_t batches = db.engine->last;
+    write_keys(&db, 100, 116, 1, LARGE);
+    write_keys(&db, 0, 2, 1, DELETE);
+    run_seconds(&db, 40);
+    CHECK_EQ(db.engine->durable, batches);
+    write_keys(&db, 16, 48, 1, LARGE);
+    db.reclaim.full = ENGINE_FULL_BEGIN;
+    for (unsigned i = 0; db.reclaim.full != ENGINE_FULL_NONE; i++) {
+        CHECK(i < 20);
+        run_seconds(&db, 1);
+    }
+    CHECK_EQ(file_bytes(&db) / LARGE, 64 + 16 - 2);
+    db_free(&db);
+}
+
+TEST(a_compaction_starts_only_if_the_disk_has_room_for_what_remains)
+{
+    struct db db = db_new();
+    fill(&db, 8);
+    write_keys(&db, 0, 128, 4, DELETE);
+    flush(&db);
+    free_bytes = 3 * MIB;
+    db.reclaim.disk_full = true;
+    run_seconds(&db, 5);
+    CHECK(file_bytes(&db) > 8 * MIB && db.reclaim.lacks_bytes > 2 * MIB);
+    for (unsigned first = 1; first < 4; first++)
+        write_keys(&db, first, 128, 4, DELETE);
+    run_seconds(&db, 8);
+    CHECK(file_bytes(&db) == 0 && db.reclaim.lacks_bytes == 0);
+    db_free(&db);
+}
+
+TEST_MAIN()

@@ -1,0 +1,42 @@
+/* Frees the disk space of deleted rows: by itself, and completely when an administrator asks for it. */
+#include "storage/rows.h"
+
+#include "store_int.h"
+
+void storage_reclaim(struct storage *store, bool disk_full)
+{
+    struct engine_reclaim *r = &store->space.reclaim;
+    uint64_t requested = atomic_load(&store->space.requested);
+    bool lacked_room = r->lacks_bytes > 0;
+    if (storage_health(store, NULL) != ERR_OK)
+        return;
+    /* a request during a full compaction gets the next one */
+    if (r->full == ENGINE_FULL_NONE && requested > store->space.begun) {
+        store->space.begun = requested;
+        r->full = ENGINE_FULL_BEGIN;
+    }
+    r->disk_full = disk_full;
+    store->ops->reclaim(store->engine, r);
+    if (r->lacks_bytes > 0 && !lacked_room)
+        logger_warn(store->log_to,
+                    "the space of deleted keys cannot be freed, because the disk has no room for a "
+                    "compaction: delete the ballast file, or free space in another way",
+                    logger_u64("missing_bytes", r->lacks_bytes));
+    atomic_store(&store->space.lacks_bytes, r->lacks_bytes);
+    if (r->full == ENGINE_FULL_NONE)
+        atomic_store(&store->space.ended, store->space.begun);
+}
+
+void storage_compact(struct storage *store)
+{
+    atomic_fetch_add(&store->space.requested, 1);
+}
+
+struct storage_compaction storage_compaction(struct storage *store)
+{
+    uint64_t requested = atomic_load(&store->space.requested);
+    bool running = atomic_load(&store->space.ended) < requested;
+    return (struct storage_compaction){ .was_requested = requested > 0,
+                                        .running = running,
+                                        .lacks_bytes = atomic_load(&store->space.lacks_bytes) };
+}
