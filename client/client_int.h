@@ -12,6 +12,7 @@
  *   regions.c        the cached regions                  find_region.c  asks a server for the region of a key
  *   exactly_once.c   exactly-once writes                 batch_split.c  batches over several regions
  *   tls.c revoked.c  encryption, revocation lists        queue.c        completion queues, instead of callbacks
+ *   one_cluster.c    endpoints of two clusters
  *   kv.c scan.c batch.c assertion.c admin.c              the functions of client.h, by subject
  *
  * No function of the library aborts the process or has global state: the process belongs to the embedding program. */
@@ -190,6 +191,9 @@ struct client_conn {
     bool seed;     /* from the options: never removed */
     /* the last attempt to connect has failed for a permanent reason: another cluster or protocol, a refused login */
     bool refused;
+    uint8_t cluster_id[16]; /* from its last hello response, if `has_cluster_id` */
+    bool has_cluster_id;
+    bool awaited; /* the handle compares clusters, and it has neither answered nor failed yet */
     enum client_state state;
     bool logs_in; /* in CLIENT_HELLO: the hello was answered, and a login was sent */
     int fd;
@@ -231,6 +235,8 @@ struct flotilla {
     /* The program may use ids of namespaces other than "default". Another cluster may give these ids to other
      * namespaces, so from now on the handle connects only to the cluster `cluster_id`. */
     bool uses_namespace_ids;
+    /* No request is sent before this time, because the clusters of the endpoints are being compared; 0: they are not. */
+    uint64_t compare_until;
     uint32_t timeout_ms, connect_ms, inflight_max;
     uint32_t stale_ms; /* reads may be this old; 0: reads are linearizable */
     uint64_t read_at;  /* reads see at least every write up to this stamp; 0: not set */
@@ -340,6 +346,13 @@ int client_op_run(struct flotilla *f, struct client_op *op, struct client_wait *
                   struct flotilla_error *error);
 /* Ends a blocking call: client_op_run() returns `code`, and sets the error if `code` is not OK. */
 void client_wait_end(struct client_wait *wait, int code, uint32_t backoff_ms, const char *message);
+
+/* ---- one_cluster.c ---- */
+
+/* Checks the cluster id in a hello response. False: the server must not be used, and its connection is closed. */
+bool client_one_cluster_check(struct client_conn *c, struct bytes id, uint64_t now);
+/* Ends the comparison of the endpoints' clusters if it need not wait any longer. */
+void client_one_cluster_tick(struct flotilla *f, uint64_t now);
 
 /* ---- servers.c ---- */
 
@@ -528,6 +541,9 @@ void client_conn_send(struct client_conn *c, uint64_t now);
 /* Closes the connection for the reason in c->last_error. Each request in `in_flight` is sent again or
  * fails. */
 void client_conn_drop(struct client_conn *c, uint64_t now);
+/* The same for a server that will not soon become usable: it belongs to another cluster, speaks another protocol, or
+ * refuses the client. c->last_error says why. */
+void client_conn_refuse(struct client_conn *c, uint64_t now);
 /* Removes an operation from `in_flight` if no byte of it was sent. False: it was sent, at least in part. */
 bool client_conn_unsend(struct client_conn *c, struct client_op *op);
 /* Sends a cancel frame for operation `id`. Without memory it sends nothing. */

@@ -99,6 +99,7 @@ static void drop(struct client_conn *c, uint64_t now, bool server_did_none)
     bool was_ready = c->state == CLIENT_READY,
          idle = was_ready && !server_did_none && list_empty(&c->in_flight);
     close_socket(c);
+    c->awaited = false;
     if (was_ready)
         c->failures = 0;
     /* The pause before the next attempt doubles with each failure in a row. */
@@ -122,9 +123,7 @@ void client_conn_drop(struct client_conn *c, uint64_t now)
     drop(c, now, /* server_did_none */ false);
 }
 
-/* Closes the connection to a server that will not soon become usable: it belongs to another cluster, speaks another
- * protocol, or refuses the client. */
-static void drop_unusable_server(struct client_conn *c, uint64_t now)
+void client_conn_refuse(struct client_conn *c, uint64_t now)
 {
     c->refused = true;
     client_conn_drop(c, now);
@@ -328,7 +327,7 @@ static void log_in(struct client_conn *c, uint64_t now)
             &c->last_error, FLOTILLA_FAILED_PRECONDITION,
             "%s does not encrypt, and a password is only sent over TLS: leave out the user",
             c->endpoint);
-        drop_unusable_server(c, now);
+        client_conn_refuse(c, now);
         return;
     }
     size_t size = pb_bytes_size(1, user.len) + pb_bytes_size(2, password.len);
@@ -369,7 +368,7 @@ static void handle_login(struct client_conn *c, const struct net_frame *frame, u
                                                     "login"
                                                   : "");
     if (flotilla_error_class((int)status.code) == FLOTILLA_CLASS_FINAL)
-        drop_unusable_server(c, now);
+        client_conn_refuse(c, now);
     else
         client_conn_drop(c, now);
 }
@@ -386,7 +385,7 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
         net_status_read(encoded_status, &status) != ERR_OK) {
         client_error(&c->last_error, FLOTILLA_FAILED_PRECONDITION,
                      "%s sent an invalid response to the hello request", c->endpoint);
-        drop_unusable_server(c, now);
+        client_conn_refuse(c, now);
         return;
     }
     if (status.code != ERR_OK) {
@@ -399,21 +398,19 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
                          ? "; if a new cluster has replaced the old one, open a new handle"
                          : "");
         if (flotilla_error_class((int)status.code) == FLOTILLA_CLASS_FINAL)
-            drop_unusable_server(c, now);
+            client_conn_refuse(c, now);
         else
             client_conn_drop(c, now);
         return;
     }
+    if (!client_one_cluster_check(c, cluster_id, now))
+        return;
     struct flotilla_server *server = &c->f->server;
     *server = (struct flotilla_server){ 0 };
     snprintf(server->identity, sizeof server->identity, "%.*s",
              (int)(identity.len > 63 ? 63 : identity.len), (const char *)identity.data);
     for (size_t i = 0; i < cluster_id.len && i < 16; i++)
         snprintf(server->cluster_id + 2 * i, 3, "%02x", cluster_id.data[i]);
-    if (!c->f->cluster_id_is_option && cluster_id.len == sizeof c->f->cluster_id) {
-        memcpy(c->f->cluster_id, cluster_id.data, cluster_id.len);
-        c->f->know_cluster_id = true;
-    }
     server->protocol = bounded_u32(client_message_u64(frame->body, 2), 0, UINT32_MAX);
     server->node_id = client_message_u64(frame->body, 4);
     server->frame_max =
@@ -468,7 +465,8 @@ static void finish_connect(struct client_conn *c, uint64_t now)
 
 bool client_conn_can_send(const struct client_conn *c)
 {
-    return c->state == CLIENT_READY && c->wire_count < c->inflight_max && !list_empty(&c->queue);
+    return c->state == CLIENT_READY && c->wire_count < c->inflight_max && !list_empty(&c->queue) &&
+           c->f->compare_until == 0;
 }
 
 /* Appends the trace id to a request, if the server accepts trace ids and the frame has room for it. */
@@ -617,7 +615,7 @@ static void refuse_unknown_protocol(struct client_conn *c, uint64_t now)
     client_error(&c->last_error, FLOTILLA_FAILED_PRECONDITION,
                  "%s does not speak Flotilla's protocol (it says \"%s\"); check the port",
                  c->endpoint, first_line);
-    drop_unusable_server(c, now);
+    client_conn_refuse(c, now);
 }
 
 /* Handles an error frame with id 0. Such an error concerns the whole connection: the server closes the
@@ -632,7 +630,7 @@ static void handle_error(struct client_conn *c, const struct net_frame *frame, u
                  (const char *)status.message.data);
     bool in_hello = c->state == CLIENT_HELLO;
     if (in_hello && (status.code == ERR_PERMISSION_DENIED || status.code == ERR_UPGRADE_REQUIRED))
-        drop_unusable_server(c, now);
+        client_conn_refuse(c, now);
     else
         /* UNAVAILABLE: the node is stopping, and has not executed the unanswered requests */
         drop(c, now, /* server_did_none */ status.code == ERR_UNAVAILABLE);
@@ -747,7 +745,7 @@ static void receive(struct client_conn *c, uint64_t now)
 
 bool client_conn_needed(const struct client_conn *c)
 {
-    return !list_empty(&c->queue) || (c->f->want_open && c == c->f->current);
+    return !list_empty(&c->queue) || (c->f->want_open && c == c->f->current) || c->awaited;
 }
 
 /* Returns the time of the next ping; UINT64_MAX: none. A server is pinged if it has unanswered requests and stays

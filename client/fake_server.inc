@@ -43,6 +43,7 @@ struct fake {
     /* True: fake_request() passes GetRegion requests to the script. False: it refuses them with UNIMPLEMENTED, and does
      * not count them in `requests`. */
     bool knows_regions;
+    bool in_other_cluster; /* the hello response has another cluster id than usual */
     uint32_t inflight_max; /* in the hello response; 0: 128 */
     uint64_t clock;        /* clock in the hello response; 0: none */
     uint64_t features;     /* in the hello response */
@@ -146,6 +147,7 @@ static void fake_answer_hello(struct fake *s, const struct net_frame *f)
     pb_put_bytes(
         &at, /* cluster_id */ 3,
         bytes_from("\xaa\xbb\xcc\xdd\xee\xff\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99", 16));
+    at[-1] ^= s->in_other_cluster;
     pb_put_u64(&at, /* node_id */ 4, 7);
     pb_put_bytes(&at, /* identity */ 5, BYTES("flotilla/fake"));
     pb_put_u64(&at, 6, s->features);

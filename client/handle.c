@@ -112,14 +112,14 @@ static void seed_prng(struct flotilla *f)
     prng_seed(&f->prng, random_seed(f));
 }
 
-/* Returns true if flotilla_open() need not wait any longer: a server is ready, or every endpoint
- * was tried once. */
+/* Returns true if flotilla_open() need not wait any longer: a server is ready and the clusters of the endpoints
+ * were compared, or every endpoint was tried once. */
 static bool open_finished(const struct flotilla *f)
 {
     bool all_failed = true;
     for (size_t i = 0; i < f->seed_count; i++) {
         if (f->conns[i]->state == CLIENT_READY)
-            return true;
+            return f->compare_until == 0;
         all_failed = all_failed && f->conns[i]->failures > 0;
     }
     return all_failed;
@@ -141,6 +141,8 @@ static int connect_once(struct flotilla *f, struct flotilla_error *error)
     for (size_t i = 0; i < f->seed_count; i++) {
         if (f->conns[i]->state == CLIENT_READY)
             return FLOTILLA_OK;
+        if (i > 0 && strcmp(f->conns[i]->last_error.message, f->conns[0]->last_error.message) == 0)
+            continue; /* a reason that concerns all endpoints is given once */
         int n = snprintf(messages + len, sizeof messages - len, "%s%s", i > 0 ? "; " : "",
                          f->conns[i]->last_error.message);
         /* if the message was cut off, the buffer is full */

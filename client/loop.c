@@ -67,6 +67,8 @@ int flotilla_timeout(const struct flotilla *f)
         uint64_t at = client_conn_due(f->conns[i]);
         due = at < due ? at : due;
     }
+    if (f->compare_until != 0 && f->compare_until < due)
+        due = f->compare_until;
     if (client_once_can_unblock(f))
         due = 0;
     if (due == UINT64_MAX && !f->epoll_failed)
@@ -153,6 +155,7 @@ void flotilla_process(struct flotilla *f)
         c->readable = false;
         client_conn_receive(c, readable, now);
     }
+    client_one_cluster_tick(f, now);
     client_op_tick(f, now);
     client_once_unblock(f);
     for (size_t i = 0; i < f->conn_count; i++)

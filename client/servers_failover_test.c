@@ -2,6 +2,7 @@
  * circles. */
 #include <stdlib.h>
 
+#include "client_int.h"
 #include "fake_server.inc"
 
 #define KEY   FLOTILLA_TEXT("key")
@@ -198,10 +199,10 @@ static unsigned connections(const struct cluster *cluster, size_t i)
     return atomic_load(&cluster->s[i].connections);
 }
 
-/* Waits until the client has noticed that the server has closed the connection. */
+/* Waits until the client has noticed that the first server has closed the connection. */
 static void wait_until_disconnected(struct flotilla *db)
 {
-    while (flotilla_fd(db) >= 0)
+    while (db->conns[0]->state != CLIENT_OFFLINE)
         flotilla_wait(db, 20);
 }
 

@@ -164,7 +164,8 @@ FLOTILLA_API void flotilla_free(void *memory);
 struct flotilla_options {
     size_t size; /* sizeof(struct flotilla_options); 0: only the fields up to `lazy` are read */
     /* "host:port", "[::1]:7700" or "unix:/path"; NULL: 127.0.0.1:7700. May be a list of at most 32
-     * nodes of one cluster, separated by commas. */
+     * nodes of one cluster, separated by commas. Unless `cluster_id` is set, the handle greets all of them before its
+     * first request, for 500 ms at most: if they are of two clusters, calls return FAILED_PRECONDITION. */
     const char *endpoint;
     const char *cluster_id; /* 32 hex digits: connect only to this cluster; NULL: to any */
     /* name of this client in the server's log; NULL: "libflotilla/VERSION" */
@@ -189,6 +190,9 @@ struct flotilla_options {
     /* For TLS: PEM file with revocation lists (CRL) of the authority in ca_file. A server is refused if its certificate
      * is on a list. The file is read again when it has changed. An expired list is still used. NULL: no lists. */
     const char *crl_file;
+    /* For TLS: the common names in the certificates of nodes, as in their option tls.node_names: separated by commas,
+     * with * for any characters. A server with another name is refused. NULL: every certificate for servers counts. */
+    const char *node_names;
 };
 #define FLOTILLA_ENDPOINT_DEFAULT "127.0.0.1:7700"
 
