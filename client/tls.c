@@ -17,6 +17,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "base/name_list.h"
+
 enum {
     RECORD = 16 * 1024,       /* bytes that are encrypted together */
     PENDING_MAX = 256 * 1024, /* most bytes that are encrypted, or received, at a time */
@@ -84,6 +86,8 @@ static SSL_CTX *read_files(const struct client_tls *t, struct flotilla_error *er
     t->SSL_CTX_ctrl(c, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_3_VERSION, NULL);
     t->SSL_CTX_ctrl(c, SSL_CTRL_MODE, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER, NULL);
     t->SSL_CTX_set_verify(c, SSL_VERIFY_PEER, NULL);
+    /* an intermediate authority in ca_file is trusted without its root */
+    t->X509_VERIFY_PARAM_set_flags(t->SSL_CTX_get0_param(c), X509_V_FLAG_PARTIAL_CHAIN);
     t->SSL_CTX_set_default_passwd_cb(c, no_passphrase);
     /* SSL_CTX_use_PrivateKey_file() accepts a key of another type than the certificate (RSA versus EC). Only
      * SSL_CTX_check_private_key() detects that mismatch. */
@@ -92,6 +96,12 @@ static SSL_CTX *read_files(const struct client_tls *t, struct flotilla_error *er
     else if (cert != NULL && (t->SSL_CTX_use_PrivateKey_file(c, key, SSL_FILETYPE_PEM) != 1 ||
                               t->SSL_CTX_check_private_key(c) != 1))
         client_tls_refuse_file(t, key, "has no private key that matches the certificate", error);
+    else if (cert != NULL &&
+             t->X509_check_purpose(t->SSL_CTX_get0_certificate(c), X509_PURPOSE_SSL_CLIENT, 0) != 1)
+        client_tls_refuse_file(
+            t, cert,
+            "is not for clients: it needs the extended key usage clientAuth, and the key usage digitalSignature",
+            error);
     else if (t->SSL_CTX_load_verify_file(c, ca) != 1)
         client_tls_refuse_file(t, ca, "has no certificate of an authority", error);
     else
@@ -158,6 +168,8 @@ int client_tls_open(struct flotilla *f, const struct flotilla_options *o,
     for (unsigned i = 0; i < TLS_FILES; i++)
         if (paths[i] != NULL && (t->files[i].path = strdup(paths[i])) == NULL)
             return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a handle");
+    if (o->node_names != NULL && (t->node_names = strdup(o->node_names)) == NULL)
+        return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a handle");
     if (!load_openssl(t))
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
                             "TLS needs OpenSSL 3 (package libssl3): %s", dlerror());
@@ -180,6 +192,7 @@ void client_tls_close(struct flotilla *f)
     client_lists_free(t, &t->revoked);
     for (unsigned i = 0; i < TLS_FILES; i++)
         free(t->files[i].path);
+    free(t->node_names);
     /* The library stays loaded: OpenSSL does not support being loaded twice. */
     free(t);
     f->tls = NULL;
@@ -234,6 +247,17 @@ static bool server_is_node(const struct client_conn *c)
     /* If the certificate has the extension "extended key usage", OpenSSL has already checked that the extension allows
      * servers. */
     return certificate != NULL && (t->X509_get_extension_flags(certificate) & EXFLAG_XKUSAGE) != 0;
+}
+
+/* Returns true if the option node_names allows the server's common name. Call this function after the handshake. */
+static bool server_has_node_name(const struct client_conn *c)
+{
+    const struct client_tls *t = c->f->tls;
+    char name[256]; /* a text that fills it may be cut off */
+    X509_NAME *subject = t->X509_get_subject_name(t->SSL_get0_peer_certificate(c->tls->ssl));
+    int len = t->X509_NAME_get_text_by_NID(subject, NID_commonName, name, sizeof name);
+    bool is_whole = len > 0 && len < (int)sizeof name - 1 && strlen(name) == (size_t)len;
+    return t->node_names == NULL || (is_whole && name_list_matches(t->node_names, name));
 }
 
 bool client_tls_is_in_handshake(const struct client_conn *c)
@@ -309,6 +333,14 @@ static ssize_t finish_handshake(struct client_conn *c)
         snprintf(s->why, sizeof s->why,
                  "the server's certificate is not accepted, because it is not that of a node: it "
                  "needs the extended key usage serverAuth");
+        errno = EPROTO;
+        return -1;
+    }
+    if (!server_has_node_name(c)) {
+        snprintf(
+            s->why, sizeof s->why,
+            "the server's certificate is not accepted, because its name is not one of the node names \"%s\"",
+            t->node_names);
         errno = EPROTO;
         return -1;
     }

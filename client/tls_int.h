@@ -22,6 +22,8 @@
     X(SSL_CTX_check_private_key)                                                                   \
     X(SSL_CTX_use_PrivateKey_file)                                                                 \
     X(SSL_CTX_load_verify_file)                                                                    \
+    X(SSL_CTX_get0_certificate)                                                                    \
+    X(SSL_CTX_get0_param)                                                                          \
     X(SSL_new)                                                                                     \
     X(SSL_free)                                                                                    \
     X(SSL_set_bio)                                                                                 \
@@ -43,6 +45,9 @@
     X(X509_get_extension_flags)                                                                    \
     X(X509_get_issuer_name)                                                                        \
     X(X509_get_subject_name)                                                                       \
+    X(X509_check_purpose)                                                                          \
+    X(X509_VERIFY_PARAM_set_flags)                                                                 \
+    X(X509_NAME_get_text_by_NID)                                                                   \
     X(X509_NAME_cmp)                                                                               \
     X(X509_CRL_free)                                                                               \
     X(X509_CRL_get0_by_cert)                                                                       \
@@ -77,6 +82,7 @@ struct client_tls {
 #undef MEMBER
     SSL_CTX *context;
     struct client_lists revoked;
+    char *node_names; /* the option; NULL: not set */
     struct {
         char *path;       /* NULL: there is none */
         struct stat stat; /* the file's status just before its content was read */

@@ -20,6 +20,7 @@ add_layer(base
     list.h
     logger.h
     map.h
+    name_list.h
     nearest.h
     password.h
     pb.h
@@ -74,6 +75,7 @@ add_layer(base
     logger_test.c
     map_hash_test.c
     map_test.c
+    name_list_test.c
     nearest_test.c
     password_test.c
     pb_test.c
