@@ -1,4 +1,6 @@
 /* flotilla assert get, query, chain: fetches assertions, checks their signatures, and shows them. */
+#include <assert.h>
+#include <search.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -12,6 +14,9 @@
 #include "text.h"
 
 enum { CHAIN_MAX = 10000, IDS_AT_ONCE = 256 };
+/* The search for replacements reads so many of the newest assertions of a query, or as many as the query shows. */
+enum { HISTORY_MAX = 10000 };
+enum { AUTHOR_SHOWN = 4 }; /* a table shows the first bytes of an author's key */
 /* The node waits for an unreachable shard until the request times out. So once a shard has failed to answer, the
  * remaining pages of the query use this short timeout, unless --timeout is given. */
 enum { INCOMPLETE_PAGE_MS = 1000 };
@@ -20,10 +25,9 @@ enum { INCOMPLETE_PAGE_MS = 1000 };
 struct listing {
     struct cli *cli;
     struct show_rows rows;
-    struct assertion_id *superseded; /* ids that the shown assertions supersede */
-    size_t superseded_count, superseded_cap;
-    uint64_t shown; /* number of rows */
-    uint64_t bad;   /* number of assertions that are forged, or were not requested */
+    void *replacements; /* of struct replacement, a tree of tsearch() */
+    uint64_t shown;     /* number of rows */
+    uint64_t bad;       /* number of assertions that are forged, or were not requested */
 };
 
 static bool is_among(const struct assertion_id *ids, size_t count, const struct assertion_id *id)
@@ -60,6 +64,63 @@ static bool is_about(const struct assertion *a, const char *subject, const char 
            (predicate == NULL || bytes_equal(a->predicate, BYTES(predicate)));
 }
 
+/* ---- Replacements ---- */
+
+/* An assertion of `author` supersedes `id`. It may have arrived before `id`, so stamps do not order the two. */
+struct replacement {
+    struct assertion_id id;
+    uint8_t author[SIGN_PUBLIC_SIZE];
+};
+
+static int compare_ids(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct assertion_id));
+}
+
+static int compare_replacements(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct replacement));
+}
+
+/* Records what `a` supersedes. Its signature must have been checked. */
+static void add_replacements(void **tree, const struct assertion *a)
+{
+    for (size_t at = 0; at < a->supersedes.len; at += ASSERTION_ID_SIZE) {
+        struct replacement *r = malloc(sizeof *r);
+        if (r == NULL)
+            abort();
+        memcpy(r->id.bytes, a->supersedes.data + at, sizeof r->id.bytes);
+        memcpy(r->author, a->author, sizeof r->author);
+        struct replacement **stored = tsearch(r, tree, compare_replacements);
+        if (stored == NULL)
+            abort();
+        if (*stored != r)
+            free(r);
+    }
+}
+
+/* Returns a replacement of `a`, preferably one by its own author. NULL: none is known. */
+static const struct replacement *find_replacement(void *const *tree, const struct assertion *a)
+{
+    struct replacement own = { .id = assertion_id_of(a->content) };
+    memcpy(own.author, a->author, sizeof own.author);
+    struct replacement **found = tfind(&own, tree, compare_replacements);
+    if (found == NULL)
+        found = tfind(&own, tree, compare_ids);
+    return found != NULL ? *found : NULL;
+}
+
+/* ---- Rows ---- */
+
+/* Sets a cell of a table to `before` and the beginning of an author's key. */
+static void put_author(struct value *cell, const char *before, const uint8_t author[AUTHOR_SHOWN])
+{
+    char text[40];
+    snprintf(text, sizeof text, "%s%02x%02x%02x%02x", before, author[0], author[1], author[2],
+             author[3]);
+    value_put_text(cell, text);
+}
+
 /* Copies the `members` of an assertion to a row of the raw format. Each row has the same columns. A member
  * that the assertion lacks leaves its column empty. */
 static void put_raw_columns(const struct value *members, struct value *row)
@@ -77,8 +138,7 @@ static void put_raw_columns(const struct value *members, struct value *row)
     }
 }
 
-/* Shows an assertion. A table marks it as superseded if an assertion in a row above supersedes it. With
- * --oldest-first the superseding assertion would be below, so the table has no column `superseded`. */
+/* Shows an assertion. A table marks it if it has a replacement, and names the author of that if it is another one. */
 static void add_row(struct listing *out, const struct flotilla_assertion_found *item,
                     const struct assertion *a)
 {
@@ -98,9 +158,14 @@ static void add_row(struct listing *out, const struct flotilla_assertion_found *
         value_put_bytes(value_set(row, "predicate"), a->predicate);
         value_put_bytes(value_set(row, "object"), a->object);
         value_put_text(value_set(row, "since"), since);
-        if (cli_given(out->cli, "oldest-first") == NULL)
-            value_put_text(value_set(row, "superseded"),
-                           is_among(out->superseded, out->superseded_count, &id) ? "yes" : "");
+        put_author(value_set(row, "author"), "", a->author);
+        const struct replacement *by = find_replacement(&out->replacements, a);
+        if (by != NULL && memcmp(by->author, a->author, sizeof by->author) != 0)
+            put_author(value_set(row, "superseded"), "yes, by ", by->author);
+        else
+            value_put_text(value_set(row, "superseded"), by != NULL ? "yes" : "");
+        /* `a` may have arrived after the search for replacements */
+        add_replacements(&out->replacements, a);
         if (cli_given(out->cli, "ids") != NULL)
             value_put_text(value_set(row, "id"), id_text);
     } else {
@@ -114,9 +179,6 @@ static void add_row(struct listing *out, const struct flotilla_assertion_found *
             put_raw_columns(&members, row);
         value_put_nil(&members);
     }
-    for (size_t at = 0; at < a->supersedes.len; at += ASSERTION_ID_SIZE)
-        append_id(&out->superseded, &out->superseded_count, &out->superseded_cap,
-                  a->supersedes.data + at);
     out->shown++;
 }
 
@@ -126,7 +188,7 @@ static void add_row(struct listing *out, const struct flotilla_assertion_found *
 static int end_listing(struct listing *out, uint32_t shards, uint32_t missing, int code)
 {
     show_rows_end(&out->rows);
-    free(out->superseded);
+    tdestroy(out->replacements, free);
     if (code == CLI_OK && out->bad > 0)
         code = cli_fail(
             out->cli, CLI_FAILED,
@@ -146,6 +208,83 @@ static int check_not_empty(struct cli *cli, const char *subject, const char *pre
     if (predicate != NULL && predicate[0] == '\0')
         return cli_usage(cli, "%s", assertion_fault_text(ASSERTION_PREDICATE_EMPTY));
     return CLI_OK;
+}
+
+/* ---- Searches ---- */
+
+/* Reads the results of a query one by one, over all its pages. */
+struct search {
+    struct cli *cli;
+    struct flotilla_assertion_filter filter;
+    uint64_t wanted; /* the search ends after so many results; 0: no limit */
+    uint64_t count;  /* results so far */
+    struct flotilla_assertion_page page;
+    size_t at; /* the next result in `page` */
+    bool has_page;
+    bool is_cut; /* there are more results than `wanted` */
+    /* `missing`: the most shards that did not answer for one page, of `shards` in all */
+    uint32_t missing, shards;
+    int code; /* the exit code; an error was printed */
+};
+
+static void fetch_page(struct search *s)
+{
+    struct flotilla_assertion_page page = { 0 };
+    struct flotilla_error error;
+    uint64_t left = s->wanted - s->count;
+    /* requests one result too many, to know whether there are more */
+    s->filter.limit = s->wanted != 0 && left < 1000 ? (uint32_t)left + 1 : 1000;
+    s->filter.after = s->page.next;
+    if (flotilla_assertion_query(s->cli->db, s->cli->ns, &s->filter, &page, &error) != FLOTILLA_OK)
+        s->code = cli_error(s->cli, &error);
+    flotilla_assertion_page_free(&s->page);
+    s->page = page;
+    s->at = 0;
+    s->has_page = true;
+    s->shards = page.shards;
+    s->missing = page.missing_count > s->missing ? (uint32_t)page.missing_count : s->missing;
+    if (s->missing > 0 && s->cli->timeout_ms == 0)
+        flotilla_set_timeout(s->cli->db, INCOMPLETE_PAGE_MS);
+}
+
+/* Returns the next result, valid until the next call. NULL: the search has ended or failed. */
+static const struct flotilla_assertion_found *search_next(struct search *s)
+{
+    while (s->code == CLI_OK && s->at == s->page.count && (!s->has_page || s->page.more))
+        fetch_page(s);
+    if (s->code != CLI_OK || s->at == s->page.count)
+        return NULL;
+    s->is_cut = s->wanted != 0 && s->count == s->wanted;
+    if (s->is_cut)
+        return NULL;
+    s->count++;
+    return &s->page.items[s->at++];
+}
+
+/* Adds to `tree` what the newest results of `filter` supersede; at least `least` results are read, 0: all. Returns the
+ * ended search, whose page is freed. */
+static struct search find_replacements(struct cli *cli, struct flotilla_assertion_filter filter,
+                                       uint64_t least, void **tree)
+{
+    struct search s = { .cli = cli, .filter = filter };
+    s.wanted = least == 0 || least > HISTORY_MAX ? least : HISTORY_MAX;
+    if (filter
+            .oldest_first) { /* then `from` is a lower bound, and a replacement may have arrived before it */
+        s.filter.oldest_first = false;
+        s.filter.from = 0;
+    }
+    struct assertion a;
+    for (const struct flotilla_assertion_found *item; (item = search_next(&s)) != NULL;)
+        if (assertion_decode(bytes_from(item->record.data, item->record.len), &a) ==
+                ASSERTION_NONE &&
+            a.supersedes.len > 0 && assertion_verify(&a) == ASSERTION_NONE)
+            add_replacements(tree, &a);
+    if (s.is_cut)
+        fprintf(cli->err,
+                "flotilla assert: only the newest %llu assertions were searched for replacements\n",
+                (unsigned long long)s.wanted);
+    flotilla_assertion_page_free(&s.page);
+    return s;
 }
 
 /* ---- query ---- */
@@ -176,40 +315,26 @@ static int run_query(struct cli *cli, int argc, char **argv)
     if ((code = cli_assertion_namespace(cli)) != CLI_OK)
         return code;
     struct listing out = { .cli = cli };
-    struct flotilla_assertion_page page = { 0 }, previous = { 0 };
-    struct flotilla_error error;
-    uint32_t missing = 0;    /* number of shards that did not answer; maximum over the pages */
-    bool over_limit = false; /* there are more assertions than `limit` */
+    struct search history = { 0 };
+    if (cli->format == CLI_TABLE) /* only a table marks superseded assertions */
+        history = find_replacements(cli, q, limit, &out.replacements);
+    struct search s = {
+        .cli = cli, .filter = q, .wanted = limit, .missing = history.missing, .code = history.code
+    };
+    struct assertion a;
     show_rows_begin(&out.rows, cli, CLI_TEXT, /* cut */ 80);
-    do {
-        /* requests one assertion above the limit, to know whether there are more than `limit` */
-        q.limit = limit != 0 && limit - out.shown < 1000 ? (uint32_t)(limit - out.shown + 1) : 1000;
-        if (flotilla_assertion_query(cli->db, cli->ns, &q, &page, &error) != FLOTILLA_OK)
-            code = cli_error(cli, &error);
-        for (size_t i = 0; i < page.count; i++) {
-            struct assertion a;
-            over_limit = limit != 0 && out.shown == limit;
-            if (over_limit)
-                break;
-            if (decode_verified(&page.items[i], &a) && is_about(&a, subject, predicate))
-                add_row(&out, &page.items[i], &a);
-            else
-                out.bad++;
-        }
-        missing = page.missing_count > missing ? (uint32_t)page.missing_count : missing;
-        if (missing > 0 && cli->timeout_ms == 0)
-            flotilla_set_timeout(cli->db, INCOMPLETE_PAGE_MS);
-        flotilla_assertion_page_free(&previous);
-        previous = page; /* kept during the next query, because q.after points into it */
-        q.after = page.next;
-    } while (code == CLI_OK && previous.more && !over_limit);
-    code = end_listing(&out, previous.shards, missing, code);
-    if (over_limit)
+    for (const struct flotilla_assertion_found *item; (item = search_next(&s)) != NULL;)
+        if (decode_verified(item, &a) && is_about(&a, subject, predicate))
+            add_row(&out, item, &a);
+        else
+            out.bad++;
+    code = end_listing(&out, s.shards, s.missing, s.code);
+    if (s.is_cut)
         fprintf(cli->err,
                 "flotilla assert query: there are more; --limit N shows N of them, 0 all\n");
     else if (code == CLI_OK && out.shown == 0 && cli->format == CLI_TABLE)
         fprintf(cli->err, "flotilla assert query: there are no such assertions\n");
-    flotilla_assertion_page_free(&previous);
+    flotilla_assertion_page_free(&s.page);
     return code;
 }
 
@@ -234,10 +359,50 @@ struct fetched {
     bool truncated; /* the chain has more than CHAIN_MAX ids; the others are left out */
 };
 
-static int compare_newest_first(const void *a, const void *b)
+/* An assertion in sort_chain(). */
+struct link {
+    struct assertion_id id; /* first, for compare_ids() */
+    struct flotilla_assertion_found item;
+    struct bytes supersedes;
+    size_t above; /* how many assertions that supersede it are not placed yet */
+};
+
+/* Adds `change` to `above` of the links that `from` supersedes. `links` is sorted by id. */
+static void count_above(struct link *links, size_t count, const struct link *from, int change)
 {
-    const struct flotilla_assertion_found *x = a, *y = b;
-    return x->stamp == y->stamp ? 0 : x->stamp < y->stamp ? 1 : -1;
+    for (size_t at = 0; at < from->supersedes.len; at += ASSERTION_ID_SIZE) {
+        struct link *l = bsearch(from->supersedes.data + at, links, count, sizeof *l, compare_ids);
+        if (l != NULL)
+            l->above += (size_t)change;
+    }
+}
+
+/* Sorts valid assertions: each comes before those that it supersedes, and otherwise the newest comes first. There are
+ * no cycles, because an id is a hash of the ids that it supersedes. */
+static void sort_chain(struct flotilla_assertion_found *items, size_t count)
+{
+    struct link *links = calloc(count + 1, sizeof *links);
+    struct assertion a;
+    if (links == NULL)
+        abort();
+    for (size_t i = 0; i < count; i++) {
+        (void)!assertion_decode(bytes_from(items[i].record.data, items[i].record.len), &a);
+        links[i] = (struct link){ assertion_id_of(a.content), items[i], a.supersedes, 0 };
+    }
+    qsort(links, count, sizeof *links, compare_ids);
+    for (size_t i = 0; i < count; i++)
+        count_above(links, count, &links[i], 1);
+    for (size_t placed = 0; placed < count; placed++) {
+        struct link *next = NULL;
+        for (struct link *l = links; l < links + count; l++)
+            if (l->above == 0 && (next == NULL || l->item.stamp > next->item.stamp))
+                next = l;
+        assert(next != NULL);
+        items[placed] = next->item;
+        next->above = SIZE_MAX;
+        count_above(links, count, next, -1);
+    }
+    free(links);
 }
 
 /* Appends a page to c->pages, which now owns it. The page must stay allocated, because c->items will point into it. */
@@ -308,6 +473,7 @@ static void add_pages(struct listing *out, struct fetched *c, size_t from_page,
                 continue;
             }
             c->items[c->item_count++] = c->pages[p].items[i];
+            add_replacements(&out->replacements, &a);
             for (size_t at = 0; with_chains && at < a.supersedes.len; at += ASSERTION_ID_SIZE) {
                 struct assertion_id id;
                 memcpy(id.bytes, a.supersedes.data + at, sizeof id.bytes);
@@ -337,53 +503,37 @@ static int add_id_arguments(struct cli *cli, struct fetched *c, int argc, char *
     return CLI_OK;
 }
 
-/* Fetches the newest assertion with this subject and predicate into `page`, which is empty if there is none. Pages
- * without a match are skipped: the subject may have many newer assertions with other predicates. */
-static int find_newest(struct cli *cli, const char *subject, const char *predicate,
-                       struct flotilla_assertion_page *page)
+/* Adds the id of the current assertion with this subject and predicate to c->ids: the newest one that none of the others
+ * supersedes. */
+static int add_current(struct cli *cli, struct fetched *c, const char *subject,
+                       const char *predicate)
 {
     struct flotilla_assertion_filter q = { .subject = FLOTILLA_TEXT(subject),
-                                           .predicate = FLOTILLA_TEXT(predicate),
-                                           .limit = 1 };
-    struct flotilla_assertion_page previous = { 0 };
-    struct flotilla_error error;
-    int code = CLI_OK;
-    do {
-        if (flotilla_assertion_query(cli->db, cli->ns, &q, page, &error) != FLOTILLA_OK)
-            code = cli_error(cli, &error);
-        else if (page->missing_count > 0) /* these shards may have a newer assertion */
-            code = cli_fail(cli, CLI_UNREACHABLE, "incomplete: %zu of %u shards did not answer",
-                            page->missing_count, page->shards);
-        flotilla_assertion_page_free(&previous);
-        if (code != CLI_OK || page->count > 0 || !page->more)
-            return code;
-        previous = *page; /* kept during the next query, because q.after points into it */
-        q.after = previous.next;
-    } while (true);
-}
-
-/* Adds the id of the newest assertion with this subject and predicate to c->ids. */
-static int add_newest(struct cli *cli, struct fetched *c, const char *subject,
-                      const char *predicate)
-{
-    struct flotilla_assertion_page page = { 0 };
+                                           .predicate = FLOTILLA_TEXT(predicate) };
+    void *replacements = NULL;
     struct assertion a;
     int code = check_not_empty(cli, subject, predicate);
-    if (code == CLI_OK)
-        code = cli_assertion_namespace(cli);
-    if (code == CLI_OK)
-        code = find_newest(cli, subject, predicate, &page);
-    if (code == CLI_OK && page.count == 0)
-        code = cli_fail(cli, CLI_NO, "no assertion found with predicate %s and subject %s",
-                        predicate, subject);
-    else if (code == CLI_OK &&
-             !(decode_verified(&page.items[0], &a) && is_about(&a, subject, predicate)))
-        code = cli_fail(cli, CLI_FAILED,
-                        "the returned assertion failed verification or does not match the request");
-    else if (code == CLI_OK)
-        append_id(&c->ids, &c->count, &c->cap, assertion_id_of(a.content).bytes);
-    flotilla_assertion_page_free(&page);
-    return code;
+    if (code != CLI_OK || (code = cli_assertion_namespace(cli)) != CLI_OK)
+        return code;
+    struct search history = find_replacements(cli, q, HISTORY_MAX, &replacements);
+    struct search s = { .cli = cli, .filter = q, .missing = history.missing, .code = history.code };
+    for (const struct flotilla_assertion_found *item;
+         c->count == 0 && (item = search_next(&s)) != NULL;)
+        if (!decode_verified(item, &a) || !is_about(&a, subject, predicate))
+            s.code = cli_fail(
+                cli, CLI_FAILED,
+                "the returned assertion failed verification or does not match the request");
+        else if (find_replacement(&replacements, &a) == NULL)
+            append_id(&c->ids, &c->count, &c->cap, assertion_id_of(a.content).bytes);
+    if (s.code == CLI_OK && s.missing > 0) /* these shards may have a newer assertion */
+        s.code = cli_fail(cli, CLI_UNREACHABLE, "incomplete: %u of %u shards did not answer",
+                          s.missing, s.shards);
+    if (s.code == CLI_OK && c->count == 0)
+        s.code = cli_fail(cli, CLI_NO, "no assertion found with predicate %s and subject %s",
+                          predicate, subject);
+    flotilla_assertion_page_free(&s.page);
+    tdestroy(replacements, free);
+    return s.code;
 }
 
 /* Returns how many ids to put into one request. The node looks up each id in every shard. With very many shards, fewer
@@ -430,8 +580,7 @@ static int show_ids(struct cli *cli, struct fetched c, bool with_chains)
         for (size_t i = 0; i < awaited.count; i++)
             append_id(&c.unknown, &c.unknown_count, &c.unknown_cap, awaited.ids[i].bytes);
     }
-    if (c.item_count > 1)
-        qsort(c.items, c.item_count, sizeof *c.items, compare_newest_first);
+    sort_chain(c.items, c.item_count);
     show_rows_begin(&out.rows, cli, CLI_TEXT, /* cut */ 80);
     for (size_t i = 0; code == CLI_OK && i < c.item_count; i++)
         if (assertion_decode(bytes_from(c.items[i].record.data, c.items[i].record.len), &a) ==
@@ -470,7 +619,7 @@ static int run_chain(struct cli *cli, int argc, char **argv)
     struct fetched c = { 0 };
     /* the arguments are either SUBJECT PREDICATE or one ID */
     int code =
-        argc == 2 ? add_newest(cli, &c, argv[0], argv[1]) : add_id_arguments(cli, &c, argc, argv);
+        argc == 2 ? add_current(cli, &c, argv[0], argv[1]) : add_id_arguments(cli, &c, argc, argv);
     if (code == CLI_OK)
         return show_ids(cli, c, /* with_chains */ true);
     free(c.ids);
@@ -479,7 +628,7 @@ static int run_chain(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option query_options[] = {
     { "predicate", 0, "TEXT", "only this predicate; without SUBJECT, all shards are searched" },
-    { "oldest-first", 0, NULL, "list oldest first, without the superseded column" },
+    { "oldest-first", 0, NULL, "list oldest first" },
     { "limit", 0, "N", "the most assertions to return; 0: all (default: 100)" },
     { "at", 0, "TIME|STAMP", "omit assertions after this time (with --oldest-first: before it)" },
     { "ids", 0, NULL, "show the ids too; the other formats always have them" },
@@ -496,13 +645,14 @@ const struct cli_command cli_assertion_read_commands[] = {
       .summary = "list assertions about a subject, newest first",
       .detail =
           "Every signature is checked before anything is shown. \"since\" is the time from which the statement is valid;\n"
-          "if it names none, the time of its submission is shown in parentheses. \"superseded\" marks what a later\n"
-          "assertion above replaces. If a shard does not answer in time, it says so and exits with 4.\n",
+          "if it names none, the time of its submission is shown in parentheses. \"superseded\" marks what another\n"
+          "result replaces, whichever arrived first, and names its author if that is somebody else.\n"
+          "If a shard does not answer in time, it says so and exits with 4.\n",
       .examples = "flotilla assert query sensor:7\n"
                   "flotilla assert query --predicate temperature --limit 10\n"
                   "flotilla assert query sensor:7 -o json | flotilla assert verify -\n",
       .options = query_options,
-      .columns = "subject predicate object since superseded id",
+      .columns = "subject predicate object since author superseded id",
       .least = 0,
       .most = 1,
       .formats = true,
@@ -516,7 +666,7 @@ const struct cli_command cli_assertion_read_commands[] = {
       .examples =
           "flotilla assert get 01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de\n",
       .options = id_options,
-      .columns = "subject predicate object since superseded id",
+      .columns = "subject predicate object since author superseded id",
       .least = 1,
       .most = -1,
       .formats = true,
@@ -527,13 +677,14 @@ const struct cli_command cli_assertion_read_commands[] = {
       .arguments = "ID | SUBJECT PREDICATE",
       .summary = "an assertion and all that it supersedes",
       .detail =
-          "Newest first. It begins with the assertion ID, or with the newest one of SUBJECT and PREDICATE. Exits with\n"
-          "1, says \"incomplete\" and lists the ids, if some that are superseded are not known here.\n",
+          "Each assertion comes before those that it supersedes. The chain begins with the assertion ID, or with the\n"
+          "newest one of SUBJECT and PREDICATE that none of the others supersedes. Exits with 1, says \"incomplete\"\n"
+          "and lists the ids, if some that are superseded are not known here.\n",
       .examples =
           "flotilla assert chain sensor:7 temperature\n"
           "flotilla assert chain 01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de\n",
       .options = id_options,
-      .columns = "subject predicate object since superseded id",
+      .columns = "subject predicate object since author superseded id",
       .least = 1,
       .most = 2,
       .formats = true,

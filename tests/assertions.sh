@@ -129,14 +129,15 @@ http 405 -X DELETE "$url/$id"
 says 'assertions never change'
 
 case_of 'in a table'
+me=$("$f" assert get "$id" -o raw | cut -f5 | cut -c1-8)
 run 0 "$f" assert new --key "$tmp/me.key" urn:sensor/7 temperature 23 --valid-from -86400000 --supersedes "$id"
 run 0 "$f" assert query urn:sensor/7
-[ "$(sed -n 2p "$tmp/out")" = 'urn:sensor/7  temperature  23      1969-12-31T00:00:00Z  ' ] || failed "the first row is another one: $out"
-says '21.5    2026-01-02T03:04:05Z  yes'
+[ "$(sed -n 2p "$tmp/out")" = "urn:sensor/7  temperature  23      1969-12-31T00:00:00Z  $me  " ] || failed "the first row is another one: $out"
+says "21.5    2026-01-02T03:04:05Z  $me  yes"
 run 0 "$f" assert query urn:sensor/7 -o raw
 [ "$(cut -f2,4,9 "$tmp/out")" = $'urn:sensor/7\t23\t-86400000\nurn:sensor/7\t21.5\t1767323045000' ] || failed "other columns: $out"
 run 0 "$f" assert query urn:sensor/7 --oldest-first
-grep -q superseded "$tmp/out" && failed "what is superseded is not known yet: $out"
+[[ $(sed -n 2p "$tmp/out") = *21.5*yes ]] || failed "the oldest one is not marked: $out"
 run 0 "$f" assert query urn:sensor/7 --limit 1
 [ "$(wc -l <"$tmp/out")" = 2 ] || failed "one row: $out"
 errs 'there are more'
@@ -222,8 +223,21 @@ errs 'incomplete: 2 of 4 assertions are not known here'
 statement new house:1 ann >/dev/null
 statement new house:0 zoe >/dev/null
 run 0 "$f" assert chain house:3 owner -o raw
-[ "$(cut -f4 <<<"$out" | paste -sd' ')" = 'zoe ann eve bob' ] || failed "not the whole chain, by stamps: $out"
+[ "$(cut -f4 <<<"$out" | paste -sd' ')" = 'eve zoe bob ann' ] || failed "not the whole chain, in its order: $out"
 [ "$(cut -f8 <<<"$out" | sort -u | wc -l)" -gt 1 ] || failed "void: the chain is in one shard: $out"
+
+case_of 'a replacement that arrives first still replaces, and another author is named'
+run 0 "$f" assert keygen "$tmp/you.key"
+first=$(statement sign door ann)
+second=$(statement sign door bob --supersedes "$first")
+run 0 "$f" assert new --key "$tmp/you.key" door owner eve --supersedes "$second" -o raw
+you=$("$f" assert query door -o raw | cut -f5 | cut -c1-8)
+statement new door bob --supersedes "$first" >/dev/null
+statement new door ann >/dev/null
+run 0 "$f" assert chain door owner
+[ "$(awk 'NR > 1 { print $3, $5, $6, $7, $8 }' "$tmp/out" | xargs)" = "eve $you bob $me yes, by $you ann $me yes" ] || failed "another chain: $out"
+run 0 "$f" assert query door --limit 1
+[[ $out = *ann*yes ]] || failed "its replacement is beyond the limit, and it is not marked: $out"
 
 case_of 'an answer to another question is not shown'
 run 0 "$f" assert new --key "$tmp/me.key" gate:a state closed -o raw
