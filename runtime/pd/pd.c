@@ -177,6 +177,7 @@ static void begin_session(struct pd *pd, raft_term term)
     pd_ids_start(&pd->ids, 0); /* load_rows() sets the saved bound, if there is one */
     pd_directives_init(&pd->directives);
     pd_operators_init(&pd->operators);
+    pd_damping_init(&pd->damping, pd->session);
     pd->catalog = (struct catalog){ .store = pd->system.rows };
     pd->catalog_compared = false;
     env_random(pd->env, pd->catalog.first_incarnation.bytes,
@@ -215,6 +216,7 @@ void pd_step_down(struct pd *pd, err_t rc)
     pd_regions_free(&pd->regions);
     pd_directives_free(&pd->directives);
     pd_operators_free(&pd->operators);
+    pd_damping_free(&pd->damping);
     pd_tokens_free(&pd->tokens);
     pd_revoked_free(&pd->revoked);
     pd_replicas_free(&pd->replicas);
@@ -334,5 +336,6 @@ void pd_stats(const struct pd *pd, struct pd_stats *ret)
     ret->stores = pd->stores.count;
     ret->regions = pd->regions.count;
     ret->directives = pd->directives.count;
+    ret->regions_paused = pd_damping_count(pd);
     ret->catalog_version = pd->head.version;
 }

@@ -184,7 +184,7 @@ struct pd_decision {
         uint32_t split_key_len;
         char reason[240];
         err_t rc;          /* of the check; ERR_OK: the proposal was accepted */
-        char verdict[160]; /* "accepted", or why it was refused */
+        char verdict[320]; /* "accepted", or why it was refused */
         char result[160];  /* "done after 3.2 s", or why it was not done; "": not known yet */
         bool done;         /* the proposal was carried out */
         bool abandoned;    /* the PD session ended before the result was known */
@@ -202,6 +202,7 @@ struct pd_stats {
     /* `operators`: all that were begun; `operators_failed`: those that became stale, timed out or were refused */
     uint64_t operators, operators_failed;
     uint64_t saves, catalog_version;
-    uint64_t stores, regions, directives; /* at present; 0 if this store is not the PD leader */
+    /* at present; 0 if this store is not the PD leader. `regions_paused`: they go back and forth (damping.h) */
+    uint64_t stores, regions, directives, regions_paused;
 };
 void pd_stats(const struct pd *pd, struct pd_stats *ret);

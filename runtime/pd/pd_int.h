@@ -3,6 +3,7 @@
 
 #include "catalog/catalog.h"
 #include "catalog/journal.h"
+#include "pd/damping.h"
 #include "pd/directives.h"
 #include "pd/ids.h"
 #include "pd/operators.h"
@@ -59,6 +60,7 @@ struct pd {
     struct pd_versions version;
     struct pd_directives directives;
     struct pd_operators operators;
+    struct pd_damping damping;
     struct pd_tokens tokens;
     struct pd_revoked revoked;
     struct pd_replicas replicas;

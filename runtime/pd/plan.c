@@ -21,6 +21,9 @@
 #define DIRECTIVE_IDLE_NS (30000 * PD_MS)
 enum { BUILT_IN_MAX = 64 }; /* limit for the proposals in one plan of the built-in policy */
 
+/* Whether damping.h applies to a proposal. */
+enum { NOT_DAMPED = false, DAMPED = true };
+
 /* Whether a view has the gateways. */
 enum { WITHOUT_GATEWAYS = false, WITH_GATEWAYS = true };
 
@@ -314,11 +317,15 @@ static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
 /* Begins a proposal if it passes the checks. Records it in the decision if there is room, and logs it. Returns the
  * result of the checks. */
 static err_t handle_proposal(struct pd *pd, struct pd_decision *d, const struct pd_proposal *p,
-                             struct err *e)
+                             bool is_damped, struct err *e)
 {
     struct pd_origin origin = pd_decisions_add(d, p);
     e->msg[0] = '\0';
-    err_t rc = begin_proposal(pd, p, &origin, e);
+    err_t rc = is_damped ? pd_damping_check(pd, p, e) : ERR_OK;
+    if (rc == ERR_OK)
+        rc = begin_proposal(pd, p, &origin, e);
+    if (rc == ERR_OK && is_damped)
+        pd_damping_record(pd, p);
     const char *verdict = rc == ERR_OK ? "accepted" : e->msg;
     *(rc == ERR_OK ? &pd->stats.accepted : &pd->stats.refused) += 1;
     logger_info(pd->log, "proposal", logger_text("by", d->by),
@@ -336,7 +343,7 @@ err_t pd_propose(struct pd *pd, const struct pd_proposal *p, const char *by, str
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     struct pd_decision *d = pd_decisions_new(pd, pd->system.stamp(pd->system.self), by);
-    err_t rc = handle_proposal(pd, d, p, &why);
+    err_t rc = handle_proposal(pd, d, p, NOT_DAMPED, &why);
     struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     if (rc == ERR_OK && r != NULL && (p->kind == PD_TRANSFER_LEADER || p->kind == PD_MOVE))
         pd_regions_note_admin_move(&pd->regions, r, env_now(pd->env));
@@ -391,7 +398,7 @@ static void run_built_in_policy(struct pd *pd, struct pd_decision *d, bool fallb
     if (n > 0 && fallback)
         snprintf(d->by, sizeof d->by, "built-in, since the policies failed");
     for (size_t i = 0; i < n; i++)
-        (void)handle_proposal(pd, d, &proposals[i], &e);
+        (void)handle_proposal(pd, d, &proposals[i], NOT_DAMPED, &e);
 }
 
 /* Continues directives that have had no operator for DIRECTIVE_IDLE_NS: perhaps the policies do not handle directives
@@ -413,7 +420,7 @@ static void continue_idle_directives(struct pd *pd, struct pd_decision *d)
         size_t stores = view_stores(pd, WITHOUT_GATEWAYS);
         struct pd_view view = { .stores = pd->store_views, .store_count = stores };
         if (!region.busy && pd_repair_step(&view, &region, &pd->config.repair, &step))
-            (void)handle_proposal(pd, d, &step, &e);
+            (void)handle_proposal(pd, d, &step, NOT_DAMPED, &e);
     }
 }
 
@@ -442,7 +449,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
         run_built_in_policy(pd, d, /* fallback */ true);
     }
     for (size_t i = 0; plan->rc == ERR_OK && i < plan->count; i++)
-        (void)handle_proposal(pd, d, &plan->proposals[i], &e);
+        (void)handle_proposal(pd, d, &plan->proposals[i], DAMPED, &e);
     continue_idle_directives(pd, d);
     schedule_next_plan(pd);
 }
@@ -475,6 +482,7 @@ void pd_run_policy(struct env_timer *timer)
     if (!pd_is_leader(pd) || pd->planning)
         return;
     end_timed_out_operators(pd);
+    pd_damping_expire(pd);
     wake_silent_stores(pd);
     pd->plan_id = pd->system.stamp(pd->system.self);
     pd->stats.plans++;

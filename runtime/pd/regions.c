@@ -546,12 +546,18 @@ struct pd_region *pd_regions_find(const struct pd_regions *t, uint64_t id)
     return map_get_u64(&t->by_id, id);
 }
 
+uint64_t pd_regions_pause_ms(const struct pd_region *r, uint64_t now)
+{
+    return r->paused_until > now ? (r->paused_until - now) / MS : 0;
+}
+
 struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now)
 {
     struct pd_region_view view = r->view;
     view.measured = r->measured;
     add_former_rates(r, now, &view);
-    view.cooldown_ms = pd_regions_cooldown_ms(r, now);
+    uint64_t cooldown_ms = pd_regions_cooldown_ms(r, now), pause_ms = pd_regions_pause_ms(r, now);
+    view.cooldown_ms = cooldown_ms > pause_ms ? cooldown_ms : pause_ms;
     view.age_ms = (now - r->created) / MS;
     view.report_age_ms = (now - r->last_report) / MS;
     return view;

@@ -27,6 +27,8 @@ struct pd_region {
      * cooldown in the region's row. That subtraction may wrap around, so use the value only as
      * `env_now() - admin_moved_at`. */
     uint64_t admin_moved_at;
+    uint64_t
+        paused_until; /* env_now() until which policies must not move it (damping.h); 0: never paused */
     /* env_now() from which pd_region_view.age_ms counts */
     uint64_t created;
     bool measured; /* its sizes were counted, not estimated */
@@ -98,6 +100,8 @@ void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint6
 /* Returns for how many ms balance policies must still leave the region alone, because an
  * administrator has moved it; 0: they may move it. */
 uint64_t pd_regions_cooldown_ms(const struct pd_region *r, uint64_t now);
+/* The same, because the region goes back and forth. */
+uint64_t pd_regions_pause_ms(const struct pd_region *r, uint64_t now);
 
 struct pd_store_load pd_regions_store_load(const struct pd_regions *t, uint64_t store);
 /* Returns the region as policies see it, without its directive and operator. */

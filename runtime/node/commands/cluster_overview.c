@@ -5,12 +5,14 @@
 #include "cluster_commands.h"
 
 #include "node_int.h"
+#include "pd/damping.h"
 #include "pd/flags.h"
 
 enum {
     REGIONS_BYTES = 128 << 10, /* in a page: about 2,000 regions, encoded in half a millisecond */
     DECISIONS = 40,            /* how many of the newest decisions the first page has */
-    MOVES_MAX = 200
+    MOVES_MAX = 200,
+    PAUSED_MAX = 5 /* regions that go back and forth; each gets an alert */
 };
 
 static void put_store(struct value *v, const struct pd_store_view *s)
@@ -120,6 +122,7 @@ NODE_CLUSTER_COMMAND(overview)
     for (size_t s = 0; s < view.store_count; s++)
         put_store(value_add(stores), &view.stores[s]);
     put_moves(value_set(ret, "moves"), &view);
+    pd_damping_describe(n->pd, PAUSED_MAX, value_set(ret, "paused"));
     rc = node_cluster_namespaces(n, NULL, value_set(ret, "namespaces"), durable, e);
     struct value *limit = value_new(VALUE_MAP);
     value_set_number(limit, "limit", DECISIONS);

@@ -1,0 +1,185 @@
+#include "pd/damping.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/utf8.h"
+#include "pd/check_proposal.h"
+#include "pd_int.h"
+
+enum {
+    DEPARTURES =
+        4, /* remembered of one region, so that a circle over several stores is found too */
+    REASON_BYTES = 100, /* of each reason, including the NUL; two must fit into a verdict */
+    FULL_PERCENT = 10, /* a disk with less free space is nearly full, as for the shipped policies */
+};
+
+/* The leader, or a replica, has left a store. */
+struct departure {
+    enum pd_kind kind; /* PD_TRANSFER_LEADER or PD_MOVE */
+    uint64_t store;    /* 0: unused, or it has returned there */
+    uint64_t at;       /* env_now() */
+    char reason[REASON_BYTES];
+};
+
+struct history {
+    struct departure departures[DEPARTURES];
+    unsigned returns;
+    uint64_t last_change, last_return; /* env_now(), or the end of the pause that followed */
+    char why[2 * REASON_BYTES + 64];   /* describes the last return */
+};
+
+void pd_damping_init(struct pd_damping *t, uint64_t seed)
+{
+    map_init(&t->regions, seed);
+}
+
+void pd_damping_free(struct pd_damping *t)
+{
+    map_for_each(entry, &t->regions)
+        free(entry->value);
+    map_free(&t->regions);
+}
+
+/* Returns the store that the proposal takes the leader or a replica from. 0: it does neither, or it is a step of a
+ * directive. */
+static uint64_t store_left(const struct pd *pd, const struct pd_region *r,
+                           const struct pd_proposal *p)
+{
+    if (r == NULL || p->to_store == 0)
+        return 0;
+    if (p->kind == PD_MOVE)
+        return p->from_store;
+    return p->kind == PD_TRANSFER_LEADER && pd_directives_find(&pd->directives, r->view.id) == NULL
+               ? r->view.leader_store
+               : 0;
+}
+
+static bool is_urgent(const struct pd *pd, const struct pd_region *r, const struct pd_proposal *p,
+                      uint64_t from)
+{
+    const struct pd_store_status *status = pd_stores_find(&pd->stores, from);
+    const struct pd_peer_view *peer = pd_check_find_peer(&r->view, from);
+    if (status == NULL || peer == NULL || !peer->alive)
+        return true;
+    struct pd_store_view store = pd_stores_view(status, env_now(pd->env));
+    pd_flags_view(pd, &status->saved_flags, &store);
+    return strcmp(store.state, "up") != 0 ||
+           store.available_bytes < store.capacity_bytes / 100 * FULL_PERCENT ||
+           (p->kind == PD_TRANSFER_LEADER && (store.no_leaders || store.maintenance_ms > 0));
+}
+
+/* Returns the time left of a region's pause. */
+static uint64_t pause_ms(const struct pd *pd, uint64_t region)
+{
+    const struct pd_region *r = pd_regions_find(&pd->regions, region);
+    return r != NULL ? pd_regions_pause_ms(r, env_now(pd->env)) : 0;
+}
+
+err_t pd_damping_check(const struct pd *pd, const struct pd_proposal *p, struct err *e)
+{
+    const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    const struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
+    uint64_t left_ms = pause_ms(pd, p->region_id), from = store_left(pd, r, p);
+    if (h == NULL || left_ms == 0 || from == 0 || is_urgent(pd, r, p, from))
+        return ERR_OK;
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "the region goes back and forth, and waits %llu s: %s",
+                   (unsigned long long)(left_ms + 999) / 1000, h->why);
+}
+
+static void copy_reason(char to[REASON_BYTES], const char *reason)
+{
+    struct bytes cut = utf8_cut(BYTES(reason), REASON_BYTES - 1);
+    snprintf(to, REASON_BYTES, "%.*s", (int)cut.len, (const char *)cut.data);
+}
+
+static bool is_recent(uint64_t at, uint64_t now)
+{
+    return now < at + PD_DAMPING_MEMORY_MS * PD_MS;
+}
+
+/* Counts a return to the store of the departure `d`, and pauses the region if it has had too many. */
+static void count_return(struct pd *pd, struct pd_region *r, struct history *h, struct departure *d,
+                         const struct pd_proposal *p)
+{
+    uint64_t now = env_now(pd->env), ms = PD_DAMPING_PAUSE_MS;
+    char reason[REASON_BYTES];
+    copy_reason(reason, p->reason);
+    snprintf(h->why, sizeof h->why, "%s left store %llu (%s), and returned (%s)",
+             p->kind == PD_MOVE ? "a replica" : "its leader", (unsigned long long)d->store,
+             d->reason, reason);
+    *d = (struct departure){ 0 };
+    h->returns = is_recent(h->last_return, now) ? h->returns + 1 : 1;
+    h->last_return = now;
+    if (h->returns < PD_DAMPING_RETURNS)
+        return;
+    for (unsigned i = PD_DAMPING_RETURNS; i < h->returns && ms < PD_DAMPING_PAUSE_MAX_MS; i++)
+        ms *= 2;
+    ms = ms < PD_DAMPING_PAUSE_MAX_MS ? ms : PD_DAMPING_PAUSE_MAX_MS;
+    h->last_return = r->paused_until = now + ms * PD_MS;
+    logger_warn(pd->log, "a region goes back and forth: policies must leave it alone for a while",
+                logger_u64("region", r->view.id), logger_u64("seconds", ms / 1000),
+                logger_text("reason", h->why));
+}
+
+void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
+{
+    struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    uint64_t from = store_left(pd, r, p), now = env_now(pd->env);
+    if (from == 0)
+        return;
+    struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
+    if (h == NULL && ((h = calloc(1, sizeof *h)) == NULL ||
+                      map_put_u64(&pd->damping.regions, p->region_id, h, NULL) != ERR_OK))
+        abort(); /* no memory for a small struct */
+    struct departure *oldest = h->departures;
+    for (struct departure *d = h->departures; d < h->departures + DEPARTURES; d++) {
+        if (d->kind == p->kind && d->store == p->to_store &&
+            is_recent(d->at > r->paused_until ? d->at : r->paused_until, now))
+            count_return(pd, r, h, d, p);
+        if (d->kind == p->kind && d->store == from) /* an earlier attempt has failed */
+            *d = (struct departure){ 0 };
+        oldest = d->at < oldest->at ? d : oldest;
+    }
+    *oldest = (struct departure){ .kind = p->kind, .store = from, .at = now };
+    copy_reason(oldest->reason, p->reason);
+    h->last_change = r->paused_until > now ? r->paused_until : now;
+}
+
+void pd_damping_expire(struct pd *pd)
+{
+    enum { AT_ONCE = 64 }; /* entries cannot be removed while the map is traversed */
+    uint64_t ids[AT_ONCE];
+    size_t count = 0;
+    uint64_t now = env_now(pd->env);
+    map_for_each(entry, &pd->damping.regions) {
+        const struct history *h = entry->value;
+        if (count < AT_ONCE && !is_recent(h->last_change, now))
+            ids[count++] = entry->id;
+    }
+    while (count > 0)
+        free(map_remove_u64(&pd->damping.regions, ids[--count]));
+}
+
+size_t pd_damping_count(const struct pd *pd)
+{
+    size_t count = 0;
+    map_for_each(entry, &pd->damping.regions)
+        count += pause_ms(pd, entry->id) > 0;
+    return count;
+}
+
+void pd_damping_describe(const struct pd *pd, size_t max, struct value *ret)
+{
+    value_put_list(ret);
+    map_for_each(entry, &pd->damping.regions) {
+        if (ret->count == max || pause_ms(pd, entry->id) == 0)
+            continue;
+        struct value *v = value_add(ret);
+        value_put_map(v);
+        value_set_u64(v, "id", entry->id);
+        value_set_number(v, "pause_ms", (double)pause_ms(pd, entry->id));
+        value_set_text(v, "why", ((const struct history *)entry->value)->why);
+    }
+}

@@ -1,0 +1,45 @@
+/* Slows down regions that policies send back and forth.
+ *
+ *   leader or replica:   1 -> 2    2 -> 1    1 -> 2    2 -> 1    pause    1 -> 2    pause, twice as long ...
+ *   returns so far:        0         1         2         3                  4
+ *
+ * A change is a return if it goes to a store that the region's leader, or one of its replicas, has left lately. A region
+ * whose last return is PD_DAMPING_MEMORY_MS ago, not counting pauses, starts from 0 again.
+ *
+ * A pause never holds back an administrator, a step of a directive, or a change that is urgent: one that adds or
+ * removes a replica, or leaves a store that is not up, is nearly full, or must not lead. Nothing is saved, so a new PD
+ * leader starts from 0. */
+#pragma once
+
+#include "base/map.h"
+#include "base/value.h"
+#include "pd/policy.h"
+
+struct pd;
+
+enum {
+    PD_DAMPING_RETURNS = 3, /* from this return on, a pause follows each */
+    PD_DAMPING_PAUSE_MS = 300000,
+    PD_DAMPING_PAUSE_MAX_MS = 3600000,
+    PD_DAMPING_MEMORY_MS = 600000,
+};
+
+/* What policies have done to regions lately. */
+struct pd_damping {
+    struct map regions; /* struct history, by the id of its region */
+};
+void pd_damping_init(struct pd_damping *t, uint64_t seed);
+void pd_damping_free(struct pd_damping *t);
+
+/* Checks a proposal of the policies. ERR_FAILED_PRECONDITION: it must wait until the region's pause has ended. */
+MUST_USE err_t pd_damping_check(const struct pd *pd, const struct pd_proposal *p, struct err *e);
+/* Records a proposal of the policies that was accepted. May begin a pause. */
+void pd_damping_record(struct pd *pd, const struct pd_proposal *p);
+/* Forgets the regions that have been left alone for PD_DAMPING_MEMORY_MS. */
+void pd_damping_expire(struct pd *pd);
+
+/* Returns the number of regions that are paused now. */
+size_t pd_damping_count(const struct pd *pd);
+/* Makes `ret` a list of at most `max` paused regions, each a map with `id`, `pause_ms` (the time left) and `why`, a
+ * text that names both reasons. */
+void pd_damping_describe(const struct pd *pd, size_t max, struct value *ret);
