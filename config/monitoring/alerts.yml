@@ -38,7 +38,8 @@ groups:
           summary: "{{ $value }} regions have no leader: their keys cannot be read or written."
           help: "flotilla region check names them. Most of their replicas must run."
       - alert: FlotillaRegionsDegraded
-        expr: max(flotilla_pd_regions_degraded) > 0
+        # nodes of earlier releases have only the first metric
+        expr: max(flotilla_pd_regions_degraded - flotilla_pd_regions_in_maintenance or flotilla_pd_regions_degraded) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

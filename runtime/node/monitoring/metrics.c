@@ -249,6 +249,9 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_regions_degraded",
           "regions with a leader, of which a replica is missing, down or far behind",
           (double)n->region_problems.degraded);
+    gauge(s, "flotilla_pd_regions_in_maintenance",
+          "degraded regions that lack only replicas on stores in maintenance",
+          (double)n->region_problems.expected);
     gauge(s, "flotilla_pd_directives", "replicas that are being moved", (double)p.directives);
     gauge(s, "flotilla_pd_moves", "old name of flotilla_pd_directives", (double)p.directives);
 }

@@ -29,6 +29,14 @@ static bool is_down(const struct region_health_cluster *cluster, uint64_t store)
     return false;
 }
 
+static bool is_in_maintenance(const struct region_health_cluster *cluster, uint64_t store)
+{
+    for (size_t i = 0; i < cluster->store_count; i++)
+        if (cluster->stores[i].id == store)
+            return cluster->stores[i].maintenance_ms > 0;
+    return false;
+}
+
 /* If the last known leader of a region is on a store that is down, the region has no leader. A store counts as down
  * only after much longer than an election takes, so a new leader would be known by now. */
 struct region_health region_health_of(const struct pd_region_view *region,
@@ -37,12 +45,20 @@ struct region_health region_health_of(const struct pd_region_view *region,
     struct region_health h = { .no_leader = region->leader_store == 0 ||
                                             is_down(cluster, region->leader_store),
                                .differs = region->differing > 0 };
+    unsigned in_maintenance = 0; /* voters that are not caught up */
     for (size_t i = 0; i < region->peer_count; i++) {
-        h.voters += !region->peers[i].learner;
-        h.caught_up += !region->peers[i].learner && pd_check_is_caught_up(&region->peers[i]);
+        const struct pd_peer_view *peer = &region->peers[i];
+        if (peer->learner)
+            continue;
+        h.voters++;
+        if (pd_check_is_caught_up(peer))
+            h.caught_up++;
+        else
+            in_maintenance += is_in_maintenance(cluster, peer->store);
     }
-    h.degraded = !h.no_leader &&
-                 (h.caught_up < h.voters || h.voters < region_health_wanted(region, cluster));
+    bool lacks_voters = h.voters < region_health_wanted(region, cluster);
+    h.degraded = !h.no_leader && (h.caught_up < h.voters || lacks_voters);
+    h.expected = h.degraded && !lacks_voters && h.caught_up + in_maintenance == h.voters;
     return h;
 }
 
@@ -60,6 +76,7 @@ struct region_health_counts region_health_count(const struct pd_view *view, unsi
         struct region_health h = region_health_of(&view->regions[i], &cluster);
         ret.no_leader += h.no_leader;
         ret.degraded += h.degraded;
+        ret.expected += h.expected;
     }
     return ret;
 }

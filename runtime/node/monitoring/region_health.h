@@ -5,7 +5,7 @@
 
 /* What region_health_of() needs to know of the cluster. */
 struct region_health_cluster {
-    const struct pd_store_view *stores; /* only `id` and `state` are used */
+    const struct pd_store_view *stores; /* only `id`, `state` and `maintenance_ms` are used */
     size_t store_count;
     unsigned usable;     /* number of stores, without gateways and removed ones */
     unsigned configured; /* replicas of a region, unless its namespace sets another number */
@@ -23,6 +23,7 @@ struct region_health {
     unsigned voters, caught_up; /* caught_up: voters that are alive and not far behind */
     bool no_leader;             /* no leader is known, or the store of the last known one is down */
     bool degraded;              /* there is a leader, but a voter is missing, dead or far behind */
+    bool expected;              /* degraded, but only by replicas on stores in maintenance */
     bool differs;               /* a replica has other rows than the leader */
 };
 /* Returns what is wrong with the region's replicas. */
@@ -32,7 +33,7 @@ struct region_health region_health_of(const struct pd_region_view *region,
 bool region_health_is_bad(const struct region_health *h);
 
 struct region_health_counts {
-    size_t no_leader, degraded; /* numbers of regions, as in struct region_health */
+    size_t no_leader, degraded, expected; /* numbers of regions, as in struct region_health */
 };
 /* Counts the regions of the cluster that have problems. `configured`: the result of config_replicas(). */
 struct region_health_counts region_health_count(const struct pd_view *view, unsigned configured);

@@ -29,4 +29,28 @@ TEST(region_health_counts_regions_with_problems)
     CHECK(wants_one.no_leader == 1 && wants_one.degraded == 1); /* region 3 has enough replicas */
 }
 
+/* Store 3 is down for maintenance. Region 2 also lacks the replica on store 2, and region 3 has too few replicas. */
+TEST(region_health_expects_only_what_maintenance_explains)
+{
+    const struct pd_store_view stores[] = { { .id = 1, .state = "up" },
+                                            { .id = 2, .state = "up" },
+                                            { .id = 3, .state = "down", .maintenance_ms = 1 } };
+    const struct pd_peer_view one[] = { { .store = 1, .alive = true },
+                                        { .store = 3 },
+                                        { .store = 2, .alive = true } },
+                              two[] = { { .store = 1, .alive = true },
+                                        { .store = 3 },
+                                        { .store = 2 } };
+    const struct pd_region_view regions[] = {
+        { .id = 1, .leader_store = 1, .peers = one, .peer_count = 3 },
+        { .id = 2, .leader_store = 1, .peers = two, .peer_count = 3 },
+        { .id = 3, .leader_store = 1, .peers = one, .peer_count = 2 },
+    };
+    const struct pd_view view = {
+        .stores = stores, .store_count = 3, .regions = regions, .region_count = 3
+    };
+    struct region_health_counts counts = region_health_count(&view, /* configured */ 3);
+    CHECK(counts.degraded == 3 && counts.expected == 1);
+}
+
 TEST_MAIN()

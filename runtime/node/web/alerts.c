@@ -203,7 +203,14 @@ static void check_store(struct alerts *a, const struct value *store)
     struct bytes address = value_get_bytes(store, "address", BYTES(""));
     char text[400], age[UNITS_TEXT_MAX], command[64];
     print_duration(value_get_number(store, "last_heartbeat_ms", 0), age);
-    if (is_state(store, "down")) {
+    double maintenance_ms = value_get_number(store, "maintenance_ms", 0);
+    if (maintenance_ms > 0 && (is_state(store, "up") || is_state(store, "down"))) {
+        print_duration(maintenance_ms, age);
+        snprintf(text, sizeof text, "Store %llu is %s maintenance, which ends in %s.", id,
+                 is_state(store, "up") ? "in" : "down for", age);
+        snprintf(command, sizeof command, "store unset %llu maintenance", id);
+        add_alert(a, NOTE, text, "To end it now:", command);
+    } else if (is_state(store, "down")) {
         snprintf(text, sizeof text, "Store %llu (%.*s) is down: no heartbeat for %s.", id,
                  (int)address.len, (const char *)address.data, age);
         snprintf(command, sizeof command, "store remove %llu", id);
@@ -289,7 +296,7 @@ static bool check_region(void *user, const struct pd_region_view *r)
         add_to_group(&all->gaps, r->id);
     if (h.no_leader)
         add_to_group(&all->no_leader, r->id);
-    if (h.degraded)
+    if (h.degraded && !h.expected)
         add_to_group(&all->degraded, r->id);
     if (h.differs)
         add_to_group(&all->differs, r->id);

@@ -52,7 +52,9 @@ struct pd_store_view *web_regions_stores(const struct web_view *view,
         abort(); /* no memory for a small array */
     for (size_t i = 0; i < count; i++)
         stores[i] = (struct pd_store_view){ .id = value_get_u64(&list->items[i], "id", 0),
-                                            .state = state_of(&list->items[i]) };
+                                            .state = state_of(&list->items[i]),
+                                            .maintenance_ms = value_get_u64(&list->items[i],
+                                                                            "maintenance_ms", 0) };
     *ret = region_health_cluster_of(
         stores, count, (unsigned)value_get_number(view->cluster, "configured_replicas", 0));
     return stores;

@@ -33,8 +33,9 @@ struct fixture {
     struct sim_world *world;
     struct web *web;
     struct value *arguments;
-    struct value *answer; /* of the last request */
-    double session_ms;    /* age of the PD session; 0: unknown */
+    struct value *answer;    /* of the last request */
+    double session_ms;       /* age of the PD session; 0: unknown */
+    double maintenance_of_3; /* ms; above 0: store 3 is down for maintenance */
     unsigned code;
 };
 
@@ -133,6 +134,11 @@ static void publish_regions(struct fixture *f, uint64_t leader_of_9, unsigned di
                                          .writes_per_s = 12.5,
                                          .differing = differing_in_9 });
     value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
+    if (f->maintenance_of_3 > 0) {
+        struct value *third = &value_get(cluster, "stores")->items[2];
+        value_set_text(third, "state", "down");
+        value_set_number(third, "maintenance_ms", f->maintenance_of_3);
+    }
     if (f->session_ms > 0)
         value_set_number(cluster, "session_ms", f->session_ms);
     buf_free(&regions);
@@ -311,6 +317,16 @@ TEST(web_alerts_name_what_is_wrong_and_the_command)
     publish_regions(&f, /* leader_of_9 */ 0, /* differing_in_9 */ 0);
     ask(&f, "/api/cluster");
     CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
+    fixture_free(&f);
+}
+
+TEST(web_alerts_have_only_a_note_for_a_store_that_is_down_for_maintenance)
+{
+    struct fixture f = fixture_new();
+    f.maintenance_of_3 = 600000;
+    publish_regions(&f, /* leader_of_9 */ 1, THIRD_IS_DEAD);
+    check_alert(&f, "Store 3 is down for maintenance, which ends in 10",
+                "flotilla store unset 3 maintenance -e 127.0.0.1:7701");
     fixture_free(&f);
 }
 

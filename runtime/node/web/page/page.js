@@ -93,9 +93,12 @@ const classOfState = { up: '', connected: '', draining: 'weak', gateway: '', rem
 function storeState(store, cluster) {
   const words = [store.state]
   if (store.state === 'down') words.push(`for ${age(store.last_heartbeat_ms)}`)
+  if (store.maintenance_ms > 0) words.push(`(maintenance, ${age(store.maintenance_ms)} left)`)
   if (store.id === cluster.pd_leader) words.push('(PD leader)')
   return words.join(' ')
 }
+
+const pairs = (map) => Object.entries(map ?? {}).map(([k, v]) => `${k}=${v}`).join(' ')
 
 function showStores(cluster) {
   const stores = cluster.stores.filter((s) => s.state !== 'removed')
@@ -106,7 +109,7 @@ function showStores(cluster) {
     const free = s.capacity_bytes > 0 ? s.available_bytes / s.capacity_bytes : 1
     return [
       { text: String(s.id), className: 'number' },
-      { text: storeState(s, cluster), className: classOfState[s.state] ?? 'bad' },
+      { text: storeState(s, cluster), className: s.state === 'down' && s.maintenance_ms > 0 ? 'weak' : classOfState[s.state] ?? 'bad' },
       { text: s.address + (s.id === cluster.node.node_id ? ' (this node)' : ''), className: 'wide' },
       number(known ? count(s.replicas) : '', known ? part(s, 'replicas') : 0),
       number(known ? count(s.leaders) : '', known ? part(s, 'leaders') : 0),
@@ -115,7 +118,8 @@ function showStores(cluster) {
       { text: s.capacity_bytes > 0 ? `${bytes(s.available_bytes)}, ${Math.floor(free * 100)} %` : '',
         className: 'number ' + (free < 0.05 ? 'bad' : free < 0.1 ? 'weak' : '') },
       { text: s.version ?? '', className: 'wide' },
-      { text: Object.entries(s.labels ?? {}).map(([k, v]) => `${k}=${v}`).join(' '), className: 'wide' },
+      { text: pairs(s.labels), className: 'wide' },
+      { text: pairs(s.flags), className: 'wide' },
     ]
   })
   // offer these stores in the filter of the regions, and keep the user's choice
