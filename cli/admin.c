@@ -49,7 +49,7 @@ int admin_run(struct cli *cli, const char *verb, struct value *arguments)
     value_put_nil(arguments);
     if (code != CLI_OK)
         return code;
-    show(cli, answer);
+    show_fitted(cli, answer);
     /* a check that has found problems exits with CLI_NO */
     bool is_check = strcmp(verb, "region.check") == 0 || strcmp(verb, "audit.verify") == 0;
     if (is_check && !value_get_bool(answer, "ok", /* if missing */ true))
@@ -115,7 +115,7 @@ static int run_pages(struct cli *cli, const char *verb, struct value *arguments,
     }
     value_put_nil(arguments);
     if (all != NULL)
-        show(cli, all);
+        show_fitted(cli, all);
     value_free(all);
     return code;
 }
@@ -350,11 +350,12 @@ const struct cli_command cli_admin_commands[] = {
       .detail =
           "Any node can answer. last_heartbeat_ms: milliseconds since the last heartbeat; starts: how often the store was\n"
           "started; incoming, outgoing: replicas that are being moved to the store, and away from it.\n"
-          "The table has the old names heard_ms, coming and going, for scripts that read it. JSON and Lua have both names.\n",
+          "A terminal shows the columns that fit. In a pipe the table has the old names heard_ms, coming and going, for scripts\n"
+          "that read it. JSON and Lua have both names.\n",
       .examples = "flotilla store list\n"
                   "flotilla store list -o json\n",
       .columns = "id address state heard_ms regions leaders held starts coming going "
-                 "capacity_bytes available_bytes reads_per_s writes_per_s labels version",
+                 "capacity_bytes available_bytes reads_per_s writes_per_s labels version flags",
       VERB },
     { .name = "store show",
       .arguments = "ID",

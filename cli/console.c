@@ -68,8 +68,9 @@ static enum outcome run_statement(struct console *c, int *code)
     append(&c->statement, bytes_from("", 1)); /* a NUL after the text, which `len` does not count */
     c->statement.len--;
     *c->interrupted = 0;
-    int rc = flotilla_console_eval(cli->db, (char *)c->statement.data, c->format, /* budget_ms */ 0,
-                                   c->interrupted, &output, &error);
+    int rc = flotilla_console_eval(cli->db, (char *)c->statement.data, c->format,
+                                   text_terminal_width(cli->out), /* budget_ms */ 0, c->interrupted,
+                                   &output, &error);
     *c->interrupted = 0; /* a Ctrl-C during the statement must not end the next one */
     *code = CLI_OK;
     enum outcome outcome = DONE;
@@ -80,6 +81,7 @@ static enum outcome run_statement(struct console *c, int *code)
     if (output.text != NULL)
         print_text(cli->out, output.text, output.len);
     fflush(cli->out);
+    print_text(cli->err, output.warnings, strlen(output.warnings));
     /* DEADLINE_EXCEEDED has two causes. Either the statement has reached its time limit on the node, and the session
      * continues. Or the node did not respond, and the session is lost. The count of executed Lua instructions tells
      * them apart: only a response sets it. */
@@ -113,16 +115,15 @@ static enum outcome run_statement(struct console *c, int *code)
 
 static void colon_help(struct console *c)
 {
-    fputs(
-        "A line is Lua, evaluated on the node; an expression shows its value.\n"
-        "  help()              what the node offers here\n"
-        "  :format FORMAT      show values as table, lua or json\n"
-        "  :timing             show how long statements take: on and off\n"
-        "  :help               this\n"
-        "  :quit               leave (or Ctrl-D)\n"
-        "TAB completes. An unfinished statement goes on in the next line. Ctrl-C ends what runs, or forgets what\n"
-        "is typed.\n",
-        c->cli->out);
+    fputs("A line is Lua, evaluated on the node; an expression shows its value.\n"
+          "  help                what the node offers here\n"
+          "  :format FORMAT      show values as table, lua or json\n"
+          "  :timing             show how long statements take: on and off\n"
+          "  :help               this\n"
+          "  :quit               leave (or exit, or Ctrl-D)\n"
+          "TAB completes. An unfinished statement goes on in the next line.\n"
+          "Ctrl-C ends what runs, or forgets what is typed.\n",
+          c->cli->out);
 }
 
 static void colon_format(struct console *c, const char *argument)
@@ -158,6 +159,15 @@ static bool run_colon_command(struct console *c, const char *line)
 }
 
 /* ---- Input from a terminal ---- */
+
+static bool asks_to_leave(const char *line)
+{
+    char word[8] = "", more;
+    if (sscanf(line, " %7[a-z()] %c", word, &more) != 1)
+        return false;
+    return strcmp(word, "exit") == 0 || strcmp(word, "exit()") == 0 || strcmp(word, "quit") == 0 ||
+           strcmp(word, "quit()") == 0;
+}
 
 /* Returns how long a statement may run: --timeout, or a day. */
 static uint32_t statement_timeout_ms(const struct cli *cli)
@@ -224,7 +234,7 @@ static void add_to_history(struct editor *ed, struct buf *statement)
     free(text);
 }
 
-/* Runs what the user types, until Ctrl-D or ":quit". */
+/* Runs what the user types, until Ctrl-D, "exit" or ":quit". */
 static int interact(struct console *c)
 {
     struct cli *cli = c->cli;
@@ -246,14 +256,15 @@ static int interact(struct console *c)
     }
     struct flotilla_server server;
     if (flotilla_server(cli->db, &server) == FLOTILLA_OK)
-        fprintf(cli->out, "%s, node %llu. Type :help for help, Ctrl-D to exit.\n", server.identity,
-                (unsigned long long)server.node_id);
+        fprintf(cli->out, "%s, node %llu. Type help, or exit; :help for help on keys.\n",
+                server.identity, (unsigned long long)server.node_id);
     const char *line = "";
     int code;
     for (;;) {
         enum editor_event event =
             editor_read(ed, c->statement.len > 0 ? "     ...> " : "flotilla> ", &line);
-        if (event == EDITOR_END)
+        if (event == EDITOR_END ||
+            (event == EDITOR_LINE && c->statement.len == 0 && asks_to_leave(line)))
             break;
         if (event == EDITOR_DROPPED) {
             buf_clear(&c->statement);
@@ -309,7 +320,10 @@ static int run_lines(struct console *c)
         if (state != INPUT_LINE || blank)
             continue;
         append(&c->statement, line);
-        append(&c->statement, BYTES("\n"));
+        append(&c->statement, bytes_from("\n", 2));
+        c->statement.len--; /* the NUL is only for asks_to_leave() */
+        if (asks_to_leave((char *)c->statement.data))
+            break;
         outcome = run_statement(c, &code);
     }
     input_free(&in);
@@ -441,7 +455,7 @@ const struct cli_command cli_console_commands[] = {
       .summary = "open a Lua prompt on the running node",
       .detail =
           "Statements run on the node, in a Lua sandbox with limits for time and memory. They can read keys, regions, metrics and\n"
-          "policies, and run admin verbs; help() lists what there is. Without a terminal, statements are read from standard\n"
+          "policies, and run admin verbs; help lists what there is. Without a terminal, statements are read from standard\n"
           "input, and the first error ends the command with 1.\n"
           "With --certs the console uses the node's port, and has the rights of your user, who needs the right operate. Without,\n"
           "it uses the node's Unix socket, and may do everything.\n",

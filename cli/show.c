@@ -8,11 +8,12 @@
 #include <stdlib.h>
 
 #include "base/utf8.h"
+#include "script/render.h"
 #include "script/script.h"
 
 enum {
     PAGE_ROWS = 1000, /* rows of a table that are aligned and printed together */
-    COLUMNS_MAX = 16, /* most columns that a table prints */
+    COLUMNS_MAX = 20, /* most columns that a table prints */
     NAMES_MAX = 64    /* most field names that add_columns() collects */
 };
 
@@ -421,6 +422,21 @@ void show(struct cli *cli, const struct value *v)
         break;
     }
     print_buf(cli, &b);
+    buf_free(&b);
+}
+
+void show_fitted(struct cli *cli, struct value *v)
+{
+    struct script_terminal terminal = { text_terminal_width(cli->out), "see -o json" };
+    bool has_rows = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
+    struct buf b = { 0 };
+    if (cli->format == CLI_TABLE && terminal.width > 0 && (has_rows || v->kind == VALUE_MAP) &&
+        script_render_for_terminal(v, &terminal, &b) == ERR_OK) {
+        print_buf(cli, &b);
+        fputc('\n', cli->out);
+    } else {
+        show(cli, v);
+    }
     buf_free(&b);
 }
 

@@ -15,6 +15,10 @@
  * one line for each field. */
 void show(struct cli *cli, const struct value *v);
 
+/* Prints the result of an admin verb like show(). On a terminal, its tables are made to fit (script/render.h), which
+ * may change `v`. */
+void show_fitted(struct cli *cli, struct value *v);
+
 /* Prints a result of many rows while they arrive, so that a long scan needs little memory. Call show_rows_begin(), then
  * show_rows_add() for each row, then show_rows_end(). All rows must have the same fields. */
 struct show_rows {
@@ -25,7 +29,7 @@ struct show_rows {
      * page. */
     struct value page;
     uint64_t count;    /* number of rows so far */
-    size_t widths[16]; /* widths of the columns; they never shrink from page to page */
+    size_t widths[20]; /* widths of the columns; they never shrink from page to page */
 };
 void show_rows_begin(struct show_rows *rows, struct cli *cli, enum cli_coding coding, size_t cut);
 /* Adds an empty map as the next row. The caller sets its fields before the next call, which may print it. */

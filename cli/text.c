@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <time.h>
 #include <wchar.h>
 
@@ -194,6 +195,14 @@ bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret)
         return false;
     *ret = hlc_pack(ms, 0);
     return true;
+}
+
+unsigned text_terminal_width(FILE *out)
+{
+    struct winsize size;
+    if (ioctl(fileno(out), TIOCGWINSZ, &size) != 0)
+        return 0;
+    return size.ws_col > 0 ? size.ws_col : 80;
 }
 
 size_t text_width(struct bytes text)

@@ -34,5 +34,7 @@ void text_encode(struct bytes in, enum cli_coding coding, struct buf *out);
  * The logical counter of a stamp has 16 bits, that of a TSO timestamp 18. So a TSO timestamp that is read as a stamp
  * is far after `now_ms`, the present time. This tells the two apart. */
 bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret);
+/* Returns how many characters fit into a line of `out`; 0: it is not a terminal. */
+unsigned text_terminal_width(FILE *out);
 /* Returns the width of UTF-8 text on a terminal, in columns. */
 size_t text_width(struct bytes text);

@@ -108,7 +108,7 @@ static int run_audit_list(struct cli *cli, int argc, char **argv)
         value_free(page);
     }
     if (all != NULL)
-        show(cli, all);
+        show_fitted(cli, all);
     value_free(all);
     return code;
 }

@@ -293,7 +293,7 @@ static int eval_until_done(struct flotilla *f, struct client_op *op, struct exch
     return x->wait.code;
 }
 
-int flotilla_console_eval(struct flotilla *f, const char *text, const char *format,
+int flotilla_console_eval(struct flotilla *f, const char *text, const char *format, uint32_t width,
                           uint32_t budget_ms, volatile sig_atomic_t *cancel,
                           struct flotilla_output *ret, struct flotilla_error *error)
 {
@@ -305,12 +305,12 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
                             "blocking calls are not allowed in a callback");
     struct exchange x = { 0 };
-    /* A ConsoleEvalRequest: 1 text, 2 format, 3 budget_ms. Its response: 2 output, 3 incomplete, 4 elapsed_us,
-     * 5 instructions. */
+    /* A ConsoleEvalRequest: 1 text, 2 format, 3 budget_ms, 4 width. Its response: 2 output, 3 incomplete,
+     * 4 elapsed_us, 5 instructions, 6 warnings. */
+    const struct number_field numbers[] = { { 3, budget_ms }, { 4, width } };
     struct text_field fields[] = { { 1, BYTES(text) }, { 2, BYTES(format) } };
-    struct client_op *op =
-        request_with_numbers(NET_CONSOLE_EVAL, CLIENT_WRITE | CLIENT_NO_RETRY, fields, 2,
-                             &(struct number_field){ 3, budget_ms }, 1, error);
+    struct client_op *op = request_with_numbers(NET_CONSOLE_EVAL, CLIENT_WRITE | CLIENT_NO_RETRY,
+                                                fields, 2, numbers, 2, error);
     int rc = op == NULL ? error->code : eval_until_done(f, op, &x, cancel, error);
     struct bytes body = buf_bytes(&x.body), output = client_message_bytes(body, 2);
     ret->text = copy_text(output);
@@ -318,6 +318,10 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
     ret->incomplete = client_message_u64(body, 3) != 0;
     ret->elapsed_us = client_message_u64(body, 4);
     ret->instructions = client_message_u64(body, 5);
+    struct bytes warnings = client_message_bytes(body, 6);
+    if (warnings.len > 0)
+        memcpy(ret->warnings, warnings.data,
+               warnings.len < sizeof ret->warnings ? warnings.len : sizeof ret->warnings - 1);
     if (ret->text == NULL && rc == FLOTILLA_OK)
         rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED,
                           "the statement was run; no memory for its output");

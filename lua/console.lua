@@ -21,15 +21,17 @@ local topics = {
   { 'assertions.show(n)', 'details of row n of the last find' },
   { 'assertions.append(json)', 'submits output of assert sign -o json' },
   { 'stores()', 'the stores of the cluster' },
+  { 'store(id)', 'one store' },
   { 'region([id])', 'a region with its live statistics' },
   { 'regions([after])', 'the regions, after a start key' },
   { "metrics([prefix])", 'the metrics' },
   { 'policies()', 'the scripts that run, by digest' },
+  { 'decisions([limit])', 'what was moved lately, and why' },
   { 'plan()', "the placement driver's last decision" },
   { 'proposals()', 'its proposals: reasons and verdicts' },
   { 'tso([count])', 'timestamps of the oracle' },
-  { 'admin.<verb>{...}', "admin verbs: help 'admin'" },
-  { "help([topic])", "this list; topic: 'admin' or a verb" },
+  { 'admin.<verb>(...)', 'such as admin.store.drain(2)' },
+  { 'help [topic]', 'topic: admin, store, store.set, ...' },
 }
 
 -- Returns the functions get() and scan() for raw keys (family 'kv') or versioned keys ('cas').
@@ -86,36 +88,73 @@ local function regions(host, after)
   return rows
 end
 
+---Returns how a verb is called, such as admin.store.remove(id [, force]).
+---@param verb table
+---@return string
+local function usage(verb)
+  local text = ''
+  for i, option in ipairs(verb.args) do
+    local word = (i > 1 and ', ' or '') .. option.name
+    text = text .. (option.required and word or (i > 1 and ' [' or '[') .. word .. ']')
+  end
+  return ('admin.%s(%s)'):format(verb.name, text)
+end
+
+---Returns the arguments of a call by name. They are given in the order of the verb, or in one table, or as a mix:
+---drain(2), drain{ id = 2 }, remove{ 2, force = true }.
+---@param verb table
+---@return table
+local function by_name(verb, ...)
+  local given, named = { ... }, {}
+  local first = verb.args[1]
+  if select('#', ...) == 1 and type(given[1]) == 'table' then
+    if not (first and first.type == 'table') or given[1][first.name] then given = given[1] end
+  end
+  for key, value in pairs(given) do
+    if type(key) == 'number' and not verb.args[key] then error('too many arguments: ' .. usage(verb), 0) end
+    named[type(key) == 'number' and verb.args[key].name or key] = value
+  end
+  return named
+end
+
 -- Returns a tree of functions: admin.namespace.create{...} calls the verb 'namespace.create'. Aliases of verbs have
 -- functions too.
 local function verbs(host)
   local tree = {}
-  local function add(name)
+  local function add(name, verb)
     local branch, path = tree, {}
     for word in name:gmatch('[^.]+') do path[#path + 1] = word end
     for i = 1, #path - 1 do
       branch[path[i]] = branch[path[i]] or {}
       branch = branch[path[i]]
     end
-    branch[path[#path]] = function(arguments) return admin.call(name, arguments, host) end
+    branch[path[#path]] = function(...) return admin.call(name, by_name(verb, ...), host) end
   end
   for _, verb in ipairs(admin.verbs) do
-    add(verb.name)
-    if verb.alias then add(verb.alias) end
+    add(verb.name, verb)
+    if verb.alias then add(verb.alias, verb) end
   end
   return tree
 end
 
--- Returns the help for a topic: 'admin', a verb, or the first word of some calls, such as 'kv'. Without a topic: all
--- calls.
+-- Returns the help for a topic: 'admin', a verb, or the first word of some calls or verbs, such as 'kv' or 'store'.
+-- Without a topic: all calls.
 local function help(topic)
-  if topic == 'admin' then return admin.help() end
-  for _, verb in ipairs(admin.verbs) do
-    if verb.name == topic then return admin.help(topic) end
-  end
+  if topic ~= nil and type(topic) ~= 'string' then error("the topic is a text, as in help 'store.drain'", 0) end
+  topic = topic and topic:gsub('^admin%.', '')
   local rows = {}
   for _, entry in ipairs(topics) do
-    if not topic or entry[1]:match '^%w+' == topic then rows[#rows + 1] = { call = entry[1], doc = entry[2] } end
+    if not topic or entry[1]:match '^%w+' == topic or entry[1]:match '^[%w.]+' == topic then
+      rows[#rows + 1] = { call = entry[1], doc = entry[2] }
+    end
+  end
+  for _, verb in ipairs(topic and admin.verbs or {}) do
+    if verb.name == topic or verb.alias == topic then
+      local described = admin.help(topic)
+      described.call, described.example = usage(verb), nil -- the example is for the command line
+      return described
+    end
+    if topic == 'admin' or verb.name:match '^[^.]+' == topic then rows[#rows + 1] = { call = usage(verb), doc = verb.doc } end
   end
   return #rows > 0 and rows or admin.help(topic)
 end
@@ -132,26 +171,78 @@ local function without_positions(host)
   }
 end
 
+-- The globals that console.globals() has made. A user may have replaced some since.
+local shipped = {}
+
 -- Returns the globals that a console session has in addition to the standard ones of the Lua sandbox.
 function console.globals(node)
   local host = without_positions(node)
-  return {
+  shipped = {
     status = function() return host.call('status') end,
     namespaces = function() return host.call('namespace.list') end,
     kv = reader(host, 'kv'),
     cas = reader(host, 'cas'),
     assertions = assertions(host),
     stores = function() return host.call('store.list') end,
+    store = function(id) return admin.call('store.show', { id = id }, host) end,
     region = function(id) return host.call('region.show', { id = id }) end,
     regions = function(after) return regions(host, after) end,
     metrics = function(prefix) return host.call('metrics', { prefix = prefix }) end,
     policies = function() return host.call('policy.list') end,
+    decisions = function(limit) return admin.call('policy.decisions', { limit = limit }, host) end,
     plan = function() return host.call('plan.last') end,
     proposals = function() return host.call('plan.last').proposals end,
     tso = function(count) return host.call('tso', { count = count }) end,
     admin = verbs(host),
     help = help,
   }
+  return shipped
+end
+
+---Raises an error that lists the choices if `path`, such as '.store.drian', leads nowhere in the table `name`.
+---@param name string  one of the shipped globals
+---@param path string
+local function check_path(name, path)
+  local scope = shipped[name]
+  for word in path:gmatch '[^.]+' do
+    if type(scope) ~= 'table' then return end
+    if scope[word] == nil then
+      local names = {}
+      for known in pairs(scope) do names[#names + 1] = tostring(known) end
+      table.sort(names)
+      error(('%s has no %s, only: %s'):format(name, word, table.concat(names, ', ')), 0)
+    end
+    name, scope = name .. '.' .. word, scope[word]
+  end
+end
+
+--- Translates a shorthand to Lua, and returns any other statement as it is. No shorthand changes the cluster.
+---
+---   stores              stores()
+---   help store.drain    help 'store.drain'
+---   admin.store.drain   help 'admin.store.drain'
+---   store drain 2       an error that shows the call
+---@param text string
+---@param globals table  the globals of the session
+---@return string
+function console.expand(text, globals)
+  local first, rest = text:match '^%s*([%a_][%w_]*)(.-)%s*$'
+  if not first then return text end
+  local is_shipped = shipped[first] ~= nil and rawget(globals, first) == shipped[first]
+  if is_shipped and rest == '' and type(shipped[first]) == 'function' then return first .. '()' end
+  if is_shipped and rawget(globals, 'help') == help then
+    if first == 'help' and rest:match '^%s+%a[%w_. ]*$' then
+      return ('help %q'):format((rest:match '%a.*':gsub(' +', '.')))
+    end
+    if rest == '' or (first == 'admin' and rest:match '^%.[%w_.]*%w$') then return ('help %q'):format(first .. rest) end
+  end
+  if is_shipped then check_path(first, rest:match '^(%.[%w_.]+)%s*[({]' or '') end
+  if is_shipped and rest:match '^ +%d+$' then error(('the console takes Lua: %s(%s)'):format(first, rest:match '%d+'), 0) end
+  local noun, action = text:gsub('^%s*flotilla ', ''):match '^%s*(%a+) +([%a-]+)'
+  for _, verb in ipairs(noun and admin.verbs or {}) do
+    if verb.name == noun .. '.' .. action:gsub('-', '_') then error('the console takes Lua: ' .. usage(verb), 0) end
+  end
+  return text
 end
 
 local keywords = {

@@ -203,6 +203,30 @@ describe('admin', function()
 end)
 
 describe('console', function()
+  it('takes the arguments of a verb in order, by name, or mixed', function()
+    local store = console.globals({ call = function(_, arguments) return arguments end }).admin.store
+    assert.same({ id = u64(2) }, store.drain(2))
+    assert.same({ id = u64(2), force = true }, store.remove { 2, force = true })
+    assert.same({ id = u64(2), flags = { weight = 2 } }, store.set(2, { weight = 2 }))
+    assert.has_error(function() store.remove(2, true, 3) end, 'too many arguments: admin.store.remove(id [, force])')
+  end)
+
+  it('expands shorthands, but never runs a verb for one', function()
+    local globals = {} -- a copy, as in a session
+    for name, value in pairs(console.globals(recorder())) do globals[name] = value end
+    local function expand(text) return console.expand(text, globals) end
+    assert.equal('help()', expand ' help\n')
+    assert.equal('help "store.drain"', expand 'help store drain')
+    assert.equal('help "admin.cluster.finalize"', expand 'admin.cluster.finalize')
+    assert.equal('admin.cluster.finalize()', globals.help 'admin.cluster.finalize'.call)
+    assert.has_error(function() expand 'flotilla store drain 2' end, 'the console takes Lua: admin.store.drain(id)')
+    assert.has_error(function() expand 'kv.put(1)' end, 'kv has no put, only: get, scan')
+    globals.plan = 5
+    for _, text in ipairs { 'plan', 'stores()', 'help "kv"', 'x = help', 'region and 1', '' } do
+      assert.equal(text, expand(text))
+    end
+  end)
+
   it('has every verb under admin', function()
     local host = recorder { ['namespace.list'] = { 'n' } }
     local globals = console.globals(host)

@@ -38,6 +38,23 @@ says '"node_id"'
 run 0 "$f" console --timing --eval 1
 errs 'ms, '
 
+case_of 'shorthands, and ids'
+run 0 "$f" console --eval help
+says 'stores()'
+until_does "$f" console --eval 'admin.store.set(1, { tier = "ssd" })'
+run 0 "$f" console --eval 'stores' -o json
+says heard_ms
+says ssd
+run 0 "$f" console --eval 'region(1).leader == 1'
+is false
+errs 'write u64(1)'
+mkdir -p "$tmp/policy/rules"
+printf 'local t = {}\nreturn { f = function(store) return t[1] or 2 ~= store.id end }\n' >"$tmp/policy/mine.lua"
+echo 'return { may_hold = function(store) return store.id ~= 3 end }' >"$tmp/policy/rules/one.lua"
+run 0 "$f" policy check "$tmp/policy"
+says 'mine.lua:2: warning: the id of a store or region never equals 2'
+[[ $out != *'equals 3'* ]] || failed 'a warning about a rule, whose ids are numbers'
+
 case_of 'keys of an eventual namespace'
 run 0 "$f" namespace create carts --mode eventual
 until_does "$f" -n carts kv put anna 3

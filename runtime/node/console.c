@@ -180,7 +180,8 @@ static void put_status(struct buf *body, err_t rc, struct bytes message)
     buf_free(&status);
 }
 
-/* Field numbers of ConsoleEvalResponse: status 1, output 2, incomplete 3, elapsed_us 4, instructions 5. */
+/* Field numbers of ConsoleEvalResponse: status 1, output 2, incomplete 3, elapsed_us 4, instructions 5,
+ * warnings 6. */
 static void eval_done(void *user, const struct script_answer *answer)
 {
     struct session *s = user;
@@ -196,15 +197,16 @@ static void eval_done(void *user, const struct script_answer *answer)
     pb_append_u64(&body, 3, answer->incomplete);
     pb_append_u64(&body, 4, answer->elapsed_ns / 1000);
     pb_append_u64(&body, 5, answer->instructions);
+    pb_append_bytes(&body, 6, answer->warnings);
     reply_to_call(s, &body);
 }
 
-/* Field numbers of ConsoleEvalRequest: text 1, format 2, budget_ms 3. */
+/* Field numbers of ConsoleEvalRequest: text 1, format 2, budget_ms 3, width 4. */
 static void handle_eval(void *user, struct net_call *call)
 {
     const struct listener *l = user;
     struct bytes in = net_call_body(call), text = { 0 }, format = BYTES("table");
-    uint64_t budget_ms = 0;
+    uint64_t budget_ms = 0, width = 0;
     struct pb_field f;
     while (pb_next(&in, &f)) {
         if (f.type == PB_BYTES && f.number == 1)
@@ -213,6 +215,8 @@ static void handle_eval(void *user, struct net_call *call)
             format = f.bytes;
         else if (f.type == PB_VARINT && f.number == 3)
             budget_ms = f.value;
+        else if (f.type == PB_VARINT && f.number == 4)
+            width = f.value;
     }
     if (in.len != 0 || text.len > TEXT_MAX) {
         net_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB");
@@ -229,6 +233,7 @@ static void handle_eval(void *user, struct net_call *call)
     s->call = call;
     snprintf(s->format, sizeof s->format, "%.*s", (int)format.len, (const char *)format.data);
     net_call_on_cancel(call, cancel_statement, s);
+    script_session_set_width(s->script, width > UINT16_MAX ? UINT16_MAX : (uint32_t)width);
     script_session_eval(s->script, text, s->format,
                         budget_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)budget_ms, eval_done, s);
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "bundle.h"
+#include "lint.h"
 #include "script.h"
 
 enum { PATH_BYTES = 4200 };
@@ -123,6 +124,17 @@ static void describe_file(const struct script_bundle *b, const char *name, struc
         SAY(report, "%s: ok\n", name);
 }
 
+/* Warns of ids that are compared with numbers, in `file`, or in all own files if it is NULL. */
+static void lint_ids(const struct script_sources *s, const char *file, struct buf *report)
+{
+    for (size_t i = 0; i < script_sources_count(s); i++) {
+        const char *name = script_sources_name(s, i);
+        bool is_checked = file != NULL ? strcmp(name, file) == 0 : script_sources_is_own(s, i);
+        if (is_checked && !bytes_starts_with(BYTES(name), BYTES("rules/")))
+            script_lint_ids(script_sources_text(s, i), name, report);
+    }
+}
+
 err_t script_check(struct env *env, const char *path, const struct script_limits *limits,
                    const struct value *params, struct buf *report, struct err *e)
 {
@@ -143,6 +155,7 @@ err_t script_check(struct env *env, const char *path, const struct script_limits
         describe_folder(b, path, report);
     if (b->warning[0] != '\0')
         SAY(report, "warning: %s\n", b->warning);
+    lint_ids(b->sources, file, report);
     script_bundle_free(b);
     return ERR_OK;
 }

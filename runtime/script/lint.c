@@ -2,10 +2,11 @@
 
 #include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "sandbox.h"
 
-enum { DECLARED_MAX = 1024, NESTING_MAX = 200 };
+enum { DECLARED_MAX = 1024, NESTING_MAX = 200, OPERAND_TOKENS_MAX = 64, WARNINGS_MAX = 10 };
 
 enum kind { END, NAME, KEYWORD, OTHER };
 struct token {
@@ -239,4 +240,81 @@ bool script_lint(struct bytes text, struct script_finding *ret)
         return true;
     }
     return false;
+}
+
+/* ---- Comparisons of ids with numbers ------------------------------------------------------- */
+
+/* Returns true if the token is one of `words`, each of which is followed by a space. */
+static bool token_is_among(const struct token *t, const char *words)
+{
+    for (const char *end; (end = strchr(words, ' ')) != NULL; words = end + 1)
+        if (bytes_equal(t->text, bytes_from(words, (size_t)(end - words))))
+            return true;
+    return false;
+}
+
+/* Returns true if the token takes its neighbour as an operand before == does, or makes it a field. */
+static bool binds_tighter(const struct token *t)
+{
+    return token_is_among(t, "+ - * / % ^ .. # not . : ");
+}
+
+struct operand {
+    enum { UNKNOWN, ID, LITERAL } kind;
+    struct bytes name; /* the literal, or the last field */
+    struct token next; /* the token after the operand */
+};
+
+/* Reads a number, or a variable with its fields, indexes and calls. `first` is its first token. */
+static struct operand read_operand(struct lexer *l, struct token first)
+{
+    struct token field = first, t = next_token(l);
+    if (first.kind == OTHER && isdigit(first.text.data[0]))
+        return (struct operand){ LITERAL, first.text, t };
+    bool is_id = token_is(&first, "id");
+    for (int n = 0, depth = 0; first.kind == NAME && n < OPERAND_TOKENS_MAX; n++) {
+        if (token_is_among(&t, "( [ { ")) {
+            if (depth++ == 0) /* of all elements and results, only stores[i] may be an id */
+                is_id = token_is(&t, "[") && token_is(&field, "stores");
+        } else if (depth > 0) {
+            depth -= token_is_among(&t, ") ] } ");
+        } else if (token_is_among(&t, ". : ")) {
+            field = next_token(l);
+            is_id = token_is_among(&field, "id leader store region from to next conf_ver node_id "
+                                           "pd_leader new_region ");
+        } else if (t.kind == OTHER && (t.text.data[0] == '\'' || t.text.data[0] == '"')) {
+            is_id = false; /* a call, as in find 'k' */
+        } else {
+            return (struct operand){ is_id ? ID : UNKNOWN, field.text, t };
+        }
+        t = next_token(l);
+    }
+    return (struct operand){ UNKNOWN, field.text, t };
+}
+
+void script_lint_ids(struct bytes text, const char *file, struct buf *report)
+{
+    struct lexer l = { text.data, text.data + text.len, 1 };
+    struct token previous = { OTHER, BYTES(";"), 1 }, t = next_token(&l);
+    for (int warnings = 0; t.kind != END && warnings < WARNINGS_MAX;
+         previous = t, t = next_token(&l)) {
+        if (binds_tighter(&previous) || t.kind == KEYWORD)
+            continue;
+        struct lexer ahead = l;
+        struct operand left = read_operand(&ahead, t);
+        if (left.kind == UNKNOWN || !token_is_among(&left.next, "== ~= "))
+            continue;
+        struct operand right = read_operand(&ahead, next_token(&ahead));
+        if (right.kind == UNKNOWN || right.kind == left.kind || binds_tighter(&right.next))
+            continue;
+        struct bytes number = left.kind == LITERAL ? left.name : right.name;
+        int len = number.len < 20 ? (int)number.len : 20;
+        warnings++;
+        if (buf_printf(report,
+                       "%s:%u: warning: the id of a store or region never equals %.*s: write "
+                       "u64(%.*s)\n",
+                       file, left.next.line, len, (const char *)number.data, len,
+                       (const char *)number.data) != ERR_OK)
+            abort(); /* no memory for a line */
+    }
 }

@@ -1,4 +1,5 @@
-/* Finds globals that do not exist for scripts, before a script runs: forbidden functions and misspelt names. */
+/* Finds globals that do not exist for scripts, before a script runs: forbidden functions and misspelt names. Also finds
+ * comparisons that are never true. */
 #pragma once
 
 #include "base/buf.h"
@@ -13,3 +14,8 @@ struct script_finding {
  * everywhere. So some mistakes are missed, but nothing correct is reported. In a file that declares 1,024 different
  * names or more, nothing is found. */
 bool script_lint(struct bytes text, struct script_finding *ret);
+
+/* Appends a line to `report` for each of the first ten comparisons of an id with a number literal, such as
+ * `region.leader == 1`: an id is a u64, which never equals a number. Ids are recognised by the names of their fields,
+ * so a line is a warning and may be wrong. `file` begins each line. Not for rules, whose ids are numbers. */
+void script_lint_ids(struct bytes text, const char *file, struct buf *report);

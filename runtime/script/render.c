@@ -6,15 +6,20 @@
 #include <stdlib.h>
 
 #include "base/utf8.h"
+#include "readable.h"
 #include "script.h"
 
 /* CELL_MAX: bytes of a table's cell; VALUE_MAX: bytes of a value in a map or list; COLUMNS_MAX: columns of a table */
-enum { CELL_MAX = 64, VALUE_MAX = 240, COLUMNS_MAX = 24 };
+enum { CELL_MAX = 64, VALUE_MAX = 240, COLUMNS_MAX = 32 };
+/* On a terminal. WRAPPED_MAX: bytes of a cell with several words; the others: widths of a column */
+enum { WRAPPED_MAX = 600, WRAPPED_MIN = 18, UNWRAPPED_MAX = 21 };
+enum { MAIN_COLUMNS = 5 };    /* so many are shown if at all possible */
 enum { TEXT_MAX = 16 << 20 }; /* bytes of the whole text; no response has room for more */
 
 struct out {
     struct buf *to;
-    err_t rc; /* the first error; nothing is appended after it */
+    err_t rc;                               /* the first error; nothing is appended after it */
+    const struct script_terminal *terminal; /* NULL: the text is not for a terminal */
 };
 
 static void put(struct out *o, struct bytes b)
@@ -168,7 +173,7 @@ static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
 static struct buf escaped_key(struct bytes key)
 {
     struct buf name = { 0 };
-    struct out o = { &name, ERR_OK };
+    struct out o = { .to = &name };
     put_escaped(&o, key, /* keep_line_ends */ false);
     if (o.rc != ERR_OK)
         abort(); /* no memory for a short name */
@@ -180,7 +185,7 @@ static struct buf escaped_key(struct bytes key)
 static struct buf cell_of(const struct value *v, size_t max)
 {
     struct buf cell = { 0 };
-    struct out o = { &cell, ERR_OK };
+    struct out o = { .to = &cell };
     char text[32];
     switch (v == NULL ? VALUE_NIL : v->kind) {
     case VALUE_NIL:
@@ -224,9 +229,15 @@ static bool is_scalar(const struct value *v)
     return v->kind != VALUE_LIST && v->kind != VALUE_MAP;
 }
 
-static bool is_right_aligned(const struct value *v)
+/* Returns true for a number; on a terminal also for one with a unit, such as "1.4 GiB". */
+static bool is_right_aligned(const struct out *o, const struct value *v)
 {
-    return v != NULL && (v->kind == VALUE_NUMBER || v->kind == VALUE_U64);
+    size_t digits = 0, len = v->kind == VALUE_BYTES && o->terminal != NULL ? v->bytes.len : 0;
+    while (digits < len && (isdigit(v->bytes.data[digits]) || v->bytes.data[digits] == '.'))
+        digits++;
+    return v->kind == VALUE_NUMBER || v->kind == VALUE_U64 ||
+           (digits > 0 && digits + 1 < len && len <= digits + 4 && v->bytes.data[digits] == ' ' &&
+            isalpha(v->bytes.data[digits + 1]));
 }
 
 /* Sets `columns` to the keys of all maps in the list, in the order in which they first occur. False: `list` cannot be
@@ -259,52 +270,132 @@ static const struct value *item_of(const struct value *row, struct bytes key)
     return NULL;
 }
 
-/* Appends a cell of a table. `last`: no other cell follows in the line. */
-static void put_cell(struct out *o, struct bytes cell, size_t width, bool align_right, bool last)
+struct column {
+    struct bytes name;
+    size_t width, least; /* `least`: the width below which wrapped cells are hard to read */
+    bool align_right;
+    struct buf cell; /* of the row that is being printed */
+    size_t printed;  /* bytes of `cell` */
+};
+
+/* Returns the cell of a row. On a terminal a sentence may be longer, because it is wrapped. */
+static struct buf table_cell(const struct out *o, const struct value *v)
 {
-    size_t pad = width - width_of(cell);
-    if (align_right)
-        put_spaces(o, pad);
-    put(o, cell);
-    if (!align_right && !last)
-        put_spaces(o, pad);
-    put_text(o, last ? "" : "  ");
+    bool wraps = o->terminal != NULL && v != NULL && v->kind == VALUE_BYTES && v->bytes.len > 0 &&
+                 memchr(v->bytes.data, ' ', v->bytes.len) != NULL;
+    return cell_of(v, wraps ? WRAPPED_MAX : CELL_MAX);
 }
 
-/* Appends a list of maps as a table with aligned columns. */
-static void put_rows(struct out *o, const struct value *list, const struct bytes *columns,
-                     size_t count)
+static struct column measure_column(const struct out *o, const struct value *list,
+                                    struct bytes name)
 {
-    size_t widths[COLUMNS_MAX];
-    bool align_right[COLUMNS_MAX];
-    /* finds the width and alignment of each column, then prints the header and the rows */
-    for (size_t c = 0; c < count; c++) {
-        struct buf name = escaped_key(columns[c]);
-        widths[c] = width_of(buf_bytes(&name));
-        buf_free(&name);
-        align_right[c] = true;
-        for (size_t i = 0; i < list->count; i++) {
-            const struct value *v = item_of(&list->items[i], columns[c]);
-            struct buf cell = cell_of(v, CELL_MAX);
-            size_t width = width_of(buf_bytes(&cell));
-            widths[c] = width > widths[c] ? width : widths[c];
-            align_right[c] = align_right[c] && (v == NULL || is_right_aligned(v));
-            buf_free(&cell);
-        }
-    }
-    for (size_t c = 0; c < count; c++) {
-        struct buf name = escaped_key(columns[c]);
-        put_cell(o, buf_bytes(&name), widths[c], align_right[c], c + 1 == count);
-        buf_free(&name);
-    }
+    struct column c = { .name = name, .align_right = true, .cell = escaped_key(name) };
+    c.width = c.least = width_of(buf_bytes(&c.cell));
     for (size_t i = 0; i < list->count; i++) {
-        put_text(o, "\n");
-        for (size_t c = 0; c < count; c++) {
-            struct buf cell = cell_of(item_of(&list->items[i], columns[c]), CELL_MAX);
-            put_cell(o, buf_bytes(&cell), widths[c], align_right[c], c + 1 == count);
-            buf_free(&cell);
+        const struct value *v = item_of(&list->items[i], name);
+        struct buf cell = table_cell(o, v);
+        size_t width = width_of(buf_bytes(&cell));
+        c.width = width > c.width ? width : c.width;
+        c.align_right = c.align_right && (v == NULL || is_right_aligned(o, v));
+        buf_free(&cell);
+    }
+    /* an address is not wrapped, nor is anything else that is as short */
+    size_t least = c.width <= UNWRAPPED_MAX ? c.width : WRAPPED_MIN;
+    c.least = least > c.least ? least : c.least;
+    return c;
+}
+
+/* Narrows the widest columns until the table has `room` characters in a line. If that is not enough, leaves out the
+ * last columns. Returns how many are left. */
+static size_t fit_columns(struct column *columns, size_t count, size_t room)
+{
+    size_t shown = 1, least = columns[0].least, total = columns[0].width;
+    for (; shown < count && least + 2 + columns[shown].least <= room; shown++) {
+        /* texts are not wrapped just to make room for one more number */
+        if (shown >= MAIN_COLUMNS && columns[shown].width == columns[shown].least &&
+            total + 2 + columns[shown].width > room)
+            break;
+        least += 2 + columns[shown].least;
+        total += 2 + columns[shown].width;
+    }
+    for (; total > room && total > least; total--) {
+        struct column *widest = NULL;
+        for (struct column *c = columns; c < columns + shown; c++)
+            if (c->width > c->least && (widest == NULL || c->width > widest->width))
+                widest = c;
+        if (widest != NULL)
+            widest->width--;
+    }
+    return shown;
+}
+
+/* Takes as much of the column's cell as fits into a line. Breaks it at a space if there is one. */
+static struct bytes take_line(struct column *c)
+{
+    size_t from = c->printed, end = from, space = 0;
+    for (size_t width = 0; end < c->cell.len; end++) {
+        space = c->cell.data[end] == ' ' ? end : space;
+        if ((c->cell.data[end] & 0xC0) != 0x80 && width++ == c->width)
+            break;
+    }
+    bool at_space = end < c->cell.len && space > from;
+    end = at_space ? space : end;
+    c->printed = end + at_space;
+    return end > from ? bytes_from(c->cell.data + from, end - from) : BYTES("");
+}
+
+/* Appends the cells of the columns, on as many lines as the longest one needs. */
+static void put_cells(struct out *o, struct column *columns, size_t count)
+{
+    for (bool more = true; more && o->rc == ERR_OK; put_text(o, more ? "\n" : "")) {
+        size_t pad = 0; /* spaces are put only before a text, so that no line ends with one */
+        more = false;
+        for (struct column *c = columns; c < columns + count; c++) {
+            struct bytes line = take_line(c);
+            size_t spare = c->width - width_of(line);
+            pad += c->align_right ? spare : 0;
+            if (line.len > 0) {
+                put_spaces(o, pad);
+                put(o, line);
+                pad = 0;
+            }
+            pad += 2 + (c->align_right ? 0 : spare);
+            more = more || c->printed < c->cell.len;
         }
     }
+}
+
+/* Appends a list of maps as a table with aligned columns. `indent`: spaces that will precede each line. */
+static void put_rows(struct out *o, const struct value *list, const struct bytes *names,
+                     size_t count, size_t indent)
+{
+    struct column columns[COLUMNS_MAX] = { 0 };
+    size_t shown = count;
+    char text[32];
+    for (size_t c = 0; c < count; c++)
+        columns[c] = measure_column(o, list, names[c]);
+    if (o->terminal != NULL)
+        shown = fit_columns(columns, count,
+                            o->terminal->width > indent ? o->terminal->width - indent : 0);
+    put_cells(o, columns, shown); /* the headings */
+    for (size_t i = 0; i < list->count; i++) {
+        for (struct column *c = columns; c < columns + shown; c++) {
+            buf_free(&c->cell);
+            c->cell = table_cell(o, item_of(&list->items[i], c->name));
+            c->printed = 0;
+        }
+        put_text(o, "\n");
+        put_cells(o, columns, shown);
+    }
+    if (shown < count) {
+        snprintf(text, sizeof text, "\n(%zu more column%s: ", count - shown,
+                 count - shown > 1 ? "s" : "");
+        put_text(o, text);
+        put_text(o, o->terminal->show_all);
+        put_text(o, ")");
+    }
+    for (size_t c = 0; c < count; c++)
+        buf_free(&columns[c].cell);
 }
 
 static void put_in_table_format(struct out *o, const struct value *v, size_t depth);
@@ -330,7 +421,7 @@ static void put_indented(struct out *o, struct bytes block, size_t depth)
 static void put_multiline(struct out *o, const struct value *v, size_t depth)
 {
     struct buf block = { 0 };
-    struct out inner = { &block, ERR_OK };
+    struct out inner = { .to = &block };
     put_escaped(&inner, buf_bytes(&v->bytes), /* keep_line_ends */ true);
     put_indented(o, buf_bytes(&block), depth);
     buf_free(&block);
@@ -341,11 +432,11 @@ static void put_multiline(struct out *o, const struct value *v, size_t depth)
  * their name. */
 static void put_map(struct out *o, const struct value *v, size_t depth)
 {
-    size_t width = 0; /* of the longest name with a scalar value */
+    size_t width = 0; /* of the longest name that has its value beside it */
     for (size_t i = 0; i < v->count; i++) {
         struct buf name = escaped_key(buf_bytes(&v->keys[i]));
         size_t w = width_of(buf_bytes(&name));
-        width = w > width && is_scalar(&v->items[i]) ? w : width;
+        width = w > width && (is_scalar(&v->items[i]) || v->items[i].count == 0) ? w : width;
         buf_free(&name);
     }
     for (size_t i = 0; i < v->count; i++) {
@@ -361,12 +452,13 @@ static void put_map(struct out *o, const struct value *v, size_t depth)
             put_text(o, "\n");
             put_multiline(o, item, depth + 1);
         } else if (is_scalar(item)) {
-            struct buf cell = cell_of(item, VALUE_MAX);
+            struct buf cell = cell_of(item, o->terminal != NULL ? WRAPPED_MAX : VALUE_MAX);
             put_spaces(o, width - name_width + 2);
             put(o, buf_bytes(&cell));
             buf_free(&cell);
         } else if (item->count == 0) {
-            put_text(o, "  (none)");
+            put_spaces(o, width - name_width + 2);
+            put_text(o, "(none)");
         } else {
             put_text(o, "\n");
             put_in_table_format(o, item, depth + 1);
@@ -394,8 +486,8 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
     size_t count;
     if (v->kind == VALUE_LIST && columns_of(v, columns, &count)) {
         struct buf block = { 0 };
-        struct out inner = { &block, o->rc };
-        put_rows(&inner, v, columns, count);
+        struct out inner = { &block, o->rc, o->terminal };
+        put_rows(&inner, v, columns, count, 2 * depth);
         put_indented(o, buf_bytes(&block), depth);
         buf_free(&block);
         if (inner.rc != ERR_OK)
@@ -417,9 +509,21 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
     }
 }
 
+err_t script_render_for_terminal(struct value *v, const struct script_terminal *terminal,
+                                 struct buf *ret)
+{
+    struct out o = { .to = ret, .terminal = terminal };
+    struct value readable = { 0 };
+    script_readable_drop_aliases(v);
+    script_readable(v, &readable);
+    put_in_table_format(&o, &readable, 0);
+    value_put_nil(&readable);
+    return o.rc;
+}
+
 err_t script_render(const struct value *v, const char *format, struct buf *ret)
 {
-    struct out o = { ret, ERR_OK };
+    struct out o = { .to = ret };
     if (strcmp(format, "json") == 0)
         return value_to_json(v, /* pretty */ true, ret);
     if (strcmp(format, "lua") == 0)

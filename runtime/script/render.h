@@ -10,3 +10,12 @@
  * An unknown format counts as "table". ERR_TOO_LARGE: with padding and indentation the text would exceed 16 MiB; `ret`
  * then has a part of it. */
 MUST_USE err_t script_render(const struct value *v, const char *format, struct buf *ret);
+
+struct script_terminal {
+    size_t width;         /* characters in a line */
+    const char *show_all; /* tells the user how to see the columns that have no room */
+};
+/* Like script_render() with the format "table", but for a terminal (readable.h). A table gets at most its width: long
+ * cells are wrapped, and the last columns are left out. Removes the aliases from `v`. */
+MUST_USE err_t script_render_for_terminal(struct value *v, const struct script_terminal *terminal,
+                                          struct buf *ret);

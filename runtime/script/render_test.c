@@ -75,4 +75,53 @@ TEST(render_maps_and_what_is_in_them)
     check("[1,\"x\",[2]]", "table", "1\nx\n[2]");
 }
 
+static void check_terminal(const char *json, size_t width, const char *want)
+{
+    struct err e = { 0 };
+    struct value *v = NULL;
+    struct buf out = { 0 };
+    CHECK_OK(value_from_json(BYTES(json), &v, &e), e);
+    CHECK_EQ(script_render_for_terminal(v, &(struct script_terminal){ width, "ask" }, &out),
+             ERR_OK);
+    CHECK_BYTES(buf_bytes(&out), BYTES(want));
+    buf_free(&out);
+    value_free(v);
+}
+
+TEST(render_for_a_terminal_leaves_out_aliases_and_the_least_useful_columns)
+{
+    const char *stores =
+        "[{\"id\":1,\"address\":\"a:1\",\"heard_ms\":5,\"starts\":2,\"available_bytes\":1536,"
+        "\"labels\":{},\"last_heartbeat_ms\":5,\"flags\":{\"weight\":2,\"tier\":\"ssd\"}}]";
+    check_terminal(stores, 80,
+                   "id  address  flags              available  last_heartbeat  starts\n"
+                   " 1  a:1      weight=2 tier=ssd    1.5 KiB          5.0 ms       2");
+    check_terminal(stores, 41,
+                   "id  address  flags              available\n"
+                   " 1  a:1      weight=2 tier=ssd    1.5 KiB\n"
+                   "(2 more columns: ask)");
+    check_terminal("{\"coming\":1,\"wish\":2,\"desired_state\":2}", 80,
+                   "coming         1\ndesired_state  2");
+}
+
+TEST(render_for_a_terminal_wraps_at_spaces_or_between_characters)
+{
+    check_terminal("[{\"a\":\"store 1 is being drained now\",\"b\":1},"
+                   "{\"a\":\"12345678901234567\xC3\xA4\xC3\xB6 end\",\"b\":2}]",
+                   21,
+                   "a                   b\n"
+                   "store 1 is being    1\n"
+                   "drained now\n"
+                   "12345678901234567\xC3\xA4  2\n"
+                   "\xC3\xB6 end");
+    check_terminal("[{\"a\":\"one\",\"b\":1}]", 1, "a\none\n(1 more column: ask)");
+}
+
+TEST(render_for_a_terminal_shows_keys_and_peers_as_people_write_them)
+{
+    check_terminal("[{\"peers\":[{\"store\":4},{\"store\":5}],\"id\":7,"
+                   "\"start_key\":\"\\u0000\\u0000\\u0000\\u0001k\\u001b\"}]",
+                   80, "id  start_key  peers\n 7  1:k\\x1b    4 5");
+}
+
 TEST_MAIN()

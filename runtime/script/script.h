@@ -130,6 +130,7 @@ struct script_answer {
     err_t rc; /* ERR_OK, ERR_SCRIPT, ERR_BUDGET, ERR_CANCELLED, ERR_DEADLINE_EXCEEDED */
     /* what was printed; then the values in the requested format, or the error with its traceback */
     struct bytes output;
+    struct bytes warnings; /* about a statement that has run, one in each line */
     /* the statement is not complete: the console reads more lines */
     bool incomplete;
     uint64_t instructions, elapsed_ns;
@@ -140,6 +141,8 @@ struct script_answer {
 void script_session_eval(struct script_session *session, struct bytes text, const char *format,
                          uint32_t budget_ms,
                          void (*done)(void *user, const struct script_answer *answer), void *user);
+/* Makes the format "table" fit a terminal with lines of `width` characters; 0: there is no terminal. */
+void script_session_set_width(struct script_session *session, uint32_t width);
 /* Cancels the running statement; its `done` gets ERR_CANCELLED within milliseconds. */
 void script_session_cancel(struct script_session *session);
 /* Finds words that complete the last word of `line`. `done` gets them, and the offset `start` of that last word in

@@ -8,16 +8,21 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "lint.h"
 #include "marshal.h"
+#include "readable.h"
 #include "render.h"
 #include "sandbox.h"
+
+enum { SHORTHAND_MAX = 200 }; /* bytes; a longer statement is always Lua */
 
 /* A statement or a completion: runs on the thread of its session, and returns its result on the loop thread. */
 struct session_work {
     struct script_task task;
     struct script_session *session;
     char format[8];
-    struct buf text, output;
+    uint32_t width;
+    struct buf text, output, warnings;
     err_t rc;
     bool incomplete;
     uint64_t instructions, elapsed_ns;
@@ -79,12 +84,28 @@ static bool is_incomplete(lua_State *L)
            memcmp(text + len - (sizeof eof - 1), eof, sizeof eof - 1) == 0;
 }
 
+/* Pushes the statement as Lua. expand() of console.lua, if it has one, translates shorthands such as `help`. */
+static struct bytes push_statement(lua_State *L, struct bytes text)
+{
+    size_t len;
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.console");
+    lua_getfield(L, -1, "expand");
+    bool expands = lua_isfunction(L, -1);
+    lua_pushlstring(L, text.len > 0 ? (const char *)text.data : "", text.len);
+    if (expands && text.len <= SHORTHAND_MAX) {
+        lua_pushvalue(L, LUA_GLOBALSINDEX);
+        lua_call(L, 2, 1);
+    }
+    const char *statement = luaL_checklstring(L, lua_gettop(L), &len);
+    return bytes_from(statement, len);
+}
+
 /* Runs a statement. Its values are then in script_state.value. */
 static int evaluate(lua_State *L)
 {
     struct session_work *w = lua_touserdata(L, 1);
     lua_settop(L, 0);
-    if (compile(L, buf_bytes(&w->text)) != 0) {
+    if (compile(L, push_statement(L, buf_bytes(&w->text))) != 0) {
         w->incomplete = is_incomplete(L);
         return lua_error(L);
     }
@@ -155,6 +176,10 @@ static void append_error(struct session_work *w, const struct script_state *s, c
     bool with_traceback =
         w->rc == ERR_SCRIPT && s != NULL && !w->incomplete && s->trace.len > 0 &&
         memmem(s->trace.data, s->trace.len, console_frame, sizeof console_frame - 1) != NULL;
+    /* on a terminal, a single frame is left out: the message has its line already */
+    if (with_traceback && w->width > 0)
+        with_traceback =
+            memchr(s->trace.data, '\n', s->trace.len) != memrchr(s->trace.data, '\n', s->trace.len);
     if (buf_append(&w->output, s != NULL && s->error_text.len > 0 ? buf_bytes(&s->error_text)
                                                                   : BYTES(e->msg)) != ERR_OK ||
         (with_traceback && (buf_append(&w->output, BYTES("\n")) != ERR_OK ||
@@ -162,15 +187,25 @@ static void append_error(struct session_work *w, const struct script_state *s, c
         abort();
 }
 
+static err_t append_value(struct session_work *w, struct value *v)
+{
+    const struct script_terminal terminal = { w->width, "see :format lua" };
+    if (strcmp(w->format, "table") != 0)
+        return script_render(v, w->format, &w->output);
+    if (w->width > 0)
+        return script_render_for_terminal(v, &terminal, &w->output);
+    script_readable_drop_aliases(v);
+    return script_render(v, w->format, &w->output);
+}
+
 /* Appends the values that a statement has returned to the output, each with a newline. After an error the output is
  * unchanged. */
-static err_t append_values(struct session_work *w, const struct value *values, struct err *e)
+static err_t append_values(struct session_work *w, struct value *values, struct err *e)
 {
     size_t printed = w->output.len;
     for (size_t i = 0; i < values->count; i++) {
-        static const struct value nothing = { .kind = VALUE_NIL };
-        const struct value *v = value_get(&values->items[i], "value");
-        err_t rc = script_render(v != NULL ? v : &nothing, w->format, &w->output);
+        struct value nothing = { .kind = VALUE_NIL }, *wrapper = &values->items[i];
+        err_t rc = append_value(w, wrapper->count > 0 ? &wrapper->items[0] : &nothing);
         if (rc == ERR_OK)
             rc = buf_append(&w->output, BYTES("\n"));
         if (rc != ERR_OK) {
@@ -179,6 +214,16 @@ static err_t append_values(struct session_work *w, const struct value *values, s
         }
     }
     return ERR_OK;
+}
+
+static void find_warnings(struct session_work *w)
+{
+    script_lint_ids(buf_bytes(&w->text), "console", &w->warnings);
+    if (w->width > 0 && w->output.len == 0 &&
+        bytes_starts_with(buf_bytes(&w->text), BYTES("local ")) &&
+        buf_printf(&w->warnings, "note: a local variable ends with its statement; omit "
+                                 "\"local\" to keep it\n") != ERR_OK)
+        abort();
 }
 
 /* Runs a statement on the session's thread. w->output gets what it prints, and then its values or its error. */
@@ -212,6 +257,8 @@ static void eval_run(struct script_task *task)
     }
     if (w->rc != ERR_OK)
         append_error(w, s, &e);
+    else
+        find_warnings(w);
     session->caller.stop = NULL;
     w->elapsed_ns = env_now(env) - begin;
 }
@@ -237,6 +284,7 @@ static void work_free(struct session_work *w)
 {
     buf_free(&w->text);
     buf_free(&w->output);
+    buf_free(&w->warnings);
     value_free(w->words);
     free(w);
 }
@@ -248,6 +296,7 @@ static void eval_done(struct script_task *task)
     struct script_session *session = w->session;
     const struct script_answer answer = { .rc = w->rc,
                                           .output = buf_bytes(&w->output),
+                                          .warnings = buf_bytes(&w->warnings),
                                           .incomplete = w->incomplete,
                                           .instructions = w->instructions,
                                           .elapsed_ns = w->elapsed_ns };
@@ -294,12 +343,18 @@ void script_session_eval(struct script_session *session, struct bytes text, cons
     struct session_work *w = make_work(session, text, user);
     snprintf(w->format, sizeof w->format, "%s",
              format != NULL && format[0] != '\0' ? format : "table");
+    w->width = session->width;
     w->evaluated = done;
     w->task.run = eval_run;
     w->task.done = eval_done;
     session->running = w;
     script_task_start(&w->task, session->host, session->lane,
                       budget_ms > 0 && budget_ms < deadline_ms ? budget_ms : deadline_ms);
+}
+
+void script_session_set_width(struct script_session *session, uint32_t width)
+{
+    session->width = width;
 }
 
 void script_session_cancel(struct script_session *session)

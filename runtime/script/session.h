@@ -13,5 +13,6 @@ struct script_session {
     struct script_state *state;
     struct script_caller caller;
     struct buf text;              /* the last statement; error messages quote its lines */
+    uint32_t width;               /* of the terminal; 0: there is none */
     struct session_work *running; /* the current statement; NULL: none */
 };
