@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/container.h"
+#include "pd/flags.h"
 #include "pd/pd.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
@@ -17,6 +18,7 @@
 struct store_state {
     bool should_drain;
     bool known, drains; /* `drains` is valid only if the state is known */
+    bool flag_refused;  /* the cluster did not have the version for flags yet */
     raft_term term;     /* term of the PD leader from which the state is known */
 };
 
@@ -64,6 +66,17 @@ static void wait_ended(struct pd_wait *wait)
         end_request(r->admin, wait->rc);
 }
 
+static err_t set_flag(struct pd *pd, uint64_t store_id, bool drains)
+{
+    struct value *changes = value_new(VALUE_MAP), *answer = value_new(VALUE_MAP);
+    struct err e = { 0 };
+    value_set_text(changes, "drained_by", drains ? "admin" : "");
+    err_t rc = pd_flags_set(pd, store_id, changes, answer, &e);
+    value_free(changes);
+    value_free(answer);
+    return rc;
+}
+
 /* Asks the PD leader on node `leader` to change the state of a store. A refusal changes nothing. */
 static void send_request(struct admin *a, unsigned leader, struct store_state *s, uint64_t store_id)
 {
@@ -75,6 +88,7 @@ static void send_request(struct admin *a, unsigned leader, struct store_state *s
         return;
     sim_cluster_trace(a->c, "admin", "asks n%u to make store %" PRIu64 " %s", leader + 1, store_id,
                       state_name(s->should_drain));
+    s->flag_refused |= set_flag(pd, store_id, s->should_drain) != ERR_OK;
     s->known = false;
     s->drains = s->should_drain;
     s->term = a->term;
@@ -90,6 +104,9 @@ static void send_request(struct admin *a, unsigned leader, struct store_state *s
 static void check_report(struct admin *a, struct store_state *s, const struct pd_store_view *report)
 {
     bool drains = strcmp(report->state, "draining") == 0;
+    if (!s->flag_refused && report->flag_count != (size_t)drains && a->error[0] == '\0')
+        snprintf(a->error, sizeof a->error, "store %" PRIu64 " is %s, but has %zu flags",
+                 report->id, state_name(drains), report->flag_count);
     if (!s->known) {
         s->known = true;
         s->drains = drains;

@@ -4,7 +4,9 @@
  *                                            └────── no result ──> unknown ── a PD leader reports ──> known
  *
  * A known state changes only by a request: every PD leader of a later term must report it. So a saved request is not
- * lost, and a request without a result does not take effect after a PD leader has reported that it did not. */
+ * lost, and a request without a result does not take effect after a PD leader has reported that it did not.
+ *
+ * Each request also sets or unsets a flag of the store. Both are in one row, so every report has both or neither. */
 #pragma once
 
 #include "sim_cluster/cluster.h"
