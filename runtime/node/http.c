@@ -71,6 +71,24 @@ static enum MHD_Result refuse(struct MHD_Connection *c, unsigned code, const cha
     return ok;
 }
 
+/* Sends 405, with the methods that the path allows. */
+static enum MHD_Result refuse_method(struct MHD_Connection *c, const struct http_head *head,
+                                     const char *allowed)
+{
+    const char *const headers[][2] = { { "Allow", allowed } };
+    struct buf json = { 0 };
+    if (head->endpoint != HTTP_ASSERTIONS)
+        return answer_with_headers(c, MHD_HTTP_METHOD_NOT_ALLOWED, plain_text, BYTES("use GET\n"),
+                                   headers, 1);
+    (void)http_assertions_error(
+        ERR_INVALID_ARGUMENT, "METHOD_NOT_ALLOWED",
+        "assertions never change: use GET to read them, and POST /assertions to add one", &json);
+    enum MHD_Result ok = answer_with_headers(c, MHD_HTTP_METHOD_NOT_ALLOWED, "application/json",
+                                             buf_bytes(&json), headers, 1);
+    buf_free(&json);
+    return ok;
+}
+
 /* Sends call->refusal: as JSON where the client expects JSON, else as text. */
 static enum MHD_Result answer_refusal(const struct http_call *call)
 {
@@ -97,7 +115,8 @@ static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
 {
     const char *own[] = { h->address, h->pages.names[0], h->pages.names[1], h->pages.names[2],
                           NULL };
-    return head->endpoint == HTTP_METRICS || web_is_own_host(http_header(c, "Host"), own);
+    const char *host = head->host[0] != '\0' ? head->host : http_header(c, "Host");
+    return head->endpoint == HTTP_METRICS || web_is_own_host(host, own);
 }
 
 /* Makes the checks that do not depend on the user. Returns why the request is refused; NULL: it has passed them.
@@ -241,14 +260,26 @@ static enum MHD_Result handle_page(struct node_http *h, struct http_call *call)
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
-static struct http_head read_head(const struct http_conn *conn, const char *url, const char *method)
+/* Returns the path of a request's target. If the target is a whole URL, as clients send it to a proxy, copies its host
+ * and port to `host`. */
+static const char *path_of(const char *target, char host[CONFIG_ADDRESS_MAX])
+{
+    if (strncasecmp(target, "http://", 7) != 0 && strncasecmp(target, "https://", 8) != 0)
+        return target;
+    const char *from = strstr(target, "//") + 2, *path = from + strcspn(from, "/");
+    snprintf(host, CONFIG_ADDRESS_MAX, "%.*s", (int)(path - from), from);
+    return *path != '\0' ? path : "/";
+}
+
+static struct http_head read_head(const struct http_conn *conn, const char *target,
+                                  const char *method)
 {
     static const char assertions[] = "/assertions";
     size_t len = strlen(assertions);
     struct http_head head = { .endpoint = HTTP_PAGE,
-                              .path = url,
                               .post = strcmp(method, "POST") == 0,
                               .is_local = conn->is_local };
+    const char *url = head.path = path_of(target, head.host);
     if (conn->tunnel != NULL)
         head.peer = http_tunnel_peer(conn->tunnel);
     head.is_encrypted = head.peer.has_certificate || head.peer.is_stranger;
@@ -268,25 +299,23 @@ static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection 
                                      const char *method, void **call)
 {
     const struct http_head head = read_head(http_conn_of(c), url, method);
-    bool get = strcmp(method, "GET") == 0;
+    /* for HEAD, libmicrohttpd leaves out the body of the response */
+    bool reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0,
+         takes_post = head.endpoint == HTTP_ASSERTIONS && head.path[0] == '\0';
     if (h->requires_https && !head.is_encrypted && !head.is_local)
         return answer(c, MHD_HTTP_BAD_REQUEST, plain_text,
                       BYTES("This address requires TLS, and the request was not encrypted: use "
                             "https://. If the request had a password, change it.\nOnly "
                             "http.allow_remote = true allows plain HTTP from other machines.\n"));
-    if (head.endpoint == HTTP_ASSERTIONS && !get && !head.post)
-        return refuse(
-            c, MHD_HTTP_METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED",
-            "assertions never change: use GET to read them, and POST /assertions to add one");
-    if (head.endpoint != HTTP_ASSERTIONS && !get && strcmp(method, "HEAD") != 0)
-        return answer(c, MHD_HTTP_METHOD_NOT_ALLOWED, "text/plain", BYTES("use GET\n"));
+    if (!reads && !(head.post && takes_post))
+        return refuse_method(c, &head, takes_post ? "GET, HEAD, POST" : "GET, HEAD");
     if (head.endpoint == HTTP_HEALTH)
-        return answer_monitor(h, c, url);
+        return answer_monitor(h, c, head.path);
     const char *why = why_forbidden(h, c, &head);
     if (why != NULL)
         return answer(c, MHD_HTTP_FORBIDDEN, plain_text, BYTES(why));
     if (head.endpoint == HTTP_METRICS && !head.is_encrypted)
-        return answer_monitor(h, c, url);
+        return answer_monitor(h, c, head.path);
     *call = http_call_new(c, &head);
     return *call != NULL ? MHD_YES : MHD_NO;
 }
@@ -314,7 +343,7 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     if (call->refusal.code != 0)
         return answer_refusal(call);
     if (call->endpoint == HTTP_METRICS)
-        return answer_monitor(h, c, url);
+        return answer_monitor(h, c, call->request.path);
     return call->endpoint == HTTP_ASSERTIONS ? handle_assertions(call) : handle_page(h, call);
 }
 
@@ -331,15 +360,22 @@ static void request_ended(void *user, struct MHD_Connection *c, void **state,
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
 
-/* Replaces a host name by its first IPv4 address. */
+/* Replaces a host name by its first IPv4 address; if it has none, by its first IPv6 address in brackets. */
 static bool resolve(char *host, size_t size)
 {
-    struct addrinfo hints = { .ai_family = AF_INET, .ai_socktype = SOCK_STREAM }, *found;
-    if (getaddrinfo(host, NULL, &hints, &found) != 0)
+    struct addrinfo hints = { .ai_socktype = SOCK_STREAM }, *all;
+    char ip[INET6_ADDRSTRLEN];
+    if (getaddrinfo(host, NULL, &hints, &all) != 0)
         return false;
-    const struct sockaddr_in *a = (const struct sockaddr_in *)(const void *)found->ai_addr;
-    bool converted = inet_ntop(AF_INET, &a->sin_addr, host, (socklen_t)size) != NULL;
-    freeaddrinfo(found);
+    const struct addrinfo *a = all;
+    while (a != NULL && a->ai_family != AF_INET)
+        a = a->ai_next;
+    a = a != NULL ? a : all;
+    bool converted =
+        getnameinfo(a->ai_addr, a->ai_addrlen, ip, sizeof ip, NULL, 0, NI_NUMERICHOST) == 0;
+    if (converted)
+        snprintf(host, size, a->ai_family == AF_INET6 ? "[%s]" : "%s", ip);
+    freeaddrinfo(all);
     return converted;
 }
 
@@ -357,13 +393,14 @@ static err_t parse_address(const char *text, struct sockaddr_storage *ret, struc
         snprintf(host, sizeof host, "%.*s", (int)len, text);
         if (env_address_is_name(host) && !resolve(host, sizeof host))
             /* The name may resolve later, so systemd should restart the node. After INVALID_ARGUMENT it would not. */
-            return err_set(e, ERR_NOT_FOUND,
-                           "http.address: the name \"%s\" has no IPv4 address here", host);
+            return err_set(e, ERR_NOT_FOUND, "http.address: the name \"%s\" has no IP address here",
+                           host);
         if (inet_pton(AF_INET, host, &v4->sin_addr) == 1) {
             v4->sin_family = AF_INET;
             v4->sin_port = htons((uint16_t)port);
             return ERR_OK;
         }
+        len = strlen(host);
         if (len > 2 && host[0] == '[' && host[len - 1] == ']') {
             host[len - 1] = 0;
             if (inet_pton(AF_INET6, host + 1, &v6->sin6_addr) == 1) {

@@ -30,7 +30,7 @@ struct node_http_pages {
 };
 
 /* Starts the HTTP server. Until the first node_http_publish(), /readyz says "starting". ERR_ADDRESS_IN_USE: it cannot
- * listen at `address`; ERR_INVALID_ARGUMENT: `address` is malformed; ERR_NOT_FOUND: its host name has no IPv4
+ * listen at `address`; ERR_INVALID_ARGUMENT: `address` is malformed; ERR_NOT_FOUND: its host name has no IP
  * address. `node` provides the certificate, the users and the limit of memory. */
 MUST_USE err_t node_http_open(struct node *node, const char *address,
                               const struct node_http_pages *pages, struct node_http **ret,

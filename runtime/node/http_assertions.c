@@ -10,13 +10,7 @@
 #include "base/units.h"
 #include "net/status.h"
 
-enum {
-    CREATED = 201,
-    MULTI_STATUS = 207,
-    FORBIDDEN = 403,
-    NOT_FOUND = 404,
-    METHOD_NOT_ALLOWED = 405
-};
+enum { CREATED = 201, MULTI_STATUS = 207, FORBIDDEN = 403, NOT_FOUND = 404 };
 
 /* ---- Errors ------------------------------------------------------------------------------- */
 
@@ -186,13 +180,8 @@ unsigned http_assertions_make_request(struct http_request *r, struct bytes body,
     if ((r->post || r->path[0] != 0) && !has_known_arguments(r))
         return http_assertions_error(ERR_INVALID_ARGUMENT, "INVALID_ARGUMENT",
                                      "the only argument of this request is namespace", out);
-    if (r->post && r->path[0] == 0)
+    if (r->post) /* http.c refuses a POST with an id */
         return make_append(r, body, out);
-    if (r->post) {
-        http_assertions_error(ERR_INVALID_ARGUMENT, "METHOD_NOT_ALLOWED",
-                              "an assertion never changes: POST /assertions takes new ones", out);
-        return METHOD_NOT_ALLOWED;
-    }
     if (r->path[0] == 0)
         return make_query(r, out);
     if (!assertion_id_parse(BYTES(r->path + 1), &id))

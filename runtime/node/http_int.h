@@ -97,7 +97,8 @@ enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE };
 /* What is known about a request when its headers have arrived. */
 struct http_head {
     enum http_endpoint endpoint;
-    const char *path; /* for HTTP_ASSERTIONS the part after "/assertions" */
+    const char *path;              /* for HTTP_ASSERTIONS the part after "/assertions" */
+    char host[CONFIG_ADDRESS_MAX]; /* of a target that is a whole URL; else "" */
     bool post;
     bool is_local, is_encrypted;
     struct env_peer peer; /* set if `is_encrypted` */
