@@ -64,6 +64,8 @@ static void use_certs(const struct cli *cli, struct certs *paths, struct flotill
     options->cert_file = paths->cert;
     options->key_file = paths->key;
     options->ca_file = paths->ca;
+    const char *node_names = getenv("FLOTILLA_NODE_NAMES");
+    options->node_names = node_names != NULL && node_names[0] != '\0' ? node_names : NULL;
     snprintf(paths->crl, sizeof paths->crl, "%s/ca.crl", cli->certs);
     /* The revocation list is optional. Leave it out only if the file certainly does not exist: an unreadable list must
      * cause an error. */

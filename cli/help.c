@@ -191,7 +191,7 @@ void cli_help_man(FILE *out)
     fputs(
         ".SH ENVIRONMENT\n.TP\nFLOTILLA_ENDPOINT\nThe node, or several of one cluster "
         "separated by commas, if \\fB\\-\\-endpoint\\fR is not given.\n.TP\nFLOTILLA_CERTS\nA directory with certificates, if \\fB\\-\\-certs\\fR is not given.\n.TP\n"
-        "FLOTILLA_USER\nThe user for password login, if \\fB\\-\\-user\\fR is not given.\n.TP\nFLOTILLA_PASSWORD\nThe password.\n.TP\nXDG_STATE_HOME\nWhere the console keeps its history "
+        "FLOTILLA_USER\nThe user for password login, if \\fB\\-\\-user\\fR is not given.\n.TP\nFLOTILLA_PASSWORD\nThe password.\n.TP\nFLOTILLA_NODE_NAMES\nWith certificates: servers with other names are refused, as by the option tls.node_names.\n.TP\nXDG_STATE_HOME\nWhere the console keeps its history "
         "(flotilla/history; default: ~/.local/state).\n",
         out);
 }

@@ -34,6 +34,9 @@ return {
     cert_file = '',
     key_file = '',
     ca_file = '',
+    -- The common names in the certificates of all nodes, such as 'store1,store2' or '*.db.example.com'. Other
+    -- certificates are users'. If it is empty, every certificate for servers (serverAuth) has the rights of a store.
+    node_names = '',
     -- PEM: revocation lists (CRL) of the authority in ca_file. The certificates on them are refused.
     crl_file = '',
   },

@@ -49,7 +49,10 @@ return {
     { name = 'key_file', type = 'path', default = '', empty = 'made by the cluster',
       doc = 'PEM: its private key, without a passphrase.' },
     { name = 'ca_file', type = 'path', default = '', empty = 'made by the cluster',
-      doc = "PEM: the authority that signs the certificates of this cluster's nodes and users, and nothing else." },
+      doc = "PEM: the authority that signs the certificates of this cluster's nodes and users; may be an intermediate one." },
+    { name = 'node_names', type = 'text', default = '', empty = 'all with serverAuth',
+      doc = "Comma-separated common names of the nodes' certificates, with * for any characters. "
+        .. "All others are users'." },
     { name = 'crl_file', type = 'path', default = '', empty = 'none',
       doc = 'PEM: revocation lists (CRL) of that authority. The certificates on them are refused.' },
   } },

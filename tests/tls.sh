@@ -149,7 +149,7 @@ done
 
 case_of 'a node that joins'
 run 1 cluster_join "$tmp" 4 "$(files "$tmp/anna" user)"
-errs 'certificate of a node'
+errs 'this certificate is not for servers'
 run 0 "$f" cert node "$tmp/others" "$tmp/foreign"
 run 1 cluster_join "$tmp" 4 "$(files "$tmp/foreign" node)"
 errs 'the certificate of the other side is not accepted'

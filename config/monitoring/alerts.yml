@@ -28,7 +28,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The cluster has no PD leader: nothing is repaired or balanced."
-          help: "More than half of the stores must run and reach each other."
+          help: "More than half of the stores must run and reach each other. If their data is lost for good: flotilla help recover."
       - alert: FlotillaRegionsWithoutLeader
         # The PD leader also knows regions of which no replica runs. While there is no PD leader, the replicas tell.
         expr: max(flotilla_pd_regions_without_leader) > 0 or count(max by (region) (raft_leader_id) == 0)
@@ -36,7 +36,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} regions have no leader: their keys cannot be read or written."
-          help: "flotilla region check names them. Most of their replicas must run."
+          help: "flotilla region check names them. Most of their replicas must run. If these are lost for good: flotilla help recover."
       - alert: FlotillaRegionsDegraded
         # nodes of earlier releases have only the first metric
         expr: max(flotilla_pd_regions_degraded - flotilla_pd_regions_in_maintenance or flotilla_pd_regions_degraded) > 0
@@ -98,13 +98,13 @@ groups:
           summary: "{{ $labels.instance }} refuses the scripts in its lua_dir; the last good ones run, if there are any."
           help: "flotilla policy list says why."
       - alert: FlotillaCertificateExpires
-        expr: flotilla_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        expr: flotilla_certificate_expiry_timestamp_seconds - time() < 7 * 86400 unless flotilla_certificate_warning_timestamp_seconds > time()
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           help: "flotilla cert node makes a new one. If the cluster makes its own: the log of the node says why it was not renewed."
       - alert: FlotillaAuthorityExpires
-        expr: flotilla_authority_expiry_timestamp_seconds - time() < 60 * 86400
+        expr: flotilla_authority_expiry_timestamp_seconds - time() < 60 * 86400 unless flotilla_authority_warning_timestamp_seconds > time()
         labels: { severity: warning }
         annotations:
           summary: "The authority of the certificates expires in {{ $value | humanizeDuration }}. Then nodes and users refuse each other."
@@ -115,6 +115,19 @@ groups:
         annotations:
           summary: "The certificate of a client of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Then it cannot connect any more."
           help: "The log of the node has its name. flotilla cert user makes a new one."
+      - alert: FlotillaUserHasNodeCertificate
+        expr: flotilla_user_has_node_certificate == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate of a user counts as a node's at {{ $labels.instance }}, so the user's rights do not limit it."
+          help: "The log of the node has its name. Set tls.node_names on all nodes."
+      - alert: FlotillaCalledByOtherCluster
+        expr: flotilla_called_by_other_cluster == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Another cluster keeps calling {{ $labels.instance }}."
+          help: "If its disk was replaced, it has founded a cluster of its own: make its data directory anew with flotilla init --join."
       - alert: FlotillaPendingWritesWait
         expr: flotilla_eventual_pending_age_seconds > 300
         labels: { severity: warning }

@@ -242,7 +242,7 @@ static err_t check_cluster(const struct config *c, struct err *e)
     return ERR_OK;
 }
 
-/* Checks that all three files for TLS are set, or none of them. tls.crl_file needs them. */
+/* Checks that all three files for TLS are set, or none of them. tls.crl_file and tls.node_names need them. */
 static err_t check_tls(const struct config *c, struct err *e)
 {
     const char *const names[] = { "cert_file", "key_file", "ca_file" };
@@ -253,6 +253,10 @@ static err_t check_tls(const struct config *c, struct err *e)
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "tls.%s is not set: TLS needs cert_file, key_file and ca_file",
                            names[i]);
+    if (!any && c->tls.node_names[0] != 0)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "tls.node_names needs certificates of your own (tls.ca_file): those that "
+                       "the cluster issues say by themselves which are nodes'");
     return any || c->tls.crl_file[0] == 0
                ? ERR_OK
                : err_set(e, ERR_INVALID_ARGUMENT,

@@ -102,6 +102,11 @@ static err_t check_peer(const struct net_conn *c, const struct hello *h, char *w
     return rc;
 }
 
+static bool is_for_other_cluster(const struct net_server *s, const struct hello *h)
+{
+    return h->cluster_id.len > 0 && !bytes_equal(h->cluster_id, buf_bytes(&s->cluster_id));
+}
+
 /* Checks whether a peer may connect: its certificate, protocol and cluster, and for a store its id and data directory.
  * After an error `why` has the reason. */
 static err_t check_hello(const struct net_conn *c, const struct hello *h, char *why, size_t size)
@@ -118,7 +123,7 @@ static err_t check_hello(const struct net_conn *c, const struct hello *h, char *
                  PROTOCOL_MIN, PROTOCOL_MAX);
         return ERR_UPGRADE_REQUIRED;
     }
-    if (h->cluster_id.len > 0 && !bytes_equal(h->cluster_id, buf_bytes(&s->cluster_id))) {
+    if (is_for_other_cluster(s, h)) {
         snprintf(why, size,
                  "you ask for cluster %s, this node belongs to cluster %s; check the address",
                  hex(h->cluster_id, theirs), hex(buf_bytes(&s->cluster_id), ours));
@@ -265,6 +270,7 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
         return;
     }
     s->stats.refused++;
+    s->stats.foreign_stores += h.node_id != 0 && is_for_other_cluster(s, &h);
     struct bytes who = h.identity;
     if (who.len > IDENTITY_SHOWN)
         who.len = IDENTITY_SHOWN;

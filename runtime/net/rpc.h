@@ -196,6 +196,7 @@ void net_server_on_disconnect(struct net_server *server,
 struct net_stats {
     uint64_t connections, accepted, refused, requests, replies, pushes, inflight, inflight_bytes;
     uint64_t bytes_in, bytes_out, protocol_errors, slow_closed, idle_closed;
-    uint64_t denied; /* requests that the caller had no right to make */
+    uint64_t denied;         /* requests that the caller had no right to make */
+    uint64_t foreign_stores; /* hellos of stores or gateways of another cluster */
 };
 void net_server_stats(const struct net_server *server, struct net_stats *ret);

@@ -20,7 +20,7 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
-          monitoring/heat.c monitoring/metrics.c monitoring/overview.c monitoring/readiness.c
+          monitoring/heat.c monitoring/metrics.c monitoring/misuse.c monitoring/overview.c monitoring/readiness.c
           monitoring/region_health.c monitoring/slow.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client

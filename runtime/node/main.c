@@ -8,6 +8,7 @@
 #if defined(__GLIBC__)
 #include <malloc.h>
 #endif
+#include <pwd.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stddef.h>
@@ -184,6 +185,11 @@ enum { START_AGAIN = -1 }; /* returned instead of an exit code: the node is to b
 static int fail(enum node_exit code, const struct err *e)
 {
     fprintf(stderr, "flotilla: %s\n", e->msg);
+    if (geteuid() != 0 && strstr(e->msg, strerror(EACCES)) != NULL)
+        fprintf(stderr,
+                "if root has created the node's files, give them to this user: sudo chown -R %u "
+                "DATA_DIR\n",
+                (unsigned)geteuid());
     return (int)code;
 }
 
@@ -346,6 +352,7 @@ static err_t open_tls(struct process *p, struct err *e)
         .certificate = c->tls.cert_file,
         .key = c->tls.key_file,
         .authority = c->tls.ca_file,
+        .node_names = c->tls.node_names,
         .allow_plain = c->allow_remote && p->token == NULL, /* tokens are only sent encrypted */
         .data_dir = p->renews_certificates ? c->data_dir : NULL,
         .address = name,
@@ -362,26 +369,22 @@ static err_t open_tls(struct process *p, struct err *e)
 }
 
 /* Checks that the node encrypts its connections if other machines can reach it. With allow_remote, only logs a
- * warning. Also refuses a certificate in data_dir that has expired, a certificate that is only for clients, and on a
- * store the certificate of a gateway. */
+ * warning. Also refuses a certificate that cannot serve as this node's. */
 static err_t check_encryption(const struct process *p, struct err *e)
 {
     const struct config *c = p->config;
     if (config_warning(c) != NULL)
         logger_warn(p->log, "the config is not secure", logger_text("reason", config_warning(c)));
-    if (p->renews_certificates && tls_expires(p->tls) < (int64_t)(env_wall(p->env) / 1000000000))
+    if (p->renews_certificates && tls_expiry(p->tls).at < (int64_t)(env_wall(p->env) / 1000000000))
         return err_set(
             e, ERR_UNAVAILABLE, /* a restart helps if the clock of the machine was wrong */
             "this node's certificate has expired, and it has no key of the authority to "
             "make another one. First check the clock of this machine. A gateway: remove \"%s\", and "
             "run flotilla init with a new token. A store: copy tls/ca.key from another store",
             c->data_dir);
-    if (p->tls != NULL && tls_is_for_clients(p->tls))
-        return err_set(
-            e, ERR_INVALID_ARGUMENT,
-            "%s: this certificate is only for clients, and nobody would accept this node with it: "
-            "set tls.cert_file to a certificate made with flotilla cert node",
-            c->tls.cert_file);
+    err_t rc = p->tls != NULL ? tls_check_own(p->tls, e) : ERR_OK;
+    if (rc != ERR_OK)
+        return rc;
     if (p->tls != NULL && tls_is_of_gateway(p->tls) && !config_is_gateway(c))
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "role is \"store\", but this node has a gateway certificate: %s",
@@ -466,6 +469,25 @@ static int run(struct process *p, FILE *ready)
     return starts_again && p->code == NODE_EXIT_CLEAN ? START_AGAIN : (int)p->code;
 }
 
+/* Refuses to run as root on the store of another user. That user could not open the files that root creates. */
+static err_t check_owner(const struct config *c, struct err *e)
+{
+    char path[CONFIG_PATH_MAX + 16], user[64];
+    struct stat ident;
+    snprintf(path, sizeof path, "%s/IDENT", c->data_dir);
+    if (geteuid() != 0 || stat(path, &ident) != 0 || ident.st_uid == 0)
+        return ERR_OK;
+    const struct passwd *owner = getpwuid(ident.st_uid);
+    if (owner != NULL)
+        snprintf(user, sizeof user, "%s", owner->pw_name);
+    else
+        snprintf(user, sizeof user, "'#%u'", (unsigned)ident.st_uid);
+    return err_set(e, ERR_PERMISSION_DENIED,
+                   "the store in \"%s\" belongs to the user %s, who could not start it after root "
+                   "has: use sudo -u %s flotilla ..., or give it to root with chown -R",
+                   c->data_dir, user, user);
+}
+
 /* Opens the env, the log and TLS, calls `body`, and closes them. Returns the exit code. */
 static int with_world(const struct config *config, int (*body)(struct process *p, FILE *out),
                       FILE *out)
@@ -480,7 +502,7 @@ static int with_world(const struct config *config, int (*body)(struct process *p
     /* Other users of the machine must not read RocksDB's files, which contain keys and the hashes of passwords. The
      * mode of the directory db/ is not enough protection: db/ can be a separate volume that is open to all users. */
     p.umask = umask(077);
-    if (config_check(config, &e) != ERR_OK ||
+    if (config_check(config, &e) != ERR_OK || check_owner(config, &e) != ERR_OK ||
         (config->join_token[0] != 0 && tls_token_read(config->join_token, &token, &e) != ERR_OK))
         return fail(NODE_EXIT_USAGE, &e);
     if (config->join_token[0] != 0)
@@ -590,6 +612,8 @@ static int init(struct process *p, FILE *out)
 {
     struct err e = { 0 };
     struct node_options o = make_options(p);
+    if (p->tls != NULL && tls_check_own(p->tls, &e) != ERR_OK)
+        return fail(NODE_EXIT_USAGE, &e);
     if (p->config->cluster.join[0] != 0)
         return init_joining(p, out);
     if (p->token != NULL) {

@@ -21,6 +21,7 @@
 #include "kv/kv.h"
 #include "access/login.h"
 #include "monitoring/metrics.h"
+#include "monitoring/misuse.h"
 #include "namespaces.h"
 #include "monitoring/overview.h"
 #include "monitoring/region_health.h"
@@ -111,6 +112,7 @@ struct node {
     /* the last result of calls.cut_off(): why a gateway reaches no store */
     char cut_off_reason[400];
 
+    struct node_misuse misuse;
     struct node_handover handover;
     struct env_timer drain_timer, publish_timer, loop_delay_timer;
     struct buf metrics_text;                     /* for the HTTP thread: node_http_publish() */

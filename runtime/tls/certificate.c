@@ -129,6 +129,13 @@ struct issuer {
     EVP_PKEY *key;
 };
 
+/* Signs a certificate. The algorithms Ed25519 and Ed448 have a hash function of their own, and take no other. */
+static bool sign(X509 *certificate, EVP_PKEY *key)
+{
+    bool has_own_hash = EVP_PKEY_is_a(key, "ED25519") || EVP_PKEY_is_a(key, "ED448");
+    return X509_sign(certificate, key, has_own_hash ? NULL : EVP_sha256()) > 0;
+}
+
 /* Makes a certificate for `key`, as PEM text. */
 static err_t make_certificate(const struct issuer *issuer, EVP_PKEY *key,
                               const struct tls_subject *subject, int64_t now, unsigned days,
@@ -150,7 +157,7 @@ static err_t make_certificate(const struct issuer *issuer, EVP_PKEY *key,
                 X509_set_issuer_name(certificate, X509_get_subject_name(signer)) == 1 &&
                 set_uses(certificate, signer, is_authority, subject->owner) &&
                 set_alt_names(certificate, names) &&
-                X509_sign(certificate, is_authority ? key : issuer->key, EVP_sha256()) > 0;
+                sign(certificate, is_authority ? key : issuer->key);
     rc = made ? write_certificate(certificate, ret) : fail(e, "could not make a certificate");
     GENERAL_NAMES_free(names);
     X509_free(certificate);

@@ -9,11 +9,16 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "base/name_list.h"
+
 enum {
     /* limit for the certificates that the other side shows, in bytes */
     CERTIFICATES_MAX = 32 * 1024,
     DAY = 24 * 3600, /* seconds */
-    SOON = 30 * DAY, /* the earliest warning before a client's certificate expires */
+    /* the earliest warnings before a certificate expires: this node's, its authority's, a client's */
+    NODE_SOON = 7 * DAY,
+    AUTHORITY_SOON = 60 * DAY,
+    CLIENT_SOON = 30 * DAY,
 };
 
 /* Sets `e` to `path` and `what`, with the reason of OpenSSL's last error, and clears that error. */
@@ -42,15 +47,36 @@ static err_t check_end_of_file(const char *path, struct err *e)
     return ERR_OK;
 }
 
-/* Returns when the certificate expires, in seconds since 1970. */
-static int64_t expiry_of(const X509 *certificate)
+static int64_t seconds_of(const ASN1_TIME *time)
 {
-    struct tm until;
-    return ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &until) == 1 ? timegm(&until) : 0;
+    struct tm tm;
+    return ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
+}
+
+static int64_t wall_seconds(const struct tls *tls)
+{
+    return (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
+}
+
+/* Returns the expiry of a certificate. The warning covers the last of `parts` equal parts of its life, and at most
+ * `soon` seconds. So a short-lived certificate that is renewed in time causes none. */
+static struct tls_expiry expiry_of(const X509 *certificate, int parts, int64_t soon)
+{
+    int64_t at = seconds_of(X509_get0_notAfter(certificate)),
+            part = (at - seconds_of(X509_get0_notBefore(certificate))) / parts;
+    return (struct tls_expiry){ at, at - (part < soon ? part : soon) };
+}
+
+/* Returns true if the certificate has the extended key usage serverAuth. */
+static bool is_for_servers(X509 *certificate)
+{
+    /* without an extended key usage, OpenSSL would accept the certificate for every purpose */
+    return (X509_get_extension_flags(certificate) & EXFLAG_XKUSAGE) != 0 &&
+           X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
 }
 
 /* Loads the certificate chain that this node presents to peers from c->certificate: first its own certificate, then any
- * intermediate ones. Sets c->expires. `path` names the file in error messages. */
+ * intermediate ones. Sets what `c` says about it. `path` names the file in error messages. */
 static err_t use_certificate(struct tls_credentials *c, const char *path, struct err *e)
 {
     BIO *from = BIO_new_mem_buf(c->certificate.data, (int)c->certificate.len);
@@ -68,8 +94,12 @@ static err_t use_certificate(struct tls_credentials *c, const char *path, struct
     }
     if (rc == ERR_OK)
         rc = check_end_of_file(path, e);
-    if (rc == ERR_OK)
-        c->expires = expiry_of(own);
+    if (rc == ERR_OK) {
+        c->expiry = expiry_of(own, /* parts */ 4, NODE_SOON);
+        c->valid_from = seconds_of(X509_get0_notBefore(own));
+        c->is_for_servers = is_for_servers(own);
+        c->is_for_clients = X509_check_purpose(own, X509_PURPOSE_SSL_CLIENT, 0) == 1;
+    }
     X509_free(own);
     BIO_free(from);
     return rc;
@@ -95,22 +125,48 @@ static err_t use_key(struct tls_credentials *c, const char *path, struct err *e)
     return fine ? ERR_OK : fail(e, path, "the key does not belong to the certificate");
 }
 
-/* Makes connections trust all certificates in c->authority, the content of `path`. */
-static err_t use_authority(struct tls_credentials *c, const char *path, struct err *e)
+static bool is_self_signed(X509 *certificate)
+{
+    return X509_self_signed(certificate, /* verify_signature */ 1) == 1;
+}
+
+/* Returns true if `authority` has signed another authority in the PEM text. */
+static bool is_parent(struct bytes text, X509 *authority)
+{
+    BIO *from = BIO_new_mem_buf(text.data, (int)text.len);
+    bool found = false;
+    for (X509 *one; !found && (one = next_certificate(from)) != NULL; X509_free(one))
+        found = X509_check_ca(one) > 0 && !is_self_signed(one) &&
+                X509_verify(one, X509_get0_pubkey(authority)) == 1;
+    BIO_free(from);
+    return found;
+}
+
+/* Makes connections trust the authorities in c->authority. A chain may end at any of them, also an intermediate one.
+ * Files often have its root too, which would let in all that other authorities below this root have signed. */
+static err_t use_authority(const struct tls *tls, struct tls_credentials *c, struct err *e)
 {
     BIO *from = BIO_new_mem_buf(c->authority.data, (int)c->authority.len);
+    X509_STORE *trusted = SSL_CTX_get_cert_store(c->context);
+    const char *path = tls->paths[2];
     unsigned count = 0;
-    for (X509 *one; (one = next_certificate(from)) != NULL; count++) {
-        X509_STORE_add_cert(SSL_CTX_get_cert_store(c->context), one);
-        X509_free(one);
+    X509_STORE_set_flags(trusted, X509_V_FLAG_PARTIAL_CHAIN);
+    for (X509 *one; (one = next_certificate(from)) != NULL; X509_free(one)) {
+        bool can_sign = X509_check_ca(one) > 0 || is_self_signed(one),
+             has_child = is_parent(buf_bytes(&c->authority), one);
+        if (!can_sign || (has_child && tls->node_names[0] != '\0'))
+            continue;
+        X509_STORE_add_cert(trusted, one);
+        c->trusts_parent = c->trusts_parent || has_child;
+        count++;
     }
     BIO_free(from);
     return count > 0 ? check_end_of_file(path, e) : fail(e, path, "no CA certificate found");
 }
 
 /* Returns true if an authority in c->authority has signed this node's own certificate, directly or through intermediate
- * authorities. Expired certificates are accepted here. Sets c->authority_expires to the earliest expiry among the
- * authorities of that chain. */
+ * authorities. Expired certificates are accepted here. Sets c->authority_expiry to the earliest expiry among the
+ * authorities of that chain, and takes away the uses that one of them forbids. */
 static bool is_signed_by_authority(struct tls_credentials *c)
 {
     STACK_OF(X509) *intermediate = NULL;
@@ -124,9 +180,12 @@ static bool is_signed_by_authority(struct tls_credentials *c)
     bool is_signed = X509_verify_cert(check) == 1;
     const STACK_OF(X509) *signers = is_signed ? X509_STORE_CTX_get0_chain(check) : NULL;
     for (int i = 1; i < sk_X509_num(signers); i++) { /* 0: the node's own certificate */
-        int64_t end = expiry_of(sk_X509_value(signers, i));
-        if (c->authority_expires == 0 || end < c->authority_expires)
-            c->authority_expires = end;
+        X509 *signer = sk_X509_value(signers, i);
+        struct tls_expiry expiry = expiry_of(signer, /* parts */ 4, AUTHORITY_SOON);
+        if (c->authority_expiry.at == 0 || expiry.at < c->authority_expiry.at)
+            c->authority_expiry = expiry;
+        c->is_for_servers &= X509_check_purpose(signer, X509_PURPOSE_SSL_SERVER, /* ca */ 1) > 0;
+        c->is_for_clients &= X509_check_purpose(signer, X509_PURPOSE_SSL_CLIENT, /* ca */ 1) > 0;
     }
     X509_STORE_CTX_free(check);
     ERR_clear_error();
@@ -172,14 +231,16 @@ bool tls_trusts_only(const struct tls *tls, struct bytes authorities)
     return only;
 }
 
-bool tls_is_node(X509 *certificate)
+bool tls_is_node(const struct tls *tls, X509 *certificate)
 {
-    /* without an extended key usage, OpenSSL would accept the certificate for every purpose */
-    return (X509_get_extension_flags(certificate) & EXFLAG_XKUSAGE) != 0 &&
-           X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
+    char name[65];
+    if (tls->node_names[0] == '\0')
+        return is_for_servers(certificate);
+    tls_common_name(certificate, name, sizeof name);
+    return is_for_servers(certificate) && name_list_matches(tls->node_names, name);
 }
 
-bool tls_is_gateway(X509 *certificate)
+bool tls_is_gateway(const struct tls *tls, X509 *certificate)
 {
     const X509_NAME *subject = X509_get_subject_name(certificate);
     const int unit = NID_organizationalUnitName;
@@ -192,7 +253,7 @@ bool tls_is_gateway(X509 *certificate)
         OPENSSL_free(text);
     }
     ERR_clear_error();
-    return found && tls_is_node(certificate);
+    return found && tls_is_node(tls, certificate);
 }
 
 void tls_common_name(X509 *certificate, char *ret, size_t size)
@@ -224,11 +285,6 @@ void tls_serial(X509 *certificate, char *ret, size_t size)
 
 /* ---- Certificates of clients that expire soon ---- */
 
-static int64_t wall_seconds(const struct tls *tls)
-{
-    return (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
-}
-
 /* Returns true if the remembered certificate expires soon, and a client has used it within the last day. */
 static bool deserves_warning(const struct tls_expiring *x, int64_t now)
 {
@@ -238,17 +294,13 @@ static bool deserves_warning(const struct tls_expiring *x, int64_t now)
 void tls_note_client(struct tls *tls, X509 *certificate)
 {
     struct tls_expiring *noted = &tls->expiring;
-    struct tm from;
-    int64_t now = wall_seconds(tls), end = expiry_of(certificate);
-    int64_t life =
-        ASN1_TIME_to_tm(X509_get0_notBefore(certificate), &from) == 1 ? end - timegm(&from) : 0;
-    /* `since`: when the warning begins. It covers the last tenth of the certificate's lifetime, at most SOON. */
-    int64_t since = end - (life / 10 < SOON ? life / 10 : SOON);
+    struct tls_expiry x = expiry_of(certificate, /* parts */ 10, CLIENT_SOON);
+    int64_t now = wall_seconds(tls);
     /* of the certificates of users that expire soon, only the one that expires first is remembered */
-    if (now < since || tls_is_node(certificate) ||
-        (deserves_warning(noted, now) && noted->expires < end))
+    if (now < x.warn_from || tls_is_node(tls, certificate) ||
+        (deserves_warning(noted, now) && noted->expires < x.at))
         return;
-    *noted = (struct tls_expiring){ .expires = end, .since = since, .last_shown = now };
+    *noted = (struct tls_expiring){ .expires = x.at, .since = x.warn_from, .last_shown = now };
     tls_common_name(certificate, noted->name, sizeof noted->name);
 }
 
@@ -278,8 +330,8 @@ static int verify(int valid, X509_STORE_CTX *chain)
     bool is_of_server = !SSL_is_server(ssl) && X509_STORE_CTX_get_error_depth(chain) == 0;
     if (valid != 1 || !is_of_server)
         return valid;
-    bool is_refused_gateway = tls->is_pinned && tls_is_gateway(certificate);
-    if (tls_is_node(certificate) && !is_refused_gateway)
+    bool is_refused_gateway = tls->is_pinned && tls_is_gateway(tls, certificate);
+    if (tls_is_node(tls, certificate) && !is_refused_gateway)
         return valid;
     X509_STORE_CTX_set_error(chain,
                              is_refused_gateway ? TLS_GATEWAY_REFUSED : X509_V_ERR_INVALID_PURPOSE);
@@ -355,7 +407,7 @@ static err_t make_context(struct tls *tls, struct tls_credentials *c, struct err
     if (rc == ERR_OK)
         rc = use_key(c, tls->paths[1], e);
     if (rc == ERR_OK)
-        rc = use_authority(c, tls->paths[2], e);
+        rc = use_authority(tls, c, e);
     c->is_signed = rc == ERR_OK && is_signed_by_authority(c);
     return rc;
 }
@@ -377,6 +429,32 @@ err_t tls_credentials_read(struct tls *tls, struct tls_credentials *ret, struct 
     return ERR_OK;
 }
 
+err_t tls_credentials_check(const struct tls *tls, const struct tls_credentials *c, struct err *e)
+{
+    char name[65];
+    X509 *own = SSL_CTX_get0_certificate(c->context);
+    if (own == NULL) /* the node joins, and has none yet */
+        return ERR_OK;
+    tls_common_name(own, name, sizeof name);
+    if (!c->is_for_servers || !c->is_for_clients)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "%s: this certificate is not for %s. A node needs both extended key usages, "
+                       "serverAuth and clientAuth, and its authority must allow them: make one "
+                       "with flotilla cert node",
+                       tls->paths[0], c->is_for_servers ? "clients" : "servers");
+    if (!tls_is_node(tls, own))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "%s: the name in this certificate, \"%s\", is not in tls.node_names: add it "
+                       "there on all nodes",
+                       tls->paths[0], name);
+    if (c->expiry.at < wall_seconds(tls))
+        return err_set(e, ERR_UNAVAILABLE,
+                       "%s: this certificate has expired: check the clock of this machine, or make "
+                       "another one with flotilla cert node",
+                       tls->paths[0]);
+    return ERR_OK;
+}
+
 void tls_credentials_free(struct tls_credentials *c)
 {
     SSL_CTX_free(c->context); /* open connections keep references to it */
@@ -389,6 +467,13 @@ void tls_credentials_free(struct tls_credentials *c)
 bool tls_is_plain_peer(void)
 {
     return ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_WRONG_VERSION_NUMBER;
+}
+
+bool tls_is_foreign_peer(void)
+{
+    /* Authorities of two clusters may have the same name. Then the other side finds a wrong signature. */
+    int alert = ERR_GET_REASON(ERR_peek_last_error()) - SSL_AD_REASON_OFFSET;
+    return alert == SSL_AD_UNKNOWN_CA || alert == SSL_AD_DECRYPT_ERROR;
 }
 
 void tls_explain(const SSL *ssl, char *out, size_t size)

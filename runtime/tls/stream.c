@@ -68,6 +68,7 @@ struct tls_stream {
     struct env_timer advance_timer;
     struct tls_connect *connect; /* set while this node connects to a server */
     err_t end_rc;                /* why the stream has ended; ERR_OK: it has not */
+    bool is_from_listener;       /* browsers, which seldom know the authority, are not */
     bool end_reported;           /* the user's last `read` was called, with `end_rc` */
     /* The alert that tells the peer why it is refused; NULL: none is being written. The user gets `end_rc` only after
      * the alert was written, because the user then closes the stream. */
@@ -374,6 +375,7 @@ static void refuse(struct tls_stream *s)
         s->connect->is_plain = true;
         return;
     }
+    s->tls->foreign_peers += s->is_from_listener && tls_is_foreign_peer();
     if (s->tls->is_pinned && SSL_get_verify_result(s->ssl) == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN)
         snprintf(why, sizeof why,
                  "it belongs to another cluster than the join token: check the address, or get a "
@@ -770,9 +772,11 @@ static struct tls_stream *stream_new(struct tls *tls, struct env_stream *under)
     return s;
 }
 
-struct env_stream *tls_stream_accept(struct tls *tls, struct env_stream *under)
+struct env_stream *tls_stream_accept(struct tls *tls, struct env_stream *under, bool is_adopted)
 {
-    return &stream_new(tls, under)->base;
+    struct tls_stream *s = stream_new(tls, under);
+    s->is_from_listener = !is_adopted;
+    return &s->base;
 }
 
 void tls_stream_connect(struct tls_connect *c, struct env_stream *under)
@@ -853,8 +857,8 @@ void tls_stream_peer(struct env_stream *base, struct env_peer *ret)
     X509 *certificate = SSL_get1_peer_certificate(s->ssl);
     ret->has_certificate = certificate != NULL;
     ret->is_stranger = certificate == NULL;
-    ret->is_node = certificate != NULL && tls_is_node(certificate);
-    ret->is_gateway = certificate != NULL && tls_is_gateway(certificate);
+    ret->is_node = certificate != NULL && tls_is_node(s->tls, certificate);
+    ret->is_gateway = certificate != NULL && tls_is_gateway(s->tls, certificate);
     if (certificate != NULL)
         tls_common_name(certificate, ret->name, sizeof ret->name);
     X509_free(certificate);

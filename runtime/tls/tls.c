@@ -12,9 +12,6 @@
 
 #define REFRESH_NS UINT64_C(30000000000)
 #define DAY_NS     (UINT64_C(24) * 3600 * 1000000000)
-/* How many days before its expiry the log warns of a certificate: this node's, the authority's, a client's. The alerts
- * of the web page (node/web/alerts.c) use the same periods. */
-enum { CERTIFICATE_DAYS = 7, AUTHORITY_DAYS = 60, CLIENT_DAYS = 31 };
 
 static bool is_unix(const char *address)
 {
@@ -42,6 +39,7 @@ void tls_release(struct tls *tls)
         free(tls->paths[i]);
     free(tls->directory);
     free(tls->address);
+    free(tls->node_names);
     free(tls->room);
     BIO_meth_free(tls->bio);
     free(tls);
@@ -66,7 +64,8 @@ static struct tls *tls_of(struct env *env)
 static void accepted(void *user, struct env_stream *under)
 {
     const struct tls_listener *l = user;
-    l->accept(l->user, l->is_unix ? under : tls_stream_accept(l->tls, under));
+    l->accept(l->user,
+              l->is_unix ? under : tls_stream_accept(l->tls, under, /* is_adopted */ false));
 }
 
 static err_t listener_open(struct env *filter, const char *address,
@@ -176,16 +175,9 @@ static void renew(struct tls *tls)
         logger_error(tls->log, "the certificate of this node was not renewed", logger_err(&e));
 }
 
-/* True if the certificate is only for clients. */
-static bool is_for_clients(const struct tls_credentials *c)
-{
-    X509 *own = SSL_CTX_get0_certificate(c->context);
-    return own != NULL && X509_check_purpose(own, X509_PURPOSE_SSL_SERVER, 0) != 1;
-}
-
 /* Logs a warning if this node does not trust its own certificate. Other nodes usually have the same authorities, so
- * they will refuse the certificate too. */
-static void warn_if_not_signed(const struct tls *tls)
+ * they will refuse the certificate too. Also warns if it trusts more authorities than it probably should. */
+static void warn_of_authorities(const struct tls *tls)
 {
     if (!tls->is_pinned && !tls->credentials.is_signed)
         logger_warn(
@@ -194,6 +186,30 @@ static void warn_if_not_signed(const struct tls *tls)
             "and clients with that file refuse it: check both files. Intermediate "
             "certificates must follow the node's own in tls.cert_file",
             logger_text("cert_file", tls->paths[0]), logger_text("ca_file", tls->paths[2]));
+    if (tls->credentials.trusts_parent)
+        logger_warn(tls->log,
+                    "tls.ca_file has an intermediate authority and its parent, so certificates of "
+                    "all authorities below the parent are accepted: remove the parent from the "
+                    "file, or set tls.node_names",
+                    logger_text("ca_file", tls->paths[2]));
+}
+
+static int64_t wall_seconds(const struct tls *tls)
+{
+    return (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
+}
+
+/* Checks that new files can replace those of a node that works. */
+static err_t check_replacement(const struct tls *tls, const struct tls_credentials *new,
+                               struct err *e)
+{
+    /* Where the cluster makes its certificates, the one that was just made is the best that there is. */
+    if (tls->directory == NULL && new->valid_from > wall_seconds(tls) &&
+        new->valid_from > tls->credentials.valid_from)
+        return err_set(e, ERR_UNAVAILABLE,
+                       "%s: this certificate is not valid yet, and is used when it is",
+                       tls->paths[0]);
+    return tls_credentials_check(tls, new, e);
 }
 
 /* Reads the certificates again. If they have changed, new connections use them, and an open connection ends if the
@@ -211,19 +227,15 @@ static err_t reload_credentials(struct tls *tls, struct err *e)
         tls_credentials_free(&new);
         return ERR_OK;
     }
-    if (is_for_clients(&new) && !is_for_clients(old)) {
+    if (tls_check_own(tls, NULL) == ERR_OK && (rc = check_replacement(tls, &new, e)) != ERR_OK) {
         tls_credentials_free(&new);
-        return err_set(
-            e, ERR_INVALID_ARGUMENT,
-            "%s: the new certificate is only for clients, and is not valid for a node: create one "
-            "with flotilla cert node",
-            tls->paths[0]);
+        return rc;
     }
     tls_credentials_free(old);
     *old = new;
     logger_info(tls->log, "new connections use the changed certificates",
-                logger_i64("expires", new.expires));
-    warn_if_not_signed(tls);
+                logger_i64("expires", new.expiry.at));
+    warn_of_authorities(tls);
     tls_streams_end_refused(tls);
     return ERR_OK;
 }
@@ -255,16 +267,15 @@ void tls_set_ids(struct tls *tls, const uint8_t cluster_id[16], uint64_t store)
                      logger_err(&e));
 }
 
-/* Logs a warning if less than `days` are left until `expires`, in seconds since 1970; 0: not known. `whose`: whose
- * certificate expires. `how`: how to replace it. Returns true if it was logged. */
-static bool warn_if_expires_soon(const struct tls *tls, int64_t expires, int days,
-                                 const char *whose, const char *how)
+/* Logs a warning if a certificate expires soon. `whose`: whose certificate it is. `how`: how to replace it. Returns
+ * true if it was logged. */
+static bool warn_if_expires_soon(const struct tls *tls, struct tls_expiry expiry, const char *whose,
+                                 const char *how)
 {
     char time[UNITS_TEXT_MAX];
-    int64_t now = (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
-    if (expires == 0 || expires - now > (int64_t)days * 24 * 3600)
+    if (expiry.at == 0 || wall_seconds(tls) < expiry.warn_from)
         return false;
-    units_print_time(expires * 1000, time);
+    units_print_time(expiry.at * 1000, time);
     logger_warn(tls->log,
                 "a certificate expires soon, and nobody accepts it afterwards: replace it",
                 logger_text("whose", whose), logger_text("expires", time), logger_text("how", how));
@@ -282,12 +293,13 @@ static void warn_of_expiry(struct tls *tls)
         return;
     if (expiring != NULL)
         snprintf(client, sizeof client, "client %s", expiring->name);
-    bool of_node = warn_if_expires_soon(tls, tls_expires(tls), CERTIFICATE_DAYS, "this node",
-                                        "flotilla cert node"),
-         of_authority = warn_if_expires_soon(tls, tls_authority_expires(tls), AUTHORITY_DAYS,
-                                             "the authority", "docs/deploy.md"),
-         of_client = warn_if_expires_soon(tls, expiring != NULL ? expiring->expires : 0,
-                                          CLIENT_DAYS, client, "flotilla cert user");
+    bool of_node = warn_if_expires_soon(tls, tls_expiry(tls), "this node", "flotilla cert node"),
+         of_authority = warn_if_expires_soon(tls, tls_authority_expiry(tls), "the authority",
+                                             "docs/deploy.md"),
+         of_client =
+             expiring != NULL &&
+             warn_if_expires_soon(tls, (struct tls_expiry){ expiring->expires, expiring->since },
+                                  client, "flotilla cert user");
     if (of_node || of_authority || of_client)
         tls->expiry_logged_at = now;
 }
@@ -320,6 +332,7 @@ static void copy_config(struct tls *tls, const struct tls_config *config)
     for (unsigned i = 0; i < 3; i++)
         tls->paths[i] = copy(paths[i]);
     tls->address = copy(config->address);
+    tls->node_names = copy(config->node_names);
     tls->crl_path = copy(config->crl_path);
     tls->crl_copy_path = copy(config->crl_copy_path);
     if (config->data_dir != NULL) {
@@ -369,7 +382,7 @@ err_t tls_open(struct env *env, struct logger *log, const struct tls_config *con
         tls_release(tls);
         return rc;
     }
-    warn_if_not_signed(tls);
+    warn_of_authorities(tls);
     tls->refresh.fire = refresh;
     env_timer_start(env, &tls->refresh, REFRESH_NS);
     env->tls_layer = &tls->layer;
@@ -385,22 +398,27 @@ const char *tls_refusal(const struct tls *tls)
 bool tls_is_of_gateway(const struct tls *tls)
 {
     X509 *own = SSL_CTX_get0_certificate(tls->credentials.context);
-    return own != NULL && tls_is_gateway(own);
+    return own != NULL && tls_is_gateway(tls, own);
 }
 
-bool tls_is_for_clients(const struct tls *tls)
+err_t tls_check_own(const struct tls *tls, struct err *e)
 {
-    return is_for_clients(&tls->credentials);
+    return tls_credentials_check(tls, &tls->credentials, e);
 }
 
-int64_t tls_expires(const struct tls *tls)
+uint64_t tls_foreign_peers(const struct tls *tls)
 {
-    return tls->credentials.expires;
+    return tls->foreign_peers;
 }
 
-int64_t tls_authority_expires(const struct tls *tls)
+struct tls_expiry tls_expiry(const struct tls *tls)
 {
-    return tls->credentials.authority_expires;
+    return tls->credentials.expiry;
+}
+
+struct tls_expiry tls_authority_expiry(const struct tls *tls)
+{
+    return tls->credentials.authority_expiry;
 }
 
 void tls_close(struct tls *tls)

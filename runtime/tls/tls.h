@@ -8,10 +8,9 @@
  * One authority signs the certificates of a cluster. It signs nothing else, so its signature proves membership. A
  * certificate therefore need not name its host, and a node may move to another host.
  *
- *   certificate of   extended key usage      subject
- *   a node           serverAuth              any
- *   a gateway        serverAuth              has the organizational unit TLS_GATEWAY_UNIT
- *   a user           no serverAuth           any
+ *   a node      has the extended key usage serverAuth, and one of tls_config.node_names if these are set
+ *   a gateway   is a node whose subject has the organizational unit TLS_GATEWAY_UNIT
+ *   a user      has any other certificate
  *
  * A listener also accepts clients without a certificate. The caller of env_listen() decides whether to serve them.
  * env_stream_peer() tells their two kinds apart:
@@ -34,7 +33,10 @@ struct tls_config {
     /* Paths of PEM files. */
     const char *certificate; /* this node's, then intermediate ones if there are any */
     const char *key;
-    const char *authority; /* one or more certificates */
+    const char *authority; /* one or more certificates: roots, or intermediate ones */
+    /* The common names of nodes (base/name_list.h). If they are set, an authority in the file `authority` that has
+     * signed another one there is not trusted itself. NULL or "": nodes may have any name. */
+    const char *node_names;
     /* Also connects to servers that do not encrypt, so that the nodes of a running cluster can begin to encrypt one
      * after the other. */
     bool allow_plain;
@@ -61,7 +63,7 @@ MUST_USE err_t tls_open(struct env *env, struct logger *log, const struct tls_co
 /* Renews this node's certificate if that is due, and reads the files again. This also happens twice a minute without a
  * call. New connections use the new content. An open connection ends only if the certificate of its peer was revoked,
  * or if the authority of that certificate was removed. After an error the old content stays in use. It is an error if
- * the certificate of a server is replaced by one that is only for clients. */
+ * a certificate that passes tls_check_own() is replaced by one that does not, or that is not valid yet. */
 MUST_USE err_t tls_reload(struct tls *tls, struct err *e);
 /* Sets the ids for the certificates that this node makes for itself, and renews the present one if it lacks them. They
  * are not in tls_config, because a node reads them from its store after tls_open(). */
@@ -103,15 +105,21 @@ const char *tls_refusal(const struct tls *tls);
 bool tls_trusts_only(const struct tls *tls, struct bytes authorities);
 /* Returns true if this node's own certificate is that of a gateway. A gateway cannot act as a store. */
 bool tls_is_of_gateway(const struct tls *tls);
-/* Returns true if this node's own certificate is only for clients, like that of a user: nobody accepts a server with
- * it. */
-bool tls_is_for_clients(const struct tls *tls);
-/* Returns when this node's certificate expires, in seconds since 1970. */
-int64_t tls_expires(const struct tls *tls);
-/* Returns when the authority that has signed this node's certificate expires; 0: not known. If there is a chain of
- * authorities, the one that expires first counts. From then on nobody accepts the node's certificate, even if it is
- * valid for longer. */
-int64_t tls_authority_expires(const struct tls *tls);
+/* Checks that others can accept this node's own certificate as that of a node, both as a server and as a client.
+ * ERR_INVALID_ARGUMENT: it lacks a usage, or has the wrong name; ERR_UNAVAILABLE: it has expired. */
+MUST_USE err_t tls_check_own(const struct tls *tls, struct err *e);
+/* Returns how many peers have ended their handshake with a listener because they trust another authority. */
+uint64_t tls_foreign_peers(const struct tls *tls);
+
+/* When a certificate expires, and from when that deserves a warning. In seconds since 1970; {0}: not known. */
+struct tls_expiry {
+    int64_t at, warn_from;
+};
+/* Returns the expiry of this node's certificate. The warning covers the last quarter of its life, at most 7 days. */
+struct tls_expiry tls_expiry(const struct tls *tls);
+/* The same for the authority that has signed it, with at most 60 days. If there is a chain of authorities, the one that
+ * expires first counts. From then on nobody accepts the node's certificate, even if it is valid for longer. */
+struct tls_expiry tls_authority_expiry(const struct tls *tls);
 /* A client's certificate that expires soon: in less than 30 days, and less than a tenth of its life is left. */
 struct tls_expiring {
     char name[65]; /* as in struct env_peer */

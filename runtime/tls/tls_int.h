@@ -18,10 +18,12 @@ enum { TLS_GATEWAY_REFUSED = X509_V_ERR_APPLICATION_VERIFICATION };
 struct tls_credentials {
     SSL_CTX *context;
     struct buf certificate, key, authority; /* content of the files, to notice a change */
-    int64_t expires;                        /* of the certificate, seconds since 1970 */
-    /* when the first of the authorities in the certificate's chain expires; 0: not known */
-    int64_t authority_expires;
-    bool is_signed; /* an authority in the files has signed this node's own certificate */
+    struct tls_expiry expiry, authority_expiry;
+    int64_t valid_from; /* of the certificate, in seconds since 1970 */
+    /* the certificate, and the authorities in its chain, allow that use */
+    bool is_for_servers, is_for_clients;
+    bool trusts_parent; /* an authority in the file has signed another one there, and is trusted */
+    bool is_signed;     /* an authority in the files has signed this node's own certificate */
 };
 
 /* The revocation lists in the file tls_config.crl_path. */
@@ -39,6 +41,8 @@ struct tls {
     struct logger *log;
     char *paths[3]; /* certificate, key, authority */
     bool allow_plain;
+    char *node_names;                /* "": any */
+    uint64_t foreign_peers;          /* for tls_foreign_peers() */
     struct tls_directory *directory; /* NULL: the files are the administrator's */
     char *address;                   /* this node's address, for certificates that it makes */
     char uri[TLS_URI_MAX];           /* tls_node_uri() for those certificates; "": not known yet */
@@ -83,18 +87,21 @@ bool tls_has_alt_names(const X509 *certificate, const struct tls_subject *subjec
 /* Reads the files in tls->paths, unless the node joins and has none. On an error `ret` is not changed. */
 MUST_USE err_t tls_credentials_read(struct tls *tls, struct tls_credentials *ret, struct err *e);
 void tls_credentials_free(struct tls_credentials *c);
+/* tls_check_own() for these credentials. */
+MUST_USE err_t tls_credentials_check(const struct tls *tls, const struct tls_credentials *c,
+                                     struct err *e);
 /* Callback that makes OpenSSL refuse PEM text with a passphrase. Without it, OpenSSL asks for the passphrase on the
  * terminal or on standard input, and the node does nothing else meanwhile. */
 int tls_no_passphrase(char *out, int size, int writes, void *user);
 /* True if the CA file has an authority with the same name and key as `authority`. Always true if no authority in that
  * file has signed this node's own certificate: a wrong file may have been installed, which must not end connections. */
 bool tls_has_authority(const struct tls_credentials *c, X509 *authority);
-/* True if a certificate belongs to a node: its extended key usage includes serverAuth. A certificate without an
- * extended key usage counts as a user's, although OpenSSL would accept it for a server: many tools make such
- * certificates for users. */
-bool tls_is_node(X509 *certificate);
+/* True if a certificate belongs to a node: its extended key usage includes serverAuth, and tls->node_names
+ * allow its name. A certificate without an extended key usage counts as a user's, although OpenSSL would accept it for
+ * a server: many tools make such certificates for users. */
+bool tls_is_node(const struct tls *tls, X509 *certificate);
 /* True if a certificate belongs to a gateway. tls_is_node() is true for it too. */
-bool tls_is_gateway(X509 *certificate);
+bool tls_is_gateway(const struct tls *tls, X509 *certificate);
 /* Copies the common name of a certificate. "": it has none or several, or one that `ret` cannot hold. */
 void tls_common_name(X509 *certificate, char *ret, size_t size);
 /* Copies the serial number in hexadecimal digits; "": it has more than `ret` can hold. */
@@ -106,6 +113,8 @@ void tls_note_client(struct tls *tls, X509 *certificate);
 void tls_explain(const SSL *ssl, char *out, size_t size);
 /* Call it after a call of OpenSSL has failed. True: the reason is that the other side does not encrypt. */
 bool tls_is_plain_peer(void);
+/* The same. True: the reason is that the other side does not know the authority of this node's certificate. */
+bool tls_is_foreign_peer(void);
 
 /* ---- revoked.c ---- */
 
@@ -152,8 +161,8 @@ void tls_streams_begin(struct env_timer *timer);
 /* Returns the functions with which OpenSSL reads and writes encrypted streams. The caller frees them after the
  * last stream. */
 BIO_METHOD *tls_stream_bio(void);
-/* Returns the encrypted stream for `under`, a TCP stream that was accepted. */
-struct env_stream *tls_stream_accept(struct tls *tls, struct env_stream *under);
+/* Returns the encrypted stream for `under`, a TCP stream that was accepted. `is_adopted`: by the HTTP server. */
+struct env_stream *tls_stream_accept(struct tls *tls, struct env_stream *under, bool is_adopted);
 /* Begins the handshake of a client over the TCP stream `under`. Later calls tls_connect_end(), or tls_connect_failed()
  * if the handshake has failed. */
 void tls_stream_connect(struct tls_connect *c, struct env_stream *under);

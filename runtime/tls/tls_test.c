@@ -220,7 +220,7 @@ TEST(a_node_warns_before_its_certificate_and_the_authority_expire)
     static const int64_t day = 24 * 3600;
     struct pair *p = pair_new();
     open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
-    /* 5 days are left of the server's certificate, 30 of the client's and of the authority */
+    /* 5 days are left of the server's certificate, 30 of the client's and of the authority, whose life began in 1970 */
     open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env) - 25 * day);
     exchange_messages(p);
     (void)sim_world_run_for(p->client.world, 70 * UINT64_C(1000000000));
@@ -229,6 +229,51 @@ TEST(a_node_warns_before_its_certificate_and_the_authority_expire)
     const char *first = strstr(p->server.logged, "this node\"");
     CHECK(first != NULL && strstr(first + 1, "this node\"") == NULL); /* only once a day */
     CHECK(strstr(p->client.logged, "this node\"") == NULL);
+    pair_free(p);
+}
+
+/* Replaces the certificate of a machine by a node's that was made at `made`, and reads the files again. */
+static err_t reload_certificate(struct end *x, int64_t made, unsigned days, struct err *e)
+{
+    struct tls_pair own;
+    CHECK_OK(tls_sign(&authority, TLS_NODE, "test", made, days, &own, e), *e);
+    write_file(x->env, "/test", "node.crt", &own.certificate);
+    write_file(x->env, "/test", "node.key", &own.key);
+    tls_pair_free(&own);
+    return tls_reload(x->tls, e);
+}
+
+TEST(a_certificate_of_a_week_causes_no_warning_until_its_last_quarter)
+{
+    static const int64_t day = 24 * 3600;
+    struct pair *p = pair_new();
+    struct err e = { 0 };
+    int64_t now = wall_seconds(p->server.env);
+    open_tls(&p->client, &authority, TLS_NODE, now);
+    open_tls(&p->server, &authority, TLS_NODE, now);
+    CHECK_OK(reload_certificate(&p->client, now - 5 * day, /* days */ 7, &e), e);
+    CHECK_OK(reload_certificate(&p->server, now - 6 * day, /* days */ 7, &e), e);
+    exchange_messages(p);
+    (void)sim_world_run_for(p->client.world, 40 * UINT64_C(1000000000));
+    CHECK(strstr(p->client.logged, "whose=\"this node\"") == NULL);
+    CHECK_CONTAINS(p->server.logged, "whose=\"this node\"");
+    pair_free(p);
+}
+
+TEST(a_valid_certificate_is_not_replaced_by_one_that_is_not_valid_now)
+{
+    static const int64_t day = 24 * 3600;
+    struct pair *p = pair_new();
+    struct err e = { 0 };
+    int64_t now = wall_seconds(p->server.env);
+    open_tls(&p->client, &authority, TLS_NODE, now);
+    open_tls(&p->server, &authority, TLS_NODE, now);
+    CHECK_EQ(reload_certificate(&p->server, now - 8 * day, /* days */ 7, &e), ERR_UNAVAILABLE);
+    CHECK_CONTAINS(e.msg, "has expired");
+    CHECK_EQ(reload_certificate(&p->server, now + day, /* days */ 7, &e), ERR_UNAVAILABLE);
+    CHECK_CONTAINS(e.msg, "not valid yet");
+    exchange_messages(p);
+    CHECK_STR(p->server.got, "from the client");
     pair_free(p);
 }
 
@@ -304,8 +349,9 @@ TEST(a_certificate_without_a_purpose_belongs_to_no_node)
         struct end *x = on_server ? &p->server : &p->client;
         struct tls_pair own;
         struct err e = { 0 };
-        open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
-        open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
+        /* a user's certificate first, because a reload does not replace a node's by a worse one */
+        open_tls(x, &authority, TLS_USER, wall_seconds(x->env));
+        open_tls(on_server ? &p->client : &p->server, &authority, TLS_NODE, wall_seconds(x->env));
         CHECK_OK(
             tls_sign(&authority, TLS_USER, "test", wall_seconds(x->env), /* days */ 30, &own, &e),
             e);
@@ -404,8 +450,8 @@ TEST(an_authority_may_expire_before_the_certificates)
     int64_t now = wall_seconds(p->client.env);
     /* this certificate expires 30 days after it is made */
     open_tls(&p->client, &authority, TLS_NODE, now + 10 * day);
-    CHECK_EQ(tls_expires(p->client.tls), now + 40 * day);
-    CHECK_EQ(tls_authority_expires(p->client.tls), now + 30 * day);
+    CHECK_EQ(tls_expiry(p->client.tls).at, now + 40 * day);
+    CHECK_EQ(tls_authority_expiry(p->client.tls).at, now + 30 * day);
     tls_close(p->client.tls);
     p->client.tls = NULL;
     pair_free(p);
@@ -449,9 +495,9 @@ TEST(a_renewal_interrupts_no_connection)
     open_with_own_certificates(&p->client, made);
     open_with_own_certificates(&p->server, made);
     exchange_messages(p);
-    CHECK_EQ(tls_expires(p->server.tls), made + 30 * day);
+    CHECK_EQ(tls_expiry(p->server.tls).at, made + 30 * day);
     (void)sim_world_run_for(p->client.world, two_hours);
-    CHECK(tls_expires(p->server.tls) > made + 49 * day);
+    CHECK(tls_expiry(p->server.tls).at > made + 49 * day);
     CHECK_CONTAINS(p->server.logged, "use the changed certificates");
     env_stream_write(p->client.stream, &more, 1, &p->client.write);
     (void)sim_world_run_for(p->client.world, UINT64_C(2000000000));
@@ -497,7 +543,7 @@ TEST(files_are_read_again)
     struct err e = { 0 };
     struct tls_pair next;
     open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
-    int64_t before = tls_expires(p->server.tls);
+    int64_t before = tls_expiry(p->server.tls).at;
     CHECK_EQ(before, wall_seconds(p->server.env) + 30 * 24 * 3600);
     CHECK_OK(tls_sign(&authority, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 60,
                       &next, &e),
@@ -506,11 +552,11 @@ TEST(files_are_read_again)
     /* the key is still the old one */
     CHECK_EQ(tls_reload(p->server.tls, &e), ERR_INVALID_ARGUMENT);
     CHECK_CONTAINS(e.msg, "/test/node.key: the key does not belong to the certificate");
-    CHECK_EQ(tls_expires(p->server.tls), before);
+    CHECK_EQ(tls_expiry(p->server.tls).at, before);
     write_file(p->server.env, "/test", "node.key", &next.key);
     e = (struct err){ 0 };
     CHECK_OK(tls_reload(p->server.tls, &e), e);
-    CHECK_EQ(tls_expires(p->server.tls), before + 30 * INT64_C(24) * 3600);
+    CHECK_EQ(tls_expiry(p->server.tls).at, before + 30 * INT64_C(24) * 3600);
     tls_pair_free(&next);
     open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
     exchange_messages(p);
@@ -527,7 +573,8 @@ TEST(a_node_keeps_its_certificate_if_the_new_one_is_for_clients)
     struct tls_pair user;
     open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
-    CHECK(!tls_is_for_clients(p->server.tls) && tls_is_for_clients(p->client.tls));
+    CHECK_OK(tls_check_own(p->server.tls, &e), e);
+    CHECK_EQ(tls_check_own(p->client.tls, &e), ERR_INVALID_ARGUMENT);
     CHECK_OK(tls_sign(&authority, TLS_USER, "anna", wall_seconds(p->server.env), /* days */ 60,
                       &user, &e),
              e);
@@ -535,7 +582,7 @@ TEST(a_node_keeps_its_certificate_if_the_new_one_is_for_clients)
     write_file(p->server.env, "/test", "node.key", &user.key);
     tls_pair_free(&user);
     CHECK_EQ(tls_reload(p->server.tls, &e), ERR_INVALID_ARGUMENT);
-    CHECK_CONTAINS(e.msg, "/test/node.crt: the new certificate is only for clients");
+    CHECK_CONTAINS(e.msg, "/test/node.crt: this certificate is not for servers");
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
     pair_free(p);

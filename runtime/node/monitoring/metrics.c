@@ -85,21 +85,28 @@ static void add_connections(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_network_transmit_bytes_total", "bytes of responses sent", v.bytes_out);
 }
 
+/* The context of clock_offset_sample(). */
+struct offsets {
+    const struct metrics_sink *sink;
+    const struct pd_metadata *cluster;
+};
+
 static void clock_offset_sample(void *user, const struct region_offset *o)
 {
-    const struct metrics_sink *s = user;
+    const struct offsets *all = user;
+    const struct pd_store *store = pd_metadata_find_store(all->cluster, o->store);
     const struct metric ahead = { "flotilla_clock_ahead_seconds",
                                   "how far another store's wall clock is ahead of this one's",
                                   METRIC_GAUGE };
     char labels[40];
     snprintf(labels, sizeof labels, "store=\"%llu\"", (unsigned long long)o->store);
-    s->sample(s->user, &ahead, labels, (double)o->ahead_us / 1e6);
+    if (store == NULL || store->desired_state != PD_STORE_REMOVED)
+        all->sink->sample(all->sink->user, &ahead, labels, (double)o->ahead_us / 1e6);
 }
 
 static void add_regions(const struct node *n, const struct metrics_sink *s)
 {
     const struct region_stats *v = region_stats(n->regions);
-    struct metrics_sink sink = *s; /* a copy: the const `s` cannot be passed as `void *user` */
     gauge(s, "flotilla_region_committed_index", "committed log entries, summed over the regions",
           (double)v->committed);
     gauge(s, "flotilla_region_applied_index", "applied log entries, summed over the regions",
@@ -163,7 +170,8 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_clock_jumps_total", "jumps of the wall clock", v->clock_jumps);
     gauge(s, "flotilla_clock_suspect", "1: the wall clock is wrong, and nothing is served",
           v->clock_suspect ? 1 : 0);
-    region_offsets(n->regions, clock_offset_sample, &sink);
+    region_offsets(n->regions, clock_offset_sample,
+                   &(struct offsets){ s, node_pd_client_metadata(n->pd_client) });
     histogram(s, "flotilla_log_sync_seconds", "time to write and sync a log batch", &v->sync_us);
     histogram(s, "flotilla_apply_seconds", "time to apply a batch of log entries", &v->apply_us);
     histogram(s, "flotilla_write_seconds", "time of a write from its proposal to its result",
@@ -242,7 +250,8 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_pd_saves_total", "writes of the cluster's records", p.saves);
     gauge(s, "flotilla_pd_catalog_version", "version of the route catalog",
           (double)p.catalog_version);
-    gauge(s, "flotilla_pd_stores", "stores of the cluster", (double)p.stores);
+    gauge(s, "flotilla_pd_stores", "stores of the cluster, without removed ones and gateways",
+          (double)p.stores);
     gauge(s, "flotilla_pd_regions", "regions of the cluster", (double)p.regions);
     gauge(s, "flotilla_pd_regions_without_leader", "regions that can be neither read nor written",
           (double)n->region_problems.no_leader);
@@ -282,6 +291,34 @@ static void add_scripts(const struct node *n, const struct metrics_sink *s)
           b.last_error[0] != '\0');
 }
 
+static void add_certificates(const struct node *n, const struct metrics_sink *s)
+{
+    const struct tls *tls = n->options.tls;
+    const struct tls_expiry own = tls_expiry(tls), authority = tls_authority_expiry(tls);
+    const struct tls_expiring *client = tls_expiring_client(tls);
+    gauge(s, "flotilla_certificate_expiry_timestamp_seconds",
+          "when this node's certificate expires", (double)own.at);
+    gauge(s, "flotilla_certificate_warning_timestamp_seconds",
+          "from when this node's certificate expires soon", (double)own.warn_from);
+    if (authority.at != 0) {
+        gauge(s, "flotilla_authority_expiry_timestamp_seconds",
+              "when the authority (CA) that signed this node's certificate expires",
+              (double)authority.at);
+        gauge(s, "flotilla_authority_warning_timestamp_seconds",
+              "from when that authority expires soon", (double)authority.warn_from);
+    }
+    if (client != NULL)
+        gauge(s, "flotilla_client_certificate_expiry_timestamp_seconds",
+              "when the first certificate of a client expires; only if that is soon",
+              (double)client->expires);
+    if (tls_revoked_expires(tls) != 0)
+        gauge(s, "flotilla_revocation_list_expiry_timestamp_seconds",
+              "when the revocation list tls.crl_file expires", (double)tls_revoked_expires(tls));
+    gauge(s, "flotilla_user_has_node_certificate",
+          "1 if a node's certificate with the name of a user was shown within the last day",
+          node_misuse_user_as_node(n) != NULL);
+}
+
 static void add_process(struct node *n, const struct metrics_sink *s)
 {
     char labels[160];
@@ -295,22 +332,9 @@ static void add_process(struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_uptime_seconds", "time since the node was opened",
           (double)(env_now(n->env) - n->opened) / 1e9);
     if (n->options.tls != NULL)
-        gauge(s, "flotilla_certificate_expiry_timestamp_seconds",
-              "when this node's certificate expires", (double)tls_expires(n->options.tls));
-    if (n->options.tls != NULL && tls_authority_expires(n->options.tls) != 0)
-        gauge(s, "flotilla_authority_expiry_timestamp_seconds",
-              "when the authority (CA) that signed this node's certificate expires",
-              (double)tls_authority_expires(n->options.tls));
-    const struct tls_expiring *client =
-        n->options.tls != NULL ? tls_expiring_client(n->options.tls) : NULL;
-    if (client != NULL)
-        gauge(s, "flotilla_client_certificate_expiry_timestamp_seconds",
-              "when the first certificate of a client expires; only if that is soon",
-              (double)client->expires);
-    if (n->options.tls != NULL && tls_revoked_expires(n->options.tls) != 0)
-        gauge(s, "flotilla_revocation_list_expiry_timestamp_seconds",
-              "when the revocation list tls.crl_file expires",
-              (double)tls_revoked_expires(n->options.tls));
+        add_certificates(n, s);
+    gauge(s, "flotilla_called_by_other_cluster", "1 while another cluster keeps calling this node",
+          node_misuse_is_called_by_other_cluster(n));
     char not_ready[512];
     node_why_not_ready(n, not_ready, sizeof not_ready);
     gauge(s, "flotilla_ready", "1 while requests are served, as /readyz", not_ready[0] == 0);

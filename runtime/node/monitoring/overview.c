@@ -96,6 +96,26 @@ static void put_slow_requests(struct node *n, struct value *list)
     }
 }
 
+/* Adds when certificates expire, if that is soon, and a user who has a node's certificate. */
+static void put_certificates(const struct node *n, struct value *v)
+{
+    const struct tls *tls = n->options.tls;
+    const struct tls_expiry own = tls_expiry(tls), authority = tls_authority_expiry(tls);
+    const struct tls_expiring *client = tls_expiring_client(tls);
+    const char *user = node_misuse_user_as_node(n);
+    int64_t now = (int64_t)(node_wall_ms(n) / 1000);
+    if (now >= own.warn_from)
+        value_set_number(v, "certificate_expires_ms", (double)own.at * 1000);
+    if (now >= authority.warn_from)
+        value_set_number(v, "authority_expires_ms", (double)authority.at * 1000);
+    if (client != NULL) {
+        value_set_text(v, "client_certificate", client->name);
+        value_set_number(v, "client_certificate_expires_ms", (double)client->expires * 1000);
+    }
+    if (user != NULL)
+        value_set_text(v, "user_as_node", user);
+}
+
 /* Passes the state of this node to the HTTP thread. */
 static void show_node(struct node_overview *o)
 {
@@ -111,16 +131,9 @@ static void show_node(struct node_overview *o)
     value_put_list(namespaces);
     node_pd_client_namespaces(n->pd_client, add_namespace, namespaces);
     put_slow_requests(n, value_set(v, "slow"));
-    if (n->options.tls != NULL) {
-        value_set_number(v, "certificate_expires_ms", (double)tls_expires(n->options.tls) * 1000);
-        value_set_number(v, "authority_expires_ms",
-                         (double)tls_authority_expires(n->options.tls) * 1000);
-        const struct tls_expiring *client = tls_expiring_client(n->options.tls);
-        if (client != NULL) {
-            value_set_text(v, "client_certificate", client->name);
-            value_set_number(v, "client_certificate_expires_ms", (double)client->expires * 1000);
-        }
-    }
+    if (n->options.tls != NULL)
+        put_certificates(n, v);
+    value_set_bool(v, "called_by_other_cluster", node_misuse_is_called_by_other_cluster(n));
     if (!o->answered && o->error[0] != '\0') {
         /* the page has no regions from the PD leader, so it lists those of this store */
         region_each(n->regions, put_replica, &regions);

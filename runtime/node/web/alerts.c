@@ -7,16 +7,7 @@
 
 #define DAY_MS           (24 * 3600 * 1000.0)
 #define ENDPOINT_DEFAULT "127.0.0.1:7700"
-enum {
-    IDS_SHOWN = 5, /* regions that one alert names */
-    /* The node's certificate causes an alert this many days before it expires. Automatic renewal happens ten days
-     * before, so there is no alert as long as renewal works. */
-    CERTIFICATE_DAYS = 7,
-    AUTHORITY_DAYS = 60, /* the same for the authority, which takes longer to replace */
-    /* The same for a client's certificate. The node reports one only in its last 30 days (struct tls_expiring), so with
-     * 31 each reported certificate causes an alert. */
-    CLIENT_DAYS = 31,
-};
+enum { IDS_SHOWN = 5 }; /* regions that one alert names */
 /* Limits for the free fraction of a disk. Below FREE_LOW, the placement policy moves replicas away; below FREE_TOO_LOW,
  * the store refuses writes. These are the defaults of `free_min` (placement policy) and of
  * storage.disk_reserve_percent. */
@@ -58,8 +49,10 @@ static void print_duration(double ms, char out[UNITS_TEXT_MAX])
         snprintf(out, UNITS_TEXT_MAX, "%.0f s", ms / 1e3);
     else if (ms < 7200e3)
         snprintf(out, UNITS_TEXT_MAX, "%.0f min", ms / 60e3);
-    else
+    else if (ms < 2 * DAY_MS)
         snprintf(out, UNITS_TEXT_MAX, "%.0f h", ms / 3600e3);
+    else
+        snprintf(out, UNITS_TEXT_MAX, "%.0f days", ms / DAY_MS);
 }
 
 /* ---- This node ---------------------------------------------------------------------------- */
@@ -108,21 +101,22 @@ static void add_pd_leader_alert(struct alerts *a)
     add_alert(
         a, ERROR, text,
         "Nothing is repaired or balanced, and regions without a majority serve nothing. More than "
-        "half of the stores must run and reach each other: start their nodes.",
-        "");
+        "half of the stores must run and reach each other: start their nodes. Only if their data is lost for good:",
+        "help recover");
 }
 
-/* Adds an alert if `what` expires in less than `days`. `key`: the field with the time when it expires. */
-static void check_expiry(struct alerts *a, const char *key, int days, const char *what,
-                         const char *help, const char *command)
+/* Adds an alert if `what` expires soon. Only then the node sets `key`, the field with the time when it expires. */
+static void check_expiry(struct alerts *a, const char *key, const char *what, const char *help,
+                         const char *command)
 {
     double expires_ms = value_get_number(a->view->node, key, 0);
     double left_ms = expires_ms - value_get_number(a->view->node, "now_ms", 0);
-    char text[160];
-    if (expires_ms == 0 || left_ms > days * DAY_MS)
+    char text[200], left[UNITS_TEXT_MAX];
+    if (expires_ms == 0)
         return;
+    print_duration(left_ms, left);
     if (left_ms > 0)
-        snprintf(text, sizeof text, "%s expires in %.0f days.", what, left_ms / DAY_MS);
+        snprintf(text, sizeof text, "%s expires in %s.", what, left);
     else
         snprintf(text, sizeof text, "%s has expired.", what);
     add_alert(a, left_ms > 0 ? WARNING : ERROR, text, help, command);
@@ -130,16 +124,16 @@ static void check_expiry(struct alerts *a, const char *key, int days, const char
 
 static void check_certificates(struct alerts *a)
 {
-    check_expiry(a, "certificate_expires_ms", CERTIFICATE_DAYS, "The certificate of this node",
+    check_expiry(a, "certificate_expires_ms", "The certificate of this node",
                  "Make a new one, and replace the files:", "help cert node");
-    check_expiry(a, "authority_expires_ms", AUTHORITY_DAYS, "The authority of the certificates",
+    check_expiry(a, "authority_expires_ms", "The authority of the certificates",
                  "After that, all TLS connections fail. Replace it in time (see docs/deploy.md):",
                  "help cert authority");
     struct bytes client = value_get_bytes(a->view->node, "client_certificate", BYTES(""));
     char what[100];
     snprintf(what, sizeof what, "The certificate of the client \"%.*s\"", (int)client.len,
              (const char *)client.data);
-    check_expiry(a, "client_certificate_expires_ms", CLIENT_DAYS, what,
+    check_expiry(a, "client_certificate_expires_ms", what,
                  "Then it cannot connect any more. Make a new one with the same name, and replace "
                  "its files:",
                  "help cert user");
@@ -159,6 +153,26 @@ static void check_scripts(struct alerts *a)
     add_alert(a, WARNING, text, "Correct them, and load them:", "policy reload");
 }
 
+/* Adds the alerts of monitoring/misuse.h. */
+static void check_misuse(struct alerts *a)
+{
+    struct bytes user = value_get_bytes(a->view->node, "user_as_node", BYTES(""));
+    char text[200];
+    if (value_get_bool(a->view->node, "called_by_other_cluster", false))
+        add_alert(a, ERROR, "Another cluster keeps calling this node. The log has its addresses.",
+                  "If this node's disk was replaced, it has founded a cluster of its own, and what "
+                  "clients write here is missing in the real one. Save that, stop the node, move "
+                  "its data directory away, and let it join:",
+                  "help join");
+    snprintf(
+        text, sizeof text,
+        "The certificate of the user \"%.*s\" counts as a node's, so the user's rights do not limit it.",
+        (int)user.len, (const char *)user.data);
+    if (user.len > 0)
+        add_alert(a, ERROR, text,
+                  "Set tls.node_names on all nodes to the names in their own certificates.", "");
+}
+
 static void check_node(struct alerts *a)
 {
     struct bytes why = value_get_bytes(a->view->node, "not_ready", BYTES(""));
@@ -170,6 +184,7 @@ static void check_node(struct alerts *a)
     }
     check_scripts(a);
     check_certificates(a);
+    check_misuse(a);
 }
 
 /* ---- Stores ------------------------------------------------------------------------------- */
@@ -338,10 +353,11 @@ static void check_regions(struct alerts *a)
         return;
     struct pd_store_view *stores = web_regions_stores(a->view, &all.cluster);
     web_regions_each(a->view, check_region, &all);
-    add_group_alert(a, ERROR, &all.no_leader, "has no leader: its keys cannot be read or written",
-                    "have no leader, so their keys cannot be read or written",
-                    "A majority of its replicas must be running. Start the stores that are down.",
-                    NULL);
+    add_group_alert(
+        a, ERROR, &all.no_leader, "has no leader: its keys cannot be read or written",
+        "have no leader, so their keys cannot be read or written",
+        "A majority of its replicas must be running. Start the stores that are down. If their data is lost for good, see flotilla help recover.",
+        NULL);
     add_group_alert(
         a, ERROR, &all.differs, "has a replica with other data than its leader",
         "have a replica with other data than its leader",

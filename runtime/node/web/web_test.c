@@ -361,13 +361,12 @@ TEST(web_alerts_name_scripts_that_are_refused)
     fixture_free(&f);
 }
 
-/* Sets after how many days the node's certificate and authority expire, and requests /api/cluster. */
-static void publish_expiry(struct fixture *f, double certificate_days, double authority_days)
+/* Sets the field `key` to the time in so many days, and requests /api/cluster. */
+static void publish_expiry(struct fixture *f, const char *key, double days)
 {
     struct value *node = parse(node_json);
     double day_ms = 24 * 3600 * 1000.0, now_ms = value_get_number(node, "now_ms", 0);
-    value_set_number(node, "certificate_expires_ms", now_ms + certificate_days * day_ms);
-    value_set_number(node, "authority_expires_ms", now_ms + authority_days * day_ms);
+    value_set_number(node, key, now_ms + days * day_ms);
     web_put(f->web, WEB_NODE, node);
     ask(f, "/api/cluster");
 }
@@ -376,13 +375,13 @@ TEST(web_alerts_name_certificates_that_expire)
 {
     struct fixture f = fixture_new();
     publish_healthy_regions(&f);
-    /* no alert yet: nodes that renew their certificates do so ten days before the end */
-    publish_expiry(&f, /* certificate_days */ 10, /* authority_days */ 3650);
-    CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
-    publish_expiry(&f, /* certificate_days */ 6, /* authority_days */ 3650);
+    publish_expiry(&f, "certificate_expires_ms", /* days */ 0.25);
+    check_alert(&f, "The certificate of this node expires in 6 h",
+                "flotilla help cert node -e 127.0.0.1:7701");
+    publish_expiry(&f, "certificate_expires_ms", /* days */ 6);
     check_alert(&f, "The certificate of this node expires in 6 days",
                 "flotilla help cert node -e 127.0.0.1:7701");
-    publish_expiry(&f, /* certificate_days */ 30, /* authority_days */ 50);
+    publish_expiry(&f, "authority_expires_ms", /* days */ 50);
     check_alert(&f, "The authority of the certificates expires in 50 days",
                 "flotilla help cert authority -e 127.0.0.1:7701");
     struct value *node = parse(node_json);
@@ -408,7 +407,8 @@ TEST(web_shows_what_the_node_knows_without_a_pd_leader)
     value_put_bytes(value_set(node, "replicas"), buf_bytes(&regions));
     buf_free(&regions);
     web_put(f.web, WEB_NODE, node);
-    check_alert(&f, "(nobody leads). It has no connection to store 2 (b:1).", "(none)");
+    check_alert(&f, "(nobody leads). It has no connection to store 2 (b:1).",
+                "flotilla help recover -e 127.0.0.1:7701");
     check_regions(&f, "7 ");
     CHECK(!value_get_bool(f.answer, "whole_cluster", true));
     ask(&f, "/api/cluster");
