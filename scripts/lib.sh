@@ -27,21 +27,22 @@ need_program() {
     [ -x "$flotilla" ] || die "there is no $flotilla: run make build first (or set FLOTILLA)"
 }
 
-# Sets $released to the program of the first release, commit c9a489a. Builds it from the project's history, once.
+# build_released [COMMIT]: sets $released to the program of a released commit, by default the first. Builds it from the
+# project's history, once.
 build_released() {
-    local root tree
+    local commit=${1:-c9a489a} root tree
     root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-    tree=$root/build/released
+    tree=$root/build/released-$commit
     released=$tree/build/release/bin/flotilla
     [ -x "$released" ] && return
-    git -C "$root" cat-file -e c9a489a 2>/dev/null || {
-        echo "SKIP: commit c9a489a is not in this clone's history"
+    git -C "$root" cat-file -e "$commit" 2>/dev/null || {
+        echo "SKIP: commit $commit is not in this clone's history"
         exit 77
     }
     rm -rf "$tree"
-    git clone -q "$root" "$tree" && git -C "$tree" checkout -q c9a489a || die 'no copy of the released version'
+    git clone -q "$root" "$tree" && git -C "$tree" checkout -q "$commit" || die 'no copy of the released version'
     (cd "$tree" && cmake --preset release && cmake --build --preset release -j"$(nproc)" --target flotilla) \
-        >"$root/build/released.log" 2>&1 || die "the released version does not build: see build/released.log"
+        >"$tree.log" 2>&1 || die "the released version does not build: see $tree.log"
 }
 
 node_new() {
