@@ -4,9 +4,16 @@ add_layer(cli USES base assert backup env uv client net pd script storage config
   LINKS PkgConfig::libedit
   FACE cli.h
   SOURCES run.c help.c connect.c password.c text.c show.c input.c jsonl.c new_file.c progress.c editor.c
-          admin.c assertion.c assertion_read.c assertion_reindex.c author.c backup_create.c backup_chain.c backup_disk.c backup_settings.c backup_inspect.c cert.c demo_nodes.c config.c console.c demo.c demo_console.c demo_load.c demo_traffic.c kv.c kv_dump.c kv_load.c namespace.c node.c policy.c recover.c recover_plan.c recover_stores.c restore.c restore_rows.c revoke.c sim.c local_node.c tso.c user.c
+          admin.c assertion.c assertion_read.c assertion_reindex.c author.c backup_create.c backup_chain.c backup_disk.c backup_settings.c backup_inspect.c cert.c demo_nodes.c config.c console.c demo.c demo_console.c demo_load.c demo_traffic.c kv.c kv_dump.c kv_load.c namespace.c node.c policy.c policy_folder.c recover.c recover_plan.c recover_stores.c restore.c restore_rows.c revoke.c sim.c local_node.c tso.c user.c
   TESTS backup_create_test.c text_test.c show_test.c input_test.c jsonl_test.c new_file_test.c progress_test.c recover_plan_test.c recover_stores_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
+embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)
+
+# `policy new` and `policy test` look beside the program, so the build directory gets the layout of an installation.
+file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/share/flotilla ${CMAKE_BINARY_DIR}/share/lua ${CMAKE_BINARY_DIR}/lib/lua)
+file(CREATE_LINK ${CMAKE_SOURCE_DIR}/lua ${CMAKE_BINARY_DIR}/share/flotilla/lua SYMBOLIC)
+file(CREATE_LINK ../../lua ${CMAKE_BINARY_DIR}/share/lua/5.1 SYMBOLIC)
+file(CREATE_LINK ../../lua ${CMAKE_BINARY_DIR}/lib/lua/5.1 SYMBOLIC)
 
 add_executable(flotilla main.c)
 get_target_property(sight layer_cli INCLUDE_DIRECTORIES)
@@ -16,6 +23,9 @@ install(TARGETS flotilla RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT s
 install(FILES flotilla.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME flotilla COMPONENT server)
 
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/lua DESTINATION ${CMAKE_INSTALL_DATADIR}/flotilla COMPONENT server)
+install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs ${CMAKE_SOURCE_DIR}/examples DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
+install(FILES ${CMAKE_SOURCE_DIR}/README.md ${CMAKE_SOURCE_DIR}/ARCHITECTURE.md ${CMAKE_SOURCE_DIR}/CHANGELOG.md
+  DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
 # For clients in other languages.
 install(FILES ${CMAKE_SOURCE_DIR}/proto/kvrpc.proto ${CMAKE_SOURCE_DIR}/proto/pdpb.proto ${CMAKE_SOURCE_DIR}/proto/adminpb.proto
   ${CMAKE_SOURCE_DIR}/proto/raftpb.proto ${CMAKE_SOURCE_DIR}/proto/assertpb.proto ${CMAKE_SOURCE_DIR}/proto/backuppb.proto DESTINATION ${CMAKE_INSTALL_DATADIR}/flotilla/proto COMPONENT server)

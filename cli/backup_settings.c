@@ -177,20 +177,6 @@ static bool is_safe_path(struct bytes name)
     return name.len > 0 && name.len < 256 && !at_part_start;
 }
 
-/* Creates the folders in which the file `path` will be. `folder` is a descriptor: `path` is relative to it. Returns -1
- * and sets errno if that fails. */
-static int make_folders(int folder, char *path)
-{
-    for (char *slash = strchr(path, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
-        *slash = '\0';
-        int rc = mkdirat(folder, path, 0755);
-        *slash = '/';
-        if (rc != 0 && errno != EEXIST)
-            return -1;
-    }
-    return 0;
-}
-
 /* Writes one script. Returns 0, or an errno value: for example EEXIST if the file exists already. */
 static int write_script(int folder, struct bytes name, struct bytes text)
 {
@@ -199,7 +185,8 @@ static int write_script(int folder, struct bytes name, struct bytes text)
         return EINVAL;
     memcpy(path, name.data, name.len);
     path[name.len] = '\0';
-    return make_folders(folder, path) == 0 ? new_file_write(folder, path, 0644, text) : errno;
+    int error = new_file_make_folders(folder, path);
+    return error == 0 ? new_file_write(folder, path, 0644, text) : error;
 }
 
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder)

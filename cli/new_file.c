@@ -2,6 +2,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* Returns 0, or an errno value. A short write sets no errno: the next write reports the reason. */
@@ -27,4 +29,16 @@ int new_file_write(int dir, const char *path, mode_t mode, struct bytes content)
     if (error != 0)
         unlinkat(dir, path, 0);
     return error;
+}
+
+int new_file_make_folders(int dir, char *path)
+{
+    for (char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        int rc = mkdirat(dir, path, 0755);
+        *slash = '/';
+        if (rc != 0 && errno != EEXIST)
+            return errno;
+    }
+    return 0;
 }

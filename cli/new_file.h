@@ -9,3 +9,6 @@
  * directory `dir`, or AT_FDCWD. Returns 0, or an errno value: EEXIST if the file exists, which is then unchanged.
  * After any other error no new file is left. */
 MUST_USE int new_file_write(int dir, const char *path, mode_t mode, struct bytes content);
+/* Creates the missing folders in which the file `path` will be. Changes `path` only while it runs. Returns 0, or an
+ * errno value. */
+MUST_USE int new_file_make_folders(int dir, char *path);

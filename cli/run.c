@@ -51,6 +51,7 @@ const struct cli_command *cli_command_at(size_t i)
         cli_admin_commands,
         cli_recover_commands,
         cli_namespace_commands,
+        cli_policy_folder_commands,
         cli_policy_commands,
         cli_config_commands,
         cli_console_commands,

@@ -1,6 +1,6 @@
 # Debian packages: make package.
 #
-#   flotilla          the program, a service, scripts, the manual          component server
+#   flotilla          the program, a service, scripts, manual, examples    component server
 #   libflotilla0      the client libraries and the LuaJIT binding          component client
 #   libflotilla-dev   headers, pkg-config, CMake                           component dev
 #
@@ -12,6 +12,13 @@ install(FILES ${here}/sysusers.conf DESTINATION /usr/lib/sysusers.d RENAME floti
 install(FILES ../LICENSE DESTINATION share/doc/flotilla RENAME copyright COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ../LICENSE DESTINATION share/doc/libflotilla0 RENAME copyright COMPONENT client EXCLUDE_FROM_ALL)
 install(FILES ../LICENSE DESTINATION share/doc/libflotilla-dev RENAME copyright COMPONENT dev EXCLUDE_FROM_ALL)
+
+# Debian's LuaJIT looks for modules of packages only in the folder of the architecture.
+if(CMAKE_LIBRARY_ARCHITECTURE)
+  file(CREATE_LINK ../../../../lua/5.1/flotilla/simcore.so ${CMAKE_CURRENT_BINARY_DIR}/simcore.so SYMBOLIC)
+  install(FILES ${CMAKE_CURRENT_BINARY_DIR}/simcore.so DESTINATION lib/${CMAKE_LIBRARY_ARCHITECTURE}/lua/5.1/flotilla
+    COMPONENT server EXCLUDE_FROM_ALL)
+endif()
 
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_NAME flotilla)
@@ -27,7 +34,7 @@ set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS_PRIVATE_DIRS ${CMAKE_LIBRARY_OUTPUT_DIRECTORY
 
 set(CPACK_DEBIAN_SERVER_PACKAGE_NAME flotilla)
 set(CPACK_DEBIAN_SERVER_PACKAGE_SECTION database)
-set(CPACK_DEBIAN_SERVER_PACKAGE_SUGGESTS lua-busted)
+set(CPACK_DEBIAN_SERVER_PACKAGE_RECOMMENDS "luajit, lua-busted") # for flotilla policy test
 set(CPACK_DEBIAN_SERVER_PACKAGE_CONTROL_EXTRA
   ${here}/postinst ${here}/prerm ${here}/postrm ${here}/conffiles)
 set(CPACK_DEBIAN_CLIENT_PACKAGE_NAME libflotilla0)

@@ -15,6 +15,10 @@
 --
 -- This file creates and closes a cluster. Its other methods are in the folder sim/, one subject a file.
 
+if not rawget(_G, 'jit') then -- another Lua would crash in the module below
+  error(("flotilla.sim needs LuaJIT, and this is %s: run `flotilla policy test`, or `busted --lua=luajit`"):format(_VERSION), 0)
+end
+
 local core = require 'flotilla.simcore'
 local cluster = require 'flotilla.sim.cluster'
 local describe_on_failure = require 'flotilla.sim.busted'

@@ -1,0 +1,170 @@
+/* flotilla policy new and policy test: write a folder for a user's rules, and run its specs. Both find Flotilla's Lua
+ * files beside the program, so no variable has to be set. The build directory has the same layout (CMakeLists.txt):
+ *
+ *   PREFIX/bin/flotilla   PREFIX/share/flotilla/lua   PREFIX/share/lua/5.1/flotilla   PREFIX/lib/lua/5.1/flotilla */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/embed.h"
+#include "cli.h"
+#include "new_file.h"
+
+extern const struct embedded_file policy_template[]; /* the files of policy_template/ */
+extern const size_t policy_template_count;
+
+/* Finds the prefix of the installation to which this program belongs. Returns CLI_OK, or prints an error. */
+static int find_prefix(struct cli *cli, char ret[PATH_MAX])
+{
+    if (realpath("/proc/self/exe", ret) == NULL)
+        return cli_fail(cli, CLI_FAILED, "could not find the installation: /proc/self/exe: %s",
+                        strerror(errno));
+    for (int i = 0; i < 2 && strrchr(ret, '/') != NULL; i++)
+        *strrchr(ret, '/') = '\0'; /* removes "/flotilla", then "/bin" */
+    return CLI_OK;
+}
+
+/* ---- policy new ---- */
+
+/* Appends the text with `prefix` in place of each @PREFIX@, escaped for a string of Lua or JSON. */
+static void fill_in(const char *text, const char *prefix, struct buf *ret)
+{
+    static const char mark[] = "@PREFIX@";
+    bool ok = true;
+    for (const char *at; (at = strstr(text, mark)) != NULL; text = at + strlen(mark)) {
+        ok = ok && buf_append(ret, bytes_from(text, (size_t)(at - text))) == ERR_OK;
+        for (const char *c = prefix; *c != '\0'; c++)
+            ok = ok && buf_printf(ret, "%s%c", *c == '"' || *c == '\\' ? "\\" : "", *c) == ERR_OK;
+    }
+    if (!ok || buf_append(ret, BYTES(text)) != ERR_OK)
+        abort();
+}
+
+/* Hidden files, such as .git, do not keep a folder from being used, unless the template has the same. */
+static int is_in_the_way(const struct dirent *entry)
+{
+    bool found = entry->d_name[0] != '.';
+    for (size_t i = 0; i < policy_template_count; i++)
+        found = found || strcmp(entry->d_name, policy_template[i].name) == 0;
+    return found;
+}
+
+/* Refuses a folder with files: a node may be watching it, and would obey the example. */
+static int check_unused(struct cli *cli, const char *dir)
+{
+    struct dirent **entries = NULL;
+    int count = scandir(dir, &entries, is_in_the_way, alphasort), code = CLI_OK;
+    if (count > 0)
+        code = cli_fail(cli, CLI_NO, "%s is not empty (it has %s): name a new folder", dir,
+                        entries[0]->d_name);
+    for (int i = 0; i < count; i++)
+        free(entries[i]);
+    free(entries);
+    return code;
+}
+
+static int run_new(struct cli *cli, int argc, char **argv)
+{
+    (void)argc;
+    const char *dir = argv[0];
+    char prefix[PATH_MAX];
+    if (dir[0] == '\0')
+        return cli_usage(cli, "the name of the folder is empty");
+    int code = check_unused(cli, dir);
+    if (code == CLI_OK)
+        code = find_prefix(cli, prefix);
+    for (size_t i = 0; code == CLI_OK && i < policy_template_count; i++) {
+        struct buf text = { 0 };
+        char *path;
+        if (asprintf(&path, "%s%s%s", dir, dir[strlen(dir) - 1] == '/' ? "" : "/",
+                     policy_template[i].name) < 0)
+            abort();
+        fill_in(policy_template[i].begin, prefix, &text);
+        int error = new_file_make_folders(AT_FDCWD, path);
+        if (error == 0)
+            error = new_file_write(AT_FDCWD, path, 0644, buf_bytes(&text));
+        if (error != 0)
+            code = cli_fail(cli, CLI_FAILED, "could not write %s: %s", path, strerror(error));
+        else
+            fprintf(cli->out, "%s\n", path);
+        buf_free(&text);
+        free(path);
+    }
+    fflush(cli->out);
+    if (code == CLI_OK)
+        fputs("\nEdit the rule and its spec, and run `flotilla policy test` in the folder.\n"
+              "To use the rule, set policy.lua_dir to the folder in the config of every node.\n",
+              cli->err);
+    return code;
+}
+
+/* ---- policy test ---- */
+
+/* Runs busted in LuaJIT. The program `busted` would begin in whatever Lua is the machine's default. */
+static const char runner[] =
+    "local prefix = os.getenv 'FLOTILLA_PREFIX'\n"
+    "package.path = './?.lua;' .. prefix .. '/share/lua/5.1/?.lua;' .. prefix .. '/share/flotilla/lua/?.lua;' .. package.path\n"
+    "package.cpath = prefix .. '/lib/lua/5.1/?.so;' .. package.cpath\n"
+    "local found, run = pcall(require, 'busted.runner')\n"
+    "if not found then\n"
+    "  io.stderr:write('flotilla policy test: LuaJIT cannot load busted (', run:match '[^\\n]*',\n"
+    "    ') Install it: apt-get install lua-busted, or luarocks --lua-version 5.1 install busted\\n')\n"
+    "  os.exit(3)\n"
+    "end\n"
+    "run { standalone = false }";
+
+static int run_test(struct cli *cli, int argc, char **argv)
+{
+    /* LuaJIT passes on the arguments after the name of a script, so it gets an empty script */
+    static const char *const fixed[] = { "luajit", "-e", runner, "/dev/null", "--ignore-lua" };
+    enum { FIXED = sizeof fixed / sizeof *fixed };
+    bool has_dir = argc > 0 && argv[0][0] != '-';
+    const char *dir = has_dir ? argv[0] : ".";
+    char prefix[PATH_MAX];
+    int code = find_prefix(cli, prefix);
+    if (code != CLI_OK)
+        return code;
+    if (chdir(dir) != 0)
+        return cli_fail(cli, CLI_FAILED, "could not open the folder %s: %s", dir, strerror(errno));
+    if (access("spec", F_OK) != 0 && access(".busted", F_OK) != 0)
+        return cli_fail(cli, CLI_FAILED,
+                        "%s has no folder spec/; `flotilla policy new` writes an example", dir);
+    char **words = calloc(FIXED + (size_t)argc + 1, sizeof *words);
+    if (words == NULL || setenv("FLOTILLA_PREFIX", prefix, /* overwrite */ 1) != 0)
+        abort();
+    memcpy(words, fixed, sizeof fixed);
+    memcpy(words + FIXED, argv + has_dir, (size_t)(argc - has_dir) * sizeof *words);
+    execvp(words[0], words);
+    code = cli_fail(cli, CLI_FAILED,
+                    "could not run luajit: %s; specs need it: apt-get install luajit lua-busted",
+                    strerror(errno));
+    free(words);
+    return code;
+}
+
+const struct cli_command cli_policy_folder_commands[] = {
+    { .name = "policy new",
+      .arguments = "DIR",
+      .summary = "write a folder with a rule and its spec",
+      .detail =
+          "Also writes the settings with which busted and editors (LuaLS) find this installation. DIR must be new or empty.\n",
+      .examples = "flotilla policy new policy\n",
+      .least = 1,
+      .most = 1,
+      .run = run_new },
+    { .name = "policy test",
+      .arguments = "[DIR] [-- ARGUMENT...]",
+      .summary = "run the specs of a folder",
+      .detail =
+          "Runs busted with LuaJIT in DIR (default: the current folder), and passes it the arguments after --. Specs need no\n"
+          "node: they simulate clusters. Exits with 1 if a spec fails.\n",
+      .examples =
+          "flotilla policy test policy\nflotilla policy test policy -- --filter Frankfurt\n",
+      .most = -1,
+      .run = run_test },
+    { 0 },
+};
