@@ -1,6 +1,10 @@
 # Tests of the tree itself.
 add_test(NAME tidy.tree COMMAND luajit ${CMAKE_CURRENT_SOURCE_DIR}/check_style.lua ${CMAKE_SOURCE_DIR})
 set_tests_properties(tidy.tree PROPERTIES LABELS tidy TIMEOUT 120)
+foreach(checker shellcheck luacheck types)
+  add_test(NAME tidy.${checker} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check_new_files.sh ${checker})
+  set_tests_properties(tidy.${checker} PROPERTIES LABELS tidy TIMEOUT 300 SKIP_RETURN_CODE 77)
+endforeach()
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/dev")
   add_test(NAME tidy.lint COMMAND ${CMAKE_SOURCE_DIR}/scripts/lint.sh)
   set_tests_properties(tidy.lint PROPERTIES LABELS tidy TIMEOUT 300)

@@ -20,6 +20,7 @@ if not rawget(_G, 'jit') then -- another Lua would crash in the module below
 end
 
 local core = require 'flotilla.simcore'
+---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
 local describe_on_failure = require 'flotilla.sim.busted'
 local folder = require 'flotilla.sim.folder'
@@ -44,6 +45,7 @@ local sim = {}
 ---@field limits? { instructions: number?, memory_bytes: number? }  for one run of a policy; default: those of a node
 ---@field time_of_day? string           UTC at the start, such as '08:30'; default: midnight
 ---@field log? string                   'info', 'warn', ...: writes the nodes' logs to standard error
+
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
   rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }

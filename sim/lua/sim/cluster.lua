@@ -4,7 +4,7 @@
 ---@class Sim.Cluster
 ---@field seed integer
 ---@field scripts table<string, string>   the files of the nodes' lua_dir: name -> text; other names give the shipped scripts
----@field core userdata                   the machines (module.c)
+---@field core any                        the machines: a userdata with the methods of module.c
 ---@field params table?                   as given to sim.cluster()
 ---@field limits table                    the same
 ---@field began number                    when the cluster started, in seconds since 1970 on the clocks of its nodes

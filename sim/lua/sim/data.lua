@@ -36,6 +36,7 @@ function cluster:get(key, namespace) return run_operation(self, 'get', key, nil,
 ---@field reads? number        fraction of the operations that read, from 0 to 1; default: 0
 ---@field zone? string         the requests come from this zone
 ---@field background? boolean  c:load() returns at once, and the load runs while time advances
+
 local OPTIONS = { prefix = 'string', namespace = 'string', first = 'number', keys = 'number', zipf = 'number',
   seconds = 'number', rate = 'number', bytes = 'number', reads = 'number', zone = 'string', background = 'boolean' }
 local SECONDS_MAX = 1e6

@@ -90,6 +90,8 @@ function cluster:describe()
 end
 
 -- Raises an error that describes the cluster, at the line of the spec that has called flotilla.sim.
+---@param message string
+---@return any nothing it never returns
 function cluster:_fail(message)
   local function is_own(frame) return frame.what == 'C' or frame.source:find 'flotilla/sim[./]' end
   local level = 1

@@ -16,6 +16,7 @@ local cluster = require 'flotilla.sim.cluster'
 ---@field leader integer    the store that leads it; 0: not known
 ---@field from integer?     while the placement driver moves a replica: its old store
 ---@field to integer?       and its new store
+---@field learners integer? how many learners its rules ask for
 ---@field busy boolean      a split, a merge or another change is under way
 ---@field peers { store: integer, zone: string?, role: 'voter'|'learner', alive: boolean, behind: integer }[]
 
@@ -126,7 +127,7 @@ function cluster:split(key, namespace)
     if not ok and result:find 'INVALID_ARGUMENT' then error(result, 2) end
     self:run(1)
   end
-  self:_fail(("a region begins at '%s': not within %d attempts"):format(key, cluster.WAIT_SECONDS))
+  return self:_fail(("a region begins at '%s': not within %d attempts"):format(key, cluster.WAIT_SECONDS))
 end
 
 --- Returns true if every region has the required replicas, all of them are alive, and no region is being changed.

@@ -10,6 +10,7 @@ local cluster = require 'flotilla.sim.cluster'
 ---@field host? string                    the label `host`; default: one that no other store has
 ---@field labels? table<string, string>   any labels: { area = 'eu' }
 ---@field capacity? number                of its disk, in bytes; default: 1 TiB
+
 local STORE = { zone = 'string or number', host = 'string or number', labels = 'table', capacity = 'number' }
 
 local function node_of(self, store)

@@ -1,0 +1,75 @@
+#!/usr/bin/env bash
+# Runs a checker on the files that were added after commit 48b6aeb3. Older files were not written for these checkers.
+#
+#   tools/check_new_files.sh shellcheck | luacheck | types
+#
+# `types` is lua-language-server, on Lua source but not on tests. Debian has no package of it. If it is not on the PATH
+# and micromamba is, it is installed from conda-forge into build/luals. Without its checker this script is skipped
+# (exit code 77), or fails if CI=true.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+base=48b6aeb3
+luals_version=3.17.1
+
+missing() {
+    if [ "${CI:-}" = true ]; then
+        echo "FAILED: $*"
+        exit 1
+    fi
+    echo "SKIP: $*"
+    exit 77
+}
+
+# Prints the files of the tree, tracked or not, whose paths match a pattern.
+all_files() {
+    local file
+    git ls-files --cached --others --exclude-standard | grep -E "$1" | while read -r file; do
+        [ ! -f "$file" ] || echo "$file"
+    done
+}
+
+only_new() { grep -vxFf <(git ls-tree -r --name-only $base) || true; }
+without_tests() { grep -vE '(^|/)(spec|tests|hostile|fuzz)/'; }
+
+# check PATTERN COMMAND...: runs the command on the new files that match.
+check() {
+    local files
+    command -v "$2" >/dev/null || missing "there is no $2 (scripts/deps.sh test)"
+    mapfile -t files < <(all_files "$1" | only_new)
+    [ ${#files[@]} = 0 ] || "${@:2}" "${files[@]}"
+    echo "$2: no findings in ${#files[@]} files"
+}
+
+need_luals() {
+    PATH=$PATH:$PWD/build/luals/bin
+    command -v lua-language-server >/dev/null && return
+    command -v micromamba >/dev/null || missing 'there is no lua-language-server, and no micromamba that could install it'
+    micromamba create -q -y -p "$PWD/build/luals" --override-channels -c conda-forge "lua-language-server=$luals_version" ||
+        missing 'micromamba could not install lua-language-server'
+}
+
+# The server checks a whole folder. So the new files are copied into one, and the others into a library that it only reads.
+check_types() {
+    need_luals
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    mkdir "$work/new" "$work/old"
+    all_files '\.lua$' | without_tests >"$work/all"
+    only_new <"$work/all" | tee "$work/checked" | xargs -r cp --parents -t "$work/new"
+    grep -vxFf "$work/checked" "$work/all" | xargs -r cp --parents -t "$work/old"
+    echo "{ \"runtime.version\": \"LuaJIT\", \"workspace.library\": [\"$work/old\"] }" >"$work/new/.luarc.json"
+    lua-language-server --check "$work/new" --checklevel Warning --logpath "$work/log" --metapath "$work/meta" |
+        tr '\r' '\n' | sed -E 's/\x1b\[[0-9;]*m//g; s|^/.*/new/||; /^(Initializing|[>=]* *[0-9]+\/[0-9]+| *$)/d'
+    echo "lua-language-server: no findings in $(wc -l <"$work/checked") files"
+}
+
+git cat-file -e $base 2>/dev/null || missing "commit $base is not in this clone's history, so the new files are not known"
+case ${1:-} in
+shellcheck) check '\.(sh|bash)$' shellcheck --external-sources --source-path=SCRIPTDIR --source-path=. ;;
+luacheck) check '\.lua$' luacheck --quiet --no-color ;;
+types) check_types ;;
+*)
+    echo 'usage: tools/check_new_files.sh shellcheck|luacheck|types' >&2
+    exit 2
+    ;;
+esac
