@@ -91,6 +91,12 @@ groups:
         annotations:
           summary: "The placement policy fails on {{ $labels.instance }}."
           help: "flotilla policy decisions says why."
+      - alert: FlotillaRegionsGoBackAndForth
+        expr: max_over_time(flotilla_pd_regions_paused[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Policies send {{ $value }} regions back and forth."
+          help: "The web page and the log of {{ $labels.instance }} name both reasons."
       - alert: FlotillaScriptsRefused
         expr: flotilla_script_refused == 1
         labels: { severity: warning }
