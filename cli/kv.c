@@ -4,6 +4,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "client/call.h"
+#include "progress.h"
 #include "show.h"
 #include "text.h"
 
@@ -85,6 +87,43 @@ static const char *printable_key(const struct buf *key, char out[120])
     snprintf(out, 120, "%.*s", (int)b.len, (const char *)b.data);
     buf_free(&b);
     return out;
+}
+
+/* The keys that the options --from, --to and --prefix select. */
+struct kv_range {
+    enum cli_coding coding;
+    struct flotilla_range range; /* points into the following fields */
+    struct buf from, to, prefix;
+    uint8_t prefix_end[FLOTILLA_KEY_MAX];
+};
+
+static void kv_range_free(struct kv_range *r)
+{
+    buf_free(&r->from);
+    buf_free(&r->to);
+    buf_free(&r->prefix);
+}
+
+/* Fills `r`, which is {0}, and connects. The caller frees `r`, whatever the exit code is. */
+static int read_range(struct cli *cli, struct kv_range *r)
+{
+    const char *from = cli_given(cli, "from"), *to = cli_given(cli, "to"),
+               *prefix = cli_given(cli, "prefix");
+    if (!text_coding(cli, &r->coding) ||
+        (from != NULL && !text_parse(cli, "--from", from, r->coding, &r->from)) ||
+        (to != NULL && !text_parse(cli, "--to", to, r->coding, &r->to)) ||
+        (prefix != NULL && !text_parse(cli, "--prefix", prefix, r->coding, &r->prefix)))
+        return CLI_USAGE;
+    if (to != NULL && r->to.len == 0)
+        return cli_usage(cli, "--to is empty; leave it out to go on to the last key");
+    if (to != NULL && bytes_compare(buf_bytes(&r->from), buf_bytes(&r->to)) > 0)
+        return cli_usage(cli,
+                         "--to is before --from: swap the keys; --from is always the lower one");
+    r->range = (struct flotilla_range){ .start = to_client(&r->from), .end = to_client(&r->to) };
+    if (flotilla_range_prefix(&r->range, to_client(&r->prefix), r->prefix_end) != FLOTILLA_OK)
+        return cli_usage(cli, "--prefix has %zu bytes, and a key at most %d", r->prefix.len,
+                         FLOTILLA_KEY_MAX);
+    return cli_namespace(cli);
 }
 
 /* ---- put ---- */
@@ -284,6 +323,75 @@ static int delete_versioned(struct cli *cli, const struct buf *key, const uint64
     return code;
 }
 
+struct deletion {
+    struct progress progress;
+    volatile sig_atomic_t *interrupted;
+};
+
+static bool deletion_goes_on(void *user, uint64_t deleted)
+{
+    struct deletion *d = user;
+    progress_update(&d->progress, /* bytes */ 0, deleted);
+    return !*d->interrupted;
+}
+
+/* Lets the deletes survive a change of leader. Eventual namespaces have no exactly-once writes, and no leader that
+ * could fail. */
+static void use_exactly_once(struct cli *cli)
+{
+    struct flotilla_namespace *all = NULL;
+    size_t count = 0;
+    if (flotilla_namespace_list(cli->db, &all, &count, NULL) != FLOTILLA_OK)
+        return;
+    for (size_t i = 0; i < count; i++)
+        if (all[i].id == cli->ns)
+            flotilla_set_exactly_once(cli->db,
+                                      !bytes_starts_with(BYTES(all[i].mode), BYTES("eventual")));
+    flotilla_free(all);
+}
+
+static int delete_range(struct cli *cli, bool cas, const struct flotilla_range *range)
+{
+    struct deletion d = { .interrupted = cli->catch_interrupts(/* and_sigterm */ false) };
+    struct flotilla_error error;
+    struct value result = { 0 };
+    uint64_t deleted;
+    use_exactly_once(cli);
+    progress_begin(&d.progress, cli->err, /* total */ 0);
+    int rc = flotilla_delete_range_until(cli->db, cli->ns, cas, range, deletion_goes_on, &d,
+                                         &deleted, &error);
+    progress_end(&d.progress);
+    if (rc != FLOTILLA_OK) {
+        int code = *d.interrupted ? CLI_INTERRUPTED : cli_error(cli, &error);
+        return cli_fail(cli, code,
+                        "stopped after %" PRIu64 " keys: run the command again for the rest",
+                        deleted);
+    }
+    if (cli->format != CLI_RAW)
+        value_put_map(&result);
+    value_put_u64(cli->format != CLI_RAW ? value_set(&result, "deleted") : &result, deleted);
+    show(cli, &result);
+    value_put_nil(&result);
+    return CLI_OK;
+}
+
+static int run_delete_range(struct cli *cli)
+{
+    const char *from = cli_given(cli, "from"), *prefix = cli_given(cli, "prefix");
+    struct kv_range r = { 0 };
+    /* for example from a shell variable that is not set */
+    if ((prefix != NULL && prefix[0] == '\0') || (from != NULL && from[0] == '\0'))
+        return cli_usage(
+            cli,
+            "an empty --prefix or --from is refused, because all keys would match; to delete them, "
+            "use --hex --from 00, or drop the namespace");
+    int code = read_range(cli, &r);
+    if (code == CLI_OK)
+        code = delete_range(cli, cli_given(cli, "cas") != NULL, &r.range);
+    kv_range_free(&r);
+    return code;
+}
+
 static int run_delete(struct cli *cli, int argc, char **argv)
 {
     bool has_expect, cas = cli_given(cli, "cas") != NULL;
@@ -292,6 +400,12 @@ static int run_delete(struct cli *cli, int argc, char **argv)
         return CLI_USAGE;
     if (has_expect && !cas)
         return cli_usage(cli, "--expect needs --cas: only versioned keys have versions");
+    bool has_range = cli_given(cli, "prefix") != NULL || cli_given(cli, "from") != NULL ||
+                     cli_given(cli, "to") != NULL;
+    if (has_range == (argc > 0))
+        return cli_usage(cli, "give either a KEY, or a range with --prefix, --from or --to");
+    if (has_range)
+        return has_expect ? cli_usage(cli, "--expect is for a single key") : run_delete_range(cli);
     struct kv_arguments args;
     int code = read_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
@@ -320,8 +434,12 @@ static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool k
     /* Request one extra row, to find out whether the range has more than `limit` rows. */
     range->limit = limit == 0 ? 0 : limit + 1;
     range->keys_only = keys_only;
-    if ((cas ? flotilla_cas_scan : flotilla_scan)(cli->db, cli->ns, range, &scan, &error) !=
-        FLOTILLA_OK)
+    int rc =
+        cli_given(cli, "reverse") != NULL
+            ? (cas ? flotilla_cas_scan_reverse : flotilla_scan_reverse)(cli->db, cli->ns, range,
+                                                                        &scan, &error)
+            : (cas ? flotilla_cas_scan : flotilla_scan)(cli->db, cli->ns, range, &scan, &error);
+    if (rc != FLOTILLA_OK)
         return cli_error(cli, &error);
     struct show_rows rows;
     struct flotilla_row row;
@@ -351,32 +469,18 @@ static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool k
 static int run_scan(struct cli *cli, int argc, char **argv)
 {
     (void)argc, (void)argv;
-    enum cli_coding coding;
     uint64_t limit = SCAN_LIMIT;
-    const char *from = cli_given(cli, "from"), *to = cli_given(cli, "to"),
-               *limit_text = cli_given(cli, "limit");
+    const char *limit_text = cli_given(cli, "limit");
+    struct kv_range r = { 0 };
     int code;
     if (limit_text != NULL &&
         !cli_number(cli, "--limit", limit_text, UINT64_MAX - 1, &limit, &code))
         return code;
-    struct buf start = { 0 }, end = { 0 };
-    if (!text_coding(cli, &coding) ||
-        (from != NULL && !text_parse(cli, "--from", from, coding, &start)))
-        return CLI_USAGE;
-    if (to != NULL && !text_parse(cli, "--to", to, coding, &end)) {
-        buf_free(&start);
-        return CLI_USAGE;
-    }
-    struct flotilla_range range = { .start = to_client(&start), .end = to_client(&end) };
-    if (to != NULL && end.len == 0)
-        code = cli_usage(cli, "--to is empty; leave it out to scan to the last key");
-    else
-        code = cli_namespace(cli);
+    code = read_range(cli, &r);
     if (code == CLI_OK && apply_staleness(cli, &code))
-        code = print_range(cli, coding, cli_given(cli, "cas") != NULL,
-                           cli_given(cli, "keys-only") != NULL, limit, &range);
-    buf_free(&start);
-    buf_free(&end);
+        code = print_range(cli, r.coding, cli_given(cli, "cas") != NULL,
+                           cli_given(cli, "keys-only") != NULL, limit, &r.range);
+    kv_range_free(&r);
     return code;
 }
 
@@ -398,6 +502,9 @@ static const struct cli_option get_options[] = {
 static const struct cli_option delete_options[] = {
     { "cas", 0, NULL, "delete a versioned key; the delete counts as a version" },
     { "expect", 0, "N", "with --cas: delete only if the version is N" },
+    { "prefix", 0, "PREFIX", "instead of KEY: all keys that begin with this" },
+    { "from", 0, "KEY", "instead of KEY: all keys from this one on" },
+    { "to", 0, "KEY", "instead of KEY: all keys before this one" },
     CODING_OPTIONS,
     { 0 },
 };
@@ -409,6 +516,8 @@ static const struct cli_option cas_options[] = {
 static const struct cli_option scan_options[] = {
     { "from", 0, "KEY", "the first key (default: the first of the namespace)" },
     { "to", 0, "KEY", "stop before this key (default: the end of the namespace)" },
+    { "prefix", 0, "PREFIX", "only keys that begin with this" },
+    { "reverse", 0, NULL, "show the same range in descending order" },
     { "limit", 0, "N", "show at most N rows; 0: all (default: 100)" },
     { "cas", 0, NULL, "scan the versioned keys, and show their versions" },
     { "keys-only", 0, NULL, "leave out the values" },
@@ -451,16 +560,18 @@ const struct cli_command cli_kv_commands[] = {
       .has_namespace = true,
       .run = run_get },
     { .name = "kv delete",
-      .arguments = "KEY",
-      .summary = "delete a key",
+      .arguments = "[KEY]",
+      .summary = "delete a key, or a range of keys",
       .detail =
           "Deleting a raw key that does not exist is no error; for a versioned key it exits with 1. The versions of a deleted\n"
-          "key continue when it is created again.\n",
+          "key continue when it is created again. A range is deleted in batches, not at once: keys that are written meanwhile\n"
+          "may remain. After an error or Ctrl-C, run the command again.\n",
       .examples = "flotilla kv delete k1\n"
                   "flotilla kv delete counter --cas\n"
-                  "flotilla kv delete counter --cas --expect 3\n",
+                  "flotilla kv delete counter --cas --expect 3\n"
+                  "flotilla kv delete --prefix session/\n",
       .options = delete_options,
-      .least = 1,
+      .least = 0,
       .most = 1,
       .formats = true,
       .connects = true,
@@ -489,7 +600,8 @@ const struct cli_command cli_kv_commands[] = {
           "Tables cut values after 80 bytes; the other formats are exact. Each page is a consistent snapshot, but the whole\n"
           "scan is not.\n",
       .examples = "flotilla kv scan --from a --to b --limit 100 -o json\n"
-                  "flotilla kv scan --from user/ --to user0 --keys-only\n"
+                  "flotilla kv scan --prefix user/ --keys-only\n"
+                  "flotilla kv scan --prefix event/ --reverse --limit 10\n"
                   "flotilla kv scan --cas --limit 0\n",
       .options = scan_options,
       .least = 0,

@@ -2,7 +2,7 @@
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
-set(sources handle.c loop.c servers.c one_cluster.c route.c retry.c regions.c find_region.c batch_split.c conn.c op.c error.c message.c exactly_once.c kv.c scan.c batch.c admin.c assertion.c call.c
+set(sources handle.c loop.c servers.c one_cluster.c route.c retry.c regions.c find_region.c batch_split.c conn.c op.c error.c message.c exactly_once.c kv.c scan.c range.c batch.c admin.c assertion.c call.c
     queue.c tls.c revoked.c)
 set_source_files_properties(handle.c PROPERTIES COMPILE_DEFINITIONS FLOTILLA_VERSION="${PROJECT_VERSION}")
 add_layer(client USES base net TEST_USES proto tls TEST_LINKS PkgConfig::openssl

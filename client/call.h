@@ -16,3 +16,10 @@ typedef void flotilla_answered(void *user, int code, const char *message,
 int flotilla_call(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
                   uint32_t timeout_ms, flotilla_answered *done, void *user,
                   struct flotilla_error *error);
+
+/* flotilla_delete_range() or, with `cas`, flotilla_cas_delete_range(). Calls `goes_on` after each batch, with the
+ * number of deleted keys so far, and ends with FLOTILLA_CANCELLED if that returns false. `goes_on` may be NULL. */
+typedef bool flotilla_goes_on(void *user, uint64_t deleted);
+int flotilla_delete_range_until(struct flotilla *db, uint32_t ns, bool cas,
+                                const struct flotilla_range *range, flotilla_goes_on *goes_on,
+                                void *user, uint64_t *deleted, struct flotilla_error *error);

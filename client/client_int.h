@@ -606,3 +606,8 @@ static inline struct bytes client_bytes(struct flotilla_bytes b)
 {
     return bytes_from(b.data, b.len);
 }
+
+/* ---- scan.c ---- */
+
+/* Makes a new scan read from leaders, whatever staleness its handle allows. */
+void client_scan_at_leader(struct flotilla_scan *s);

@@ -255,6 +255,8 @@ static uint64_t stamp_of(const struct client_op *op, const struct client_reply *
     case NET_CAS_GET:
     case NET_RAW_SCAN:
     case NET_CAS_SCAN:
+    case NET_RAW_SCAN_REVERSE:
+    case NET_CAS_SCAN_REVERSE:
         return client_message_u64(reply->body, 5);
     default:
         return 0;

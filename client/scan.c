@@ -3,11 +3,13 @@
  *   [ row row row ... ] next_key --> [ row row row ... ] next_key --> [ row ] end
  *
  * A page is kept as the encoded response, and flotilla_scan_next() decodes one row after the other without a copy. A
- * page does not go beyond the end of its region: the next page begins there. */
+ * page does not go beyond the end of its region: the next page begins there. In a reverse scan `next_key` is
+ * the end key of the next page. */
 #include "client_int.h"
 
 #include <stdlib.h>
 
+#include "base/keys.h"
 #include "net/method.h"
 
 enum { PAGE_DEFAULT = 1000 };
@@ -18,12 +20,12 @@ struct flotilla_scan {
     uint32_t ns;
     uint32_t page; /* greatest number of rows in a page */
     bool bounded;  /* the scan ends before the key `end` */
-    bool keys_only, limited;
+    bool keys_only, limited, reverse;
     uint64_t left; /* number of rows that may still be returned, if `limited` */
     /* the handle's settings of the same names, as they were when the scan began */
     uint32_t stale_ms;
     uint64_t read_at;
-    /* start key of the next page; end key of the scan */
+    /* the range that is left after the current page */
     struct buf start, end;
     struct buf response; /* the current page */
     /* if the scan goes on after the region of the current page: the region's end key; else empty */
@@ -55,6 +57,17 @@ static bool keep_page(struct flotilla_scan *s, struct client_op *op,
            (pb_next(&tail, &end) && buf_append(&s->region_end, end.bytes) == ERR_OK);
 }
 
+/* Makes a request go to the region with the last key of the range. That key is not sent: it is kept in the room for the
+ * tail, after the trace id. The server ends the page where the region begins. */
+static void route_by_last_key(const struct flotilla_scan *s, struct client_op *op)
+{
+    uint8_t *at = client_op_tail(op) + NET_TRACE_BYTES;
+    op->keys = CLIENT_KEYS_ONE;
+    op->key_at = (uint32_t)(at - client_op_body(op));
+    op->key_len =
+        (uint32_t)keys_before(s->bounded ? buf_bytes(&s->end) : (struct bytes){ 0 }, at).len;
+}
+
 /* Encodes the request for the next page, and drops the current page. NULL: no memory. */
 static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_error *error)
 {
@@ -62,8 +75,10 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
     /* The field numbers are those of RawScanRequest and CasScanRequest in proto/kvrpc.proto. */
     size_t size = pb_u64_size(2, s->ns) + pb_bytes_size(3, s->start.len) + pb_u64_size(6, limit) +
                   pb_u64_size(7, s->keys_only);
-    /* The end key is encoded later, when the request is routed. It is that of the scan or that of a region, so there
-     * must be room for either. */
+    if (s->reverse)
+        size += s->bounded ? pb_bytes_size(4, s->end.len) : pb_u64_size(5, true);
+    /* Otherwise the end key is encoded later, when the request is routed. It is that of the scan or that of a region,
+     * so there must be room for either. */
     size_t end_key_room = s->end.len > CLIENT_KEY_MAX ? s->end.len : CLIENT_KEY_MAX;
     struct client_op *op =
         client_op_new(s->method, /* flags */ 0, size, pb_bytes_size(4, end_key_room));
@@ -84,23 +99,32 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
         op->end = buf_bytes(&s->end);
     pb_put_u64(&at, 6, limit);
     pb_put_u64(&at, 7, s->keys_only);
+    if (s->reverse) {
+        pb_put_bytes(&at, 4, buf_bytes(&s->end));
+        pb_put_u64(&at, 5, !s->bounded);
+        route_by_last_key(s, op);
+    }
     buf_clear(&s->response);
     s->at = (struct bytes){ 0 };
     return op;
 }
 
-/* Sets the start key of the next page. After an error the old one stays. */
-static int set_next_start(struct flotilla_scan *s, struct bytes key, struct flotilla_error *error)
+/* Sets where the next page begins. After an error the old range stays. */
+static int continue_from(struct flotilla_scan *s, struct bytes key, struct flotilla_error *error)
 {
-    struct buf start = { 0 };
-    /* the next page must begin at a greater key, or the scan would never end */
-    if (bytes_compare(key, buf_bytes(&s->start)) <= 0)
+    struct buf copy = { 0 }, *bound = s->reverse ? &s->end : &s->start;
+    /* the range must shrink, or the scan would never end */
+    bool shrinks = s->reverse ? key.len > 0 && key.len <= KEYS_LEN_MAX &&
+                                    (!s->bounded || bytes_compare(key, buf_bytes(bound)) < 0)
+                              : bytes_compare(key, buf_bytes(bound)) > 0;
+    if (!shrinks)
         return client_error(error, FLOTILLA_INTERNAL,
                             "the server's scan response has no valid key to continue from");
-    if (buf_append(&start, key) != ERR_OK)
+    if (buf_append(&copy, key) != ERR_OK)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to go on with the scan");
-    buf_free(&s->start);
-    s->start = start;
+    buf_free(bound);
+    *bound = copy;
+    s->bounded = s->bounded || s->reverse;
     return FLOTILLA_OK;
 }
 
@@ -116,7 +140,7 @@ static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
         more = true;
         next_key = buf_bytes(&s->region_end);
     }
-    int rc = more ? set_next_start(s, next_key, error) : FLOTILLA_OK;
+    int rc = more ? continue_from(s, next_key, error) : FLOTILLA_OK;
     if (rc != FLOTILLA_OK)
         return rc;
     s->begun = true;
@@ -223,6 +247,10 @@ static int scan_new(struct flotilla *f, uint16_t method, uint32_t ns,
     if (r->end.data != NULL && r->end.len == 0)
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "the end of the range is empty; for no end leave it NULL");
+    bool reverse = method == NET_RAW_SCAN_REVERSE || method == NET_CAS_SCAN_REVERSE;
+    if (reverse && r->end.len > KEYS_LEN_MAX)
+        return client_error(error, FLOTILLA_TOO_LARGE,
+                            "the end of the range is too long: at most %d bytes", KEYS_LEN_MAX);
     struct flotilla_scan *s = calloc(1, sizeof *s);
     if (s == NULL || buf_append(&s->start, client_bytes(r->start)) != ERR_OK ||
         buf_append(&s->end, client_bytes(r->end)) != ERR_OK) {
@@ -231,6 +259,7 @@ static int scan_new(struct flotilla *f, uint16_t method, uint32_t ns,
     }
     s->f = f;
     s->method = method;
+    s->reverse = reverse;
     s->ns = ns;
     s->stale_ms = f->stale_ms;
     s->read_at = f->read_at;
@@ -253,6 +282,24 @@ int flotilla_cas_scan(struct flotilla *f, uint32_t ns, const struct flotilla_ran
                       struct flotilla_scan **ret, struct flotilla_error *error)
 {
     return scan_new(f, NET_CAS_SCAN, ns, range, ret, error);
+}
+
+int flotilla_scan_reverse(struct flotilla *f, uint32_t ns, const struct flotilla_range *range,
+                          struct flotilla_scan **ret, struct flotilla_error *error)
+{
+    return scan_new(f, NET_RAW_SCAN_REVERSE, ns, range, ret, error);
+}
+
+int flotilla_cas_scan_reverse(struct flotilla *f, uint32_t ns, const struct flotilla_range *range,
+                              struct flotilla_scan **ret, struct flotilla_error *error)
+{
+    return scan_new(f, NET_CAS_SCAN_REVERSE, ns, range, ret, error);
+}
+
+void client_scan_at_leader(struct flotilla_scan *s)
+{
+    s->stale_ms = 0;
+    s->read_at = 0;
 }
 
 static struct flotilla_row row_of(struct bytes message)

@@ -45,6 +45,8 @@ static const struct method methods[] = {
     METHOD(NET_ADMIN, admin, admin),
     METHOD(NET_APPEND_ASSERTION, assertion, append_assertion),
     METHOD(NET_QUERY_ASSERTIONS, assertion, query_assertions),
+    METHOD(NET_RAW_SCAN_REVERSE, kv, raw_scan),
+    METHOD(NET_CAS_SCAN_REVERSE, kv, cas_scan),
 };
 enum { METHODS = sizeof methods / sizeof *methods };
 

@@ -249,8 +249,23 @@ describe('the LuaJIT binding', function()
     assert.same(keys(), keys { prefix = '' })
   end)
 
+  it('scans in reverse, and deletes ranges', function()
+    for _, key in ipairs { 'r', 'r/1', 'r/2', 'r/3', 'r0' } do assert(db:put(key, 'v') and db:cas_put(key, 0, 'v')) end
+    local function keys(rows)
+      for i, row in ipairs(rows) do rows[i] = row.key end
+      return table.concat(rows, ' ')
+    end
+    assert.equal('r/3 r/2 r/1', keys(db:scan { prefix = 'r/', reverse = true, page = 2 }))
+    assert.equal('r0 r/3', keys(db:cas_scan { prefix = 'r', reverse = true, limit = 2 }))
+    assert.error_matches(function() db:delete_range { prefix = nil } end, 'delete_range needs prefix')
+    assert.equal(3, db:delete_range { prefix = 'r/' })
+    assert.equal(2, db:cas_delete_range { prefix = 'r/', limit = 2 })
+    assert.equal('r r0', keys(db:scan { prefix = 'r' }))
+    assert.equal('r r/3 r0', keys(db:cas_scan { prefix = 'r' }))
+  end)
+
   it('refuses options that it does not know', function()
-    local known = 'the options are from, keys_only, limit, page, prefix, to'
+    local known = 'the options are from, keys_only, limit, page, prefix, reverse, to'
     assert.error_matches(function() db:scan { start = 'a' } end, 'scan: there is no option "start"; ' .. known)
     assert.error_matches(function() db:open_cas_scan { 'a' } end, 'there is no option "1"')
     assert.error_matches(function() db:scan 'user/' end, 'scan takes a table of options, not a string')

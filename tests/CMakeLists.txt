@@ -24,6 +24,7 @@ add_test(NAME node.assertions_cluster COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/assert
 add_test(NAME node.shards COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/shards.sh)
 add_test(NAME node.eventual_cluster COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/eventual_cluster.sh)
 add_test(NAME node.hashed_cluster COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/hashed_cluster.sh)
+add_test(NAME node.ranges COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/ranges.sh)
 add_test(NAME node.backup COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/backup.sh)
 add_test(NAME node.gateway COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/gateway.sh)
 add_test(NAME node.tls COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tls.sh)
@@ -44,7 +45,7 @@ add_test(NAME node.policy_folder COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/policy_fold
 add_test(NAME node.demo COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/demo_test.sh)
 add_test(NAME node.failover COMMAND $<TARGET_FILE:flotilla> demo --seconds 1)
 add_test(NAME node.demo_prompt COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/demo_prompt.sh)
-foreach(test symbols verify_core gate_static gate_split gate_move recover recover_namespace hostile_live full_disk stores load zones assertions assertions_cluster shards eventual_cluster hashed_cluster backup gateway limits tls join_token web users https package policy_live policy_folder demo demo_prompt failover)
+foreach(test symbols verify_core gate_static gate_split gate_move recover recover_namespace hostile_live full_disk stores load zones assertions assertions_cluster shards eventual_cluster hashed_cluster ranges backup gateway limits tls join_token web users https package policy_live policy_folder demo demo_prompt failover)
   set_tests_properties(node.${test} PROPERTIES LABELS node TIMEOUT 180 SKIP_RETURN_CODE 77
                        ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")
 endforeach()

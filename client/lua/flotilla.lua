@@ -90,6 +90,11 @@ int flotilla_cas_delete(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, const
                         flotilla_value_t *current, flotilla_error_t *error);
 int flotilla_scan(flotilla_t *db, uint32_t ns, const flotilla_range_t *range, flotilla_scan_t **ret, flotilla_error_t *error);
 int flotilla_cas_scan(flotilla_t *db, uint32_t ns, const flotilla_range_t *range, flotilla_scan_t **ret, flotilla_error_t *error);
+int flotilla_scan_reverse(flotilla_t *db, uint32_t ns, const flotilla_range_t *range, flotilla_scan_t **ret, flotilla_error_t *error);
+int flotilla_cas_scan_reverse(flotilla_t *db, uint32_t ns, const flotilla_range_t *range, flotilla_scan_t **ret,
+                              flotilla_error_t *error);
+int flotilla_delete_range(flotilla_t *db, uint32_t ns, const flotilla_range_t *range, uint64_t *deleted, flotilla_error_t *error);
+int flotilla_cas_delete_range(flotilla_t *db, uint32_t ns, const flotilla_range_t *range, uint64_t *deleted, flotilla_error_t *error);
 bool flotilla_scan_next(flotilla_scan_t *scan, flotilla_row_t *row, flotilla_error_t *error);
 void flotilla_scan_close(flotilla_scan_t *scan);
 flotilla_batch_t *flotilla_batch_new(void);
@@ -485,7 +490,8 @@ function scan_index:next()
   return nil, err
 end
 
-local SCAN_OPTIONS = { prefix = true, from = true, to = true, limit = true, page = true, keys_only = true }
+local SCAN_OPTIONS = { prefix = true, from = true, to = true, limit = true, page = true, keys_only = true, reverse = true }
+local DELETE_OPTIONS = { prefix = true, from = true, to = true, limit = true }
 
 -- Returns the first key after all keys that begin with `prefix`; nil: there is none.
 local function key_after_prefix(prefix)
@@ -498,7 +504,7 @@ end
 local function bounds_of(range)
   local from, to, prefix = range.from, range.to, range.prefix
   if prefix ~= nil then
-    local first, after_prefix = text('prefix', prefix, --[[ error level ]] 5), key_after_prefix(prefix)
+    local first, after_prefix = text('prefix', prefix, --[[ error level ]] 6), key_after_prefix(prefix)
     if not from or from < first then from = first end
     if after_prefix and (not to or to > after_prefix) then to = after_prefix end
     if to and from > to then from = to end -- no key lies between them: an empty range
@@ -508,18 +514,26 @@ end
 
 local VERSIONED = true
 
--- Opens a scan. `c_scan`: the C function, lib.flotilla_scan or, if `versioned` is set, lib.flotilla_cas_scan.
-local function begin_scan(self, c_scan, range, versioned)
-  local r, e, ret = ffi.new 'flotilla_range_t', self.shared.error, ffi.new 'flotilla_scan_t *[1]'
-  range = options_of('scan', range, SCAN_OPTIONS, --[[ error level ]] 4)
+-- Returns the C struct for a range, and the two strings to which it points.
+local function c_range(range)
+  local r = ffi.new 'flotilla_range_t'
   local from, to = bounds_of(range)
   if from then r.start = bytes('from', from) end
   if to then r.end_ = bytes('to', to) end
   local limit = plain(range.limit) or 0
   if type(limit) == 'number' and limit > 2 ^ 53 then limit = 0 end -- no limit
-  r.limit = u64('limit', type(limit) == 'number' and math.floor(limit) or limit, --[[ error level ]] 4)
-  r.page = u32('page', range.page, --[[ error level ]] 4)
+  r.limit = u64('limit', type(limit) == 'number' and math.floor(limit) or limit, --[[ error level ]] 5)
+  r.page = u32('page', range.page, --[[ error level ]] 5)
   r.keys_only = range.keys_only or false
+  return r, from, to
+end
+
+-- Opens a scan of raw or `versioned` keys.
+local function begin_scan(self, range, versioned)
+  local e, ret = self.shared.error, ffi.new 'flotilla_scan_t *[1]'
+  range = options_of('scan', range, SCAN_OPTIONS, --[[ error level ]] 4)
+  local r, from, to = c_range(range)
+  local c_scan = lib[(versioned and 'flotilla_cas_scan' or 'flotilla_scan') .. (range.reverse and '_reverse' or '')]
   local rc = c_scan(c_handle(self), self.ns, r, ret, e)
   keep_until_here(from, to)
   if rc ~= OK then return nil, error_from(e) end
@@ -545,22 +559,56 @@ local function rows_of(scan, err)
 end
 
 --- Returns rows of raw keys as an array of { key, value }. Options in `range`: prefix, from, to (exclusive), limit,
---- page, keys_only. A prefix and bounds may be combined: then keys must have the prefix and lie within the bounds.
-function handle_index:scan(range) return rows_of(begin_scan(self, lib.flotilla_scan, range)) end
+--- page, keys_only, reverse (descending order). With a prefix and bounds, keys must have the prefix and lie within the
+--- bounds.
+function handle_index:scan(range) return rows_of(begin_scan(self, range)) end
 
 --- Returns rows of versioned keys as an array of { key, value, version }. Takes the options of scan().
-function handle_index:cas_scan(range) return rows_of(begin_scan(self, lib.flotilla_cas_scan, range, VERSIONED)) end
+function handle_index:cas_scan(range) return rows_of(begin_scan(self, range, VERSIONED)) end
 
 --- Begins a scan of raw keys, for results that do not fit into memory: scan:next(), scan:close().
 function handle_index:open_scan(range)
   -- Not a tail call: that would drop this stack frame, and errors about arguments would name the wrong line.
-  local scan, err = begin_scan(self, lib.flotilla_scan, range)
+  local scan, err = begin_scan(self, range)
   return scan, err
 end
 
 function handle_index:open_cas_scan(range)
-  local scan, err = begin_scan(self, lib.flotilla_cas_scan, range, VERSIONED)
+  local scan, err = begin_scan(self, range, VERSIONED)
   return scan, err
+end
+
+-- Calls `c_delete`: lib.flotilla_delete_range or lib.flotilla_cas_delete_range.
+local function delete_range(self, c_delete, range)
+  local e, deleted = self.shared.error, u64_box()
+  range = options_of('delete_range', range, DELETE_OPTIONS, --[[ error level ]] 4)
+  -- { prefix = variable } with a variable that is nil must not delete all keys
+  if not (range.prefix or range.from or range.to) then error("delete_range needs prefix, from or to; all keys: prefix = ''", 3) end
+  local r, from, to = c_range(range)
+  local rc = c_delete(c_handle(self), self.ns, r, deleted, e)
+  keep_until_here(from, to)
+  if rc == OK then return tonumber(deleted[0]) end
+  local err = error_from(e)
+  err.deleted = tonumber(deleted[0])
+  return nil, err
+end
+
+--- Deletes the raw keys of a range, in batches: it is not atomic.
+---@param range { prefix: string?, from: string?, to: string?, limit: integer? }
+---@return integer? deleted
+---@return table? err its field `deleted` counts the keys that were deleted before
+function handle_index:delete_range(range)
+  local deleted, err = delete_range(self, lib.flotilla_delete_range, range)
+  return deleted, err
+end
+
+--- Like delete_range(), for versioned keys. A key that is written meanwhile remains.
+---@param range { prefix: string?, from: string?, to: string?, limit: integer? }
+---@return integer? deleted
+---@return table? err
+function handle_index:cas_delete_range(range)
+  local deleted, err = delete_range(self, lib.flotilla_cas_delete_range, range)
+  return deleted, err
 end
 
 -- ---- Batches --------------------------------------------------------------------------------------------------

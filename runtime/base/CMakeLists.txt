@@ -17,6 +17,7 @@ add_layer(base
     histogram.h
     hlc.h
     jump_hash.h
+    keys.h
     list.h
     logger.h
     map.h
@@ -45,6 +46,7 @@ add_layer(base
     histogram.c
     hlc.c
     jump_hash.c
+    keys.c
     logger.c
     map.c
     nearest.c
@@ -71,6 +73,7 @@ add_layer(base
     histogram_test.c
     hlc_test.c
     jump_hash_test.c
+    keys_test.c
     list_test.c
     logger_test.c
     map_hash_test.c

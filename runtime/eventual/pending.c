@@ -147,6 +147,15 @@ static void find_links(struct eventual_pending *p, struct bytes key,
     }
 }
 
+struct eventual_write *eventual_pending_before(const struct eventual_pending *p, struct bytes key)
+{
+    struct eventual_write *const *next = p->first, *before = NULL;
+    for (unsigned h = HEIGHT_MAX; h-- > 0;)
+        for (; next[h] != NULL && bytes_compare(next[h]->key, key) < 0; next = before->next)
+            before = next[h];
+    return before;
+}
+
 struct eventual_write *eventual_pending_seek(const struct eventual_pending *p, struct bytes key)
 {
     struct eventual_write *const *next = p->first;

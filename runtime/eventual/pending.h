@@ -49,6 +49,8 @@ void eventual_pending_release(struct eventual_write *w);
 
 /* Returns the write with this encoded key, or else the one with the next greater key; NULL: there is none. */
 struct eventual_write *eventual_pending_seek(const struct eventual_pending *p, struct bytes key);
+/* Returns the write with the greatest key below this encoded key; NULL: there is none. */
+struct eventual_write *eventual_pending_before(const struct eventual_pending *p, struct bytes key);
 /* Returns the write with the next greater key; NULL: there is none. */
 static inline struct eventual_write *eventual_pending_next(const struct eventual_write *w)
 {

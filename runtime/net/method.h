@@ -16,6 +16,8 @@ enum net_method {
     NET_BATCH = 0x0109,
     NET_HASHED_WRITES = 0x010a, /* between nodes, for hash namespaces */
     NET_HASHED_SCAN = 0x010b,   /* between nodes, for hash namespaces */
+    NET_RAW_SCAN_REVERSE = 0x010c,
+    NET_CAS_SCAN_REVERSE = 0x010d,
     NET_GET_TSO = 0x0201,
     NET_GET_NAMESPACE = 0x0202,
     NET_LIST_NAMESPACES = 0x0203,

@@ -527,6 +527,8 @@ static err_t open_server(struct node *n, struct err *e)
     advertise(n);
     net_server_set_response_size(n->server, NET_RAW_SCAN, config->region.scan_bytes_max);
     net_server_set_response_size(n->server, NET_CAS_SCAN, config->region.scan_bytes_max);
+    net_server_set_response_size(n->server, NET_RAW_SCAN_REVERSE, config->region.scan_bytes_max);
+    net_server_set_response_size(n->server, NET_CAS_SCAN_REVERSE, config->region.scan_bytes_max);
     net_server_set_response_size(n->server, NET_QUERY_ASSERTIONS, config->region.scan_bytes_max);
     return ERR_OK;
 }

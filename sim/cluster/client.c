@@ -265,7 +265,7 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
     list_push_back(&conn->sent, &op->link);
     uint64_t left_ms = op->deadline_ns > now ? (op->deadline_ns - now) / MS : 0;
     conn_send(conn, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
-                                         .method = message_method(op->kind),
+                                         .method = message_method(op),
                                          .deadline_ms = left_ms > 0 ? (uint32_t)left_ms : 1,
                                          .request_id = op->id,
                                          .body = buf_bytes(&body) });

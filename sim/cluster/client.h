@@ -65,6 +65,7 @@ struct sim_client_op {
     bool conditional;        /* CAS_DELETE: deletes only if the key has the version `expected` */
     uint32_t count;          /* number of timestamps (TSO), rows (SCAN) or commands (BATCH) */
     struct bytes end;        /* SCAN: end key, exclusive */
+    bool reverse;            /* SCAN: from the last key to the first */
     struct sim_client_command *commands; /* BATCH: borrowed until `done` */
     /* For stale reads. `stale_ms`: the result may be at most this old. `at`: the result must include all writes up to
      * this stamp. If one of the two is not 0, any server may answer. */

@@ -8,7 +8,7 @@ enum { DEFAULT_NAMESPACE = 1 }; /* id of the namespace "default" */
 
 /* ---- Requests ----------------------------------------------------------------------------------------------- */
 
-uint16_t message_method(enum sim_client_kind kind)
+uint16_t message_method(const struct sim_client_op *op)
 {
     static const uint16_t methods[] = {
         [SIM_CLIENT_PUT] = NET_RAW_PUT,     [SIM_CLIENT_DELETE] = NET_RAW_DELETE,
@@ -17,7 +17,11 @@ uint16_t message_method(enum sim_client_kind kind)
         [SIM_CLIENT_TSO] = NET_GET_TSO,     [SIM_CLIENT_SCAN] = NET_RAW_SCAN,
         [SIM_CLIENT_BATCH] = NET_BATCH,     [SIM_CLIENT_CAS_SCAN] = NET_CAS_SCAN,
     };
-    return methods[kind];
+    if (op->reverse && op->kind == SIM_CLIENT_SCAN)
+        return NET_RAW_SCAN_REVERSE;
+    if (op->reverse && op->kind == SIM_CLIENT_CAS_SCAN)
+        return NET_CAS_SCAN_REVERSE;
+    return methods[op->kind];
 }
 
 /* Appends the Context of a request as field 1, unless all its fields are 0. The numbers are field numbers of Context

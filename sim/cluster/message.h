@@ -15,7 +15,7 @@ struct message_context {
 };
 
 /* Returns the number of the method in the network protocol. */
-uint16_t message_method(enum sim_client_kind kind);
+uint16_t message_method(const struct sim_client_op *op);
 /* Appends the encoded request to `body`. */
 void message_encode(const struct sim_client_op *op, const struct message_context *context,
                     struct buf *body);

@@ -703,7 +703,7 @@ TEST(placement_batch_over_regions_without_a_common_store_is_refused)
     sim_cluster_run(c, 5 * SECOND);
     for (unsigned node = 0; node < 6; node++) {
         struct direct_request q;
-        send_direct_request(c, &q, node, message_method(op.kind), buf_bytes(&batch));
+        send_direct_request(c, &q, node, message_method(&op), buf_bytes(&batch));
         CHECK_EQ(wait_for_code(c, &q), ERR_EPOCH_NOT_MATCH);
         CHECK_EQ(q.regions[0], left.id);
         CHECK_EQ(q.regions[1], right.id);

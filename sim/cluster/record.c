@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/hlc.h"
+#include "base/keys.h"
 #include "base/tso.h"
 #include "workload_int.h"
 
@@ -175,7 +176,8 @@ static struct key_result result_of_row(struct slot *s, const struct key_op *p)
     struct key_result result = { .outcome = op->outcome, .code = op->code };
     struct bytes rows = buf_bytes(&op->result), key = BYTES(p->text);
     struct sim_client_row row;
-    if (op->outcome == SIM_CLIENT_DONE && op->more && bytes_compare(key, buf_bytes(&op->next)) >= 0)
+    if (op->outcome == SIM_CLIENT_DONE && op->more &&
+        !keys_passed(op->reverse, key, buf_bytes(&op->next)))
         result.outcome = SIM_CLIENT_NOT_DONE;
     while (result.outcome == SIM_CLIENT_DONE && !result.found && sim_client_row(&rows, &row))
         if (bytes_equal(row.key, key)) {

@@ -187,6 +187,7 @@ static void make_scan(struct slot *s, enum sim_client_kind kind, unsigned key)
     while (++key < end);
     snprintf(s->end, sizeof s->end, "k%02u", key);
     s->op.end = BYTES(s->end);
+    s->op.reverse = key % 2 == 1;
     /* with a limit of 2 rows, the page may end before the end key */
     s->op.count = prng_chance(&s->w->prng, 1, 4) ? 2 : 100;
 }

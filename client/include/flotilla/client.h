@@ -312,6 +312,11 @@ struct flotilla_range {
     uint32_t page; /* number of rows in one request; 0: 1,000. The server may send fewer */
     bool keys_only;
 };
+enum { FLOTILLA_KEY_MAX = 4096 }; /* bytes */
+/* Narrows `range` to the keys that begin with `prefix`. The range then points to `prefix` and into `memory`. TOO_LARGE:
+ * the prefix is longer than a key. */
+FLOTILLA_API int flotilla_range_prefix(struct flotilla_range *range, struct flotilla_bytes prefix,
+                                       uint8_t memory[FLOTILLA_KEY_MAX]);
 /* A row of a scan, valid until the next call on the iterator. */
 struct flotilla_row {
     struct flotilla_bytes key, value;
@@ -328,6 +333,15 @@ FLOTILLA_API int flotilla_scan(struct flotilla *db, uint32_t ns, const struct fl
 FLOTILLA_API int flotilla_cas_scan(struct flotilla *db, uint32_t ns,
                                    const struct flotilla_range *range, struct flotilla_scan **ret,
                                    struct flotilla_error *error);
+/* The same scans in descending order: from the last key before `range->end` down to `range->start`. UNIMPLEMENTED,
+ * UPGRADE_REQUIRED: the cluster has an earlier version. */
+FLOTILLA_API int flotilla_scan_reverse(struct flotilla *db, uint32_t ns,
+                                       const struct flotilla_range *range,
+                                       struct flotilla_scan **ret, struct flotilla_error *error);
+FLOTILLA_API int flotilla_cas_scan_reverse(struct flotilla *db, uint32_t ns,
+                                           const struct flotilla_range *range,
+                                           struct flotilla_scan **ret,
+                                           struct flotilla_error *error);
 /* Reads the next row. True: `row` is set. False: if error->code is FLOTILLA_OK, there are no more rows; else the scan
  * has failed. `error` must not be NULL. */
 FLOTILLA_API bool flotilla_scan_next(struct flotilla_scan *scan, struct flotilla_row *row,
@@ -336,6 +350,17 @@ FLOTILLA_API void flotilla_scan_close(struct flotilla_scan *scan); /* NULL is al
 /* Returns true if flotilla_scan_next() would not wait: the next row has arrived, or the scan has
  * ended. */
 FLOTILLA_API bool flotilla_scan_ready(const struct flotilla_scan *scan);
+
+/* Delete the raw keys, or the versioned keys, of a range: at most `range->limit`; `range` NULL: all keys. The library
+ * scans the range and sends batches of deletes, so this is not atomic, and the timeout applies to each request. Keys
+ * that are written meanwhile may remain; a versioned key is deleted only in the version that the scan has read.
+ * `*deleted` (may be NULL) counts the keys that are known to be deleted, also after an error. Then call again. */
+FLOTILLA_API int flotilla_delete_range(struct flotilla *db, uint32_t ns,
+                                       const struct flotilla_range *range, uint64_t *deleted,
+                                       struct flotilla_error *error);
+FLOTILLA_API int flotilla_cas_delete_range(struct flotilla *db, uint32_t ns,
+                                           const struct flotilla_range *range, uint64_t *deleted,
+                                           struct flotilla_error *error);
 
 /* ---- Batches ---- */
 

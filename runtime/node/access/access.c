@@ -84,6 +84,8 @@ static enum need need_of(enum net_method method)
         return WRITE_KEY;
     case NET_RAW_SCAN:
     case NET_CAS_SCAN:
+    case NET_RAW_SCAN_REVERSE:
+    case NET_CAS_SCAN_REVERSE:
         return READ_RANGE;
     case NET_BATCH:
         return WRITE_BATCH;

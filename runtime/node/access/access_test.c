@@ -161,6 +161,8 @@ static const struct {
     { NET_CAS_GET, "LNSGawrp" },
     { NET_CAS_DELETE, "LNSGawp" },
     { NET_CAS_SCAN, "LNSGawrp" },
+    { NET_RAW_SCAN_REVERSE, "LNSGawrp" },
+    { NET_CAS_SCAN_REVERSE, "LNSGawrp" },
     { NET_BATCH, "LNSGawp" },
     { NET_HASHED_WRITES, "LNSGa" }, /* runtime/net refuses it from clients */
     { NET_HASHED_SCAN, "LNSGa" },
@@ -194,7 +196,8 @@ static const struct {
 static void make_request(uint16_t method, struct buf *out)
 {
     struct buf request = { 0 };
-    bool scans = method == NET_RAW_SCAN || method == NET_CAS_SCAN;
+    bool scans = method == NET_RAW_SCAN || method == NET_CAS_SCAN ||
+                 method == NET_RAW_SCAN_REVERSE || method == NET_CAS_SCAN_REVERSE;
     buf_clear(out);
     if (method == NET_GET_REGION) {
         /* field 1: the namespace id as 4 big-endian bytes, then the key */

@@ -60,28 +60,11 @@ static bool is_being_restored(const struct storage_namespace *ns)
 
 /* ---- RestoreRows -------------------------------------------------------------------------- */
 
-/* Checks that all stores can read log entries with the rows of a backup. RestoreBegin checks this too, but a client may
- * skip that request.
- *
- * This node's copy of the cluster's version may be out of date until the next heartbeat. So a version that is too low
- * gives a retryable error, unless the data directory of this store also shows that the upgrade is not finalized. */
-static err_t check_cluster_version(const struct node *n, struct err *e)
-{
-    if (node_pd_client_version(n->pd_client) >= PD_VERSION_RESTORE)
-        return ERR_OK;
-    if (!config_is_gateway(&n->config) &&
-        node_pd_client_min_version(n->pd_client) < PD_VERSION_RESTORE)
-        return err_set(e, ERR_UPGRADE_REQUIRED,
-                       "the cluster's version does not support restore: upgrade all stores, then "
-                       "run flotilla cluster finalize");
-    return err_set(e, ERR_SERVER_IS_BUSY,
-                   "this node does not know yet that the cluster's version allows a restore");
-}
-
 void node_restore_write(void *self, struct region_write *w)
 {
     struct node *n = self;
-    w->rc = check_cluster_version(n, &w->error);
+    /* RestoreBegin checks this too, but a client may skip that request */
+    w->rc = node_pd_client_check_version(n->pd_client, PD_VERSION_RESTORE, "restore", &w->error);
     if (w->rc == ERR_OK) {
         node_hashed_write_rows(n->hashed, w);
         return;

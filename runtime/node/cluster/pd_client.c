@@ -82,6 +82,20 @@ uint32_t node_pd_client_version(const struct node_pd_client *a)
     return a->cluster_version;
 }
 
+err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t version,
+                                   const char *feature, struct err *e)
+{
+    if (a->cluster_version >= version)
+        return ERR_OK;
+    if (!config_is_gateway(&a->node->config) && a->min_version < version)
+        return err_set(e, ERR_UPGRADE_REQUIRED,
+                       "the cluster's version does not support %s: upgrade all stores, then run "
+                       "flotilla cluster finalize",
+                       feature);
+    return err_set(e, ERR_SERVER_IS_BUSY,
+                   "this node does not know yet that the cluster's version allows %s", feature);
+}
+
 bool node_pd_client_leader_is_old(const struct node_pd_client *a)
 {
     /* a heartbeat was answered, but the response had no version */

@@ -55,6 +55,11 @@ uint64_t node_pd_client_leader(const struct node_pd_client *a);
 uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a);
 /* Returns the version of the cluster (pd/version.h); 0: not known yet. */
 uint32_t node_pd_client_version(const struct node_pd_client *a);
+/* Returns ERR_OK if the cluster has the `version` that a `feature` needs. This node's copy of the version may be out of
+ * date until the next heartbeat. So the error is ERR_SERVER_IS_BUSY, unless the data directory of this store also shows
+ * that the upgrade is not finalized: ERR_UPGRADE_REQUIRED. */
+MUST_USE err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t version,
+                                            const char *feature, struct err *e);
 /* Returns true if the PD leader runs the first release, which ignores arguments that it does not know. */
 bool node_pd_client_leader_is_old(const struct node_pd_client *a);
 /* Returns the min_version of this node's data directory: programs of an older version cannot open it (pd/version.h). */

@@ -199,23 +199,24 @@ struct eventual_scan {
     /* References to the pending writes of the range: at most PENDING_ROWS, or the reader's limit if it is greater. */
     struct eventual_write **pending;
     uint32_t count, at; /* number of pending writes; index of the next one to merge */
-    /* key of the first pending write that did not fit into `pending`: the scan ends there; empty: all fit */
+    /* position of the first pending write that did not fit into `pending`: the scan ends there; empty: all fit */
     struct buf cut;
     uint32_t rows_before; /* value of `rows` when this page of the region began */
     uint32_t rows;        /* number of rows that were passed to the reader */
     size_t bytes;         /* their size */
-    struct bytes end;     /* where the scan ends: the reader's end key, or `cut` */
     struct buf from;      /* where this page of the region begins; empty: where the scan begins */
     uint32_t requested_rows; /* from the region, in all its pages */
     uint64_t merging_since;  /* env_now() at the first merge; 0: there was none */
     bool full;               /* the reader's page has reached a limit */
-    struct buf next;         /* with `full`: the key at which the next page begins */
+    struct buf next;         /* with `full`: the position at which the next page begins */
 };
 
-static err_t copy_key(struct buf *to, struct bytes key)
+/* Sets `to` to the position (base/keys.h) from which the scan continues with `key`. */
+static err_t set_position(const struct eventual_scan *op, struct buf *to, struct bytes key)
 {
+    uint8_t position[KEYS_LEN_MAX];
     buf_clear(to);
-    return buf_append(to, key);
+    return buf_append(to, keys_position(op->asked->args.down, key, position));
 }
 
 /* Passes a row to the reader, unless it is a delete or the page is full. */
@@ -227,20 +228,22 @@ static err_t pass_row(struct eventual_scan *op, struct bytes key, const struct e
         return ERR_OK;
     if (op->rows == args->limit || (op->rows > 0 && op->bytes + bytes > args->limit_bytes)) {
         op->full = true;
-        return copy_key(&op->next, key);
+        return set_position(op, &op->next, key);
     }
     op->rows++;
     op->bytes += bytes;
     return op->asked->row(op->asked->user, key, /* version */ 0, row->value);
 }
 
-/* Passes the pending writes with keys before `end` to the reader. `end` NULL: all of them. */
-static err_t pass_pending(struct eventual_scan *op, const struct bytes *end)
+/* Passes the pending writes up to the position `end` to the reader, but not that of the key `except`. `end` NULL: all
+ * of them. */
+static err_t pass_pending(struct eventual_scan *op, const struct bytes *end, struct bytes except)
 {
     err_t rc = ERR_OK;
     for (; rc == ERR_OK && op->at < op->count; op->at++) {
         struct bytes key = eventual_user_key(op->pending[op->at]);
-        if (end != NULL && bytes_compare(key, *end) >= 0)
+        if ((end != NULL && !keys_passed(op->asked->args.down, key, *end)) ||
+            bytes_equal(key, except))
             break;
         rc = pass_row(op, key, &op->pending[op->at]->row);
     }
@@ -257,7 +260,7 @@ static bool merge_time_is_up(struct eventual_scan *op)
     return now - op->merging_since >= MERGING_MS * UINT64_C(1000000);
 }
 
-/* Called for each row of the replica, in the READ lane. Passes the pending writes with lower keys to the reader, then
+/* Called for each row of the replica, in the READ lane. Passes the pending writes that come before it to the reader, then
  * this row, combined with its pending write. Pending writes are only read here, so the loop thread may use them too. */
 static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes value)
 {
@@ -265,14 +268,14 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
     struct eventual_row row;
     if (!take_row(op->function, version, value, &row))
         return ERR_CORRUPTION;
-    err_t rc = pass_pending(op, &key);
+    err_t rc = pass_pending(op, &key, /* except */ key);
     if (op->full)
         return rc;
     if (rc == ERR_OK && op->at < op->count &&
         bytes_equal(eventual_user_key(op->pending[op->at]), key)) {
         if (op->function != NULL && merge_time_is_up(op)) {
             op->full = true;
-            return copy_key(&op->next, key);
+            return set_position(op, &op->next, key);
         }
         buf_clear(&op->merged);
         combine_with_pending(op->function, &op->pending[op->at++]->row, &op->merged, &row);
@@ -287,7 +290,7 @@ static err_t finish_page(struct eventual_scan *op)
 {
     struct region_scan *s = op->asked;
     struct bytes end = buf_bytes(&op->region.next);
-    err_t rc = pass_pending(op, op->region.more ? &end : NULL);
+    err_t rc = pass_pending(op, op->region.more ? &end : NULL, /* except */ (struct bytes){ 0 });
     struct buf *next = op->full          ? &op->next
                        : op->region.more ? &op->region.next
                        : op->cut.len > 0 ? &op->cut
@@ -314,9 +317,11 @@ static void read_page(struct eventual_scan *op, uint32_t limit)
     op->region.args.cas = true;        /* the rows are stored as versioned keys */
     op->region.args.keys_only = false; /* the value says whether it is a delete */
     op->region.args.limit = limit;
-    op->region.args.end = op->end;
+    struct storage_scan *args = &op->region.args;
     if (op->from.len > 0)
-        op->region.args.start = buf_bytes(&op->from);
+        *(args->down ? &args->end : &args->start) = buf_bytes(&op->from);
+    if (op->cut.len > 0)
+        *(args->down ? &args->start : &args->end) = buf_bytes(&op->cut);
     op->requested_rows += limit;
     op->rows_before = op->rows;
     region_scan(op->owner->node->regions, &op->region);
@@ -358,8 +363,10 @@ static void scan_done(struct region_scan *region)
     s->hint = region->hint;
     s->error = region->error;
     s->rc = region->rc == ERR_OK ? finish_page(op) : region->rc;
+    uint8_t key[KEYS_LEN_MAX];
     if (s->rc == ERR_REGION_NOT_FOUND)
-        s->rc = eventual_redirect(op->owner, s->args.ns, s->args.start, &s->hint, &s->error);
+        s->rc = eventual_redirect(op->owner, s->args.ns, region_scan_key(&s->args, key), &s->hint,
+                                  &s->error);
     op->owner->under_way--;
     for (uint32_t i = 0; i < op->count; i++)
         eventual_pending_release(op->pending[i]);
@@ -373,24 +380,38 @@ static void scan_done(struct region_scan *region)
     s->done(s);
 }
 
+/* Returns the pending write that the scan meets after `w`, in any namespace; `w` NULL: the first one. */
+static struct eventual_write *next_pending(const struct eventual_scan *op,
+                                           const struct eventual_write *w)
+{
+    const struct storage_scan *args = &op->asked->args;
+    const struct eventual_pending *all = op->owner->pending;
+    uint8_t key[KEYS_LEN_MAX], encoded[EVENTUAL_KEY_MAX];
+    if (w != NULL)
+        return args->down ? eventual_pending_before(all, w->key) : eventual_pending_next(w);
+    struct bytes first = eventual_encode_key(args->ns, region_scan_key(args, key), encoded);
+    struct eventual_write *found = eventual_pending_seek(all, first);
+    return !args->down || (found != NULL && bytes_equal(found->key, first))
+               ? found
+               : eventual_pending_before(all, first);
+}
+
 /* Collects references to the pending writes of the range. If there are too many (see `pending`), the scan ends before
  * the first one that was not collected. */
 static void collect_pending(struct eventual_scan *op)
 {
     const struct storage_scan *args = &op->asked->args;
     uint32_t max = args->limit > PENDING_ROWS ? args->limit : PENDING_ROWS;
-    uint8_t encoded[EVENTUAL_KEY_MAX];
-    struct eventual_write *w = eventual_pending_seek(
-        op->owner->pending, eventual_encode_key(args->ns, args->start, encoded));
+    struct bytes end = args->down ? args->start : args->end;
+    struct eventual_write *w = next_pending(op, NULL);
     uint32_t cap = 0;
-    for (; w != NULL && load_u32_be(w->key.data) == args->ns; w = eventual_pending_next(w)) {
+    for (; w != NULL && load_u32_be(w->key.data) == args->ns; w = next_pending(op, w)) {
         struct bytes key = eventual_user_key(w);
-        if (args->end.data != NULL && bytes_compare(key, args->end) >= 0)
+        if (end.data != NULL && !keys_passed(args->down, key, end))
             return;
         if (op->count == max) {
-            if (copy_key(&op->cut, key) != ERR_OK)
+            if (set_position(op, &op->cut, key) != ERR_OK)
                 abort(); /* no memory for a key */
-            op->end = buf_bytes(&op->cut);
             return;
         }
         if (op->count == cap) {
@@ -420,7 +441,6 @@ void node_eventual_scan(struct node_eventual *v, struct region_scan *s)
     op->asked = s;
     op->owner = v;
     op->function = eventual_function_find(v, s->args.ns);
-    op->end = s->args.end;
     collect_pending(op);
     v->under_way++;
     read_page(op, s->args.limit);

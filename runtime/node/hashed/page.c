@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/keys.h"
 #include "hashed.h"
 
 static void append(struct buf *to, struct bytes from)
@@ -14,7 +15,7 @@ static void append(struct buf *to, struct bytes from)
 void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t version,
                      struct bytes value)
 {
-    if (page->more && bytes_compare(key, buf_bytes(&page->next)) >= 0)
+    if (page->more && !keys_passed(page->down, key, buf_bytes(&page->next)))
         return;
     if (page->count == page->cap) {
         page->cap = page->cap == 0 ? 64 : 2 * page->cap;
@@ -32,13 +33,19 @@ void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t versio
 
 void hashed_page_end(struct hashed_page *page, struct bytes next)
 {
-    if (page->more && bytes_compare(next, buf_bytes(&page->next)) >= 0)
+    if (page->more && !keys_passed(page->down, next, buf_bytes(&page->next)))
         return;
     struct buf old = page->next; /* `next` may point into it */
     page->next = (struct buf){ 0 };
     append(&page->next, next);
     page->more = true;
     buf_free(&old);
+}
+
+static void end_before_key(struct hashed_page *page, struct bytes key)
+{
+    uint8_t position[KEYS_LEN_MAX];
+    hashed_page_end(page, keys_position(page->down, key, position));
 }
 
 struct sorted {
@@ -51,7 +58,12 @@ static int compare_keys(const void *a, const void *b)
     return bytes_compare(((const struct sorted *)a)->key, ((const struct sorted *)b)->key);
 }
 
-/* Returns the rows in key order. The caller frees the result. */
+static int compare_keys_down(const void *a, const void *b)
+{
+    return compare_keys(b, a);
+}
+
+/* Returns the rows in the order of the page. The caller frees the result. */
 static struct sorted *sort_rows(const struct hashed_page *page)
 {
     struct sorted *rows = malloc(page->count * sizeof *rows);
@@ -59,13 +71,15 @@ static struct sorted *sort_rows(const struct hashed_page *page)
         abort(); /* no memory for the rows of a page, whose size is limited */
     for (uint32_t i = 0; i < page->count; i++)
         rows[i] = (struct sorted){ hashed_page_key(page, i), &page->rows[i] };
-    qsort(rows, page->count, sizeof *rows, compare_keys);
+    qsort(rows, page->count, sizeof *rows, page->down ? compare_keys_down : compare_keys);
     return rows;
 }
 
 void hashed_page_cut(struct hashed_page *page, uint32_t rows_max, size_t bytes_max)
 {
-    struct hashed_page kept = { .more = page->more, .next = buf_take(&page->next) };
+    struct hashed_page kept = { .down = page->down,
+                                .more = page->more,
+                                .next = buf_take(&page->next) };
     struct sorted *sorted = page->count > 0 ? sort_rows(page) : NULL;
     for (uint32_t i = 0; i < page->count; i++) {
         const struct hashed_row *row = sorted[i].row;
@@ -74,7 +88,7 @@ void hashed_page_cut(struct hashed_page *page, uint32_t rows_max, size_t bytes_m
             continue; /* the same row again: its region was read twice */
         if (kept.count == rows_max ||
             (kept.count > 0 && kept.bytes.len + row->key_len + row->value_len > bytes_max)) {
-            hashed_page_end(&kept, key);
+            end_before_key(&kept, key);
             break;
         }
         hashed_page_add(&kept, key, row->version, bytes_from(key.data + key.len, row->value_len));
@@ -121,12 +135,13 @@ static err_t read_bucket(struct storage *store, const struct hashed_range *range
     enum { EXTRA_ROWS = 4, SHARES_OF_BYTES = 4 };
     uint8_t start[HASHED_BUCKET_SIZE + COMMAND_KEY_MAX], end[HASHED_BUCKET_SIZE + COMMAND_KEY_MAX];
     struct storage_scan scan = range->scan;
-    struct bytes until = page->more ? buf_bytes(&page->next) : range->scan.end;
+    struct bytes from = page->more && scan.down ? buf_bytes(&page->next) : scan.start;
+    struct bytes until = page->more && !scan.down ? buf_bytes(&page->next) : scan.end;
     uint32_t rows_max = 2 * (scan.limit / range->buckets) + EXTRA_ROWS;
     size_t bytes_max = SHARES_OF_BYTES * (scan.limit_bytes / range->buckets);
     struct buf next = { 0 };
     bool more = false; /* the bucket has further rows, from `next` on */
-    scan.start = in_bucket(bucket, range->scan.start, start);
+    scan.start = in_bucket(bucket, from, start);
     /* without an end key, the scan ends where the next bucket begins */
     scan.end = until.data != NULL ? in_bucket(bucket, until, end)
                                   : in_bucket(bucket + 1, (struct bytes){ 0 }, end);
@@ -134,8 +149,8 @@ static err_t read_bucket(struct storage *store, const struct hashed_range *range
     scan.limit_bytes = bytes_max < scan.limit_bytes ? bytes_max : scan.limit_bytes;
     err_t rc = storage_scan(store, &scan, add_row, page, &more, &next, e);
     if (rc == ERR_OK && more)
-        hashed_page_end(page,
-                        bytes_from(next.data + HASHED_BUCKET_SIZE, next.len - HASHED_BUCKET_SIZE));
+        end_before_key(page,
+                       bytes_from(next.data + HASHED_BUCKET_SIZE, next.len - HASHED_BUCKET_SIZE));
     buf_free(&next);
     return rc;
 }
@@ -144,6 +159,7 @@ err_t hashed_page_read(struct storage *store, const struct hashed_range *range,
                        struct hashed_page *page, struct err *e)
 {
     err_t rc = ERR_OK;
+    page->down = range->scan.down;
     for (uint32_t b = range->first; b < range->end && rc == ERR_OK; b++) {
         rc = read_bucket(store, range, b, page, e);
         /* limits the memory: cuts the page whenever it has more than twice the wanted size */

@@ -5,7 +5,7 @@
  *   page       a  b  c  d               it ends at the lowest `next`, here e: from there on, rows may be missing
  *
  * So no row before the end of a page is missing. While a page is being read, it has at most about twice its final
- * number of rows. */
+ * number of rows. A scan down is the same in the other direction; `next` is a position (base/keys.h). */
 #pragma once
 
 #include "storage/store.h"
@@ -19,14 +19,15 @@ struct hashed_page {
     struct hashed_row *rows; /* in any order until hashed_page_cut() */
     uint32_t count, cap;
     struct buf bytes;
-    bool more; /* there may be further rows, all at or after `next` */
+    bool down; /* the order is descending; set it before the first row is added */
+    bool more; /* there may be further rows, from `next` on */
     struct buf next;
 };
 
 /* Adds a copy of a row, unless the page ends before it. */
 void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t version,
                      struct bytes value);
-/* Ends the page before the key `next`, because rows from there on may be missing. A page that already ends earlier
+/* Ends the page at the position `next`, because rows from there on may be missing. A page that already ends earlier
  * stays as it is. */
 void hashed_page_end(struct hashed_page *page, struct bytes next);
 /* Sorts the rows, and drops those after the end of the page (hashed_page_end). Keeps at most `rows_max` rows, whose

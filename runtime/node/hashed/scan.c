@@ -7,7 +7,7 @@
  * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on.
  *
  * The protobuf fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
- * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8 and `cas` 9. The response is a RawScanResponse: `status` 1,
+ * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8, `cas` 9 and `down` 10. The response is a RawScanResponse: `status` 1,
  * `rows` 2 (each with `key` 1, `value` 2 and `version` 3), `more` 3, `next_key` 4 and `hlc` 5. */
 #include <stdlib.h>
 
@@ -16,8 +16,11 @@
 #include "hashed_int.h"
 #include "buckets/local_read.h"
 #include "buckets/fan_out.h"
+#include "pd/version.h"
 
 #define TIMEOUT_NS UINT64_C(10000000000) /* no scan takes longer, even if its deadline is later */
+
+enum { PD_VERSION_REVERSE = 3 }; /* of the cluster */
 
 struct hashed_scan {
     struct list link; /* in owner->scans */
@@ -92,6 +95,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     pb_append_u64(body, 7, range.scan.limit_bytes);
     pb_append_u64(body, 8, range.scan.keys_only);
     pb_append_u64(body, 9, range.scan.cas);
+    pb_append_u64(body, 10, range.scan.down);
 }
 
 /* Adds a row of a response to the page. Its fields are `key` 1, `value` 2 and `version` 3. False: it is malformed. */
@@ -108,8 +112,10 @@ static bool read_row(struct hashed_page *page, struct bytes in)
         else if (f.number == 3)
             version = f.value;
     }
+    if (in.len != 0 || key.len == 0 || key.len > COMMAND_KEY_MAX)
+        return false;
     hashed_page_add(page, key, version, value);
-    return in.len == 0 && key.len > 0;
+    return true;
 }
 
 /* Adds the rows in another store's response to the page. The top of this file lists the fields. */
@@ -322,6 +328,7 @@ static struct hashed_scan *scan_new(struct node_hashed *h, uint64_t deadline)
 static void scan_begin(struct hashed_scan *op)
 {
     struct fan_out *fan_out = &op->fan_out;
+    op->page.down = op->range.scan.down;
     fan_out->ns = op->range.scan.ns;
     fan_out->buckets = op->range.buckets;
     fan_out->count = op->range.end - op->range.first;
@@ -332,11 +339,20 @@ static void scan_begin(struct hashed_scan *op)
 
 void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
 {
-    struct hashed_scan *op = scan_new(h, s->deadline);
     s->more = false;
     s->backoff_ms = 0;
     s->hint = (struct region_hint){ 0 };
     s->error = (struct err){ 0 };
+    /* a store of an earlier version would ignore the field `down` */
+    s->rc = s->args.down
+                ? node_pd_client_check_version(h->node->pd_client, PD_VERSION_REVERSE,
+                                               "reverse scans of hash namespaces", &s->error)
+                : ERR_OK;
+    if (s->rc != ERR_OK) {
+        s->done(s);
+        return;
+    }
+    struct hashed_scan *op = scan_new(h, s->deadline);
     op->request = s;
     op->fan_out.trace = s->trace;
     op->range.scan = s->args;
@@ -370,6 +386,8 @@ static bool read_request(struct bytes in, struct hashed_range *range)
             scan->keys_only = f.value != 0;
         else if (f.number == 9)
             scan->cas = f.value != 0;
+        else if (f.number == 10)
+            scan->down = f.value != 0;
     }
     return in.len == 0 && scan->limit > 0 && scan->start.len <= COMMAND_KEY_MAX &&
            scan->end.len <= COMMAND_KEY_MAX;

@@ -298,7 +298,7 @@ struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
         const char *name;
         void (*handle)(void *user, struct net_call *call);
         enum command_kind kind;
-        bool cas, from_store, restored;
+        bool cas, down, from_store, restored;
     } methods[KV_HANDLERS] = {
         { NET_RAW_PUT, "RawPut", kv_handle_write, COMMAND_RAW_PUT, .cas = false },
         { NET_RAW_GET, "RawGet", kv_handle_get, 0, .cas = false },
@@ -308,6 +308,8 @@ struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
         { NET_CAS_GET, "CasGet", kv_handle_get, 0, .cas = true },
         { NET_CAS_DELETE, "CasDelete", kv_handle_write, COMMAND_CAS_DELETE, .cas = true },
         { NET_CAS_SCAN, "CasScan", kv_handle_scan, 0, .cas = true },
+        { NET_RAW_SCAN_REVERSE, "RawScanReverse", kv_handle_scan, 0, .down = true },
+        { NET_CAS_SCAN_REVERSE, "CasScanReverse", kv_handle_scan, 0, .cas = true, .down = true },
         { NET_BATCH, "Batch", kv_handle_batch, 0, .cas = false },
         { NET_HASHED_WRITES, "HashedWrites", kv_handle_batch, 0, .from_store = true },
         { NET_RESTORE_ROWS, "RestoreRows", kv_handle_batch, 0, .restored = true },
@@ -323,6 +325,7 @@ struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
                                              .metrics = node_calls_add(calls, methods[i].name),
                                              .kind = methods[i].kind,
                                              .cas = methods[i].cas,
+                                             .down = methods[i].down,
                                              .from_store = methods[i].from_store,
                                              .restored = methods[i].restored };
         kv->handlers[i] =

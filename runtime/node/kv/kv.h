@@ -61,7 +61,7 @@ struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
                   const struct kv_config *config);
 void kv_free(struct kv *kv); /* No operation may be running. NULL is allowed. */
 
-enum { KV_HANDLERS = 11 };
+enum { KV_HANDLERS = 13 };
 /* Returns the handlers to register with a server; valid as long as `kv`. */
 const struct net_handler *kv_handlers(const struct kv *kv);
 /* Returns the number of operations that have no response yet. */

@@ -12,6 +12,7 @@ struct kv_method {
     struct node_method *metrics;
     enum command_kind kind; /* only for single writes */
     bool cas;               /* only for reads: the keys are versioned */
+    bool down;              /* only for scans: from the last key to the first */
     bool from_store;        /* only for batches: another store sends them (kv_backend.write_rows) */
     bool restored;          /* only for batches: rows of a backup (kv_backend.write_restored) */
 };

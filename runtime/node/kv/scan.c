@@ -1,4 +1,4 @@
-/* Handles scans.
+/* Handles scans, in both directions.
  *
  * Field numbers. RawScanRequest, CasScanRequest: context 1, namespace_id 2, start_key 3,
  * oneof end { end_key 4, unbounded 5 }, limit 6, keys_only 7.
@@ -27,12 +27,14 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
 static void scan_done(struct region_scan *s)
 {
     struct kv_op *op = container_of(s, struct kv_op, scan);
+    uint8_t key[KEYS_LEN_MAX];
+    struct bytes first_key = region_scan_key(&s->args, key);
     if (s->rc != ERR_OK) {
         buf_free(&s->next);
-        /* the error names the region that has the start key now, if this node knows it */
+        /* the error names the region that has the scan's first key now, if this node knows it */
         struct command asked = { .region_id = s->context.region_id,
                                  .namespace_id = s->args.ns,
-                                 .key = s->args.start };
+                                 .key = first_key };
         kv_op_refuse(op, s->rc, s->error.msg, s->backoff_ms, &s->hint, &asked, /* count */ 1);
         return;
     }
@@ -40,8 +42,7 @@ static void scan_done(struct region_scan *s)
     if (s->more)
         pb_append_bytes(&op->reply, 4, buf_bytes(&s->next));
     const struct kv_backend *b = &op->method->kv->backend;
-    pb_append_u64(&op->reply, 5,
-                  b->read_hlc(b->self, s->context.region_id, s->args.ns, s->args.start));
+    pb_append_u64(&op->reply, 5, b->read_hlc(b->self, s->context.region_id, s->args.ns, first_key));
     buf_free(&s->next);
     kv_op_reply(op, ERR_OK);
 }
@@ -113,6 +114,7 @@ void kv_handle_scan(void *user, struct net_call *call)
         return;
     }
     s->args.cas = m->cas;
+    s->args.down = m->down;
     if (s->args.limit == 0 || s->args.limit > kv->config.scan_rows_max)
         s->args.limit = kv->config.scan_rows_max;
     s->args.limit_bytes = kv->config.scan_bytes_max;
