@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# shellcheck disable=SC2119
 # Tests what HTTP requires of every server: HEAD, the header Allow, and whole URLs as targets. Also tests a name with
 # only an IPv6 address in http.address, if the machine allows the test a file /etc/hosts of its own.
 if [ -z "${FLOTILLA_HTTP_TEST:-}" ]; then
@@ -15,7 +16,8 @@ head_of() {
     curl --noproxy '*' -sS --max-time 20 -o /dev/null -D - "${@:2}" "http://$(sed 's/.*http on //' "$tmp/ready")$1"
 }
 
-node_new "$tmp" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," && node_start || die 'the node did not start'
+node_new "$tmp" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," || die 'init failed'
+node_start || die 'the node did not start'
 until_does "$f" namespace create assertions --mode assertion --buckets 4
 
 for path in / /healthz /metrics /api/cluster '/assertions?subject=a'; do

@@ -237,6 +237,7 @@ static void publish_fired(struct env_timer *timer)
     logger_tick(n->log);
     node_heat_tick(n->heat);
     count_region_problems(n);
+    node_misuse_tick(n);
     if (n->http != NULL) {
         char not_ready[512];
         node_why_not_ready(n, not_ready, sizeof not_ready);

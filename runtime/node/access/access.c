@@ -401,12 +401,14 @@ static const struct pd_user *identify(const struct pd_users *users, const struct
 }
 
 /* Like identify(), but keeps the result in `caller` until the users change. */
-static const struct pd_user *user_of(const struct pd_metadata *m, struct net_caller *caller)
+static const struct pd_user *user_of(struct node *n, struct net_caller *caller)
 {
+    const struct pd_metadata *m = metadata_of(n);
     /* `version` is users_changes + 1, because 0 means that nothing has been looked up yet */
     if (caller->version != m->users_changes + 1) {
         caller->rights = identify(&m->users, caller);
         caller->version = m->users_changes + 1;
+        node_misuse_check_peer(n, caller->peer);
     }
     return caller->rights;
 }
@@ -414,7 +416,7 @@ static const struct pd_user *user_of(const struct pd_metadata *m, struct net_cal
 bool node_access_has_no_rights(void *node, struct net_caller *caller)
 {
     const struct pd_metadata *m = metadata_of(node);
-    return m->users.count > 0 && caller->login == 0 && user_of(m, caller) == &no_rights;
+    return m->users.count > 0 && caller->login == 0 && user_of(node, caller) == &no_rights;
 }
 
 /* Returns true if the caller may get a console on the node's port, provided that it has the right. A client without TLS
@@ -451,7 +453,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     /* without users all is allowed, except to a caller that has logged in as a user who was removed since */
     if (has_no_users(n, m) && caller->login == 0)
         return ERR_OK;
-    const struct pd_user *user = user_of(m, caller);
+    const struct pd_user *user = user_of(node, caller);
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return ERR_OK;
     enum need need = need_of((enum net_method)method);
