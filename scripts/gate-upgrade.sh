@@ -14,30 +14,6 @@ released=${1:-}
 # shellcheck source=lib-upgrade.sh
 . "$(dirname "$0")/lib-upgrade.sh"
 
-# region ARGUMENT...: runs `flotilla region` as a job, because the shell runs no trap during a foreground command.
-region() {
-    "$flotilla" region "$@" &
-    wait $!
-}
-
-# change_regions NAME: splits regions at keys NAME/..., and moves and merges them. Each command may fail. Run it in the
-# background: SIGTERM ends it, and the command that is running.
-change_regions() {
-    local i id
-    trap 'kill $(jobs -p) 2>/dev/null; wait; exit' TERM
-    # This split keeps the keys of the steady client out of the right halves of merges. A right half accepts no writes
-    # until its merge ends, which takes seconds if one of its stores is restarted meanwhile.
-    region split "${1}0" >/dev/null 2>&1
-    for ((i = 0; ; i++)); do
-        # Both halves of a split have the same stores and the same leader, so they can be merged.
-        region split -o json "$1/$(printf %05d $((i * 37 % 3000)))" >"$gate_dir/split"
-        [ $((i % 2)) -eq 1 ] || region merge "$(sed -n 's/.*"region": *\([0-9]*\).*/\1/p' "$gate_dir/split")"
-        id=$("$flotilla" region list -o raw | awk -F'\t' '{ print $3 }' | shuf -n 1)
-        region transfer-leader "$id" $((i % 3 + 1))
-        region move "$id" $((i % 3 + 1)) 4
-    done >/dev/null 2>&1
-}
-
 check=${FLOTILLA_SHARED:-$root/../shared}/released/check.sh
 if [ -f "$check" ]; then
     bash "$check" "$current" || die 'this version does not read the data of a released one'
@@ -50,56 +26,12 @@ fi
 [ -n "$released" ] || build_released
 
 # The rolling upgrade, with a client that must see neither an error nor a long pause.
-pause_max_ms=${PAUSE_MAX_MS:-1000}
+drain_first=true
 flotilla=$released
 gate_begin 4
 # The client starts only after the first election and two more seconds, so that it does not measure the pauses of the
 # start. In its first two seconds, the released version delays writes for a second after a split or a leader transfer.
 sleep 2
-
-# leads_nothing STORE: succeeds if the store leads no region.
-leads_nothing() {
-    "$flotilla" region list -o json >"$gate_dir/regions" && ! grep -qE "\"leader\": *$1\b" "$gate_dir/regions"
-}
-
-# replace PROGRAM NODE NAME: stops the node cleanly and starts PROGRAM on its data. Meanwhile regions change, the rows
-# NAME/... are written, and steady-client.lua runs. Exits if this client sees an error or a long pause.
-# If $drain_first is true, drains the store before the stop, and undoes this after the start (docs/operations.md). The
-# released version needs this, because it does not transfer its leaderships when it stops.
-drain_first=true
-replace() {
-    local node=$2 name=$3 writer changer steady code
-    rm -f "$gate_dir/stop"
-    luajit "$root/scripts/steady-client.lua" "$FLOTILLA_ENDPOINT" 120 "$gate_dir/stop" >"$gate_dir/steady" 2>&1 &
-    steady=$!
-    gate_write "$name" &
-    writer=$!
-    flotilla=$1
-    change_regions "$name" &
-    changer=$!
-    sleep 1
-    if $drain_first; then
-        gate_until "store $node is draining" "$flotilla" store drain "$node"
-        gate_until "store $node leads no region" leads_nothing "$node"
-    fi
-    kill -TERM "${cluster_pids[node]}"
-    wait "${cluster_pids[node]}" || die "node $node did not stop cleanly"
-    cluster_start "$node" || die "node $node does not start with $1"
-    if $drain_first; then
-        sleep 1
-        gate_until "store $node no longer drains" "$flotilla" store serve "$node"
-    fi
-    wait $writer || exit 1
-    touch "$gate_dir/stop"
-    wait $steady
-    code=$?
-    kill $changer 2>/dev/null
-    wait $changer 2>/dev/null
-    echo "$name, node $node: $(cat "$gate_dir/steady")"
-    [ $code -eq 0 ] || die 'a request of the client has failed'
-    [ "$(sed -n 's/.*longest pause \([0-9]*\) ms.*/\1/p' "$gate_dir/steady")" -le "$pause_max_ms" ] ||
-        die "a request has waited longer than $pause_max_ms ms"
-}
 
 readarray -t order < <(shuf -i 1-4)
 replace "$current" "${order[0]}" upgraded1

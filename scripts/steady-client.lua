@@ -17,7 +17,11 @@ local function now_ms()
 end
 
 local endpoints, seconds, stop_file = arg[1], tonumber(arg[2]), arg[3]
-local db = assert(flotilla.open { endpoint = endpoints })
+local certs = os.getenv 'FLOTILLA_CERTS' -- a directory, as for `flotilla --certs`
+local db = assert(flotilla.open {
+  endpoint = endpoints,
+  cert_file = certs and certs .. '/user.crt', key_file = certs and certs .. '/user.key', ca_file = certs and certs .. '/ca.crt',
+})
 db:set_exactly_once(true)
 local writes, failed, longest, first_failure = 0, 0, 0, ''
 
