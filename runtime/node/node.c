@@ -11,6 +11,7 @@
 #include "ballast.h"
 #include "base/codec.h"
 #include "base/container.h"
+#include "config/labels.h"
 #include "config/load.h"
 #include "cluster/store_check.h"
 
@@ -493,6 +494,9 @@ static err_t open_server(struct node *n, struct err *e)
             "fewer connections than limits.connections_max: the process may not open more files "
             "(ulimit -n)",
             logger_u64("connections", connections), logger_u64("files", n->options.descriptors));
+    struct pd_store labelled;
+    /* config_check() has accepted the labels */
+    (void)!config_labels_read(config->cluster.labels, &labelled);
     struct net_server_config c = {
         .address = config->address,
         .limits = { .frame_max = config->limits.frame_max,
@@ -508,6 +512,7 @@ static err_t open_server(struct node *n, struct err *e)
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
         .node_id = n->node_id,
         .identity = n->identity,
+        .zone = config_labels_find(&labelled, "zone"),
         .check_peer = check_peer,
         .check_peer_user = n,
         .authorize = node_access_authorize,

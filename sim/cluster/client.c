@@ -9,6 +9,7 @@
 #include "message.h"
 #include "net/frame.h"
 #include "net/method.h"
+#include "net/zone.h"
 
 #define MS UINT64_C(1000000)
 static const uint64_t connect_timeout = 1000 * MS, backoff_min = 50 * MS, backoff_max = 400 * MS;
@@ -60,6 +61,7 @@ struct sim_client {
     uint64_t seq_above;
     struct list exactly_once; /* unfinished exactly-once writes, by sequence number */
     struct sim_client_counts counts;
+    struct net_zone zone;
 };
 
 static void send_waiting(struct sim_client *c);
@@ -505,6 +507,7 @@ static void conn_connect_done(struct env_connect *connect, err_t rc, struct env_
     /* protocol_min and protocol_max */
     pb_append_u64(&body, 1, 1);
     pb_append_u64(&body, 2, 1);
+    pb_append_bytes(&body, /* zone */ 10, net_zone_name(&conn->client->zone));
     conn_send(conn, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
                                          .method = NET_HELLO,
                                          .request_id = 0,
@@ -606,6 +609,11 @@ void sim_client_set_exactly_once(struct sim_client *c, uint64_t id)
 {
     assert(id != 0);
     c->client_id = id;
+}
+
+void sim_client_set_zone(struct sim_client *c, const char *zone)
+{
+    net_zone_set(&c->zone, BYTES(zone));
 }
 
 void sim_client_stop(struct sim_client *c)

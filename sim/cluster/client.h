@@ -130,6 +130,8 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
 /* Makes all later writes exactly-once writes: they get sequence numbers, so the client can retry undetermined ones. The
  * client id `id` must be unique in the cluster, and not 0. */
 void sim_client_set_exactly_once(struct sim_client *c, uint64_t id);
+/* Makes the client name this zone (copied) in its hellos. Call it before the first operation. */
+void sim_client_set_zone(struct sim_client *c, const char *zone);
 /* Stops the client: pending operations never end. Afterwards crash and close the client's sim_world. Call
  * sim_client_free() last, because the sim_world refers to the client's streams. */
 void sim_client_stop(struct sim_client *c);

@@ -17,6 +17,7 @@
 #include "node/node.h"
 #include "pd/pd.h"
 #include "script/script.h"
+#include "net/zone.h"
 #include "sim_cluster/cluster.h"
 #include "storage/store.h"
 #include "values.h"
@@ -26,13 +27,15 @@
 #define META   "flotilla.simcore"
 enum { LOADS_MAX = 1024, TIMEOUT_S = 30 };
 static const uint64_t DISK_BYTES = UINT64_C(1) << 40;
-enum { CLIENT_OPS, CLIENT_LOAD, CLIENTS }; /* the cluster's clients: one for op(), one for load() */
+/* The cluster's clients: one for op(), one for load() without a zone, and one for each zone that loads name. */
+enum { CLIENT_OPS, CLIENT_LOAD, CLIENT_FIRST_ZONE, CLIENTS = SIM_CLUSTER_CLIENTS_MAX };
 
 struct lua_cluster {
     struct sim_cluster *c; /* NULL: closed */
     uint64_t seed;
     struct load *loads[LOADS_MAX];
     unsigned load_count;
+    struct net_zone zones[CLIENTS]; /* of the clients; empty: not used yet */
 };
 
 static struct lua_cluster *check_cluster(lua_State *L)
@@ -430,7 +433,26 @@ static double number_field(lua_State *L, const char *name, double min, double ma
     return x;
 }
 
-/* load{ prefix, first, keys, zipf, namespace, rate, seconds, bytes, reads }: all fields are required; `namespace` is an
+/* Returns the client for loads from a zone; NULL: from none. */
+static unsigned client_in_zone(lua_State *L, struct lua_cluster *self, const char *zone)
+{
+    if (zone == NULL || zone[0] == '\0')
+        return CLIENT_LOAD;
+    if (!net_zone_is_valid(BYTES(zone)))
+        luaL_error(L, "load: zone must be a text of at most %d bytes", NET_ZONE_MAX);
+    for (unsigned i = CLIENT_FIRST_ZONE; i < CLIENTS; i++) {
+        if (self->zones[i].len == 0) {
+            net_zone_set(&self->zones[i], BYTES(zone));
+            sim_client_set_zone(sim_cluster_client(self->c, i), zone);
+        }
+        if (bytes_equal(net_zone_name(&self->zones[i]), BYTES(zone)))
+            return i;
+    }
+    return (unsigned)luaL_error(L, "load: more than %d zones in one cluster",
+                                CLIENTS - CLIENT_FIRST_ZONE);
+}
+
+/* load{ prefix, first, keys, zipf, namespace, rate, seconds, bytes, reads, zone }: only `zone` is optional; `namespace` is an
  * id. Returns the number of the load. */
 static int l_load(lua_State *L)
 {
@@ -455,8 +477,9 @@ static int l_load(lua_State *L)
     if (self->load_count == LOADS_MAX)
         return luaL_error(L, "load: more than %d in one cluster", LOADS_MAX);
     snprintf(plan.prefix, sizeof plan.prefix, "%s", prefix);
-    self->loads[self->load_count++] = load_new(sim_cluster_client_env(self->c, CLIENT_LOAD),
-                                               sim_cluster_client(self->c, CLIENT_LOAD), &plan);
+    unsigned client = client_in_zone(L, self, text_field(L, 2, "zone"));
+    self->loads[self->load_count++] = load_new(sim_cluster_client_env(self->c, client),
+                                               sim_cluster_client(self->c, client), &plan);
     lua_pushinteger(L, self->load_count);
     return 1;
 }
