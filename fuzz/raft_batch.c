@@ -23,8 +23,6 @@ static void check_message(const struct region_message *m, const Flotilla__Raft__
     FUZZ_CHECK(m->part.snapshot_id == theirs->copy && m->part.number == theirs->part &&
                m->part.last == !!theirs->last);
     FUZZ_CHECK(bytes_equal(m->part.rows, bytes_from(theirs->rows.data, theirs->rows.len)));
-    FUZZ_CHECK(bytes_equal(m->split_history,
-                           bytes_from(theirs->split_history.data, theirs->split_history.len)));
     FUZZ_CHECK(r->nents == theirs->n_entries && (r->snap == NULL) == (theirs->snapshot == NULL));
     for (uint32_t i = 0; i < r->nents; i++) {
         const Flotilla__Raft__RaftEntry *e = theirs->entries[i];

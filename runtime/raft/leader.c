@@ -174,7 +174,7 @@ void raft_leader_leave_joint(struct raft *r)
 
 /* ---- Commit ---- */
 
-bool raft_leader_commit(struct raft *r)
+raft_index raft_leader_committable(const struct raft *r)
 {
     raft_index match[RAFT_MAX_PEERS];
     for (unsigned i = 0; i < r->conf.n; i++)
@@ -184,6 +184,14 @@ bool raft_leader_commit(struct raft *r)
      * are committed with it (thesis 3.6.2, Figure 3.7). */
     if (index <= r->log.commit || index > raft_log_last(&r->log) ||
         !raft_log_match(&r->log, index, r->term))
+        return 0;
+    return index;
+}
+
+bool raft_leader_commit(struct raft *r)
+{
+    raft_index index = raft_leader_committable(r);
+    if (index == 0 || (index >= r->held.lo && index < r->held.hi))
         return false;
     r->log.commit = index;
     return true;

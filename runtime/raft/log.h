@@ -25,13 +25,13 @@ struct raft_log {
     raft_index commit, applying, applied, stable, staged;
     /* payload of the entries after `applied` up to `applying`, in bytes, and its limit */
     uint64_t apply_bytes, apply_bytes_max;
-    /* the driver gets no more entries to apply until it has applied some */
-    bool apply_paused;
     /* If a snapshot arrives while the driver is applying older entries: the index of the last of these entries, until
      * it is applied. Else 0. */
     raft_index overtaken;
     struct raft_snap *snap; /* received, not yet durable; NULL: none */
     bool snap_staged;       /* the driver was told to install `snap` */
+    /* the driver gets no more entries to apply until it has applied some */
+    bool apply_paused;
     void *(*mem)(void *ctx, void *old, size_t size);
     void *mem_ctx;
 };

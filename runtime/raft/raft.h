@@ -335,6 +335,10 @@ MUST_USE err_t raft_commit_known(struct raft *r, raft_index index, raft_term ter
 /* Like raft_commit_known(), but the log need not have the entry. Commits the entries of `term` up to `index` that it
  * has: one leader has made them all, so they precede the committed entry in its log. */
 void raft_commit_term_known(struct raft *r, raft_index index, raft_term term);
+/* Until the next call, this node as a leader does not move its commit index into the range `held`. It may move it past
+ * the range. Returns the index that it would have now without that. The log is committed up to there all the same.
+ * 0: nothing is held back, or this node does not lead. */
+raft_index raft_hold_commit(struct raft *r, struct raft_range held);
 
 /* Requests a linearizable read (thesis 6.4). The answer comes in Ready.reads with the same `ctx`. The read sees
  * everything committed before this call. A new leader delays the answer until it has committed an entry of its term. No

@@ -71,6 +71,7 @@ struct raft {
     uint32_t election_elapsed, heartbeat_elapsed, election_timeout;
     raft_index pending_conf; /* no configuration change is proposed before this index is applied */
     uint64_t unapplied; /* payload that this leader has proposed and not applied yet, in bytes */
+    struct raft_range held; /* raft_hold_commit() */
 
     uint64_t read_seq;                       /* number of the last round of heartbeats (read.c) */
     struct raft_waiting_read *waiting_reads; /* oldest first */
@@ -91,12 +92,12 @@ struct raft {
     /* A leader transfers its leadership to this node, which must apply a configuration change before it campaigns
      * (vote.c). */
     bool takeover_pending;
-
-    struct raft_hs hs_given; /* this and the next two: as in the last Ready */
-    raft_id lead_given;
-    enum raft_role role_given;
     /* The driver has a Ready, and raft_advance() has not been called yet. */
     bool ready_out;
+
+    enum raft_role role_given; /* this and the next two: as in the last Ready */
+    struct raft_hs hs_given;
+    raft_id lead_given;
 
     struct prng prng;
     const char *why_broken; /* NULL: the group works */
@@ -199,6 +200,8 @@ bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty);
 bool raft_leader_send_snapshot(struct raft *r, unsigned place);
 /* Advances the commit index, if a quorum has new entries. Returns true if it has advanced. */
 bool raft_leader_commit(struct raft *r);
+/* Returns the last entry that a quorum has, if it is of the current term and after the commit index; else 0. */
+raft_index raft_leader_committable(const struct raft *r);
 /* Called when the commit index has advanced. Sends it to the members, and continues reads that have
  * waited for the first commit of the term. */
 void raft_leader_announce_commit(struct raft *r);

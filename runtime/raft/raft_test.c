@@ -442,6 +442,41 @@ TEST(a_leader_that_has_committed_stops_if_a_member_has_committed_more_than_its_l
     raft_close(r);
 }
 
+static void acknowledge(struct raft *r, raft_index index)
+{
+    handle_readys(r);
+    step(r, (struct raft_msg){
+                .type = RAFT_MSG_APP_RESP, .from = 3, .to = 1, .term = 3, .index = index });
+}
+
+TEST(the_commit_index_passes_a_held_range_but_does_not_enter_it)
+{
+    struct raft *r = leader(NO_FLAGS, "1");
+    struct raft_ent ents[3] = { 0 };
+    const struct raft_range held = { 3, 5 };
+    CHECK_EQ(raft_propose(r, ents, 3), ERR_OK);
+    CHECK_EQ(raft_hold_commit(r, held), 0);
+    acknowledge(r, 2);
+    CHECK_EQ(raft_commit(r), 2);
+    acknowledge(r, 4);
+    CHECK_EQ(raft_hold_commit(r, held), 4);
+    CHECK_EQ(raft_commit(r), 2);
+    acknowledge(r, 5);
+    CHECK_EQ(raft_commit(r), 5);
+    raft_close(r);
+}
+
+TEST(a_held_index_is_committed_when_its_range_is_released)
+{
+    struct raft *r = leader(NO_FLAGS, "1");
+    (void)raft_hold_commit(r, (struct raft_range){ 2, UINT64_MAX });
+    acknowledge(r, 2);
+    CHECK_EQ(raft_commit(r), 0);
+    (void)raft_hold_commit(r, (struct raft_range){ 0 });
+    CHECK_EQ(raft_commit(r), 2);
+    raft_close(r);
+}
+
 TEST(invalid_messages_are_refused_and_change_nothing)
 {
     struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 1, "12");

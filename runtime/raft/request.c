@@ -138,6 +138,18 @@ void raft_commit_term_known(struct raft *r, raft_index index, raft_term term)
         (void)!raft_commit_known(r, index, term);
 }
 
+raft_index raft_hold_commit(struct raft *r, struct raft_range held)
+{
+    r->held = held;
+    if (r->why_broken != NULL || r->role != RAFT_LEADER)
+        return 0;
+    raft_index index = raft_leader_committable(r);
+    if (index == 0 || raft_reserve(r, 0) != ERR_OK || !raft_leader_commit(r))
+        return index;
+    raft_leader_announce_commit(r);
+    return 0;
+}
+
 void raft_step_down(struct raft *r)
 {
     if (r->why_broken != NULL || r->role != RAFT_LEADER)

@@ -12,7 +12,6 @@
 
 #include "base/map.h"
 #include "region/meta.h"
-#include "split_history.h"
 
 struct region;
 struct region_store;
@@ -30,12 +29,11 @@ struct region_admin {
     /* REGION_ADMIN_NONE: the batch has no administrative entry, or a refused one */
     enum region_admin_kind kind;
     struct region *region;
-    struct region_meta meta;            /* of `region`, after the change */
-    struct region_meta right;           /* REGION_ADMIN_SPLIT: the new region */
-    struct region *merged;              /* REGION_ADMIN_MERGE: the right region, which ends */
-    struct raft_cc peers;               /* REGION_ADMIN_PEERS: the change */
-    uint64_t hlc;                       /* stamp of the entry; 0 for REGION_ADMIN_PEERS */
-    struct region_split_history splits; /* REGION_ADMIN_SPLIT: of `region`, after the change */
+    struct region_meta meta;  /* of `region`, after the change */
+    struct region_meta right; /* REGION_ADMIN_SPLIT: the new region */
+    struct region *merged;    /* REGION_ADMIN_MERGE: the right region, which ends */
+    struct raft_cc peers;     /* REGION_ADMIN_PEERS: the change */
+    uint64_t hlc;             /* stamp of the entry; 0 for REGION_ADMIN_PEERS */
 };
 
 /* Returns true if the entry is an administrative one. */

@@ -167,22 +167,9 @@ static err_t prepare_peers(struct region_admin *admin, struct storage_apply *app
     return rc == ERR_OK && stays ? write_meta(apply, &admin->meta) : rc;
 }
 
-/* Adds the split `ent` to the split history of the left half. */
-static err_t write_split_history(struct region_admin *admin, struct storage_apply *apply,
-                                 const struct raft_ent *ent)
-{
-    uint8_t bytes[REGION_SPLIT_HISTORY_BYTES];
-    admin->splits = admin->region->splits.history;
-    region_split_history_add(&admin->splits,
-                             (struct region_split_position){ ent->index, ent->term });
-    return storage_apply_split_history(
-        apply, admin->meta.id,
-        region_split_history_encode(&admin->splits, admin->meta.version, bytes));
-}
-
 /* Adds a split to the engine batch: the metas of both halves, and the state with which the right half starts. */
 static err_t prepare_split(struct region_admin *admin, struct storage_apply *apply,
-                           struct bytes body, const struct raft_ent *ent)
+                           struct bytes body)
 {
     struct region_split split;
     err_t rc = region_split_decode(body, &split);
@@ -194,8 +181,6 @@ static err_t prepare_split(struct region_admin *admin, struct storage_apply *app
     region_meta_record_entry(&admin->right, admin->hlc, /* merged_with */ 0);
     storage_apply_split(apply, admin->right.id);
     rc = write_meta(apply, &admin->meta);
-    if (rc == ERR_OK)
-        rc = write_split_history(admin, apply, ent);
     if (rc == ERR_OK)
         rc = write_meta(apply, &admin->right);
     return rc == ERR_OK ? storage_apply_snapshot(apply, admin->right.id, STORAGE_FIRST_INDEX,
@@ -288,7 +273,7 @@ err_t region_admin_prepare(struct region *r, const struct raft_ent *ent, uint32_
     case REGION_ADMIN_PEERS:
         return prepare_peers(admin, batch->apply, ent);
     case REGION_ADMIN_SPLIT:
-        return prepare_split(admin, batch->apply, body, ent);
+        return prepare_split(admin, batch->apply, body);
     case REGION_ADMIN_FENCE:
         return prepare_fence(admin, batch->apply, body, ent);
     default:
@@ -340,7 +325,6 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     struct region *left = admin->region;
     struct err e = { 0 };
     adopt_meta(left, &admin->meta);
-    left->splits.history = admin->splits;
     rs->stats.splits++;
     logger_info(rs->log, "a region was split", logger_u64("region", left->meta.id),
                 logger_u64("right", admin->right.id));

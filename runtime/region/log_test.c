@@ -281,7 +281,9 @@ TEST(log_that_is_slow_does_not_fill_the_memory_of_a_store_with_many_regions)
     }
     for (int i = 0; i < 2000; i++) {
         run_for(c, 10 * MS);
-        peak_bytes = entry_bytes(f->regions) > peak_bytes ? entry_bytes(f->regions) : peak_bytes;
+        /* durable entries that are just being applied have a limit of their own: see the next test */
+        if (!f->regions->applier.running && entry_bytes(f->regions) > peak_bytes)
+            peak_bytes = entry_bytes(f->regions);
     }
     CHECK(peak_bytes > LIMIT && peak_bytes < 2 * LIMIT + VALUE);
     for (unsigned i = 0; i < REGIONS; i++) {

@@ -47,7 +47,6 @@ enum {
     PART,
     LAST,
     ROWS,
-    SPLIT_HISTORY,
     INT_FIELDS = ROWS /* length of an array with all integer fields, indexed by field number */
 };
 enum { ENTRY_TERM = 1, ENTRY_TYPE, ENTRY_DATA };
@@ -163,7 +162,6 @@ static struct sizes message_size(const struct region_message *m, const uint64_t 
         s.message += pb_item_size(SNAPSHOT, s.snap);
     }
     s.message += pb_bytes_size(ROWS, m->part.rows.len);
-    s.message += pb_bytes_size(SPLIT_HISTORY, m->split_history.len);
     return s;
 }
 
@@ -244,7 +242,6 @@ err_t region_batch_add(struct buf *out, const struct region_message *m)
     for (uint32_t i = SNAPSHOT + 1; i < INT_FIELDS; i++)
         pb_put_u64(&at, i, v[i]);
     pb_put_bytes(&at, ROWS, m->part.rows);
-    pb_put_bytes(&at, SPLIT_HISTORY, m->split_history);
     assert(at == out->data + out->len + size);
     out->len += size;
     return ERR_OK;
@@ -418,7 +415,7 @@ struct found {
     uint64_t v[INT_FIELDS];
     uint64_t entries;         /* number of entries */
     struct bytes first, snap; /* `first`: the message's bytes from its first entry on */
-    struct bytes rows, split_history;
+    struct bytes rows;
 };
 
 /* Reads all fields of a message. Entries are only counted here, and a snapshot is not decoded yet. */
@@ -427,9 +424,8 @@ static err_t read_fields(struct bytes in, struct found *found, struct err *e)
     struct pb_field f;
     struct bytes from_this_field = in;
     err_t rc;
-    const uint32_t bytes_fields = 1u << ENTRIES | 1u << SNAPSHOT | 1u << ROWS | 1u << SPLIT_HISTORY;
-    for (; (rc = next_field(&in, SPLIT_HISTORY + 1, bytes_fields, &f, e)) == ERR_OK;
-         from_this_field = in) {
+    const uint32_t bytes_fields = 1u << ENTRIES | 1u << SNAPSHOT | 1u << ROWS;
+    for (; (rc = next_field(&in, ROWS + 1, bytes_fields, &f, e)) == ERR_OK; from_this_field = in) {
         if (f.number == ENTRIES) {
             if (found->entries++ == 0)
                 found->first = from_this_field;
@@ -439,8 +435,6 @@ static err_t read_fields(struct bytes in, struct found *found, struct err *e)
             found->snap = f.bytes;
         } else if (f.number == ROWS) {
             found->rows = f.bytes;
-        } else if (f.number == SPLIT_HISTORY) {
-            found->split_history = f.bytes;
         } else if (f.number < INT_FIELDS) {
             found->v[f.number] = f.value;
         }
@@ -524,7 +518,6 @@ static err_t read_message(struct region_batch_reader *r, struct bytes in,
         .conf_ver = v[CONF_VER],
         .version = v[VERSION],
         .replicated = v[REPLICATED],
-        .split_history = found.split_history,
         .part = { .snapshot_id = v[SNAPSHOT_ID],
                   .number = v[PART],
                   .last = v[LAST],

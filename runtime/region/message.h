@@ -59,10 +59,8 @@ struct region_message {
     uint64_t conf_ver, version; /* the sender's epoch */
     /* `from` and `to` are peer ids. The fields `vote`, `first`, `resp` and `nresp` are not sent */
     struct raft_msg raft;
-    raft_index replicated;  /* from a leader: every member has the entries up to this index */
-    struct bytes snap_data; /* data of the region layer that belongs to raft.snap */
-    /* of RAFT_MSG_SNAP and REGION_MSG_REMOVED: the sender's split history, encoded (split_history.h) */
-    struct bytes split_history;
+    raft_index replicated;   /* from a leader: every member has the entries up to this index */
+    struct bytes snap_data;  /* data of the region layer that belongs to raft.snap */
     struct region_part part; /* of REGION_MSG_FETCH, REGION_MSG_PART and REGION_MSG_MEMBER */
 };
 

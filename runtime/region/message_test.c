@@ -121,8 +121,6 @@ static void draw_message(struct prng *p, uint8_t type, struct drawn *d)
         d->m.raft.snap = &d->snap;
         d->m.snap_data = bytes_from(d->text, prng_below(p, TEXT));
     }
-    if (type == RAFT_MSG_SNAP || type == REGION_MSG_REMOVED)
-        d->m.split_history = bytes_from(d->text, prng_below(p, TEXT));
     d->m.part = (struct region_part){ .snapshot_id = prng_u64(p), .number = draw_number(p) };
     d->m.part.last = prng_chance(p, 1, 2);
     if (type == REGION_MSG_PART)
@@ -163,7 +161,6 @@ static void check_same(const struct region_message *a, const struct region_messa
     CHECK(a->part.snapshot_id == b->part.snapshot_id && a->part.number == b->part.number);
     CHECK(a->part.last == b->part.last);
     CHECK_BYTES(a->part.rows, b->part.rows);
-    CHECK_BYTES(a->split_history, b->split_history);
     check_entries(x, y);
     if (x->snap != NULL)
         check_snap(x->snap, y->snap);
@@ -290,7 +287,6 @@ static void check_same_as_protobuf_c(const struct region_message *m,
     CHECK(r->ctx == p->ctx && r->reject == (p->reject != 0) && r->forced == (p->forced != 0));
     CHECK(m->part.snapshot_id == p->copy && m->part.number == p->part && m->part.last == !!p->last);
     CHECK_BYTES(m->part.rows, as_bytes(p->rows));
-    CHECK_BYTES(m->split_history, as_bytes(p->split_history));
     CHECK_EQ(r->nents, p->n_entries);
     for (uint32_t i = 0; i < r->nents; i++) {
         CHECK(r->ents[i].term == p->entries[i]->term && r->ents[i].type == p->entries[i]->type);

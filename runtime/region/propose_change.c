@@ -8,9 +8,7 @@
  *    becomes a learner before it is removed, so the removal itself changes no majority.
  * 2. A majority of the voters before the change, and a majority of those after it, are active and caught up.
  * 3. A leader does not remove itself: it transfers its leadership first.
- * 4. One change at a time: the next one may be proposed when the last one is applied.
- * 5. No peer is removed before the right half of a split has committed an entry. Until then the majority of that half
- *    may need the rows of the peer's store (snapshot/missed_split.c). */
+ * 4. One change at a time: the next one may be proposed when the last one is applied. */
 #include "region_int.h"
 
 #include <assert.h>
@@ -206,16 +204,7 @@ static err_t check_new_peer(const struct region *r, const struct region_peer_cha
     return ERR_OK;
 }
 
-/* Returns true if the right neighbour has committed nothing since its split, and has a voter on the peer's store. */
-static bool right_half_may_need(const struct region *r, raft_id peer)
-{
-    const struct region *right = region_right_neighbour(r);
-    return right != NULL && raft_commit(right->raft) <= STORAGE_FIRST_INDEX &&
-           region_meta_is_voter(&right->meta,
-                                region_meta_peer(&right->meta, region_meta_store(&r->meta, peer)));
-}
-
-/* Checks a single change of a peer against rules 1, 3 and 5 at the top of this file. */
+/* Checks a single change of a peer against rules 1 and 3 at the top of this file. */
 static err_t check_change(const struct region *r, const struct raft_status *s,
                           const struct region_peer_change *c, struct err *e)
 {
@@ -229,11 +218,6 @@ static err_t check_change(const struct region *r, const struct raft_status *s,
     if (c->kind == RAFT_CC_REMOVE && voter)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu is still a voter: make it a learner before removing it", peer);
-    if (c->kind == RAFT_CC_REMOVE && right_half_may_need(r, c->peer))
-        return err_set(
-            e, ERR_FAILED_PRECONDITION,
-            "the right half of a split may still need the rows of peer %llu: remove it later",
-            peer);
     if (c->kind == RAFT_CC_VOTER && !voter && !is_caught_up(r, s, c->peer))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu has not caught up yet: make it a voter later", peer);

@@ -15,11 +15,12 @@
 /* ---- Payloads ----------------------------------------------------------------------------- */
 
 /* Implements raft_log_ops.append: replaces the log from ents[0].index on. Entries that this layer has proposed or
- * received are not copied: the log adds a reference to them. The other entries are made by the Raft group itself and
- * have no data, so an empty entry is allocated for each. */
+ * received are not copied: the log adds a reference to them. The other entries have no data: those that the Raft
+ * group makes itself, and confirmations of splits. An empty entry is allocated for each. */
 static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
 {
     struct region *r = ctx;
+    region_split_commit_truncate(r, ents[0].index);
     for (uint32_t i = 0; i < n; i++) {
         struct region_entry *entry;
         if (ents[i].data != NULL) {
@@ -175,6 +176,7 @@ static void stop_broken_replica(struct region *r)
 void region_ready(struct region *r)
 {
     region_mark_changed(r);
+    region_split_commit_advance(r);
     for (unsigned i = 0; i < r->rs->config.limits.ready_max && raft_has_ready(r->raft); i++) {
         handle_ready(r, raft_ready(r->raft));
         raft_advance(r->raft);

@@ -9,7 +9,8 @@
  *    both halves. Both halves remember all exactly-once writes of the whole region.
  * 4. The right half starts with peers on the same stores. Its log starts after index 1. The store that leads the left
  *    half campaigns for the right half at once.
- * 5. A split that a crash has undone is applied again before the store serves (startup.c). */
+ * 5. A split that a crash has undone is applied again before the store serves (startup.c).
+ * 6. No store applies a split before a majority knows that it is committed (split_commit.h). */
 #include "split_entry.h"
 
 #include <assert.h>

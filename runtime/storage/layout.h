@@ -12,7 +12,7 @@
  *   sessions     region u64 | client u64            ->  1 u8 | floor u64 | results (session.h)
  *   raft_log     region u64 | index u64             ->  an entry (unused: the write-ahead log has the entries)
  *   raft_state   region u64 | kind u8               ->  by kind: 2, apply: 1 u8 | index u64 | term u64 | hlc u64
- *                                                       3, meta; 4, split history: bytes of the region layer
+ *                                                       3, meta: bytes of the region layer; 4: no longer written
  *                                                       5, snapshot stamp (state.h): hlc u64
  *
  * Numbers are big-endian, so that bytes sort like numbers. `1 u8` or `2 u8` at the start of a value is the version of
@@ -45,7 +45,7 @@ enum layout_state {
     LAYOUT_HARD_STATE = 1, /* unused: the write-ahead log has the hard state */
     LAYOUT_APPLY_STATE = 2,
     LAYOUT_META = 3,
-    LAYOUT_SPLIT_HISTORY = 4,
+    LAYOUT_SPLIT_HISTORY = 4, /* of earlier releases; deleted with its region */
     LAYOUT_SNAPSHOT_HLC = 5,
 };
 

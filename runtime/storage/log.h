@@ -107,8 +107,7 @@ struct storage_region_state {
     uint64_t applied_hlc;
     /* as it was passed to storage_apply_meta() or storage_init(); empty: none */
     struct bytes meta;
-    struct bytes split_history; /* as it was passed to storage_apply_split_history(); empty: none */
-    uint64_t snapshot_hlc;      /* as it was passed to storage_apply_snapshot_hlc(); 0: none */
+    uint64_t snapshot_hlc; /* as it was passed to storage_apply_snapshot_hlc(); 0: none */
     /* a snapshot whose installation has begun and has not ended; `base` is at least its index. NULL: none */
     const struct storage_pending_snapshot *snap;
     /* The last peer that was removed from this store; NULL: none. The store may have other data of the region too. That

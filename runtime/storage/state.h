@@ -55,11 +55,8 @@ uint32_t storage_apply_misplaced(const struct storage_apply *apply);
 void storage_apply_split(struct storage_apply *apply, uint64_t right);
 void storage_apply_merge(struct storage_apply *apply, uint64_t right);
 /* Sets the region's metadata, in the same engine batch as the entries; `meta` is copied. If `meta` is empty, the region
- * was removed from this store: its metadata, apply state, split history and snapshot stamp are deleted. ERR_NOMEM. */
+ * was removed from this store: its metadata, apply state and snapshot stamp are deleted. ERR_NOMEM. */
 MUST_USE err_t storage_apply_meta(struct storage_apply *apply, uint64_t region, struct bytes meta);
-/* Sets the region's split history in the same way. Only the region layer knows its format. ERR_NOMEM. */
-MUST_USE err_t storage_apply_split_history(struct storage_apply *apply, uint64_t region,
-                                           struct bytes history);
 /* Sets the snapshot stamp in the same way: the replica has missed no merge that is newer than `hlc`. ERR_NOMEM. */
 MUST_USE err_t storage_apply_snapshot_hlc(struct storage_apply *apply, uint64_t region,
                                           uint64_t hlc);

@@ -29,7 +29,7 @@ struct item {
 /* New metadata of a region. */
 struct meta {
     uint64_t region;
-    enum layout_state kind; /* LAYOUT_META, LAYOUT_SPLIT_HISTORY or LAYOUT_SNAPSHOT_HLC */
+    enum layout_state kind; /* LAYOUT_META or LAYOUT_SNAPSHOT_HLC */
     size_t offset, len;     /* position of the metadata in `meta_bytes` */
 };
 
@@ -172,12 +172,6 @@ static err_t add_meta(struct storage_apply *apply, uint64_t region, enum layout_
 err_t storage_apply_meta(struct storage_apply *apply, uint64_t region, struct bytes meta)
 {
     return add_meta(apply, region, LAYOUT_META, meta);
-}
-
-err_t storage_apply_split_history(struct storage_apply *apply, uint64_t region,
-                                  struct bytes history)
-{
-    return add_meta(apply, region, LAYOUT_SPLIT_HISTORY, history);
 }
 
 err_t storage_apply_snapshot_hlc(struct storage_apply *apply, uint64_t region, uint64_t hlc)

@@ -279,7 +279,7 @@ err_t store_each_region(struct storage *store,
 struct visitor {
     err_t (*each)(void *user, const struct storage_region_state *group, struct err *e);
     void *user;
-    struct buf meta, split_history;
+    struct buf meta;
 };
 
 /* Passes the state of one region to the callback of storage_each_region(). */
@@ -290,14 +290,11 @@ static err_t visit_region(void *user, struct storage *store, uint64_t id, struct
     uint64_t snapshot_hlc = 0;
     err_t rc = read_state(store, id, LAYOUT_META, &visitor->meta, e);
     if (rc == ERR_OK)
-        rc = read_state(store, id, LAYOUT_SPLIT_HISTORY, &visitor->split_history, e);
-    if (rc == ERR_OK)
         rc = read_snapshot_hlc(store, id, &snapshot_hlc, e);
     if (rc != ERR_OK)
         return rc;
     store_region_state(store, id, &view);
     view.state.meta = buf_bytes(&visitor->meta);
-    view.state.split_history = buf_bytes(&visitor->split_history);
     view.state.snapshot_hlc = snapshot_hlc;
     view.state.tail = (struct storage_unapplied){ .rest = unapplied_of(&store->unapplied, id) };
     return visitor->each(visitor->user, &view.state, e);
@@ -311,7 +308,6 @@ err_t storage_each_region(struct storage *store,
     struct visitor visitor = { .each = each, .user = user };
     err_t rc = store_each_region(store, visit_region, &visitor, e);
     buf_free(&visitor.meta);
-    buf_free(&visitor.split_history);
     unapplied_free(&store->unapplied);
     return rc;
 }

@@ -13,6 +13,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "region/lost_majority.h"
 
 enum {
     /* The shortest and the longest time, in ticks, after which a missing part is requested again. */
@@ -112,7 +113,7 @@ static struct region_fetch *find_fetch(struct region_store *rs, uint64_t region)
 /* ---- Parts -------------------------------------------------------------------------------- */
 
 /* Requests the next part. `reject`: refuses the snapshot instead. The refusal of an outdated snapshot names its
- * version (missed_split.c). */
+ * version: the sender may have a split to apply. */
 static void send_fetch(struct region_fetch *f, bool reject)
 {
     const struct region_snapshot_offer *o = &f->offer;
@@ -218,7 +219,6 @@ static bool snapshot_is_needed(struct region *r, const struct region_snapshot_of
 static void install_fetched(struct region_fetch *f)
 {
     struct region *r = region_find(f->rs, f->offer.meta.id);
-    region_missed_split_offered(f->rs, &f->offer); /* its log may have grown since the offer */
     bool useless = r != NULL ? !snapshot_is_needed(r, &f->offer)
                              : region_install_is_busy(f->rs, f->offer.meta.id) ||
                                    region_tombstone_has(f->rs, f->offer.meta.id, f->offer.peer,
@@ -318,7 +318,6 @@ static bool read_offer(const struct region_store *rs, uint64_t store,
     o->peer = m->raft.to;
     o->index = m->raft.snap->index;
     o->term = m->raft.snap->term;
-    o->splits = region_split_history_decode(m->split_history, o->meta.version);
     o->leader_store = store;
     o->leader = m->raft.from;
     o->leader_term = m->raft.term;
@@ -353,8 +352,7 @@ static bool handle_without_fetch(struct region_store *rs, const struct region_me
         return true; /* an administrative entry is being applied; the leader offers the snapshot again later */
     /* The offer is for a newer peer, so ours was removed from the region. Our rows must be deleted first. */
     if (r->peer < m->raft.to) {
-        region_missed_split_removed(r, m);
-        if (!region_missed_split_is_possible(r))
+        if (!region_split_commit_catch_up(r))
             region_remove(r, m->conf_ver);
         return true;
     }
@@ -370,6 +368,17 @@ static bool handle_without_fetch(struct region_store *rs, const struct region_me
     (void)!raft_step(r->raft, &m->raft); /* this replica responds with its commit index */
     region_schedule(r);
     return true;
+}
+
+/* Leaders of earlier releases do not confirm their splits (split_commit.h). But such a split is usually from the term
+ * of the snapshot's last entry, and then the offer proves that it is committed. */
+static void commit_offered_term(struct region_store *rs, const struct region_snapshot_offer *o)
+{
+    struct region *r = region_find(rs, o->meta.id);
+    if (r == NULL || !region_version_is_later(o->meta.version, r->meta.version))
+        return;
+    raft_commit_term_known(r->raft, o->index, o->term);
+    region_schedule(r);
 }
 
 static struct region_fetch *fetch_new(struct region_store *rs)
@@ -397,7 +406,7 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
     }
     if (older != NULL)
         give_up(older);
-    region_missed_split_offered(rs, &f->offer);
+    commit_offered_term(rs, &f->offer);
     bool accepted = can_fetch(rs, &f->offer);
     send_fetch(f, /* reject */ !accepted);
     if (!accepted) {

@@ -216,7 +216,6 @@ static void open_replica(struct region_install *install)
     rs->stats.snapshots_received++;
     struct region *r = region_find(rs, o->meta.id);
     r->log.has_snapshot = true;
-    r->splits.history = o->splits;
     send_ack(install, r);
     logger_info(rs->log, "a snapshot of a region was installed", logger_u64("region", o->meta.id),
                 logger_u64("index", o->index));

@@ -18,7 +18,6 @@ struct bytes region_offer_encode(const struct region_snapshot_offer *o,
     put_u64(&at, o->snapshot_id);
     put_u64(&at, o->hlc);
     put_u64(&at, o->file.size);
-    at += region_split_history_encode(&o->splits, o->meta.version, at).len;
     return bytes_from(out, (size_t)(at - out));
 }
 
@@ -34,7 +33,6 @@ bool region_offer_restore(struct region_snapshot_offer *o, struct env *env, cons
     o->of_first_release = !take_u64(&files, &o->file.size);
     if (region_meta_decode(group->snap->conf, &o->meta) != ERR_OK)
         return false;
-    o->splits = region_split_history_decode(files, o->meta.version);
     return o->meta.id == group->region && buf_append(&o->encoded_meta, group->snap->conf) == ERR_OK;
 }
 
@@ -45,12 +43,8 @@ uint64_t region_offer_last_merge(const struct region_snapshot_offer *o)
 
 err_t region_offer_apply(const struct region_snapshot_offer *o, struct storage_apply *apply)
 {
-    uint8_t splits[REGION_SPLIT_HISTORY_BYTES];
     err_t rc = storage_apply_snapshot(apply, o->meta.id, o->index, o->term, o->hlc);
     if (rc == ERR_OK)
         rc = storage_apply_snapshot_hlc(apply, o->meta.id, region_offer_last_merge(o));
-    if (rc == ERR_OK)
-        rc = storage_apply_split_history(
-            apply, o->meta.id, region_split_history_encode(&o->splits, o->meta.version, splits));
     return rc == ERR_OK ? storage_apply_meta(apply, o->meta.id, buf_bytes(&o->encoded_meta)) : rc;
 }

@@ -4,7 +4,6 @@
 
 #include "file.h"
 #include "region/meta.h"
-#include "split_history.h"
 
 struct region_snapshot_offer {
     struct region_meta meta; /* as of the snapshot */
@@ -12,8 +11,7 @@ struct region_snapshot_offer {
     raft_id peer;            /* peer id of the replica on this store */
     raft_index index;
     raft_term term;
-    uint64_t hlc;                       /* newest stamp of an entry in the snapshot */
-    struct region_split_history splits; /* may have splits after `index` */
+    uint64_t hlc; /* newest stamp of an entry in the snapshot */
     uint64_t snapshot_id;
     struct region_snapshot_file file; /* its rows */
 
@@ -27,10 +25,11 @@ struct region_snapshot_offer {
 
 void region_snapshot_offer_free(struct region_snapshot_offer *o);
 
-/* The field `files` of the log record SNAPSHOT, little-endian. The first release wrote only the first two numbers.
+/* The field `files` of the log record SNAPSHOT, little-endian. The first release wrote only the first two numbers,
+ * and the second one added bytes that are ignored.
  *
- *   | snapshot_id u64 | hlc u64 | size of the file u64 | split history | */
-enum { REGION_OFFER_RECORD_BYTES = 24 + REGION_SPLIT_HISTORY_BYTES };
+ *   | snapshot_id u64 | hlc u64 | size of the file u64 | */
+enum { REGION_OFFER_RECORD_BYTES = 24 };
 /* Encodes that field into `out`, and returns it. */
 struct bytes region_offer_encode(const struct region_snapshot_offer *o,
                                  uint8_t out[REGION_OFFER_RECORD_BYTES]);

@@ -14,13 +14,13 @@
  * A merged region that begins exactly at the snapshot's first key may have to stay: its left neighbour on this store
  * may still need its rows to apply the merge (orphan.c).
  *
- * A replica of an older version must apply its committed entries first. One of them may be a split, and the majority of
- * the right half may need the rows on this store (missed_split.c). */
+ * A replica of an older version must first apply a split that is in its log: the majority of the right half may need
+ * the rows on this store (split_commit.h). */
 static bool is_replaceable(const struct region_range *range, const struct region_meta *m)
 {
     if (range->state != REGION_SERVING || region_admin_is_running(range->region))
         return false;
-    if (range->version < m->version && region_missed_split_is_possible(range->region))
+    if (range->version < m->version && region_split_commit_catch_up(range->region))
         return false;
     if (range->keys.region == m->id)
         return true;

@@ -24,7 +24,7 @@ enum {
 struct region_snapshot {
     struct list node; /* rs->snapshots.outgoing */
     struct region_store *rs;
-    uint64_t id, region_id;
+    uint64_t id, region_id, version;
     uint64_t store; /* the receiver's */
     /* self: peer id of the replica on this store; peer: that of the receiver, RAFT_NONE: not offered yet */
     raft_id self, peer;
@@ -105,6 +105,7 @@ static struct region_snapshot *snapshot_new(struct region *r)
     s->rs = rs;
     s->id = env_random_u64(rs->env);
     s->region_id = r->meta.id;
+    s->version = r->meta.version;
     s->self = r->peer;
     s->snap = (struct raft_snap){ .index = r->applied, .conf = r->meta.conf };
     s->last_fetch_at = rs->ticks;
@@ -294,8 +295,10 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
         if (r != NULL)
             wait_after_refusal(r, s->peer);
         give_up(s);
+        /* A newer region on the member's store has some of the keys. If the member has skipped a split that this
+         * leader has not applied, the leader may never get a majority for it. */
         if (r != NULL && m->version == r->meta.version)
-            region_missed_split_refused(r);
+            (void)region_split_commit_catch_up(r);
         return;
     }
     if (r != NULL)
@@ -324,7 +327,7 @@ void region_snapshot_acked(struct region *r, raft_id peer, raft_index index)
         return;
     /* If the peer's store has skipped the region's last split, the right half need not wait for it (receive.c). */
     struct region *right = region_right_neighbour(r);
-    if (right != NULL && s->snap.index >= region_split_history_last(&r->splits.history))
+    if (right != NULL && s->version == r->meta.version)
         right->ticks.split_off = 0;
     snapshot_end(s);
 }

@@ -71,21 +71,6 @@ void region_fetch_keep_all_alive(struct region_store *rs);
 bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at);
 void region_fetch_close(struct region_store *rs);
 
-/* ---- Splits that a replica does not know to be committed ---------------------------------- */
-
-/* Called when message `m` shows that the replica was removed. Commits the entries of `r` that the message proves to be
- * committed. */
-void region_missed_split_removed(struct region *r, const struct region_message *m);
-/* Returns true if the replica has committed entries that it can apply, but has not yet. One of them may be a split, so
- * its rows must stay for now. */
-bool region_missed_split_is_possible(const struct region *r);
-/* Called on the receiver before it decides about an offer. Commits the entries of its replica that the offer proves to
- * be committed. */
-void region_missed_split_offered(struct region_store *rs, const struct region_snapshot_offer *o);
-/* Called on the sender when a member has refused a snapshot of the region's present version as outdated
- * (region_install_is_outdated()). */
-void region_missed_split_refused(struct region *r);
-
 /* ---- On the receiver: installing ---------------------------------------------------------- */
 
 /* Returns true if a snapshot with this meta may be installed now, that is, if it may replace all regions that have some

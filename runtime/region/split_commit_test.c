@@ -22,8 +22,9 @@ static struct scene scene_new(uint64_t seed)
     return s;
 }
 
-/* Writes k7, and splits region 30 off at k6. The store `unaware` is cut off before it gets the commit index. */
-static void split_unnoticed(struct scene *s, uint64_t region)
+/* Writes k7, and proposes to split region 30 off at k6. The store `unaware` gets `entries` more entries, and is then
+ * cut off: 1 is the split, 2 also its confirmation. Returns the index of the split. */
+static raft_index propose_split(struct scene *s, uint64_t region, unsigned entries)
 {
     static const uint64_t peers[] = { 300, 301, 302 };
     struct err e = { 0 };
@@ -34,12 +35,21 @@ static void split_unnoticed(struct scene *s, uint64_t region)
         region_split(s->leader->regions, region, epoch_of(&info), encoded("k6"), 30, peers, 3, &e),
         e);
     env_timer_start(s->leader->env, &s->leader->kick, 0);
-    while (info_of(s->unaware, region).last == info.last)
+    for (int i = 0; info_of(s->unaware, region).last < info.last + entries; i++) {
+        CHECK(i < 100000);
         run_for(s->c, MS / 50);
+    }
     s->c->lost[s->leader->id][s->unaware->id] = true;
     run_for(s->c, 100 * MS);
     s->unaware->isolated = true;
     s->c->lost[s->leader->id][s->unaware->id] = false;
+    return info.last + 1;
+}
+
+/* Splits the region on the leader. The store `unaware` does not get the commit index. */
+static void split_unnoticed(struct scene *s, uint64_t region)
+{
+    propose_split(s, region, /* entries */ 2);
     CHECK(info_of(s->leader, 30).id != 0 && info_of(s->unaware, 30).id == 0);
 }
 
@@ -90,13 +100,81 @@ static void trim_left_half(struct scene *s)
     CHECK(info_of(s->behind, 30).id == 0);
 }
 
-/* The sender has no split history, like one that was just upgraded. But its snapshot has the term of the split. */
-TEST(missed_split_is_applied_before_a_snapshot_of_its_term)
+/* Only the leader knows that the split is committed. So `behind` gets a snapshot from before the split. */
+TEST(split_waits_until_a_majority_knows_that_it_is_committed)
 {
-    struct scene s = scene_with_left_half(1900, /* withheld */ 30);
-    trim_left_half(&s);
+    struct scene s = scene_new(1911);
+    write_until_behind(s.c, s.behind, 1, "k1");
+    raft_index split = propose_split(&s, 1, /* entries */ 1);
+    CHECK_EQ(info_of(s.leader, 1).last, split + 1);
+    run_for(s.c, 3 * SECOND);
+    restart(s.leader, SIM_CRASH_KILL);
+    CHECK_EQ(info_of(s.leader, 30).id, 0);
+    s.c->withheld = 30;
+    s.behind->isolated = false;
+    run_for(s.c, 10 * SECOND);
+    CHECK(info_of(s.behind, 30).id != 0);
+    check_without_leader(&s, 1);
+}
+
+/* The first entry of its term commits the split, but does not show that to a member which has only the entries. */
+TEST(next_leader_confirms_the_split)
+{
+    struct scene s = scene_new(1912);
+    raft_index split = propose_split(&s, 1, /* entries */ 1);
     s.leader->isolated = true;
-    region_find(s.behind->regions, 1)->splits.history.count = 0;
+    restart(s.unaware, SIM_CRASH_LOSE);
+    s.unaware->isolated = s.behind->isolated = false;
+    for (int i = 0; info_of(s.unaware, 1).committed < split; i++) {
+        CHECK(i < 1000000);
+        run_for(s.c, MS / 20);
+    }
+    CHECK_EQ(info_of(s.behind, 1).last, split + 2);
+    check_without_leader(&s, 1);
+}
+
+/* The proposer has the split and the first entry of a later term. That is no confirmation. */
+TEST(unconfirmed_split_is_not_applied_before_a_removal)
+{
+    static const uint64_t peers[] = { 300, 301, 302 };
+    struct scene s = scene_new(1913);
+    struct region_info info = info_of(s.leader, 1);
+    s.unaware->isolated = true;
+    CHECK_EQ(region_split(s.leader->regions, 1, epoch_of(&info), encoded("k6"), 30, peers, 3, NULL),
+             ERR_OK);
+    env_timer_start(s.leader->env, &s.leader->kick, 0);
+    run_for(s.c, 5 * SECOND);
+    struct raft_ent first = { .term = info.term + 1, .index = info.last + 2 };
+    send_message(s.leader, s.behind->id,
+                 &(struct region_message){ .region_id = 1,
+                                           .raft = { .type = RAFT_MSG_APP,
+                                                     .from = info_of(s.behind, 1).peer_id,
+                                                     .to = info.peer_id,
+                                                     .term = first.term,
+                                                     .index = info.last + 1,
+                                                     .log_term = info.term,
+                                                     .nents = 1,
+                                                     .ents = &first } });
+    CHECK_EQ(info_of(s.leader, 1).last, first.index);
+    region_removed(s.leader->regions, 1, info.peer_id, info.conf_ver + 1);
+    run_for(s.c, SECOND);
+    CHECK(info_of(s.leader, 1).id == 0 && info_of(s.leader, 30).id == 0);
+    cluster_free(s.c);
+}
+
+/* The leader commits at once, like one of an earlier release. */
+TEST(unconfirmed_split_is_applied_before_a_snapshot_of_its_term)
+{
+    struct scene s = scene_new(1900);
+    write_until_behind(s.c, s.behind, 1, "k1");
+    raft_index split = propose_split(&s, 1, /* entries */ 1);
+    struct region *r = region_find(s.leader->regions, 1);
+    CHECK_EQ(raft_commit_known(r->raft, split, raft_term_now(r->raft)), ERR_OK);
+    s.c->withheld = 30;
+    s.behind->isolated = false;
+    run_for(s.c, SECOND);
+    send_snapshot(&s, 1);
+    trim_left_half(&s);
     check_without_leader(&s, 1);
 }
 
@@ -108,24 +186,14 @@ TEST(missed_split_is_applied_before_a_snapshot_of_a_later_term)
     check_without_leader(&s, 1);
 }
 
-TEST(missed_split_is_applied_although_the_sender_has_restarted)
+TEST(missed_split_is_applied_although_all_stores_have_restarted)
 {
     struct scene s = scene_with_left_half(1907, /* withheld */ 30);
     hand_over(s.c, 1, s.behind);
     trim_left_half(&s);
     s.leader->isolated = true;
     restart(s.behind, SIM_CRASH_LOSE);
-    check_without_leader(&s, 1);
-}
-
-/* The engine loses the snapshot, so the store installs it again from its log record. */
-TEST(missed_split_is_applied_although_the_sender_has_installed_its_snapshot_twice)
-{
-    struct scene s = scene_with_left_half(1908, /* withheld */ 30);
-    restart(s.behind, SIM_CRASH_LOSE);
-    CHECK_EQ(region_stats(s.behind->regions)->snapshots_received, 1);
-    hand_over(s.c, 1, s.behind);
-    trim_left_half(&s);
+    restart(s.unaware, SIM_CRASH_LOSE);
     check_without_leader(&s, 1);
 }
 
@@ -142,11 +210,13 @@ TEST(missed_split_is_applied_although_its_leader_has_restarted)
     check_without_leader(&s, 1);
 }
 
-TEST(missed_split_is_applied_although_another_leader_has_split_again)
+TEST(missed_split_is_applied_although_many_leaders_have_split_again)
 {
     struct scene s = scene_with_left_half(1910, /* withheld */ 30);
-    hand_over(s.c, 1, s.behind);
-    split_at(s.c, 1, "k5", 20);
+    for (unsigned i = 0; i < 9; i++) {
+        hand_over(s.c, 1, i % 2 == 0 ? s.behind : s.leader);
+        split_at(s.c, 1, (char[]){ 'k', '5', (char)('9' - i), 0 }, 40 + i);
+    }
     trim_left_half(&s);
     check_without_leader(&s, 1);
 }
@@ -165,22 +235,37 @@ TEST(d06_missed_split_is_applied_before_a_snapshot_although_the_log_is_slow)
     check_without_leader(&s, 1);
 }
 
-/* The leader that has the right half refuses to remove the store `unaware` from the left half. Another leader does. */
 TEST(missed_split_is_applied_before_the_replica_is_removed)
 {
     struct scene s = scene_with_left_half(1905, /* withheld */ 30);
-    struct region_peer_change removal = { RAFT_CC_REMOVE, info_of(s.unaware, 1).peer_id, 0 };
-    change_one(s.c, 1, RAFT_CC_LEARNER, removal.peer, /* store */ 0);
-    struct region_info info = info_of(s.leader, 1);
-    CHECK_EQ(region_change_peers(s.leader->regions, 1, epoch_of(&info), &removal, 1, NULL),
-             ERR_FAILED_PRECONDITION);
     hand_over(s.c, 1, s.behind);
-    change_one(s.c, 1, RAFT_CC_REMOVE, removal.peer, /* store */ 0);
+    remove_peer(s.c, 1, info_of(s.unaware, 1).peer_id);
     s.leader->isolated = true;
     s.unaware->isolated = false;
     s.c->withheld = 0;
     run_for(s.c, 60 * SECOND);
     CHECK_EQ(info_of(s.unaware, 1).id, 0);
+    CHECK_STR(get_now(s.c, leader_of(s.c, 30), "k7"), "acknowledged");
+    cluster_free(s.c);
+}
+
+/* No member reports the removal. The placement driver does, and knows nothing of log entries. */
+TEST(missed_split_is_applied_before_the_placement_driver_has_the_replica_deleted)
+{
+    struct scene s = scene_with_left_half(1914, /* withheld */ 30);
+    uint64_t peer = info_of(s.unaware, 1).peer_id;
+    hand_over(s.c, 1, s.behind);
+    remove_peer(s.c, 1, peer);
+    s.leader->isolated = true;
+    for (int i = 0; i < 2; i++) {
+        region_removed(s.unaware->regions, 1, peer, info_of(s.behind, 1).conf_ver);
+        env_timer_start(s.unaware->env, &s.unaware->kick, 0);
+        run_for(s.c, SECOND);
+    }
+    CHECK_EQ(info_of(s.unaware, 1).id, 0);
+    s.unaware->isolated = false;
+    s.c->withheld = 0;
+    run_for(s.c, 20 * SECOND);
     CHECK_STR(get_now(s.c, leader_of(s.c, 30), "k7"), "acknowledged");
     cluster_free(s.c);
 }
@@ -205,21 +290,10 @@ TEST(d06_missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
     check_without_leader(&s, 20);
 }
 
-/* Entries that were read back from the log stay in memory for less time than may pass between two refusals. */
-TEST(missed_split_is_applied_by_a_leader_that_must_read_it_from_the_log)
+TEST(missed_split_is_applied_by_a_leader_that_has_restarted)
 {
     struct scene s = scene_with_right_half(280);
     restart(s.unaware, SIM_CRASH_KILL);
-    s.leader->isolated = true;
-    s.unaware->isolated = false;
-    s.c->withheld = 0;
-    for (int i = 0; region_find(s.unaware->regions, 20)->splits.refused_term == 0; i++) {
-        CHECK(i < WAIT_STEPS);
-        run_for(s.c, 100 * MS);
-    }
-    s.behind->isolated = true; /* delays the second election */
-    run_for(s.c, 3 * SECOND);
-    s.behind->isolated = false;
     check_without_leader(&s, 20);
 }
 
