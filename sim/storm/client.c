@@ -51,7 +51,9 @@ static void make_stale(struct storm_op *op)
     enum { CLOCKS_DIFFER_MS = 700, WRITES_BACK = 30 };
     struct storm *s = op->client->storm;
     uint64_t now_ms = env_wall(sim_world_env(s->home)) / MS;
-    if (storm_chance(s, 70 * PERCENT))
+    if (s->reader != NULL)
+        op->at = writes_recent_stamp(s->writes, /* back */ 0);
+    else if (storm_chance(s, 70 * PERCENT))
         op->stale_ms = storm_random_scaled(s, 10, 3000);
     else
         op->at = writes_recent_stamp(s->writes, storm_random(s, 0, WRITES_BACK));
@@ -99,10 +101,11 @@ static void begin_request(struct storm_client *c)
         op->end = op->end < s->draw.keys ? op->end : s->draw.keys;
         storm_key_text(op->end, op->end_text);
     }
-    if (kind != STORM_PUT && kind != STORM_CAS && storm_chance(s, 20 * PERCENT)) {
+    if (kind != STORM_PUT && kind != STORM_CAS &&
+        (s->reader != NULL || storm_chance(s, 20 * PERCENT))) {
         make_stale(op);
-        struct storm_machine *any = storm_machine_random(s);
-        to = any != NULL ? any : to;
+        struct storm_machine *any = s->reader != NULL ? s->reader : storm_machine_random(s);
+        to = any != NULL && storm_machine_is_up(any) ? any : to;
     }
     storm_op_send(op, to);
 }

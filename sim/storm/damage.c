@@ -50,6 +50,8 @@ static void damage_file(struct storm_machine *m, const char *path)
         storm_fail(s, "store %u: %s could not be damaged: %s", (unsigned)m->id, path, err_name(rc));
     storm_trace(s, "fault", "s%u: %s %s", (unsigned)m->id, path, names[kind]);
     s->result->counts.damaged_snapshots++;
+    m->files.faulty = true;
+    m->files.removed = m->files.removed || kind == MISSING;
 }
 
 /* Makes some of the next attempts to open a snapshot file fail for lack of descriptors. The attempts before number
@@ -63,14 +65,21 @@ static void delay_files(struct storm_machine *m, uint64_t first)
     storm_trace(s, "fault", "s%u cannot open snapshot files: attempts %u to %u fail",
                 (unsigned)m->id, (unsigned)first, (unsigned)(first + count - 1));
     s->result->counts.delayed_snapshots++;
+    m->files.faulty = true;
 }
 
 void storm_damage_snapshots(struct storm_machine *m)
 {
     struct storm *s = m->storm;
     struct files files = { .count = 0 };
-    if (s->draw.damaged_store == 0 || s->calm ||
-        env_dir_list(m->env, DIRECTORY, add_file, &files, NULL) != ERR_OK || files.count == 0)
+    err_t rc = env_dir_list(m->env, DIRECTORY, add_file, &files, NULL);
+    m->files.exist = files.count > 0 || m->files.removed || (rc != ERR_OK && rc != ERR_NOT_FOUND);
+    if (!m->files.exist) {
+        m->files.faulty = false;
+        sim_disk_cancel_faults(
+            m->disk); /* what delay_files() has left would hinder a later start */
+    }
+    if (s->draw.damaged_store == 0 || s->calm || rc != ERR_OK || files.count == 0)
         return;
     if (m->files_wait) {
         delay_files(m, /* first */ 1);

@@ -6,13 +6,14 @@
  * a real cluster the placement driver replaces the replicas, and a store may return long after it was given up. */
 #include "storm_int.h"
 
-void storm_lose_store(struct storm *s)
+void storm_lose_store(struct storm *s, struct storm_machine *m)
 {
     /* If the run damages the files of a store (damage.c), loses this same store. Otherwise a region could lose its rows
      * on two stores, and it is not expected to survive that. */
-    uint64_t id =
-        s->draw.damaged_store != 0 ? s->draw.damaged_store : storm_random(s, 1, s->draw.stores);
-    struct storm_machine *m = &s->machines[id - 1];
+    if (m == NULL && s->draw.damaged_store != 0)
+        m = &s->machines[s->draw.damaged_store - 1];
+    if (m == NULL)
+        m = &s->machines[storm_random(s, 0, s->draw.stores - 1)];
     storm_trace(s, "fault", "s%u is lost", (unsigned)m->id);
     s->result->counts.losses++;
     if (m->world != NULL)

@@ -132,7 +132,7 @@ static bool open_store(struct storm_machine *m)
     config.behind_max = m->behind_max;
     bool has_errors = m->io_errors_until > storm_now(s),
          has_shortage = m->shortage_until > storm_now(s);
-    m->start_was_hindered = has_errors || has_shortage || s->draw.damaged_store != 0;
+    m->start_was_hindered = m->files.faulty || (m->files.exist && (has_errors || has_shortage));
     /* After a disk error a store starts only if an administrator accepts the damage. A shortage damages nothing. */
     m->config.accept_panic = m->io_errors_until != 0 || m->may_have_panic_file;
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);

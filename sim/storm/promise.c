@@ -208,6 +208,11 @@ err_t promises_check(const struct promises *p, const struct region_info *replica
                        "region %llu, peer %llu: it is in term %llu, but has named term %llu",
                        (unsigned long long)replica->id, (unsigned long long)replica->peer_id,
                        (unsigned long long)replica->term, (unsigned long long)promised->term);
+    if (replica->term == promised->voted_in && replica->vote != promised->vote)
+        return err_set(e, ERR_DATA_LOSS,
+                       "region %llu, peer %llu: it has forgotten its vote for %llu in term %llu",
+                       (unsigned long long)replica->id, (unsigned long long)replica->peer_id,
+                       (unsigned long long)promised->vote, (unsigned long long)replica->term);
     /* a leader of a later term may have replaced the acknowledged entries by fewer ones */
     bool replaced =
         replica->term > promised->acked_in && promised->replaced_in > promised->acked_in;

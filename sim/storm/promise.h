@@ -34,8 +34,8 @@ void promises_free(struct promises *p);
  * a message contradicts an earlier one, ERR_RESOURCE_EXHAUSTED if a leader repeats a rejected append much more often
  * than it sends heartbeats, and ERR_CORRUPTION if the batch is invalid. */
 MUST_USE err_t promises_add(struct promises *p, struct bytes batch, struct err *e);
-/* Returns ERR_DATA_LOSS if the replica has broken a promise: its term is older, or its log is shorter, than its
- * messages have said. */
+/* Returns ERR_DATA_LOSS if the replica has broken a promise: it has an older term, another vote or a shorter log than
+ * its messages have said. */
 MUST_USE err_t promises_check(const struct promises *p, const struct region_info *replica,
                               struct err *e);
 /* Returns ERR_DATA_LOSS if the replica has an older epoch than one that it has sent in a message. Skip this check

@@ -33,7 +33,7 @@ void storm_restart_remember(struct storm_machine *m)
 void storm_restart_check(struct storm_machine *m)
 {
     struct region_info info;
-    m->replicas.unchecked = m->replicas.unchecked || m->start_was_hindered;
+    m->replicas.unchecked = (m->replicas.unchecked && m->files.exist) || m->start_was_hindered;
     if (m->replicas.unchecked || sim_disk_stopped(m->disk))
         return;
     for (unsigned i = 0; i < m->replicas.count; i++)

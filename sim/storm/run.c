@@ -173,7 +173,7 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
     begin(s);
     run_storm(s);
     if (s->draw.loses_a_store)
-        storm_lose_store(s);
+        storm_lose_store(s, /* any */ NULL);
     storm_fault_end_all(s);
     if (s->draw.loses_a_store) {
         storm_check_settles(s, "after the loss of a store");

@@ -479,10 +479,12 @@ void storm_scene_play_some(struct storm *s)
         storm_scene_recover_late,
         storm_scene_fill_disk,
         storm_scene_overtake_snapshot,
+        storm_scene_vote_late,
         storm_scene_miss_split,
         /* the following ones change the peers of regions, so they would hinder the scenes above */
         storm_scene_hang_during_merges,
         storm_scene_leave_after_split,
+        storm_scene_read_beside_deposed,
         storm_scene_add_two_learners,
         storm_scene_remove_idle_learner,
         storm_scene_swap_idle_voter,

@@ -11,11 +11,13 @@ struct cast {
     struct storm_machine
         *unaware; /* acknowledges an entry, but does not learn that it is committed */
     struct storm_machine *behind; /* needs a snapshot */
-    uint64_t region;
-    uint64_t withheld[3]; /* `behind` gets no messages of these regions; 0: unused */
+    uint64_t region, right;       /* right: the half that is split off unnoticed */
+    uint64_t withheld[3];         /* `behind` gets no messages of these regions; 0: unused */
     /* `deaf` gets no message of `region` whose commit index is `secret` or more; NULL: no store */
     const struct storm_machine *deaf;
     raft_index secret;
+    bool is_removed;   /* the removal of `unaware` from `region` was begun */
+    bool gets_no_more; /* `deaf` also gets no entries after `secret` */
     /* The next message of `region` and of this type to this store stalls one of its lanes. Of the parts of a snapshot
      * only the last one counts. `machine` is NULL afterwards. */
     struct {
@@ -34,7 +36,9 @@ static bool passes(struct storm_filter *filter, uint64_t store, const struct reg
             return false;
     if (m->region_id != c->region)
         return true;
-    if (c->deaf != NULL && store == c->deaf->id && m->raft.commit >= c->secret)
+    if (c->deaf != NULL && store == c->deaf->id &&
+        (m->raft.commit >= c->secret ||
+         (c->gets_no_more && m->raft.nents > 0 && m->raft.index + m->raft.nents > c->secret)))
         return false;
     struct storm_machine *stalled = c->stall.machine;
     if (stalled != NULL && store == stalled->id && stalled->world != NULL &&
@@ -157,7 +161,7 @@ static bool wait_for_version(struct storm *s, struct storm_machine *m, uint64_t 
 }
 
 /* Splits the region. The store `unaware` acknowledges the entry, but does not get its commit index, and `behind` gets
- * no messages of the right half. Returns the version of both halves; 0: the leader has not split the region. */
+ * no messages of the right half. Returns the version of both halves; 0: the leader has refused the split. */
 static uint64_t split_unnoticed(struct storm *s, struct cast *c)
 {
     struct storm_leader l = { .machine = c->leader };
@@ -169,8 +173,11 @@ static uint64_t split_unnoticed(struct storm *s, struct cast *c)
     storm_machine_wake(c->leader);
     c->deaf = c->unaware;
     c->secret = l.info.last + 1;
-    c->withheld[2] = s->last_region;
-    return wait_for_version(s, c->leader, s->last_region, 0, 2 * SECOND) ? l.info.version + 1 : 0;
+    c->withheld[2] = c->right = s->last_region;
+    /* without the confirmation on `unaware`, the split must wait for `behind` */
+    wait_for_version(s, c->leader, s->last_region, 0,
+                     c->gets_no_more ? scene_election_ns(s) / 2 : 2 * SECOND);
+    return l.info.version + 1;
 }
 
 /* Lets clients write to the left half, until the store `behind` has deleted entries that `unaware` lacks. */
@@ -187,17 +194,64 @@ static void shorten_log(struct storm *s, struct cast *c)
             return;
 }
 
+/* Splits the left half again, each time under another leader. The new regions have no keys of clients. */
+static void split_again(struct storm *s, struct cast *c, unsigned times)
+{
+    char key[4 + 8] = { 0, 0, 0,
+                        1 }; /* namespace 1, then the first key of clients and one more byte */
+    storm_key_text(s->first_key, key + 4);
+    for (unsigned i = 0; i < times; i++) {
+        struct storm_leader l = { .machine = i % 2 == 0 ? c->behind : c->leader };
+        scene_transfer_to(s, l.machine, c->region);
+        scene_play_for(s, 100 * MS + 4 * s->draw.wire.delay_max_ns);
+        key[4 + 3] = (char)('z' - i);
+        if (!scene_find_replica(l.machine, c->region, &l.info) ||
+            !storm_change_split_at(s, &l, bytes_from(key, 4 + 4)))
+            continue;
+        storm_machine_wake(l.machine);
+        wait_for_version(s, l.machine, s->last_region, 0, SECOND);
+    }
+}
+
+/* Removes `unaware` from the left half, unless the run needs three voters in each region. */
+static void remove_unaware(struct storm *s, struct cast *c)
+{
+    c->is_removed = true;
+    for (uint64_t end = storm_now(s) + 2 * SECOND; storm_now(s) < end; scene_play_for(s, 50 * MS)) {
+        struct storm_leader l = { .machine = scene_leader_except(s, c->region, c->unaware) };
+        if (l.machine == NULL || !scene_find_replica(l.machine, c->region, &l.info))
+            continue;
+        storm_change_move(s, &l, storm_stores_of(&l.info) & ~(1u << c->unaware->id));
+        storm_machine_wake(l.machine);
+    }
+}
+
+/* Returns true if the store has the region, and this has three voters or more. */
+static bool survives_a_loss(struct storm_machine *m, uint64_t region)
+{
+    struct region_info info;
+    return scene_find_replica(m, region, &info) && scene_count_voters(&info) >= STORM_VOTERS_MIN;
+}
+
 /* The store `behind` skips the split with a snapshot of the left half. Later it will offer such a snapshot to
  * `unaware`, whose log is slow then. Returns false if the scene must be given up. */
 static bool skip_to_left_half(struct storm *s, struct cast *c)
 {
+    c->gets_no_more = storm_chance(s, 30 * PERCENT);
     uint64_t version = leave_behind(s, c) ? split_unnoticed(s, c) : 0;
     c->withheld[0] = 0;
     if (version == 0 || !wait_for_version(s, c->behind, c->region, version, 10 * SECOND))
         return false;
+    if (storm_chance(s, 25 * PERCENT))
+        split_again(s, c, (unsigned)storm_random_scaled(s, 1, 12));
     if (storm_chance(s, 50 * PERCENT))
         scene_transfer_to(s, c->behind, c->region);
+    if (storm_chance(s, 25 * PERCENT))
+        remove_unaware(s, c);
     shorten_log(s, c);
+    /* a damaged snapshot file would be the loss of a second replica */
+    if (s->draw.damaged_store == 0 && storm_chance(s, 40 * PERCENT))
+        scene_restart(s, storm_chance(s, 50 * PERCENT) ? c->unaware : c->behind);
     c->stall.machine = c->unaware;
     c->stall.type = RAFT_MSG_SNAP;
     c->stall.lane = ENV_LANE_LOG;
@@ -221,7 +275,7 @@ static bool skip_to_right_half(struct storm *s, struct cast *c)
         return false;
     uint64_t version = split_unnoticed(s, c);
     c->withheld[0] = c->withheld[2] = 0;
-    return version != 0 && wait_for_version(s, c->behind, s->last_region, version,
+    return version != 0 && wait_for_version(s, c->behind, c->right, version,
                                             12 * scene_election_ns(s) + 10 * SECOND);
 }
 
@@ -231,10 +285,12 @@ static bool is_served_without_leader(const struct cast *c, uint64_t region)
            (storm_machine_is_up(c->behind) && region_leads(c->behind->regions, region, NULL));
 }
 
-/* Cuts the leader off, and ends all other faults. Fails the run unless the two other stores serve both halves. They
- * have as much time as regions have to settle, because snapshots may be very slow. */
-static void check_without_leader(struct storm *s, struct cast *c, uint64_t right)
+/* Cuts the leader off, and ends all other faults. Fails the run unless the two other stores serve both halves, or only
+ * the right one if `unaware` is no voter of the left. They have as much time as regions have to settle, because
+ * snapshots may be very slow. */
+static void check_without_leader(struct storm *s, struct cast *c)
 {
+    const uint64_t right = c->right;
     storm_trace(s, "scene", "region %llu: s%u is lost, and s%u does not know of the split",
                 (unsigned long long)c->region, (unsigned)c->leader->id, (unsigned)c->unaware->id);
     memset(c->withheld, 0, sizeof c->withheld);
@@ -243,15 +299,16 @@ static void check_without_leader(struct storm *s, struct cast *c, uint64_t right
     for (uint64_t end = storm_now(s) + 1200 * SECOND; storm_now(s) < end;) {
         scene_cut_off(s, c->leader, /* from_it_too */ true);
         scene_run_with_clients(s, 50 * MS);
-        if (is_served_without_leader(c, c->region) && is_served_without_leader(c, right))
+        if (!is_served_without_leader(c, right))
+            continue;
+        if (is_served_without_leader(c, c->region) ||
+            (c->is_removed && !survives_a_loss(c->behind, c->region)))
             return;
     }
     storm_fail(s, "regions %llu and %llu are not both served after the loss of store %u",
                (unsigned long long)c->region, (unsigned long long)right, (unsigned)c->leader->id);
 }
 
-/* No store restarts, no peer is removed, and the region is not split again. So the scene avoids the cases that
- * docs/internals/regions.md lists as unsolved. */
 void storm_scene_miss_split(struct storm *s, const struct storm_leader *l)
 {
     struct cast c;
@@ -261,14 +318,19 @@ void storm_scene_miss_split(struct storm *s, const struct storm_leader *l)
     scene_keep_entries(s, storm_random_scaled(s, 2, 10));
     bool is_ready = (storm_chance(s, 50 * PERCENT) ? skip_to_left_half : skip_to_right_half)(s, &c);
     if (is_ready)
-        check_without_leader(s, &c, /* right */ s->last_region);
+        check_without_leader(s, &c);
     s->filter = NULL;
     s->quiet = false;
     if (!is_ready)
         return;
+    /* in such a run all regions have three voters, and there is a store to spare */
+    if (s->draw.loses_a_store && s->draw.damaged_store == 0)
+        storm_lose_store(s, c.leader);
     /* reads all keys before later writes can hide a lost row from the check of the histories */
     storm_fault_end_all(s);
     storm_check_settles(s, "after a missed split");
     storm_clients_finish(s);
     storm_clients_read_all(s);
+    if (s->lost != NULL)
+        storm_lose_end(s);
 }

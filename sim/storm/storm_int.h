@@ -133,9 +133,15 @@ struct storm_machine {
     uint64_t io_errors_until; /* until when its disk has errors; 0: it has had none lately */
     /* the store has stopped because of the shortage or an error of the disk, and will be restarted */
     bool stopped;
-    /* Its last start may have failed to restore a snapshot: the disk had a fault, or the run has the faults of
-     * damage.c. Then the epochs of its replicas are not checked (promises_check_epoch()). */
+    /* Its last start may have failed to restore a snapshot, and the regions have not settled since. Then the epochs of
+     * its replicas are not checked (promises_check_epoch()). */
     bool start_was_hindered;
+    /* what damage.c knows of its snapshot files */
+    struct {
+        bool exist;   /* the last start has found some, or could not tell */
+        bool faulty;  /* some were damaged or delayed, and each start since then has found files */
+        bool removed; /* one was removed, so the log may name a file that no start finds */
+    } files;
     bool files_wait; /* its starts find their snapshot files intact, but cannot open them at once */
     /* The store has stopped after a disk error, and has not started since the errors have ended. */
     bool may_have_panic_file;
@@ -153,8 +159,8 @@ struct storm_machine {
     struct {
         uint64_t ids[STORM_REGIONS_MAX];
         unsigned count;
-        /* A fault may have suspended a snapshot. Any later start may install that one first, and suspend a newer one
-         * with the same keys. */
+        /* A fault may have suspended a snapshot. While its file exists, a start may install that one first, and
+         * suspend a newer one with the same keys. */
         bool unchecked;
     } replicas;
 };
@@ -281,6 +287,8 @@ struct storm {
     /* The first key that clients use now, and how many they use. Often these are only a part of all keys, so that the
      * regions of the other keys get no requests and hibernate. */
     unsigned first_key, key_count;
+    /* all reads go to this store, at the stamp of the newest write; NULL: no scene wants that */
+    struct storm_machine *reader;
     bool quiet; /* clients begin no new requests, but repeat writes without a result */
     struct history *history;
     struct writes *writes;
@@ -497,10 +505,14 @@ void storm_scene_undo_snapshot(struct storm *s);
  * a replica on `member`. */
 void storm_scene_leave_fenced_region(struct storm *s, const struct storm_machine *member);
 
-/* ---- scene_idle.c, scene_member.c, scene_snapshot.c ----
+/* ---- scene_election.c, scene_idle.c, scene_member.c, scene_snapshot.c ----
  *
  * These scenes are played on settled regions. Call storm_fault_end_all() after each. */
 
+/* Lets a member learn of a new term before it is asked for its vote in that term. It votes, and then crashes. */
+void storm_scene_vote_late(struct storm *s, const struct storm_leader *l);
+/* Gives the region a learner, and replaces the leader without these two noticing. Clients read from the learner. */
+void storm_scene_read_beside_deposed(struct storm *s, const struct storm_leader *l);
 /* Gives the region a learner, lets it hibernate, and then removes the learner, which gets no messages meanwhile. */
 void storm_scene_remove_idle_learner(struct storm *s, const struct storm_leader *l);
 /* Gives the region a learner, lets it hibernate, and then promotes the learner during a transfer that mostly fails. */
@@ -508,7 +520,8 @@ void storm_scene_swap_idle_voter(struct storm *s, const struct storm_leader *l);
 /* Lets a member acknowledge entries of the next leader while it stores the last part of a snapshot. */
 void storm_scene_overtake_snapshot(struct storm *s, const struct storm_leader *l);
 /* Splits a region. One member misses the commit index, and another one skips the split with a snapshot of one half.
- * Then the leader is lost. Fails the run unless these two members serve both halves. */
+ * Often more changes and restarts follow. Then the leader is lost, in some runs for good. Fails the run
+ * unless these two members serve both halves. */
 void storm_scene_miss_split(struct storm *s, const struct storm_leader *l);
 /* Merges three neighbours while the engine of a member hangs. Often the merged region is then split again, or leaves
  * the member, which often crashes in the end. */
@@ -545,7 +558,8 @@ void storm_fault_end_all(struct storm *s);
 
 /* ---- damage.c ---- */
 
-/* Called before a store opens. Sometimes damages its snapshot files, or makes attempts to open them fail. */
+/* Called before a store opens. Sometimes damages its snapshot files, or makes attempts to open them fail. Sets
+ * `m->files`. */
 void storm_damage_snapshots(struct storm_machine *m);
 
 /* ---- service.c ---- */
@@ -560,8 +574,9 @@ void storm_service_stop(struct storm_machine *m);
 
 /* ---- lose.c ---- */
 
-/* Crashes a store, which stays down until storm_lose_end(): `draw.damaged_store`, or a random store if that is 0. */
-void storm_lose_store(struct storm *s);
+/* Crashes the store, which stays down until storm_lose_end(). NULL: `draw.damaged_store`, or a random store if that is
+ * 0. */
+void storm_lose_store(struct storm *s, struct storm_machine *m);
 /* Takes the next step to replace the replicas of the lost store. */
 void storm_lose_replace(struct storm *s);
 /* Returns how many of the regions in s->leaders have a peer on the lost store. */

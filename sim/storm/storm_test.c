@@ -87,10 +87,10 @@ static err_t send_message(struct promises *p, struct raft_msg m)
     return rc;
 }
 
-/* Returns the result of promises_check() for peer 11 with this term and last log index. */
+/* Returns the result of promises_check() for peer 11 with this term and last log index. It has voted for itself. */
 static err_t check_state(const struct promises *p, raft_term term, raft_index last)
 {
-    struct region_info info = { .id = 7, .peer_id = 11, .term = term, .last = last };
+    struct region_info info = { .id = 7, .peer_id = 11, .term = term, .vote = 11, .last = last };
     return promises_check(p, &info, NULL);
 }
 
@@ -113,6 +113,8 @@ TEST(promise_of_a_term_and_a_vote)
     vote.term = 6;
     CHECK_EQ(send_message(&p, vote), ERR_OK);
     CHECK_EQ(check_state(&p, /* term */ 5, /* last */ 0), ERR_DATA_LOSS);
+    CHECK_EQ(check_state(&p, /* term */ 6, /* last */ 0), ERR_DATA_LOSS); /* with another vote */
+    CHECK_EQ(check_state(&p, /* term */ 7, /* last */ 0), ERR_OK);
     CHECK_EQ(send_message(&p, (struct raft_msg){ .type = RAFT_MSG_HEARTBEAT, .to = 12, .term = 6 }),
              ERR_DATA_LOSS); /* it leads a term in which it has voted for another peer */
     promises_free(&p);

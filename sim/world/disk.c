@@ -346,17 +346,23 @@ struct sim_disk *sim_disk_new(uint64_t seed)
     return disk;
 }
 
+void sim_disk_cancel_faults(struct sim_disk *disk)
+{
+    list_for_each_safe(at, &disk->plans) {
+        struct disk_planned_fault *plan = container_of(at, struct disk_planned_fault, link);
+        free(plan->path_part);
+        free(plan);
+    }
+    list_init(&disk->plans);
+}
+
 void sim_disk_free(struct sim_disk *disk)
 {
     if (disk == NULL)
         return;
     list_for_each_safe(at, &disk->name_ops)
         disk_name_op_free(container_of(at, struct disk_name_op, link));
-    list_for_each_safe(at, &disk->plans) {
-        struct disk_planned_fault *plan = container_of(at, struct disk_planned_fault, link);
-        free(plan->path_part);
-        free(plan);
-    }
+    sim_disk_cancel_faults(disk);
     disk_inode_unref(disk->root);
     assert(list_empty(&disk->inodes)); /* if not, a sim_world on this disk still has open files */
     free(disk);

@@ -93,6 +93,8 @@ const char *sim_fault_name(enum sim_fault fault);
  * can affect it and its path contains `path_part` (NULL: any path). Several faults may be planned. */
 void sim_disk_plan_fault(struct sim_disk *disk, enum sim_fault fault, const char *path_part,
                          uint64_t nth);
+/* Drops the planned faults that have not occurred yet. */
+void sim_disk_cancel_faults(struct sim_disk *disk);
 /* Sets the probability, in parts per million, that `fault` occurs at an operation that it can affect. 0: never. */
 void sim_disk_set_fault_rate(struct sim_disk *disk, enum sim_fault fault, uint32_t per_million);
 /* Exempts the paths that contain `path_part` from the faults of sim_disk_set_fault_rate(). `path_part` is borrowed;
