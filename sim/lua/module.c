@@ -73,11 +73,37 @@ static int push_error(lua_State *L, err_t rc, const char *why)
 
 /* ---- Time ----------------------------------------------------------------------------------- */
 
-/* run(seconds): advances virtual time. */
+/* Returns the index of the node that is the PD leader; -1: there is none. */
+static int find_pd_leader(struct sim_cluster *c)
+{
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
+        struct node *n = sim_cluster_node(c, i);
+        if (n != NULL && pd_is_leader(node_pd(n)))
+            return (int)i;
+    }
+    return -1;
+}
+
+/* Returns the id of the PD leader's newest decision if that has proposals, else 0. */
+static uint64_t newest_proposals(struct sim_cluster *c)
+{
+    int leader = find_pd_leader(c);
+    const struct pd_decision *d =
+        leader >= 0 ? pd_decision(node_pd(sim_cluster_node(c, (unsigned)leader)), 0) : NULL;
+    return d != NULL && d->count > 0 ? d->id : 0;
+}
+
+/* run(seconds): advances virtual time. Returns early after a decision with proposals: the caller must copy it before
+ * another store becomes the PD leader. */
 static int l_run(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
-    sim_cluster_run(self->c, duration_argument(L, 2));
+    uint64_t now, until = sim_cluster_now(self->c) + duration_argument(L, 2);
+    uint64_t known = newest_proposals(self->c), newest = known;
+    while ((now = sim_cluster_now(self->c)) < until && (newest == known || newest == 0)) {
+        sim_cluster_run(self->c, until - now < 20 * MS ? until - now : 20 * MS);
+        newest = newest_proposals(self->c);
+    }
     return 0;
 }
 
@@ -289,15 +315,9 @@ static int l_address(lua_State *L)
 /* pd_leader() -> the number of the node that is the PD leader; nothing if there is none. */
 static int l_pd_leader(lua_State *L)
 {
-    struct lua_cluster *self = check_cluster(L);
-    for (unsigned i = 0; i < sim_cluster_config(self->c)->nodes; i++) {
-        struct node *n = sim_cluster_node(self->c, i);
-        if (n != NULL && pd_is_leader(node_pd(n))) {
-            lua_pushinteger(L, (lua_Integer)i + 1);
-            return 1;
-        }
-    }
-    return 0;
+    int leader = find_pd_leader(check_cluster(L)->c);
+    lua_pushinteger(L, leader + 1);
+    return leader >= 0;
 }
 
 /* cut(from, to) blocks the link in one direction. heal() restores all links. */

@@ -58,6 +58,17 @@ describe('a script that is saved later', function()
     c:close()
   end)
 
+  it('and sends a leader back and forth is not at rest, although the placement driver pauses the region', function()
+    local id = c:split('m').id
+    c:script('pd.lua', policy(([[
+      local r = view:region(%d)
+      if r and r.leader and not r.busy and (r.cooldown_ms or 0) == 0 then
+        return { { kind = 'transfer_leader', region = r, to = tonumber(r.leader) == 1 and 2 or 1, reason = 'restless' } }
+      end]]):format(id)))
+    assert.error_matches(function() c:settle() end, 'region %d+ goes back and forth: .*restless')
+    assert.error_matches(function() c:assert_at_rest(60) end, 'goes back and forth')
+  end)
+
   it('is not looked at by reading proposals or a description', function()
     c:script('pd.lua', failing)
     c:run(6)

@@ -135,6 +135,15 @@ describe('a simulated cluster', function()
     assert.is_true(put_seconds() < 0.01)
   end)
 
+  it('counts a move once although another PD leader finishes it', function()
+    c = sim.cluster { stores = 4 }
+    c:admin('store.drain', { id = c:regions()[1].leader })
+    c:settle()
+    assert.equal(1, #c:proposals { kind = 'move', by = 'policies' })
+    assert.equal(1, #c:proposals { kind = 'move', by = 'former PD leader' })
+    assert.equal(1, c:moves())
+  end)
+
   it('settles only when a new store is filled, and counts the moves', function()
     c = sim.cluster()
     split_into(c, 20)

@@ -27,10 +27,11 @@ function cluster:assert_rules_hold()
   if #broken > 0 then self:_fail(table.concat(broken, '\n')) end
 end
 
---- Advances time, and fails if anything is proposed meanwhile.
+--- Advances time, and fails if anything is proposed meanwhile, or if a region rests only because it was paused.
 ---@param seconds? number  default: 600
 function cluster:assert_at_rest(seconds)
   self:assert_policy_works()
+  self:_raise_pause()
   local began, known = self:now(), #self.recorded
   local deadline = began + (seconds or 600)
   repeat

@@ -51,7 +51,7 @@ end
 
 -- ---- Decisions ------------------------------------------------------------------------------------------------
 
---- Copies new decisions from the PD leader. c:run() does that every second, because the PD leader keeps only its newest
+--- Copies new decisions from the PD leader. c:run() does that at least every second, because the PD leader keeps only its newest
 --- decisions, and the next PD leader does not have them.
 ---@param limit? integer  requests only so many, unless older ones may be new too
 function cluster:copy_decisions(limit)
@@ -101,9 +101,13 @@ end
 ---@param since? number  only those after this time, as c:now() gives it
 ---@return integer
 function cluster:moves(since)
-  local count = 0
+  local count, begun = 0, {}
   for _, move in ipairs(self:proposals { kind = 'move', accepted = true }) do
-    if move.at >= (since or 0) then count = count + 1 end
+    -- a new PD leader records the moves again that it continues
+    local what = ('%d %s %s'):format(move.region, move.from, move.to)
+    local is_continued = move.by == 'former PD leader' and begun[what] and math.abs(move.at - begun[what]) < 1
+    if move.at >= (since or 0) and not is_continued then count = count + 1 end
+    begun[what] = move.at
   end
   return count
 end

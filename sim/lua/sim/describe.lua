@@ -14,6 +14,7 @@
 local cluster = require 'flotilla.sim.cluster'
 
 local REGIONS_MAX, PROPOSALS_MAX, KEY_MAX = 20, 10, 24
+local STEPS = { add = true, swap = true, remove = true } -- of a move: shown only if they are refused
 
 -- Returns an encoded key as NAMESPACE:KEY, shortened and without control characters.
 local function readable(key)
@@ -63,8 +64,8 @@ local function regions_by_store(regions, stores)
 end
 
 local function describe_proposal(p)
-  return ('at %.0f s: %s of region %d%s, by %s: %s; %s %s'):format(p.at, p.kind, p.region, (p.from or p.to) and ', ' .. arrow(p) or '',
-    p.by, p.reason, p.verdict, p.outcome)
+  return ('at %.0f s: %s of region %d%s, by %s: %s; %s'):format(p.at, p.kind, p.region, (p.from or p.to) and ', ' .. arrow(p) or '',
+    p.by, p.reason, not p.accepted and 'refused: ' .. p.verdict or p.outcome ~= '' and p.outcome or 'under way')
 end
 
 --- Returns the state of the cluster as text: stores, a table of regions by store, the latest proposals, and the seed.
@@ -81,7 +82,10 @@ function cluster:describe()
   else
     lines[1] = lines[1] .. ', there is no PD leader'
   end
-  local proposals = self:proposals()
+  local proposals = {}
+  for _, p in ipairs(self:proposals()) do
+    if not (STEPS[p.kind] and p.accepted) then proposals[#proposals + 1] = p end
+  end
   for i = math.max(1, #proposals - PROPOSALS_MAX + 1), #proposals do add(describe_proposal(proposals[i])) end
   local failure = self.failures[#self.failures]
   if failure then add(failure.what .. ': ' .. failure.error) end

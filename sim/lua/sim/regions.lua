@@ -130,6 +130,12 @@ function cluster:split(key, namespace)
   return self:_fail(("a region begins at '%s': not within %d attempts"):format(key, cluster.WAIT_SECONDS))
 end
 
+-- Fails if the placement driver has paused a region because policies send it back and forth.
+function cluster:_raise_pause()
+  local paused = self:ask('cluster.overview').paused[1]
+  if paused then self:_fail(('region %d goes back and forth: %s'):format(paused.id, paused.why)) end
+end
+
 --- Returns true if every region has the required replicas, all of them are alive, and no region is being changed.
 ---@return boolean
 function cluster:is_healthy()

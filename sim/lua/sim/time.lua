@@ -8,9 +8,6 @@ local QUIET_MIN = 30     -- seconds without a proposal that c:settle() needs at 
 local QUIET_MARGIN = 10  -- two plans
 local SETTLE_LIMIT = 600 -- seconds
 
--- The parameters that make a policy hold back a proposal which it will make later: file -> names.
-local DELAYS = { ['pd.lua'] = { 'cooldown_ms', 'rest_ms' } }
-
 ---@return number seconds  since the cluster started
 function cluster:now() return (self.core:now()) end
 
@@ -44,15 +41,17 @@ function cluster:wait(condition, seconds, what)
   end
 end
 
--- Returns after how many seconds without a proposal the running policies have nothing left to do.
-function cluster:_quiet_seconds()
-  local quiet = QUIET_MIN
+-- Returns after how many seconds without a proposal the running policies have nothing left to do. They hold a proposal
+-- back while its region cools down and then until its cause has lasted, while a new region settles, and until a slow
+-- store has been well for a while. The hour before a merge is not waited for.
+local function quiet_seconds(self)
+  local cooldown_ms, lasting_ms, other_ms = 0, 0, 0
   for _, policy in ipairs(self:_request('policy.list').policies) do
-    for _, name in ipairs(DELAYS[policy.file] or {}) do
-      quiet = math.max(quiet, (tonumber(policy.params[name]) or 0) / 1000 + QUIET_MARGIN)
-    end
+    local function ms(name) return tonumber(policy.params[name]) or 0 end
+    if policy.kind == 'placement' then cooldown_ms = math.max(ms 'cooldown_ms', ms 'rest_ms') end
+    lasting_ms, other_ms = math.max(lasting_ms, ms 'lasting_ms'), math.max(other_ms, ms 'settle_ms', ms 'well_ms')
   end
-  return quiet
+  return math.max(QUIET_MIN, math.max(cooldown_ms + lasting_ms, other_ms) / 1000 + QUIET_MARGIN)
 end
 
 -- Returns what keeps the cluster from being settled, or nil.
@@ -64,13 +63,14 @@ local function unsettled(self, since, quiet)
 end
 
 --- Advances time until the policies have nothing left to do: from now on `quiet` seconds pass without a proposal,
---- every region has its replicas, and the rules are in force. Raises an error as c:assert_policy_works() does.
----@param quiet? number    default: a little more than the policies' cooldown, and at least 30
----@param seconds? number  after this time it raises an error; default: 600 more than `quiet`
+--- every region has its replicas, and the rules are in force. Raises an error as c:assert_policy_works() does,
+--- and if a region is quiet only because the placement driver has paused it.
+---@param quiet? number    default: a little more than the policies' own delays, and at least 30
+---@param seconds? number  it raises an error unless the quiet begins within this time; default: 600
 function cluster:settle(quiet, seconds)
   self:assert_policy_works()
-  quiet = quiet or self:_quiet_seconds()
-  seconds = seconds or SETTLE_LIMIT + quiet
+  quiet = quiet or quiet_seconds(self)
+  seconds = (seconds or SETTLE_LIMIT) + quiet
   local began = self:now()
   local missing = unsettled(self, began, quiet)
   while missing do
@@ -79,4 +79,5 @@ function cluster:settle(quiet, seconds)
     self:_raise_unseen_failure()
     missing = unsettled(self, began, quiet)
   end
+  self:_raise_pause()
 end
