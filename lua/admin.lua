@@ -310,7 +310,7 @@ verb {
     { name = 'from', type = 'u64', doc = 'the source store; omit it to add a replica' },
     { name = 'to', type = 'u64', doc = 'the target store; omit it to remove a replica' },
     { name = 'force', type = 'boolean', default = false,
-      doc = 'allow fewer replicas than repair.replicas; noted in policy.decisions' },
+      doc = 'allow fewer replicas than repair.replicas, and a store that a rule forbids; noted in policy.decisions' },
   },
   run = ask 'region.move',
 }
@@ -324,7 +324,10 @@ verb {
 verb {
   name = 'region.transfer_leader', role = 'operator', doc = 'Transfers the leadership of a region to another store.',
   example = 'region.transfer_leader id=7 store=2',
-  args = { region, { name = 'store', type = 'u64', required = true, doc = 'the store of the new leader' }, wait },
+  args = {
+    region, { name = 'store', type = 'u64', required = true, doc = 'the store of the new leader' }, wait,
+    { name = 'force', type = 'boolean', doc = 'allow a store that a rule or leaders=false forbids' },
+  },
   run = ask 'region.transfer',
 }
 

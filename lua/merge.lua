@@ -4,9 +4,10 @@
 --   stores 1 2 3 [ 7 ....... )[ 12 ....... ) stores 2 3 4
 --   stores 1 2 3 [ 7 ..................... )
 --
---   1. The replicas of the smaller region move to the stores of the other one, one at a time.
---   2. One store gets the leadership of both regions.
---   3. The left region merges with the right one, and keeps its id.
+--   1. Learners are removed. Repair adds them to the merged region again.
+--   2. The replicas of the smaller region move to the stores of the other one, one at a time.
+--   3. One store gets the leadership of both regions.
+--   4. The left region merges with the right one, and keeps its id.
 --
 -- Two rules keep regions from being split and merged forever. The merged region has at most a fraction of the size and
 -- load at which it would be split. And neither of the two regions was split within the last cooldown_ms.
@@ -45,6 +46,15 @@ local function has_replica_on(region, store)
   return false
 end
 
+-- Returns the number of the region's voters, and the store of one of its learners.
+local function count_voters(region)
+  local voters, learner = 0, nil
+  for _, peer in ipairs(region.peers) do
+    if peer.learner then learner = peer.store else voters = voters + 1 end
+  end
+  return voters, learner
+end
+
 -- Returns why a region must not be merged now; nil if it may.
 local function why_not(region, stores, params)
   if region.id == u64(1) then return 'region 1 stays as it is' end
@@ -54,9 +64,11 @@ local function why_not(region, stores, params)
   if not region.measured then return 'its size is not known yet' end
   if region.age_ms < params.cooldown_ms then return 'it was split lately' end
   if (region.cooldown_ms or 0) > 0 then return 'an administrator moved it lately' end
+  if region.forced then return 'an administrator has forced its place' end
+  if region.misplaced or region.misled or region.straddles then return 'it does not obey its rules yet' end
   for _, peer in ipairs(region.peers) do
     local store = stores.by_id[peer.store]
-    if peer.learner or not peer.alive or not store or store.lost then return 'it is not whole' end
+    if not store or store.lost or not placement.is_whole(region) then return 'it is not whole' end
   end
 end
 
@@ -72,7 +84,8 @@ local function next_move(region, other, stores)
       local store = stores.by_id[target.store]
       local crowd = placement.crowd(stores, store, remaining_stores)
       if not has_replica_on(region, store.id) and (not best or crowd < best.crowd) then
-        if store.closed or region.bytes > store.room or placement.is_busy(stores, store) then
+        if store.closed or region.bytes > store.room or placement.is_busy(stores, store)
+          or select(2, placement.replica_rank(stores, region, store, peer.store)) then
           why = ('store %s gets no replicas now'):format(tostring(store.id))
         else
           best = { crowd = crowd, from = peer.store, to = store.id }
@@ -99,13 +112,26 @@ function merge.decide(left, right, stores, params, limits)
   if #right.start_key <= NAMESPACE_BYTES then return nil, 'a namespace ends with it' end
   local obstacle = why_not(left, stores, params) or why_not(right, stores, params)
   if obstacle then return nil, ('with region %s it would be small, but %s'):format(tostring(right.id), obstacle) end
-  if #left.peers ~= #right.peers or left.replicas ~= right.replicas then return nil, 'its neighbour has another number of replicas' end
+  obstacle = stores.rules:why_apart(left, right)
+  if obstacle then return nil, obstacle end
+  if count_voters(left) ~= count_voters(right) or left.replicas ~= right.replicas then
+    return nil, 'its neighbour has another number of replicas'
+  end
+  for _, region in ipairs { left, right } do
+    local _, learner = count_voters(region)
+    local reason = ('regions %s and %s are small, and can merge only without learners'):format(tostring(left.id), tostring(right.id))
+    if learner then return { kind = 'move', region = region, from = learner, reason = reason } end
+  end
   local small, other = right, left
   if left.bytes < right.bytes then small, other = left, right end
   local move, why = next_move(small, other, stores)
   if why and not move then return nil, why end
   local reason = ('with region %s it has %.0f bytes and %.0f operations per second'):format(tostring(other.id), bytes, ops)
   if move then return { kind = 'move', region = small, from = move.from, to = move.to, reason = reason } end
+  local leader = stores.by_id[other.leader]
+  if small.leader ~= other.leader and (leader.maintenance or placement.why_not_lead(stores, small, leader)) then
+    return nil, ('store %s may not lead both'):format(tostring(leader.id))
+  end
   if small.leader ~= other.leader then return { kind = 'transfer_leader', region = small, to = other.leader, reason = reason } end
   return { kind = 'merge', region = left, reason = ('with region %s it has %.0f bytes and %.0f operations per second'):format(
     tostring(right.id), bytes, ops) }

@@ -7,7 +7,8 @@
 --   swap 1, 4          the replica on 4 becomes a voter, and that on 1 a learner, in one change
 --   remove 1
 --
--- Without `from` a directive only adds a replica, without `to` it only removes one.
+-- Without `from` a directive only adds a replica, without `to` it only removes one. If the new replica is to stay a
+-- learner, there is no swap.
 --
 -- The step depends only on the present state of the region. So it does no harm if a step was lost, repeated, or done by
 -- an administrator.
@@ -72,10 +73,16 @@ local function next_step(region, stores)
     local first_step, why_wait = step_before_voting(region, to, stores)
     if first_step or why_wait then return first_step, why_wait end
   end
+  if region.to_learner then
+    if from then return step('remove', region.from, nil, 'the new learner has caught up') end
+    return nil, 'the new learner has caught up'
+  end
   if from_votes and from.leader then
-    local new_leader = placement.leader(stores, region, region.from)
+    local new_leader, rank = placement.leader(stores, region, region.from)
     local why = ('store %s leads the region and gives its replica away'):format(tostring(region.from))
-    if new_leader then return step('transfer_leader', nil, new_leader.id, why) end
+    local newcomer_is_better = new_leader and to_lacks_vote
+      and placement.compare(placement.leader_rank(stores, region, stores.by_id[region.to]), rank) < 0
+    if new_leader and not newcomer_is_better then return step('transfer_leader', nil, new_leader.id, why) end
     if not to_lacks_vote then return nil, 'no other replica can lead it' end
     -- a swap without `from` only makes the new replica a voter
     return step('swap', nil, region.to, 'it becomes a voter, so that another replica can lead')

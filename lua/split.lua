@@ -24,32 +24,39 @@ local function is_inside(region, key)
   return key ~= nil and key > region.start_key and (region.end_key == keys.INF or key < region.end_key)
 end
 
--- Returns the median of the sampled keys. If it is not strictly inside the region, returns the nearest sample that is
--- inside, or nil.
-local function middle_sample(region)
+-- Returns the key that `allowed` makes of `key`, if that is strictly inside the region; else nil.
+local function usable(region, key, allowed)
+  if key and allowed then key = allowed(key) end
+  return is_inside(region, key) and key or nil
+end
+
+-- Returns the median of the sampled keys. If it is not usable, returns the nearest sample that is, or nil.
+local function middle_sample(region, allowed)
   local samples = region.samples
   local n = #samples
   local middle = math.ceil(n / 2)
   for distance = 0, n do
     for _, i in ipairs({ middle - distance, middle + distance }) do
-      if is_inside(region, samples[i]) then return samples[i] end
+      local key = usable(region, samples[i], allowed)
+      if key then return key end
     end
   end
 end
 
--- Returns the key in the middle of the region's bytes; nil if it is not known or not inside the region.
-local function middle_key(region) return is_inside(region, region.middle_key) and region.middle_key or nil end
+-- Returns the key at which the region can be split instead of `key`, by the function `allowed`; nil if there is none.
+split.usable = usable
 
 ---@param region kv.Region
 ---@param params table      max_bytes, max_ops, min_bytes, settle_ms
+---@param allowed? fun(key: string): string?  turns a key into one at which the rules allow a split
 ---@return string? cut      the start key of the right half; nil: do not split
 ---@return string why       shown by `flotilla policy decisions`
-function split.decide(region, params)
+function split.decide(region, params, allowed)
   local ops = region.reads_per_s + region.writes_per_s
   local cut, why
   if region.busy then return nil, 'a step is under way' end
   if region.bytes > params.max_bytes then
-    cut = middle_key(region) or region.age_ms >= params.settle_ms and middle_sample(region)
+    cut = usable(region, region.middle_key, allowed) or region.age_ms >= params.settle_ms and middle_sample(region, allowed)
     why = ('%.0f bytes, over max_bytes %.0f'):format(region.bytes, params.max_bytes)
   elseif ops <= params.max_ops then
     return nil, 'within max_bytes and max_ops'
@@ -58,7 +65,7 @@ function split.decide(region, params)
   elseif region.age_ms < params.settle_ms then
     return nil, 'busy, but younger than settle_ms'
   else
-    cut = middle_sample(region) or middle_key(region)
+    cut = middle_sample(region, allowed) or usable(region, region.middle_key, allowed)
     why = ('%.0f operations per second, over max_ops %.0f'):format(ops, params.max_ops)
   end
   if not cut then return nil, region.age_ms < params.settle_ms and 'its middle is not known yet' or 'no key strictly inside' end

@@ -26,11 +26,12 @@ local SURPLUS, HOPELESS = 10, 11
 -- been reported yet. `wanted`: how many voters it should have. `lost`: ids of the lost stores. `usable`: number of
 -- stores that are not lost.
 local function urgency(region, by_id, wanted, lost, usable)
-  local good, others = 0, 0
+  local good, learners = 0, 0
   for _, peer in ipairs(region.peers) do
-    if peer.learner or not by_id[peer.store] or has(lost, peer.store) then others = others + 1 else good = good + 1 end
+    local is_lost = not by_id[peer.store] or has(lost, peer.store)
+    if not is_lost and peer.learner then learners = learners + 1 elseif not is_lost then good = good + 1 end
   end
-  if #region.peers == 0 or good == wanted and others == 0 then return nil end
+  if #region.peers == 0 or good == wanted and learners == (region.learners or 0) and good + learners == #region.peers then return nil end
   -- in all other cases: the fewer good voters, the more urgent
   return good >= wanted and SURPLUS or good >= usable and HOPELESS or good + 1
 end
@@ -103,13 +104,16 @@ end
 -- Returns the field `expected` of the store with the id `store`: the regions and bytes that it will have when every
 -- directive is done, and the leaders and operations that it has now.
 function view.expected(regions, store)
-  local sum = { regions = 0, leaders = 0, bytes = 0, ops_per_s = 0 }
+  local sum = { regions = 0, leaders = 0, bytes = 0, ops_per_s = 0, reads_per_s = 0, read_bytes_per_s = 0, writes_per_s = 0,
+    write_bytes_per_s = 0 }
   for _, region in ipairs(regions) do
     if region.from ~= store and (region.to == store or peer_on(region, store)) then
       sum.regions, sum.bytes = sum.regions + 1, sum.bytes + region.bytes
+      for _, rate in ipairs { 'writes_per_s', 'write_bytes_per_s' } do sum[rate] = sum[rate] + (region[rate] or 0) end
     end
     if region.leader == store then
       sum.leaders, sum.ops_per_s = sum.leaders + 1, sum.ops_per_s + region.reads_per_s + region.writes_per_s
+      for _, rate in ipairs { 'reads_per_s', 'read_bytes_per_s' } do sum[rate] = sum[rate] + (region[rate] or 0) end
     end
   end
   return sum

@@ -51,6 +51,15 @@ keys = {}
 ---@field from? kv.U64 the region's directive takes its replica away from this store
 ---@field to? kv.U64 the region's directive brings a replica to this store
 ---@field busy boolean a change is under way, so every proposal but `cancel` is refused
+---@field namespace? string name of the namespace in which the region begins; nil for region 1
+---@field from_key? string `start_key` as clients write it; nil in hash and assertion namespaces
+---@field to_key? string `end_key` likewise; also nil if the region reaches the end of its namespace
+---@field learners number learners that the rules want it to have
+---@field to_learner boolean the replica that its directive adds stays a learner
+---@field misplaced boolean one of its replicas is on a store that a hard rule forbids
+---@field misled boolean its leader is on a store that a hard rule forbids to lead it
+---@field straddles boolean the scope of a rule begins or ends inside it: the placement driver is about to split it
+---@field forced boolean an administrator has overridden a rule, and has not released the region yet
 
 ---@class kv.Expected what a store will hold when every directive is done
 ---@field regions number
@@ -98,11 +107,15 @@ keys = {}
 ---@field smaller? number only regions whose bytes were measured, and are at most this many
 ---@field moving? boolean true: only regions with a directive; false: only those without
 ---@field quorum? boolean true: only regions with a reporting leader and a live majority; false: only the others
----@field unhealthy? number|true only regions with a learner, or without exactly so many voters (true: `replicas`)
+---@field unhealthy? number|true only regions without exactly so many voters (true: `replicas`) and their `learners`
 ---@field mixed? boolean true: only regions with a `split_key`
 ---@field lost? (kv.U64|number)[] for `unhealthy` and `crowded`: stores whose voters do not count
 ---@field silent? boolean true: only regions with a replica that does not answer the leader although its store is up
 ---@field crowded? string a label, such as "zone": only regions with two voters in the same zone
+---@field misplaced? boolean true: only regions with `misplaced`
+---@field misled? boolean true: only regions with `misled`
+---@field start_key? string only regions with keys from this encoded key on
+---@field end_key? string only regions with keys before this encoded key
 ---@field sampled? boolean true: begins at a random region, so that each plan sees other regions
 ---@field limit? number returns at most this many regions
 
@@ -113,7 +126,26 @@ keys = {}
 ---@field region_count number
 ---@field session_ms number since this store became the PD leader
 ---@field cluster_version number decides which features the stores may use; it grows when an upgrade is finalized
+---@field max_down_ms number a store without a heartbeat for this long is lost
+---@field namespaces table<string, kv.Namespace> by name
+---@field rules? kv.RuleTable the hard rules in force. Ask placement.lua instead, which reads them
+---@field rules_id? kv.U64 changes when `rules` changes
 local view = {}
+
+---@class kv.Namespace
+---@field id integer the first four bytes of its encoded keys
+---@field mode string
+---@field replicas integer
+---@field hashed boolean its keys are spread over buckets, so its regions are no ranges of the keys that clients write
+
+---@class kv.Counts
+---@field regions integer when every directive is done
+---@field leaders integer
+
+-- Returns for each store how many regions of a range of encoded keys it has and leads.
+---@param range { start_key?: string, end_key?: string }
+---@return table<kv.U64, kv.Counts>
+function view:counts(range) end
 
 ---@return fun(): kv.Store?
 function view:stores() end
@@ -140,6 +172,7 @@ function view:region(id) end
 --- move, add: the store that gets a replica; swap: the store whose learner becomes a voter; transfer_leader: the store
 --- that is to lead. A move without `to` removes a replica.
 ---@field to? kv.U64|number
+---@field learner? boolean move: the new replica stays a learner
 ---@field reason string 1 to 239 bytes
 
 ---@class kv.Param

@@ -223,6 +223,11 @@ static err_t check_move(const struct pd_view *view, const struct pd_region_view 
                        "a move needs a source store, a target store or both, and they must differ");
     if (from != 0 && pd_check_find_peer(r, from) == NULL)
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no replica of it", ID(from));
+    if (p->learner && (r->learners == 0 || to == 0 || pd_check_find_peer(r, to) != NULL ||
+                       (from != 0 && !pd_check_find_peer(r, from)->learner)))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "a learner that stays needs a rule with `learners` and a store without a "
+                       "replica, and replaces only a learner");
     err_t rc = to != 0 ? check_target(view, r, to, config->free_min, e)
                        : check_majority(r, from, /* to */ 0, e);
     if (rc == ERR_OK && to == 0 && !p->forced)
@@ -248,6 +253,8 @@ static err_t check_swap(const struct pd_view *view, const struct pd_region_view 
 {
     const struct pd_peer_view *promoted = to != 0 ? pd_check_find_peer(r, to) : NULL;
     const struct pd_peer_view *demoted = from != 0 ? pd_check_find_peer(r, from) : NULL;
+    if (r->to_learner)
+        return err_set(e, ERR_FAILED_PRECONDITION, "the directive's new replica stays a learner");
     if (to != 0 && (promoted == NULL || !promoted->learner))
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no learner of the region",
                        ID(to));

@@ -63,8 +63,9 @@ static bool is_urgent(const struct pd *pd, const struct pd_region *r, const stru
     if (status == NULL || peer == NULL || !peer->alive)
         return true;
     struct pd_store_view store = pd_stores_view(status, env_now(pd->env));
+    struct pd_region_view region = pd_view_region(pd, r);
     pd_flags_view(pd, &status->saved_flags, &store);
-    return strcmp(store.state, "up") != 0 ||
+    return region.misplaced || region.misled || strcmp(store.state, "up") != 0 ||
            store.available_bytes < store.capacity_bytes / 100 * FULL_PERCENT ||
            (p->kind == PD_TRANSFER_LEADER && (store.no_leaders || store.maintenance_ms > 0));
 }

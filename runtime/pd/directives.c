@@ -58,7 +58,9 @@ bool pd_directives_is_done(const struct pd_directive *directive, const struct pd
 {
     const struct pd_peer_view *target =
         directive->to != 0 ? pd_check_find_peer(r, directive->to) : NULL;
-    bool arrived = directive->to == 0 || (target != NULL && !target->learner);
+    bool arrived = directive->to == 0 ||
+                   (target != NULL &&
+                    (!target->learner || (directive->learner && pd_check_is_caught_up(target))));
     return arrived && (directive->from == 0 || pd_check_find_peer(r, directive->from) == NULL);
 }
 
@@ -81,6 +83,7 @@ void pd_directives_encode(struct buf *out, const struct pd_directive *m)
     pb_append_u64(out, 3, m->to);
     pb_append_u64(out, 4, m->created_ms);
     pb_append_bytes(out, 5, BYTES(m->reason));
+    pb_append_u64(out, 6, m->learner);
 }
 
 err_t pd_directives_read(struct bytes in, struct pd_directive *ret, struct err *e)
@@ -94,6 +97,8 @@ err_t pd_directives_read(struct bytes in, struct pd_directive *ret, struct err *
         else if (f.number == 5 && f.type == PB_BYTES)
             snprintf(m.reason, sizeof m.reason, "%.*s", (int)f.bytes.len,
                      (const char *)f.bytes.data);
+        else if (f.number == 6 && f.type == PB_VARINT)
+            m.learner = f.value != 0;
     }
     if (in.len != 0 || m.region == 0 || m.from == m.to)
         return err_set(e, ERR_CORRUPTION, "the directive of region %llu is malformed",

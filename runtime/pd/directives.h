@@ -22,6 +22,7 @@ struct pd_directive {
     /* The replica moves from store `from` to store `to`. If `from` is 0, a replica is added; if `to` is 0, one is
      * removed. */
     uint64_t region, from, to;
+    bool learner;        /* the replica on `to` stays a learner */
     uint64_t created_ms; /* ms of the hybrid logical clock */
     char reason[240];
     /* env_now() when the PD leader last created or loaded the directive, began an operator for it, or tried to continue

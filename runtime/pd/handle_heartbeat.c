@@ -211,6 +211,10 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
         rc = pd_version_admit(pd, heartbeat.store.id, heartbeat.version, e);
     if (rc == ERR_OK)
         rc = pd->system.observe(pd->system.self, heartbeat.hlc, e);
+    const struct pd_store_status *known =
+        rc == ERR_OK ? pd_stores_find(&pd->stores, heartbeat.store.id) : NULL;
+    if (known != NULL && known->rules_digest != heartbeat.rules_digest && !heartbeat.disk_hangs)
+        pd_schedule_plan(pd); /* the stores may agree on new rules now */
     /* The heartbeat of a store whose disk hangs is not recorded. So the store counts as down: it gets no
      * leaderships, and its replicas are replaced. */
     if (rc == ERR_OK && !heartbeat.disk_hangs)

@@ -96,6 +96,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
     pb_append_u64(out, 23, (uint64_t)b->write_bytes_per_s);
     pb_append_u64(out, 24, (uint64_t)(b->cpu * thousand));
     pb_append_u64(out, 25, (uint64_t)(b->sync_ms * thousand));
+    pb_append_u64(out, 30, b->rules_digest);
 }
 
 static void read_varint_field(const struct pb_field *f, struct pd_heartbeat *b)
@@ -136,6 +137,8 @@ static void read_varint_field(const struct pb_field *f, struct pd_heartbeat *b)
         b->cpu = (double)f->value / thousand;
     else if (f->number == 25)
         b->sync_ms = (double)f->value / thousand;
+    else if (f->number == 30)
+        b->rules_digest = f->value;
 }
 
 err_t pd_heartbeat_read(struct bytes in, struct pd_heartbeat *ret, struct err *e)

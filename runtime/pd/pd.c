@@ -49,13 +49,15 @@ static err_t load_store(void *user, uint64_t id, struct bytes value, struct err 
     return rc;
 }
 
-/* Restores a region's cooldown from its row. The row has the end of the cooldown, as a time of the hybrid logical
+/* Restores `forced` and a region's cooldown from its row. The row has the end of the cooldown, as a time of the hybrid logical
  * clock; `admin_moved_at` is its beginning, as a time of env_now(). */
 static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
 {
     uint64_t now_ms = hlc_physical(pd->system.stamp(pd->system.self));
     struct pb_field f;
     while (pb_next(&row, &f)) {
+        if (f.number == PD_ROW_REGION_FORCED)
+            pd_regions_find(&pd->regions, id)->forced = true;
         if (f.number != PD_ROW_REGION_COOLDOWN || f.type != PB_FIXED64 || f.value <= now_ms)
             continue;
         uint64_t left_ms = f.value - now_ms < PD_COOLDOWN_MS ? f.value - now_ms : PD_COOLDOWN_MS;
@@ -131,6 +133,8 @@ static err_t load_rows(struct pd *pd, struct err *e)
         rc = pd_rows_each(rows, PD_ROW_REVOKED, load_revoked, pd, e);
     if (rc == ERR_OK)
         rc = pd_rows_each(rows, PD_ROW_REPLICAS, load_replicas, pd, e);
+    if (rc == ERR_OK)
+        rc = pd_rows_each(rows, PD_ROW_RULES, pd_enforce_load, pd, e);
     if (rc == ERR_OK)
         rc = catalog_identity_at(&pd->catalog, rows->last_commit_ts(rows->self), &pd->head, e);
     return rc;
@@ -220,6 +224,8 @@ void pd_step_down(struct pd *pd, err_t rc)
     pd_tokens_free(&pd->tokens);
     pd_revoked_free(&pd->revoked);
     pd_replicas_free(&pd->replicas);
+    pd_rules_free(pd->rules.table);
+    pd->rules = (struct pd_rules_state){ 0 };
     buf_free(&pd->snapshot);
     pd->snapshot_identity = (struct catalog_identity){ 0 };
     pd_complete_waits(&pd->waits, rc);
@@ -291,6 +297,7 @@ void pd_close(struct pd *pd)
     free(pd->config_stores);
     free(pd->store_views);
     free(pd->region_views);
+    free(pd->namespace_views);
     free(pd);
 }
 

@@ -127,6 +127,19 @@ MUST_USE err_t pd_check_replicas(struct pd *pd, uint32_t replicas, struct err *e
  * leader. */
 uint32_t pd_get_replicas(struct pd *pd, uint32_t namespace_id);
 
+/* ---- Hard rules (rules.h) ------------------------------------------------------------------ */
+
+/* Makes the next plan put the rules of this node in force, although other stores have different ones. Errors: those of
+ * pd_check_version(). */
+MUST_USE err_t pd_adopt_rules(struct pd *pd, struct err *e);
+/* Lets policies move a region again that an administrator has placed. The change is durable after pd_wait().
+ * ERR_NOT_LEADER, ERR_REGION_NOT_FOUND. */
+MUST_USE err_t pd_release(struct pd *pd, uint64_t region, struct err *e);
+/* Sets `ret` to the result of the request policy.rules. `view`: from pd_get_view(); `digest`: of this node's rules. */
+struct value;
+void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t digest,
+                       struct value *ret);
+
 /* ---- Requests of administrators ----------------------------------------------------------- */
 
 /* The caller of pd_wait() owns the struct, and keeps it until `done` is called. */

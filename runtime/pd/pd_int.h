@@ -11,6 +11,7 @@
 #include "pd/replica_counts.h"
 #include "pd/revoked.h"
 #include "pd/rows.h"
+#include "pd/rules.h"
 #include "pd/stores.h"
 #include "pd/tokens.h"
 #include "pd/version.h"
@@ -40,6 +41,16 @@ struct pd_versions {
     uint32_t required; /* the min_version that pd_finalize() has requested in this session */
 };
 
+/* The hard rules (enforce.c). */
+struct pd_rules_state {
+    struct pd_rules *table; /* in force; NULL: there are none */
+    bool unsaved;
+    bool offered; /* a plan of this session has brought the table of this node's scripts */
+    bool
+        adopt; /* the next one that a plan brings replaces `table`, whatever the other stores have */
+    char held[256]; /* why the last one that a plan has brought is not in force; "": it is */
+};
+
 struct pd {
     struct env *env;
     struct logger *log;
@@ -64,6 +75,7 @@ struct pd {
     struct pd_tokens tokens;
     struct pd_revoked revoked;
     struct pd_replicas replicas;
+    struct pd_rules_state rules;
     struct catalog catalog;
     struct catalog_identity head; /* identifies the last saved version of the catalog */
     /* To find the routes that need an update, the catalog is compared with all regions once in a session. True: that is
@@ -84,7 +96,8 @@ struct pd {
     /* memory for the views of stores and regions, used again for each pd_view */
     struct pd_store_view *store_views;
     struct pd_region_view *region_views;
-    size_t store_cap, region_cap;
+    struct pd_namespace_view *namespace_views;
+    size_t store_cap, region_cap, namespace_cap, namespace_count;
 
     struct pd_stats stats;
     struct pd_decision decisions[PD_DECISIONS_KEPT];
@@ -125,6 +138,19 @@ void pd_update_progress(struct pd *pd, const struct pd_region *r);
  * already. */
 void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cursor,
                       struct buf *out);
+
+/* enforce.c: puts the table in `row` in force, if it is new and may replace the present one. Returns true if it did. */
+bool pd_enforce_offer(struct pd *pd, struct bytes row);
+/* Checks a proposal that has passed pd_check() against the hard rules and the flags of stores. */
+MUST_USE err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
+                                const struct pd_region_view *region, const struct pd_proposal *p,
+                                struct err *e);
+/* Writes at most `max` proposals to `ret`, and returns how many: they cancel forbidden directives, and split regions at
+ * the borders of scopes. The caller frees their `split_key`. */
+size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
+/* For pd_rows_each(), with the struct pd as `user`. */
+MUST_USE err_t pd_enforce_load(void *user, uint64_t id, struct bytes row, struct err *e);
+void pd_enforce_save(struct pd *pd, struct pd_rows *rows);
 
 /* plan.c */
 /* Timer callback: runs the policy and handles its proposals. */

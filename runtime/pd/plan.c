@@ -13,6 +13,7 @@
 #include "base/hlc.h"
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
+#include "storage/store.h"
 
 #define SOON_NS (100 * PD_MS) /* delay from a change to the next plan */
 /* A store without a heartbeat for this long gets a request to send one (pd_config.wake). */
@@ -70,6 +71,7 @@ static void add_progress(struct pd_region_view *r, const struct pd_directive *di
     if (directive != NULL) {
         r->from = directive->from;
         r->to = directive->to;
+        r->to_learner = directive->learner;
     }
     r->busy =
         r->busy || running != NULL || (directive != NULL && directive->state == PD_DIRECTIVE_NEW);
@@ -85,6 +87,7 @@ static struct pd_region_view view_without_progress(const struct pd *pd, const st
     if (leader != NULL)
         view.report_age_ms = (now - leader->last_heartbeat) / PD_MS;
     pd_replicas_of_region(&pd->replicas, pd->config.repair.replicas, &view);
+    pd_rules_of_region(pd->rules.table, &view);
     return view;
 }
 
@@ -125,10 +128,36 @@ static void view_regions(struct pd *pd)
     }
 }
 
-static struct pd_view make_view(struct pd *pd, bool with_gateways)
+static void view_namespace(void *user, const struct storage_namespace *ns)
+{
+    struct pd *pd = user;
+    uint32_t own = pd_replicas_get(&pd->replicas, ns->id);
+    pd->namespace_views = grow(pd->namespace_views, &pd->namespace_cap, pd->namespace_count + 1,
+                               sizeof *pd->namespace_views);
+    struct pd_namespace_view *v = &pd->namespace_views[pd->namespace_count++];
+    *v = (struct pd_namespace_view){ .id = ns->id,
+                                     .replicas = own != 0 ? own : pd->config.repair.replicas };
+    snprintf(v->name, sizeof v->name, "%s", ns->name);
+    snprintf(v->mode, sizeof v->mode, "%s", ns->mode);
+}
+
+/* Returns a view with only what checks need: the stores and the rules. */
+static struct pd_view make_view_of_stores(struct pd *pd, bool with_gateways)
 {
     size_t stores = view_stores(pd, with_gateways);
+    return (struct pd_view){ .stores = pd->store_views,
+                             .store_count = stores,
+                             .rules = pd->rules.table };
+}
+
+static struct pd_view make_view(struct pd *pd, bool with_gateways)
+{
+    const struct pd_rules *rules = pd->rules.table;
+    size_t stores = view_stores(pd, with_gateways);
     view_regions(pd);
+    pd->namespace_count = 0;
+    if (pd->system.each_namespace != NULL)
+        pd->system.each_namespace(pd->system.self, view_namespace, pd);
     return (struct pd_view){ .now_ms = hlc_physical(pd->system.stamp(pd->system.self)),
                              .decision_id = pd->plan_id,
                              .stores = pd->store_views,
@@ -136,7 +165,14 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways)
                              .regions = pd->region_views,
                              .region_count = pd->regions.count,
                              .session_ms = (env_now(pd->env) - pd->session_began) / PD_MS,
-                             .cluster_version = pd->version.saved };
+                             .cluster_version = pd->version.saved,
+                             .max_down_ms = pd->config.repair.down_ms,
+                             .namespaces = pd->namespace_views,
+                             .namespace_count = pd->namespace_count,
+                             .rules = rules,
+                             .rules_row =
+                                 rules != NULL ? buf_bytes(&rules->row) : (struct bytes){ 0 },
+                             .rules_id = rules != NULL ? rules->id : 0 };
 }
 
 err_t pd_get_view(struct pd *pd, struct pd_view *ret, struct err *e)
@@ -177,6 +213,7 @@ static void begin_directive(struct pd *pd, const struct pd_proposal *p,
                                       .region = p->region_id,
                                       .from = p->from_store,
                                       .to = p->to_store,
+                                      .learner = p->learner,
                                       .created_ms =
                                           hlc_physical(pd->system.stamp(pd->system.self)) };
     directive.last_step = env_now(pd->env);
@@ -233,19 +270,22 @@ static void cancel_directive(struct pd *pd, const struct pd_proposal *p)
     pd_schedule_save(pd);
 }
 
-/* Checks a proposal against the present state of the region, and begins it. */
+/* Checks a proposal against the present state of the region and the rules, and begins it. */
 static err_t check_and_begin(struct pd *pd, const struct pd_proposal *p,
                              const struct pd_origin *origin, struct err *e)
 {
-    const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     struct pd_region_view region;
-    size_t stores = view_stores(pd, WITH_GATEWAYS);
-    struct pd_view view = { .stores = pd->store_views, .store_count = stores };
+    struct pd_view view = make_view_of_stores(pd, WITH_GATEWAYS);
     if (r != NULL)
         region = pd_view_region(pd, r);
     err_t rc = pd_check(&view, r != NULL ? &region : NULL, p, &pd->config.repair, e);
     if (rc != ERR_OK)
         return rc;
+    rc = pd_enforce_check(pd, &view, &region, p, e);
+    if (rc != ERR_OK && !p->forced)
+        return rc;
+    r->forced = r->forced || rc != ERR_OK; /* pd_propose() has the region's row saved */
     switch (p->kind) {
     case PD_MOVE:
         begin_directive(pd, p, origin);
@@ -417,11 +457,44 @@ static void continue_idle_directives(struct pd *pd, struct pd_decision *d)
         directive->last_step = env_now(pd->env);
         /* Rebuild the view of the stores in each iteration: handle_proposal() overwrites pd->store_views with a list
          * that includes the gateways. */
-        size_t stores = view_stores(pd, WITHOUT_GATEWAYS);
-        struct pd_view view = { .stores = pd->store_views, .store_count = stores };
+        struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS);
         if (!region.busy && pd_repair_step(&view, &region, &pd->config.repair, &step))
             (void)handle_proposal(pd, d, &step, NOT_DAMPED, &e);
     }
+}
+
+/* Carries out what the rules in force demand of the placement driver itself. */
+static void enforce_rules(struct pd *pd)
+{
+    struct pd_proposal proposals[PD_PROPOSALS_KEPT];
+    struct err e = { 0 };
+    size_t n = pd_enforce_proposals(pd, proposals, PD_PROPOSALS_KEPT);
+    struct pd_decision *d =
+        n > 0 ? pd_decisions_new(pd, pd->system.stamp(pd->system.self), "rules") : NULL;
+    for (size_t i = 0; i < n; i++) {
+        (void)handle_proposal(pd, d, &proposals[i], NOT_DAMPED, &e);
+        buf_free(&proposals[i].split_key);
+    }
+}
+
+/* Called after a move of a policy was refused. If the rules forbid it, the policy may never find an allowed store, so
+ * the built-in policy repairs the region, if it needs that. */
+static void repair_instead(struct pd *pd, struct pd_decision *d, const struct pd_proposal *refused)
+{
+    const struct pd_region *r = pd_regions_find(&pd->regions, refused->region_id);
+    if (r == NULL || refused->kind != PD_MOVE)
+        return;
+    struct pd_region_view region = pd_view_region(pd, r);
+    struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS);
+    struct pd_repair_config config = pd->config.repair;
+    struct pd_proposal repair;
+    struct err e = { 0 };
+    view.regions = &region;
+    view.region_count = 1;
+    config.fallback = true;
+    if (pd_enforce_check(pd, &view, &region, refused, &e) != ERR_OK &&
+        pd_repair(&view, pd->store_views, &config, &repair, 1) > 0)
+        (void)handle_proposal(pd, d, &repair, NOT_DAMPED, &e);
 }
 
 /* Called by the policy with its proposals. */
@@ -434,6 +507,9 @@ static void plan_done(void *user, const struct pd_plan *plan)
      * tables. That must not happen later, inside the checks of the proposals, which hold pointers into these tables. */
     if (!pd_is_leader(pd))
         return;
+    /* If other rules come into force, the proposals are outdated. The next plan follows at once. */
+    bool is_outdated = plan->rules != NULL && pd_enforce_offer(pd, buf_bytes(plan->rules));
+    enforce_rules(pd);
     struct pd_decision *d = pd_decisions_new(pd, pd->plan_id, "policies");
     d->rc = plan->rc;
     d->instructions = plan->instructions;
@@ -448,9 +524,11 @@ static void plan_done(void *user, const struct pd_plan *plan)
                     logger_text("error", err_name(plan->rc)), logger_text("reason", d->error));
         run_built_in_policy(pd, d, /* fallback */ true);
     }
-    for (size_t i = 0; plan->rc == ERR_OK && i < plan->count; i++)
-        (void)handle_proposal(pd, d, &plan->proposals[i], DAMPED, &e);
+    for (size_t i = 0; plan->rc == ERR_OK && !is_outdated && i < plan->count; i++)
+        if (handle_proposal(pd, d, &plan->proposals[i], DAMPED, &e) != ERR_OK)
+            repair_instead(pd, d, &plan->proposals[i]);
     continue_idle_directives(pd, d);
+    pd->plan_again = pd->plan_again || is_outdated;
     schedule_next_plan(pd);
 }
 

@@ -72,6 +72,12 @@ struct pd_region_view {
     /* Id of a namespace that needs a different number of replicas than the namespaces before it in this region. The
      * region should be split where this namespace begins. 0: no such split is needed. */
     uint32_t split_namespace;
+    /* From the hard rules (rules.h). `learners`: how many it should have. `straddles`: a scope begins or ends inside it,
+     * so the PD leader is about to split it. `misplaced`, `misled`: a replica, or the leader, is on a forbidden store. */
+    uint32_t learners;
+    bool straddles, misplaced, misled;
+    bool forced; /* an administrator has overridden a rule, and has not released the region yet */
+    bool to_learner; /* the replica that the directive adds stays a learner */
 };
 struct pd_label {
     const char *key, *value; /* "zone", "a" */
@@ -113,6 +119,11 @@ struct pd_store_view {
     bool no_leaders;         /* the flag `leaders` is false */
     uint64_t maintenance_ms; /* time left of the flag `maintenance`; 0: none */
 };
+struct pd_namespace_view {
+    uint32_t id, replicas;
+    char name[65], mode[16];
+};
+struct pd_rules;
 struct pd_view {
     /* physical part of the hybrid logical clock: the only clock of a policy */
     uint64_t now_ms;
@@ -123,6 +134,13 @@ struct pd_view {
     size_t region_count;
     uint64_t session_ms;      /* since this store became the PD leader */
     uint64_t cluster_version; /* what the stores may use (pd/version.h) */
+    uint64_t max_down_ms;     /* a store without a heartbeat for this long is lost */
+    const struct pd_namespace_view *namespaces; /* by ascending id */
+    size_t namespace_count;
+    /* The hard rules in force; NULL, empty and 0 if there are none. A policy gets only their row, and its hash. */
+    const struct pd_rules *rules;
+    struct bytes rules_row;
+    uint64_t rules_id;
 };
 
 enum pd_kind {
@@ -145,8 +163,9 @@ struct pd_proposal {
     uint64_t conf_ver, version;
     struct buf split_key;
     char reason[240];
-    /* a removal may leave the region with fewer replicas than are configured; only an administrator can set this */
+    /* overrides hard rules, and lets a removal leave too few replicas; only an administrator can set this */
     bool forced;
+    bool learner; /* PD_MOVE: the new replica stays a learner */
 };
 
 /* The result of a plan. Valid until `done` returns. */
@@ -157,6 +176,8 @@ struct pd_plan {
     size_t count;
     const char *notes; /* remarks for people, such as why nothing was proposed */
     uint64_t instructions, elapsed_ns;
+    /* The row of the table of this node's hard rules (rules.h); empty: it has none. NULL: it could not be made. */
+    const struct buf *rules;
 };
 
 struct pd_policy {

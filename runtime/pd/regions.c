@@ -507,6 +507,12 @@ void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint6
     r->saved = false;
 }
 
+void pd_regions_release(struct pd_regions *t, struct pd_region *r)
+{
+    r->forced = false;
+    pd_regions_note_admin_move(t, r, /* never */ 0);
+}
+
 uint64_t pd_regions_cooldown_ms(const struct pd_region *r, uint64_t now)
 {
     uint64_t since_move_ms = (now - r->admin_moved_at) / MS;
@@ -555,6 +561,7 @@ struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now)
 {
     struct pd_region_view view = r->view;
     view.measured = r->measured;
+    view.forced = r->forced;
     add_former_rates(r, now, &view);
     uint64_t cooldown_ms = pd_regions_cooldown_ms(r, now), pause_ms = pd_regions_pause_ms(r, now);
     view.cooldown_ms = cooldown_ms > pause_ms ? cooldown_ms : pause_ms;

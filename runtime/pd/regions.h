@@ -29,6 +29,9 @@ struct pd_region {
     uint64_t admin_moved_at;
     uint64_t
         paused_until; /* env_now() until which policies must not move it (damping.h); 0: never paused */
+    bool forced;      /* as in pd_region_view */
+    /* its version and env_now() when the PD leader last tried to split it at the border of a rule's scope */
+    uint64_t split_version, split_at;
     /* env_now() from which pd_region_view.age_ms counts */
     uint64_t created;
     bool measured; /* its sizes were counted, not estimated */
@@ -97,6 +100,8 @@ void pd_regions_note_route_change(struct pd_regions *t, uint64_t id);
 /* Records that an administrator has moved a replica or the leader. The region's row keeps this for the next PD
  * leader. */
 void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint64_t now);
+/* Ends the cooldown, and what an administrator has forced: policies may move the region again. */
+void pd_regions_release(struct pd_regions *t, struct pd_region *r);
 /* Returns for how many ms balance policies must still leave the region alone, because an
  * administrator has moved it; 0: they may move it. */
 uint64_t pd_regions_cooldown_ms(const struct pd_region *r, uint64_t now);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "pd/check_proposal.h"
+#include "pd/rules.h"
 #include "pd/store_record.h"
 
 #define ID(x) ((unsigned long long)(x))
@@ -37,7 +38,9 @@ static const char *replace_reason(const struct pd_store_view *s, uint64_t down_m
         return "unknown";
     if (strcmp(s->state, "removed") == 0 || strcmp(s->state, "draining") == 0)
         return s->state;
-    return s->heartbeat_age_ms >= down_ms ? "without a heartbeat for too long" : NULL;
+    return s->heartbeat_age_ms >= down_ms && s->maintenance_ms == 0
+               ? "without a heartbeat for too long"
+               : NULL;
 }
 
 /* Returns how similar the locations of two stores are. The first label weighs most ("zone" before "host"). */
@@ -101,7 +104,8 @@ static struct pd_store_view *best_store(const struct pd_view *view, struct pd_st
         /* 2 *: for repairs, a store may take part in twice as many concurrent moves as usual */
         if (!is_up(s) || pd_check_find_peer(r, s->id) != NULL ||
             !pd_repair_has_room(s, r, free_min) ||
-            s->incoming + s->outgoing >= 2 * PD_STORE_MOVES_MAX)
+            s->incoming + s->outgoing >= 2 * PD_STORE_MOVES_MAX || s->maintenance_ms > 0 ||
+            pd_rules_allow(view->rules, r, PD_AS_VOTER, s->id, from, NULL) != ERR_OK)
             continue;
         unsigned shared = shared_with_peers(view, r, s, from);
         bool better =
@@ -118,18 +122,22 @@ static struct pd_store_view *best_store(const struct pd_view *view, struct pd_st
 /* ---- Steps of a directive ------------------------------------------------------------------ */
 
 /* Returns the store to which `from` should transfer its leadership: the one with the fewest leaders among those that
- * are up and have a caught-up voter. 0: there is none. */
+ * are up and have a caught-up voter; if possible, one that may lead. 0: there is none. */
 static uint64_t choose_new_leader(const struct pd_view *view, const struct pd_region_view *r,
                                   uint64_t from)
 {
     const struct pd_store_view *best = NULL;
+    bool best_may_lead = false;
     for (size_t i = 0; i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
         const struct pd_store_view *s = pd_check_find_store(view, p->store);
         if (p->store == from || p->learner || !pd_check_is_caught_up(p) || !is_up(s))
             continue;
-        if (best == NULL || s->leader_count < best->leader_count)
-            best = s;
+        bool may_lead = !s->no_leaders && s->maintenance_ms == 0 &&
+                        pd_rules_allow(view->rules, r, PD_AS_LEADER, s->id, 0, NULL) == ERR_OK;
+        if (best == NULL || may_lead > best_may_lead ||
+            (may_lead == best_may_lead && s->leader_count < best->leader_count))
+            best = s, best_may_lead = may_lead;
     }
     return best != NULL ? best->id : 0;
 }
@@ -188,7 +196,8 @@ static bool next_target_step(const struct pd_view *view, const struct pd_region_
         snprintf(ret->reason, sizeof ret->reason, "adding a replica on store %llu", ID(r->to));
         return true;
     }
-    return pd_check_is_caught_up(target_peer) && next_vote_change(view, r, r->to, ret);
+    return !r->to_learner && pd_check_is_caught_up(target_peer) &&
+           next_vote_change(view, r, r->to, ret);
 }
 
 /* Returns true if the region has a directive, and the last report of its leader is too old. Such a directive is
@@ -210,7 +219,10 @@ bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
                  ID(r->report_age_ms / 1000));
         return true;
     }
-    if (r->to != 0 && (target_peer == NULL || target_peer->learner))
+    bool has_arrived =
+        target_peer != NULL &&
+        (!target_peer->learner || (r->to_learner && pd_check_is_caught_up(target_peer)));
+    if (r->to != 0 && !has_arrived)
         return next_target_step(view, r, config, ret);
     if (source_peer == NULL)
         return false; /* the directive is done: the PD leader ends it with the region's next report */
@@ -246,7 +258,7 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
         const char *why = replace_reason(s, down_ms);
         if (p->learner) {
             h.learners++;
-            h.learner = p->store;
+            h.learner = h.learner == 0 || !p->alive ? p->store : h.learner;
             continue;
         }
         h.voters++;
@@ -303,7 +315,7 @@ static bool repair_region(const struct pd_view *view, struct pd_store_view *stor
 {
     struct health h = check_health(view, r, config->down_ms);
     unsigned replicas = pd_repair_wanted_replicas(r, config);
-    if (h.learners > 0) {
+    if (h.learners > r->learners) {
         *ret = make_proposal(r, PD_MOVE, h.learner, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason,
                  "the learner on store %llu belongs to no directive", ID(h.learner));

@@ -10,7 +10,7 @@ static struct bytes prefix_of(enum pd_row kind)
 {
     static const char *const prefixes[] = {
         "!pd|numbers", "!pd|store|",  "!pd|region|", "!pd|move|",   "!pd|version",  "!pd|token|",
-        "!pd|users",   "!pd|audited", "!pd|audit|",  "!pd|revoked", "!pd|replicas",
+        "!pd|users",   "!pd|audited", "!pd|audit|",  "!pd|revoked", "!pd|replicas", "!pd|rules",
     };
     return BYTES(prefixes[kind]);
 }
@@ -19,7 +19,8 @@ static struct bytes prefix_of(enum pd_row kind)
 static bool is_single(enum pd_row kind)
 {
     return kind == PD_ROW_ID_BOUND || kind == PD_ROW_VERSION || kind == PD_ROW_USERS ||
-           kind == PD_ROW_AUDIT_LOG || kind == PD_ROW_REVOKED || kind == PD_ROW_REPLICAS;
+           kind == PD_ROW_AUDIT_LOG || kind == PD_ROW_REVOKED || kind == PD_ROW_REPLICAS ||
+           kind == PD_ROW_RULES;
 }
 
 /* Writes the key of a row to `out`, and returns its length. */

@@ -3,11 +3,12 @@
  *   !pd|numbers              pd.NumberBound: the bound of allocated ids (ids.h)
  *   !pd|version              pd.ClusterVersion
  *   !pd|store| id be64       pd.Store, and the fields PD_ROW_STORE_*
- *   !pd|region| id be64      kv.Region with the newest reported epoch, and PD_ROW_REGION_COOLDOWN
+ *   !pd|region| id be64      kv.Region with the newest reported epoch, and the fields PD_ROW_REGION_*
  *   !pd|move| region be64    pd.Directive
  *   !pd|token| hash be64     a join token (tokens.c); `hash`: the first 8 bytes of the hash of its secret
  *   !pd|revoked              pd.Revoked
  *   !pd|replicas             pd.Replicas
+ *   !pd|rules                the table of hard rules (rules.h)
  *
  * The following rows belong to users.h, and are never in one write with the others:
  *
@@ -31,12 +32,14 @@ enum pd_row {
     PD_ROW_AUDIT_RECORD,
     PD_ROW_REVOKED,
     PD_ROW_REPLICAS,
+    PD_ROW_RULES,
 };
 enum { PD_ROW_KEY_MAX = 12 + 8 }; /* the longest prefix, and an id */
 /* The row of a region is a kv.Region. If an administrator has moved the region lately, the row has one more field, a
  * fixed64 with this number: the time when the region's cooldown ends, in ms of the hybrid logical clock. Earlier
  * versions ignore the field. */
 enum { PD_ROW_REGION_COOLDOWN = 100 };
+enum { PD_ROW_REGION_FORCED = 101 }; /* a further field: 1 if pd_region_view.forced */
 /* The row of a store is a pd.Store with one more field, a varint with this number: for how many ms the store had sent
  * no heartbeat when the row was written. It is absent if the store was up. Earlier versions ignore the field. */
 enum { PD_ROW_STORE_SILENCE = 100 };

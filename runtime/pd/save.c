@@ -82,6 +82,7 @@ static void add_regions(struct pd *pd, struct pd_rows *rows)
         uint64_t cooldown_ms = pd_regions_cooldown_ms(r, env_now(pd->env));
         if (cooldown_ms != 0)
             pb_append_fixed64(&value, PD_ROW_REGION_COOLDOWN, now_ms + cooldown_ms);
+        pb_append_u64(&value, PD_ROW_REGION_FORCED, r->forced);
         pd_rows_put(rows, PD_ROW_REGION, r->view.id, buf_bytes(&value));
         r->saved = true;
         pd->regions.unsaved--;
@@ -278,7 +279,7 @@ static bool has_unsaved_changes(const struct pd *pd)
                    pd->regions.changed_routes_count > 0 || !pd->catalog_compared ||
                    pd_ids_next_bound(&pd->ids) != 0 || pd->version.next != pd->version.saved ||
                    pd_tokens_has_unsaved(&pd->tokens) || pd->revoked.unsaved ||
-                   pd->replicas.unsaved;
+                   pd->replicas.unsaved || pd->rules.unsaved;
     for (size_t i = 0; !unsaved && i < pd->stores.count; i++)
         unsaved = !pd->stores.items[i]->saved;
     list_for_each(node, &pd->directives.items)
@@ -390,6 +391,7 @@ static err_t make_batch(struct pd *pd, struct err *e)
         pd_tokens_save(&pd->tokens, &rows);
         pd_revoked_save(&pd->revoked, &rows);
         pd_replicas_save(&pd->replicas, &rows);
+        pd_enforce_save(pd, &rows);
         remove_merged_regions(pd, &rows);
         add_regions(pd, &rows);
         batch.mutations = rows.items;

@@ -134,6 +134,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->min_version = heartbeat->min_version;
     s->pending_writes = heartbeat->pending_writes;
     s->uncertainty_ms = heartbeat->uncertainty_ms;
+    s->rules_digest = heartbeat->rules_digest;
     s->synced = heartbeat->synced > s->synced ? heartbeat->synced : s->synced;
     s->capacity = heartbeat->capacity;
     s->available = heartbeat->available;

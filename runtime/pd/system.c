@@ -132,6 +132,12 @@ static uint64_t namespaces(void *self, uint64_t known, uint32_t number, struct b
     return version;
 }
 
+static void each_namespace(void *self, void (*each)(void *user, const struct storage_namespace *ns),
+                           void *user)
+{
+    storage_namespaces(((const struct pd_system_region *)self)->store, each, user);
+}
+
 static uint64_t recoveries(void *self)
 {
     struct region_info info;
@@ -155,6 +161,7 @@ struct pd_system pd_system_new(struct env *env, struct region_store *regions, st
                                .stamp = stamp,
                                .observe = observe,
                                .namespaces = namespaces,
+                               .each_namespace = each_namespace,
                                .recoveries = recoveries,
                                .self = s };
 }

@@ -21,6 +21,7 @@ struct pd_write {
     err_t rc;
     struct err error;
 };
+struct storage_namespace;
 struct pd_system {
     /* Returns true while this store leads region 1 and has applied everything that was committed before. Sets `term` to
      * the term of its leadership. */
@@ -37,6 +38,9 @@ struct pd_system {
     /* Returns the version of the list of namespaces. `known`: the version that the receiver has. If the two differ,
      * appends every namespace (pd.Namespace) to `out` as field `number`. */
     uint64_t (*namespaces)(void *self, uint64_t known, uint32_t number, struct buf *out);
+    /* Calls `each` for every namespace, by ascending id. This function pointer may be NULL: there are none. */
+    void (*each_namespace)(void *self, void (*each)(void *user, const struct storage_namespace *ns),
+                           void *user);
     /* Returns how many times region 1 was recovered after the loss of its majority (region/lost_majority.h). This
      * function pointer may be NULL, which counts as 0 recoveries. */
     uint64_t (*recoveries)(void *self);

@@ -11,6 +11,7 @@
 #include "marshal.h"
 #include "params.h"
 #include "policy.h"
+#include "rules.h"
 #include "view.h"
 
 /* ---- Finding the line of an error ---------------------------------------------------------- */
@@ -30,9 +31,7 @@ static const uint8_t *line_at(struct bytes text, unsigned line, size_t *len)
     return at;
 }
 
-/* Returns the number of the first line that sets `field`, such as "kind = ..."; 1 if no line does, or if `field` is
- * empty. */
-static unsigned line_that_sets(struct bytes text, const char *field)
+unsigned script_bundle_line_that_sets(struct bytes text, const char *field)
 {
     size_t field_len = strlen(field);
     unsigned line = 1;
@@ -59,7 +58,7 @@ static err_t refuse(struct script_bundle *b, const char *file, const char *field
     struct bytes text = { 0 };
     size_t len = 0;
     script_sources_find(b->sources, file, &text);
-    unsigned line = line_that_sets(text, field);
+    unsigned line = script_bundle_line_that_sets(text, field);
     const uint8_t *source = line_at(text, line, &len);
     return err_set(e, ERR_SCRIPT, "%s:%u: %s\n  %u | %.*s", file, line, what, line,
                    (int)(len < 200 ? len : 200), (const char *)source);
@@ -351,6 +350,24 @@ static int load_all(lua_State *L)
     return 0;
 }
 
+/* Loads the rules, and checks the schemas of their parameters as load_all() does. */
+static int load_rules(lua_State *L)
+{
+    struct loading *loading = lua_touserdata(L, 1);
+    script_rules_load(L);
+    lua_setfield(L, LUA_REGISTRYINDEX, "script.rule_list");
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.rule_list");
+    for (int i = 1; i <= (int)lua_objlen(L, 2); i++) {
+        lua_rawgeti(L, 2, i);
+        lua_getfield(L, 3, "file");
+        lua_getfield(L, 3, "given");
+        if (!check_params(L, loading))
+            return luaL_error(L, "%s: in 'params': %s", lua_tostring(L, 4), loading->what);
+        lua_settop(L, 2);
+    }
+    return 0;
+}
+
 /* The files that every bundle must have, with the kind of each, and the error if a file has another kind. */
 static const struct {
     const char *file, *kind, *error;
@@ -399,7 +416,8 @@ static err_t check_script_names(const struct script_bundle *b, const struct valu
             used += (size_t)snprintf(known_names + used, sizeof known_names - used, "%s%s",
                                      used > 0 ? ", " : "", module);
     for (size_t i = 0; i < params->count; i++) {
-        bool known = false;
+        /* configure_rules() checks the names of rules */
+        bool known = bytes_starts_with(buf_bytes(&params->keys[i]), BYTES("rules."));
         for (size_t k = 0; !known && k < b->policy_count; k++)
             known = takes_params(&b->policies[k], module) &&
                     bytes_equal(buf_bytes(&params->keys[i]), BYTES(module));
@@ -413,12 +431,35 @@ static err_t check_script_names(const struct script_bundle *b, const struct valu
     return ERR_OK;
 }
 
+/* Sets the parameters of the rules, which the config has under "rules.NAME". False: c->why says what is wrong. */
+static bool configure_rules(lua_State *L, struct configuring *c)
+{
+    char why[SCRIPT_PARAMS_WHY_MAX];
+    for (size_t i = 0; c->params != NULL && i < c->params->count; i++) {
+        struct bytes key = buf_bytes(&c->params->keys[i]);
+        if (!bytes_starts_with(key, BYTES("rules.")))
+            continue;
+        lua_settop(L, 0);
+        lua_getfield(L, LUA_REGISTRYINDEX, "script.rule_list");
+        lua_pushlstring(L, (const char *)key.data, key.len);
+        lua_rawget(L, 1);
+        snprintf(why, sizeof why, ": there is no such rule");
+        if (lua_isnil(L, -1) || !script_params_set(L, &c->params->items[i], why)) {
+            snprintf(c->why, sizeof c->why, "%.*s%s", (int)key.len, (const char *)key.data, why);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Sets the parameters of all policies. Leaves the list of their values in script_state.value, from where configure()
  * moves it to b->params. If a parameter is wrong, sets c->why and stops. */
 static int configure_all(lua_State *L)
 {
     struct configuring *c = lua_touserdata(L, 1);
     char module[64], why[SCRIPT_PARAMS_WHY_MAX];
+    if (!configure_rules(L, c))
+        return 0;
     lua_settop(L, 0);
     lua_newtable(L);
     for (size_t i = 0; i < c->b->policy_count; i++) {
@@ -598,6 +639,8 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
     if (rc == ERR_OK)
         rc = check_kinds(b, e);
     if (rc == ERR_OK)
+        rc = script_state_run(b->state, stop, load_rules, &loading, e);
+    if (rc == ERR_OK)
         rc = configure(b, stop, params, e);
     /* The dry run gets a fresh policy state, which it may change. The state of `old` is carried over afterwards. */
     if (rc == ERR_OK)
@@ -626,6 +669,7 @@ err_t script_bundle_build(struct script_sources *sources, const struct script_li
     b->sources = sources;
     b->generation = generation;
     b->preferred = preferred;
+    b->rules_digest = script_rules_digest(sources, params);
     err_t rc = script_state_open(&config, &b->state, e);
     if (rc == ERR_OK) {
         b->state->sources = sources;
@@ -647,5 +691,6 @@ void script_bundle_free(struct script_bundle *b)
     script_state_close(b->state);
     script_sources_release(b->sources);
     value_free(b->params);
+    buf_free(&b->rules);
     free(b);
 }

@@ -24,6 +24,8 @@ struct script_bundle {
     char warning[400]; /* for people: what will not work as the user expects; "": nothing */
     /* The bundle only stands in for scripts that cannot be loaded: it has verbs and consoles, but its plans fail. */
     bool is_stand_in;
+    uint64_t rules_digest; /* script_rules_digest() */
+    struct buf rules; /* the row of the table of its hard rules, as the last plan has made it */
     /* All scripts that have a schema (the fields api, name, version, kind), including admin.lua and console.lua. */
     struct script_policy_info policies[32];
     size_t policy_count;
@@ -48,5 +50,7 @@ MUST_USE err_t script_bundle_build(struct script_sources *sources,
                                    struct err *e);
 void script_bundle_free(struct script_bundle *b); /* NULL is allowed */
 
+/* Returns the number of the first line that sets `field`, such as "kind = ..."; 1 if no line does. */
+unsigned script_bundle_line_that_sets(struct bytes text, const char *field);
 /* Pushes the table of the placement policy. May raise a Lua error. */
 void script_bundle_push_policy(lua_State *L);

@@ -15,15 +15,15 @@ enum {
 struct region_iterator {
     uint64_t plan; /* the number of the plan that has made the iterator */
     const struct script_view_summary *summaries; /* one for each region of the view */
-    /* regions are visited from `first` to the last one, and then from the beginning to `first` */
-    size_t count, first, visited;
+    /* the `count` regions from index `begin` on are visited: from `first` of them to the last, and then the others */
+    size_t begin, count, first, visited;
     double remaining; /* how many regions may still be returned */
     /* options of the filter (filter.h); `store` and `on` are ids, 0: any store */
     uint64_t store, on;
     double hot, larger, smaller; /* negative: any */
     enum { ANY, MOVING, NOT_MOVING } moving;
     enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
-    bool silent, mixed;
+    bool silent, mixed, misplaced, misled;
     unsigned usable_stores; /* number of stores that are not lost */
     unsigned level;      /* with `unhealthy`: the urgency of the regions that are being returned */
     unsigned last_level; /* `level` runs from 1, the most urgent, to this value */
@@ -85,6 +85,7 @@ static bool matches(const struct region_iterator *it, struct view *view,
         (it->larger >= 0 && (double)s->bytes <= it->larger) ||
         (it->smaller >= 0 && (!s->measured || (double)s->bytes > it->smaller)) ||
         (it->silent && !s->silent) || (it->mixed && r->split_namespace == 0) ||
+        (it->misplaced && !r->misplaced) || (it->misled && !r->misled) ||
         (it->on != 0 && !has_replica_on(r, it->on)))
         return false;
     return (!it->silent || is_silent(it, r, script_view_store_indexes(view, r))) &&
@@ -106,6 +107,7 @@ static int next_region(lua_State *L)
         while (it->visited < it->count) {
             size_t index = it->first + it->visited++;
             index -= index >= it->count ? it->count : 0; /* wraps around */
+            index += it->begin;
             if (!matches(it, s->view, &regions[index], index))
                 continue;
             it->remaining--;
@@ -122,24 +124,25 @@ static int next_region(lua_State *L)
 
 /* Returns how urgently a region needs repair. A voter is good if its store is in the view and not lost.
  *
- *   0                healthy: `wanted` good voters, and no other replica
+ *   0                healthy: `wanted` good voters, the learners that it should have, and no other replica
  *   1, 2, ...        too few good voters: their number plus 1, so 1 is the most urgent
- *   last_level - 1   enough good voters, but also replicas that should be removed
+ *   last_level - 1   enough good voters, but replicas that should be removed, or missing learners
  *   last_level       too few good voters, but every usable store has one already, so that none can be added */
 static uint8_t urgency_of(const struct region_iterator *it, const struct pd_region_view *r,
                           const uint32_t *store_indexes, unsigned wanted)
 {
-    unsigned good = 0, others = 0;
+    unsigned good = 0, learners = 0, others = 0;
     for (size_t i = 0; i < r->peer_count; i++) {
         bool lost =
             store_indexes[i] == SCRIPT_VIEW_NONE || (it->marks[store_indexes[i]] & LOST) != 0;
-        *(lost || r->peers[i].learner ? &others : &good) += 1;
+        *(lost ? &others : r->peers[i].learner ? &learners : &good) += 1;
     }
     if (r->peer_count == 0) /* no report yet */
         return 0;
     if (good < wanted)
         return (uint8_t)(good < it->usable_stores ? good + 1 : it->last_level);
-    return good > wanted || others > 0 ? (uint8_t)(it->last_level - 1) : 0;
+    return good > wanted || others > 0 || learners != r->learners ? (uint8_t)(it->last_level - 1)
+                                                                  : 0;
 }
 
 static const char *label_of(const struct pd_store_view *s, const char *key)
@@ -171,7 +174,7 @@ static void fill_label_values(struct region_iterator *it, const struct pd_view *
 
 static const char *const option_names[] = {
     "store", "on", "hot", "larger", "smaller", "moving", "quorum", "silent", "crowded", "unhealthy",
-    "lost", "sampled", "limit", "mixed",
+    "lost", "sampled", "limit", "mixed", "misplaced", "misled", "start_key", "end_key",
     /* the names of `unhealthy` and `sampled` up to version 0.1 */
     "unwell", "drawn"
 };
@@ -197,7 +200,8 @@ static void check_option_names(lua_State *L)
             luaL_error(
                 L,
                 "regions{}: there is no filter \"%s\"; there are store, on, hot, larger, "
-                "smaller, moving, quorum, silent, crowded, unhealthy, lost, mixed, sampled and limit",
+                "smaller, moving, quorum, silent, crowded, unhealthy, lost, mixed, misplaced, misled, "
+                "start_key, end_key, sampled and limit",
                 key);
     }
 }
@@ -280,6 +284,39 @@ static void read_options(lua_State *L, struct region_iterator *it)
         it->quorum = value ? WITH_QUORUM : WITHOUT_QUORUM;
     boolean_option(L, "silent", &it->silent);
     boolean_option(L, "mixed", &it->mixed);
+    boolean_option(L, "misplaced", &it->misplaced);
+    boolean_option(L, "misled", &it->misled);
+}
+
+/* Returns how many regions lie before the key in option `name`: wholly if `wholly`, else at least in part. Returns
+ * `fallback` if the option is not set. */
+static size_t regions_before(lua_State *L, const struct pd_view *v, const char *name, bool wholly,
+                             size_t fallback)
+{
+    struct bytes key = { 0 };
+    size_t low = fallback, high = fallback;
+    if (push_option(L, name, LUA_TSTRING, "an encoded key")) {
+        key.data = (const uint8_t *)lua_tolstring(L, -1, &key.len);
+        low = 0, high = v->region_count;
+    }
+    while (low < high) {
+        const struct pd_region_view *r = &v->regions[(low + high) / 2];
+        if (wholly ? !r->end_unbounded && bytes_compare(r->end_key, key) <= 0
+                   : bytes_compare(r->start_key, key) < 0)
+            low = (low + high) / 2 + 1;
+        else
+            high = (low + high) / 2;
+    }
+    lua_pop(L, 1);
+    return low;
+}
+
+/* Reads `start_key` and `end_key`. Returns the number of the regions in this range, and the first one in `*begin`. */
+static size_t range_option(lua_State *L, const struct pd_view *v, size_t *begin)
+{
+    size_t end = regions_before(L, v, "end_key", /* wholly */ false, v->region_count);
+    *begin = regions_before(L, v, "start_key", /* wholly */ true, 0);
+    return end > *begin ? end - *begin : 0;
 }
 
 /* Allocates the iterator and its arrays in one block, which belongs to Lua. Only the option `crowded` needs the array
@@ -293,7 +330,6 @@ static struct region_iterator *new_iterator(lua_State *L, const struct pd_view *
     struct region_iterator *it = lua_newuserdata(L, sizeof *it + marks_bytes + label_bytes +
                                                         (unhealthy ? v->region_count : 0));
     *it = (struct region_iterator){ .plan = script_state_of(L)->plan_number,
-                                    .count = v->region_count,
                                     .level = 1,
                                     .last_level = 1 };
     it->label_values = crowded ? (uint32_t *)(void *)(it->marks + marks_bytes) : NULL;
@@ -352,17 +388,54 @@ int script_filter_regions(lua_State *L)
     int label_index = lua_gettop(L);
     struct region_iterator *it = new_iterator(L, v, crowded, /* unhealthy */ wanted > 0);
     it->summaries = script_view_summaries(view);
+    it->count = range_option(L, v, &it->begin);
     read_options(L, it);
     mark_stores(L, it, view);
     if (boolean_option(L, name_or_alias(L, "sampled", "drawn"), &sampled) && sampled &&
-        v->region_count > 0)
+        it->count > 0)
         /* A hash of the plan's id, not a random number: each plan begins at another region, but a plan that is
          * repeated gives the same result. */
-        it->first = (v->decision_id * UINT64_C(0x9e3779b97f4a7c15) >> 32) % v->region_count;
+        it->first = (v->decision_id * UINT64_C(0x9e3779b97f4a7c15) >> 32) % it->count;
     if (crowded)
         fill_label_values(it, v, lua_tostring(L, label_index));
     if (wanted > 0)
         fill_urgency(L, it, view, wanted);
     lua_pushcclosure(L, next_region, 1);
+    return 1;
+}
+
+int script_filter_counts(lua_State *L)
+{
+    struct view *view = script_object_check_view(L, 1);
+    const struct pd_view *v = script_view_pd(view);
+    luaL_checktype(L, 2, LUA_TTABLE);
+    size_t begin, count = range_option(L, v, &begin);
+    struct {
+        uint32_t regions, leaders;
+    } *of_store = lua_newuserdata(L, v->store_count * sizeof *of_store);
+    memset(of_store, 0, v->store_count * sizeof *of_store);
+    script_limit_charge(L, count / 4 + 4 * v->store_count);
+    for (const struct pd_region_view *r = v->regions + begin; r < v->regions + begin + count; r++) {
+        const uint32_t *stores = script_view_store_indexes(view, r);
+        uint32_t to = r->to != 0 ? script_view_find_store(view, r->to) : SCRIPT_VIEW_NONE;
+        for (size_t i = 0; i < r->peer_count; i++) {
+            if (stores[i] == SCRIPT_VIEW_NONE)
+                continue;
+            of_store[stores[i]].regions += r->peers[i].store != r->from && stores[i] != to;
+            of_store[stores[i]].leaders += r->peers[i].store == r->leader_store;
+        }
+        if (to != SCRIPT_VIEW_NONE)
+            of_store[to].regions++;
+    }
+    lua_createtable(L, 0, (int)v->store_count);
+    for (size_t i = 0; i < v->store_count; i++) {
+        script_u64_push(L, v->stores[i].id);
+        lua_createtable(L, 0, 2);
+        lua_pushnumber(L, of_store[i].regions);
+        lua_setfield(L, -2, "regions");
+        lua_pushnumber(L, of_store[i].leaders);
+        lua_setfield(L, -2, "leaders");
+        lua_rawset(L, -3);
+    }
     return 1;
 }

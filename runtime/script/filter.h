@@ -10,12 +10,16 @@
  *   moving = b       true: the region has a directive; false: it has none
  *   quorum = b       true: the leader reports, and most voters are alive; false: all other regions
  *   silent = true    the leader receives nothing from a replica although the replica's store is up
- *   unhealthy = n    the region has a learner, or not exactly n voters. With `true`, n is the number of voters that
+ *   unhealthy = n    the region has not exactly n voters, or not the learners that it should have.
+ *                    With `true`, n is the number of voters that
  *                    each region should have. Regions with the fewest voters come first. Regions that lack a voter but
  *                    already have one on every store come last, because they cannot be repaired
  *   lost = { id }    `unhealthy` and `crowded` do not count voters on these stores. A region with a replica on one of
  *                    them is unhealthy
  *   mixed = true     the region should be split, because its namespaces should have different numbers of replicas
+ *   misplaced = true a replica is on a store that a hard rule forbids
+ *   misled = true    so is the leader
+ *   start_key, end_key  the region has keys from the first of these encoded keys to just before the second
  *   sampled = true   begins at a random region: for policies that look at only a few regions in each plan
  *   limit = n        at most n regions */
 #pragma once
@@ -23,3 +27,6 @@
 #include <lua.h>
 
 int script_filter_regions(lua_State *L);
+/* view:counts{ start_key =, end_key = }: returns for each store id how many `regions` of this range the store has when
+ * all directives are done, and how many it leads (`leaders`). */
+int script_filter_counts(lua_State *L);

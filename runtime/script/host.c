@@ -683,6 +683,11 @@ void script_get_bundle_info(const struct script_host *host, struct script_bundle
     memcpy(ret->policies, b->policies, sizeof ret->policies);
 }
 
+uint64_t script_host_rules_digest(const struct script_host *host)
+{
+    return host->active->is_stand_in ? SCRIPT_RULES_UNKNOWN : host->active->rules_digest;
+}
+
 void script_host_stats(const struct script_host *host, struct script_stats *ret)
 {
     *ret = host->stats;

@@ -60,6 +60,8 @@ static inline void put_scripts(struct env *env, const char *dir)
     CHECK_OK(env_mkdir(env, dir, &e), e);
     snprintf(path, sizeof path, "%s/lib", dir);
     CHECK_OK(env_mkdir(env, path, &e), e);
+    snprintf(path, sizeof path, "%s/lib/rules", dir);
+    CHECK_OK(env_mkdir(env, path, &e), e);
     snprintf(path, sizeof path, "%s/verbs", dir);
     CHECK_OK(env_mkdir(env, path, &e), e);
     for (size_t i = 0; i < script_sources_count(s); i++) {
@@ -267,7 +269,7 @@ static inline struct pd_view large_region_view(void)
                                       .middle_key = BYTES("k"),
                                       .leader_store = 1 };
     /* now_ms, decision_id, stores, store_count, regions, region_count, session_ms, cluster_version */
-    return (struct pd_view){ 1000, 42, &store, 1, &region, 1, 0, 2 };
+    return (struct pd_view){ 1000, 42, &store, 1, &region, 1, 0, .cluster_version = 2 };
 }
 
 static inline void digest_of(struct fixture *f, char out[65])

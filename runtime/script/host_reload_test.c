@@ -140,6 +140,7 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
     struct bytes text;
     size_t count = 0;
     make_folder(f, "lua/lib");
+    make_folder(f, "lua/lib/rules");
     make_folder(f, "lua/verbs");
     for (; script_embedded(count, &name, &text); count++) {
         char path[128], copy[65536];

@@ -49,7 +49,7 @@ TEST(host_params_that_do_not_fit_are_refused_by_name)
     } cases[] = {
         { "{\"pq\":{\"x\":1}}",
           "policy.params.pq: there is no such policy among the scripts; there are balance, merge, move, pd, "
-          "placement, repair, split" },
+          "placement, prefer, repair, split" },
         { "{\"admin\":{\"x\":1}}", "policy.params.admin: there is no such policy" },
         { "{\"split\":{\"max_byte\":1}}",
           "policy.params.split.max_byte: there is no such parameter; did you mean \"max_bytes\"?" },

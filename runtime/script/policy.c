@@ -7,10 +7,12 @@
 #include "limit.h"
 #include "view_objects.h"
 #include "params.h"
+#include "rules.h"
 #include "sandbox.h"
 #include "u64.h"
 
 struct planning {
+    struct script_bundle *bundle;
     struct view *view;
     struct script_plan *plan;
 };
@@ -56,7 +58,7 @@ static int refuse_proposal(lua_State *L, size_t number, const char *what)
     return raise_plan_error(L, "gave proposal %zu: %s", number, what);
 }
 
-static const char *const fields[] = { "kind", "region", "from", "to", "key", "reason" };
+static const char *const fields[] = { "kind", "region", "from", "to", "key", "learner", "reason" };
 
 /* Raises an error if a proposal has an unknown field. This and the following functions get the stack `index` of the
  * proposal, and its `number` in the list that plan() has returned (from 1). */
@@ -206,6 +208,11 @@ static void read_proposal(lua_State *L, struct planning *p, size_t number)
     else
         refuse_key(L, index, number);
     read_reason(L, index, number, proposal->reason, sizeof proposal->reason);
+    lua_getfield(L, index, "learner");
+    proposal->learner = lua_toboolean(L, -1);
+    if (proposal->learner && proposal->kind != PD_MOVE)
+        refuse_proposal(L, number, "only a move can have learner = true");
+    lua_pop(L, 1);
 }
 
 /* ---- The plan ------------------------------------------------------------------------------ */
@@ -261,11 +268,15 @@ static void read_notes(lua_State *L, int index, struct planning *p)
     }
 }
 
-/* Calls plan(view, params, state) of the policy, and reads its results. Runs in script_state_run(). */
+/* Makes the table of the hard rules. Calls plan(view, params, state) of the policy, and reads its results. Runs in script_state_run(). */
 static int call_plan(lua_State *L)
 {
     struct planning *p = lua_touserdata(L, 1);
     lua_settop(L, 0);
+    script_rules_tabulate(L, p->bundle);
+    if (buf_append(&p->plan->rules, buf_bytes(&p->bundle->rules)) != ERR_OK)
+        luaL_error(L, "no memory for the table of the rules");
+    p->plan->has_rules = true;
     script_bundle_push_policy(L);
     lua_getfield(L, 1, "plan");
     script_object_push_view(L);
@@ -290,7 +301,7 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
                         struct script_plan *ret)
 {
     struct script_state *s = b->state;
-    struct planning planning = { view, ret };
+    struct planning planning = { b, view, ret };
     struct err e = { 0 };
     *ret = (struct script_plan){ 0 };
     s->view = view;
@@ -309,7 +320,8 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
                                 .proposals = rc == ERR_OK ? ret->proposals : NULL,
                                 .count = rc == ERR_OK ? ret->count : 0,
                                 .notes = terminate_text(&ret->notes),
-                                .instructions = s->instructions };
+                                .instructions = s->instructions,
+                                .rules = ret->has_rules ? &ret->rules : NULL };
 }
 
 void script_policy_free(struct script_plan *plan)
@@ -319,5 +331,6 @@ void script_policy_free(struct script_plan *plan)
     free(plan->proposals);
     buf_free(&plan->notes);
     buf_free(&plan->error);
+    buf_free(&plan->rules);
     *plan = (struct script_plan){ 0 };
 }

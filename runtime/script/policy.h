@@ -13,6 +13,8 @@ struct script_plan {
     struct pd_proposal *proposals;
     size_t count;
     struct buf notes, error;
+    struct buf rules; /* a copy, because the bundle may be freed before the plan is handled */
+    bool has_rules;
 };
 
 /* Runs the policy. Sets all fields of `ret` except pd.elapsed_ns. After a failure there are no proposals, and pd.error

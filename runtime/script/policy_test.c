@@ -41,7 +41,7 @@ TEST(policy_check_accepts_all_examples)
     struct world *world = NULL;
     CHECK_OK(world_open(NULL, &world, &e), e);
     CHECK(check_folder(world_env(world), "examples/policies") >= 3);
-    CHECK_EQ(check_folder(world_env(world), "lua"), 9);
+    CHECK(check_folder(world_env(world), "lua") >= 10);
     world_close(world);
 }
 

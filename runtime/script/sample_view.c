@@ -126,8 +126,18 @@ err_t script_view_sample(struct view **ret)
     regions[0].split_namespace = 1;
     /* the move of region 3, from store 5 to store 4 */
     stores[3].incoming = stores[4].outgoing = 1;
-    /* now_ms, decision_id, stores, store_count, regions, region_count, session_ms, cluster_version */
-    const struct pd_view view = { 1767323045678, 1, stores, 5, regions, 6, 60000, 2 };
+    const struct pd_namespace_view namespaces[] = { { 1, 3, "default", "strong" } };
+    const struct pd_view view = { .now_ms = 1767323045678,
+                                  .decision_id = 1,
+                                  .stores = stores,
+                                  .store_count = 5,
+                                  .regions = regions,
+                                  .region_count = 6,
+                                  .session_ms = 60000,
+                                  .cluster_version = 2,
+                                  .max_down_ms = 300000,
+                                  .namespaces = namespaces,
+                                  .namespace_count = 1 };
     *ret = NULL;
     return script_view_copy(&view, ret);
 }

@@ -1,6 +1,6 @@
 /* A view is one block of memory with these arrays. Each has the items of all stores or of all regions.
  *
- *   stores | regions | peers | samples | zones | labels | flags | expected | summaries | store_indexes | ids | texts, keys */
+ *   stores | regions | peers | samples | zones | labels | flags | namespaces | expected | summaries | store_indexes | ids | texts, keys */
 #include "view.h"
 
 #include <stdlib.h>
@@ -38,7 +38,7 @@ static size_t text_size(const char *text)
 /* Counts everything that the view points to, for the size of its copy. */
 static struct sizes measure(const struct pd_view *v)
 {
-    struct sizes s = { 0 };
+    struct sizes s = { .bytes = v->rules_row.len };
     for (size_t i = 0; i < v->store_count; i++) {
         const struct pd_store_view *store = &v->stores[i];
         s.bytes += text_size(store->address) + text_size(store->state);
@@ -70,6 +70,7 @@ struct parts {
     struct pd_zone_share *zones;
     struct pd_label *labels;
     struct pd_flag *flags;
+    struct pd_namespace_view *namespaces;
     char *bytes;
 };
 
@@ -105,6 +106,7 @@ static size_t lay_out(struct view *view, const struct pd_view *from, const struc
     p->zones = reserve_bytes(view, &used, s->zones * sizeof *p->zones);
     p->labels = reserve_bytes(view, &used, s->labels * sizeof *p->labels);
     p->flags = reserve_bytes(view, &used, s->flags * sizeof *p->flags);
+    p->namespaces = reserve_bytes(view, &used, from->namespace_count * sizeof *p->namespaces);
     to->expected = reserve_bytes(view, &used, from->store_count * sizeof *to->expected);
     to->summaries = reserve_bytes(view, &used, from->region_count * sizeof *to->summaries);
     to->store_indexes = reserve_bytes(view, &used, s->peers * sizeof *to->store_indexes);
@@ -193,6 +195,11 @@ err_t script_view_copy(const struct pd_view *from, struct view **ret)
     view->pd = *from;
     view->pd.stores = parts.stores;
     view->pd.regions = parts.regions;
+    view->pd.namespaces = parts.namespaces;
+    view->pd.rules = NULL; /* it belongs to the loop thread */
+    view->pd.rules_row = copy_bytes(&parts, from->rules_row);
+    for (size_t i = 0; i < from->namespace_count; i++)
+        parts.namespaces[i] = from->namespaces[i];
     view->peers = parts.peers;
     view->summarized = false;
     for (size_t i = 0; i < from->store_count; i++)

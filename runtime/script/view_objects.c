@@ -4,6 +4,7 @@
 
 #include "base/codec.h"
 #include "limit.h"
+#include "marshal.h"
 #include "u64.h"
 #include "filter.h"
 
@@ -124,6 +125,51 @@ static void push_split_key(lua_State *L, struct view *view, size_t index)
         lua_pushnil(L);
 }
 
+/* Hash and assertion namespaces put a bucket before each key. */
+static bool is_hashed(const struct pd_namespace_view *ns)
+{
+    return bytes_starts_with(BYTES(ns->mode), BYTES("hash")) ||
+           bytes_starts_with(BYTES(ns->mode), BYTES("assertion"));
+}
+
+/* Returns the namespace in which the region begins; NULL: none, as for region 1. */
+static const struct pd_namespace_view *namespace_of(struct view *view, size_t index)
+{
+    const struct pd_view *v = script_view_pd(view);
+    struct bytes key = v->regions[index].start_key;
+    for (size_t i = 0; key.len >= 4 && i < v->namespace_count; i++)
+        if (v->namespaces[i].id == load_u32_be(key.data))
+            return &v->namespaces[i];
+    return NULL;
+}
+
+static void push_namespace(lua_State *L, struct view *view, size_t index)
+{
+    const struct pd_namespace_view *ns = namespace_of(view, index);
+    lua_pushstring(L, ns != NULL ? ns->name : NULL);
+}
+
+/* Pushes a key as clients write it; nil unless it is one of the region's namespace, and that keeps its keys in order. */
+static void push_user_key(lua_State *L, struct view *view, size_t index, struct bytes key)
+{
+    const struct pd_namespace_view *ns = namespace_of(view, index);
+    if (ns != NULL && !is_hashed(ns) && key.len >= 4 && load_u32_be(key.data) == ns->id)
+        push_bytes(L, bytes_from(key.data + 4, key.len - 4));
+    else
+        lua_pushnil(L);
+}
+
+static void push_from_key(lua_State *L, struct view *view, size_t index)
+{
+    push_user_key(L, view, index, region_at(view, index)->start_key);
+}
+
+static void push_to_key(lua_State *L, struct view *view, size_t index)
+{
+    const struct pd_region_view *r = region_at(view, index);
+    push_user_key(L, view, index, r->end_unbounded ? (struct bytes){ 0 } : r->end_key);
+}
+
 static void push_samples(lua_State *L, struct view *view, size_t index)
 {
     const struct pd_region_view *r = region_at(view, index);
@@ -200,6 +246,15 @@ static const struct field region_fields[] = {
     { "from", ID_OR_NIL, AT(from) },
     { "to", ID_OR_NIL, AT(to) },
     { "busy", BOOLEAN, AT(busy) },
+    { "namespace", COMPUTED, 0, push_namespace },
+    { "from_key", COMPUTED, 0, push_from_key },
+    { "to_key", COMPUTED, 0, push_to_key },
+    { "learners", COUNT32, AT(learners) },
+    { "to_learner", BOOLEAN, AT(to_learner) },
+    { "straddles", BOOLEAN, AT(straddles) },
+    { "misplaced", BOOLEAN, AT(misplaced) },
+    { "misled", BOOLEAN, AT(misled) },
+    { "forced", BOOLEAN, AT(forced) },
 };
 #undef AT
 
@@ -335,6 +390,42 @@ static int view_region(lua_State *L)
     return 1;
 }
 
+/* Pushes a table of the namespaces by their names. */
+static void push_namespaces(lua_State *L, struct view *view, size_t unused)
+{
+    const struct pd_view *v = script_view_pd(view);
+    (void)unused;
+    script_limit_charge(L, 4 * v->namespace_count);
+    lua_createtable(L, 0, (int)v->namespace_count);
+    for (size_t i = 0; i < v->namespace_count; i++) {
+        const struct pd_namespace_view *ns = &v->namespaces[i];
+        lua_createtable(L, 0, 4);
+        lua_pushnumber(L, ns->id);
+        lua_setfield(L, -2, "id");
+        lua_pushnumber(L, ns->replicas);
+        lua_setfield(L, -2, "replicas");
+        lua_pushstring(L, ns->mode);
+        lua_setfield(L, -2, "mode");
+        lua_pushboolean(L, is_hashed(ns));
+        lua_setfield(L, -2, "hashed");
+        lua_setfield(L, -2, ns->name);
+    }
+}
+
+/* Pushes the table of the hard rules in force; nil if there are none. */
+static void push_rules(lua_State *L, struct view *view, size_t unused)
+{
+    struct script_state *s = script_state_of(L);
+    struct bytes row = script_view_pd(view)->rules_row;
+    (void)unused;
+    script_limit_charge_bytes(L, row.len);
+    value_free(script_marshal_take(s));
+    if (row.len > 0 && value_unpack(row, &s->value, NULL) != ERR_OK)
+        luaL_error(L, "the table of the rules cannot be read");
+    script_marshal_push(L, s->value);
+    value_free(script_marshal_take(s));
+}
+
 #define AT(member) offsetof(struct pd_view, member), NULL
 static const struct field view_fields[] = {
     { "now", COUNT, AT(now_ms) },
@@ -343,6 +434,10 @@ static const struct field view_fields[] = {
     { "region_count", COUNT, AT(region_count) },
     { "session_ms", COUNT, AT(session_ms) },
     { "cluster_version", COUNT, AT(cluster_version) },
+    { "max_down_ms", COUNT, AT(max_down_ms) },
+    { "namespaces", COMPUTED, 0, push_namespaces },
+    { "rules", COMPUTED, 0, push_rules },
+    { "rules_id", ID_OR_NIL, AT(rules_id) },
 };
 #undef AT
 _Static_assert(sizeof(size_t) == sizeof(uint64_t), "counts are read as u64");
@@ -427,6 +522,7 @@ void script_object_open(lua_State *L)
                                         { "store", view_store },
                                         { "regions", script_filter_regions },
                                         { "region", view_region },
+                                        { "counts", script_filter_counts },
                                         { NULL, NULL } };
 #define WITH_COUNT(fields) (fields), sizeof(fields) / sizeof(fields)[0]
     make_meta(L, VIEW, get_view_field, WITH_COUNT(view_fields), methods);

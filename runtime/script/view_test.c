@@ -105,7 +105,9 @@ static struct view *cluster(uint64_t decision)
         { .id = 5, .start_key = BYTES("x"), .end_unbounded = true },
     };
     /* now_ms, decision_id, stores, store_count, regions, region_count, session_ms, cluster_version */
-    const struct pd_view plain = { 1234, decision, stores, 5, regions, 5, 99, 7 };
+    const struct pd_view plain = {
+        1234, decision, stores, 5, regions, 5, 99, .cluster_version = 7
+    };
     struct view *view = NULL;
     CHECK_EQ(script_view_copy(&plain, &view), ERR_OK);
     /* destroy the originals, so that the tests fail if the copy still points to them */

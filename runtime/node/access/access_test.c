@@ -763,6 +763,7 @@ static const struct {
     { "namespace.alter", "ao" },   { "assertion.reindex", "ao" }, { "store.drain", "ao" },
     { "store.set", "ao" },         { "store.serve", "ao" },       { "store.remove", "ao" },
     { "region.split", "ao" },      { "region.merge", "ao" },      { "region.move", "ao" },
+    { "region.release", "ao" },    { "policy.rules", "aoy" },     { "policy.adopt", "ay" },
     { "region.cancel", "ao" },     { "region.transfer", "ao" },   { "cluster.finalize", "ao" },
     { "recover.inspect", "ao" },   { "recover.plan", "ao" },      { "recover.commit", "ao" },
     { "recover.drop", "ao" },      { "recover.restart", "ao" },   { "audit.list", "au" },

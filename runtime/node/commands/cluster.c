@@ -52,9 +52,12 @@ static const struct {
     { "region.merge", node_cluster_merge, STEP },
     { "region.cancel", node_cluster_cancel, CHANGES },
     { "region.transfer", node_cluster_transfer, STEP },
+    { "region.release", node_cluster_release, READS }, /* a change, but idempotent */
     { "region.check", node_cluster_check, READS },
     { "catalog.show", node_cluster_catalog, READS },
     { "policy.decisions", node_cluster_decisions, READS },
+    { "policy.rules", node_cluster_rules, READS },
+    { "policy.adopt", node_cluster_adopt, READS }, /* a change, but idempotent */
     { "plan.last", node_cluster_plan, READS },
     { "cert.revoke", node_cluster_cert_revoke, CHANGES },
     { "cert.unrevoke", node_cluster_cert_unrevoke, CHANGES },

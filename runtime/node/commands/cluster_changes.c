@@ -156,8 +156,11 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     p->conf_ver = r.conf_ver;
     p->version = r.version;
     snprintf(by, sizeof by, "%.*s", (int)(who.len < 47 ? who.len : 47), (const char *)who.data);
-    snprintf(p->reason, sizeof p->reason, "a person asked for it%s",
-             p->forced ? ", with force: fewer replicas than are configured are accepted" : "");
+    snprintf(
+        p->reason, sizeof p->reason, "a person asked for it%s",
+        p->forced
+            ? ", with force: fewer replicas than are configured are accepted, and rules are overridden"
+            : "");
     rc = pd_propose(n->pd, p, by, e);
     /* A move takes long, so it is answered as soon as the PD's decision is durable. The same holds for the cancellation
      * of a move. A split, merge or leader transfer is a single operator, and cluster.c waits for its result. */
@@ -212,6 +215,26 @@ NODE_CLUSTER_COMMAND(transfer)
 {
     struct pd_proposal p = { .kind = PD_TRANSFER_LEADER,
                              .region_id = value_get_u64(arguments, "id", 0),
-                             .to_store = value_get_u64(arguments, "store", 0) };
+                             .to_store = value_get_u64(arguments, "store", 0),
+                             .forced = value_get_bool(arguments, "force", false) };
     return propose(n, arguments, &p, ret, durable, e);
+}
+
+/* Lets policies move a region again. */
+NODE_CLUSTER_COMMAND(release)
+{
+    uint64_t id = value_get_u64(arguments, "id", 0);
+    *durable = true;
+    value_put_map(ret);
+    value_set_u64(ret, "region", id);
+    return pd_release(n->pd, id, e);
+}
+
+/* Puts the rules of the PD leader in force, whatever rules the other stores have. */
+NODE_CLUSTER_COMMAND(adopt)
+{
+    (void)arguments, (void)durable;
+    value_put_map(ret);
+    value_set_u64(ret, "rules_of_store", n->node_id);
+    return pd_adopt_rules(n->pd, e);
 }

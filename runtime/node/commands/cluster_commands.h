@@ -24,6 +24,7 @@ NODE_CLUSTER_COMMAND(check);
 NODE_CLUSTER_COMMAND(catalog);
 NODE_CLUSTER_COMMAND(decisions);
 NODE_CLUSTER_COMMAND(plan);
+NODE_CLUSTER_COMMAND(rules);
 
 /* cluster_overview.c */
 NODE_CLUSTER_COMMAND(overview);
@@ -57,6 +58,8 @@ NODE_CLUSTER_COMMAND(move);
 NODE_CLUSTER_COMMAND(merge);
 NODE_CLUSTER_COMMAND(cancel);
 NODE_CLUSTER_COMMAND(transfer);
+NODE_CLUSTER_COMMAND(release);
+NODE_CLUSTER_COMMAND(adopt);
 
 /* Returns how many replicas a namespace should have. */
 unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id);

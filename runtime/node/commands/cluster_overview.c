@@ -122,6 +122,7 @@ NODE_CLUSTER_COMMAND(overview)
     for (size_t s = 0; s < view.store_count; s++)
         put_store(value_add(stores), &view.stores[s]);
     put_moves(value_set(ret, "moves"), &view);
+    pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), value_set(ret, "rules"));
     pd_damping_describe(n->pd, PAUSED_MAX, value_set(ret, "paused"));
     rc = node_cluster_namespaces(n, NULL, value_set(ret, "namespaces"), durable, e);
     struct value *limit = value_new(VALUE_MAP);

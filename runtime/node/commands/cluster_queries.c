@@ -215,6 +215,10 @@ static void put_region(struct value *v, const struct pd_region_view *r)
         set_u64(v, "from", r->from);
     if (r->to != 0)
         set_u64(v, "to", r->to);
+    if (r->learners != 0)
+        set_number(v, "learners", r->learners);
+    if (r->forced)
+        value_set_bool(v, "forced", true);
 }
 
 NODE_CLUSTER_COMMAND(regions)
@@ -502,4 +506,14 @@ NODE_CLUSTER_COMMAND(plan)
     set_text(ret, "notes", "the policies have not been asked yet");
     value_put_list(value_set(ret, "proposals"));
     return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(rules)
+{
+    struct pd_view view;
+    (void)arguments, (void)durable;
+    err_t rc = pd_get_view(n->pd, &view, e);
+    if (rc == ERR_OK)
+        pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), ret);
+    return rc;
 }

@@ -396,6 +396,40 @@ static void check_policies(struct alerts *a)
               "policy list");
 }
 
+/* Adds alerts for rules that cannot hold, and for nodes whose rules are not those in force. */
+static void check_rules(struct alerts *a)
+{
+    const struct value *all = value_get(a->view->cluster, "rules");
+    const struct value *rules = value_get(all, "rules"), *others = value_get(all, "other_rules_on");
+    struct bytes held = value_get_bytes(all, "held", BYTES(""));
+    char text[700], region[48];
+    if (held.len > 0) {
+        snprintf(text, sizeof text, "New rules are not in force: %.*s.", (int)held.len,
+                 (const char *)held.data);
+        add_alert(a, WARNING, text, "The earlier rules hold meanwhile:", "policy rules");
+    } else if (others != NULL && others->count > 0) {
+        snprintf(text, sizeof text, "Store %llu has other rules than those in force.",
+                 (unsigned long long)others->items[0].u64);
+        add_alert(a, WARNING, text,
+                  "Give all nodes the same files and parameters:", "policy rules");
+    }
+    for (size_t i = 0, shown = 0; rules != NULL && i < rules->count && shown < IDS_SHOWN; i++) {
+        const struct value *rule = &rules->items[i];
+        struct bytes name = value_get_bytes(rule, "name", BYTES("")),
+                     problem = value_get_bytes(rule, "problem", BYTES(""));
+        uint64_t example = value_get_u64(rule, "example", 0);
+        if (problem.len == 0)
+            continue;
+        snprintf(region, sizeof region, " for region %llu", (unsigned long long)example);
+        snprintf(text, sizeof text, "Rule %.*s cannot hold%s: %.*s.", (int)name.len,
+                 (const char *)name.data, example != 0 ? region : "", (int)problem.len,
+                 (const char *)problem.data);
+        add_alert(a, WARNING, text,
+                  "No replica moves to a store that a rule forbids:", "policy rules");
+        shown++;
+    }
+}
+
 void web_alerts(const struct web_view *view, struct value *ret)
 {
     struct alerts a = { .view = view, .list = ret };
@@ -411,4 +445,5 @@ void web_alerts(const struct web_view *view, struct value *ret)
     check_versions(&a, stores);
     check_regions(&a);
     check_policies(&a);
+    check_rules(&a);
 }

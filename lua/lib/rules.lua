@@ -1,0 +1,211 @@
+-- The rules of a user's folder (docs/policies.md), for the node and for the passes of a plan.
+--
+--   the node   rules.load() when it loads the scripts; rules.table() before each plan
+--   passes     rules.of(view), which placement.lua asks for them
+--
+-- Passes obey the hard rules that are in force, which are the same on every node, and the soft rules of this node.
+local files = require 'lib.rules.files'
+local hard = require 'lib.rules.hard'
+local scopes = require 'lib.rules.scopes'
+local soft = require 'lib.rules.soft'
+
+local rules = {}
+
+local checked = {} ---@type kv.CheckedRule[]
+
+-- What was computed for earlier plans. Each entry is valid as long as its `input` stays the same.
+---@type table<string, { input: any, result: any }>
+local cache = {}
+
+---@generic T
+---@param name string
+---@param input any
+---@param compute fun(): T
+---@return T
+local function cached(name, input, compute)
+  if not cache[name] or cache[name].input ~= input then cache[name] = { input = input, result = compute() } end
+  return cache[name].result
+end
+
+--- Checks the rules, and makes them those of this Lua state. Returns them as a list, which also has what each
+--- file has given under "rules.NAME", as the config names its parameters.
+---@param modules table<string, table>  "rules.eu" -> what the file returns
+---@param line_of fun(file: string, field: string): integer
+---@return table
+function rules.load(modules, line_of)
+  local list = {}
+  checked, cache = files.check(modules, line_of), {}
+  for i, rule in ipairs(checked) do list[i], list['rules.' .. rule.name] = rule, rule.given end
+  return list
+end
+
+local only_known_fields = { __index = function(_, name)
+  error(('rules see the id, labels and flags of a store, not "%s": did you mean store.labels.%s?'):format(name, name), 2)
+end }
+
+---@param store kv.Store
+---@return kv.RuleStore
+local function show(store)
+  return setmetatable({ id = soft.plain(store.id), labels = store.labels, flags = store.flags or {} }, only_known_fields)
+end
+
+---@param parts string[]
+---@param map table
+local function append_fields(parts, map)
+  for name, value in pairs(map) do parts[#parts + 1] = ('%s=%q'):format(name, type(value) .. tostring(value)) end
+  parts[#parts + 1] = ';'
+end
+
+---@param namespaces table<string, kv.Namespace>
+---@return string  the same text for the same namespaces
+local function describe(namespaces)
+  local parts = {}
+  for name, namespace in pairs(namespaces) do parts[#parts + 1] = ('%q %d %d'):format(name, namespace.id, namespace.replicas) end
+  return table.concat(parts, ' ')
+end
+
+--- Returns the table of this node's hard rules: the same Lua table as before, unless a store or a namespace has changed.
+---@param view kv.View
+---@param digest kv.U64  the digest of the rules' files and parameters
+---@return kv.RuleTable?   nil: there are no rules
+function rules.table(view, digest)
+  if not checked[1] then return nil end
+  local namespaces, stores = view.namespaces, {}
+  local parts = { tostring(digest), describe(namespaces) }
+  for store in view:stores() do
+    if store.state ~= 'removed' then
+      local shown = show(store)
+      local usable = store.state ~= 'draining' and (store.last_heartbeat_ms < view.max_down_ms or shown.flags.maintenance == true)
+      stores[#stores + 1] = { id = store.id, shown = shown, usable = usable }
+      parts[#parts + 1] = ('%s %s'):format(tostring(store.id), tostring(usable))
+      append_fields(parts, shown.labels)
+      append_fields(parts, shown.flags)
+    end
+  end
+  return cached('table', table.concat(parts, ' '), function() return hard.tabulate(checked, digest, stores, namespaces) end)
+end
+
+-- ---- The rules of one plan ----------------------------------------------------------------------------------------
+
+---@class kv.Rules
+---@field view kv.View
+---@field hard? kv.HardRules
+---@field soft? kv.SoftRules
+---@field regions table<kv.U64, kv.RegionRules>
+---@field shown table<kv.U64, kv.RuleStore>
+---@field counts table<kv.PlacedRule, table<kv.U64, kv.Counts>>
+---@field split_at? table<string, string>
+local of_plan = {}
+of_plan.__index = of_plan
+
+---@class kv.RegionRules
+---@field terms kv.Terms
+---@field wishes kv.Wishes
+---@field context? kv.RuleContext
+---@field prefer_replica? table<kv.U64, number>
+---@field prefer_leader? table<kv.U64, number>
+
+---@type kv.RegionRules
+local NO_RULES = { terms = { voter = {}, learner = {}, leader = {}, isolating = {} },
+  wishes = { prefer_replica = {}, prefer_leader = {}, split_key = {} } }
+
+---@param view kv.View
+---@return kv.Rules
+function rules.of(view)
+  local self = setmetatable({ view = view, regions = {}, shown = {}, counts = {} }, of_plan)
+  if view.rules_id then self.hard = cached('hard', view.rules_id, function() return hard.read(view.rules) end) end
+  if checked[1] then
+    local namespaces = view.namespaces
+    self.soft = cached('soft', describe(namespaces), function() return soft.place(checked, namespaces) end)
+  end
+  return self
+end
+
+---@param region kv.Region
+---@return kv.RegionRules
+function of_plan:at(region)
+  if not self.hard and not self.soft then return NO_RULES end
+  local id = region.id
+  self.regions[id] = self.regions[id] or {
+    terms = self.hard and self.hard:terms_of(scopes.of_region(self.hard.segments, region)) or NO_RULES.terms,
+    wishes = self.soft and self.soft:wishes_at(region.start_key) or NO_RULES.wishes,
+  }
+  return self.regions[id]
+end
+
+-- Returns the soft rules of this node whose scopes exist.
+---@return kv.PlacedRule[]
+function of_plan:list() return self.soft and self.soft.rules or {} end
+
+-- Returns why a store may not vote beside the voters `others`, because it shares an isolated label with one; else nil.
+---@param terms kv.Terms
+---@param id kv.U64
+---@param others { id: kv.U64 }[]
+---@return string?
+function of_plan:why_too_close(terms, id, others)
+  for _, rule in ipairs(terms.isolating) do
+    local value = self.hard:label(rule.isolate, id)
+    for _, other in ipairs(others) do
+      if value and other.id ~= id and self.hard:label(rule.isolate, other.id) == value then
+        return ('forbidden by rule %s (it shares its %s with a voter)'):format(rule.name, rule.isolate)
+      end
+    end
+  end
+end
+
+-- Returns the sum of the scores that the region's rules give a store.
+---@param region kv.Region
+---@param hook 'prefer_replica'|'prefer_leader'
+---@param id kv.U64
+---@return number
+function of_plan:score(region, hook, id)
+  local at = self:at(region)
+  if not at.wishes[hook][1] then return 0 end
+  at.context, at[hook] = at.context or soft.context(self.view.now, region), at[hook] or {}
+  if not at[hook][id] then
+    self.shown[id] = self.shown[id] or show(assert(self.view:store(id)))
+    at[hook][id] = soft.score(at.wishes[hook], hook, self.shown[id], at.context)
+  end
+  return at[hook][id]
+end
+
+-- If a rule scatters the region's scope, returns how many of the scope's regions each store has and leads.
+---@param region kv.Region
+---@return table<kv.U64, kv.Counts>?
+function of_plan:scattered(region)
+  local rule = self:at(region).wishes.scatter
+  if not rule then return nil end
+  self.counts[rule] = self.counts[rule] or self.view:counts { start_key = rule.from, end_key = rule.to }
+  return self.counts[rule]
+end
+
+-- Turns a key into one at which the rules allow a split of the region; nil if they allow none.
+---@param region kv.Region
+---@param key string
+---@return string?
+function of_plan:split_key(region, key)
+  if not self.soft then return key end
+  return self.soft:split_key(self:at(region).wishes, key)
+end
+
+-- Returns the keys at which `split_at` wants borders now, each with the name of its rule.
+---@return table<string, string>
+function of_plan:borders()
+  self.split_at = self.split_at or self.soft and self.soft:borders(self.view.now) or {}
+  return self.split_at
+end
+
+-- Returns why the rules forbid to merge two neighbours; nil if they allow it.
+---@param left kv.Region
+---@param right kv.Region
+---@return string?
+function of_plan:why_apart(left, right)
+  local key, wishes = right.start_key, self:at(left).wishes
+  for _, some in ipairs { self.hard or self.soft, self.soft } do
+    if some.segments[scopes.find(some.segments, key)].from == key then return 'the scope of a rule ends with it' end
+  end
+  if self:borders()[key] then return ('rule %s keeps a border after it'):format(self:borders()[key]) end
+  if wishes.merge == false or wishes.scatter then return 'a rule forbids merges' end
+end
+
+return rules

@@ -1,0 +1,262 @@
+-- Hard rules as data. Their hooks see no region, load or time, so their answers are a table of rules by stores. The PD
+-- leader saves it, and checks every proposal against it, also while scripts fail (runtime/pd/rules.h has the format).
+--
+--   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
+local scopes = require 'lib.rules.scopes'
+local values_of = require 'lib.values'
+
+local hard = {}
+
+local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one byte
+
+---@alias kv.Role 'voter'|'learner'|'leader'
+
+---@class kv.TableRule
+---@field name string
+---@field scope string       for people
+---@field from? string       nil: the scope does not exist in this cluster
+---@field to? string
+---@field voters? integer
+---@field learners? integer
+---@field isolate? string
+---@field voter? string      a byte for each store. 0: it may have this role; n: it may not, for reasons[n]
+---@field learner? string
+---@field leader? string
+---@field reasons string[]
+---@field problem? string    why the rule cannot hold
+---@field params? table
+
+---@class kv.RuleTable
+---@field digest kv.U64
+---@field stores kv.U64[]
+---@field values table<string, string[]>  for each label that a rule isolates: its value on each store
+---@field rules kv.TableRule[]
+
+---@class kv.TableStore what the table depends on
+---@field id kv.U64
+---@field shown kv.RuleStore  the argument of hooks
+---@field usable boolean      it neither drains nor is lost
+
+-- ---- Reading ------------------------------------------------------------------------------------------------------
+
+---@class kv.HardRules
+---@field saved kv.RuleTable
+---@field segments kv.Segment[]
+---@field columns table<kv.U64, integer>
+---@field terms table<kv.Segment, kv.Terms>
+local reader = {}
+reader.__index = reader
+
+---@class kv.Terms all hard rules of a segment together
+---@field voter table<kv.U64, string|false>  why a store may not have this role; false: it may
+---@field learner table<kv.U64, string|false>
+---@field leader table<kv.U64, string|false>
+---@field isolating kv.TableRule[]
+
+---@param saved kv.RuleTable
+---@return kv.HardRules
+function hard.read(saved)
+  local columns = {}
+  for i, id in ipairs(saved.stores) do columns[id] = i end
+  return setmetatable({ saved = saved, segments = scopes.index(saved.rules), columns = columns, terms = {} }, reader)
+end
+
+-- Returns a table that says for each store why it may not have the role. It computes each answer when it is needed.
+---@param rules kv.TableRule[]
+---@param role kv.Role
+---@param columns table<kv.U64, integer>
+---@return table<kv.U64, string|false>
+local function answers(rules, role, columns)
+  local asked = {}
+  for _, rule in ipairs(rules) do asked[#asked + 1] = rule[role] and rule or nil end
+  return setmetatable({}, { __index = function(known, id)
+    local why = false ---@type string|false
+    for _, rule in ipairs(asked) do
+      local answer = columns[id] and rule[role]:byte(columns[id])
+      if answer ~= 0 then
+        why = ('forbidden by rule %s%s'):format(rule.name, not answer and ' (it is not rated yet)' or rule.reasons[answer])
+        break
+      end
+    end
+    known[id] = why
+    return why
+  end })
+end
+
+---@param segment kv.Segment
+---@return kv.Terms
+function reader:terms_of(segment)
+  local terms = self.terms[segment]
+  if terms then return terms end
+  local rules, columns = segment.rules, self.columns
+  terms = { voter = answers(rules, 'voter', columns), learner = answers(rules, 'learner', columns),
+    leader = answers(rules, 'leader', columns), isolating = {} }
+  for _, rule in ipairs(rules) do terms.isolating[#terms.isolating + 1] = rule.isolate and rule or nil end
+  if self.segments[scopes.find(self.segments, segment.from)] == segment then self.terms[segment] = terms end
+  return terms
+end
+
+-- Returns the value of a label that a rule isolates, as the table has it; nil if the store has none.
+---@param label string
+---@param id kv.U64
+---@return string?
+function reader:label(label, id)
+  local value = self.saved.values[label][self.columns[id] or 0]
+  return value ~= '' and value or nil
+end
+
+-- ---- Making the table ---------------------------------------------------------------------------------------------
+
+-- Asks `allows` about each store, and returns the answers. Adds the reasons of refusals to the row.
+---@param row kv.TableRule
+---@param stores kv.TableStore[]
+---@param allows fun(store: kv.RuleStore): any, any
+---@return string
+local function ask(row, stores, allows)
+  local bytes, numbers = {}, {}
+  for i, store in ipairs(stores) do
+    local allowed, why = allows(store.shown)
+    local reason = type(why) == 'string' and (' (%s)'):format(why:sub(1, REASON_BYTES_MAX)) or ''
+    if not allowed and not numbers[reason] then
+      row.reasons[math.min(#row.reasons + 1, REASONS_MAX)] = #row.reasons + 1 < REASONS_MAX and reason or ''
+      numbers[reason] = #row.reasons
+    end
+    bytes[i] = string.char(allowed and 0 or numbers[reason])
+  end
+  return table.concat(bytes)
+end
+
+---@param rule kv.CheckedRule
+---@param stores kv.TableStore[]
+---@param namespaces table<string, kv.Namespace>
+---@return kv.TableRule
+local function make_row(rule, stores, namespaces)
+  local given, params = rule.given, values_of(rule.given.params)
+  local range, why = scopes.range(rule.scope, namespaces)
+  local row = { name = rule.name, scope = rule.scope.text, from = range and range.from, to = range and range.to, reasons = {},
+    voters = given.voters, learners = given.learners, isolate = given.isolate, params = given.params and params,
+    problem = why and ('%s: %s'):format(rule.where 'scope', why) }
+  row.voter = (given.may_hold or given.isolate) and ask(row, stores, function(store)
+    if given.isolate and not store.labels[given.isolate] then return false, 'it has no label ' .. given.isolate end
+    if not given.may_hold then return true end
+    return given.may_hold(store, params)
+  end) or nil
+  for role, hook in pairs { learner = given.may_learn or given.may_hold, leader = given.may_lead } do
+    row[role] = ask(row, stores, function(store) return hook(store, params) end)
+  end
+  return row
+end
+
+---@param rules kv.TableRule[]
+---@param ... string  fields
+---@return kv.TableRule[]  the rules that have one of the fields
+local function having(rules, ...)
+  local some = {}
+  for _, rule in ipairs(rules) do
+    for _, field in ipairs { ... } do
+      if rule[field] and some[#some] ~= rule then some[#some + 1] = rule end
+    end
+  end
+  return some
+end
+
+-- Counts the usable stores that may have each role in a segment. `places`: how many voters they can hold, if no two
+-- may share the value of an isolated label. `replicas`: the stores that may be a voter or a learner.
+---@param rules kv.HardRules
+---@param terms kv.Terms
+---@param stores kv.TableStore[]
+---@return { usable: integer, places: integer, leaders: integer, learners: integer, replicas: integer }
+local function count_stores(rules, terms, stores)
+  local count, voters = { usable = 0, leaders = 0, learners = 0, replicas = 0 }, {}
+  for _, store in ipairs(stores) do
+    local id = store.id
+    if store.usable then
+      local votes, learns = not terms.voter[id], not terms.learner[id]
+      voters[#voters + 1] = votes and id or nil
+      count.usable, count.leaders = count.usable + 1, count.leaders + (votes and not terms.leader[id] and 1 or 0)
+      count.learners, count.replicas = count.learners + (learns and 1 or 0), count.replicas + ((votes or learns) and 1 or 0)
+    end
+  end
+  count.places = #voters
+  for _, rule in ipairs(terms.isolating) do
+    local seen, values = {}, 0
+    for _, id in ipairs(voters) do
+      local value = rules:label(rule.isolate, id) or ''
+      values, seen[value] = values + (seen[value] and 0 or 1), true
+    end
+    count.places = math.min(count.places, values)
+  end
+  return count
+end
+
+-- Returns why the rules of a segment cannot hold with these stores, the field at fault, and the rules that have a part
+-- in it; nil if they can hold.
+---@param rules kv.HardRules
+---@param segment kv.Segment
+---@param stores kv.TableStore[]
+---@param replicas integer  voters, unless a rule sets their number
+---@return string? why
+---@return string? field
+---@return kv.TableRule[]? culprits
+local function find_shortage(rules, segment, stores, replicas)
+  local terms = rules:terms_of(segment)
+  local count, counting, learning = count_stores(rules, terms, stores), having(segment.rules, 'voters'), having(segment.rules, 'learners')
+  local voters = counting[1] and counting[#counting].voters or math.min(replicas, count.usable)
+  local learners = learning[1] and learning[#learning].learners or 0
+  if count.places < voters then
+    local what = terms.isolating[1] and ('stores with different values of "%s"'):format(terms.isolating[1].isolate) or 'stores'
+    return ('%d voters are needed, but only %d usable %s are allowed'):format(voters, count.places, what), 'may_hold',
+      having(segment.rules, 'voter', 'voters')
+  elseif count.leaders == 0 then
+    return 'no usable store may both hold and lead the keys', 'may_lead', having(segment.rules, 'leader')
+  elseif math.min(count.learners, count.replicas - voters) < learners then
+    return ('%d learners are needed, but only %d further usable stores are allowed'):format(learners,
+      math.min(count.learners, count.replicas - voters)), 'learners', learning
+  end
+end
+
+-- Sets `problem` of the rules that cannot hold.
+---@param saved kv.RuleTable
+---@param checked table<kv.TableRule, kv.CheckedRule>
+---@param stores kv.TableStore[]
+---@param namespaces table<string, kv.Namespace>
+local function add_problems(saved, checked, stores, namespaces)
+  local rules, replicas = hard.read(saved), {}
+  for _, namespace in pairs(namespaces) do replicas[namespace.id] = namespace.replicas end
+  for _, segment in ipairs(rules.segments) do
+    local why, field, culprits
+    if segment.rules[1] then why, field, culprits = find_shortage(rules, segment, stores, replicas[scopes.decode(segment.from)] or 1) end
+    local names = {}
+    for i, rule in ipairs(culprits or {}) do names[i] = i <= 5 and rule.name or nil end
+    for _, rule in ipairs(culprits or {}) do
+      local given = checked[rule].given
+      local line = checked[rule].where(given[field] and field or given.isolate and 'isolate' or 'voters')
+      rule.problem = rule.problem or ('%s: %s%s: add such a store, or relax %s'):format(line, why,
+        names[2] and ' by the rules ' .. table.concat(names, ', ') .. ' together' or '', names[2] and 'one of them' or 'the rule')
+    end
+  end
+end
+
+--- Runs the hard hooks of all rules on all stores.
+---@param rules kv.CheckedRule[]
+---@param digest kv.U64
+---@param stores kv.TableStore[]  by ascending id
+---@param namespaces table<string, kv.Namespace>
+---@return kv.RuleTable
+function hard.tabulate(rules, digest, stores, namespaces)
+  local saved, checked = { digest = digest, stores = {}, values = {}, rules = {} }, {}
+  for i, store in ipairs(stores) do saved.stores[i] = store.id end
+  for i, rule in ipairs(rules) do
+    local label = rule.given.isolate
+    saved.rules[i] = make_row(rule, stores, namespaces)
+    checked[saved.rules[i]] = rule
+    if label and not saved.values[label] then
+      saved.values[label] = {}
+      for k, store in ipairs(stores) do saved.values[label][k] = store.shown.labels[label] or '' end
+    end
+  end
+  add_problems(saved, checked, stores, namespaces)
+  return saved
+end
+
+return hard

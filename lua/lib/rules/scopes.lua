@@ -1,0 +1,109 @@
+-- Scopes of rules as ranges of encoded keys, and an index that finds the rules of a region.
+--
+--   rules      [ whole cluster ...................................... )
+--                        [ eu/ ................. )
+--                             [ eu/de/ )
+--   segments   [ 1       [ 12 [ 123    [ 12      [ 1                       between two borders the rules are the same
+local scopes = {}
+
+---@class kv.Range
+---@field from string  the first encoded key
+---@field to? string   the first encoded key after the range; nil: the range has no end
+
+---@class kv.Segment
+---@field from string
+---@field rules any[]  those that cover it, in the order in which scopes.index() got them
+
+-- Returns a key of the namespace with this id as regions have it: after four bytes for the namespace.
+---@param namespace integer
+---@param key? string  nil: the start of the namespace
+---@return string
+function scopes.encode(namespace, key)
+  local function byte(position) return math.floor(namespace / 256 ^ position) % 256 end
+  return string.char(byte(3), byte(2), byte(1), byte(0)) .. (key or '')
+end
+
+---@param key string  encoded
+---@return integer namespace
+---@return string key  as clients write it
+function scopes.decode(key)
+  local a, b, c, d = (key .. '\0\0\0\0'):byte(1, 4)
+  return ((a * 256 + b) * 256 + c) * 256 + d, key:sub(5)
+end
+
+-- Returns the first key after all keys with the prefix; nil if there is none.
+---@param prefix string
+---@return string?
+function scopes.after(prefix)
+  local stem, last = prefix:match '^(.*)([^\255])\255*$'
+  return stem and stem .. string.char(last:byte() + 1)
+end
+
+-- Returns the range of a scope, or nil and the reason why it has none in this cluster.
+---@param scope kv.Scope
+---@param namespaces table<string, kv.Namespace>
+---@return kv.Range?
+---@return string? why
+function scopes.range(scope, namespaces)
+  if not scope.namespace then return { from = '' } end
+  local namespace = namespaces[scope.namespace]
+  if not namespace then
+    return nil, ('there is no namespace "%s": create it, or correct the scope'):format(scope.namespace)
+  end
+  if namespace.hashed and (scope.from ~= '' or scope.to) then
+    return nil, ('namespace "%s" spreads its keys over buckets: a scope must be all of it'):format(scope.namespace)
+  end
+  local to = scope.to and scopes.encode(namespace.id, scope.to) or scopes.encode(namespace.id + 1)
+  return { from = scopes.encode(namespace.id, scope.from), to = to }
+end
+
+-- Divides all keys into segments. Rules without a range are left out.
+---@param rules { from?: string, to?: string }[]
+---@return kv.Segment[]  in the order of their keys; the first one begins at ''
+function scopes.index(rules)
+  local segments, at = { { from = '', rules = {} } }, { [''] = 1 }
+  for _, rule in ipairs(rules) do
+    for _, border in ipairs { rule.from or '', rule.to } do
+      if not at[border] then segments[#segments + 1], at[border] = { from = border, rules = {} }, 0 end
+    end
+  end
+  table.sort(segments, function(a, b) return a.from < b.from end)
+  for i, segment in ipairs(segments) do at[segment.from] = i end
+  for _, rule in ipairs(rules) do
+    for i = at[rule.from] or #segments + 1, rule.to and at[rule.to] - 1 or #segments do table.insert(segments[i].rules, rule) end
+  end
+  return segments
+end
+
+-- Returns the position of the segment that has the key.
+---@param segments kv.Segment[]
+---@param key string
+---@return integer
+function scopes.find(segments, key)
+  local low, high = 1, #segments
+  while low < high do
+    local middle = math.ceil((low + high) / 2)
+    if segments[middle].from <= key then low = middle else high = middle - 1 end
+  end
+  return low
+end
+
+-- Returns the segment of a region. If the region reaches into further segments, returns a new one with all their rules.
+---@param segments kv.Segment[]
+---@param region kv.Region
+---@return kv.Segment
+function scopes.of_region(segments, region)
+  local first, end_key = scopes.find(segments, region.start_key), region.end_key
+  local last = first
+  while segments[last + 1] and (end_key == keys.INF or segments[last + 1].from < end_key) do last = last + 1 end
+  if last == first then return segments[first] end
+  local rules, seen = {}, {}
+  for i = first, last do
+    for _, rule in ipairs(segments[i].rules) do
+      if not seen[rule] then rules[#rules + 1], seen[rule] = rule, true end
+    end
+  end
+  return { from = region.start_key, rules = rules }
+end
+
+return scopes

@@ -1,0 +1,158 @@
+-- Soft rules: preferences, split keys, thresholds and switches. Unlike hard rules they are asked anew in each plan, and
+-- only the passes obey them.
+local files = require 'lib.rules.files'
+local scopes = require 'lib.rules.scopes'
+local values_of = require 'lib.values'
+
+local soft = {}
+
+local SPLIT_KEYS_MAX = 1000 -- of one rule
+
+---@class kv.PlacedRule: kv.Range a rule whose scope exists
+---@field checked kv.CheckedRule
+---@field name string
+---@field given kv.Rule
+---@field params table
+
+---@class kv.Wishes all soft rules of a segment together
+---@field prefer_replica kv.PlacedRule[]
+---@field prefer_leader kv.PlacedRule[]
+---@field split_key kv.PlacedRule[]
+---@field scatter? kv.PlacedRule
+---@field split? boolean
+---@field merge? boolean
+---@field balance? boolean
+---@field max_bytes? number
+---@field max_ops? number
+
+---@class kv.SoftRules
+---@field rules kv.PlacedRule[]
+---@field segments kv.Segment[]
+---@field wishes table<kv.Segment, kv.Wishes>
+---@field namespaces table<string, kv.Namespace>
+---@field ordered table<integer, boolean>  ids of the namespaces whose regions have keys as clients write them
+local placed = {}
+placed.__index = placed
+
+---@param rules kv.CheckedRule[]
+---@param namespaces table<string, kv.Namespace>
+---@return kv.SoftRules
+function soft.place(rules, namespaces)
+  local list, ordered = {}, {}
+  for _, namespace in pairs(namespaces) do ordered[namespace.id] = not namespace.hashed end
+  for _, rule in ipairs(rules) do
+    local range = scopes.range(rule.scope, namespaces)
+    list[#list + 1] = range
+      and { checked = rule, name = rule.name, given = rule.given, params = values_of(rule.given.params), from = range.from, to = range.to }
+  end
+  return setmetatable({ rules = list, segments = scopes.index(list), wishes = {}, namespaces = namespaces, ordered = ordered }, placed)
+end
+
+---@param key string  encoded
+---@return kv.Wishes
+function placed:wishes_at(key)
+  local segment = self.segments[scopes.find(self.segments, key)]
+  local wishes = self.wishes[segment]
+  if wishes then return wishes end
+  wishes = { prefer_replica = {}, prefer_leader = {}, split_key = {} }
+  for _, rule in ipairs(segment.rules) do -- the narrowest scope is the last
+    for name, value in pairs(files.settings(rule.given)) do wishes[name] = name == 'scatter' and value and rule or value end
+    for _, hook in ipairs { 'prefer_replica', 'prefer_leader', 'split_key' } do
+      if rule.given[hook] then table.insert(wishes[hook], rule) end
+    end
+  end
+  self.wishes[segment] = wishes
+  return wishes
+end
+
+-- Returns an id as a plain number, if that is exact.
+---@param id kv.U64
+---@return number|kv.U64
+function soft.plain(id) return tonumber(tostring(id)) < 2 ^ 53 and tonumber(tostring(id)) or id end
+
+local IDS = { id = true, leader = true, from = true, to = true, next = true, store = true, conf_ver = true, version = true }
+
+-- Returns a region or a peer as hooks see it: with plain numbers for ids.
+---@param object kv.Region|kv.Peer
+---@return table
+local function with_plain_ids(object)
+  return setmetatable({}, { __index = function(shown, name)
+    local value = object[name]
+    if IDS[name] and value and value ~= true then value = soft.plain(value) end
+    if name == 'peers' then
+      value = {}
+      for i, peer in ipairs(object.peers) do value[i] = with_plain_ids(peer) end
+    end
+    shown[name] = value
+    return value
+  end })
+end
+
+---@param now number
+---@param region? kv.Region
+---@return kv.RuleContext
+function soft.context(now, region) return { now = now, hour = now / 3600000 % 24, region = region and with_plain_ids(region) } end
+
+-- Returns the sum of the scores that these rules give a store.
+---@param rules kv.PlacedRule[]
+---@param hook 'prefer_replica'|'prefer_leader'
+---@param store kv.RuleStore
+---@param context kv.RuleContext
+---@return number
+function soft.score(rules, hook, store, context)
+  local sum = 0
+  for _, rule in ipairs(rules) do
+    local score = rule.given[hook](store, rule.params, context) or 0
+    if score == true then score = 1 end
+    if type(score) ~= 'number' or score - score ~= 0 then
+      files.fail(rule.checked, hook, ('%s must return a finite number, true or false, not %s'):format(hook, tostring(score)))
+    end
+    sum = sum + score
+  end
+  return sum
+end
+
+-- Turns an encoded key into one at which all rules allow a split; nil if they allow none.
+---@param wishes kv.Wishes
+---@param encoded string
+---@return string?
+function placed:split_key(wishes, encoded)
+  if wishes.split == false then return nil end
+  local namespace, key = scopes.decode(encoded)
+  if not wishes.split_key[1] or not self.ordered[namespace] then return encoded end
+  for _ = 0, #wishes.split_key do -- until no rule changes the key that another one has chosen
+    local before = key
+    for _, rule in ipairs(wishes.split_key) do
+      local allowed = rule.given.split_key(key, rule.params)
+      if not allowed then return nil end
+      if type(allowed) ~= 'string' then
+        files.fail(rule.checked, 'split_key', ('split_key must return a key or nil, not %s'):format(tostring(allowed)))
+      end
+      key = allowed
+    end
+    if key == before or not wishes.split_key[2] then return scopes.encode(namespace, key) end
+  end
+end
+
+-- Returns the encoded keys that must be borders now, each with the name of its rule.
+---@param now number
+---@return table<string, string>
+function placed:borders(now)
+  local borders = {}
+  for _, rule in ipairs(self.rules) do
+    local list = rule.given.split_at and rule.given.split_at(rule.params, soft.context(now)) or {}
+    local function check(holds, message) if not holds then files.fail(rule.checked, 'split_at', message) end end
+    check(type(list) == 'table' and #list <= SPLIT_KEYS_MAX, ('split_at must return a list of at most %d keys'):format(SPLIT_KEYS_MAX))
+    for _, key in ipairs(list) do
+      local namespace = self.namespaces[rule.checked.scope.namespace or 'default']
+      check(type(key) == 'string' and #key <= 4096, ('split_at must return keys of up to 4096 bytes, not %s'):format(type(key)))
+      check(not namespace.hashed, 'split_at needs a namespace whose keys are in order; this one spreads them over buckets')
+      local encoded = scopes.encode(namespace.id, key)
+      check(encoded >= rule.from and (not rule.to or encoded <= rule.to), ('split_at returns "%s", outside of the scope'):format(key))
+      borders[encoded] = rule.name
+    end
+  end
+  return borders
+end
+
+return soft

@@ -1,0 +1,128 @@
+-- Moves leaders and replicas to the stores that rules prefer (`prefer_leader`, `prefer_replica`), and spreads the
+-- regions of a scope evenly (`scatter`). Each move leads to a better rank (placement.lua), so moves end when the scores
+-- are steady, and no other pass undoes them.
+
+local placement = require 'placement'
+
+local prefer = {
+  api = 1,
+  name = 'prefer',
+  version = '1.0.0',
+  kind = 'balance',
+  params = {
+    lasting_ms = { type = 'number', default = 10000, min = 0, doc = 'a store must be preferred for this long before anything moves to it' },
+    regions_per_pass = { type = 'integer', default = 32, min = 1, max = 10000, doc = 'regions that one plan considers' },
+  },
+}
+
+local RULES_PER_PASS, FORGET_MS = 8, 600000
+
+---@param region kv.Region
+---@param stores kv.Standing[]
+---@return boolean
+local function is_movable(region, stores)
+  return not region.forced and not region.straddles and not region.from and not region.to and (region.cooldown_ms or 0) == 0
+    and not placement.leaderless(stores, region)
+end
+
+-- Says which rules prefer `to`. `rank` is its rank, `rank_now` that of `from`.
+---@param wishes kv.Wishes
+---@param rules kv.PlacedRule[]
+---@param from kv.Standing
+---@param to kv.Standing
+---@param rank kv.Rank
+---@param rank_now kv.Rank
+---@return string
+local function reason(wishes, rules, from, to, rank, rank_now)
+  local score, scatter, names = #rank - 1, #rank, {}
+  if rank_now[score] - rank[score] < 2 then
+    return ('rule %s scatters its regions: store %s has %d, store %s has %d'):format(assert(wishes.scatter).name,
+      tostring(from.id), rank_now[scatter] + 1, tostring(to.id), rank[scatter])
+  end
+  for i, rule in ipairs(rules) do names[i] = rule.name end
+  return ('%s %s %s store %s to store %s'):format(names[2] and 'rules' or 'rule', table.concat(names, ', '),
+    names[2] and 'prefer' or 'prefers', tostring(to.id), tostring(from.id))
+end
+
+--- Proposes to transfer the region's leadership to a store that its rules clearly prefer.
+---@param region kv.Region
+---@param stores kv.Stores
+---@return table? proposal
+function prefer.leader(region, stores)
+  local wishes = stores.rules:at(region).wishes
+  if not (wishes.prefer_leader[1] or wishes.scatter and region.id ~= u64(1)) or not is_movable(region, stores) then return nil end
+  local from = stores.by_id[region.leader]
+  local rank_now = placement.leader_rank(stores, region, from)
+  local to, rank = placement.leader(stores, region, from.id, function(store)
+    return placement.has_room_to_lead(store) and not store.late
+  end)
+  if not to or not rank or not placement.is_preferred(rank, rank_now) or stores.unsure > 0 then return nil end
+  return { kind = 'transfer_leader', to = to.id, reason = reason(wishes, wishes.prefer_leader, from, to, rank, rank_now) }
+end
+
+--- Proposes to move one of the region's replicas to a store that its rules clearly prefer, for a replica or the leader.
+--- Of several such moves, it takes that of the replica with the worst rank.
+---@param region kv.Region
+---@param stores kv.Stores
+---@return table? proposal
+function prefer.replica(region, stores)
+  local wishes, rules = stores.rules:at(region).wishes, {}
+  for _, hook in ipairs { 'prefer_replica', 'prefer_leader' } do
+    for _, rule in ipairs(wishes[hook]) do
+      if hook == 'prefer_replica' or not rule.given.prefer_replica then rules[#rules + 1] = rule end
+    end
+  end
+  if not (rules[1] or wishes.scatter) or not is_movable(region, stores) or not placement.is_whole(region) then return nil end
+  local best, best_rank, worst_now
+  for _, peer in ipairs(region.peers) do
+    local from = stores.by_id[peer.store]
+    if from and not placement.is_busy(stores, from) then
+      local rank_now = placement.replica_rank(stores, region, from, from.id)
+      local to, _, _, rank = placement.best(stores, region, from.id, --[[ keep_reserve ]] true)
+      if to and rank and placement.is_preferred(rank, rank_now) then
+        local order = best and placement.compare(rank, best_rank) or -1
+        if order < 0 or order == 0 and placement.compare(rank_now, worst_now) > 0 then
+          best, best_rank, worst_now = placement.move(region, from, to, reason(wishes, rules, from, to, rank, rank_now)), rank, rank_now
+        end
+      end
+    end
+  end
+  return best
+end
+
+--- Iterates over the regions that this plan considers: those whose wishes have lasted, then a sample of the scopes
+--- with preferences. Removes old entries from `wishes`.
+---@param view kv.View
+---@param stores kv.Stores
+---@param params table
+---@param wishes table<string, number>  region -> time since which it has a wish
+---@return fun(): kv.Region?
+function prefer.regions(view, stores, params, wishes)
+  local regions, seen, rules = {}, {}, {}
+  local function add(region)
+    if not seen[region.id] then regions[#regions + 1], seen[region.id] = region, true end
+  end
+  for id, since in pairs(wishes) do
+    local region = view.now - since < params.lasting_ms + FORGET_MS and view:region(u64(id))
+    if not region then wishes[id] = nil end
+    if region and view.now - since >= params.lasting_ms and #regions < params.regions_per_pass / 2 then add(region) end
+  end
+  for _, rule in ipairs(stores.rules:list()) do
+    rules[#rules + 1] = (rule.given.prefer_leader or rule.given.prefer_replica or rule.given.scatter) and rule or nil
+  end
+  local count = math.min(#rules, RULES_PER_PASS)
+  local first, limit = count < #rules and math.random(#rules) or 1, math.ceil((params.regions_per_pass - #regions) / math.max(count, 1))
+  for i = first, first + count - 1 do
+    local rule = rules[(i - 1) % #rules + 1]
+    for region in view:regions { start_key = rule.from, end_key = rule.to, moving = false, quorum = true, sampled = true, limit = limit } do
+      add(region)
+    end
+  end
+  local i = 0
+  return function()
+    i = i + 1
+    return regions[i]
+  end
+end
+
+return prefer

@@ -1,0 +1,259 @@
+/* The hard rules in force (rules.h): when a new table replaces them, and how the PD leader obeys them.
+ *
+ *   scripts --plan--> a table --same digest, or all live stores report its digest--> in force --> row !pd|rules
+ *
+ * 1. The table changes before the proposals of a plan are checked, and is saved no later than their directives.
+ * 2. If a hook fails, the plan brings no table, so nothing is loosened.
+ * 3. Only an administrator's `force` overrides a rule. The region then stays where it is until it is released. */
+#include "pd_int.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "pd/check_proposal.h"
+
+#define ID(x)          ((unsigned long long)(x))
+#define SPLIT_RETRY_NS (5000 * PD_MS) /* pause after a split at a border that did not happen */
+
+/* ---- The table ---------------------------------------------------------------------------- */
+
+static uint64_t digest_of_table(const struct pd_rules *table)
+{
+    return table != NULL ? table->digest : 0;
+}
+
+/* Returns true if the store runs, and has not said that its rules have this digest. */
+static bool has_other_rules(const struct pd *pd, const struct pd_store_status *s, uint64_t digest)
+{
+    return !s->store.gateway && s->saved_state != PD_STORE_REMOVED &&
+           pd_stores_is_up(s, env_now(pd->env)) && (!s->has_reported || s->rules_digest != digest);
+}
+
+/* Checks whether a table with this digest may replace the one in force. */
+static err_t check_replacement(struct pd *pd, uint64_t digest, struct err *e)
+{
+    err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
+    if (rc != ERR_OK || pd->rules.adopt || digest == digest_of_table(pd->rules.table))
+        return rc;
+    for (size_t i = 0; i < pd->stores.count; i++)
+        if (has_other_rules(pd, pd->stores.items[i], digest))
+            return err_set(e, ERR_FAILED_PRECONDITION,
+                           "store %llu has other rules than the PD leader: give all nodes the same "
+                           "files and parameters, or run `flotilla policy adopt`",
+                           ID(pd->stores.items[i]->store.id));
+    return ERR_OK;
+}
+
+bool pd_enforce_offer(struct pd *pd, struct bytes row)
+{
+    struct pd_rules_state *s = &pd->rules;
+    struct pd_rules *table = NULL;
+    struct err e = { 0 };
+    bool is_new = !bytes_equal(row, s->table != NULL ? buf_bytes(&s->table->row) : BYTES(""));
+    err_t rc = is_new ? pd_rules_read(row, &table, &e) : ERR_OK;
+    if (is_new && rc == ERR_OK)
+        rc = check_replacement(pd, digest_of_table(table), &e);
+    snprintf(s->held, sizeof s->held, "%s", rc != ERR_OK ? e.msg : "");
+    s->adopt = false;
+    s->offered = true;
+    if (!is_new || rc != ERR_OK) {
+        pd_rules_free(table);
+        return false;
+    }
+    pd_rules_free(s->table);
+    s->table = table;
+    s->unsaved = true;
+    logger_info(pd->log, "a new table of hard rules is in force",
+                logger_u64("rules", table != NULL ? table->count : 0));
+    pd_schedule_save(pd);
+    return true;
+}
+
+err_t pd_adopt_rules(struct pd *pd, struct err *e)
+{
+    err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
+    pd->rules.adopt = rc == ERR_OK;
+    pd_schedule_plan(pd);
+    return rc;
+}
+
+err_t pd_enforce_load(void *user, uint64_t id, struct bytes row, struct err *e)
+{
+    (void)id;
+    return pd_rules_read(row, &((struct pd *)user)->rules.table, e);
+}
+
+void pd_enforce_save(struct pd *pd, struct pd_rows *rows)
+{
+    if (pd->rules.unsaved && pd->rules.table != NULL)
+        pd_rows_put(rows, PD_ROW_RULES, /* id */ 0, buf_bytes(&pd->rules.table->row));
+    else if (pd->rules.unsaved)
+        pd_rows_remove(rows, PD_ROW_RULES, /* id */ 0);
+    pd->rules.unsaved = false;
+}
+
+/* ---- Proposals ---------------------------------------------------------------------------- */
+
+static err_t check_leader(const struct pd_view *view, const struct pd_region_view *r,
+                          const struct pd_store_view *s, struct err *e)
+{
+    if (s->no_leaders)
+        return err_set(e, ERR_FAILED_PRECONDITION, "store %llu is set to leaders=false", ID(s->id));
+    return pd_rules_allow(view->rules, r, PD_AS_LEADER, s->id, 0, e);
+}
+
+/* Returns true if the region's leader cannot stay. Then any voter may take over. */
+static bool must_hand_over(const struct pd_view *view, const struct pd_region_view *r,
+                           double free_min)
+{
+    const struct pd_store_view *s = pd_check_find_store(view, r->leader_store);
+    return s == NULL || strcmp(s->state, "up") != 0 || s->maintenance_ms > 0 || s->id == r->from ||
+           (double)s->available_bytes < free_min * (double)s->capacity_bytes ||
+           check_leader(view, r, s, NULL) != ERR_OK;
+}
+
+err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
+                       const struct pd_region_view *r, const struct pd_proposal *p, struct err *e)
+{
+    const struct pd_rules *t = view->rules;
+    if (p->kind == PD_MOVE && p->to_store != 0)
+        return pd_rules_allow(t, r, p->learner ? PD_AS_LEARNER : PD_AS_VOTER, p->to_store,
+                              p->from_store, e);
+    if (p->kind == PD_TRANSFER_LEADER && !must_hand_over(view, r, pd->config.repair.free_min))
+        return check_leader(view, r, pd_check_find_store(view, p->to_store), e);
+    if (p->kind == PD_MERGE && t != NULL && !r->end_unbounded &&
+        bytes_equal(t->segments[pd_rules_find(t, r->end_key)].from, r->end_key))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "the scope of a rule begins or ends between the two regions");
+    return ERR_OK;
+}
+
+/* Sets `ret` to the proposal that cancels a directive whose target the rules forbid by now. */
+static bool cancel_if_forbidden(struct pd *pd, const struct pd_directive *d,
+                                struct pd_proposal *ret)
+{
+    const struct pd_region *region = pd_regions_find(&pd->regions, d->region);
+    struct err e = { 0 };
+    if (d->state == PD_DIRECTIVE_ENDED || d->to == 0 || region == NULL || region->forced)
+        return false;
+    const struct pd_region_view *r = &region->view;
+    const struct pd_peer_view *target = pd_check_find_peer(r, d->to);
+    if ((target != NULL && !target->learner) ||
+        pd_rules_allow(pd->rules.table, r, d->learner ? PD_AS_LEARNER : PD_AS_VOTER, d->to, d->from,
+                       &e) == ERR_OK)
+        return false;
+    *ret = (struct pd_proposal){
+        .kind = PD_CANCEL, .region_id = r->id, .conf_ver = r->conf_ver, .version = r->version
+    };
+    snprintf(ret->reason, sizeof ret->reason, "%s", e.msg);
+    return true;
+}
+
+/* Sets `ret` to the proposal that splits a region at the middle one of the borders in it. */
+static bool split_at_border(struct pd *pd, struct pd_region *region, struct pd_proposal *ret)
+{
+    const struct pd_rules *t = pd->rules.table;
+    struct pd_region_view r = pd_view_region(pd, region);
+    uint64_t now = env_now(pd->env);
+    if (!r.straddles || r.busy || r.from != 0 || r.to != 0 || r.leader_store == 0 ||
+        (region->split_version == r.version && now - region->split_at < SPLIT_RETRY_NS))
+        return false;
+    size_t first = pd_rules_find(t, r.start_key);
+    region->split_version = r.version;
+    region->split_at = now;
+    *ret = (struct pd_proposal){ .kind = PD_SPLIT,
+                                 .region_id = r.id,
+                                 .conf_ver = r.conf_ver,
+                                 .version = r.version,
+                                 .reason = "the scope of a rule begins or ends there" };
+    if (buf_append(&ret->split_key, t->segments[(first + pd_rules_end(t, first, &r)) / 2].from) !=
+        ERR_OK)
+        abort(); /* no memory for a key */
+    return true;
+}
+
+size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)
+{
+    const struct pd_rules *t = pd->rules.table;
+    size_t n = 0;
+    if (t == NULL)
+        return 0;
+    list_for_each(node, &pd->directives.items)
+        n += n < max &&
+             cancel_if_forbidden(pd, container_of(node, struct pd_directive, node), &ret[n]);
+    for (size_t i = 1; i < t->segment_count && n < max; i++) {
+        struct pd_region *r = pd_regions_find_by_key(&pd->regions, t->segments[i].from);
+        if (r != NULL && !bytes_equal(r->view.start_key, t->segments[i].from))
+            n += split_at_border(pd, r, &ret[n]);
+    }
+    return n;
+}
+
+err_t pd_release(struct pd *pd, uint64_t region_id, struct err *e)
+{
+    if (!pd_is_leader(pd))
+        return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
+    struct pd_region *r = pd_regions_find(&pd->regions, region_id);
+    if (r == NULL)
+        return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu", ID(region_id));
+    pd_regions_release(&pd->regions, r);
+    pd_schedule_plan(pd);
+    return ERR_OK;
+}
+
+/* ---- For people --------------------------------------------------------------------------- */
+
+/* Describes a rule, with the number of regions that break it, and the first of them. */
+static void describe_rule(const struct pd *pd, const struct pd_view *view,
+                          const struct pd_rule *rule, struct value *ret)
+{
+    static const char *const copied[] = { "name", "scope", "problem", "params" };
+    const struct pd_rules *t = view->rules;
+    const struct pd_region *first =
+        pd_regions_find_by_key(&pd->regions, t->segments[rule->first].from);
+    uint64_t example = first != NULL && rule->end > 0 ? first->view.id : 0;
+    size_t broken = 0, forced = 0;
+    for (size_t i = first != NULL ? pd_regions_index(&pd->regions, first) : 0;
+         rule->end > 0 && i < view->region_count; i++) {
+        const struct pd_region_view *r = &view->regions[i];
+        if (rule->end < t->segment_count &&
+            bytes_compare(r->start_key, t->segments[rule->end].from) >= 0)
+            break;
+        if (pd_rules_are_kept(t, rule, r))
+            continue;
+        forced += r->forced;
+        example = broken++ == 0 ? r->id : example;
+    }
+    value_put_map(ret);
+    for (size_t i = 0; i < sizeof copied / sizeof *copied; i++)
+        if (value_get(rule->fields, copied[i]) != NULL)
+            value_put_copy(value_set(ret, copied[i]), value_get(rule->fields, copied[i]));
+    bool holds = broken == 0 && value_get(rule->fields, "problem") == NULL;
+    value_set_bool(ret, "holds", holds);
+    value_set_number(ret, "regions", (double)broken);
+    value_set_number(ret, "forced", (double)forced);
+    if (!holds && example != 0)
+        value_set_u64(ret, "example", example);
+}
+
+void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t digest,
+                       struct value *ret)
+{
+    const struct pd_rules_state *s = &pd->rules;
+    uint64_t in_force = digest_of_table(s->table);
+    value_put_map(ret);
+    value_set_bool(ret, "in_force",
+                   digest == in_force && s->held[0] == '\0' && !s->unsaved &&
+                       (s->offered || s->table == NULL));
+    if (s->held[0] != '\0')
+        value_set_text(ret, "held", s->held);
+    struct value *list = value_set(ret, "other_rules_on");
+    value_put_list(list);
+    for (size_t i = 0; i < pd->stores.count; i++)
+        if (pd->stores.items[i]->has_reported && has_other_rules(pd, pd->stores.items[i], in_force))
+            value_put_u64(value_add(list), pd->stores.items[i]->store.id);
+    list = value_set(ret, "rules");
+    value_put_list(list);
+    for (size_t i = 0; s->table != NULL && i < s->table->count; i++)
+        describe_rule(pd, view, &s->table->items[i], value_add(list));
+}

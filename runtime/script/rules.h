@@ -1,0 +1,12 @@
+/* Connects the files in rules/ to lua/lib/rules.lua, which checks them and turns the hard ones into the table of
+ * pd/rules.h. That works whatever pd.lua does. Both functions may raise a Lua error. */
+#pragma once
+
+#include "bundle.h"
+
+/* Runs and checks the files. Pushes what rules.load() returns: a list of the rules, which also has each under its name in policy.params, "rules.eu". */
+void script_rules_load(lua_State *L);
+/* Returns a hash of all that the rules can depend on and that differs between nodes; 0: there are no rules. */
+uint64_t script_rules_digest(const struct script_sources *sources, const struct value *params);
+/* Brings b->rules up to date for the view of the running plan. */
+void script_rules_tabulate(lua_State *L, struct script_bundle *b);
