@@ -1,5 +1,5 @@
 -- For clients that are all in one zone, the home zone: makes stores in this zone lead all regions that have a replica
--- there.
+-- there. A rule does this in three lines: examples/placement/rules/preferred_leaders.lua.
 --
 --   flotilla policy check examples/policies/home_zone.lua
 --   cp examples/policies/home_zone.lua lua/pd.lua
@@ -7,6 +7,7 @@
 -- Otherwise it does the same as lua/pd.lua, but merges no regions, and does not balance leaders over all stores: that
 -- would move them out of the home zone again.
 
+local placement = require 'placement'
 local rounds = require 'lib.round'
 
 local home_zone = {
@@ -19,17 +20,13 @@ local home_zone = {
   },
 }
 
--- Returns the store that should become the region's leader, or nil. Candidates are the stores in `zone` with a live
--- voter of the region. The candidate with the least leader load (`lead`) wins.
+-- Returns the store in `zone` that should become the region's leader, or nil. It must be no worse a leader than the
+-- present one, or round:hand_over() would take the leadership away again.
 local function next_leader(region, stores, zone)
-  local best
-  for _, peer in ipairs(region.peers) do
-    local store = stores.by_id[peer.store]
-    local can_lead = peer.alive and not peer.learner and store and store.online and not store.lost
-      and store.labels.zone == zone
-    if can_lead and (not best or store.lead < best.lead) then best = store end
-  end
-  return best
+  local best, rank = placement.leader(stores, region, region.leader, function(store)
+    return store.labels.zone == zone and placement.has_room_to_lead(store)
+  end)
+  return best and placement.compare(rank, placement.leader_rank(stores, region, stores.by_id[region.leader])) <= 0 and best or nil
 end
 
 -- Transfers leadership from stores in other zones to stores in the home zone. Each plan looks at up to 100

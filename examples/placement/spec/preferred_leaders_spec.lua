@@ -1,0 +1,22 @@
+local world = require 'spec.world'
+
+it('leads the shop in Frankfurt, in Amsterdam while that is down, and in Frankfurt again', function()
+  local c = world('nyc sfo par ams fra', 'preferred_leaders')
+  c:settle()
+  assert.same({ 'fra' }, c:leaders('shop/', 'zone'))
+  c:kill(5)
+  c:settle()
+  assert.same({ 'ams' }, c:leaders('shop/', 'zone'))
+  c:start(5)
+  c:settle()
+  assert.same({ 'fra' }, c:leaders('shop/', 'zone'))
+  c:assert_at_rest()
+  c:close()
+end)
+
+it('takes the zone from the config', function()
+  local c = world('fra ams nyc', 'preferred_leaders', { params = { ['rules.preferred_leaders'] = { first = 'nyc' } } })
+  c:settle()
+  assert.same({ 'nyc' }, c:leaders('shop/', 'zone'))
+  c:close()
+end)
