@@ -15,13 +15,13 @@ end
 --- Fails unless there are rules, they are in force, and no region violates one. Does not wait: call c:settle() first.
 function cluster:assert_rules_hold()
   self:assert_policy_works()
-  local answer, broken = self:_rules(), {}
-  if not answer.in_force then self:_fail 'the rules are not in force yet: call c:settle() first' end
+  local answer, broken = self:_request 'policy.rules', {}
+  if not answer.in_force then self:_fail('the rules are not in force: ' .. (answer.held or 'call c:settle() first')) end
   if #answer.rules == 0 then self:_fail 'there are no rules: give sim.cluster() the option `rules` or `policies`' end
   for _, rule in ipairs(answer.rules) do
-    local problem = (rule.problem or '') ~= '' and rule.problem or nil
-    if problem or not rule.holds then
-      broken[#broken + 1] = ("rule '%s' does not hold: %s"):format(rule.name, problem or ('%d regions violate it'):format(rule.regions))
+    if rule.problem or not rule.holds then
+      local violations = rule.regions == 1 and '1 region violates it' or rule.regions .. ' regions violate it'
+      broken[#broken + 1] = ("rule '%s' does not hold: %s"):format(rule.name, rule.problem or violations)
     end
   end
   if #broken > 0 then self:_fail(table.concat(broken, '\n')) end

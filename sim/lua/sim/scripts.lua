@@ -63,13 +63,6 @@ function cluster:_finish_reload()
   while self.edited_at do self:run(1) end
 end
 
--- Returns the result of `policy.rules`.
-function cluster:_rules()
-  local ok, rules = pcall(self._request, self, 'policy.rules')
-  if not ok and not rules:find 'UNIMPLEMENTED' then error(rules, 0) end
-  return ok and rules or { in_force = true, rules = {} }
-end
-
 -- ---- Verbs ----------------------------------------------------------------------------------------------------
 
 local function to_id(x)

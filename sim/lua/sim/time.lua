@@ -59,7 +59,7 @@ local function unsettled(self, since, quiet)
   local last = self.recorded[#self.recorded]
   if self:now() - math.max(since, last and last.at or 0) <= quiet then return 'no policy proposes anything' end
   if not self:is_healthy() then return 'every region has its replicas' end
-  if not self:_rules().in_force then return 'the rules are in force' end
+  if not self:_request('policy.rules').in_force then return 'the rules are in force' end
 end
 
 --- Advances time until the policies have nothing left to do: from now on `quiet` seconds pass without a proposal,
