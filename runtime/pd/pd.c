@@ -340,7 +340,11 @@ void pd_stats(const struct pd *pd, struct pd_stats *ret)
     *ret = pd->stats;
     if (!pd->leads)
         return;
-    ret->stores = pd->stores.count;
+    ret->stores = 0;
+    for (size_t i = 0; i < pd->stores.count; i++) {
+        const struct pd_store *store = &pd->stores.items[i]->store;
+        ret->stores += !store->gateway && store->desired_state != PD_STORE_REMOVED;
+    }
     ret->regions = pd->regions.count;
     ret->directives = pd->directives.count;
     ret->regions_paused = pd_damping_count(pd);

@@ -63,7 +63,9 @@ struct pd_region_view {
     /* how long balance policies must still leave the region alone, because an administrator has moved a replica or the
      * leader */
     uint64_t cooldown_ms;
-    bool busy;   /* a change is under way, so every proposal but PD_CANCEL is refused */
+    bool busy; /* a change is under way, so every proposal but PD_CANCEL is refused */
+    /* A split has made it a moment ago, so it may still elect its first leader, or greet its replicas. */
+    bool starting;
     bool fenced; /* it is about to be merged into its left neighbour, and accepts no writes */
     /* number of replicas whose rows differed from the leader's at the last comparison */
     uint64_t differing;

@@ -17,6 +17,8 @@
 
 /* After an administrator has moved a region, balance policies leave it alone for this long. */
 enum { PD_COOLDOWN_MS = 600000 };
+/* A region that was split off is `starting` for this long: enough for an election and the report after it. */
+enum { PD_STARTING_MS = 5000 };
 
 struct pd_region {
     struct pd_region_view view; /* its pointers lead into `memory` */
@@ -34,6 +36,8 @@ struct pd_region {
     uint64_t split_version, split_at;
     /* env_now() from which pd_region_view.age_ms counts */
     uint64_t created;
+    bool
+        is_split_off; /* a report has added it, not its row, and it has not been split itself since then */
     bool measured; /* its sizes were counted, not estimated */
     /* A replica counts only the reads that it serves and the writes that it applies, so the rates of a new leader may
      * start from 0. The next two fields carry the former rates over a leader change. */

@@ -95,9 +95,27 @@ static err_t set_desired_state(struct node *n, const struct value *arguments,
     return rc;
 }
 
+/* Begins a drain, also one that cannot end yet: it moves the leaders away, and goes on when a store is added. */
 NODE_CLUSTER_COMMAND(drain)
 {
-    return set_desired_state(n, arguments, PD_STORE_DRAINING, ret, durable, e);
+    struct pd_view view;
+    size_t stuck = 0;
+    char note[300];
+    err_t rc = set_desired_state(n, arguments, PD_STORE_DRAINING, ret, durable, e);
+    if (rc != ERR_OK || pd_get_view(n->pd, &view, e) != ERR_OK)
+        return rc;
+    struct region_health_cluster cluster =
+        region_health_cluster_of(view.stores, view.store_count, config_replicas(&n->config));
+    for (size_t i = 0; i < view.region_count; i++)
+        stuck += region_health_cannot_leave(&view.regions[i], &cluster,
+                                            value_get_u64(arguments, "id", 0));
+    snprintf(note, sizeof note,
+             "the drain cannot end yet: too few other stores are up to take %zu of its replicas. "
+             "Add a store, or lower the number of replicas (docs/operations.md)",
+             stuck);
+    if (stuck > 0)
+        value_set_text(ret, "note", note);
+    return ERR_OK;
 }
 
 NODE_CLUSTER_COMMAND(serve)

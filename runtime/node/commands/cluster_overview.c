@@ -71,6 +71,7 @@ void node_cluster_put_region(struct buf *out, const struct pd_region_view *regio
                                 .term = leader_peer != 0,
                                 .peer = leader_peer != 0 ? leader_peer : region->peers[0].id,
                                 .changing = region->busy,
+                                .is_new = region->starting,
                                 .measured = region->measured };
     /* the sampled keys, the zones and the middle key are left out */
     report.region.sample_count = report.region.zone_count = 0;

@@ -386,7 +386,8 @@ NODE_CLUSTER_COMMAND(check)
     for (size_t i = 0; i < view.region_count; i++) {
         const struct pd_region_view *r = &view.regions[i];
         int order = bytes_compare(r->start_key, covered_to);
-        if (order != 0)
+        /* the right half of a split may be reported before the left one */
+        if (order < 0 || (order > 0 && !r->starting))
             add_problem(&p, r->id,
                         order > 0 ? "the keys before it belong to no region"
                                   : "it begins within the region before it");

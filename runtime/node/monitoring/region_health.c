@@ -21,12 +21,36 @@ unsigned region_health_wanted(const struct pd_region_view *region,
     return usable < wanted ? usable - (usable > 0 && usable % 2 == 0) : wanted;
 }
 
-static bool is_down(const struct region_health_cluster *cluster, uint64_t store)
+static bool is_state(const struct region_health_cluster *cluster, uint64_t store, const char *state)
 {
     for (size_t i = 0; i < cluster->store_count; i++)
         if (cluster->stores[i].id == store)
-            return strcmp(cluster->stores[i].state, "down") == 0;
+            return strcmp(cluster->stores[i].state, state) == 0;
     return false;
+}
+
+bool region_health_is_awaited(const struct pd_region_view *region, const struct pd_peer_view *peer,
+                              const struct region_health_cluster *cluster)
+{
+    bool has_answered = region->leader_store != 0 && peer->behind != PD_BEHIND_ALL;
+    return region->starting && !has_answered && !is_state(cluster, peer->store, "down");
+}
+
+bool region_health_cannot_leave(const struct pd_region_view *region,
+                                const struct region_health_cluster *cluster, uint64_t store)
+{
+    unsigned wanted = region->replicas != 0 ? region->replicas : cluster->configured;
+    unsigned voters = 0,
+             places = 0; /* places: other stores that keep their voter, or can get one */
+    bool is_there = false;
+    for (size_t i = 0; i < cluster->store_count; i++)
+        places += cluster->stores[i].id != store && strcmp(cluster->stores[i].state, "up") == 0;
+    for (size_t i = 0; i < region->peer_count; i++) {
+        const struct pd_peer_view *peer = &region->peers[i];
+        voters += !peer->learner;
+        is_there = is_there || peer->store == store;
+    }
+    return is_there && places < (voters < wanted ? voters : wanted);
 }
 
 static bool is_in_maintenance(const struct region_health_cluster *cluster, uint64_t store)
@@ -42,8 +66,8 @@ static bool is_in_maintenance(const struct region_health_cluster *cluster, uint6
 struct region_health region_health_of(const struct pd_region_view *region,
                                       const struct region_health_cluster *cluster)
 {
-    struct region_health h = { .no_leader = region->leader_store == 0 ||
-                                            is_down(cluster, region->leader_store),
+    struct region_health h = { .no_leader = (region->leader_store == 0 && !region->starting) ||
+                                            is_state(cluster, region->leader_store, "down"),
                                .differs = region->differing > 0 };
     unsigned in_maintenance = 0; /* voters that are not caught up */
     for (size_t i = 0; i < region->peer_count; i++) {
@@ -51,7 +75,7 @@ struct region_health region_health_of(const struct pd_region_view *region,
         if (peer->learner)
             continue;
         h.voters++;
-        if (pd_check_is_caught_up(peer))
+        if (pd_check_is_caught_up(peer) || region_health_is_awaited(region, peer, cluster))
             h.caught_up++;
         else
             in_maintenance += is_in_maintenance(cluster, peer->store);

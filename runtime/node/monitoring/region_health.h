@@ -19,6 +19,14 @@ struct region_health_cluster region_health_cluster_of(const struct pd_store_view
 unsigned region_health_wanted(const struct pd_region_view *region,
                               const struct region_health_cluster *cluster);
 
+/* Returns true if the replica has not answered yet only because its region is `starting`. It then counts as healthy.
+ * That hides no fault: the left half of the split has replicas on the same stores, and knows their state. */
+bool region_health_is_awaited(const struct pd_region_view *region, const struct pd_peer_view *peer,
+                              const struct region_health_cluster *cluster);
+/* Returns true if the region has a replica on `store`, and too few other stores are up to drain that one. */
+bool region_health_cannot_leave(const struct pd_region_view *region,
+                                const struct region_health_cluster *cluster, uint64_t store);
+
 struct region_health {
     unsigned voters, caught_up; /* caught_up: voters that are alive and not far behind */
     bool no_leader;             /* no leader is known, or the store of the last known one is down */

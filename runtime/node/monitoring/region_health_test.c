@@ -53,4 +53,48 @@ TEST(region_health_expects_only_what_maintenance_explains)
     CHECK(counts.degraded == 3 && counts.expected == 1);
 }
 
+TEST(region_health_gives_the_right_half_of_a_split_time_to_start)
+{
+    struct pd_store_view stores[] = { { .id = 1, .state = "up" },
+                                      { .id = 2, .state = "up" },
+                                      { .id = 3, .state = "up" } };
+    const struct pd_peer_view peers[] = { { .store = 1, .alive = true },
+                                          { .store = 2, .behind = PD_BEHIND_ALL },
+                                          { .store = 3, .behind = PD_BEHIND_ALL } };
+    const struct region_health_cluster cluster =
+        region_health_cluster_of(stores, 3, /* configured */ 3);
+    for (uint64_t leader = 0; leader < 2; leader++)
+        for (unsigned starting = 0; starting < 2; starting++) {
+            const struct pd_region_view r = {
+                .leader_store = leader, .starting = starting, .peers = peers, .peer_count = 3
+            };
+            struct region_health h = region_health_of(&r, &cluster);
+            CHECK_EQ(region_health_is_bad(&h), !starting);
+        }
+    stores[2].state = "down";
+    const struct pd_region_view r = {
+        .leader_store = 1, .starting = true, .peers = peers, .peer_count = 3
+    };
+    CHECK(region_health_of(&r, &cluster).degraded);
+}
+
+TEST(region_health_knows_when_a_drain_cannot_end)
+{
+    struct pd_store_view stores[] = { { .id = 1, .state = "up" },
+                                      { .id = 2, .state = "up" },
+                                      { .id = 3, .state = "draining" },
+                                      { .id = 4, .state = "down" } };
+    const struct pd_peer_view peers[] = { { .store = 1 }, { .store = 2 }, { .store = 3 } };
+    const struct region_health_cluster cluster =
+        region_health_cluster_of(stores, 4, /* configured */ 3);
+    struct pd_region_view r = { .peers = peers, .peer_count = 3 };
+    CHECK(region_health_cannot_leave(&r, &cluster, 3));
+    CHECK(!region_health_cannot_leave(&r, &cluster, 4)); /* it has no replica there */
+    r.replicas = 1;
+    CHECK(!region_health_cannot_leave(&r, &cluster, 3));
+    r.replicas = 3;
+    stores[3].state = "up";
+    CHECK(!region_health_cannot_leave(&r, &cluster, 3));
+}
+
 TEST_MAIN()

@@ -24,16 +24,16 @@ void web_regions_each(const struct web_view *view,
         if (f.number == PD_HEARTBEAT_REPORT && f.type == PB_BYTES &&
             pd_report_read(f.bytes, &report, &e) == ERR_OK) {
             report.region.busy = report.changing;
+            report.region.starting = report.is_new;
             if (!each(user, &report.region))
                 return;
         }
 }
 
-/* Returns the state of a store for region_health_of(), which distinguishes fewer states: a store that is suspect or
- * draining is "up". */
+/* Returns the state of a store for region_health_of(), as a text that outlives `store`. */
 static const char *state_of(const struct value *store)
 {
-    static const char *const states[] = { "down", "removed", "gateway" };
+    static const char *const states[] = { "down", "suspect", "draining", "removed", "gateway" };
     struct bytes state = value_get_bytes(store, "state", BYTES(""));
     for (size_t i = 0; i < sizeof states / sizeof *states; i++)
         if (bytes_equal(BYTES(states[i]), state))
@@ -252,7 +252,9 @@ static void put_region(struct value *v, const struct query *q, const struct pd_r
         value_put_map(peer);
         value_set_u64(peer, "store", r->peers[i].store);
         value_set_text(peer, "role", r->peers[i].learner ? "learner" : "voter");
-        value_set_bool(peer, "alive", r->peers[i].alive || r->peers[i].leader);
+        value_set_bool(peer, "alive",
+                       r->peers[i].alive || r->peers[i].leader ||
+                           region_health_is_awaited(r, &r->peers[i], &q->cluster));
     }
     value_set_number(v, "bytes", (double)r->approx_bytes);
     value_set_number(v, "keys", (double)r->approx_keys);
