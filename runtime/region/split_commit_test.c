@@ -284,9 +284,15 @@ static struct scene scene_with_right_half(uint64_t seed)
     return s;
 }
 
+/* No snapshot of the right half is offered to that leader, as if that half had left its store. */
 TEST(d06_missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
 {
     struct scene s = scene_with_right_half(280);
+    s.leader->isolated = true;
+    s.unaware->isolated = false;
+    s.c->withheld = 30;
+    run_for(s.c, 30 * SECOND);
+    CHECK(info_of(s.behind, 20).id != 0);
     check_without_leader(&s, 20);
 }
 

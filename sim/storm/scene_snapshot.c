@@ -296,9 +296,14 @@ static void check_without_leader(struct storm *s, struct cast *c)
     memset(c->withheld, 0, sizeof c->withheld);
     c->deaf = NULL;
     s->calm = true;
+    /* Either half may show `unaware` that the split has taken effect. Here the left one must do without the other. */
+    if (!c->is_removed && storm_chance(s, 50 * PERCENT))
+        s->muted = (struct storm_muted){ right, c->unaware->id };
     for (uint64_t end = storm_now(s) + 1200 * SECOND; storm_now(s) < end;) {
         scene_cut_off(s, c->leader, /* from_it_too */ true);
         scene_run_with_clients(s, 50 * MS);
+        if (is_served_without_leader(c, c->region))
+            s->muted = (struct storm_muted){ 0 };
         if (!is_served_without_leader(c, right))
             continue;
         if (is_served_without_leader(c, c->region) ||
