@@ -57,7 +57,8 @@ static void finish_append(struct client_op *op, const struct client_reply *reply
     struct bytes in = reply->body;
     struct pb_field f;
     size_t i = 0;
-    while (reply->code == FLOTILLA_OK && pb_next(&in, &f))
+    /* A node that reaches no leader refuses the request, but still sends the result of each record. */
+    while (pb_next(&in, &f))
         if (f.number == 2 && f.type == PB_BYTES && i < a->count) {
             struct flotilla_appended *r = &a->results[i++];
             read_result(f.bytes, r);
@@ -70,6 +71,8 @@ static void finish_append(struct client_op *op, const struct client_reply *reply
     if (reply->code == FLOTILLA_OK && (i < a->count || in.len != 0))
         client_wait_end(&a->wait, FLOTILLA_INTERNAL, CLIENT_NO_BACKOFF,
                         "the server's response is missing results");
+    else if (i > 0 && i == a->count)
+        client_wait_end(&a->wait, FLOTILLA_OK, CLIENT_NO_BACKOFF, "");
     else
         client_wait_end(&a->wait, reply->code, reply->backoff_ms, reply->message);
 }

@@ -264,6 +264,41 @@ TEST(flotilla_assertions_without_an_answer_are_undetermined)
     fake_stop(&s);
 }
 
+static void always_undetermined(struct fake *s)
+{
+    struct net_frame f;
+    if (fake_hello(s))
+        while (fake_request(s, &f))
+            fake_answer_status(s, &f, ERR_UNDETERMINED, "cut off", 0);
+}
+
+static void store_assertions(struct fake *s)
+{
+    struct net_frame f;
+    if (fake_hello(s))
+        while (fake_request(s, &f)) /* an OK status, and one result with an OK status */
+            fake_answer(s, &f, bytes_from("\x0a\x00\x12\x02\x0a\x00", 6));
+}
+
+TEST(flotilla_assertions_in_doubt_go_to_the_next_server)
+{
+    struct fake cut = { .scripts = { always_undetermined } },
+                other = { .scripts = { store_assertions } };
+    struct flotilla_error e;
+    struct flotilla *db;
+    char endpoints[140];
+    fake_start(&cut);
+    fake_start(&other);
+    snprintf(endpoints, sizeof endpoints, "%s,%s", cut.endpoint, other.endpoint);
+    struct flotilla_options options = { .size = sizeof options, .endpoint = endpoints };
+    CHECK_EQ(flotilla_open(&options, &db, &e), FLOTILLA_OK);
+    CHECK_EQ(append(db, &e), FLOTILLA_OK);
+    CHECK(atomic_load(&cut.requests) == 1 && atomic_load(&other.requests) == 1);
+    flotilla_close(db);
+    fake_stop(&cut);
+    fake_stop(&other);
+}
+
 TEST(flotilla_deadline_of_a_request_that_was_never_sent)
 {
     struct fake s = { .scripts = { never_answer }, .inflight_max = 1 };

@@ -294,6 +294,7 @@ static void send_hello(struct client_conn *c, uint64_t now)
         (c->f->know_cluster_id && (!c->seed || c->f->uses_namespace_ids)))
         pb_put_bytes(&at, 3, bytes_from(c->f->cluster_id, sizeof c->f->cluster_id));
     pb_put_bytes(&at, /* identity */ 4, BYTES(c->f->identity));
+    pb_put_u64(&at, /* features */ 5, NET_FEATURE_REDIRECTS);
     store_peer_address(c);
     c->state = CLIENT_HELLO;
     bool encrypts = c->f->tls != NULL && strncmp(c->endpoint, "unix:", 5) != 0;

@@ -5,12 +5,13 @@
  *   EPOCH_NOT_MATCH                 the cache is updated; sent again, at once if the response had something new
  *   REGION_NOT_FOUND                the region is dropped from the cache; sent again, at once if it was cached
  *   UNAVAILABLE                     sent to the next server, after a pause
+ *   UNDETERMINED                    the same, but only for assertions, which may be submitted any number of times
  *   SERVER_IS_BUSY, WRITE_FENCED    sent to the same server, after the pause that it has asked for
  *   HLC_REFUSED                     sent to the same server, after a pause: its clock is behind a stamp in the request
  *   no connection                   sent to the next server, at once. When all servers have failed, the request
  *                                   waits for the one whose pause ends first
  *
- * In all these cases nothing was done, so writes may be sent again too. A refused request gets at most
+ * In all other cases nothing was done, so writes may be sent again too. A refused request gets at most
  * CLIENT_REDIRECTS_MAX immediate retries; every further retry follows a pause. If the pause would end after the
  * operation's deadline, the refusal is the result. */
 #include "client_int.h"
@@ -112,23 +113,25 @@ static bool clock_is_behind(const struct flotilla *f, const struct client_op *op
     return code == FLOTILLA_HLC_REFUSED && has_stamp && op->attempts < CLIENT_CLOCK_TRIES;
 }
 
-/* Returns the pause before the next attempt, in ns. */
+/* Returns the pause before the next attempt, in ns. It stays short unless the server is overloaded: an election or a
+ * difference between clocks is soon over. */
 static uint64_t pause_of(struct flotilla *f, const struct client_op *op,
                          const struct client_reply *reply)
 {
-    if (flotilla_error_class(reply->code) == FLOTILLA_CLASS_RETRY_ROUTE ||
-        reply->code == FLOTILLA_HLC_REFUSED)
-        return client_op_pause(f, op->attempts, CLIENT_ROUTE_LEAST_MS, CLIENT_ROUTE_MOST_MS,
+    if (reply->code == FLOTILLA_SERVER_IS_BUSY || reply->code == FLOTILLA_WRITE_FENCED)
+        return client_op_pause(f, op->attempts, CLIENT_BACKOFF_LEAST_MS, CLIENT_BACKOFF_MOST_MS,
                                reply->backoff_ms);
-    return client_op_pause(f, op->attempts, CLIENT_BACKOFF_LEAST_MS, CLIENT_BACKOFF_MOST_MS,
+    return client_op_pause(f, op->attempts, CLIENT_ROUTE_LEAST_MS, CLIENT_ROUTE_MOST_MS,
                            reply->backoff_ms);
 }
 
 bool client_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply)
 {
     enum flotilla_class class = flotilla_error_class(reply->code);
+    bool is_in_doubt = reply->code == FLOTILLA_UNDETERMINED && (op->flags & CLIENT_REPEATABLE);
     bool another_server_may_help =
-        class == FLOTILLA_CLASS_RETRY_ROUTE || reply->code == FLOTILLA_UNAVAILABLE;
+        class == FLOTILLA_CLASS_RETRY_ROUTE || reply->code == FLOTILLA_UNAVAILABLE || is_in_doubt;
+    op->unanswered = op->unanswered || is_in_doubt;
     bool pause_may_help = class == FLOTILLA_CLASS_RETRY_SAME || clock_is_behind(f, op, reply->code);
     if ((!pause_may_help && !another_server_may_help) || (op->flags & CLIENT_NO_RETRY))
         return false;

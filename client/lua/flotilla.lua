@@ -638,7 +638,7 @@ local function release_batch(batch)
   if use.finalized and use.queued == 0 then lib.flotilla_batch_free(batch.wire) end
 end
 
---- Returns an empty batch of writes.
+--- Returns an empty batch of writes. A batch is not a transaction: a conflict does not undo its other writes.
 function handle_index:batch()
   local c_batch = lib.flotilla_batch_new()
   if c_batch == nil then return nil, new_error(RESOURCE_EXHAUSTED, 'no memory for a batch') end

@@ -261,6 +261,15 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
     h->handle(h->user, call);
 }
 
+void net_call_refuse_skipped(struct net_conn *c)
+{
+    c->server->stats.requests++;
+    respond_status(c, c->skip.method, c->skip.request_id, ERR_SERVER_IS_BUSY,
+                   "too many large requests are arriving at this node; nothing was done, try again "
+                   "later",
+                   NET_BUSY_BACKOFF_MS);
+}
+
 /* Frees an answered call. Its connection may then handle further requests. A closed connection without other calls is
  * freed. */
 static void end_call(struct net_call *call)
@@ -407,6 +416,11 @@ uint64_t net_call_deadline(const struct net_call *call)
 const struct env_peer *net_call_peer(const struct net_call *call)
 {
     return peer_of(call->conn);
+}
+
+bool net_call_follows_redirects(const struct net_call *call)
+{
+    return call->conn->follows_redirects;
 }
 
 uint64_t net_call_store(const struct net_call *call)

@@ -14,7 +14,9 @@
  * 5. A client's request starts when there is room for its response. Until then the connection waits in
  *    server->waiting_for_memory.
  * 6. The server is "crowded" while too many requests are running, or too many slabs are in use. During that time each
- *    client may have only one running request. */
+ *    client may have only one running request.
+ * 7. A request for which there is no memory is skipped: its bytes are dropped as they arrive, and it gets
+ *    SERVER_IS_BUSY. Waiting for memory could deadlock, because other incomplete frames may hold all of it. */
 #include "net_int.h"
 
 #include <assert.h>
@@ -48,23 +50,38 @@ static void drop_input(struct net_conn *c)
     c->begin = c->end = 0;
 }
 
+/* Drops the received bytes, and later the rest of their frame. False: they are not the beginning of a request. */
+static bool skip_request(struct net_conn *c, struct bytes received)
+{
+    if (c->state != NET_CONN_OPEN || !net_frame_skip_begin(received, receive_max(c), &c->skip))
+        return false;
+    drop_input(c);
+    if (c->partial_since == 0)
+        c->partial_since = c->read_at;
+    return true;
+}
+
 /* Moves the received bytes to a slab that only this connection uses, with room for more bytes of an incomplete frame.
- * False: there is no memory for such a slab, or clients already use too much. */
+ * If there is no memory for such a slab, or clients already use too much, skips the request. False: that is not
+ * possible either. */
 static bool move_input_to_own_slab(struct net_conn *c)
 {
+    struct net_server *s = c->server;
     struct bytes received = bytes_from(c->in->data + c->begin, c->end - c->begin);
     size_t frame_size, capacity = 4 * received.len;
-    if (net_frame_size(received, receive_max(c), &frame_size) == ERR_OK && capacity > frame_size)
+    if (c->skip.left > 0) /* a paused connection; these bytes begin inside a frame */
+        capacity = received.len;
+    else if (net_frame_size(received, receive_max(c), &frame_size) == ERR_OK &&
+             capacity > frame_size)
         capacity = frame_size;
     if (capacity < received.len)
         capacity = received.len; /* a paused connection may have several unhandled frames */
-    struct net_server *s = c->server;
-    if (c->store == 0 && capacity > NET_READ_SLAB &&
-        slab_pool_live(s->slabs) + capacity > 2 * s->limits.inflight_bytes_max)
-        return false; /* the incomplete frames of all clients together are limited too */
-    struct slab *own = slab_get(s->slabs, capacity);
+    /* the incomplete frames of all clients together are limited too */
+    bool is_too_much = c->store == 0 && capacity > received.len && capacity > NET_READ_SLAB &&
+                       slab_pool_live(s->slabs) + capacity > 2 * s->limits.inflight_bytes_max;
+    struct slab *own = is_too_much ? NULL : slab_get(s->slabs, capacity);
     if (own == NULL)
-        return false;
+        return c->skip.left == 0 && skip_request(c, received);
     memcpy(own->data, received.data, received.len);
     /* A short input may be part of a login: no copy of a password may stay in the old slab. */
     if (received.len <= NET_FRAME_MAX_BEFORE_HELLO)
@@ -286,6 +303,21 @@ static bool must_wait_for_memory(struct net_conn *c, const struct net_frame *f)
     return !net_server_has_room(c->server, c->need);
 }
 
+/* Drops received bytes of the request that is being skipped, and answers it when it has ended. */
+static void continue_skip(struct net_conn *c, struct bytes pending)
+{
+    struct bytes rest = pending;
+    err_t rc = net_frame_skip_more(&c->skip, &rest);
+    c->begin += pending.len - rest.len;
+    if (rc == ERR_SHORT)
+        return;
+    c->partial_since = 0;
+    if (rc == ERR_OK)
+        net_call_refuse_skipped(c);
+    else
+        protocol_error(c, rc, pending);
+}
+
 /* Handles the received frames in order, until no complete one is left, or a limit pauses the connection. */
 static void dispatch_pending(struct net_conn *c)
 {
@@ -294,6 +326,10 @@ static void dispatch_pending(struct net_conn *c)
         struct bytes pending = bytes_from(c->in->data + c->begin, c->end - c->begin);
         struct net_frame f;
         size_t size;
+        if (c->skip.left > 0) {
+            continue_skip(c, pending);
+            continue;
+        }
         err_t rc = net_frame_decode(pending, receive_max(c), &f, &size);
         /* The first four bytes of a frame are its length. If the length is too large for a hello, the peer speaks
          * another protocol. The peer gets its answer now, because it may send no more bytes. */

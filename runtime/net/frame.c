@@ -65,6 +65,34 @@ err_t net_frame_decode(struct bytes in, uint32_t max, struct net_frame *ret, siz
     return ERR_OK;
 }
 
+bool net_frame_skip_begin(struct bytes in, uint32_t max, struct net_frame_skip *ret)
+{
+    struct net_frame_skip skip;
+    size_t size;
+    uint8_t kind;
+    uint32_t deadline_ms, body_len;
+    if (net_frame_size(in, max, &size) != ERR_OK || in.len >= size)
+        return false;
+    struct bytes at = bytes_from(in.data + OFFSET_VERSION + 1, in.len - OFFSET_VERSION - 1);
+    if (!take_u8(&at, &kind) || !take_u16(&at, &skip.method) || !take_u32(&at, &deadline_ms) ||
+        !take_u64(&at, &skip.request_id) || !take_u32(&at, &body_len) ||
+        !take_u32(&at, &skip.expected_crc) || kind != NET_FRAME_REQUEST)
+        return false;
+    skip.crc = checksum(in.data, at, (struct bytes){ 0 });
+    skip.left = size - in.len;
+    *ret = skip;
+    return true;
+}
+
+err_t net_frame_skip_more(struct net_frame_skip *skip, struct bytes *in)
+{
+    size_t len = in->len < skip->left ? in->len : skip->left;
+    skip->crc = crc32c(skip->crc, bytes_from(in->data, len));
+    skip->left -= len;
+    *in = bytes_from(in->data + len, in->len - len);
+    return skip->left > 0 ? ERR_SHORT : skip->crc == skip->expected_crc ? ERR_OK : ERR_CORRUPTION;
+}
+
 void net_frame_encode(const struct net_frame *f, uint8_t header[NET_FRAME_HEADER])
 {
     assert(f->body.len <= NET_FRAME_MAX - NET_FRAME_HEADER &&

@@ -50,6 +50,21 @@ MUST_USE err_t net_frame_size(struct bytes in, uint32_t max, size_t *ret);
  * net_frame_size(), and ERR_SHORT: the frame is not complete; ERR_CORRUPTION: wrong checksum, kind or body length.
  * After ERR_CORRUPTION the connection must be closed. After an error `*ret` and `*size` are unchanged. */
 MUST_USE err_t net_frame_decode(struct bytes in, uint32_t max, struct net_frame *ret, size_t *size);
+
+/* A request that is dropped while it arrives. Its checksum is still verified, because its id gets a response. */
+struct net_frame_skip {
+    size_t left; /* bytes that have not arrived yet */
+    uint64_t request_id;
+    uint16_t method;
+    uint32_t crc, expected_crc; /* of the bytes so far; of the whole frame, from its header */
+};
+/* Begins to skip the frame whose first bytes are `in`. False: `in` is not a complete header of a request with at most
+ * `max` bytes, followed by only a part of the rest. */
+bool net_frame_skip_begin(struct bytes in, uint32_t max, struct net_frame_skip *ret);
+/* Takes the frame's next bytes from the front of `*in`. ERR_OK: the frame has ended; ERR_SHORT: more bytes are needed;
+ * ERR_CORRUPTION: the frame has ended with a wrong checksum. */
+MUST_USE err_t net_frame_skip_more(struct net_frame_skip *skip, struct bytes *in);
+
 /* Writes only the header: the caller sends f->body and f->raw after it. The frame must not be larger than
  * NET_FRAME_MAX. */
 void net_frame_encode(const struct net_frame *f, uint8_t header[NET_FRAME_HEADER]);

@@ -56,4 +56,6 @@ enum net_feature {
     NET_FEATURE_TRACES = 2,
     /* from a server: requests of stores may have a zone after their trace ids (zone.h) */
     NET_FEATURE_ZONES = 4,
+    /* from a client: it wants NOT_LEADER for requests to the placement driver, and then asks the PD leader itself */
+    NET_FEATURE_REDIRECTS = 8,
 };

@@ -82,6 +82,7 @@ struct net_conn {
      * - it uses TLS, but has neither shown a certificate nor logged in; it may only call server->stranger_methods;
      * - the callback server->has_no_rights returns true for it. */
     bool stranger;
+    bool follows_redirects;         /* its hello has NET_FEATURE_REDIRECTS */
     bool gateway;                   /* the peer has a gateway's certificate: pushes are refused */
     struct list link;               /* server->conns */
     struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
@@ -95,9 +96,10 @@ struct net_conn {
     /* Received bytes that are not handled yet: in[begin, end). NULL: none. */
     struct slab *in;
     size_t begin, end;
-    bool in_shared;   /* `in` is the server's shared slab */
-    uint64_t read_at; /* env_now() of the last read */
-    uint64_t now;     /* one reading of env_now() for all requests that are handled together */
+    bool in_shared;             /* `in` is the server's shared slab */
+    struct net_frame_skip skip; /* a request for which there was no memory; `left` 0: none */
+    uint64_t read_at;           /* env_now() of the last read */
+    uint64_t now; /* one reading of env_now() for all requests that are handled together */
     struct net_out *out, *out_last; /* output of this turn, as a list */
     size_t unsent;   /* response bytes that the kernel has not taken, with their padding (out.c) */
     size_t expected; /* expected response bytes of running calls */
@@ -279,6 +281,8 @@ struct net_caller *net_call_caller(struct net_conn *c);
 size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h);
 /* Passes a request to its handler, or refuses it. */
 void net_call_dispatch(struct net_conn *c, const struct net_frame *f);
+/* Answers the request in c->skip with SERVER_IS_BUSY. */
+void net_call_refuse_skipped(struct net_conn *c);
 /* Tells the handler that the client no longer waits for the response. */
 void net_call_cancel(struct net_call *call);
 void net_call_cancel_all(struct net_conn *c);

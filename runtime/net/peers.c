@@ -164,6 +164,16 @@ static void end_call(struct net_peer_call *call, err_t rc)
     schedule_callbacks(p);
 }
 
+void net_peers_fall_silent(struct net_peers_store *s)
+{
+    s->is_silent = true;
+    list_for_each_safe(node, &s->calls) {
+        struct net_peer_call *call = container_of(node, struct net_peer_call, link);
+        if (call->impatient)
+            end_call(call, may_have_been_sent(call) ? ERR_UNDETERMINED : ERR_UNAVAILABLE);
+    }
+}
+
 static void call_timed_out(struct env_timer *timer)
 {
     struct net_peer_call *call = container_of(timer, struct net_peer_call, timer);
@@ -275,6 +285,7 @@ static void store_timer(struct env_timer *timer)
         snprintf(s->why, sizeof s->why, "no %s within %u ms",
                  s->state == NET_PEER_HELLO ? "answer to hello" : "connection",
                  (unsigned)s->peers->limits.connect_ms);
+        s->is_silent = true;
         net_peers_disconnected(s, ERR_UNDETERMINED);
         break;
     case NET_PEER_READY:
@@ -284,6 +295,8 @@ static void store_timer(struct env_timer *timer)
         s->state = NET_PEER_IDLE;
         if (s->wanted)
             peers_conn_start(s);
+        else
+            s->is_silent = false; /* without a connection, its return would not be noticed */
     }
 }
 
@@ -426,7 +439,8 @@ static err_t check_call(struct net_peers *p, struct net_peers_store *s,
         return ERR_UNAVAILABLE;
     if (c->deadline <= env_now(p->env))
         return ERR_DEADLINE_EXCEEDED;
-    if (s->state == NET_PEER_PAUSED) {
+    if (s->state == NET_PEER_PAUSED ||
+        (s->is_silent && s->state != NET_PEER_IDLE && (c->impatient || !c->urgent))) {
         s->wanted = true;
         return ERR_UNAVAILABLE;
     }

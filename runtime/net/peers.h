@@ -18,6 +18,9 @@
  * another message was sent. Calls are requests with a response; each ends exactly once. Everything that is sent in one
  * turn of the loop is a single write.
  *
+ * A store is silent if it has left two pings unanswered, or an attempt to connect has timed out. Until it sends
+ * something again, new calls end at once, so that their callers can try elsewhere.
+ *
  * The hello response shows whether the intended store has answered. If it was another node, the connection is closed,
  * and the reason is logged.
  *
@@ -124,15 +127,19 @@ struct net_peer_call {
     /* The value of env_now() at which the caller gives up; UINT64_MAX: never. The other store gets
      * the remaining time. */
     uint64_t deadline;
-    bool urgent; /* for heartbeats: sent even if calls_max or call_bytes_max is reached */
+    bool
+        urgent; /* for heartbeats: sent even if calls_max or call_bytes_max is reached, or the store is silent */
+    /* Ends the call when the store becomes silent. For the requests of clients, which can try another node. */
+    bool impatient;
     /* Called once, after net_peers_call() has returned. It may call all functions here except
      * net_peers_close(). ERR_OK: `body` is the response message, whose Status may still be an error;
      * it is valid only until `done` returns. With any other code there is no response:
-     *   UNAVAILABLE        nothing was done: there is no connection, the store is unknown, or it has reported that it
-     *                      stops and will not handle the request
+     *   UNAVAILABLE        nothing was done: there is no connection, the store is unknown or silent, or it has reported
+     *                      that it stops and will not handle the request
      *   SERVER_IS_BUSY     calls_max or call_bytes_max is reached: not sent
      *   DEADLINE_EXCEEDED  not sent before the deadline: nothing was done
-     *   UNDETERMINED       sent, at least partly, before the connection broke or the deadline passed
+     *   UNDETERMINED       sent, at least partly, before the connection broke, the deadline passed, or (if
+     *                      `impatient`) the store became silent
      *   TOO_LARGE          the body does not fit into a frame */
     void (*done)(struct net_peer_call *call, err_t rc, struct bytes body);
 
@@ -146,7 +153,7 @@ struct net_peer_call {
     uint64_t id;
     err_t rc;
 };
-/* Starts a call. The caller sets method, body, trace, zone, deadline, urgent and done; other fields may be
+/* Starts a call. The caller sets method, body, trace, zone, deadline, urgent, impatient and done; other fields may be
  * uninitialised. */
 void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call);
 /* Cancels a running call: `done` will not be called. Returns true if the other store may have received the request. It

@@ -349,6 +349,8 @@ static void conn_read(void *user, size_t len, err_t rc)
     }
     c->in.len += len;
     c->last_read = env_now(c->peers->env);
+    c->pings = 0;
+    c->store->is_silent = false;
     handle_frames(c);
     if (c->at == c->in.len) {
         c->at = c->in.len = 0;
@@ -368,9 +370,14 @@ void peers_conn_check_alive(struct peers_conn *c)
         net_peers_disconnected(s, ERR_UNDETERMINED);
         return;
     }
-    if (silence >= s->ping_ns)
+    /* Pings are counted instead of time, so that a stall of this process does not make the other store silent. */
+    if (c->pings == PEERS_SILENT_PINGS)
+        net_peers_fall_silent(s);
+    if (silence >= s->ping_ns) {
+        c->pings++;
         peers_conn_write_first(c,
                                net_peers_frame_new(p, NET_FRAME_PING, /* method */ 0, /* id */ 0));
+    }
     env_timer_start(p->env, &s->timer, s->ping_ns);
 }
 

@@ -26,6 +26,7 @@ enum {
     PEERS_INPUT_KEPT = 256 * 1024, /* a larger input buffer is freed when it is empty */
     PEERS_FRAMES_KEPT = 256,       /* unused frames that are kept for later messages */
     PEERS_BODY_KEPT = 4096,        /* an unused frame keeps its buffer up to this size */
+    PEERS_SILENT_PINGS = 2,        /* a store that has left so many pings unanswered is silent */
     PEERS_ADDRESS_MAX = 128,
     PEERS_WHY_MAX = 200,
 };
@@ -63,6 +64,7 @@ struct peers_conn {
     bool takes_traces; /* the other store accepts trace ids */
     bool takes_zones;  /* and zones after them */
     uint64_t last_read;
+    unsigned pings; /* sent since `last_read` */
 };
 
 struct net_peers_store {
@@ -83,6 +85,7 @@ struct net_peers_store {
     struct list unreachable_link;
     /* A connection is needed: since the last attempt began, there was something to send, or a connection broke. */
     bool wanted;
+    bool is_silent;     /* see peers.h */
     bool loss_reported; /* `unreachable` was called, and no message was sent since then */
     /* Messages were queued since the last failure. The next failure may lose them: then `unreachable` is called. */
     bool may_lose_messages;
@@ -139,6 +142,8 @@ bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame
 /* Ends the connection, or the attempt to connect, and all calls. Then the pause begins. The caller has set s->why.
  * `rc_if_sent`: the code for calls whose request may have been received. */
 void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent);
+/* Marks the store as silent, and ends its impatient calls. */
+void net_peers_fall_silent(struct net_peers_store *s);
 /* Frees `p` if net_peers_close() was called and no connection is left. */
 void net_peers_free_if_done(struct net_peers *p);
 

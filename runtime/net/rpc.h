@@ -150,6 +150,8 @@ size_t net_call_response_max(const struct net_call *call);
 uint64_t net_call_deadline(const struct net_call *call);
 /* The peer's address and credentials; valid until the response. */
 const struct env_peer *net_call_peer(const struct net_call *call);
+/* True if the peer's hello has NET_FEATURE_REDIRECTS. */
+bool net_call_follows_redirects(const struct net_call *call);
 /* The id of the peer, if it is a store or gateway; 0: a client. */
 uint64_t net_call_store(const struct net_call *call);
 /* A number that no other connection of this server has, for state that belongs to the

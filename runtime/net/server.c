@@ -210,8 +210,8 @@ static void tick(struct env_timer *timer)
  * Otherwise anybody could occupy all connections, without a certificate or a password. */
 static bool is_idle(const struct net_conn *c, uint64_t now)
 {
-    bool is_receiving =
-        c->in != NULL && now - c->last_traffic < NET_INCOMPLETE_FRAME_MS * UINT64_C(1000000);
+    bool is_receiving = (c->in != NULL || c->skip.left > 0) &&
+                        now - c->last_traffic < NET_INCOMPLETE_FRAME_MS * UINT64_C(1000000);
     return c->state == NET_CONN_OPEN && c->store == 0 && c->inflight == 0 &&
            c->session.method == 0 &&
            (c->stranger || (c->unsent == 0 && !c->paused && !is_receiving));

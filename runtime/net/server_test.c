@@ -243,8 +243,50 @@ TEST(net_server_limits_lingering_connections)
     finish();
 }
 
-/* An incomplete frame already needs memory. If the server has none left, the client gets an error that allows it to try
- * again. */
+/* Together the large requests need more memory than the server has. Those that do not fit get SERVER_IS_BUSY, and all
+ * connections stay open. */
+TEST(net_server_skips_requests_for_which_it_has_no_memory)
+{
+    enum { CLIENTS = 16, BODY = 1100000 };
+    struct net_limits limits = usual_limits();
+    limits.frame_max = limits.inflight_bytes_max = 4 << 20;
+    begin(27, limits);
+    static uint8_t body[BODY];
+    struct peer p[CLIENTS];
+    struct net_frame frame;
+    struct buf wire = { 0 };
+    unsigned busy = 0, damaged = 0;
+    struct net_frame request = { NET_FRAME_REQUEST, ECHO, 0, 7, bytes_from(body, BODY), { 0 } };
+    CHECK_EQ(net_frame_append(&wire, &request), ERR_OK);
+    for (int i = 0; i < CLIENTS; i++) {
+        peer_greet(&p[i], f);
+        peer_send(&p[i], bytes_from(wire.data, wire.len - 1));
+    }
+    run_seconds(5);
+    for (int i = 0; i < CLIENTS; i++) {
+        uint8_t last = i == CLIENTS - 1; /* the last request is damaged */
+        peer_send(&p[i], bytes_from(&last, 1));
+        peer_request(&p[i], ECHO, 8, BYTES("next"));
+        WAIT(peer_frame(&p[i], &frame));
+        if (frame.kind == NET_FRAME_ERROR) {
+            CHECK(last == 1 && status_of(&frame).code == ERR_INVALID_ARGUMENT);
+            damaged++;
+        } else {
+            CHECK(frame.request_id == 7 && frame.method == ECHO);
+            busy += frame.body.len < BODY && status_of(&frame).code == ERR_SERVER_IS_BUSY;
+            WAIT(peer_frame(&p[i], &frame));
+            CHECK_EQ(frame.request_id, 8);
+        }
+        peer_end(&p[i]);
+    }
+    CHECK(busy > 0 && busy < CLIENTS - 1 && damaged == 1);
+    CHECK_EQ(f->handled, 2 * (CLIENTS - 1) - busy);
+    buf_free(&wire);
+    finish();
+}
+
+/* An incomplete frame already needs memory. If the server has none left, and the frame is not a request, the client
+ * gets an error that allows it to try again. */
 TEST(net_server_reports_that_it_has_no_memory_for_a_frame)
 {
     enum { CLIENTS = 12 };

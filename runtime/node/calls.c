@@ -188,7 +188,7 @@ void node_call_refuse_system(struct node_call *c, err_t rc, const char *message,
         pd_leader = (struct region_hint){ REGION_SYSTEM, c->calls->pd_leader(c->calls->self) };
     }
     if (rc == ERR_NOT_LEADER && c->calls->forward != NULL &&
-        c->calls->forward(c, &pd_leader, /* client_follows */ true))
+        c->calls->forward(c, &pd_leader, net_call_follows_redirects(c->net)))
         return;
     node_call_refuse(c, rc, message, backoff_ms, &pd_leader);
 }

@@ -49,6 +49,12 @@ uint16_t net_call_method(const struct net_call *call)
     return call->method;
 }
 
+bool net_call_follows_redirects(const struct net_call *call)
+{
+    (void)call;
+    return true;
+}
+
 uint64_t net_call_store(const struct net_call *call)
 {
     return call->store;

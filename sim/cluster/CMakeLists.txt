@@ -3,4 +3,4 @@ add_layer(sim_cluster USES base env net raft mvcc catalog storage region pd conf
   FACE seeds.h run.h nemesis.h admin.h replicas.h workload.h cluster.h client.h
   SOURCES client.c message.c cluster.c workload.c record.c oracle.c admin.c nemesis.c replicas.c run.c seeds.c
   TEST_USES assert backup eventual script
-  TESTS addresses_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_test.c client_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c handover_test.c hashed_test.c hung_disk_test.c merge_test.c placement_test.c queries_test.c reverse_test.c run_test.c seeds_test.c tso_test.c versions_test.c)
+  TESTS addresses_test.c assertions_load_test.c assertions_memory_test.c assertions_refusal_test.c assertions_shards_test.c assertions_test.c backup_test.c client_test.c eventual_clock_test.c eventual_load_test.c eventual_read_test.c eventual_test.c failover_test.c handover_test.c hashed_test.c hung_disk_test.c merge_test.c placement_test.c queries_test.c reverse_test.c run_test.c seeds_test.c tso_test.c versions_test.c)

@@ -292,6 +292,12 @@ static void check_others_do_not_wait(uint64_t seed, uint16_t shard)
     sim_cluster_restore_links(c);
     for (unsigned i = 0; i < CLIENTS; i++)
         query_wait(c, &queries[i]);
+    for (int tries = 0; queries[0].rc != ERR_OK;
+         tries++) { /* until the gateway has connected again */
+        CHECK(tries < 100);
+        query_start(c, GATEWAY, shard, &queries[0]);
+        query_wait(c, &queries[0]);
+    }
     for (unsigned i = 0; i < CLIENTS; i++)
         query_start(c, GATEWAY, shard, &queries[i]);
     for (const struct query *q = queries; q < queries + CLIENTS; q++) {

@@ -288,6 +288,9 @@ TEST(assertion_that_may_still_be_stored_is_undetermined)
         sim_cluster_crash(c, i, SIM_CRASH_KILL, SECOND);
     }
     CHECK_EQ(append(c, leader, &a, /* seen */ 0, 15 * SECOND).rc, ERR_UNDETERMINED);
+    /* With only one other store, the old leader is elected again: it has the longer log. */
+    sim_cluster_allow_restart(c, (leader + 1) % NODES);
+    CHECK_EQ(wait_for_leader(c), leader);
     for (unsigned i = 0; i < NODES; i++)
         sim_cluster_allow_restart(c, i);
     wait_for_equal_replicas(c);

@@ -220,13 +220,13 @@ TEST(hash_namespace_does_no_exactly_once_write_twice)
     sim_client_set_exactly_once(sim_cluster_client(c, other), /* id */ 7);
     sim_cluster_cut_link(c, leader, other); /* the request arrives, its answer does not */
     sim_client_send(sim_cluster_client(c, other), &write.op);
-    sim_cluster_run(c, SECOND);
+    sim_cluster_run(c, 300 * MS);
     struct call read = request(c, leader, SIM_CLIENT_CAS_GET, "k", "", 0);
     CHECK(read.op.found && !write.done);
     buf_free(&read.op.result);
     request(c, leader, SIM_CLIENT_PUT, "later", "v", 0);
-    sim_cluster_run(c, 3 * SECOND); /* the node gives up its first attempt */
     CHECK(!write.done);
+    sim_world_reset_streams(sim_cluster_world(c, leader)); /* the answer is lost for good */
     sim_cluster_restore_links(c);
     while (!write.done)
         sim_cluster_run(c, MS);
@@ -263,7 +263,7 @@ TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
     /* `other` cannot forward the late write to the leader */
     sim_cluster_cut_link(c, other, leader);
     sim_client_send(client, &late.op);
-    sim_cluster_run(c, SECOND);
+    sim_cluster_run(c, 300 * MS);
     /* the later writes are one batch, which the client sends to the leader itself */
     for (unsigned i = 0; i < ROWS; i++) {
         snprintf(keys[i], sizeof keys[i], "%04u", i);
@@ -280,8 +280,6 @@ TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
     while (!batch.done)
         sim_cluster_run(c, MS);
     CHECK_EQ(batch.op.outcome, SIM_CLIENT_DONE);
-    /* the node gives up its first attempt, and cannot know whether the leader has got it */
-    sim_cluster_run(c, 4 * SECOND);
     CHECK(!late.done);
     sim_cluster_restore_links(c);
     while (!late.done)
@@ -333,9 +331,9 @@ TEST(hash_namespace_does_a_late_batch_whole_or_not_at_all)
     sim_client_set_exactly_once(client, /* id */ 7);
     sim_cluster_cut_link(c, other, leader);
     send_batch(client, other, &late, commands, LATE);
-    sim_cluster_run(c, SECOND);
+    sim_cluster_run(c, 300 * MS);
     send_batch(client, leader, &later, commands + LATE, LATER);
-    sim_cluster_run(c, SECOND);
+    sim_cluster_run(c, 300 * MS);
     CHECK(later.done && !late.done);
     sim_cluster_restore_links(c);
     while (!late.done)

@@ -392,9 +392,9 @@ FLOTILLA_API size_t flotilla_batch_size(const struct flotilla_batch *batch);
 /* Sends the batch and waits. The batch keeps its writes, and the next commit would send them again: call
  * flotilla_batch_clear() before you add others.
  *
- * OK: each write has its result (flotilla_batch_result()), and a write with the result OK is durable. UNDETERMINED:
- * some of the writes may have been done; the result of each write shows what is known of it. Any other code: no write
- * was done. */
+ * OK: each write has its result (flotilla_batch_result()), and a write with the result OK is durable, even if another
+ * one has the result CONFLICT. UNDETERMINED: some of the writes may have been done; the result of each write shows what
+ * is known of it. Any other code: no write was done. */
 FLOTILLA_API int flotilla_batch_commit(struct flotilla *db, struct flotilla_batch *batch,
                                        struct flotilla_error *error);
 /* Returns the result of write `i` in the last commit. `*version` (may be NULL) is the new version

@@ -154,15 +154,29 @@ static err_t result_of(const struct fan_out *s, uint32_t item)
     return rc != ERR_OK && fan_out_is_doubtful(s, item) ? ERR_UNDETERMINED : rc;
 }
 
+/* Returns the status of the whole response. It is an error only if no leader was reached, so that the client tries
+ * another node. */
+static err_t status_of(const struct fan_out *s)
+{
+    if (!s->client_retries || !fan_out_has_reached_no_leader(s))
+        return ERR_OK;
+    for (uint32_t i = 0; i < s->count; i++)
+        if (result_of(s, i) == ERR_UNDETERMINED)
+            return ERR_UNDETERMINED;
+    return ERR_UNAVAILABLE;
+}
+
 /* Called when every record is stored or refused. */
 static void send_response(struct fan_out *s)
 {
     struct append *op = append_of(s);
     struct buf reply = { 0 }, scratch = { 0 };
-    node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    err_t rc = status_of(s);
+    node_put_status(&reply, 1, rc, rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(rc)),
+                    assertions_backoff_ms(rc));
     for (uint32_t i = 0; i < s->count; i++)
         put_result(&reply, &op->items[i], result_of(s, i), &scratch);
-    assertions_reply(&op->base, ERR_OK, &reply);
+    assertions_reply(&op->base, rc, &reply);
     buf_free(&reply);
     buf_free(&scratch);
     append_free(op);
@@ -264,6 +278,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
 }
 
 static const struct fan_out_ops append_ops = { .method = NET_APPEND_ASSERTION,
+                                               .writes = true,
                                                .bucket = bucket_of,
                                                .item_bytes = weight_of,
                                                .run_here = write_here,

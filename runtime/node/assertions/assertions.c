@@ -163,6 +163,7 @@ static void handle(struct node_assertions *a, unsigned kind, struct net_call *ne
     op->body = net_call_body(net);
     op->fan_out.trace = net_call_trace(net);
     op->fan_out.local_only = from_store;
+    op->fan_out.client_retries = !from_store;
     (kind == APPEND ? assertions_append : assertions_query)(op);
 }
 

@@ -4,6 +4,7 @@
 #include "backup_int.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "cluster/other_stores.h"
 #include "net/status.h"
 
 enum { STEPS = BACKUP_RESUME + 1 };
@@ -141,7 +142,8 @@ static void retry_or_fail(struct begin *g)
         fail(g, ERR_UNAVAILABLE, "the node is stopping: ask another one");
         return;
     }
-    if (now + g->retry_ns + ATTEMPT_NS > g->deadline || g->wasted_ns >= WASTED_MAX_NS) {
+    if (now + g->retry_ns + ATTEMPT_NS > g->deadline || g->wasted_ns >= WASTED_MAX_NS ||
+        node_stores_may_be_cut_off(g->owner->node)) {
         char why[400];
         snprintf(why, sizeof why, "could not get a consistent point in time for the backup: %s",
                  g->why);
@@ -403,6 +405,7 @@ static void step_begin(struct begin *g, enum backup_step_kind step)
                                           .body = buf_bytes(&body),
                                           .deadline = now + step_timeout_ns[step],
                                           .urgent = true,
+                                          .impatient = step == BACKUP_PREPARE,
                                           .done = remote_step_done };
         net_peers_call(n->peers, s->store, &s->call);
     }

@@ -6,6 +6,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "cluster/other_stores.h"
 #include "net/status.h"
 #include "node_int.h"
 #include "pd/report.h"
@@ -171,6 +172,7 @@ static void part_start(struct fan_out_part *p)
                                       .body = buf_bytes(&body),
                                       .trace = s->trace,
                                       .deadline = until < s->deadline ? until : s->deadline,
+                                      .impatient = true,
                                       .done = call_ended };
     net_peers_call(n->peers, p->store, &p->call);
     buf_free(&body);
@@ -195,6 +197,34 @@ bool fan_out_may_repeat(err_t rc)
     }
 }
 
+bool fan_out_should_give_up(unsigned rounds)
+{
+    return rounds >= 3; /* after pauses of 70 ms in all */
+}
+
+bool fan_out_has_reached_no_leader(const struct fan_out *s)
+{
+    bool is_unfinished = false;
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (s->outcomes[i] == ERR_SERVER_IS_BUSY)
+            return false;
+        is_unfinished = is_unfinished || fan_out_may_repeat(s->outcomes[i]);
+    }
+    return is_unfinished && !s->has_progress;
+}
+
+/* Returns true if further rounds are left to the client. Not all clients repeat a write that may have been done, so it
+ * stays here unless this node seems to be cut off. The same holds for clients that repeat nothing. */
+static bool gives_up(const struct fan_out *s)
+{
+    if (!fan_out_should_give_up(s->rounds) || !fan_out_has_reached_no_leader(s))
+        return false;
+    bool client_retries = s->client_retries;
+    for (uint32_t i = 0; i < s->count && s->ops->writes; i++)
+        client_retries = client_retries && !s->doubtful[i];
+    return client_retries || node_stores_may_be_cut_off(s->node);
+}
+
 /* All parts of a round have ended: ends the operation, or begins another round after a pause. */
 static void round_end(struct fan_out *s)
 {
@@ -209,7 +239,8 @@ static void round_end(struct fan_out *s)
         pause_max = s->outcomes[i] == ERR_SERVER_IS_BUSY ? PAUSE_BUSY_NS : pause_max;
     }
     pause = pause < pause_max ? pause : pause_max;
-    if (!again || s->local_only || s->stopped || env_now(s->node->env) + pause >= s->deadline) {
+    if (!again || s->local_only || s->stopped || gives_up(s) ||
+        env_now(s->node->env) + pause >= s->deadline) {
         s->ops->ended(s);
         return;
     }
@@ -280,6 +311,7 @@ void fan_out_init(struct fan_out *s)
     list_init(&s->parts);
     s->timer = (struct env_timer){ .fire = retry_fired };
     s->rounds = 0;
+    s->has_progress = false;
 }
 
 void fan_out_begin(struct fan_out *s)
@@ -293,6 +325,7 @@ void fan_out_begin(struct fan_out *s)
 void fan_out_settle(struct fan_out *s, uint32_t item)
 {
     s->outcomes[item] = ERR_OK;
+    s->has_progress = s->has_progress || s->running > 0; /* else the caller has settled it */
 }
 
 void fan_out_refuse(struct fan_out *s, uint32_t item, err_t rc)

@@ -7,7 +7,10 @@
  *
  * An item is "settled" when it has succeeded. An item whose response was lost is repeated, so items must be idempotent.
  * If the items of a region have too many bytes for one part, they are divided into several. A store that gets a part
- * from another store does not pass it on to a third one. */
+ * from another store does not pass it on to a third one.
+ *
+ * If no leader takes any item, the operation ends early (fan_out_should_give_up()): this node may be cut off, and
+ * another one may succeed. */
 #pragma once
 
 #include "base/list.h"
@@ -30,6 +33,7 @@ struct fan_out_part {
 
 struct fan_out_ops {
     uint16_t method; /* of calls to other stores */
+    bool writes;
     /* Return the bucket of an item, and its size in bytes. */
     uint16_t (*bucket)(struct fan_out *s, uint32_t item);
     size_t (*item_bytes)(struct fan_out *s, uint32_t item);
@@ -44,7 +48,7 @@ struct fan_out_ops {
      * every item is needed. */
     bool (*suffices)(struct fan_out *s);
     /* Called when no item is running, and none will be repeated. A refused item is not repeated if its error is final,
-     * no time is left, the node stops, or `local_only` is set. May free the fan_out. */
+     * no time is left, no leader was reached, the node stops, or `local_only` is set. May free the fan_out. */
     void (*ended)(struct fan_out *s);
 };
 
@@ -57,12 +61,15 @@ struct fan_out {
     /* The request comes from another store: items of regions that this store does not lead are refused, and nothing is
      * repeated. */
     bool local_only;
+    /* The client sends a refused request again by itself, to another node. */
+    bool client_retries;
     uint32_t count; /* number of items */
     bool stopped;   /* nothing is started or repeated. Set by the caller or by fan_out_stop() */
 
     /* the rest is private */
-    err_t *outcomes; /* of each item; ERR_OK: it is settled */
-    bool *doubtful;  /* of each item: an attempt has ended with UNDETERMINED */
+    err_t *outcomes;   /* of each item; ERR_OK: it is settled */
+    bool *doubtful;    /* of each item: an attempt has ended with UNDETERMINED */
+    bool has_progress; /* a leader has done an item */
     struct list parts;
     unsigned running, rounds; /* number of parts that have not ended; number of retries so far */
     struct env_timer timer;
@@ -78,6 +85,11 @@ void fan_out_refuse(struct fan_out *s, uint32_t item, err_t rc);
 /* Returns true if an item that was refused with this error may succeed when it is repeated. This includes UNDETERMINED:
  * such an item may have been done, so repeat it only if doing it twice is harmless. */
 bool fan_out_may_repeat(err_t rc);
+/* Returns true if a request should go back to its client after `rounds` repetitions in which no leader has done any part
+ * of it. The first repetitions cover a transfer of leadership. */
+bool fan_out_should_give_up(unsigned rounds);
+/* Returns true if no leader has done an item, and some items may succeed on another node or later. */
+bool fan_out_has_reached_no_leader(const struct fan_out *s);
 /* Frees the part. Call it when all its items are settled or refused. After the last part, refused items are repeated or
  * the operation ends. */
 void fan_out_part_end(struct fan_out_part *part);

@@ -89,6 +89,12 @@ const char *node_client_address(struct node *n, uint64_t store)
     return s != NULL && s->address[0] != 0 ? s->address : NULL;
 }
 
+bool node_stores_may_be_cut_off(const struct node *n)
+{
+    /* the election of a PD leader is usually shorter */
+    return node_pd_client_heartbeat_age(n->pd_client) > UINT64_C(3000000000);
+}
+
 const char *node_stores_why_cut_off(void *self)
 {
     struct node *n = self;
@@ -121,14 +127,18 @@ err_t node_stores_open(struct node *n, struct err *e)
     snprintf(n->identity, sizeof n->identity, "flotilla/%s", n->options.version);
     uint8_t starts[STORAGE_STARTS_MAX];
     size_t len = storage_starts_encode(storage_starts(n->store), starts);
-    struct net_peers_config c = { .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
-                                  .node_id = n->node_id,
-                                  .incarnation = storage_ident(n->store)->incarnation,
-                                  .starts = bytes_from(starts, len),
-                                  .identity = n->identity,
-                                  .unreachable = peer_unreachable,
-                                  .refused = peer_refused_us,
-                                  .tls_refusal = last_tls_refusal,
-                                  .user = n };
+    struct net_peers_config c = {
+        .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
+        .node_id = n->node_id,
+        .incarnation = storage_ident(n->store)->incarnation,
+        .starts = bytes_from(starts, len),
+        .identity = n->identity,
+        /* a store is silent after 1.5 to 2 s, like a leader whose followers elect another */
+        .limits.ping_ms = 500,
+        .unreachable = peer_unreachable,
+        .refused = peer_refused_us,
+        .tls_refusal = last_tls_refusal,
+        .user = n
+    };
     return net_peers_open(n->env, n->log, &c, &n->peers, e);
 }

@@ -21,3 +21,6 @@ err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, 
 /* Returns why this gateway is connected to no store, for the errors of its clients; NULL: it is connected, or has not
  * tried yet. The text is valid until the next call. */
 const char *node_stores_why_cut_off(void *self);
+/* Returns true if no heartbeat of this node was answered for some seconds. A request that finds no leader should then
+ * fail instead of waiting, so that its client tries another node. */
+bool node_stores_may_be_cut_off(const struct node *n);

@@ -7,6 +7,7 @@
 #include "cluster_commands.h"
 #include "key_commands.h"
 #include "net/status.h"
+#include "cluster/other_stores.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"
 #include "access/users.h"
@@ -418,7 +419,7 @@ static void end_forwarded(struct forwarded_request *p, err_t rc)
 static void retry_or_fail(struct forwarded_request *p)
 {
     struct node *n = p->node;
-    if (p->run_on_leader == NULL || n->forwarding_stopped ||
+    if (p->run_on_leader == NULL || n->forwarding_stopped || node_stores_may_be_cut_off(n) ||
         env_now(n->env) + RETRY_NS >= p->deadline) {
         end_forwarded(p, err_set(&p->request->error, ERR_UNAVAILABLE,
                                  "the %s is not known: try again soon",
@@ -509,6 +510,7 @@ static void forward_to_leader(struct forwarded_request *p)
     p->call = (struct net_peer_call){ .method = NET_DRIVER_ASK,
                                       .body = buf_bytes(&p->body),
                                       .deadline = p->deadline,
+                                      .impatient = true,
                                       .done = forward_done };
     net_peers_call(n->peers, p->to, &p->call);
 }

@@ -218,8 +218,8 @@ static void scan_done(struct region_scan *s)
     value_free(op->rows);
     if (s->rc == ERR_OK)
         op_end(op, ERR_OK, NULL, result);
-    else
-        op_refuse(op, s->rc, s->error.msg, &s->hint,
+    else /* UNAVAILABLE: a bucket has no leader. After NOT_LEADER cluster.c retries the command. */
+        op_refuse(op, s->rc == ERR_UNAVAILABLE ? ERR_NOT_LEADER : s->rc, s->error.msg, &s->hint,
                   cached_leader(op->node, s->args.ns, buf_bytes(&op->key)));
 }
 

@@ -354,6 +354,7 @@ void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
     }
     struct hashed_scan *op = scan_new(h, s->deadline);
     op->request = s;
+    op->fan_out.client_retries = true;
     op->fan_out.trace = s->trace;
     op->range.scan = s->args;
     /* all buckets: `first` stays 0 */

@@ -235,6 +235,9 @@ static void round_end(struct hashed_write *op)
     /* Backpressure: if it is certain that no write was done, SERVER_IS_BUSY goes to the client at once, without a
      * retry. A request that waits here would take memory of a busy node. */
     bool may_retry = p.rc != ERR_SERVER_IS_BUSY || p.done + p.unsure > 0;
+    /* Without any leader the request goes back to the client: this node may be cut off, and another one may succeed. */
+    if (p.done == 0 && fan_out_should_give_up(op->rounds))
+        may_retry = false;
     for (uint32_t i = 0; i < op->count && may_retry; i++)
         may_retry = op->outcomes[i] == ERR_OK || may_be_repeated(op, op->outcomes[i]);
     if (p.done == op->count) {
@@ -430,6 +433,7 @@ static void write_there(struct part *p)
         .zone = op->request->zone,
         /* Only exactly-once writes can be sent again after a timeout, so only they get the shorter deadline. */
         .deadline = op->exactly_once && call_deadline < op->deadline ? call_deadline : op->deadline,
+        .impatient = true,
         .done = write_there_done,
     };
     net_peers_call(n->peers, p->store, &p->call);

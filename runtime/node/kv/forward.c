@@ -88,6 +88,7 @@ static void send(struct forwarded *f)
                                       .trace = net_call_trace(net),
                                       .zone = net_call_zone(net),
                                       .deadline = net_call_deadline(net),
+                                      .impatient = true,
                                       .done = call_done };
     f->owner->config.call(f->owner->config.self, f->to.leader_store, &f->peer);
 }

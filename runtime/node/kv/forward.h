@@ -5,9 +5,10 @@
  *
  * 1. A request that comes from another store is never forwarded again: two stores with stale routes would send it
  *    back and forth.
- * 2. If a request names a region, or is for the placement driver, its client gets NOT_LEADER with the leader's address,
- *    and sends the request there itself, which is faster. Such a request is forwarded only if the client cannot connect
- *    to the leader, or if this node is a gateway, whose clients may be unable to reach any other node.
+ * 2. A client that routes by itself gets NOT_LEADER with the leader's address, and sends the request there, which is
+ *    faster. Such a client names a region in its request; for the placement driver it says NET_FEATURE_REDIRECTS in its
+ *    hello. Its request is forwarded only if the client cannot connect to the leader, or if this node is a gateway,
+ *    whose clients may be unable to reach any other node.
  * 3. If the response to a write is lost, the client gets UNDETERMINED, unless the write is idempotent. */
 #pragma once
 
