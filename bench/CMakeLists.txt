@@ -67,11 +67,11 @@ target_link_libraries(rows_bench PRIVATE layer_storage layer_uv Threads::Threads
 
 # The placement driver of a large cluster, in memory.
 add_executable(pd_bench pd_bench.c)
-foreach(below base env raft mvcc catalog storage region pd sim_world)
+foreach(below base env raft mvcc catalog storage region pd script sim_world)
   get_target_property(face layer_${below} FACES)
   target_include_directories(pd_bench PRIVATE ${face})
 endforeach()
-target_link_libraries(pd_bench PRIVATE layer_pd layer_sim_world)
+target_link_libraries(pd_bench PRIVATE layer_script layer_pd layer_sim_world)
 
 # Signed assertions, compared with signature checks alone.
 add_executable(assertion_bench assertion_bench.c)

@@ -6,6 +6,7 @@
  *   save         saving all new regions in region 1 (the PD's storage), then saving one changed region
  *   metadata     sending all routes and stores to a new store
  *   policy       making a view of the cluster, and running the built-in policy on it
+ *   scripts      a whole pass of the shipped scripts with 100 rules, while they have work to do
  *   load         start of the next PD leader
  *
  * The clock is simulated, so the process never waits. All results are CPU times of its only thread. */
@@ -19,7 +20,9 @@
 #include "mvcc/history.h"
 #include "pd/metadata.h"
 #include "pd/pd.h"
+#include "script/script.h"
 #include "sim_world/world.h"
+#include "storage/store.h"
 
 enum { REPLICAS = 3, REPORTS_PER_HEARTBEAT = 1000, KEY_SIZE = 16 };
 
@@ -37,6 +40,9 @@ struct bench {
     struct pd *pd;
     size_t regions, stores;
     struct pd_metadata metadata; /* of the cluster, as a store caches it */
+    struct pd_policy scripts;
+    uint64_t rules_digest, plans, proposals;
+    void (*plan_done)(void *user, const struct pd_plan *plan); /* of the PD leader */
 };
 
 static void check_ok(err_t rc, const struct err *e)
@@ -115,6 +121,15 @@ static uint64_t namespaces(void *self, uint64_t known, uint32_t field_number, st
     return 2;
 }
 
+/* The only namespace has the id with which the keys of put_region() begin. */
+static void each_namespace(void *self, void (*each)(void *user, const struct storage_namespace *ns),
+                           void *user)
+{
+    (void)self;
+    each(user,
+         &(struct storage_namespace){ .id = 0x30303030, .name = "default", .mode = "strong" });
+}
+
 /* Creates the placement driver in a new term of region 1, as after a change of the leader. */
 static void start_pd(struct bench *b)
 {
@@ -124,6 +139,7 @@ static void start_pd(struct bench *b)
                                 .stamp = stamp,
                                 .observe = observe,
                                 .namespaces = namespaces,
+                                .each_namespace = each_namespace,
                                 .self = b };
     struct pd_config config = { .repair = { .replicas = REPLICAS, .down_ms = 300000 } };
     b->term++;
@@ -145,19 +161,26 @@ static void put_region(const struct bench *b, size_t i, uint64_t version, struct
 {
     char start_key[KEY_SIZE + 1], end_key[KEY_SIZE + 1];
     /* The peers of region i get the ids 4i + 1 to 4i + 3. The first peer is the leader. */
-    struct pd_report r = { .term = 1, .peer = 4 * i + 1 };
+    struct pd_report r = { .term = 1, .peer = 4 * i + 1, .measured = true };
     snprintf(start_key, sizeof start_key, "%016zu", i);
     snprintf(end_key, sizeof end_key, "%016zu", i + 1);
-    r.region = (struct pd_region_view){ .id = region_id(b, i),
-                                        .conf_ver = 1,
-                                        .version = version,
-                                        .start_key = bytes_from(start_key, i == 0 ? 0 : KEY_SIZE),
-                                        .end_key = bytes_from(end_key, KEY_SIZE),
-                                        .end_unbounded = i + 1 == b->regions,
-                                        .approx_bytes = 64 << 20,
-                                        .leader_store = i % b->stores + 1,
-                                        .peers = r.peers,
-                                        .peer_count = REPLICAS };
+    r.region = (struct pd_region_view){
+        .id = region_id(b, i),
+        .conf_ver = 1,
+        .version = version,
+        .start_key = bytes_from(start_key, i == 0 ? 0 : KEY_SIZE),
+        .end_key = bytes_from(end_key, KEY_SIZE),
+        .end_unbounded = i + 1 == b->regions,
+        /* some regions are too large, some small, and some of store 1's busy */
+        .approx_bytes = (uint64_t)(i % 5000 == 7  ? 80
+                                   : i % 5000 < 2 ? 1
+                                                  : 40)
+                        << 20,
+        .reads_per_s = i % (100 * b->stores) == 0 ? 5000 : 1,
+        .leader_store = i % b->stores + 1,
+        .peers = r.peers,
+        .peer_count = REPLICAS
+    };
     if (r.region.end_unbounded)
         r.region.end_key.len = 0;
     for (size_t k = 0; k < REPLICAS; k++)
@@ -183,8 +206,13 @@ static void begin_heartbeat(const struct bench *b, size_t store, struct buf *out
     struct pd_heartbeat heartbeat = { .store = { .id = store + 1, .incarnation = store + 1 },
                                       .capacity = (uint64_t)1 << 40,
                                       .available = (uint64_t)1 << 39,
+                                      .version = STORAGE_VERSION,
+                                      .min_version = STORAGE_VERSION,
+                                      .rules_digest = b->rules_digest,
                                       .cursor = pd_metadata_cursor(&b->metadata) };
     snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "10.0.0.%zu:7700", store + 1);
+    heartbeat.store.label_count = 1;
+    heartbeat.store.labels[0] = (struct pd_store_label){ "zone", { (char)('a' + store % 5) } };
     buf_clear(out);
     pd_heartbeat_put(out, &heartbeat);
 }
@@ -309,6 +337,94 @@ static void run_policy(struct bench *b)
     print_row("the built-in policy", (cpu_seconds() - t) * 1e3 / RUNS, "ms");
 }
 
+/* 100 rules of five kinds, for 1,000 regions each. Most regions are not as their rule wants them. */
+static const char RULES[] =
+    "local function zone(store) return store.labels.zone end\n"
+    "local kinds = {\n"
+    "  function() return { may_hold = function(s) return zone(s) ~= 'a' end, isolate = 'zone' } end,\n"
+    "  function() return { may_lead = function(s) return zone(s) == 'b' end } end,\n"
+    "  function() return { prefer_leader = function(s) return zone(s) == 'c' end } end,\n"
+    "  function() return { prefer_replica = function(s) return s.id % 7 end } end,\n"
+    "  function() return { scatter = true, split = { max_bytes = 2 ^ 27 } } end,\n"
+    "}\n"
+    "local rules = {}\n"
+    "for i = 1, 100 do\n"
+    "  rules[i] = kinds[i % 5 + 1]()\n"
+    "  rules[i].name = 'r' .. i\n"
+    "  rules[i].scope = { from = ('%012d'):format(i * 1000 - 999), to = ('%012d'):format(i * 1000 - 1) }\n"
+    "end\n"
+    "return rules\n";
+
+/* Counts the proposals of a plan, and drops them, so that each plan has as much to do as the first. */
+static void drop_proposals(void *user, const struct pd_plan *plan)
+{
+    struct bench *b = user;
+    struct pd_plan empty = *plan;
+    struct err e = { 0 };
+    check_ok(plan->rc == ERR_OK ? ERR_OK : err_set(&e, plan->rc, "%s", plan->error), &e);
+    b->plans++;
+    b->proposals += plan->count;
+    empty.count = 0;
+    b->plan_done(b->pd, &empty);
+}
+
+static void plan_and_drop(void *self, const struct pd_view *view,
+                          void (*done)(void *user, const struct pd_plan *plan), void *user)
+{
+    struct bench *b = self;
+    (void)user; /* the PD leader */
+    b->plan_done = done;
+    b->scripts.plan(b->scripts.self, view, drop_proposals, b);
+}
+
+/* Lets all stores send a heartbeat, and the PD leader make a plan. Returns the CPU seconds of the plan. */
+static double run_pass(struct bench *b)
+{
+    struct buf out = { 0 }, answer = { 0 };
+    struct err e = { 0 };
+    sim_world_run_for(b->world, 4000000000);
+    for (size_t s = 0; s < b->stores; s++) {
+        begin_heartbeat(b, s, &out);
+        (void)send_heartbeat(b, &out, &answer);
+    }
+    buf_free(&out);
+    buf_free(&answer);
+    check_ok(pd_adopt_rules(b->pd, &e), &e); /* also asks for a plan */
+    double t = cpu_seconds();
+    for (uint64_t plans = b->plans; b->plans == plans;)
+        sim_world_run_for(b->world, 10000000);
+    return cpu_seconds() - t;
+}
+
+/* Measures whole passes: the view, its copy, the table of hard rules, and the shipped scripts. */
+static void run_scripts(struct bench *b)
+{
+    enum { PASSES = 30 };
+    const struct script_limits limits = { 64 << 20, 50000000, 10000 }; /* the defaults of a node */
+    const struct script_config config = { .lua_dir = "/lua", .policy = limits, .session = limits };
+    struct script_host *host;
+    struct err e = { 0 };
+    double sum = 0, longest = 0;
+    check_ok(env_mkdir(b->env, "/lua", &e), &e);
+    check_ok(env_mkdir(b->env, "/lua/rules", &e), &e);
+    check_ok(env_write_file(b->env, "/lua/rules/all.lua", BYTES(RULES), &e), &e);
+    check_ok(script_host_open(b->env, NULL, &config, &host, &e), &e);
+    script_host_policy(host, &b->scripts);
+    pd_set_policy(b->pd, &(struct pd_policy){ plan_and_drop, b });
+    b->rules_digest = script_host_rules_digest(host);
+    print_row("a pass of the scripts that makes the table", run_pass(b) * 1e3, "ms");
+    b->proposals = b->plans = 0;
+    for (int i = 0; i < PASSES; i++) {
+        double seconds = run_pass(b);
+        sum += seconds;
+        longest = seconds > longest ? seconds : longest;
+    }
+    print_row("a pass of the scripts with 100 rules: mean", sum * 1e3 / PASSES, "ms");
+    print_row("  longest", longest * 1e3, "ms");
+    print_row("  proposals", (double)b->proposals / (double)b->plans, "");
+    script_host_close(host);
+}
+
 int main(int argc, char **argv)
 {
     struct bench b = { .timer.fire = finish_write };
@@ -333,6 +449,7 @@ int main(int argc, char **argv)
               "us");
     save_one(&b);
     run_policy(&b);
+    run_scripts(&b);
     pd_stop(b.pd);
     pd_close(b.pd);
     start_pd(&b);

@@ -53,4 +53,5 @@ add_fuzz(raft_batch MUTANTS 10000 USES proto decode env raft storage region INCL
 add_fuzz(mvcc MUTANTS 15000 USES mvcc)
 add_fuzz(catalog MUTANTS 30000 USES env mvcc catalog)
 add_fuzz(pd MUTANTS 3000 USES env raft mvcc catalog storage region pd sim_world)
+add_fuzz(rules MUTANTS 20000 USES env raft mvcc catalog storage region pd)
 add_fuzz(history MUTANTS 4000 USES sim_check)

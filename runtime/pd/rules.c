@@ -142,7 +142,7 @@ static void cover_segments(struct pd_rules *t, struct pd_rule *rule)
         if (rule->isolated != NULL)
             s->isolated |= UINT32_C(1) << (rule->isolated - t->values->items);
         for (int duty = 0; duty < PD_DUTIES; duty++) {
-            if (rule->answers[duty].len > 0 && s->forbidden == NULL)
+            if ((rule->answers[duty].len > 0 || rule->isolated != NULL) && s->forbidden == NULL)
                 s->forbidden = allocate(t->stores->count, 1);
             for (size_t i = 0; i < rule->answers[duty].len; i++)
                 s->forbidden[i] |= (uint8_t)((rule->answers[duty].data[i] != 0) << duty);

@@ -146,8 +146,10 @@ static void check_limits(lua_State *L, lua_Debug *ar)
     set_hook(s, 1); /* if the script catches the error, the next instruction raises it again */
     const char *why = script_limit_text(s, text, sizeof text);
     if (lua_getinfo(L, "Sl", ar) && ar->currentline > 0)
-        luaL_error(L, "%s:%d: %s", ar->short_src, ar->currentline, why);
-    luaL_error(L, "%s", why);
+        lua_pushfstring(L, "%s:%d: %s", ar->short_src, ar->currentline, why);
+    else
+        lua_pushstring(L, why);
+    lua_error(L); /* luaL_error() would put the line of the caller first */
 }
 
 void script_limit_charge(lua_State *L, uint64_t n)

@@ -1,0 +1,98 @@
+/* The table of hard rules. spec/sim/rules_spec.lua tests how the PD leader obeys it. */
+#include "pd/rules.h"
+
+#include "base/test.h"
+
+/* Reads a table for stores 1 to 4 in the zones a, a, b and c. `rules`: its list of rules, as JSON. */
+static err_t read_table(const char *rules, struct pd_rules **ret)
+{
+    struct buf json = { 0 }, row = { 0 };
+    struct value *tree;
+    struct err e = { 0 };
+    CHECK_EQ(buf_printf(&json, "{\"values\":{\"zone\":[\"a\",\"a\",\"b\",\"c\"]},\"rules\":[%s]}",
+                        rules),
+             ERR_OK);
+    CHECK_OK(value_from_json(buf_bytes(&json), &tree, &e), e);
+    struct value *stores = value_set(tree, "stores");
+    value_put_list(stores);
+    for (uint64_t id = 1; id <= 4; id++)
+        value_put_u64(value_add(stores), id);
+    CHECK_EQ(value_pack(tree, &row), ERR_OK);
+    err_t rc = pd_rules_read(buf_bytes(&row), ret, &e);
+    value_free(tree);
+    buf_free(&json);
+    buf_free(&row);
+    return rc;
+}
+
+/* Returns a region with voters on stores 1 to 3, as the rules see it. Store 1 leads it. */
+static struct pd_region_view region(const struct pd_rules *t, const char *start, const char *end)
+{
+    static const struct pd_peer_view peers[] = { { .store = 1 }, { .store = 2 }, { .store = 3 } };
+    struct pd_region_view r = { .start_key = BYTES(start),
+                                .end_key = BYTES(end),
+                                .leader_store = 1,
+                                .peers = peers,
+                                .peer_count = 3,
+                                .replicas = 3 };
+    pd_rules_of_region(t, &r);
+    return r;
+}
+
+TEST(pd_rules_hold_for_every_region_that_reaches_into_their_scope)
+{
+    struct pd_rules *t;
+    struct err e = { 0 };
+    CHECK_EQ(read_table("{\"name\":\"m\",\"from\":\"1000m\",\"to\":\"1000n\",\"voters\":5,"
+                        "\"voter\":\"\\u0000\\u0000\\u0000\\u0001\",\"reasons\":[\" (far)\"],"
+                        "\"leader\":\"\\u0001\\u0000\\u0000\\u0000\"}",
+                        &t),
+             ERR_OK);
+    struct pd_region_view before = region(t, "1000a", "1000m"),
+                          across = region(t, "1000a", "1000ma"),
+                          inside = region(t, "1000m", "1000n"), after = region(t, "1000n", "1000z");
+    CHECK(!before.straddles && !before.misled && before.replicas == 3);
+    CHECK(across.straddles && across.misled && across.replicas == 5);
+    CHECK(!inside.straddles && inside.misled && !inside.misplaced && inside.replicas == 5);
+    CHECK(!after.straddles && !after.misled && after.replicas == 3);
+    CHECK_EQ(pd_rules_allow(t, &before, PD_AS_VOTER, 4, 0, &e), ERR_OK);
+    CHECK_EQ(pd_rules_allow(t, &after, PD_AS_VOTER, 4, 0, &e), ERR_OK);
+    CHECK_EQ(pd_rules_allow(t, &across, PD_AS_VOTER, 4, 0, &e), ERR_FAILED_PRECONDITION);
+    CHECK_STR(e.msg, "rule m forbids a voter on store 4 (far)");
+    CHECK_EQ(pd_rules_allow(t, &inside, PD_AS_LEARNER, 4, 0, &e), ERR_OK);
+    CHECK_EQ(pd_rules_allow(t, &inside, PD_AS_VOTER, /* not in the table */ 5, 0, &e),
+             ERR_FAILED_PRECONDITION);
+    pd_rules_free(t);
+}
+
+TEST(pd_rules_judge_isolation_by_the_end_of_a_move)
+{
+    struct pd_rules *t;
+    CHECK_EQ(read_table("{\"name\":\"z\",\"from\":\"\",\"isolate\":\"zone\",\"reasons\":[]}", &t),
+             ERR_OK);
+    struct pd_region_view r = region(t, "1000a", "1000b");
+    CHECK(r.misplaced && !pd_rules_are_kept(t, &t->items[0], &r)); /* stores 1 and 2 share zone a */
+    CHECK_EQ(pd_rules_allow(t, &r, PD_AS_VOTER, 4, /* leaving */ 3, NULL), ERR_OK);
+    CHECK_EQ(pd_rules_allow(t, &r, PD_AS_VOTER, 2, /* leaving */ 3, NULL), ERR_FAILED_PRECONDITION);
+    CHECK_EQ(pd_rules_allow(t, &r, PD_AS_VOTER, 2, /* leaving */ 1, NULL), ERR_OK);
+    pd_rules_free(t);
+}
+
+TEST(pd_rules_refuse_malformed_tables)
+{
+    static const char *const wrong[] = {
+        "3",
+        "{}",
+        "{\"reasons\":[],\"voters\":0}",
+        "{\"reasons\":[],\"voters\":2.5}",
+        "{\"reasons\":[],\"voter\":\"\\u0000\"}",
+        "{\"reasons\":[],\"voter\":\"\\u0000\\u0000\\u0000\\u0001\"}",
+        "{\"reasons\":[],\"isolate\":\"rack\"}",
+        "{\"reasons\":[],\"from\":\"ab\"}",
+    };
+    struct pd_rules *t;
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
+        CHECK_EQ(read_table(wrong[i], &t), ERR_INVALID_ARGUMENT);
+}
+
+TEST_MAIN()

@@ -1,0 +1,80 @@
+-- The checks of rule files, and their scopes. spec/sim/rules_spec.lua has rules on whole clusters.
+local files = require 'lib.rules.files'
+local scopes = require 'lib.rules.scopes'
+local soft = require 'lib.rules.soft'
+
+local NAMESPACES = { default = { id = 1, replicas = 3 }, logs = { id = 2, replicas = 3, hashed = true } }
+
+local function check(a, b) return files.check({ ['rules.a'] = a, ['rules.b'] = b }, function() return 7 end) end
+
+local function error_of(f, ...) return select(2, pcall(f, ...)) end
+
+describe('a file of rules/', function()
+  for message, rule in pairs {
+    ['a rule has no field "may_hld": did you mean "may_hold"?'] = { may_hld = print },
+    ['a scope has no field "Prefix": did you mean "prefix"?'] = { scope = { Prefix = 'a' } },
+    ['split has no field "size": there are max_bytes, max_ops'] = { split = { size = 1 } },
+    ['the scope is empty: name a namespace or keys, or leave it out for all keys'] = { scope = {} },
+    ['the scope is empty: from "b" is not before to "a"'] = { scope = { from = 'b', to = 'a' } },
+    ['a scope has either prefix, or from and to'] = { scope = { prefix = 'a', to = 'b' } },
+    ['prefix must be a key of 1 to 1024 bytes, not ""'] = { scope = { prefix = '' } },
+    ['voters must be a whole number from 1 to 9, not 2.5'] = { voters = 2.5 },
+    ['may_hold must be a function, not true'] = { may_hold = true },
+    ['a region has at most 9 voters and learners together'] = { voters = 7, learners = 3 },
+    ['rule 2 of the list needs a name'] = { { name = 'x' }, {} },
+    ['there is a rule "x" already, in rules/a.lua:7'] = { { name = 'x' }, { name = 'x' } },
+    ['a list of rules has no field "voters": put it into each rule'] = { { name = 'x' }, voters = 3 },
+    ['a rule must be a table, not "x"'] = { 'x' },
+  } do
+    it('is refused: ' .. message, function() assert.equal('rules/a.lua:7: ' .. message, error_of(check, rule)) end)
+  end
+
+  it('is refused if it disagrees with another one whose scope is neither narrower nor wider', function()
+    local function voters(n, from, to) return { voters = n, scope = { from = from, to = to } } end
+    for _, other in ipairs { voters(5, 'b', 'd'), voters(5, 'a', 'c'), voters(5, 'b') } do
+      assert.error_matches(function() check(voters(3, 'a', 'c'), other) end, 'voters = 5 contradicts voters = 3 in rules/a.lua:7')
+    end
+    for _, other in ipairs { voters(3, 'b', 'd'), voters(5, 'c', 'd'), voters(5, 'b', 'c'), voters(5, 'a'), { voters = 5 } } do
+      assert.equal(2, #check(voters(3, 'a', 'c'), other))
+    end
+  end)
+end)
+
+describe('a scope', function()
+  local function range(scope) return scopes.range(check({ scope = scope })[1].scope, NAMESPACES) end
+
+  it('has all keys with its prefix, also if that ends in the greatest byte', function()
+    assert.same({ from = '\0\0\0\1a\255', to = '\0\0\0\1b' }, range { prefix = 'a\255' })
+    assert.same({ from = '\0\0\0\1\255', to = '\0\0\0\2' }, range { prefix = '\255' })
+  end)
+
+  it('is all of a hash namespace, or none of it', function()
+    assert.same({ from = '\0\0\0\2', to = '\0\0\0\3' }, range { namespace = 'logs' })
+    assert.matches('a scope must be all of it', select(2, range { namespace = 'logs', prefix = 'a' }))
+  end)
+end)
+
+describe('soft rules', function()
+  local function placed(a, b) return soft.place(check(a, b), NAMESPACES) end
+  local function key(text) return scopes.encode(1, text) end
+
+  it('take each threshold and switch from the narrowest scope that sets it', function()
+    local rules = placed({ scope = { prefix = 'ab' }, merge = true }, { merge = false, split = { max_bytes = 5000 } })
+    assert.same({ true, 5000 }, { rules:wishes_at(key 'abc').merge, rules:wishes_at(key 'abc').max_bytes })
+    assert.is_false(rules:wishes_at(key 'ac').merge)
+  end)
+
+  it('allow a split only at a key on which all agree', function()
+    local function cut(length) return { split_key = function(k) return k:sub(1, length) end } end
+    local rules = placed(cut(3), cut(2))
+    assert.equal(key 'ab', rules:split_key(rules:wishes_at '', key 'abcde'))
+    rules = placed(cut(3), { split_key = function(k) return k .. 'x' end })
+    assert.is_nil(rules:split_key(rules:wishes_at '', key 'a'))
+  end)
+
+  it('name the line of a hook that returns nonsense', function()
+    local rules = placed { scope = { prefix = 'a' }, prefer_leader = function() return 0 / 0 end, split_at = function() return { 'c' } end }
+    assert.matches('^rules/a.lua:7: prefer_leader must return a finite', error_of(soft.score, rules.rules, 'prefer_leader', {}, {}))
+    assert.equal('rules/a.lua:7: split_at returns "c", outside of the scope', error_of(rules.borders, rules, 0))
+  end)
+end)

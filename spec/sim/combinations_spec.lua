@@ -1,0 +1,89 @@
+-- Random combinations of the examples in examples/placement, while stores are killed and added. The cluster must come to
+-- rest, and no replica may ever be added to a forbidden store. SEEDS=200 runs so many seeds, from SEED on.
+local sim = require 'flotilla.sim'
+
+local ZONES, AREAS = { 'fra', 'ams', 'par', 'nyc', 'syd' }, { fra = 'eu', ams = 'eu', par = 'eu', nyc = 'us', syd = 'au' }
+local RULES = { 'pin_prefix', 'preferred_leaders', 'whole_tenants', 'freeze', 'strict_zones', 'scatter', 'read_replicas',
+  'follow_requests', 'follow_the_sun', 'split_before_peak' }
+local PREFIXES = { 'eu/', 'shop/', 'tenant/a/', 'tenant/b/', 'invoice/2025/', 'catalog/', 'ticket/' }
+
+local function store_in(zone) return { zone = zone, labels = { area = AREAS[zone] } } end
+
+-- Says without the product's rule engine why a store must not get a replica of a region; nil if it may.
+local function why_forbidden(chosen, region, peer)
+  local key, zone = region.start_key:sub(5), peer.zone
+  if chosen.pin_prefix and key:find '^eu/' and AREAS[zone] ~= 'eu' then return 'eu/ has left Europe' end
+  if chosen.read_replicas and key:find '^catalog/' and zone == 'syd' and peer.role == 'voter' then return 'Sydney votes' end
+  for _, other in ipairs(chosen.strict_zones and peer.role == 'voter' and region.peers or {}) do
+    if other ~= peer and other.role == 'voter' and other.store ~= region.from and other.zone == zone then
+      return 'two voters share a zone'
+    end
+  end
+end
+
+-- Makes the cluster check after every second each replica that has appeared, or has got its vote. A new region has those
+-- of the region from which it was split.
+local function watch(c, chosen)
+  local known, run = {}, c.run
+  function c.run(_, seconds)
+    for left = seconds, 1e-6, -1 do
+      run(c, math.min(1, left))
+      for _, region in ipairs(c.core:pd_leader() and c:regions() or {}) do
+        local before, now = known[region.id], {}
+        for _, peer in ipairs(region.peers) do
+          now[peer.store] = peer.role
+          local is_new = before and (not before[peer.store] or peer.role == 'voter' and before[peer.store] ~= 'voter')
+          local why = is_new and why_forbidden(chosen, region, peer)
+          assert(not why, ('region %d, store %d: %s'):format(region.id, peer.store, tostring(why)))
+        end
+        known[region.id] = now
+      end
+    end
+  end
+end
+
+local function combination(seed)
+  math.randomseed(seed)
+  local function any(list) return list[math.random(#list)] end
+  local chosen, files, stores = {}, {}, {}
+  for _, name in ipairs(RULES) do
+    chosen[name] = math.random() < 0.5 or not files[1] and name == RULES[#RULES]
+    files[#files + 1] = chosen[name] and ('examples/placement/rules/%s.lua'):format(name) or nil
+  end
+  for _, zone in ipairs { 'fra', 'ams', 'par', 'nyc', 'syd', any(ZONES) } do
+    table.insert(stores, math.random(#stores + 1), store_in(zone))
+  end
+  local c = sim.cluster { seed = seed, stores = stores, rules = files, time_of_day = any { '03:00', '10:00', '17:01' },
+    params = { split = { max_bytes = 12000 }, merge = { cooldown_ms = any { 3600000, 30000 } } } }
+  c:wait(function() return c:ask('policy.rules').in_force end, 30, 'the rules are in force')
+  watch(c, chosen)
+  c:namespace 'events'
+  for _, prefix in ipairs(PREFIXES) do c:load { prefix = prefix, keys = math.random(150), seconds = 2 } end
+  c:load { prefix = 'e', namespace = 'events', keys = 300, seconds = 3 }
+  c:load { prefix = 'session/', keys = 5, rate = 1, reads = 0.8, zone = any(ZONES), seconds = math.huge, background = true }
+  if math.random(2) == 1 then c:admin('store.set', { id = any(c:stores()).id, flags = { weight = 2 } }) end
+  local evicted = math.random(2) == 1 and any(c:stores()).id
+  if evicted then c:admin('store.set', { id = evicted, flags = { leaders = false } }) end
+  for _ = 1, 2 do
+    c:run(math.random(20))
+    local victim = any(c:stores())
+    if victim.up then
+      c:kill(victim.id)
+      c:run(math.random(90))
+      c:add(store_in(victim.zone))
+      c:wait(function() return #c:regions_on(victim.id) == 0 end, 600, 'the replicas of the killed store are replaced')
+    end
+  end
+  c:add(store_in(any(ZONES)))
+  c:settle(nil, 1800)
+  c:assert_rules_hold()
+  c:assert_at_rest(300)
+  if evicted then assert.is_falsy(table.concat(c:leaders '', ' '):find('%f[%d]' .. evicted .. '%f[%D]')) end
+  assert.is_not_nil(c:get 'eu/000001')
+  c:close()
+end
+
+local first = tonumber(os.getenv 'SEED') or 1
+for seed = first, first + (tonumber(os.getenv 'SEEDS') or 1) - 1 do
+  it(('a combination of rules comes to rest, and obeys them (seed %d)'):format(seed), function() combination(seed) end)
+end
