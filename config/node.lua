@@ -187,7 +187,7 @@ return {
   policy = {
     -- Time between two runs of the policies; 0: they never run.
     interval_ms = '5s',
-    -- A directory with scripts (pd.lua, split.lua, admin.lua, ...); empty: those that are built into the program.
+    -- A folder with your rules, verbs and other scripts (`flotilla policy new`). What it lacks is built into the program.
     lua_dir = '',
     -- Parameters of policies, by the name of the script without .lua: params = { split = { max_bytes = 2 ^ 26 } }. Each
     -- script defines its parameters and their bounds; `flotilla policy list` shows all.

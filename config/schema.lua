@@ -183,7 +183,7 @@ return {
     { name = 'interval_ms', type = 'duration', default = '5s', min = 0, max = '1h',
       doc = 'Time between two runs of the policies; 0: they never run.' },
     { name = 'lua_dir', type = 'path', default = '', empty = 'the scripts that are built into the program',
-      doc = 'A directory with scripts: pd.lua, split.lua, admin.lua, ...' },
+      doc = 'A folder with your rules, verbs and other scripts. What it lacks comes from the built-in ones.' },
     { name = 'params', type = 'values', default = {}, max = 64,
       doc = 'Parameters of policies: { split = { max_bytes = 2 ^ 26 } }. `flotilla policy list` shows all.' },
     { name = 'watch', type = 'boolean', default = true,

@@ -92,6 +92,11 @@ if [ ! -x "$program" ]; then
     say "SKIP: there is no installed node to run them against"
     exit 77
 fi
+if command -v busted >/dev/null; then
+    # shellcheck disable=SC2016 # the inner shell expands them
+    env -i PATH="$PATH" sh -c '"$0" policy new "$1" && "$0" policy test "$1" && cd "$1" && busted' "$program" "$work/policy" \
+        >"$work/out" 2>&1 || fail "the specs of a new policy folder fail: $(cat "$work/out")"
+fi
 cat >"$work/node.lua" <<LUA
 return {
   data_dir = '$work/data',

@@ -65,6 +65,11 @@ run 0 inside sh -c 'cc -D_GNU_SOURCE -o /tmp/quickstart /tmp/quickstart.c $(pkg-
 run 0 inside luajit -e "print(assert(require 'flotilla'.open()):get 'k')"
 is v
 
+case_of 'the specs of a policy'
+run 0 inside test -f /usr/share/doc/flotilla/docs/deploy.md -a -f /usr/share/doc/flotilla/examples/c/quickstart.c
+run 0 inside luajit -e "require 'flotilla.sim'"
+run 0 inside sh -c 'flotilla policy new /tmp/policy && flotilla policy test /tmp/policy && cd /tmp/policy && busted'
+
 case_of 'removal'
 kill -TERM $node
 wait $node

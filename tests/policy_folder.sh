@@ -37,7 +37,7 @@ agree() {
 case_of 'a folder with only own files'
 agree 0
 run 0 "$f" policy check "$own"
-says 'own files: verbs/greet.lua'
+says 'verbs: verbs/greet.lua'
 says 'differ from them: pd.lua'
 run 0 "$f" admin greet whom=anna
 says 'store 1 greets anna'
@@ -62,6 +62,12 @@ run 1 env -C "$own/verbs" "$f" policy check wrong.lua
 errs "verbs/wrong.lua:3: verb 'wrong': argument 'whom': unknown field 'requird'"
 run 0 "$f" policy check "$own/verbs/greet.lua"
 
+case_of 'a file with CRLF and quotes from a web page'
+printf 'return {\r\n  doc = \342\200\230x\342\200\231 }\r\n' >"$tmp/pasted.lua"
+run 1 "$f" policy check "$tmp/pasted.lua"
+errs 'typographic quotes'
+[[ $err != *x0d* ]] || failed "$err"
+
 case_of 'a refused edit and a restart'
 agree 1 'verbs/wrong.lua:3:'
 node_kill
@@ -81,11 +87,43 @@ run 0 "$f" restore "$tmp/backup" --scripts "$tmp/restored"
 rm "$own/verbs/wrong.lua"
 run 0 diff -r "$own" "$tmp/restored"
 
+case_of 'a link to rules that are not there'
+ln -s nowhere "$own/rules"
+run 3 "$f" policy check "$own"
+errs rules/
+
 case_of 'an empty folder'
 rm -r "${own:?}"/*
 agree 1 'the folder has no scripts'
 mkdir "$own/rules"
 agree 0
+
+case_of 'a new folder'
+new="$tmp/my \"new\" policy"
+run 0 "$f" policy new "$new"
+run 1 "$f" policy new "$new"
+errs 'is not empty'
+run 0 "$f" policy check "$new"
+[[ $out != *warning* ]] || failed "$out"
+if command -v busted >/dev/null; then
+    run 0 "$f" policy test "$new" -- --filter 'in Europe'
+    says '1 success'
+    run 0 env -C "$new" busted
+    says '1 success'
+    sed -i "s/== 'fra'/== 'ams'/" "$new/rules/eu.lua"
+    run 1 "$f" policy test "$new"
+    says '1 failure'
+    run 1 env -C "$new" busted
+    for lua in lua5.1 lua5.2 lua5.3 lua5.4; do
+        command -v $lua >/dev/null || continue
+        run 1 env LUA_PATH="${f%/bin/*}/lua/?.lua" LUA_CPATH="${f%/bin/*}/lua/?.so" $lua -e "require 'flotilla.sim'"
+        errs 'needs LuaJIT'
+    done
+else
+    echo 'SKIP: busted is missing, so the spec of a new folder was not run'
+fi
+run 3 env PATH=/nowhere "$f" policy test "$new"
+errs 'apt-get install luajit'
 
 for release in c9a489a 48b6aeb3; do
     case_of "the scripts of $release"

@@ -28,6 +28,7 @@ static const uint8_t *line_at(struct bytes text, unsigned line, size_t *len)
         at = end;
     const uint8_t *stop = at < end ? memchr(at, '\n', (size_t)(end - at)) : NULL;
     *len = (size_t)((stop != NULL ? stop : end) - at);
+    *len -= *len > 0 && at[*len - 1] == '\r';
     return at;
 }
 
@@ -69,7 +70,7 @@ static bool is_word_byte(struct bytes text, size_t i)
     return i < text.len && (isalnum(text.data[i]) || text.data[i] == '_');
 }
 
-/* Returns the offset of the first `word` in `text` from offset `from` on, outside of comments; `from` if there is none. */
+/* Returns the offset of the first `word` at or after `from`, outside of comments; `from` if there is none. */
 static size_t find_word(struct bytes text, size_t from, struct bytes word)
 {
     bool in_comment = false;
@@ -83,9 +84,9 @@ static size_t find_word(struct bytes text, size_t from, struct bytes word)
     return from;
 }
 
-/* A script that checks the table from another file knows that file, but no line. It raises an error such as "verbs/a.lua:
- * verb 'drain': unknown field 'rnu'". This function adds the line: it follows the quoted words through the file. It leaves
- * other errors as they are. */
+/* A script that checks the table from another file knows that file, but no line. It raises an error such as
+ * "verbs/a.lua: verb 'drain': unknown field 'rnu'". This function adds the line: it follows the quoted words through
+ * the file. It leaves other errors as they are. */
 static void add_line(struct script_bundle *b, err_t rc, struct err *e)
 {
     char file[sizeof e->msg];
@@ -108,6 +109,20 @@ static void add_line(struct script_bundle *b, err_t rc, struct err *e)
     const uint8_t *source = line_at(text, line, &len);
     err_set(e, rc, "%s:%u: %s\n  %u | %.*s", file, line, what, line, (int)(len < 200 ? len : 200),
             (const char *)source);
+}
+
+/* Adds a hint to an error that quotes characters which look like Lua's, but come from a web page. */
+static void explain_pasted_text(struct err *e)
+{
+    static const char *const marks[] = { "\u00a0", "\u2018", "\u2019", "\u201c", "\u201d" };
+    size_t len = strlen(e->msg);
+    for (size_t i = 0; i < sizeof marks / sizeof *marks; i++)
+        if (strstr(e->msg, marks[i]) != NULL) {
+            snprintf(
+                e->msg + len, sizeof e->msg - len,
+                "\nthe line has typographic quotes or no-break spaces: type them again as plain ones");
+            return;
+        }
 }
 
 /* ---- Compile and lint ---------------------------------------------------------------------- */
@@ -632,8 +647,11 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
     err_t rc = script_state_run(b->state, stop, compile_all, b, e);
     if (rc == ERR_OK)
         rc = lint_all(b, e);
-    if (rc == ERR_OK)
-        rc = script_state_run(b->state, stop, load_all, &loading, e);
+    if (rc != ERR_OK) {
+        explain_pasted_text(e);
+        return rc;
+    }
+    rc = script_state_run(b->state, stop, load_all, &loading, e);
     if (rc == ERR_OK && loading.field != NULL)
         rc = refuse(b, loading.file, loading.field, e, loading.what);
     if (rc == ERR_OK)

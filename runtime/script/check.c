@@ -29,31 +29,38 @@ static bool find_shipped(const char *file, struct bytes *ret)
 
 /* ---- A folder ------------------------------------------------------------------------------ */
 
-enum role { ADDED, REPLACES, SAME }; /* of an own file, compared with the shipped ones */
+/* What an own file is. The last two have the name of a shipped file. */
+enum role { RULES, VERBS, MODULE, REPLACES, SAME };
 
-/* Appends a line with the own files that have this role, if there are any. */
-static void list_files(const struct script_sources *s, enum role role, const char *title,
-                       struct buf *report)
+static enum role role_of(const char *name, struct bytes text)
 {
-    enum { ADDED_SHOWN = 20 };
-    size_t count = 0;
+    struct bytes shipped;
+    if (find_shipped(name, &shipped))
+        return bytes_equal(shipped, text) ? SAME : REPLACES;
+    if (bytes_starts_with(BYTES(name), BYTES("rules/")))
+        return RULES;
+    return bytes_starts_with(BYTES(name), BYTES("verbs/")) ? VERBS : MODULE;
+}
+
+/* Appends a line with the own files that have this role, if there are any. Returns their number. */
+static size_t list_files(const struct script_sources *s, enum role role, const char *title,
+                         struct buf *report)
+{
+    size_t count = 0, shown_max = role < REPLACES ? 20 : SIZE_MAX;
     for (size_t i = 0; i < script_sources_count(s); i++) {
         const char *name = script_sources_name(s, i);
-        struct bytes shipped;
-        enum role found = !find_shipped(name, &shipped)                     ? ADDED
-                          : bytes_equal(shipped, script_sources_text(s, i)) ? SAME
-                                                                            : REPLACES;
-        if (!script_sources_is_own(s, i) || found != role)
+        if (!script_sources_is_own(s, i) || role_of(name, script_sources_text(s, i)) != role)
             continue;
         if (count++ == 0)
             SAY(report, "  %s:", title);
-        if (role != ADDED || count <= ADDED_SHOWN)
+        if (count <= shown_max)
             SAY(report, " %s", name);
     }
-    if (role == ADDED && count > ADDED_SHOWN)
-        SAY(report, " and %zu more", count - ADDED_SHOWN);
+    if (count > shown_max)
+        SAY(report, " and %zu more", count - shown_max);
     if (count > 0)
         SAY(report, "\n");
+    return count;
 }
 
 static void describe_folder(const struct script_bundle *b, const char *dir, struct buf *report)
@@ -61,13 +68,20 @@ static void describe_folder(const struct script_bundle *b, const char *dir, stru
     const struct script_sources *s = b->sources;
     SAY(report, "%s: ok; dry run: %zu proposals, %llu instructions\n  digest: %s\n", dir,
         b->check_proposals, (unsigned long long)b->check_instructions, script_sources_digest(s));
-    list_files(s, ADDED, "own files", report);
-    list_files(s, REPLACES, "replace shipped files, and differ from them", report);
+    size_t rules = list_files(s, RULES, "rules", report);
+    list_files(s, VERBS, "verbs", report);
+    list_files(s, MODULE, "other scripts (not rules or verbs)", report);
+    size_t replaced =
+        list_files(s, REPLACES, "replace shipped files, and differ from them", report);
     list_files(s, SAME, "the same as shipped files, so delete them", report);
     if (script_sources_is_full_copy(s))
         SAY(report,
             "note: with pd.lua, admin.lua and console.lua this is a full copy, which gets no shipped "
             "files.\nTo get rules, own verbs and what upgrades improve, delete every copy above that "
+            "you have not changed.\n");
+    else if (rules > 0 && replaced > 0)
+        SAY(report,
+            "note: copies from a version without rules ignore preferences: delete those that "
             "you have not changed.\n");
     if (script_sources_skipped(s)[0] != '\0')
         SAY(report, "warning: skipped, because they are not regular files: %s\n",
@@ -119,7 +133,9 @@ static void describe_file(const struct script_bundle *b, const char *name, struc
             info->name, info->version, info->kind, b->check_proposals,
             (unsigned long long)b->check_instructions);
     else if (strchr(name, '/') == NULL)
-        SAY(report, "%s: ok: a module without a policy of its own\n", name);
+        SAY(report,
+            "%s: ok: a module without a policy of its own (rules belong in rules/, verbs in verbs/)\n",
+            name);
     else
         SAY(report, "%s: ok\n", name);
 }

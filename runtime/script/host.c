@@ -553,7 +553,7 @@ static err_t load_last_good(struct script_host *host, struct err *e)
 }
 
 /* Called when the scripts in lua_dir have failed to load with the error `e`. Loads the last good ones instead, or else
- * the embedded ones, so that the node can still serve its data. These make no plans if the node has had other scripts. */
+ * the embedded ones, so that the node can still serve its data. These make no plans if there were others. */
 static err_t fall_back(struct script_host *host, struct err *e)
 {
     struct err why = { 0 }, unfit = { 0 };

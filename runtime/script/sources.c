@@ -208,15 +208,20 @@ static err_t read_file(struct reading *r, const char *name)
     return ERR_OK;
 }
 
-bool script_sources_has_full_copy(struct env *env, const char *dir)
+static bool exists(struct env *env, const char *dir, const char *name)
 {
     char path[4200];
-    bool is_dir, has_all = true;
+    bool is_dir;
     uint64_t size;
-    for (size_t i = 0; has_all && i < MAIN_FILES; i++) {
-        snprintf(path, sizeof path, "%s/%s", dir, main_files[i]);
-        has_all = env_stat(env, path, &is_dir, &size, NULL) == ERR_OK;
-    }
+    snprintf(path, sizeof path, "%s/%s", dir, name);
+    return env_stat(env, path, &is_dir, &size, NULL) == ERR_OK;
+}
+
+bool script_sources_has_full_copy(struct env *env, const char *dir)
+{
+    bool has_all = true;
+    for (size_t i = 0; has_all && i < MAIN_FILES; i++)
+        has_all = exists(env, dir, main_files[i]);
     return has_all;
 }
 
@@ -245,6 +250,9 @@ static err_t read_entry(void *user, const char *name, bool is_dir)
     if (name[0] == '.')
         return ERR_OK;
     is_dir = is_dir || (!is_script(name) && is_linked_folder(r, name));
+    /* a link to nowhere must not pass for a folder without rules */
+    is_dir =
+        is_dir || (r->depth == 0 && strcmp(name, "rules") == 0 && !exists(r->env, r->root, name));
     bool is_not_for_nodes =
         is_dir && r->depth == 0 && (strcmp(name, "spec") == 0 || strcmp(name, "types") == 0);
     if (is_not_for_nodes || (!is_dir && !is_script(name)))

@@ -155,6 +155,7 @@ static void add_source_line(struct script_state *s)
         return;
     const uint8_t *line_end = memchr(at, '\n', (size_t)(end - at));
     size_t len = (size_t)((line_end != NULL ? line_end : end) - at);
+    len -= len > 0 && at[len - 1] == '\r';
     int n = snprintf(out, sizeof out, "\n  %u | %.*s", line, (int)(len < 300 ? len : 300),
                      (const char *)at);
     if (n > 0 && buf_append(&s->error_text, bytes_from(out, (size_t)n)) != ERR_OK)
