@@ -29,7 +29,7 @@ for mode in strong hash eventual; do
 done
 
 case_of 'versioned keys, and mistakes'
-mode=hash
+mode='hash'
 for key in a/1 a/2 b; do run 0 kv cas $key --expect 0 v; done
 run 0 kv delete --cas --prefix a/ -o json
 says '"deleted": 2'

@@ -89,8 +89,13 @@ local function complete(verb, names, default_name)
   local problem = check_fields(verb, VERB, { 'doc', 'run', not default_name and 'name' or nil })
   if problem then return problem end
   verb.name, verb.args, verb.role = verb.name or default_name, verb.args or {}, verb.role or 'operator'
-  verb.example = verb.example or verb.name
-  return check_arguments(verb.args) or reserve(names, verb.name) or verb.alias and reserve(names, verb.alias)
+  problem = check_arguments(verb.args) or reserve(names, verb.name) or verb.alias and reserve(names, verb.alias) or nil
+  if problem then return problem end
+  local words = { verb.name }
+  for _, argument in ipairs(verb.args) do
+    if argument.required then words[#words + 1] = argument.name .. '=' .. argument.name:upper() end
+  end
+  verb.example = verb.example or table.concat(words, ' ')
 end
 
 --- Returns the verbs of all files in verbs/. Raises an error if one is wrong.

@@ -109,6 +109,7 @@ TEST(own_verbs_run_beside_the_shipped_ones)
     CHECK_CONTAINS(admin(&f, "tenant.twice", "{}").text, "n is missing");
     CHECK_STR(admin(&f, "tenant.fail", "{}").text, "UNIMPLEMENTED: not in this test");
     CHECK_CONTAINS(admin(&f, "help", "{\"verb\":\"tenant.twice\"}").text, "Doubles.");
+    CHECK_CONTAINS(admin(&f, "help", "{\"verb\":\"tenant.twice\"}").text, "tenant.twice n=N");
     CHECK_CONTAINS(eval_once(&f, "admin.tenant.twice { n = 4 }").text, "8");
     close_host(&f);
 }
