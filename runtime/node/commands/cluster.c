@@ -40,7 +40,6 @@ static const struct {
     { "namespace.list", node_cluster_namespaces, READS },
     { "namespace.alter", node_cluster_alter_namespace, CHANGES },
     { "store.list", node_cluster_stores, READS },
-    { "store.set", node_cluster_set_flags, CHANGES },
     { "store.drain", node_cluster_drain, CHANGES },
     { "store.serve", node_cluster_serve, CHANGES },
     { "store.remove", node_cluster_remove, WAITS },
@@ -81,6 +80,8 @@ enum { COMMANDS = sizeof commands / sizeof *commands };
 typedef void region_command(struct node *n, const struct value *arguments,
                             struct node_cluster_request *request);
 
+static region_command set_flags;
+
 /* Returns the function of a command that needs the leader of a region. NULL: `name` is another command, or none. */
 static region_command *find_region_command(struct bytes name)
 {
@@ -95,6 +96,7 @@ static region_command *find_region_command(struct bytes name)
         { "tso", node_keys_tso },
         { "namespace.create", node_keys_create },
         { "assertion.reindex", node_keys_reindex },
+        { "store.set", set_flags },
     };
     for (size_t i = 0; i < sizeof run_on_leader / sizeof *run_on_leader; i++)
         if (bytes_equal(BYTES(run_on_leader[i].name), name))
@@ -318,6 +320,30 @@ static void end_when_durable(struct node *n, struct node_cluster_request *reques
     }
     request->wait.done = durable_wait_done;
     pd_wait(n->pd, &request->wait);
+}
+
+static void flags_saved(struct pd_wait *w)
+{
+    struct node_cluster_request *request = container_of(w, struct node_cluster_request, wait);
+    end_request(request, w->rc == ERR_OK ? ERR_OK
+                                         : err_set(&request->error, ERR_NOT_LEADER,
+                                                   "the PD leader has changed"));
+}
+
+/* Runs store.set as a command for the leader of region 1, so that it is repeated under the next leader. That is safe,
+ * because it is idempotent. It is needed, because the flags of an earlier command often move this leadership. */
+static void set_flags(struct node *n, const struct value *arguments,
+                      struct node_cluster_request *request)
+{
+    bool durable = false;
+    request->result = value_new(VALUE_NIL);
+    err_t rc = node_cluster_set_flags(n, arguments, request->result, &durable, &request->error);
+    request->leader = rc == ERR_NOT_LEADER ? node_pd_client_leader(n->pd_client) : 0;
+    request->wait.done = flags_saved;
+    if (rc == ERR_OK)
+        pd_wait(n->pd, &request->wait);
+    else
+        end_request(request, rc);
 }
 
 /* Drives a command of the kind WAITS. ERR_SERVER_IS_BUSY means that it has changed nothing. */
