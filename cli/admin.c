@@ -356,11 +356,11 @@ const struct cli_command cli_admin_commands[] = {
           "Any node can answer. last_heartbeat_ms: milliseconds since the last heartbeat; starts: how often the store was\n"
           "started; incoming, outgoing: replicas that are being moved to the store, and away from it.\n"
           "A terminal shows the columns that fit. In a pipe the table has the old names heard_ms, coming and going, for scripts\n"
-          "that read it. JSON and Lua have both names.\n",
+          "that read it, and ends with the flags if a store has any. JSON and Lua have both names.\n",
       .examples = "flotilla store list\n"
                   "flotilla store list -o json\n",
       .columns = "id address state heard_ms regions leaders held starts coming going "
-                 "capacity_bytes available_bytes reads_per_s writes_per_s labels version flags",
+                 "capacity_bytes available_bytes reads_per_s writes_per_s labels version flags?",
       VERB },
     { .name = "store show",
       .arguments = "ID",

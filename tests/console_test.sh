@@ -38,6 +38,16 @@ says '"node_id"'
 run 0 "$f" console --timing --eval 1
 errs 'ms, '
 
+case_of 'flags of a store'
+run 1 "$f" store set 1 leader=false
+errs 'did you mean leaders?'
+run 0 "$f" store set 1 weight=2.0 tier=hdd
+run 0 "$f" store list
+says '{"tier":"hdd","weight":2}'
+run 0 "$f" store unset 1 weight tier
+run 0 "$f" store list
+[[ $out != *flags* ]] || failed "without flags, a pipe gets a new column: $out"
+
 case_of 'shorthands, and ids'
 run 0 "$f" console --eval help
 says 'stores()'

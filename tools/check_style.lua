@@ -159,7 +159,8 @@ local private_words = {
 -- it. CHANGELOG.md may use each of these words.
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
-  ['wi' .. 'sh'] = { '^proto/', '^docs/wire', '/cluster_changes%.c$', '^runtime/script/README', '^spec/sim/aliases_spec' },
+  ['wi' .. 'sh'] = { '^proto/', '^docs/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
+    '^spec/sim/aliases_spec' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/fixture%.h$', '/snapshot/damage_test%.c$' },
   ['unw' .. 'ell'] = { '^docs/policies', '^runtime/script/filter%.c$', '^runtime/script/view_test%.c$' },
   ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/policies', '^docs/internals/traps',

@@ -100,8 +100,7 @@ TEST(render_for_a_terminal_leaves_out_aliases_and_the_least_useful_columns)
                    "id  address  flags              available\n"
                    " 1  a:1      weight=2 tier=ssd    1.5 KiB\n"
                    "(2 more columns: ask)");
-    check_terminal("{\"coming\":1,\"wish\":2,\"desired_state\":2}", 80,
-                   "coming         1\ndesired_state  2");
+    check_terminal("{\"coming\":1,\"going\":2,\"outgoing\":2}", 80, "coming    1\noutgoing  2");
 }
 
 TEST(render_for_a_terminal_wraps_at_spaces_or_between_characters)

@@ -1,6 +1,7 @@
 /* A view is one block of memory with these arrays. Each has the items of all stores or of all regions.
  *
- *   stores | regions | peers | samples | zones | labels | flags | namespaces | expected | summaries | store_indexes | ids | texts, keys */
+ *   stores | regions | peers | samples | zones | labels | flags | namespaces | expected | summaries |
+ *   store_indexes | ids | texts, keys */
 #include "view.h"
 
 #include <stdlib.h>
