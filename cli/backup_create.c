@@ -246,8 +246,6 @@ struct backup {
     struct backup_namespace namespaces[BACKUP_NAMESPACES_MAX];
     struct part parts[STORES_MAX];
     size_t part_count;
-    /* the backup lacks namespaces, because their restore has not ended */
-    bool has_unfinished_restore;
     bool warned_of_lost_namespace; /* has_namespace() has warned about a lost namespace */
     /* cache for has_namespace(): the id of its last call, and the result */
     uint32_t last_namespace;
@@ -269,7 +267,7 @@ struct backup {
 static void give_up(struct backup *b, err_t rc, const char *why);
 
 /* Decodes a BackupNamespace (proto/backuppb.proto). Returns false if the backup leaves the namespace out, because its
- * restore has not ended. */
+ * restore has not ended, or it is dropped. */
 static bool decode_namespace(struct bytes in, struct backup_namespace *ret)
 {
     struct pb_field f;
@@ -335,8 +333,7 @@ static void decode_begin_response(struct backup *b, struct bytes in)
             struct backup_namespace *ns = &b->namespaces[b->head.namespace_count];
             if (decode_namespace(f.bytes, ns)) {
                 b->head.namespace_count++;
-            } else {
-                b->has_unfinished_restore = true;
+            } else if (!bytes_equal(ns->mode, BYTES("dropped"))) {
                 cli_fail(b->cli, /* warning only */ 0,
                          "the backup lacks \"%.*s\": its restore has not ended", (int)ns->name.len,
                          (const char *)ns->name.data);
@@ -419,16 +416,26 @@ static void warn_about_missing_writes(const struct backup *b)
 
 /* ---- Rows --------------------------------------------------------------------------------- */
 
-/* Returns true if the backup includes the namespace `id`. Regions may hold rows of two kinds of namespaces that it
- * excludes: those that are still being restored, and those lost in `flotilla recover`. Warns once about a lost one,
- * unless an unfinished restore may explain the unknown id. */
+/* Returns true if the cluster has named the namespace, even as one that the backup leaves out. */
+static bool is_known(const struct backup *b, uint32_t id)
+{
+    struct backup_namespace ns = { 0 };
+    struct pb_field f;
+    for (struct bytes in = buf_bytes(&b->begin_response); ns.id != id && pb_next(&in, &f);)
+        if (f.number == 5)
+            (void)decode_namespace(f.bytes, &ns);
+    return ns.id == id;
+}
+
+/* Returns true if the backup includes the namespace `id`. Regions may also hold rows of namespaces that are being
+ * restored, are dropped, or were lost in `flotilla recover`. Warns once about a lost one. */
 static bool has_namespace(struct backup *b, uint32_t id)
 {
     if (id == b->last_namespace) /* most rows are of the same namespace as the row before */
         return b->has_last_namespace;
     b->last_namespace = id;
     b->has_last_namespace = namespace_of(b, id) != NULL;
-    if (!b->has_last_namespace && !b->has_unfinished_restore && !b->warned_of_lost_namespace) {
+    if (!b->has_last_namespace && !b->warned_of_lost_namespace && !is_known(b, id)) {
         b->warned_of_lost_namespace = true;
         cli_fail(
             b->cli, /* warning only */ 0,
@@ -626,8 +633,7 @@ static void attempt_reset(struct backup *b)
     b->sums = backup_sums_new(bytes_from(b->sums_key, sizeof b->sums_key));
     b->has_sums = false;
     buf_clear(&b->changed);
-    b->answered = b->read_failed = b->has_unfinished_restore = b->warned_of_lost_namespace =
-        b->has_last_namespace = false;
+    b->answered = b->read_failed = b->warned_of_lost_namespace = b->has_last_namespace = false;
     /* The cache of has_namespace() starts with a true entry: namespace 0, the system's, is never in a backup. */
     b->last_namespace = 0;
     b->id = 0;

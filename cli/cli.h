@@ -146,7 +146,7 @@ void cli_help_complete(FILE *out, int count, char **words);
 extern const struct cli_command cli_node_commands[], cli_kv_commands[], cli_kv_load_commands[],
     cli_kv_dump_commands[], cli_backup_commands[], cli_restore_commands[], cli_assert_commands[],
     cli_assertion_read_commands[], cli_assertion_reindex_commands[], cli_tso_commands[],
-    cli_admin_commands[], cli_recover_commands[], cli_namespace_commands[], cli_policy_commands[],
-    cli_policy_folder_commands[], cli_config_commands[], cli_console_commands[],
-    cli_demo_commands[], cli_sim_commands[], cli_cert_commands[], cli_revoke_commands[],
-    cli_token_commands[], cli_user_commands[], cli_help_commands[];
+    cli_admin_commands[], cli_compact_commands[], cli_recover_commands[], cli_namespace_commands[],
+    cli_policy_commands[], cli_policy_folder_commands[], cli_config_commands[],
+    cli_console_commands[], cli_demo_commands[], cli_sim_commands[], cli_cert_commands[],
+    cli_revoke_commands[], cli_token_commands[], cli_user_commands[], cli_help_commands[];

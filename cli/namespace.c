@@ -1,4 +1,5 @@
-/* flotilla namespace: creates, changes and lists namespaces. */
+/* flotilla namespace: creates, changes, drops and lists namespaces. */
+#include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -110,6 +111,55 @@ static int run_create(struct cli *cli, int argc, char **argv)
     return CLI_OK;
 }
 
+/* Asks the user to type the name of the namespace, unless --yes is given. */
+static bool confirm_drop(struct cli *cli, const char *name)
+{
+    char typed[80] = "";
+    if (cli_given(cli, "yes") != NULL)
+        return true;
+    fprintf(
+        cli->err,
+        "All keys of the namespace \"%s\" at %s will be deleted for good. Type its name to drop it: ",
+        name, cli->endpoint);
+    fflush(cli->err);
+    if (fgets(typed, sizeof typed, cli->in) == NULL)
+        fputc('\n', cli->err);
+    typed[strcspn(typed, "\r\n")] = '\0';
+    return strcmp(typed, name) == 0;
+}
+
+static int run_drop(struct cli *cli, int argc, char **argv)
+{
+    (void)argc;
+    struct value arguments = { 0 }, *answer = NULL;
+    struct flotilla_error error;
+    int code = cli_connect(cli);
+    if (code != CLI_OK)
+        return code;
+    if (flotilla_namespace_find(cli->db, argv[0], &cli->ns, &error) != FLOTILLA_OK)
+        return error.code != FLOTILLA_NOT_FOUND
+                   ? cli_error(cli, &error)
+                   : cli_fail(cli, CLI_NO,
+                              "there is no namespace \"%s\": see flotilla namespace list", argv[0]);
+    /* the node refuses "default", so there is nothing to confirm */
+    if (cli->ns != FLOTILLA_NAMESPACE && !confirm_drop(cli, argv[0]))
+        return cli_fail(cli, CLI_NO,
+                        "the name was not typed. Nothing was done; --yes drops without asking");
+    value_put_map(&arguments);
+    value_put_text(value_set(&arguments, "name"), argv[0]);
+    /* another namespace may have got the name while the user was asked */
+    value_put_u64(value_set(&arguments, "id"), cli->ns);
+    code = admin_call(cli, "namespace.drop", &arguments, &answer);
+    if (code == CLI_OK && value_get(answer, "waits_for") != NULL)
+        cli_warn(cli,
+                 "\"%s\" is dropped, but store %" PRIu64
+                 " has not confirmed that: the name is free when it has, or is removed",
+                 argv[0], value_get_u64(answer, "waits_for", 0));
+    value_put_nil(&arguments);
+    value_free(answer);
+    return code;
+}
+
 /* Copies the fields that the list of namespaces shows. Leaves out the merge or shard function, which may be long. */
 static void put_listed(struct value *row, const struct value *ns)
 {
@@ -165,6 +215,11 @@ static const struct cli_option alter_options[] = {
     { 0 },
 };
 
+static const struct cli_option drop_options[] = {
+    { "yes", 0, NULL, "do not ask" },
+    { 0 },
+};
+
 const struct cli_command cli_namespace_commands[] = {
     { .name = "namespace create",
       .arguments = "NAME",
@@ -198,6 +253,18 @@ const struct cli_command cli_namespace_commands[] = {
       .formats = true,
       .connects = true,
       .run = admin_run_command },
+    { .name = "namespace drop",
+      .arguments = "NAME",
+      .summary = "delete a namespace with all its keys",
+      .detail =
+          "Asks you to type the name. The stores refuse its requests at once, and delete its rows in the background. Rights to\n"
+          "it end too. Only a backup brings it back. The name can be used again when every store has confirmed the drop.\n",
+      .examples = "flotilla namespace drop orders\nflotilla namespace drop test-17 --yes\n",
+      .options = drop_options,
+      .least = 1,
+      .most = 1,
+      .connects = true,
+      .run = run_drop },
     { .name = "namespace list",
       .arguments = "",
       .summary = "list the namespaces",

@@ -218,27 +218,6 @@ static void choose_targets(struct restore *r)
                            r->cli->namespace_name);
 }
 
-/* Returns true if the namespace "default" has a row. Versioned keys that were deleted do not count. */
-static bool default_has_rows(struct restore *r)
-{
-    struct flotilla_error error;
-    struct flotilla_row row;
-    bool any = false;
-    for (int cas = 0; cas < 2 && !any && r->code == CLI_OK; cas++) { /* raw keys, then versioned */
-        struct flotilla_scan *scan;
-        if ((cas ? flotilla_cas_scan : flotilla_scan)(r->cli->db, FLOTILLA_NAMESPACE, NULL, &scan,
-                                                      &error) != FLOTILLA_OK) {
-            r->code = cli_error(r->cli, &error);
-            break;
-        }
-        any = flotilla_scan_next(scan, &row, &error);
-        if (!any && error.code != FLOTILLA_OK)
-            r->code = cli_error(r->cli, &error);
-        flotilla_scan_close(scan);
-    }
-    return any;
-}
-
 #define ALL_WRITTEN "has all rows" /* the state in the mark when only the renaming is left */
 
 /* Reads the mark. If an earlier attempt to restore this backup has set it, returns true, and takes r->client and
@@ -299,7 +278,7 @@ static void mark_without_default(struct restore *r)
  * its mark there in the meantime. */
 static void begin_default(struct restore *r)
 {
-    if (default_has_rows(r))
+    if (restore_has_rows(r, FLOTILLA_NAMESPACE, /* has_versioned */ true))
         r->code = cli_fail(r->cli, CLI_NO,
                            "the namespace \"default\" has rows: restore into an empty cluster, or "
                            "into a new namespace with --namespace NAME --as NEW");
@@ -388,23 +367,23 @@ static void print_unfinished(struct restore *r)
             cli_warn(
                 r->cli,
                 "the namespace \"%.*s\" belongs to another restore, which has not ended: run that "
-                "one again with its backup, or delete the keys",
+                "one again with its backup, or remove it with flotilla namespace drop",
                 (int)name.len, (const char *)name.data);
     }
     value_free(all);
 }
 
-/* Fails the restore if one of the namespaces `all` has the final name of a target. */
-static void check_names_are_free(struct restore *r, const struct flotilla_namespace *all,
-                                 size_t count)
+/* Finds the namespaces in `all` that have the final name of a target. Fails the restore unless they are empty. */
+static void find_replaced(struct restore *r, const struct flotilla_namespace *all, size_t count)
 {
-    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++)
-        if (!is_default(&r->targets[i]) && find_namespace(all, count, r->targets[i].name) != NULL)
-            r->code = cli_fail(r->cli, CLI_NO,
-                               "the namespace \"%s\" exists: restore it under another name, with "
-                               "--namespace %.*s --as NEW",
-                               r->targets[i].name, (int)r->targets[i].source->name.len,
-                               (const char *)r->targets[i].source->name.data);
+    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++) {
+        struct target *t = &r->targets[i];
+        const struct flotilla_namespace *existing = find_namespace(all, count, t->name);
+        if (is_default(t) || existing == NULL)
+            continue;
+        t->replaces = *existing;
+        restore_check_replaceable(r, t);
+    }
 }
 
 /* Continues with the target's namespace if an earlier attempt has created it. Otherwise creates it. */
@@ -441,7 +420,7 @@ static void prepare_namespaces(struct restore *r)
     /* sets r->all_written if the earlier attempt has written all rows, and may have given final names already */
     bool continues_default = r->code == CLI_OK && r->has_default && read_mark(r);
     if (!r->all_written)
-        check_names_are_free(r, all, count);
+        find_replaced(r, all, count);
     /* if "default" is restored, it has the mark */
     if (r->code == CLI_OK && r->has_default && !continues_default)
         begin_default(r);
@@ -495,7 +474,10 @@ static bool finish(struct restore *r)
     replace_incomplete(r);
     if (!may_continue(r))
         return false;
-    if (r->has_default && r->target_count > 1)
+    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++)
+        if (r->targets[i].replaces.id != 0)
+            restore_drop_replaced(r, &r->targets[i]);
+    if (r->code == CLI_OK && r->has_default && r->target_count > 1)
         set_mark(r, ALL_WRITTEN); /* tells a repeated restore to accept the final names */
     for (size_t i = 0; i < r->target_count; i++) {
         const struct target *t = &r->targets[i];
@@ -656,7 +638,8 @@ const struct cli_command cli_restore_commands[] = {
       .summary = "write the namespaces of a backup into the cluster",
       .detail =
           "Restores all namespaces into an empty cluster of any size, or with --namespace one of them into a running\n"
-          "cluster. Namespaces that exist are refused. A namespace gets its name when it has all its rows. If a restore is\n"
+          "cluster. A namespace gets its name when it has all its rows. It replaces an empty one of that name, whose users keep\n"
+          "their rights; stop the programs that write to it. A namespace with keys is refused. If a restore is\n"
           "interrupted, run it again: it continues with the same namespaces. After a full backup name the incremental ones up\n"
           "to the wanted moment, in their order: nothing is written unless they are complete.\n"
           "Restore the users after the namespaces, which their rights refer to. You must be an administrator in the backup.\n",

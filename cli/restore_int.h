@@ -1,4 +1,5 @@
-/* Shared by the files of `flotilla restore`: restore.c, which explains the steps, and restore_rows.c. */
+/* Shared by the files of `flotilla restore`: restore.c, which explains the steps, restore_rows.c and
+ * restore_replace.c. */
 #pragma once
 
 #include <string.h>
@@ -24,6 +25,8 @@ struct target {
     /* number of keys that have a value in the backup, but were deleted in this cluster, and stay deleted */
     uint64_t stay_deleted;
     const struct backup_namespace *source;
+    struct flotilla_namespace
+        replaces; /* the empty namespace that has its final name; id 0: none */
 };
 
 struct restore;
@@ -94,3 +97,10 @@ void restore_stop_if_replaced(struct restore *r);
 /* Reads the files to their ends. Writes their rows, unless an earlier attempt has written all of them, and waits until
  * they are stored. */
 void restore_copy_rows(struct restore *r);
+
+/* Returns true if the namespace has a raw key or, with `has_versioned`, a versioned one. Tombstones do not count. */
+bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned);
+/* Fails the restore unless the namespace t->replaces is empty. */
+void restore_check_replaceable(struct restore *r, const struct target *t);
+/* Drops t->replaces if it is still empty. Its users get the same rights to the target. */
+void restore_drop_replaced(struct restore *r, const struct target *t);

@@ -49,6 +49,7 @@ const struct cli_command *cli_command_at(size_t i)
         cli_assertion_reindex_commands,
         cli_tso_commands,
         cli_admin_commands,
+        cli_compact_commands,
         cli_recover_commands,
         cli_namespace_commands,
         cli_policy_folder_commands,

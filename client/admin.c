@@ -109,6 +109,13 @@ static void cache_namespace(struct flotilla *f, const char *name,
                             const struct flotilla_namespace *ns)
 {
     f->uses_namespace_ids = true;
+    list_for_each_safe(node, &f->names) {
+        struct client_name *old = container_of(node, struct client_name, link);
+        if (old->id == ns->id || strcmp(old->name, name) == 0) {
+            list_remove(node);
+            free(old);
+        }
+    }
     struct client_name *n = calloc(1, sizeof *n);
     if (n == NULL)
         return; /* not cached: the next call sends the request again */
@@ -119,6 +126,12 @@ static void cache_namespace(struct flotilla *f, const char *name,
         list_push_front(&f->names, &n->link);
     else
         list_push_back(&f->names, &n->link);
+}
+
+void client_forget_names(struct flotilla *f)
+{
+    list_for_each(node, &f->names)
+        container_of(node, struct client_name, link)->name[0] = '\0';
 }
 
 /* Decodes a Namespace: 1 id, 2 name, 3 mode. */
@@ -168,7 +181,7 @@ int flotilla_namespace_find(struct flotilla *f, const char *name, uint32_t *ret,
     }
     list_for_each(node, &f->names) {
         struct client_name *n = container_of(node, struct client_name, link);
-        if (strcmp(n->name, name) == 0) {
+        if (name[0] != '\0' && strcmp(n->name, name) == 0) {
             *ret = n->id;
             return FLOTILLA_OK;
         }
@@ -188,6 +201,19 @@ int flotilla_namespace_create(struct flotilla *f, const char *name, const char *
                                    { 2, BYTES(mode != NULL ? mode : "strong") } };
     return request_namespace_id(
         f, new_request(NET_CREATE_NAMESPACE, CLIENT_WRITE, fields, 2, error), name, ret, error);
+}
+
+int flotilla_namespace_drop(struct flotilla *f, const char *name, struct flotilla_error *error)
+{
+    char arguments[100], *result = NULL;
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_-");
+    if (name[len] != '\0' || len > 64) /* also: it needs no escapes in JSON */
+        return client_error(error, FLOTILLA_NOT_FOUND, "no namespace can have such a name");
+    snprintf(arguments, sizeof arguments, "{\"name\":\"%s\"}", name);
+    int rc = flotilla_admin(f, "namespace.drop", arguments, &result, error);
+    client_forget_names(f);
+    free(result);
+    return rc;
 }
 
 int flotilla_namespace_list(struct flotilla *f, struct flotilla_namespace **ret, size_t *count,

@@ -179,7 +179,7 @@ struct client_name {
     struct list link;
     uint32_t id;
     bool is_eventual; /* every store with a replica serves its keys */
-    char name[65];
+    char name[65];    /* "": the name may belong to another id by now */
 };
 
 /* A server, and the connection to it if there is one. */
@@ -606,6 +606,11 @@ static inline struct bytes client_bytes(struct flotilla_bytes b)
 {
     return bytes_from(b.data, b.len);
 }
+
+/* ---- admin.c ---- */
+
+/* Makes flotilla_namespace_find() ask the cluster again. */
+void client_forget_names(struct flotilla *f);
 
 /* ---- scan.c ---- */
 

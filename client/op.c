@@ -166,6 +166,9 @@ static void finish(struct flotilla *f, struct client_op *op, const struct client
         f->pending_bytes -= op->size;
         f->completed++;
     }
+    /* a namespace of the request may have been dropped */
+    if (reply->code == FLOTILLA_NOT_FOUND && op->method != NET_GET_NAMESPACE)
+        client_forget_names(f);
     op->delivered = true; /* with KEEP_IN_WIRE, the late response is dropped */
     op->finish(op, reply);
     if (afterwards == FREE_OP) {

@@ -182,6 +182,27 @@ errs 'has users already'
 run 0 anna audit list --limit 100 -o raw
 says user.export
 
+case_of 'rights to a range, and to a namespace that is replaced or dropped'
+run 0 anna namespace create shop
+run 0 anna user grant bob write -n shop --prefix b/
+until_does bob -n shop kv put b/1 v
+run 0 anna backup create "$tmp/shop"
+run 3 bob -n shop kv scan --reverse --from b/
+run 0 bob -n shop kv scan --reverse --prefix b/
+run 3 bob -n shop kv delete --prefix b
+run 0 bob -n shop kv delete --prefix b/
+run 0 anna restore "$tmp/shop" -n shop
+until_does bob -n shop kv get b/1
+run 3 bob -n shop kv get a
+run '1|3' bob namespace drop shop --yes
+errs 'needs the right "admin"'
+run 0 anna namespace drop shop --yes
+run 0 anna namespace create shop
+run 3 bob -n shop kv get b/1
+run 0 anna user show bob
+[[ $out != *shop* && $out != *'?'* ]] || failed "a right has survived its namespace: $out"
+run 0 anna admin user.export
+
 case_of 'without the last user the checks are off'
 run 1 anna user remove anna
 errs 'only administrator'

@@ -80,6 +80,7 @@ void flotilla_set_exactly_once(flotilla_t *db, bool on);
 bool flotilla_set_trace(flotilla_t *db, const char *traceparent);
 int flotilla_namespace_find(flotilla_t *db, const char *name, uint32_t *ret, flotilla_error_t *error);
 int flotilla_namespace_create(flotilla_t *db, const char *name, const char *mode, uint32_t *ret, flotilla_error_t *error);
+int flotilla_namespace_drop(flotilla_t *db, const char *name, flotilla_error_t *error);
 int flotilla_raw_put(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, flotilla_bytes_t value, flotilla_error_t *error);
 int flotilla_get(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, flotilla_value_t *ret, flotilla_error_t *error);
 int flotilla_delete(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, flotilla_error_t *error);
@@ -339,6 +340,16 @@ function handle_index:create_namespace(name, mode)
   local id, e = u32_box(), self.shared.error
   if lib.flotilla_namespace_create(c_handle(self), text('name', name), mode, id, e) ~= OK then return nil, error_from(e) end
   return handle_of(self.shared, id[0])
+end
+
+--- Deletes a namespace with all its keys, for good. Its handles then fail with NOT_FOUND.
+---@param name string
+---@return true? dropped
+---@return table? err
+function handle_index:drop_namespace(name)
+  local e = self.shared.error
+  if lib.flotilla_namespace_drop(c_handle(self), text('name', name), e) ~= OK then return nil, error_from(e) end
+  return true
 end
 
 -- ---- Signed assertions ------------------------------------------------------------------------------------------

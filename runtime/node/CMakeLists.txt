@@ -14,7 +14,8 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c
           commands/admin.c commands/cluster.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
-          commands/script_api.c commands/script_assertions.c
+          commands/script_api.c commands/script_assertions.c commands/store_commands.c
+          drop/drop.c drop/purge.c
           eventual/eventual.c eventual/function.c eventual/leader_merge.c eventual/merge.c
           eventual/read.c eventual/send.c
           eventual/stamp.c eventual/write.c

@@ -7,11 +7,12 @@
 #include "assert/assertion_row.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "drop/drop.h"
 #include "hashed/hashed.h"
 #include "pd/version.h"
 #include "region/lost_majority.h"
 
-enum { NAME_MAX_LEN = 64, WAITING_MAX = 1024 };
+enum { NAME_MAX_LEN = 64, WAITING_MAX = 1024, DROP_BACKOFF_MS = 100 };
 
 struct node_namespaces {
     struct node_calls *calls;
@@ -34,6 +35,7 @@ struct node_namespaces {
     /* looks for a namespace in this node's copy of the list; NULL: only the leader of the system region answers */
     bool (*find_cached)(void *user, struct bytes name, struct storage_namespace *ret);
     void *find_cached_user;
+    const struct node_drops *drops; /* NULL: no namespace is dropped */
     struct method {
         struct node_namespaces *owner;
         struct node_method *counts;
@@ -112,7 +114,9 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
     if (storage_namespace_find(n->store, c->name, &existing) == ERR_OK)
         return err_set(&c->error, ERR_ALREADY_EXISTS, "namespace \"%s\" exists, with id %u",
                        existing.name, existing.id);
-    return ERR_OK;
+    rc = n->drops != NULL ? node_drops_check_name(n->drops, c->name, &c->error) : ERR_OK;
+    c->backoff_ms = rc == ERR_SERVER_IS_BUSY ? DROP_BACKOFF_MS : 0;
+    return rc;
 }
 
 /* Ends a request to create a namespace. */
@@ -160,9 +164,12 @@ static void create_written(struct region_write *w)
         c->hint = w->hint;
         err_set(&c->error, rc, "%s", w->error.msg);
     } else if ((rc = region_write_result(w, 0)->rc) == ERR_RESOURCE_EXHAUSTED) {
-        unsigned count = 0;
+        unsigned count = 0, dropped = 0;
         storage_namespaces(n->store, count_one, &count);
-        err_set(&c->error, rc, "there are %u namespaces, the most that a cluster can have", count);
+        storage_namespaces_dropped(n->store, count_one, &dropped);
+        err_set(&c->error, rc,
+                "there are %u namespaces, the most that a cluster can have after %u drops", count,
+                dropped);
     } else if (rc != ERR_OK) {
         err_set(&c->error, rc, "namespace %u could not be created: %s", n->id, err_name(rc));
     } else {
@@ -190,8 +197,8 @@ static void put_mode(struct node_namespaces *n, struct bytes function)
 
 /* Returns the id of the next namespace. After `flotilla recover` region 1 may lack the newest namespaces, while other
  * regions still have their keys (region/lost_majority.h). No new namespace may get the id of a lost one. So after each
- * recovery ids continue at a higher multiple of 65536. No lost id is that high, because there are at most 1000
- * namespaces, and none is ever removed. */
+ * recovery ids continue at a higher multiple of 65536. No lost id is that high, because a cluster creates at most
+ * NAMESPACES_EVER_MAX namespaces. */
 static uint32_t next_id(const struct node_namespaces *n)
 {
     struct region_info system;
@@ -484,6 +491,11 @@ void node_namespaces_use_cache(struct node_namespaces *n,
 {
     n->find_cached = find;
     n->find_cached_user = user;
+}
+
+void node_namespaces_use_drops(struct node_namespaces *n, const struct node_drops *drops)
+{
+    n->drops = drops;
 }
 
 void node_namespaces_free(struct node_namespaces *n)

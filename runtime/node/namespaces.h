@@ -8,6 +8,7 @@
 #include "calls.h"
 #include "region/region.h"
 
+struct node_drops;
 struct node_namespaces;
 
 struct node_namespaces *node_namespaces_new(struct node_calls *calls, struct region_store *regions,
@@ -18,13 +19,15 @@ void node_namespaces_set_version_check(struct node_namespaces *n,
                                        err_t (*check_version)(void *user, uint32_t version,
                                                               struct err *e),
                                        void *user);
-/* Sets `find`, which looks for a namespace in this node's copy of the list. An old copy does no harm: namespaces are
- * never removed, and no other namespace gets the same name. If `find` returns false, the namespace may be new, and only
- * the leader of the system region knows. */
+/* Sets `find`, which looks for a namespace in this node's copy of the list. An old copy does no harm: no other
+ * namespace gets a name while a store may still have its old id (drop/drop.h). If `find` returns false, the namespace
+ * may be new, and only the leader of the system region knows. */
 void node_namespaces_use_cache(struct node_namespaces *n,
                                bool (*find)(void *user, struct bytes name,
                                             struct storage_namespace *ret),
                                void *user);
+/* From now on, names that dropped namespaces still have are refused with the reason. */
+void node_namespaces_use_drops(struct node_namespaces *n, const struct node_drops *drops);
 /* No request may be running. NULL is allowed. */
 void node_namespaces_free(struct node_namespaces *n);
 

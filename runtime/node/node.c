@@ -389,6 +389,9 @@ static void make_handlers(struct node *n)
                                         .scan_bytes_max = n->config.region.scan_bytes_max });
     n->namespaces = node_namespaces_new(&n->calls, n->regions, n->store);
     node_namespaces_use_cache(n->namespaces, find_namespace, n);
+    n->drops = node_drops_new(n);
+    n->purge = node_purge_new(n);
+    node_namespaces_use_drops(n->namespaces, n->drops);
     n->tso = node_tso_new(&n->calls, n->oracle);
     n->admin = node_admin_new(&n->calls);
     n->routes = node_routes_new(n);
@@ -725,6 +728,8 @@ static err_t close_all(struct node *n, bool clean)
     if (n->pd != NULL)
         pd_stop(n->pd);
     node_users_stop(n->users);
+    node_drops_stop(n->drops);
+    node_purge_stop(n->purge);
     node_cluster_stop(n);
     node_enroll_stop(n->enroll);
     node_logins_stop(n->logins);
@@ -756,6 +761,8 @@ static err_t close_all(struct node *n, bool clean)
     node_routes_free(n->routes);
     node_admin_free(n->admin);
     node_tso_free(n->tso);
+    node_drops_free(n->drops);
+    node_purge_free(n->purge);
     node_namespaces_free(n->namespaces);
     kv_free(n->kv);
     node_eventual_close(n->eventual);

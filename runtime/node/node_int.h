@@ -9,6 +9,8 @@
 #include "calls.h"
 #include "commands/cluster.h"
 #include "access/enroll.h"
+#include "drop/drop.h"
+#include "drop/purge.h"
 #include "eventual/eventual.h"
 #include "cluster/pd_service.h"
 #include "access/revoked.h"
@@ -80,6 +82,8 @@ struct node {
     struct node_hashed *hashed;
     struct node_sharding *sharding; /* shard functions of namespaces */
     struct node_namespaces *namespaces;
+    struct node_drops *drops;
+    struct node_purge *purge;
     struct node_assertions *assertions;
     struct node_backups *backups;
     struct node_tso *tso; /* handles requests for timestamps */

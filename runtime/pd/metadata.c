@@ -179,6 +179,13 @@ void pd_metadata_put_namespaces(const struct pd_metadata *m, struct buf *out)
         pd_put_namespace(out, PD_RESPONSE_NAMESPACE, &m->namespaces[i]);
 }
 
+static int compare_ids(const void *a, const void *b)
+{
+    uint32_t x = ((const struct storage_namespace *)a)->id,
+             y = ((const struct storage_namespace *)b)->id;
+    return (x > y) - (x < y);
+}
+
 bool pd_metadata_read_namespaces(struct pd_metadata *m, struct bytes in)
 {
     struct bytes item, counted_in = in;
@@ -196,15 +203,16 @@ bool pd_metadata_read_namespaces(struct pd_metadata *m, struct bytes in)
         abort(); /* no memory, although namespaces are few and small */
     while (pd_next_item(&in, PD_RESPONSE_NAMESPACE, &item))
         read_namespace(item, &m->functions, &m->namespaces[m->namespace_count++]);
+    qsort(m->namespaces, found, sizeof *m->namespaces, compare_ids);
     return true;
 }
 
 const struct storage_namespace *pd_metadata_find_namespace(const struct pd_metadata *m, uint32_t id)
 {
-    for (size_t i = 0; i < m->namespace_count; i++)
-        if (m->namespaces[i].id == id)
-            return &m->namespaces[i];
-    return NULL;
+    const struct storage_namespace key = { .id = id };
+    return m->namespace_count > 0
+               ? bsearch(&key, m->namespaces, m->namespace_count, sizeof key, compare_ids)
+               : NULL;
 }
 
 const struct storage_namespace *pd_metadata_find_namespace_by_name(const struct pd_metadata *m,

@@ -119,7 +119,7 @@ static void hash_name(void *user, const struct storage_namespace *ns)
     *names_checksum = crc32c(*names_checksum, bytes_from(ns->name, strlen(ns->name) + 1));
 }
 
-/* Implements pd_system.namespaces. The returned version changes when a namespace is created, or renamed at the end of a
+/* Implements pd_system.namespaces. The returned version changes when a namespace is created, dropped, or renamed by a
  * restore: its low 32 bits are the id that the next namespace gets, its high 32 bits a checksum of all names. */
 static uint64_t namespaces(void *self, uint64_t known, uint32_t number, struct buf *out)
 {
@@ -127,8 +127,11 @@ static uint64_t namespaces(void *self, uint64_t known, uint32_t number, struct b
     uint32_t names_checksum = 0;
     storage_namespaces(s->store, hash_name, &names_checksum);
     uint64_t version = storage_namespace_next(s->store) | (uint64_t)names_checksum << 32;
-    if (version != known)
+    if (version != known) {
         storage_namespaces(s->store, put_namespace, &(struct namespace_output){ out, number });
+        storage_namespaces_dropped(s->store, put_namespace,
+                                   &(struct namespace_output){ out, number });
+    }
     return version;
 }
 

@@ -101,8 +101,19 @@ static err_t import_users(struct pd_users *u, const struct pd_change *c, struct 
     return ERR_OK;
 }
 
+static void remove_dropped_grants(struct pd_user *user, const struct pd_change *c)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < user->grant_count; i++)
+        if (!c->is_dropped(c, user->grants[i].ns))
+            user->grants[kept++] = user->grants[i];
+    user->grant_count = kept;
+}
+
 static err_t change_users(struct pd_users *u, const struct pd_change *c, struct err *e)
 {
+    for (size_t i = 0; i < u->count && c->is_dropped != NULL; i++)
+        remove_dropped_grants(&u->items[i], c);
     switch (c->kind) {
     case PD_CHANGE_CREATE:
         return pd_users_create(u, c->name, e);

@@ -31,6 +31,8 @@ struct pd_change {
      * has checked them before may not have received the newest users. */
     struct bytes by;
     bool is_trusted; /* the caller needs no rights, and `by` is ignored */
+    /* Returns true for a dropped namespace. Each change removes the grants to such namespaces. May be NULL. */
+    bool (*is_dropped)(const struct pd_change *c, uint32_t ns);
     struct pd_audit_record record;
     /* Called once. The change, and everything that it points to, must stay valid until then. */
     void (*done)(struct pd_change *c);

@@ -561,6 +561,23 @@ static err_t apply_backup_row(struct apply *apply, const struct command *command
     return write_version(apply, command, !command->deleted, command->expected_version, e);
 }
 
+/* Deletes a versioned key as if it had never been written. */
+static err_t apply_purge(struct apply *apply, const struct command *command, struct err *e)
+{
+    buf_clear(&apply->key);
+    buf_clear(&apply->value);
+    err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
+    if (rc == ERR_OK)
+        rc = layout_tombstone_key(command->namespace_id, command->key, &apply->value);
+    if (rc == ERR_OK)
+        rc = add_to_overlay(apply, command, /* live */ false, /* version */ 0, e);
+    if (rc != ERR_OK)
+        return err_set(e, rc, "no memory to apply a command");
+    apply->ops->del(apply->batch, ENGINE_CAS, buf_bytes(&apply->key));
+    apply->ops->del(apply->batch, ENGINE_META, buf_bytes(&apply->value));
+    return ERR_OK;
+}
+
 /* ---- Other commands ---- */
 
 static err_t apply_raw(struct apply *apply, const struct command *command, struct err *e)
@@ -598,13 +615,16 @@ static err_t apply_namespace(struct apply *apply, const struct command *command,
     return ERR_OK;
 }
 
-/* Renames a namespace. The command's key is the new name, and its value the old one. */
-static err_t apply_rename(struct apply *apply, const struct command *command,
-                          struct storage_result *result, struct err *e)
+/* Drops a namespace, or renames it: then the command's key is the new name, and its value the old one. */
+static err_t apply_namespace_change(struct apply *apply, const struct command *command,
+                                    struct storage_result *result, struct err *e)
 {
     const struct storage_namespace *ns;
-    err_t rc = namespaces_stage_rename(apply->namespaces, command->namespace_id, command->value,
-                                       command->key, &ns);
+    err_t rc =
+        command->kind == COMMAND_DROP
+            ? namespaces_stage_drop(apply->namespaces, command->namespace_id, command->deleted, &ns)
+            : namespaces_stage_rename(apply->namespaces, command->namespace_id, command->value,
+                                      command->key, &ns);
     if (rc == ERR_ALREADY_EXISTS || rc == ERR_NOT_FOUND) {
         result->rc = rc;
         return ERR_OK;
@@ -616,7 +636,7 @@ static err_t apply_rename(struct apply *apply, const struct command *command,
     if (rc == ERR_OK)
         rc = namespaces_put_mode(ns, &mode);
     if (rc == ERR_OK)
-        rc = layout_namespace(command->key, buf_bytes(&mode), ns->restoring, &apply->value);
+        rc = layout_namespace(BYTES(ns->name), buf_bytes(&mode), ns->restoring, &apply->value);
     buf_free(&mode);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory to apply a command");
@@ -648,8 +668,10 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
     *result = (struct storage_result){ 0 };
     if (command->kind == COMMAND_NAMESPACE)
         return apply_namespace(apply, command, result, e);
-    if (command->kind == COMMAND_RENAME)
-        return apply_rename(apply, command, result, e);
+    if (command->kind == COMMAND_RENAME || command->kind == COMMAND_DROP)
+        return apply_namespace_change(apply, command, result, e);
+    if (command->kind == COMMAND_PURGE)
+        return apply_purge(apply, command, e);
     if (command->kind == COMMAND_TSO) {
         apply_tso_window(apply, command, result);
         return ERR_OK;

@@ -80,6 +80,8 @@ static const struct field fields[][FIELDS_MAX] = {
     [COMMAND_RENAME] = { [1] = FIELD(FIELD_U32, namespace_id),
                          [2] = FIELD(FIELD_BYTES, key),
                          [3] = FIELD(FIELD_BYTES, value) },
+    [COMMAND_DROP] = { [1] = FIELD(FIELD_U32, namespace_id), [2] = FIELD(FIELD_BOOL, deleted) },
+    [COMMAND_PURGE] = { [2] = FIELD(FIELD_U32, namespace_id), [3] = FIELD(FIELD_BYTES, key) },
 };
 static const struct field context_fields[FIELDS_MAX] = {
     [1] = FIELD(FIELD_U64, region_id),     [2] = FIELD(FIELD_U64, conf_ver),
@@ -281,6 +283,10 @@ err_t command_check(const struct command *command, struct err *e)
         return check_backup_row(command, e);
     if (command->kind == COMMAND_NAMESPACE || command->kind == COMMAND_RENAME)
         return check_namespace(command, e);
+    if (command->kind == COMMAND_DROP)
+        return command->namespace_id >= 2
+                   ? ERR_OK
+                   : err_set(e, ERR_INVALID_ARGUMENT, "namespaces 0 and 1 cannot be dropped");
     if (command->kind == COMMAND_TSO)
         return command->window_end_ms != 0
                    ? ERR_OK
@@ -309,9 +315,9 @@ err_t command_decode(enum command_kind kind, struct bytes body, struct command *
         *ret = (struct command){ .kind = kind, .value = body };
         return ERR_OK;
     }
-    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to RENAME */
+    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to PURGE */
     if ((int)kind < COMMAND_RAW_PUT || (kind > COMMAND_TSO && kind < COMMAND_EVENTUAL) ||
-        kind > COMMAND_RENAME)
+        kind > COMMAND_PURGE)
         return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d needs a later version of Flotilla",
                        (int)kind);
     struct command command = { .kind = kind };

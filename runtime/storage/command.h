@@ -39,6 +39,10 @@ enum command_kind {
     COMMAND_ROW = 12,
     /* pd.Namespace, with the old name in the field `mode`: renames a namespace at the end of its restore */
     COMMAND_RENAME = 13,
+    /* Cluster version 3. Marks a namespace as dropped. Protobuf fields: 1 namespace, 2 its name becomes free. */
+    COMMAND_DROP = 14,
+    /* Cluster version 3. Deletes a versioned key of a dropped namespace, and its tombstone: 2 namespace, 3 key. */
+    COMMAND_PURGE = 15,
 };
 
 enum {
@@ -57,10 +61,10 @@ struct command {
     struct bytes key, value;
     uint64_t expected_version; /* CAS, CAS_DELETE; ROW: the version of the row */
     bool conditional;          /* CAS_DELETE: only if the key has `expected_version` */
-    bool deleted;              /* ROW: the version is that of a tombstone */
-    bool want_current;         /* CAS: a conflict returns the current value */
-    bool restoring;            /* NAMESPACE: a restore fills the namespace */
-    bool continues;            /* in a log entry: of the same request as the command before it */
+    bool deleted;      /* ROW: the version is that of a tombstone; DROP: the name becomes free */
+    bool want_current; /* CAS: a conflict returns the current value */
+    bool restoring;    /* NAMESPACE: a restore fills the namespace */
+    bool continues;    /* in a log entry: of the same request as the command before it */
     /* from the request's Context; 0: not given */
     uint64_t region_id, conf_ver, epoch_version, peer_id;
     uint64_t client_hlc; /* a stamp that the client has seen; 0: none */

@@ -322,7 +322,7 @@ static void rocks_close(struct engine *engine)
 {
     if (engine == NULL)
         return;
-    if (engine->db != NULL && rocks_property(engine, ROCKS_BACKGROUND_ERRORS) != 0) {
+    if (engine->db != NULL && engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS) != 0) {
         /* A thread of RocksDB may hang. Closing the database and a normal exit would both wait for
          * it. So the database stays open, and the process will exit without waiting. */
         on_exit(exit_without_closing, NULL);
@@ -542,7 +542,7 @@ static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struc
  * RocksDB accepts writes after a compaction has run out of disk space. So a successful write means a full disk. */
 static err_t check_background(struct engine *engine, struct err *e)
 {
-    uint64_t errors = rocks_property(engine, ROCKS_BACKGROUND_ERRORS);
+    uint64_t errors = engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS);
     if (errors == 0)
         return ERR_OK;
     err_t rc = write_unnumbered_row(engine, bytes_from("fill", 4), (struct bytes){ 0 }, e);
@@ -603,7 +603,7 @@ static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill
                 "%llu): the disk is too slow or hangs",
                 (unsigned long long)want, (unsigned long long)(flush_limit_ns / 1000000000u),
                 (unsigned long long)durable,
-                (unsigned long long)rocks_property(engine, "rocksdb.num-running-flushes"));
+                (unsigned long long)engine_rocks_property(engine, "rocksdb.num-running-flushes"));
         bool fill_again = filled_at == 0 || now - filled_at > 1000000000u;
         if (fill_again)
             filled_at = now;
@@ -621,14 +621,14 @@ static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill
  * the database. */
 static err_t check_room(struct engine *engine, struct err *e)
 {
-    uint64_t available, need = rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
+    uint64_t available, need = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
     if (!env_disk_lacks(engine->env, engine->path, need + FILL_BYTES + 1, &available))
         return ERR_OK;
     return err_set(e, ERR_DISK_FULL, "no room to flush %llu bytes: %llu are free on the disk",
                    (unsigned long long)need, (unsigned long long)available);
 }
 
-err_t rocks_request_flush(struct engine *engine, struct err *e)
+err_t engine_rocks_request_flush(struct engine *engine, struct err *e)
 {
     uint8_t *fill = calloc(1, FILL_BYTES);
     err_t rc = fill != NULL ? check_room(engine, e)
@@ -842,6 +842,6 @@ const struct engine_ops engine_rocks = {
     .snapshot = rocks_snapshot,
     .snapshot_free = rocks_snapshot_free,
     .scan_at = rocks_scan_at,
-    .stats = rocks_stats,
-    .reclaim = rocks_reclaim,
+    .stats = engine_rocks_stats,
+    .reclaim = engine_rocks_reclaim,
 };

@@ -8,7 +8,7 @@
 enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 4 /* RocksDB compacts level 0 at this many files */ };
 #define ROCKS_BACKGROUND_ERRORS "rocksdb.background-errors"
 
-/* The state of rocks_reclaim(). */
+/* The state of engine_rocks_reclaim(). */
 struct rocks_space {
     unsigned pause; /* calls until the files are examined again */
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
@@ -44,13 +44,13 @@ struct engine {
 
 /* Begins a flush of all families, and does not wait for it. Does nothing while writes are stalled. Any thread.
  * ERR_DISK_FULL, ERR_NOMEM: nothing was done. */
-MUST_USE err_t rocks_request_flush(struct engine *engine, struct err *e);
+MUST_USE err_t engine_rocks_request_flush(struct engine *engine, struct err *e);
 
 /* ---- engine_rocks_space.c ---- */
 
 /* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
-uint64_t rocks_property(struct engine *engine, const char *name);
-uint64_t rocks_property_sum(struct engine *engine, const char *name);
+uint64_t engine_rocks_property(struct engine *engine, const char *name);
+uint64_t engine_rocks_property_sum(struct engine *engine, const char *name);
 /* As in struct engine_ops. */
-void rocks_stats(struct engine *engine, struct engine_stats *ret);
-void rocks_reclaim(struct engine *engine, struct engine_reclaim *r);
+void engine_rocks_stats(struct engine *engine, struct engine_stats *ret);
+void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r);

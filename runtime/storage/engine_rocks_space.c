@@ -34,7 +34,7 @@ enum {
 
 /* ---- Statistics ---- */
 
-uint64_t rocks_property(struct engine *engine, const char *name)
+uint64_t engine_rocks_property(struct engine *engine, const char *name)
 {
     uint64_t value = 0;
     return rocksdb_property_int(engine->db, name, &value) == 0 ? value : 0;
@@ -47,7 +47,7 @@ static uint64_t family_property(struct engine *engine, size_t family, const char
                                                                                            : 0;
 }
 
-uint64_t rocks_property_sum(struct engine *engine, const char *name)
+uint64_t engine_rocks_property_sum(struct engine *engine, const char *name)
 {
     uint64_t sum = 0;
     for (size_t i = 0; i < engine->handle_count; i++)
@@ -71,22 +71,22 @@ static uint64_t count_sst_files(struct engine *engine)
     return sum;
 }
 
-void rocks_stats(struct engine *engine, struct engine_stats *ret)
+void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
 {
     *ret = (struct engine_stats){
-        .memtable_bytes = rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables"),
-        .block_cache_bytes = rocks_property(engine, "rocksdb.block-cache-usage"),
+        .memtable_bytes = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables"),
+        .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage"),
         .sst_files = count_sst_files(engine),
-        .running_compactions = rocks_property(engine, "rocksdb.num-running-compactions"),
-        .running_flushes = rocks_property(engine, "rocksdb.num-running-flushes"),
-        .background_errors = rocks_property(engine, ROCKS_BACKGROUND_ERRORS),
-        .stalled = rocks_property(engine, "rocksdb.is-write-stopped") != 0 ||
-                   rocks_property(engine, "rocksdb.actual-delayed-write-rate") != 0,
+        .running_compactions = engine_rocks_property(engine, "rocksdb.num-running-compactions"),
+        .running_flushes = engine_rocks_property(engine, "rocksdb.num-running-flushes"),
+        .background_errors = engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS),
+        .stalled = engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0 ||
+                   engine_rocks_property(engine, "rocksdb.actual-delayed-write-rate") != 0,
     };
     /* The size of all files. RocksDB's estimate of live data would be too low: it leaves out overlapping files of level
      * 0, and most files of a new store are such files. */
     ret->approximate_bytes =
-        rocks_property_sum(engine, "rocksdb.live-sst-files-size") + ret->memtable_bytes;
+        engine_rocks_property_sum(engine, "rocksdb.live-sst-files-size") + ret->memtable_bytes;
 }
 
 /* ---- Files ---- */
@@ -134,7 +134,7 @@ static void list_files(struct family *f, const rocksdb_livefiles_t *all)
 static bool has_room(struct engine *engine, uint64_t bytes, struct engine_reclaim *r)
 {
     uint64_t available,
-        need = bytes + rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
+        need = bytes + engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
     if (!env_disk_lacks(engine->env, engine->path, need, &available))
         return true;
     r->lacks_bytes = need - available > r->lacks_bytes ? need - available : r->lacks_bytes;
@@ -181,7 +181,7 @@ static void update_eager(struct family *f)
 static bool can_compact(const struct family *f, const struct garbage_file *file)
 {
     return file->level == 0 || file->level < f->last_level ||
-           (file->deletions > 1 && rocks_property(f->engine, "rocksdb.num-snapshots") == 0);
+           (file->deletions > 1 && engine_rocks_property(f->engine, "rocksdb.num-snapshots") == 0);
 }
 
 static bool is_worth_compacting(const struct family *f, const struct garbage_file *file)
@@ -254,7 +254,7 @@ static bool examine(struct engine *engine, const rocksdb_livefiles_t *all, struc
     return waits;
 }
 
-void rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
+void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
 {
     struct rocks_space *s = &engine->space;
     if (r->full == ENGINE_FULL_BEGIN) {
@@ -282,5 +282,5 @@ void rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     }
     rocksdb_livefiles_destroy(all);
     if (flush && has_room(engine, /* beside the memtables */ 0, r))
-        (void)!rocks_request_flush(engine, NULL); /* the next call tries again */
+        (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */
 }

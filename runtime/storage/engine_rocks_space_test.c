@@ -81,7 +81,7 @@ static void wait_until_idle(struct db *db)
                                         "rocksdb.num-running-compactions" };
     for (unsigned tries = 0, idle = 0; idle < 8; tries++) {
         CHECK(tries < 400000);
-        idle = rocks_property_sum(db->engine, busy[tries % 4]) == 0 ? idle + 1 : 0;
+        idle = engine_rocks_property_sum(db->engine, busy[tries % 4]) == 0 ? idle + 1 : 0;
         usleep(250);
     }
 }
@@ -115,7 +115,8 @@ static void fill(struct db *db, unsigned files)
 
 static uint64_t file_bytes(struct db *db)
 {
-    return rocks_property(db->engine, "rocksdb.live-sst-files-size"); /* of the family `default` */
+    return engine_rocks_property(db->engine,
+                                 "rocksdb.live-sst-files-size"); /* of the family `default` */
 }
 
 /* Returns over how many tombstones a scan steps to find the first row. */

@@ -8,8 +8,9 @@
 #include "layout.h"
 
 struct table {
-    struct table *older; /* the table that this one has replaced; kept until namespaces_close() */
+    struct table *older; /* the table that this one has replaced; NULL once that is freed */
     size_t count;
+    size_t dropped;                         /* how many of the `count` rows are */
     const struct storage_namespace *rows[]; /* sorted by id; tables share rows */
 };
 
@@ -21,8 +22,9 @@ struct row {
 
 struct namespaces {
     struct table *_Atomic current;
-    struct table *staged; /* NULL: nothing is staged */
-    struct row *rows;     /* list of the rows of all tables */
+    _Atomic unsigned readers; /* threads between read_begin() and read_end() */
+    struct table *staged;     /* NULL: nothing is staged */
+    struct row *rows;         /* list of the rows of all tables */
 };
 
 static const struct table *current_table(const struct namespaces *all)
@@ -46,7 +48,7 @@ static const struct storage_namespace *find_by_id(const struct table *table, uin
 
 static const struct storage_namespace *find_by_name(const struct table *table, struct bytes name)
 {
-    for (size_t i = 0; i < table->count; i++)
+    for (size_t i = 0; i < table->count && name.len > 0; i++)
         if (bytes_equal(BYTES(table->rows[i]->name), name))
             return table->rows[i];
     return NULL;
@@ -105,6 +107,7 @@ static struct table *copy_with_row(const struct table *table, const struct stora
         next->rows[i < at ? i : i + 1] = table->rows[i];
     next->rows[at] = row;
     next->count = count + 1;
+    next->dropped = (table != NULL ? table->dropped : 0) + storage_namespace_is_dropped(row);
     next->older = NULL;
     return next;
 }
@@ -180,21 +183,21 @@ err_t namespaces_open(const struct engine_ops *ops, struct engine *engine, struc
     return ERR_OK;
 }
 
-void namespaces_close(struct namespaces *all)
+static void free_tables(struct table *table)
 {
-    if (all == NULL)
-        return;
-    /* frees the staged table, the current one and all older ones as one list */
-    struct table *table = all->staged, *rest = atomic_load(&all->current);
-    if (table != NULL)
-        table->older = rest;
-    else
-        table = rest;
     while (table != NULL) {
         struct table *older = table->older;
         free(table);
         table = older;
     }
+}
+
+void namespaces_close(struct namespaces *all)
+{
+    if (all == NULL)
+        return;
+    free(all->staged);
+    free_tables(atomic_load(&all->current));
     while (all->rows != NULL) {
         struct row *older = all->rows->older;
         free(all->rows);
@@ -211,7 +214,10 @@ err_t namespaces_stage(struct namespaces *all, uint32_t id, struct bytes name, s
     const struct table *base = newest_table(all);
     if (base != NULL && (find_by_id(base, id) != NULL || find_by_name(base, name) != NULL))
         return ERR_ALREADY_EXISTS;
-    if (base != NULL && base->count == NAMESPACES_MAX)
+    bool is_dropped =
+        bytes_equal(mode, BYTES(STORAGE_MODE_DROPPED)); /* only while the table is loaded */
+    if (base != NULL && !is_dropped &&
+        (base->count - base->dropped == NAMESPACES_MAX || base->count == NAMESPACES_EVER_MAX))
         return ERR_RESOURCE_EXHAUSTED;
     const struct storage_namespace *row = find_or_add_row(all, id, name, mode, restoring);
     struct table *next = row != NULL ? copy_with_row(base, row) : NULL;
@@ -230,6 +236,38 @@ err_t namespaces_put_mode(const struct storage_namespace *ns, struct buf *ret)
     return rc == ERR_OK ? buf_append(ret, ns->function) : rc;
 }
 
+/* Stages a table in which `row` replaces the namespace with its id, and sets `*ret` to it. `row` NULL: ERR_NOMEM. */
+static err_t stage_replacement(struct namespaces *all, const struct storage_namespace *row,
+                               const struct storage_namespace **ret)
+{
+    const struct table *base = newest_table(all);
+    struct table *next =
+        row != NULL ? malloc(sizeof *next + base->count * sizeof next->rows[0]) : NULL;
+    if (next == NULL)
+        return ERR_NOMEM;
+    *next = (struct table){ .count = base->count };
+    for (size_t i = 0; i < base->count; i++) {
+        next->rows[i] = base->rows[i]->id == row->id ? row : base->rows[i];
+        next->dropped += storage_namespace_is_dropped(next->rows[i]);
+    }
+    free(all->staged); /* no reader has seen it */
+    all->staged = next;
+    *ret = row;
+    return ERR_OK;
+}
+
+err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name,
+                            const struct storage_namespace **ret)
+{
+    const struct storage_namespace *old = find_by_id(newest_table(all), id);
+    if (old == NULL)
+        return ERR_NOT_FOUND;
+    struct bytes name = BYTES(frees_name ? "" : old->name);
+    return stage_replacement(
+        all, find_or_add_row(all, id, name, BYTES(STORAGE_MODE_DROPPED), /* restoring */ false),
+        ret);
+}
+
 err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
                               struct bytes to, const struct storage_namespace **ret)
 {
@@ -237,7 +275,8 @@ err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes 
     const struct storage_namespace *old = find_by_id(base, id);
     struct buf mode = { 0 };
     /* namespace 1, "default", cannot be renamed */
-    if (old == NULL || id == 1 || !bytes_equal(BYTES(old->name), from))
+    if (old == NULL || id == 1 || storage_namespace_is_dropped(old) ||
+        !bytes_equal(BYTES(old->name), from))
         return ERR_NOT_FOUND;
     if (find_by_name(base, to) != NULL)
         return ERR_ALREADY_EXISTS;
@@ -245,18 +284,7 @@ err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes 
     const struct storage_namespace *row =
         rc == ERR_OK ? find_or_add_row(all, id, to, buf_bytes(&mode), /* restoring */ false) : NULL;
     buf_free(&mode);
-    struct table *next =
-        row != NULL ? malloc(sizeof *next + base->count * sizeof next->rows[0]) : NULL;
-    if (next == NULL)
-        return ERR_NOMEM;
-    next->count = base->count;
-    next->older = NULL;
-    for (size_t i = 0; i < base->count; i++)
-        next->rows[i] = base->rows[i] == old ? row : base->rows[i];
-    free(all->staged); /* no reader has seen it */
-    all->staged = next;
-    *ret = row;
-    return ERR_OK;
+    return stage_replacement(all, row, ret);
 }
 
 void namespaces_publish(struct namespaces *all)
@@ -264,42 +292,65 @@ void namespaces_publish(struct namespaces *all)
     if (all->staged == NULL)
         return;
     all->staged->older = atomic_load_explicit(&all->current, memory_order_relaxed);
-    atomic_store_explicit(&all->current, all->staged, memory_order_release);
+    atomic_store(&all->current, all->staged);
+    if (atomic_load(&all->readers) == 0) { /* later readers get the new table */
+        free_tables(all->staged->older);
+        all->staged->older = NULL;
+    }
     all->staged = NULL;
 }
 
 /* ---- Reading ---- */
 
-void namespaces_each(const struct namespaces *all,
+/* Returns the current table, which stays valid until read_end(). */
+static const struct table *read_begin(struct namespaces *all)
+{
+    atomic_fetch_add(&all->readers, 1);
+    return atomic_load(&all->current);
+}
+
+static void read_end(struct namespaces *all)
+{
+    atomic_fetch_sub(&all->readers, 1);
+}
+
+void namespaces_each(struct namespaces *all, bool dropped,
                      void (*each)(void *user, const struct storage_namespace *ns), void *user)
 {
-    const struct table *table = current_table(all);
+    const struct table *table = read_begin(all);
     for (size_t i = 0; i < table->count; i++)
-        each(user, table->rows[i]);
+        if (storage_namespace_is_dropped(table->rows[i]) == dropped)
+            each(user, table->rows[i]);
+    read_end(all);
 }
 
-bool namespaces_exists(const struct namespaces *all, uint32_t id)
+bool namespaces_exists(struct namespaces *all, uint32_t id)
 {
-    return id == 1 || find_by_id(current_table(all), id) != NULL;
+    const struct storage_namespace *ns = namespaces_by_id(all, id);
+    return ns != NULL && !storage_namespace_is_dropped(ns);
 }
 
-const struct storage_namespace *namespaces_by_id(const struct namespaces *all, uint32_t id)
+const struct storage_namespace *namespaces_by_id(struct namespaces *all, uint32_t id)
 {
-    return find_by_id(current_table(all), id);
+    const struct storage_namespace *found = find_by_id(read_begin(all), id);
+    read_end(all);
+    return found;
 }
 
-err_t namespaces_find(const struct namespaces *all, struct bytes name,
-                      struct storage_namespace *ret)
+err_t namespaces_find(struct namespaces *all, struct bytes name, struct storage_namespace *ret)
 {
-    const struct storage_namespace *found = find_by_name(current_table(all), name);
-    if (found == NULL)
+    const struct storage_namespace *found = find_by_name(read_begin(all), name);
+    read_end(all);
+    if (found == NULL || storage_namespace_is_dropped(found))
         return ERR_NOT_FOUND;
     *ret = *found;
     return ERR_OK;
 }
 
-uint32_t namespaces_next(const struct namespaces *all)
+uint32_t namespaces_next(struct namespaces *all)
 {
-    const struct table *table = current_table(all); /* never empty: namespace 1 always exists */
-    return table->rows[table->count - 1]->id + 1;
+    const struct table *table = read_begin(all); /* never empty: namespace 1 always exists */
+    uint32_t next = table->rows[table->count - 1]->id + 1;
+    read_end(all);
+    return next;
 }

@@ -1,10 +1,11 @@
 /* The table of all namespaces, as of the last command that this store has applied. Tables are copy-on-write, so
- * any thread may read the current one. A command that creates or renames a namespace builds a new, "staged" table,
- * which becomes current after the engine batch was written.
+ * any thread may read the current one. A command that creates, renames or drops a namespace builds a new, "staged"
+ * table, which becomes current after the engine batch was written.
  *
  *   current ──> { 1 default, 2 orders }        staged ──> { 1 default, 2 orders, 7 events }
  *
- * Namespace 1, "default", always exists. Namespace 0 is reserved for the system. Old tables are freed at close.
+ * Namespace 1, "default", always exists. Namespace 0 is reserved for the system. An old table is freed when no
+ * thread reads any table; the namespaces in it are valid until the close.
  *
  * On a store without the system region, the table has only namespace 1. So the apply thread does not check whether a
  * namespace exists: the node that proposes a write has checked that. */
@@ -12,9 +13,9 @@
 
 #include "storage/store.h"
 
-/* All replicas must have the same limit, so that they refuse the same namespace. The limit also bounds memory, because
- * old tables are kept until the close. */
-enum { NAMESPACES_MAX = 1000 };
+/* All replicas must have the same limit, so that they refuse the same namespace. Dropped namespaces count only for the
+ * second limit. It bounds the list that stores get, and keeps ids below those after a recovery (node/namespaces.c). */
+enum { NAMESPACES_MAX = 1000, NAMESPACES_EVER_MAX = 10000 };
 
 struct namespaces;
 
@@ -27,28 +28,32 @@ MUST_USE err_t namespaces_load(struct namespaces *all, const struct engine_ops *
                                struct engine *engine, struct err *e);
 void namespaces_close(struct namespaces *all); /* NULL is allowed */
 
-/* Any thread. */
-void namespaces_each(const struct namespaces *all,
+/* Any thread. These functions treat dropped namespaces like those of store.h. */
+void namespaces_each(struct namespaces *all, bool dropped,
                      void (*each)(void *user, const struct storage_namespace *ns), void *user);
-bool namespaces_exists(const struct namespaces *all, uint32_t id);
+bool namespaces_exists(struct namespaces *all, uint32_t id);
 /* Returns the namespace with this id, valid until the close. NULL: there is none. */
-const struct storage_namespace *namespaces_by_id(const struct namespaces *all, uint32_t id);
+const struct storage_namespace *namespaces_by_id(struct namespaces *all, uint32_t id);
 /* Copies the namespace with this name to `ret`. ERR_NOT_FOUND. */
-MUST_USE err_t namespaces_find(const struct namespaces *all, struct bytes name,
+MUST_USE err_t namespaces_find(struct namespaces *all, struct bytes name,
                                struct storage_namespace *ret);
 /* Returns the id that the next namespace gets. */
-uint32_t namespaces_next(const struct namespaces *all);
+uint32_t namespaces_next(struct namespaces *all);
 
 /* Apply thread only. Adds a namespace, which readers see after namespaces_publish(). `mode`: the mode, then a newline
  * and the Lua function if it has one. `restoring`: a restore is filling the namespace. ERR_ALREADY_EXISTS: the id or
- * the name is taken; ERR_RESOURCE_EXHAUSTED: there are NAMESPACES_MAX already; ERR_NOMEM. */
+ * the name is taken; ERR_RESOURCE_EXHAUSTED: a limit is reached; ERR_NOMEM. */
 MUST_USE err_t namespaces_stage(struct namespaces *all, uint32_t id, struct bytes name,
                                 struct bytes mode, bool restoring);
 /* Apply thread only. Ends the restore of namespace `id`, and renames it from `from` to `to`. `*ret` gets the renamed
  * namespace, which readers see after namespaces_publish(). ERR_NOT_FOUND: there is no such namespace, its name is not
- * `from`, or it is namespace 1; ERR_ALREADY_EXISTS: `to` is taken; ERR_NOMEM. */
+ * `from`, it is dropped, or it is namespace 1; ERR_ALREADY_EXISTS: `to` is taken; ERR_NOMEM. */
 MUST_USE err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
                                        struct bytes to, const struct storage_namespace **ret);
+/* Apply thread only. Marks a namespace as dropped, unless it is. With `frees_name`, also removes its name. `*ret` as
+ * above. ERR_NOT_FOUND; ERR_NOMEM. */
+MUST_USE err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name,
+                                     const struct storage_namespace **ret);
 /* Appends the mode of the namespace in the encoding that namespaces_stage() takes. ERR_NOMEM. */
 MUST_USE err_t namespaces_put_mode(const struct storage_namespace *ns, struct buf *ret);
 /* Apply thread only. Shows readers all changes that were staged since the last call. */

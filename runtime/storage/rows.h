@@ -76,6 +76,13 @@ struct storage_size {
 MUST_USE err_t storage_measure(struct storage *store, const struct storage_range *range,
                                struct storage_size *ret, struct err *e);
 
+/* Calls `each` with the encoded keys of the range, in their order, until it returns false. `raw`: the key has a raw
+ * row; `versioned`: it has a versioned row or a tombstone. BULK or READ lane. */
+MUST_USE err_t storage_each_key(struct storage *store, const struct storage_range *range,
+                                bool (*each)(void *user, struct bytes key, bool raw,
+                                             bool versioned),
+                                void *user, struct err *e);
+
 /* Computes a digest of the range's rows. It is equal on all replicas that have applied the same
  * entries. Reads the whole range. */
 MUST_USE err_t storage_digest_range(struct storage *store, const struct storage_range *range,

@@ -203,14 +203,24 @@ struct storage_namespace {
     struct bytes function;
     bool restoring; /* `flotilla restore` is still filling the namespace */
 };
-/* Calls `each` for every applied namespace, by ascending id. Namespace 1, "default", always exists. Any thread. */
+/* A dropped namespace keeps its id and has this mode. It has no function, and no name once that is free again. */
+#define STORAGE_MODE_DROPPED "dropped"
+static inline bool storage_namespace_is_dropped(const struct storage_namespace *ns)
+{
+    return strcmp(ns->mode, STORAGE_MODE_DROPPED) == 0;
+}
+/* Calls `each` for every dropped namespace, by ascending id. Any thread. */
+void storage_namespaces_dropped(struct storage *store,
+                                void (*each)(void *user, const struct storage_namespace *ns),
+                                void *user);
+/* Calls `each` for every other namespace, by ascending id. Namespace 1, "default", always exists. Any thread. */
 void storage_namespaces(struct storage *store,
                         void (*each)(void *user, const struct storage_namespace *ns), void *user);
-/* Copies the namespace with this name to `ret`. ERR_NOT_FOUND. */
+/* Copies the namespace with this name to `ret`. ERR_NOT_FOUND: there is none, or it is dropped. */
 MUST_USE err_t storage_namespace_find(struct storage *store, struct bytes name,
                                       struct storage_namespace *ret);
-bool storage_namespace_exists(struct storage *store, uint32_t id);
-/* Returns the namespace with this id, valid until the close. NULL: there is none. */
+bool storage_namespace_exists(struct storage *store, uint32_t id); /* false if it is dropped */
+/* Returns the namespace with this id, even a dropped one, valid until the close. NULL: there is none. */
 const struct storage_namespace *storage_namespace_by_id(struct storage *store, uint32_t id);
 /* The id that the next namespace gets. */
 uint32_t storage_namespace_next(struct storage *store);

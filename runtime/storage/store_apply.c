@@ -216,7 +216,8 @@ size_t storage_apply_bytes(const struct storage_apply *apply)
 static bool is_versioned(const struct command *command)
 {
     return command->kind == COMMAND_CAS || command->kind == COMMAND_CAS_DELETE ||
-           command->kind == COMMAND_EVENTUAL || command->kind == COMMAND_ROW;
+           command->kind == COMMAND_EVENTUAL || command->kind == COMMAND_ROW ||
+           command->kind == COMMAND_PURGE;
 }
 
 static bool has_user_key(const struct command *command)

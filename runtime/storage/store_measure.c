@@ -1,4 +1,4 @@
-/* Measures a range and finds its middle, where a split by size would cut.
+/* Lists the keys of a range; measures it, and finds its middle, where a split by size would cut.
  *
  *   default      a=..      c=....      e=.         reads the three parts together, in key order, so that all rows
  *   cas               b=.  c=..                    of `c` are on the same side of the cut
@@ -25,6 +25,7 @@ struct reader {
 struct key_size {
     struct bytes key;
     uint64_t bytes, rows;
+    bool has[SIDES];
 };
 
 static err_t read_next_row(struct reader *reader, unsigned side, struct err *e)
@@ -87,9 +88,32 @@ static err_t read_next_key(struct reader *reader, struct buf *key, struct key_si
         if (!reader->has[side] || !bytes_equal(reader->keys[side], ret->key))
             continue;
         ret->bytes += user_bytes(reader, side);
+        ret->has[side] = true;
         ret->rows += side != TOMBSTONES;
         rc = read_next_row(reader, side, e);
     }
+    return rc;
+}
+
+err_t storage_each_key(struct storage *store, const struct storage_range *range,
+                       bool (*each)(void *user, struct bytes key, bool raw, bool versioned),
+                       void *user, struct err *e)
+{
+    struct range parts = { 0 };
+    struct reader reader = { .ops = store->ops };
+    struct key_size next;
+    struct buf key = { 0 };
+    err_t rc = range_init(&parts, range, e);
+    if (rc == ERR_OK)
+        rc = reader_open(store, &parts, &reader, e);
+    for (bool end = false; rc == ERR_OK && !end;) {
+        rc = read_next_key(&reader, &key, &next, &end, e);
+        if (rc == ERR_OK && !end)
+            end = !each(user, next.key, next.has[RAW], next.has[VERSIONED] || next.has[TOMBSTONES]);
+    }
+    reader_close(&reader);
+    range_free(&parts);
+    buf_free(&key);
     return rc;
 }
 

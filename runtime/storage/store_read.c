@@ -180,7 +180,14 @@ void storage_stats(struct storage *store, struct storage_stats *ret)
 void storage_namespaces(struct storage *store,
                         void (*each)(void *user, const struct storage_namespace *ns), void *user)
 {
-    namespaces_each(store->namespaces, each, user);
+    namespaces_each(store->namespaces, /* dropped */ false, each, user);
+}
+
+void storage_namespaces_dropped(struct storage *store,
+                                void (*each)(void *user, const struct storage_namespace *ns),
+                                void *user)
+{
+    namespaces_each(store->namespaces, /* dropped */ true, each, user);
 }
 
 err_t storage_namespace_find(struct storage *store, struct bytes name,

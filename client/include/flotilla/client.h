@@ -265,12 +265,19 @@ struct flotilla_namespace {
     uint32_t id;
     char name[65], mode[16];
 };
-/* Sets `*ret` to the id of a namespace. The handle caches the id. NOT_FOUND if there is no namespace with this name. */
+/* Sets `*ret` to the id of a namespace. NOT_FOUND if there is no namespace with this name. The handle caches the id
+ * until a call returns NOT_FOUND. Calls do so if their namespace was dropped, or replaced by a restore: then find the
+ * name again. No other namespace ever gets the old id. */
 FLOTILLA_API int flotilla_namespace_find(struct flotilla *db, const char *name, uint32_t *ret,
                                          struct flotilla_error *error);
 /* Creates a namespace, and sets `*ret` to its id. `mode` NULL: "strong". ALREADY_EXISTS if the name is taken. */
 FLOTILLA_API int flotilla_namespace_create(struct flotilla *db, const char *name, const char *mode,
                                            uint32_t *ret, struct flotilla_error *error);
+/* Deletes a namespace with all its keys, for good. Needs the right `admin`. NOT_FOUND if there is none. The name is
+ * free when all stores have confirmed the drop. The call waits a few seconds for that, and returns OK even if a store
+ * is down; flotilla_namespace_create() then returns FAILED_PRECONDITION, and names the store. */
+FLOTILLA_API int flotilla_namespace_drop(struct flotilla *db, const char *name,
+                                         struct flotilla_error *error);
 /* Sets `*ret` to an array of all namespaces, sorted by id. The caller frees it with flotilla_free(). */
 FLOTILLA_API int flotilla_namespace_list(struct flotilla *db, struct flotilla_namespace **ret,
                                          size_t *count, struct flotilla_error *error);

@@ -533,6 +533,10 @@ static const struct command_row {
     { "recover.restart", PD_RIGHT_OPERATE, true },
     { "audit.list", PD_RIGHT_AUDIT, false },
     { "audit.verify", PD_RIGHT_AUDIT, false },
+    { "store.compact", PD_RIGHT_OPERATE, true },
+    { "store.compaction", PD_RIGHT_OPERATE, false },
+    { "store.confirm_drop", PD_RIGHT_ADMIN, false },
+    { "namespace.drop", PD_RIGHT_ADMIN, true },
     { "user.list", PD_RIGHT_ADMIN, false },
     { "user.export", PD_RIGHT_ADMIN, true },
     { "user.import", PD_RIGHT_ADMIN, true },
@@ -601,8 +605,9 @@ bool node_access_is_recorded(const char *name, const struct value *arguments)
 err_t node_access_check_gateway(const char *name, struct err *e)
 {
     const struct command_row *row = find_command(name);
-    /* The commands that change access are those that need PD_RIGHT_ADMIN and are recorded. There are two exceptions:
-     * user.export changes nothing, and audit.add is how a gateway records its own commands. */
+    /* The commands that change access or destroy a namespace are those that need PD_RIGHT_ADMIN and are recorded.
+     * There are two exceptions: user.export changes nothing, and audit.add is how a gateway records its own
+     * commands. */
     bool changes_access = row->rights == PD_RIGHT_ADMIN && row->is_recorded &&
                           strcmp(name, "user.export") != 0 && strcmp(name, "audit.add") != 0;
     return changes_access

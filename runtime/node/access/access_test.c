@@ -767,13 +767,14 @@ static const struct {
     { "region.cancel", "ao" },     { "region.transfer", "ao" },   { "cluster.finalize", "ao" },
     { "recover.inspect", "ao" },   { "recover.plan", "ao" },      { "recover.commit", "ao" },
     { "recover.drop", "ao" },      { "recover.restart", "ao" },   { "audit.list", "au" },
-    { "audit.verify", "au" },      { "user.list", "a" },          { "user.export", "a" },
-    { "user.import", "a" },        { "user.create", "a" },        { "user.remove", "a" },
-    { "user.grant", "a" },         { "user.revoke", "a" },        { "user.password", "a" },
-    { "cert.revoke", "a" },        { "cert.unrevoke", "a" },      { "cert.revoked", "a" },
-    { "kv.get", "awrp" },          { "kv.scan", "awrp" },         { "cas.get", "awrp" },
-    { "cas.scan", "awrp" },        { "assertion.query", "awr" },  { "assertion.show", "awr" },
-    { "assertion.append", "aw" },
+    { "audit.verify", "au" },      { "store.compact", "ao" },     { "store.compaction", "ao" },
+    { "store.confirm_drop", "a" }, { "namespace.drop", "a" },     { "user.list", "a" },
+    { "user.export", "a" },        { "user.import", "a" },        { "user.create", "a" },
+    { "user.remove", "a" },        { "user.grant", "a" },         { "user.revoke", "a" },
+    { "user.password", "a" },      { "cert.revoke", "a" },        { "cert.unrevoke", "a" },
+    { "cert.revoked", "a" },       { "kv.get", "awrp" },          { "kv.scan", "awrp" },
+    { "cas.get", "awrp" },         { "cas.scan", "awrp" },        { "assertion.query", "awr" },
+    { "assertion.show", "awr" },   { "assertion.append", "aw" },
 };
 
 /* Checks whether the caller with this letter may run a command with the arguments `words`. */

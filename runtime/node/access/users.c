@@ -57,6 +57,8 @@ static void describe_user(const struct node *n, const struct pd_user *user, stru
             append(&text, BYTES(pd_right_name(right)));
         }
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++) {
+        if (node_pd_client_is_dropped(n->pd_client, g->ns))
+            continue;
         append(&text, BYTES(text.len > 0 ? ", " : ""));
         append(&text, BYTES(g->write ? "write " : "read "));
         append(&text, BYTES(namespace_name(n, g->ns)));
@@ -212,6 +214,12 @@ static err_t read_import(struct change_op *op, const struct value *arguments, st
     return rc;
 }
 
+static bool is_dropped(const struct pd_change *c, uint32_t ns)
+{
+    const struct change_op *op = (const void *)c; /* `change` is its first field */
+    return node_pd_client_is_dropped(op->node->pd_client, ns);
+}
+
 void node_users_change(struct node *n, struct bytes command, const struct value *arguments,
                        struct node_cluster_request *request)
 {
@@ -234,6 +242,7 @@ void node_users_change(struct node *n, struct bytes command, const struct value 
                             .password = value_get_bytes(arguments, NODE_AUDIT_HASH_ARG, BYTES("")),
                             .by = sender.name,
                             .is_trusted = sender.kind == NODE_SENDER_TRUSTED,
+                            .is_dropped = is_dropped,
                             .done = change_ended };
     struct pd_change *c = &op->change;
     err_t rc = ERR_OK;

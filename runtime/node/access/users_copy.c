@@ -20,6 +20,8 @@ static err_t put_grant(const struct node *n, const struct pd_grant *g, struct va
 {
     const struct storage_namespace *ns =
         g->ns != 0 ? node_pd_client_namespace_by_id(n->pd_client, g->ns) : NULL;
+    if (node_pd_client_is_dropped(n->pd_client, g->ns))
+        return ERR_OK;
     if (g->ns != 0 && ns == NULL)
         return err_set(e, ERR_UNAVAILABLE, "namespace %u is not known yet: try again", g->ns);
     struct value *one = value_add(keys);

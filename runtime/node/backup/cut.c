@@ -63,6 +63,7 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     const struct namespace_output *output = user;
     struct buf *b = output->out;
     uint32_t replicas = pd_get_replicas(output->node->pd, ns->id);
+    bool left_out = ns->restoring || storage_namespace_is_dropped(ns);
     struct bytes mode = BYTES(ns->mode);
     /* The mode is "eventual+merge" if there is a merge function. The backup has the part before the plus. */
     const uint8_t *plus = memchr(mode.data, '+', mode.len);
@@ -70,13 +71,13 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     pb_append_head(b, 4,
                    pb_u64_size(1, ns->id) + pb_bytes_size(2, strlen(ns->name)) +
                        pb_bytes_size(3, mode.len) + pb_bytes_size(4, ns->function.len) +
-                       pb_u64_size(5, replicas) + pb_u64_size(6, ns->restoring));
+                       pb_u64_size(5, replicas) + pb_u64_size(6, left_out));
     pb_append_u64(b, 1, ns->id);
     pb_append_bytes(b, 2, BYTES(ns->name));
     pb_append_bytes(b, 3, mode);
     pb_append_bytes(b, 4, ns->function);
     pb_append_u64(b, 5, replicas);
-    pb_append_u64(b, 6, ns->restoring);
+    pb_append_u64(b, 6, left_out);
 }
 
 /* Answers PREPARE or PAUSE with the regions that this store leads. If it leads the system region, the response to PAUSE
@@ -96,8 +97,11 @@ static void answer_regions(struct backup_cut *cut, struct backup_step *step)
         pb_append_bytes(&body, 1, buf_bytes(&r->start));
         pb_append_bytes(&body, 2, buf_bytes(&r->end));
         pb_append_u64(&body, 3, r->end_unbounded);
-        if (r->id == REGION_SYSTEM && step->kind == BACKUP_PAUSE)
+        if (r->id == REGION_SYSTEM && step->kind == BACKUP_PAUSE) {
             storage_namespaces(n->store, put_namespace, &(struct namespace_output){ n, &body });
+            storage_namespaces_dropped(n->store, put_namespace,
+                                       &(struct namespace_output){ n, &body });
+        }
     }
     step->done(step, ERR_OK, &body);
     buf_free(&body);

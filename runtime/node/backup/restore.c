@@ -145,6 +145,9 @@ static err_t check_and_filter_renames(struct request *q, struct err *e)
         const struct command *c = &q->commands[i];
         const struct storage_namespace *ns =
             storage_namespace_by_id(q->node->store, c->namespace_id);
+        if (ns != NULL && storage_namespace_is_dropped(ns))
+            return err_set(e, ERR_FAILED_PRECONDITION,
+                           "namespace %u was dropped during its restore", ns->id);
         if (ns != NULL && bytes_equal(BYTES(ns->name), c->key))
             continue;
         if (ns == NULL || !is_being_restored(ns) || !bytes_equal(BYTES(ns->name), c->value))
@@ -155,6 +158,9 @@ static err_t check_and_filter_renames(struct request *q, struct err *e)
                 e, ERR_ALREADY_EXISTS,
                 "a namespace \"%s\" was created during the restore: restore to another name",
                 other.name);
+        err_t rc = node_drops_check_name(q->node->drops, c->key, e);
+        if (rc != ERR_OK)
+            return rc;
         q->bodies[kept] = q->bodies[i];
         q->commands[kept++] = *c;
     }

@@ -749,11 +749,36 @@ static err_t check_unknown(struct node_pd_client *a, uint64_t key)
     return ERR_SERVER_IS_BUSY;
 }
 
+/* The store's own replica of region 1 and its cache may each be behind the other. A drop is never undone, so the one
+ * that knows of it is right. */
+static const struct storage_namespace *find_even_if_dropped(const struct node_pd_client *a,
+                                                            uint32_t id)
+{
+    const struct storage_namespace *own = storage_namespace_by_id(a->node->store, id),
+                                   *cached = pd_metadata_find_namespace(&a->metadata, id);
+    return own == NULL || (cached != NULL && storage_namespace_is_dropped(cached)) ? cached : own;
+}
+
+bool node_pd_client_is_dropped(const struct node_pd_client *a, uint32_t id)
+{
+    const struct storage_namespace *ns = find_even_if_dropped(a, id);
+    return ns != NULL && storage_namespace_is_dropped(ns);
+}
+
+bool node_pd_client_has_saved_drop(struct node_pd_client *a, uint32_t id)
+{
+    const struct storage_namespace *cached = pd_metadata_find_namespace(&a->metadata, id);
+    if (cached != NULL && storage_namespace_is_dropped(cached))
+        return stores_file_is_saved(&a->stores_file, &a->metadata);
+    node_pd_client_heartbeat_now(a);
+    return false;
+}
+
 err_t node_pd_client_check_namespace(struct node_pd_client *a, uint32_t id)
 {
-    bool exists = id == 1 /* "default" */ || storage_namespace_exists(a->node->store, id) ||
-                  pd_metadata_find_namespace(&a->metadata, id);
-    return exists ? ERR_OK : check_unknown(a, id);
+    if (id == 1 /* "default" */ || node_pd_client_namespace_by_id(a, id) != NULL)
+        return ERR_OK;
+    return node_pd_client_is_dropped(a, id) ? ERR_NOT_FOUND : check_unknown(a, id);
 }
 
 err_t node_pd_client_find_namespace(struct node_pd_client *a, struct bytes name,
@@ -769,8 +794,8 @@ err_t node_pd_client_find_namespace(struct node_pd_client *a, struct bytes name,
 const struct storage_namespace *node_pd_client_namespace_by_id(const struct node_pd_client *a,
                                                                uint32_t id)
 {
-    const struct storage_namespace *own = storage_namespace_by_id(a->node->store, id);
-    return own != NULL ? own : pd_metadata_find_namespace(&a->metadata, id);
+    const struct storage_namespace *ns = find_even_if_dropped(a, id);
+    return ns != NULL && !storage_namespace_is_dropped(ns) ? ns : NULL;
 }
 
 void node_pd_client_namespaces(const struct node_pd_client *a,
@@ -779,18 +804,21 @@ void node_pd_client_namespaces(const struct node_pd_client *a,
 {
     storage_namespaces(a->node->store, each, user);
     for (size_t i = 0; i < a->metadata.namespace_count; i++)
-        each(user, &a->metadata.namespaces[i]);
+        if (!storage_namespace_is_dropped(&a->metadata.namespaces[i]))
+            each(user, &a->metadata.namespaces[i]);
 }
 
 bool node_pd_client_namespace_by_name(const struct node_pd_client *a, struct bytes name,
                                       struct storage_namespace *ret)
 {
     const struct storage_namespace *cached = pd_metadata_find_namespace_by_name(&a->metadata, name);
-    if (storage_namespace_find(a->node->store, name, ret) == ERR_OK)
+    if (storage_namespace_find(a->node->store, name, ret) == ERR_OK &&
+        !node_pd_client_is_dropped(a, ret->id))
         return true;
-    if (cached != NULL)
-        *ret = *cached;
-    return cached != NULL;
+    if (cached == NULL || node_pd_client_is_dropped(a, cached->id))
+        return false;
+    *ret = *cached;
+    return true;
 }
 
 err_t node_pd_client_check_store(const struct node_pd_client *a, uint64_t store,

@@ -72,6 +72,11 @@ MUST_USE err_t node_pd_client_check_namespace(struct node_pd_client *a, uint32_t
 /* Returns the cached metadata of a namespace; NULL: not known. Valid until the next turn. */
 const struct storage_namespace *node_pd_client_namespace_by_id(const struct node_pd_client *a,
                                                                uint32_t id);
+/* Returns true if this node knows that the namespace was dropped. The other functions treat it as one that does not
+ * exist. */
+bool node_pd_client_is_dropped(const struct node_pd_client *a, uint32_t id);
+/* Returns true if the drop of the namespace is in the file STORES. Otherwise makes that happen soon. */
+bool node_pd_client_has_saved_drop(struct node_pd_client *a, uint32_t id);
 /* Calls `each` for every namespace in this store's rows, and then for every one in the cached cluster metadata. A
  * namespace that is in both comes twice. */
 void node_pd_client_namespaces(const struct node_pd_client *a,

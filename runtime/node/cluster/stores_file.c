@@ -112,6 +112,13 @@ void stores_file_save(struct stores_file *f, const struct pd_metadata *metadata)
         write_newer(f);
 }
 
+bool stores_file_is_saved(struct stores_file *f, const struct pd_metadata *metadata)
+{
+    if (!f->is_writing && f->rc != ERR_OK)
+        stores_file_save(f, metadata);
+    return !f->is_writing;
+}
+
 void stores_file_wait(struct stores_file *f, struct stores_file_wait *w)
 {
     list_init(&w->link);

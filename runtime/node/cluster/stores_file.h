@@ -42,5 +42,7 @@ void stores_file_save(struct stores_file *f, const struct pd_metadata *metadata)
 /* Saves `metadata` at once. Blocks: call it before the event loop runs. */
 MUST_USE err_t stores_file_save_now(const struct stores_file *f, const struct pd_metadata *metadata,
                                     struct err *e);
+/* Returns true if the last stores_file_save() has succeeded. If it has failed, saves `metadata` again. */
+bool stores_file_is_saved(struct stores_file *f, const struct pd_metadata *metadata);
 /* Calls w->done once, when the last stores_file_save() has ended; perhaps before this function returns. */
 void stores_file_wait(struct stores_file *f, struct stores_file_wait *w);

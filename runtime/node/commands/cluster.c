@@ -11,6 +11,7 @@
 #include "node_int.h"
 #include "pd/check_proposal.h"
 #include "access/users.h"
+#include "store_commands.h"
 
 #define MS         UINT64_C(1000000)
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */
@@ -76,7 +77,8 @@ static const struct {
 };
 enum { COMMANDS = sizeof commands / sizeof *commands };
 
-/* Runs a command that needs the leader of a region instead of the PD leader (key_commands.h). */
+/* Runs a command that needs the leader of a region (key_commands.h) or a certain store (store_commands.h)
+ * instead of the PD leader. */
 typedef void region_command(struct node *n, const struct value *arguments,
                             struct node_cluster_request *request);
 
@@ -96,6 +98,10 @@ static region_command *find_region_command(struct bytes name)
         { "tso", node_keys_tso },
         { "namespace.create", node_keys_create },
         { "assertion.reindex", node_keys_reindex },
+        { "namespace.drop", node_drop },
+        { "store.compact", node_store_compact },
+        { "store.compaction", node_store_compaction },
+        { "store.confirm_drop", node_store_confirm_drop },
         { "store.set", set_flags },
     };
     for (size_t i = 0; i < sizeof run_on_leader / sizeof *run_on_leader; i++)
@@ -117,7 +123,8 @@ static size_t command_index(struct bytes name)
 static bool must_not_run_twice(struct bytes name)
 {
     size_t i = command_index(name);
-    return i < COMMANDS ? commands[i].kind != READS : find_region_command(name) == node_keys_create;
+    region_command *run = find_region_command(name);
+    return i < COMMANDS ? commands[i].kind != READS : run == node_keys_create || run == node_drop;
 }
 
 bool node_cluster_has_command(const char *name)

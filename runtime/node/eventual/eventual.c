@@ -30,6 +30,16 @@ bool node_eventual_has_any(const struct node_eventual *v, const struct region_wr
     return false;
 }
 
+void node_eventual_forget(struct node_eventual *v, uint32_t ns)
+{
+    uint8_t encoded[EVENTUAL_KEY_MAX];
+    struct bytes first = eventual_encode_key(ns, (struct bytes){ 0 }, encoded);
+    struct eventual_write *w;
+    while ((w = eventual_pending_seek(v->pending, first)) != NULL &&
+           bytes_starts_with(w->key, first))
+        eventual_pending_remove(v->pending, w);
+}
+
 uint64_t node_eventual_pending(const struct node_eventual *v)
 {
     /* Adds 1 for each batch with requests that still wait for the sync of the journal (`waiters`). */

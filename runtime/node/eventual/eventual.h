@@ -79,6 +79,8 @@ struct net_handler node_eventual_handler(struct node_eventual *v);
 
 /* Returns a stamp at or above the stamps of all writes that clients may have read on this node. */
 uint64_t node_eventual_hlc(const struct node_eventual *v);
+/* Discards the pending writes of a dropped namespace. */
+void node_eventual_forget(struct node_eventual *v, uint32_t ns);
 /* Returns how many writes are pending. While accepted writes wait for the journal, the result is above 0 too. */
 uint64_t node_eventual_pending(const struct node_eventual *v);
 struct node_eventual_stats {

@@ -260,7 +260,7 @@ static bool merge_time_is_up(struct eventual_scan *op)
     return now - op->merging_since >= MERGING_MS * UINT64_C(1000000);
 }
 
-/* Called for each row of the replica, in the READ lane. Passes the pending writes that come before it to the reader, then
+/* Called for each row of the replica, in the READ lane. Passes the earlier pending writes to the reader, then
  * this row, combined with its pending write. Pending writes are only read here, so the loop thread may use them too. */
 static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes value)
 {

@@ -85,8 +85,10 @@ err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e)
                        "namespace %u is for signed assertions, not for keys and values: flotilla "
                        "assert writes and reads them",
                        id);
-    return err_set(e, ERR_NOT_FOUND,
-                   "namespace %u does not exist: list them, or create it (1 is \"default\")", id);
+    return err_set(
+        e, ERR_NOT_FOUND,
+        "namespace %u does not exist: list them, or create it (1 is \"default\"); if it was dropped or restored, find its name again",
+        id);
 }
 
 err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret, struct err *e)

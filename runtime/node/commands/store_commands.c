@@ -1,0 +1,66 @@
+#include "store_commands.h"
+
+#include "node_int.h"
+#include "storage/rows.h"
+
+static void answer(struct node_cluster_request *request, err_t rc, struct value *result)
+{
+    request->rc = rc;
+    request->result = result;
+    request->done(request);
+}
+
+/* Returns true if the command is for this store. Otherwise ends the request. */
+static bool is_for_this_store(struct node *n, const struct value *arguments,
+                              struct node_cluster_request *request)
+{
+    uint64_t id = value_get_u64(arguments, "id", 0);
+    if (id == n->node_id)
+        return true;
+    request->leader = id;
+    answer(
+        request,
+        err_set(&request->error, ERR_NOT_LEADER, "this is not store %llu", (unsigned long long)id),
+        NULL);
+    return false;
+}
+
+void node_store_compaction(struct node *n, const struct value *arguments,
+                           struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    struct storage_compaction c = storage_compaction(n->store);
+    struct storage_stats stats;
+    struct value *result = value_new(VALUE_MAP);
+    storage_stats(n->store, &stats);
+    value_put_u64(value_set(result, "id"), n->node_id);
+    value_put_text(value_set(result, "state"), !c.was_requested ? "none"
+                                               : c.running      ? "running"
+                                                                : "done");
+    value_put_number(value_set(result, "bytes"), (double)stats.engine.approximate_bytes);
+    value_put_number(value_set(result, "missing_bytes"), (double)c.lacks_bytes);
+    answer(request, ERR_OK, result);
+}
+
+void node_store_compact(struct node *n, const struct value *arguments,
+                        struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    storage_compact(n->store);
+    node_store_compaction(n, arguments, request);
+}
+
+void node_store_confirm_drop(struct node *n, const struct value *arguments,
+                             struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    if (node_pd_client_has_saved_drop(n->pd_client,
+                                      (uint32_t)value_get_u64(arguments, "namespace_id", 0)))
+        answer(request, ERR_OK, value_new(VALUE_NIL));
+    else
+        answer(request, err_set(&request->error, ERR_SERVER_IS_BUSY, "the drop is not saved yet"),
+               NULL);
+}

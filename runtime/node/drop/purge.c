@@ -1,0 +1,242 @@
+#include "purge.h"
+
+#include <stdlib.h>
+
+#include "base/codec.h"
+#include "base/container.h"
+#include "node_int.h"
+#include "storage/rows.h"
+
+#define TICK_NS    UINT64_C(1000000000)
+#define TIMEOUT_NS (10 * TICK_NS) /* of a batch */
+enum {
+    ROUND_TICKS = 10, /* between two rounds, unless another namespace was dropped */
+    BATCH_COMMANDS = 1024,
+    BATCH_BYTES = 32 << 10, /* of their bodies; fits into the smallest log entry */
+};
+
+struct purge_range {
+    struct list link;
+    struct buf start, end; /* encoded keys; `start` advances */
+};
+
+struct node_purge {
+    struct node *node;
+    struct env_timer timer;
+    bool stopped;
+    unsigned ticks; /* since the last round began */
+    size_t dropped; /* how many namespaces were dropped then */
+    struct list
+        ranges; /* struct purge_range: what is left of the round; the first is being purged */
+
+    struct env_lane *lane; /* NULL until there is something to purge */
+    struct env_job job;
+    err_t rc;
+    struct err error;
+    /* The batch. Its `count` bodies follow each other in `bytes`. */
+    struct buf bytes;
+    uint32_t count;
+    struct command commands[BATCH_COMMANDS];
+    struct bytes bodies[BATCH_COMMANDS];
+    struct region_write write;
+};
+
+static void set_key(struct buf *to, struct bytes key)
+{
+    buf_clear(to);
+    if (buf_append(to, key) != ERR_OK)
+        abort(); /* no memory for a key */
+}
+
+static struct purge_range *first_range(struct node_purge *p)
+{
+    return container_of(p->ranges.next, struct purge_range, link);
+}
+
+static void range_free(struct purge_range *r)
+{
+    list_remove(&r->link);
+    buf_free(&r->start);
+    buf_free(&r->end);
+    free(r);
+}
+
+/* ---- A batch ------------------------------------------------------------------------------ */
+
+static void add_command(struct node_purge *p, enum command_kind kind, struct bytes key)
+{
+    struct command *c = &p->commands[p->count];
+    size_t before = p->bytes.len;
+    *c = (struct command){ .kind = kind,
+                           .namespace_id = load_u32_be(key.data),
+                           .key = bytes_from(key.data + 4, key.len - 4) };
+    if (command_encode(c, &p->bytes) != ERR_OK)
+        abort(); /* no memory for a small batch */
+    p->bodies[p->count++].len = p->bytes.len - before;
+}
+
+/* Adds the deletes of a key to the batch. Returns true if it has room for another key. */
+static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
+{
+    struct node_purge *p = user;
+    if (raw)
+        add_command(p, COMMAND_RAW_DELETE, key);
+    if (versioned)
+        add_command(p, COMMAND_PURGE, key);
+    return p->count + 2 <= BATCH_COMMANDS && p->bytes.len < BATCH_BYTES;
+}
+
+/* In the lane. */
+static void read_keys(struct env_job *job)
+{
+    struct node_purge *p = container_of(job, struct node_purge, job);
+    struct purge_range *r = first_range(p);
+    struct storage_range range = { .start = buf_bytes(&r->start), .end = buf_bytes(&r->end) };
+    buf_clear(&p->bytes);
+    p->count = 0;
+    p->rc = storage_each_key(p->node->store, &range, add_key, p, &p->error);
+    const uint8_t *at = p->bytes.data;
+    for (uint32_t i = 0; i < p->count && p->rc == ERR_OK; at += p->bodies[i++].len) {
+        p->bodies[i].data = at;
+        p->rc = command_decode(p->commands[i].kind, p->bodies[i], &p->commands[i], &p->error);
+    }
+}
+
+/* Reads the next batch: of the first range if `goes_on`, else of the one after it. */
+static void next_batch(struct node_purge *p, bool goes_on)
+{
+    if (!goes_on)
+        range_free(first_range(p));
+    if (!p->stopped && !list_empty(&p->ranges))
+        env_work(p->lane, &p->job);
+}
+
+/* The next batch begins with the last key, which has no rows now. After an error the next round tries again: the
+ * region may have changed, or have another leader. */
+static void batch_written(struct region_write *w)
+{
+    struct node_purge *p = container_of(w, struct node_purge, write);
+    const struct command *last = &p->commands[p->count - 1];
+    uint8_t key[REGION_KEY_MAX];
+    store_u32_be(key, last->namespace_id);
+    memcpy(key + 4, last->key.data, last->key.len);
+    set_key(&first_range(p)->start, bytes_from(key, 4 + last->key.len));
+    next_batch(p, w->rc == ERR_OK);
+}
+
+static void keys_read(struct env_job *job)
+{
+    struct node_purge *p = container_of(job, struct node_purge, job);
+    struct node *n = p->node;
+    if (p->rc != ERR_OK)
+        logger_warn(n->log, "the rows of a dropped namespace could not be read",
+                    logger_err(&p->error));
+    if (p->rc != ERR_OK || p->count == 0 || p->stopped) {
+        next_batch(p, /* goes_on */ false);
+        return;
+    }
+    p->write = (struct region_write){ .commands = p->commands,
+                                      .bodies = p->bodies,
+                                      .count = p->count,
+                                      .deadline = env_now(n->env) + TIMEOUT_NS,
+                                      .when_full = true,
+                                      .done = batch_written };
+    region_propose(n->regions, &p->write);
+}
+
+/* ---- A round ------------------------------------------------------------------------------ */
+
+/* Goes through the regions and the namespaces together, because both are in the order of their keys. */
+struct walk {
+    struct node_purge *purge;
+    const struct storage_namespace *at, *end;
+};
+
+static void add_ranges(void *user, const struct region_info *region)
+{
+    struct walk *w = user;
+    struct purge_range *r = NULL; /* the range of the namespace before, if that is dropped too */
+    for (const struct storage_namespace *ns = w->at; region->leads && ns < w->end; ns++) {
+        uint8_t ids[2][4];
+        store_u32_be(ids[0], ns->id);
+        store_u32_be(ids[1], ns->id + 1);
+        struct bytes start = bytes_from(ids[0], 4), end = bytes_from(ids[1], 4);
+        if (!region->end_unbounded && bytes_compare(start, region->end) >= 0)
+            return;
+        w->at = ns;
+        if (!storage_namespace_is_dropped(ns) || bytes_compare(end, region->start) <= 0)
+            continue;
+        /* Ids that `flotilla recover` has skipped may have rows, which stay. */
+        if (r == NULL || !bytes_equal(buf_bytes(&r->end), start)) {
+            if ((r = calloc(1, sizeof *r)) == NULL)
+                abort(); /* no memory for a small struct */
+            list_init(&r->link);
+            list_push_back(&w->purge->ranges, &r->link);
+            set_key(&r->start, bytes_compare(start, region->start) > 0 ? start : region->start);
+        }
+        set_key(&r->end,
+                region->end_unbounded || bytes_compare(end, region->end) < 0 ? end : region->end);
+    }
+}
+
+static void begin_round(struct node_purge *p, const struct pd_metadata *m)
+{
+    struct node *n = p->node;
+    struct walk walk = { p, m->namespaces, m->namespaces + m->namespace_count };
+    for (const struct storage_namespace *ns = walk.at; ns < walk.end; ns++)
+        if (storage_namespace_is_dropped(ns))
+            node_eventual_forget(n->eventual, ns->id);
+    if (p->lane == NULL &&
+        env_lane_open(n->env, ENV_LANE_BULK, "node-purge", &p->lane, &p->error) != ERR_OK)
+        return; /* the next round tries again */
+    region_each(n->regions, add_ranges, &walk);
+    next_batch(p, /* goes_on */ true);
+}
+
+static void tick(struct env_timer *timer)
+{
+    struct node_purge *p = container_of(timer, struct node_purge, timer);
+    const struct pd_metadata *m = node_pd_client_metadata(p->node->pd_client);
+    size_t dropped = 0;
+    for (size_t i = 0; i < m->namespace_count; i++)
+        dropped += storage_namespace_is_dropped(&m->namespaces[i]);
+    if (dropped > 0 && list_empty(&p->ranges) &&
+        (dropped != p->dropped || ++p->ticks >= ROUND_TICKS)) {
+        p->dropped = dropped;
+        p->ticks = 0;
+        begin_round(p, m);
+    }
+    env_timer_start(p->node->env, &p->timer, TICK_NS);
+}
+
+struct node_purge *node_purge_new(struct node *n)
+{
+    struct node_purge *p = calloc(1, sizeof *p);
+    if (p == NULL)
+        abort(); /* no memory for a batch */
+    p->node = n;
+    p->timer.fire = tick;
+    p->job = (struct env_job){ .run = read_keys, .done = keys_read };
+    list_init(&p->ranges);
+    env_timer_start(n->env, &p->timer, TICK_NS);
+    return p;
+}
+
+void node_purge_stop(struct node_purge *p)
+{
+    if (p == NULL)
+        return;
+    p->stopped = true;
+    env_timer_stop(p->node->env, &p->timer);
+    env_lane_close(p->lane);
+}
+
+void node_purge_free(struct node_purge *p)
+{
+    if (p == NULL)
+        return;
+    while (!list_empty(&p->ranges))
+        range_free(first_range(p));
+    buf_free(&p->bytes);
+    free(p);
+}

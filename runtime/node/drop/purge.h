@@ -1,0 +1,18 @@
+/* Deletes the rows of dropped namespaces. Each store does so in the regions that it leads, through their logs.
+ *
+ *   namespaces    [ 2 dropped ][ 3 ][ 4 dropped ][ 5 dropped ][ 6 ]
+ *   led regions        [ ........... ]        [ ........ ]
+ *   to purge           [ .... ]     [ ]       [ ........ ]
+ *
+ * A round goes through these ranges: it reads the next keys in a lane, proposes their deletes, and repeats. It keeps no
+ * durable state. Rounds go on for ever, so they also find the rows that a failure has left, and rows that arrive late,
+ * such as the pending writes of a store that was cut off. */
+#pragma once
+
+struct node;
+struct node_purge;
+
+struct node_purge *node_purge_new(struct node *n);
+/* Call it before the regions stop, and node_purge_free() after that. Both allow NULL. */
+void node_purge_stop(struct node_purge *p);
+void node_purge_free(struct node_purge *p);

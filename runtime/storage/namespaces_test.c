@@ -1,0 +1,115 @@
+/* The commands that drop a namespace and purge its rows. */
+#include "fixture.h"
+
+#include "namespaces.h"
+
+struct subject {
+    struct fixture fixture;
+    raft_index index;
+};
+
+/* Applies the commands as one entry, and returns the result of the last one. */
+static struct storage_result apply(struct subject *s, const struct command *commands,
+                                   uint16_t count)
+{
+    struct storage_apply *batch = storage_apply_new(s->fixture.store);
+    struct buf entry = { 0 };
+    uint32_t slot;
+    CHECK_EQ(storage_entry_begin(&entry, 900 + s->index, 1), ERR_OK);
+    for (uint16_t i = 0; i < count; i++)
+        fixture_add(&entry, &commands[i]);
+    storage_entry_end(&entry, count);
+    fixture_entry(&s->fixture, 1, ++s->index, buf_bytes(&entry), batch, &slot);
+    struct storage_result result = *storage_apply_result(batch, slot, count - 1u, NULL);
+    storage_apply_free(batch);
+    buf_free(&entry);
+    return result;
+}
+
+static err_t create(struct subject *s, uint32_t id, const char *name)
+{
+    return apply(s,
+                 &(struct command){ .kind = COMMAND_NAMESPACE,
+                                    .namespace_id = id,
+                                    .key = BYTES(name),
+                                    .value = BYTES("strong") },
+                 1)
+        .rc;
+}
+
+static err_t drop(struct subject *s, uint32_t id, bool frees_name)
+{
+    return apply(
+               s,
+               &(struct command){ .kind = COMMAND_DROP, .namespace_id = id, .deleted = frees_name },
+               1)
+        .rc;
+}
+
+static void restart(struct subject *s)
+{
+    struct err e = { 0 };
+    CHECK_OK(storage_make_durable(s->fixture.store, &e), e);
+    fixture_crash(&s->fixture, SIM_CRASH_LOSE);
+    fixture_reopen(&s->fixture);
+}
+
+TEST(a_dropped_namespace_keeps_its_id_for_ever_and_its_name_until_that_is_freed)
+{
+    struct subject s = { .fixture = fixture_ready(1) };
+    struct command rename = {
+        .kind = COMMAND_RENAME, .namespace_id = 2, .key = BYTES("b"), .value = BYTES("a")
+    };
+    struct storage_namespace ns;
+    CHECK_EQ(create(&s, 2, "a"), ERR_OK);
+    CHECK_EQ(drop(&s, 3, /* frees_name */ false), ERR_NOT_FOUND);
+    CHECK_EQ(drop(&s, 2, /* frees_name */ false), ERR_OK);
+    restart(&s);
+    CHECK_EQ(storage_namespace_find(s.fixture.store, BYTES("a"), &ns), ERR_NOT_FOUND);
+    CHECK(!storage_namespace_exists(s.fixture.store, 2));
+    CHECK_EQ(create(&s, 3, "a"), ERR_ALREADY_EXISTS);
+    CHECK_EQ(apply(&s, &rename, 1).rc, ERR_NOT_FOUND);
+    CHECK_EQ(drop(&s, 2, /* frees_name */ true), ERR_OK);
+    CHECK_EQ(drop(&s, 2, /* frees_name */ false), ERR_OK); /* a late repetition */
+    restart(&s);
+    CHECK_EQ(storage_namespace_next(s.fixture.store), 3);
+    CHECK_EQ(create(&s, 2, "a"), ERR_ALREADY_EXISTS);
+    CHECK_EQ(create(&s, 3, "a"), ERR_OK);
+    fixture_free(&s.fixture);
+}
+
+TEST(dropped_namespaces_leave_room_for_others)
+{
+    struct subject s = { .fixture = fixture_ready(1) };
+    char name[16];
+    for (uint32_t id = 2; id <= NAMESPACES_MAX; id++) {
+        snprintf(name, sizeof name, "n%u", id);
+        CHECK_EQ(create(&s, id, name), ERR_OK);
+    }
+    CHECK_EQ(create(&s, 2000, "more"), ERR_RESOURCE_EXHAUSTED);
+    CHECK(drop(&s, 5, /* frees_name */ true) == ERR_OK &&
+          drop(&s, 6, /* frees_name */ true) == ERR_OK);
+    CHECK(create(&s, 2000, "more") == ERR_OK && create(&s, 2001, "last") == ERR_OK);
+    restart(&s);
+    CHECK_EQ(create(&s, 2002, "too-many"), ERR_RESOURCE_EXHAUSTED);
+    fixture_free(&s.fixture);
+}
+
+/* Replicas cut their engine batches differently, so a late write must get the same version in both cases. */
+TEST(a_write_after_a_purge_sees_it_in_the_same_batch_and_in_the_next)
+{
+    const struct command put = { .kind = COMMAND_CAS, .namespace_id = 1, .key = BYTES("k") },
+                         delete = { .kind = COMMAND_CAS_DELETE,
+                                    .namespace_id = 1,
+                                    .key = BYTES("k") },
+                         purge = { .kind = COMMAND_PURGE, .namespace_id = 1, .key = BYTES("k") };
+    struct subject s = { .fixture = fixture_ready(1) };
+    CHECK_EQ(apply(&s, (struct command[]){ put, delete, put }, 3).version, 3);
+    struct storage_result result = apply(&s, (struct command[]){ purge, put }, 2);
+    CHECK(result.rc == ERR_OK && result.version == 1);
+    CHECK_EQ(apply(&s, (struct command[]){ delete, purge }, 2).rc, ERR_OK);
+    CHECK_EQ(apply(&s, &put, 1).version, 1);
+    fixture_free(&s.fixture);
+}
+
+TEST_MAIN()

@@ -1,0 +1,67 @@
+#!/usr/bin/env bash
+# Tests namespace drop, a restore in place of an empty namespace, and store compact, with the command line.
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+typed() { "$f" "${@:2}" <<<"$1"; }
+
+cluster_run "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
+cluster_gateway 4
+for mode in strong hash eventual; do
+    until_does "$f" namespace create $mode --mode $mode
+    until_does "$f" -n $mode kv put k $mode
+done
+run 0 "$f" -n strong kv cas v --expect 0 one
+run 0 "$f" backup create "$tmp/backup"
+
+case_of 'a restore takes the place of an empty namespace, and of no other'
+run 0 "$f" -n strong kv delete k
+run 1 "$f" restore "$tmp/backup" -n strong
+errs 'exists and has keys'
+run 0 "$f" -n strong kv delete --cas v
+for mode in strong hash eventual; do
+    run 0 "$f" -n $mode kv delete k
+    until_does "$f" restore "$tmp/backup" -n $mode
+    for node in 1 2 3 4; do until_says $mode "$f" -n $mode kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
+done
+run 0 "$f" -n strong kv get --cas v -o raw
+is one
+
+case_of 'a drop needs the name to be typed'
+run 1 "$f" namespace drop strong
+run 1 typed hash namespace drop strong
+errs 'Nothing was done'
+run 1 "$f" namespace drop default --yes
+run 1 "$f" namespace drop missing --yes
+run 1 "$f" admin namespace.drop name=strong id=1
+run 0 "$f" -n strong kv get k
+run 0 typed strong namespace drop strong
+for node in 1 2 3; do run 3 "$f" -n strong kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
+errs 'no namespace'
+run 0 "$f" namespace create strong --mode hash
+run 0 "$f" -n strong kv scan -o raw
+is ''
+run 0 "$f" backup create "$tmp/after"
+[[ $err != *lacks* ]] || failed "the backup warns: $err"
+
+case_of 'store compact frees the space of a dropped namespace'
+head -c 1000000 /dev/urandom >"$tmp/value"
+for i in 1 2 3; do "$f" -n strong kv put $i - <"$tmp/value"; done
+run 0 "$f" store compact 2 -o json
+[[ $out =~ \"after_bytes\":\ \"?3[0-9]{6}[^0-9] ]] || failed "not 3 MB: $out"
+run 0 "$f" namespace drop strong --yes
+is_small() { [[ $("$f" store compact 2 -o json) =~ \"after_bytes\":\ \"?[0-9]{1,5}[^0-9] ]]; }
+until_does is_small
+run 1 "$f" store compact 9
+errs 'no store 9'
+
+case_of 'a store that is down keeps the name taken'
+cluster_kill 3
+until_does "$f" -n hash kv get k
+until_does "$f" namespace list
+run 0 "$f" namespace drop hash --yes
+errs 'store 3'
+run '1|3' "$f" namespace create hash
+errs 'until store 3'
+cluster_start 3 || die 'store 3 did not start'
+until_does "$f" namespace create hash
+finish
