@@ -273,6 +273,28 @@ static void change_leader(struct pd_region *r, const struct pd_region_view *repo
     r->leader_since = now;
 }
 
+/* After a split, gives a half its part of the former rates, in proportion to what the leader has counted itself. The
+ * halves report in any order, so the table has either the whole region or the left half. */
+static void divide_former_rates(const struct pd_regions *t, struct pd_region *r,
+                                const struct pd_region_view *half)
+{
+    size_t at = first_ending_after(t, half->start_key);
+    const struct pd_region *from =
+        r->memory != NULL ? r : pd_regions_find_by_key(t, half->start_key);
+    if (from == NULL && at > 0 && t->items[at - 1]->view.version == half->version)
+        from = t->items[at - 1];
+    double counted = from != NULL ? from->view.reads_per_s + from->view.writes_per_s : 0;
+    if (counted < 1e-3 || half->leader_store == 0)
+        return;
+    double part = (half->reads_per_s + half->writes_per_s) / counted;
+    if (from->view.version < half->version) /* the whole region: its rates may have been rising */
+        part = fmin(part, 1);
+    r->former =
+        (struct pd_rates){ from->former.reads * part, from->former.writes * part,
+                           from->former.read_bytes * part, from->former.write_bytes * part };
+    r->leader_since = from->leader_since;
+}
+
 /* Replaces the view by the reported one. If the report has only estimated sizes, as that of a new leader does, sizes
  * that were measured earlier for the same range are kept. */
 static void apply_statistics(struct pd_regions *t, struct pd_region *r,
@@ -302,6 +324,8 @@ static void apply_epoch(struct pd_regions *t, struct pd_region *r, const struct 
                         uint64_t now)
 {
     bool range_changed = r->view.version != report->region.version;
+    if (range_changed && !has_grown_by_merge(&r->view, &report->region))
+        divide_former_rates(t, r, &report->region);
     if (r->has_range && range_changed)
         remove_range(t, r);
     if (range_changed && !has_grown_by_merge(&r->view, &report->region))

@@ -128,6 +128,29 @@ TEST(regions_older_terms_and_epochs_are_ignored)
     pd_regions_free(&t);
 }
 
+TEST(regions_a_split_divides_the_rates_of_former_leaders_whichever_half_reports_first)
+{
+    for (int first = 0; first < 2; first++) {
+        struct pd_regions t;
+        struct pd_report old_leader = report(1, 1, 1, "", NULL, 5),
+                         new_leader = report(1, 1, 1, "", NULL, 6);
+        struct pd_report halves[] = { report(1, 1, 2, "", "m", 6), report(7, 1, 2, "m", NULL, 6) };
+        old_leader.region.leader_store = 1;
+        old_leader.region.reads_per_s = 100;
+        new_leader.region.reads_per_s = 40;
+        halves[0].region.reads_per_s = 10;
+        halves[1].region.reads_per_s = 30;
+        pd_regions_init(&t, 1);
+        handle_report(&t, old_leader);
+        handle_report(&t, new_leader);
+        handle_report(&t, halves[first]);
+        handle_report(&t, halves[1 - first]);
+        CHECK_EQ(pd_regions_view(pd_regions_find(&t, 1), 1000).reads_per_s, 25);
+        CHECK_EQ(pd_regions_view(pd_regions_find(&t, 7), 1000).reads_per_s, 75);
+        pd_regions_free(&t);
+    }
+}
+
 /* A new leader has not measured the region yet, and reports an estimate. The PD leader keeps the size that the former
  * leader has measured. */
 TEST(regions_a_new_leader_does_not_make_a_region_small)
