@@ -430,6 +430,22 @@ static void check_rules(struct alerts *a)
     }
 }
 
+static void check_paused_regions(struct alerts *a)
+{
+    const struct value *paused = value_get(a->view->cluster, "paused");
+    for (size_t i = 0; paused != NULL && i < paused->count; i++) {
+        struct bytes why = value_get_bytes(&paused->items[i], "why", BYTES(""));
+        char text[400], left[UNITS_TEXT_MAX];
+        print_duration(value_get_number(&paused->items[i], "pause_ms", 0), left);
+        snprintf(text, sizeof text, "Region %llu goes back and forth, and waits %s: %.*s.",
+                 (unsigned long long)value_get_u64(&paused->items[i], "id", 0), left, (int)why.len,
+                 (const char *)why.data);
+        add_alert(a, WARNING, text,
+                  "Two policies or rules work against each other. Change one of them:",
+                  "policy decisions");
+    }
+}
+
 void web_alerts(const struct web_view *view, struct value *ret)
 {
     struct alerts a = { .view = view, .list = ret };
@@ -445,5 +461,6 @@ void web_alerts(const struct web_view *view, struct value *ret)
     check_versions(&a, stores);
     check_regions(&a);
     check_policies(&a);
+    check_paused_regions(&a);
     check_rules(&a);
 }
