@@ -280,7 +280,8 @@ static const struct {
     const char *kind, *function;
 } kinds[] = { { "placement", "plan" }, { "store", "best" },   { "repair", "decide" },
               { "move", "step" },      { "split", "decide" }, { "balance", "replica" },
-              { "merge", "decide" },   { "admin", "call" },   { "console", "globals" } };
+              { "merge", "decide" },   { "admin", "call" },   { "console", "globals" },
+              { "load", "measure" } };
 
 /* Makes the module in `file` the placement policy that runs. */
 static void set_main_policy(lua_State *L, const char *file)
@@ -310,7 +311,7 @@ static bool check_schema(lua_State *L, struct loading *loading)
     if (i == sizeof kinds / sizeof kinds[0])
         return schema_error(
             loading, "kind",
-            "kind must be placement, store, repair, move, split, balance, merge, admin or console, "
+            "kind must be placement, store, repair, move, split, balance, load, merge, admin or console, "
             "not \"%s\"",
             info.kind);
     if (!check_params(L, loading) || !has_function(L, loading, kinds[i].function, info.kind))

@@ -21,7 +21,7 @@ TEST(host_runs_the_embedded_policies)
     script_get_bundle_info(f.host, &info);
     CHECK_STR(info.source, "embedded");
     CHECK_EQ(strlen(info.digest), 64);
-    CHECK_EQ(info.policy_count, 10);
+    CHECK_EQ(info.policy_count, 12);
     struct script_stats stats;
     script_host_stats(f.host, &stats);
     CHECK_EQ(stats.plans, 2);

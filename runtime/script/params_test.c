@@ -48,8 +48,8 @@ TEST(host_params_that_do_not_fit_are_refused_by_name)
         const char *params, *error;
     } cases[] = {
         { "{\"pq\":{\"x\":1}}",
-          "policy.params.pq: there is no such policy among the scripts; there are balance, merge, move, pd, "
-          "placement, prefer, repair, split" },
+          "policy.params.pq: there is no such policy among the scripts; there are balance, load, merge, move, pd, "
+          "placement, prefer, repair, slow, split" },
         { "{\"admin\":{\"x\":1}}", "policy.params.admin: there is no such policy" },
         { "{\"split\":{\"max_byte\":1}}",
           "policy.params.split.max_byte: there is no such parameter; did you mean \"max_bytes\"?" },

@@ -1,0 +1,403 @@
+-- Finds what an overloaded store can give to others (load.lua). It tries, from cheap to costly:
+--
+--   1. transfers of leaders alone, if they end the overload
+--   2. transfers, and moves of replicas; a move that is made for reads ends with a transfer
+--   3. a split of a region that is too busy for any other store
+--   4. an exchange: a busy region goes to a store that passes smaller ones on
+--
+-- Steps are first tried on the loads of the stores, and are proposed only if the busiest of the stores involved ends
+-- clearly below the load that the overloaded store has now. No step leads to a store of a worse rank (placement.lua).
+
+local load = require 'load'
+local placement = require 'placement'
+
+local shed = {}
+shed.__index = shed
+
+local REGIONS_READ, REGIONS_KEPT = 256, 24 -- of one store: a search looks at so many, and keeps the busiest
+local STEPS_MAX, EXCHANGES_MAX = 16, 3
+local RANKS_MAX = 2000 -- stores whose rank one plan may ask for
+local MOVE_WORTH = 0.7 -- a move copies data, so its gain counts less than that of a transfer
+local SAMPLES_MIN = 8  -- sampled keys that are needed to choose where to split
+local TRIES_MAX = 3    -- transfers of one region to the store that is to lead it
+local SETTLE_MS = 10000 -- after a split, the rates of the halves need this long
+
+---@class kv.Piece a busy region, as a search sees it
+---@field region kv.Region
+---@field reads number
+---@field writes number
+---@field leader kv.Standing
+---@field holds table<kv.Standing, kv.Peer>
+---@field movable boolean  false: it can only be split
+---@field used? boolean    a step that is being tried has it
+
+---@class kv.Step
+---@field piece kv.Piece
+---@field to kv.Standing
+---@field from? kv.Standing  the replica on this store moves to `to`
+---@field leads boolean      `to` becomes the leader
+---@field giver kv.Standing  the store that the step helps
+---@field gain number
+
+--- Begins the searches of one plan.
+---@param round table  of lib/round.lua
+function shed.begin(round)
+  return setmetatable({ round = round, stores = round.stores, pieces = {}, by_store = {}, ranks = 0 }, shed)
+end
+
+-- ---- The busy regions of a store ----------------------------------------------------------------------------------
+
+---@param piece kv.Piece
+---@param store kv.Standing
+local function load_on(piece, store) return piece.writes + (piece.leader == store and piece.reads or 0) end
+
+---@param region kv.Region
+---@return kv.Piece|false  false: balance must leave the region alone
+function shed:new_piece(region)
+  local stores, round = self.stores, self.round
+  if placement.leaderless(stores, region) or not placement.may_balance(stores, region) or not placement.is_whole(region)
+    or round.result:has(region) or round:is_joining(region) or stores.load.heirs[region.id] then
+    return false
+  end
+  local piece = { region = region, leader = stores.by_id[region.leader], holds = {}, peers = {}, allowed = {},
+    movable = not round:is_cooling_down(region) and region.id ~= u64(1) } -- the leader of region 1 is the PD leader
+  piece.reads, piece.writes = load.of(stores, region)
+  for _, peer in ipairs(region.peers) do
+    local store = stores.by_id[peer.store]
+    if not store then return false end
+    piece.holds[store], piece.peers[#piece.peers + 1] = peer, store
+  end
+  return piece
+end
+
+--- Returns the regions that put the most load on the store, the busiest first.
+---@param store kv.Standing
+---@return kv.Piece[]
+function shed:pieces_of(store)
+  if self.by_store[store] then return self.by_store[store] end
+  local view, found, pieces = self.round.view, {}, {}
+  local filter = { on = store.id, hot = store.ops / REGIONS_READ / 2, moving = false,
+    quorum = true, sampled = true, limit = 4 * REGIONS_READ }
+  for region in view:regions(filter) do
+    local reads, writes = load.of(self.stores, region)
+    local amount = writes + (region.leader == store.id and reads or 0)
+    if amount >= self.stores.load.cold then found[#found + 1] = { region = region, amount = amount } end
+  end
+  table.sort(found, function(a, b) return a.amount > b.amount end)
+  for i = 1, math.min(#found, REGIONS_READ) do
+    local id = found[i].region.id
+    if self.pieces[id] == nil then self.pieces[id] = self:new_piece(found[i].region) end
+    pieces[#pieces + 1] = self.pieces[id] or nil
+    if #pieces == REGIONS_KEPT then break end
+  end
+  self.by_store[store] = pieces
+  return pieces
+end
+
+-- ---- Where a region may go ----------------------------------------------------------------------------------------
+
+--- Returns true if the store is as good a leader of the region as the present one.
+---@param stores kv.Stores
+---@param region kv.Region
+---@param store kv.Standing
+---@return boolean
+function shed.may_lead(stores, region, store)
+  if not store.serves or not store.online or store.late or store.slow or not placement.has_room_to_lead(store) then return false end
+  local rank_now = placement.leader_rank(stores, region, stores.by_id[region.leader])
+  return placement.compare(placement.leader_rank(stores, region, store), rank_now) <= 0
+end
+
+---@param piece kv.Piece
+---@param store kv.Standing
+function shed:may_take_lead(piece, store)
+  if piece.allowed[store] == nil then
+    local peer = piece.holds[store]
+    self.ranks = self.ranks + 2
+    piece.allowed[store] = not (peer and (peer.learner or peer.behind > self.stores.params.behind_max))
+      and shed.may_lead(self.stores, piece.region, store)
+  end
+  return piece.allowed[store]
+end
+
+--- Returns true if `to` is as good a place for the replica on `from` as `from` is.
+---@param piece kv.Piece
+---@param from kv.Standing
+---@param to kv.Standing
+function shed:may_take_replica(piece, from, to)
+  piece.ranks = piece.ranks or {}
+  if not piece.ranks[from] then
+    local rank_of = placement.replica_ranks(self.stores, piece.region, from.id)
+    piece.ranks[from], self.ranks = { of = rank_of, now = rank_of(from) }, self.ranks + 3
+  end
+  local known = piece.ranks[from]
+  if known[to] == nil then
+    local rank, forbidden = known.of(to)
+    known[to], self.ranks = not forbidden and placement.compare(rank, known.now) <= 0, self.ranks + 1
+  end
+  return known[to]
+end
+
+--- Returns the store whose replica should move to `to`, so that `giver` is helped; nil if none may. For reads any
+--- voter can move, and the one whose store has the most replicas does.
+---@param piece kv.Piece
+---@param giver kv.Standing
+---@param to kv.Standing
+---@param leads boolean
+---@return kv.Standing?
+function shed:replica_for(piece, giver, to, leads)
+  if piece.holds[to] or to.closed or piece.region.bytes > to.room - to.reserve or leads and not self:may_take_lead(piece, to) then
+    return nil
+  end
+  if (not leads or piece.writes > piece.reads / 10) and self:may_take_replica(piece, giver, to) then return giver end
+  local best
+  for _, from in ipairs(leads and piece.peers or {}) do
+    local is_better = not piece.holds[from].learner and (not best or from.weight > best.weight)
+    if is_better and self:may_take_replica(piece, from, to) then best = from end
+  end
+  return best
+end
+
+--- Returns the step that takes the region from `giver` to the least busy store that has a replica; nil: there is none.
+---@param piece kv.Piece
+---@param giver kv.Standing
+---@return kv.Step?
+function shed:transfer(piece, giver)
+  local best
+  if piece.leader ~= giver or piece.reads < self.stores.load.cold then return nil end
+  for _, store in ipairs(piece.peers) do
+    if store ~= giver and (not best or store.load < best.load) and self:may_take_lead(piece, store) then best = store end
+  end
+  return best and { piece = piece, giver = giver, to = best, leads = true }
+end
+
+--- The same for the least busy store that has no replica. `self.lightest` must be sorted.
+---@param piece kv.Piece
+---@param giver kv.Standing
+---@return kv.Step?
+function shed:move(piece, giver)
+  local all = self.stores.load
+  local leads = piece.leader == giver and piece.reads >= all.cold
+  if all.params.moves_max == 0 or load_on(piece, giver) < all.small then return nil end
+  for _, to in ipairs(self.lightest) do
+    if to.load >= giver.load or self.ranks > RANKS_MAX then return nil end
+    local from = self:replica_for(piece, giver, to, leads)
+    if from then return { piece = piece, giver = giver, from = from, to = to, leads = leads } end
+  end
+end
+
+-- ---- Trying steps -------------------------------------------------------------------------------------------------
+
+--- Changes the loads of the stores as the step would. `sign` -1 undoes that.
+---@param step kv.Step
+---@param sign 1|-1
+local function apply(step, sign)
+  if step.from then load.shift(sign * step.piece.writes, step.from, step.to) end
+  if step.leads then load.shift(sign * step.piece.reads, step.piece.leader, step.to) end
+  step.piece.used = sign > 0
+end
+
+function shed:sort_stores()
+  self.lightest = self.lightest or { unpack(self.stores) }
+  local list = self.lightest
+  for i = 2, #list do -- by insertion, because a step changes only a few loads
+    local store, k = list[i], i
+    while k > 1 and list[k - 1].load > store.load do list[k], k = list[k - 1], k - 1 end
+    list[k] = store
+  end
+end
+
+--- Returns the step that lowers the load of `giver`, and then of the store that it goes to, the most; nil if none does.
+---@param giver kv.Standing
+---@param with_moves boolean
+---@return kv.Step?
+function shed:best_step(giver, with_moves)
+  local all, before, best = self.stores.load, giver.load, nil
+  local function consider(step, worth)
+    if not step then return end
+    apply(step, 1)
+    local after, taker_after = giver.load, step.to.load
+    apply(step, -1)
+    step.gain = worth * (before - math.max(after, taker_after, all.mean))
+    -- a step that only swaps the roles of two stores could be undone by the next plan
+    local is_clear = taker_after <= math.max(after, before * (1 - all.gain))
+    if is_clear and step.gain > (best and best.gain or 0) then best = step end
+  end
+  if with_moves then self:sort_stores() end
+  for _, piece in ipairs(self:pieces_of(giver)) do
+    local amount = load_on(piece, giver) / giver.share
+    if best and amount <= best.gain then break end
+    if piece.movable and not piece.used then
+      consider(self:transfer(piece, giver), 1)
+      if with_moves and not (best and MOVE_WORTH * amount <= best.gain) then consider(self:move(piece, giver), MOVE_WORTH) end
+    end
+  end
+  return best
+end
+
+--- Tries steps for the busiest of `giver` and the stores that get load from it. Leaves all loads as they were.
+---@param giver kv.Standing
+---@param with_moves boolean
+---@param first? kv.Step  is taken whether it helps or not
+---@return kv.Step[] steps
+---@return number load  of the busiest of these stores afterwards
+function shed:try(giver, with_moves, first)
+  local all, steps, involved, busiest = self.stores.load, {}, { giver }, giver
+  local step = first or self:best_step(giver, with_moves)
+  while step do
+    apply(step, 1)
+    steps[#steps + 1], involved[#involved + 1] = step, step.to
+    for _, store in ipairs(involved) do busiest = store.load > busiest.load and store or busiest end
+    -- a store that gets a region which is too busy for any store will split it; small steps would not help it
+    local is_too_busy = not first and busiest == step.to and load_on(step.piece, step.giver) / busiest.share > all.limit
+    local is_done = #steps == STEPS_MAX or busiest.load <= all.target or is_too_busy
+    step = not is_done and self:best_step(busiest, with_moves) or nil
+  end
+  local after = busiest.load
+  for i = #steps, 1, -1 do apply(steps[i], -1) end
+  return steps, after
+end
+
+-- ---- Splits -------------------------------------------------------------------------------------------------------
+
+--- Returns the key before which about the fraction `left` of the sampled requests lie; nil if all are for one key.
+---@param samples string[]
+---@param left number
+---@return string? key
+---@return number part  the fraction of the requests on the less busy side of the key
+local function key_at(samples, left)
+  local best
+  for i = 1, #samples - 1 do
+    if samples[i] ~= samples[i + 1] and (not best or math.abs(i - left * #samples) < math.abs(best - left * #samples)) then best = i end
+  end
+  if not best then return nil, 0 end
+  -- A region's first key is never sampled, so a busy key must not become one.
+  return samples[best + 1] == samples[best + 2] and samples[best] .. '\0' or samples[best + 1], math.min(best, #samples - best) / #samples
+end
+
+--- Returns the key that cuts the fraction `part` of its load off the region; nil if there is none.
+---@param region kv.Region
+---@param part number
+---@return string? key
+---@return number part  that it really cuts off
+function shed.cut(region, part)
+  local samples, middle = region.samples, region.middle_key
+  if #samples < SAMPLES_MIN then return nil, 0 end
+  local low, high = samples[math.ceil(#samples / 4)], samples[math.ceil(#samples * 3 / 4)]
+  if not middle or low < middle and middle < high then
+    -- For many parts, cut near the middle: then both halves are divided further at the same time.
+    return key_at(samples, 1 - math.max(1, math.floor(0.5 / part)) * part)
+  end
+  -- The requests go to few of the region's bytes. A piece may then be too small to be split again, so it gets only
+  -- half of the load, and is cut from the end that has fewer bytes.
+  return key_at(samples, middle >= high and part / 2 or 1 - part / 2)
+end
+
+--- Splits the busiest region of which another store could take a part. Returns true if it has, or must wait for one.
+---@param giver kv.Standing
+---@param reason string
+---@return boolean
+function shed:split(giver, reason)
+  local round, all = self.round, self.stores.load
+  local clear = giver.load * all.gain
+  self:sort_stores()
+  for _, piece in ipairs(self:pieces_of(giver)) do
+    local region, amount = piece.region, load_on(piece, giver) / giver.share
+    if amount < 2 * clear then return false end
+    local transfer, move = self:transfer(piece, giver), self:move(piece, giver)
+    local lightest = move and move.to.load or math.huge
+    if transfer and piece.reads > piece.writes then lightest = math.min(lightest, transfer.to.load) end
+    local part = math.max(math.min(giver.load - all.mean, all.mean - lightest), math.min(clear, (giver.load - lightest) / 2))
+    if part >= clear and not piece.used and not round.result:has(region) then
+      local fits = amount < giver.load - lightest - clear and region.id ~= u64(1)
+      if fits and not piece.movable then return true end -- it can go as a whole when it has cooled down
+      if region.age_ms < SETTLE_MS or not region.measured then return true end
+      local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).wishes.split ~= false
+      local attempt = ('%s %s'):format(tostring(region.id), tostring(region.version))
+      local key, cut_off = shed.cut(region, part / amount)
+      if may_split and key and cut_off * amount >= clear / 2 and not round.state.divided[attempt]
+        and round:split(region, key, reason .. ', and the region is too busy for another store') then
+        round.state.divided[attempt], round.state.load.acted = round.view.now, round.view.now
+        return true
+      end
+    end
+  end
+  return false
+end
+
+-- ---- Proposals ----------------------------------------------------------------------------------------------------
+
+--- Proposes the steps, as far as the limits of the plan allow.
+---@param steps kv.Step[]
+function shed:propose(steps)
+  local round, stores, leads = self.round, self.stores, self.round.state.load.leads
+  for _, step in ipairs(steps) do
+    local region, to, from = step.piece.region, step.to, step.from
+    if from and (round.directives >= stores.load.params.moves_max or placement.is_busy(stores, from) or placement.is_busy(stores, to)) then
+      return
+    end
+    local reason = ('store %s has a load of %.0f, store %s of %.0f; the region brings %.0f'):format(tostring(step.giver.id),
+      step.giver.load, tostring(to.id), to.load, (step.leads and step.piece.reads or 0) + (from and step.piece.writes or 0))
+    local proposal = from and placement.move(region, from, to, reason) or { kind = 'transfer_leader', to = to.id, reason = reason }
+    if not round:take(region, proposal) then return end
+    step.piece.used, round.state.load.acted = true, round.view.now
+    if step.leads and from then
+      leads[tostring(region.id)] = { store = tostring(to.id), tries = 0 }
+      load.shift(step.piece.reads, step.piece.leader, to)
+    elseif step.leads then
+      leads[tostring(region.id)] = { store = tostring(to.id), tries = 1, since = 0 }
+    end
+  end
+end
+
+--- Proposes the transfers that end the moves which were made for reads, and repeats transfers that have failed.
+function shed:finish_moves()
+  local round, stores, leads = self.round, self.stores, self.round.state.load.leads
+  for id, lead in pairs(leads) do
+    local region, to = assert(round.view:region(u64(id))), stores.by_id[u64(lead.store)]
+    if round.result:has(region) and not region.from and not region.to then
+      lead.tries = TRIES_MAX -- a more urgent part of the plan has taken the region
+    elseif not region.from and not region.to and not placement.leaderless(stores, region) then
+      if lead.tries == TRIES_MAX or (region.cooldown_ms or 0) > 0 or not placement.may_balance(stores, region) or not to
+        or not shed.may_lead(stores, region, to) then
+        leads[id] = nil
+      elseif not stores.load.newcomers[region.id] and placement.leader(stores, region, region.leader, function(s) return s == to end) then
+        local proposal = { kind = 'transfer_leader', to = to.id, reason = ('store %s is to serve its reads'):format(lead.store) }
+        if round:take(region, proposal) then lead.tries = lead.tries + 1 end
+      elseif not stores.load.newcomers[region.id] and not round:is_cooling_down(region) then
+        leads[id] = nil -- the replica has not caught up
+      end
+    end
+  end
+end
+
+--- Proposes what helps an overloaded store. Returns false if nothing does now.
+---@param giver kv.Standing
+---@return boolean
+function shed:relieve(giver)
+  local all, before = self.stores.load, giver.load
+  local enough = before * (1 - all.gain)
+  local steps, after = self:try(giver, --[[ with_moves ]] false)
+  if after > math.min(enough, all.mean * (1 + all.params.tolerance * 2 / 3)) then
+    steps, after = self:try(giver, --[[ with_moves ]] true)
+  end
+  local reason = ('store %s has a load of %.0f, the mean is %.0f'):format(tostring(giver.id), before, all.mean)
+  local pieces = self:pieces_of(giver)
+  -- small steps are not worth it as long as the store keeps a region that is too busy for any store
+  local keeps_too_busy = steps[1] and steps[1].piece ~= pieces[1] and load_on(pieces[1], giver) / giver.share > all.limit
+  if after > enough and self.ranks > RANKS_MAX or (after > enough or keeps_too_busy) and self:split(giver, reason) then return false end
+  for i = 1, math.min(#pieces, EXCHANGES_MAX) do
+    for _, find in ipairs { self.transfer, self.move } do
+      self:sort_stores()
+      local first = after > enough and pieces[i].movable and not pieces[i].used and find(self, pieces[i], giver)
+      if first then steps, after = self:try(giver, --[[ with_moves ]] true, first) end
+    end
+  end
+  if after <= enough then
+    self:propose(steps)
+  elseif pieces[1] then
+    self.round.result:note(pieces[1].region, reason .. ', but no transfer, move or split would help clearly now')
+  end
+  return after <= enough
+end
+
+return shed

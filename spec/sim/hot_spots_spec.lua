@@ -1,0 +1,130 @@
+-- Balance of load and slow stores. Rates and `weigh_ops` are 1/1000 of real ones. bench/scorecard.lua has larger cases.
+local sim = require 'flotilla.sim'
+
+local c
+after_each(function() c:close() end)
+
+-- Starts a cluster with the regions k1 to k<regions>, and waits until their counts are balanced.
+local function start(stores, regions, options)
+  options = options or {}
+  options.stores, options.policies = stores, 'lua'
+  options.params = { placement = { weigh_ops = 1 }, split = { min_bytes = 1000 } }
+  c = sim.cluster(options)
+  for i = 1, regions do c:split('k' .. i) end
+  c:settle()
+end
+
+local function steady(prefix, rate, options)
+  local plan = { prefix = prefix, keys = 100, rate = rate, reads = 1, seconds = math.huge, background = true }
+  for name, value in pairs(options or {}) do plan[name] = value end
+  return c:load(plan)
+end
+
+-- Returns the prefixes of `count` regions that have the same leader, and that store.
+local function of_one_store(count)
+  local by_leader = {}
+  for _, region in ipairs(c:regions()) do
+    local list = by_leader[region.leader] or {}
+    by_leader[region.leader], list[#list + 1] = list, region.id ~= 1 and region.start_key:sub(5) or nil
+    if #list == count then return list, region.leader end
+  end
+end
+
+local function leader_of(prefix) return c:leaders(prefix .. '0')[1] end
+
+local function changes(kind, since)
+  local count = 0
+  for _, p in ipairs(c:proposals { kind = kind, accepted = true }) do count = count + (p.at >= since and 1 or 0) end
+  return count
+end
+
+describe('load', function()
+  it('of reads is spread by transfers alone, and then nothing moves', function()
+    start(3, 8)
+    local hot, began = of_one_store(3), c:now()
+    for _, prefix in ipairs(hot) do steady(prefix, 5) end
+    c:run(20)
+    assert.equal(0, changes('transfer_leader', began)) -- it has not lasted yet
+    c:run(100)
+    local leaders = { leader_of(hot[1]), leader_of(hot[2]), leader_of(hot[3]) }
+    table.sort(leaders)
+    assert.same({ 1, 2, 3 }, leaders)
+    assert.equal(0, changes('split', began))
+    c:assert_at_rest(200)
+  end)
+
+  it('of a short burst moves nothing, although the rates stay high for minutes', function()
+    start(3, 8)
+    for _, prefix in ipairs((of_one_store(2))) do steady(prefix, 100, { seconds = 5 }) end
+    c:assert_at_rest(200)
+  end)
+
+  it('of one range is split, and reaches a store that had no replica', function()
+    start(4, 1, { zones = 4 })
+    c:load { prefix = 'k1', keys = 200, seconds = 5 }
+    steady('k1', 20, { keys = 200, zipf = 1e-9 })
+    c:run(240)
+    assert.same({ 1, 2, 3, 4 }, c:leaders 'k1')
+    assert.matches('too busy for another store', c:proposals({ kind = 'split', by = 'policies' })[1].reason)
+  end)
+
+  it('of one key is left alone', function()
+    start(3, 2)
+    c:load { prefix = 'k1', keys = 100, seconds = 5 }
+    c:run(120)
+    steady('k1', 150, { keys = 1, first = 50 })
+    c:assert_at_rest(70)
+  end)
+
+  it('of writes is spread by moves of replicas', function()
+    start(6, 1)
+    c:load { prefix = 'k1', keys = 100, seconds = 5 }
+    steady('k1', 5, { reads = 0, zipf = 1e-9 })
+    c:run(240)
+    assert.same({ 1, 2, 3, 4, 5, 6 }, c:holders 'k1')
+  end)
+
+  it('counts large values as several operations', function()
+    start(3, 8)
+    local hot = of_one_store(2)
+    for _, prefix in ipairs(hot) do
+      c:put(prefix .. '000001', ('v'):rep(200000))
+      steady(prefix, 0.3, { keys = 1 })
+    end
+    c:run(180)
+    assert.not_equal(leader_of(hot[1]), leader_of(hot[2]))
+  end)
+
+  it('never takes a leader from the store that a rule prefers', function()
+    start(3, 3, { rules = { home = "return { prefer_leader = function(store) return store.id == 2 and 1 or 0 end }" } })
+    for i = 1, 3 do steady('k' .. i, 5) end
+    c:assert_at_rest(200)
+    assert.same({ 2 }, c:leaders 'k')
+  end)
+end)
+
+describe('a slow store', function()
+  local function leaders_of(store) return c:stores()[store].leaders end
+
+  it('loses its leaders, also that of region 1, and gets some again when it is well, even without any writes', function()
+    start(3, 8)
+    local store, writes = c:regions()[1].leader, {}
+    for i = 1, 3 do writes[i] = steady('k' .. i, 0.3, { reads = 0 }) end
+    c:slow(store, 100)
+    c:wait(function() return leaders_of(store) == 0 end, 120)
+    local reason = table.remove(c:proposals { kind = 'transfer_leader' }).reason
+    assert.matches(('store %d is slow: a sync takes 1%%d%%d ms'):format(store), reason)
+    for _, running in ipairs(writes) do running:stop() end
+    c:run(300)
+    assert.equal(0, leaders_of(store))
+    c:slow(store, nil)
+    c:wait(function() return leaders_of(store) == 3 end, 240)
+  end)
+
+  it('is none if all are slow', function()
+    start(3, 5)
+    for store = 1, 3 do c:slow(store, 50) end
+    steady('k1', 0.2, { reads = 0 })
+    c:assert_at_rest(120)
+  end)
+end)
