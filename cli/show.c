@@ -169,6 +169,8 @@ static const struct value *add_missing_fields(const struct value *rows, struct v
 
 /* ---- Tables ---- */
 
+enum { CELL_BYTES = 512 }; /* a longer text in a result is cut; reasons and remedies are shorter */
+
 /* Appends one cell of a table, or with `raw` one value of the raw format, which escapes nothing. `cut`: the
  * most bytes of a text that a cell shows; 0: all. */
 static void append_cell(const struct value *v, enum cli_coding coding, size_t cut, bool raw,
@@ -375,7 +377,7 @@ static void print_map(struct cli *cli, const struct value *map)
         buf_free(&line);
         size_t widths[COLUMNS_MAX] = { 0 };
         if (is_table)
-            print_table(cli, v, /* header */ true, CLI_TEXT, /* cut */ 120, widths);
+            print_table(cli, v, /* header */ true, CLI_TEXT, CELL_BYTES, widths);
     }
 }
 
@@ -426,7 +428,7 @@ void show(struct cli *cli, const struct value *v)
             if (cli->command != NULL && cli->command->columns != NULL)
                 select_columns(v, cli->command->columns, &chosen);
             print_table(cli, chosen.kind == VALUE_LIST ? &chosen : v, /* header */ true, CLI_TEXT,
-                        /* cut */ 120, widths);
+                        CELL_BYTES, widths);
             value_put_nil(&chosen);
         } else if (v->kind != VALUE_NIL) {
             append_cell(v, CLI_TEXT, /* cut */ 0, /* raw */ false, &b);

@@ -84,8 +84,8 @@ static bool matches(const struct region_iterator *it, struct view *view,
         (it->hot >= 0 && s->ops_per_s < it->hot) ||
         (it->larger >= 0 && (double)s->bytes <= it->larger) ||
         (it->smaller >= 0 && (!s->measured || (double)s->bytes > it->smaller)) ||
-        (it->silent && !s->silent) || (it->mixed && r->split_namespace == 0) ||
-        (it->misplaced && !r->misplaced) || (it->misled && !r->misled) ||
+        (it->silent && !s->silent) || (it->mixed && !s->mixed) ||
+        (it->misplaced && !s->misplaced) || (it->misled && !s->misled) ||
         (it->on != 0 && !has_replica_on(r, it->on)))
         return false;
     return (!it->silent || is_silent(it, r, script_view_store_indexes(view, r))) &&

@@ -300,7 +300,10 @@ static void add_region(struct view *view, const struct pd_region_view *r,
                                              .bytes = r->approx_bytes,
                                              .measured = r->measured,
                                              .leader_store = r->leader_store,
-                                             .moves = r->from != 0 || r->to != 0 };
+                                             .moves = r->from != 0 || r->to != 0,
+                                             .mixed = r->split_namespace != 0,
+                                             .misplaced = r->misplaced,
+                                             .misled = r->misled };
     for (size_t i = 0; i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
         store_indexes[i] = script_view_find_store(view, p->store);

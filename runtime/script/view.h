@@ -47,6 +47,7 @@ struct script_view_summary {
     bool measured; /* `bytes` was counted, not estimated */
     /* the leader's store sends heartbeats and a majority of the voters is alive, so the region can make a change */
     bool quorum;
+    bool mixed, misplaced, misled; /* as the filters of these names */
 };
 const struct script_view_summary *script_view_summaries(struct view *view);
 

@@ -33,4 +33,8 @@ if(NOT FLOTILLA_SANITIZE)
   add_test(NAME node.released_specs COMMAND ${CMAKE_SOURCE_DIR}/tests/released_specs.sh)
   set_tests_properties(node.released_specs PROPERTIES LABELS node TIMEOUT 300 SKIP_RETURN_CODE 77
                        ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")
+  add_test(NAME node.policy_examples COMMAND flotilla policy test ${CMAKE_SOURCE_DIR}/examples/placement)
+  add_test(NAME node.policy_tutorial COMMAND ${CMAKE_SOURCE_DIR}/tests/policy_tutorial.sh)
+  set_tests_properties(node.policy_examples node.policy_tutorial PROPERTIES LABELS node TIMEOUT 300
+                       ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")
 endif()
