@@ -25,6 +25,16 @@ run 0 "$f" region find -n events k -o json
 says '"start_key": "2:\u0000'
 for key in a b c; do "$f" region split -n events $key >/dev/null 2>&1; done
 
+case_of 'a region with one bucket is split inside it'
+run 0 "$f" namespace create single --mode hash --buckets 1
+for key in a m z; do until_does "$f" -n single kv put $key v; done
+run 0 "$f" region split -n single m # at the start of the bucket
+until_does "$f" region split -n single m
+run 0 "$f" region find -n single z -o json
+says '\u0000\u0000m"'
+run 0 "$f" -n single kv scan -o raw
+[ "$(cut -f1 <<<"$out" | xargs)" = 'a m z' ] || failed "other keys: $out"
+
 case_of 'every node answers for every key'
 for i in 1 2 3 4; do
     run 0 at $i put "from:$i" "$i"

@@ -113,6 +113,71 @@ static void ignore_row(void *user, struct sim_client_row *row)
     (void)user, (void)row;
 }
 
+/* Reads the whole namespace downwards, and returns the number of rows. Their keys must be "key000" and so on. */
+static unsigned scan_down(struct sim_cluster *c, unsigned node, unsigned keys)
+{
+    struct buf end = { 0 };
+    unsigned rows = 0;
+    CHECK_EQ(buf_append(&end, BYTES("~")), ERR_OK);
+    for (bool more = true; more;) {
+        struct call call = { .op = { .kind = SIM_CLIENT_SCAN,
+                                     .key = BYTES(" "),
+                                     .end = buf_bytes(&end),
+                                     .count = 50,
+                                     .reverse = true } };
+        struct sim_client_row row;
+        ask(c, node, &call);
+        CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
+        for (struct bytes in = buf_bytes(&call.op.result); sim_client_row(&in, &row);) {
+            char key[24];
+            snprintf(key, sizeof key, "key%03u", keys - ++rows);
+            CHECK_BYTES(row.key, BYTES(key));
+        }
+        more = call.op.more;
+        buf_free(&end);
+        end = call.op.next;
+        buf_free(&call.op.result);
+    }
+    buf_free(&end);
+    return rows;
+}
+
+static void count_region(void *user, const struct region_info *info)
+{
+    *(unsigned *)user += info->leads && info->start.len >= 4 && load_u32_be(info->start.data) == NS;
+}
+
+/* The Lua policies split regions that are too large, and spread them over more stores than a region has replicas. */
+TEST(hash_namespace_outgrows_its_buckets)
+{
+    enum { STORES = 5, KEYS = 400 };
+    struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){
+        .seed = 9, .nodes = STORES, .joiners = 2, .clients = STORES, .scripts = true });
+    char key[24], value[2000] = "";
+    unsigned regions = 0;
+    for (unsigned i = 0; i < STORES; i++)
+        sim_cluster_node_config(c, i)->policy.params = (struct config_params){
+            1, { { "split", "max_bytes", CONFIG_PARAM_NUMBER, .number = 100000 } }
+        };
+    start_nodes(c, "hash:2");
+    memset(value, 'v', sizeof value - 1);
+    for (unsigned i = 0; i < KEYS; i++) {
+        snprintf(key, sizeof key, "key%03u", i);
+        request(c, i % STORES, SIM_CLIENT_PUT, key, value, 0);
+        sim_cluster_run(c, 200 * MS);
+        if (i % 50 == 49)
+            CHECK_EQ(scan(c, i / 50 % STORES, SIM_CLIENT_SCAN, 50, ignore_row, NULL), i + 1);
+    }
+    sim_cluster_run(c, 60 * SECOND);
+    for (unsigned i = 0; i < STORES; i++) {
+        region_each(node_regions(sim_cluster_node(c, i)), count_region, &regions);
+        CHECK_EQ(scan(c, i, SIM_CLIENT_SCAN, 50, ignore_row, NULL), KEYS);
+        CHECK_EQ(scan_down(c, i, KEYS), KEYS);
+    }
+    CHECK(regions >= 6);
+    sim_cluster_free(c);
+}
+
 TEST(hash_namespace_is_written_and_read_at_any_node)
 {
     struct sim_cluster *c = start(1);

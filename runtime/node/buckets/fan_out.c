@@ -22,8 +22,8 @@ enum { BUCKET_PREFIX = 4 + 2 };         /* a key begins with its namespace (4) a
 
 /* ---- Finding the region of a bucket ------------------------------------------------------- */
 
-/* Returns the first bucket that lies completely in a region with the start key `key`. */
-static uint32_t first_bucket_from(uint32_t ns, struct bytes key)
+/* Returns the first bucket whose key `at` is not before the encoded key `key`. */
+static uint32_t first_bucket_from(uint32_t ns, struct bytes key, struct bytes at)
 {
     if (key.len < 4 || load_u32_be(key.data) < ns) /* before the namespace */
         return 0;
@@ -31,46 +31,47 @@ static uint32_t first_bucket_from(uint32_t ns, struct bytes key)
         return UINT32_MAX;
     if (key.len < BUCKET_PREFIX) /* the bucket number is cut short: missing bytes count as 0 */
         return key.len == 4 ? 0 : (uint32_t)key.data[4] << 8;
-    /* A key that is longer than the prefix lies inside its bucket. Then the first complete bucket is the next one. */
-    return load_u16_be(key.data + 4) + (key.len > BUCKET_PREFIX ? 1u : 0);
+    struct bytes inside = bytes_from(key.data + BUCKET_PREFIX, key.len - BUCKET_PREFIX);
+    return load_u16_be(key.data + 4) + (bytes_compare(inside, at) > 0 ? 1u : 0);
 }
 
-/* Returns the first bucket that does not lie completely before `key`, the end key of a region. */
-static uint32_t end_bucket_at(uint32_t ns, struct bytes key)
+/* Returns the first bucket whose item does not lie completely before `key`, the end key of a region. */
+static uint32_t end_bucket_at(const struct fan_out *s, struct bytes key)
 {
-    uint32_t from = first_bucket_from(ns, key);
-    bool ends_inside_bucket = key.len > BUCKET_PREFIX && load_u32_be(key.data) == ns;
-    return ends_inside_bucket ? from - 1 : from;
+    uint32_t from = first_bucket_from(s->ns, key, s->at);
+    bool ends_inside_bucket = key.len > BUCKET_PREFIX && load_u32_be(key.data) == s->ns;
+    return ends_inside_bucket && s->at.data == NULL ? from - 1 : from;
 }
 
 /* Finds the region of a bucket and its leader, and sets `region`, `store`, `first` and `end` of `ret`. ERR_UNAVAILABLE:
- * this store does not know them; ERR_FAILED_PRECONDITION: the region has only a part of the bucket, although regions
- * should be split only between buckets. */
+ * this store does not know them; ERR_FAILED_PRECONDITION: the region has only a part of a bucket that may not be
+ * divided. */
 static err_t find_region(const struct fan_out *s, uint16_t bucket, struct fan_out_part *ret)
 {
-    uint8_t key[BUCKET_PREFIX];
+    uint8_t room[BUCKET_PREFIX + COMMAND_KEY_MAX];
+    struct bytes key = { room, BUCKET_PREFIX + s->at.len };
     struct kv_route route;
     struct pd_report report;
     struct region_info here;
-    store_u32_be(key, s->ns);
-    store_u16_be(key + 4, bucket);
-    if (!node_routes_find(s->node->routes, bytes_from(key, sizeof key), &route) ||
-        route.leader_store == 0 || pd_report_read_region(route.region, &report, NULL) != ERR_OK)
+    uint8_t *to = room;
+    put_u32_be(&to, s->ns);
+    put_u16_be(&to, bucket);
+    put_bytes(&to, s->at);
+    if (!node_routes_find(s->node->routes, key, &route) || route.leader_store == 0 ||
+        pd_report_read_region(route.region, &report, NULL) != ERR_OK)
         return ERR_UNAVAILABLE;
     /* An old route may name this store as the leader, although it has no replica of the bucket's region any more. */
     if (route.leader_store == s->node->node_id &&
-        region_info_at(s->node->regions, bytes_from(key, sizeof key), &here) != ERR_OK)
+        region_info_at(s->node->regions, key, &here) != ERR_OK)
         return ERR_UNAVAILABLE;
     /* After a split the route may still name the old region, whose new range no longer has the bucket. */
-    struct bytes first_key = bytes_from(key, sizeof key);
-    if (bytes_compare(first_key, route.start) < 0 ||
-        (!report.region.end_unbounded && bytes_compare(first_key, report.region.end_key) >= 0))
+    if (bytes_compare(key, route.start) < 0 ||
+        (!report.region.end_unbounded && bytes_compare(key, report.region.end_key) >= 0))
         return ERR_UNAVAILABLE;
     ret->region = route.region_id;
     ret->store = route.leader_store;
-    ret->first = first_bucket_from(s->ns, route.start);
-    ret->end =
-        report.region.end_unbounded ? s->buckets : end_bucket_at(s->ns, report.region.end_key);
+    ret->first = first_bucket_from(s->ns, route.start, s->at);
+    ret->end = report.region.end_unbounded ? s->buckets : end_bucket_at(s, report.region.end_key);
     return ret->first <= bucket && bucket < ret->end ? ERR_OK : ERR_FAILED_PRECONDITION;
 }
 

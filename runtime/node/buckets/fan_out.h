@@ -25,7 +25,7 @@ struct fan_out_part {
     struct fan_out *owner;
     uint64_t store; /* the store that leads the region */
     uint64_t region;
-    uint32_t first, end;         /* [first, end): the buckets that lie completely in the region */
+    uint32_t first, end;         /* [first, end): the buckets whose items are in the region */
     uint32_t *items, count, cap; /* indexes of the part's items */
     size_t bytes;                /* size of these items, in bytes */
     struct net_peer_call call;
@@ -56,8 +56,11 @@ struct fan_out {
     const struct fan_out_ops *ops;
     struct node *node;
     uint32_t ns, buckets; /* the namespace; how many buckets it has */
-    uint64_t deadline;    /* on the clock of env_now(); must not be UINT64_MAX */
-    struct bytes trace;   /* trace id of the request, borrowed; empty: none */
+    /* For buckets that may be divided among regions: an item runs in the region that has this key of its bucket.
+     * Borrowed. Data NULL: an item needs its whole bucket. */
+    struct bytes at;
+    uint64_t deadline;  /* on the clock of env_now(); must not be UINT64_MAX */
+    struct bytes trace; /* trace id of the request, borrowed; empty: none */
     /* The request comes from another store: items of regions that this store does not lead are refused, and nothing is
      * repeated. */
     bool local_only;

@@ -252,24 +252,35 @@ static err_t check_version(void *user, uint32_t version, struct err *e)
                    "the others yet: try again soon");
 }
 
-/* In a hash namespace or one for assertions, moves a split key to the start of a bucket. The rows of an assertion are
- * written together, and a scan of a hash namespace reads each bucket from a single region, so a bucket must stay in one
- * region. */
+/* Moves a split key to the start of a bucket, if its namespace has buckets. The rows of an assertion, and keys for which
+ * a shard function returns the same text, must stay in one region, and they lie anywhere in their bucket. Other hash
+ * namespaces have no such rows: there a region that has only one bucket is split at the key itself. */
 static void align_split(void *user, struct bytes region_start, struct buf *key)
 {
-    enum { BUCKET_PREFIX = 4 + 2 }; /* namespace, bucket */
+    enum { BUCKET_PREFIX = 4 + 2 };          /* namespace, bucket */
+    enum { PD_VERSION_DIVIDED_BUCKETS = 3 }; /* earlier stores scan each bucket in one region */
     struct node *n = user;
     uint32_t buckets;
+    uint8_t next[BUCKET_PREFIX]; /* the start of the next bucket */
+    struct kv_route route;
     const struct storage_namespace *ns =
         key->len > BUCKET_PREFIX ? storage_namespace_by_id(n->store, load_u32_be(key->data)) : NULL;
-    if (ns == NULL ||
-        (!assertion_row_mode(ns->mode, &buckets) && !node_hashed_mode(ns->mode, &buckets)))
+    bool is_hash = ns != NULL && node_hashed_mode(ns->mode, &buckets);
+    if (ns == NULL || (!is_hash && !assertion_row_mode(ns->mode, &buckets)))
         return;
-    key->len = BUCKET_PREFIX; /* now it is the first key of its bucket */
     uint16_t bucket = load_u16_be(key->data + 4);
-    if (bytes_compare(buf_bytes(key), region_start) <= 0 && bucket + 1u < buckets)
-        /* the region begins in this bucket, so it can be split only after this bucket */
-        store_u16_be(key->data + 4, bucket + 1);
+    bool is_first = bytes_compare(bytes_from(key->data, BUCKET_PREFIX), region_start) <= 0;
+    store_u32_be(next, ns->id);
+    store_u16_be(next + 4, bucket + 1);
+    if (is_first && bucket + 1u < buckets &&
+        node_routes_find(n->routes, bytes_from(next, sizeof next), &route) &&
+        bytes_equal(route.start, region_start))
+        memcpy(key->data, next,
+               sizeof next); /* the region begins in this bucket, and has the next one too */
+    else if (is_first && is_hash && ns->function.len == 0 &&
+             pd_version(n->pd) >= PD_VERSION_DIVIDED_BUCKETS)
+        return;
+    key->len = BUCKET_PREFIX;
 }
 
 /* Calls `add` for each store that was removed from the cluster, as far as this node knows. */

@@ -9,7 +9,7 @@
  *
  * Clients send plain keys to any node. If a request names a region, that is ignored: the client has looked it up by
  * the plain key, without the bucket. Regions, logs and snapshots treat the rows like those of a strong namespace. A
- * bucket is never divided between two regions, so a page of a scan asks each region once.
+ * bucket may be divided among regions, unless the namespace has a shard function.
  *
  * The operations are those of region/region.h, with the same promise: `done` is called exactly once, perhaps before the
  * function returns. */

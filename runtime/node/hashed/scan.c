@@ -4,6 +4,9 @@
  *
  * The merged page ends at the lowest key at which the page of a bucket was cut off.
  *
+ * A bucket may be divided among regions. A page reads it only in the region where the scan is now, and ends where that
+ * region ends.
+ *
  * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on.
  *
  * The protobuf fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
@@ -11,7 +14,9 @@
  * `rows` 2 (each with `key` 1, `value` 2 and `version` 3), `more` 3, `next_key` 4 and `hlc` 5. */
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/container.h"
+#include "base/keys.h"
 #include "base/pb.h"
 #include "hashed_int.h"
 #include "buckets/local_read.h"
@@ -30,6 +35,7 @@ struct hashed_scan {
     struct hashed_range range;
     struct hashed_page page;
     struct fan_out fan_out;
+    uint8_t last_key[KEYS_LEN_MAX]; /* of the range; fan_out.at of a scan down */
 };
 
 static struct hashed_scan *scan_of(struct fan_out *s)
@@ -190,6 +196,22 @@ static void read_done(struct local_read *local, err_t rc)
     fan_out_part_end(part);
 }
 
+/* If the scan leaves the part's region inside a bucket, ends the page there. */
+static void end_page_with_region(struct part_read *r, const struct region_info *region)
+{
+    enum { PREFIX = 4 + HASHED_BUCKET_SIZE }; /* namespace, bucket */
+    const struct storage_scan *scan = &r->range.scan;
+    struct bytes bound = scan->down ? region->start : region->end;
+    if (bound.len <= PREFIX || load_u32_be(bound.data) != scan->ns)
+        return;
+    uint16_t bucket = load_u16_be(bound.data + 4);
+    struct bytes key = bytes_from(bound.data + PREFIX, bound.len - PREFIX);
+    r->page.down = scan->down;
+    if (bucket >= r->range.first && bucket < r->range.end && bytes_compare(key, scan->start) > 0 &&
+        (scan->end.data == NULL || bytes_compare(key, scan->end) < 0))
+        hashed_page_end(&r->page, key);
+}
+
 static void read_here(struct fan_out_part *part)
 {
     struct node_hashed *h = scan_of(part->owner)->owner;
@@ -198,6 +220,9 @@ static void read_here(struct fan_out_part *part)
         abort(); /* no memory for a small struct */
     r->part = part;
     r->range = range_of(part);
+    struct region_info region;
+    if (region_info(h->node->regions, part->region, &region) == ERR_OK) /* else the read fails */
+        end_page_with_region(r, &region);
     r->local = (struct local_read){ .regions = h->node->regions,
                                     .cores = &h->cores,
                                     .stopped = &h->stopped,
@@ -329,6 +354,10 @@ static void scan_begin(struct hashed_scan *op)
 {
     struct fan_out *fan_out = &op->fan_out;
     op->page.down = op->range.scan.down;
+    const struct storage_scan *scan = &op->range.scan;
+    fan_out->at = scan->start.len > 0 ? scan->start : BYTES("");
+    if (scan->down && (scan->end.data == NULL || scan->end.len > 0))
+        fan_out->at = keys_before(scan->end, op->last_key);
     fan_out->ns = op->range.scan.ns;
     fan_out->buckets = op->range.buckets;
     fan_out->count = op->range.end - op->range.first;
