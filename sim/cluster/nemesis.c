@@ -47,7 +47,8 @@ enum kind_number {
     LAG,
     BOUNCE,
     DRAIN,
-    JUMP, /* from here on: on-demand kinds, which no seed draws (NEMESIS_DEFAULT_MASK) */
+    DEPOSE, /* in half of the swarms of clusters with more than three nodes */
+    JUMP,   /* from here on: on-demand kinds, which no seed draws (NEMESIS_DEFAULT_MASK) */
     LIE,
     BACKUP,
 };
@@ -58,13 +59,15 @@ struct attack {
     struct prng prng;
     unsigned number; /* of the attack, from 0, skipped ones included */
     unsigned node;
-    uint64_t ends_at;      /* true time at which it ends */
-    uint64_t next_step_at; /* true time of the next step, for attacks with several steps */
+    unsigned learner, steps; /* of DEPOSE */
+    uint64_t ends_at;        /* true time at which it ends */
+    uint64_t next_step_at;   /* true time of the next step, for attacks with several steps */
 };
 
 struct nemesis {
     struct sim_cluster *c;
     struct workload *load;
+    struct side_loads *side;
     struct admin *admin;
     struct nemesis_plan plan;
     struct prng prng; /* forked for each attack and each phase; never used directly */
@@ -481,6 +484,9 @@ static void end_rate(struct nemesis *n, struct attack *a)
 
 static bool begin_split(struct nemesis *n, struct attack *a)
 {
+    uint8_t room[16];
+    if (prng_chance(&a->prng, 1, 2))
+        return replicas_split_at(n->c, side_split_key(n->side, &a->prng, room));
     return replicas_split(n->c, a->node, &a->prng);
 }
 
@@ -520,6 +526,39 @@ static void step_merge(struct nemesis *n, struct attack *a)
 {
     unsigned node = (unsigned)random_between(a, 0, node_count(n) - 1);
     n->counts[MERGE] += replicas_merge(n->c, node, &a->prng);
+}
+
+/* ---- A deposed leader ---------------------------------------------------------------------------------------- */
+
+#define FIRST_KEY bytes_from("\0\0\0\1k00", 7) /* of the workload, in the namespace "default" */
+
+/* Gives the region of the first key a learner. Later step_depose() separates leader and learner from the others. */
+static bool begin_depose(struct nemesis *n, struct attack *a)
+{
+    bool ok = replicas_find_leader(n->c, FIRST_KEY, &a->node) &&
+              replicas_add_learner(n->c, FIRST_KEY, a->node, &a->learner);
+    a->next_step_at = sim_cluster_now(n->c) + 500 * MS; /* the learner gets its snapshot */
+    a->ends_at = sim_cluster_now(n->c) + (ok ? 3500 * MS : 0);
+    return ok;
+}
+
+/* As soon as the others have a new leader, writes there, and reads at the new stamp from all replicas. The old leader
+ * may not know yet that it is deposed, and must not tell its learner that it is up to date. */
+static void step_depose(struct nemesis *n, struct attack *a)
+{
+    unsigned leader;
+    for (unsigned i = 0; a->steps == 0 && i < node_count(n); i++)
+        if (i != a->node && i != a->learner) {
+            cut_both(n, i, a->node);
+            cut_both(n, i, a->learner);
+        }
+    a->steps += a->steps == 0;
+    if (a->steps > 30 || !replicas_find_leader(n->c, FIRST_KEY, &leader) || leader == a->node)
+        return;
+    if (a->steps++ % 10 == 1)
+        workload_request_put(n->load, leader);
+    workload_request_newest(n->load);
+    workload_request_newest(n->load);
 }
 
 /* ---- The PD leader ------------------------------------------------------------------------------------------- */
@@ -643,6 +682,9 @@ static const struct kind kinds[NEMESIS_KINDS] = {
                  "the PD leader changes several times a second, while clients request timestamps" },
     [DRAIN] = { "drain", begin_drain, end_drain, -1,
                 "an administrator drains a store, and undrains it" },
+    [DEPOSE] = { "depose", begin_depose, end_cuts, -1,
+                 "a leader and a learner are cut off, and clients read from the learner what a new leader has "
+                 "written; needs four nodes" },
     [JUMP] = { "jump", begin_jump, end_wall, -1,
                "a wall clock is set ahead by up to an hour; on demand only" },
     [LIE] = { "lie", begin_lie, end_lie, SIM_FAULT_LIE,
@@ -680,7 +722,8 @@ static void step_active(struct nemesis *n)
         uint64_t pause_max_ns; /* between two steps */
     } stepped_kinds[] = { { MOVE, step_move, 2 * SECOND },
                           { MERGE, step_merge, 2 * SECOND },
-                          { BOUNCE, step_bounce, 20 * MS } };
+                          { BOUNCE, step_bounce, 20 * MS },
+                          { DEPOSE, step_depose, 20 * MS } };
     for (unsigned i = 0; i < sizeof stepped_kinds / sizeof *stepped_kinds; i++) {
         struct attack *a = &n->active[stepped_kinds[i].kind];
         if (!(n->active_set >> stepped_kinds[i].kind & 1) ||
@@ -809,6 +852,7 @@ struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed
     assert(n != NULL);
     n->c = targets->cluster;
     n->load = targets->load;
+    n->side = targets->side;
     n->admin = targets->admin;
     n->plan = *plan;
     prng_seed(&n->prng, seed);
@@ -819,9 +863,11 @@ struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed
     for (unsigned i = 0; i < FIRST_PD_KIND; i++)
         if (prng_chance(&p, 1, 3))
             n->swarm |= UINT64_C(1) << i;
-    for (unsigned i = FIRST_PD_KIND; targets->pd && i < NEMESIS_DEFAULT_KINDS; i++)
+    for (unsigned i = FIRST_PD_KIND; targets->pd && i < DEPOSE; i++)
         if (prng_chance(&p, 3, 4))
             n->swarm |= UINT64_C(1) << i;
+    if (node_count(n) > 3 && prng_chance(&p, 1, 2))
+        n->swarm |= UINT64_C(1) << DEPOSE;
     n->swarm |= plan->allowed & ~NEMESIS_DEFAULT_MASK;     /* the on-demand kinds */
     n->phase_ends_at = sim_cluster_now(n->c) + 5 * SECOND; /* a run begins with a calm */
     return n;

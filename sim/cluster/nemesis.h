@@ -8,9 +8,10 @@
 #pragma once
 
 #include "sim_cluster/admin.h"
+#include "sim_cluster/side.h"
 #include "sim_cluster/workload.h"
 
-enum { NEMESIS_DEFAULT_KINDS = 35, NEMESIS_KINDS = 38, NEMESIS_ATTACKS_MAX = 1024 };
+enum { NEMESIS_DEFAULT_KINDS = 36, NEMESIS_KINDS = 39, NEMESIS_ATTACKS_MAX = 1024 };
 /* The kinds 0 to NEMESIS_DEFAULT_KINDS - 1, from which a seed draws its swarm; the last of them only with
  * nemesis_targets.pd. The later kinds run only on demand, that is, if nemesis_plan.allowed has them. An example is a
  * disk that lies about syncs. No store can avoid data loss on such a disk, so this kind serves to show that the checks
@@ -32,6 +33,7 @@ struct nemesis_plan {
 struct nemesis_targets {
     struct sim_cluster *cluster;
     struct workload *load;
+    struct side_loads *side;
     struct admin *admin;
     bool pd; /* the swarm also has attacks on the PD leader */
 };

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "backup/row.h"
 #include "base/hlc.h"
 #include "base/keys.h"
 #include "base/tso.h"
@@ -163,6 +164,9 @@ static struct key_result result_of_command(const struct slot *s, unsigned i)
     const struct sim_client_command *c = &s->commands[i];
     if (s->op.outcome != SIM_CLIENT_DONE)
         return (struct key_result){ .outcome = s->op.outcome };
+    if (c->code == ERR_SESSION_EXPIRED) /* the last attempt has not done it */
+        return (struct key_result){ .outcome = s->op.maybe_done ? SIM_CLIENT_UNDETERMINED
+                                                                : SIM_CLIENT_NOT_DONE };
     /* `outcome` stays 0, which is SIM_CLIENT_DONE */
     return (struct key_result){
         .code = c->code, .absent = c->absent, .has_version = true, .version = c->version
@@ -245,11 +249,15 @@ static void end_write(struct slot *s, const struct key_op *p, const struct key_r
     char why[200];
     bool done = result->outcome == SIM_CLIENT_DONE;
     bool took_effect = done && result->code != ERR_CONFLICT && result->code != ERR_NOT_FOUND;
+    /* In a hash namespace the node repeats exactly-once writes itself, and a batch has the newest stamp of its regions. */
+    bool is_hashed = s->w->plan.hash_ns != 0;
+    bool is_repeated = s->op.maybe_done || (is_hashed && s->op.seq != 0);
+    bool has_stamp = done && !(is_hashed && s->op.kind == SIM_CLIENT_BATCH);
     enum writes_outcome outcome = result->outcome == SIM_CLIENT_UNDETERMINED ? WRITES_UNDETERMINED
                                   : !took_effect                             ? WRITES_NOT_DONE
-                                  : s->op.maybe_done                         ? WRITES_UNDETERMINED
+                                  : is_repeated                              ? WRITES_UNDETERMINED
                                                                              : WRITES_DONE;
-    if (!writes_end(s->w->writes, p->number, outcome, done ? s->op.hlc : 0, why))
+    if (!writes_end(s->w->writes, p->number, outcome, has_stamp ? s->op.hlc : 0, why))
         report_error(s->w, s, why);
 }
 
@@ -271,6 +279,8 @@ static void check_stale_read(struct slot *s, const struct key_op *p,
 static void check_page(struct slot *s, const uint64_t numbers[KEY_OPS_MAX])
 {
     char why[200];
+    if (s->w->plan.hash_ns != 0)
+        return; /* each bucket is read at another moment */
     for (unsigned i = 0; i < s->key_op_count; i++)
         for (unsigned k = 0; k < s->key_op_count; k++)
             if (i != k && numbers[i] != 0 && numbers[k] != 0 &&
@@ -294,6 +304,32 @@ static void check_timestamp_time(struct slot *s)
         snprintf(w->error, sizeof w->error,
                  "timestamp %" PRIu64 " is %" PRIu64 " ms ahead of the true time", s->op.first,
                  ms - now_ms);
+}
+
+uint64_t workload_now(const struct workload *w)
+{
+    return writes_now(w->writes);
+}
+
+void workload_check_backup(struct workload *w, struct bytes rows, uint64_t stamp, uint64_t called)
+{
+    uint64_t numbers[2][KEYS_MAX] = { 0 }; /* of raw and versioned keys */
+    uint32_t ns = w->plan.hash_ns != 0 ? w->plan.hash_ns : 1;
+    struct backup_row row;
+    char why[200];
+    while (backup_row_take(&rows, &row))
+        if (row.ns == ns && row.kind != BACKUP_DELETED) {
+            const uint8_t *digits = row.key.data + row.key.len - 2; /* the key ends with "k03" */
+            numbers[row.kind != BACKUP_RAW][10 * (digits[0] - '0') + digits[1] - '0'] =
+                value_number(w, &w->probe, row.value);
+        }
+    for (unsigned i = 0; i < 2 * w->plan.keys && w->error[0] == '\0'; i++) {
+        struct writes_key key = { .key = i / 2, .versioned = i % 2 == 1 };
+        uint64_t number = numbers[key.versioned][key.key];
+        if (!writes_check_stale_read(w->writes, key, UINT64_MAX, called, number, why) ||
+            !writes_check_stale_read(w->writes, key, stamp, workload_now(w), number, why))
+            snprintf(w->error, sizeof w->error, "a backup at stamp %" PRIu64 ": %s", stamp, why);
+    }
 }
 
 void record_result(struct slot *s)

@@ -141,19 +141,24 @@ bool replicas_agree(struct sim_cluster *c, char *why, size_t len)
     return cmp.agree;
 }
 
-bool replicas_find_system_leader(struct sim_cluster *c, unsigned *ret)
+bool replicas_find_leader(struct sim_cluster *c, struct bytes key, unsigned *ret)
 {
     raft_term newest = 0;
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
         struct node *n = sim_cluster_node(c, i);
         struct region_info info;
-        if (n != NULL && region_info(node_regions(n), REGION_SYSTEM, &info) == ERR_OK &&
-            info.leads && info.term > newest) {
+        if (n != NULL && region_info_at(node_regions(n), key, &info) == ERR_OK && info.leads &&
+            info.term > newest) {
             newest = info.term;
             *ret = i;
         }
     }
     return newest != 0;
+}
+
+bool replicas_find_system_leader(struct sim_cluster *c, unsigned *ret)
+{
+    return replicas_find_leader(c, bytes_from("\0\0\0\0", 4), ret); /* the system's namespace */
 }
 
 /* ---- Changes ------------------------------------------------------------------------------------------------- */
@@ -251,6 +256,19 @@ static uint64_t store_without_replica(const struct sim_cluster *c, const struct 
             return store;
     }
     return 0;
+}
+
+bool replicas_add_learner(struct sim_cluster *c, struct bytes key, unsigned leader, unsigned *ret)
+{
+    struct region_store *regions = node_regions(sim_cluster_node(c, leader));
+    struct region_peer_change change = { .kind = RAFT_CC_LEARNER };
+    struct region_info info;
+    if (region_info_at(regions, key, &info) != ERR_OK ||
+        (change.store = store_without_replica(c, &info)) == 0 || !allocate_ids(c, 1, &change.peer))
+        return false;
+    *ret = (unsigned)change.store - 1;
+    return region_change_peers(regions, info.id, epoch_of(&info), &change, /* count */ 1, NULL) ==
+           ERR_OK;
 }
 
 /* Makes one step of a move. If the region has a learner, promotes or removes it. Otherwise adds a learner on a store

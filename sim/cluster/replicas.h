@@ -24,6 +24,12 @@ bool replicas_transfer_leader(struct sim_cluster *c, unsigned node, struct prng 
 /* Transfers the leadership of region 1 from `node` to another, random replica. Returns true if the transfer began. */
 bool replicas_transfer_system_leader(struct sim_cluster *c, unsigned node, struct prng *prng);
 
+/* Sets `ret` to the node that leads the region of this encoded key in the newest term. Returns false if none does. */
+bool replicas_find_leader(struct sim_cluster *c, struct bytes key, unsigned *ret);
+/* Adds a learner to the region of this key, which `leader` leads, and sets `ret` to its node. Returns false if that is
+ * not possible, for example because all nodes have a replica. */
+bool replicas_add_learner(struct sim_cluster *c, struct bytes key, unsigned leader, unsigned *ret);
+
 /* Splits the region that has this encoded key, so that the new region begins at the key. Returns false if that is not
  * possible now. */
 bool replicas_split_at(struct sim_cluster *c, struct bytes key);

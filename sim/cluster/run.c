@@ -32,6 +32,7 @@ struct run {
     struct run_result *ret;
     struct sim_cluster *cluster;
     struct workload *load;
+    struct side_loads *side;
     struct admin *admin;
     struct nemesis *nemesis;
 };
@@ -49,18 +50,31 @@ static void fail(struct run *r, const char *fmt, ...)
     sim_cluster_trace(r->cluster, "run", "FAILED: %s", r->ret->why);
 }
 
-/* Returns true if the run has failed. An error that the workload or the administrator has found makes it fail. */
+/* Returns true if the run has failed. An error that a load or the administrator has found makes it fail. */
 static bool failed(struct run *r)
 {
     const char *error = workload_error(r->load);
     if (error == NULL)
         error = admin_error(r->admin);
+    if (error == NULL)
+        error = side_loads_error(r->side);
     if (error != NULL)
         fail(r, "%s", error);
     return r->ret->verdict == RUN_FAILED;
 }
 
 /* ---- Stages -------------------------------------------------------------------------------------------------- */
+
+/* Creates the side loads, and splits their namespaces into some regions. */
+static void add_side_loads(struct run *r, struct prng prng)
+{
+    r->side = side_loads_new(r->cluster, prng_u64(&prng));
+    for (uint64_t splits = prng_below(&prng, 5); splits > 0; splits--) {
+        uint8_t room[16];
+        (void)replicas_split_at(r->cluster, side_split_key(r->side, &prng, room));
+        sim_cluster_run(r->cluster, SECOND);
+    }
+}
 
 /* Creates the cluster, its load and its nemesis as the seed decides, and starts the nodes. */
 static void set_up(struct run *r)
@@ -88,15 +102,18 @@ static void set_up(struct run *r)
     load.exactly_once = (unsigned)(r->plan->seed % (CLIENTS + 1));
     if (small_frames)
         load.value_max = LARGE_VALUE_MAX;
+    if (r->plan->seed % 5 >= 3)
+        load.hash_ns = SIDE_NS_HASH;
     for (unsigned i = 0; i < config.nodes; i++) {
         struct err e = { 0 };
         if (sim_cluster_start(r->cluster, i, &e) != ERR_OK)
             fail(r, "n%u did not start at first: %s", i + 1, e.msg);
     }
+    add_side_loads(r, prng_fork(&prng, 1));
     r->load = workload_new(r->cluster, prng_u64(&prng), &load);
     r->admin = admin_new(r->cluster);
     struct nemesis_targets targets = {
-        .cluster = r->cluster, .load = r->load, .admin = r->admin, .pd = attacks_pd
+        .cluster = r->cluster, .load = r->load, .side = r->side, .admin = r->admin, .pd = attacks_pd
     };
     r->nemesis = nemesis_new(&targets, prng_u64(&prng), &r->plan->faults);
 }
@@ -108,6 +125,7 @@ static void run_load(struct run *r)
     while (sim_cluster_now(r->cluster) < until && !failed(r)) {
         sim_cluster_run(r->cluster, step_ns);
         nemesis_step(r->nemesis);
+        side_loads_step(r->side, r->load);
         admin_step(r->admin);
     }
     nemesis_heal(r->nemesis);
@@ -205,6 +223,8 @@ static void check_after_faults(struct run *r)
     for (unsigned i = 0; i < r->plan->nodes && !failed(r); i++)
         check_endpoint(r, i);
     if (!failed(r))
+        side_loads_finish(r->side, r->load);
+    if (!failed(r))
         compare_replicas(r);
     if (!failed(r))
         check_batches(r);
@@ -260,6 +280,7 @@ static void collect(struct run *r)
     ret->attacks = nemesis_attacks(r->nemesis);
     ret->swarm = nemesis_swarm(r->nemesis);
     workload_counts(r->load, &ret->ops);
+    side_loads_counts(r->side, ret->side);
     nemesis_counts(r->nemesis, ret->faults);
 }
 
@@ -285,6 +306,7 @@ void run_one(const struct run_plan *plan, const struct run_output *output, struc
     check_void(&r);
     write_history(&r);
     nemesis_free(r.nemesis);
+    side_loads_free(r.side);
     sim_cluster_free(r.cluster);
     workload_free(r.load);
     admin_free(r.admin);

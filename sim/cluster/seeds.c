@@ -236,6 +236,10 @@ static void print_result(const struct run_plan *p, const struct run_result *r, b
             r->attacks, r->hash, verdict_name(r->verdict));
     if (only_run) {
         print_ops(&r->ops, out);
+        fprintf(out, "  checked by side loads:");
+        for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
+            fprintf(out, " %s %" PRIu64, side_kind_name(kind), r->side[kind]);
+        fputc('\n', out);
         print_nodes(&r->nodes, out);
         print_faults(r->faults, out);
     }

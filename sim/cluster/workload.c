@@ -207,6 +207,7 @@ static void make_batch(struct slot *s, unsigned key)
     } while (++key < end);
     for (unsigned i = 0; i < s->key_op_count; i++)
         s->commands[i] = (struct sim_client_command){ .kind = s->key_ops[i].kind,
+                                                      .ns = w->plan.hash_ns,
                                                       .key = BYTES(s->key_ops[i].text),
                                                       .value = buf_bytes(&s->key_ops[i].value),
                                                       .expected = s->key_ops[i].expected,
@@ -228,6 +229,7 @@ static void start_op(struct slot *s, enum sim_client_kind kind, unsigned key)
     else if (kind != SIM_CLIENT_TSO)
         add_key_op(s, kind, key, /* batch */ 0);
     op->kind = kind;
+    op->ns = w->plan.hash_ns;
     op->key = BYTES(s->key_ops[0].text);
     op->value = buf_bytes(&s->key_ops[0].value);
     op->expected = s->key_ops[0].expected;
@@ -286,17 +288,45 @@ static void think_ended(struct env_timer *timer)
     start_op(s, kind, key);
 }
 
-void workload_request_timestamp(struct workload *w)
+/* Returns a free extra slot for a linearizable operation of a random client. NULL: all are busy. */
+static struct slot *take_extra_slot(struct workload *w, uint64_t timeout_ns)
 {
     struct slot *s = w->extra_slots;
     while (s < w->extra_slots + EXTRA_SLOTS && s->busy)
         s++;
     if (s == w->extra_slots + EXTRA_SLOTS)
-        return;
+        return NULL;
     s->client = (unsigned)prng_below(&w->prng, sim_cluster_config(w->cluster)->clients);
+    s->op.timeout_ns = timeout_ns;
+    s->op.at = 0;
+    return s;
+}
+
+void workload_request_timestamp(struct workload *w)
+{
+    struct slot *s = take_extra_slot(w, 5 * SECOND);
+    if (s == NULL)
+        return;
     s->op.count = (uint32_t)prng_range(&w->prng, 1, 20);
-    s->op.timeout_ns = 5 * SECOND;
     start_op(s, SIM_CLIENT_TSO, /* key */ 0);
+}
+
+void workload_request_put(struct workload *w, unsigned endpoint)
+{
+    struct slot *s = take_extra_slot(w, 5 * SECOND);
+    if (s == NULL)
+        return;
+    sim_client_set_leader(sim_cluster_client(w->cluster, s->client), endpoint);
+    start_op(s, SIM_CLIENT_PUT, /* key */ 0);
+}
+
+void workload_request_newest(struct workload *w)
+{
+    struct slot *s = take_extra_slot(w, 200 * MS);
+    if (s == NULL)
+        return;
+    s->op.at = writes_recent_stamp(w->writes, 0);
+    start_op(s, SIM_CLIENT_GET, /* key */ 0);
 }
 
 /* ---- Probe --------------------------------------------------------------------------------------------------- */

@@ -17,6 +17,8 @@ struct workload_plan {
     unsigned weight[SIM_CLIENT_KINDS]; /* relative frequency of each kind of operation */
     uint64_t think_ns;                 /* average pause between two operations of a slot */
     unsigned value_max; /* the padding of a value is shorter than this, in bytes; 0: no padding */
+    uint32_t
+        hash_ns; /* a hash namespace for the keys; 0: they are in the strong namespace "default" */
     unsigned exactly_once; /* number of clients that send exactly-once writes */
 };
 
@@ -36,6 +38,15 @@ struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
                               const struct workload_plan *plan);
 /* Sends one more request for timestamps from a random client, unless many such requests are in flight. */
 void workload_request_timestamp(struct workload *w);
+/* Sends one more request for the first key, like workload_request_timestamp(): a put to `endpoint`, or a read from any
+ * replica that must show the newest write. */
+void workload_request_put(struct workload *w, unsigned endpoint);
+void workload_request_newest(struct workload *w);
+/* Returns a logical time, for workload_check_backup(). */
+uint64_t workload_now(const struct workload *w);
+/* Checks the rows of a backup (backup/row.h) that was requested at the time `called`: they must have all writes that
+ * were acknowledged before, and all up to its stamp. */
+void workload_check_backup(struct workload *w, struct bytes rows, uint64_t stamp, uint64_t called);
 /* Ends the load: no new operations start, except those of a probe. */
 void workload_stop(struct workload *w);
 void workload_free(struct workload *w); /* call after the cluster is freed; NULL is allowed */

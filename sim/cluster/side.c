@@ -1,0 +1,255 @@
+/* What all side loads need: namespaces, requests, pauses. side.h has an overview. */
+#include "side_int.h"
+
+#include <assert.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
+
+const char *side_kind_name(enum side_kind kind)
+{
+    static const char *const names[] = { "batches", "eventual", "assertions", "backups" };
+    return names[kind];
+}
+
+void side_fail(struct side_load *load, const char *fmt, ...)
+{
+    char *error = load->all->error;
+    va_list args;
+    if (error[0] != '\0')
+        return;
+    size_t len = (size_t)sprintf(error, "%s: ", side_kind_name(load->kind));
+    va_start(args, fmt);
+    vsnprintf(error + len, sizeof load->all->error - len, fmt, args);
+    va_end(args);
+}
+
+/* ---- Requests ------------------------------------------------------------------------------------------------ */
+
+struct pb_field side_field(struct bytes message, uint32_t number)
+{
+    struct pb_field f, found = { 0 };
+    while (pb_next(&message, &f))
+        if (f.number == number)
+            found = f;
+    return found;
+}
+
+bool side_is_refusal(err_t rc)
+{
+    return rc != ERR_OK && rc != ERR_UNDETERMINED;
+}
+
+unsigned side_random_node(struct side_load *load)
+{
+    return (unsigned)prng_below(&load->prng, sim_cluster_config(load->cluster)->nodes);
+}
+
+static void request_ended(struct net_ask *ask, err_t rc, struct bytes response)
+{
+    struct side_request *place = container_of(ask, struct side_request, ask), q = *place;
+    struct message_status status = { .code = ERR_UNDETERMINED };
+    if (rc == ERR_OK && !message_decode_status(side_field(response, 1).bytes, &status))
+        side_fail(q.load, "a response of %s has no valid status", q.ask.address);
+    sim_cluster_trace(q.load->cluster, "side", "%s %zu: method 0x%04x at %s -> %s",
+                      side_kind_name(q.load->kind), q.item, q.ask.method, q.ask.address,
+                      err_name((err_t)status.code));
+    buf_free(&place->body);
+    place->done = NULL;
+    q.load->running--;
+    q.done(q.load, q.item, (err_t)status.code, response);
+}
+
+void side_send(struct side_load *load, unsigned node, uint16_t method, struct buf *body,
+               size_t item,
+               void (*done)(struct side_load *load, size_t item, err_t rc, struct bytes response))
+{
+    struct side_request *q = load->requests;
+    assert(load->running < SIDE_REQUESTS_MAX);
+    while (q->done != NULL)
+        q++;
+    unsigned client = (unsigned)prng_below(&load->prng, sim_cluster_config(load->cluster)->clients);
+    *q = (struct side_request){ .load = load, .body = buf_take(body), .item = item, .done = done };
+    q->ask = (struct net_ask){ .address = sim_cluster_address(load->cluster, node),
+                               .method = method,
+                               .body = buf_bytes(&q->body),
+                               .timeout_ns = prng_range(&load->prng, 1 * SECOND, 8 * SECOND),
+                               .done = request_ended };
+    load->running++;
+    net_ask(sim_cluster_client_env(load->cluster, client), &q->ask);
+}
+
+void side_send_op(struct side_load *load, unsigned node, const struct sim_client_op *op,
+                  const struct message_context *context, size_t item,
+                  void (*done)(struct side_load *load, size_t item, err_t rc,
+                               struct bytes response))
+{
+    struct buf body = { 0 };
+    message_encode(op, context != NULL ? context : &(struct message_context){ 0 }, &body);
+    side_send(load, node, message_method(op), &body, item, done);
+}
+
+void side_wait(struct side_load *load)
+{
+    while (load->running > 0)
+        sim_cluster_run(load->cluster, 10 * MS);
+}
+
+bool side_insist(struct side_load *load, void (*send)(struct side_load *load, size_t item),
+                 size_t item)
+{
+    uint64_t checked = load->checked, until = sim_cluster_now(load->cluster) + 60 * SECOND;
+    while (load->all->error[0] == '\0' && sim_cluster_now(load->cluster) < until) {
+        send(load, item);
+        side_wait(load);
+        if (load->checked > checked)
+            return true;
+        sim_cluster_run(load->cluster, 500 * MS);
+    }
+    return false;
+}
+
+/* ---- Namespaces ---------------------------------------------------------------------------------------------- */
+
+static void namespace_written(struct region_write *w)
+{
+    w->done = NULL;
+}
+
+/* Writes a pd.Namespace to the log of region 1. Returns false if that has failed. */
+static bool write_namespace(struct sim_cluster *c, struct bytes body)
+{
+    struct command command;
+    unsigned leader;
+    struct region_write w = { .commands = &command,
+                              .bodies = &body,
+                              .count = 1,
+                              .deadline = UINT64_MAX,
+                              .done = namespace_written };
+    if (!replicas_find_system_leader(c, &leader) ||
+        command_decode(COMMAND_NAMESPACE, body, &command, NULL) != ERR_OK)
+        return false;
+    region_propose(node_regions(sim_cluster_node(c, leader)), &w);
+    while (w.done != NULL)
+        sim_cluster_run(c, 10 * MS);
+    return w.rc == ERR_OK;
+}
+
+bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring)
+{
+    const char *const modes[] = {
+        [SIDE_NS_HASH] = "hash:4",
+        [SIDE_NS_BATCHES] =
+            s->hashes_batches ? "hash:4\nreturn function(key) return key:sub(1, 2) end" : "strong",
+        [SIDE_NS_EVENTUAL] = "eventual",
+        [SIDE_NS_ASSERTIONS] = "assertion:4",
+    };
+    bool ok = true;
+    sim_cluster_run(c,
+                    5 * SECOND); /* the stores elect a leader, and agree on the cluster's version */
+    for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_ASSERTIONS; id++) {
+        struct buf body = { 0 };
+        char name[16];
+        snprintf(name, sizeof name, "side%u", id);
+        pb_append_u64(&body, 1, id);
+        pb_append_bytes(&body, 2, BYTES(name));
+        pb_append_bytes(&body, 3, BYTES(modes[id]));
+        pb_append_u64(&body, 4, restoring);
+        for (int tries = 0; !(ok = write_namespace(c, buf_bytes(&body))) && tries < 30; tries++)
+            sim_cluster_run(c, SECOND);
+        buf_free(&body);
+    }
+    return ok;
+}
+
+struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16])
+{
+    uint32_t ns = (uint32_t)prng_range(prng, SIDE_NS_HASH, SIDE_NS_ASSERTIONS);
+    unsigned number = (unsigned)prng_below(prng, 8);
+    char *text = (char *)room + 4;
+    store_u32_be(room, ns);
+    if (ns == SIDE_NS_EVENTUAL)
+        return bytes_from(room, 4 + (size_t)sprintf(text, "e%02u", 4 * number));
+    if (ns == SIDE_NS_BATCHES && !s->hashes_batches) /* between the groups of keys */
+        return bytes_from(room, 4 + (size_t)sprintf(text, "g%u", number % 4));
+    store_u16_be(room + 4, (uint16_t)prng_below(prng, SIDE_BUCKETS));
+    if (ns == SIDE_NS_HASH && number % 4 != 0) /* inside the bucket, at a key of the workload */
+        return bytes_from(room, 4 + 2 + (size_t)sprintf(text + 2, "k%02u", 2 * (number % 4)));
+    return bytes_from(room, 4 + 2);
+}
+
+/* ---- All loads ----------------------------------------------------------------------------------------------- */
+
+struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
+{
+    static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
+                                                  &side_backups };
+    struct side_loads *s = calloc(1, sizeof *s);
+    struct prng prng;
+    assert(s != NULL);
+    prng_seed(&prng, seed);
+    s->hashes_batches = prng_chance(&prng, 1, 2);
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
+        struct side_load *load = s->loads[kind] = calloc(1, ops[kind]->size);
+        assert(load != NULL);
+        *load = (struct side_load){
+            .ops = ops[kind], .kind = kind, .all = s, .cluster = c, .prng = prng_fork(&prng, kind)
+        };
+    }
+    if (!side_create_namespaces(s, c, /* restoring */ false))
+        snprintf(s->error, sizeof s->error, "a new cluster without faults creates no namespaces");
+    return s;
+}
+
+void side_loads_step(struct side_loads *s, struct workload *workload)
+{
+    s->workload = workload;
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
+        struct side_load *load = s->loads[kind];
+        uint64_t now = sim_cluster_now(load->cluster);
+        if (load->running > 0 || now < load->next_at)
+            continue;
+        load->next_at = now + prng_below(&load->prng, load->ops->pause_ns);
+        load->ops->act(load);
+    }
+}
+
+void side_loads_finish(struct side_loads *s, struct workload *workload)
+{
+    s->workload = workload;
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
+        side_wait(s->loads[kind]);
+    for (unsigned kind = 0; kind < SIDE_KINDS && s->error[0] == '\0'; kind++)
+        s->loads[kind]->ops->finish(s->loads[kind]);
+}
+
+const char *side_loads_error(const struct side_loads *s)
+{
+    return s->error[0] != '\0' ? s->error : NULL;
+}
+
+void side_loads_counts(const struct side_loads *s, uint64_t ret[SIDE_KINDS])
+{
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
+        ret[kind] = s->loads[kind]->checked;
+}
+
+void side_loads_free(struct side_loads *s)
+{
+    struct sim_cluster *c = s->loads[0]->cluster;
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
+        struct side_load *load = s->loads[kind];
+        for (struct side_request *q = load->requests; q < load->requests + SIDE_REQUESTS_MAX; q++) {
+            if (q->done != NULL)
+                net_ask_cancel(&q->ask);
+            buf_free(&q->body);
+        }
+        if (load->ops->free != NULL)
+            load->ops->free(load);
+        free(load);
+    }
+    free(s);
+    sim_cluster_run(c, 10 * MS); /* a request's memory is freed when its connection is closed */
+}

@@ -1,0 +1,34 @@
+/* Side loads run beside the workload (workload.h), and test what its checker of single keys cannot.
+ *
+ *   batches      batches of several exactly-once clients are applied whole or not at all       side_batches.c
+ *   eventual     the replicas of an eventual namespace agree on the write that wins            side_eventual.c
+ *   assertions   an assertion is stored once, with one stamp, and queries find it              side_assertions.c
+ *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
+ *
+ * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
+#pragma once
+
+#include "sim_cluster/workload.h"
+
+/* The ids of the namespaces that side_loads_new() creates. */
+enum { SIDE_NS_HASH = 2, SIDE_NS_BATCHES, SIDE_NS_EVENTUAL, SIDE_NS_ASSERTIONS };
+enum { SIDE_BUCKETS = 4 }; /* of the namespaces that have buckets */
+enum side_kind { SIDE_BATCHES, SIDE_EVENTUAL, SIDE_ASSERTIONS, SIDE_BACKUPS, SIDE_KINDS };
+const char *side_kind_name(enum side_kind kind);
+
+struct side_loads;
+/* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. */
+struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed);
+/* Sends the requests that are due. Call it every few milliseconds of virtual time. Backups are compared with the writes
+ * of `workload` too. */
+void side_loads_step(struct side_loads *s, struct workload *workload);
+/* Runs the final checks. Call it when all faults have ended, and no client writes. */
+void side_loads_finish(struct side_loads *s, struct workload *workload);
+/* Returns the first error so far, or NULL. */
+const char *side_loads_error(const struct side_loads *s);
+/* Returns how many results of each load were checked. */
+void side_loads_counts(const struct side_loads *s, uint64_t ret[SIDE_KINDS]);
+/* Returns an encoded key at which a region of one of the namespaces may be split. It is stored in `room`. */
+struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16]);
+/* Call it before the cluster is freed. It runs the cluster for a moment. */
+void side_loads_free(struct side_loads *s);

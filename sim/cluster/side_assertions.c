@@ -1,0 +1,206 @@
+/* Appends and queries assertions. Many are submitted again, or to two nodes at once.
+ *
+ * 1. An assertion has one stamp: in all responses, queries and backups.
+ * 2. A complete query of a subject shows each acknowledged assertion, once, and none that was always refused.
+ * 3. A backup has those that were stored before it began, and none from after its stamp.
+ *
+ * The field numbers are those of proto/assertpb.proto. */
+#include "side_int.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "assert/assertion_row.h"
+
+enum { SUBJECTS = 8 }; /* assertion n is about subject n % SUBJECTS */
+
+struct statement {
+    struct buf record; /* its payload is its index */
+    uint64_t stamp;    /* 0: it is not known to be stored */
+    uint64_t known_at; /* true time at which it got `stamp` */
+    unsigned open;     /* attempts that were not refused */
+    uint64_t seen_in;  /* the last listing that has shown it */
+};
+
+struct assertions {
+    struct side_load load;
+    struct sign_key key;
+    struct statement *all;
+    size_t count;
+    uint64_t asked_at; /* true time at which the last query was sent */
+    uint64_t listings; /* number of queries and backups that were checked */
+};
+
+static struct assertions *assertions_of(struct side_load *load)
+{
+    return container_of(load, struct assertions, load);
+}
+
+static struct bytes subject_of(size_t index, char room[8])
+{
+    snprintf(room, 8, "s%u", (unsigned)(index % SUBJECTS));
+    return BYTES(room);
+}
+
+static void note_stamp(struct assertions *a, size_t index, uint64_t stamp)
+{
+    struct statement *s = &a->all[index];
+    if (s->stamp != 0 && s->stamp != stamp)
+        side_fail(&a->load, "assertion %zu has the stamps %" PRIu64 " and %" PRIu64, index,
+                  s->stamp, stamp);
+    if (s->stamp == 0)
+        s->known_at = sim_cluster_now(a->load.cluster);
+    s->stamp = stamp;
+}
+
+/* Checks an assertion that the current listing shows. */
+static void note_listed(struct assertions *a, struct bytes record, uint64_t stamp)
+{
+    struct assertion decoded;
+    size_t index = SIZE_MAX;
+    if (assertion_decode(record, &decoded) == ASSERTION_NONE && decoded.payload.len == 8)
+        index = (size_t)load_u64(decoded.payload.data);
+    if (index >= a->count || !bytes_equal(record, buf_bytes(&a->all[index].record)) ||
+        a->all[index].open == 0) {
+        side_fail(&a->load, "assertion %zu is stored, but it is damaged or was refused", index);
+        return;
+    }
+    if (a->all[index].seen_in == a->listings)
+        side_fail(&a->load, "assertion %zu is listed twice", index);
+    a->all[index].seen_in = a->listings;
+    note_stamp(a, index, stamp);
+}
+
+static void appended(struct side_load *load, size_t index, err_t rc, struct bytes response)
+{
+    struct assertions *a = assertions_of(load);
+    struct bytes result = side_field(response, /* results */ 2).bytes;
+    struct message_status status = { .code = rc };
+    if (rc == ERR_OK && !message_decode_status(side_field(result, 1).bytes, &status))
+        side_fail(load, "the result of assertion %zu is malformed", index);
+    a->all[index].open -= side_is_refusal((err_t)status.code);
+    if (status.code != ERR_OK)
+        return;
+    note_stamp(a, index, side_field(result, /* hlc */ 3).value);
+    load->checked++;
+}
+
+static void append(struct assertions *a, size_t index)
+{
+    struct buf body = { 0 };
+    pb_append_u64(&body, /* namespace_id */ 2, SIDE_NS_ASSERTIONS);
+    pb_append_item(&body, /* records */ 3, buf_bytes(&a->all[index].record));
+    a->all[index].open++;
+    side_send(&a->load, side_random_node(&a->load), NET_APPEND_ASSERTION, &body, index, appended);
+}
+
+/* Returns the index of a new assertion. */
+static size_t sign_next(struct assertions *a)
+{
+    char subject[8];
+    uint8_t index[8];
+    store_u64(index, a->count);
+    struct assertion statement = { .valid_from_ms = ASSERTION_ANYTIME,
+                                   .subject = subject_of(a->count, subject),
+                                   .predicate = BYTES("is"),
+                                   .payload = bytes_from(index, sizeof index) };
+    if (a->count == 0)
+        sign_key_make(&a->key, (const uint8_t[SIGN_SEED_SIZE]){ 1 });
+    a->all = realloc(a->all, (a->count + 1) * sizeof *a->all);
+    if (a->all == NULL)
+        abort();
+    a->all[a->count] = (struct statement){ 0 };
+    if (assertion_sign(&statement, &a->key, &a->all[a->count].record) != ASSERTION_NONE)
+        abort();
+    return a->count++;
+}
+
+/* Fields of the response: assertions 2 { record 1, hlc 2 }, more 3, next 4, missing 6. The page has the newest first. */
+static void queried(struct side_load *load, size_t subject, err_t rc, struct bytes response)
+{
+    struct assertions *a = assertions_of(load);
+    struct pb_field f;
+    uint64_t stamp = UINT64_MAX;
+    if (rc != ERR_OK || side_field(response, 6).bytes.len > 0)
+        return;
+    bool more = side_field(response, 3).value != 0;
+    a->listings++;
+    while (pb_next(&response, &f))
+        if (f.number == 2) {
+            stamp = side_field(f.bytes, 2).value;
+            note_listed(a, side_field(f.bytes, 1).bytes, stamp);
+        }
+    for (size_t i = subject; i < a->count; i += SUBJECTS)
+        if (a->all[i].stamp > (more ? stamp : 0) && a->all[i].seen_in != a->listings &&
+            a->all[i].known_at < a->asked_at)
+            side_fail(load, "a query lacks assertion %zu, which was stored before", i);
+    load->checked++;
+}
+
+static void query(struct side_load *load, size_t subject)
+{
+    struct buf body = { 0 };
+    char text[8];
+    pb_append_u64(&body, /* namespace_id */ 2, SIDE_NS_ASSERTIONS);
+    pb_append_bytes(&body, /* subject */ 4, subject_of(subject, text));
+    pb_append_u64(&body, /* limit */ 7, 1000);
+    assertions_of(load)->asked_at = sim_cluster_now(load->cluster);
+    side_send(load, side_random_node(load), NET_QUERY_ASSERTIONS, &body, subject, queried);
+}
+
+static void act(struct side_load *load)
+{
+    struct assertions *a = assertions_of(load);
+    uint64_t choice = prng_below(&load->prng, 4);
+    if (choice == 0) {
+        query(load, (size_t)prng_below(&load->prng, SUBJECTS));
+        return;
+    }
+    size_t index =
+        choice == 1 && a->count > 0 ? (size_t)prng_below(&load->prng, a->count) : sign_next(a);
+    append(a, index);
+    if (choice == 2)
+        append(a, index);
+}
+
+static void finish(struct side_load *load)
+{
+    for (size_t subject = 0; subject < SUBJECTS; subject++)
+        if (!side_insist(load, query, subject))
+            side_fail(load, "after all faults ended, the query of s%zu fails", subject);
+}
+
+static void check_backup(struct side_load *load, const struct side_backup *backup)
+{
+    struct assertions *a = assertions_of(load);
+    struct backup_row row;
+    struct bytes record;
+    uint64_t stamp;
+    a->listings++;
+    for (struct bytes in = buf_bytes(&backup->rows); backup_row_take(&in, &row);)
+        if (row.ns == SIDE_NS_ASSERTIONS && row.kind == BACKUP_VERSIONED &&
+            assertion_row_take_value(row.value, &stamp, &record)) {
+            note_listed(a, record, stamp);
+            if (stamp > backup->stamp)
+                side_fail(load, "a backup has an assertion from after its stamp");
+        }
+    for (size_t i = 0; i < a->count; i++)
+        if (a->all[i].stamp != 0 && a->all[i].known_at < backup->began &&
+            a->all[i].seen_in != a->listings)
+            side_fail(load, "a backup lacks assertion %zu, which was stored before", i);
+}
+
+static void free_assertions(struct side_load *load)
+{
+    struct assertions *a = assertions_of(load);
+    for (size_t i = 0; i < a->count; i++)
+        buf_free(&a->all[i].record);
+    free(a->all);
+}
+
+const struct side_ops side_assertions = { .size = sizeof(struct assertions),
+                                          .pause_ns = 6 * SECOND,
+                                          .act = act,
+                                          .finish = finish,
+                                          .check_backup = check_backup,
+                                          .free = free_assertions };

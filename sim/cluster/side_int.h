@@ -1,0 +1,91 @@
+/* Shared by the side loads. */
+#pragma once
+
+#include "backup/row.h"
+#include "base/codec.h"
+#include "base/container.h"
+#include "base/pb.h"
+#include "message.h"
+#include "net/ask.h"
+#include "sim_cluster/side.h"
+
+#define MS     UINT64_C(1000000)
+#define SECOND UINT64_C(1000000000)
+
+enum { SIDE_REQUESTS_MAX = 4 }; /* of one load at a time */
+
+struct side_load;
+
+/* One attempt at a request, over a connection of its own. */
+struct side_request {
+    struct net_ask ask;
+    struct side_load *load;
+    struct buf body;
+    size_t item; /* what the request is about; its meaning depends on the load */
+    /* `rc`: the code of the response's status; UNDETERMINED also if there is no response. NULL: the place is free. */
+    void (*done)(struct side_load *load, size_t item, err_t rc, struct bytes response);
+};
+
+/* A complete backup. */
+struct side_backup {
+    struct buf rows; /* encoded (backup/row.h) */
+    uint64_t stamp;
+    uint64_t began; /* true time before its first request */
+};
+
+struct side_ops {
+    size_t size; /* of the load's struct, which begins with a struct side_load and is zeroed */
+    uint64_t pause_ns; /* the longest pause between two calls of `act` */
+    /* Sends the next requests. All earlier ones have ended. */
+    void (*act)(struct side_load *load);
+    /* The final check. It may run the cluster. */
+    void (*finish)(struct side_load *load);
+    void (*check_backup)(struct side_load *load,
+                         const struct side_backup *backup); /* may be NULL */
+    void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
+};
+extern const struct side_ops side_batches, side_eventual, side_assertions, side_backups;
+
+struct side_load {
+    const struct side_ops *ops;
+    enum side_kind kind;
+    struct side_loads *all;
+    struct sim_cluster *cluster;
+    struct prng prng;
+    struct side_request requests[SIDE_REQUESTS_MAX];
+    unsigned running; /* requests */
+    uint64_t next_at; /* true time of the next `act` */
+    uint64_t checked; /* results */
+};
+
+struct side_loads {
+    struct side_load *loads[SIDE_KINDS];
+    struct workload *workload;
+    bool
+        hashes_batches; /* SIDE_NS_BATCHES is a hash namespace with a shard function; else it is strong */
+    char error[300];
+};
+
+void side_fail(struct side_load *load, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Returns true if a write with this result was certainly not done. */
+bool side_is_refusal(err_t rc);
+unsigned side_random_node(struct side_load *load);
+/* Sends a request to a node. Takes ownership of `body`. `done` is called later, and may send further requests. */
+void side_send(struct side_load *load, unsigned node, uint16_t method, struct buf *body,
+               size_t item,
+               void (*done)(struct side_load *load, size_t item, err_t rc, struct bytes response));
+/* Encodes an operation, and sends it like side_send(). */
+void side_send_op(struct side_load *load, unsigned node, const struct sim_client_op *op,
+                  const struct message_context *context, size_t item,
+                  void (*done)(struct side_load *load, size_t item, err_t rc,
+                               struct bytes response));
+/* Runs the cluster until the load has no running request. */
+void side_wait(struct side_load *load);
+/* For final checks: calls `send` and waits, again and again, until one more result was checked. Returns false after a
+ * minute. */
+bool side_insist(struct side_load *load, void (*send)(struct side_load *load, size_t item),
+                 size_t item);
+/* Returns the last field `number` of a message; {0}: it has none. */
+struct pb_field side_field(struct bytes message, uint32_t number);
+/* Creates the namespaces in a cluster whose nodes were started. `restoring`: for a restore. False: it has no leader. */
+bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring);
