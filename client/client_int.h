@@ -27,6 +27,7 @@
 #include "net/frame.h"
 #include "net/status.h"
 #include "net/trace.h"
+#include "net/zone.h"
 
 enum {
     CLIENT_TIMEOUT_MS = 10000, /* default of the option `timeout_ms` */
@@ -229,6 +230,7 @@ struct flotilla {
     struct client_tls *tls; /* certificates; NULL: connections are not encrypted */
     char *user, *password;  /* for the login on each connection; NULL: no login */
     char identity[64];      /* name of this client in the servers' logs */
+    struct net_zone zone;   /* from the options */
     uint8_t cluster_id[16]; /* from the options; else from the last hello response that had one */
     bool cluster_id_is_option; /* the options have one */
     bool know_cluster_id;      /* `cluster_id` is set */

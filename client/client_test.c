@@ -2,6 +2,7 @@
  * damages frames. */
 #include "fake_server.inc"
 #include "net/trace.h"
+#include "net/zone.h"
 
 #include <sys/wait.h>
 
@@ -146,6 +147,38 @@ TEST(flotilla_trace_ids_are_sent_only_to_servers_that_take_them)
         flotilla_close(db);
         fake_stop(&s);
     }
+}
+
+/* Answers the hello, and stores its zone in `user`. */
+static void record_zone(struct fake *s)
+{
+    struct net_frame f;
+    struct pb_field field;
+    if (!fake_frame(s, &f))
+        return;
+    for (struct bytes in = f.body; pb_next(&in, &field);)
+        if (field.number == 10)
+            net_zone_set(s->user, field.bytes);
+    fake_answer_hello(s, &f);
+    (void)fake_frame(s, &f); /* until the client closes the connection */
+}
+
+TEST(flotilla_names_its_zone_in_the_hello_and_refuses_one_that_is_too_long)
+{
+    char name[NET_ZONE_MAX + 2] = { 0 };
+    struct net_zone received = { 0 };
+    struct fake s = { .scripts = { record_zone }, .user = &received };
+    struct flotilla *db;
+    struct flotilla_error e;
+    fake_start(&s);
+    struct flotilla_options o = { .size = sizeof o, .endpoint = s.endpoint, .zone = name };
+    memset(name, 'z', NET_ZONE_MAX + 1);
+    CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_INVALID_ARGUMENT);
+    name[NET_ZONE_MAX] = '\0';
+    CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_OK);
+    flotilla_close(db);
+    fake_stop(&s);
+    CHECK_BYTES(net_zone_name(&received), BYTES(name));
 }
 
 TEST(flotilla_write_that_a_stopping_node_has_not_done_is_sent_again)

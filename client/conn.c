@@ -281,7 +281,7 @@ static void store_peer_address(struct client_conn *c)
 /* Sends the first request of a new connection. The response has the ids of the node and its cluster. */
 static void send_hello(struct client_conn *c, uint64_t now)
 {
-    uint8_t body[160], *at = body;
+    uint8_t body[160 + NET_ZONE_MAX], *at = body;
     pb_put_u64(&at, 1, 1); /* protocol_min */
     pb_put_u64(&at, 2, 1); /* protocol_max */
     /* A server refuses a hello with the id of another cluster. A cluster id from the options is always sent. An id that
@@ -294,6 +294,7 @@ static void send_hello(struct client_conn *c, uint64_t now)
         (c->f->know_cluster_id && (!c->seed || c->f->uses_namespace_ids)))
         pb_put_bytes(&at, 3, bytes_from(c->f->cluster_id, sizeof c->f->cluster_id));
     pb_put_bytes(&at, /* identity */ 4, BYTES(c->f->identity));
+    pb_put_bytes(&at, /* zone */ 10, net_zone_name(&c->f->zone));
     pb_put_u64(&at, /* features */ 5, NET_FEATURE_REDIRECTS);
     store_peer_address(c);
     c->state = CLIENT_HELLO;

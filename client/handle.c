@@ -84,6 +84,12 @@ static int apply_options(struct flotilla *f, const struct flotilla_options *o,
         return rc;
     snprintf(f->identity, sizeof f->identity, "%s",
              o->identity != NULL ? o->identity : "libflotilla/" FLOTILLA_VERSION);
+    struct bytes zone = BYTES(o->zone != NULL ? o->zone : "");
+    if (!net_zone_is_valid(zone))
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT,
+                            "a zone has at most %d bytes of UTF-8, without control characters",
+                            NET_ZONE_MAX);
+    net_zone_set(&f->zone, zone);
     if (o->cluster_id != NULL && !parse_cluster_id(o->cluster_id, f->cluster_id))
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "the cluster id \"%s\" is not 32 hex digits", o->cluster_id);

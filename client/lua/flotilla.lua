@@ -31,7 +31,7 @@ typedef struct {
     uint32_t timeout_ms, connect_ms, inflight_max;
     size_t queue_bytes_max;
     bool lazy;
-    const char *cert_file, *key_file, *ca_file, *user, *password, *crl_file, *node_names;
+    const char *cert_file, *key_file, *ca_file, *user, *password, *crl_file, *node_names, *zone;
 } flotilla_options_t;
 typedef struct {
     flotilla_bytes_t start, end_; uint64_t limit; uint32_t page; bool keys_only;
@@ -258,11 +258,11 @@ local flotilla = { version = ffi.string(lib.flotilla_version()) }
 local OPEN_OPTIONS = {
   endpoint = true, cluster_id = true, identity = true, timeout_ms = true, connect_ms = true, inflight_max = true,
   queue_bytes_max = true, lazy = true, cert_file = true, key_file = true, ca_file = true,
-  user = true, password = true, crl_file = true, node_names = true,
+  user = true, password = true, crl_file = true, node_names = true, zone = true,
 }
 
 --- Opens a handle. All fields are optional: endpoint, cluster_id, identity, timeout_ms, connect_ms, inflight_max,
---- queue_bytes_max, lazy; cert_file, key_file, ca_file, crl_file, node_names for TLS; user and password for a login. client.h
+--- queue_bytes_max, lazy, zone; cert_file, key_file, ca_file, crl_file, node_names for TLS; user and password for a login. client.h
 --- explains them.
 function flotilla.open(options)
   local o, e, ret = ffi.new 'flotilla_options_t', ffi.new 'flotilla_error_t', ffi.new 'flotilla_t *[1]'
@@ -280,6 +280,7 @@ function flotilla.open(options)
   o.cert_file, o.key_file, o.ca_file = options.cert_file, options.key_file, options.ca_file
   o.user, o.password, o.crl_file = options.user, options.password, options.crl_file
   o.node_names = options.node_names
+  o.zone = options.zone
   local rc = lib.flotilla_open(o, ret, e)
   keep_until_here(options, identity)
   if rc ~= OK then return nil, error_from(e) end

@@ -193,6 +193,9 @@ struct flotilla_options {
     /* For TLS: the common names in the certificates of nodes, as in their option tls.node_names: separated by commas,
      * with * for any characters. A server with another name is refused. NULL: every certificate for servers counts. */
     const char *node_names;
+    /* The zone in which this client runs, as in the label `zone` of stores: at most 63 bytes. Policies can then place
+     * leaders near it. NULL: its requests count for the zone of the node that receives them. */
+    const char *zone;
 };
 #define FLOTILLA_ENDPOINT_DEFAULT "127.0.0.1:7700"
 

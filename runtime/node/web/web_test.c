@@ -349,6 +349,23 @@ TEST(web_alerts_name_an_upgrade_that_is_not_finalized)
     fixture_free(&f);
 }
 
+TEST(web_alerts_name_why_a_region_goes_back_and_forth)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    struct value *cluster =
+        parse("{\"configured_replicas\":3,\"stores\":[{\"id\":1,\"state\":\"up\"}],"
+              "\"paused\":[{\"id\":1,\"pause_ms\":300000,\"why\":\"a, and b\"}]}");
+    struct buf regions = { 0 };
+    add_region(&regions, 1, NULL, NULL, &(struct pd_region_view){ .leader_store = 1 });
+    value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
+    buf_free(&regions);
+    web_put(f.web, WEB_CLUSTER, cluster);
+    check_alert(&f, "Region 1 goes back and forth, and waits 5 min: a, and b.",
+                "flotilla policy decisions -e 127.0.0.1:7701");
+    fixture_free(&f);
+}
+
 TEST(web_alerts_name_scripts_that_are_refused)
 {
     struct fixture f = fixture_new();
