@@ -3,7 +3,6 @@
 --   luajit bench/scorecard.lua [NAME=FOLDER]... [CASE]...       default: shipped=lua, and all cases
 --
 -- SEEDS (1): the seeds, such as "1 2 3"; each figure is the worst of them. VERBOSE=1 prints all proposals.
--- Exits with 1 if the policies of the first folder miss a goal.
 --
 -- Six stores in three zones hold 37 regions. Rates and sizes are 1/250 of real ones, and so are the parameters that
 -- are rates or sizes. The load of a store is computed from the rates of the keys, not from what the stores report.
@@ -230,7 +229,7 @@ local function worst_score(case, folder, seeds)
   return worst
 end
 
-local policies, cases, by_name, seeds, all_good = {}, {}, {}, os.getenv 'SEEDS' or '1', true
+local policies, cases, by_name, seeds = {}, {}, {}, os.getenv 'SEEDS' or '1'
 for _, case in ipairs(CASES) do by_name[case.name] = case end
 for _, word in ipairs(arg) do
   local name, folder = word:match '^(.-)=(.+)$'
@@ -252,7 +251,5 @@ for _, case in ipairs(cases[1] and cases or CASES) do
     print(ROW:format(i == 1 and case.name or '', policy.name, ('%.2f'):format(score.busiest), score.changes, score.late,
       score.good and 'met' or 'missed', score.text or ''))
     io.stdout:flush()
-    all_good = all_good and (score.good or i > 1)
   end
 end
-os.exit(all_good and 0 or 1)

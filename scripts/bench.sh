@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures Flotilla and comparable systems alternately. Prints tables; docs/benchmarks.md explains them.
 #
-#   scripts/bench.sh [storage|rows|node|assertions|cluster|regions|script|raft|route|pd]...      default: all
+#   scripts/bench.sh [storage|rows|node|assertions|cluster|regions|script|load|raft|route|pd]...      default: all
 #
 # REPS (3): repetitions. SECONDS_EACH (3): duration of each measurement. REGIONS (10000): regions in the part "regions".
 #
@@ -14,7 +14,7 @@ bin=$(dirname "$flotilla")
 reps=${REPS:-3}
 each=${SECONDS_EACH:-3}
 parts=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster regions script raft route pd)
+[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster regions script load raft route pd)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 redis_pid='' redis_port=''
 clean_up() {
@@ -185,6 +185,16 @@ raft_part() {
     done
 }
 
+# Prints the scorecard of today's policies, and of the released ones if this clone has them in its history.
+scorecard_part() {
+    local release=48b6aeb3 folders=(today=lua)
+    if git cat-file -e $release 2>/dev/null && git archive $release lua | tar -x -C "$dir"; then
+        folders+=("$release=$dir/lua")
+    fi
+    LUA_PATH="$bin/../lua/?.lua;;" LUA_CPATH="$bin/../lua/?.so;;" luajit bench/scorecard.lua "${folders[@]}" ||
+        die "the scorecard failed"
+}
+
 for part in "${parts[@]}"; do
     case $part in
     storage)
@@ -212,6 +222,12 @@ for part in "${parts[@]}"; do
         "$bin/script_bench" || die "script_bench failed"
         scripts/bench-hostile.sh || die "bench-hostile failed"
         ;;
+    load)
+        printf '\n== balance of load in the simulator, and that of the policies of the last release\n'
+        scorecard_part
+        printf '\n== balance of load on real nodes\n'
+        bench/hot-spots.sh || die "hot-spots failed"
+        ;;
     raft)
         printf '\n== Raft core and etcd'"'"'s Raft library, in memory; per second of CPU time\n'
         raft_part
@@ -228,6 +244,6 @@ for part in "${parts[@]}"; do
         printf '\n== placement driver of 100,000 regions, in memory; CPU time\n'
         "$bin/pd_bench" || die "pd_bench failed"
         ;;
-    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, regions, script, raft, route, pd)" ;;
+    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, regions, script, load, raft, route, pd)" ;;
     esac
 done
