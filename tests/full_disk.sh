@@ -69,6 +69,17 @@ rm "$mount/others"
 run 0 "$f" backup create "$mount/backup"
 run 0 rm "$mount/backup"
 
+case_of 'deleted keys make room'
+head -c 1000000 /dev/urandom >"$tmp/value"
+for i in {1..30}; do "$f" kv put "large/$i" - <"$tmp/value"; done
+run 0 "$f" store compact # so that the values are in files
+reserve=$(($(df -B1 --output=size "$mount" | tail -1) / 20))
+until_does fallocate -l "$(($(free) - reserve + 10000000))" "$mount/others"
+eventually 3 "$f" kv put keep this
+run 0 "$f" kv delete --prefix large/
+eventually 0 "$f" kv put keep this
+rm "$mount/others"
+
 case_of 'a full disk'
 fill "$mount/others"
 eventually 3 "$f" kv put more of-it
