@@ -324,6 +324,8 @@ static void apply_epoch(struct pd_regions *t, struct pd_region *r, const struct 
                         uint64_t now)
 {
     bool range_changed = r->view.version != report->region.version;
+    if (range_changed) /* version 0: this is its first report; 1: the first region of a cluster */
+        r->is_split_off = r->view.version == 0 && report->region.version > 1;
     if (range_changed && !has_grown_by_merge(&r->view, &report->region))
         divide_former_rates(t, r, &report->region);
     if (r->has_range && range_changed)
@@ -590,6 +592,7 @@ struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now)
     uint64_t cooldown_ms = pd_regions_cooldown_ms(r, now), pause_ms = pd_regions_pause_ms(r, now);
     view.cooldown_ms = cooldown_ms > pause_ms ? cooldown_ms : pause_ms;
     view.age_ms = (now - r->created) / MS;
+    view.starting = r->is_split_off && view.age_ms < PD_STARTING_MS;
     view.report_age_ms = (now - r->last_report) / MS;
     return view;
 }

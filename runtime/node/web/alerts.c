@@ -291,8 +291,9 @@ struct regions {
     struct region_health_cluster cluster;
     /* `gaps`: regions that do not begin where the one before them ends */
     struct group no_leader, degraded, differs, gaps;
-    struct buf end; /* end key of the region that check_region() has seen last */
-    bool unbounded; /* that region has no end key; also true if there are no regions */
+    struct group stuck; /* regions that cannot leave a store that is being drained */
+    struct buf end;     /* end key of the region that check_region() has seen last */
+    bool unbounded;     /* that region has no end key; also true if there are no regions */
 };
 
 static void add_to_group(struct group *g, uint64_t id)
@@ -307,7 +308,13 @@ static bool check_region(void *user, const struct pd_region_view *r)
 {
     struct regions *all = user;
     struct region_health h = region_health_of(r, &all->cluster);
-    if (!bytes_equal(r->start_key, buf_bytes(&all->end)))
+    bool is_stuck = false;
+    for (size_t i = 0; i < all->cluster.store_count && !is_stuck; i++)
+        is_stuck = strcmp(all->cluster.stores[i].state, "draining") == 0 &&
+                   region_health_cannot_leave(r, &all->cluster, all->cluster.stores[i].id);
+    if (is_stuck)
+        add_to_group(&all->stuck, r->id);
+    if (!bytes_equal(r->start_key, buf_bytes(&all->end)) && !r->starting)
         add_to_group(&all->gaps, r->id);
     if (h.no_leader)
         add_to_group(&all->no_leader, r->id);
@@ -367,6 +374,11 @@ static void check_regions(struct alerts *a)
         a, WARNING, &all.degraded, "lacks a replica that is up to date",
         "lack a replica that is up to date",
         "Missing replicas are replaced when there is a store for them:", "policy decisions");
+    add_group_alert(
+        a, WARNING, &all.stuck, "cannot leave a store that is being drained",
+        "cannot leave a store that is being drained",
+        "Too few other stores are up. Add one, or lower the number of replicas (see docs/operations.md):",
+        "store list");
     add_group_alert(a, WARNING, &all.gaps, "does not begin where the one before it ends",
                     "do not begin where the one before them ends",
                     "This is normal just after a split or merge. If it persists:", "region check");
