@@ -265,6 +265,33 @@ static int run_store_set(struct cli *cli, int argc, char **argv)
     return admin_run(cli, "store.set", &arguments);
 }
 
+/* Runs `store list`. If that fails, as it does without a majority, shows the stores as the node itself knows them. */
+static int run_store_list(struct cli *cli, int argc, char **argv)
+{
+    struct flotilla_error error;
+    struct value *known;
+    struct err e = { 0 };
+    char *text;
+    int code = admin_run_command(cli, argc, argv);
+    if (code == CLI_OK || code == CLI_INTERRUPTED || cli->db == NULL ||
+        flotilla_admin(cli->db, "store.known", "{}", &text, &error) != FLOTILLA_OK)
+        return code;
+    fprintf(
+        cli->err,
+        "these are the stores that this node knows. More than half of them must run and reach each other;\n"
+        "if their data is lost for good, see flotilla help recover\n");
+    if (value_from_json(BYTES(text), &known, &e) == ERR_OK) {
+        const struct cli_command *command = cli->command;
+        struct cli_command with_all_columns = { .name = command->name };
+        cli->command = &with_all_columns;
+        show(cli, known);
+        cli->command = command;
+        value_free(known);
+    }
+    flotilla_free(text);
+    return code;
+}
+
 /* Repeats cluster.finalize until all stores have confirmed the new cluster version, for at most about 15 seconds. */
 static int run_finalize(struct cli *cli, int argc, char **argv)
 {
@@ -356,12 +383,15 @@ const struct cli_command cli_admin_commands[] = {
           "Any node can answer. last_heartbeat_ms: milliseconds since the last heartbeat; starts: how often the store was\n"
           "started; incoming, outgoing: replicas that are being moved to the store, and away from it.\n"
           "A terminal shows the columns that fit. In a pipe the table has the old names heard_ms, coming and going, for scripts\n"
-          "that read it, and ends with the flags if a store has any. JSON and Lua have both names.\n",
+          "that read it, and ends with the flags if a store has any. JSON and Lua have both names.\n"
+          "Without a PD leader the command fails, but still shows which stores the node is connected to.\n",
       .examples = "flotilla store list\n"
                   "flotilla store list -o json\n",
       .columns = "id address state heard_ms regions leaders held starts coming going "
                  "capacity_bytes available_bytes reads_per_s writes_per_s labels version flags?",
-      VERB },
+      .formats = true,
+      .connects = true,
+      .run = run_store_list },
     { .name = "store show",
       .arguments = "ID",
       .summary = "show one store",

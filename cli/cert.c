@@ -179,8 +179,9 @@ static int run_node(struct cli *cli, int argc, char **argv)
         fprintf(cli->out,
                 "copy %s to the node, and set in its config:\n"
                 "  tls = { cert_file = 'DIR/node.crt', key_file = 'DIR/node.key', "
-                "ca_file = 'DIR/ca.crt' }\n",
-                argv[1]);
+                "ca_file = 'DIR/ca.crt' }\n"
+                "if the config has tls.node_names, it must allow \"%s\" on all nodes\n",
+                argv[1], certificate_name(cli, argv[1]));
     return code;
 }
 

@@ -132,7 +132,7 @@ static const struct cli_option audit_options[] = {
 
 #define RIGHTS                                                                                                     \
     "RIGHT is read or write, for the keys of a namespace (-n NAME; -n '*': all namespaces, also later ones), or\n" \
-    "policy, operate, audit or admin, for the whole cluster. docs/users.md says what each allows.\n"
+    "policy, operate, audit, backup or admin, for the whole cluster. docs/users.md says what each allows.\n"
 
 const struct cli_command cli_user_commands[] = {
     { .name = "user create",

@@ -259,7 +259,7 @@ static bool is_read_only_command(const char *verb)
         "catalog.show", "policy.decisions", "policy.list",  "plan.last",
         "config.show",  "policy.export",    "log.tail",     "user.list",
         "user.show",    "user.export",      "cert.revoked", "audit.list",
-        "audit.verify", "recover.inspect",
+        "audit.verify", "recover.inspect",  "token.list",   "store.known",
     };
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
         if (strcmp(verbs[i], verb) == 0)

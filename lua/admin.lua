@@ -175,6 +175,11 @@ verb {
 }
 
 verb {
+  name = 'store.known', role = 'viewer', doc = 'The stores that this node knows, and which it reaches. Needs no PD leader.',
+  example = 'store.known', args = {}, run = ask 'store.known',
+}
+
+verb {
   name = 'store.show', role = 'viewer', doc = 'One store.', example = 'store.show id=3', args = { store },
   run = function(arguments, host)
     for _, one in ipairs(host.call('store.list')) do
@@ -423,7 +428,7 @@ local user = { name = 'name', type = 'string', required = true, doc = 'the user 
 local rights = {
   user,
   {
-    name = 'right', type = 'string', required = true, choices = { 'read', 'write', 'policy', 'operate', 'audit', 'admin' },
+    name = 'right', type = 'string', required = true, choices = { 'read', 'write', 'policy', 'operate', 'audit', 'backup', 'admin' },
     doc = 'what the user may do',
   },
   { name = 'namespace', type = 'string', default = '', doc = 'for read and write: the namespace; * for all' },

@@ -245,6 +245,23 @@ run 0 "$f" init --config "$tmp/9.lua"
 cluster_start 9 || die 'the store of another cluster did not start'
 run 3 joins 4 "$other" 9
 errs 'another cluster'
+case_of 'tokens are listed and revoked'
+run 0 "$f" cluster token --config "$tmp/1.lua"
+leaked=$out id=${err##* }
+run 0 "$f" token list
+says "$id  any node  valid"
+says ' used '
+says ' expired '
+run 0 "$f" token revoke "$leaked"
+says "$id"
+run 1 "$f" token revoke "$id"
+errs 'there is no join token'
+run 2 "$f" token revoke "x${leaked:1}"
+run 3 joins 4 "$leaked"
+errs 'it was revoked'
+run 0 "$f" audit list
+says "token.revoke id=$id"
+
 case_of 'a token is never sent without encryption'
 config 8 'allow_remote = true'
 sed -i 's/127.0.0.1:0/10.99.0.8:7780/' "$tmp/8.lua" # the HTTP address

@@ -174,7 +174,11 @@ done
 ! grep -q argon2 "$tmp/out" "$tmp"/*.log || failed 'a log has the hash of a password'
 
 case_of 'a backup has the users'
-run 0 anna backup create "$tmp/backup"
+run 3 bob backup create "$tmp/backup"
+errs 'flotilla user grant bob backup'
+run 0 anna user grant bob backup
+until_does bob backup create "$tmp/backup"
+run 3 bob restore "$tmp/backup" --namespace orders --as copy
 run 0 anna backup show "$tmp/backup" -o json
 says '"users": 2'
 run 1 anna restore "$tmp/backup" --users
@@ -218,7 +222,7 @@ run 0 anna restore "$tmp/backup" --users
 errs '2 users'
 until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' kv get a/1 2>&1"
 run 0 anna user list
-says 'operate, read default a/*, write default b/*, write orders'
+says 'backup, operate, read default a/*, write default b/*, write orders'
 run 0 bob -n orders kv put k v
 run 0 anna audit list --limit 3 -o raw
 says user.import

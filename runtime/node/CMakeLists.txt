@@ -5,7 +5,7 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
   SOURCES ballast.c calls.c console.c handover.c init.c main.c namespaces.c node.c tso.c
           http.c http_access.c http_assertions.c http_call.c http_conn.c http_tunnel.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/revoked.c
-          access/users.c access/users_copy.c
+          access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
           assertions/silent_shards.c assertions/write.c
           backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c

@@ -56,10 +56,9 @@ err_t pd_tokens_add(struct pd_tokens *t, const struct pd_token *token, uint64_t 
 
 /* ---- Rows ---- */
 
-/* Returns the number in the key of the token's row: the first eight bytes of the hash of its secret. */
-static uint64_t row_id(const struct pd_token *token)
+uint64_t pd_token_id(const struct digest *secret_hash)
 {
-    return load_u64_be(token->secret_hash.bytes);
+    return load_u64_be(secret_hash->bytes);
 }
 
 static void read_digest(struct bytes in, struct digest *ret)
@@ -107,7 +106,7 @@ void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows)
     for (size_t i = 0; i < t->count; i++) {
         struct pd_token *token = &t->items[i];
         if (token->removed) {
-            pd_rows_remove(rows, PD_ROW_TOKEN, row_id(token));
+            pd_rows_remove(rows, PD_ROW_TOKEN, pd_token_id(&token->secret_hash));
             continue;
         }
         if (!token->saved) {
@@ -120,7 +119,7 @@ void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows)
             if (token->gateway)
                 pb_append_u64(&value, 5, 1);
             pb_append_bytes(&value, 6, bytes_from(token->authority.bytes, DIGEST_SIZE));
-            pd_rows_put(rows, PD_ROW_TOKEN, row_id(token), buf_bytes(&value));
+            pd_rows_put(rows, PD_ROW_TOKEN, pd_token_id(&token->secret_hash), buf_bytes(&value));
             token->saved = true;
         }
         t->items[kept++] = *token;
@@ -152,6 +151,25 @@ err_t pd_token_add(struct pd *pd, const struct digest *secret, const struct dige
     return rc;
 }
 
+const struct pd_tokens *pd_get_tokens(const struct pd *pd)
+{
+    return &pd->tokens;
+}
+
+err_t pd_token_revoke(struct pd *pd, uint64_t id, struct pd_token *ret, struct err *e)
+{
+    for (size_t i = 0; i < pd->tokens.count; i++) {
+        struct pd_token *token = &pd->tokens.items[i];
+        if (!token->removed && pd_token_id(&token->secret_hash) == id) {
+            token->removed = true;
+            *ret = *token;
+            return ERR_OK;
+        }
+    }
+    return err_set(e, ERR_NOT_FOUND, "there is no join token %016llx: see flotilla token list",
+                   (unsigned long long)id);
+}
+
 err_t pd_token_check(struct pd *pd, const struct digest *secret_hash,
                      const struct digest *request_hash, bool gateway, struct err *e)
 {
@@ -161,8 +179,8 @@ err_t pd_token_check(struct pd *pd, const struct digest *secret_hash,
     uint64_t now = clock_ms(pd);
     if (token == NULL)
         return err_set(e, ERR_PERMISSION_DENIED,
-                       "this cluster does not know the join token, or it was used or expired more "
-                       "than a day ago: make one with flotilla cluster token");
+                       "this cluster does not know the join token: it was revoked, or was used or "
+                       "expired more than a day ago. Make one with flotilla cluster token");
     /* a used token is valid only for a repetition of the request that has used it */
     if (token->store != 0 && !digest_equal(&token->request_hash, request_hash))
         return err_set(e, ERR_PERMISSION_DENIED,

@@ -5,11 +5,14 @@
  *
  * Tokens are rows of the system region, so each works once, whichever store is the PD leader. The row of an expired
  * token is kept for at least a day, so that an attempt to use the token gets an error that says when it expired. Older
- * rows are removed when another token is added. */
+ * rows are removed when another token is added. A revoked token loses its row at once. */
 #pragma once
 
 #include "base/digest.h"
-#include "pd/rows.h"
+#include "base/err.h"
+
+struct pd;
+struct pd_rows;
 
 enum { PD_TOKENS_MAX = 1000 };
 
@@ -29,6 +32,10 @@ struct pd_tokens {
     size_t count;
 };
 
+/* Returns the number by which administrators know a token, which is also in the key of its row: the first eight bytes
+ * of the hash of its secret. */
+uint64_t pd_token_id(const struct digest *secret_hash);
+
 void pd_tokens_free(struct pd_tokens *t); /* resets to {0} */
 /* Returns the token with this hash; NULL: there is none. Valid until a token is added, or the tokens are saved. */
 struct pd_token *pd_tokens_find(const struct pd_tokens *t, const struct digest *secret);
@@ -41,3 +48,8 @@ MUST_USE err_t pd_tokens_load(struct pd_tokens *t, struct bytes row, struct err 
 bool pd_tokens_has_unsaved(const struct pd_tokens *t);
 /* Adds to `rows` what is not saved yet: new and changed tokens, and the removal of old ones. */
 void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows);
+
+/* For the PD leader. pd.h has the functions that make and use tokens. */
+const struct pd_tokens *pd_get_tokens(const struct pd *pd);
+/* Removes a token, and copies it to `ret`. It is refused at once, and for good after pd_wait(). ERR_NOT_FOUND. */
+MUST_USE err_t pd_token_revoke(struct pd *pd, uint64_t id, struct pd_token *ret, struct err *e);

@@ -90,6 +90,27 @@ TEST(an_expired_token_is_remembered_for_a_day)
     fixture_free(r);
 }
 
+TEST(a_revoked_token_is_refused_by_the_next_pd_leader_too)
+{
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+    struct digest secret = hash("one");
+    struct pd_token token;
+    struct err e = { 0 };
+    uint64_t store;
+    fixture_run(r, 2 * SECOND);
+    add_token(r, "one");
+    add_token(r, "two");
+    change_leader(r);
+    CHECK_OK(pd_token_revoke(r->pd, pd_token_id(&secret), &token, &e), e);
+    CHECK_EQ(use_token(r, "one", "key", &store, &e), ERR_PERMISSION_DENIED);
+    CHECK_EQ(pd_token_revoke(r->pd, pd_token_id(&secret), &token, &e), ERR_NOT_FOUND);
+    change_leader(r);
+    CHECK_EQ(pd_get_tokens(r->pd)->count, 1);
+    CHECK_EQ(use_token(r, "one", "key", &store, &e), ERR_PERMISSION_DENIED);
+    CHECK_OK(use_token(r, "two", "key", &store, &e), e);
+    fixture_free(r);
+}
+
 TEST(a_token_for_gateways_lets_no_store_in)
 {
     struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);

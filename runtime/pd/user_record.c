@@ -13,10 +13,8 @@ static const struct {
     uint32_t right;
     const char *name;
 } right_names[] = {
-    { PD_RIGHT_ADMIN, "admin" },
-    { PD_RIGHT_AUDIT, "audit" },
-    { PD_RIGHT_OPERATE, "operate" },
-    { PD_RIGHT_POLICY, "policy" },
+    { PD_RIGHT_ADMIN, "admin" },     { PD_RIGHT_AUDIT, "audit" },   { PD_RIGHT_BACKUP, "backup" },
+    { PD_RIGHT_OPERATE, "operate" }, { PD_RIGHT_POLICY, "policy" },
 };
 
 const char *pd_right_name(uint32_t right)

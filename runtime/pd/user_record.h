@@ -17,6 +17,8 @@ enum pd_right {
     PD_RIGHT_OPERATE = 2, /* change stores, regions, namespaces and settings; read node logs */
     PD_RIGHT_AUDIT = 4,   /* read the audit log */
     PD_RIGHT_ADMIN = 8,   /* everything, also changes of users */
+    PD_RIGHT_BACKUP = 16, /* make backups, which have all keys, users and scripts */
+    PD_RIGHT_HIGHEST = PD_RIGHT_BACKUP,
 };
 enum {
     PD_USER_NAME_MAX = 64,

@@ -22,16 +22,17 @@ enum {
     PD_VERSION_FIRST = 1, /* version 0.1.0 up to commit c9a489a */
     /* Merges of regions: stores with version 1 can mistake a finished merge for a failed one, and lose writes. */
     PD_VERSION_MERGE = 2,
-    PD_VERSION_MODES = 2,     /* namespaces of modes other than "strong" */
-    PD_VERSION_RESTORE = 2,   /* log entries with the rows of a backup */
-    PD_VERSION_USERS = 2,     /* earlier stores do not check the rights of users */
-    PD_VERSION_PASSWORDS = 2, /* earlier stores do not know passwords */
-    PD_VERSION_REVOKED = 2,   /* earlier stores accept revoked certificates */
-    PD_VERSION_REPLICAS = 2,  /* earlier PD leaders give all namespaces equally many replicas */
-    PD_VERSION_RULES = 3,     /* earlier PD leaders do not obey hard rules */
-    PD_VERSION_FLAGS = 3,     /* earlier PD leaders drop the flags of stores */
-    PD_VERSION_DROP = 3,      /* log entries that drop a namespace and purge its rows */
-    PD_VERSION_REQUESTS = 3,  /* log entries say which of their commands are one request */
+    PD_VERSION_MODES = 2,        /* namespaces of modes other than "strong" */
+    PD_VERSION_RESTORE = 2,      /* log entries with the rows of a backup */
+    PD_VERSION_USERS = 2,        /* earlier stores do not check the rights of users */
+    PD_VERSION_PASSWORDS = 2,    /* earlier stores do not know passwords */
+    PD_VERSION_REVOKED = 2,      /* earlier stores accept revoked certificates */
+    PD_VERSION_REPLICAS = 2,     /* earlier PD leaders give all namespaces equally many replicas */
+    PD_VERSION_RULES = 3,        /* earlier PD leaders do not obey hard rules */
+    PD_VERSION_FLAGS = 3,        /* earlier PD leaders drop the flags of stores */
+    PD_VERSION_DROP = 3,         /* log entries that drop a namespace and purge its rows */
+    PD_VERSION_BACKUP_RIGHT = 3, /* earlier stores would leave this right out of backups */
+    PD_VERSION_REQUESTS = 3,     /* log entries say which of their commands are one request */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

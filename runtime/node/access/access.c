@@ -36,7 +36,8 @@ enum need {
     VERB,
     OPERATE,     /* PD_RIGHT_OPERATE */
     CONSOLE,     /* PD_RIGHT_OPERATE, because statements use the node's CPU and memory */
-    BACKUPS,     /* PD_RIGHT_ADMIN, because a backup has all keys */
+    BACKUPS,     /* PD_RIGHT_BACKUP */
+    RESTORES,    /* PD_RIGHT_ADMIN */
     READ_KEY,    /* to read the key in field 3 */
     WRITE_KEY,   /* to write the key in field 3 */
     READ_RANGE,  /* to read all keys from field 3 to field 4, or to the end of the namespace */
@@ -70,10 +71,11 @@ static enum need need_of(enum net_method method)
     case NET_BACKUP_BEGIN:
     case NET_BACKUP_READ:
     case NET_BACKUP_END:
+        return BACKUPS;
     case NET_RESTORE_BEGIN:
     case NET_RESTORE_ROWS:
     case NET_RESTORE_END:
-        return BACKUPS;
+        return RESTORES;
     case NET_RAW_GET:
     case NET_CAS_GET:
         return READ_KEY;
@@ -353,8 +355,11 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
                    ? ERR_OK
                    : refuse_right(r, need == CONSOLE ? "open a console" : "create namespaces",
                                   "operate");
-    case BACKUPS: /* only for administrators, whose requests never come here */
-        return refuse_right(r, "make or restore backups", "admin");
+    case BACKUPS:
+        return (user->rights & PD_RIGHT_BACKUP) != 0 ? ERR_OK
+                                                     : refuse_right(r, "make backups", "backup");
+    case RESTORES: /* only for administrators, whose requests never come here */
+        return refuse_right(r, "restore backups", "admin");
     case NODES:
         snprintf(r->why, r->size, "only nodes of this cluster call this method");
         return ERR_PERMISSION_DENIED;
@@ -467,8 +472,8 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     caller->login_ended = user == &no_rights && caller->login != 0;
     err_t rc = user == &no_rights ? refuse_non_user(&r, caller) : check_user(&r, user, need, body);
     /* the audit log gets refusals of administrative requests, but not of those for keys */
-    if (rc == ERR_PERMISSION_DENIED &&
-        (method == NET_ADMIN || is_console || need == OPERATE || need == BACKUPS))
+    if (rc == ERR_PERMISSION_DENIED && (method == NET_ADMIN || is_console || need == OPERATE ||
+                                        need == BACKUPS || need == RESTORES))
         node_audit_request(n->audit, caller->peer, method, body, /* trace */ (struct bytes){ 0 },
                            rc, why);
     return rc;
@@ -490,6 +495,7 @@ static const struct command_row {
     { "metrics", 0, false },
     { "namespace.list", 0, false },
     { "store.list", 0, false },
+    { "store.known", 0, false },
     { "policy.list", 0, false },
     { "tso", 0, false },
     /* PD_RIGHT_OPERATE | PD_RIGHT_POLICY: the results have keys, which not every user may see */
@@ -505,7 +511,7 @@ static const struct command_row {
     { "plan.last", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
     { "cluster.overview", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
     { "cluster.heat", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "policy.export", PD_RIGHT_POLICY, false },
+    { "policy.export", PD_RIGHT_POLICY | PD_RIGHT_BACKUP, false },
     { "policy.reload", PD_RIGHT_POLICY, true },
     { "config.show", PD_RIGHT_OPERATE, false },
     { "config.set", PD_RIGHT_OPERATE, true },
@@ -538,7 +544,7 @@ static const struct command_row {
     { "store.confirm_drop", PD_RIGHT_ADMIN, false },
     { "namespace.drop", PD_RIGHT_ADMIN, true },
     { "user.list", PD_RIGHT_ADMIN, false },
-    { "user.export", PD_RIGHT_ADMIN, true },
+    { "user.export", PD_RIGHT_BACKUP, true },
     { "user.import", PD_RIGHT_ADMIN, true },
     { "user.create", PD_RIGHT_ADMIN, true },
     { "user.remove", PD_RIGHT_ADMIN, true },
@@ -548,6 +554,8 @@ static const struct command_row {
     { "cert.revoke", PD_RIGHT_ADMIN, true },
     { "cert.unrevoke", PD_RIGHT_ADMIN, true },
     { "cert.revoked", PD_RIGHT_ADMIN, false },
+    { "token.list", PD_RIGHT_ADMIN, false },
+    { "token.revoke", PD_RIGHT_ADMIN, true },
     /* these need a right to their keys instead: see `key_commands` */
     { "kv.get", 0, false },
     { "kv.scan", 0, false },
@@ -606,10 +614,9 @@ err_t node_access_check_gateway(const char *name, struct err *e)
 {
     const struct command_row *row = find_command(name);
     /* The commands that change access or destroy a namespace are those that need PD_RIGHT_ADMIN and are recorded.
-     * There are two exceptions: user.export changes nothing, and audit.add is how a gateway records its own
-     * commands. */
-    bool changes_access = row->rights == PD_RIGHT_ADMIN && row->is_recorded &&
-                          strcmp(name, "user.export") != 0 && strcmp(name, "audit.add") != 0;
+     * The exception is audit.add, with which a gateway records its own commands. */
+    bool changes_access =
+        row->rights == PD_RIGHT_ADMIN && row->is_recorded && strcmp(name, "audit.add") != 0;
     return changes_access
                ? err_set(e, ERR_PERMISSION_DENIED,
                          "stores do not accept %s from a gateway, because it could impersonate any "
@@ -742,7 +749,9 @@ err_t node_access_check_command(const struct node *n, const char *name,
     if (row->rights == 0 || (user->rights & (row->rights | PD_RIGHT_ADMIN)) != 0)
         return check_command_keys(n, user, name, arguments, e);
     /* if several rights would do, the message names only one */
-    uint32_t right = (row->rights & PD_RIGHT_OPERATE) != 0 ? PD_RIGHT_OPERATE : row->rights;
+    uint32_t right = (row->rights & PD_RIGHT_OPERATE) != 0  ? PD_RIGHT_OPERATE
+                     : (row->rights & PD_RIGHT_POLICY) != 0 ? PD_RIGHT_POLICY
+                                                            : row->rights;
     return err_set(e, ERR_PERMISSION_DENIED,
                    "user \"%.*s\" needs the right \"%s\" for this: an administrator gives it with "
                    "flotilla user grant %.*s %s",

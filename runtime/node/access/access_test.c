@@ -125,6 +125,7 @@ static const struct {
     { 'o', { "10.0.0.1:5", .has_certificate = true, .name = "operator" }, 0, false },
     { 'y', { "10.0.0.1:5", .has_certificate = true, .name = "policy" }, 0, false },
     { 'u', { "10.0.0.1:5", .has_certificate = true, .name = "auditor" }, 0, false },
+    { 'b', { "10.0.0.1:5", .has_certificate = true, .name = "backup" }, 0, false },
     /* these callers have no rights */
     { '1', { "10.0.0.1:5", .has_certificate = true, .name = "stranger" }, 0, false },
     { '2', { "10.0.0.1:5", .has_certificate = true, .name = "" }, 0, false },
@@ -149,10 +150,10 @@ static const struct {
     /* letters from the table `callers`: who may call the method when there are users */
     const char *allowed;
 } methods[] = {
-    { NET_HELLO, "LNSGawrpoyu12345" },         /* runtime/net answers it */
-    { NET_JOIN, "LNSGawrpoyu12345" },          /* its handler requires a node's certificate */
-    { NET_JOIN_BY_TOKEN, "LNSGawrpoyu12345" }, /* its handler checks the token */
-    { NET_LOGIN, "LNSGawrpoyu12345" },         /* its handler checks the password */
+    { NET_HELLO, "LNSGawrpoyub12345" },         /* runtime/net answers it */
+    { NET_JOIN, "LNSGawrpoyub12345" },          /* its handler requires a node's certificate */
+    { NET_JOIN_BY_TOKEN, "LNSGawrpoyub12345" }, /* its handler checks the token */
+    { NET_LOGIN, "LNSGawrpoyub12345" },         /* its handler checks the password */
     { NET_RAW_PUT, "LNSGawp" },
     { NET_RAW_GET, "LNSGawrp" },
     { NET_RAW_DELETE, "LNSGawp" },
@@ -166,9 +167,9 @@ static const struct {
     { NET_BATCH, "LNSGawp" },
     { NET_HASHED_WRITES, "LNSGa" }, /* runtime/net refuses it from clients */
     { NET_HASHED_SCAN, "LNSGa" },
-    { NET_GET_TSO, "LNSGawrpoyu" },
-    { NET_GET_NAMESPACE, "LNSGawrpoyu" },
-    { NET_LIST_NAMESPACES, "LNSGawrpoyu" },
+    { NET_GET_TSO, "LNSGawrpoyub" },
+    { NET_GET_NAMESPACE, "LNSGawrpoyub" },
+    { NET_LIST_NAMESPACES, "LNSGawrpoyub" },
     { NET_CREATE_NAMESPACE, "LNSGao" },
     { NET_GET_REGION, "LNSGawrp" },
     { NET_STORE_HEARTBEAT, "LNSGa" },
@@ -176,14 +177,14 @@ static const struct {
     { NET_RENEW_CERTIFICATE, "LNSGa" },
     { NET_DRIVER_ASK, "LNSGa" },
     { NET_EVENTUAL_WRITES, "LNSa" },
-    { NET_ADMIN, "LNSawrpoyu" }, /* the commands of a verb are checked one by one */
+    { NET_ADMIN, "LNSawrpoyub" }, /* the commands of a verb are checked one by one */
     { NET_CONSOLE_EVAL, "Nao" },
     { NET_CONSOLE_COMPLETE, "Nao" },
     { NET_APPEND_ASSERTION, "LNSGaw" }, /* needs the right to the whole namespace */
     { NET_QUERY_ASSERTIONS, "LNSGawr" },
-    { NET_BACKUP_BEGIN, "LNSGa" },
-    { NET_BACKUP_READ, "LNSGa" },
-    { NET_BACKUP_END, "LNSGa" },
+    { NET_BACKUP_BEGIN, "LNSGab" },
+    { NET_BACKUP_READ, "LNSGab" },
+    { NET_BACKUP_END, "LNSGab" },
     { NET_BACKUP_STEP, "LNSGa" },
     { NET_RESTORE_ROWS, "LNSGa" },
     { NET_RESTORE_BEGIN, "LNSGa" },
@@ -254,6 +255,8 @@ static void make_users(struct fixture *f)
     CHECK_EQ(run_command(f, "user.grant", "name=policy right=policy"), ERR_OK);
     CHECK_EQ(run_command(f, "user.create", "name=auditor"), ERR_OK);
     CHECK_EQ(run_command(f, "user.grant", "name=auditor right=audit"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.create", "name=backup"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.grant", "name=backup right=backup"), ERR_OK);
 }
 
 /* ---- Tests -------------------------------------------------------------------------------- */
@@ -570,7 +573,7 @@ TEST(access_users_known_at_a_start_after_a_recovery_or_an_upgrade)
     memcpy(&ident, &own, sizeof ident); /* removes const: the test changes the version */
     make_users(f);
     CHECK_OK(node_pd_client_save_stores(f->node->pd_client, &e), e); /* as a recovery does */
-    CHECK_EQ(users_after_start(f), 7);
+    CHECK_EQ(users_after_start(f), 8);
     /* as after an upgrade: the file has no list of users */
     CHECK_OK(env_write_file(f->options.env, "/store/STORES", BYTES(""), &e), e);
     CHECK_EQ(users_after_start(f), -1);
@@ -752,12 +755,12 @@ TEST(access_to_commands_depends_on_the_sender)
 static const struct {
     const char *name, *allowed;
 } commands[] = {
-    { "status", "awrpoyu" },       { "metrics", "awrpoyu" },      { "namespace.list", "awrpoyu" },
-    { "store.list", "awrpoyu" },   { "policy.list", "awrpoyu" },  { "tso", "awrpoyu" },
+    { "status", "awrpoyub" },      { "metrics", "awrpoyub" },     { "namespace.list", "awrpoyub" },
+    { "store.list", "awrpoyub" },  { "policy.list", "awrpoyub" }, { "tso", "awrpoyub" },
     { "region.here", "aoy" },      { "region.list", "aoy" },      { "region.show", "aoy" },
     { "region.at", "aoy" },        { "region.check", "aoy" },     { "catalog.show", "aoy" },
     { "policy.decisions", "aoy" }, { "plan.last", "aoy" },        { "cluster.overview", "aoy" },
-    { "cluster.heat", "aoy" },     { "policy.export", "ay" },     { "policy.reload", "ay" },
+    { "cluster.heat", "aoy" },     { "policy.export", "ayb" },    { "policy.reload", "ay" },
     { "config.show", "ao" },       { "config.set", "ao" },        { "log.level", "ao" },
     { "log.tail", "ao" },          { "net.cut", "ao" },           { "namespace.create", "ao" },
     { "namespace.alter", "ao" },   { "assertion.reindex", "ao" }, { "store.drain", "ao" },
@@ -769,7 +772,8 @@ static const struct {
     { "recover.drop", "ao" },      { "recover.restart", "ao" },   { "audit.list", "au" },
     { "audit.verify", "au" },      { "store.compact", "ao" },     { "store.compaction", "ao" },
     { "store.confirm_drop", "a" }, { "namespace.drop", "a" },     { "user.list", "a" },
-    { "user.export", "a" },        { "user.import", "a" },        { "user.create", "a" },
+    { "user.export", "ab" },       { "token.list", "a" },         { "token.revoke", "a" },
+    { "store.known", "awrpoyub" }, { "user.import", "a" },        { "user.create", "a" },
     { "user.remove", "a" },        { "user.grant", "a" },         { "user.revoke", "a" },
     { "user.password", "a" },      { "cert.revoke", "a" },        { "cert.unrevoke", "a" },
     { "cert.revoked", "a" },       { "kv.get", "awrp" },          { "kv.scan", "awrp" },
@@ -804,7 +808,7 @@ TEST(access_of_every_command_for_every_right)
             c++;
         if (c == count)
             fail_msg("the command %s is not in the table of this test", name);
-        for (const char *letter = "awrpoyu123"; *letter != '\0'; letter++) {
+        for (const char *letter = "awrpoyub123"; *letter != '\0'; letter++) {
             err_t rc =
                 check_command_of(f, *letter, name, "namespace=default key=a/1 from=a/ to=a0");
             if (rc !=

@@ -51,7 +51,7 @@ static void append(struct buf *out, struct bytes text)
 static void describe_user(const struct node *n, const struct pd_user *user, struct value *ret)
 {
     struct buf text = { 0 };
-    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1) /* ADMIN is the highest bit */
+    for (uint32_t right = PD_RIGHT_HIGHEST; right != 0; right >>= 1)
         if ((user->rights & right) != 0) {
             append(&text, BYTES(text.len > 0 ? ", " : ""));
             append(&text, BYTES(pd_right_name(right)));
@@ -139,7 +139,7 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
         return ERR_OK; /* a right over the whole cluster */
     if (!c->grant.write && !bytes_equal(right, BYTES("read")))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the right must be read, write, policy, operate, audit or admin");
+                       "the right must be read, write, policy, operate, audit, backup or admin");
     if (ns_name.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "the rights read and write need a namespace: -n NAME, or -n '*' for all");
@@ -254,6 +254,8 @@ void node_users_change(struct node *n, struct bytes command, const struct value 
         rc = pd_check_version(n->pd, PD_VERSION_PASSWORDS, &request->error);
     else if (c->kind == PD_CHANGE_GRANT || c->kind == PD_CHANGE_REVOKE)
         rc = read_right(n, arguments, c, &request->error);
+    if (rc == ERR_OK && c->right == PD_RIGHT_BACKUP)
+        rc = pd_check_version(n->pd, PD_VERSION_BACKUP_RIGHT, &request->error);
     if (rc != ERR_OK) {
         buf_free(&op->imported);
         free(op);

@@ -8,6 +8,7 @@
 #include "commands/cluster_commands.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
+#include "pd/version.h"
 
 #define ALL "*" /* stands for all namespaces */
 
@@ -40,7 +41,7 @@ static err_t put_user(const struct node *n, const struct pd_user *user, struct v
     value_put_bytes(value_set(ret, "name"), user->name);
     struct value *rights = value_set(ret, "rights");
     value_put_list(rights);
-    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1) /* ADMIN is the highest bit */
+    for (uint32_t right = PD_RIGHT_HIGHEST; right != 0; right >>= 1)
         if ((user->rights & right) != 0)
             value_put_text(value_add(rights), pd_right_name(right));
     struct value *keys = value_set(ret, "keys");
@@ -152,6 +153,9 @@ err_t node_users_parse(const struct node *n, struct bytes text, struct buf *ret,
         rc = add_users(&users, list, /* admins */ false, e);
     for (size_t i = 0; rc == ERR_OK && i < list->count; i++)
         rc = add_rights(n, &users, &list->items[i], e);
+    for (size_t i = 0; rc == ERR_OK && i < users.count; i++)
+        if ((users.items[i].rights & PD_RIGHT_BACKUP) != 0)
+            rc = pd_check_version(n->pd, PD_VERSION_BACKUP_RIGHT, e);
     if (rc == ERR_OK)
         pd_users_put(ret, &users);
     value_free(list);

@@ -63,6 +63,8 @@ static const struct {
     { "cert.revoke", node_cluster_cert_revoke, CHANGES },
     { "cert.unrevoke", node_cluster_cert_unrevoke, CHANGES },
     { "cert.revoked", node_cluster_cert_revoked, READS },
+    { "token.list", node_cluster_tokens, READS },
+    { "token.revoke", node_cluster_token_revoke, CHANGES },
     { "user.list", node_cluster_users, READS },
     { "user.export", node_cluster_user_export, READS },
     { "user.import", NULL, USERS },

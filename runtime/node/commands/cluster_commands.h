@@ -41,6 +41,10 @@ NODE_CLUSTER_COMMAND(audit_verify);
 
 NODE_CLUSTER_COMMAND(user_export); /* users_copy.c */
 
+/* access/tokens.c */
+NODE_CLUSTER_COMMAND(tokens);
+NODE_CLUSTER_COMMAND(token_revoke);
+
 /* revoked.c */
 NODE_CLUSTER_COMMAND(cert_revoke);
 NODE_CLUSTER_COMMAND(cert_unrevoke);

@@ -74,6 +74,27 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     return v;
 }
 
+struct value *node_info_stores(struct node *n, const struct value *arguments)
+{
+    (void)arguments;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct value *list = value_new(VALUE_LIST);
+    for (size_t i = 0; i < m->store_count; i++) {
+        struct net_peer_status peer;
+        const struct pd_store *s = &m->stores[i];
+        if (s->desired_state == PD_STORE_REMOVED)
+            continue;
+        struct value *v = value_add(list);
+        value_put_map(v);
+        value_set_u64(v, "id", s->id);
+        value_set_text(v, "address", s->address);
+        value_set_bool(v, "connected",
+                       s->id == n->node_id || (net_peers_status(n->peers, s->id, &peer) &&
+                                               peer.state == NET_PEER_READY));
+    }
+    return list;
+}
+
 /* ---- Metrics ------------------------------------------------------------------------------ */
 
 /* The result of node_info_metrics(): the samples whose names begin with `prefix`. */

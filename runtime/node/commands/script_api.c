@@ -126,11 +126,9 @@ static void run_node_command(struct node *n, const char *name, const struct valu
         struct value *(*make)(struct node *n, const struct value *arguments);
     } immediate[] = {
         /* commands whose result is returned at once */
-        { "status", node_info_status },
-        { "metrics", node_info_metrics },
-        { "region.here", node_info_regions },
-        { "config.show", node_info_config },
-        { "recover.inspect", node_recovery_inspect },
+        { "status", node_info_status },      { "metrics", node_info_metrics },
+        { "store.known", node_info_stores }, { "region.here", node_info_regions },
+        { "config.show", node_info_config }, { "recover.inspect", node_recovery_inspect },
     };
     for (size_t i = 0; i < sizeof immediate / sizeof *immediate; i++) {
         if (strcmp(name, immediate[i].name) == 0) {

@@ -51,25 +51,6 @@ static void put_replica(void *user, const struct region_info *info)
         node_cluster_put_region(user, &report.region);
 }
 
-static void put_known_stores(struct node *n, struct value *list)
-{
-    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    value_put_list(list);
-    for (size_t i = 0; i < m->store_count; i++) {
-        struct net_peer_status peer;
-        const struct pd_store *s = &m->stores[i];
-        if (s->desired_state == PD_STORE_REMOVED)
-            continue;
-        struct value *v = value_add(list);
-        value_put_map(v);
-        value_set_u64(v, "id", s->id);
-        value_set_text(v, "address", s->address);
-        value_set_bool(v, "connected",
-                       s->id == n->node_id || (net_peers_status(n->peers, s->id, &peer) &&
-                                               peer.state == NET_PEER_READY));
-    }
-}
-
 static void add_namespace(void *user, const struct storage_namespace *ns)
 {
     struct value *v = value_add(user);
@@ -126,7 +107,9 @@ static void show_node(struct node_overview *o)
     value_set_u64(v, "pd_leader", node_pd_client_leader(n->pd_client));
     value_set_text(v, "pd_error", o->error);
     value_set_bool(v, "pd_too_old", o->too_old);
-    put_known_stores(n, value_set(v, "stores"));
+    struct value *stores = node_info_stores(n, /* arguments */ NULL);
+    value_put_copy(value_set(v, "stores"), stores);
+    value_free(stores);
     struct value *namespaces = value_set(v, "namespaces");
     value_put_list(namespaces);
     node_pd_client_namespaces(n->pd_client, add_namespace, namespaces);
