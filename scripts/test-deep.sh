@@ -114,6 +114,7 @@ while [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind shards 1 tests/shards.sh limited
     run_kind fsyncgate 1 scripts/fsyncgate.sh
     run_kind upgrades 1 scripts/gate-upgrade.sh
+    run_kind upgrades 1 scripts/gate-upgrade-users.sh
     run_kind upgrade-kills 2 scripts/gate-upgrade-killed.sh 2
     [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/released_specs.sh all # its seeds are fixed
     run_kind rule-seeds 10 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/combinations_spec.lua
