@@ -26,17 +26,17 @@ local function is_movable(region, stores)
 end
 
 -- Says which rules prefer `to`. `rank` is its rank, `rank_now` that of `from`.
----@param wishes kv.Wishes
+---@param prefs kv.Prefs
 ---@param rules kv.PlacedRule[]
 ---@param from kv.Standing
 ---@param to kv.Standing
 ---@param rank kv.Rank
 ---@param rank_now kv.Rank
 ---@return string
-local function reason(wishes, rules, from, to, rank, rank_now)
+local function reason(prefs, rules, from, to, rank, rank_now)
   local score, scatter, names = #rank - 1, #rank, {}
   if rank_now[score] - rank[score] < 2 then
-    return ('rule %s scatters its regions: store %s has %d, store %s has %d'):format(assert(wishes.scatter).name,
+    return ('rule %s scatters its regions: store %s has %d, store %s has %d'):format(assert(prefs.scatter).name,
       tostring(from.id), rank_now[scatter] + 1, tostring(to.id), rank[scatter])
   end
   for i, rule in ipairs(rules) do names[i] = rule.name end
@@ -49,15 +49,15 @@ end
 ---@param stores kv.Stores
 ---@return table? proposal
 function prefer.leader(region, stores)
-  local wishes = stores.rules:at(region).wishes
-  if not (wishes.prefer_leader[1] or wishes.scatter and region.id ~= u64(1)) or not is_movable(region, stores) then return nil end
+  local prefs = stores.rules:at(region).prefs
+  if not (prefs.prefer_leader[1] or prefs.scatter and region.id ~= u64(1)) or not is_movable(region, stores) then return nil end
   local from = stores.by_id[region.leader]
   local rank_now = placement.leader_rank(stores, region, from)
   local to, rank = placement.leader(stores, region, from.id, function(store)
     return placement.has_room_to_lead(store) and not store.late
   end)
   if not to or not rank or not placement.is_preferred(rank, rank_now) or stores.unsure > 0 then return nil end
-  return { kind = 'transfer_leader', to = to.id, reason = reason(wishes, wishes.prefer_leader, from, to, rank, rank_now) }
+  return { kind = 'transfer_leader', to = to.id, reason = reason(prefs, prefs.prefer_leader, from, to, rank, rank_now) }
 end
 
 --- Proposes to move one of the region's replicas to a store that its rules clearly prefer, for a replica or the leader.
@@ -66,13 +66,13 @@ end
 ---@param stores kv.Stores
 ---@return table? proposal
 function prefer.replica(region, stores)
-  local wishes, rules = stores.rules:at(region).wishes, {}
+  local prefs, rules = stores.rules:at(region).prefs, {}
   for _, hook in ipairs { 'prefer_replica', 'prefer_leader' } do
-    for _, rule in ipairs(wishes[hook]) do
+    for _, rule in ipairs(prefs[hook]) do
       if hook == 'prefer_replica' or not rule.given.prefer_replica then rules[#rules + 1] = rule end
     end
   end
-  if not (rules[1] or wishes.scatter) or not is_movable(region, stores) or not placement.is_whole(region) then return nil end
+  if not (rules[1] or prefs.scatter) or not is_movable(region, stores) or not placement.is_whole(region) then return nil end
   local best, best_rank, worst_now
   for _, peer in ipairs(region.peers) do
     local from = stores.by_id[peer.store]
@@ -82,7 +82,7 @@ function prefer.replica(region, stores)
       if to and rank and placement.is_preferred(rank, rank_now) then
         local order = best and placement.compare(rank, best_rank) or -1
         if order < 0 or order == 0 and placement.compare(rank_now, worst_now) > 0 then
-          best, best_rank, worst_now = placement.move(region, from, to, reason(wishes, rules, from, to, rank, rank_now)), rank, rank_now
+          best, best_rank, worst_now = placement.move(region, from, to, reason(prefs, rules, from, to, rank, rank_now)), rank, rank_now
         end
       end
     end
@@ -90,21 +90,21 @@ function prefer.replica(region, stores)
   return best
 end
 
---- Iterates over the regions that this plan considers: those whose wishes have lasted, then a sample of the scopes
---- with preferences. Removes old entries from `wishes`.
+--- Iterates over the regions that this plan considers: those whose preferences have lasted, then a sample of the scopes
+--- with preferences. Removes old entries from `preferred`.
 ---@param view kv.View
 ---@param stores kv.Stores
 ---@param params table
----@param wishes table<string, number>  region -> time since which it has a wish
+---@param preferred table<string, number>  region -> time since which another store is preferred
 ---@return fun(): kv.Region?
-function prefer.regions(view, stores, params, wishes)
+function prefer.regions(view, stores, params, preferred)
   local regions, seen, rules = {}, {}, {}
   local function add(region)
     if not seen[region.id] then regions[#regions + 1], seen[region.id] = region, true end
   end
-  for id, since in pairs(wishes) do
+  for id, since in pairs(preferred) do
     local region = view.now - since < params.lasting_ms + FORGET_MS and view:region(u64(id))
-    if not region then wishes[id] = nil end
+    if not region then preferred[id] = nil end
     if region and view.now - since >= params.lasting_ms and #regions < params.regions_per_pass / 2 then add(region) end
   end
   for _, rule in ipairs(stores.rules:list()) do

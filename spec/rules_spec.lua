@@ -60,21 +60,21 @@ describe('soft rules', function()
 
   it('take each threshold and switch from the narrowest scope that sets it', function()
     local rules = placed({ scope = { prefix = 'ab' }, merge = true }, { merge = false, split = { max_bytes = 5000 } })
-    assert.same({ true, 5000 }, { rules:wishes_at(key 'abc').merge, rules:wishes_at(key 'abc').max_bytes })
-    assert.is_false(rules:wishes_at(key 'ac').merge)
+    assert.same({ true, 5000 }, { rules:prefs_at(key 'abc').merge, rules:prefs_at(key 'abc').max_bytes })
+    assert.is_false(rules:prefs_at(key 'ac').merge)
   end)
 
   it('allow a split only at a key on which all agree', function()
     local function cut(length) return { split_key = function(k) return k:sub(1, length) end } end
     local rules = placed(cut(3), cut(2))
-    assert.equal(key 'ab', rules:split_key(rules:wishes_at '', key 'abcde'))
+    assert.equal(key 'ab', rules:split_key(rules:prefs_at '', key 'abcde'))
     rules = placed(cut(3), { split_key = function(k) return k .. 'x' end })
-    assert.is_nil(rules:split_key(rules:wishes_at '', key 'a'))
+    assert.is_nil(rules:split_key(rules:prefs_at '', key 'a'))
   end)
 
   it('name the line of a hook that returns nonsense', function()
     local rules = placed { scope = { prefix = 'a' }, prefer_leader = function() return 0 / 0 end, split_at = function() return { 'c' } end }
     assert.matches('^rules/a.lua:7: prefer_leader must return a finite', error_of(soft.score, rules.rules, 'prefer_leader', {}, {}))
-    assert.equal('rules/a.lua:7: split_at returns "c", outside of the scope', error_of(rules.borders, rules, 0))
+    assert.equal('rules/a.lua:7: split_at returns "c", outside of the scope', error_of(rules.boundaries, rules, 0))
   end)
 end)

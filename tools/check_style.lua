@@ -162,8 +162,8 @@ local exceptions = {
   ['wi' .. 'sh'] = { '^proto/', '^docs/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
     '^spec/sim/aliases_spec' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/fixture%.h$', '/snapshot/damage_test%.c$' },
-  ['unw' .. 'ell'] = { '^docs/policies', '^runtime/script/filter%.c$', '^runtime/script/view_test%.c$' },
-  ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/policies', '^docs/internals/traps',
+  ['unw' .. 'ell'] = { '^docs/own%-policy', '^runtime/script/filter%.c$', '^runtime/script/view_test%.c$' },
+  ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/own%-policy', '^docs/internals/traps',
     '^runtime/storage/sessions_test%.c$' },
 }
 

@@ -100,14 +100,14 @@ of_plan.__index = of_plan
 
 ---@class kv.RegionRules
 ---@field terms kv.Terms
----@field wishes kv.Wishes
+---@field prefs kv.Prefs
 ---@field context? kv.RuleContext
 ---@field prefer_replica? table<kv.U64, number>
 ---@field prefer_leader? table<kv.U64, number>
 
 ---@type kv.RegionRules
 local NO_RULES = { terms = { voter = {}, learner = {}, leader = {}, isolating = {} },
-  wishes = { prefer_replica = {}, prefer_leader = {}, split_key = {} } }
+  prefs = { prefer_replica = {}, prefer_leader = {}, split_key = {} } }
 
 ---@param view kv.View
 ---@return kv.Rules
@@ -128,7 +128,7 @@ function of_plan:at(region)
   local id = region.id
   self.regions[id] = self.regions[id] or {
     terms = self.hard and self.hard:terms_of(scopes.of_region(self.hard.segments, region)) or NO_RULES.terms,
-    wishes = self.soft and self.soft:wishes_at(region.start_key) or NO_RULES.wishes,
+    prefs = self.soft and self.soft:prefs_at(region.start_key) or NO_RULES.prefs,
   }
   return self.regions[id]
 end
@@ -160,11 +160,11 @@ end
 ---@return number
 function of_plan:score(region, hook, id)
   local at = self:at(region)
-  if not at.wishes[hook][1] then return 0 end
+  if not at.prefs[hook][1] then return 0 end
   at.context, at[hook] = at.context or soft.context(self.view.now, region), at[hook] or {}
   if not at[hook][id] then
     self.shown[id] = self.shown[id] or show(assert(self.view:store(id)))
-    at[hook][id] = soft.score(at.wishes[hook], hook, self.shown[id], at.context)
+    at[hook][id] = soft.score(at.prefs[hook], hook, self.shown[id], at.context)
   end
   return at[hook][id]
 end
@@ -173,7 +173,7 @@ end
 ---@param region kv.Region
 ---@return table<kv.U64, kv.Counts>?
 function of_plan:scattered(region)
-  local rule = self:at(region).wishes.scatter
+  local rule = self:at(region).prefs.scatter
   if not rule then return nil end
   self.counts[rule] = self.counts[rule] or self.view:counts { start_key = rule.from, end_key = rule.to }
   return self.counts[rule]
@@ -185,13 +185,13 @@ end
 ---@return string?
 function of_plan:split_key(region, key)
   if not self.soft then return key end
-  return self.soft:split_key(self:at(region).wishes, key)
+  return self.soft:split_key(self:at(region).prefs, key)
 end
 
--- Returns the keys at which `split_at` wants borders now, each with the name of its rule.
+-- Returns the keys at which `split_at` wants boundaries now, each with the name of its rule.
 ---@return table<string, string>
-function of_plan:borders()
-  self.split_at = self.split_at or self.soft and self.soft:borders(self.view.now) or {}
+function of_plan:boundaries()
+  self.split_at = self.split_at or self.soft and self.soft:boundaries(self.view.now) or {}
   return self.split_at
 end
 
@@ -200,12 +200,12 @@ end
 ---@param right kv.Region
 ---@return string?
 function of_plan:why_apart(left, right)
-  local key, wishes = right.start_key, self:at(left).wishes
+  local key, prefs = right.start_key, self:at(left).prefs
   for _, some in ipairs { self.hard or self.soft, self.soft } do
     if some.segments[scopes.find(some.segments, key)].from == key then return 'the scope of a rule ends with it' end
   end
-  if self:borders()[key] then return ('rule %s keeps a border after it'):format(self:borders()[key]) end
-  if wishes.merge == false or wishes.scatter then return 'a rule forbids merges' end
+  if self:boundaries()[key] then return ('rule %s keeps a boundary after it'):format(self:boundaries()[key]) end
+  if prefs.merge == false or prefs.scatter then return 'a rule forbids merges' end
 end
 
 return rules

@@ -311,7 +311,7 @@ function shed:split(giver, reason)
       local fits = amount < giver.load - lightest - clear and region.id ~= u64(1)
       if fits and not piece.movable then return true end -- it can go as a whole when it has cooled down
       if region.age_ms < SETTLE_MS or not region.measured then return true end
-      local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).wishes.split ~= false
+      local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).prefs.split ~= false
       local attempt = ('%s %s'):format(tostring(region.id), tostring(region.version))
       local key, cut_off = shed.cut(region, part / amount)
       if may_split and key and cut_off * amount >= clear / 2 and not round.state.divided[attempt]

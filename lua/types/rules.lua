@@ -32,7 +32,7 @@
 ---@field isolate? string hard: no two voters have the same value of this label
 ---@field prefer_replica? kv.Prefers
 ---@field prefer_leader? kv.Prefers
----@field split_at? fun(params: table, context: kv.RuleContext): string[]? keys that must be borders now
+---@field split_at? fun(params: table, context: kv.RuleContext): string[]? keys that must be boundaries now
 ---@field split_key? fun(key: string, params: table): string? turns a proposed split key into an allowed one
 ---@field split? false|{ max_bytes?: number, max_ops?: number }
 ---@field merge? boolean

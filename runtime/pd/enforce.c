@@ -13,7 +13,7 @@
 #include "pd/check_proposal.h"
 
 #define ID(x)          ((unsigned long long)(x))
-#define SPLIT_RETRY_NS (5000 * PD_MS) /* pause after a split at a border that did not happen */
+#define SPLIT_RETRY_NS (5000 * PD_MS) /* pause after a split at a boundary that did not happen */
 
 /* ---- The table ---------------------------------------------------------------------------- */
 
@@ -149,8 +149,8 @@ static bool cancel_if_forbidden(struct pd *pd, const struct pd_directive *d,
     return true;
 }
 
-/* Sets `ret` to the proposal that splits a region at the middle one of the borders in it. */
-static bool split_at_border(struct pd *pd, struct pd_region *region, struct pd_proposal *ret)
+/* Sets `ret` to the proposal that splits a region at the middle one of the boundaries in it. */
+static bool split_at_boundary(struct pd *pd, struct pd_region *region, struct pd_proposal *ret)
 {
     const struct pd_rules *t = pd->rules.table;
     struct pd_region_view r = pd_view_region(pd, region);
@@ -184,7 +184,7 @@ size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)
     for (size_t i = 1; i < t->segment_count && n < max; i++) {
         struct pd_region *r = pd_regions_find_by_key(&pd->regions, t->segments[i].from);
         if (r != NULL && !bytes_equal(r->view.start_key, t->segments[i].from))
-            n += split_at_border(pd, r, &ret[n]);
+            n += split_at_boundary(pd, r, &ret[n]);
     }
     return n;
 }

@@ -49,8 +49,8 @@ static err_t load_store(void *user, uint64_t id, struct bytes value, struct err 
     return rc;
 }
 
-/* Restores `forced` and a region's cooldown from its row. The row has the end of the cooldown, as a time of the hybrid logical
- * clock; `admin_moved_at` is its beginning, as a time of env_now(). */
+/* Restores `forced` and a region's cooldown from its row. The row has the end of the cooldown, as a time of the hybrid
+ * logical clock; `admin_moved_at` is its beginning, as a time of env_now(). */
 static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
 {
     uint64_t now_ms = hlc_physical(pd->system.stamp(pd->system.self));

@@ -146,7 +146,7 @@ MUST_USE err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
                                 const struct pd_region_view *region, const struct pd_proposal *p,
                                 struct err *e);
 /* Writes at most `max` proposals to `ret`, and returns how many: they cancel forbidden directives, and split regions at
- * the borders of scopes. The caller frees their `split_key`. */
+ * the boundaries of scopes. The caller frees their `split_key`. */
 size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
 /* For pd_rows_each(), with the struct pd as `user`. */
 MUST_USE err_t pd_enforce_load(void *user, uint64_t id, struct bytes row, struct err *e);

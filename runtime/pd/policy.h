@@ -74,8 +74,9 @@ struct pd_region_view {
     /* Id of a namespace that needs a different number of replicas than the namespaces before it in this region. The
      * region should be split where this namespace begins. 0: no such split is needed. */
     uint32_t split_namespace;
-    /* From the hard rules (rules.h). `learners`: how many it should have. `straddles`: a scope begins or ends inside it,
-     * so the PD leader is about to split it. `misplaced`, `misled`: a replica, or the leader, is on a forbidden store. */
+    /* From the hard rules (rules.h). `learners`: how many it should have. `straddles`: a scope begins or ends inside
+     * it, so the PD leader is about to split it. `misplaced`, `misled`: a replica, or the leader, is on a forbidden
+     * store. */
     uint32_t learners;
     bool straddles, misplaced, misled;
     bool forced; /* an administrator has overridden a rule, and has not released the region yet */

@@ -108,7 +108,7 @@ static int compare_segments(const void *a, const void *b)
     return bytes_compare(x->from, y->from);
 }
 
-/* Makes a segment for each border of a scope. False: a border is no key at which a region can be split. */
+/* Makes a segment for each boundary of a scope. False: a boundary is no key at which a region can be split. */
 static bool make_segments(struct pd_rules *t)
 {
     size_t count = 1; /* the first segment begins at "" */

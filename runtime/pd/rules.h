@@ -5,9 +5,9 @@
  *   rule eu   [ eu/ )      voter   .  .  x  .        a byte for each store; 0: allowed, n: forbidden for reasons[n]
  *                          leader  .  x  x  x
  *
- * The row !pd|rules is a packed map (base/value.h): `digest`; `stores`, their ids in ascending order; `values`, for each
- * isolated label its value on each store; and `rules`, in which a rule comes after those whose scopes contain its scope.
- * kv.TableRule in hard.lua lists the fields of a rule.
+ * The row !pd|rules is a packed map (base/value.h): `digest`; `stores`, their ids in ascending order; `values`, for
+ * each isolated label its value on each store; and `rules`, in which a rule comes after those whose scopes contain its
+ * scope. kv.TableRule in hard.lua lists the fields of a rule.
  *
  * 1. All rules that cover a key of a region hold for the region. Of the counts, the last rule's counts.
  * 2. A store that is not in the table gets nothing that a rule restricts, but what it has is no violation. */
@@ -30,7 +30,7 @@ struct pd_rule {
     size_t first, end; /* the segments that it covers; none if its scope does not exist */
 };
 
-/* The keys from one border of a scope to the next. */
+/* The keys from one boundary of a scope to the next. */
 struct pd_segment {
     struct bytes from;
     int voters, learners; /* -1: not set */

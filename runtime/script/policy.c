@@ -268,7 +268,8 @@ static void read_notes(lua_State *L, int index, struct planning *p)
     }
 }
 
-/* Makes the table of the hard rules. Calls plan(view, params, state) of the policy, and reads its results. Runs in script_state_run(). */
+/* Makes the table of the hard rules. Calls plan(view, params, state) of the policy, and reads its results. Runs in
+ * script_state_run(). */
 static int call_plan(lua_State *L)
 {
     struct planning *p = lua_touserdata(L, 1);

@@ -4,7 +4,8 @@
 
 #include "bundle.h"
 
-/* Runs and checks the files. Pushes what rules.load() returns: a list of the rules, which also has each under its name in policy.params, "rules.eu". */
+/* Runs and checks the files. Pushes what rules.load() returns: a list of the rules, which also has each under its name
+ * in policy.params, "rules.eu". */
 void script_rules_load(lua_State *L);
 /* Returns a hash of all that the rules can depend on and that differs between nodes; 0: there are no rules. */
 uint64_t script_rules_digest(const struct script_sources *sources, const struct value *params);

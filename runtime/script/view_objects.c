@@ -149,7 +149,8 @@ static void push_namespace(lua_State *L, struct view *view, size_t index)
     lua_pushstring(L, ns != NULL ? ns->name : NULL);
 }
 
-/* Pushes a key as clients write it; nil unless it is one of the region's namespace, and that keeps its keys in order. */
+/* Pushes a key as clients write it; nil unless it is one of the region's namespace, and that keeps its keys in
+ * order. */
 static void push_user_key(lua_State *L, struct view *view, size_t index, struct bytes key)
 {
     const struct pd_namespace_view *ns = namespace_of(view, index);

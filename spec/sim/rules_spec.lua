@@ -1,4 +1,4 @@
--- What the placement driver does for hard rules, whatever the scripts do. examples/placement/spec has the wishes.
+-- What the placement driver does for hard rules, whatever the scripts do. examples/placement/spec has the examples.
 local sim = require 'flotilla.sim'
 
 local EU = "return { scope = { prefix = 'eu/' }, may_hold = function(store) return store.labels.area == 'eu', 'abroad' end }"
@@ -99,7 +99,7 @@ describe('hard rules', function()
     c:close()
   end)
 
-  it('keep the borders of their scopes', function()
+  it('keep the boundaries of their scopes', function()
     local c = cluster()
     local region = c:regions('eu/')[1]
     assert.same({ '\0\0\0\1eu/', '\0\0\0\1eu0' }, { region.start_key, region.end_key })

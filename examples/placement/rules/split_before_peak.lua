@@ -2,8 +2,8 @@
 return {
   scope = { prefix = 'sale/' },
   split_at = function(_, context)
-    local borders = {}
-    for digit = 1, context.hour >= 17 and context.hour < 18 and 7 or 0 do borders[digit] = 'sale/' .. digit end
-    return borders
+    local boundaries = {}
+    for digit = 1, context.hour >= 17 and context.hour < 18 and 7 or 0 do boundaries[digit] = 'sale/' .. digit end
+    return boundaries
   end,
 }

@@ -3,7 +3,7 @@
 --   rules      [ whole cluster ...................................... )
 --                        [ eu/ ................. )
 --                             [ eu/de/ )
---   segments   [ 1       [ 12 [ 123    [ 12      [ 1                       between two borders the rules are the same
+--   segments   [ 1       [ 12 [ 123    [ 12      [ 1                       between two boundaries the rules are the same
 local scopes = {}
 
 ---@class kv.Range
@@ -63,8 +63,8 @@ end
 function scopes.index(rules)
   local segments, at = { { from = '', rules = {} } }, { [''] = 1 }
   for _, rule in ipairs(rules) do
-    for _, border in ipairs { rule.from or '', rule.to } do
-      if not at[border] then segments[#segments + 1], at[border] = { from = border, rules = {} }, 0 end
+    for _, boundary in ipairs { rule.from or '', rule.to } do
+      if not at[boundary] then segments[#segments + 1], at[boundary] = { from = boundary, rules = {} }, 0 end
     end
   end
   table.sort(segments, function(a, b) return a.from < b.from end)

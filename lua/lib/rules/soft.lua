@@ -14,7 +14,7 @@ local SPLIT_KEYS_MAX = 1000 -- of one rule
 ---@field given kv.Rule
 ---@field params table
 
----@class kv.Wishes all soft rules of a segment together
+---@class kv.Prefs all soft rules of a segment together
 ---@field prefer_replica kv.PlacedRule[]
 ---@field prefer_leader kv.PlacedRule[]
 ---@field split_key kv.PlacedRule[]
@@ -28,7 +28,7 @@ local SPLIT_KEYS_MAX = 1000 -- of one rule
 ---@class kv.SoftRules
 ---@field rules kv.PlacedRule[]
 ---@field segments kv.Segment[]
----@field wishes table<kv.Segment, kv.Wishes>
+---@field prefs table<kv.Segment, kv.Prefs>
 ---@field namespaces table<string, kv.Namespace>
 ---@field ordered table<integer, boolean>  ids of the namespaces whose regions have keys as clients write them
 local placed = {}
@@ -45,24 +45,24 @@ function soft.place(rules, namespaces)
     list[#list + 1] = range
       and { checked = rule, name = rule.name, given = rule.given, params = values_of(rule.given.params), from = range.from, to = range.to }
   end
-  return setmetatable({ rules = list, segments = scopes.index(list), wishes = {}, namespaces = namespaces, ordered = ordered }, placed)
+  return setmetatable({ rules = list, segments = scopes.index(list), prefs = {}, namespaces = namespaces, ordered = ordered }, placed)
 end
 
 ---@param key string  encoded
----@return kv.Wishes
-function placed:wishes_at(key)
+---@return kv.Prefs
+function placed:prefs_at(key)
   local segment = self.segments[scopes.find(self.segments, key)]
-  local wishes = self.wishes[segment]
-  if wishes then return wishes end
-  wishes = { prefer_replica = {}, prefer_leader = {}, split_key = {} }
+  local prefs = self.prefs[segment]
+  if prefs then return prefs end
+  prefs = { prefer_replica = {}, prefer_leader = {}, split_key = {} }
   for _, rule in ipairs(segment.rules) do -- the narrowest scope is the last
-    for name, value in pairs(files.settings(rule.given)) do wishes[name] = name == 'scatter' and value and rule or value end
+    for name, value in pairs(files.settings(rule.given)) do prefs[name] = name == 'scatter' and value and rule or value end
     for _, hook in ipairs { 'prefer_replica', 'prefer_leader', 'split_key' } do
-      if rule.given[hook] then table.insert(wishes[hook], rule) end
+      if rule.given[hook] then table.insert(prefs[hook], rule) end
     end
   end
-  self.wishes[segment] = wishes
-  return wishes
+  self.prefs[segment] = prefs
+  return prefs
 end
 
 -- Returns an id as a plain number, if that is exact.
@@ -113,16 +113,16 @@ function soft.score(rules, hook, store, context)
 end
 
 -- Turns an encoded key into one at which all rules allow a split; nil if they allow none.
----@param wishes kv.Wishes
+---@param prefs kv.Prefs
 ---@param encoded string
 ---@return string?
-function placed:split_key(wishes, encoded)
-  if wishes.split == false then return nil end
+function placed:split_key(prefs, encoded)
+  if prefs.split == false then return nil end
   local namespace, key = scopes.decode(encoded)
-  if not wishes.split_key[1] or not self.ordered[namespace] then return encoded end
-  for _ = 0, #wishes.split_key do -- until no rule changes the key that another one has chosen
+  if not prefs.split_key[1] or not self.ordered[namespace] then return encoded end
+  for _ = 0, #prefs.split_key do -- until no rule changes the key that another one has chosen
     local before = key
-    for _, rule in ipairs(wishes.split_key) do
+    for _, rule in ipairs(prefs.split_key) do
       local allowed = rule.given.split_key(key, rule.params)
       if not allowed then return nil end
       if type(allowed) ~= 'string' then
@@ -130,15 +130,15 @@ function placed:split_key(wishes, encoded)
       end
       key = allowed
     end
-    if key == before or not wishes.split_key[2] then return scopes.encode(namespace, key) end
+    if key == before or not prefs.split_key[2] then return scopes.encode(namespace, key) end
   end
 end
 
--- Returns the encoded keys that must be borders now, each with the name of its rule.
+-- Returns the encoded keys that must be boundaries now, each with the name of its rule.
 ---@param now number
 ---@return table<string, string>
-function placed:borders(now)
-  local borders = {}
+function placed:boundaries(now)
+  local boundaries = {}
   for _, rule in ipairs(self.rules) do
     local list = rule.given.split_at and rule.given.split_at(rule.params, soft.context(now)) or {}
     local function check(holds, message) if not holds then files.fail(rule.checked, 'split_at', message) end end
@@ -149,10 +149,10 @@ function placed:borders(now)
       check(not namespace.hashed, 'split_at needs a namespace whose keys are in order; this one spreads them over buckets')
       local encoded = scopes.encode(namespace.id, key)
       check(encoded >= rule.from and (not rule.to or encoded <= rule.to), ('split_at returns "%s", outside of the scope'):format(key))
-      borders[encoded] = rule.name
+      boundaries[encoded] = rule.name
     end
   end
-  return borders
+  return boundaries
 end
 
 return soft

@@ -117,10 +117,10 @@ end
 ---@param namespace? string
 ---@return Sim.Region
 function cluster:split(key, namespace)
-  local border = encode(self, key, namespace)
+  local boundary = encode(self, key, namespace)
   for _ = 1, cluster.WAIT_SECONDS do
     local found, region = pcall(self.ask, self, 'region.at', { key = key, namespace = namespace })
-    if found and region.start_key == border then return region end
+    if found and region.start_key == boundary then return region end
     local ok, result = pcall(self.ask, self, 'region.split', { key = key, namespace = namespace })
     self:copy_decisions(--[[ limit ]] 8)
     if ok and result.new_region then return self:ask('region.show', { id = result.new_region }) end
