@@ -1,0 +1,170 @@
+/* A dropped namespace refuses requests, loses all its rows, and keeps its name until every store knows. */
+#include "sim_cluster/cluster.h"
+
+#include <stdlib.h>
+
+#include "base/codec.h"
+#include "base/pb.h"
+#include "base/test.h"
+#include "pd/pd.h"
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
+#include "storage/rows.h"
+
+#include "eventual_fixture.inc"
+
+static void drop(struct sim_cluster *c)
+{
+    struct buf body = { 0 };
+    pb_append_u64(&body, 1, NS);
+    write_to_region_1(c, COMMAND_DROP, buf_bytes(&body));
+    buf_free(&body);
+}
+
+/* Returns the size of all rows and tombstones of a namespace on a node. */
+static uint64_t bytes_of(struct sim_cluster *c, unsigned node, uint32_t ns)
+{
+    uint8_t start[4], end[4];
+    struct storage_range range = { .start = bytes_from(start, 4), .end = bytes_from(end, 4) };
+    struct storage_size size;
+    struct err e = { 0 };
+    store_u32_be(start, ns);
+    store_u32_be(end, ns + 1);
+    CHECK_OK(storage_measure(node_storage(sim_cluster_node(c, node)), &range, &size, &e), e);
+    buf_free(&size.middle);
+    return size.bytes;
+}
+
+/* Returns the status code of a put at a node. The first attempt may find a connection that a crash has broken. */
+static unsigned try_put(struct sim_cluster *c, unsigned node)
+{
+    struct call call = { .op = { .kind = SIM_CLIENT_PUT, .key = BYTES("k"), .value = BYTES("v") } };
+    struct call again = call;
+    ask(c, node, &call);
+    ask(c, node, &again);
+    CHECK(again.op.outcome != SIM_CLIENT_UNDETERMINED && again.op.endpoint == node);
+    return again.op.code;
+}
+
+static bool name_is_free(struct sim_cluster *c)
+{
+    return storage_namespace_by_id(node_storage(sim_cluster_node(c, wait_for_leader(c))), NS)
+               ->name[0] == '\0';
+}
+
+/* Writes `count` keys with one kind of command to a namespace, in batches. */
+static void write_keys(struct sim_cluster *c, uint32_t ns, enum sim_client_kind kind,
+                       unsigned count)
+{
+    enum { BATCH = 100 };
+    struct sim_client_command commands[BATCH];
+    char keys[BATCH][12];
+    for (unsigned first = 0; first < count; first += BATCH) {
+        for (unsigned i = 0; i < BATCH; i++) {
+            snprintf(keys[i], sizeof keys[i], "%u", first + i);
+            commands[i] = (struct sim_client_command){
+                .kind = kind, .ns = ns, .key = BYTES(keys[i]), .value = BYTES("v")
+            };
+        }
+        struct call call = { .op = {
+                                 .kind = SIM_CLIENT_BATCH, .commands = commands, .count = BATCH } };
+        ask(c, 0, &call);
+        CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
+    }
+}
+
+static void drop_under_faults(uint64_t seed, const char *mode)
+{
+    struct sim_cluster *c = start_mode(seed, NODES, /* pending_max */ 0, mode);
+    struct prng prng;
+    prng_seed(&prng, seed);
+    create_namespace(c, NS + 1, "next", "strong");
+    sim_cluster_run(c, 2 * SECOND);
+    for (uint32_t ns = NS - 1; ns <= NS + 1; ns++)
+        write_keys(c, ns, SIM_CLIENT_PUT, ns == NS ? 2500 : 100);
+    if (strcmp(mode, "eventual") != 0) {
+        write_keys(c, NS, SIM_CLIENT_CAS, 3000);
+        write_keys(c, NS, SIM_CLIENT_CAS_DELETE, 2800);
+    }
+    CHECK(bytes_starts_with(BYTES(mode), BYTES("hash")) ? split_at_bucket(c, 4)
+                                                        : split_at_key(c, 2));
+    sim_cluster_run(c, 2 * SECOND);
+    uint64_t kept = bytes_of(c, 0, NS + 1);
+    CHECK(bytes_of(c, 0, NS) > kept && kept > 0);
+
+    drop(c);
+    sim_cluster_restart_soon(c);
+    for (int i = 0; i < 8; i++) {
+        unsigned node = (unsigned)prng_below(&prng, NODES);
+        if (sim_cluster_is_up(c, node))
+            cause_fault(c, &prng, node, prng_below(&prng, FAULTS));
+        (void)change_any_region(c, i % 2 == 0 ? replicas_split : replicas_transfer_leader, &prng);
+        sim_cluster_run(c, prng_below(&prng, 1500) * MS);
+        sim_cluster_restore_links(c);
+        sim_cluster_restart_soon(c);
+    }
+    sim_cluster_run(c, 40 * SECOND);
+    wait_until_equal(c);
+    CHECK(name_is_free(c));
+    for (unsigned node = 0; node < NODES; node++) {
+        CHECK_EQ(bytes_of(c, node, NS), 0);
+        CHECK(bytes_of(c, node, NS - 1) == kept && bytes_of(c, node, NS + 1) == kept);
+        CHECK_EQ(try_put(c, node), ERR_NOT_FOUND);
+    }
+    sim_cluster_free(c);
+}
+
+static void drop_in_all_modes(uint64_t seed)
+{
+    drop_under_faults(seed, "strong");
+    drop_under_faults(seed, "hash:8");
+    drop_under_faults(seed, "eventual");
+}
+
+TEST(dropped_namespace_loses_its_rows_and_tombstones_despite_faults)
+{
+    run_seeds(drop_in_all_modes);
+}
+
+TEST(store_that_is_cut_off_keeps_the_name_taken_and_loses_its_pending_writes)
+{
+    struct sim_cluster *c = start_mode(1, NODES, /* pending_max */ 0,
+                                       "eventual+merge\nreturn function(a) return a end");
+    unsigned leader = wait_for_leader(c), cut = (leader + 1) % NODES;
+    for (unsigned other = 0; other < NODES; other++) {
+        sim_cluster_cut_link(c, cut, other);
+        sim_cluster_cut_link(c, other, cut);
+    }
+    drop(c);
+    sim_cluster_run(c, 30 * SECOND);
+    CHECK_EQ(try_put(c, leader), ERR_NOT_FOUND);
+    CHECK_EQ(try_put(c, cut), ERR_OK); /* this is why the name must not be free */
+    CHECK(!name_is_free(c));
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 30 * SECOND);
+    CHECK(name_is_free(c));
+    check_nothing_pending(c);
+    CHECK_EQ(bytes_of(c, cut, NS), 0);
+
+    /* it knows of the drop after a power cut, without any other store */
+    separate(c);
+    sim_cluster_crash(c, cut, SIM_CRASH_LOSE, 0);
+    sim_cluster_restart_soon(c);
+    sim_cluster_run(c, 20 * SECOND);
+    CHECK_EQ(try_put(c, cut), ERR_NOT_FOUND);
+    sim_cluster_free(c);
+}
+
+TEST(dropped_namespace_gives_up_its_number_of_replicas)
+{
+    struct sim_cluster *c = start_mode(1, NODES, /* pending_max */ 0, "strong");
+    struct pd *pd = node_pd(sim_cluster_node(c, wait_for_leader(c)));
+    struct err e = { 0 };
+    CHECK_OK(pd_set_replicas(pd, NS, 5, &e), e);
+    drop(c);
+    sim_cluster_run(c, 5 * SECOND);
+    CHECK(pd_is_leader(pd) && pd_get_replicas(pd, NS) == 0);
+    sim_cluster_free(c);
+}
+
+TEST_MAIN()
