@@ -10,8 +10,9 @@
  * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on.
  *
  * The protobuf fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
- * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8, `cas` 9 and `down` 10. The response is a RawScanResponse: `status` 1,
- * `rows` 2 (each with `key` 1, `value` 2 and `version` 3), `more` 3, `next_key` 4 and `hlc` 5. */
+ * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8, `cas` 9 and `down` 10. The response is a
+ * RawScanResponse: `status` 1, `rows` 2 (each with `key` 1, `value` 2 and `version` 3), `more` 3, `next_key` 4 and
+ * `hlc` 5. */
 #include <stdlib.h>
 
 #include "base/codec.h"
