@@ -6,8 +6,7 @@
 
 #include "base/container.h"
 
-#define MS                 UINT64_C(1000000)
-#define NEW_REGION_WAIT_NS (600000 * MS) /* see may_need_rows() */
+#define MS UINT64_C(1000000)
 
 /* ---- One region --------------------------------------------------------------------------- */
 
@@ -369,38 +368,16 @@ static bool was_merged(const struct pd_regions *t, const struct pd_region_view *
     return r != NULL && r->view.id != reported->id && r->view.version > reported->version;
 }
 
-/* Returns true if the region may need rows that an older replica of this `version` has. That replica may have missed
- * the split that has created the region (region/snapshot/missed_split.c). But it also makes its store refuse the
- * region's snapshots. So a region that has a leader is waited for only for a limited time. */
-static bool may_need_rows(const struct pd_region *r, uint64_t version)
-{
-    bool is_outdated = r->view.version <= version; /* a newer region has not reported yet */
-    uint64_t led_since = r->leader_since > r->created ? r->leader_since : r->created;
-    return is_outdated || (!r->has_committed && r->last_report < led_since + NEW_REGION_WAIT_NS);
-}
-
-/* Returns true if a replica that has left its region may still be needed by a region that was split off. */
-static bool may_be_needed(const struct pd_regions *t, const struct pd_region_view *reported)
-{
-    const struct pd_region *r = pd_regions_find_by_key(t, reported->start_key);
-    while (r != NULL && !r->view.end_unbounded && !ends_before(reported, r->view.end_key)) {
-        r = pd_regions_find_by_key(t, r->view.end_key);
-        if (r != NULL && may_need_rows(r, reported->version))
-            return true;
-    }
-    return r == NULL;
-}
-
 /* Handles the report of a replica that does not lead the region. If it was known as the leader, the region now has no
  * known leader. The report's epoch, range and peers are used if they are newer. */
 static enum pd_report_effect handle_follower_report(struct pd_regions *t, struct pd_region *r,
                                                     const struct pd_report *report, uint64_t now)
 {
     if (r == NULL && was_merged(t, &report->region))
-        return may_be_needed(t, &report->region) ? PD_REPORT_STALE : PD_REPORT_OF_MERGED_REGION;
+        return PD_REPORT_OF_MERGED_REGION;
     if (r != NULL && report->region.conf_ver < r->view.conf_ver &&
         !has_peer(&r->view, report->peer))
-        return may_be_needed(t, &report->region) ? PD_REPORT_STALE : PD_REPORT_FROM_REMOVED_PEER;
+        return PD_REPORT_FROM_REMOVED_PEER;
     if (r != NULL && is_older(&report->region, &r->view))
         return PD_REPORT_STALE;
     bool was_leader = r != NULL && is_led_by(&r->view, report->peer);
@@ -455,12 +432,8 @@ enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struc
 {
     struct pd_region *r = pd_regions_find(t, report->region.id);
     /* only a report of the leader has a term */
-    enum pd_report_effect effect = report->term != 0 ? handle_leader_report(t, r, report, now)
-                                                     : handle_follower_report(t, r, report, now);
-    r = pd_regions_find(t, report->region.id); /* the report may have added it */
-    if (r != NULL && !report->is_new)
-        r->has_committed = true;
-    return effect;
+    return report->term != 0 ? handle_leader_report(t, r, report, now)
+                             : handle_follower_report(t, r, report, now);
 }
 
 /* ---- Rows --------------------------------------------------------------------------------- */

@@ -45,10 +45,8 @@ struct pd_region {
         double reads, writes, read_bytes, write_bytes; /* per second */
     } former;              /* what the new leader had not counted when the leader changed last */
     uint64_t leader_since; /* env_now() when the leader changed last */
-    /* A replica has reported in this PD session that the region has committed an entry, so a majority has its rows. */
-    bool has_committed;
-    bool has_range; /* it is in pd_regions.items */
-    bool saved;     /* its row is up to date, or will be after the write under way */
+    bool has_range;        /* it is in pd_regions.items */
+    bool saved;            /* its row is up to date, or will be after the write under way */
     /* pd_regions.change when its epoch or leader changed last */
     uint64_t change;
     struct list changes_node;

@@ -245,50 +245,6 @@ TEST(regions_d22_the_report_of_a_removed_replica_is_recognized)
     pd_regions_free(&t);
 }
 
-/* Peer 1 has missed the split of region 1, and was then removed from the left half. */
-TEST(regions_a_removed_replica_stays_until_the_right_half_has_committed_an_entry)
-{
-    struct pd_regions t;
-    struct pd_report removed = report(1, 1, 1, "", NULL, 0), right = report(2, 1, 2, "m", NULL, 2);
-    removed.peer = 1;
-    right.is_new = true;
-    pd_regions_init(&t, 1);
-    CHECK_EQ(handle_report(&t, report(1, 2, 2, "", "m", 4)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle_report(&t, removed), PD_REPORT_STALE); /* the right half is unknown */
-    CHECK_EQ(handle_report(&t, right), PD_REPORT_CHANGED);
-    CHECK_EQ(handle_report(&t, removed), PD_REPORT_STALE);
-    /* No other voter of the right half is alive. It may wait for store 1, which refuses its snapshots until then. */
-    right.is_new = false;
-    CHECK_EQ(handle_report(&t, right), PD_REPORT_STATISTICS);
-    CHECK_EQ(handle_report(&t, removed), PD_REPORT_FROM_REMOVED_PEER);
-    pd_regions_free(&t);
-}
-
-/* The right half cannot commit an entry, because the store of the removed replica refuses its snapshots. */
-TEST(regions_a_removed_replica_stays_for_a_limited_time_if_the_right_half_has_a_leader)
-{
-    static const uint64_t later = UINT64_C(601000000000);
-    struct pd_regions t;
-    struct pd_report removed = report(1, 1, 1, "", NULL, 0), right = report(2, 1, 2, "m", NULL, 2);
-    removed.peer = 1;
-    right.is_new = true;
-    pd_regions_init(&t, 1);
-    CHECK_EQ(handle_report(&t, report(1, 2, 2, "", "m", 4)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle_report(&t, right), PD_REPORT_CHANGED);
-    CHECK_EQ(pd_regions_handle_report(&t, &removed, later),
-             PD_REPORT_STALE); /* the leader may be lost */
-    right.term++;
-    right.region.leader_store = 3; /* for a new leader the time begins again */
-    CHECK_EQ(pd_regions_handle_report(&t, &right, later), PD_REPORT_CHANGED);
-    CHECK_EQ(pd_regions_handle_report(&t, &removed, later), PD_REPORT_STALE);
-    CHECK_EQ(pd_regions_handle_report(&t, &right, 2 * later), PD_REPORT_STATISTICS);
-    CHECK_EQ(pd_regions_handle_report(&t, &removed, 2 * later), PD_REPORT_FROM_REMOVED_PEER);
-    /* this replica had the keys of region 2 later than region 2 itself, so their present region is not known */
-    removed.region.version = 3;
-    CHECK_EQ(pd_regions_handle_report(&t, &removed, 2 * later), PD_REPORT_STALE);
-    pd_regions_free(&t);
-}
-
 /* Region 2 was merged into region 1, which was split at the same key again. A store that was down still has a replica
  * of region 2. No peer can tell it about the merge: all that it knows have left the region before. So the PD leader
  * must recognize from the replica's report that its region was merged. */

@@ -18,7 +18,7 @@ struct pd_report {
     raft_term term; /* term in which the store leads the region; 0: it is not the leader */
     uint64_t peer;  /* id of the store's own peer in the region */
     bool changing;  /* a change of the region's peers is under way */
-    /* the replica knows of no entry that the region has committed since a split has created it */
+    /* in messages from the PD leader: pd_region_view.starting. The PD leader ignores it */
     bool is_new;
     /* region.approx_bytes and region.approx_keys were counted. False: they are estimates, because the leader is new or
      * the range has changed. */

@@ -108,7 +108,6 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
     *ret = (struct pd_report){ .term = info->leads ? info->term : 0,
                                .peer = info->peer_id,
                                .changing = node_reports_is_in_joint_change(info),
-                               .is_new = info->committed <= STORAGE_FIRST_INDEX,
                                .measured = info->measured };
     ret->region = (struct pd_region_view){ .id = info->id,
                                            .conf_ver = info->conf_ver,
