@@ -1,133 +1,123 @@
 #!/usr/bin/env bash
-# A tour: starts three nodes, loads real data, kills the leader, changes a policy so that it splits the data, and
-# submits signed statements to explore. Everything is in build/demo, which is created anew each time.
+# A tour on five real nodes: a rule is saved and the data moves, a hot spot dissolves, a node is killed, and a typo
+# changes nothing. Everything is in build/demo, which is created anew each time.
 #
-# The data: every stanza of this machine's package database (dpkg's status file), keyed by package; and statements from
-# its time zone database (Debian's package tzdata, in the public domain). At a terminal the tour ends in a shell for the
-# running cluster; else it exits with 0.
+# The data is this machine's time zone database (Debian's package tzdata, in the public domain). At a terminal the tour
+# ends in a shell for the running cluster; else it exits with 0.
 set -uo pipefail
 # shellcheck source=lib.sh
 . "$(dirname "$0")/lib.sh"
 need_program
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit 2
 dir=$PWD/build/demo
-status=${DPKG_STATUS:-/var/lib/dpkg/status}
-[ -r "$status" ] || die "there is no $status to load (set DPKG_STATUS to such a file)"
+rule=$dir/policy/rules/europe.lua
+zones=/usr/share/zoneinfo/zone.tab
+[ -r $zones ] || die "there is no $zones to load: install the package tzdata"
+export PATH=${flotilla%/*}:$PATH
 
-bold='' plain=''
+bold='' plain='' readers=''
 if [ -t 1 ]; then bold=$(tput bold 2>/dev/null) plain=$(tput sgr0 2>/dev/null); fi
 step() { printf '\n%s%s%s\n' "$bold" "$*" "$plain"; }
+indent() { sed 's/^/    /'; }
 # Prints a command, runs it, and prints its output.
 show() {
-    printf '  $ %s\n' "${*/#$flotilla/flotilla}"
-    "$@" 2>&1 | sed 's/^/    /'
-    return "${PIPESTATUS[0]}"
+    printf '  $ %s\n' "${*//$PWD\//}"
+    "$@" 2>&1 | indent
 }
-clean_up() { cluster_kill_all; }
-at() { echo "127.0.0.1:${cluster_ports[$1]}"; } # prints the endpoint of one node
-trap clean_up EXIT
+watch() { luajit scripts/demo_watch.lua "$@" || die "the logs are in $dir"; }
+with_client=(env "LD_LIBRARY_PATH=${flotilla%/bin/*}/lib" 'LUA_PATH=client/lua/?.lua;;' luajit)
+stop_readers() { [ -z "$readers" ] || { kill "$readers" && wait "$readers"; } 2>/dev/null; readers=''; }
+trap 'stop_readers; cluster_kill_all' EXIT
 trap 'exit 130' INT TERM
 
 rm -rf "$dir"
-mkdir -p "$dir/lua"
-cp -r lua/. "$dir/lua/"
+mkdir -p "${rule%/*}"
+echo 'return {} -- restricts nothing yet' >"$rule"
 
-step "1. Three nodes on this machine, one cluster: build/demo (logs: build/demo/1.log, 2.log, 3.log)"
-cluster_new "$dir" 3 "policy = { lua_dir = '$dir/lua', interval_ms = '1s' }," || die "init failed"
-for i in 1 2 3; do cluster_start "$i" || die "node $i did not start"; done
-cat "$dir"/[123].ready | sed 's/^/    /'
-leader=$(cluster_leader) || die "no leader was elected"
-echo "    node $leader was elected; every write is on a majority of the disks before it is acknowledged"
-
-step "2. Every stanza of $status, keyed by package"
-# Turns each stanza into one JSON line for `kv load`: the key is pkg/NAME, the value is the stanza's escaped text.
-awk '
-    function flush() { if (name != "") { print name "\t" text } name = ""; text = "" }
-    /^$/ { flush(); next }
-    /^Package: / { name = "pkg/" $2 }
-    { gsub(/\\/, "\\\\"); gsub(/"/, "\\\""); gsub(/\t/, "\\t"); text = text $0 "\\n" }
-    END { flush() }' "$status" |
-    awk -F '\t' '{ printf "{\"key_text\":\"%s\",\"value_text\":\"%s\"}\n", $1, $2 }' >"$dir/packages.jsonl"
-stanzas=$(grep -c '^Package: ' "$status")
-"$flotilla" kv load "$dir/packages.jsonl" || die "load failed"
-
-step "3. Read some of it back"
-show "$flotilla" kv scan --from pkg/libl --to pkg/libm --limit 5 --keys-only
-"$flotilla" kv get pkg/libc6 -o raw | head -4 | sed 's/^/    /'
-before=$("$flotilla" kv dump | sha256sum) || die "dump failed"
-rows=$("$flotilla" kv dump | wc -l)
-[ "$rows" -ge "$(sort -u <(grep '^Package: ' "$status") | wc -l)" ] || die "$rows rows of $stanzas stanzas"
-echo "    $rows rows, digest ${before%% *}"
-
-step "4. kill -9 of the leader: the others continue with all data"
-cluster_kill "$leader"
-echo "    node $leader is dead"
-show "$flotilla" kv put tour/after "written after node $leader died" || die "no write without node $leader"
-next=$(cluster_leader) || die "no other node took over"
-echo "    node $next leads now"
-show "$flotilla" kv delete tour/after
-after=$("$flotilla" kv dump | sha256sum) || die "dump failed"
-[ "$before" = "$after" ] || die "the digest differs under the new leader: ${after%% *}"
-echo "    digest ${after%% *}: the same"
-cluster_start "$leader" || die "node $leader did not start again"
-echo "    node $leader has restarted and is catching up"
-
-step "5. Versioned keys and timestamps"
-show "$flotilla" kv cas config/leader --expect 0 anna
-show "$flotilla" kv cas config/leader --expect 0 berta
-show "$flotilla" tso --count 3
-
-step "6. A policy, changed while the cluster runs: above which size does lua/split.lua split a region?"
-regions() { "$flotilla" region check -o json | sed -n 's/.*"regions": *\([0-9]*\).*/\1/p'; }
-show grep -n 'max_bytes = {' "$dir/lua/split.lua"
-show "$flotilla" region list
-sed -i 's/\(max_bytes = {.*default = \)[^,]*/\1256 * 1024/' "$dir/lua/split.lua"
-show grep -n 'max_bytes = {' "$dir/lua/split.lua"
-for i in 1 2 3; do show "$flotilla" policy reload -e "$(at $i)" || die "reload failed"; done
-for ((i = 0; i < 300; i++)); do
-    [ "$(regions)" -gt 2 ] && break
-    sleep 0.1
+step "1. Five nodes on this machine, labelled as if they were in America and Europe"
+labels=('' 'area=us,zone=nyc' 'area=us,zone=sfo' 'area=eu,zone=fra' 'area=eu,zone=par' 'area=eu,zone=dub')
+# The policies wait seconds here, not minutes, and split even tiny regions. They move no replicas only to even out
+# their counts: that would distract from the tour.
+config="memory_bytes = '256MiB', storage = { segment_bytes = '16MiB' },
+  policy = { lua_dir = '$dir/policy', interval_ms = '1s', params = {
+    pd = { cooldown_ms = 2000 }, prefer = { lasting_ms = 1000 }, load = { lasting_ms = 2000 },
+    split = { min_bytes = 0 }, placement = { weigh_ops = 250 }, balance = { moves_max = 0, lead_tolerance = 1 },
+  } },"
+cluster_new "$dir" 3 "$config" || die "init failed"
+for i in 1 2 3 4 5; do
+    [ $i -le 3 ] || cluster_join "$dir" $i "$config" || die "node $i did not join"
+    sed -i "s/cluster = { /&labels = '${labels[i]}', /" "$dir/$i.lua"
+    cluster_start $i || die "node $i did not start"
+    echo "    store $i  ${labels[i]}  127.0.0.1:${cluster_ports[i]}"
 done
-[ "$(regions)" -gt 2 ] || die "the changed policy splits nothing"
-show "$flotilla" region list
-show "$flotilla" policy decisions --limit 3
-split=$("$flotilla" kv dump | sha256sum) || die "dump failed"
-[ "$before" = "$split" ] || die "the digest differs after the split: ${split%% *}"
-echo "    digest ${split%% *}: still the same"
+flotilla policy check --config "$dir/1.lua" >/dev/null || die "the nodes refuse the policy"
 
-step "7. An invalid script changes nothing: the last valid one stays in use"
-echo "return { api = 1, nonsense" >>"$dir/lua/split.lua"
-"$flotilla" policy reload -e "$(at "$leader")" && die "a broken script was accepted"
-show "$flotilla" policy list -e "$(at "$leader")"
-cp lua/split.lua "$dir/lua/split.lua"
+step "2. Real data: the time zones of the world, with their countries and coordinates"
+awk -F '\t' '!/^#/ { printf "{\"key_text\":\"%s\",\"value_text\":\"%s %s %s\"}\n", $3, $1, $2, $4 }' $zones >"$dir/zones.jsonl"
+show flotilla kv load "$dir/zones.jsonl" || die "the load failed"
+show flotilla kv get Europe/Berlin
+digest=$(flotilla kv dump | sha256sum) || die "the dump failed"
+for key in Asia/ Atlantic/; do flotilla region split $key >/dev/null || die "no split at $key"; done
+echo '  Split into three regions, each with three replicas:'
+watch map
 
-step "8. Signed statements: countries, time zones and leap seconds, from the package tzdata (public domain)"
-export PATH=${flotilla%/*}:$PATH
-show "$flotilla" assert keygen "$dir/me.key"
-LD_LIBRARY_PATH=${flotilla%/bin/*}/lib LUA_PATH="client/lua/?.lua;;" luajit examples/lua/knowledge.lua "$dir/me.key" >"$dir/try.txt" ||
-    die "the statements were not stored"
-while IFS= read -r line; do
-    echo "  $line"
-    [[ $line == '  flotilla '* ]] || continue
-    eval "$line" >"$dir/answer" || die "\"$line\" failed" # as a reader would type it
-    sed 's/^/    /' "$dir/answer"
-done <"$dir/try.txt"
+step "3. A rule: European keys stay in Europe, and Frankfurt serves them. Saving one file is all it takes"
+saved=$EPOCHREALTIME
+cat >"$rule" <<'LUA'
+return {
+  scope = { namespace = 'default', prefix = 'Europe/' },
+  may_hold = function(store) return store.labels.area == 'eu' end,
+  prefer_leader = function(store) return store.labels.zone == 'fra' and 1 or 0 end,
+}
+LUA
+show cat "$rule"
+echo "  What the cluster does, and why:"
+watch rule "${saved/,/.}"
+watch map
+show flotilla policy rules
+
+step "4. Morning in Asia: 2,000 reads a second, all for Asia/. One store serves them, until the cluster spreads them"
+"${with_client[@]}" examples/lua/hot_spot.lua Asia/ 2000 &
+readers=$!
+watch load $EPOCHSECONDS
+stop_readers
+watch map
+
+step "5. kill -9 of Frankfurt: the others continue, and nothing is lost"
+cluster_kill 3
+show flotilla kv get Europe/Berlin || die "no read without store 3"
+[ "$(flotilla kv dump | sha256sum)" = "$digest" ] || die "the data has changed"
+echo "    all $(wc -l <"$dir/zones.jsonl") rows are as they were loaded. Store 3 starts again"
+cluster_start 3 || die "node 3 did not start again"
+
+step "6. A typo in the rule is refused, and the last good rule stays in force"
+sed -i s/may_hold/may_hodl/ "$rule"
+show flotilla policy reload && die "a broken rule was accepted"
+sed -i s/may_hodl/may_hold/ "$rule"
+
+step "7. Signed statements: the history of countries, time zones and leap seconds"
+flotilla assert keygen "$dir/me.key" >/dev/null || die "no key was made"
+"${with_client[@]}" examples/lua/knowledge.lua "$dir/me.key" >"$dir/try.txt" || die "the statements were not stored"
+head -1 "$dir/try.txt" | indent
+show flotilla assert query zone:Pacific/Apia --limit 3 || die "the query failed"
 
 cat >"$dir/start" <<SH
 # Source this file (. build/demo/start): it starts the nodes of the demo, and stops them when your shell ends.
 export PATH='${flotilla%/*}':\$PATH FLOTILLA_ENDPOINT=$FLOTILLA_ENDPOINT
 if ! flotilla status >/dev/null 2>&1; then
     rm -f '$dir'/*.ready
-    trap "kill \$(for i in 1 2 3; do
+    trap "kill \$(for i in 1 2 3 4 5; do
         setsid flotilla start --config '$dir'/\$i.lua >'$dir'/\$i.ready 2>>'$dir'/\$i.log & printf '%s ' \$!
     done)" EXIT
-    for i in 1 2 3; do timeout 20 sh -c "until grep -q ^ready '$dir'/\$i.ready; do sleep 0.1; done"; done
+    for i in 1 2 3 4 5; do timeout 20 sh -c "until grep -q ^ready '$dir'/\$i.ready; do sleep 0.1; done"; done
 fi
 sed -n 's|^ready.* http on |The cluster in a browser: http://|p' '$dir/1.ready'
 SH
 
 if [ -t 0 ] && [ -t 1 ]; then
-    step "9. A shell for this cluster. Try the commands above, or flotilla console; exit stops the nodes."
+    step "8. A shell for this cluster; exit stops the nodes. Edit build/demo/policy/rules/europe.lua, or try:"
+    echo "  flotilla policy rules; flotilla policy decisions; flotilla console"
+    sed 1d "$dir/try.txt"
     sed -n 's|^ready.* http on |In a browser: http://|p' "$dir/1.ready"
     "${SHELL:-bash}"
 fi

@@ -55,7 +55,7 @@ foreach(test symbols verify_core gate_static gate_split gate_move recover recove
 endforeach()
 # On a busy machine they take several times as long as alone. Each of their waits has a limit of its own.
 set_tests_properties(node.package PROPERTIES TIMEOUT 900)
-set_tests_properties(node.zones node.backup node.eventual_cluster PROPERTIES TIMEOUT 480)
+set_tests_properties(node.zones node.demo node.backup node.eventual_cluster PROPERTIES TIMEOUT 480)
 set_tests_properties(node.limits node.failover PROPERTIES RUN_SERIAL ON) # they measure how long clients wait
 set_tests_properties(node.kill_loop node.whole_node node.full_disk PROPERTIES LABELS "node;data") # they look for lost data
 

@@ -5,6 +5,12 @@
 
 case_of 'the tour'
 run 0 scripts/demo.sh
+says 'at Europe/: the scope of a rule begins or ends there'
+says 'is forbidden by rule europe'
+says 'Europe/                      ·      ·      ★      ●      ●' # only in Europe, and led by Frankfurt
+says '██████████ 100%'
+says 'has a load of'
+says 'rules/europe.lua:3: a rule has no field "may_hodl"'
 sed -n '/^The tour is over/,$s/^  //p' "$tmp/out" >"$tmp/commands"
 [ "$(grep -c ^flotilla "$tmp/commands")" = 4 ] || failed "it ends with four commands to try: $out"
 
@@ -24,7 +30,7 @@ answers 3 ' yes$' 4
 answers 4 '+13:00' 0 # command 4 asks for what was known before Samoa moved
 answers 4 '-11:00 *1950-01-01' 1
 for ((i = 0; i < 100; i++)); do
-    pgrep -f "$PWD/build/demo/[123].lua" >/dev/null || break
+    pgrep -f "$PWD/build/demo/[1-5].lua" >/dev/null || break
     sleep 0.1
 done
 [ $i -lt 100 ] || failed 'the nodes outlive the shell that has started them'

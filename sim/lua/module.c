@@ -472,8 +472,8 @@ static unsigned client_in_zone(lua_State *L, struct lua_cluster *self, const cha
                                 CLIENTS - CLIENT_FIRST_ZONE);
 }
 
-/* load{ prefix, first, keys, zipf, namespace, rate, seconds, bytes, reads, zone }: only `zone` is optional; `namespace` is an
- * id. Returns the number of the load. */
+/* load{ prefix, first, keys, zipf, namespace, rate, seconds, bytes, reads, zone }: only `zone` is optional;
+ * `namespace` is an id. Returns the number of the load. */
 static int l_load(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
