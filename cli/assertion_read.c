@@ -503,8 +503,8 @@ static int add_id_arguments(struct cli *cli, struct fetched *c, int argc, char *
     return CLI_OK;
 }
 
-/* Adds the id of the current assertion with this subject and predicate to c->ids: the newest one that none of the others
- * supersedes. */
+/* Adds the id of the current assertion with this subject and predicate to c->ids: the newest one that none of the
+ * others supersedes. */
 static int add_current(struct cli *cli, struct fetched *c, const char *subject,
                        const char *predicate)
 {

@@ -228,15 +228,15 @@ run 0 "$f" assert chain house:3 owner -o raw
 
 case_of 'a replacement that arrives first still replaces, and another author is named'
 run 0 "$f" assert keygen "$tmp/you.key"
-first=$(statement sign door ann)
-second=$(statement sign door bob --supersedes "$first")
-run 0 "$f" assert new --key "$tmp/you.key" door owner eve --supersedes "$second" -o raw
-you=$("$f" assert query door -o raw | cut -f5 | cut -c1-8)
-statement new door bob --supersedes "$first" >/dev/null
-statement new door ann >/dev/null
-run 0 "$f" assert chain door owner
+first=$(statement sign flat:1 ann)
+second=$(statement sign flat:1 bob --supersedes "$first")
+run 0 "$f" assert new --key "$tmp/you.key" flat:1 owner eve --supersedes "$second" -o raw
+you=$("$f" assert query flat:1 -o raw | cut -f5 | cut -c1-8)
+statement new flat:1 bob --supersedes "$first" >/dev/null
+statement new flat:1 ann >/dev/null
+run 0 "$f" assert chain flat:1 owner
 [ "$(awk 'NR > 1 { print $3, $5, $6, $7, $8 }' "$tmp/out" | xargs)" = "eve $you bob $me yes, by $you ann $me yes" ] || failed "another chain: $out"
-run 0 "$f" assert query door --limit 1
+run 0 "$f" assert query flat:1 --limit 1
 [[ $out = *ann*yes ]] || failed "its replacement is beyond the limit, and it is not marked: $out"
 
 case_of 'an answer to another question is not shown'

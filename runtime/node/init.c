@@ -32,6 +32,7 @@ struct storage_config node_storage_config(const struct node_options *o)
                                config_divide_descriptors(o->config, o->descriptors).engine },
         .segment_bytes = gateway ? GATEWAY_SEGMENT : o->config->storage.segment_bytes,
         .spare_segments = gateway ? 1 : o->config->storage.spare_segments,
+        .sessions_max = o->sessions_max,
         .accept_panic = o->config->accept_panic,
         .log = o->log,
     };

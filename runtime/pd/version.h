@@ -32,7 +32,9 @@ enum {
     PD_VERSION_FLAGS = 3,        /* earlier PD leaders drop the flags of stores */
     PD_VERSION_DROP = 3,         /* log entries that drop a namespace and purge its rows */
     PD_VERSION_BACKUP_RIGHT = 3, /* earlier stores would leave this right out of backups */
-    PD_VERSION_REQUESTS = 3,     /* log entries say which of their commands are one request */
+    PD_VERSION_DIVIDED_BUCKETS =
+        3,                   /* earlier stores cannot scan a bucket that lies in several regions */
+    PD_VERSION_REQUESTS = 3, /* log entries say which of their commands are one request */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

@@ -103,6 +103,11 @@ err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct nam
     return ERR_OK;
 }
 
+void apply_set_sessions_max(struct apply *apply, uint32_t max)
+{
+    sessions_set_max(apply->sessions, max);
+}
+
 static void clear_overlay(struct apply *apply)
 {
     if (apply->overlay.count == 0)

@@ -31,7 +31,8 @@ MUST_USE err_t apply_open(const struct engine_ops *ops, struct engine *engine,
                           struct namespaces *namespaces, struct system *system,
                           struct progress *progress, uint64_t seed, struct apply **ret,
                           struct err *e);
-void apply_close(struct apply *apply); /* NULL is allowed */
+void apply_set_sessions_max(struct apply *apply, uint32_t max); /* sessions_set_max() */
+void apply_close(struct apply *apply);                          /* NULL is allowed */
 
 /* Begins a batch. `versioned`: how many of its commands write versioned keys or rows of eventual namespaces. With at
  * most one, the overlay is skipped. */

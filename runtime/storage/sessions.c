@@ -32,6 +32,7 @@ struct sessions {
     struct engine *engine;
     struct map tables; /* region -> struct table */
     struct list dirty;
+    uint32_t max;     /* records of clients in one table */
     size_t in_memory; /* records in all tables */
     struct buf scratch;
 };
@@ -223,11 +224,11 @@ err_t sessions_check(struct sessions *s, uint64_t region, const struct command *
     return ERR_OK;
 }
 
-/* While the region has more than SESSIONS_MAX records, deletes the one whose newest write has the lowest number. Raises
+/* While the region has too many records, deletes the one whose newest write has the lowest number. Raises
  * the region's floor to this number, so that no write of this client is applied again. */
 static void evict_oldest(struct sessions *s, struct table *t, struct engine_batch *batch)
 {
-    while (t->count - 1 > SESSIONS_MAX) { /* rows[0] is the floor record, not a client */
+    while (t->count - 1 > s->max) { /* rows[0] is the floor record, not a client */
         uint32_t oldest = 1;
         for (uint32_t i = 2; i < t->count; i++)
             if (session_newest(&t->rows[i]->session) < session_newest(&t->rows[oldest]->session))
@@ -389,9 +390,15 @@ struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engin
         abort(); /* small allocations do not fail in practice */
     s->ops = ops;
     s->engine = engine;
+    s->max = SESSIONS_MAX;
     map_init(&s->tables, seed);
     list_init(&s->dirty);
     return s;
+}
+
+void sessions_set_max(struct sessions *s, uint32_t max)
+{
+    s->max = max;
 }
 
 void sessions_free(struct sessions *s)

@@ -39,6 +39,8 @@ struct storage_config {
     /* The store is used without a node: blocking writes are allowed, and every entry in the log of region 1 counts as
      * committed. */
     bool without_raft;
+    /* of how many exactly-once clients a region keeps records; 0: 1,024. It must be the same on all stores */
+    uint32_t sessions_max;
     bool accept_panic; /* start although the file PANIC exists, and remove that file */
     void *log;         /* struct logger *, may be NULL */
 };

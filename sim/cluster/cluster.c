@@ -259,6 +259,7 @@ static struct node_options make_node_options(struct machine *m)
                                   .config = &m->config,
                                   .version = "sim",
                                   .memtable_bytes = m->memtable_bytes,
+                                  .sessions_max = m->cluster->config.sessions_max,
                                   .limits = &m->limits,
                                   .without_scripts = !m->cluster->config.scripts,
                                   .stopped = node_stopped,

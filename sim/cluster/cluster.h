@@ -32,6 +32,7 @@ struct sim_cluster_config {
     bool random_limits; /* each node gets random limits of sizes and counts, often small ones */
     /* nodes accept only small frames from clients, but at least SIM_CLUSTER_FRAME_MIN bytes; needs `random_limits` */
     bool small_frames;
+    uint32_t sessions_max; /* exactly-once clients that a region remembers; 0: the default */
     bool scripts;          /* nodes run the Lua policies; false: the built-in policy */
     FILE *trace;           /* receives a line per action and the nodes' logs; NULL: none */
     enum logger_level log; /* lowest log level in the trace */

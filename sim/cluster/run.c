@@ -86,15 +86,19 @@ static void set_up(struct run *r)
     /* One seed in six has large values and small frames. These seeds are odd, so they have random limits. */
     bool small_frames = attacks_pd && r->plan->seed % 2 == 1;
     prng_seed(&prng, r->plan->seed);
-    struct sim_cluster_config config = { .seed = r->plan->seed,
-                                         .nodes = r->plan->nodes,
-                                         .joiners = r->plan->joiners,
-                                         .clients = CLIENTS,
-                                         .random_limits = r->plan->seed % 4 != 0,
-                                         .small_frames = small_frames,
-                                         .trace = r->output->trace,
-                                         .log = r->output->log,
-                                         .events = r->output->events };
+    struct sim_cluster_config config = {
+        .seed = r->plan->seed,
+        .nodes = r->plan->nodes,
+        .joiners = r->plan->joiners,
+        .clients = CLIENTS,
+        .random_limits = r->plan->seed % 4 != 0,
+        .small_frames = small_frames,
+        /* two seeds in three: regions forget clients all the time */
+        .sessions_max = r->plan->seed / 4 % 3 * 2,
+        .trace = r->output->trace,
+        .log = r->output->log,
+        .events = r->output->events
+    };
     r->cluster = sim_cluster_new(&config);
     workload_plan_random(&load, &prng);
     /* The number of clients that send exactly-once writes. It comes from the seed, not from `prng`: one more random

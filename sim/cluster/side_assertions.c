@@ -115,7 +115,7 @@ static size_t sign_next(struct assertions *a)
     return a->count++;
 }
 
-/* Fields of the response: assertions 2 { record 1, hlc 2 }, more 3, next 4, missing 6. The page has the newest first. */
+/* Fields of the response: assertions 2 { record 1, hlc 2 }, more 3, missing 6. The newest comes first. */
 static void queried(struct side_load *load, size_t subject, err_t rc, struct bytes response)
 {
     struct assertions *a = assertions_of(load);

@@ -88,8 +88,8 @@ void fan_out_refuse(struct fan_out *s, uint32_t item, err_t rc);
 /* Returns true if an item that was refused with this error may succeed when it is repeated. This includes UNDETERMINED:
  * such an item may have been done, so repeat it only if doing it twice is harmless. */
 bool fan_out_may_repeat(err_t rc);
-/* Returns true if a request should go back to its client after `rounds` repetitions in which no leader has done any part
- * of it. The first repetitions cover a transfer of leadership. */
+/* Returns true if a request should go back to its client after `rounds` repetitions in which no leader has done any
+ * part of it. The first repetitions cover a transfer of leadership. */
 bool fan_out_should_give_up(unsigned rounds);
 /* Returns true if no leader has done an item, and some items may succeed on another node or later. */
 bool fan_out_has_reached_no_leader(const struct fan_out *s);

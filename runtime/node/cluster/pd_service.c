@@ -252,13 +252,12 @@ static err_t check_version(void *user, uint32_t version, struct err *e)
                    "the others yet: try again soon");
 }
 
-/* Moves a split key to the start of a bucket, if its namespace has buckets. The rows of an assertion, and keys for which
- * a shard function returns the same text, must stay in one region, and they lie anywhere in their bucket. Other hash
- * namespaces have no such rows: there a region that has only one bucket is split at the key itself. */
+/* Moves a split key to the start of a bucket, if its namespace has buckets. The rows of an assertion, and keys for
+ * which a shard function returns the same text, must stay in one region, and they lie anywhere in their bucket. Other
+ * hash namespaces have no such rows: there a region that has only one bucket is split at the key itself. */
 static void align_split(void *user, struct bytes region_start, struct buf *key)
 {
     enum { BUCKET_PREFIX = 4 + 2 };          /* namespace, bucket */
-    enum { PD_VERSION_DIVIDED_BUCKETS = 3 }; /* earlier stores scan each bucket in one region */
     struct node *n = user;
     uint32_t buckets;
     uint8_t next[BUCKET_PREFIX]; /* the start of the next bucket */
