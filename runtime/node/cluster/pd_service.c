@@ -257,7 +257,7 @@ static err_t check_version(void *user, uint32_t version, struct err *e)
  * hash namespaces have no such rows: there a region that has only one bucket is split at the key itself. */
 static void align_split(void *user, struct bytes region_start, struct buf *key)
 {
-    enum { BUCKET_PREFIX = 4 + 2 };          /* namespace, bucket */
+    enum { BUCKET_PREFIX = 4 + 2 }; /* namespace, bucket */
     struct node *n = user;
     uint32_t buckets;
     uint8_t next[BUCKET_PREFIX]; /* the start of the next bucket */
