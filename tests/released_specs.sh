@@ -51,7 +51,7 @@ if [ "${1:-}" = all ]; then
     check $second today --run=sim
     check $second today --exclude-pattern=client # that spec needs a node, and runs no policy
 else
-    check $second own --run=sim spec/sim/{aliases,cluster,leaders,replicas}_spec.lua
+    check $second own --run=sim spec/sim/{aliases,cluster,disks,leaders,replicas}_spec.lua
     check $second today spec/{admin,balance,examples,merge,move,placement,repair,replicas,split,values}_spec.lua
 fi
 exit $failed

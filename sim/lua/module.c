@@ -186,8 +186,8 @@ static uint64_t size_field(lua_State *L, int at, const char *name, uint64_t defa
     return (uint64_t)x;
 }
 
-/* configure(node, { labels =, join =, lua_dir =, capacity =, instructions =, memory_bytes =, params = }): all fields
- * are optional. Call it while the node is down. */
+/* configure(node, { labels =, join =, lua_dir =, capacity =, script_bytes =, instructions =, memory_bytes =,
+ * params = }): all fields are optional; `script_bytes` is room beside `capacity`. Call it while the node is down. */
 static int l_configure(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
@@ -202,8 +202,10 @@ static int l_configure(lua_State *L)
         snprintf(config->cluster.join, sizeof config->cluster.join, "%s", join);
     if (dir != NULL)
         snprintf(config->policy.lua_dir, sizeof config->policy.lua_dir, "%s", dir);
-    sim_disk_set_capacity(sim_cluster_disk(self->c, node),
-                          size_field(L, 3, "capacity", DISK_BYTES));
+    struct sim_disk *disk = sim_cluster_disk(self->c, node);
+    uint64_t script_bytes = size_field(L, 3, "script_bytes", 1);
+    sim_disk_set_capacity(disk, size_field(L, 3, "capacity", DISK_BYTES) + script_bytes);
+    sim_disk_hide(disk, script_bytes);
     config->policy.instructions = size_field(L, 3, "instructions", config->policy.instructions);
     config->policy.memory_bytes = size_field(L, 3, "memory_bytes", config->policy.memory_bytes);
     lua_getfield(L, 3, "params");

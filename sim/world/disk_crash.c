@@ -270,6 +270,7 @@ struct sim_disk *sim_disk_copy(const struct sim_disk *from, uint64_t seed)
     to->next_id = from->next_id;
     to->effects = from->effects;
     to->capacity = from->capacity;
+    to->hidden = from->hidden;
     to->stall_ns = from->stall_ns;
     return to;
 }

@@ -71,6 +71,11 @@ void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes)
     disk->capacity = bytes == 0 ? (uint64_t)1 << 40 : bytes;
 }
 
+void sim_disk_hide(struct sim_disk *disk, uint64_t bytes)
+{
+    disk->hidden = bytes < disk->capacity ? bytes : disk->capacity;
+}
+
 void sim_disk_set_stall_ns(struct sim_disk *disk, uint64_t ns)
 {
     disk->stall_ns = ns;

@@ -95,7 +95,7 @@ struct sim_disk {
     uint64_t effects, stop_at;
     size_t open_files;
     bool stopped;
-    uint64_t used, capacity, stall_ns, sync_delay_ns;
+    uint64_t used, capacity, hidden, stall_ns, sync_delay_ns;
     uint32_t per_million[SIM_FAULT_COUNT]; /* rate of each fault */
     const char *spared;                    /* from sim_disk_spare() */
     /* how many times each fault and each kind of crash has occurred */

@@ -223,8 +223,9 @@ err_t sim_file_disk_free(struct env *env, const char *path, uint64_t *available,
     struct sim_disk *disk = disk_of(env);
     if (disk_find(disk, path) == NULL)
         return err_set(e, ERR_NOT_FOUND, "\"%s\": no such file or directory", path);
-    *available = disk->used < disk->capacity ? disk->capacity - disk->used : 0;
-    *total = disk->capacity;
+    uint64_t used = disk->used > disk->hidden ? disk->used : disk->hidden;
+    *available = used < disk->capacity ? disk->capacity - used : 0;
+    *total = disk->capacity - disk->hidden;
     return ERR_OK;
 }
 

@@ -7,11 +7,14 @@ describe('a store that has less than a tenth of its disk left', function()
 
   it('gets replicas as long as placement.free_min allows it', function()
     c = small { params = { placement = { free_min = 0.06 } },
-      stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' }, { zone = 'a' }, { zone = 'd', capacity = 680000 } } }
+      stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' }, { zone = 'a' }, { zone = 'd', capacity = 575000 } } }
     c:load { keys = 20, seconds = 2 }
     c:run(30)
+    local store = c:stores()[5]
+    assert.near(0.08, store.available_bytes / store.capacity_bytes, 0.019)
     c:kill(3)
     c:wait(function() return #c:regions_on(3) == 0 and c:is_healthy() end, 300, 'all regions are whole without store 3')
+    assert.equal(1, #c:regions_on(5))
   end)
 
   it('transfers its leaderships before it refuses writes', function()

@@ -38,6 +38,14 @@ local function labels_text(store, node)
   return table.concat(list, ',')
 end
 
+-- Returns the room that scripts take on a disk: their folder, and the node's copy of its last good ones. It does not
+-- count towards `capacity`, so a spec with a small disk does not depend on the length of the scripts.
+local function script_bytes(self)
+  local bytes = 1
+  for _, text in pairs(self.scripts) do bytes = bytes + 2 * #text end
+  return bytes
+end
+
 local function start_node(self, node)
   self.core:slow(node, 0) -- the syncs of a start run outside of the node's threads, so they would delay all nodes
   self:_install_scripts(node)
@@ -54,6 +62,7 @@ function cluster:_start_new_node(store, join)
   self.count = node
   self.core:configure(node, {
     labels = labels_text(store, node), capacity = store.capacity, join = join, lua_dir = cluster.LUA_DIR,
+    script_bytes = script_bytes(self),
     params = self.params, instructions = self.limits.instructions, memory_bytes = self.limits.memory_bytes,
   })
   self.core:advance_clock(node, self.clock_offset)
