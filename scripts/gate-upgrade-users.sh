@@ -13,7 +13,7 @@ released=${1:-}
 # shellcheck source=lib-upgrade.sh
 . "$(dirname "$0")/lib-upgrade.sh"
 [ -n "$released" ] || build_released 48b6aeb3
-flotilla=$released cluster_dir=$gate_dir
+flotilla=$released
 gateway=5
 
 at() { echo "127.0.0.1:${cluster_ports[$1]}"; }
@@ -26,19 +26,15 @@ refused() {
     grep -q "$1" "$gate_dir/said" || die "${*:2} does not say \"$1\": $(cat "$gate_dir/said")"
 }
 
-# configure I [EXTRA_LUA]
-configure() {
-    cluster_ports[$1]=$(free_port) || die 'there is no free port'
-    echo "return { data_dir = '$gate_dir/$1', address = '$(at "$1")', http = { address = '' }, $gate_config ${2:-} }" \
-        >"$gate_dir/$1.lua"
-}
 new_token() {
     gate_until 'a token is made' "$flotilla" cluster token --config "$gate_dir/1.lua"
     token=$(grep -x '[^ ]*' "$gate_dir/said")
 }
 # join I [EXTRA_LUA]: adds a node with $token.
 join() {
-    configure "$@"
+    cluster_ports[$1]=$(free_port) || die 'there is no free port'
+    echo "return { data_dir = '$gate_dir/$1', address = '$(at "$1")', http = { address = '' }, $gate_config ${2:-} }" \
+        >"$gate_dir/$1.lua"
     must "$flotilla" init --config "$gate_dir/$1.lua" --join "$(at 1)" --token "$token"
     cluster_start "$1" || die "node $1 did not start"
 }
@@ -57,20 +53,20 @@ check_access() {
 # Prints the rows of the namespaces that are not strong.
 other_rows() {
     "$flotilla" -n hashed kv dump | grep '"key' && "$flotilla" -n loose kv dump | grep '"key' &&
-        "$flotilla" -n facts assert query door -o json | grep -o '"id": *"[^"]*"'
+        "$flotilla" -n facts assert query valve -o json | grep -o '"id": *"[^"]*"'
 }
 
 # The cluster of the released version.
-configure 1
-must "$flotilla" init --config "$gate_dir/1.lua"
-must "$flotilla" cert authority "$gate_dir/1/tls"
-cluster_start 1 || die 'node 1 did not start'
-for i in 2 3 4; do new_token && join $i; done
+cluster_new "$gate_dir" 4 "$gate_config" || die 'init failed'
+must "$flotilla" cert authority "$gate_dir/tls"
+for i in 1 2 3 4; do
+    cp -r "$gate_dir/tls" "$gate_dir/$i/"
+    cluster_start $i || die "node $i did not start"
+done
 new_token && join $gateway "role = 'gateway', cluster = { join = '$(at 1),$(at 2)' },"
 new_token # used after the upgrade
-FLOTILLA_ENDPOINT=$(at 1),$(at 2),$(at 3),$(at 4)
-export FLOTILLA_ENDPOINT FLOTILLA_CERTS=$gate_dir/anna
-for name in anna shop eve nightly; do must "$flotilla" cert user "$gate_dir/1/tls" "$gate_dir/$name"; done
+export FLOTILLA_CERTS=$gate_dir/anna
+for name in anna shop eve nightly; do must "$flotilla" cert user "$gate_dir/tls" "$gate_dir/$name"; done
 gate_until 'there is an administrator' "$flotilla" user create anna
 for name in shop bob eve nightly; do must "$flotilla" user create $name; done
 must "$flotilla" user grant shop write -n default --prefix shop/
@@ -84,7 +80,7 @@ must "$flotilla" namespace create facts --mode assertion --buckets 2
 must "$flotilla" assert keygen "$gate_dir/author"
 for i in {1..10}; do
     for name in hashed loose; do gate_until "$name is written" "$flotilla" -n $name kv put "k$i" "v$i"; done
-    gate_until 'an assertion is added' "$flotilla" -n facts assert new door is "open $i" --key "$gate_dir/author"
+    gate_until 'an assertion is added' "$flotilla" -n facts assert new valve is "open $i" --key "$gate_dir/author"
 done
 gate_until 'all regions are healthy' gate_is_healthy
 gate_until 'a backup is made' "$flotilla" backup create "$gate_dir/old.backup"
@@ -123,7 +119,7 @@ must "$flotilla" audit verify
 join 6
 
 cluster_kill 1
-refused UPGRADE_REQUIRED "$released" start --config "$gate_dir/1.lua"
+refused 'needs storage version 3' "$released" start --config "$gate_dir/1.lua"
 cluster_start 1 || die 'node 1 did not start again'
 upgrade_check_logs "$gate_dir"/?.log
 gate_end
