@@ -90,8 +90,11 @@ TEST(an_open_handle_stays_with_its_cluster)
     struct flotilla_error e;
     CHECK_EQ(start(&t, 2, /* lazy */ false, &db, &e), FLOTILLA_OK);
     CHECK_EQ(put(db, &e), FLOTILLA_UNDETERMINED);
+    poll(NULL, 0,
+         50); /* outlasts the first server's pause, so that it is the next one to be tried */
     CHECK_EQ(put(db, &e), FLOTILLA_UNDETERMINED);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    CHECK(atomic_load(&t.s[0].connections) > 1);
     CHECK_EQ(atomic_load(&t.s[0].requests), 1);
     stop(&t, 2, db);
 }

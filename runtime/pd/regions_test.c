@@ -350,4 +350,24 @@ TEST(regions_any_order_of_reports_ends_with_the_newest)
     }
 }
 
+static bool is_starting(const struct pd_regions *t, uint64_t id, uint64_t after_ms)
+{
+    return pd_regions_view(pd_regions_find(t, id), 1000 + after_ms * 1000000).starting;
+}
+
+TEST(only_the_right_half_of_a_split_is_starting_and_only_for_a_moment)
+{
+    struct pd_regions t;
+    pd_regions_init(&t, 1);
+    handle_report(&t, report(1, 1, 1, "", NULL, 1));
+    CHECK(!is_starting(&t, 1, /* after_ms */ 0));
+    handle_report(&t, report(7, 1, 2, "m", NULL, 0));
+    handle_report(&t, report(1, 1, 2, "", "m", 1));
+    CHECK(!is_starting(&t, 1, /* after_ms */ 0) && is_starting(&t, 7, /* after_ms */ 0));
+    CHECK(!is_starting(&t, 7, PD_STARTING_MS));
+    handle_report(&t, report(7, 1, 3, "m", "t", 1)); /* now it is a left half */
+    CHECK(!is_starting(&t, 7, /* after_ms */ 0));
+    pd_regions_free(&t);
+}
+
 TEST_MAIN()
