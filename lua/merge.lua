@@ -4,9 +4,9 @@
 --   stores 1 2 3 [ 7 ....... )[ 12 ....... ) stores 2 3 4
 --   stores 1 2 3 [ 7 ..................... )
 --
---   1. Learners are removed. Repair adds them to the merged region again.
---   2. The replicas of the smaller region move to the stores of the other one, one at a time.
---   3. One store gets the leadership of both regions.
+--   1. The voters of the smaller region move to the stores of the other one, one at a time.
+--   2. One store gets the leadership of both regions.
+--   3. Learners are removed. Repair adds them to the merged region again.
 --   4. The left region merges with the right one, and keeps its id.
 --
 -- Two rules keep regions from being split and merged forever. The merged region has at most a fraction of the size and
@@ -39,9 +39,9 @@ local merge = {
 
 local NAMESPACE_BYTES = 4 -- each encoded key begins with the number of its namespace
 
-local function has_replica_on(region, store)
+local function has_voter_on(region, store)
   for _, peer in ipairs(region.peers) do
-    if peer.store == store then return true end
+    if peer.store == store then return not peer.learner end
   end
   return false
 end
@@ -79,11 +79,11 @@ local function next_move(region, other, stores)
   local best, why
   for _, peer in ipairs(region.peers) do
     -- The stores of the region's other replicas; false if this replica need not move, which skips the loop below.
-    local remaining_stores = not has_replica_on(other, peer.store) and placement.others(stores, region, peer.store)
+    local remaining_stores = not peer.learner and not has_voter_on(other, peer.store) and placement.others(stores, region, peer.store)
     for _, target in ipairs(remaining_stores and other.peers or {}) do
       local store = stores.by_id[target.store]
       local crowd = placement.crowd(stores, store, remaining_stores)
-      if not has_replica_on(region, store.id) and (not best or crowd < best.crowd) then
+      if not target.learner and not has_voter_on(region, store.id) and (not best or crowd < best.crowd) then
         if store.closed or region.bytes > store.room or placement.is_busy(stores, store)
           or select(2, placement.replica_rank(stores, region, store, peer.store)) then
           why = ('store %s gets no replicas now'):format(tostring(store.id))
@@ -117,11 +117,6 @@ function merge.decide(left, right, stores, params, limits)
   if count_voters(left) ~= count_voters(right) or left.replicas ~= right.replicas then
     return nil, 'its neighbour has another number of replicas'
   end
-  for _, region in ipairs { left, right } do
-    local _, learner = count_voters(region)
-    local reason = ('regions %s and %s are small, and can merge only without learners'):format(tostring(left.id), tostring(right.id))
-    if learner then return { kind = 'move', region = region, from = learner, reason = reason } end
-  end
   local small, other = right, left
   if left.bytes < right.bytes then small, other = left, right end
   local move, why = next_move(small, other, stores)
@@ -133,6 +128,11 @@ function merge.decide(left, right, stores, params, limits)
     return nil, ('store %s may not lead both'):format(tostring(leader.id))
   end
   if small.leader ~= other.leader then return { kind = 'transfer_leader', region = small, to = other.leader, reason = reason } end
+  for _, region in ipairs { left, right } do
+    local _, learner = count_voters(region)
+    reason = ('regions %s and %s are small, and can merge only without learners'):format(tostring(left.id), tostring(right.id))
+    if learner then return { kind = 'move', region = region, from = learner, reason = reason } end
+  end
   return { kind = 'merge', region = left, reason = ('with region %s it has %.0f bytes and %.0f operations per second'):format(
     tostring(right.id), bytes, ops) }
 end

@@ -78,7 +78,9 @@ function prefer.replica(region, stores)
     local from = stores.by_id[peer.store]
     if from and not placement.is_busy(stores, from) then
       local rank_now = placement.replica_rank(stores, region, from, from.id)
-      local to, _, _, rank = placement.best(stores, region, from.id, --[[ keep_reserve ]] true)
+      -- a voter may change places with a learner
+      local how = not peer.learner and not stores.rules:at(region).terms.learner[from.id] and 'promote' or nil
+      local to, _, _, rank = placement.best(stores, region, from.id, --[[ keep_reserve ]] true, how)
       if to and rank and placement.is_preferred(rank, rank_now) then
         local order = best and placement.compare(rank, best_rank) or -1
         if order < 0 or order == 0 and placement.compare(rank_now, worst_now) > 0 then

@@ -41,11 +41,19 @@ describe('a file of rules/', function()
 end)
 
 describe('a scope', function()
-  local function range(scope) return scopes.range(check({ scope = scope })[1].scope, NAMESPACES) end
+  local function range(scope, namespaces)
+    local ranges, why = scopes.resolver(namespaces or NAMESPACES)(check({ scope = scope })[1].scope)
+    return ranges[1] and { from = ranges[1].from, to = ranges[#ranges].to }, why
+  end
 
   it('has all keys with its prefix, also if that ends in the greatest byte', function()
     assert.same({ from = '\0\0\0\1a\255', to = '\0\0\0\1b' }, range { prefix = 'a\255' })
     assert.same({ from = '\0\0\0\1\255', to = '\0\0\0\2' }, range { prefix = '\255' })
+  end)
+
+  it('covers a namespace that is being restored under a temporary name', function()
+    local restoring = { ['restoring-orders-1a2b3c4d'] = { id = 7 }, ['restoring-orders2-1a2b3c4d'] = { id = 9 } }
+    assert.same({ from = '\0\0\0\7', to = '\0\0\0\8' }, range({ namespace = 'orders' }, restoring))
   end)
 
   it('is all of a hash namespace, or none of it', function()

@@ -51,6 +51,12 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
     struct err e = { 0 };
     bool is_new = !bytes_equal(row, s->table != NULL ? buf_bytes(&s->table->row) : BYTES(""));
     err_t rc = is_new ? pd_rules_read(row, &table, &e) : ERR_OK;
+    size_t room = pd->system.batch_bytes_max / 2; /* the write has other rows too */
+    if (is_new && rc == ERR_OK && room > 0 && row.len > room)
+        rc = err_set(&e, ERR_TOO_LARGE,
+                     "their table has %zu bytes, and only %zu fit into a log entry: raise "
+                     "storage.segment_bytes, or use fewer rules",
+                     row.len, room);
     if (is_new && rc == ERR_OK)
         rc = check_replacement(pd, digest_of_table(table), &e);
     snprintf(s->held, sizeof s->held, "%s", rc != ERR_OK ? e.msg : "");
@@ -119,6 +125,8 @@ err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
     if (p->kind == PD_MOVE && p->to_store != 0)
         return pd_rules_allow(t, r, p->learner ? PD_AS_LEARNER : PD_AS_VOTER, p->to_store,
                               p->from_store, e);
+    if ((p->kind == PD_ADD || p->kind == PD_SWAP) && p->to_store != 0 && !r->forced)
+        return pd_rules_allow(t, r, r->to_learner ? PD_AS_LEARNER : PD_AS_VOTER, r->to, r->from, e);
     if (p->kind == PD_TRANSFER_LEADER && !must_hand_over(view, r, pd->config.repair.free_min))
         return check_leader(view, r, pd_check_find_store(view, p->to_store), e);
     if (p->kind == PD_MERGE && t != NULL && !r->end_unbounded &&
@@ -245,6 +253,11 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     value_set_bool(ret, "in_force",
                    digest == in_force && s->held[0] == '\0' && !s->unsaved &&
                        (s->offered || s->table == NULL));
+    /* The table covers all namespaces if it was made for the newest one. */
+    double newest = view->namespace_count > 0 ? view->namespaces[view->namespace_count - 1].id : 0;
+    value_set_number(ret, "namespaces",
+                     s->table != NULL ? value_get_number(s->table->tree, "namespaces", 0) : newest);
+    value_set_number(ret, "namespaces_now", newest);
     if (s->held[0] != '\0')
         value_set_text(ret, "held", s->held);
     struct value *list = value_set(ret, "other_rules_on");

@@ -79,6 +79,8 @@ struct pd_region_view {
      * store. */
     uint32_t learners;
     bool straddles, misplaced, misled;
+    bool is_short;  /* the rules allow too few usable stores for its voters: */
+    uint8_t places; /* only so many */
     bool forced; /* an administrator has overridden a rule, and has not released the region yet */
     bool to_learner; /* the replica that the directive adds stays a learner */
 };

@@ -101,8 +101,10 @@ static struct pd_store_view *best_store(const struct pd_view *view, struct pd_st
     unsigned best_shared = 0;
     for (size_t i = 0; i < view->store_count; i++) {
         struct pd_store_view *s = &stores[i];
+        const struct pd_peer_view *there =
+            pd_check_find_peer(r, s->id); /* a learner can get a vote */
         /* 2 *: for repairs, a store may take part in twice as many concurrent moves as usual */
-        if (!is_up(s) || pd_check_find_peer(r, s->id) != NULL ||
+        if (!is_up(s) || (there != NULL && !(there->learner && there->alive)) ||
             !pd_repair_has_room(s, r, free_min) ||
             s->incoming + s->outgoing >= 2 * PD_STORE_MOVES_MAX || s->maintenance_ms > 0 ||
             pd_rules_allow(view->rules, r, PD_AS_VOTER, s->id, from, NULL) != ERR_OK)
@@ -237,6 +239,7 @@ bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
 
 struct health { /* of one region's replicas */
     unsigned voters, learners;
+    bool has_lost_learner; /* that on `learner` must be replaced */
     /* Ids of stores; 0: none. `learner` has a learner, `lost` has a voter that must be replaced, and `surplus` has the
      * voter to remove if there are too many. */
     uint64_t learner, lost, surplus;
@@ -258,7 +261,8 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
         const char *why = replace_reason(s, down_ms);
         if (p->learner) {
             h.learners++;
-            h.learner = h.learner == 0 || !p->alive ? p->store : h.learner;
+            if (!h.has_lost_learner && (h.learner == 0 || why != NULL || !p->alive))
+                h.learner = p->store, h.has_lost_learner = why != NULL;
             continue;
         }
         h.voters++;
@@ -315,7 +319,7 @@ static bool repair_region(const struct pd_view *view, struct pd_store_view *stor
 {
     struct health h = check_health(view, r, config->down_ms);
     unsigned replicas = pd_repair_wanted_replicas(r, config);
-    if (h.learners > r->learners) {
+    if (h.learners > r->learners || h.has_lost_learner) {
         *ret = make_proposal(r, PD_MOVE, h.learner, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason,
                  "the learner on store %llu belongs to no directive", ID(h.learner));

@@ -169,6 +169,9 @@ static bool read_tree(struct pd_rules *t)
     good = good && make_segments(t);
     for (size_t i = 0; good && i < t->count; i++)
         cover_segments(t, &t->items[i]);
+    struct bytes places = value_get_bytes(t->tree, "places", NONE);
+    for (size_t i = 0; i < t->segment_count; i++)
+        t->segments[i].places = i < places.len ? places.data[i] : UINT8_MAX;
     return good;
 }
 
@@ -264,6 +267,8 @@ void pd_rules_of_region(const struct pd_rules *t, struct pd_region_view *r)
     r->replicas = (uint32_t)voters;
     r->learners = (uint32_t)learners;
     r->straddles = end > first + 1;
+    r->places = t->segments[first].places;
+    r->is_short = r->places != UINT8_MAX;
 }
 
 static err_t allow_by_rule(const struct pd_rules *t, const struct pd_rule *rule,

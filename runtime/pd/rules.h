@@ -35,6 +35,7 @@ struct pd_segment {
     struct bytes from;
     int voters, learners; /* -1: not set */
     uint8_t *forbidden;   /* for each store a bit for each duty; NULL: no rule restricts anything */
+    uint8_t places;       /* the most voters that usable stores can hold; UINT8_MAX: enough */
     uint32_t isolated;    /* a bit for each item of `values` */
 };
 
@@ -61,7 +62,7 @@ size_t pd_rules_find(const struct pd_rules *rules, struct bytes key);
 size_t pd_rules_end(const struct pd_rules *rules, size_t first,
                     const struct pd_region_view *region);
 
-/* Sets `learners`, `straddles`, `misplaced` and `misled` of a region, and `replicas` if a rule sets the voters. */
+/* Sets `learners`, and the fields after it, and `replicas` if a rule sets the voters. */
 void pd_rules_of_region(const struct pd_rules *rules, struct pd_region_view *region);
 /* Checks that the store may have this duty for the region. A voter replaces that on `leaving` (0: none), and must share
  * no isolated label with the others. ERR_FAILED_PRECONDITION names the rule; `e` may be NULL. */

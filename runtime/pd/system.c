@@ -166,6 +166,7 @@ struct pd_system pd_system_new(struct env *env, struct region_store *regions, st
                                .namespaces = namespaces,
                                .each_namespace = each_namespace,
                                .recoveries = recoveries,
+                               .batch_bytes_max = storage_entry_max(store),
                                .self = s };
 }
 

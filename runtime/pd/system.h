@@ -44,6 +44,7 @@ struct pd_system {
     /* Returns how many times region 1 was recovered after the loss of its majority (region/lost_majority.h). This
      * function pointer may be NULL, which counts as 0 recoveries. */
     uint64_t (*recoveries)(void *self);
+    size_t batch_bytes_max; /* of one write; 0: no limit */
     void *self;
 };
 

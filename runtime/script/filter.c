@@ -127,7 +127,7 @@ static int next_region(lua_State *L)
  *   0                healthy: `wanted` good voters, the learners that it should have, and no other replica
  *   1, 2, ...        too few good voters: their number plus 1, so 1 is the most urgent
  *   last_level - 1   enough good voters, but replicas that should be removed, or missing learners
- *   last_level       too few good voters, but every usable store has one already, so that none can be added */
+ *   last_level       too few good voters, but every usable store that the rules allow has one already */
 static uint8_t urgency_of(const struct region_iterator *it, const struct pd_region_view *r,
                           const uint32_t *store_indexes, unsigned wanted)
 {
@@ -140,7 +140,9 @@ static uint8_t urgency_of(const struct region_iterator *it, const struct pd_regi
     if (r->peer_count == 0) /* no report yet */
         return 0;
     if (good < wanted)
-        return (uint8_t)(good < it->usable_stores ? good + 1 : it->last_level);
+        return (uint8_t)(good < it->usable_stores && (!r->is_short || good < r->places)
+                             ? good + 1
+                             : it->last_level);
     return good > wanted || others > 0 || learners != r->learners ? (uint8_t)(it->last_level - 1)
                                                                   : 0;
 }

@@ -193,4 +193,87 @@ describe('hard rules', function()
     assert.equal(1, #c:holders('', nil, 'later'))
     c:close()
   end)
+
+  it('leave the stores of a large cluster their ids', function()
+    local c = sim.cluster { stores = 12, rules = { eu = EU } }
+    assert.equal(12, c:stores()[12].id)
+    c:close()
+  end)
+
+  it('say that they cannot hold if they have no scope, too', function()
+    local c = sim.cluster { stores = 4, zones = 2, rules = { zones = "return { isolate = 'zone' }" } }
+    c:run(20)
+    assert.matches('cannot hold .* only 2 usable stores with different values of "zone"', c:admin('policy.rules')[1].status)
+    c:close()
+  end)
+
+  it('do not let regions that they keep short delay other repairs', function()
+    local c = sim.cluster { stores = { eu, eu, eu, us, us, us, us }, params = { repair = { regions_per_pass = 4 } },
+      rules = { eu = EU, five = "return { scope = { prefix = 'pay/' }, voters = 5 }" } }
+    for i = 1, 5 do c:split('eu/' .. i) end
+    c:settle(20)
+    local lost = c:holders('pay/')[1]
+    assert.is_true(lost <= 3)
+    c:kill(lost)
+    c:wait(function() return not holds(c:regions('pay/')[1], lost) end, 200, 'pay/ is repaired')
+    c:close()
+  end)
+
+  it('stay in force when a store of many rules is lost', function()
+    local c = cluster { many = [[local rules = {}
+      for i = 1, 500 do rules[i] = { name = 'r' .. i, scope = { prefix = 'eu/' }, may_hold = function(s) return s.id <= 3 end } end
+      return rules]] }
+    c:kill(3)
+    c:run(90)
+    assert.is_true(c:ask('policy.rules').in_force)
+    c:close()
+  end)
+end)
+
+describe('a learner that stays', function()
+  local ON_4 = "return { scope = { prefix = 'eu/' }, learners = 1, may_learn = function(s) return s.id == 4 end }"
+
+  it('gets no vote while its store is in maintenance', function()
+    local c = cluster { far = ON_4 }
+    c:admin('store.set', { id = 4, flags = { maintenance = '2h' } })
+    lose_a_holder(c)
+    assert.same({}, c:proposals { kind = 'cancel' })
+    c:close()
+  end)
+
+  it('gets a vote from the fallback repair if no other store is left', function()
+    local c = sim.cluster { stores = 4, rules = { far = ON_4 } }
+    c:settle(20)
+    c:script('pd.lua', policy 'function(view) assert(not view.rules_id) end')
+    lose_a_holder(c)
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
+  for _, hook in ipairs { 'may_lead', 'prefer_leader' } do
+    it('changes places with a voter if ' .. hook .. ' wants its store', function()
+      local c = sim.cluster { stores = 4, rules = { far = ON_4 } }
+      c:settle(20)
+      c:script('rules/far.lua', (ON_4:gsub('may_learn', hook)))
+      c:settle()
+      c:assert_rules_hold()
+      assert.same({ 4 }, c:leaders 'eu/')
+      c:close()
+    end)
+  end
+
+  it('is not dropped for a merge that cannot go on', function()
+    local c = cluster({ far = ON_4 }, { merge = { cooldown_ms = 100000 }, balance = { moves_max = 0 } })
+    c:load { prefix = 'eu/a', keys = 50 }
+    local small, holders = c:split 'eu/m', table.concat(c:holders 'eu/')
+    local kept, spare = c:holders('eu/')[1], tonumber(('1235'):match('[^' .. holders .. ']'))
+    c:admin('region.move', { id = small.id, from = kept, to = spare })
+    c:run(20)
+    c:admin('region.release', { id = small.id })
+    c:admin('store.set', { id = kept, flags = { maintenance = '2h' } }) -- so the smaller region cannot return there
+    local since = c:now()
+    c:run(400)
+    c:assert_moves_at_most(0, since)
+    c:close()
+  end)
 end)

@@ -8,6 +8,8 @@ local values_of = require 'lib.values'
 local hard = {}
 
 local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one byte
+local PROBLEMS_MAX = 20 -- that are spelt out, so that the loss of a store hardly lengthens the table
+local ENOUGH = 255      -- in `places`
 
 ---@alias kv.Role 'voter'|'learner'|'leader'
 
@@ -31,6 +33,8 @@ local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one
 ---@field stores kv.U64[]
 ---@field values table<string, string[]>  for each label that a rule isolates: its value on each store
 ---@field rules kv.TableRule[]
+---@field places? string  for each segment a byte: the most voters that usable stores can hold for it, if that is too few
+---@field namespaces integer  the greatest id of the namespaces that it was made for
 
 ---@class kv.TableStore what the table depends on
 ---@field id kv.U64
@@ -128,14 +132,12 @@ end
 
 ---@param rule kv.CheckedRule
 ---@param stores kv.TableStore[]
----@param namespaces table<string, kv.Namespace>
+---@param range? kv.Range
 ---@return kv.TableRule
-local function make_row(rule, stores, namespaces)
+local function make_row(rule, stores, range)
   local given, params = rule.given, values_of(rule.given.params)
-  local range, why = scopes.range(rule.scope, namespaces)
   local row = { name = rule.name, scope = rule.scope.text, from = range and range.from, to = range and range.to, reasons = {},
-    voters = given.voters, learners = given.learners, isolate = given.isolate, params = given.params and params,
-    problem = why and ('%s: %s'):format(rule.where 'scope', why) }
+    voters = given.voters, learners = given.learners, isolate = given.isolate, params = given.params and params }
   row.voter = (given.may_hold or given.isolate) and ask(row, stores, function(store)
     if given.isolate and not store.labels[given.isolate] then return false, 'it has no label ' .. given.isolate end
     if not given.may_hold then return true end
@@ -198,6 +200,7 @@ end
 ---@return string? why
 ---@return string? field
 ---@return kv.TableRule[]? culprits
+---@return integer? places  if there are too few for the voters
 local function find_shortage(rules, segment, stores, replicas)
   local terms = rules:terms_of(segment)
   local count, counting, learning = count_stores(rules, terms, stores), having(segment.rules, 'voters'), having(segment.rules, 'learners')
@@ -206,7 +209,7 @@ local function find_shortage(rules, segment, stores, replicas)
   if count.places < voters then
     local what = terms.isolating[1] and ('stores with different values of "%s"'):format(terms.isolating[1].isolate) or 'stores'
     return ('%d voters are needed, but only %d usable %s are allowed'):format(voters, count.places, what), 'may_hold',
-      having(segment.rules, 'voter', 'voters')
+      having(segment.rules, 'voter', 'voters'), count.places
   elseif count.leaders == 0 then
     return 'no usable store may both hold and lead the keys', 'may_lead', having(segment.rules, 'leader')
   elseif math.min(count.learners, count.replicas - voters) < learners then
@@ -215,26 +218,44 @@ local function find_shortage(rules, segment, stores, replicas)
   end
 end
 
--- Sets `problem` of the rules that cannot hold.
+-- Returns the greatest number of replicas of the namespaces that have keys in a range; that of `default` if none has.
+---@param namespaces table<string, kv.Namespace>
+---@param by_id table<integer, kv.Namespace>
+---@param from string
+---@param to? string
+---@return integer
+local function replicas_in(namespaces, by_id, from, to)
+  local first, most = scopes.decode(from), nil
+  if to and to <= scopes.encode(first + 1) then return (by_id[first] or namespaces.default).replicas end
+  for id, namespace in pairs(by_id) do
+    if id >= first and (not to or scopes.encode(id) < to) then most = math.max(most or 0, namespace.replicas) end
+  end
+  return most or namespaces.default.replicas
+end
+
+-- Sets `places` of the table, and reports the rules that cannot hold.
 ---@param saved kv.RuleTable
----@param checked table<kv.TableRule, kv.CheckedRule>
 ---@param stores kv.TableStore[]
 ---@param namespaces table<string, kv.Namespace>
-local function add_problems(saved, checked, stores, namespaces)
-  local rules, replicas = hard.read(saved), {}
-  for _, namespace in pairs(namespaces) do replicas[namespace.id] = namespace.replicas end
-  for _, segment in ipairs(rules.segments) do
-    local why, field, culprits
-    if segment.rules[1] then why, field, culprits = find_shortage(rules, segment, stores, replicas[scopes.decode(segment.from)] or 1) end
-    local names = {}
-    for i, rule in ipairs(culprits or {}) do names[i] = i <= 5 and rule.name or nil end
-    for _, rule in ipairs(culprits or {}) do
-      local given = checked[rule].given
-      local line = checked[rule].where(given[field] and field or given.isolate and 'isolate' or 'voters')
-      rule.problem = rule.problem or ('%s: %s%s: add such a store, or relax %s'):format(line, why,
-        names[2] and ' by the rules ' .. table.concat(names, ', ') .. ' together' or '', names[2] and 'one of them' or 'the rule')
+---@param report fun(rule: kv.TableRule, field: string, why: string)
+local function find_shortages(saved, stores, namespaces, report)
+  local rules, by_id, bytes = hard.read(saved), {}, {}
+  for _, namespace in pairs(namespaces) do by_id[namespace.id] = namespace end
+  for i, segment in ipairs(rules.segments) do
+    local why, field, culprits, places
+    if segment.rules[1] then
+      local to = rules.segments[i + 1] and rules.segments[i + 1].from
+      why, field, culprits, places = find_shortage(rules, segment, stores, replicas_in(namespaces, by_id, segment.from, to))
     end
+    local names = {}
+    for k, rule in ipairs(culprits or {}) do names[k] = k <= 5 and rule.name or nil end
+    for _, rule in ipairs(culprits or {}) do
+      report(rule, assert(field), ('%s%s: add such a store, or relax %s'):format(why,
+        names[2] and ' by the rules ' .. table.concat(names, ', ') .. ' together' or '', names[2] and 'one of them' or 'the rule'))
+    end
+    bytes[i] = string.char(places or ENOUGH)
   end
+  saved.places = table.concat(bytes)
 end
 
 --- Runs the hard hooks of all rules on all stores.
@@ -244,18 +265,30 @@ end
 ---@param namespaces table<string, kv.Namespace>
 ---@return kv.RuleTable
 function hard.tabulate(rules, digest, stores, namespaces)
-  local saved, checked = { digest = digest, stores = {}, values = {}, rules = {} }, {}
+  local saved = { digest = digest, stores = {}, values = {}, rules = {}, namespaces = 0 }
+  local checked, problems, ranges_of = {}, 0, scopes.resolver(namespaces)
+  local function report(row, field, why)
+    if row.problem then return end
+    local rule = checked[row]
+    local line = rule.given[field] ~= nil and field or rule.given.isolate and 'isolate' or 'voters'
+    problems = problems + 1
+    row.problem = problems <= PROBLEMS_MAX and ('%s: %s'):format(rule.where(line), why) or 'see above'
+  end
+  for _, namespace in pairs(namespaces) do saved.namespaces = math.max(saved.namespaces, namespace.id) end
   for i, store in ipairs(stores) do saved.stores[i] = store.id end
-  for i, rule in ipairs(rules) do
-    local label = rule.given.isolate
-    saved.rules[i] = make_row(rule, stores, namespaces)
-    checked[saved.rules[i]] = rule
+  for _, rule in ipairs(rules) do
+    local label, ranges, why = rule.given.isolate, ranges_of(rule.scope)
+    for i = 1, math.max(#ranges, 1) do -- the hooks of a rule without a range run too, so that their errors show at once
+      local row = make_row(rule, stores, ranges[i])
+      saved.rules[#saved.rules + 1], checked[row] = row, rule
+      if why then report(row, 'scope', why) end
+    end
     if label and not saved.values[label] then
       saved.values[label] = {}
       for k, store in ipairs(stores) do saved.values[label][k] = store.shown.labels[label] or '' end
     end
   end
-  add_problems(saved, checked, stores, namespaces)
+  find_shortages(saved, stores, namespaces, report)
   return saved
 end
 

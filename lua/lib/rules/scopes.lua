@@ -6,9 +6,12 @@
 --   segments   [ 1       [ 12 [ 123    [ 12      [ 1                       between two boundaries the rules are the same
 local scopes = {}
 
+local RESTORING_NAME_BYTES = 45 -- of the final name, in a temporary one (cli/restore.c)
+
 ---@class kv.Range
 ---@field from string  the first encoded key
 ---@field to? string   the first encoded key after the range; nil: the range has no end
+---@field namespace kv.Namespace  that of its keys; `default` for the whole cluster
 
 ---@class kv.Segment
 ---@field from string
@@ -39,22 +42,29 @@ function scopes.after(prefix)
   return stem and stem .. string.char(last:byte() + 1)
 end
 
--- Returns the range of a scope, or nil and the reason why it has none in this cluster.
----@param scope kv.Scope
+-- Returns a function that gives the ranges of a scope, or an empty list and the reason why it has none in this cluster.
+-- A scope also covers its namespace while `flotilla restore` fills that under a temporary name.
 ---@param namespaces table<string, kv.Namespace>
----@return kv.Range?
----@return string? why
-function scopes.range(scope, namespaces)
-  if not scope.namespace then return { from = '' } end
-  local namespace = namespaces[scope.namespace]
-  if not namespace then
-    return nil, ('there is no namespace "%s": create it, or correct the scope'):format(scope.namespace)
+---@return fun(scope: kv.Scope): kv.Range[], string?
+function scopes.resolver(namespaces)
+  local restoring = {} -- the first bytes of a final name -> namespaces
+  for name, namespace in pairs(namespaces) do
+    local stem = name:match('^restoring%-(.+)%-' .. ('%x'):rep(8) .. '$')
+    if stem then restoring[stem] = { namespace, unpack(restoring[stem] or {}) } end
   end
-  if namespace.hashed and (scope.from ~= '' or scope.to) then
-    return nil, ('namespace "%s" spreads its keys over buckets: a scope must be all of it'):format(scope.namespace)
+  return function(scope)
+    if not scope.namespace then return { { from = '', namespace = namespaces.default } } end
+    local ranges, found = {}, { unpack(restoring[scope.namespace:sub(1, RESTORING_NAME_BYTES)] or {}) }
+    found[#found + 1] = namespaces[scope.namespace]
+    for i, namespace in ipairs(found) do
+      if namespace.hashed and (scope.from ~= '' or scope.to) then
+        return {}, ('namespace "%s" spreads its keys over buckets: a scope must be all of it'):format(scope.namespace)
+      end
+      local to = scope.to and scopes.encode(namespace.id, scope.to) or scopes.encode(namespace.id + 1)
+      ranges[i] = { from = scopes.encode(namespace.id, scope.from), to = to, namespace = namespace }
+    end
+    return ranges, not found[1] and ('there is no namespace "%s": create it, or correct the scope'):format(scope.namespace) or nil
   end
-  local to = scope.to and scopes.encode(namespace.id, scope.to) or scopes.encode(namespace.id + 1)
-  return { from = scopes.encode(namespace.id, scope.from), to = to }
 end
 
 -- Divides all keys into segments. Rules without a range are left out.

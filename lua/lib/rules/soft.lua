@@ -29,7 +29,6 @@ local SPLIT_KEYS_MAX = 1000 -- of one rule
 ---@field rules kv.PlacedRule[]
 ---@field segments kv.Segment[]
 ---@field prefs table<kv.Segment, kv.Prefs>
----@field namespaces table<string, kv.Namespace>
 ---@field ordered table<integer, boolean>  ids of the namespaces whose regions have keys as clients write them
 local placed = {}
 placed.__index = placed
@@ -38,14 +37,15 @@ placed.__index = placed
 ---@param namespaces table<string, kv.Namespace>
 ---@return kv.SoftRules
 function soft.place(rules, namespaces)
-  local list, ordered = {}, {}
+  local list, ordered, ranges_of = {}, {}, scopes.resolver(namespaces)
   for _, namespace in pairs(namespaces) do ordered[namespace.id] = not namespace.hashed end
   for _, rule in ipairs(rules) do
-    local range = scopes.range(rule.scope, namespaces)
-    list[#list + 1] = range
-      and { checked = rule, name = rule.name, given = rule.given, params = values_of(rule.given.params), from = range.from, to = range.to }
+    for _, range in ipairs((ranges_of(rule.scope))) do
+      list[#list + 1] = { checked = rule, name = rule.name, given = rule.given, params = values_of(rule.given.params),
+        from = range.from, to = range.to, namespace = range.namespace }
+    end
   end
-  return setmetatable({ rules = list, segments = scopes.index(list), prefs = {}, namespaces = namespaces, ordered = ordered }, placed)
+  return setmetatable({ rules = list, segments = scopes.index(list), prefs = {}, ordered = ordered }, placed)
 end
 
 ---@param key string  encoded
@@ -144,10 +144,9 @@ function placed:boundaries(now)
     local function check(holds, message) if not holds then files.fail(rule.checked, 'split_at', message) end end
     check(type(list) == 'table' and #list <= SPLIT_KEYS_MAX, ('split_at must return a list of at most %d keys'):format(SPLIT_KEYS_MAX))
     for _, key in ipairs(list) do
-      local namespace = self.namespaces[rule.checked.scope.namespace or 'default']
       check(type(key) == 'string' and #key <= 4096, ('split_at must return keys of up to 4096 bytes, not %s'):format(type(key)))
-      check(not namespace.hashed, 'split_at needs a namespace whose keys are in order; this one spreads them over buckets')
-      local encoded = scopes.encode(namespace.id, key)
+      check(not rule.namespace.hashed, 'split_at needs a namespace whose keys are in order; this one spreads them over buckets')
+      local encoded = scopes.encode(rule.namespace.id, key)
       check(encoded >= rule.from and (not rule.to or encoded <= rule.to), ('split_at returns "%s", outside of the scope'):format(key))
       boundaries[encoded] = rule.name
     end

@@ -50,6 +50,8 @@ bool region_health_cannot_leave(const struct pd_region_view *region,
         voters += !peer->learner;
         is_there = is_there || peer->store == store;
     }
+    if (region->is_short && region->places < places)
+        places = region->places;
     return is_there && places < (voters < wanted ? voters : wanted);
 }
 
