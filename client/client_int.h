@@ -237,7 +237,8 @@ struct flotilla {
     /* The program may use ids of namespaces other than "default". Another cluster may give these ids to other
      * namespaces, so from now on the handle connects only to the cluster `cluster_id`. */
     bool uses_namespace_ids;
-    /* No request is sent before this time, because the clusters of the endpoints are being compared; 0: they are not. */
+    /* No request is sent before this time, because the clusters of the endpoints are being compared; 0: they are
+     * not. */
     uint64_t compare_until;
     uint32_t timeout_ms, connect_ms, inflight_max;
     uint32_t stale_ms; /* reads may be this old; 0: reads are linearizable */

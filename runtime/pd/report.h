@@ -28,8 +28,8 @@ struct pd_report {
     struct pd_zone_share zones[PD_ZONES_MAX];
 };
 
-/* Appends the report as field `number`. Uses the peers, samples and zones to which report->region points, not the arrays in
- * `report`. */
+/* Appends the report as field `number`. Uses the peers, samples and zones to which report->region points, not the
+ * arrays in `report`. */
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report);
 /* Decodes a report; its keys are borrowed from `in`. ERR_INVALID_ARGUMENT: it is malformed. */
 MUST_USE err_t pd_report_read(struct bytes in, struct pd_report *ret, struct err *e);

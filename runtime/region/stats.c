@@ -1,6 +1,6 @@
-/* Statistics of the store (stats.h): rates of requests, its size, and a reservoir of keys. Each access of about the last
- * minute, up to ACCESSES_REMEMBERED, is about equally likely to be in the reservoir (Vitter's algorithm R with a bounded
- * and decayed count). */
+/* Statistics of the store (stats.h): rates of requests, its size, and a reservoir of keys. Each access of about the
+ * last minute, up to ACCESSES_REMEMBERED, is about equally likely to be in the reservoir (Vitter's algorithm R with a
+ * bounded and decayed count). */
 #include "region_int.h"
 
 #include <stdlib.h>

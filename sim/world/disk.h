@@ -108,7 +108,8 @@ uint64_t sim_disk_crash_count(const struct sim_disk *disk, enum sim_crash how);
 void sim_disk_report(const struct sim_disk *disk, FILE *to);
 /* Sets the capacity of the disk. A write that would exceed it returns ERR_DISK_FULL. 0 (the default): 1 TiB. */
 void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes);
-/* Leaves so many bytes of the capacity out of the size that the disk reports, as if their files were on another disk. */
+/* Leaves so many bytes of the capacity out of the size that the disk reports, as if their files were on another
+ * disk. */
 void sim_disk_hide(struct sim_disk *disk, uint64_t bytes);
 /* Sets how much longer an operation takes with SIM_FAULT_STALL; the default is 1 s of virtual time. */
 void sim_disk_set_stall_ns(struct sim_disk *disk, uint64_t ns);
