@@ -37,10 +37,10 @@ echo 'return {} -- restricts nothing yet' >"$rule"
 step "1. Five nodes on this machine, labelled as if they were in America and Europe"
 labels=('' 'area=us,zone=nyc' 'area=us,zone=sfo' 'area=eu,zone=fra' 'area=eu,zone=par' 'area=eu,zone=dub')
 # The policies wait seconds here, not minutes, and split even tiny regions. They move no replicas only to even out
-# their counts: that would distract from the tour.
+# their counts: that would distract from the tour. And no store counts as slow: all share one disk.
 config="memory_bytes = '256MiB', storage = { segment_bytes = '16MiB' },
   policy = { lua_dir = '$dir/policy', interval_ms = '1s', params = {
-    pd = { cooldown_ms = 2000 }, prefer = { lasting_ms = 1000 }, load = { lasting_ms = 2000 },
+    pd = { cooldown_ms = 2000 }, prefer = { lasting_ms = 1000 }, load = { lasting_ms = 2000 }, slow = { sync_ms = 10000 },
     split = { min_bytes = 0 }, placement = { weigh_ops = 250 }, balance = { moves_max = 0, lead_tolerance = 1 },
   } },"
 cluster_new "$dir" 3 "$config" || die "init failed"
