@@ -82,3 +82,24 @@ bool region_split_commit_catch_up(struct region *r)
         region_schedule(r);
     return must_wait;
 }
+
+/* The refusal proves that the region's next split is committed, but not that it is the one in this log: a later leader
+ * may have replaced that. So without a confirmation the leader steps down. If it is elected again, its log has all
+ * entries that were committed before the refusal, and so the right split. */
+void region_split_commit_refused(struct region *r)
+{
+    struct region_split_commit *c = &r->split_commit;
+    raft_term now = raft_term_now(r->raft), term;
+    /* A fenced region may have lost its keys by a merge instead. */
+    if (region_split_commit_catch_up(r) || c->split == 0 || r->applied < raft_commit(r->raft) ||
+        raft_role(r->raft) != RAFT_LEADER || r->meta.fence.by != 0)
+        return;
+    if (c->refused_term == 0 || c->refused_version != r->meta.version) {
+        c->refused_term = now;
+        c->refused_version = r->meta.version;
+        raft_step_down(r->raft);
+    } else if (c->refused_term < now && raft_term_of(r->raft, c->split, &term)) {
+        (void)!raft_commit_known(r->raft, c->split, term);
+    }
+    region_schedule(r);
+}

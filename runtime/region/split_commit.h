@@ -22,6 +22,9 @@ struct region_split_commit {
     raft_index searched_to;  /* later entries were not looked at yet */
     raft_index split;        /* 0: there is none */
     raft_index confirmation; /* of `split`; 0: there is none */
+    /* This replica has stepped down in this term, because its snapshot of this version was outdated. 0: it has not. */
+    raft_term refused_term;
+    uint64_t refused_version;
 };
 
 /* Called before each Ready. Keeps rule 2, and appends the confirmation when it is due. */
@@ -32,3 +35,7 @@ void region_split_commit_truncate(struct region *r, raft_index index);
  * in the log has taken effect elsewhere, and the replica commits it too. Returns true while the replica may have a
  * split to apply, so that its rows must stay. */
 bool region_split_commit_catch_up(struct region *r);
+/* Called when a member has refused a snapshot of the replica's present version as outdated. If the member has skipped a
+ * split, the leader may never get a majority for it. So it commits the split, also one that a leader of an earlier
+ * release has left unconfirmed. */
+void region_split_commit_refused(struct region *r);

@@ -53,6 +53,14 @@ static void split_unnoticed(struct scene *s, uint64_t region)
     CHECK(info_of(s->leader, 30).id != 0 && info_of(s->unaware, 30).id == 0);
 }
 
+/* The same, but the leader commits at once, like one of an earlier release, and `unaware` gets no confirmation. */
+static void split_unconfirmed(struct scene *s, uint64_t region)
+{
+    raft_index split = propose_split(s, region, /* entries */ 1);
+    struct region *r = region_find(s->leader->regions, region);
+    CHECK_EQ(raft_commit_known(r->raft, split, raft_term_now(r->raft)), ERR_OK);
+}
+
 /* Cuts the leader off, and checks that the others serve both halves. Then checks that all three become equal. */
 static void check_without_leader(struct scene *s, uint64_t left)
 {
@@ -162,14 +170,11 @@ TEST(unconfirmed_split_is_not_applied_before_a_removal)
     cluster_free(s.c);
 }
 
-/* The leader commits at once, like one of an earlier release. */
 TEST(unconfirmed_split_is_applied_before_a_snapshot_of_its_term)
 {
     struct scene s = scene_new(1900);
     write_until_behind(s.c, s.behind, 1, "k1");
-    raft_index split = propose_split(&s, 1, /* entries */ 1);
-    struct region *r = region_find(s.leader->regions, 1);
-    CHECK_EQ(raft_commit_known(r->raft, split, raft_term_now(r->raft)), ERR_OK);
+    split_unconfirmed(&s, 1);
     s.c->withheld = 30;
     s.behind->isolated = false;
     run_for(s.c, SECOND);
@@ -301,6 +306,43 @@ TEST(missed_split_is_applied_by_a_leader_that_has_restarted)
     struct scene s = scene_with_right_half(280);
     restart(s.unaware, SIM_CRASH_KILL);
     check_without_leader(&s, 20);
+}
+
+TEST(unconfirmed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
+{
+    struct scene s = scene_new(280);
+    split_at(s.c, 1, "k3", 20);
+    write_until_behind(s.c, s.behind, 1, "k1");
+    hand_over(s.c, 20, s.leader);
+    split_unconfirmed(&s, 20);
+    s.c->withheld = 20;
+    s.behind->isolated = false;
+    run_for(s.c, SECOND);
+    send_snapshot(&s, 30);
+    CHECK(info_of(s.behind, 20).id == 0);
+    check_without_leader(&s, 20);
+}
+
+/* Only the leader has the split. The refusals may be about another one, which a later leader has committed. */
+TEST(unconfirmed_split_is_not_applied_by_a_leader_that_was_not_elected_again)
+{
+    static const uint64_t peers[] = { 300, 301, 302 };
+    struct scene s = scene_new(1915);
+    struct region_info info = info_of(s.leader, 1);
+    s.unaware->isolated = true;
+    CHECK_EQ(region_split(s.leader->regions, 1, epoch_of(&info), encoded("k6"), 30, peers, 3, NULL),
+             ERR_OK);
+    env_timer_start(s.leader->env, &s.leader->kick, 0);
+    run_for(s.c, 100 * MS);
+    CHECK(info_of(s.leader, 1).leads);
+    for (int i = 0; i < 2; i++) {
+        region_split_commit_refused(region_find(s.leader->regions, 1));
+        env_timer_start(s.leader->env, &s.leader->kick, 0);
+        run_for(s.c, 100 * MS);
+        CHECK(!info_of(s.leader, 1).leads);
+        CHECK_EQ(info_of(s.leader, 1).committed, info.last);
+    }
+    cluster_free(s.c);
 }
 
 /* An installation reserves the keys of the old replica too. Its version says nothing about the regions that have these

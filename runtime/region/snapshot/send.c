@@ -295,10 +295,9 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
         if (r != NULL)
             wait_after_refusal(r, s->peer);
         give_up(s);
-        /* A newer region on the member's store has some of the keys. If the member has skipped a split that this
-         * leader has not applied, the leader may never get a majority for it. */
+        /* a newer region on the member's store has some of the keys */
         if (r != NULL && m->version == r->meta.version)
-            (void)region_split_commit_catch_up(r);
+            region_split_commit_refused(r);
         return;
     }
     if (r != NULL)
