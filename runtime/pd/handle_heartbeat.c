@@ -143,8 +143,8 @@ static void handle_report(struct pd *pd, const struct pd_report *report, struct 
 }
 
 /* Removes from a report the middle key and the sampled keys at which the region cannot be split, so that policies do
- * not propose them again and again. For example, a bucket of a hash namespace must stay in one region, so a region that
- * has only one bucket cannot be split at any key. */
+ * not propose them again and again. For example, a shard of assertions must stay in one region, so a region that
+ * has only one shard cannot be split at any key. */
 static void drop_invalid_split_keys(struct pd *pd, struct pd_report *report)
 {
     struct pd_region_view *r = &report->region;

@@ -83,6 +83,17 @@ uint32_t pd_version(struct pd *pd)
     return pd_is_leader(pd) ? pd->version.saved : 0;
 }
 
+uint32_t pd_version_with_gateways(struct pd *pd)
+{
+    uint32_t lowest = pd_version(pd);
+    for (size_t i = 0; i < pd->stores.count; i++) {
+        const struct pd_store_status *s = pd->stores.items[i];
+        if (s->store.gateway && s->version < lowest)
+            lowest = s->version;
+    }
+    return lowest;
+}
+
 err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e)
 {
     bool downgrade_possible = false;

@@ -43,6 +43,8 @@ enum {
 MUST_USE err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e);
 /* Returns the version of the cluster; 0: another store is the PD leader. */
 uint32_t pd_version(struct pd *pd);
+/* The same, or the version of a running gateway if that is lower: an upgrade is finalized without the gateways. */
+uint32_t pd_version_with_gateways(struct pd *pd);
 
 struct pd_finalization {
     uint32_t version, target; /* cluster version now and after the upgrade; equal: it is final */

@@ -65,6 +65,26 @@ TEST(pd_version_is_the_newest_one_in_a_new_cluster)
     fixture_free(r);
 }
 
+TEST(pd_version_with_gateways_is_that_of_the_oldest_running_gateway)
+{
+    struct fixture *r = fixture_new(/* seed */ 5, /* stores */ 3);
+    struct fixture_store gateway = { .store = { .id = 9, .incarnation = 1, .gateway = true } };
+    struct err e = { 0 };
+    fixture_run(r, 2 * SECOND);
+    CHECK_OK(pd_metadata_open(&gateway.metadata, r->env, &e), e);
+    CHECK_OK(fixture_heartbeat(r, &gateway, &e), e);
+    CHECK_EQ(pd_version_with_gateways(r->pd), STORAGE_VERSION);
+    r->version = r->min_version = 2;
+    CHECK_OK(fixture_heartbeat(r, &gateway, &e), e);
+    CHECK_EQ(pd_version_with_gateways(r->pd), 2);
+    CHECK_EQ(pd_version(r->pd), STORAGE_VERSION);
+    r->version = r->min_version = STORAGE_VERSION;
+    fixture_run(r, 12 * SECOND); /* the gateway has stopped */
+    CHECK_EQ(pd_version_with_gateways(r->pd), STORAGE_VERSION);
+    pd_metadata_close(&gateway.metadata);
+    fixture_free(r);
+}
+
 TEST(pd_version_refuses_stores_of_earlier_versions)
 {
     struct fixture *r = fixture_new(/* seed */ 4, /* stores */ 3);

@@ -277,7 +277,7 @@ static void align_split(void *user, struct bytes region_start, struct buf *key)
         memcpy(key->data, next,
                sizeof next); /* the region begins in this bucket, and has the next one too */
     else if (is_first && is_hash && ns->function.len == 0 &&
-             pd_version(n->pd) >= PD_VERSION_DIVIDED_BUCKETS)
+             pd_version_with_gateways(n->pd) >= PD_VERSION_DIVIDED_BUCKETS)
         return;
     key->len = BUCKET_PREFIX;
 }
