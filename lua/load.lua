@@ -6,7 +6,7 @@
 -- tolerance, so that noise does not start it again:
 --
 --   mean + tolerance        it begins
---        + 2/3 of that      it continues, for a while after load was moved
+--        + 4/5 of that      it continues, for a while after load was moved
 --        + 1/3              steps aim at this, and must gain as much
 --
 -- The counts of replicas and leaders are a second goal (balance.lua). They are balanced only with regions whose load
@@ -36,7 +36,8 @@ local FALLEN = 0.85
 -- load. Its replicas are not worth a move if it has less than SMALL_SHARE of that.
 local COLD, COLD_SHARE, SMALL_SHARE = 0.01, 0.005, 0.02
 local NEWCOMER_MS = 3000 -- a new replica declines the leadership for an election timeout
-local HOT = 2 -- a region with this many times the load of the average region is a hot spot
+local LEADS_EVEN = 0.75  -- under load, a store with this fraction of another's leaders gets no idle ones from it
+local HOT = 2            -- a region with this many times the load of the average region is a hot spot
 
 ---@class kv.Load the load of the cluster in one plan: the field `load` of the list of stores
 ---@field params table
@@ -139,7 +140,7 @@ function load.measure(view, stores, params, state)
   end
   local is_active = state.acted and view.now - state.acted < ACTIVE_MS
   all.mean = (leading > 0 and reads_sum / leading or 0) + (holding > 0 and writes_sum / holding or 0)
-  all.limit = math.max(least, all.mean * (1 + params.tolerance * (is_active and 2 / 3 or 1)))
+  all.limit = math.max(least, all.mean * (1 + params.tolerance * (is_active and 0.8 or 1)))
   all.target, all.gain = all.mean * (1 + params.tolerance / 3), math.min(0.5, params.tolerance / (is_active and 3 or 2))
   all.cold = math.max(COLD * least, COLD_SHARE * all.mean)
   all.small, all.is_active = math.max(all.cold, SMALL_SHARE * all.mean), is_active
@@ -155,13 +156,14 @@ end
 ---@return kv.Standing[]
 function load.overloaded(stores, state, now)
   local all, over, list = stores.load, {}, {}
+  local lasting_ms = all.params.lasting_ms / (all.is_active and 3 or 1) -- a store that has just got load passes some on soon
   for _, store in ipairs(stores) do
     local id = tostring(store.id)
     if store.serves and store.online and store.load > all.limit then
       local known = state.over[id]
       known = known and store.load >= FALLEN * known.peak and known or { since = now, peak = 0 }
       over[id], known.peak = known, math.max(known.peak, store.load)
-      if now - known.since >= all.params.lasting_ms and now - (known.tried or -RETRY_MS) >= RETRY_MS then list[#list + 1] = store end
+      if now - known.since >= lasting_ms and now - (known.tried or -RETRY_MS) >= RETRY_MS then list[#list + 1] = store end
     end
   end
   state.over = over
@@ -186,13 +188,15 @@ function load.why_stays(stores, region, kind, giver, taker)
   if not all then return nil end
   local reads, writes = load.of(stores, region)
   local amount = kind == 'move' and writes or reads
-  local cold = all.is_active and all.cold or all.cold / 2 -- so that a region near the limit does not move long afterwards
+  local cold = all.is_active and all.cold or all.cold / 5 -- so that a region near the limit does not move long afterwards
   if reads + writes > all.hot or all.heirs[region.id] then return 'it is a hot spot' end
   if math.max(giver.load, taker and taker.load + amount or 0) < all.least / 2 then return nil end
   if kind == 'move' and region.leader == giver.id and reads >= cold then return 'its reads would go to any store' end
   local margin = all.mean * (all.is_active and all.gain or all.params.tolerance)
   local evens_load = not taker or giver.load - amount / giver.share >= taker.load + amount / taker.share + margin
-  if amount >= (kind == 'move' and all.small or cold) and not evens_load then return 'its load is needed where it is' end
+  if evens_load then return nil end
+  if amount >= (kind == 'move' and all.small or cold) then return 'its load is needed where it is' end
+  if kind == 'transfer_leader' and taker and taker.lead > LEADS_EVEN * giver.lead then return 'the counts are even enough under load' end
 end
 
 --- Returns true if two neighbours have so much load that their merge would disturb its balance.

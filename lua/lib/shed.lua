@@ -29,6 +29,7 @@ local SETTLE_MS = 10000 -- after a split, the rates of the halves need this long
 ---@field leader kv.Standing
 ---@field holds table<kv.Standing, kv.Peer>
 ---@field movable boolean  false: it can only be split
+---@field cools_down? boolean  it is no hot spot, and will be movable within the cooldown
 ---@field used? boolean    a step that is being tried has it
 
 ---@class kv.Step
@@ -62,6 +63,7 @@ function shed:new_piece(region)
   local piece = { region = region, leader = stores.by_id[region.leader], holds = {}, peers = {}, allowed = {},
     movable = not round:is_cooling_down(region) and region.id ~= u64(1) } -- the leader of region 1 is the PD leader
   piece.reads, piece.writes = load.of(stores, region)
+  piece.cools_down = round.state.moved[tostring(region.id)] and region.id ~= u64(1) and piece.reads <= stores.load.hot
   for _, peer in ipairs(region.peers) do
     local store = stores.by_id[peer.store]
     if not store then return false end
@@ -226,7 +228,7 @@ function shed:best_step(giver, with_moves)
   for _, piece in ipairs(self:pieces_of(giver)) do
     local amount = load_on(piece, giver) / giver.share
     if best and amount <= best.gain then break end
-    if piece.movable and not piece.used then
+    if (piece.movable or self.is_patient and piece.cools_down) and not piece.used then
       consider(self:transfer(piece, giver), 1)
       if with_moves and not (best and MOVE_WORTH * amount <= best.gain) then consider(self:move(piece, giver), MOVE_WORTH) end
     end
@@ -277,9 +279,10 @@ end
 --- Returns the key that cuts the fraction `part` of its load off the region; nil if there is none.
 ---@param region kv.Region
 ---@param part number
+---@param least number  a smaller fraction is of no use
 ---@return string? key
 ---@return number part  that it really cuts off
-function shed.cut(region, part)
+function shed.cut(region, part, least)
   local samples, middle = region.samples, region.middle_key
   if #samples < SAMPLES_MIN then return nil, 0 end
   local low, high = samples[math.ceil(#samples / 4)], samples[math.ceil(#samples * 3 / 4)]
@@ -289,7 +292,8 @@ function shed.cut(region, part)
   end
   -- The requests go to few of the region's bytes. A piece may then be too small to be split again, so it gets only
   -- half of the load, and is cut from the end that has fewer bytes.
-  return key_at(samples, middle >= high and part / 2 or 1 - part / 2)
+  part = math.max(part / 2, least)
+  return key_at(samples, middle >= high and part or 1 - part)
 end
 
 --- Splits the busiest region of which another store could take a part. Returns true if it has, or must wait for one.
@@ -306,15 +310,17 @@ function shed:split(giver, reason)
     local transfer, move = self:transfer(piece, giver), self:move(piece, giver)
     local lightest = move and move.to.load or math.huge
     if transfer and piece.reads > piece.writes then lightest = math.min(lightest, transfer.to.load) end
-    local part = math.max(math.min(giver.load - all.mean, all.mean - lightest), math.min(clear, (giver.load - lightest) / 2))
-    if part >= clear and not piece.used and not round.result:has(region) then
+    -- the sample is inexact, so the piece is made larger than the least that is worth moving
+    local least = 1.5 * clear
+    local part = math.max(least, math.min(giver.load - all.mean, all.mean - lightest))
+    if giver.load - lightest >= 2 * least and not piece.used and not round.result:has(region) then
       local fits = amount < giver.load - lightest - clear and region.id ~= u64(1)
       if fits and not piece.movable then return true end -- it can go as a whole when it has cooled down
       if region.age_ms < SETTLE_MS or not region.measured then return true end
       local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).prefs.split ~= false
       local attempt = ('%s %s'):format(tostring(region.id), tostring(region.version))
-      local key, cut_off = shed.cut(region, part / amount)
-      if may_split and key and cut_off * amount >= clear / 2 and not round.state.divided[attempt]
+      local key, cut_off = shed.cut(region, part / amount, least / amount)
+      if may_split and key and cut_off * amount >= clear and not round.state.divided[attempt]
         and round:split(region, key, reason .. ', and the region is too busy for another store') then
         round.state.divided[attempt], round.state.load.acted = round.view.now, round.view.now
         return true
@@ -377,7 +383,13 @@ function shed:relieve(giver)
   local all, before = self.stores.load, giver.load
   local enough = before * (1 - all.gain)
   local steps, after = self:try(giver, --[[ with_moves ]] false)
-  if after > math.min(enough, all.mean * (1 + all.params.tolerance * 2 / 3)) then
+  local good = math.min(enough, all.mean * (1 + all.params.tolerance * 2 / 3))
+  if after > good then
+    -- Replicas that have just arrived, as on a new store, can take leaders soon. That is cheaper than further moves.
+    self.is_patient = true
+    local _, after_cooldown = self:try(giver, --[[ with_moves ]] false)
+    self.is_patient = false
+    if after_cooldown <= good then return false end
     steps, after = self:try(giver, --[[ with_moves ]] true)
   end
   local reason = ('store %s has a load of %.0f, the mean is %.0f'):format(tostring(giver.id), before, all.mean)
