@@ -28,6 +28,7 @@
 
 #include "engine_int.h"
 #include "engine_rocks.h"
+#include "garbage.h"
 
 enum {
     /* size of one family's memtable; a larger one does not fit into the CPU's cache */
@@ -37,9 +38,8 @@ enum {
     FILL_BYTES = TICK_BYTES + TICK_BYTES / 4,
     BLOCK_BYTES = 16 << 10,
     BLOOM_BITS = 10,
-    JOBS_MIN = 3,                 /* with fewer threads, a long compaction can delay a flush */
-    COMPACTION_BYTES = 256 << 20, /* about the most that one compaction reads */
-    LOG_FATAL = 4,                /* rocksdb::InfoLogLevel: see options_new() */
+    JOBS_MIN = 3,  /* with fewer threads, a long compaction can delay a flush */
+    LOG_FATAL = 4, /* rocksdb::InfoLogLevel: see options_new() */
 };
 static const uint64_t memtables_default = 64 << 20, cache_default = 64 << 20; /* bytes */
 static const uint64_t flush_limit_ns = 60000000000u, flush_poll_ns = 1000000u;
@@ -167,7 +167,7 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_max_bytes_for_level_base(base, ROCKS_LEVEL0_FILES * MEMTABLE_BYTES);
     rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
     /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
-    rocksdb_options_set_max_compaction_bytes(base, COMPACTION_BYTES);
+    rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
     rocksdb_options_set_compression(base, rocksdb_lz4_compression);
     rocksdb_options_set_bottommost_compression(base, rocksdb_zstd_compression);
     /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
@@ -369,6 +369,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     err_t rc = all_options_init(&all, config, !test_options->without_atomic_flush, e);
     if (rc != ERR_OK)
         return rc;
+    engine_rocks_space_open(engine, all.filtered);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {

@@ -13,7 +13,13 @@ struct rocks_space {
     unsigned pause; /* calls until the files are examined again */
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
     unsigned hiding_for[ENGINE_FAMILIES];
-    bool eager[ENGINE_FAMILIES]; /* the family's level 0 is compacted at a single file */
+    /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
+    enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
+    /* A scan has found too many rows for the free space. None follows for `calls` calls, unless the files change. */
+    struct {
+        unsigned calls;
+        uint64_t version;
+    } scanned[ENGINE_FAMILIES];
     /* A full compaction waits until `batch` is durable. Then it moves the files down level by level. */
     struct {
         uint64_t batch;
@@ -51,6 +57,8 @@ MUST_USE err_t engine_rocks_request_flush(struct engine *engine, struct err *e);
 /* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
 uint64_t engine_rocks_property(struct engine *engine, const char *name);
 uint64_t engine_rocks_property_sum(struct engine *engine, const char *name);
+/* Called before the database is opened, with the options of the families that have the rows of users. */
+void engine_rocks_space_open(struct engine *engine, rocksdb_options_t *options);
 /* As in struct engine_ops. */
 void engine_rocks_stats(struct engine *engine, struct engine_stats *ret);
 void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r);

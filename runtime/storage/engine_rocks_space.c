@@ -9,6 +9,9 @@
  *   only level 0 has files        level0_file_num_compaction_trigger is 1 for a while
  *   a file in the last level      when a snapshot is released, RocksDB rewrites such files if they have tombstones
  *
+ * A compaction that runs out of space stops the database. So one starts only if the disk has room for all its inputs,
+ * or if a scan proves that few enough of their rows are left.
+ *
  * All decisions follow from the statistics of the files (garbage.h), so a restart forgets no deleted rows. */
 #include <rocksdb/c.h>
 #include <stdio.h>
@@ -28,6 +31,10 @@ enum {
     FLUSH_CALLS_WHEN_FULL = 3,
     FLUSH_TOMBSTONES = 10000,
     STARTS_MAX = 16, /* compactions that one call requests for a family */
+    ANY_COMPACTION_BYTES = 2 * GARBAGE_COMPACTION_BYTES, /* the inputs may exceed their limit */
+    NEVER = 1000,                                        /* files in level 0 */
+    SCAN_CALLS = 30,                                     /* see rocks_space.scanned */
+    ROW_OVERHEAD = 32, /* bytes of a row in a file, beside its key and value */
     FILES_PER_PAUSE =
         1000, /* the files are examined at every (1 + files / FILES_PER_PAUSE)-th call */
 };
@@ -97,7 +104,11 @@ struct family {
     struct engine_reclaim *request;
     enum engine_family id;
     struct garbage_tree tree;
-    int last_level; /* the last one that has files */
+    uint64_t version; /* of its files and memtables, read before the files were listed */
+    uint64_t
+        *promised; /* the most that running compactions and those of this call may still write */
+    bool scanned_in_vain;
+    bool needs_scan; /* but a memtable has rows */
     unsigned starts;
     bool eager; /* level 0 is to be compacted, and no other level has files */
 };
@@ -123,36 +134,130 @@ static void list_files(struct family *f, const rocksdb_livefiles_t *all)
             (const uint8_t *)rocksdb_livefiles_smallestkey(all, i, &file->smallest.len);
         file->largest.data =
             (const uint8_t *)rocksdb_livefiles_largestkey(all, i, &file->largest.len);
-        f->last_level = file->level > f->last_level ? file->level : f->last_level;
+        f->tree.last_level = file->level > f->tree.last_level ? file->level : f->tree.last_level;
     }
 }
 
 /* ---- Starting compactions ---- */
 
-/* Returns true if the disk has room for a compaction that writes `bytes`, and for a flush beside it. One that runs out
- * of space would stop the database. */
-static bool has_room(struct engine *engine, uint64_t bytes, struct engine_reclaim *r)
+#define FILES_VERSION "rocksdb.current-super-version-number"
+
+/* Returns how many bytes the disk lacks for a compaction that writes `bytes`, and for a flush beside it. */
+static uint64_t lacking(struct engine *engine, uint64_t bytes)
 {
     uint64_t available,
         need = bytes + engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables");
-    if (!env_disk_lacks(engine->env, engine->path, need, &available))
-        return true;
-    r->lacks_bytes = need - available > r->lacks_bytes ? need - available : r->lacks_bytes;
-    return false;
+    return env_disk_lacks(engine->env, engine->path, need, &available) ? need - available : 0;
 }
 
-/* Makes RocksDB compact the file. Returns false if the disk has no room for that. */
+/* Returns true if the disk has room. Otherwise reports how much it lacks. */
+static bool has_room(struct engine *engine, uint64_t bytes, struct engine_reclaim *r)
+{
+    uint64_t lacks = lacking(engine, bytes);
+    r->lacks_bytes = lacks > r->lacks_bytes ? lacks : r->lacks_bytes;
+    return lacks == 0;
+}
+
+/* Returns the bytes of the rows that a scan finds in the range, or UINT64_MAX if they are more than `limit`, or if the
+ * listed files may have to keep other rows. */
+static uint64_t live_bytes(struct family *f, const struct garbage_file *range, uint64_t limit)
+{
+    struct engine *engine = f->engine;
+    struct buf end = { 0 };
+    char *error = NULL;
+    if (buf_append(&end, range->largest) != ERR_OK || buf_append(&end, bytes_from("", 1)) != ERR_OK)
+        abort(); /* no memory for a key */
+    rocksdb_readoptions_t *reading = rocksdb_readoptions_create();
+    rocksdb_readoptions_set_fill_cache(reading, 0);
+    rocksdb_readoptions_set_iterate_upper_bound(reading, (const char *)end.data, end.len);
+    rocksdb_iterator_t *rows =
+        rocksdb_create_iterator_cf(engine->db, reading, engine->handles[f->id]);
+    /* checked only now, so that this holds for what the iterator sees */
+    f->needs_scan = family_property(engine, f->id, "rocksdb.num-entries-active-mem-table") > 0;
+    bool exact = !f->needs_scan &&
+                 family_property(engine, f->id, "rocksdb.num-immutable-mem-table") == 0 &&
+                 family_property(engine, f->id, FILES_VERSION) == f->version &&
+                 engine_rocks_property(engine, "rocksdb.num-snapshots") == 0;
+    uint64_t sum = 0;
+    if (exact)
+        rocksdb_iter_seek(rows, (const char *)range->smallest.data, range->smallest.len);
+    for (; rocksdb_iter_valid(rows) && sum <= limit; rocksdb_iter_next(rows)) {
+        size_t key, value;
+        (void)rocksdb_iter_key(rows, &key);
+        (void)rocksdb_iter_value(rows, &value);
+        sum += 2 * key /* it may also be in the index */ + value + ROW_OVERHEAD;
+    }
+    rocksdb_iter_get_error(rows, &error);
+    exact = exact && error == NULL;
+    f->scanned_in_vain = f->scanned_in_vain || sum > limit;
+    rocksdb_free(error);
+    rocksdb_iter_destroy(rows);
+    rocksdb_readoptions_destroy(reading);
+    buf_free(&end);
+    return exact && sum <= limit ? sum : UINT64_MAX;
+}
+
+/* Returns an upper bound of what a compaction writes. Lowers it by a scan if that is likely to make it fit beside
+ * `others` bytes. */
+static uint64_t most_writes(struct family *f, const struct garbage_cost *cost, uint64_t others)
+{
+    uint64_t lacks = lacking(f->engine, others + cost->most_writes);
+    if (lacks == 0 || lacks + cost->most_hidden > cost->most_writes ||
+        lacks + cost->likely_writes > cost->most_writes ||
+        f->engine->space.scanned[f->id].calls > 0)
+        return cost->most_writes;
+    uint64_t live = live_bytes(f, &cost->all, cost->most_writes - lacks - cost->most_hidden);
+    return live != UINT64_MAX ? live + cost->most_hidden : cost->most_writes;
+}
+
+/* Returns true if the request to compact `file` makes RocksDB compact `other` too. */
+static bool starts_with(const struct family *f, const struct garbage_file *file,
+                        const struct garbage_file *other)
+{
+    int last = f->tree.last_level;
+    struct garbage_file key = { .smallest = file->smallest, .largest = file->smallest };
+    if (file->level == last)
+        return last == 0 || (other->level == last && other->deletions > 1);
+    return other->level < last && garbage_overlap(&key, other);
+}
+
+/* Returns an upper bound of what all compactions write that the request for `file` starts. */
+static uint64_t most_writes_together(struct family *f, const struct garbage_file *file)
+{
+    uint64_t sum = 0;
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
+        if (!starts_with(f, file, g))
+            continue;
+        struct garbage_cost cost = garbage_cost(&f->tree, g);
+        bool is_counted = false; /* with an earlier input of the same compaction */
+        for (const struct garbage_file *h = f->tree.files; h < g && !is_counted; h++)
+            is_counted =
+                h->level == g->level && starts_with(f, file, h) && garbage_overlap(&cost.own, h);
+        sum += is_counted ? 0 : most_writes(f, &cost, sum);
+    }
+    return sum;
+}
+
+/* Makes RocksDB compact the file, unless that must wait for the end of other compactions. Returns false if the disk has
+ * no room for it even then. */
 static bool compact(struct family *f, const struct garbage_file *file)
 {
     struct engine *engine = f->engine;
     const char *key = (const char *)file->smallest.data;
     char *error = NULL;
-    if (!has_room(engine, garbage_cost(&f->tree, file).writes, f->request))
+    if (*f->promised > 0 &&
+        lacking(engine, *f->promised + garbage_cost(&f->tree, file).most_writes) > 0)
+        return true;
+    uint64_t writes = most_writes_together(f, file);
+    if (!has_room(engine, writes, f->request))
         return false;
+    if (lacking(engine, *f->promised + writes) > 0)
+        return true;
+    *f->promised += writes + 1; /* not 0: the list of files is out of date now */
     f->starts++;
-    if (f->last_level == 0)
+    if (f->tree.last_level == 0)
         f->eager = true;
-    else if (file->level == f->last_level)
+    else if (file->level == f->tree.last_level)
         rocksdb_release_snapshot(engine->db, rocksdb_create_snapshot(engine->db));
     else /* only its first key: its whole range would also mark all files between it and the last level */
         rocksdb_suggest_compact_range_cf(engine->db, engine->handles[f->id], key,
@@ -161,26 +266,52 @@ static bool compact(struct family *f, const struct garbage_file *file)
     return true;
 }
 
-static void update_eager(struct family *f)
+/* Tells RocksDB when to compact level 0 by itself. It is held while that may not fit: deletes go on when the disk is
+ * full, and each flush adds a file. */
+static void update_level0(struct family *f)
 {
-    const char *name = "level0_file_num_compaction_trigger";
-    char number[8], *error = NULL;
-    bool *eager = &f->engine->space.eager[f->id];
-    if (*eager == f->eager)
+    static const char *const names[] = { "level0_file_num_compaction_trigger",
+                                         "level0_slowdown_writes_trigger",
+                                         "level0_stop_writes_trigger" };
+    static const char *const values[][3] = { [LEVEL0_NORMAL] = { "4", "20", "36" },
+                                             [LEVEL0_EAGER] = { "1", "1000", "1000" },
+                                             [LEVEL0_HELD] = { "1000", "1000", "1000" } };
+    _Static_assert(ROCKS_LEVEL0_FILES == 4 && NEVER == 1000, "as in `values`");
+    uint64_t most = 0;
+    char *error = NULL;
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++)
+        most += g->level == 0 || g->level == f->tree.base_level ? g->bytes : 0;
+    enum rocks_level0 *now = &f->engine->space.level0[f->id];
+    enum rocks_level0 next = f->eager                       ? LEVEL0_EAGER
+                             : lacking(f->engine, most) > 0 ? LEVEL0_HELD
+                                                            : LEVEL0_NORMAL;
+    if (*now == next)
         return;
-    snprintf(number, sizeof number, "%d", f->eager ? 1 : ROCKS_LEVEL0_FILES);
-    rocksdb_set_options_cf(f->engine->db, f->engine->handles[f->id], 1, &name,
-                           &(const char *){ number }, &error);
+    rocksdb_set_options_cf(f->engine->db, f->engine->handles[f->id], 3, names, values[next],
+                           &error);
     if (error == NULL)
-        *eager = f->eager;
+        *now = next;
     rocksdb_free(error);
+}
+
+void engine_rocks_space_open(struct engine *engine, rocksdb_options_t *options)
+{
+    uint64_t available;
+    if (!env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available))
+        return;
+    /* until the first update_level0(): RocksDB would begin to compact at once */
+    rocksdb_options_set_level0_file_num_compaction_trigger(options, NEVER);
+    rocksdb_options_set_level0_slowdown_writes_trigger(options, NEVER);
+    rocksdb_options_set_level0_stop_writes_trigger(options, NEVER);
+    for (size_t i = 0; i < ENGINE_FAMILIES; i++)
+        engine->space.level0[i] = LEVEL0_HELD;
 }
 
 /* Returns true if a compaction of the file changes something. Snapshots keep tombstones in the last level, and RocksDB
  * does not rewrite a file for a single one. */
 static bool can_compact(const struct family *f, const struct garbage_file *file)
 {
-    return file->level == 0 || file->level < f->last_level ||
+    return file->level == 0 || file->level < f->tree.last_level ||
            (file->deletions > 1 && engine_rocks_property(f->engine, "rocksdb.num-snapshots") == 0);
 }
 
@@ -188,14 +319,16 @@ static bool is_worth_compacting(const struct family *f, const struct garbage_fil
 {
     uint64_t gain = garbage_gain(&f->tree, file);
     return gain >= GAIN_MIN && gain * (f->request->disk_full ? COST_MAX_WHEN_FULL : COST_MAX) >=
-                                   garbage_cost(&f->tree, file).reads;
+                                   garbage_cost(&f->tree, file).all.bytes;
 }
 
 /* Starts the compactions of a family. Returns true if the full compaction waits for one of them. */
 static bool compact_family(struct family *f)
 {
-    const struct rocks_space *s = &f->engine->space;
+    struct rocks_space *s = &f->engine->space;
     bool waits = false;
+    unsigned *calls = &s->scanned[f->id].calls;
+    *calls = *calls > 0 && s->scanned[f->id].version == f->version ? *calls - 1 : 0;
     for (size_t i = 0; i < f->tree.count; i++) {
         const struct garbage_file *file = &f->tree.files[i];
         if (!can_compact(f, file))
@@ -205,7 +338,10 @@ static bool compact_family(struct family *f)
         else if (f->starts < STARTS_MAX && is_worth_compacting(f, file))
             (void)compact(f, file);
     }
-    update_eager(f);
+    if (f->scanned_in_vain && f->starts == 0)
+        *calls = SCAN_CALLS;
+    s->scanned[f->id].version = f->version;
+    update_level0(f);
     return waits;
 }
 
@@ -221,7 +357,8 @@ static bool needs_flush(const struct family *f, unsigned calls)
         .deletions = family_property(f->engine, f->id, "rocksdb.num-deletes-active-mem-table"),
     };
     unsigned *hiding_for = &f->engine->space.hiding_for[f->id];
-    *hiding_for = garbage_gain(&f->tree, &memtable) >= GAIN_MIN ? *hiding_for + calls : 0;
+    bool hides = f->needs_scan || garbage_gain(&f->tree, &memtable) >= GAIN_MIN;
+    *hiding_for = hides ? *hiding_for + calls : 0;
     return memtable.deletions >= FLUSH_TOMBSTONES ||
            *hiding_for >= (f->request->disk_full ? FLUSH_CALLS_WHEN_FULL : FLUSH_CALLS);
 }
@@ -238,17 +375,37 @@ static uint64_t newest_file(const rocksdb_livefiles_t *all)
     return newest;
 }
 
+/* What one call knows of all families. */
+struct survey {
+    uint64_t versions[ENGINE_FAMILIES], promised; /* as in struct family */
+    const rocksdb_livefiles_t *files;
+};
+
+static struct survey survey(struct engine *engine)
+{
+    uint64_t running = engine_rocks_property(engine, "rocksdb.num-running-compactions");
+    struct survey ret = { .promised = running * ANY_COMPACTION_BYTES };
+    for (size_t i = 0; i < ENGINE_FAMILIES; i++)
+        ret.versions[i] = family_property(engine, i, FILES_VERSION);
+    ret.files = rocksdb_livefiles(engine->db);
+    return ret;
+}
+
 /* Examines the families with the rows of users. Sets `*flush` if one needs a flush. Returns like compact_family(). */
-static bool examine(struct engine *engine, const rocksdb_livefiles_t *all, struct engine_reclaim *r,
+static bool examine(struct engine *engine, struct survey *all, struct engine_reclaim *r,
                     bool *flush)
 {
     static const enum engine_family families[] = { ENGINE_DEFAULT, ENGINE_CAS, ENGINE_META };
     bool waits = false;
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
-        struct family f = { .engine = engine, .request = r, .id = families[i] };
-        list_files(&f, all);
-        *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
+        struct family f = { .engine = engine,
+                            .request = r,
+                            .id = families[i],
+                            .version = all->versions[families[i]],
+                            .promised = &all->promised };
+        list_files(&f, all->files);
         waits = compact_family(&f) || waits;
+        *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
         free(f.tree.files);
     }
     return waits;
@@ -269,13 +426,14 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     /* read before the list of files, so that the list has the files of the flush */
     bool flush = r->full == ENGINE_FULL_RUNNING && atomic_load(&engine->durable) < s->full.batch;
     bool moves_files = r->full == ENGINE_FULL_RUNNING && !flush;
-    const rocksdb_livefiles_t *all = rocksdb_livefiles(engine->db);
+    struct survey surveyed = survey(engine);
+    const rocksdb_livefiles_t *all = surveyed.files;
     s->pause = (unsigned)rocksdb_livefiles_count(all) / FILES_PER_PAUSE;
     r->lacks_bytes = 0;
     if (moves_files && s->full.newest == 0)
         s->full.newest = newest_file(all);
     /* A level is done when it has none of its files any more. Then these rows are in files of the next levels. */
-    while (!examine(engine, all, r, &flush) && moves_files) {
+    while (!examine(engine, &surveyed, r, &flush) && moves_files) {
         moves_files = ++s->full.level < ROCKS_LEVELS;
         s->full.newest = moves_files ? newest_file(all) : 0;
         r->full = moves_files ? ENGINE_FULL_RUNNING : ENGINE_FULL_NONE;

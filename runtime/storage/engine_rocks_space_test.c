@@ -228,4 +228,55 @@ TEST(a_compaction_starts_only_if_the_disk_has_room_for_what_remains)
     db_free(&db);
 }
 
+/* Leaves the disk `bytes` beside the room for a flush, and runs for a while. Returns true if a compaction has begun. */
+static bool compacts_with(struct db *db, uint64_t bytes)
+{
+    const char *files = "rocksdb.current-super-version-number";
+    flush(db);
+    uint64_t before = engine_rocks_property(db->engine, files);
+    free_bytes = bytes + engine_rocks_property_sum(db->engine, "rocksdb.cur-size-all-mem-tables");
+    db->reclaim.disk_full = true;
+    run_seconds(db, 5);
+    return engine_rocks_property(db->engine, files) > before + 1; /* one is a change of options */
+}
+
+TEST(tombstones_of_small_or_absent_keys_make_no_room)
+{
+    for (int small = 0; small <= 1; small++) {
+        struct db db = db_new();
+        for (unsigned i = 0; i < 4; i++) {
+            write_keys(&db, 100 * i, 6400, 400, LARGE);
+            write_keys(&db, 1, small ? 6400 : 1, 10, 1);
+            flush(&db);
+        }
+        write_keys(&db, 1, 6400, 10, DELETE);
+        (void)compacts_with(&db, 3 * MIB);
+        for (unsigned i = 2; i < 6; i++) { /* enough files for a compaction by RocksDB itself */
+            write_keys(&db, i, 6400, 100, DELETE);
+            CHECK(!compacts_with(&db, 3 * MIB) && db.reclaim.lacks_bytes > 0);
+        }
+        engine_rocks.close(db.engine);
+        db_open(&db);
+        CHECK(!compacts_with(&db, 3 * MIB));
+        CHECK(compacts_with(&db, 5 * MIB));
+        db_free(&db);
+    }
+}
+
+TEST(rows_that_a_snapshot_or_a_later_flush_keeps_need_room)
+{
+    struct db db = db_new();
+    fill(&db, 4);
+    struct engine_snapshot *snapshot = engine_rocks.snapshot(db.engine);
+    write_keys(&db, 0, 64, 1, DELETE);
+    CHECK(!compacts_with(&db, 3 * MIB));
+    engine_rocks.snapshot_free(db.engine, snapshot);
+    write_keys(&db, 0, 1, 1, DELETE);
+    run_seconds(&db, 1);
+    CHECK(file_bytes(&db) > 4 * MIB);
+    run_seconds(&db, 8);
+    CHECK_EQ(file_bytes(&db), 0);
+    db_free(&db);
+}
+
 TEST_MAIN()

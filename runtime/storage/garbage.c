@@ -8,7 +8,7 @@ enum {
     UNKNOWN_ROW_BYTES = 16 << 10,
 };
 
-static bool overlap(const struct garbage_file *a, const struct garbage_file *b)
+bool garbage_overlap(const struct garbage_file *a, const struct garbage_file *b)
 {
     return a->level == GARBAGE_MEMTABLE || (bytes_compare(a->smallest, b->largest) <= 0 &&
                                             bytes_compare(b->smallest, a->largest) <= 0);
@@ -18,7 +18,7 @@ static bool is_above(const struct garbage_file *a, const struct garbage_file *b)
 {
     bool is_newer =
         a->level < b->level || (a->level == 0 && b->level == 0 && a->number > b->number);
-    return is_newer && overlap(a, b);
+    return is_newer && garbage_overlap(a, b);
 }
 
 static double lower(double a, double b)
@@ -55,39 +55,76 @@ uint64_t garbage_gain(const struct garbage_tree *tree, const struct garbage_file
                       deletions * TOMBSTONE_BYTES);
 }
 
-/* Returns what is compacted together with `f` from its own level, as one file: all of level 0, else only `f`. */
-static struct garbage_file with_siblings(const struct garbage_tree *tree,
-                                         const struct garbage_file *f)
+/* Returns the files of `level` that overlap `range` as one file, whose range includes `range`. */
+static struct garbage_file files_in(const struct garbage_tree *tree, int level,
+                                    const struct garbage_file *range)
 {
-    struct garbage_file all = *f;
+    struct garbage_file sum = { level, .smallest = range->smallest, .largest = range->largest };
     for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++) {
-        if (f->level != 0 || g->level != 0 || g == f)
+        if (g->level != level || !garbage_overlap(range, g))
             continue;
-        all.bytes += g->bytes;
-        all.deletions += g->deletions;
-        all.smallest = bytes_compare(g->smallest, all.smallest) < 0 ? g->smallest : all.smallest;
-        all.largest = bytes_compare(g->largest, all.largest) > 0 ? g->largest : all.largest;
+        sum.bytes += g->bytes;
+        sum.deletions += g->deletions;
+        sum.smallest = bytes_compare(g->smallest, sum.smallest) < 0 ? g->smallest : sum.smallest;
+        sum.largest = bytes_compare(g->largest, sum.largest) > 0 ? g->largest : sum.largest;
     }
-    return all;
+    return sum;
+}
+
+/* Like files_in(), but also with the files that overlap those: only such a group can leave its level. */
+static struct garbage_file group_in(const struct garbage_tree *tree, int level,
+                                    const struct garbage_file *range)
+{
+    struct garbage_file group = files_in(tree, level, range);
+    for (uint64_t before = 0; group.bytes != before; group = files_in(tree, level, &group))
+        before = group.bytes;
+    return group;
+}
+
+/* Returns true if a file outside the compaction may hide rows of its input `f`. The compaction keeps such rows. */
+static bool is_hidden(const struct garbage_tree *tree, const struct garbage_cost *c,
+                      const struct garbage_file *f)
+{
+    for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++)
+        if (is_above(g, f) && !(g->level == c->own.level && garbage_overlap(&c->own, g)))
+            return true;
+    return false;
+}
+
+static uint64_t likely_writes(const struct garbage_tree *tree, const struct garbage_cost *c)
+{
+    uint64_t puts = 0;
+    double largest_row = 0;
+    for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++) {
+        if (g->level < c->own.level || !garbage_overlap(&c->own, g))
+            continue;
+        puts += g->entries - g->deletions;
+        largest_row = row_bytes(g) > largest_row ? row_bytes(g) : largest_row;
+    }
+    double rows_left = puts > c->own.deletions ? (double)(puts - c->own.deletions) : 0;
+    return (uint64_t)lower(rows_left * largest_row, (double)c->all.bytes);
 }
 
 struct garbage_cost garbage_cost(const struct garbage_tree *tree, const struct garbage_file *f)
 {
-    struct garbage_file input = with_siblings(tree, f);
-    int next_level = f->level == 0 ? tree->base_level : f->level + 1;
-    uint64_t reads = input.bytes, puts = 0;
-    double largest_row = 0;
-    bool all_known = true;
+    int next = f->level == 0 ? tree->base_level : f->level + 1;
+    struct garbage_cost c = { .own = group_in(tree, f->level, f) };
+    struct garbage_file below = files_in(tree, next, &c.own);
+    /* RocksDB adds the neighbours of `f` if that adds no file of the next level. Otherwise it may add some of them. */
+    struct garbage_file neighbours = group_in(tree, f->level, &below);
+    if (files_in(tree, next, &neighbours).bytes == below.bytes &&
+        neighbours.bytes + below.bytes < GARBAGE_COMPACTION_BYTES)
+        c.own = neighbours;
+    c.all = files_in(tree, next, &c.own);
+    c.all.bytes += c.own.bytes;
+    c.most_hidden = neighbours.bytes - c.own.bytes;
+    c.most_writes = c.all.bytes + c.most_hidden;
     for (const struct garbage_file *g = tree->files; g < tree->files + tree->count; g++) {
-        if (g->level < f->level || !overlap(&input, g))
-            continue;
-        reads += g->level == next_level ? g->bytes : 0;
-        puts += g->entries - g->deletions;
-        largest_row = row_bytes(g) > largest_row ? row_bytes(g) : largest_row;
-        all_known = all_known && g->entries != 0;
+        bool is_input = (g->level == f->level || g->level == next) && garbage_overlap(&c.own, g);
+        bool keeps_tombstones = next < tree->last_level && (g->deletions > 0 || g->entries == 0);
+        if (is_input && (keeps_tombstones || is_hidden(tree, &c, g)))
+            c.most_hidden += g->bytes;
     }
-    double rows_left = puts > input.deletions ? (double)(puts - input.deletions) : 0;
-    double writes = rows_left * largest_row + (double)input.deletions * TOMBSTONE_BYTES;
-    return (struct garbage_cost){ reads,
-                                  all_known ? (uint64_t)lower(writes, (double)reads) : reads };
+    c.likely_writes = likely_writes(tree, &c);
+    return c;
 }

@@ -16,6 +16,8 @@ enum {
     GARBAGE_MEMTABLE = -1
 }; /* the level of a memtable: it is above all files, and has all keys */
 
+enum { GARBAGE_COMPACTION_BYTES = 256 << 20 }; /* about the most that one compaction reads */
+
 struct garbage_file {
     int level;
     uint64_t number;                /* in level 0, files with lower numbers have older rows */
@@ -29,14 +31,22 @@ struct garbage_tree {
     struct garbage_file *files;
     size_t count;
     int base_level; /* the level into which level 0 is compacted */
+    int last_level; /* the last one that has files */
 };
 
 /* Returns about how many bytes are freed when the rows of `f` reach the last level. */
 uint64_t garbage_gain(const struct garbage_tree *tree, const struct garbage_file *f);
 
-/* The bytes of a compaction of a file into the next level. `writes` is too low only if keys were deleted that did not
- * exist, or if the rows that remain are larger than the others in their files. */
+/* Returns true if the ranges of keys of the two files overlap. */
+bool garbage_overlap(const struct garbage_file *a, const struct garbage_file *b);
+
+/* The compaction of a file into the next level, or the rewriting of a file of the last level. */
 struct garbage_cost {
-    uint64_t reads, writes;
+    struct garbage_file own, all; /* its inputs as one file: those of the file's level, and all */
+    /* An estimate. It is too low if keys were deleted that did not exist, or that were smaller than the others. */
+    uint64_t likely_writes;
+    uint64_t most_writes; /* an upper bound */
+    /* Without snapshots and memtables, it writes at most this much beside the rows that a scan of `all` finds. */
+    uint64_t most_hidden;
 };
 struct garbage_cost garbage_cost(const struct garbage_tree *tree, const struct garbage_file *f);
