@@ -136,6 +136,17 @@ static void put_command_result(struct kv_op *op, struct buf *scratch,
     pb_append_item(&op->reply, 2, buf_bytes(scratch));
 }
 
+/* Returns true if a client's batch has only expired writes. Then that is the status of the request too: OK would tell
+ * a client that looks no further that they were done. Stores and restores read each result. */
+static bool is_expired(const struct kv_op *op)
+{
+    const struct kv_backend *b = &op->method->kv->backend;
+    bool expired = !op->method->from_store && !op->method->restored;
+    for (uint32_t i = 0; i < op->write.count && expired; i++)
+        expired = b->result(b->self, &op->write, i)->rc == ERR_SESSION_EXPIRED;
+    return expired;
+}
+
 /* The batch was written or refused: sends the results of its commands, or the error. */
 static void batch_done(struct region_write *w)
 {
@@ -153,7 +164,8 @@ static void batch_done(struct region_write *w)
     if (op->method->from_store && w->count == 1 &&
         kv_op_fail_if_no_room(op, b->result(b->self, w, 0)))
         return;
-    node_put_status(&op->reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    struct storage_result status = { .rc = is_expired(op) ? ERR_SESSION_EXPIRED : ERR_OK };
+    kv_put_result(&op->reply, 1, &status, op->commands);
     for (uint32_t i = 0; i < w->count; i++)
         put_command_result(op, &scratch, b->result(b->self, w, i), &op->commands[i]);
     buf_free(&scratch);
@@ -165,7 +177,7 @@ static void batch_done(struct region_write *w)
             "the keys, and send smaller batches",
             /* backoff_ms */ 0);
     else
-        kv_op_reply(op, ERR_OK);
+        kv_op_reply(op, status.rc);
 }
 
 void kv_handle_batch(void *user, struct net_call *call)

@@ -356,6 +356,16 @@ TEST(kv_batch_returns_a_result_for_each_command)
     CHECK_EQ(r->results[1]->status->conflict->current_version, 9);
     FREE(batch_response, r);
 
+    for (unsigned i = 0; i < 2; i++) { /* the request is expired when all of its writes are */
+        f->results[i] = (struct storage_result){ .rc = ERR_SESSION_EXPIRED };
+        send(f, NET_BATCH, &q.base);
+        r = REPLY(f, batch_response);
+        CHECK_EQ(r->status->code, i == 0 ? ERR_OK : ERR_SESSION_EXPIRED);
+        CHECK(r->hlc == WRITE_HLC && r->n_results == 2); /* new numbers follow the stamp */
+        FREE(batch_response, r);
+    }
+    f->writes = 1;
+
     /* A batch cannot be one exactly-once write: for such a write a region remembers one result, and this batch has
      * two. */
     context.client_id = context.seq = 7;
