@@ -25,3 +25,10 @@ void node_drop(struct node *n, const struct value *arguments, struct node_cluste
 /* On the leader of region 1: ERR_SERVER_IS_BUSY if a dropped namespace still has this name, or ERR_FAILED_PRECONDITION
  * if that is because a store does not answer. */
 MUST_USE err_t node_drops_check_name(const struct node_drops *d, struct bytes name, struct err *e);
+
+/* Another thread applies a drop, so it may come between two lookups of a namespace. Returns the error for a request that
+ * finds no mode at its second lookup. The next attempt gets NOT_FOUND. */
+static inline err_t node_dropped_meanwhile(uint32_t ns, struct err *e)
+{
+    return err_set(e, ERR_UNAVAILABLE, "namespace %u was dropped during the request", ns);
+}

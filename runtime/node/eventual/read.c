@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "drop/drop.h"
 #include "eventual_int.h"
 #include "node_int.h"
 
@@ -23,6 +24,14 @@ static err_t refuse_damaged(struct err *e)
 {
     return err_set(e, ERR_CORRUPTION,
                    "a row of an eventual namespace is damaged: restore it from a backup");
+}
+
+/* Call this after eventual_function_find(), which finds no function for a dropped namespace. */
+static err_t check_read(const struct node_eventual *v, uint32_t ns, bool versioned, struct err *e)
+{
+    if (!node_is_eventual(v, ns))
+        return node_dropped_meanwhile(ns, e);
+    return versioned ? refuse_versioned(ns, e) : ERR_OK;
 }
 
 /* Decodes a row of the replica. In a namespace with a merge function, the stamp is in `value`, and `version` only
@@ -154,8 +163,9 @@ void node_eventual_get(struct node_eventual *v, struct region_read *q)
     q->backoff_ms = 0;
     q->hint = (struct region_hint){ 0 };
     q->error = (struct err){ 0 };
-    if (q->cas) {
-        q->rc = refuse_versioned(q->ns, &q->error);
+    struct eventual_function *function = eventual_function_find(v, q->ns);
+    q->rc = check_read(v, q->ns, q->cas, &q->error);
+    if (q->rc != ERR_OK) {
         q->done(q);
         return;
     }
@@ -164,7 +174,7 @@ void node_eventual_get(struct node_eventual *v, struct region_read *q)
         abort(); /* no memory for a small struct */
     op->asked = q;
     op->owner = v;
-    op->function = eventual_function_find(v, q->ns);
+    op->function = function;
     struct eventual_write *w = eventual_pending_seek(v->pending, key);
     if (w != NULL && bytes_equal(w->key, key))
         op->pending = eventual_pending_hold(w);
@@ -430,8 +440,9 @@ void node_eventual_scan(struct node_eventual *v, struct region_scan *s)
     s->backoff_ms = 0;
     s->hint = (struct region_hint){ 0 };
     s->error = (struct err){ 0 };
-    if (s->args.cas) {
-        s->rc = refuse_versioned(s->args.ns, &s->error);
+    struct eventual_function *function = eventual_function_find(v, s->args.ns);
+    s->rc = check_read(v, s->args.ns, s->args.cas, &s->error);
+    if (s->rc != ERR_OK) {
         s->done(s);
         return;
     }
@@ -440,7 +451,7 @@ void node_eventual_scan(struct node_eventual *v, struct region_scan *s)
         abort(); /* no memory for a small struct */
     op->asked = s;
     op->owner = v;
-    op->function = eventual_function_find(v, s->args.ns);
+    op->function = function;
     collect_pending(op);
     v->under_way++;
     read_page(op, s->args.limit);

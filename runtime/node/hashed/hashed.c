@@ -5,6 +5,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/units.h"
+#include "drop/drop.h"
 #include "hashed_int.h"
 
 bool node_hashed_mode(const char *mode, uint32_t *buckets)
@@ -158,12 +159,18 @@ void node_hashed_get(struct node_hashed *h, struct region_read *q)
         q->done(q);
         return;
     }
+    struct hashed_layout place = node_hashed_layout(h, q->ns);
+    if (place.buckets == 0) {
+        q->rc = node_dropped_meanwhile(q->ns, &q->error);
+        q->done(q);
+        return;
+    }
     struct hashed_get *op = malloc(sizeof *op);
     if (op == NULL)
         abort(); /* too small to fail in practice */
     op->request = q;
     op->owner = h;
-    op->place = node_hashed_layout(h, q->ns);
+    op->place = place;
     op->job = (struct env_job){ .run = find_bucket, .done = find_bucket_done };
     h->gets++;
     if (op->place.function != NULL) {

@@ -22,6 +22,7 @@
 #include "hashed_int.h"
 #include "buckets/local_read.h"
 #include "buckets/fan_out.h"
+#include "drop/drop.h"
 #include "pd/version.h"
 
 #define TIMEOUT_NS UINT64_C(10000000000) /* no scan takes longer, even if its deadline is later */
@@ -378,6 +379,9 @@ void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
                 ? node_pd_client_check_version(h->node->pd_client, PD_VERSION_REVERSE,
                                                "reverse scans of hash namespaces", &s->error)
                 : ERR_OK;
+    uint32_t buckets = node_hashed_buckets(h, s->args.ns);
+    if (buckets == 0)
+        s->rc = node_dropped_meanwhile(s->args.ns, &s->error);
     if (s->rc != ERR_OK) {
         s->done(s);
         return;
@@ -388,7 +392,7 @@ void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
     op->fan_out.trace = s->trace;
     op->range.scan = s->args;
     /* all buckets: `first` stays 0 */
-    op->range.buckets = op->range.end = node_hashed_buckets(h, s->args.ns);
+    op->range.buckets = op->range.end = buckets;
     scan_begin(op);
 }
 

@@ -35,16 +35,24 @@ static const struct storage_result *result_of(void *self, const struct region_wr
                               : node_eventual_result(w, i);
 }
 
+/* For a namespace that is not eventual. One that was dropped since check_namespace() has lost its mode, so its rows must
+ * not be read as those of a strong one. hashed.h refuses it. */
+static bool is_strong(const struct node *n, uint32_t ns)
+{
+    return ns == 1 /* "default" */ || (node_hashed_buckets(n->hashed, ns) == 0 &&
+                                       !node_pd_client_is_dropped(n->pd_client, ns));
+}
+
 /* Reads a key in the way that the mode of its namespace needs. */
 static void get(void *self, struct region_read *q)
 {
     struct node *n = self;
     if (node_is_eventual(n->eventual, q->ns))
         node_eventual_get(n->eventual, q);
-    else if (node_hashed_buckets(n->hashed, q->ns) != 0)
-        node_hashed_get(n->hashed, q);
-    else
+    else if (is_strong(n, q->ns))
         region_get(n->regions, q);
+    else
+        node_hashed_get(n->hashed, q);
 }
 
 static void scan(void *self, struct region_scan *s)
@@ -52,10 +60,10 @@ static void scan(void *self, struct region_scan *s)
     struct node *n = self;
     if (node_is_eventual(n->eventual, s->args.ns))
         node_eventual_scan(n->eventual, s);
-    else if (node_hashed_buckets(n->hashed, s->args.ns) != 0)
-        node_hashed_scan(n->hashed, s);
-    else
+    else if (is_strong(n, s->args.ns))
         region_scan(n->regions, s);
+    else
+        node_hashed_scan(n->hashed, s);
 }
 
 /* Returns an error if requests for keys cannot use the namespace. */
