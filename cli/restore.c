@@ -22,6 +22,7 @@
 
 #include "admin.h"
 #include "backup_settings.h"
+#include "base/codec.h"
 #include "base/digest.h"
 #include "base/pb.h"
 #include "base/value.h"
@@ -32,6 +33,7 @@
 enum {
     /* least time between two checks of the mark */
     MARK_CHECK_MS = 1000,
+    STATE_MAX = 40,
     END_MS = 2000, /* longest wait for requests after an error or Ctrl-C */
 };
 
@@ -220,8 +222,19 @@ static void choose_targets(struct restore *r)
 
 #define ALL_WRITTEN "has all rows" /* the state in the mark when only the renaming is left */
 
-/* Reads the mark. If an earlier attempt to restore this backup has set it, returns true, and takes r->client and
- * r->all_written from it. Fails if the mark belongs to another backup. */
+/* Writes that state to `ret`. It ends with a digest of the ids of the targets, because it holds only for these. */
+static void all_written_state(const struct restore *r, char ret[static STATE_MAX])
+{
+    struct buf ids = { 0 };
+    for (size_t i = 0; i < r->target_count; i++)
+        pb_append_u64(&ids, 1, r->targets[i].id);
+    struct digest d = digest_of(buf_bytes(&ids));
+    snprintf(ret, STATE_MAX, ALL_WRITTEN " in %016" PRIx64, load_u64(d.bytes));
+    buf_free(&ids);
+}
+
+/* Reads the mark. If an earlier attempt to restore this backup has set it, returns true, and takes r->client from
+ * it. Fails if the mark belongs to another backup. */
 static bool read_mark(struct restore *r)
 {
     const char *mark = r->request.mark;
@@ -235,7 +248,6 @@ static bool read_mark(struct restore *r)
         r->code = cli_fail(r->cli, CLI_NO,
                            "another backup was partly restored into the namespace \"default\": "
                            "finish that restore first");
-    r->all_written = is_this_backup && strstr(mark, ALL_WRITTEN) != NULL;
     /* The mark ends with "(RESTORE_ID CLIENT_ID)". An older version of flotilla writes no client id. */
     const char *ids = strrchr(mark, '(');
     if (is_this_backup && ids != NULL && sscanf(ids, "(%*16s %16" SCNx64 ")", &client) == 1)
@@ -284,7 +296,7 @@ static void begin_default(struct restore *r)
                            "into a new namespace with --namespace NAME --as NEW");
     if (r->code == CLI_OK)
         (void)read_mark(r);
-    if (r->code == CLI_OK && !r->all_written)
+    if (r->code == CLI_OK)
         take_over(r);
 }
 
@@ -373,17 +385,32 @@ static void print_unfinished(struct restore *r)
     value_free(all);
 }
 
-/* Finds the namespaces in `all` that have the final name of a target. Fails the restore unless they are empty. */
+/* Returns true if the mark says that all rows are written, and the namespaces that got them still exist. They may have
+ * their final names already. */
+static bool find_written(struct restore *r, const struct flotilla_namespace *all, size_t count)
+{
+    char state[STATE_MAX];
+    for (struct target *t = r->targets; t < r->targets + r->target_count; t++) {
+        const struct flotilla_namespace *found = find_namespace(all, count, t->temporary_name);
+        found = found != NULL ? found : find_namespace(all, count, t->name);
+        if (found == NULL)
+            return false;
+        t->id = found->id;
+    }
+    all_written_state(r, state);
+    return strstr(r->request.mark, state) != NULL ||
+           strstr(r->request.mark, ALL_WRITTEN ":") != NULL; /* an older version writes no digest */
+}
+
+/* Finds the namespaces in `all` that have the final name of a target. Fails the restore unless it may drop them. */
 static void find_replaced(struct restore *r, const struct flotilla_namespace *all, size_t count)
 {
-    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++) {
-        struct target *t = &r->targets[i];
+    for (struct target *t = r->targets; t < r->targets + r->target_count; t++) {
         const struct flotilla_namespace *existing = find_namespace(all, count, t->name);
-        if (is_default(t) || existing == NULL)
-            continue;
-        t->replaces = *existing;
-        restore_check_replaceable(r, t);
+        if (!is_default(t) && existing != NULL && !(r->all_written && existing->id == t->id))
+            t->replaces = *existing;
     }
+    restore_check_replaced(r);
 }
 
 /* Continues with the target's namespace if an earlier attempt has created it. Otherwise creates it. */
@@ -417,10 +444,9 @@ static void prepare_namespaces(struct restore *r)
     for (size_t i = 0; i < r->target_count; i++)
         find_generation(r, &r->targets[i], all, count);
     print_unfinished(r);
-    /* sets r->all_written if the earlier attempt has written all rows, and may have given final names already */
     bool continues_default = r->code == CLI_OK && r->has_default && read_mark(r);
-    if (!r->all_written)
-        find_replaced(r, all, count);
+    r->all_written = continues_default && find_written(r, all, count);
+    find_replaced(r, all, count);
     /* if "default" is restored, it has the mark */
     if (r->code == CLI_OK && r->has_default && !continues_default)
         begin_default(r);
@@ -469,16 +495,16 @@ static void replace_incomplete(struct restore *r)
 static bool finish(struct restore *r)
 {
     struct buf body = { 0 };
+    char state[STATE_MAX];
     r->mark_checked = 0; /* so that the mark is read now */
     restore_stop_if_replaced(r);
     replace_incomplete(r);
     if (!may_continue(r))
         return false;
-    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++)
-        if (r->targets[i].replaces.id != 0)
-            restore_drop_replaced(r, &r->targets[i]);
+    restore_drop_replaced(r);
+    all_written_state(r, state);
     if (r->code == CLI_OK && r->has_default && r->target_count > 1)
-        set_mark(r, ALL_WRITTEN); /* tells a repeated restore to accept the final names */
+        set_mark(r, state); /* tells a repeated restore to accept the final names */
     for (size_t i = 0; i < r->target_count; i++) {
         const struct target *t = &r->targets[i];
         struct bytes name = BYTES(t->name), temporary_name = BYTES(t->temporary_name);
@@ -539,6 +565,8 @@ static void restore_namespaces(struct restore *r)
     prepare_namespaces(r);
     if (r->code != CLI_OK)
         return;
+    if (!r->all_written)
+        restore_wait_for_rules(r);
     progress_begin(&r->progress, r->cli->err, backup_chain_size(r->chain));
     restore_copy_rows(r);
     uint64_t ms = progress_end(&r->progress);
@@ -627,6 +655,7 @@ static int run_restore(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option options[] = {
     { "as", 0, "NEW", "the name of the restored namespace, with --namespace" },
+    { "replace", 0, NULL, "drop namespaces without keys that have the names of restored ones" },
     { "users", 0, NULL, "restore the users instead, into a cluster without any" },
     { "scripts", 0, "FOLDER", "write the scripts of lua_dir into a new folder instead" },
     { 0 },
@@ -638,14 +667,17 @@ const struct cli_command cli_restore_commands[] = {
       .summary = "write the namespaces of a backup into the cluster",
       .detail =
           "Restores all namespaces into an empty cluster of any size, or with --namespace one of them into a running\n"
-          "cluster. A namespace gets its name when it has all its rows. It replaces an empty one of that name, whose users keep\n"
-          "their rights; stop the programs that write to it. A namespace with keys is refused. If a restore is\n"
+          "cluster. A namespace gets its name when it has all its rows. If the name is taken, the restore is refused.\n"
+          "--replace drops such a namespace at the end if it shows no keys; its users keep their rights. This discards the\n"
+          "writes that the check cannot see, although they were acknowledged: eventual writes that are still pending on a\n"
+          "store, and those of the last moment. So stop the programs that write to it. If a restore is\n"
           "interrupted, run it again: it continues with the same namespaces. After a full backup name the incremental ones up\n"
           "to the wanted moment, in their order: nothing is written unless they are complete.\n"
           "Restore the users after the namespaces, which their rights refer to. You must be an administrator in the backup.\n",
       .examples = "flotilla restore monday.backup\n"
                   "flotilla restore monday.backup tuesday.backup wednesday.backup\n"
                   "flotilla restore monday.backup --namespace orders --as orders-monday\n"
+                  "flotilla restore monday.backup --namespace orders --replace\n"
                   "flotilla restore monday.backup --users\n",
       .options = options,
       .least = 1,

@@ -1,5 +1,5 @@
-/* Shared by the files of `flotilla restore`: restore.c, which explains the steps, restore_rows.c and
- * restore_replace.c. */
+/* Shared by the files of `flotilla restore`: restore.c, which explains the steps, restore_rows.c,
+ * restore_replace.c and restore_rules.c. */
 #pragma once
 
 #include <string.h>
@@ -100,7 +100,10 @@ void restore_copy_rows(struct restore *r);
 
 /* Returns true if the namespace has a raw key or, with `has_versioned`, a versioned one. Tombstones do not count. */
 bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned);
-/* Fails the restore unless the namespace t->replaces is empty. */
-void restore_check_replaceable(struct restore *r, const struct target *t);
-/* Drops t->replaces if it is still empty. Its users get the same rights to the target. */
-void restore_drop_replaced(struct restore *r, const struct target *t);
+/* If targets replace namespaces: fails the restore unless these are empty, --replace is given and all stores answer. */
+void restore_check_replaced(struct restore *r);
+/* Checks that again, and then drops them. Their users get the same rights to the targets. */
+void restore_drop_replaced(struct restore *r);
+
+/* Waits until the regions of the new namespaces are on the stores that the placement rules allow. */
+void restore_wait_for_rules(struct restore *r);

@@ -17,14 +17,27 @@ case_of 'a restore takes the place of an empty namespace, and of no other'
 run 0 "$f" -n strong kv delete k
 run 1 "$f" restore "$tmp/backup" -n strong
 errs 'exists and has keys'
+run 1 "$f" restore "$tmp/backup" -n strong --replace
+errs 'exists and has keys'
 run 0 "$f" -n strong kv delete --cas v
+run 1 "$f" restore "$tmp/backup" -n strong
+errs 'again with --replace'
+run 1 "$f" restore "$tmp/backup" --replace # "hash" has keys, so "strong" stays too
+run 0 "$f" -n strong kv scan
 for mode in strong hash eventual; do
     run 0 "$f" -n $mode kv delete k
-    until_does "$f" restore "$tmp/backup" -n $mode
+    until_does "$f" restore "$tmp/backup" -n $mode --replace
     for node in 1 2 3 4; do until_says $mode "$f" -n $mode kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
 done
 run 0 "$f" -n strong kv get --cas v -o raw
 is one
+
+case_of 'a repeated restore writes the rows again if the namespaces that got them are gone'
+id=$("$f" backup show "$tmp/backup" | grep -om1 '\b[0-9a-f]\{16\}\b' | head -1)
+run 0 "$f" kv put 'flotilla: this namespace is being restored' "$id has all rows in 0123456789abcdef: run it again (0 0)"
+for mode in strong hash eventual; do run 0 "$f" namespace drop $mode --yes; done
+run 0 "$f" restore "$tmp/backup"
+until_says hash "$f" -n hash kv get k
 
 case_of 'a drop needs the name to be typed'
 run 1 "$f" namespace drop strong
@@ -58,6 +71,10 @@ case_of 'a store that is down keeps the name taken'
 cluster_kill 3
 until_does "$f" -n hash kv get k
 until_does "$f" namespace list
+until_does "$f" -n hash kv delete k
+run 1 "$f" restore "$tmp/backup" -n hash --replace --timeout 2000
+errs 'store 3 does not answer'
+run 0 "$f" -n hash kv scan
 run 0 "$f" namespace drop hash --yes
 errs 'store 3'
 run '1|3' "$f" namespace create hash

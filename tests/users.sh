@@ -195,7 +195,7 @@ run 3 bob -n shop kv scan --reverse --from b/
 run 0 bob -n shop kv scan --reverse --prefix b/
 run 3 bob -n shop kv delete --prefix b
 run 0 bob -n shop kv delete --prefix b/
-run 0 anna restore "$tmp/shop" -n shop
+run 0 anna restore "$tmp/shop" -n shop --replace
 until_does bob -n shop kv get b/1
 run 3 bob -n shop kv get a
 run '1|3' bob namespace drop shop --yes
