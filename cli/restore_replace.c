@@ -40,7 +40,7 @@ static void check_empty(struct restore *r, const struct target *t)
             (const char *)t->source->name.data);
 }
 
-/* Fails the restore unless every store answers: the name of a dropped namespace is free only when all have confirmed the
+/* Fails the restore unless every store answers: the name of a dropped namespace is free only when all confirm the
  * drop. The state in the list is not enough, because a store counts as up for a while after its end. */
 static void check_stores(struct restore *r, const struct target *t)
 {

@@ -33,8 +33,8 @@ run 0 "$f" -n strong kv get --cas v -o raw
 is one
 
 case_of 'a repeated restore writes the rows again if the namespaces that got them are gone'
-id=$("$f" backup show "$tmp/backup" | grep -om1 '\b[0-9a-f]\{16\}\b' | head -1)
-run 0 "$f" kv put 'flotilla: this namespace is being restored' "$id has all rows in 0123456789abcdef: run it again (0 0)"
+id=$(od -An -j8 -N8 -tx8 --endian=little "$tmp/backup" | tr -d ' ') # in the header of the first block
+run 0 "$f" kv put 'flotilla: this namespace is being restored' "$id has all rows in 0123456789abcdef: run it again (1 1)"
 for mode in strong hash eventual; do run 0 "$f" namespace drop $mode --yes; done
 run 0 "$f" restore "$tmp/backup"
 until_says hash "$f" -n hash kv get k

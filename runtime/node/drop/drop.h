@@ -26,7 +26,7 @@ void node_drop(struct node *n, const struct value *arguments, struct node_cluste
  * if that is because a store does not answer. */
 MUST_USE err_t node_drops_check_name(const struct node_drops *d, struct bytes name, struct err *e);
 
-/* Another thread applies a drop, so it may come between two lookups of a namespace. Returns the error for a request that
+/* Another thread applies a drop, so it may come between two lookups of a namespace. Returns the error for a read that
  * finds no mode at its second lookup. The next attempt gets NOT_FOUND. */
 static inline err_t node_dropped_meanwhile(uint32_t ns, struct err *e)
 {

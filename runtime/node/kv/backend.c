@@ -35,7 +35,7 @@ static const struct storage_result *result_of(void *self, const struct region_wr
                               : node_eventual_result(w, i);
 }
 
-/* For a namespace that is not eventual. One that was dropped since check_namespace() has lost its mode, so its rows must
+/* For a namespace that is not eventual. One that was dropped since check_namespace() has lost its mode: its rows must
  * not be read as those of a strong one. hashed.h refuses it. */
 static bool is_strong(const struct node *n, uint32_t ns)
 {
