@@ -405,9 +405,11 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
             client_conn_drop(c, now);
         return;
     }
+    /* flotilla_server() does not describe an endpoint that was only greeted to compare its cluster */
+    struct flotilla_server compared,
+        *server = c->awaited && c != c->f->current ? &compared : &c->f->server;
     if (!client_one_cluster_check(c, cluster_id, now))
         return;
-    struct flotilla_server *server = &c->f->server;
     *server = (struct flotilla_server){ 0 };
     snprintf(server->identity, sizeof server->identity, "%.*s",
              (int)(identity.len > 63 ? 63 : identity.len), (const char *)identity.data);

@@ -33,7 +33,9 @@ static const struct client_conn *find_member(const struct flotilla *f)
 /* Makes the handle greet the endpoints other than `first`, except those that it has just failed to reach. */
 static void begin_comparing(struct flotilla *f, const struct client_conn *first, uint64_t now)
 {
-    f->compare_until = now + COMPARE_MS * ms;
+    /* Outside of flotilla_open() a request is waiting, and must keep half of its time. */
+    bool is_hurried = !f->want_open && f->timeout_ms < 2 * COMPARE_MS;
+    f->compare_until = now + (is_hurried ? f->timeout_ms * ms / 2 : COMPARE_MS * ms);
     for (size_t i = 0; i < f->seed_count; i++) {
         struct client_conn *c = f->conns[i];
         c->awaited = c != first && (c->failures == 0 || c->refused);

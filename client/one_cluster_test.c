@@ -1,4 +1,5 @@
 /* A handle whose endpoints are nodes of two clusters. */
+#include "client_int.h"
 #include "fake_server.inc"
 
 struct three {
@@ -120,6 +121,34 @@ TEST(a_silent_endpoint_is_not_waited_for)
     struct flotilla_error e;
     CHECK_EQ(start(&t, 2, /* lazy */ true, &db, &e), FLOTILLA_OK);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    stop(&t, 2, db);
+}
+
+/* The console asks a node for the path of its socket, and then checks that the socket is that node's. */
+TEST(the_handle_describes_the_endpoint_that_gets_its_requests)
+{
+    struct three t = { .s = { { .scripts = { serve }, .inflight_max = 11 },
+                              { .scripts = { serve }, .inflight_max = 22 } } };
+    struct flotilla *db;
+    struct flotilla_error e;
+    struct flotilla_server server;
+    CHECK_EQ(start(&t, 2, /* lazy */ false, &db, &e), FLOTILLA_OK);
+    CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    CHECK_EQ(atomic_load(&t.s[0].requests), 1);
+    CHECK_EQ(flotilla_server(db, &server), FLOTILLA_OK);
+    CHECK_EQ(server.inflight_max, 11);
+    stop(&t, 2, db);
+}
+
+TEST(the_comparison_leaves_a_request_half_of_its_time)
+{
+    struct three t = { .s = { { .scripts = { stay_silent } }, { .scripts = { stay_silent } } } };
+    struct flotilla *db;
+    struct flotilla_error e;
+    CHECK_EQ(start(&t, 2, /* lazy */ true, &db, &e), FLOTILLA_OK);
+    flotilla_set_timeout(db, 200);
+    CHECK(client_one_cluster_check(db->conns[0], BYTES("a cluster's id.."), /* now */ 0));
+    CHECK_EQ(db->compare_until, 100 * UINT64_C(1000000));
     stop(&t, 2, db);
 }
 
