@@ -318,6 +318,16 @@ static void continue_skip(struct net_conn *c, struct bytes pending)
         protocol_error(c, rc, pending);
 }
 
+/* Called while a frame is incomplete. On a slow link the pings of a store wait behind its large frames, so it gets an
+ * answer without one. */
+static void show_life(struct net_conn *c)
+{
+    if (c->store == 0 || c->read_at < c->last_output + NET_SIGN_OF_LIFE_MS * ms)
+        return;
+    c->last_output = c->read_at;
+    net_out_frame(c, &(struct net_frame){ .kind = NET_FRAME_PING, .method = 1 });
+}
+
 /* Handles the received frames in order, until no complete one is left, or a limit pauses the connection. */
 static void dispatch_pending(struct net_conn *c)
 {
@@ -339,6 +349,7 @@ static void dispatch_pending(struct net_conn *c)
         if (rc == ERR_SHORT) {
             if (c->partial_since == 0)
                 c->partial_since = c->read_at;
+            show_life(c);
             return;
         }
         if (rc != ERR_OK) {

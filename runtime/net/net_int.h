@@ -35,6 +35,8 @@ enum {
     NET_LINGERING_MAX = 64,
     /* A connection with an incomplete frame counts as idle when no byte has arrived for this time. */
     NET_INCOMPLETE_FRAME_MS = 1000,
+    /* A store whose frame is still arriving gets a frame at this interval, before it gives up (peers.h). */
+    NET_SIGN_OF_LIFE_MS = 1000,
     /* Above connections_max, this many connections may still wait for their hello. They cannot be refused at once: only
      * the hello shows whether the peer is a store, and connections_max does not apply to stores. */
     NET_HELLO_SPARE = 64,
@@ -107,8 +109,8 @@ struct net_conn {
      * responses. Only updated while memory is short. */
     size_t checked_backlog;
     uint64_t backlog_same_since; /* env_now() when `checked_backlog` last changed */
-    /* env_now() when the connection was accepted, and at its last traffic in either direction */
-    uint64_t opened, last_traffic;
+    /* env_now() when the connection was accepted, at its last traffic in either direction, and at its last output */
+    uint64_t opened, last_traffic, last_output;
     /* Times of env_now(); 0: does not apply.
      * - partial_since: when the frame began that is still incomplete
      * - slow_since: when the unsent bytes exceeded backlog_max

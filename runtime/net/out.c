@@ -141,7 +141,7 @@ static void written(struct env_write *write, err_t rc)
         net_server_memory_freed(s);
         return;
     }
-    c->last_traffic = env_now(s->env);
+    c->last_traffic = c->last_output = env_now(s->env);
     if (c->unsent <= s->limits.backlog_max)
         c->slow_since = 0;
     if (c->peer_ended && c->unsent == 0)

@@ -551,4 +551,35 @@ TEST(net_server_lets_stores_connect_while_it_refuses_clients)
     finish();
 }
 
+/* On a slow link the pings of a store wait behind its large frame. Without a sign of life it gives up its calls. */
+TEST(a_store_gets_signs_of_life_while_its_frame_arrives_slowly)
+{
+    enum { PIECES = 50, PIECE = 1000 };
+    static const uint8_t body[PIECES * PIECE];
+    struct peer store;
+    struct buf wire = { 0 };
+    struct net_frame frame = { .kind = NET_FRAME_REQUEST,
+                               .method = ECHO,
+                               .request_id = 2,
+                               .body = bytes_from(body, sizeof body) };
+    CHECK_EQ(net_frame_append(&wire, &frame), ERR_OK);
+    begin(15, usual_limits());
+    greet_as_store(&store, 9);
+    unsigned signs = 0;
+    for (size_t i = 0, quiet_ms = 0; i < PIECES; i++) {
+        peer_send(&store, bytes_from(wire.data + i * PIECE, PIECE));
+        sim_world_run_for(world, 100 * UINT64_C(1000000));
+        for (quiet_ms += 100; peer_frame(&store, &frame); quiet_ms = 0, signs++)
+            CHECK(frame.kind == NET_FRAME_PING && frame.method == 1);
+        CHECK(quiet_ms < 1500);
+    }
+    CHECK(signs <= 5);
+    peer_send(&store, bytes_from(wire.data + sizeof body, wire.len - sizeof body));
+    WAIT(peer_frame(&store, &frame));
+    CHECK_EQ(frame.kind, NET_FRAME_RESPONSE);
+    buf_free(&wire);
+    peer_end(&store);
+    finish();
+}
+
 TEST_MAIN()
