@@ -21,11 +21,11 @@ issue() {
         die "no certificate for $1"
     [ "$1" = "$2" ] || openssl x509 -in "$tmp/$2/user.crt" >>"$dir/user.crt"
 }
-# configure CERTIFICATE CA_FILE [NODE_NAMES]: writes the config of the node.
+# configure CERTIFICATE CA_FILE [NODE_NAMES [OPTIONS]]: writes the config of the node.
 configure() {
     node_dir=$tmp
     echo "return { data_dir = '$tmp/data', address = '127.0.0.1:0', http = { address = '127.0.0.1:0' },
-      storage = { ballast_bytes = 0, segment_bytes = '4MiB' },
+      storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, ${4:-}
       tls = { cert_file = '$tmp/$1/user.crt', key_file = '$tmp/$1/user.key', ca_file = '$tmp/$2', node_names = '${3:-}' } }" \
         >"$tmp/node.lua"
 }
@@ -53,7 +53,7 @@ issue narrow root "$authority extendedKeyUsage=serverAuth"
 issue below narrow $both
 openssl x509 -in "$tmp/db1/user.crt" >"$tmp/leaf.crt"
 while read -r code certificate ca names text; do
-    configure "$certificate" "$ca" "${names#-}"
+    configure "$certificate" "$ca" "${names#-}" "cluster = { join = '127.0.0.1:1' },"
     for what in init start; do
         run "$code" timeout 20 "$f" $what --config "$tmp/node.lua"
         errs "$text"
@@ -76,6 +76,18 @@ restart db1 ours.crt
 until_does as anna user create anna
 run 4 as db2 status
 errs 'does not accept our certificate'
+
+case_of 'a store without others starts with a certificate that only its clients may accept'
+restart plain ours.crt
+run 0 grep 'level=warn.*is not for servers' "$tmp/log"
+restart server ours.crt
+run 0 grep 'level=warn.*is not for clients' "$tmp/log"
+until_does as anna kv put k v
+cp "$tmp"/anna/user.* "$tmp/server"
+kill -HUP "$pid"
+until_does grep 'level=error.*is not for servers' "$tmp/log"
+run 0 as anna kv get k
+restart db1 ours.crt
 
 case_of 'without node_names, a user with both usages counts as a node and raises an alert'
 run 0 as anna user create shop

@@ -123,6 +123,9 @@ if ((EUID == 0)) && setpriv --reuid=nobody true 2>/dev/null; then
     errs 'sudo -u nobody'
     run 0 find "$tmp/1" -user root
     is ''
+    chown root "$tmp/1/db/CURRENT" # as after a start of an earlier version as root
+    cluster_start 1 || failed 'root cannot start a store that it has run before'
+    cluster_stop || failed 'the node did not stop cleanly'
 else
     echo 'SKIP: only root can act as another user'
 fi

@@ -368,6 +368,21 @@ static err_t open_tls(struct process *p, struct err *e)
     return rc;
 }
 
+/* Refuses a certificate that other nodes would not accept. A store whose config names no others gets a warning instead,
+ * unless the certificate is of no use at all: it may have only clients, and those on its machine need no TLS. */
+static err_t check_certificate(const struct process *p, struct err *e)
+{
+    const struct config *c = p->config;
+    bool is_alone = !config_is_gateway(c) && c->cluster.join[0] == 0 && c->cluster.count < 2;
+    err_t rc = tls_check_own(p->tls, e);
+    if (rc == ERR_OK || rc == ERR_INVALID_ARGUMENT || !is_alone)
+        return rc;
+    logger_warn(p->log, "other nodes refuse this node's certificate, and clients may",
+                logger_err(e));
+    *e = (struct err){ 0 };
+    return ERR_OK;
+}
+
 /* Checks that the node encrypts its connections if other machines can reach it. With allow_remote, only logs a
  * warning. Also refuses a certificate that cannot serve as this node's. */
 static err_t check_encryption(const struct process *p, struct err *e)
@@ -382,7 +397,7 @@ static err_t check_encryption(const struct process *p, struct err *e)
             "make another one. First check the clock of this machine. A gateway: remove \"%s\", and "
             "run flotilla init with a new token. A store: copy tls/ca.key from another store",
             c->data_dir);
-    err_t rc = p->tls != NULL ? tls_check_own(p->tls, e) : ERR_OK;
+    err_t rc = p->tls != NULL ? check_certificate(p, e) : ERR_OK;
     if (rc != ERR_OK)
         return rc;
     if (p->tls != NULL && tls_is_of_gateway(p->tls) && !config_is_gateway(c))
@@ -469,11 +484,15 @@ static int run(struct process *p, FILE *ready)
     return starts_again && p->code == NODE_EXIT_CLEAN ? START_AGAIN : (int)p->code;
 }
 
-/* Refuses to run as root on the store of another user. That user could not open the files that root creates. */
+/* Refuses to run as root on the store of another user. That user could not open the files that root creates.
+ * If root has run the store last, as earlier versions allowed, it may go on: each start replaces db/CURRENT. */
 static err_t check_owner(const struct config *c, struct err *e)
 {
     char path[CONFIG_PATH_MAX + 16], user[64];
-    struct stat ident;
+    struct stat ident, current;
+    snprintf(path, sizeof path, "%s/db/CURRENT", c->data_dir);
+    if (stat(path, &current) == 0 && current.st_uid == 0)
+        return ERR_OK;
     snprintf(path, sizeof path, "%s/IDENT", c->data_dir);
     if (geteuid() != 0 || stat(path, &ident) != 0 || ident.st_uid == 0)
         return ERR_OK;

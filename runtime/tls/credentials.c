@@ -436,17 +436,18 @@ err_t tls_credentials_check(const struct tls *tls, const struct tls_credentials 
     if (own == NULL) /* the node joins, and has none yet */
         return ERR_OK;
     tls_common_name(own, name, sizeof name);
-    if (!c->is_for_servers || !c->is_for_clients)
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "%s: this certificate is not for %s. A node needs both extended key usages, "
-                       "serverAuth and clientAuth, and its authority must allow them: make one "
-                       "with flotilla cert node",
-                       tls->paths[0], c->is_for_servers ? "clients" : "servers");
-    if (!tls_is_node(tls, own))
+    if (tls->node_names[0] != '\0' && !name_list_matches(tls->node_names, name))
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "%s: the name in this certificate, \"%s\", is not in tls.node_names: add it "
                        "there on all nodes",
                        tls->paths[0], name);
+    bool may_serve = X509_check_purpose(own, X509_PURPOSE_SSL_SERVER, 0) == 1;
+    if (!c->is_for_servers || !c->is_for_clients)
+        return err_set(e, may_serve ? ERR_FAILED_PRECONDITION : ERR_INVALID_ARGUMENT,
+                       "%s: this certificate is not for %s. A node needs both extended key usages, "
+                       "serverAuth and clientAuth, and its authority must allow them: make one "
+                       "with flotilla cert node",
+                       tls->paths[0], c->is_for_servers ? "clients" : "servers");
     if (c->expiry.at < wall_seconds(tls))
         return err_set(e, ERR_UNAVAILABLE,
                        "%s: this certificate has expired: check the clock of this machine, or make "

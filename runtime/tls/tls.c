@@ -199,10 +199,14 @@ static int64_t wall_seconds(const struct tls *tls)
     return (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
 }
 
-/* Checks that new files can replace those of a node that works. */
+/* Checks that new files can replace the present ones. */
 static err_t check_replacement(const struct tls *tls, const struct tls_credentials *new,
                                struct err *e)
 {
+    err_t present = tls_check_own(tls, NULL);
+    if (present == ERR_INVALID_ARGUMENT ||
+        (present != ERR_OK && tls_credentials_check(tls, new, NULL) != ERR_INVALID_ARGUMENT))
+        return ERR_OK; /* they are no worse */
     /* Where the cluster makes its certificates, the one that was just made is the best that there is. */
     if (tls->directory == NULL && new->valid_from > wall_seconds(tls) &&
         new->valid_from > tls->credentials.valid_from)
@@ -227,7 +231,8 @@ static err_t reload_credentials(struct tls *tls, struct err *e)
         tls_credentials_free(&new);
         return ERR_OK;
     }
-    if (tls_check_own(tls, NULL) == ERR_OK && (rc = check_replacement(tls, &new, e)) != ERR_OK) {
+    rc = check_replacement(tls, &new, e);
+    if (rc != ERR_OK) {
         tls_credentials_free(&new);
         return rc;
     }

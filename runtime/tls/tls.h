@@ -63,7 +63,8 @@ MUST_USE err_t tls_open(struct env *env, struct logger *log, const struct tls_co
 /* Renews this node's certificate if that is due, and reads the files again. This also happens twice a minute without a
  * call. New connections use the new content. An open connection ends only if the certificate of its peer was revoked,
  * or if the authority of that certificate was removed. After an error the old content stays in use. It is an error if
- * a certificate that passes tls_check_own() is replaced by one that does not, or that is not valid yet. */
+ * a certificate that passes tls_check_own() is replaced by one that does not, or that is not valid yet; and if any
+ * certificate is replaced by one for which that check returns ERR_INVALID_ARGUMENT. */
 MUST_USE err_t tls_reload(struct tls *tls, struct err *e);
 /* Sets the ids for the certificates that this node makes for itself, and renews the present one if it lacks them. They
  * are not in tls_config, because a node reads them from its store after tls_open(). */
@@ -106,7 +107,8 @@ bool tls_trusts_only(const struct tls *tls, struct bytes authorities);
 /* Returns true if this node's own certificate is that of a gateway. A gateway cannot act as a store. */
 bool tls_is_of_gateway(const struct tls *tls);
 /* Checks that others can accept this node's own certificate as that of a node, both as a server and as a client.
- * ERR_INVALID_ARGUMENT: it lacks a usage, or has the wrong name; ERR_UNAVAILABLE: it has expired. */
+ * ERR_INVALID_ARGUMENT: it is only for clients, or has the wrong name; ERR_FAILED_PRECONDITION: it lacks a usage that
+ * other nodes demand; ERR_UNAVAILABLE: it has expired. */
 MUST_USE err_t tls_check_own(const struct tls *tls, struct err *e);
 /* Returns how many peers have ended their handshake with a listener because they trust another authority. */
 uint64_t tls_foreign_peers(const struct tls *tls);
