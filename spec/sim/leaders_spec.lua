@@ -27,3 +27,24 @@ describe('region.transfer_leader', function()
     c:close()
   end)
 end)
+
+describe('a move of the leader\'s replica', function()
+  -- With one voter, the leadership must go to the new replica, which declines it in its first second.
+  it('transfers the leadership to the new replica without a failed step', function()
+    local c = small { stores = 3 }
+    c:put('k', 'v')
+    c:script('rules/away.lua', [[return { scope = { prefix = 'k' }, voters = 1 }]])
+    c:settle()
+    local from = c:regions('k')[1].leader
+    local to = from % 3 + 1
+    local earlier = #c:proposals { kind = 'transfer_leader' }
+    c:script('rules/away.lua', ([[return { scope = { prefix = 'k' }, voters = 1,
+      may_hold = function(store) return store.id == %d end }]]):format(to))
+    c:settle()
+    assert.equal(to, c:regions('k')[1].leader)
+    local transfers = c:proposals { kind = 'transfer_leader' }
+    assert.is_true(#transfers > earlier)
+    for i = earlier + 1, #transfers do assert.matches('^done', transfers[i].outcome) end
+    c:close()
+  end)
+end)

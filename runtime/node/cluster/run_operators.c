@@ -10,6 +10,7 @@
  * after one second, and WATCH_NS for all others. */
 #define WATCH_NS    (UINT64_C(10) * 1000000000)
 #define TRANSFER_NS (UINT64_C(2) * 1000000000)
+#define REPEAT_NS   (UINT64_C(250) * 1000000) /* between the attempts of a transfer */
 
 void node_operators_reset(struct node_operators *o)
 {
@@ -94,7 +95,22 @@ static void watch_region(struct node_operators *o, const struct pd_operator *op,
                                        .version = info->version,
                                        .leader = info->leader_store,
                                        .until = now + (transfer ? TRANSFER_NS : WATCH_NS),
-                                       .transfer = transfer ? op->id : 0 };
+                                       .transfer = transfer ? op->id : 0,
+                                       .to = op->store,
+                                       .repeat_at = now + REPEAT_NS };
+}
+
+/* Repeats a transfer that its target has declined. A replica declines for one election timeout after it was opened
+ * (raft/vote.c), and a move promotes a new replica sooner than that. A transfer that is still unanswered is not
+ * repeated, because the region accepts no writes while it waits. */
+static void repeat_declined_transfer(struct node_operators *o, struct node_operators_watch *w,
+                                     const struct region_info *info, uint64_t now)
+{
+    if (w->transfer == 0 || w->repeat_at == 0 || now < w->repeat_at || now + REPEAT_NS > w->until)
+        return;
+    bool repeated =
+        !info->transferring && region_transfer(o->regions, w->region, w->to, NULL) == ERR_OK;
+    w->repeat_at = repeated ? now + REPEAT_NS : 0;
 }
 
 /* Reports an operator that was refused, or a transfer that has failed, with the next heartbeat. */
@@ -159,8 +175,10 @@ bool node_operators_changed(struct node_operators *o, uint64_t now)
             w->leader = info.leader_store;
             continue;
         }
-        if (!region_changed && now < w->until)
+        if (!region_changed && now < w->until) {
+            repeat_declined_transfer(o, w, &info, now);
             continue;
+        }
         /* A transfer that has failed is reported. Without the report the PD leader would treat the
          * region as busy for much longer. */
         if (!region_changed && w->transfer != 0) {

@@ -23,6 +23,8 @@ struct node_operators {
          * watched */
         uint64_t region, conf_ver, version, leader, until;
         uint64_t transfer; /* the operator's id if it transfers the leader; else 0 */
+        /* a transfer's target store, and env_now() at which it is repeated if the target has declined; 0: never */
+        uint64_t to, repeat_at;
     } watched[NODE_OPERATORS_KEPT];
     size_t watched_count;
 };
