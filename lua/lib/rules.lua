@@ -1,6 +1,6 @@
 -- The rules of a user's folder (docs/policies.md), for the node and for the passes of a plan.
 --
---   the node   rules.load() when it loads the scripts; rules.table() before each plan
+--   the node   rules.load() and rules.try() when it loads the scripts; rules.table() before each plan
 --   passes     rules.of(view), which placement.lua asks for them
 --
 -- Passes obey the hard rules that are in force, which are the same on every node, and the soft rules of this node.
@@ -40,7 +40,12 @@ function rules.load(modules, line_of)
 end
 
 local only_known_fields = { __index = function(_, name)
-  error(('rules see the id, labels and flags of a store, not "%s": did you mean store.labels.%s?'):format(name, name), 2)
+  name = tostring(name)
+  local meant = 'labels.' .. name
+  for _, field in ipairs { 'flags', 'labels' } do
+    if files.distance(name:sub(1, 40):lower(), field) <= #field / 3 then meant = field end
+  end
+  error(('rules see the id, labels and flags of a store, not "%s": did you mean store.%s?'):format(name, meant), 2)
 end }
 
 ---@param store kv.Store
@@ -83,6 +88,35 @@ function rules.table(view, digest)
     end
   end
   return cached('table', table.concat(parts, ' '), function() return hard.tabulate(checked, digest, stores, namespaces) end)
+end
+
+--- Calls every hook of every rule, also if the view has no region in its scope. Raises the first error.
+---@param view kv.View  the made-up one of the dry run
+---@return string? warning
+function rules.try(view)
+  local namespaces, stores, has_learners, warning = { default = view.namespaces.default }, {}, false, nil
+  for store in view:stores() do stores[#stores + 1] = show(store) end
+  for _, rule in ipairs(checked) do
+    namespaces[rule.scope.namespace or 'default'] = namespaces.default
+    has_learners = has_learners or rule.given.learners ~= nil
+  end
+  local placed, region = soft.place(checked, namespaces), view:region(u64(2))
+  placed:boundaries(view.now)
+  for _, rule in ipairs(placed.rules) do
+    local given, scope, context = rule.given, rule.checked.scope, soft.context(view.now, region)
+    context.region.from_key, context.region.to_key = scope.from, scope.to
+    for _, store in ipairs(stores) do
+      if given.may_hold then given.may_hold(store, rule.params) end -- rules.table() leaves it out if `isolate` says no
+      for _, hook in ipairs { 'prefer_replica', 'prefer_leader' } do
+        if given[hook] then soft.score({ rule }, hook, store, context) end
+      end
+    end
+    if given.split_key then placed:split_key({ split_key = { rule } }, scopes.encode(rule.namespace.id, scope.from .. '1')) end
+    if given.may_learn and not has_learners then
+      warning = rule.checked.where 'may_learn' .. ': may_learn has no effect, because no rule has learners: add `learners = 1`'
+    end
+  end
+  return warning
 end
 
 -- ---- The rules of one plan ----------------------------------------------------------------------------------------

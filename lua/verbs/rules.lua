@@ -24,6 +24,15 @@ return {
       local why = answer.held
         or stores[1] and ('store %s: they come into force when all running stores have them'):format(table.concat(stores, ', '))
       if why then rows[#rows + 1] = { name = '(other rules)', scope = '', holds = false, status = 'not in force: ' .. why } end
+      if answer.error then
+        local name, row = answer.error:match '^rules/(.-)%.lua:' or '(policy)', nil
+        for _, rule in ipairs(rows) do row = rule.name == name and rule or row end
+        if not row then
+          row = { name = name, scope = '' }
+          rows[#rows + 1] = row
+        end
+        row.holds, row.status = false, 'every plan fails, and only urgent repairs go on: ' .. answer.error
+      end
       return rows
     end,
   },

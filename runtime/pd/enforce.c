@@ -260,10 +260,16 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     value_set_number(ret, "namespaces_now", newest);
     if (s->held[0] != '\0')
         value_set_text(ret, "held", s->held);
+    const struct pd_decision *d = pd_decision(pd, 0);
+    if (d != NULL && d->error[0] != '\0')
+        value_put_bytes(value_set(ret, "error"), bytes_from(d->error, strcspn(d->error, "\n")));
+    /* A store that has the rules of the PD leader is not the reason why they are not in force. */
     struct value *list = value_set(ret, "other_rules_on");
     value_put_list(list);
     for (size_t i = 0; i < pd->stores.count; i++)
-        if (pd->stores.items[i]->has_reported && has_other_rules(pd, pd->stores.items[i], in_force))
+        if (pd->stores.items[i]->has_reported &&
+            has_other_rules(pd, pd->stores.items[i], in_force) &&
+            pd->stores.items[i]->rules_digest != digest)
             value_put_u64(value_add(list), pd->stores.items[i]->store.id);
     list = value_set(ret, "rules");
     value_put_list(list);

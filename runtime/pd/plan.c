@@ -509,6 +509,8 @@ static void plan_done(void *user, const struct pd_plan *plan)
         return;
     /* If other rules come into force, the proposals are outdated. The next plan follows at once. */
     bool is_outdated = plan->rules != NULL && pd_enforce_offer(pd, buf_bytes(plan->rules));
+    if (plan->rules == NULL)
+        pd->rules.held[0] = '\0'; /* no table waits */
     enforce_rules(pd);
     struct pd_decision *d = pd_decisions_new(pd, pd->plan_id, "policies");
     d->rc = plan->rc;

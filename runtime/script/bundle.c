@@ -598,7 +598,7 @@ static err_t carry_state(struct script_bundle *b, const struct script_stop *stop
 
 /* ---- Building ------------------------------------------------------------------------------ */
 
-/* Runs the placement policy once over a small example of a cluster. */
+/* Runs the placement policy once over a small example of a cluster, and then every hook of the rules. */
 static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, struct err *e)
 {
     struct view *view = NULL;
@@ -607,8 +607,15 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
         return err_set(e, ERR_NOMEM, "no memory for a dry run");
     script_policy_plan(b, stop, view, &plan);
     err_t rc = plan.pd.rc;
+    struct err hook = { 0 };
+    if (rc == ERR_OK) {
+        b->state->view = view;
+        rc = script_state_run(b->state, stop, script_rules_try, b, &hook);
+        b->state->view = NULL;
+    }
     if (rc != ERR_OK)
-        err_set(e, rc, "%s (in the dry run over a small made-up view)", plan.pd.error);
+        err_set(e, rc, "%s (in the dry run over a small made-up view)",
+                plan.pd.rc != ERR_OK ? plan.pd.error : hook.msg);
     b->check_instructions = plan.pd.instructions;
     b->check_proposals = plan.pd.count;
     script_policy_free(&plan);

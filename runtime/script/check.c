@@ -63,26 +63,83 @@ static size_t list_files(const struct script_sources *s, enum role role, const c
     return count;
 }
 
+/* Returns true if the text has `word`, then any number of the characters `between`, and then `next`. */
+static bool has_phrase(struct bytes text, const char *word, const char *between, const char *next)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (!bytes_starts_with(bytes_from(text.data + i, text.len - i), BYTES(word)))
+            continue;
+        size_t k = i + strlen(word);
+        while (k < text.len && strchr(between, text.data[k]) != NULL)
+            k++;
+        if (bytes_starts_with(bytes_from(text.data + k, text.len - k), BYTES(next)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if file number `i` sets a field of rules, but is neither a rule, nor a policy, nor required by a script.
+ * It goes by the text, because a node does not run such a file. */
+static bool is_misplaced_rule(const struct script_bundle *b, size_t i)
+{
+    static const char *const fields[] = { "scope",         "may_hold", "may_lead", "may_learn",
+                                          "voters",        "learners", "isolate",  "prefer_replica",
+                                          "prefer_leader", "scatter",  "split_at", "split_key" };
+    const struct script_sources *s = b->sources;
+    const char *name = script_sources_name(s, i);
+    char module[PATH_BYTES];
+    bool found = false;
+    if (role_of(name, script_sources_text(s, i)) != MODULE || info_of(b, name) != NULL)
+        return false;
+    for (size_t k = 0; !found && k < sizeof fields / sizeof *fields; k++)
+        found = has_phrase(script_sources_text(s, i), fields[k], " ", "=");
+    snprintf(module, sizeof module, "%.*s", (int)(strlen(name) - strlen(".lua")), name);
+    for (char *slash = module; (slash = strchr(slash, '/')) != NULL;)
+        *slash = '.';
+    for (size_t k = 0; found && k < script_sources_count(s); k++)
+        found = !has_phrase(script_sources_text(s, k), "require", " ('\"", module);
+    return found;
+}
+
+/* Returns true if an own file replaces a shipped one that obeys preferences, and knows nothing of them. */
+static bool ignores_preferences(const struct script_sources *s, size_t i)
+{
+    struct bytes shipped;
+    return find_shipped(script_sources_name(s, i), &shipped) &&
+           has_phrase(shipped, "prefer", "", "") &&
+           !has_phrase(script_sources_text(s, i), "prefer", "", "");
+}
+
 static void describe_folder(const struct script_bundle *b, const char *dir, struct buf *report)
 {
     const struct script_sources *s = b->sources;
     SAY(report, "%s: ok; dry run: %zu proposals, %llu instructions\n  digest: %s\n", dir,
         b->check_proposals, (unsigned long long)b->check_instructions, script_sources_digest(s));
-    size_t rules = list_files(s, RULES, "rules", report);
+    list_files(s, RULES, "rules", report);
     list_files(s, VERBS, "verbs", report);
     list_files(s, MODULE, "other scripts (not rules or verbs)", report);
-    size_t replaced =
-        list_files(s, REPLACES, "replace shipped files, and differ from them", report);
+    list_files(s, REPLACES, "replace shipped files, and differ from them", report);
     list_files(s, SAME, "the same as shipped files, so delete them", report);
     if (script_sources_is_full_copy(s))
         SAY(report,
             "note: with pd.lua, admin.lua and console.lua this is a full copy, which gets no shipped "
             "files.\nTo get rules, own verbs and what upgrades improve, delete every copy above that "
             "you have not changed.\n");
-    else if (rules > 0 && replaced > 0)
-        SAY(report,
-            "note: copies from a version without rules ignore preferences: delete those that "
-            "you have not changed.\n");
+    bool prefers = false;
+    for (size_t i = 0; i < script_sources_count(s); i++)
+        prefers |= role_of(script_sources_name(s, i), script_sources_text(s, i)) == RULES &&
+                   has_phrase(script_sources_text(s, i), "prefer_", "", "");
+    for (size_t i = 0; i < script_sources_count(s); i++) {
+        const char *name = script_sources_name(s, i);
+        if (prefers && !script_sources_is_full_copy(s) && ignores_preferences(s, i))
+            SAY(report,
+                "note: a rule has preferences, but %s does not mention them: pd.lua must call round:preferences(), and copies from a version without rules ignore them.\n",
+                name);
+        if (is_misplaced_rule(b, i))
+            SAY(report,
+                "warning: %s looks like a rule, but has no effect there: rules belong in rules/ of the folder that is checked, which is the node's lua_dir\n",
+                name);
+    }
     if (script_sources_skipped(s)[0] != '\0')
         SAY(report, "warning: skipped, because they are not regular files: %s\n",
             script_sources_skipped(s));

@@ -1,5 +1,6 @@
 #include "rules.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/codec.h"
@@ -101,6 +102,19 @@ uint64_t script_rules_digest(const struct script_sources *s, const struct value 
     buf_free(&packed);
     struct digest hash = digest_end(&state);
     return load_u64_be(hash.bytes) | 2; /* neither 0 nor SCRIPT_RULES_UNKNOWN */
+}
+
+int script_rules_try(lua_State *L)
+{
+    struct script_bundle *b = lua_touserdata(L, 1);
+    if (b->rules_digest == 0)
+        return 0;
+    push_function(L, "try");
+    script_object_push_view(L);
+    lua_call(L, 1, 1);
+    if (lua_isstring(L, -1))
+        snprintf(b->warning, sizeof b->warning, "%s", lua_tostring(L, -1));
+    return 0;
 }
 
 void script_rules_tabulate(lua_State *L, struct script_bundle *b)

@@ -1,5 +1,5 @@
 /* Connects the files in rules/ to lua/lib/rules.lua, which checks them and turns the hard ones into the table of
- * pd/rules.h. That works whatever pd.lua does. Both functions may raise a Lua error. */
+ * pd/rules.h. That works whatever pd.lua does. The functions may raise a Lua error. */
 #pragma once
 
 #include "bundle.h"
@@ -9,5 +9,7 @@
 void script_rules_load(lua_State *L);
 /* Returns a hash of all that the rules can depend on and that differs between nodes; 0: there are no rules. */
 uint64_t script_rules_digest(const struct script_sources *sources, const struct value *params);
+/* Calls every hook on the view of the dry run, and may set b->warning. For script_state_run(), with the bundle. */
+int script_rules_try(lua_State *L);
 /* Brings b->rules up to date for the view of the running plan. */
 void script_rules_tabulate(lua_State *L, struct script_bundle *b);

@@ -79,6 +79,26 @@ describe('hard rules', function()
     c:close()
   end)
 
+  it('show the hook that fails on a real store, and blame no store', function()
+    local c = cluster()
+    c:script('rules/eu.lua', EU:gsub('return store', 'assert(store.labels.area ~= "us", "typo")\nreturn store'))
+    c:run(10)
+    local rules = c:admin 'policy.rules'
+    assert.equal(1, #rules)
+    assert.matches('^every plan fails.*rules/eu.lua:1: typo$', rules[1].status)
+    assert.same({}, c:ask('policy.rules').other_rules_on)
+    assert.matches('typo$', c:ask('status').policy_fails)
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
+  it('name the rule that wants too many voters', function()
+    local c = sim.cluster { stores = { eu, eu, eu, us, eu }, rules = { eu = EU, copies = 'return { voters = 5 }' } }
+    c:run(20)
+    assert.matches('rules/eu.lua:1: .*voters = 5 is in rule copies', c:admin('policy.rules')[2].status)
+    c:close()
+  end)
+
   it('bind an operator, unless forced; a forced place lasts until it is released', function()
     local c = cluster()
     local region = c:regions('eu/')[1]

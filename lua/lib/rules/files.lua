@@ -66,7 +66,7 @@ local SPLIT_FIELDS = { max_bytes = number(1024), max_ops = number(1) }
 ---@param a string
 ---@param b string
 ---@return integer
-local function distance(a, b)
+function files.distance(a, b)
   local row = {}
   for k = 0, #b do row[k] = k end
   for i = 1, #a do
@@ -85,7 +85,7 @@ end
 local function suggest(name, fields)
   local names = {}
   for known in pairs(fields) do
-    if distance(name:sub(1, 40):lower(), known) <= 2 then return ('did you mean "%s"?'):format(known) end
+    if files.distance(name:sub(1, 40):lower(), known) <= 2 then return ('did you mean "%s"?'):format(known) end
     names[#names + 1] = known
   end
   table.sort(names)

@@ -249,9 +249,12 @@ local function find_shortages(saved, stores, namespaces, report)
     end
     local names = {}
     for k, rule in ipairs(culprits or {}) do names[k] = k <= 5 and rule.name or nil end
+    local counting = table.remove(places and having(segment.rules, 'voters') or {})
+    local together = names[2] and (' by the rules %s together%s'):format(table.concat(names, ', '),
+      counting and (' (voters = %d is in rule %s)'):format(counting.voters, counting.name) or '')
     for _, rule in ipairs(culprits or {}) do
-      report(rule, assert(field), ('%s%s: add such a store, or relax %s'):format(why,
-        names[2] and ' by the rules ' .. table.concat(names, ', ') .. ' together' or '', names[2] and 'one of them' or 'the rule'))
+      report(rule, assert(field), ('%s%s: add such a store, or relax %s'):format(why, together or '',
+        together and 'one of them' or 'the rule'))
     end
     bytes[i] = string.char(places or ENOUGH)
   end

@@ -403,9 +403,9 @@ static void check_policies(struct alerts *a)
     snprintf(text, sizeof text, "The placement policy fails: %.*s", (int)error.len,
              (const char *)error.data);
     add_alert(a, ERROR, text,
-              "Until it is fixed, only lost and draining stores are handled. List the active "
-              "policies:",
-              "policy list");
+              "Until it is fixed, only lost and draining stores are handled. See the "
+              "failed plans:",
+              "policy decisions");
 }
 
 /* Adds alerts for rules that cannot hold, and for nodes whose rules are not those in force. */
