@@ -241,11 +241,13 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
      * net_handler.fans_out. */
     bool is_forwarded_part = c->store != 0 && h->fans_out;
     struct bytes zone = forwarded_zone(f);
+    struct bytes own_zone =
+        c->store == 0 ? net_zone_name(c->zone != NULL ? c->zone : &s->zone) : (struct bytes){ 0 };
     *call = (struct net_call){ .conn = c,
                                .slab = slab_ref(c->in),
                                .body = f->body,
                                .trace = bytes_from(f->raw.data, f->raw.len - zone.len),
-                               .zone = zone.len > 0 ? zone : net_zone_name(&c->zone),
+                               .zone = zone.len > 0 ? zone : own_zone,
                                .id = f->request_id,
                                .deadline = deadline,
                                .mean = &s->response_sizes[h - s->handlers].mean,

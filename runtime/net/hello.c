@@ -8,6 +8,7 @@
 #include "net_int.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/pb.h"
 #include "net/status.h"
@@ -265,8 +266,8 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
         c->follows_redirects = (h.features & NET_FEATURE_REDIRECTS) != 0;
         if (h.node_id != 0)
             mark_as_store(c, &h);
-        else
-            net_zone_set(&c->zone, h.zone.len > 0 ? h.zone : net_zone_name(&s->zone));
+        else if (h.zone.len > 0 && (c->zone = malloc(sizeof *c->zone)) != NULL)
+            net_zone_set(c->zone, h.zone); /* without memory, it counts for the server's zone */
         net_server_update_stranger(c);
         return;
     }

@@ -76,6 +76,7 @@ struct net_conn {
     bool no_memory;     /* no memory for input, so the next read closes the connection */
     uint8_t spare_byte; /* the buffer for that read */
     bool have_peer;     /* `peer` is set */
+    bool in_shared;     /* `in` is the server's shared slab */
     uint32_t inflight;
     uint64_t store, incarnation; /* of the peer, if it is a store or gateway; 0: a client */
     /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
@@ -98,7 +99,6 @@ struct net_conn {
     /* Received bytes that are not handled yet: in[begin, end). NULL: none. */
     struct slab *in;
     size_t begin, end;
-    bool in_shared;             /* `in` is the server's shared slab */
     struct net_frame_skip skip; /* a request for which there was no memory; `left` 0: none */
     uint64_t read_at;           /* env_now() of the last read */
     uint64_t now; /* one reading of env_now() for all requests that are handled together */
@@ -117,7 +117,7 @@ struct net_conn {
      * - linger_until: when a lingering connection will be closed */
     uint64_t partial_since, slow_since, linger_until;
     struct env_peer peer;
-    struct net_zone zone;     /* of a client; empty for a store */
+    struct net_zone *zone;    /* that a client has named; owned; NULL: none */
     struct net_caller caller; /* for server->authorize */
     struct {
         uint16_t method; /* of the request that has begun the session; 0: there is no session */

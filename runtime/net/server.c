@@ -47,6 +47,7 @@ void net_server_remove_conn(struct net_conn *c)
     s->stats.connections--;
     if (list_empty(&s->conns))
         env_timer_stop(s->env, &s->tick);
+    free(c->zone);
     free(c);
     if (s->closing && list_empty(&s->conns))
         server_free(s);
