@@ -91,6 +91,11 @@ case_of 'a link to rules that are not there'
 ln -s nowhere "$own/rules"
 run 3 "$f" policy check "$own"
 errs rules/
+rm "$own/rules"
+mkdir "$own/rules"
+ln -s nowhere "$own/rules/tenants"
+run 3 "$f" policy check "$own"
+errs rules/tenants/
 
 case_of 'an empty folder'
 rm -r "${own:?}"/*

@@ -242,6 +242,18 @@ static bool is_linked_folder(const struct reading *r, const char *name)
            script_sources_is_folder(r->env, path);
 }
 
+/* Returns true if `name` is rules/, or is below it, and is a folder or a link to nowhere. To skip it could drop rules. */
+static bool may_hide_rules(const struct reading *r, const char *name)
+{
+    char path[1024];
+    bool is_dir = false;
+    uint64_t size;
+    if (r->depth == 0 ? strcmp(name, "rules") != 0 : strncmp(r->prefix, "rules/", 6) != 0)
+        return false;
+    snprintf(path, sizeof path, "%s/%s%s", r->root, r->prefix, name);
+    return env_stat(r->env, path, &is_dir, &size, NULL) != ERR_OK || is_dir;
+}
+
 /* Callback of env_dir_list(): reads a script, or all scripts in a folder. */
 static err_t read_entry(void *user, const char *name, bool is_dir)
 {
@@ -249,10 +261,7 @@ static err_t read_entry(void *user, const char *name, bool is_dir)
     char path_in_root[PATH_BYTES];
     if (name[0] == '.')
         return ERR_OK;
-    is_dir = is_dir || (!is_script(name) && is_linked_folder(r, name));
-    /* a link to nowhere must not pass for a folder without rules */
-    is_dir =
-        is_dir || (r->depth == 0 && strcmp(name, "rules") == 0 && !exists(r->env, r->root, name));
+    is_dir = is_dir || (!is_script(name) && (is_linked_folder(r, name) || may_hide_rules(r, name)));
     bool is_not_for_nodes =
         is_dir && r->depth == 0 && (strcmp(name, "spec") == 0 || strcmp(name, "types") == 0);
     if (is_not_for_nodes || (!is_dir && !is_script(name)))
