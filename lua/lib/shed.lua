@@ -147,7 +147,8 @@ end
 ---@param leads boolean
 ---@return kv.Standing?
 function shed:replica_for(piece, giver, to, leads)
-  if piece.holds[to] or to.closed or piece.region.bytes > to.room - to.reserve or leads and not self:may_take_lead(piece, to) then
+  if piece.holds[to] or to.closed or to.slow or piece.region.bytes > to.room - to.reserve
+    or leads and not self:may_take_lead(piece, to) then
     return nil
   end
   if (not leads or piece.writes > piece.reads / 10) and self:may_take_replica(piece, giver, to) then return giver end
@@ -159,7 +160,13 @@ function shed:replica_for(piece, giver, to, leads)
   return best
 end
 
---- Returns the step that takes the region from `giver` to the least busy store that has a replica; nil: there is none.
+--- Returns the load that the store would have with `amount` more requests per second.
+---@param store kv.Standing
+---@param amount number
+local function load_with(store, amount) return store.load + amount / store.share end
+
+--- Returns the step that takes the region from `giver` to the store with a replica that is then the least busy; nil:
+--- there is none.
 ---@param piece kv.Piece
 ---@param giver kv.Standing
 ---@return kv.Step?
@@ -167,24 +174,27 @@ function shed:transfer(piece, giver)
   local best
   if piece.leader ~= giver or piece.reads < self.stores.load.cold then return nil end
   for _, store in ipairs(piece.peers) do
-    if store ~= giver and (not best or store.load < best.load) and self:may_take_lead(piece, store) then best = store end
+    local is_better = not best or load_with(store, piece.reads) < load_with(best, piece.reads)
+    if store ~= giver and is_better and self:may_take_lead(piece, store) then best = store end
   end
   return best and { piece = piece, giver = giver, to = best, leads = true }
 end
 
---- The same for the least busy store that has no replica. `self.lightest` must be sorted.
+--- The same for the stores that have no replica. `self.lightest` must be sorted.
 ---@param piece kv.Piece
 ---@param giver kv.Standing
 ---@return kv.Step?
 function shed:move(piece, giver)
   local all = self.stores.load
   local leads = piece.leader == giver and piece.reads >= all.cold
-  if all.params.moves_max == 0 or load_on(piece, giver) < all.small then return nil end
+  local amount, best, least = load_on(piece, giver), nil, math.huge
+  if all.params.moves_max == 0 or amount < all.small then return nil end
   for _, to in ipairs(self.lightest) do
-    if to.load >= giver.load or self.ranks > RANKS_MAX then return nil end
-    local from = self:replica_for(piece, giver, to, leads)
-    if from then return { piece = piece, giver = giver, from = from, to = to, leads = leads } end
+    if to.load >= math.min(giver.load, least) or self.ranks > RANKS_MAX then break end
+    local from = load_with(to, amount) < least and self:replica_for(piece, giver, to, leads)
+    if from then best, least = { piece = piece, giver = giver, from = from, to = to, leads = leads }, load_with(to, amount) end
   end
+  return best
 end
 
 -- ---- Trying steps -------------------------------------------------------------------------------------------------
@@ -314,7 +324,7 @@ function shed:split(giver, reason)
     local least = 1.5 * clear
     local part = math.max(least, math.min(giver.load - all.mean, all.mean - lightest))
     if giver.load - lightest >= 2 * least and not piece.used and not round.result:has(region) then
-      local fits = amount < giver.load - lightest - clear and region.id ~= u64(1)
+      local fits = amount < math.min(all.limit, giver.load - lightest - clear) and region.id ~= u64(1)
       if fits and not piece.movable then return true end -- it can go as a whole when it has cooled down
       if region.age_ms < SETTLE_MS or not region.measured then return true end
       local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).prefs.split ~= false

@@ -39,6 +39,19 @@ local function changes(kind, since)
 end
 
 describe('load', function()
+  it('goes to the store that is then the least busy, and not to an idle one with a small weight', function()
+    start(3, 3)
+    c:admin('store.set', { id = 2, flags = { weight = 0.25 } })
+    for i = 1, 3 do
+      local region, to = c:regions('k' .. i .. '0')[1], i < 3 and 1 or 3
+      if region.leader ~= to then c:admin('region.transfer_leader', { id = region.id, store = to }) end
+    end
+    for i, rate in ipairs { 5, 5, 1 } do steady('k' .. i, rate) end
+    c:run(40)
+    for i = 1, 3 do c:admin('region.release', { id = c:regions('k' .. i .. '0')[1].id }) end
+    c:wait(function() return leader_of 'k1' ~= leader_of 'k2' end, 400)
+  end)
+
   it('of reads is spread by transfers alone, and then nothing moves', function()
     start(3, 8)
     local hot, began = of_one_store(3), c:now()
@@ -119,6 +132,20 @@ describe('a slow store', function()
     assert.equal(0, leaders_of(store))
     c:slow(store, nil)
     c:wait(function() return leaders_of(store) == 3 end, 240)
+  end)
+
+  it('gets no replicas of regions with many writes', function()
+    start(5, 9)
+    c:slow(5, 200)
+    for i = 1, 9 do steady('k' .. i, 0.2, { reads = 0, bytes = 10 }) end
+    c:run(40)
+    local began, elsewhere = c:now(), {}
+    for i = 1, 9 do
+      if not table.concat(c:holders('k' .. i .. '0')):find '5' then elsewhere[#elsewhere + 1] = 'k' .. i end
+    end
+    for i = 1, 3 do steady(elsewhere[i], 3, { reads = 0, bytes = 10 }) end
+    c:run(150)
+    for _, move in ipairs(c:proposals { kind = 'move', to = 5 }) do assert.is_true(move.at < began, move.reason) end
   end)
 
   it('is none if all are slow', function()
