@@ -25,6 +25,12 @@ local function is_movable(region, stores)
     and not placement.leaderless(stores, region)
 end
 
+-- Returns true if a preferred rank is so by its score; false: by `scatter` alone.
+---@param rank kv.Rank
+---@param rank_now kv.Rank
+---@return boolean
+local function scores_higher(rank, rank_now) return rank_now[#rank - 1] - rank[#rank - 1] >= 2 end
+
 -- Says which rules prefer `to`. `rank` is its rank, `rank_now` that of `from`.
 ---@param prefs kv.Prefs
 ---@param rules kv.PlacedRule[]
@@ -34,8 +40,8 @@ end
 ---@param rank_now kv.Rank
 ---@return string
 local function reason(prefs, rules, from, to, rank, rank_now)
-  local score, scatter, names = #rank - 1, #rank, {}
-  if rank_now[score] - rank[score] < 2 then
+  local scatter, names = #rank, {}
+  if not scores_higher(rank, rank_now) then
     return ('rule %s scatters its regions: store %s has %d, store %s has %d'):format(assert(prefs.scatter).name,
       tostring(from.id), rank_now[scatter] + 1, tostring(to.id), rank[scatter])
   end
@@ -56,7 +62,8 @@ function prefer.leader(region, stores)
   local to, rank = placement.leader(stores, region, from.id, function(store)
     return placement.has_room_to_lead(store) and not store.late
   end)
-  if not to or not rank or not placement.is_preferred(rank, rank_now) or stores.unsure > 0 then return nil end
+  if not to or not rank or not placement.is_preferred(rank, rank_now) then return nil end
+  if stores.unsure > 0 and not scores_higher(rank, rank_now) then return nil end -- the counts of `scatter` are incomplete
   return { kind = 'transfer_leader', to = to.id, reason = reason(prefs, prefs.prefer_leader, from, to, rank, rank_now) }
 end
 

@@ -24,6 +24,7 @@ struct departure {
 
 struct history {
     struct departure departures[DEPARTURES];
+    uint64_t version; /* of the region at these departures */
     unsigned returns;
     uint64_t last_change, last_return; /* env_now(), or the end of the pause that followed */
     char why[2 * REASON_BYTES + 64];   /* describes the last return */
@@ -55,8 +56,7 @@ static uint64_t store_left(const struct pd *pd, const struct pd_region *r,
                : 0;
 }
 
-static bool is_urgent(const struct pd *pd, const struct pd_region *r, const struct pd_proposal *p,
-                      uint64_t from)
+static bool is_urgent(const struct pd *pd, const struct pd_region *r, uint64_t from)
 {
     const struct pd_store_status *status = pd_stores_find(&pd->stores, from);
     const struct pd_peer_view *peer = pd_check_find_peer(&r->view, from);
@@ -67,7 +67,7 @@ static bool is_urgent(const struct pd *pd, const struct pd_region *r, const stru
     pd_flags_view(pd, &status->saved_flags, &store);
     return region.misplaced || region.misled || strcmp(store.state, "up") != 0 ||
            store.available_bytes < store.capacity_bytes / 100 * FULL_PERCENT ||
-           (p->kind == PD_TRANSFER_LEADER && (store.no_leaders || store.maintenance_ms > 0));
+           (from == r->view.leader_store && (store.no_leaders || store.maintenance_ms > 0));
 }
 
 /* Returns the time left of a region's pause. */
@@ -82,7 +82,7 @@ err_t pd_damping_check(const struct pd *pd, const struct pd_proposal *p, struct 
     const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     const struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
     uint64_t left_ms = pause_ms(pd, p->region_id), from = store_left(pd, r, p);
-    if (h == NULL || left_ms == 0 || from == 0 || is_urgent(pd, r, p, from))
+    if (h == NULL || left_ms == 0 || from == 0 || is_urgent(pd, r, from))
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION,
                    "the region goes back and forth, and waits %llu s: %s",
@@ -133,7 +133,10 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
     struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
     if (h == NULL && ((h = calloc(1, sizeof *h)) == NULL ||
                       map_put_u64(&pd->damping.regions, p->region_id, h, NULL) != ERR_OK))
-        abort(); /* no memory for a small struct */
+        abort();                       /* no memory for a small struct */
+    if (h->version != r->view.version) /* after a split or a merge, a step back has a new cause */
+        memset(h->departures, 0, sizeof h->departures);
+    h->version = r->view.version;
     struct departure *oldest = h->departures;
     for (struct departure *d = h->departures; d < h->departures + DEPARTURES; d++) {
         if (d->kind == p->kind && d->store == p->to_store &&
