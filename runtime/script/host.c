@@ -685,7 +685,8 @@ void script_get_bundle_info(const struct script_host *host, struct script_bundle
 
 uint64_t script_host_rules_digest(const struct script_host *host)
 {
-    return host->active->is_stand_in ? SCRIPT_RULES_UNKNOWN : host->active->rules_digest;
+    return host == NULL || host->active->is_stand_in ? SCRIPT_RULES_UNKNOWN
+                                                     : host->active->rules_digest;
 }
 
 void script_host_stats(const struct script_host *host, struct script_stats *ret)

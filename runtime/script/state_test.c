@@ -75,7 +75,7 @@ TEST(state_has_only_the_allowed_globals)
     check_value(
         "local seen = {} for k in pairs(_G) do seen[#seen + 1] = k end return seen",
         "[\"_G\",\"_VERSION\",\"assert\",\"bit\",\"coroutine\",\"error\",\"getmetatable\",\"ipairs\",\"keys\","
-        "\"math\",\"next\",\"pairs\",\"pcall\",\"print\",\"rawequal\",\"rawget\",\"rawset\",\"require\","
+        "\"math\",\"modules\",\"next\",\"pairs\",\"pcall\",\"print\",\"rawequal\",\"rawget\",\"rawset\",\"require\","
         "\"select\",\"setmetatable\",\"string\",\"table\",\"tonumber\",\"tostring\",\"type\",\"u64\",\"unpack\","
         "\"xpcall\"]");
     check_value(

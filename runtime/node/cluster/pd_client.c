@@ -278,9 +278,7 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
                                       .uncertainty_ms = region_uncertainty_ms(n->regions),
                                       .version = STORAGE_VERSION,
                                       .min_version = a->min_version,
-                                      .rules_digest = n->scripts != NULL
-                                                          ? script_host_rules_digest(n->scripts)
-                                                          : SCRIPT_RULES_UNKNOWN,
+                                      .rules_digest = script_host_rules_digest(n->scripts),
                                       .pending_writes = node_eventual_pending(n->eventual),
                                       .capacity = s->disk_total,
                                       .available = s->disk_available,

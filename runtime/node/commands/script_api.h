@@ -7,8 +7,8 @@
  * selects metrics by the beginning of their names. */
 struct value *node_info_status(struct node *n, const struct value *arguments);
 struct value *node_info_metrics(struct node *n, const struct value *arguments);
-/* lists the regions that have a replica on this store */
 /* The stores that this node knows, and whether it is connected to them. */
 struct value *node_info_stores(struct node *n, const struct value *arguments);
+/* lists the regions that have a replica on this store */
 struct value *node_info_regions(struct node *n, const struct value *arguments);
 struct value *node_info_config(struct node *n, const struct value *arguments);
