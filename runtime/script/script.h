@@ -171,7 +171,7 @@ struct script_stats {
     uint64_t memory_bytes; /* of the policies' Lua state, after the last plan */
 };
 /* Returns the digest of the active rules, by which nodes see whether they have the same (pd_rules.digest). 0: there are
- * no rules. SCRIPT_RULES_UNKNOWN: the user's scripts cannot be loaded. */
+ * no rules. SCRIPT_RULES_UNKNOWN: the user's scripts cannot be loaded, or `host` is NULL. */
 enum { SCRIPT_RULES_UNKNOWN = 1 };
 uint64_t script_host_rules_digest(const struct script_host *host);
 void script_host_stats(const struct script_host *host, struct script_stats *ret);

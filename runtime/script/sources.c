@@ -242,7 +242,8 @@ static bool is_linked_folder(const struct reading *r, const char *name)
            script_sources_is_folder(r->env, path);
 }
 
-/* Returns true if `name` is rules/, or is below it, and is a folder or a link to nowhere. To skip it could drop rules. */
+/* Returns true if `name` is rules/, or is below it, and is a folder or a link to nowhere. To skip it could drop
+ * rules. */
 static bool may_hide_rules(const struct reading *r, const char *name)
 {
     char path[1024];
