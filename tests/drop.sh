@@ -77,8 +77,10 @@ errs 'store 3 does not answer'
 run 0 "$f" -n hash kv scan
 run 0 "$f" namespace drop hash --yes
 errs 'store 3'
-run '1|3' "$f" namespace create hash
-errs 'until store 3'
+for node in 1 2; do
+    run '1|3' "$f" namespace create hash -e "127.0.0.1:${cluster_ports[node]}"
+    errs 'until store 3'
+done
 cluster_start 3 || die 'store 3 did not start'
 until_does "$f" namespace create hash
 finish

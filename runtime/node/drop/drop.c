@@ -98,7 +98,9 @@ static const struct storage_namespace *find_named(const struct node *n, struct b
 err_t node_drops_check_name(const struct node_drops *d, struct bytes name, struct err *e)
 {
     const struct storage_namespace *ns = find_named(d->node, name);
-    if (ns == NULL)
+    uint64_t leader = node_pd_client_leader(d->node->pd_client);
+    /* Only the leader knows which store it waits for. The proposal of another store ends with NOT_LEADER. */
+    if (ns == NULL || (leader != 0 && leader != d->node->node_id))
         return ERR_OK;
     if (d->ns == 0 || d->store == d->confirmed || env_now(d->node->env) - d->since < WAIT_NS / 2)
         return err_set(e, ERR_SERVER_IS_BUSY,
