@@ -91,6 +91,13 @@ groups:
         annotations:
           summary: "The placement policy fails on {{ $labels.instance }}."
           help: "flotilla policy decisions says why."
+      - alert: FlotillaRuleCannotHold
+        expr: max(flotilla_pd_rules_cannot_hold) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} placement rules cannot hold."
+          help: "flotilla policy rules says which, and why."
       - alert: FlotillaRegionsGoBackAndForth
         expr: max_over_time(flotilla_pd_regions_paused[5m]) > 0
         labels: { severity: warning }

@@ -348,5 +348,7 @@ void pd_stats(const struct pd *pd, struct pd_stats *ret)
     ret->regions = pd->regions.count;
     ret->directives = pd->directives.count;
     ret->regions_paused = pd_damping_count(pd);
+    for (size_t i = 0; pd->rules.table != NULL && i < pd->rules.table->count; i++)
+        ret->rules_cannot_hold += value_get(pd->rules.table->items[i].fields, "problem") != NULL;
     ret->catalog_version = pd->head.version;
 }

@@ -217,5 +217,6 @@ struct pd_stats {
     uint64_t saves, catalog_version;
     /* at present; 0 if this store is not the PD leader. `regions_paused`: they go back and forth (damping.h) */
     uint64_t stores, regions, directives, regions_paused;
+    uint64_t rules_cannot_hold; /* likewise: the rules in force that have a problem */
 };
 void pd_stats(const struct pd *pd, struct pd_stats *ret);

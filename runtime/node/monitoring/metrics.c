@@ -264,6 +264,8 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_regions_paused",
           "regions that policies send back and forth, and must leave alone now",
           (double)p.regions_paused);
+    gauge(s, "flotilla_pd_rules_cannot_hold", "rules in force that cannot hold",
+          (double)p.rules_cannot_hold);
     gauge(s, "flotilla_pd_directives", "replicas that are being moved", (double)p.directives);
     gauge(s, "flotilla_pd_moves", "old name of flotilla_pd_directives", (double)p.directives);
 }
