@@ -40,6 +40,36 @@ int admin_call(struct cli *cli, const char *verb, const struct value *arguments,
     return code;
 }
 
+static void remove_field(struct value *map, const char *name)
+{
+    const struct value *field = value_get(map, name);
+    if (field == NULL)
+        return;
+    size_t i = (size_t)(field - map->items);
+    value_put_nil(&map->items[i]);
+    buf_free(&map->keys[i]);
+    map->count--;
+    memmove(map->items + i, map->items + i + 1, (map->count - i) * sizeof *map->items);
+    memmove(map->keys + i, map->keys + i + 1, (map->count - i) * sizeof *map->keys);
+}
+
+/* Prints the answer of a verb. Scripts read tables in pipes, and raw output, by position. There, region.list has the
+ * same columns with and without learners, and the error in policy.list has one line. */
+static void show_answer(struct cli *cli, const char *verb, struct value *answer)
+{
+    bool by_position =
+        cli->format == CLI_RAW || (cli->format == CLI_TABLE && text_terminal_width(cli->out) == 0);
+    if (by_position && strcmp(verb, "region.list") == 0 && answer->kind == VALUE_LIST)
+        for (size_t i = 0; i < answer->count; i++)
+            remove_field(&answer->items[i], "learners");
+    struct bytes error = value_get_bytes(answer, "last_error", BYTES(""));
+    const uint8_t *line_end = error.len > 0 ? memchr(error.data, '\n', error.len) : NULL;
+    if (by_position && strcmp(verb, "policy.list") == 0 && line_end != NULL)
+        answer->items[value_get(answer, "last_error") - answer->items].bytes.len =
+            (size_t)(line_end - error.data);
+    show_fitted(cli, answer);
+}
+
 int admin_run(struct cli *cli, const char *verb, struct value *arguments)
 {
     struct value *answer;
@@ -49,7 +79,7 @@ int admin_run(struct cli *cli, const char *verb, struct value *arguments)
     value_put_nil(arguments);
     if (code != CLI_OK)
         return code;
-    show_fitted(cli, answer);
+    show_answer(cli, verb, answer);
     /* a check that has found problems exits with CLI_NO */
     bool is_check = strcmp(verb, "region.check") == 0 || strcmp(verb, "audit.verify") == 0;
     if (is_check && !value_get_bool(answer, "ok", /* if missing */ true))
@@ -115,7 +145,7 @@ static int run_pages(struct cli *cli, const char *verb, struct value *arguments,
     }
     value_put_nil(arguments);
     if (all != NULL)
-        show_fitted(cli, all);
+        show_answer(cli, verb, all);
     value_free(all);
     return code;
 }
@@ -233,13 +263,16 @@ static bool add_argument(struct cli *cli, struct value *arguments, const char *w
     return true;
 }
 
-/* Runs `flotilla admin`: argv[0] is the verb (none: help), the others are NAME=VALUE. */
+/* Runs `flotilla admin`: argv[0] is the verb (none: help), the others are NAME=VALUE; but `help VERB` means
+ * `help verb=VERB`. */
 static int run_admin(struct cli *cli, int argc, char **argv)
 {
     struct value arguments = { 0 };
     value_put_map(&arguments);
     for (int i = 1; i < argc; i++)
-        if (!add_argument(cli, &arguments, argv[i])) {
+        if (argc == 2 && strcmp(argv[0], "help") == 0 && strchr(argv[i], '=') == NULL) {
+            value_set_text(&arguments, "verb", argv[i]);
+        } else if (!add_argument(cli, &arguments, argv[i])) {
             value_put_nil(&arguments);
             return CLI_USAGE;
         }
@@ -566,6 +599,7 @@ const struct cli_command cli_admin_commands[] = {
       .summary = "show the rules in force, and whether each one holds",
       .examples = "flotilla policy rules\n",
       .columns = "name scope status",
+      .columns_on_terminal = true,
       VERB },
     { .name = "policy adopt",
       .arguments = "",
@@ -600,7 +634,8 @@ const struct cli_command cli_admin_commands[] = {
       .arguments = "[VERB [NAME=VALUE]...]",
       .summary = "run an admin verb of the node's scripts",
       .detail =
-          "Without a verb it lists all verbs. A value that is valid JSON is sent as JSON, any other as text.\n",
+          "Without a verb it lists all verbs; `flotilla admin help VERB` describes one, with its arguments.\n"
+          "A value that is valid JSON is sent as JSON, any other as text.\n",
       .examples = "flotilla admin\n"
                   "flotilla admin namespace.create name=orders mode=strong\n"
                   "flotilla admin log.tail lines=5 -o raw\n",

@@ -55,8 +55,10 @@ struct cli_command {
     const struct cli_option *options;
     /* names of the columns that a table shows, separated by spaces; NULL: all columns */
     const char *columns;
-    int least, most;    /* limits of the number of arguments; `most` -1: no upper limit */
-    bool formats;       /* accepts -o (output format) */
+    bool
+        columns_on_terminal; /* `columns` also applies to a terminal, which else shows all that fit */
+    int least, most;         /* limits of the number of arguments; `most` -1: no upper limit */
+    bool formats;            /* accepts -o (output format) */
     bool connects;      /* accepts --endpoint, --timeout, and the options for TLS and passwords */
     bool has_namespace; /* accepts --namespace */
     int (*run)(struct cli *cli, int argc, char **argv);

@@ -444,14 +444,19 @@ void show_fitted(struct cli *cli, struct value *v)
 {
     struct script_terminal terminal = { text_terminal_width(cli->out), "see -o json" };
     bool has_rows = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
+    struct value chosen = { 0 };
     struct buf b = { 0 };
+    if (has_rows && cli->command != NULL && cli->command->columns_on_terminal)
+        select_columns(v, cli->command->columns, &chosen);
     if (cli->format == CLI_TABLE && terminal.width > 0 && (has_rows || v->kind == VALUE_MAP) &&
-        script_render_for_terminal(v, &terminal, &b) == ERR_OK) {
+        script_render_for_terminal(chosen.kind == VALUE_LIST ? &chosen : v, &terminal, &b) ==
+            ERR_OK) {
         print_buf(cli, &b);
         fputc('\n', cli->out);
     } else {
         show(cli, v);
     }
+    value_put_nil(&chosen);
     buf_free(&b);
 }
 

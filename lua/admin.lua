@@ -105,6 +105,18 @@ local function ask_region(name)
   return function(arguments, host) return with_readable_keys(host.call(name, arguments)) end
 end
 
+-- Like ask(), for requests with the argument `force`. If only a rule or a flag is in the way, the error names `force`.
+local function ask_forcible(name)
+  return function(arguments, host)
+    local ok, result = pcall(host.call, name, arguments)
+    if ok then return result end
+    if type(result) == 'string' and (result:find 'rule .* forbids ' or result:find 'is set to leaders=false') then
+      result = result .. '; --force (force=true) overrides that until `region release`'
+    end
+    error(result, 0)
+  end
+end
+
 -- The node allows 4 MiB of JSON in a response. This limit is lower, because json_size() only estimates.
 local ANSWER_BYTES = 3 * 1024 * 1024
 
@@ -160,11 +172,14 @@ end
 
 -- Returns the fields of a region that region.list shows.
 local function region_row(r)
-  local stores = {}
-  for k, peer in ipairs(r.peers or {}) do stores[k] = peer.store end
+  local stores, learners = {}, {}
+  for k, peer in ipairs(r.peers or {}) do
+    stores[k] = peer.store
+    if peer.role == 'learner' then learners[#learners + 1] = peer.store end
+  end
   return with_readable_keys {
     id = r.id, start_key = r.start_key, end_key = r.end_key, leader = r.leader, stores = stores, bytes = r.bytes,
-    keys = r.keys, reads_per_s = r.reads_per_s, writes_per_s = r.writes_per_s,
+    keys = r.keys, reads_per_s = r.reads_per_s, writes_per_s = r.writes_per_s, learners = learners[1] and learners,
   }
 end
 
@@ -317,7 +332,7 @@ verb {
     { name = 'force', type = 'boolean', default = false,
       doc = 'allow fewer replicas than repair.replicas, and a store that a rule forbids; noted in policy.decisions' },
   },
-  run = ask 'region.move',
+  run = ask_forcible 'region.move',
 }
 
 verb {
@@ -333,7 +348,7 @@ verb {
     region, { name = 'store', type = 'u64', required = true, doc = 'the store of the new leader' }, wait,
     { name = 'force', type = 'boolean', doc = 'allow a store that a rule or leaders=false forbids' },
   },
-  run = ask 'region.transfer',
+  run = ask_forcible 'region.transfer',
 }
 
 verb {

@@ -56,7 +56,7 @@ describe('args.check', function()
     { { name = 'x', deep = 'maybe' }, 'deep must be true or false, not maybe' },
     { { name = 'x', id = 'seven' }, 'id must be a whole number, not seven' },
     { { name = 'x', stores = '2,x' }, 'stores must be comma-separated whole numbers, not 2,x' },
-    { { name = 'x', force = true }, "there is no argument 'force'" },
+    { { nam = 'x' }, "there is no argument 'nam'; use: name, limit, share, mode, deep, id, stores, key" },
   } do
     it('says: ' .. case[2], function()
       local values, why = args.check(schema, case[1])
@@ -139,6 +139,21 @@ describe('admin', function()
     assert.same({ '1:m', '', {} }, { rows[2].start_key, rows[2].end_key, rows[2].stores })
   end)
 
+  it('names the learners of a region', function()
+    local voter, learner = { store = 1, role = 'voter' }, { store = 2, role = 'learner' }
+    local rows = admin.call('region.list', {}, recorder { ['region.list'] = {
+      { id = 1, start_key = '', end_key = 'm', peers = { voter, learner } }, { id = 2, start_key = 'm', peers = { voter } },
+    } })
+    assert.same({ { 1, 2 }, { 2 } }, { rows[1].stores, rows[1].learners })
+    assert.is_nil(rows[2].learners)
+  end)
+
+  it('suggests force only if that helps', function()
+    local function move(why) admin.call('region.move', { id = 2, to = 1 }, { call = function() error(why, 0) end }) end
+    assert.error_matches(function() move 'rule eu forbids a voter on store 1' end, 'store 1; --force', 1, true)
+    assert.has_error(function() move 'there is no store 1' end, 'there is no store 1')
+  end)
+
   it('gathers regions from the pages of a node', function()
     local rows = admin.call('region.list', {}, node_with(250, 6))
     assert.same({ 250, '', '1:k00249' }, { #rows, rows[1].start_key, rows[250].start_key })
@@ -176,7 +191,8 @@ describe('admin', function()
           outcome = '' },
         { kind = 'merge', region = 9, reason = 'small', accepted = false, code = 'ERR_X', verdict = 'no', outcome = '' },
       } },
-      { id = 8, at_ms = 0, by = 'policies', ok = false, code = 'ERR_Y', error = 'split.lua:7: no', notes = '', proposals = {} },
+      { id = 8, at_ms = 0, by = 'policies', ok = false, code = 'ERR_Y', error = 'split.lua:7: no\nstack traceback:', notes = '',
+        proposals = {} },
       { id = 7, at_ms = 0, by = 'policies', ok = true, notes = 'all is well', proposals = {} },
     } }
     local rows = admin.call('policy.decisions', {}, host)

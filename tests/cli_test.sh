@@ -381,6 +381,10 @@ run 1 "$f" admin no.such.verb
 errs no.such.verb
 run 2 "$f" admin namespace.create orders
 errs 'write name=value'
+run 0 "$f" admin help log.tail
+says 'log.tail lines=50'
+run 1 "$f" console --eval 'region(1).leader < 5'
+errs 'u64(5)'
 
 case_of 'regions'
 run 0 "$f" kv put k5 v

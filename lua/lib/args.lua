@@ -79,10 +79,15 @@ end
 ---@return table? values   with defaults filled in; nil if something is wrong
 ---@return string? why
 function args.check(schema, given)
-  local values, known = {}, {}
+  local values, known, names = {}, {}, {}
   given = given or {}
+  for i, option in ipairs(schema) do known[option.name], names[i] = true, option.name end
+  for name in pairs(given) do -- first, because a misspelled name also makes an argument missing
+    if not known[name] then
+      return nil, ("there is no argument '%s'%s"):format(tostring(name), names[1] and '; use: ' .. table.concat(names, ', ') or '')
+    end
+  end
   for _, option in ipairs(schema) do
-    known[option.name] = true
     local x = given[option.name]
     if x == nil and option.required then return nil, option.name .. ' is missing: ' .. option.doc end
     if x == nil then
@@ -92,9 +97,6 @@ function args.check(schema, given)
       if value == nil then return nil, why end
       values[option.name] = value
     end
-  end
-  for name in pairs(given) do
-    if not known[name] then return nil, ("there is no argument '%s'"):format(tostring(name)) end
   end
   return values
 end

@@ -55,7 +55,8 @@ return function(list)
   local rows = {}
   for _, decision in ipairs(list) do
     if not decision.ok then
-      local failed = row(decision, 'plan', 'the policies failed', ('%s: %s'):format(decision.code, decision.error))
+      local why = decision.error:match '[^\n]*' -- the verb plan.last has the traceback
+      local failed = row(decision, 'plan', 'the policies failed', ('%s: %s'):format(decision.code, why))
       failed.code = decision.code
       rows[#rows + 1] = failed
     elseif #decision.proposals == 0 then

@@ -21,6 +21,7 @@ static const char *const layouts[] = {
     "verb doc arguments role",
     "name type required default doc",
     "name value labels",
+    "name scope status",
     "id name",
 };
 
@@ -99,8 +100,20 @@ static bool put_key(struct bytes name, const struct value *v, struct value *ret)
     return true;
 }
 
-/* Sets `ret` to the items of a list or map as words: "1 2 3", "zone=a host=r7". A peer is shown as its store, and the
- * flag `maintenance` with the time that `row` has left. */
+/* Returns true if an item of `list` in the row of a region is a learner: a peer with that role, or one of the row's
+ * `stores` that is also in its `learners`. */
+static bool is_learner(const struct value *row, const struct value *list, const struct value *item)
+{
+    const struct value *learners =
+        list == value_get(row, "stores") ? value_get(row, "learners") : NULL;
+    for (size_t i = 0; learners != NULL && learners->kind == VALUE_LIST && i < learners->count; i++)
+        if (value_equal(&learners->items[i], item))
+            return true;
+    return bytes_equal(value_get_bytes(item, "role", BYTES("")), BYTES("learner"));
+}
+
+/* Sets `ret` to the items of a list or map as words: "1 2 3(learner)", "zone=a host=r7". A peer is shown as its store,
+ * and the flag `maintenance` with the time that `row` has left. */
 static void put_words(const struct value *row, const struct value *v, struct value *ret)
 {
     const struct value *left = value_get(row, "maintenance_ms");
@@ -121,16 +134,21 @@ static void put_words(const struct value *row, const struct value *v, struct val
             must(buf_append(&ret->bytes, buf_bytes(&item->bytes)));
         else if (value_to_json(item, /* pretty */ false, &ret->bytes) != ERR_OK)
             must(buf_append(&ret->bytes, BYTES("...")));
+        if (is_learner(row, v, &v->items[i]))
+            must(buf_append(&ret->bytes, BYTES("(learner)")));
     }
 }
 
-/* Sets `ret` to a text with its lines joined by semicolons. */
+/* Sets `ret` to the first line of a text, and the number of the others. */
 static void put_in_one_line(struct bytes text, struct value *ret)
 {
-    value_put_text(ret, "");
+    size_t first = text.len, others = 0;
     for (size_t i = 0; i < text.len; i++)
-        must(buf_append(&ret->bytes,
-                        text.data[i] == '\n' ? BYTES("; ") : bytes_from(text.data + i, 1)));
+        if (text.data[i] == '\n' && others++ == 0)
+            first = i;
+    value_put_bytes(ret, bytes_from(text.data, first));
+    if (others > 0)
+        must(buf_printf(&ret->bytes, " (and %zu more)", others));
 }
 
 static void put_cell(const struct value *row, const char *name, struct value *ret)

@@ -123,4 +123,19 @@ TEST(render_for_a_terminal_shows_keys_and_peers_as_people_write_them)
                    80, "id  start_key  peers\n 7  1:k\\x1b    4 5");
 }
 
+TEST(render_for_a_terminal_marks_learners)
+{
+    check_terminal(
+        "[{\"peers\":[{\"store\":4,\"role\":\"voter\"},{\"store\":5,\"role\":\"learner\"}]}]", 80,
+        "peers\n4 5(learner)");
+    check_terminal("[{\"stores\":[4,5],\"learners\":[5]}]", 80,
+                   "stores        learners\n4 5(learner)  5");
+}
+
+TEST(render_for_a_terminal_shows_the_first_of_several_notes)
+{
+    check_terminal("[{\"reason\":\"a\\nb\\nc\"},{\"reason\":\"d\"}]", 80,
+                   "reason\na (and 2 more)\nd");
+}
+
 TEST_MAIN()

@@ -169,6 +169,14 @@ static err_t make_state(struct script_session *session, const struct script_stop
     return ERR_OK;
 }
 
+/* Returns advice for an error that comes from the comparison of an id with a number; else "". */
+static const char *advice_for(const struct err *e)
+{
+    bool compares_id = strstr(e->msg, "attempt to compare userdata with number") != NULL ||
+                       strstr(e->msg, "attempt to compare number with userdata") != NULL;
+    return compares_id ? "\nnote: ids are u64, not numbers: write id < u64(5)" : "";
+}
+
 /* Appends the error message to the output, and the traceback if it has a line that the user has typed. */
 static void append_error(struct session_work *w, const struct script_state *s, const struct err *e)
 {
@@ -182,6 +190,7 @@ static void append_error(struct session_work *w, const struct script_state *s, c
             memchr(s->trace.data, '\n', s->trace.len) != memrchr(s->trace.data, '\n', s->trace.len);
     if (buf_append(&w->output, s != NULL && s->error_text.len > 0 ? buf_bytes(&s->error_text)
                                                                   : BYTES(e->msg)) != ERR_OK ||
+        buf_append(&w->output, BYTES(advice_for(e))) != ERR_OK ||
         (with_traceback && (buf_append(&w->output, BYTES("\n")) != ERR_OK ||
                             buf_append(&w->output, buf_bytes(&s->trace)) != ERR_OK)))
         abort();

@@ -11,6 +11,13 @@ static void copy_text(struct value *row, const char *row_field, const struct val
     value_put_bytes(value_set(row, row_field), value_get_bytes(from, from_field, BYTES("")));
 }
 
+/* Returns an error without its quoted line and traceback. */
+static struct bytes first_line(struct bytes error)
+{
+    const uint8_t *end = error.len > 0 ? memchr(error.data, '\n', error.len) : NULL;
+    return end != NULL ? bytes_from(error.data, (size_t)(end - error.data)) : error;
+}
+
 /* Adds a row that says when a decision was made and by whom. The caller adds what was decided. */
 static struct value *add_row(struct value *list, const struct value *decision, const char *state)
 {
@@ -72,7 +79,8 @@ void web_decisions(const struct web_view *view, struct value *ret)
         if (!ok || proposals == NULL || proposals->count == 0) {
             struct value *row = add_row(list, d, ok ? "none" : "failed");
             value_set_text(row, "what", ok ? "nothing to do" : "plan");
-            copy_text(row, "reason", d, ok ? "notes" : "error");
+            struct bytes why = value_get_bytes(d, ok ? "notes" : "error", BYTES(""));
+            value_put_bytes(value_set(row, "reason"), ok ? why : first_line(why));
         }
         for (size_t k = 0; proposals != NULL && k < proposals->count; k++)
             add_proposal(list, web_namespaces(view), d, &proposals->items[k]);
