@@ -402,6 +402,7 @@ static void check_policies(struct alerts *a)
     char text[600];
     snprintf(text, sizeof text, "The placement policy fails: %.*s", (int)error.len,
              (const char *)error.data);
+    text[strcspn(text, "\n")] = '\0'; /* without the quoted line and the traceback */
     add_alert(a, ERROR, text,
               "Until it is fixed, only lost and draining stores are handled. See the "
               "failed plans:",
