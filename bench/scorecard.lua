@@ -222,7 +222,8 @@ local function worst_score(case, folder, seeds)
   local worst = { busiest = 0, changes = 0, late = 0, good = true }
   for seed in seeds:gmatch '%d+' do
     local score = measure(case, folder, tonumber(seed))
-    for _, name in ipairs { 'busiest', 'changes', 'late' } do worst[name] = math.max(worst[name], score[name]) end
+    worst.busiest, worst.changes = math.max(worst.busiest, score.busiest), math.max(worst.changes, score.changes)
+    worst.late = math.max(worst.late, score.late)
     if score.text and score.badness >= (worst.badness or -math.huge) then worst.text, worst.badness = score.text, score.badness end
     worst.good = worst.good and score.good
   end

@@ -84,7 +84,7 @@ end
 ---@param proposal table
 ---@return boolean
 function load.count(stores, region, proposal)
-  local all, reads, writes = stores.load, load.of(stores, region)
+  local all, reads, writes = assert(stores.load), load.of(stores, region)
   if proposal.kind == 'move' then
     load.shift(writes, stores.by_id[proposal.from], stores.by_id[proposal.to])
   elseif proposal.kind == 'transfer_leader' then
@@ -155,7 +155,7 @@ end
 ---@param now number
 ---@return kv.Standing[]
 function load.overloaded(stores, state, now)
-  local all, over, list = stores.load, {}, {}
+  local all, over, list = assert(stores.load), {}, {}
   local lasting_ms = all.params.lasting_ms / (all.is_active and 3 or 1) -- a store that has just got load passes some on soon
   for _, store in ipairs(stores) do
     local id = tostring(store.id)

@@ -30,7 +30,7 @@ local slow = {
 
 --- Sets `slow` of the stores, and updates `known`.
 ---@param view kv.View
----@param stores kv.Standing[]
+---@param stores kv.Stores
 ---@param params table
 ---@param known table<string, kv.Slowness>  by the id of the store
 function slow.measure(view, stores, params, known)
@@ -57,7 +57,7 @@ end
 
 --- Proposes another leader for a region that a slow store leads.
 ---@param region kv.Region
----@param stores kv.Standing[]
+---@param stores kv.Stores
 ---@param why string  the reason of the proposal
 ---@return table? proposal
 ---@return string? why_not

@@ -111,7 +111,8 @@ function rules.try(view)
         if given[hook] then soft.score({ rule }, hook, store, context) end
       end
     end
-    if given.split_key then placed:split_key({ split_key = { rule } }, scopes.encode(rule.namespace.id, scope.from .. '1')) end
+    local prefs = { split_key = { rule }, prefer_replica = {}, prefer_leader = {} }
+    if given.split_key then placed:split_key(prefs, scopes.encode(rule.namespace.id, scope.from .. '1')) end
     if given.may_learn and not has_learners then
       warning = rule.checked.where 'may_learn' .. ': may_learn has no effect, because no rule has learners: add `learners = 1`'
     end

@@ -28,6 +28,9 @@ local SETTLE_MS = 10000 -- after a split, the rates of the halves need this long
 ---@field writes number
 ---@field leader kv.Standing
 ---@field holds table<kv.Standing, kv.Peer>
+---@field peers kv.Standing[]  the stores in `holds`
+---@field allowed table<kv.Standing, boolean>  results of may_take_lead()
+---@field ranks? table<kv.Standing, table>     results of may_take_replica(), by the store that the replica leaves
 ---@field movable boolean  false: it can only be split
 ---@field cools_down? boolean  it is no hot spot, and will be movable within the cooldown
 ---@field used? boolean    a step that is being tried has it
