@@ -28,6 +28,8 @@ else()
   add_test(NAME script.reload_soak COMMAND script_reload_soak 200 0)
   set_tests_properties(script.reload_soak PROPERTIES LABELS unit TIMEOUT 120)
 endif()
+# Scripts run at idle priority, so other tests could leave them no CPU time.
+set_tests_properties(script.reload_soak PROPERTIES RUN_SERIAL TRUE)
 
 # The scripts' own specs, outside of the sandbox: pure functions over plain tables.
 find_program(BUSTED busted)

@@ -93,7 +93,7 @@ static bool is_keyword(struct bytes name)
                                          "nil",   "not",   "or",       "repeat", "return", "then",
                                          "true",  "until", "while" };
     for (size_t i = 0; i < sizeof words / sizeof words[0]; i++)
-        if (bytes_equal(name, BYTES(words[i])))
+        if ((char)name.data[0] == words[i][0] && bytes_equal(name, BYTES(words[i])))
             return true;
     return false;
 }
@@ -127,7 +127,8 @@ static struct token next_token(struct lexer *l)
         static const char *const long_operators[] = { "...", "..", "==", "~=", "<=", ">=", "::" };
         size_t n = 1;
         for (size_t i = 0; i < sizeof long_operators / sizeof long_operators[0] && n == 1; i++)
-            if (bytes_starts_with(bytes_from(begin, (size_t)(l->end - begin)),
+            if ((char)*begin == long_operators[i][0] &&
+                bytes_starts_with(bytes_from(begin, (size_t)(l->end - begin)),
                                   BYTES(long_operators[i])))
                 n = strlen(long_operators[i]);
         l->at += n;
