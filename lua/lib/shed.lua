@@ -19,6 +19,7 @@ local STEPS_MAX, EXCHANGES_MAX = 16, 3
 local RANKS_MAX = 2000 -- stores whose rank one plan may ask for
 local MOVE_WORTH = 0.7 -- a move copies data, so its gain counts less than that of a transfer
 local SAMPLES_MIN = 8  -- sampled keys that are needed to choose where to split
+local SAMPLES_MAX = 32 -- a store reports so many of a busy region
 local TRIES_MAX = 3    -- transfers of one region to the store that is to lead it
 local SETTLE_MS = 10000 -- after a split, the rates of the halves need this long
 
@@ -292,10 +293,10 @@ end
 --- Returns the key that cuts the fraction `part` of its load off the region; nil if there is none.
 ---@param region kv.Region
 ---@param part number
----@param least number  a smaller fraction is of no use
+---@param small_part number  the fraction to cut off instead, if the piece may be too small to be split again
 ---@return string? key
 ---@return number part  that it really cuts off
-function shed.cut(region, part, least)
+function shed.cut(region, part, small_part)
   local samples, middle = region.samples, region.middle_key
   if #samples < SAMPLES_MIN then return nil, 0 end
   local low, high = samples[math.ceil(#samples / 4)], samples[math.ceil(#samples * 3 / 4)]
@@ -303,10 +304,13 @@ function shed.cut(region, part, least)
     -- For many parts, cut near the middle: then both halves are divided further at the same time.
     return key_at(samples, 1 - math.max(1, math.floor(0.5 / part)) * part)
   end
-  -- The requests go to few of the region's bytes. A piece may then be too small to be split again, so it gets only
-  -- half of the load, and is cut from the end that has fewer bytes.
-  part = math.max(part / 2, least)
-  return key_at(samples, middle >= high and part or 1 - part)
+  -- The requests go to few of the region's bytes. A piece may then be too small to be split again, so it is cut from
+  -- the end that has fewer bytes, and the rest stays divisible.
+  if middle < high then return key_at(samples, 1 - small_part) end
+  -- The piece gets the region's first key, which may be the busiest. Its samples are those that are missing.
+  local whole = {}
+  for i = 1, SAMPLES_MAX do whole[i] = samples[i - SAMPLES_MAX + #samples] or region.start_key end
+  return key_at(whole, small_part)
 end
 
 --- Splits the busiest region of which another store could take a part. Returns true if it has, or must wait for one.
@@ -332,7 +336,9 @@ function shed:split(giver, reason)
       if region.age_ms < SETTLE_MS or not region.measured then return true end
       local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).prefs.split ~= false
       local attempt = ('%s %s'):format(tostring(region.id), tostring(region.version))
-      local key, cut_off = shed.cut(region, part / amount, least / amount)
+      -- a piece that cannot be split again must fit any store, even if the sample is far off
+      local small_part = math.max(least, math.min(giver.load - all.mean, all.mean / 2, amount / 2))
+      local key, cut_off = shed.cut(region, part / amount, small_part / amount)
       if may_split and key and cut_off * amount >= clear and not round.state.divided[attempt]
         and round:split(region, key, reason .. ', and the region is too busy for another store') then
         round.state.divided[attempt], round.state.load.acted = round.view.now, round.view.now
