@@ -24,7 +24,7 @@ struct departure {
 
 struct history {
     struct departure departures[DEPARTURES];
-    uint64_t version; /* of the region at these departures */
+    uint64_t version, stores_up; /* of the region, and hash_stores_up(), at these departures */
     unsigned returns;
     uint64_t last_change, last_return; /* env_now(), or the end of the pause that followed */
     char why[2 * REASON_BYTES + 64];   /* describes the last return */
@@ -124,6 +124,18 @@ static void count_return(struct pd *pd, struct pd_region *r, struct history *h, 
                 logger_text("reason", h->why));
 }
 
+/* Returns a hash of the ids of the stores that are up, without gateways. */
+static uint64_t hash_stores_up(const struct pd *pd)
+{
+    uint64_t hash = 0;
+    for (size_t i = 0; i < pd->stores.count; i++) {
+        struct pd_store_view store = pd_stores_view(pd->stores.items[i], env_now(pd->env));
+        if (!pd->stores.items[i]->store.gateway && strcmp(store.state, "up") == 0)
+            hash = hash * 1000003 + store.id;
+    }
+    return hash;
+}
+
 void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
 {
     struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
@@ -133,10 +145,13 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
     struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
     if (h == NULL && ((h = calloc(1, sizeof *h)) == NULL ||
                       map_put_u64(&pd->damping.regions, p->region_id, h, NULL) != ERR_OK))
-        abort();                       /* no memory for a small struct */
-    if (h->version != r->view.version) /* after a split or a merge, a step back has a new cause */
+        abort(); /* no memory for a small struct */
+    /* After a split or a merge, or when a store has come or gone, a step back has a new cause. */
+    uint64_t stores_up = hash_stores_up(pd);
+    if (h->version != r->view.version || h->stores_up != stores_up)
         memset(h->departures, 0, sizeof h->departures);
     h->version = r->view.version;
+    h->stores_up = stores_up;
     struct departure *oldest = h->departures;
     for (struct departure *d = h->departures; d < h->departures + DEPARTURES; d++) {
         if (d->kind == p->kind && d->store == p->to_store &&

@@ -61,6 +61,17 @@ TEST(damping_pauses_a_region_for_longer_each_time_and_names_both_reasons)
     fixture_free(f);
 }
 
+TEST(damping_counts_no_return_after_the_stores_have_changed)
+{
+    struct restless p = { .stores = 2 };
+    struct fixture *f = start_restless(&p);
+    struct err e = { 0 };
+    CHECK_OK(pd_set_desired_state(f->pd, 3, PD_STORE_DRAINING, &e), e);
+    fixture_run(f, 300 * SECOND);
+    CHECK_EQ(stats_of(f).accepted, 3 + PD_DAMPING_RETURNS); /* one more than without the drain */
+    fixture_free(f);
+}
+
 TEST(damping_finds_a_circle_over_three_stores)
 {
     struct restless p = { .stores = 3 };
