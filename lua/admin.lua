@@ -571,8 +571,8 @@ end
 function admin.call(name, given, host)
   local v = by_name[name]
   if not v then error(("there is no verb '%s': see help"):format(name), 0) end
-  local arguments, why = args.check(v.args, given)
-  if not arguments then error(('%s: %s'):format(name, why), 0) end
+  local arguments, why, advice = args.check(v.args, given)
+  if not arguments then error(('%s: %s%s'):format(name, why, advice and '; ' .. advice or ''), 0) end
   local ok, result = pcall(v.run, arguments, host)
   if ok then return result end
   -- removes the position that Lua puts before an error of the node: "admin.lua:70: NOT_FOUND: ..."

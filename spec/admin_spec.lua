@@ -56,7 +56,8 @@ describe('args.check', function()
     { { name = 'x', deep = 'maybe' }, 'deep must be true or false, not maybe' },
     { { name = 'x', id = 'seven' }, 'id must be a whole number, not seven' },
     { { name = 'x', stores = '2,x' }, 'stores must be comma-separated whole numbers, not 2,x' },
-    { { nam = 'x' }, "there is no argument 'nam'; use: name, limit, share, mode, deep, id, stores, key" },
+    { { name = 'x', force = true }, "there is no argument 'force'" },
+    { { nam = 'x' }, "there is no argument 'nam'" },
   } do
     it('says: ' .. case[2], function()
       local values, why = args.check(schema, case[1])
@@ -146,6 +147,11 @@ describe('admin', function()
     } })
     assert.same({ { 1, 2 }, { 2 } }, { rows[1].stores, rows[1].learners })
     assert.is_nil(rows[2].learners)
+  end)
+
+  it('lists the arguments of a verb that got an unknown one', function()
+    assert.has_error(function() admin.call('store.remove', { di = 2 }, recorder()) end,
+      "store.remove: there is no argument 'di'; use: id, force")
   end)
 
   it('suggests force only if that helps', function()

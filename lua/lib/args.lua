@@ -78,13 +78,14 @@ end
 ---@param given table?     what the caller wrote
 ---@return table? values   with defaults filled in; nil if something is wrong
 ---@return string? why
+---@return string? advice
 function args.check(schema, given)
   local values, known, names = {}, {}, {}
   given = given or {}
   for i, option in ipairs(schema) do known[option.name], names[i] = true, option.name end
   for name in pairs(given) do -- first, because a misspelled name also makes an argument missing
     if not known[name] then
-      return nil, ("there is no argument '%s'%s"):format(tostring(name), names[1] and '; use: ' .. table.concat(names, ', ') or '')
+      return nil, ("there is no argument '%s'"):format(tostring(name)), names[1] and 'use: ' .. table.concat(names, ', ')
     end
   end
   for _, option in ipairs(schema) do
