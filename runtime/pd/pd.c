@@ -296,7 +296,8 @@ void pd_close(struct pd *pd)
     buf_free(&pd->save.bytes);
     free(pd->config_stores);
     free(pd->store_views);
-    free(pd->region_views);
+    free(pd->region_views.items);
+    free(pd->spare_region_views.items);
     free(pd->namespace_views);
     free(pd);
 }

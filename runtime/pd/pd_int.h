@@ -95,9 +95,12 @@ struct pd {
     uint64_t plan_id; /* of the plan under way, or of the last one */
     /* memory for the views of stores and regions, used again for each pd_view */
     struct pd_store_view *store_views;
-    struct pd_region_view *region_views;
+    struct pd_region_views {
+        struct pd_region_view *items;
+        size_t cap;
+    } region_views, spare_region_views; /* the first is lent to the policy while `planning` */
     struct pd_namespace_view *namespace_views;
-    size_t store_cap, region_cap, namespace_cap, namespace_count;
+    size_t store_cap, namespace_cap, namespace_count;
 
     struct pd_stats stats;
     struct pd_decision decisions[PD_DECISIONS_KEPT];

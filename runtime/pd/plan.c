@@ -77,43 +77,47 @@ static void add_progress(struct pd_region_view *r, const struct pd_directive *di
         r->busy || running != NULL || (directive != NULL && directive->state == PD_DIRECTIVE_NEW);
 }
 
-/* Returns the view of a region, without its directive and operator. Stores report only changes, so `report_age_ms`
- * counts from the last heartbeat of the leader's store, not from the region's last report. */
-static struct pd_region_view view_without_progress(const struct pd *pd, const struct pd_region *r,
-                                                   uint64_t now)
+/* Sets `ret` to the view of a region, without its rules, directive and operator. Stores report only changes, so
+ * `report_age_ms` counts from the last heartbeat of the leader's store, not from the region's last report. */
+static void view_reported(const struct pd *pd, const struct pd_region *r, uint64_t now,
+                          struct pd_region_view *ret)
 {
-    struct pd_region_view view = pd_regions_view(r, now);
-    const struct pd_store_status *leader = pd_stores_find(&pd->stores, view.leader_store);
+    const struct pd_store_status *leader = pd_stores_find(&pd->stores, r->view.leader_store);
+    *ret = pd_regions_view(r, now);
     if (leader != NULL)
-        view.report_age_ms = (now - leader->last_heartbeat) / PD_MS;
-    pd_replicas_of_region(&pd->replicas, pd->config.repair.replicas, &view);
-    pd_rules_of_region(pd->rules.table, &view);
-    return view;
+        ret->report_age_ms = (now - leader->last_heartbeat) / PD_MS;
+    pd_replicas_of_region(&pd->replicas, pd->config.repair.replicas, ret);
 }
 
 struct pd_region_view pd_view_region(const struct pd *pd, const struct pd_region *r)
 {
-    struct pd_region_view view = view_without_progress(pd, r, env_now(pd->env));
+    struct pd_region_view view;
+    view_reported(pd, r, env_now(pd->env), &view);
+    pd_rules_of_region(pd->rules.table, &view);
     add_progress(&view, pd_directives_find(&pd->directives, view.id),
                  pd_operators_find(&pd->operators, view.id));
     view.busy = view.busy || pd_operators_merges_away(&pd->operators, view.id);
     return view;
 }
 
-/* Fills pd.region_views. Directives and operators are few, so each is added to its region afterwards, instead of
+/* Returns the views of all regions. Directives and operators are few, so each is added to its region afterwards, instead of
  * searching them for every region. */
-static void view_regions(struct pd *pd)
+static struct pd_region_view *view_regions(struct pd *pd)
 {
     const struct pd_regions *t = &pd->regions;
     uint64_t now = env_now(pd->env);
-    pd->region_views = grow(pd->region_views, &pd->region_cap, t->count, sizeof *pd->region_views);
-    for (size_t i = 0; i < t->count; i++)
-        pd->region_views[i] = view_without_progress(pd, t->items[i], now);
+    struct pd_region_views *views = pd->planning ? &pd->spare_region_views : &pd->region_views;
+    views->items = grow(views->items, &views->cap, t->count, sizeof *views->items);
+    for (size_t i = 0, segment = 0; i < t->count; i++) {
+        pd_regions_prefetch(t, i);
+        view_reported(pd, t->items[i], now, &views->items[i]);
+        pd_rules_of_next_region(pd->rules.table, &segment, &views->items[i]);
+    }
     list_for_each(node, &pd->directives.items) {
         const struct pd_directive *directive = container_of(node, struct pd_directive, node);
         const struct pd_region *r = pd_regions_find(t, directive->region);
         if (directive->state != PD_DIRECTIVE_ENDED && r != NULL && r->has_range)
-            add_progress(&pd->region_views[pd_regions_index(t, r)], directive, NULL);
+            add_progress(&views->items[pd_regions_index(t, r)], directive, NULL);
     }
     list_for_each(node, &pd->operators.items) {
         const struct pd_running_operator *running =
@@ -122,10 +126,11 @@ static void view_regions(struct pd *pd)
         const struct pd_region *right =
             running->kind == PD_MERGE ? pd_regions_find(t, running->op.right) : NULL;
         if (r->has_range)
-            add_progress(&pd->region_views[pd_regions_index(t, r)], NULL, running);
+            add_progress(&views->items[pd_regions_index(t, r)], NULL, running);
         if (right != NULL && right->has_range)
-            pd->region_views[pd_regions_index(t, right)].busy = true;
+            views->items[pd_regions_index(t, right)].busy = true;
     }
+    return views->items;
 }
 
 static void view_namespace(void *user, const struct storage_namespace *ns)
@@ -154,7 +159,7 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways)
 {
     const struct pd_rules *rules = pd->rules.table;
     size_t stores = view_stores(pd, with_gateways);
-    view_regions(pd);
+    const struct pd_region_view *regions = view_regions(pd);
     pd->namespace_count = 0;
     if (pd->system.each_namespace != NULL)
         pd->system.each_namespace(pd->system.self, view_namespace, pd);
@@ -162,7 +167,7 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways)
                              .decision_id = pd->plan_id,
                              .stores = pd->store_views,
                              .store_count = stores,
-                             .regions = pd->region_views,
+                             .regions = regions,
                              .region_count = pd->regions.count,
                              .session_ms = (env_now(pd->env) - pd->session_began) / PD_MS,
                              .cluster_version = pd->version.saved,
@@ -568,6 +573,7 @@ void pd_run_policy(struct env_timer *timer)
     pd->stats.plans++;
     if (pd->has_policy) {
         struct pd_view view = make_view(pd, WITHOUT_GATEWAYS);
+        view.lent_regions = pd->region_views.items;
         pd->planning = true;
         pd->policy.plan(pd->policy.self, &view, plan_done, pd);
         return;

@@ -55,13 +55,32 @@ TEST(pd_checks_what_policies_propose)
 struct slow_policy {
     void (*done)(void *user, const struct pd_plan *plan);
     void *user;
+    struct pd_region_view *lent_regions;
 };
 
 static void begin_slow_plan(void *self, const struct pd_view *v,
                             void (*done)(void *user, const struct pd_plan *plan), void *user)
 {
-    (void)v;
-    *(struct slow_policy *)self = (struct slow_policy){ done, user };
+    *(struct slow_policy *)self = (struct slow_policy){ done, user, v->lent_regions };
+}
+
+TEST(pd_leaves_lent_regions_alone_until_the_plan_ends)
+{
+    struct fixture *f = fixture_new(/* seed */ 12, /* stores */ 3);
+    struct slow_policy p = { 0 };
+    struct pd_view view;
+    struct err e = { 0 };
+    fixture_run(f, 2 * SECOND);
+    pd_set_policy(f->pd, &(struct pd_policy){ begin_slow_plan, &p });
+    while (p.done == NULL)
+        fixture_run(f, SECOND / 5);
+    CHECK_EQ(p.lent_regions[0].id, FIRST_REGION);
+    p.lent_regions[0].id = 77;
+    CHECK_OK(pd_get_view(f->pd, &view, &e), e);
+    CHECK(view.regions[0].id == FIRST_REGION && view.lent_regions == NULL);
+    CHECK_EQ(p.lent_regions[0].id, 77);
+    p.done(p.user, &(struct pd_plan){ 0 });
+    fixture_free(f);
 }
 
 /* While the plan runs, the store loses the leadership of region 1 and gets it back. The placement driver notices that

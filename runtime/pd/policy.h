@@ -146,6 +146,9 @@ struct pd_view {
     const struct pd_rules *rules;
     struct bytes rules_row;
     uint64_t rules_id;
+    /* `regions` again, if the policy may keep and change this array until it calls `done`; else NULL. What the regions
+     * point to is not lent. */
+    struct pd_region_view *lent_regions;
 };
 
 enum pd_kind {

@@ -251,7 +251,8 @@ static void record_change(struct pd_regions *t, struct pd_region *r)
 
 /* Adds to the rates in `view` the part that only former leaders have counted. It decays exponentially, to 37% in a
  * minute. Without this part a busy region would look idle after a leader change, and would be merged. */
-static void add_former_rates(const struct pd_region *r, uint64_t now, struct pd_region_view *view)
+static inline void add_former_rates(const struct pd_region *r, uint64_t now,
+                                    struct pd_region_view *view)
 {
     double left = exp(-(double)(now - r->leader_since) / (double)(60000 * MS));
     view->reads_per_s += r->former.reads * left;
@@ -568,6 +569,19 @@ struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now)
     view.starting = r->is_split_off && view.age_ms < PD_STARTING_MS;
     view.report_age_ms = (now - r->last_report) / MS;
     return view;
+}
+
+/* Each region is allocated by itself, so without this a walk mostly waits for memory. The peers and keys follow half
+ * way, when the region that points to them has arrived. */
+void pd_regions_prefetch(const struct pd_regions *t, size_t index)
+{
+    enum { AHEAD = 16, CACHE_LINE_BYTES = 64 };
+    if (index + AHEAD >= t->count)
+        return;
+    for (size_t at = 0; at <= sizeof(struct pd_region); at += CACHE_LINE_BYTES)
+        __builtin_prefetch((const char *)t->items[index + AHEAD] + at);
+    __builtin_prefetch(t->items[index + AHEAD / 2]->view.peers);
+    __builtin_prefetch(t->items[index + AHEAD / 2]->view.start_key.data);
 }
 
 struct pd_store_load pd_regions_store_load(const struct pd_regions *t, uint64_t store)

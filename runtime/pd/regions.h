@@ -113,5 +113,7 @@ uint64_t pd_regions_pause_ms(const struct pd_region *r, uint64_t now);
 struct pd_store_load pd_regions_store_load(const struct pd_regions *t, uint64_t store);
 /* Returns the region as policies see it, without its directive and operator. */
 struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now);
+/* For a walk over `items` that is at `index`: lets the CPU load the regions that come soon. */
+void pd_regions_prefetch(const struct pd_regions *t, size_t index);
 /* Returns the index in `items` of a region that has a range. */
 size_t pd_regions_index(const struct pd_regions *t, const struct pd_region *r);

@@ -41,16 +41,12 @@ size_t pd_rules_end(const struct pd_rules *t, size_t first, const struct pd_regi
     return end;
 }
 
+/* A binary search without branches: a view calls it for every replica. */
 static size_t column_of(const struct pd_rules *t, uint64_t store)
 {
-    size_t low = 0, high = t->stores->count;
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        if (t->stores->items[middle].u64 < store)
-            low = middle + 1;
-        else
-            high = middle;
-    }
+    size_t low = 0;
+    for (size_t left = t->stores->count; left > 1; left -= left / 2)
+        low += t->stores->items[low + left / 2].u64 <= store ? left / 2 : 0;
     return low < t->stores->count && t->stores->items[low].u64 == store ? low : ABSENT;
 }
 
@@ -253,9 +249,18 @@ static void find_violations(const struct pd_rules *t, const struct pd_segment *s
 
 void pd_rules_of_region(const struct pd_rules *t, struct pd_region_view *r)
 {
+    size_t segment = t != NULL ? pd_rules_find(t, r->start_key) : 0;
+    pd_rules_of_next_region(t, &segment, r);
+}
+
+void pd_rules_of_next_region(const struct pd_rules *t, size_t *segment, struct pd_region_view *r)
+{
     if (t == NULL)
         return;
-    size_t first = pd_rules_find(t, r->start_key), end = pd_rules_end(t, first, r);
+    while (*segment + 1 < t->segment_count &&
+           bytes_compare(t->segments[*segment + 1].from, r->start_key) <= 0)
+        ++*segment;
+    size_t first = *segment, end = pd_rules_end(t, first, r);
     /* All keys depend on the first region, so it has as many voters as any. */
     int voters = r->start_key.len == 0 ? t->voters_max : 0, learners = 0;
     for (const struct pd_segment *s = &t->segments[first]; s < &t->segments[end]; s++) {

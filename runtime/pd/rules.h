@@ -64,6 +64,10 @@ size_t pd_rules_end(const struct pd_rules *rules, size_t first,
 
 /* Sets `learners`, and the fields after it, and `replicas` if a rule sets the voters. */
 void pd_rules_of_region(const struct pd_rules *rules, struct pd_region_view *region);
+/* The same for a walk over regions in the order of their keys, without a search. `*segment` is 0 before the first
+ * region, and becomes that of the region's start key. */
+void pd_rules_of_next_region(const struct pd_rules *rules, size_t *segment,
+                             struct pd_region_view *region);
 /* Checks that the store may have this duty for the region. A voter replaces that on `leaving` (0: none), and must share
  * no isolated label with the others. ERR_FAILED_PRECONDITION names the rule; `e` may be NULL. */
 MUST_USE err_t pd_rules_allow(const struct pd_rules *rules, const struct pd_region_view *region,

@@ -65,6 +65,26 @@ TEST(pd_rules_hold_for_every_region_that_reaches_into_their_scope)
     pd_rules_free(t);
 }
 
+TEST(pd_rules_of_a_walk_pass_over_scopes_without_regions)
+{
+    struct pd_rules *t;
+    size_t segment = 0;
+    CHECK_EQ(read_table("{\"from\":\"1000b\",\"to\":\"1000c\",\"voters\":5,\"reasons\":[]},"
+                        "{\"from\":\"1000m\",\"to\":\"1000n\",\"voters\":7,\"reasons\":[]}",
+                        &t),
+             ERR_OK);
+    struct pd_region_view regions[] = { region(NULL, "1000a", "1000b"),
+                                        region(NULL, "1000m", "1000ma"),
+                                        region(NULL, "1000ma", "1000n"),
+                                        region(NULL, "1000n", "1000z") };
+    const uint32_t voters[] = { 3, 7, 7, 3 };
+    for (size_t i = 0; i < 4; i++) {
+        pd_rules_of_next_region(t, &segment, &regions[i]);
+        CHECK(regions[i].replicas == voters[i] && !regions[i].straddles);
+    }
+    pd_rules_free(t);
+}
+
 TEST(pd_rules_judge_isolation_by_the_end_of_a_move)
 {
     struct pd_rules *t;

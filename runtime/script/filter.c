@@ -11,6 +11,8 @@ enum {
     /* the value of `unhealthy = true`: each region should have pd_region_view.replicas voters */
     WANTED_PER_REGION = UINT8_MAX
 };
+/* Levels of urgency (urgency_of). Those from 1 to WANTED_MAX are for regions with too few voters. */
+enum { HEALTHY = 0, UNTIDY = WANTED_MAX + 1, HOPELESS, NO_LEVEL };
 
 struct region_iterator {
     uint64_t plan; /* the number of the plan that has made the iterator */
@@ -25,9 +27,8 @@ struct region_iterator {
     enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
     bool silent, mixed, misplaced, misled;
     unsigned usable_stores; /* number of stores that are not lost */
-    unsigned level;      /* with `unhealthy`: the urgency of the regions that are being returned */
-    unsigned last_level; /* `level` runs from 1, the most urgent, to this value */
-    uint8_t *urgency;    /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
+    unsigned level;   /* with `unhealthy`: the urgency of the regions that are being returned */
+    uint8_t *urgency; /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
     /* For `crowded = label`: each store's value of that label, as a number. Equal values have equal numbers. 0: the
      * store is lost, or does not have the label. NULL: the filter has no `crowded` */
     uint32_t *label_values;
@@ -92,6 +93,16 @@ static bool matches(const struct region_iterator *it, struct view *view,
            (it->label_values == NULL || is_crowded(it, r, script_view_store_indexes(view, r)));
 }
 
+/* Returns the first level after `level` that a region has. Without `unhealthy` there is only one level. */
+static unsigned next_level(const struct region_iterator *it, unsigned level)
+{
+    unsigned next = NO_LEVEL;
+    for (size_t i = it->begin; it->urgency != NULL && i < it->begin + it->count; i++)
+        if (it->urgency[i] > level && it->urgency[i] < next)
+            next = it->urgency[i];
+    return next;
+}
+
 /* Returns the next region that matches, for one step of a loop in Lua. The upvalue is the region_iterator. The
  * script's budget is charged one instruction for every 16 regions that are visited. */
 static int next_region(lua_State *L)
@@ -101,8 +112,8 @@ static int next_region(lua_State *L)
     if (s->view == NULL || it->plan != s->plan_number)
         return luaL_error(L, "this iterator belongs to an earlier plan");
     const struct pd_region_view *regions = script_view_pd(s->view)->regions;
-    /* one pass over all regions for each level of urgency; without `unhealthy` there is only one level */
-    for (; it->level <= it->last_level && it->remaining >= 1; it->level++, it->visited = 0) {
+    /* one pass over all regions for each level of urgency */
+    while (it->level != NO_LEVEL && it->remaining >= 1) {
         size_t visited_before = it->visited;
         while (it->visited < it->count) {
             size_t index = it->first + it->visited++;
@@ -116,6 +127,8 @@ static int next_region(lua_State *L)
             return 1;
         }
         script_limit_charge(L, (it->visited - visited_before) / 16 + 1);
+        it->level = next_level(it, it->level);
+        it->visited = 0;
     }
     return 0;
 }
@@ -124,10 +137,10 @@ static int next_region(lua_State *L)
 
 /* Returns how urgently a region needs repair. A voter is good if its store is in the view and not lost.
  *
- *   0                healthy: `wanted` good voters, the learners that it should have, and no other replica
- *   1, 2, ...        too few good voters: their number plus 1, so 1 is the most urgent
- *   last_level - 1   enough good voters, but replicas that should be removed, or missing learners
- *   last_level       too few good voters, but every usable store that the rules allow has one already */
+ *   HEALTHY     `wanted` good voters, the learners that it should have, and no other replica
+ *   1, 2, ...   too few good voters: their number plus 1, so 1 is the most urgent
+ *   UNTIDY      enough good voters, but replicas that should be removed, or missing learners
+ *   HOPELESS    too few good voters, but every usable store that the rules allow has one already */
 static uint8_t urgency_of(const struct region_iterator *it, const struct pd_region_view *r,
                           const uint32_t *store_indexes, unsigned wanted)
 {
@@ -138,13 +151,11 @@ static uint8_t urgency_of(const struct region_iterator *it, const struct pd_regi
         *(lost ? &others : r->peers[i].learner ? &learners : &good) += 1;
     }
     if (r->peer_count == 0) /* no report yet */
-        return 0;
+        return HEALTHY;
     if (good < wanted)
-        return (uint8_t)(good < it->usable_stores && (!r->is_short || good < r->places)
-                             ? good + 1
-                             : it->last_level);
-    return good > wanted || others > 0 || learners != r->learners ? (uint8_t)(it->last_level - 1)
-                                                                  : 0;
+        return good < it->usable_stores && (!r->is_short || good < r->places) ? (uint8_t)(good + 1)
+                                                                              : HOPELESS;
+    return good > wanted || others > 0 || learners != r->learners ? UNTIDY : HEALTHY;
 }
 
 static const char *label_of(const struct pd_store_view *s, const char *key)
@@ -155,10 +166,12 @@ static const char *label_of(const struct pd_store_view *s, const char *key)
     return NULL;
 }
 
-/* Fills `label_values`. Stores with the same value of the label get the same number. */
-static void fill_label_values(struct region_iterator *it, const struct pd_view *v,
+/* Fills `label_values`. Stores with the same value of the label get the same number. Returns false if there are no two
+ * such stores. */
+static bool fill_label_values(struct region_iterator *it, const struct pd_view *v,
                               const char *label)
 {
+    bool is_shared = false;
     for (size_t i = 0; i < v->store_count; i++) {
         const char *value = label_of(&v->stores[i], label);
         it->label_values[i] = 0;
@@ -169,7 +182,9 @@ static void fill_label_values(struct region_iterator *it, const struct pd_view *
         for (size_t k = 0; k < i; k++)
             if (it->label_values[k] == k + 1 && strcmp(label_of(&v->stores[k], label), value) == 0)
                 it->label_values[i] = (uint32_t)k + 1;
+        is_shared = is_shared || it->label_values[i] != i + 1;
     }
+    return is_shared;
 }
 
 /* ---- Options of the filter: the table at index 2 of the Lua stack -------------------------- */
@@ -331,9 +346,7 @@ static struct region_iterator *new_iterator(lua_State *L, const struct pd_view *
     size_t label_bytes = crowded ? v->store_count * sizeof(uint32_t) : 0;
     struct region_iterator *it = lua_newuserdata(L, sizeof *it + marks_bytes + label_bytes +
                                                         (unhealthy ? v->region_count : 0));
-    *it = (struct region_iterator){ .plan = script_state_of(L)->plan_number,
-                                    .level = 1,
-                                    .last_level = 1 };
+    *it = (struct region_iterator){ .plan = script_state_of(L)->plan_number };
     it->label_values = crowded ? (uint32_t *)(void *)(it->marks + marks_bytes) : NULL;
     it->urgency = unhealthy ? it->marks + marks_bytes + label_bytes : NULL;
     return it;
@@ -356,21 +369,21 @@ static unsigned unhealthy_option(lua_State *L)
     return (unsigned)wanted;
 }
 
-/* Fills `urgency`, and sets `last_level`. `wanted` is the result of unhealthy_option(). */
+/* Fills `urgency`, and sets `level` to the most urgent one. `wanted` is the result of unhealthy_option(). */
 static void fill_urgency(lua_State *L, struct region_iterator *it, struct view *view,
                          unsigned wanted)
 {
     const struct pd_view *v = script_view_pd(view);
-    unsigned wanted_max = wanted == WANTED_PER_REGION ? 0 : wanted;
-    for (size_t i = 0; wanted == WANTED_PER_REGION && i < v->region_count; i++)
-        wanted_max = v->regions[i].replicas > wanted_max ? v->regions[i].replicas : wanted_max;
-    /* levels 1 to wanted_max are for regions with too few voters; urgency_of() has two more */
-    it->last_level = wanted_max + 2;
+    bool trusts_summaries = wanted == WANTED_PER_REGION && it->usable_stores == v->store_count;
     script_limit_charge(L, v->region_count / 16);
-    for (size_t i = 0; i < v->region_count; i++)
-        it->urgency[i] =
-            urgency_of(it, &v->regions[i], script_view_store_indexes(view, &v->regions[i]),
-                       wanted == WANTED_PER_REGION ? v->regions[i].replicas : wanted);
+    for (size_t i = it->begin; i < it->begin + it->count; i++) {
+        const struct pd_region_view *r = &v->regions[i];
+        it->urgency[i] = trusts_summaries && it->summaries[i].complete
+                             ? HEALTHY
+                             : urgency_of(it, r, script_view_store_indexes(view, r),
+                                          wanted == WANTED_PER_REGION ? r->replicas : wanted);
+    }
+    it->level = next_level(it, HEALTHY);
 }
 
 int script_filter_regions(lua_State *L)
@@ -398,8 +411,8 @@ int script_filter_regions(lua_State *L)
         /* A hash of the plan's id, not a random number: each plan begins at another region, but a plan that is
          * repeated gives the same result. */
         it->first = (v->decision_id * UINT64_C(0x9e3779b97f4a7c15) >> 32) % it->count;
-    if (crowded)
-        fill_label_values(it, v, lua_tostring(L, label_index));
+    if (crowded && !fill_label_values(it, v, lua_tostring(L, label_index)))
+        it->remaining = 0;
     if (wanted > 0)
         fill_urgency(L, it, view, wanted);
     lua_pushcclosure(L, next_region, 1);

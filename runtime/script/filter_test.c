@@ -54,6 +54,7 @@ static void make_region(struct cluster *c, struct prng *prng, size_t i)
         c->regions[i].to = 0;
     c->regions[i].measured = prng_below(prng, 4) > 0;
     c->regions[i].replicas = (uint32_t)prng_below(prng, 5) + 1;
+    c->regions[i].learners = prng_below(prng, 4) == 0;
     c->regions[i].split_namespace = (uint32_t)prng_below(prng, 2);
 }
 
@@ -157,6 +158,32 @@ TEST(filter_matches_the_reference_in_lua)
     }
     script_view_free(view);
     script_bundle_free(bundle);
+}
+
+TEST(view_uses_lent_regions_but_copies_what_they_point_to)
+{
+    char key[] = "key";
+    struct bytes sample = BYTES(key);
+    struct pd_zone_share zone = { BYTES(key), 1 };
+    struct pd_peer_view peer = { .store = 7 };
+    struct pd_region_view region = { .start_key = BYTES(key),
+                                     .peers = &peer,
+                                     .peer_count = 1,
+                                     .samples = &sample,
+                                     .sample_count = 1,
+                                     .zones = &zone,
+                                     .zone_count = 1 };
+    const struct pd_view lent = { .regions = &region, .lent_regions = &region, .region_count = 1 };
+    struct view *view = NULL;
+    CHECK_EQ(script_view_copy(&lent, &view), ERR_OK);
+    key[0] = 'x';
+    peer.store = sample.len = zone.name.len = 0;
+    const struct pd_region_view *r = script_view_pd(view)->regions;
+    CHECK(r == &region);
+    CHECK_EQ(r->peers[0].store, 7);
+    CHECK(bytes_equal(r->start_key, BYTES("key")) && bytes_equal(r->samples[0], BYTES("key")) &&
+          bytes_equal(r->zones[0].name, BYTES("key")));
+    script_view_free(view);
 }
 
 TEST_MAIN()

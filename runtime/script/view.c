@@ -1,10 +1,14 @@
 /* A view is one block of memory with these arrays. Each has the items of all stores or of all regions.
  *
  *   stores | regions | peers | samples | zones | labels | flags | namespaces | expected | summaries |
- *   store_indexes | ids | texts, keys */
+ *   store_indexes | ids | texts, keys
+ *
+ * If the placement driver lends its array of regions, the view uses that one, and changes its pointers. */
 #include "view.h"
 
 #include <stdlib.h>
+
+enum { PREFETCH_AHEAD = 8 }; /* regions */
 
 /* A hash table from ids to indexes, with open addressing. A slot has an index plus 1; 0: the slot is free. */
 struct ids {
@@ -101,7 +105,9 @@ static size_t lay_out(struct view *view, const struct pd_view *from, const struc
     struct view unused, *to = view != NULL ? view : &unused;
     size_t used = 0;
     p->stores = reserve_bytes(view, &used, from->store_count * sizeof *p->stores);
-    p->regions = reserve_bytes(view, &used, from->region_count * sizeof *p->regions);
+    p->regions = from->lent_regions != NULL && from->lent_regions == from->regions
+                     ? from->lent_regions
+                     : reserve_bytes(view, &used, from->region_count * sizeof *p->regions);
     p->peers = reserve_bytes(view, &used, s->peers * sizeof *p->peers);
     p->samples = reserve_bytes(view, &used, s->samples * sizeof *p->samples);
     p->zones = reserve_bytes(view, &used, s->zones * sizeof *p->zones);
@@ -152,23 +158,25 @@ static void copy_store(struct parts *p, const struct pd_store_view *from)
     }
 }
 
+/* `from` may be the place of its own copy. */
 static void copy_region(struct parts *p, const struct pd_region_view *from)
 {
     struct pd_region_view *to = p->regions++;
-    *to = *from;
+    if (to != from)
+        *to = *from;
     to->start_key = copy_bytes(p, from->start_key);
     to->end_key = copy_bytes(p, from->end_key);
     to->middle_key = copy_bytes(p, from->middle_key);
-    to->peers = p->peers;
     for (size_t i = 0; i < from->peer_count; i++)
         *p->peers++ = from->peers[i];
-    to->samples = p->samples;
+    to->peers = p->peers - from->peer_count;
     for (size_t i = 0; i < from->sample_count; i++)
         *p->samples++ = copy_bytes(p, from->samples[i]);
-    to->zones = p->zones;
+    to->samples = p->samples - from->sample_count;
     for (size_t i = 0; i < from->zone_count; i++)
         *p->zones++ =
             (struct pd_zone_share){ copy_bytes(p, from->zones[i].name), from->zones[i].share };
+    to->zones = p->zones - from->zone_count;
 }
 
 /* Returns `view` if its block has at least `size` bytes. Otherwise frees it and returns a new view, whose block has an
@@ -196,6 +204,7 @@ err_t script_view_copy(const struct pd_view *from, struct view **ret)
     view->pd = *from;
     view->pd.stores = parts.stores;
     view->pd.regions = parts.regions;
+    view->pd.lent_regions = NULL;
     view->pd.namespaces = parts.namespaces;
     view->pd.rules = NULL; /* it belongs to the loop thread */
     view->pd.rules_row = copy_bytes(&parts, from->rules_row);
@@ -205,8 +214,13 @@ err_t script_view_copy(const struct pd_view *from, struct view **ret)
     view->summarized = false;
     for (size_t i = 0; i < from->store_count; i++)
         copy_store(&parts, &from->stores[i]);
-    for (size_t i = 0; i < from->region_count; i++)
+    for (size_t i = 0; i < from->region_count; i++) {
+        if (i + PREFETCH_AHEAD < from->region_count) { /* they lie all over the heap */
+            __builtin_prefetch(from->regions[i + PREFETCH_AHEAD].peers);
+            __builtin_prefetch(from->regions[i + PREFETCH_AHEAD].start_key.data);
+        }
         copy_region(&parts, &from->regions[i]);
+    }
     return ERR_OK;
 }
 
@@ -251,8 +265,8 @@ static void fill_ids(struct ids *ids, const void *first, size_t stride, size_t c
 }
 
 /* Returns the index of the item with this id, or SCRIPT_VIEW_NONE. Fills the hash table at the first call. */
-static uint32_t find_id(struct ids *ids, const void *first, size_t stride, size_t count,
-                        uint64_t id)
+static inline uint32_t find_id(struct ids *ids, const void *first, size_t stride, size_t count,
+                               uint64_t id)
 {
     size_t mask = ((size_t)1 << ids->bits) - 1;
     if (!ids->filled)
@@ -295,7 +309,7 @@ static void add_region(struct view *view, const struct pd_region_view *r,
 {
     uint32_t *store_indexes = &view->store_indexes[r->peers - view->peers];
     bool arrived = false; /* the store `r->to` of the directive already has its replica */
-    unsigned voters = 0, alive_voters = 0;
+    unsigned voters = 0, alive_voters = 0, in_view = 0;
     *summary = (struct script_view_summary){ .ops_per_s = r->reads_per_s + r->writes_per_s,
                                              .bytes = r->approx_bytes,
                                              .measured = r->measured,
@@ -309,12 +323,15 @@ static void add_region(struct view *view, const struct pd_region_view *r,
         store_indexes[i] = script_view_find_store(view, p->store);
         arrived = arrived || p->store == r->to;
         summary->silent = summary->silent || !p->alive;
+        in_view += store_indexes[i] != SCRIPT_VIEW_NONE;
         voters += !p->learner;
         alive_voters += !p->learner && (p->alive || p->leader);
         if (store_indexes[i] == SCRIPT_VIEW_NONE || p->store == r->from)
             continue; /* its store is not in the view, or the replica is about to be removed */
         add_replica(&view->expected[store_indexes[i]], r);
     }
+    summary->complete =
+        voters == r->replicas && in_view == r->peer_count && in_view == voters + r->learners;
     uint32_t leader =
         r->leader_store != 0 ? script_view_find_store(view, r->leader_store) : SCRIPT_VIEW_NONE;
     if (leader != SCRIPT_VIEW_NONE) {

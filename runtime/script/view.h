@@ -12,7 +12,8 @@
 struct view;
 
 /* Copies `from` to `*view`, which is NULL or an old view. The memory of the old view is reused, because the page
- * faults of fresh memory would take longer than the copy itself. On ERR_NOMEM `*view` becomes NULL. */
+ * faults of fresh memory would take longer than the copy itself. On ERR_NOMEM `*view` becomes NULL. With
+ * `from->lent_regions`, the copy is valid only as long as that array, and `from->regions` points into the copy. */
 MUST_USE err_t script_view_copy(const struct pd_view *from, struct view **view);
 void script_view_free(struct view *view);                      /* NULL is allowed */
 const struct pd_view *script_view_pd(const struct view *view); /* the copied data */
@@ -47,6 +48,8 @@ struct script_view_summary {
     bool measured; /* `bytes` was counted, not estimated */
     /* the leader's store sends heartbeats and a majority of the voters is alive, so the region can make a change */
     bool quorum;
+    /* it has exactly the voters and learners that it should have, all on stores of the view */
+    bool complete;
     bool mixed, misplaced, misled; /* as the filters of these names */
 };
 const struct script_view_summary *script_view_summaries(struct view *view);
