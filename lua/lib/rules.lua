@@ -188,20 +188,21 @@ function of_plan:why_too_close(terms, id, others)
   end
 end
 
--- Returns the sum of the scores that the region's rules give a store.
+-- Returns a table with the sum of the scores that the region's rules give each store; nil if no rule has this hook. The
+-- table asks the hooks when a score is first needed.
 ---@param region kv.Region
 ---@param hook 'prefer_replica'|'prefer_leader'
----@param id kv.U64
----@return number
-function of_plan:score(region, hook, id)
+---@return table<kv.U64, number>?
+function of_plan:scores(region, hook)
   local at = self:at(region)
-  if not at.prefs[hook][1] then return 0 end
-  at.context, at[hook] = at.context or soft.context(self.view.now, region), at[hook] or {}
-  if not at[hook][id] then
+  if at[hook] or not at.prefs[hook][1] then return at[hook] end
+  at.context = at.context or soft.context(self.view.now, region)
+  at[hook] = setmetatable({}, { __index = function(known, id)
     self.shown[id] = self.shown[id] or show(assert(self.view:store(id)))
-    at[hook][id] = soft.score(at.prefs[hook], hook, self.shown[id], at.context)
-  end
-  return at[hook][id]
+    known[id] = soft.score(at.prefs[hook], hook, self.shown[id], at.context)
+    return known[id]
+  end })
+  return at[hook]
 end
 
 -- If a rule scatters the region's scope, returns how many of the scope's regions each store has and leads.

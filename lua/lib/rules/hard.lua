@@ -162,28 +162,40 @@ local function having(rules, ...)
   return some
 end
 
+-- Returns the columns of the stores to which one of the rules forbids the role.
+---@param rules kv.TableRule[]
+---@param role kv.Role
+---@return table<integer, true>
+local function forbidden(rules, role)
+  local columns = {}
+  for _, rule in ipairs(having(rules, role)) do
+    for column in rule[role]:gmatch '()%Z' do columns[column] = true end
+  end
+  return columns
+end
+
 -- Counts the usable stores that may have each role in a segment. `places`: how many voters they can hold, if no two
 -- may share the value of an isolated label. `replicas`: the stores that may be a voter or a learner.
----@param rules kv.HardRules
----@param terms kv.Terms
+---@param saved kv.RuleTable
+---@param rules kv.TableRule[]  those of the segment
 ---@param stores kv.TableStore[]
 ---@return { usable: integer, places: integer, leaders: integer, learners: integer, replicas: integer }
-local function count_stores(rules, terms, stores)
+local function count_stores(saved, rules, stores)
   local count, voters = { usable = 0, leaders = 0, learners = 0, replicas = 0 }, {}
-  for _, store in ipairs(stores) do
-    local id = store.id
+  local no_voter, no_learner, no_leader = forbidden(rules, 'voter'), forbidden(rules, 'learner'), forbidden(rules, 'leader')
+  for column, store in ipairs(stores) do
     if store.usable then
-      local votes, learns = not terms.voter[id], not terms.learner[id]
-      voters[#voters + 1] = votes and id or nil
-      count.usable, count.leaders = count.usable + 1, count.leaders + (votes and not terms.leader[id] and 1 or 0)
+      local votes, learns = not no_voter[column], not no_learner[column]
+      voters[#voters + 1] = votes and column or nil
+      count.usable, count.leaders = count.usable + 1, count.leaders + (votes and not no_leader[column] and 1 or 0)
       count.learners, count.replicas = count.learners + (learns and 1 or 0), count.replicas + ((votes or learns) and 1 or 0)
     end
   end
   count.places = #voters
-  for _, rule in ipairs(terms.isolating) do
+  for _, rule in ipairs(having(rules, 'isolate')) do
     local seen, values = {}, 0
-    for _, id in ipairs(voters) do
-      local value = rules:label(rule.isolate, id) or ''
+    for _, column in ipairs(voters) do
+      local value = saved.values[rule.isolate][column]
       values, seen[value] = values + (seen[value] and 0 or 1), true
     end
     count.places = math.min(count.places, values)
@@ -193,7 +205,7 @@ end
 
 -- Returns why the rules of a segment cannot hold with these stores, the field at fault, and the rules that have a part
 -- in it; nil if they can hold.
----@param rules kv.HardRules
+---@param saved kv.RuleTable
 ---@param segment kv.Segment
 ---@param stores kv.TableStore[]
 ---@param replicas integer  voters, unless a rule sets their number
@@ -201,13 +213,13 @@ end
 ---@return string? field
 ---@return kv.TableRule[]? culprits
 ---@return integer? places  if there are too few for the voters
-local function find_shortage(rules, segment, stores, replicas)
-  local terms = rules:terms_of(segment)
-  local count, counting, learning = count_stores(rules, terms, stores), having(segment.rules, 'voters'), having(segment.rules, 'learners')
+local function find_shortage(saved, segment, stores, replicas)
+  local count, isolating = count_stores(saved, segment.rules, stores), having(segment.rules, 'isolate')
+  local counting, learning = having(segment.rules, 'voters'), having(segment.rules, 'learners')
   local voters = counting[1] and counting[#counting].voters or math.min(replicas, count.usable)
   local learners = learning[1] and learning[#learning].learners or 0
   if count.places < voters then
-    local what = terms.isolating[1] and ('stores with different values of "%s"'):format(terms.isolating[1].isolate) or 'stores'
+    local what = isolating[1] and ('stores with different values of "%s"'):format(isolating[1].isolate) or 'stores'
     return ('%d voters are needed, but only %d usable %s are allowed'):format(voters, count.places, what), 'may_hold',
       having(segment.rules, 'voter', 'voters'), count.places
   elseif count.leaders == 0 then
@@ -239,13 +251,13 @@ end
 ---@param namespaces table<string, kv.Namespace>
 ---@param report fun(rule: kv.TableRule, field: string, why: string)
 local function find_shortages(saved, stores, namespaces, report)
-  local rules, by_id, bytes = hard.read(saved), {}, {}
+  local segments, by_id, bytes = scopes.index(saved.rules), {}, {}
   for _, namespace in pairs(namespaces) do by_id[namespace.id] = namespace end
-  for i, segment in ipairs(rules.segments) do
+  for i, segment in ipairs(segments) do
     local why, field, culprits, places
-    if segment.rules[1] then
-      local to = rules.segments[i + 1] and rules.segments[i + 1].from
-      why, field, culprits, places = find_shortage(rules, segment, stores, replicas_in(namespaces, by_id, segment.from, to))
+    if having(segment.rules, 'voter', 'leader', 'voters', 'learners')[1] then
+      local to = segments[i + 1] and segments[i + 1].from
+      why, field, culprits, places = find_shortage(saved, segment, stores, replicas_in(namespaces, by_id, segment.from, to))
     end
     local names = {}
     for k, rule in ipairs(culprits or {}) do names[k] = k <= 5 and rule.name or nil end
