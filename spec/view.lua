@@ -67,7 +67,7 @@ local function is_crowded(region, by_id, label, lost)
   return false
 end
 
--- Returns true if the region fulfils all conditions of the filter, except `unhealthy` and `limit`.
+-- Returns true if the region fulfils all conditions of the filter, except `unhealthy` and the limits.
 local function matches(region, by_id, filter)
   return (not filter.store or region.leader == u64(filter.store))
     and (not filter.on or peer_on(region, u64(filter.on)) ~= nil)
@@ -91,11 +91,12 @@ function view.regions(regions, stores, filter)
   end
   local unhealthy = filter.unhealthy
   for level = 1, unhealthy and HOPELESS or 1 do -- the most urgent regions first
+    local limit = math.min(filter.limit or math.huge, #found + (filter.per_urgency or math.huge))
     for _, region in ipairs(regions) do
       -- `unhealthy` is the wanted number of voters, or true for the number that each region requires
       local wanted = unhealthy == true and region.replicas or unhealthy
       local is_next = not unhealthy or urgency(region, by_id, wanted, filter.lost, usable) == level
-      if is_next and #found < (filter.limit or math.huge) and matches(region, by_id, filter) then found[#found + 1] = region end
+      if is_next and #found < limit and matches(region, by_id, filter) then found[#found + 1] = region end
     end
   end
   return found

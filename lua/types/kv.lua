@@ -108,6 +108,7 @@ keys = {}
 ---@field moving? boolean true: only regions with a directive; false: only those without
 ---@field quorum? boolean true: only regions with a reporting leader and a live majority; false: only the others
 ---@field unhealthy? number|true only regions without exactly so many voters (true: `replicas`) and their `learners`
+---@field per_urgency? number with `unhealthy`: at most this many regions that are equally urgent
 ---@field mixed? boolean true: only regions with a `split_key`
 ---@field lost? (kv.U64|number)[] for `unhealthy` and `crowded`: stores whose voters do not count
 ---@field silent? boolean true: only regions with a replica that does not answer the leader although its store is up

@@ -27,7 +27,8 @@ struct region_iterator {
     enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
     bool silent, mixed, misplaced, misled;
     unsigned usable_stores; /* number of stores that are not lost */
-    unsigned level;   /* with `unhealthy`: the urgency of the regions that are being returned */
+    unsigned level; /* with `unhealthy`: the urgency of the regions that are being returned */
+    double per_level, of_level; /* how many regions of one level may be returned, and have been */
     uint8_t *urgency; /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
     /* For `crowded = label`: each store's value of that label, as a number. Equal values have equal numbers. 0: the
      * store is lost, or does not have the label. NULL: the filter has no `crowded` */
@@ -115,13 +116,14 @@ static int next_region(lua_State *L)
     /* one pass over all regions for each level of urgency */
     while (it->level != NO_LEVEL && it->remaining >= 1) {
         size_t visited_before = it->visited;
-        while (it->visited < it->count) {
+        while (it->visited < it->count && it->of_level + 1 <= it->per_level) {
             size_t index = it->first + it->visited++;
             index -= index >= it->count ? it->count : 0; /* wraps around */
             index += it->begin;
             if (!matches(it, s->view, &regions[index], index))
                 continue;
             it->remaining--;
+            it->of_level++;
             script_limit_charge(L, (it->visited - visited_before) / 16 + 1);
             script_object_push_region(L, index);
             return 1;
@@ -129,6 +131,7 @@ static int next_region(lua_State *L)
         script_limit_charge(L, (it->visited - visited_before) / 16 + 1);
         it->level = next_level(it, it->level);
         it->visited = 0;
+        it->of_level = 0;
     }
     return 0;
 }
@@ -192,6 +195,7 @@ static bool fill_label_values(struct region_iterator *it, const struct pd_view *
 static const char *const option_names[] = {
     "store", "on", "hot", "larger", "smaller", "moving", "quorum", "silent", "crowded", "unhealthy",
     "lost", "sampled", "limit", "mixed", "misplaced", "misled", "start_key", "end_key",
+    "per_urgency",
     /* the names of `unhealthy` and `sampled` up to version 0.1 */
     "unwell", "drawn"
 };
@@ -218,7 +222,7 @@ static void check_option_names(lua_State *L)
                 L,
                 "regions{}: there is no filter \"%s\"; there are store, on, hot, larger, "
                 "smaller, moving, quorum, silent, crowded, unhealthy, lost, mixed, misplaced, misled, "
-                "start_key, end_key, sampled and limit",
+                "start_key, end_key, per_urgency, sampled and limit",
                 key);
     }
 }
@@ -295,6 +299,7 @@ static void read_options(lua_State *L, struct region_iterator *it)
     it->larger = number_option(L, "larger", -1);
     it->smaller = number_option(L, "smaller", -1);
     it->remaining = number_option(L, "limit", 1e18);
+    it->per_level = number_option(L, "per_urgency", 1e18);
     if (boolean_option(L, "moving", &value))
         it->moving = value ? MOVING : NOT_MOVING;
     if (boolean_option(L, "quorum", &value))

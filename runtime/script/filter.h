@@ -16,6 +16,7 @@
  *                    already have one on every store come last, because they cannot be repaired
  *   lost = { id }    `unhealthy` and `crowded` do not count voters on these stores. A region with a replica on one of
  *                    them is unhealthy
+ *   per_urgency = n  with `unhealthy`: at most n regions that are equally urgent
  *   mixed = true     the region should be split, because its namespaces should have different numbers of replicas
  *   misplaced = true a replica is on a store that a hard rule forbids
  *   misled = true    so is the leader

@@ -71,7 +71,7 @@ static const char body[] =
     "    larger = maybe(math.random(90)), smaller = maybe(math.random(90)), moving = maybe(math.random(2) == 1), silent = maybe(true),\n"
     "    quorum = maybe(math.random(2) == 1),\n"
     "    crowded = maybe('zone'), unhealthy = maybe(math.random(5) < 5 and math.random(4) or true), lost = maybe({ math.random(8), u64(math.random(8)) }),\n"
-    "    mixed = maybe(true), limit = maybe(math.random(20)) }\n"
+    "    mixed = maybe(true), per_urgency = maybe(math.random(5)), limit = maybe(math.random(20)) }\n"
     "  local found = {}\n"
     "  for region in view:regions(filter) do found[#found + 1] = region end\n"
     "  found = ids(found)\n"
