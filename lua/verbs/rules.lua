@@ -4,6 +4,9 @@
 ---@param rule table  an item of `rules` in the result of the request policy.rules
 ---@return string
 local function status_of(rule)
+  if rule.holds and rule.prefers_none then
+    return ('holds, but %s gives no store a score above 0: compare it with `flotilla store list`'):format(rule.prefers_none)
+  end
   if rule.holds then return 'holds' end
   local example = rule.example and (' (region %s)'):format(tostring(rule.example)) or ''
   if rule.problem then return ('cannot hold%s: %s'):format(example, rule.problem) end

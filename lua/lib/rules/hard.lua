@@ -3,6 +3,7 @@
 --
 --   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
 local scopes = require 'lib.rules.scopes'
+local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
 
 local hard = {}
@@ -26,6 +27,7 @@ local ENOUGH = 255      -- in `places`
 ---@field leader? string
 ---@field reasons string[]
 ---@field problem? string    why the rule cannot hold
+---@field prefers_none? string  file, line and name of a preference that gives no store a score above 0
 ---@field params? table
 
 ---@class kv.RuleTable
@@ -145,6 +147,9 @@ local function make_row(rule, stores, range)
   end) or nil
   for role, hook in pairs { learner = given.may_learn or given.may_hold, leader = given.may_lead } do
     row[role] = ask(row, stores, function(store) return hook(store, params) end)
+  end
+  for name, hook in pairs { prefer_leader = given.prefer_leader, prefer_replica = given.prefer_replica } do
+    if soft.prefers_none(hook, params, stores) then row.prefers_none = ('%s: %s'):format(rule.where(name), name) end
   end
   return row
 end

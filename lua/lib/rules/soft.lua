@@ -112,6 +112,25 @@ function soft.score(rules, hook, store, context)
   return sum
 end
 
+local NO_CONTEXT = setmetatable({}, { __index = function() error 'there is no context' end })
+
+-- Returns true if a preference gives all stores the same score, and none above 0. Returns false for one that fails or
+-- reads its context: it may prefer a store for another region, or at another time.
+---@param hook function
+---@param params table
+---@param stores kv.TableStore[]
+---@return boolean
+function soft.prefers_none(hook, params, stores)
+  local first
+  for _, store in ipairs(stores) do
+    local ok, score = pcall(hook, store.shown, params, NO_CONTEXT)
+    score = score or 0
+    first = first or score
+    if not ok or type(score) ~= 'number' or score > 0 or score ~= first then return false end
+  end
+  return true
+end
+
 -- Turns an encoded key into one at which all rules allow a split; nil if they allow none.
 ---@param prefs kv.Prefs
 ---@param encoded string
