@@ -12,6 +12,7 @@ void pd_response_put(struct buf *out, const struct pd_response *response)
     pb_append_fixed64(out, 11, response->hlc);
     pb_append_u64(out, 13, response->version);
     pb_append_u64(out, 14, response->require_version);
+    pb_append_bytes(out, 17, response->policy_error);
 }
 
 err_t pd_response_read(struct bytes in, struct pd_response *ret, struct err *e)
@@ -32,6 +33,8 @@ err_t pd_response_read(struct bytes in, struct pd_response *ret, struct err *e)
             response.version = (uint32_t)f.value;
         else if (f.number == 14 && f.type == PB_VARINT)
             response.require_version = (uint32_t)f.value;
+        else if (f.number == 17 && f.type == PB_BYTES)
+            response.policy_error = f.bytes;
     }
     if (rc == ERR_OK && (in.len != 0 || response.term == 0))
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the response to a heartbeat is malformed");

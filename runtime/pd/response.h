@@ -29,6 +29,8 @@ struct pd_response {
     uint32_t version; /* of the cluster (version.h) */
     /* from now on, programs older than this version must not open the store's data directory; 0: no change */
     uint32_t require_version;
+    struct bytes
+        policy_error; /* borrowed: why the last plan has failed, in one line; empty: it has not */
 };
 void pd_response_put(struct buf *out, const struct pd_response *response);
 /* Decodes a response without its repeated fields, which pd_next_item() reads. ERR_INVALID_ARGUMENT: it is malformed. */

@@ -87,8 +87,41 @@ describe('hard rules', function()
     assert.equal(1, #rules)
     assert.matches('^every plan fails.*rules/eu.lua:1: typo$', rules[1].status)
     assert.same({}, c:ask('policy.rules').other_rules_on)
-    assert.matches('typo$', c:ask('status').policy_fails)
+    for node = 1, 5 do assert.matches('typo$', c.core:call(node, 'status', {}).policy_fails) end
     assert.is_truthy(c:decisions())
+    c:script('rules/eu.lua', EU)
+    c:run(10)
+    for node = 1, 5 do assert.is_nil(c.core:call(node, 'status', {}).policy_fails) end
+    c:close()
+  end)
+
+  it('name a preference that no store satisfies, until one does', function()
+    local c = cluster {
+      avoid = "return { prefer_replica = function(store) return store.labels.area == 'us' and -1 end }",
+      late = 'return { prefer_leader = function(_, _, context) return context.hour > 24 end }',
+      typo = "return {\n  prefer_leader = function(store) return store.labels.area == 'ue' end }",
+    }
+    local rules = c:admin 'policy.rules'
+    assert.same({ 'holds', 'holds' }, { rules[1].status, rules[2].status })
+    assert.matches('^holds, but rules/typo.lua:2: prefer_leader gives no store a score above 0', rules[3].status)
+    c:add { labels = { area = 'ue' } }
+    c:run(10)
+    assert.equal('holds', c:admin('policy.rules')[3].status)
+    c:close()
+  end)
+
+  it('let other repairs go on while the only store for a scope is in maintenance', function()
+    local c = sim.cluster { stores = { eu, eu, eu, eu, us, us }, rules = { eu = EU }, params = { repair = { regions_per_pass = 1 } } }
+    c:settle(20)
+    local holders, spare = c:holders 'eu/', 1 + 2 + 3 + 4
+    for _, store in ipairs(holders) do spare = spare - store end
+    c:admin('store.set', { id = spare, flags = { maintenance = '2h' } })
+    c:admin('store.drain', { id = holders[1] })
+    c:run(30)
+    -- eu/ is left with two good voters, so it is more urgent than a region that has three and needs a learner
+    c:script('rules/far.lua', "return { scope = { prefix = 'far/' }, learners = 1 }")
+    c:wait(function() return #c:holders 'far/' == 4 end, 120, 'far/ has its learner')
+    assert.is_true(holds(c:regions('eu/')[1], holders[1]))
     c:close()
   end)
 

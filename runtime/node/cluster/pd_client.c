@@ -54,6 +54,7 @@ struct node_pd_client {
     uint64_t next_heartbeat;   /* env_now() at which it is due, if nothing changes before */
     uint64_t sent_at;          /* env_now() of the last heartbeat */
     uint64_t answered_sent_at; /* env_now() when the last answered heartbeat was sent */
+    char policy_error[PD_TEXT_MAX]; /* as in the last response */
     /* the counters that regions_changed_since_last_call() read at its last call */
     uint64_t last_counters[4];
     struct unknown_namespace unknown_namespace[UNKNOWN_MAX];
@@ -105,6 +106,11 @@ bool node_pd_client_leader_is_old(const struct node_pd_client *a)
 uint32_t node_pd_client_min_version(const struct node_pd_client *a)
 {
     return a->min_version;
+}
+
+const char *node_pd_client_policy_error(const struct node_pd_client *a)
+{
+    return a->policy_error;
 }
 
 const struct pd_metadata *node_pd_client_metadata(const struct node_pd_client *a)
@@ -471,6 +477,8 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->not_leader = 0;
     a->redirects = 0;
     a->answered_sent_at = a->sent_at;
+    snprintf(a->policy_error, sizeof a->policy_error, "%.*s", (int)answer.policy_error.len,
+             answer.policy_error.len > 0 ? (const char *)answer.policy_error.data : "");
     if (answer.cursor.session != old_session) {
         node_operators_reset(&a->operators);
         /* the heartbeat had only changes, but the new PD session needs reports of all regions */

@@ -64,6 +64,8 @@ MUST_USE err_t node_pd_client_check_version(const struct node_pd_client *a, uint
 bool node_pd_client_leader_is_old(const struct node_pd_client *a);
 /* Returns the min_version of this node's data directory: programs of an older version cannot open it (pd/version.h). */
 uint32_t node_pd_client_min_version(const struct node_pd_client *a);
+/* Returns why the last plan of the policies has failed, as of the last heartbeat; "": it has not. */
+const char *node_pd_client_policy_error(const struct node_pd_client *a);
 /* Returns the cached cluster metadata. */
 const struct pd_metadata *node_pd_client_metadata(const struct node_pd_client *a);
 /* Checks that a namespace exists. ERR_NOT_FOUND: it does not. ERR_SERVER_IS_BUSY: this store is still finding out, so

@@ -71,11 +71,8 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
         if (b.last_error[0] != '\0')
             put_text(v, "scripts_refused", b.last_error);
     }
-    const struct pd_decision *d =
-        n->pd != NULL && pd_is_leader(n->pd) ? pd_decision(n->pd, 0) : NULL;
-    if (d != NULL && d->error[0] != '\0')
-        value_put_bytes(value_set(v, "policy_fails"),
-                        bytes_from(d->error, strcspn(d->error, "\n")));
+    if (n->pd_client != NULL && node_pd_client_policy_error(n->pd_client)[0] != '\0')
+        put_text(v, "policy_fails", node_pd_client_policy_error(n->pd_client));
     return v;
 }
 
