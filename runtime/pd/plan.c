@@ -100,8 +100,8 @@ struct pd_region_view pd_view_region(const struct pd *pd, const struct pd_region
     return view;
 }
 
-/* Returns the views of all regions. Directives and operators are few, so each is added to its region afterwards, instead of
- * searching them for every region. */
+/* Returns the views of all regions. Directives and operators are few, so each is added to its region afterwards,
+ * instead of searching them for every region. */
 static struct pd_region_view *view_regions(struct pd *pd)
 {
     const struct pd_regions *t = &pd->regions;
