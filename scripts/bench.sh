@@ -241,8 +241,8 @@ for part in "${parts[@]}"; do
         "$bin/route_bench" || die "route_bench failed"
         ;;
     pd)
-        printf '\n== placement driver of 100,000 regions, in memory; CPU time\n'
-        "$bin/pd_bench" || die "pd_bench failed"
+        printf '\n== placement driver of 100,000 regions on 100 stores, and passes with 100 rules, in memory; CPU time\n'
+        "$bin/pd_bench" 100000 100 || die "pd_bench failed"
         ;;
     *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, regions, script, load, raft, route, pd)" ;;
     esac
