@@ -8,7 +8,7 @@
 authority='basicConstraints=critical,CA:TRUE keyUsage=keyCertSign,cRLSign'
 both=extendedKeyUsage=serverAuth,clientAuth
 
-# issue NAME SIGNER EXTENSIONS: makes NAME/user.key, and NAME/user.crt with the signer's certificate after it.
+# issue NAME SIGNER EXTENSIONS [DAYS]: makes NAME/user.key, and NAME/user.crt with the signer's certificate after it.
 # NAME/ca.crt is that of the authority "ours". For a root, SIGNER is NAME.
 issue() {
     local dir=$tmp/$1 by=(-CA "$tmp/$2/user.crt" -CAkey "$tmp/$2/user.key")
@@ -17,7 +17,7 @@ issue() {
     ln -s ../ours.crt "$dir/ca.crt"
     openssl ecparam -genkey -name prime256v1 -out "$dir/user.key"
     openssl req -new -key "$dir/user.key" -subj "/CN=$1" |
-        openssl x509 -req "${by[@]}" -days 90 -extfile <(tr ' ' '\n' <<<"$3") -out "$dir/user.crt" 2>/dev/null ||
+        openssl x509 -req "${by[@]}" -days "${4:-90}" -extfile <(tr ' ' '\n' <<<"$3") -out "$dir/user.crt" 2>/dev/null ||
         die "no certificate for $1"
     [ "$1" = "$2" ] || openssl x509 -in "$tmp/$2/user.crt" >>"$dir/user.crt"
 }
@@ -51,6 +51,7 @@ issue server ours extendedKeyUsage=serverAuth
 issue plain ours basicConstraints=CA:FALSE
 issue narrow root "$authority extendedKeyUsage=serverAuth"
 issue below narrow $both
+issue expired ours $both -1
 openssl x509 -in "$tmp/db1/user.crt" >"$tmp/leaf.crt"
 while read -r code certificate ca names text; do
     configure "$certificate" "$ca" "${names#-}" "cluster = { join = '127.0.0.1:1' },"
@@ -68,6 +69,25 @@ done <<'CASES'
 CASES
 run 2 as server status
 errs 'is not for clients'
+
+configure expired ours.crt '' "cluster = { join = '127.0.0.1:1' },"
+for what in init start; do
+    run '1|2' timeout 20 "$f" $what --config "$tmp/node.lua"
+    errs 'has expired'
+done
+
+case_of 'a store without others is created with such a certificate, and serves the clients of its machine'
+for certificate in server expired; do
+    configure $certificate ours.crt
+    run 0 "$f" init --config "$tmp/node.lua"
+    errs 'other nodes refuse'
+    node_start || die 'the node did not start'
+    until_does "$f" kv put k v
+    node_stop
+    rm -r "$tmp/data"
+done
+configure anna ours.crt
+run 2 "$f" init --config "$tmp/node.lua"
 
 case_of 'an intermediate authority as ca_file'
 configure db1 ours.crt

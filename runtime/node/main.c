@@ -631,7 +631,7 @@ static int init(struct process *p, FILE *out)
 {
     struct err e = { 0 };
     struct node_options o = make_options(p);
-    if (p->tls != NULL && tls_check_own(p->tls, &e) != ERR_OK)
+    if (p->tls != NULL && check_certificate(p, &e) != ERR_OK)
         return fail(NODE_EXIT_USAGE, &e);
     if (p->config->cluster.join[0] != 0)
         return init_joining(p, out);
