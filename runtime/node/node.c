@@ -153,7 +153,7 @@ void node_rejected(struct node *n, err_t rc, const char *why)
     snprintf(n->failure, sizeof n->failure, "the cluster refuses this store: %s", why);
     n->removed = removed;
     n->outdated = rc == ERR_DATA_LOSS;
-    if (removed && n->state == NODE_SERVING) {
+    if (removed && (n->state == NODE_SERVING || n->state == NODE_DRAINING)) {
         /* The command that removed this store may be running on this node. The drain lets it send its response. */
         node_stop_gracefully(n);
         return;
@@ -182,10 +182,12 @@ void node_stop_gracefully(struct node *n)
         return;
     n->state = NODE_DRAINING;
     env_timer_start(n->env, &n->drain_timer, n->config.drain_ms * MS);
-    /* The transfer of leaderships gets at most half of drain_ms. The rest is for the running requests. */
+    /* The transfer of leaderships gets at most half of drain_ms. The rest is for the running requests. A removed store
+     * does not wait: it must take no new requests. */
+    uint64_t handover_ns = n->removed ? 0 : n->config.drain_ms * MS / 2;
     n->handover = (struct node_handover){ .env = n->env,
                                           .regions = n->regions,
-                                          .deadline = env_now(n->env) + n->config.drain_ms * MS / 2,
+                                          .deadline = env_now(n->env) + handover_ns,
                                           .done = handed_over };
     node_handover_begin(&n->handover);
 }

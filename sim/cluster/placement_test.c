@@ -825,3 +825,39 @@ TEST(placement_deposed_leader_does_not_report_a_new_namespace_as_missing)
 }
 
 TEST_MAIN()
+
+/* A store has forwarded a request, as it would the command that removes it. Before the response arrives, a third store
+ * refuses its hello. */
+TEST(placement_removed_store_answers_its_running_requests)
+{
+    struct sim_cluster *c = start(1, /* nodes */ 4, /* joiners */ 1);
+    const struct sim_client_op put = { .kind = SIM_CLIENT_PUT,
+                                       .key = BYTES("k"),
+                                       .value = BYTES("v") };
+    const unsigned removed = 3;
+    struct direct_request q;
+    struct buf body = { 0 };
+    struct err e = { 0 };
+    wait_until_up(c, removed);
+    sim_cluster_run(c, 3 * SECOND);
+    CHECK_OK(pd_set_desired_state(pd_leader(c), removed + 1, PD_STORE_DRAINING, &e), e);
+    wait_until_empty(c, removed + 1);
+    sim_cluster_run(c, 3 * SECOND);
+    unsigned leader = 0;
+    while (!leads_region_1(c, leader))
+        leader++;
+    sim_cluster_keep_down(c, removed);
+    sim_cluster_cut_link(c, leader, removed);
+    message_encode(&put, &(struct message_context){ 0 }, &body);
+    send_direct_request(c, &q, removed, message_method(&put), buf_bytes(&body));
+    sim_cluster_run(c, SECOND / 100);
+    CHECK_OK(pd_set_desired_state(pd_leader(c), removed + 1, PD_STORE_REMOVED, &e), e);
+    sim_cluster_run(c, SECOND);
+    CHECK(!q.done);
+    sim_cluster_restore_links(c);
+    CHECK_EQ(wait_for_code(c, &q), ERR_OK);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_EQ(sim_cluster_exit_code(c, removed), NODE_EXIT_STORE);
+    buf_free(&body);
+    sim_cluster_free(c);
+}

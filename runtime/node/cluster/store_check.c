@@ -62,6 +62,13 @@ static err_t check_directory(uint64_t store, uint64_t known_incarnation, uint64_
         (unsigned long long)store, (unsigned long long)store);
 }
 
+#define REMOVED "was removed from the cluster" /* other versions send and recognize these words */
+
+bool node_store_check_says_removed(const char *message)
+{
+    return strstr(message, REMOVED) != NULL;
+}
+
 /* Only stores check whether a data directory is an older copy. A gateway must not: an administrator may restore the
  * directories of all stores from older copies while the gateway runs. The gateway then remembers higher start counters,
  * and would refuse every store. All of them would stop, and could not be started again. */
@@ -78,12 +85,11 @@ err_t node_store_check_hello(struct node_store_check *w, uint64_t store, uint64_
     /* Refuse a removed store, which makes it stop. If removed stores kept running and had a majority of a region's
      * replicas, they could elect a leader among themselves. */
     if (in_metadata != NULL && in_metadata->desired_state == PD_STORE_REMOVED)
-        return err_set(
-            e, ERR_ALREADY_EXISTS,
-            "store %llu was removed from the cluster, and its data is obsolete: move its "
-            "directory away, and add the machine as a new store with flotilla init "
-            "--join",
-            (unsigned long long)store);
+        return err_set(e, ERR_ALREADY_EXISTS,
+                       "store %llu " REMOVED ", and its data is obsolete: move its "
+                       "directory away, and add the machine as a new store with flotilla init "
+                       "--join",
+                       (unsigned long long)store);
     struct known_store *seen = get_known(w, store);
     /* the last log batch that the store has synced, according to its messages to this node */
     uint64_t synced = region_store_synced(w->node->regions, store);

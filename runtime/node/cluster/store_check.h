@@ -20,3 +20,6 @@ void node_store_check_free(struct node_store_check *w); /* NULL is allowed */
  * ERR_INVALID_ARGUMENT: `starts`, the encoded start history, is malformed. */
 MUST_USE err_t node_store_check_hello(struct node_store_check *w, uint64_t store,
                                       uint64_t incarnation, struct bytes starts, struct err *e);
+/* Returns true if the message of a refused hello says that the store was removed. The code cannot say so: earlier
+ * versions stop only after ERR_ALREADY_EXISTS. */
+bool node_store_check_says_removed(const char *message);
