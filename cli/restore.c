@@ -13,7 +13,8 @@
  *    nothing: its sequence number is old. This also holds for requests of an earlier attempt: the repeated restore
  *    takes the client id of that attempt from the mark, and continues with greater numbers.
  * 5. No row of a backup replaces a newer tombstone. So a temporary namespace in which keys were deleted never gets its
- *    final name: the next attempt fills another one (replace_incomplete()). */
+ *    final name: the next attempt fills another one (replace_incomplete()).
+ * 6. If an empty namespace has the final name, that one gets the rows instead (restore_fill.c). */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -63,10 +64,13 @@ static void on_response(void *user, int code, const char *message, struct flotil
     struct restore *r = user;
     struct bytes in = bytes_from(body.data, body.len);
     struct pb_field f;
-    while (pb_next(&in, &f))
+    while (pb_next(&in, &f)) { /* of a RestoreBeginResponse */
         if (f.number == 2 && f.type == PB_VARINT)
-            /* `stamp` of a RestoreBeginResponse: the sequence numbers of the rows must be greater */
-            r->last_number = f.value;
+            r->last_number =
+                f.value; /* `stamp`: the sequence numbers of the rows must be greater */
+        if (f.number == 3 && f.type == PB_VARINT)
+            r->cluster_version = f.value;
+    }
     request_ended(r, code, message);
 }
 
@@ -164,7 +168,9 @@ static void set_temporary_name(struct target *t, uint64_t backup)
 {
     char text[128];
     int len = snprintf(text, sizeof text, "%016" PRIx64 " %u %s", backup, t->source_id, t->name);
-    if (t->generation > 0)
+    if (t->fills != 0)
+        snprintf(text + len, sizeof text - (size_t)len, " into %u", t->fills);
+    else if (t->generation > 0)
         snprintf(text + len, sizeof text - (size_t)len, " %u", t->generation);
     struct digest d = digest_of(BYTES(text));
     snprintf(t->temporary_name, sizeof t->temporary_name, "restoring-%.45s-%02x%02x%02x%02x",
@@ -175,7 +181,8 @@ static void set_temporary_name(struct target *t, uint64_t backup)
 static bool has_raw_keys(const struct target *t)
 {
     struct bytes mode = t->source->mode;
-    return bytes_equal(mode, BYTES("strong")) || bytes_starts_with(mode, BYTES("hash"));
+    return t->fills != 0 || bytes_equal(mode, BYTES("strong")) ||
+           bytes_starts_with(mode, BYTES("hash"));
 }
 
 /* Chooses the namespace that gets the mark: "default", or else the first one that may have raw keys. */
@@ -208,7 +215,6 @@ static void choose_targets(struct restore *r)
         t->id = is_default(t) ? FLOTILLA_NAMESPACE : 0;
         r->has_default = r->has_default || is_default(t);
     }
-    choose_marked(r);
     /* random, because two restores of a backup at the same time must not use the same client id; `| 1`: never 0 */
     uint64_t numbers[2];
     if (getrandom(numbers, sizeof numbers, 0) != sizeof numbers)
@@ -227,7 +233,7 @@ static void all_written_state(const struct restore *r, char ret[static STATE_MAX
 {
     struct buf ids = { 0 };
     for (size_t i = 0; i < r->target_count; i++)
-        pb_append_u64(&ids, 1, r->targets[i].id);
+        pb_append_u64(&ids, 1, r->targets[i].fills != 0 ? r->targets[i].fills : r->targets[i].id);
     struct digest d = digest_of(buf_bytes(&ids));
     snprintf(ret, STATE_MAX, ALL_WRITTEN " in %016" PRIx64, load_u64(d.bytes));
     buf_free(&ids);
@@ -330,16 +336,18 @@ static void find_generation(const struct restore *r, struct target *t,
 /* Creates a namespace under its temporary name. */
 static void create_namespace(struct restore *r, struct target *t)
 {
+    static const struct backup_namespace for_the_mark = { .mode = { (const uint8_t *)"strong",
+                                                                    6 } };
+    const struct backup_namespace *like = t->fills != 0 ? &for_the_mark : t->source;
     struct value arguments = { 0 }, *answer = NULL;
-    bool eventual = bytes_equal(t->source->mode, BYTES("eventual"));
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), t->temporary_name);
-    value_put_bytes(value_set(&arguments, "mode"), t->source->mode);
+    value_put_bytes(value_set(&arguments, "mode"), like->mode);
     value_put_bool(value_set(&arguments, "restoring"), true);
-    if (t->source->function.len > 0)
-        value_put_bytes(value_set(&arguments, eventual ? "merge" : "shard"), t->source->function);
-    if (t->source->replicas != 0)
-        value_put_u64(value_set(&arguments, "replicas"), t->source->replicas);
+    if (like->function.len > 0)
+        value_put_bytes(value_set(&arguments, is_eventual(t) ? "merge" : "shard"), like->function);
+    if (like->replicas != 0)
+        value_put_u64(value_set(&arguments, "replicas"), like->replicas);
     r->code = admin_call(r->cli, "namespace.create", &arguments, &answer);
     t->id = (uint32_t)value_get_u64(answer, "id", 0);
     if (r->code == CLI_OK && t->id == 0)
@@ -353,7 +361,7 @@ static void create_namespace(struct restore *r, struct target *t)
 static void set_replicas(struct restore *r, const struct target *t, const char *name)
 {
     struct value arguments = { 0 }, *answer = NULL;
-    if (t->source->replicas == 0)
+    if (t->source->replicas == 0 || t->fills != 0)
         return;
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), name);
@@ -368,9 +376,10 @@ static void print_unfinished(struct restore *r)
 {
     struct value nothing = { 0 }, *all = NULL;
     value_put_map(&nothing);
-    r->code = admin_call(r->cli, "namespace.list", &nothing, &all);
+    int code = admin_call(r->cli, "namespace.list", &nothing, &all);
+    r->code = r->code == CLI_OK ? code : r->code;
     value_put_nil(&nothing);
-    for (size_t i = 0; r->code == CLI_OK && i < all->count; i++) {
+    for (size_t i = 0; code == CLI_OK && i < all->count; i++) {
         struct bytes name = value_get_bytes(&all->items[i], "name", BYTES(""));
         bool is_foreign = value_get_bool(&all->items[i], "restoring", false);
         for (size_t t = 0; t < r->target_count && is_foreign; t++)
@@ -402,15 +411,17 @@ static bool find_written(struct restore *r, const struct flotilla_namespace *all
            strstr(r->request.mark, ALL_WRITTEN ":") != NULL; /* an older version writes no digest */
 }
 
-/* Finds the namespaces in `all` that have the final name of a target. Fails the restore unless it may drop them. */
-static void find_replaced(struct restore *r, const struct flotilla_namespace *all, size_t count)
+/* If another namespace has the target's final name, makes the target fill that one, or fails the restore. */
+static void find_filled(struct restore *r, struct target *t, const struct flotilla_namespace *all,
+                        size_t count)
 {
-    for (struct target *t = r->targets; t < r->targets + r->target_count; t++) {
-        const struct flotilla_namespace *existing = find_namespace(all, count, t->name);
-        if (!is_default(t) && existing != NULL && !(r->all_written && existing->id == t->id))
-            t->replaces = *existing;
-    }
-    restore_check_replaced(r);
+    const struct flotilla_namespace *existing = find_namespace(all, count, t->name);
+    if (is_default(t) || existing == NULL || (r->all_written && existing->id == t->id))
+        return;
+    r->all_written = false;
+    t->fills = existing->id;
+    set_temporary_name(t, backup_chain_head(r->chain)->id);
+    restore_check_fill(r, t, /* continues */ find_namespace(all, count, t->temporary_name) != NULL);
 }
 
 /* Continues with the target's namespace if an earlier attempt has created it. Otherwise creates it. */
@@ -443,10 +454,13 @@ static void prepare_namespaces(struct restore *r)
     }
     for (size_t i = 0; i < r->target_count; i++)
         find_generation(r, &r->targets[i], all, count);
-    print_unfinished(r);
-    bool continues_default = r->code == CLI_OK && r->has_default && read_mark(r);
+    choose_marked(r);
+    bool continues_default = r->has_default && read_mark(r);
     r->all_written = continues_default && find_written(r, all, count);
-    find_replaced(r, all, count);
+    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++)
+        find_filled(r, &r->targets[i], all, count);
+    choose_marked(r); /* again, because a target that fills can always have the mark */
+    print_unfinished(r);
     /* if "default" is restored, it has the mark */
     if (r->code == CLI_OK && r->has_default && !continues_default)
         begin_default(r);
@@ -501,14 +515,13 @@ static bool finish(struct restore *r)
     replace_incomplete(r);
     if (!may_continue(r))
         return false;
-    restore_drop_replaced(r);
     all_written_state(r, state);
     if (r->code == CLI_OK && r->has_default && r->target_count > 1)
         set_mark(r, state); /* tells a repeated restore to accept the final names */
     for (size_t i = 0; i < r->target_count; i++) {
         const struct target *t = &r->targets[i];
         struct bytes name = BYTES(t->name), temporary_name = BYTES(t->temporary_name);
-        if (is_default(t))
+        if (is_default(t) || t->fills != 0)
             continue;
         /* Any continued namespace may have a mark: an earlier attempt with --namespace may have set it there. */
         if (r->code == CLI_OK && has_raw_keys(t) && (t == r->marked || t->continued))
@@ -525,6 +538,7 @@ static bool finish(struct restore *r)
     buf_free(&body);
     if (r->code == CLI_OK && r->has_default)
         remove_mark(r, r->marked);
+    restore_end_fills(r);
     return r->code == CLI_OK;
 }
 
@@ -655,7 +669,6 @@ static int run_restore(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option options[] = {
     { "as", 0, "NEW", "the name of the restored namespace, with --namespace" },
-    { "replace", 0, NULL, "drop namespaces without keys that have the names of restored ones" },
     { "users", 0, NULL, "restore the users instead, into a cluster without any" },
     { "scripts", 0, "FOLDER", "write the scripts of lua_dir into a new folder instead" },
     { 0 },
@@ -667,17 +680,14 @@ const struct cli_command cli_restore_commands[] = {
       .summary = "write the namespaces of a backup into the cluster",
       .detail =
           "Restores all namespaces into an empty cluster of any size, or with --namespace one of them into a running\n"
-          "cluster. A namespace gets its name when it has all its rows. If the name is taken, the restore is refused.\n"
-          "--replace drops such a namespace at the end if it shows no keys; its users keep their rights. This discards the\n"
-          "writes that the check cannot see, although they were acknowledged: eventual writes that are still pending on a\n"
-          "store, and those of the last moment. So stop the programs that write to it. If a restore is\n"
+          "cluster. A namespace gets its name when it has all its rows. If an empty namespace of the same mode has the name,\n"
+          "that one gets the rows, and keys that programs write meanwhile keep their values. If a restore is\n"
           "interrupted, run it again: it continues with the same namespaces. After a full backup name the incremental ones up\n"
           "to the wanted moment, in their order: nothing is written unless they are complete.\n"
           "Restore the users after the namespaces, which their rights refer to. You must be an administrator in the backup.\n",
       .examples = "flotilla restore monday.backup\n"
                   "flotilla restore monday.backup tuesday.backup wednesday.backup\n"
                   "flotilla restore monday.backup --namespace orders --as orders-monday\n"
-                  "flotilla restore monday.backup --namespace orders --replace\n"
                   "flotilla restore monday.backup --users\n",
       .options = options,
       .least = 1,

@@ -1,5 +1,5 @@
 /* Shared by the files of `flotilla restore`: restore.c, which explains the steps, restore_rows.c,
- * restore_replace.c and restore_rules.c. */
+ * restore_fill.c and restore_rules.c. */
 #pragma once
 
 #include <string.h>
@@ -25,8 +25,8 @@ struct target {
     /* number of keys that have a value in the backup, but were deleted in this cluster, and stay deleted */
     uint64_t stay_deleted;
     const struct backup_namespace *source;
-    struct flotilla_namespace
-        replaces; /* the empty namespace that has its final name; id 0: none */
+    /* The existing namespace that has its final name, and gets the rows; 0: none. Then `id` has only the mark. */
+    uint32_t fills;
 };
 
 struct restore;
@@ -73,7 +73,8 @@ struct restore {
     struct buf row; /* memory in which add_row() encodes a row */
     /* last sequence number; responses raise it to the cluster's clock if that is greater */
     uint64_t last_number;
-    uint64_t rows; /* number of rows that are stored */
+    uint64_t cluster_version; /* 0: at most 2 */
+    uint64_t rows;            /* number of rows that are stored */
     int code;
     struct progress progress;
 };
@@ -81,6 +82,11 @@ struct restore {
 static inline bool is_default(const struct target *t)
 {
     return strcmp(t->name, "default") == 0;
+}
+
+static inline bool is_eventual(const struct target *t)
+{
+    return bytes_equal(t->source->mode, BYTES("eventual"));
 }
 
 /* Returns false after an error or Ctrl-C. */
@@ -100,10 +106,11 @@ void restore_copy_rows(struct restore *r);
 
 /* Returns true if the namespace has a raw key or, with `has_versioned`, a versioned one. Tombstones do not count. */
 bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned);
-/* If targets replace namespaces: fails the restore unless these are empty, --replace is given and all stores answer. */
-void restore_check_replaced(struct restore *r);
-/* Checks that again, and then drops them. Their users get the same rights to the targets. */
-void restore_drop_replaced(struct restore *r);
+/* Fails the restore unless the target's rows may be written into the namespace `t->fills`. `continues`: an earlier
+ * attempt has begun to do so; otherwise that namespace must be empty. */
+void restore_check_fill(struct restore *r, const struct target *t, bool continues);
+/* Drops the temporary namespaces of the targets that have filled existing ones. */
+void restore_end_fills(struct restore *r);
 
 /* Waits until the regions of the new namespaces are on the stores that the placement rules allow. */
 void restore_wait_for_rules(struct restore *r);

@@ -7,6 +7,10 @@
 enum {
     BATCH_BYTES = 512 << 10,
     ROW_FIELD = 12, /* field number of a RestoredRow in a command of a batch */
+    FILL_RAW = 1,   /* values of RestoredRow.fill */
+    FILL_VERSIONED = 2,
+    FILL_EVENTUAL = 3,
+    FILL_MERGED = 4,
 };
 
 static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body);
@@ -159,26 +163,33 @@ static struct target *target_of(const struct restore *r, uint32_t source_id)
     return NULL;
 }
 
+static unsigned fill_of(const struct backup_row *row, const struct target *t)
+{
+    if (is_eventual(t))
+        return t->source->function.len > 0 ? FILL_MERGED : FILL_EVENTUAL;
+    return row->kind == BACKUP_RAW ? FILL_RAW : FILL_VERSIONED;
+}
+
 /* Adds a row to the batch that is being filled: a raw row as the command raw_put (field 1), any other as a RestoredRow
- * (ROW_FIELD). The protobuf field numbers are:
+ * (ROW_FIELD). For an existing namespace all are RestoredRows. The protobuf field numbers are:
  *
  *   raw_put:      context 1, namespace 2, key 3, value 4
- *   RestoredRow:  namespace 2, key 3, version 4, value 5, deleted 6 */
+ *   RestoredRow:  context 1, namespace 2, key 3, version 4, value 5, deleted 6, fill 7 */
 static void add_row(struct restore *r, const struct backup_row *row, struct target *t)
 {
     enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
-    bool raw = row->kind == BACKUP_RAW;
+    bool raw = row->kind == BACKUP_RAW && t->fills == 0;
     struct batch *b = r->filling;
     struct buf *to = &r->row;
     buf_clear(to);
     r->last_number++;
-    if (raw) { /* Context: client_id, seq, answered */
+    if (raw || t->fills != 0) { /* Context: client_id, seq, answered */
         pb_append_head(to, 1, CONTEXT_BYTES);
         pb_append_fixed64(to, 8, r->client);
         pb_append_fixed64(to, 9, r->last_number);
         pb_append_fixed64(to, 10, b->answered);
     }
-    pb_append_u64(to, 2, t->id);
+    pb_append_u64(to, 2, t->fills != 0 ? t->fills : t->id);
     pb_append_bytes(to, 3, row->key);
     if (raw)
         pb_append_bytes(to, 4, row->value);
@@ -187,6 +198,8 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
         pb_append_bytes(to, 5, row->value);
         pb_append_u64(to, 6, row->kind == BACKUP_DELETED);
     }
+    if (t->fills != 0)
+        pb_append_u64(to, 7, fill_of(row, t));
     b->sent[b->rows].target = t;
     b->sent[b->rows].version = row->kind == BACKUP_VERSIONED ? row->version : 0;
     /* field 2 of the batch: one command */

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests namespace drop, a restore in place of an empty namespace, and store compact, with the command line.
+# Tests namespace drop, a restore into an empty namespace, and store compact, with the command line.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 typed() { "$f" "${@:2}" <<<"$1"; }
@@ -13,24 +13,55 @@ done
 run 0 "$f" -n strong kv cas v --expect 0 one
 run 0 "$f" backup create "$tmp/backup"
 
-case_of 'a restore takes the place of an empty namespace, and of no other'
+case_of 'a restore fills an empty namespace, and no other'
+namespaces=$("$f" namespace list -o json)
 run 0 "$f" -n strong kv delete k
 run 1 "$f" restore "$tmp/backup" -n strong
 errs 'exists and has keys'
-run 1 "$f" restore "$tmp/backup" -n strong --replace
-errs 'exists and has keys'
 run 0 "$f" -n strong kv delete --cas v
-run 1 "$f" restore "$tmp/backup" -n strong
-errs 'again with --replace'
-run 1 "$f" restore "$tmp/backup" --replace # "hash" has keys, so "strong" stays too
-run 0 "$f" -n strong kv scan
+run 1 "$f" restore "$tmp/backup" # "hash" has keys, so "strong" stays empty too
+run 0 "$f" -n strong kv scan -o raw
+is ''
+run 1 "$f" restore "$tmp/backup" -n hash --as strong
+errs 'another mode'
 for mode in strong hash eventual; do
     run 0 "$f" -n $mode kv delete k
-    until_does "$f" restore "$tmp/backup" -n $mode --replace
+    until_does "$f" restore "$tmp/backup" -n $mode
     for node in 1 2 3 4; do until_says $mode "$f" -n $mode kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
 done
 run 0 "$f" -n strong kv get --cas v -o raw
 is one
+run 0 "$f" namespace list -o json
+is "$namespaces"
+
+case_of 'writes after the check stay, also when the restore is interrupted and repeated'
+run 0 "$f" -n strong kv delete k
+run 0 "$f" -n strong kv delete --cas v
+mkfifo "$tmp/pipe"
+exec 3<>"$tmp/pipe"
+head -c -20 "$tmp/backup" >&3 # without its end, so the restore waits
+"$f" restore - -n strong <"$tmp/pipe" 3>&- 2>"$tmp/restore.log" &
+restore=$!
+until_says restoring-strong "$f" namespace list
+run 0 "$f" -n strong kv put k newer
+exec 3>&-
+wait $restore && failed 'the restore of half a backup has succeeded'
+run 0 "$f" restore "$tmp/backup" -n strong
+run 0 "$f" -n strong kv get k -o raw
+is newer
+run 0 "$f" -n strong kv get --cas v -o raw
+is one
+
+case_of 'the same with a merge function'
+run 0 "$f" namespace create sets --mode eventual --merge union
+until_does "$f" -n sets kv put k a
+run 0 "$f" backup create "$tmp/sets"
+run 0 "$f" -n sets kv delete k
+until_does "$f" restore "$tmp/sets" -n sets
+run 0 "$f" -n sets kv put k b
+for node in 1 2 3 4; do until_says a,b "$f" -n sets kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
+run 1 "$f" restore "$tmp/sets" -n sets --as eventual
+errs 'another mode'
 
 case_of 'a repeated restore writes the rows again if the namespaces that got them are gone'
 id=$(od -An -j8 -N8 -tx8 --endian=little "$tmp/backup" | tr -d ' ') # in the header of the first block
@@ -71,10 +102,6 @@ case_of 'a store that is down keeps the name taken'
 cluster_kill 3
 until_does "$f" -n hash kv get k
 until_does "$f" namespace list
-until_does "$f" -n hash kv delete k
-run 1 "$f" restore "$tmp/backup" -n hash --replace --timeout 2000
-errs 'store 3 does not answer'
-run 0 "$f" -n hash kv scan
 run 0 "$f" namespace drop hash --yes
 errs 'store 3'
 for node in 1 2; do

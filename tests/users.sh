@@ -186,7 +186,7 @@ errs 'has users already'
 run 0 anna audit list --limit 100 -o raw
 says user.export
 
-case_of 'rights to a range, and to a namespace that is replaced or dropped'
+case_of 'rights to a range, and to a namespace that is restored or dropped'
 run 0 anna namespace create shop
 run 0 anna user grant bob write -n shop --prefix b/
 until_does bob -n shop kv put b/1 v
@@ -195,7 +195,7 @@ run 3 bob -n shop kv scan --reverse --from b/
 run 0 bob -n shop kv scan --reverse --prefix b/
 run 3 bob -n shop kv delete --prefix b
 run 0 bob -n shop kv delete --prefix b/
-run 0 anna restore "$tmp/shop" -n shop --replace
+run 0 anna restore "$tmp/shop" -n shop
 until_does bob -n shop kv get b/1
 run 3 bob -n shop kv get a
 run '1|3' bob namespace drop shop --yes

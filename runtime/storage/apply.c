@@ -11,7 +11,7 @@
 #include "eventual/row.h"
 #include "storage/state.h"
 
-/* A versioned key that the current batch has written. */
+/* A key that the current batch has written. */
 struct overlay_row {
     uint64_t version;
     bool live;          /* the key has a value; false: a tombstone */
@@ -48,11 +48,13 @@ struct apply {
     uint64_t tso_staged;  /* the end of the TSO window after the current batch */
 
     struct map overlay; /* versioned keys that this batch has written: namespace and key -> row */
-    struct arena rows;  /* memory of the overlay's rows */
-    void *rows_first;   /* first block of `rows`, kept for all batches */
-    bool single_versioned; /* the batch has at most one versioned command: no overlay is needed */
-    bool begun;            /* between apply_begin() and apply_commit() */
-    size_t conflict_bytes; /* size of the current values that this batch's conflicts return */
+    struct map raw_overlay; /* the same for raw keys; used only if `fills` */
+    bool fills;             /* the batch has a command with a `fill` */
+    struct arena rows;      /* memory of the overlay's rows */
+    void *rows_first;       /* first block of `rows`, kept for all batches */
+    bool single_versioned;  /* the batch has at most one versioned command: no overlay is needed */
+    bool begun;             /* between apply_begin() and apply_commit() */
+    size_t conflict_bytes;  /* size of the current values that this batch's conflicts return */
     struct buf key, value, read; /* reused: an encoded key, an encoded value, and what was read */
 };
 
@@ -89,6 +91,7 @@ err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct nam
     arena_init(&apply->rows, SIZE_MAX, rows, ROWS_FIRST);
     apply->batch = ops->batch_new(engine);
     map_init(&apply->overlay, seed);
+    map_init(&apply->raw_overlay, seed);
     apply->sessions = sessions_new(ops, engine, seed);
     uint64_t number = 0;
     err_t rc = ops->last(engine, &number, e);
@@ -110,8 +113,9 @@ void apply_set_sessions_max(struct apply *apply, uint32_t max)
 
 static void clear_overlay(struct apply *apply)
 {
-    if (apply->overlay.count == 0)
+    if (apply->overlay.count == 0 && !apply->fills)
         return;
+    map_free(&apply->raw_overlay);
     if (apply->overlay.cap > OVERLAY_MAX)
         map_free(&apply->overlay);
     else
@@ -124,6 +128,7 @@ void apply_close(struct apply *apply)
     if (apply == NULL)
         return;
     map_free(&apply->overlay);
+    map_free(&apply->raw_overlay);
     arena_free(&apply->rows);
     free(apply->rows_first);
     sessions_free(apply->sessions);
@@ -153,7 +158,7 @@ uint64_t apply_tso_window_end(const struct apply *apply)
 
 /* ---- Building the engine batch ---- */
 
-void apply_begin(struct apply *apply, uint32_t versioned)
+void apply_begin(struct apply *apply, uint32_t versioned, bool fills)
 {
     assert(!apply->begun);
     apply->begun = true;
@@ -163,6 +168,7 @@ void apply_begin(struct apply *apply, uint32_t versioned)
     apply->next.count = 0;
     apply->ops->batch_clear(apply->batch);
     clear_overlay(apply);
+    apply->fills = fills;
 }
 
 /* Returns the apply state that the region will have after this batch; the caller may change it. NULL: out of memory. */
@@ -403,22 +409,22 @@ static err_t read_current(struct apply *apply, const struct command *command, st
     return rc == ERR_CORRUPTION ? ERR_IO : rc;
 }
 
-/* Adds the key's new version to the overlay, if the batch has other commands that may read it. The encoded key is in
+/* Adds the key's new version to an overlay, if the batch has other commands that may read it. The encoded key is in
  * apply->key. `live`: the version has a value; else it is a tombstone. */
-static err_t add_to_overlay(struct apply *apply, const struct command *command, bool live,
-                            uint64_t version, struct err *e)
+static err_t add_to_overlay(struct apply *apply, struct map *overlay, const struct command *command,
+                            bool live, uint64_t version, struct err *e)
 {
-    if (apply->single_versioned)
+    if (apply->single_versioned && !apply->fills)
         return ERR_OK;
     size_t len = LAYOUT_KEY_HEAD + command->key.len;
-    struct overlay_row *row = map_get(&apply->overlay, buf_bytes(&apply->key));
+    struct overlay_row *row = map_get(overlay, buf_bytes(&apply->key));
     if (row == NULL) {
         row = arena_alloc(&apply->rows, sizeof *row + len);
         if (row == NULL)
             return err_set(e, ERR_NOMEM, "no memory to apply a command");
         row->key = bytes_from(row + 1, len);
         memcpy(row + 1, apply->key.data, len);
-        err_t rc = map_put(&apply->overlay, row->key, row, NULL);
+        err_t rc = map_put(overlay, row->key, row, NULL);
         if (rc != ERR_OK)
             return err_set(e, rc, "no memory to apply a command");
     }
@@ -435,7 +441,7 @@ static err_t write_version(struct apply *apply, const struct command *command, b
     buf_clear(&apply->key);
     err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
     if (rc == ERR_OK)
-        rc = add_to_overlay(apply, command, live, version, e);
+        rc = add_to_overlay(apply, &apply->overlay, command, live, version, e);
     buf_clear(&apply->value);
     if (rc == ERR_OK)
         rc = layout_cas_value(version, live ? command->value : (struct bytes){ 0 }, &apply->value);
@@ -575,7 +581,7 @@ static err_t apply_purge(struct apply *apply, const struct command *command, str
     if (rc == ERR_OK)
         rc = layout_tombstone_key(command->namespace_id, command->key, &apply->value);
     if (rc == ERR_OK)
-        rc = add_to_overlay(apply, command, /* live */ false, /* version */ 0, e);
+        rc = add_to_overlay(apply, &apply->overlay, command, /* live */ false, /* version */ 0, e);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory to apply a command");
     apply->ops->del(apply->batch, ENGINE_CAS, buf_bytes(&apply->key));
@@ -591,11 +597,91 @@ static err_t apply_raw(struct apply *apply, const struct command *command, struc
     err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory to apply a command");
-    if (command->kind == COMMAND_RAW_PUT)
+    bool live = command->kind != COMMAND_RAW_DELETE;
+    if (live)
         apply->ops->put(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key), command->value);
     else
         apply->ops->del(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key));
-    return ERR_OK;
+    return apply->fills
+               ? add_to_overlay(apply, &apply->raw_overlay, command, live, /* version */ 0, e)
+               : ERR_OK;
+}
+
+static err_t fill_raw(struct apply *apply, const struct command *command, struct err *e)
+{
+    buf_clear(&apply->key);
+    buf_clear(&apply->read);
+    err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
+    if (rc != ERR_OK)
+        return err_set(e, rc, "no memory for a key");
+    const struct overlay_row *row = map_get(&apply->raw_overlay, buf_bytes(&apply->key));
+    if (row != NULL)
+        return row->live ? ERR_OK : apply_raw(apply, command, e);
+    rc = apply->ops->get(apply->engine, ENGINE_DEFAULT, buf_bytes(&apply->key), ENGINE_READ_DISK,
+                         &apply->read, e);
+    return rc == ERR_NOT_FOUND ? apply_raw(apply, command, e) : rc;
+}
+
+/* With a merge function the value is the whole row, and the version counts the writes. Otherwise it is the stamp. */
+static bool decode_eventual(bool merges, uint64_t version, struct bytes value,
+                            struct eventual_row *ret)
+{
+    return merges ? eventual_row_decode(value, ret)
+                  : eventual_row_decode_version(version, value, ret);
+}
+
+/* The row gets the lowest stamp that makes it visible, and the store id 0. So it loses against every write that a store
+ * has accepted since the delete, even if that write is still pending. */
+static err_t fill_eventual(struct apply *apply, const struct command *command,
+                           const struct current *current, struct err *e)
+{
+    bool merges = command->fill == COMMAND_FILL_MERGED;
+    struct eventual_row stored = { .deleted = true }, row;
+    bool is_well_formed = decode_eventual(merges, command->expected_version, command->value, &row);
+    assert(is_well_formed); /* the value was checked when the command was decoded */
+    if (current->live && !decode_eventual(merges, current->version, current->value, &stored))
+        return ERR_OK; /* a damaged row stays, and reads report it */
+    if (row.deleted || !stored.deleted || stored.stamp == UINT64_MAX)
+        return ERR_OK;
+    row = (struct eventual_row){
+        .stamp = stored.stamp + 1, .value = row.value, .merges = merges, .deleted_at = stored.stamp
+    };
+    buf_clear(&apply->read);
+    /* in the arena, because the overlay borrows the value */
+    void *copy = arena_alloc(&apply->rows, eventual_row_size(&row));
+    if (copy == NULL || eventual_row_encode(&apply->read, &row) != ERR_OK)
+        return err_set(e, ERR_NOMEM, "no memory to apply a command");
+    memcpy(copy, apply->read.data, apply->read.len);
+    struct command filled = *command;
+    struct bytes encoded = bytes_from(copy, apply->read.len);
+    filled.value = merges ? encoded : eventual_row_after_stamp(encoded);
+    return write_version(apply, &filled, /* live */ true, merges ? current->version + 1 : row.stamp,
+                         e);
+}
+
+/* Stores a row of a backup unless its key has a value (enum command_fill). The result does not say which it was: equal
+ * results take little room in the deduplication records. */
+static err_t apply_fill(struct apply *apply, const struct command *command,
+                        struct storage_result *result, struct err *e)
+{
+    struct current current;
+    if (command->fill == COMMAND_FILL_RAW)
+        return fill_raw(apply, command, e);
+    err_t rc = read_current(apply, command, &current, e);
+    if (rc == ERR_CORRUPTION || (rc == ERR_OK && current.version == UINT64_MAX)) {
+        result->rc = rc == ERR_OK ? ERR_OVERFLOW : rc;
+        return ERR_OK;
+    }
+    if (rc != ERR_OK)
+        return rc;
+    if (command->fill != COMMAND_FILL_VERSIONED)
+        return fill_eventual(apply, command, &current, e);
+    if (current.live)
+        return ERR_OK;
+    uint64_t lowest = current.version + !command->deleted;
+    return write_version(apply, command, !command->deleted,
+                         command->expected_version > lowest ? command->expected_version : lowest,
+                         e);
 }
 
 /* Creates a namespace. The command's key is the name of the namespace, and its value the mode. */
@@ -690,7 +776,8 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
     if (command->kind == COMMAND_EVENTUAL)
         return apply_eventual(apply, command, result, e);
     if (command->kind == COMMAND_ROW)
-        return apply_backup_row(apply, command, result, e);
+        return command->fill != COMMAND_FILL_NONE ? apply_fill(apply, command, result, e)
+                                                  : apply_backup_row(apply, command, result, e);
     return apply_versioned(apply, command, result, e);
 }
 

@@ -35,8 +35,8 @@ void apply_set_sessions_max(struct apply *apply, uint32_t max); /* sessions_set_
 void apply_close(struct apply *apply);                          /* NULL is allowed */
 
 /* Begins a batch. `versioned`: how many of its commands write versioned keys or rows of eventual namespaces. With at
- * most one, the overlay is skipped. */
-void apply_begin(struct apply *apply, uint32_t versioned);
+ * most one, the overlay is skipped. `fills`: one of them has a `fill`, so raw keys need an overlay too. */
+void apply_begin(struct apply *apply, uint32_t versioned, bool fills);
 /* Applies one command. Key and value are borrowed until apply_commit(). `hlc`: stamp of the log entry. `result` gets
  * the outcome for the client. The function itself fails only on a local error, and then the store has failed. */
 MUST_USE err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,

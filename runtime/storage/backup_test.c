@@ -3,6 +3,7 @@
 #include "fixture.h"
 
 #include "backup/row.h"
+#include "eventual/row.h"
 #include "storage/backup.h"
 
 /* Adds to `entry` the command that restores a versioned row. `value` NULL: the row is a tombstone. */
@@ -222,3 +223,132 @@ TEST(namespace_gets_another_name_when_its_restore_ends)
 }
 
 TEST_MAIN()
+
+/* ---- Rows for a namespace in use ---- */
+
+static void begin_entry(struct buf *entry)
+{
+    CHECK_EQ(storage_entry_begin(entry, /* hlc */ 900, /* version */ 1), ERR_OK);
+}
+
+static void add_fill(struct buf *entry, enum command_fill fill, const char *key, uint64_t version,
+                     struct bytes value, uint64_t seq)
+{
+    fixture_add(entry, &(struct command){ .kind = COMMAND_ROW,
+                                          .namespace_id = 1,
+                                          .key = BYTES(key),
+                                          .expected_version = version,
+                                          .value = value,
+                                          .fill = fill,
+                                          .client_id = 7,
+                                          .seq = seq });
+}
+
+static void add_write(struct buf *entry, enum command_kind kind, const char *key,
+                      struct bytes value)
+{
+    fixture_add(entry, &(struct command){
+                           .kind = kind, .namespace_id = 1, .key = BYTES(key), .value = value });
+}
+
+static void check_all_rows(struct fixture *fixture, const char *want)
+{
+    struct storage_backup *b = storage_backup_open(fixture->store);
+    check_rows(b, "", "", 1000, want);
+    storage_backup_close(b);
+}
+
+/* Replicas group entries into batches differently, so the result must not depend on that. */
+TEST(fills_replace_tombstones_and_no_values)
+{
+    for (int is_one_batch = 0; is_one_batch < 2; is_one_batch++) {
+        struct fixture fixture = fixture_ready(1);
+        struct buf entry = { 0 };
+        const struct bytes none = { 0 }, old = BYTES("old");
+        raft_index index = 1;
+        begin_entry(&entry);
+        add_write(&entry, COMMAND_RAW_PUT, "gone", old);
+        add_write(&entry, COMMAND_CAS, "v-gone", old);
+        apply_entry(&fixture, index++, &entry, 2, ERR_OK);
+        begin_entry(&entry);
+        add_write(&entry, COMMAND_RAW_DELETE, "gone", none);
+        add_write(&entry, COMMAND_RAW_PUT, "put", BYTES("new"));
+        add_write(&entry, COMMAND_CAS_DELETE, "v-gone", none);
+        add_write(&entry, COMMAND_CAS, "v-put", BYTES("new"));
+        if (!is_one_batch) {
+            apply_entry(&fixture, index++, &entry, 4, ERR_OK);
+            begin_entry(&entry);
+        }
+        add_fill(&entry, COMMAND_FILL_RAW, "gone", 0, old, 1);
+        add_fill(&entry, COMMAND_FILL_RAW, "put", 0, old, 2);
+        add_fill(&entry, COMMAND_FILL_VERSIONED, "v-gone", 1, old, 3);
+        add_fill(&entry, COMMAND_FILL_VERSIONED, "v-never", 9, old, 4);
+        add_fill(&entry, COMMAND_FILL_VERSIONED, "v-put", 9, old, 5);
+        apply_entry(&fixture, index++, &entry, is_one_batch ? 9 : 5, ERR_OK);
+        check_all_rows(
+            &fixture,
+            "1 1/gone=old@0 1 1/put=new@0 2 1/v-gone=old@3 2 1/v-never=old@9 2 1/v-put=new@1 ");
+        /* a late duplicate does not undo a delete */
+        begin_entry(&entry);
+        add_write(&entry, COMMAND_CAS_DELETE, "v-never", none);
+        add_fill(&entry, COMMAND_FILL_VERSIONED, "v-never", 9, old, 4);
+        add_write(&entry, COMMAND_CAS_DELETE, "v-never", none);
+        apply_entry(&fixture, index, &entry, 3, ERR_NOT_FOUND);
+        buf_free(&entry);
+        fixture_free(&fixture);
+    }
+}
+
+/* Adds a write of an eventual namespace, or with `seq` a row of a backup. `value` NULL: a delete. */
+static void add_eventual(struct buf *entry, const char *key, uint64_t stamp, const char *value,
+                         uint64_t seq)
+{
+    struct eventual_row row = { .stamp = stamp,
+                                .node = 1,
+                                .deleted = value == NULL,
+                                .value = BYTES(value != NULL ? value : "") };
+    struct buf encoded = { 0 };
+    CHECK_EQ(eventual_row_encode(&encoded, &row), ERR_OK);
+    if (seq == 0)
+        add_write(entry, COMMAND_EVENTUAL, key, buf_bytes(&encoded));
+    else
+        add_fill(entry, COMMAND_FILL_EVENTUAL, key, stamp,
+                 eventual_row_after_stamp(buf_bytes(&encoded)), seq);
+    buf_free(&encoded);
+}
+
+static void check_eventual(struct fixture *fixture, const char *key, const char *want)
+{
+    struct buf value = { 0 };
+    struct err e = { 0 };
+    struct eventual_row row;
+    uint64_t version;
+    CHECK_OK(storage_get_cas(fixture->store, 1, BYTES(key), &version, &value, &e), e);
+    CHECK(eventual_row_decode_version(version, buf_bytes(&value), &row));
+    CHECK_BYTES(row.value, BYTES(want));
+    buf_free(&value);
+}
+
+TEST(eventual_fills_win_over_tombstones_and_lose_against_pending_writes)
+{
+    struct fixture fixture = fixture_ready(1);
+    struct buf entry = { 0 };
+    begin_entry(&entry);
+    add_eventual(&entry, "deleted", 200, NULL, 0);
+    add_eventual(&entry, "deleted, pending", 200, NULL, 0);
+    add_eventual(&entry, "put", 50, "new", 0);
+    add_eventual(&entry, "deleted", 100, "old", 1);
+    add_eventual(&entry, "deleted, pending", 100, "old", 2);
+    add_eventual(&entry, "put", 100, "old", 3);
+    add_eventual(&entry, "pending", 100, "old", 4);
+    add_eventual(&entry, "deleted", 200, NULL, 0); /* a store sends its journal again */
+    add_eventual(&entry, "deleted, pending", 201, "new", 0);
+    add_eventual(&entry, "pending", 50, "new", 0);
+    apply_entry(&fixture, 1, &entry, 10, ERR_OK);
+    check_eventual(&fixture, "deleted", "old");
+    check_eventual(&fixture, "deleted, pending", "new");
+    check_eventual(&fixture, "put", "new");
+    check_eventual(&fixture, "pending", "new");
+    buf_free(&entry);
+    fixture_free(&fixture);
+}

@@ -72,11 +72,13 @@ static const struct field fields[][FIELDS_MAX] = {
     [COMMAND_EVENTUAL] = { [2] = FIELD(FIELD_U32, namespace_id),
                            [3] = FIELD(FIELD_BYTES, key),
                            [4] = FIELD(FIELD_BYTES, value) },
-    [COMMAND_ROW] = { [2] = FIELD(FIELD_U32, namespace_id),
+    [COMMAND_ROW] = { [1] = { FIELD_CONTEXT, 0 },
+                      [2] = FIELD(FIELD_U32, namespace_id),
                       [3] = FIELD(FIELD_BYTES, key),
                       [4] = FIELD(FIELD_U64, expected_version),
                       [5] = FIELD(FIELD_BYTES, value),
-                      [6] = FIELD(FIELD_BOOL, deleted) },
+                      [6] = FIELD(FIELD_BOOL, deleted),
+                      [7] = FIELD(FIELD_U32, fill) },
     [COMMAND_RENAME] = { [1] = FIELD(FIELD_U32, namespace_id),
                          [2] = FIELD(FIELD_BYTES, key),
                          [3] = FIELD(FIELD_BYTES, value) },
@@ -265,9 +267,27 @@ static err_t check_eventual(const struct command *command, struct err *e)
     return rc == ERR_OK ? check_size("value", row.value.len, COMMAND_VALUE_MAX, e) : rc;
 }
 
+/* Returns true if a row of a backup has the fields that its kind of fill needs. */
+static bool fits_fill(const struct command *c)
+{
+    struct eventual_row row;
+    if (c->fill ==
+        COMMAND_FILL_NONE) /* and nothing that a store of cluster version 2 would refuse */
+        return c->expected_version != 0 && c->client_id == 0 && c->seq == 0 && c->answered == 0;
+    if (c->client_id == 0 || c->seq == 0 || c->answered > c->seq)
+        return false;
+    if (c->fill == COMMAND_FILL_RAW)
+        return c->expected_version == 0 && !c->deleted && c->value.len <= COMMAND_VALUE_MAX;
+    if (c->fill == COMMAND_FILL_EVENTUAL)
+        return eventual_row_decode_version(c->expected_version, c->value, &row) && !row.merges;
+    if (c->fill == COMMAND_FILL_MERGED)
+        return eventual_row_decode(c->value, &row) && row.merges;
+    return c->fill == COMMAND_FILL_VERSIONED && c->expected_version != 0;
+}
+
 static err_t check_backup_row(const struct command *command, struct err *e)
 {
-    if (command->key.len == 0 || command->expected_version == 0 ||
+    if (command->key.len == 0 || !fits_fill(command) ||
         (command->deleted && command->value.len > 0))
         return err_set(e, ERR_INVALID_ARGUMENT, "a versioned row of a backup is malformed");
     err_t rc = check_size("key", command->key.len, COMMAND_KEY_MAX, e);

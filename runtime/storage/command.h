@@ -35,7 +35,7 @@ enum command_kind {
      * fields: 2 namespace, 3 key, 4 value. Stores make these commands; clients cannot send them. */
     COMMAND_EVENTUAL = 11,
     /* Stores a versioned row of a backup, unless the key already has this version or a later one. Protobuf fields:
-     * 2 namespace, 3 key, 4 version, 5 value, 6 deleted. */
+     * 2 namespace, 3 key, 4 version, 5 value, 6 deleted. From cluster version 3 also 1 context and 7 fill. */
     COMMAND_ROW = 12,
     /* pd.Namespace, with the old name in the field `mode`: renames a namespace at the end of its restore */
     COMMAND_RENAME = 13,
@@ -43,6 +43,16 @@ enum command_kind {
     COMMAND_DROP = 14,
     /* Cluster version 3. Deletes a versioned key of a dropped namespace, and its tombstone: 2 namespace, 3 key. */
     COMMAND_PURGE = 15,
+};
+
+/* A COMMAND_ROW that fills a namespace in use is stored unless the key has a value. So it replaces tombstones, and
+ * nothing that a client has put. It is an exactly-once write. The numbers are on disk. */
+enum command_fill {
+    COMMAND_FILL_NONE = 0,
+    COMMAND_FILL_RAW = 1,       /* the row has no version */
+    COMMAND_FILL_VERSIONED = 2, /* its version is raised above that of a tombstone */
+    COMMAND_FILL_EVENTUAL = 3,  /* it gets the lowest stamp that wins over a tombstone */
+    COMMAND_FILL_MERGED = 4,    /* the same in a namespace with a merge function */
 };
 
 enum {
@@ -60,6 +70,7 @@ struct command {
      * no key, and `value` is the whole body. */
     struct bytes key, value;
     uint64_t expected_version; /* CAS, CAS_DELETE; ROW: the version of the row */
+    uint32_t fill;             /* ROW: enum command_fill */
     bool conditional;          /* CAS_DELETE: only if the key has `expected_version` */
     bool deleted;      /* ROW: the version is that of a tombstone; DROP: the name becomes free */
     bool want_current; /* CAS: a conflict returns the current value */

@@ -56,6 +56,7 @@ struct storage_apply {
     uint32_t versioned; /* commands on versioned keys in the decoded items */
     uint32_t misplaced; /* commands whose key is outside of their region's range */
     bool ran;           /* storage_apply_run() has applied the items */
+    bool fills;         /* a command of the decoded items has a `fill` */
     bool any_values;    /* at least one result owns a value, which must be freed */
 };
 
@@ -76,7 +77,7 @@ void storage_apply_reset(struct storage_apply *apply)
     apply->count = apply->command_count = apply->meta_count = apply->snap_count = 0;
     apply->bytes = 0;
     apply->decoded = apply->versioned = apply->misplaced = 0;
-    apply->ran = apply->any_values = false;
+    apply->ran = apply->fills = apply->any_values = false;
 }
 
 void storage_apply_free(struct storage_apply *apply)
@@ -261,6 +262,7 @@ static err_t decode_item(struct storage_apply *apply, struct item *item, struct 
             return rc;
         c->result = (struct storage_result){ 0 };
         versioned_commands += is_versioned(&c->command);
+        apply->fills = apply->fills || c->command.fill != COMMAND_FILL_NONE;
         apply->misplaced += !is_in_range(item, &c->command);
         item->exactly_once = item->exactly_once || c->command.client_id != 0;
     }
@@ -293,7 +295,9 @@ bool storage_apply_is_cached(struct storage_apply *apply)
     const struct storage *store = apply->store;
     unsigned probes = 0;
     if (decode_items(apply, NULL) != ERR_OK)
-        return true; /* storage_apply_run() will return the error */
+        return true;  /* storage_apply_run() will return the error */
+    if (apply->fills) /* they may read raw keys, which are not probed */
+        return false;
     /* an exactly-once write needs the deduplication records of its region in memory */
     for (uint32_t i = 0; i < apply->count; i++)
         if (apply->items[i].exactly_once &&
@@ -358,7 +362,7 @@ static void count_commands(struct storage *store, const struct storage_apply *ap
 /* Applies the entries of `apply`, and writes its apply states and its metadata, all in one engine batch. */
 static err_t apply_batch(struct storage *store, struct storage_apply *apply, struct err *e)
 {
-    apply_begin(store->apply, apply->versioned);
+    apply_begin(store->apply, apply->versioned, apply->fills);
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < apply->count && rc == ERR_OK; i++)
         rc = apply_item(store, apply, &apply->items[i], e);

@@ -10,6 +10,9 @@
 #include "base/codec.h"
 #include "base/pb.h"
 #include "base/test.h"
+#include "eventual/row.h"
+#include "net/ask.h"
+#include "net/status.h"
 #include "pd/pd.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
@@ -345,6 +348,78 @@ TEST(eventual_store_shows_its_write_when_its_replica_returns)
 {
     for (uint64_t seed = 100; seed < 116; seed++)
         get_replica_back(seed);
+}
+
+/* ---- A restore into the namespace ----------------------------------------------------------- */
+
+struct fill {
+    struct net_ask ask;
+    bool done;
+    struct net_status status;
+};
+
+static void fill_done(struct net_ask *request, err_t rc, struct bytes body)
+{
+    struct fill *q = (struct fill *)(void *)request;
+    struct pb_field f;
+    CHECK(rc == ERR_OK && pb_next(&body, &f) && net_status_read(f.bytes, &q->status) == ERR_OK);
+    q->done = true;
+}
+
+/* Sends a row of a backup to a node, and returns the status code. */
+static err_t fill(struct sim_cluster *c, unsigned node, uint32_t ns, const char *key)
+{
+    uint64_t now = region_hlc(node_regions(sim_cluster_node(c, node)));
+    const struct eventual_row row = { .stamp = now, .node = 1, .value = BYTES("restored") };
+    struct buf stored = { 0 }, encoded = { 0 }, body = { 0 };
+    CHECK_EQ(eventual_row_encode(&stored, &row), ERR_OK);
+    struct command command = { .kind = COMMAND_ROW,
+                               .namespace_id = ns,
+                               .key = BYTES(key),
+                               .expected_version = now,
+                               .value = eventual_row_after_stamp(buf_bytes(&stored)),
+                               .fill = COMMAND_FILL_EVENTUAL,
+                               .client_id = 7,
+                               .seq = now };
+    CHECK_EQ(command_encode(&command, &encoded), ERR_OK);
+    pb_append_head(&body, 2, pb_item_size(COMMAND_ROW, encoded.len));
+    pb_append_item(&body, COMMAND_ROW, buf_bytes(&encoded));
+    struct fill q = { .ask = { .address = sim_cluster_address(c, node),
+                               .method = NET_RESTORE_ROWS,
+                               .body = buf_bytes(&body),
+                               .timeout_ns = 20 * SECOND,
+                               .done = fill_done } };
+    net_ask(sim_cluster_client_env(c, 0), &q.ask);
+    while (!q.done)
+        sim_cluster_run(c, 10 * MS);
+    buf_free(&stored);
+    buf_free(&encoded);
+    buf_free(&body);
+    return q.status.code;
+}
+
+/* No scan through another store shows the write of a store that is cut off. */
+TEST(eventual_restore_keeps_a_pending_write)
+{
+    struct sim_cluster *c = start(/* seed */ 3);
+    CHECK_EQ(put(c, 0, "deleted", NULL), ERR_OK);
+    sim_cluster_run(c, SECOND);
+    cut_both_ways(c, 0, 1);
+    cut_both_ways(c, 0, 2);
+    CHECK_EQ(put(c, 0, "pending", "acknowledged"), ERR_OK);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_EQ(fill(c, 1, /* "default" is not eventual */ 1, "k"), ERR_FAILED_PRECONDITION);
+    CHECK_EQ(fill(c, 1, NS, "deleted"), ERR_OK);
+    CHECK_EQ(fill(c, 1, NS, "pending"), ERR_OK);
+    sim_cluster_run(c, SECOND);
+    check_value(c, 1, "pending", "restored");
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 20 * SECOND);
+    for (unsigned node = 0; node < NODES; node++) {
+        check_value(c, node, "pending", "acknowledged");
+        check_value(c, node, "deleted", "restored");
+    }
+    sim_cluster_free(c);
 }
 
 TEST_MAIN()

@@ -269,8 +269,8 @@ struct flotilla_namespace {
     char name[65], mode[16];
 };
 /* Sets `*ret` to the id of a namespace. NOT_FOUND if there is no namespace with this name. The handle caches the id
- * until a call returns NOT_FOUND. Calls do so if their namespace was dropped, or replaced by a restore: then find the
- * name again. No other namespace ever gets the old id. */
+ * until a call returns NOT_FOUND. Calls do so if their namespace was dropped: then find the name again.
+ * No other namespace ever gets the old id. */
 FLOTILLA_API int flotilla_namespace_find(struct flotilla *db, const char *name, uint32_t *ret,
                                          struct flotilla_error *error);
 /* Creates a namespace, and sets `*ret` to its id. `mode` NULL: "strong". ALREADY_EXISTS if the name is taken. */

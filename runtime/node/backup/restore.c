@@ -63,8 +63,11 @@ static bool is_being_restored(const struct storage_namespace *ns)
 void node_restore_write(void *self, struct region_write *w)
 {
     struct node *n = self;
-    /* RestoreBegin checks this too, but a client may skip that request */
-    w->rc = node_pd_client_check_version(n->pd_client, PD_VERSION_RESTORE, "restore", &w->error);
+    uint32_t version = PD_VERSION_RESTORE;
+    for (uint32_t i = 0; i < w->count; i++)
+        version = w->commands[i].fill != COMMAND_FILL_NONE ? PD_VERSION_FILL : version;
+    /* RestoreBegin tells the client the version, but a client may skip that request */
+    w->rc = node_pd_client_check_version(n->pd_client, version, "restore", &w->error);
     if (w->rc == ERR_OK) {
         node_hashed_write_rows(n->hashed, w);
         return;
@@ -93,8 +96,20 @@ static uint64_t stamp_of(const struct storage_namespace *ns, const struct comman
                : 0;
 }
 
-/* Checks that a restore may write this row: its namespace is being restored, or is "default" (id 1). Sets the command's
- * client_hlc to the stamp of the row, so that the leader raises its clock to it and later writes are newer. */
+/* Returns true if a namespace of this mode has rows of this kind. */
+static bool may_fill(const char *mode, enum command_fill fill)
+{
+    if (strcmp(mode, "eventual") == 0)
+        return fill == COMMAND_FILL_EVENTUAL;
+    if (strcmp(mode, "eventual+merge") == 0)
+        return fill == COMMAND_FILL_MERGED;
+    return (fill == COMMAND_FILL_RAW || fill == COMMAND_FILL_VERSIONED) &&
+           !bytes_starts_with(BYTES(mode), BYTES("assertion"));
+}
+
+/* Checks that a restore may write this row: it replaces no value (enum command_fill), or its namespace is being
+ * restored, or is "default" (id 1). If the row keeps its stamp, sets the command's client_hlc to it, so that the leader
+ * raises its clock and later writes are newer. */
 err_t node_check_restored_row(void *self, struct command *c)
 {
     /* A raw put must be an exactly-once write, which has a client_id. Otherwise a put that arrives twice could replace
@@ -104,6 +119,9 @@ err_t node_check_restored_row(void *self, struct command *c)
     struct node_pd_client *pd_client = ((struct node *)self)->pd_client;
     const struct storage_namespace *ns =
         c->namespace_id != 1 ? node_pd_client_namespace_by_id(pd_client, c->namespace_id) : NULL;
+    if (c->fill != COMMAND_FILL_NONE && (ns != NULL || c->namespace_id == 1))
+        return may_fill(ns != NULL ? ns->mode : "strong", c->fill) ? ERR_OK
+                                                                   : ERR_FAILED_PRECONDITION;
     /* "default" gets ERR_OK here. A namespace that this node does not know gets an error. */
     if (ns == NULL)
         return node_pd_client_check_namespace(pd_client, c->namespace_id);
@@ -168,13 +186,14 @@ static err_t check_and_filter_renames(struct request *q, struct err *e)
     return ERR_OK;
 }
 
-/* Answers RestoreBegin. Field numbers of RestoreBeginResponse: status 1, stamp 2. The client gives its exactly-once
- * writes sequence numbers above this stamp. */
+/* Answers RestoreBegin. Field numbers of RestoreBeginResponse: status 1, stamp 2, cluster_version 3. The client gives
+ * its exactly-once writes sequence numbers above this stamp. */
 static void answer_begin(struct request *q)
 {
     struct buf body = { 0 };
     node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
     pb_append_u64(&body, 2, region_hlc(q->node->regions));
+    pb_append_u64(&body, 3, pd_version(q->node->pd));
     node_call_reply(&q->call, ERR_OK, &body);
     buf_free(&body);
     request_free(q);

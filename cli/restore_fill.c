@@ -1,0 +1,91 @@
+/* Restores into an existing namespace that shows no keys. It keeps its id, so running programs and rights continue.
+ *
+ * 1. No scan proves that a namespace has no acknowledged writes: they may be pending on a store, or come after the
+ *    scan. So the scan only guards against a mistake. The writes are safe because a row is stored only if its key has
+ *    no value (enum command_fill in storage/command.h).
+ * 2. The target's temporary namespace gets no rows. It has the mark, and shows a repeated restore that the keys in the
+ *    filled namespace are no reason to refuse. It is dropped at the end. */
+#include "admin.h"
+#include "restore_int.h"
+
+enum { FILL_CLUSTER_VERSION = 3 };
+
+bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned)
+{
+    struct flotilla_range first = { .limit = 1, .keys_only = true };
+    struct flotilla_error error;
+    struct flotilla_row row;
+    bool any = false;
+    for (int cas = 0; cas <= has_versioned && !any && r->code == CLI_OK; cas++) {
+        struct flotilla_scan *scan = NULL;
+        if ((cas ? flotilla_cas_scan : flotilla_scan)(r->cli->db, ns, &first, &scan, &error) ==
+            FLOTILLA_OK)
+            any = flotilla_scan_next(scan, &row, &error);
+        if (error.code != FLOTILLA_OK)
+            r->code = cli_error(r->cli, &error);
+        flotilla_scan_close(scan);
+    }
+    return any;
+}
+
+/* Returns true if a namespace of namespace.list has the mode and the function of the backup's. */
+static bool has_same_mode(const struct value *ns, const struct backup_namespace *source)
+{
+    struct bytes mode = value_get_bytes(ns, "mode", BYTES(""));
+    bool merges = bytes_equal(mode, BYTES("eventual+merge"));
+    return bytes_equal(merges ? BYTES("eventual") : mode, source->mode) &&
+           bytes_equal(value_get_bytes(ns, merges ? "merge" : "shard", BYTES("")),
+                       source->function);
+}
+
+/* Returns why the namespace `ns` of namespace.list cannot get the target's rows; NULL: it can. */
+static const char *find_obstacle(struct restore *r, const struct target *t, const struct value *ns,
+                                 bool continues)
+{
+    if (!has_same_mode(ns, t->source))
+        return "has another mode, number of buckets or function than in the backup";
+    if (bytes_starts_with(t->source->mode, BYTES("assertion")))
+        return "is for assertions";
+    if (!continues && restore_has_rows(r, t->fills, !is_eventual(t)))
+        return "has keys";
+    return NULL;
+}
+
+void restore_check_fill(struct restore *r, const struct target *t, bool continues)
+{
+    struct value nothing = { 0 }, *all = NULL;
+    const char *obstacle = NULL;
+    value_put_map(&nothing);
+    r->code = admin_call(r->cli, "namespace.list", &nothing, &all);
+    for (size_t i = 0; r->code == CLI_OK && i < all->count; i++)
+        if (value_get_u64(&all->items[i], "id", 0) == t->fills)
+            obstacle = find_obstacle(r, t, &all->items[i], continues);
+    value_put_nil(&nothing);
+    value_free(all);
+    if (r->code != CLI_OK || (obstacle == NULL && r->cluster_version >= FILL_CLUSTER_VERSION))
+        return;
+    r->code = cli_fail(
+        r->cli, CLI_NO,
+        "the namespace \"%s\" exists and %s: %s, or restore under another name, with "
+        "--namespace %.*s --as NEW",
+        t->name, obstacle != NULL ? obstacle : "the cluster's version cannot restore into it",
+        obstacle != NULL ? "drop it first (flotilla namespace drop)"
+                         : "upgrade all stores and run flotilla cluster finalize",
+        (int)t->source->name.len, (const char *)t->source->name.data);
+}
+
+void restore_end_fills(struct restore *r)
+{
+    for (const struct target *t = r->targets; t < r->targets + r->target_count && r->code == CLI_OK;
+         t++) {
+        struct value arguments = { 0 }, *answer = NULL;
+        if (t->fills == 0)
+            continue;
+        value_put_map(&arguments);
+        value_put_text(value_set(&arguments, "name"), t->temporary_name);
+        value_put_u64(value_set(&arguments, "id"), t->id);
+        r->code = admin_call(r->cli, "namespace.drop", &arguments, &answer);
+        value_put_nil(&arguments);
+        value_free(answer);
+    }
+}
