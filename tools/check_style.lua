@@ -315,6 +315,25 @@ local function check_faults()
   end
 end
 
+-- Prometheus does not complain about an unknown metric: its alert never fires, and its panel stays empty.
+local function check_metrics(files)
+  local known = {}
+  for _, file in ipairs(files) do
+    if file.path:match '^runtime/node/.*%.c$' and not file.path:match '_test%.c$' then
+      for name in file.text:gmatch '"([%l%d_]+)[" {]' do known[name] = true end
+    end
+  end
+  for _, path in ipairs { 'config/monitoring/alerts.yml', 'config/monitoring/grafana.json' } do
+    for n, line in lines(read(path) or '') do
+      for name in line:gmatch '[%w_]+' do
+        local is_metric = name:match '^flotilla_' or name:match '^raft_'
+        local histogram = name:match '(.*)_bucket$' or name:match '(.*)_sum$' or name:match '(.*)_count$'
+        if is_metric and not known[name] and not known[histogram] then bad(path, n, ('no node has the metric %s'):format(name)) end
+      end
+    end
+  end
+end
+
 local files = tree()
 for _, file in ipairs(files) do
   if is_c(file.path) then
@@ -330,6 +349,7 @@ end
 check_readmes(files)
 check_traps(files)
 check_faults()
+check_metrics(files)
 check_format(files)
 check_luacheck(files)
 
