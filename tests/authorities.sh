@@ -99,9 +99,9 @@ errs 'does not accept our certificate'
 
 case_of 'a store without others starts with a certificate that only its clients may accept'
 restart plain ours.crt
-run 0 grep 'level=warn.*is not for servers' "$tmp/log"
+until_does grep 'level=warn.*is not for servers' "$tmp/log"
 restart server ours.crt
-run 0 grep 'level=warn.*is not for clients' "$tmp/log"
+until_does grep 'level=warn.*is not for clients' "$tmp/log"
 until_does as anna kv put k v
 cp "$tmp"/anna/user.* "$tmp/server"
 kill -HUP "$pid"
@@ -115,12 +115,12 @@ until_says '"alerts":[]' http /api/cluster
 run 0 as shop kv put k v
 until_says 'The certificate of the user \"shop\" counts as a node' http /api/cluster
 until_says 'flotilla_user_has_node_certificate 1' http /metrics
-run 0 grep 'level=warn.*tls.node_names.*user=shop' "$tmp/log"
+until_does grep 'level=warn.*tls.node_names.*user=shop' "$tmp/log"
 
 case_of 'without node_names, a root in ca_file stays trusted, with a warning'
 restart db1 ours/user.crt
 run 0 as db2 status
-run 0 grep 'level=warn.*an intermediate authority and its parent' "$tmp/log"
+until_does grep 'level=warn.*an intermediate authority and its parent' "$tmp/log"
 
 case_of 'with node_names'
 restart db1 ours/user.crt 'gateway, db*'

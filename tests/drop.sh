@@ -3,6 +3,8 @@
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 typed() { "$f" "${@:2}" <<<"$1"; }
+# is_deleted NAMESPACE: the gateway asks the region's leader, so the delete of "k" is no longer pending.
+is_deleted() { [[ $("$f" -n "$1" kv get k -e "127.0.0.1:${cluster_ports[4]}" 2>&1) == *'no key'* ]]; }
 
 cluster_run "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 cluster_gateway 4
@@ -26,6 +28,7 @@ run 1 "$f" restore "$tmp/backup" -n hash --as strong
 errs 'another mode'
 for mode in strong hash eventual; do
     run 0 "$f" -n $mode kv delete k
+    until_does is_deleted $mode
     until_does "$f" restore "$tmp/backup" -n $mode
     for node in 1 2 3 4; do until_says $mode "$f" -n $mode kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
 done
@@ -57,6 +60,7 @@ run 0 "$f" namespace create sets --mode eventual --merge union
 until_does "$f" -n sets kv put k a
 run 0 "$f" backup create "$tmp/sets"
 run 0 "$f" -n sets kv delete k
+until_does is_deleted sets
 until_does "$f" restore "$tmp/sets" -n sets
 run 0 "$f" -n sets kv put k b
 for node in 1 2 3 4; do until_says a,b "$f" -n sets kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
@@ -90,8 +94,8 @@ run 0 "$f" backup create "$tmp/after"
 case_of 'store compact frees the space of a dropped namespace'
 head -c 1000000 /dev/urandom >"$tmp/value"
 for i in 1 2 3; do "$f" -n strong kv put $i - <"$tmp/value"; done
-run 0 "$f" store compact 2 -o json
-[[ $out =~ \"after_bytes\":\ \"?3[0-9]{6}[^0-9] ]] || failed "not 3 MB: $out"
+has_3_mb() { [[ $("$f" store compact 2 -o json) =~ \"after_bytes\":\ \"?3[0-9]{6}[^0-9] ]]; }
+until_does has_3_mb # store 2 may be a follower, and apply the last put later
 run 0 "$f" namespace drop strong --yes
 is_small() { [[ $("$f" store compact 2 -o json) =~ \"after_bytes\":\ \"?[0-9]{1,5}[^0-9] ]]; }
 until_does is_small

@@ -80,7 +80,8 @@ until_says 'flotilla_pd_stores 4' all_metrics
 until_does "$f" store remove 1
 until_says 'flotilla_pd_stores 3' all_metrics
 names_store_1() { all_metrics | grep -c 'store="1"'; }
-sleep 2 # for the next heartbeats and metrics
+has_forgotten_store_1() { [ "$(names_store_1)" = 0 ]; }
+until_does has_forgotten_store_1
 run 1 names_store_1
 
 case_of 'shrinking to one node'

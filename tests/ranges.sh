@@ -4,6 +4,13 @@
 . "$(dirname "$0")/setup.sh"
 kv() { "$f" -n "$mode" kv "$@"; }
 keys() { kv scan --keys-only -o raw "$@" | xargs; }
+# shows KEYS OPTION...: checks a scan. In an eventual namespace a node may show the keys a moment later.
+shows() {
+    [ "$mode" != eventual ] || until_does has_keys "$@"
+    run 0 keys "${@:2}"
+    is "$1"
+}
+has_keys() { [ "$(keys "${@:2}")" = "$1" ]; }
 
 cluster_run "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 cluster_gateway 4
@@ -19,13 +26,11 @@ for mode in strong hash eventual; do
     run 0 keys --hex --reverse --limit 1
     says ff
     for node in 1 4; do
-        run 0 keys --reverse --limit 0 --prefix job -e "127.0.0.1:${cluster_ports[node]}"
-        is "job0 $(seq -f 'job/%g' 3499 -1 1000 | xargs) job"
+        shows "job0 $(seq -f 'job/%g' 3499 -1 1000 | xargs) job" --reverse --limit 0 --prefix job -e "127.0.0.1:${cluster_ports[node]}"
     done
     run 0 kv delete --prefix job/ -o raw
     is 2500
-    run 0 keys --prefix job
-    is 'job job0'
+    shows 'job job0' --prefix job
 done
 
 case_of 'versioned keys, and mistakes'
