@@ -26,6 +26,13 @@ fail() {
 PREFIX=$work/usr scripts/install.sh install "$build" >"$work/install.log" || fail "the installation failed: $(tail -3 "$work/install.log")"
 grep -q "export LD_LIBRARY_PATH=$work/usr/lib" "$work/install.log" || fail "the installation does not print how to find the library"
 
+dead=$(find "$work/usr" -name '*.md' | while IFS= read -r page; do
+    { grep -oP '\]\(\K(?![a-z]+:)[^)#\s]+' "$page" || true; } | while IFS= read -r target; do
+        [ -e "${page%/*}/$target" ] || echo "${page#"$work"/usr/}: $target"
+    done
+done)
+[ -z "$dead" ] || fail "the installed manual has dead links: $(head -5 <<<"$dead")"
+
 # Makes a second installation, staged as for a package: each must be removable without the other. The file `mine`
 # belongs to the user, so uninstall must not remove it.
 touch "$work/usr/share/flotilla/mine"
