@@ -6,8 +6,8 @@
 -- tolerance, so that noise does not start it again:
 --
 --   mean + tolerance        it begins
---        + 4/5 of that      it continues, for a while after load was moved
---        + 1/3              steps aim at this, and must gain as much
+--        + 2/5 of that      it continues, for ACTIVE_MS after the last step for a store that is far from the mean
+--        + 1/5              steps aim at this, and must gain as much
 --
 -- The counts of replicas and leaders are a second goal (balance.lua). They are balanced only with regions whose load
 -- does not matter, or becomes more even too. So the two goals never undo each other.
@@ -18,7 +18,7 @@ local load = {
   version = '1.0.0',
   kind = 'load',
   params = {
-    tolerance = { type = 'number', default = 0.15, min = 0.01, max = 100,
+    tolerance = { type = 'number', default = 0.2, min = 0.01, max = 100,
       doc = 'a store is overloaded if its load exceeds the mean by this fraction' },
     lasting_ms = { type = 'number', default = 30000, min = 0, doc = 'a store must be overloaded for this long before anything moves' },
     bytes_per_op = { type = 'number', default = 16384, min = 1, doc = 'this many bytes, read or written, count as one more operation' },
@@ -27,8 +27,8 @@ local load = {
   },
 }
 
-local ACTIVE_MS = 90000 -- after load was moved, balancing continues for this long
-local RETRY_MS = 4000   -- a store for which nothing was found is not looked at for this long
+local ACTIVE_MS = 150000 -- balancing continues for this long: until the rates show most of a new load
+local RETRY_MS = 4000    -- a store for which nothing was found is not looked at for this long
 -- Rates are means of the last minute, so they stay high after a burst. A store whose load has fallen to this fraction
 -- of its peak must be overloaded for lasting_ms again.
 local FALLEN = 0.85
@@ -37,10 +37,14 @@ local FALLEN = 0.85
 local COLD, COLD_SHARE, SMALL_SHARE = 0.01, 0.005, 0.02
 local NEWCOMER_MS = 3000 -- a new replica declines the leadership for an election timeout
 local LEADS_EVEN = 0.75  -- under load, a store with this fraction of another's leaders gets no idle ones from it
+local WEIGHT_SLACK, LEAD_SLACK = 2.5, 32 -- differences of replicas and of leaders; see is_even_enough()
+local FAR = 1.5          -- in tolerances: a gap so large lets counts move load, also when balancing has ended
 local HOT = 2            -- a region with this many times the load of the average region is a hot spot
 
 ---@class kv.Load the load of the cluster in one plan: the field `load` of the list of stores
 ---@field params table
+---@field state kv.LoadState
+---@field now number
 ---@field mean number load of a store whose share is 1, if all were even
 ---@field limit number a store with more load is overloaded
 ---@field target number a store with no more load needs no further step
@@ -50,11 +54,12 @@ local HOT = 2            -- a region with this many times the load of the averag
 ---@field least number a store with less load is not worth balancing
 ---@field cold number a region with less load has none that matters
 ---@field small number a replica with less load is not worth a move
----@field is_active boolean load was moved lately
+---@field is_active boolean balancing has begun, and not ended yet
 ---@field hot number a region with more load is a hot spot
 
 ---@class kv.LoadState what plans remember
 ---@field acted? number time at which load was last moved
+---@field began? number time from which ACTIVE_MS counts
 ---@field over table<string, { since: number, peak: number, tried: number? }> the overloaded stores
 ---@field leads table<string, { store: string, tries: integer, since: number? }> region -> its heir, the transfers that
 --- were proposed, and the time since which the heir has a replica
@@ -78,19 +83,30 @@ function load.shift(amount, from, to)
   if to then to.load = to.load + amount / to.share end
 end
 
---- Updates the stores as if the proposal were carried out. Returns true if it moves load that matters.
+--- Records a step that moves load. If one of its stores is far from the mean, balancing is active for ACTIVE_MS from now.
+---@param stores kv.Stores
+---@param giver kv.Standing
+---@param taker? kv.Standing  nil: the step is a split
+function load.record_step(stores, giver, taker)
+  local all = assert(stores.load)
+  local tolerance = all.params.tolerance
+  local is_far = giver.load > all.mean * (1 + tolerance) or taker and taker.load < all.mean * (1 - FAR * tolerance)
+  if is_far and giver.load > all.least then all.state.began = all.now end
+  all.state.acted = all.now
+end
+
+--- Updates the stores as if the proposal were carried out, and records it if it moves load that matters.
 ---@param stores kv.Stores
 ---@param region kv.Region
 ---@param proposal table
----@return boolean
 function load.count(stores, region, proposal)
   local all, reads, writes = assert(stores.load), load.of(stores, region)
-  if proposal.kind == 'move' then
-    load.shift(writes, stores.by_id[proposal.from], stores.by_id[proposal.to])
-  elseif proposal.kind == 'transfer_leader' then
-    load.shift(reads, stores.by_id[all.heirs[region.id] or region.leader], stores.by_id[proposal.to])
-  end
-  return proposal.kind == 'move' and writes >= all.small or proposal.kind == 'transfer_leader' and reads >= all.cold
+  local is_move = proposal.kind == 'move'
+  if not is_move and proposal.kind ~= 'transfer_leader' then return end
+  local giver, taker = stores.by_id[is_move and proposal.from or all.heirs[region.id] or region.leader], stores.by_id[proposal.to]
+  local matters = is_move and writes >= all.small or not is_move and reads >= all.cold
+  if matters and giver then load.record_step(stores, giver, taker) end
+  load.shift(is_move and writes or reads, giver, taker)
 end
 
 -- Counts the reads of regions for the stores that are to lead them, and forgets transfers that are done or impossible.
@@ -126,22 +142,22 @@ function load.measure(view, stores, params, state)
   local first = view:stores()()
   if not first or not first.expected.reads_per_s then return end
   local least = stores.params.weigh_ops
-  local all = { params = params, least = least, heirs = {}, newcomers = {} }
+  local all = { params = params, state = state, now = view.now, least = least, heirs = {}, newcomers = {} }
   local reads_sum, writes_sum, leading, holding, replicas = 0, 0, 0, 0, 0
   stores.load, stores.params.weigh_ops = all, math.huge
   for store in view:stores() do
     local standing, expected = stores.by_id[store.id], store.expected
     local reads, writes = load.of(stores, expected)
     standing.load, standing.lead = (reads + writes) / standing.share, expected.leaders / standing.share
-    standing.ops = expected.reads_per_s + expected.writes_per_s
+    standing.ops, standing.reads = expected.reads_per_s + expected.writes_per_s, reads / standing.share
     reads_sum, writes_sum, replicas = reads_sum + reads, writes_sum + writes, replicas + expected.regions
     holding = holding + (standing.serves and standing.share or 0)
     leading = leading + (may_lead(standing) and standing.share or 0)
   end
-  local is_active = state.acted and view.now - state.acted < ACTIVE_MS
+  local is_active = state.began and view.now - state.began < ACTIVE_MS
   all.mean = (leading > 0 and reads_sum / leading or 0) + (holding > 0 and writes_sum / holding or 0)
-  all.limit = math.max(least, all.mean * (1 + params.tolerance * (is_active and 0.8 or 1)))
-  all.target, all.gain = all.mean * (1 + params.tolerance / 3), math.min(0.5, params.tolerance / (is_active and 3 or 2))
+  all.limit = math.max(least, all.mean * (1 + params.tolerance * (is_active and 0.4 or 1)))
+  all.target, all.gain = all.mean * (1 + params.tolerance / 5), math.min(0.5, params.tolerance / (is_active and 5 or 2.5))
   all.cold = math.max(COLD * least, COLD_SHARE * all.mean)
   all.small, all.is_active = math.max(all.cold, SMALL_SHARE * all.mean), is_active
   all.hot = math.max(HOT * (reads_sum / math.max(view.region_count, 1) + writes_sum / math.max(replicas, 1)), least / 10)
@@ -176,6 +192,19 @@ function load.overloaded(stores, state, now)
   return list
 end
 
+--- Returns true if the counts of two stores under load differ too little for a step. Once balancing has ended, they may
+--- differ more, so that a region that grows or becomes idle does not start it again.
+---@param all kv.Load
+---@param kind 'move'|'transfer_leader'
+---@param giver kv.Standing
+---@param taker kv.Standing
+---@return boolean
+local function is_even_enough(all, kind, giver, taker)
+  if kind == 'move' then return not all.is_active and giver.weight - taker.weight < WEIGHT_SLACK end
+  local has_its_reads = not all.is_active and taker.reads > all.mean / 2
+  return taker.lead > LEADS_EVEN * giver.lead or has_its_reads and giver.lead - taker.lead < LEAD_SLACK
+end
+
 --- Returns why the region's leader or replica must not go from `giver` to `taker` only to even out counts; nil if it may.
 ---@param stores kv.Stores
 ---@param region kv.Region
@@ -190,13 +219,15 @@ function load.why_stays(stores, region, kind, giver, taker)
   local amount = kind == 'move' and writes or reads
   local cold = all.is_active and all.cold or all.cold / 5 -- so that a region near the limit does not move long afterwards
   if reads + writes > all.hot or all.heirs[region.id] then return 'it is a hot spot' end
+  -- another PD leader would have to learn the load anew
+  if region.id == u64(1) and region.leader == giver.id then return 'its leader is the PD leader' end
   if math.max(giver.load, taker and taker.load + amount or 0) < all.least / 2 then return nil end
   if kind == 'move' and region.leader == giver.id and reads >= cold then return 'its reads would go to any store' end
-  local margin = all.mean * (all.is_active and all.gain or all.params.tolerance)
+  local margin = all.mean * (all.is_active and all.gain or FAR * all.params.tolerance)
   local evens_load = not taker or giver.load - amount / giver.share >= taker.load + amount / taker.share + margin
   if evens_load then return nil end
   if amount >= (kind == 'move' and all.small or cold) then return 'its load is needed where it is' end
-  if kind == 'transfer_leader' and taker and taker.lead > LEADS_EVEN * giver.lead then return 'the counts are even enough under load' end
+  if taker and is_even_enough(all, kind, giver, taker) then return 'the counts are even enough under load' end
 end
 
 --- Returns true if two neighbours have so much load that their merge would disturb its balance.
@@ -212,7 +243,7 @@ function load.keeps_apart(stores, left, right)
     local reads, writes = load.of(stores, region)
     sum = sum + reads + writes
   end
-  if sum < math.max(all.cold, all.mean * all.params.tolerance / 6) then return false end
+  if sum < math.max(all.cold, all.mean * all.params.tolerance / 8) then return false end
   for _, store in ipairs(stores) do busiest = math.max(busiest, store.load) end
   return busiest + sum > all.least
 end

@@ -341,7 +341,8 @@ function shed:split(giver, reason)
       local key, cut_off = shed.cut(region, part / amount, small_part / amount)
       if may_split and key and cut_off * amount >= clear and not round.state.divided[attempt]
         and round:split(region, key, reason .. ', and the region is too busy for another store') then
-        round.state.divided[attempt], round.state.load.acted = round.view.now, round.view.now
+        round.state.divided[attempt] = round.view.now
+        load.record_step(self.stores, giver)
         return true
       end
     end
@@ -364,8 +365,9 @@ function shed:propose(steps)
       step.giver.load, tostring(to.id), to.load, (step.leads and step.piece.reads or 0) + (from and step.piece.writes or 0))
     local proposal = from and placement.move(region, from, to, reason) or { kind = 'transfer_leader', to = to.id, reason = reason }
     if not round:take(region, proposal) then return end
-    step.piece.used, round.state.load.acted = true, round.view.now
+    step.piece.used = true
     if step.leads and from then
+      load.record_step(stores, step.giver, to)
       leads[tostring(region.id)] = { store = tostring(to.id), tries = 0 }
       load.shift(step.piece.reads, step.piece.leader, to)
     elseif step.leads then
@@ -402,7 +404,7 @@ function shed:relieve(giver)
   local all, before = self.stores.load, giver.load
   local enough = before * (1 - all.gain)
   local steps, after = self:try(giver, --[[ with_moves ]] false)
-  local good = math.min(enough, all.mean * (1 + all.params.tolerance * 2 / 3))
+  local good = math.min(enough, all.mean * (1 + all.params.tolerance * 0.4))
   if after > good then
     -- Replicas that have just arrived, as on a new store, can take leaders soon. That is cheaper than further moves.
     self.is_patient = true

@@ -28,7 +28,7 @@ it("a full disk does not wait for the cooldown after an administrator's transfer
   c:admin('region.transfer_leader', { id = region.id, store = region.leader % 2 + 1 })
   c:run(3)
   c:add { zone = 'c' }
-  c:wait(function() return #c:regions_on(3) == 0 end, 100, 'relief')
+  c:wait(function() return c:holders('user')[3] ~= 3 end, 30, 'relief')
 end)
 
 it('a preferred leader does not wait for a region that has no leader', function()
