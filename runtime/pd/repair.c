@@ -228,6 +228,11 @@ bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
         return next_target_step(view, r, config, ret);
     if (source_peer == NULL)
         return false; /* the directive is done: the PD leader ends it with the region's next report */
+    if (!source_peer->learner && r->peer_count == 1) { /* a recovery has chosen this replica */
+        *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
+        snprintf(ret->reason, sizeof ret->reason, "store %llu has the only replica", ID(r->from));
+        return true;
+    }
     if (!source_peer->learner)
         return next_vote_change(view, r, NO_STORE, ret);
     *ret = make_proposal(r, PD_REMOVE, r->from, NO_STORE);

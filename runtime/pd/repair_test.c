@@ -295,6 +295,16 @@ TEST(repair_gives_up_directives_of_regions_without_a_leader)
     free(m);
 }
 
+/* A replica was about to be removed when the others were lost, and `flotilla recover` has made it the only one. */
+TEST(repair_gives_up_the_removal_of_the_only_replica)
+{
+    struct model *m = model_new(/* stores */ 5, /* regions */ 1, /* replicas */ 1);
+    m->regions[0].from = m->regions[0].peers[0].store;
+    settle(m);
+    check_replicas(m, 3, /* except */ 0);
+    free(m);
+}
+
 /* There are directives that move replicas to store 5, but its disk has filled up. The replicas must go to other
  * stores. */
 TEST(repair_goes_elsewhere_when_the_target_has_filled_up)
