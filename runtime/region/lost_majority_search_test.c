@@ -1,7 +1,7 @@
 /* Random search for faults of `flotilla recover`. Some stores are lost for good while regions change, and some of the
  * others crash during the recovery.
  *
- *   changes of regions    2 or 3 of 5 stores are lost    recovery as in cli/recover.c    every region gets a replica on
+ *   changes of regions    2 or 3 of 5 stores are lost    recovery as in recover/run.c    every region gets a replica on
  *   and writes                                                                           each store, and changes again
  *
  * The recovery must succeed, unless no replica of region 1 is left. After it every key can be read and written, all
@@ -9,7 +9,7 @@
 #include "fixture_chaos.inc"
 
 #include "base/arena.h"
-#include "recover_plan.h"
+#include "recover/plan.h"
 #include "region/lost_majority.h"
 
 enum {

@@ -1,4 +1,4 @@
-#include "recover_stores.h"
+#include "recover/stores.h"
 
 #include "base/test.h"
 

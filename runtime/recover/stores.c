@@ -1,5 +1,6 @@
-#include "recover_stores.h"
+#include "recover/stores.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 bool recover_stores_is_lost(const struct recover_stores *s, uint64_t id)
@@ -57,10 +58,8 @@ uint64_t recover_stores_add(struct recover_stores *s, const struct value *list)
 
 void recover_stores_free(struct recover_stores *s)
 {
-    for (size_t i = 0; i < s->count; i++) {
-        flotilla_close(s->survivors[i]->cli.db);
+    for (size_t i = 0; i < s->count; i++)
         free(s->survivors[i]);
-    }
     free(s->survivors);
     *s = (struct recover_stores){ 0 };
 }

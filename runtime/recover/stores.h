@@ -1,16 +1,14 @@
-/* The stores of `flotilla recover`: the lost ones, and those that are left, with a connection to each. */
+/* The stores of `flotilla recover`: the lost ones, and those that are left. */
 #pragma once
 
 #include "base/value.h"
-#include "cli.h"
 
 enum { RECOVER_LOST_MAX = 4096 };
 
 struct recover_store {
     uint64_t id;
     char address[128];
-    double starts;  /* how many times the store has started */
-    struct cli cli; /* the connection to its node; `db` NULL: not connected */
+    double starts; /* how many times the store has started */
 };
 struct recover_stores {
     uint64_t lost[RECOVER_LOST_MAX];
@@ -31,4 +29,4 @@ uint64_t recover_stores_lowest(const struct recover_stores *s);
  * newest stores. Returns the id of the first store that the user has named as lost, but that the list shows as
  * connected; 0: there is none. */
 uint64_t recover_stores_add(struct recover_stores *s, const struct value *list);
-void recover_stores_free(struct recover_stores *s); /* closes the connections */
+void recover_stores_free(struct recover_stores *s);

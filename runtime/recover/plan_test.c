@@ -1,4 +1,4 @@
-#include "recover_plan.h"
+#include "recover/plan.h"
 
 #include <stdlib.h>
 #include <string.h>
