@@ -1,7 +1,7 @@
 # A node: handlers over the region, metrics, HTTP, console, and the process around them.
 add_layer(node USES base assert eventual env proto raft mvcc catalog storage net region pd script config tls uv
   LINKS PkgConfig::libmicrohttpd
-  FACE main.h node.h console.h
+  FACE command.h main.h node.h console.h
   SOURCES ballast.c calls.c console.c handover.c init.c main.c namespaces.c node.c tso.c
           http.c http_access.c http_assertions.c http_call.c http_conn.c http_tunnel.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/revoked.c

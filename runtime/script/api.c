@@ -9,6 +9,7 @@
 #include "host_int.h"
 #include "limit.h"
 #include "marshal.h"
+#include "script/direct_call.h"
 
 /* Limits for the requests of a remote console, so that a user cannot fill the node's memory. */
 enum {
@@ -23,7 +24,7 @@ enum {
 struct script_call {
     struct env_job job;       /* runs handle_call() on the loop thread */
     struct list link;         /* in host->calls; protected by host->lock */
-    struct script_host *host; /* NULL after the host was closed; only the loop thread uses it */
+    struct script_host *host; /* NULL: there is none, or no more; only the loop thread uses it */
     char name[64];
     struct value *arguments;
     bool refused; /* api.check has refused the request */
@@ -129,6 +130,16 @@ void script_call_node(struct script_host *host, const char *who, const char *nam
     handle_call(&call->job);
 }
 
+void script_direct_call(const struct script_api *api, const char *name, struct value *arguments,
+                        void (*done)(void *user, err_t rc, const char *error, struct value *result),
+                        void *user)
+{
+    struct script_call *call = make_call(/* host */ NULL, "console", name, arguments);
+    call->done = done;
+    call->user = user;
+    api->call(api->user, call->name, call->arguments, call);
+}
+
 void script_call_reply(struct script_call *call, err_t rc, const char *error, struct value *result)
 {
     struct script_host *host = call->host;
@@ -138,6 +149,8 @@ void script_call_reply(struct script_call *call, err_t rc, const char *error, st
              error != NULL && error[0] != '\0' ? error : err_name(rc));
     call->result = result;
     if (host == NULL) {
+        if (call->done != NULL) /* script_direct_call() */
+            deliver_result(call);
         call_free(call);
         return;
     }
@@ -162,7 +175,7 @@ void script_call_reply(struct script_call *call, err_t rc, const char *error, st
 bool script_call_is_abandoned(const struct script_call *call)
 {
     if (call->host == NULL)
-        return true;
+        return call->done == NULL;
     env_lock_enter(call->host->lock);
     bool abandoned = call->abandoned;
     env_lock_leave(call->host->lock);

@@ -234,6 +234,15 @@ static void check_after_faults(struct run *r)
         check_batches(r);
 }
 
+/* In three seeds of seven, the run ends with the loss of stores and a recovery. */
+static void check_disaster(struct run *r)
+{
+    struct err e = { 0 };
+    if (r->plan->seed % 7 >= 4 && r->plan->nodes >= 2 &&
+        disaster_run(r->cluster, r->plan->seed, &r->ret->disaster, &e) != ERR_OK)
+        fail(r, "after the loss of stores: %s", e.msg);
+}
+
 /* ---- The verdict -------------------------------------------------------------------------------------------- */
 
 /* Fails the run if the history of the clients is not linearizable. If the checker gives up, the verdict is RUN_VOID:
@@ -304,6 +313,8 @@ void run_one(const struct run_plan *plan, const struct run_output *output, struc
     run_load(&r);
     if (!failed(&r))
         check_after_faults(&r);
+    if (!failed(&r))
+        check_disaster(&r);
     collect(&r);
     if (!failed(&r))
         check_history(&r);

@@ -1,6 +1,7 @@
 /* One simulated run. Its plan has a seed, nodes, a duration and faults; its result is a verdict.
  *
  *   start ── load, storms, calms ──> heal ── all nodes start ── every endpoint serves ── all keys are read ──> check
+ *   in some seeds then: stores are lost ── flotilla recover ── check (disaster.h)
  *
  * passed   no acknowledged write was lost, no read was stale, timestamps grew; after the faults all nodes serve again,
  *          and their replicas are equal; the states of stores changed only on request
@@ -8,6 +9,7 @@
  * void     the run proves nothing: few operations were acknowledged, no fault had an effect, or the checker gave up */
 #pragma once
 
+#include "sim_cluster/disaster.h"
 #include "sim_cluster/nemesis.h"
 #include "sim_cluster/workload.h"
 
@@ -32,6 +34,7 @@ struct run_result {
     uint64_t hash, events;        /* hash over all events, and their number */
     struct workload_counts ops;
     uint64_t side[SIDE_KINDS]; /* checked results of each side load */
+    struct disaster_counts disaster;
     struct sim_cluster_counts nodes;
     uint64_t faults[NEMESIS_KINDS]; /* how many times each kind of attack took effect */
     unsigned attacks;               /* number of attacks, skipped ones included */

@@ -212,6 +212,15 @@ static void print_nodes(const struct sim_cluster_counts *c, FILE *out)
             c->starts, c->crashes, c->exits_clean, c->exits_failed, c->refused_starts);
 }
 
+static void print_disasters(const struct disaster_counts *c, FILE *out)
+{
+    if (c->losses > 0)
+        fprintf(out,
+                "  recover  losses %" PRIu64 " recovered %" PRIu64 " regions %" PRIu64
+                " ranges-lost %" PRIu64 " interruptions %" PRIu64 "\n",
+                c->losses, c->recovered, c->regions, c->ranges_lost, c->interruptions);
+}
+
 static const char *verdict_name(enum run_verdict v)
 {
     return v == RUN_PASSED ? "passed" : v == RUN_FAILED ? "FAILED" : "VOID";
@@ -240,6 +249,7 @@ static void print_result(const struct run_plan *p, const struct run_result *r, b
         for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
             fprintf(out, " %s %" PRIu64, side_kind_name(kind), r->side[kind]);
         fputc('\n', out);
+        print_disasters(&r->disaster, out);
         print_nodes(&r->nodes, out);
         print_faults(r->faults, out);
     }
@@ -265,6 +275,7 @@ static void sum_add(struct sum *s, const struct run_result *r)
 {
     add_counts((uint64_t *)&s->all.ops, (const uint64_t *)&r->ops, sizeof r->ops);
     add_counts((uint64_t *)&s->all.nodes, (const uint64_t *)&r->nodes, sizeof r->nodes);
+    add_counts((uint64_t *)&s->all.disaster, (const uint64_t *)&r->disaster, sizeof r->disaster);
     add_counts(s->all.faults, r->faults, sizeof r->faults);
     s->all.virtual_ns += r->virtual_ns;
     s->all.events += r->events;
@@ -405,6 +416,7 @@ static int print_summary(const struct seeds_plan *plan, struct sum *s, FILE *out
                 s->passed + s->failed + s->void_runs, s->all.virtual_ns / 60000000000u,
                 s->all.events);
         print_ops(&s->all.ops, out);
+        print_disasters(&s->all.disaster, out);
         print_nodes(&s->all.nodes, out);
         print_faults(s->all.faults, out);
         print_ineffective_kinds(s, out);

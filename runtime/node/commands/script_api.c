@@ -14,7 +14,9 @@
 #include "access/audit.h"
 #include "base/container.h"
 #include "config/load.h"
+#include "node/command.h"
 #include "recover_commands.h"
+#include "script/direct_call.h"
 #include "script_assertions.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, LINES_MAX = 200 };
@@ -315,4 +317,12 @@ struct script_api node_script_api(struct node *n)
     return (struct script_api){
         .call = run_command, .check = check_rights, .ended = record_command, .user = n
     };
+}
+
+void node_command_run(struct node *n, const char *name, struct value *arguments,
+                      void (*done)(void *user, err_t rc, const char *error, struct value *result),
+                      void *user)
+{
+    struct script_api api = node_script_api(n);
+    script_direct_call(&api, name, arguments, done, user);
 }

@@ -1,0 +1,12 @@
+/* Runs the commands of scripts (runtime/script/README.md) also on a node without scripts. For simulations. */
+#pragma once
+
+#include "base/value.h"
+
+struct node;
+
+/* Runs a command with the rights of the console. `arguments` (a map, or NULL) is taken over. `done` is called once,
+ * perhaps before this function returns, and then owns `result`. */
+void node_command_run(struct node *n, const char *name, struct value *arguments,
+                      void (*done)(void *user, err_t rc, const char *error, struct value *result),
+                      void *user);
