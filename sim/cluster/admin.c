@@ -104,9 +104,12 @@ static void send_request(struct admin *a, unsigned leader, struct store_state *s
 static void check_report(struct admin *a, struct store_state *s, const struct pd_store_view *report)
 {
     bool drains = strcmp(report->state, "draining") == 0;
-    if (!s->flag_refused && report->flag_count != (size_t)drains && a->error[0] == '\0')
-        snprintf(a->error, sizeof a->error, "store %" PRIu64 " is %s, but has %zu flags",
-                 report->id, state_name(drains), report->flag_count);
+    bool has_flag = false;
+    for (size_t i = 0; i < report->flag_count; i++)
+        has_flag = has_flag || strcmp(report->flags[i].name, "drained_by") == 0;
+    if (!s->flag_refused && has_flag != drains && a->error[0] == '\0')
+        snprintf(a->error, sizeof a->error, "store %" PRIu64 " is %s, but its flag says otherwise",
+                 report->id, state_name(drains));
     if (!s->known) {
         s->known = true;
         s->drains = drains;

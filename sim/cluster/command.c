@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/container.h"
 #include "node/command.h"
 
 #define TIMEOUT_NS UINT64_C(10000000000)
@@ -34,14 +35,33 @@ static void answered(void *user, err_t rc, const char *error, struct value *resu
         free(command);
 }
 
-struct sim_command *sim_command_start(struct sim_cluster *c, unsigned node, const char *name,
-                                      struct value *arguments)
+static struct sim_command *command_new(struct sim_cluster *c, unsigned node)
 {
     struct sim_command *command = calloc(1, sizeof *command);
     assert(command != NULL);
-    *command = (struct sim_command){ .cluster = c,
-                                     .node = node,
-                                     .deadline = sim_cluster_now(c) + TIMEOUT_NS };
+    command->cluster = c;
+    command->node = node;
+    command->deadline = sim_cluster_now(c) + TIMEOUT_NS;
+    return command;
+}
+
+static void pd_has_saved(struct pd_wait *wait)
+{
+    answered(container_of(wait, struct sim_command, wait), wait->rc, "", NULL);
+}
+
+struct sim_command *sim_command_wait_for_pd(struct sim_cluster *c, unsigned node)
+{
+    struct sim_command *command = command_new(c, node);
+    command->wait.done = pd_has_saved;
+    pd_wait(node_pd(sim_cluster_node(c, node)), &command->wait);
+    return command;
+}
+
+struct sim_command *sim_command_start(struct sim_cluster *c, unsigned node, const char *name,
+                                      struct value *arguments)
+{
+    struct sim_command *command = command_new(c, node);
     if (node_runs(c, node) && !sim_world_frozen(sim_cluster_world(c, node))) {
         node_command_run(sim_cluster_node(c, node), name, arguments, answered, command);
     } else {

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "base/value.h"
+#include "pd/pd.h"
 #include "sim_cluster/cluster.h"
 
 struct sim_command {
@@ -15,6 +16,7 @@ struct sim_command {
     struct sim_cluster *cluster;
     unsigned node;
     uint64_t deadline;
+    struct pd_wait wait;
     bool ended, answered, abandoned;
 };
 
@@ -22,6 +24,8 @@ struct sim_command {
  * ERR_CLOSED, and has no effect. */
 struct sim_command *sim_command_start(struct sim_cluster *c, unsigned node, const char *name,
                                       struct value *arguments);
+/* Ends when the changes that the placement driver of a running node has accepted are durable (pd_wait()). */
+struct sim_command *sim_command_wait_for_pd(struct sim_cluster *c, unsigned node);
 bool sim_command_has_ended(struct sim_command *command);
 /* The command may still run. NULL is allowed. */
 void sim_command_free(struct sim_command *command);

@@ -10,7 +10,8 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = { "batches", "eventual", "assertions", "backups" };
+    static const char *const names[] = { "batches", "eventual", "assertions",
+                                         "drops",   "settings", "backups" };
     return names[kind];
 }
 
@@ -185,7 +186,7 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
 {
     static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
-                                                  &side_backups };
+                                                  &side_drops,   &side_settings, &side_backups };
     struct side_loads *s = calloc(1, sizeof *s);
     struct prng prng;
     assert(s != NULL);

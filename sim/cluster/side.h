@@ -3,6 +3,8 @@
  *   batches      batches of several exactly-once clients are applied whole or not at all       side_batches.c
  *   eventual     the replicas of an eventual namespace agree on the write that wins            side_eventual.c
  *   assertions   an assertion is stored once, with one stamp, and queries find it              side_assertions.c
+ *   drops        a dropped namespace is served no more, and loses its rows                     side_drops.c
+ *   settings     flags of stores, join tokens and revocations are durable                      side_settings.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
@@ -13,7 +15,15 @@
 /* The ids of the namespaces that side_loads_new() creates. */
 enum { SIDE_NS_HASH = 2, SIDE_NS_BATCHES, SIDE_NS_EVENTUAL, SIDE_NS_ASSERTIONS };
 enum { SIDE_BUCKETS = 4 }; /* of the namespaces that have buckets */
-enum side_kind { SIDE_BATCHES, SIDE_EVENTUAL, SIDE_ASSERTIONS, SIDE_BACKUPS, SIDE_KINDS };
+enum side_kind {
+    SIDE_BATCHES,
+    SIDE_EVENTUAL,
+    SIDE_ASSERTIONS,
+    SIDE_DROPS,
+    SIDE_SETTINGS,
+    SIDE_BACKUPS,
+    SIDE_KINDS
+};
 const char *side_kind_name(enum side_kind kind);
 
 struct side_loads;

@@ -44,7 +44,8 @@ struct side_ops {
                          const struct side_backup *backup); /* may be NULL */
     void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
 };
-extern const struct side_ops side_batches, side_eventual, side_assertions, side_backups;
+extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
+    side_settings, side_backups;
 
 struct side_load {
     const struct side_ops *ops;

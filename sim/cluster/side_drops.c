@@ -1,0 +1,227 @@
+/* A namespace is created, written and dropped, again and again under one name, in all modes that have keys.
+ *
+ *   id 6 .......... dropped, purged        Each value is the id of the namespace to which it was written.
+ *                       id 7 .......... dropped, purged
+ *
+ * 1. A namespace shows only its own rows, and all of them until its drop is requested.
+ * 2. Once its name is free, no node finds the namespace by that name, or serves it.
+ * 3. In the end no store has a row or a tombstone of it. */
+#include "side_int.h"
+
+#include "command.h"
+#include "sim_cluster/replicas.h"
+#include "storage/rows.h"
+
+#define NAME "passing"
+enum { KEYS = 8, SPLITS_MAX = 3 };
+
+struct drops {
+    struct side_load load;
+    uint32_t first,
+        id;        /* the first and the newest id that a node has given for the name; 0: none yet */
+    uint32_t gone; /* the namespaces up to this id have lost the name */
+    /* about the namespace `id` */
+    bool is_eventual, drop_was_sent;
+    unsigned written; /* a bit for each raw key with an acknowledged put */
+
+    struct sim_command *command; /* NULL: none runs */
+    uint32_t dropping;           /* the namespace that it drops; 0: it creates one */
+    unsigned splits;
+};
+
+static struct drops *drops_of(struct side_load *load)
+{
+    return container_of(load, struct drops, load);
+}
+
+/* ---- Clients ------------------------------------------------------------------------------------------------- */
+
+/* Field numbers of GetNamespaceResponse: namespace 2 { id 1, mode 3 }. */
+static void found(struct side_load *load, size_t item, err_t rc, struct bytes response)
+{
+    struct drops *d = drops_of(load);
+    struct bytes ns = side_field(response, 2).bytes;
+    uint32_t id = (uint32_t)side_field(ns, 1).value;
+    (void)item;
+    if (rc != ERR_OK)
+        return;
+    if (id <= d->gone)
+        side_fail(load, "a node still finds namespace %u, whose name was free", id);
+    if (id <= d->id)
+        return;
+    d->first = d->first != 0 ? d->first : id;
+    d->gone = id - 1;
+    d->id = id;
+    d->is_eventual = bytes_equal(side_field(ns, 3).bytes, BYTES("eventual"));
+    d->drop_was_sent = false;
+    d->written = 0;
+}
+
+static void find(struct side_load *load)
+{
+    struct buf body = { 0 };
+    pb_append_bytes(&body, 1, BYTES(NAME));
+    side_send(load, side_random_node(load), NET_GET_NAMESPACE, &body, 0, found);
+}
+
+static void was_sent_to_gone(struct side_load *load, size_t id, err_t rc, struct bytes response)
+{
+    (void)response;
+    if (rc == ERR_OK)
+        side_fail(load, "a node still serves namespace %zu, whose name was free", id);
+    load->checked += rc == ERR_NOT_FOUND;
+}
+
+/* `bit`: for drops.written. */
+static void written(struct side_load *load, size_t bit, err_t rc, struct bytes response)
+{
+    (void)response;
+    drops_of(load)->written |= rc == ERR_OK ? (unsigned)bit : 0;
+}
+
+/* Field numbers of RawScanResponse: rows 2 { key 1, value 2 }, more 3. */
+static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes response)
+{
+    struct drops *d = drops_of(load);
+    bool must_show_all = !d->is_eventual && !d->drop_was_sent && side_field(response, 3).value == 0;
+    unsigned shown = 0;
+    struct pb_field f;
+    (void)item;
+    if (rc != ERR_OK)
+        return;
+    while (pb_next(&response, &f)) {
+        if (f.number != 2)
+            continue;
+        struct bytes key = side_field(f.bytes, 1).bytes, value = side_field(f.bytes, 2).bytes;
+        if (key.len != 1 || value.len != 4 || load_u32_be(value.data) != d->id)
+            side_fail(load, "namespace %u shows a row that was not written to it", d->id);
+        else
+            shown |= 1u << (key.data[0] - 'a');
+    }
+    if (must_show_all && (d->written & ~shown) != 0)
+        side_fail(load, "namespace %u has lost a row before it was dropped", d->id);
+    load->checked++;
+}
+
+/* Sends a write or a scan to a namespace. The versioned writes leave rows and tombstones to be purged. */
+static void use(struct drops *d, uint32_t id)
+{
+    static const enum sim_client_kind kinds[] = { SIM_CLIENT_PUT,  SIM_CLIENT_PUT,
+                                                  SIM_CLIENT_SCAN, SIM_CLIENT_SCAN,
+                                                  SIM_CLIENT_CAS,  SIM_CLIENT_CAS_DELETE };
+    struct side_load *load = &d->load;
+    enum sim_client_kind kind = kinds[prng_below(&load->prng, sizeof kinds / sizeof *kinds)];
+    unsigned key = kind == SIM_CLIENT_PUT ? (unsigned)prng_below(&load->prng, KEYS) : 0;
+    uint8_t name = (uint8_t)('a' + key), value[4];
+    store_u32_be(value, id);
+    struct sim_client_op op = { .kind = kind,
+                                .ns = id,
+                                .key = bytes_from(&name, 1),
+                                .value = bytes_from(value, sizeof value),
+                                .end = BYTES("z"),
+                                .count = KEYS + 1 };
+    if (id <= d->gone)
+        side_send_op(load, side_random_node(load), &op, NULL, id, was_sent_to_gone);
+    else
+        side_send_op(load, side_random_node(load), &op, NULL,
+                     kind == SIM_CLIENT_PUT ? 1u << key : 0,
+                     kind == SIM_CLIENT_SCAN ? scanned : written);
+}
+
+/* ---- The administrator --------------------------------------------------------------------------------------- */
+
+/* Drops the newest namespace, or creates the next one if that is gone. */
+static void start_command(struct drops *d)
+{
+    static const char *const modes[] = { "strong", "hash:4", "eventual" };
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "name", NAME);
+    d->dropping = d->id > d->gone ? d->id : 0;
+    if (d->dropping != 0)
+        value_set_u64(arguments, "id", d->id);
+    else
+        value_set_text(arguments, "mode", modes[prng_below(&d->load.prng, 3)]);
+    d->drop_was_sent = true;
+    d->command =
+        sim_command_start(d->load.cluster, side_random_node(&d->load),
+                          d->dropping != 0 ? "namespace.drop" : "namespace.create", arguments);
+}
+
+static void poll_command(struct drops *d)
+{
+    if (d->command == NULL || !sim_command_has_ended(d->command))
+        return;
+    sim_cluster_trace(d->load.cluster, "side", "drops %u: %s -> %s", d->dropping,
+                      d->dropping != 0 ? "drop" : "create", err_name(d->command->rc));
+    if (d->dropping > d->gone && value_get_bool(d->command->result, "done", false))
+        d->gone = d->dropping;
+    sim_command_free(d->command);
+    d->command = NULL;
+}
+
+static void act(struct side_load *load)
+{
+    struct drops *d = drops_of(load);
+    uint8_t key[] = { 0, 0, 0, 0, 0, 2 }; /* a bucket, or a key before all others */
+    poll_command(d);
+    bool is_in_use = d->id > d->gone && !d->drop_was_sent;
+    store_u32_be(key, d->id);
+    if (d->command == NULL && prng_chance(&load->prng, 1, is_in_use ? 25 : 3))
+        start_command(d);
+    if (is_in_use && d->splits < SPLITS_MAX && prng_chance(&load->prng, 1, 100))
+        d->splits += replicas_split_at(load->cluster, bytes_from(key, sizeof key));
+    if (d->id == 0 || prng_chance(&load->prng, 1, is_in_use ? 10 : 2))
+        find(load);
+    else
+        use(d, d->id > d->first && prng_chance(&load->prng, 1, 10) ? d->id - 1 : d->id);
+}
+
+/* ---- The end ------------------------------------------------------------------------------------------------- */
+
+/* Returns true if a store has rows of the namespaces. */
+static bool has_rows(struct drops *d)
+{
+    uint8_t start[4], end[4];
+    struct storage_range range = { .start = bytes_from(start, 4), .end = bytes_from(end, 4) };
+    uint64_t bytes = 0;
+    store_u32_be(start, d->first);
+    store_u32_be(end, d->id + 1);
+    for (unsigned i = 0; d->first != 0 && i < sim_cluster_config(d->load.cluster)->nodes; i++) {
+        struct node *n = sim_cluster_node(d->load.cluster, i);
+        struct storage_size size = { .bytes = 1 }; /* after an error */
+        if (n != NULL)
+            (void)!storage_measure(node_storage(n), &range, &size, &(struct err){ 0 });
+        bytes += size.bytes;
+        buf_free(&size.middle);
+    }
+    return bytes > 0;
+}
+
+static void finish(struct side_load *load)
+{
+    struct drops *d = drops_of(load);
+    for (unsigned tries = 0; tries < 200; tries++) {
+        find(load);
+        side_wait(load);
+        poll_command(d);
+        if (d->command == NULL && d->id == d->gone && !has_rows(d))
+            return;
+        if (d->command == NULL && d->id > d->gone)
+            start_command(d);
+        sim_cluster_run(load->cluster, 500 * MS);
+    }
+    side_fail(load, "after all faults ended, %s",
+              d->id > d->gone ? "the namespace cannot be dropped"
+                              : "a store keeps rows of a dropped namespace");
+}
+
+static void free_drops(struct side_load *load)
+{
+    sim_command_free(drops_of(load)->command);
+}
+
+const struct side_ops side_drops = { .size = sizeof(struct drops),
+                                     .pause_ns = 2 * SECOND,
+                                     .act = act,
+                                     .finish = finish,
+                                     .free = free_drops };
