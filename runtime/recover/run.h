@@ -17,8 +17,8 @@
 /* How a recovery reaches the nodes, the clock and the user. The command line and the simulator fill it. All functions
  * block. */
 struct recover_host {
-    /* Runs an admin verb on the node of a store; `store` NULL: on the node that the user has named. The caller frees the
-     * result. NULL: the verb has failed, and `e` has ERR_UNAVAILABLE (no connection), ERR_IO or ERR_CORRUPTION. */
+    /* Runs an admin verb on the node of a store; `store` NULL: on the node that the user has named. The caller frees
+     * the result. NULL: the verb has failed, and `e` has ERR_UNAVAILABLE (no connection), ERR_IO or ERR_CORRUPTION. */
     struct value *(*call)(void *user, const struct recover_store *store, const char *verb,
                           const struct value *arguments, struct err *e);
     void (*pause)(void *user, unsigned ms);

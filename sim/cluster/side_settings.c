@@ -3,8 +3,8 @@
  *
  *   unknown --added--> present --its removal is requested--> unknown --removed--> absent
  *
- * Each setting has a name of its own, and is added and removed only once, so a late request undoes no later one. Now and
- * then the administrator also compacts a store, which must change no row that the other loads check. */
+ * Each setting has a name of its own, and is added and removed only once, so a late request undoes no later one.
+ * Now and then the administrator also compacts a store, which must change no row that the other loads check. */
 #include "side_int.h"
 
 #include <string.h>
