@@ -63,6 +63,19 @@ TEST(run_with_attacks_on_the_pd_leader_passes_and_repeats)
     CHECK(a.hash == b.hash && a.events == b.events);
 }
 
+/* Seed 4 ends with the loss of stores. */
+TEST(run_with_a_recovery_passes_and_repeats)
+{
+    struct run_plan plan = make_plan(4, /* nodes */ 3, /* seconds */ 30, "all");
+    struct run_result a, b;
+    run_one(&plan, &silent, &a);
+    if (a.verdict != RUN_PASSED)
+        fail_msg("flotilla sim --seed 4 --seconds 30: %s", a.why);
+    CHECK(a.disaster.losses == 1 && a.disaster.recovered == 1);
+    run_one(&plan, &silent, &b);
+    CHECK(a.hash == b.hash && a.events == b.events);
+}
+
 /* Tracing and logging do not change a run. */
 TEST(run_is_unchanged_by_tracing)
 {
