@@ -160,8 +160,10 @@ static bool next_vote_change(const struct pd_view *view, const struct pd_region_
         return false; /* no other replica can lead yet */
     } else {
         /* If store r->from still leads, its replica cannot become a learner yet. This step then only makes the replica
-         * on `to` a voter, which can lead later. */
-        *ret = make_proposal(r, PD_SWAP, source_leads ? NO_STORE : r->from, to);
+         * on `to` a voter, which can lead later. After a recovery, store r->from may have no voter any more. */
+        const struct pd_peer_view *source = pd_check_find_peer(r, r->from);
+        bool demotes = source != NULL && !source->learner && !source_leads;
+        *ret = make_proposal(r, PD_SWAP, demotes ? r->from : NO_STORE, to);
         snprintf(ret->reason, sizeof ret->reason, "the replica on store %llu has caught up",
                  ID(to));
         if (to == 0)

@@ -305,6 +305,18 @@ TEST(repair_gives_up_the_removal_of_the_only_replica)
     free(m);
 }
 
+/* A replica was about to be moved when its store was lost, and `flotilla recover` has left only another one. */
+TEST(repair_finishes_a_move_whose_source_is_gone)
+{
+    struct model *m = model_new(/* stores */ 5, /* regions */ 1, /* replicas */ 1);
+    m->regions[0].from = 4;
+    m->regions[0].to = 5;
+    CHECK(m->regions[0].peers[0].store < 4);
+    settle(m);
+    check_replicas(m, 3, /* except */ 0);
+    free(m);
+}
+
 /* There are directives that move replicas to store 5, but its disk has filled up. The replicas must go to other
  * stores. */
 TEST(repair_goes_elsewhere_when_the_target_has_filled_up)
