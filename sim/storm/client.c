@@ -90,17 +90,18 @@ static void begin_request(struct storm_client *c)
     struct storm *s = c->storm;
     enum storm_kind kind = (enum storm_kind)storm_random(s, 0, STORM_KINDS - 1);
     unsigned key = s->first_key + (unsigned)storm_random(s, 0, s->key_count - 1);
-    struct storm_machine *to = find_leader(s, key);
+    unsigned end = key + 1 + (kind == STORM_SCAN ? (unsigned)storm_random(s, 0, s->draw.keys) : 0);
+    end = end < s->draw.keys ? end : s->draw.keys;
+    bool down = kind == STORM_SCAN && storm_chance(s, 50 * PERCENT);
+    struct storm_machine *to = find_leader(s, down ? end - 1 : key);
     if (to == NULL)
         return;
     struct storm_op *op = op_new(c, kind, key);
+    op->end = end;
+    op->down = down;
+    storm_key_text(end, op->end_text);
     if (kind == STORM_PUT || kind == STORM_CAS)
         add_writes(op);
-    if (kind == STORM_SCAN) {
-        op->end = key + 1 + (unsigned)storm_random(s, 0, s->draw.keys);
-        op->end = op->end < s->draw.keys ? op->end : s->draw.keys;
-        storm_key_text(op->end, op->end_text);
-    }
     if (kind != STORM_PUT && kind != STORM_CAS &&
         (s->reader != NULL || storm_chance(s, 20 * PERCENT))) {
         make_stale(op);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/keys.h"
 #include "base/pb.h"
 
 enum { NAMESPACE = 1, FIRST_CLIENT_ID = 4711 };
@@ -111,7 +112,7 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
 }
 
 /* Called when a scan has ended: records a read of each key that the page covers. If there are more rows, the page
- * covers only the keys before `next`. */
+ * covers only the keys that come before `next` in the direction of the scan. */
 static void scan_done(struct region_scan *scan)
 {
     struct storm_op *op = container_of(scan, struct storm_op, scan);
@@ -122,7 +123,7 @@ static void scan_done(struct region_scan *scan)
             char text[8];
             storm_key_text(k, text);
             if (k >= op->key && k < op->end &&
-                (!scan->more || bytes_compare(BYTES(text), buf_bytes(&scan->next)) < 0))
+                (!scan->more || keys_passed(op->down, BYTES(text), buf_bytes(&scan->next))))
                 storm_history_read(op, k, op->rows[k], /* version */ 0);
             else if (op->rows[k] != 0)
                 storm_fail(s, "a page has key %s, which is outside of what it covers", text);
@@ -143,7 +144,7 @@ static void begin_scan(struct storm_op *op, uint64_t deadline, struct region_con
     memset(op->rows, 0, sizeof op->rows);
     op->scan = (struct region_scan){
         .context = context,
-        .args = { .ns = NAMESPACE, .start = BYTES(op->start_text) },
+        .args = { .ns = NAMESPACE, .start = BYTES(op->start_text), .down = op->down },
         .deadline = deadline,
         .row = scan_row,
         .user = op,

@@ -480,6 +480,8 @@ void storm_scene_play_some(struct storm *s)
         storm_scene_fill_disk,
         storm_scene_overtake_snapshot,
         storm_scene_vote_late,
+        storm_scene_respond_late,
+        storm_scene_lead_in_vain,
         storm_scene_miss_split,
         /* the following ones change the peers of regions, so they would hinder the scenes above */
         storm_scene_hang_during_merges,

@@ -1,5 +1,5 @@
-/* Scenes in which a member does not learn of an election in time. Each begins with a transfer of the leadership,
- * and filters the messages of one region (`storm.filter`). */
+/* Scenes in which a member does not learn of an election in time. Most of them filter the messages of one region
+ * (`storm.filter`). */
 #include "scene_parts.h"
 
 #include <stdlib.h>
@@ -137,4 +137,113 @@ void storm_scene_read_beside_deposed(struct storm *s, const struct storm_leader 
     scene_play_for(s, 2 * scene_election_ns(s));
     s->reader = NULL;
     s->filter = NULL;
+}
+
+/* ---- A leader gets its last responses late --------------------------------------------------- */
+
+/* Returns a store other than `old` as soon as it leads the region; NULL: none does after five election timeouts. */
+static struct storm_machine *wait_for_successor(struct storm *s, uint64_t region,
+                                                const struct storm_machine *old)
+{
+    struct storm_machine *next = NULL;
+    for (uint64_t end = storm_now(s) + 5 * scene_election_ns(s); next == NULL && storm_now(s) < end;
+         scene_run_with_clients(s, 2 * MS))
+        next = scene_leader_except(s, region, old);
+    return next;
+}
+
+static void respond_late(struct storm *s, struct storm_machine *old, uint64_t region)
+{
+    const uint64_t election_ns = scene_election_ns(s);
+    storm_trace(s, "scene", "region %llu: s%u gets responses late, and is cut off",
+                (unsigned long long)region, (unsigned)old->id);
+    s->quiet = true; /* a request that waits on the old leader would block its client */
+    s->congested_until[old->id] = storm_now(s) + storm_random(s, election_ns / 2, election_ns);
+    scene_play_for(s, s->draw.region.heartbeat_ticks * s->draw.region.tick_ms * MS +
+                          s->draw.wire.delay_max_ns);
+    for (uint64_t i = 1; i <= s->draw.stores; i++)
+        storm_wire_cut(s, old->id, i, CUT_NS);
+    scene_play_for(s, election_ns / 2);
+    s->muted = (struct storm_muted){ region, old->id }; /* what is on its way still arrives */
+    bool is_replaced = wait_for_successor(s, region, old) != NULL;
+    s->quiet = false;
+    s->reader = is_replaced ? old : NULL;
+    scene_play_for(s, election_ns);
+    s->reader = NULL;
+    s->muted = (struct storm_muted){ 0 };
+    scene_connect(s, old);
+}
+
+void storm_scene_respond_late(struct storm *s, const struct storm_leader *l)
+{
+    const uint64_t region = l->info.id;
+    if (scene_count_voters(&l->info) < 3 || !storm_clients_focus_on(s, &l->info))
+        return;
+    for (uint64_t left = storm_random(s, 1, 3); left > 0; left--) {
+        scene_play_for(s, scene_election_ns(s)); /* the leader is awake, and has a lease */
+        struct storm_machine *leader = scene_leader_except(s, region, NULL);
+        if (leader != NULL)
+            respond_late(s, leader, region);
+    }
+}
+
+/* ---- A leader commits nothing in several terms ----------------------------------------------- */
+
+struct vain_leader {
+    struct storm_filter filter;
+    uint64_t region;
+    raft_id peer;
+};
+
+/* No entries arrive, and only the leader's requests for votes do. */
+static bool elect_in_vain(struct storm_filter *filter, uint64_t store,
+                          const struct region_message *m)
+{
+    const struct vain_leader *v = container_of(filter, struct vain_leader, filter);
+    bool asks_for_vote = m->raft.type == RAFT_MSG_PREVOTE || m->raft.type == RAFT_MSG_VOTE;
+    (void)store;
+    return m->region_id != v->region ||
+           (m->raft.type != RAFT_MSG_APP && (!asks_for_vote || m->raft.from == v->peer));
+}
+
+/* Waits until the store leads the region, or until it does not. Gives up after five election timeouts. */
+static void wait_for_role(struct storm *s, struct storm_machine *m, uint64_t region, bool leads)
+{
+    struct region_info info;
+    for (uint64_t end = storm_now(s) + 5 * scene_election_ns(s);
+         storm_now(s) < end && (scene_find_replica(m, region, &info) && info.leads) != leads;)
+        scene_run_with_clients(s, 5 * MS);
+}
+
+void storm_scene_lead_in_vain(struct storm *s, const struct storm_leader *l)
+{
+    struct storm_machine *old = l->machine;
+    struct vain_leader v = { { elect_in_vain }, l->info.id, l->info.peer_id };
+    struct region_info info;
+    if (scene_count_voters(&l->info) < 3 || !storm_clients_focus_on(s, &l->info) ||
+        !storm_change_split(s, l))
+        return;
+    storm_trace(s, "scene", "region %llu: the entries of s%u reach nobody in several terms",
+                (unsigned long long)v.region, (unsigned)old->id);
+    s->filter = &v.filter;
+    s->quiet = true;
+    storm_machine_wake(old);
+    for (uint64_t elections = storm_random(s, 0, 2);; elections--) {
+        scene_play_for(s, storm_random_scaled(s, MS, scene_election_ns(s)));
+        scene_cut_off(s, old, /* from_it_too */ true);
+        wait_for_role(s, old, v.region, /* leads */ false);
+        if (elections == 0)
+            break;
+        scene_connect(s, old);
+        wait_for_role(s, old, v.region, /* leads */ true);
+    }
+    s->filter = NULL;
+    s->quiet = false;
+    scene_keep_entries(s, storm_random_scaled(s, 2, 20));
+    if (wait_for_successor(s, v.region, old) == NULL || !scene_find_replica(old, v.region, &info))
+        return;
+    scene_split_off_last_key(s, v.region);
+    (void)scene_wait_until_behind(s, NULL, v.region, info.last, 4 * SECOND);
+    scene_connect(s, old);
+    scene_play_for(s, 2 * scene_election_ns(s));
 }

@@ -191,6 +191,7 @@ struct storm_op {
     uint64_t called_ns, timeout_ns;
     unsigned key, end; /* the first key; for reads also the key after the last one */
     char start_text[8], end_text[8];
+    bool down;             /* a scan from the last key to the first */
     uint64_t stale_ms, at; /* as in region_context */
     uint64_t stale_stamp;  /* a stale read must see all writes up to this stamp; 0: no stale read */
     uint64_t stale_called; /* writes_now() when the stale read was called */
@@ -271,6 +272,8 @@ struct storm {
     struct promises promises;
     /* [from][to]: until when messages from one store to the other are lost */
     uint64_t cut_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
+    /* [to]: messages to this store that are sent before this time arrive after it */
+    uint64_t congested_until[STORM_STORES_MAX + 1];
     /* the messages of this region to this store are lost, those of other regions arrive; 0: none */
     struct storm_muted {
         uint64_t region, store;
@@ -513,6 +516,11 @@ void storm_scene_leave_fenced_region(struct storm *s, const struct storm_machine
 void storm_scene_vote_late(struct storm *s, const struct storm_leader *l);
 /* Gives the region a learner, and replaces the leader without these two noticing. Clients read from the learner. */
 void storm_scene_read_beside_deposed(struct storm *s, const struct storm_leader *l);
+/* Delays the last responses to a leader, and cuts it off. Clients read from it as soon as there is another leader. */
+void storm_scene_respond_late(struct storm *s, const struct storm_leader *l);
+/* Lets a leader log a split and win more elections, while its entries reach nobody. Then another leader changes the
+ * region, and deletes so many entries that the first one needs a snapshot. */
+void storm_scene_lead_in_vain(struct storm *s, const struct storm_leader *l);
 /* Gives the region a learner, lets it hibernate, and then removes the learner, which gets no messages meanwhile. */
 void storm_scene_remove_idle_learner(struct storm *s, const struct storm_leader *l);
 /* Gives the region a learner, lets it hibernate, and then promotes the learner during a transfer that mostly fails. */

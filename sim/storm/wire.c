@@ -62,7 +62,8 @@ static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
     m->held = machine_of(s, to)->world == NULL;
     if (m->held)
         return;
-    uint64_t at = storm_now(s) + storm_random(s, MS / 20, s->draw.wire.delay_max_ns);
+    uint64_t at = storm_now(s) > s->congested_until[to] ? storm_now(s) : s->congested_until[to];
+    at += storm_random(s, MS / 20, s->draw.wire.delay_max_ns);
     if (!s->calm && storm_chance(s, s->draw.wire.tail_ppm))
         at += storm_random(s, 0, s->draw.wire.tail_max_ns);
     if (s->draw.wire.in_order && at < s->arrival[from][to])
