@@ -1,7 +1,8 @@
 /* Appends and queries assertions. Many are submitted again, or to two nodes at once.
  *
  * 1. An assertion has one stamp: in all responses, queries and backups.
- * 2. A complete query of a subject shows each acknowledged assertion, once, and none that was always refused.
+ * 2. The pages of a query show each acknowledged assertion, once and in order, and none that was always refused. A
+ *    query is for a subject, or for the predicate of all assertions. It is given up when a page lacks a shard.
  * 3. A backup has those that were stored before it began, and none from after its stamp.
  *
  * The field numbers are those of proto/assertpb.proto. */
@@ -11,15 +12,18 @@
 #include <stdlib.h>
 
 #include "assert/assertion_row.h"
+#include "sim_storm/limits.h"
 
-enum { SUBJECTS = 8 }; /* assertion n is about subject n % SUBJECTS */
+enum { SUBJECTS = 8, ANY_SUBJECT = SUBJECTS }; /* assertion n is about subject n % SUBJECTS */
+enum { PAYLOAD_MAX = 4 << 10 };                /* so that the limit of bytes ends some pages */
+enum listing { QUERY, BACKUP, LISTING_KINDS };
 
 struct statement {
-    struct buf record; /* its payload is its index */
-    uint64_t stamp;    /* 0: it is not known to be stored */
-    uint64_t known_at; /* true time at which it got `stamp` */
-    unsigned open;     /* attempts that were not refused */
-    uint64_t seen_in;  /* the last listing that has shown it */
+    struct buf record;               /* its payload begins with its index */
+    uint64_t stamp;                  /* 0: it is not known to be stored */
+    uint64_t known_at;               /* true time at which it got `stamp` */
+    unsigned open;                   /* attempts that were not refused */
+    uint64_t seen_in[LISTING_KINDS]; /* the last listing that has shown it */
 };
 
 struct assertions {
@@ -27,8 +31,12 @@ struct assertions {
     struct sign_key key;
     struct statement *all;
     size_t count;
-    uint64_t asked_at; /* true time at which the last query was sent */
-    uint64_t listings; /* number of queries and backups that were checked */
+    struct {
+        uint64_t asked_at; /* true time at which its first page was requested */
+        bool oldest_first;
+        uint64_t stamp; /* the last one that it has shown; at first 0 or UINT64_MAX */
+    } query;
+    uint64_t listings[LISTING_KINDS]; /* how many have begun */
 };
 
 static struct assertions *assertions_of(struct side_load *load)
@@ -54,20 +62,21 @@ static void note_stamp(struct assertions *a, size_t index, uint64_t stamp)
 }
 
 /* Checks an assertion that the current listing shows. */
-static void note_listed(struct assertions *a, struct bytes record, uint64_t stamp)
+static void note_listed(struct assertions *a, enum listing kind, struct bytes record,
+                        uint64_t stamp)
 {
     struct assertion decoded;
     size_t index = SIZE_MAX;
-    if (assertion_decode(record, &decoded) == ASSERTION_NONE && decoded.payload.len == 8)
+    if (assertion_decode(record, &decoded) == ASSERTION_NONE && decoded.payload.len >= 8)
         index = (size_t)load_u64(decoded.payload.data);
     if (index >= a->count || !bytes_equal(record, buf_bytes(&a->all[index].record)) ||
         a->all[index].open == 0) {
         side_fail(&a->load, "assertion %zu is stored, but it is damaged or was refused", index);
         return;
     }
-    if (a->all[index].seen_in == a->listings)
+    if (a->all[index].seen_in[kind] == a->listings[kind])
         side_fail(&a->load, "assertion %zu is listed twice", index);
-    a->all[index].seen_in = a->listings;
+    a->all[index].seen_in[kind] = a->listings[kind];
     note_stamp(a, index, stamp);
 }
 
@@ -98,12 +107,13 @@ static void append(struct assertions *a, size_t index)
 static size_t sign_next(struct assertions *a)
 {
     char subject[8];
-    uint8_t index[8];
-    store_u64(index, a->count);
+    uint8_t payload[PAYLOAD_MAX] = { 0 };
+    size_t len = (size_t)limits_random(&a->load.prng, 8, PAYLOAD_MAX);
+    store_u64(payload, a->count);
     struct assertion statement = { .valid_from_ms = ASSERTION_ANYTIME,
                                    .subject = subject_of(a->count, subject),
                                    .predicate = BYTES("is"),
-                                   .payload = bytes_from(index, sizeof index) };
+                                   .payload = bytes_from(payload, len) };
     if (a->count == 0)
         sign_key_make(&a->key, (const uint8_t[SIGN_SEED_SIZE]){ 1 });
     a->all = realloc(a->all, (a->count + 1) * sizeof *a->all);
@@ -115,37 +125,66 @@ static size_t sign_next(struct assertions *a)
     return a->count++;
 }
 
-/* Fields of the response: assertions 2 { record 1, hlc 2 }, more 3, missing 6. The newest comes first. */
+/* Returns true if the current query has passed this stamp. */
+static bool has_passed(const struct assertions *a, uint64_t stamp)
+{
+    return a->query.oldest_first ? stamp < a->query.stamp : stamp > a->query.stamp;
+}
+
+static void request_page(struct assertions *a, size_t subject, struct bytes after);
+
+/* Fields of the response: assertions 2 { record 1, hlc 2 }, more 3, next 4, missing 6. */
 static void queried(struct side_load *load, size_t subject, err_t rc, struct bytes response)
 {
     struct assertions *a = assertions_of(load);
     struct pb_field f;
-    uint64_t stamp = UINT64_MAX;
     if (rc != ERR_OK || side_field(response, 6).bytes.len > 0)
         return;
     bool more = side_field(response, 3).value != 0;
-    a->listings++;
-    while (pb_next(&response, &f))
+    for (struct bytes in = response; pb_next(&in, &f);)
         if (f.number == 2) {
-            stamp = side_field(f.bytes, 2).value;
-            note_listed(a, side_field(f.bytes, 1).bytes, stamp);
+            uint64_t stamp = side_field(f.bytes, 2).value;
+            if (has_passed(a, stamp))
+                side_fail(load, "a query shows the stamp %" PRIu64 " out of order", stamp);
+            a->query.stamp = stamp;
+            note_listed(a, QUERY, side_field(f.bytes, 1).bytes, stamp);
         }
-    for (size_t i = subject; i < a->count; i += SUBJECTS)
-        if (a->all[i].stamp > (more ? stamp : 0) && a->all[i].seen_in != a->listings &&
-            a->all[i].known_at < a->asked_at)
+    for (size_t i = 0; i < a->count; i++) {
+        const struct statement *s = &a->all[i];
+        bool is_due = (subject == ANY_SUBJECT || subject == i % SUBJECTS) && s->stamp != 0 &&
+                      s->known_at < a->query.asked_at && (!more || has_passed(a, s->stamp));
+        if (is_due && s->seen_in[QUERY] != a->listings[QUERY])
             side_fail(load, "a query lacks assertion %zu, which was stored before", i);
-    load->checked++;
+    }
+    if (more)
+        request_page(a, subject, side_field(response, 4).bytes);
+    else
+        load->checked++;
 }
 
-static void query(struct side_load *load, size_t subject)
+static void request_page(struct assertions *a, size_t subject, struct bytes after)
 {
     struct buf body = { 0 };
     char text[8];
     pb_append_u64(&body, /* namespace_id */ 2, SIDE_NS_ASSERTIONS);
-    pb_append_bytes(&body, /* subject */ 4, subject_of(subject, text));
-    pb_append_u64(&body, /* limit */ 7, 1000);
-    assertions_of(load)->asked_at = sim_cluster_now(load->cluster);
-    side_send(load, side_random_node(load), NET_QUERY_ASSERTIONS, &body, subject, queried);
+    if (subject == ANY_SUBJECT)
+        pb_append_bytes(&body, /* predicate */ 5, BYTES("is"));
+    else
+        pb_append_bytes(&body, /* subject */ 4, subject_of(subject, text));
+    pb_append_u64(&body, /* oldest_first */ 6, a->query.oldest_first);
+    pb_append_u64(&body, /* limit */ 7, limits_random(&a->load.prng, 1, 1000));
+    pb_append_bytes(&body, /* after */ 9, after);
+    side_send(&a->load, side_random_node(&a->load), NET_QUERY_ASSERTIONS, &body, subject, queried);
+}
+
+static void query(struct side_load *load, size_t subject)
+{
+    struct assertions *a = assertions_of(load);
+    a->listings[QUERY]++;
+    a->query.asked_at = sim_cluster_now(load->cluster);
+    a->query.oldest_first = prng_chance(&load->prng, 1, 2);
+    a->query.stamp = a->query.oldest_first ? 0 : UINT64_MAX;
+    request_page(a, subject, /* after */ (struct bytes){ 0 });
 }
 
 static void act(struct side_load *load)
@@ -153,7 +192,8 @@ static void act(struct side_load *load)
     struct assertions *a = assertions_of(load);
     uint64_t choice = prng_below(&load->prng, 4);
     if (choice == 0) {
-        query(load, (size_t)prng_below(&load->prng, SUBJECTS));
+        bool any = prng_chance(&load->prng, 1, 2);
+        query(load, any ? ANY_SUBJECT : (size_t)prng_below(&load->prng, SUBJECTS));
         return;
     }
     size_t index =
@@ -165,9 +205,9 @@ static void act(struct side_load *load)
 
 static void finish(struct side_load *load)
 {
-    for (size_t subject = 0; subject < SUBJECTS; subject++)
+    for (size_t subject = 0; subject <= ANY_SUBJECT; subject++)
         if (!side_insist(load, query, subject))
-            side_fail(load, "after all faults ended, the query of s%zu fails", subject);
+            side_fail(load, "after all faults ended, query %zu fails", subject);
 }
 
 static void check_backup(struct side_load *load, const struct side_backup *backup)
@@ -176,17 +216,17 @@ static void check_backup(struct side_load *load, const struct side_backup *backu
     struct backup_row row;
     struct bytes record;
     uint64_t stamp;
-    a->listings++;
+    a->listings[BACKUP]++;
     for (struct bytes in = buf_bytes(&backup->rows); backup_row_take(&in, &row);)
         if (row.ns == SIDE_NS_ASSERTIONS && row.kind == BACKUP_VERSIONED &&
             assertion_row_take_value(row.value, &stamp, &record)) {
-            note_listed(a, record, stamp);
+            note_listed(a, BACKUP, record, stamp);
             if (stamp > backup->stamp)
                 side_fail(load, "a backup has an assertion from after its stamp");
         }
     for (size_t i = 0; i < a->count; i++)
         if (a->all[i].stamp != 0 && a->all[i].known_at < backup->began &&
-            a->all[i].seen_in != a->listings)
+            a->all[i].seen_in[BACKUP] != a->listings[BACKUP])
             side_fail(load, "a backup lacks assertion %zu, which was stored before", i);
 }
 

@@ -1,6 +1,7 @@
-/* Puts, deletes and reads in an eventual namespace.
+/* Puts, deletes, gets and scans in an eventual namespace.
  *
- *   always       a read shows a write of its key that was not refused
+ *   always       a read shows a write of its key that was not refused, and none that is older than a write which the
+ *                same node has acknowledged, if the node has had its replica of the key since then
  *   at the end   all nodes show the same write of each key, and no acknowledged write has a greater stamp
  *
  * A store gives its pending writes new stamps after its clock was ahead. So a stamp that was ahead of the true time is
@@ -8,13 +9,22 @@
 #include "side_int.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/hlc.h"
+#include "base/keys.h"
+#include "region/region.h"
 
-enum { KEYS = 32, AHEAD_MAX_MS = 100 };
+enum { KEYS = 32, AHEAD_MAX_MS = 100, NEIGHBOURS_MAX = 4, PAGE_ROWS_MAX = 3 };
+
+/* Identifies a replica while its range stays the same. {0}: none. */
+struct replica {
+    uint64_t peer, version;
+};
 
 struct write {
-    unsigned key;
+    unsigned key, node;
+    struct replica replica; /* of the key on the node, when the write was sent */
     bool deletes, refused;
     uint64_t stamp; /* 0: unknown */
 };
@@ -23,6 +33,12 @@ struct eventual {
     struct side_load load;
     struct write *writes; /* the value of a put is its index */
     size_t count;
+    unsigned reader; /* the node that is being read; no write runs meanwhile */
+    struct {
+        bool down;
+        uint32_t forwarded;    /* forwarded_keys() when the page was requested */
+        struct buf start, end; /* of the keys that are left */
+    } scan;
     /* the final reads of a key: how many nodes have answered, all with the put `shown` */
     unsigned answers;
     size_t shown;
@@ -34,36 +50,56 @@ static struct eventual *eventual_of(struct side_load *load)
     return container_of(load, struct eventual, load);
 }
 
+static struct bytes key_text(size_t key, char room[8])
+{
+    snprintf(room, 8, "e%02u", (unsigned)(key % 100));
+    return BYTES(room);
+}
+
+static struct replica replica_of(struct side_load *load, unsigned node, struct bytes key)
+{
+    struct node *n = sim_cluster_node(load->cluster, node);
+    struct region_info info;
+    uint8_t encoded[4 + KEYS_LEN_MAX];
+    store_u32_be(encoded, SIDE_NS_EVENTUAL);
+    memcpy(encoded + 4, key.data, key.len);
+    if (n == NULL ||
+        region_info_at(node_regions(n), bytes_from(encoded, 4 + key.len), &info) != ERR_OK)
+        return (struct replica){ 0 };
+    return (struct replica){ info.peer_id, info.version };
+}
+
+static bool is_same_replica(struct replica a, struct replica b)
+{
+    return a.peer != 0 && a.peer == b.peer && a.version == b.version;
+}
+
 static void send(struct side_load *load, unsigned node, enum sim_client_kind kind, size_t key,
                  size_t item,
                  void (*done)(struct side_load *load, size_t item, err_t rc, struct bytes response))
 {
-    char text[16];
+    char text[8];
     uint8_t value[8];
-    snprintf(text, sizeof text, "e%02u", (unsigned)key);
     store_u64(value, item);
     struct sim_client_op op = { .kind = kind,
                                 .ns = SIDE_NS_EVENTUAL,
-                                .key = BYTES(text),
+                                .key = key_text(key, text),
                                 .value = bytes_from(value, sizeof value) };
     side_send_op(load, node, &op, NULL, item, done);
 }
 
-static void written(struct side_load *load, size_t index, err_t rc, struct bytes response)
+/* ---- Checks -------------------------------------------------------------------------------------------------- */
+
+/* Returns the value in a RawGetResponse (found 2, value 3); {0}: it has none. */
+static struct bytes value_in(struct bytes response)
 {
-    struct write *w = &eventual_of(load)->writes[index];
-    uint64_t stamp = side_field(response, /* hlc */ 2).value,
-             now_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
-    w->refused = side_is_refusal(rc);
-    if (rc == ERR_OK && hlc_physical(stamp) <= now_ms + AHEAD_MAX_MS)
-        w->stamp = stamp;
+    return side_field(response, 2).value != 0 ? side_field(response, 3).bytes : (struct bytes){ 0 };
 }
 
-/* Returns the put that a RawGetResponse shows (found 2, value 3), or ABSENT. */
-static size_t shown_in(struct eventual *v, size_t key, struct bytes response)
+/* Returns the put that has written the value; ABSENT if that is {0}. */
+static size_t shown_in(struct eventual *v, size_t key, struct bytes value)
 {
-    struct bytes value = side_field(response, 3).bytes;
-    if (side_field(response, 2).value == 0)
+    if (value.data == NULL)
         return ABSENT;
     size_t index = value.len == 8 ? (size_t)load_u64(value.data) : ABSENT;
     if (index < v->count && v->writes[index].key == key && !v->writes[index].refused)
@@ -73,30 +109,16 @@ static size_t shown_in(struct eventual *v, size_t key, struct bytes response)
     return ABSENT;
 }
 
-static void was_read(struct side_load *load, size_t key, err_t rc, struct bytes response)
+/* Returns true if the put `shown`, or ABSENT, may be the state of the key at this stamp or later. */
+static bool may_be_as_new(const struct eventual *v, size_t key, size_t shown, uint64_t stamp)
 {
-    if (rc != ERR_OK)
-        return;
-    (void)shown_in(eventual_of(load), key, response);
-    load->checked++;
-}
-
-static void act(struct side_load *load)
-{
-    struct eventual *v = eventual_of(load);
-    unsigned key = (unsigned)prng_below(&load->prng, KEYS);
-    /* writes of one key to several nodes at once, which may be separated from each other */
-    for (uint64_t left = prng_range(&load->prng, 0, 2); left > 0; left--) {
-        v->writes = realloc(v->writes, (v->count + 1) * sizeof *v->writes);
-        if (v->writes == NULL)
-            abort();
-        bool deletes = prng_chance(&load->prng, 1, 5);
-        v->writes[v->count] = (struct write){ .key = key, .deletes = deletes };
-        send(load, side_random_node(load), deletes ? SIM_CLIENT_DELETE : SIM_CLIENT_PUT, key,
-             v->count++, written);
+    for (size_t i = 0; i < v->count; i++) {
+        const struct write *w = &v->writes[i];
+        if (w->key == key && !w->refused && (w->deletes ? shown == ABSENT : shown == i) &&
+            (w->stamp == 0 || w->stamp >= stamp))
+            return true;
     }
-    if (load->running == 0)
-        send(load, side_random_node(load), SIM_CLIENT_GET, key, key, was_read);
+    return shown == ABSENT && stamp == 0;
 }
 
 /* Returns true if the key may end with the put `shown`, or ABSENT. */
@@ -106,13 +128,162 @@ static bool may_win(const struct eventual *v, size_t key, size_t shown)
     for (size_t i = 0; i < v->count; i++)
         if (v->writes[i].key == key && v->writes[i].stamp > newest)
             newest = v->writes[i].stamp;
-    for (size_t i = 0; i < v->count; i++) {
+    return may_be_as_new(v, key, shown, newest);
+}
+
+/* Checks the value that v->reader has shown. */
+static void check_read(struct eventual *v, size_t key, struct bytes value, bool maybe_forwarded)
+{
+    char room[8];
+    struct replica now = replica_of(&v->load, v->reader, key_text(key, room));
+    size_t shown = shown_in(v, key, value);
+    for (size_t i = 0; i < v->count && !maybe_forwarded; i++) {
         const struct write *w = &v->writes[i];
-        if (w->key == key && !w->refused && (w->deletes ? shown == ABSENT : shown == i) &&
-            (w->stamp == 0 || w->stamp == newest))
-            return true;
+        if (w->key == key && is_same_replica(w->replica, now) &&
+            !may_be_as_new(v, key, shown, w->stamp))
+            side_fail(&v->load,
+                      "n%u has acknowledged write %zu, and shows an older state of e%02zu",
+                      v->reader + 1, i, key);
     }
-    return shown == ABSENT && newest == 0;
+}
+
+/* ---- Requests ------------------------------------------------------------------------------------------------ */
+
+static void was_read(struct side_load *load, size_t key, err_t rc, struct bytes response)
+{
+    if (rc != ERR_OK)
+        return;
+    check_read(eventual_of(load), key, value_in(response), /* maybe_forwarded */ false);
+    load->checked++;
+}
+
+static void set_bound(struct buf *bound, struct bytes key)
+{
+    buf_clear(bound);
+    if (buf_append(bound, key) != ERR_OK)
+        abort();
+}
+
+/* Returns a bit for each key that the next page may take from another node. A reader without a replica of the page's
+ * first key forwards the request, and gets rows of one region, as the other node knows it: around a split or a merge
+ * that may include keys of the reader's own replicas. */
+static uint32_t forwarded_keys(struct eventual *v)
+{
+    uint8_t room[KEYS_LEN_MAX];
+    char text[8];
+    uint32_t keys = 0;
+    struct bytes first =
+        v->scan.down ? keys_before(buf_bytes(&v->scan.end), room) : buf_bytes(&v->scan.start);
+    if (replica_of(&v->load, v->reader, first).peer != 0)
+        return 0;
+    for (unsigned node = 0; node < sim_cluster_config(v->load.cluster)->nodes; node++) {
+        struct replica asked = replica_of(&v->load, node, first);
+        for (size_t key = 0; key < KEYS; key++)
+            if (is_same_replica(asked, replica_of(&v->load, node, key_text(key, text))))
+                keys |= UINT32_C(1) << key;
+    }
+    return keys;
+}
+
+static void scan_on(struct eventual *v);
+
+/* Field numbers of RawScanResponse: rows 2 { key 1, value 2 }, more 3, next_key 4. */
+static void was_scanned(struct side_load *load, size_t item, err_t rc, struct bytes response)
+{
+    struct eventual *v = eventual_of(load);
+    bool down = v->scan.down, more = side_field(response, 3).value != 0;
+    struct bytes next = side_field(response, 4).bytes;
+    struct pb_field f;
+    (void)item;
+    if (rc != ERR_OK)
+        return;
+    uint32_t forwarded = v->scan.forwarded | forwarded_keys(v);
+    bool has_row = pb_next(&response, &f) /* the status */ && pb_next(&response, &f);
+    for (size_t i = 0; i < KEYS; i++) {
+        char room[8];
+        size_t key = down ? KEYS - 1 - i : i;
+        struct bytes text = key_text(key, room);
+        if (bytes_compare(text, buf_bytes(&v->scan.start)) < 0 ||
+            bytes_compare(text, buf_bytes(&v->scan.end)) >= 0 ||
+            (more && !keys_passed(down, text, next)))
+            continue;
+        bool found = has_row && f.number == 2 && bytes_equal(side_field(f.bytes, 1).bytes, text);
+        check_read(v, key, found ? side_field(f.bytes, 2).bytes : (struct bytes){ 0 },
+                   /* maybe_forwarded */ (forwarded >> key & 1) != 0);
+        has_row = found ? pb_next(&response, &f) : has_row;
+    }
+    if (has_row && f.number == 2)
+        side_fail(load, "a page has a row that is out of order, or outside of what it covers");
+    load->checked++;
+    if (more) {
+        set_bound(down ? &v->scan.end : &v->scan.start, next);
+        scan_on(v);
+    }
+}
+
+static void scan_on(struct eventual *v)
+{
+    struct sim_client_op op = { .kind = SIM_CLIENT_SCAN,
+                                .ns = SIDE_NS_EVENTUAL,
+                                .key = buf_bytes(&v->scan.start),
+                                .end = buf_bytes(&v->scan.end),
+                                .reverse = v->scan.down,
+                                .count = (uint32_t)prng_range(&v->load.prng, 1, PAGE_ROWS_MAX) };
+    v->scan.forwarded = forwarded_keys(v);
+    side_send_op(&v->load, v->reader, &op, NULL, /* item */ 0, was_scanned);
+}
+
+/* Gets the key from the node, or scans it and some neighbours in small pages. */
+static void read_from(struct eventual *v, unsigned node, size_t key)
+{
+    struct prng *prng = &v->load.prng;
+    char room[8];
+    v->reader = node;
+    if (prng_chance(prng, 1, 3)) {
+        send(&v->load, node, SIM_CLIENT_GET, key, key, was_read);
+        return;
+    }
+    size_t before = (size_t)prng_range(prng, 0, key < NEIGHBOURS_MAX ? key : NEIGHBOURS_MAX);
+    set_bound(&v->scan.start, key_text(key - before, room));
+    set_bound(&v->scan.end, key_text(key + 1 + (size_t)prng_range(prng, 0, NEIGHBOURS_MAX), room));
+    v->scan.down = prng_chance(prng, 1, 2);
+    scan_on(v);
+}
+
+/* After the last write, reads from its node, where it may still be pending. */
+static void written(struct side_load *load, size_t index, err_t rc, struct bytes response)
+{
+    struct write *w = &eventual_of(load)->writes[index];
+    uint64_t stamp = side_field(response, /* hlc */ 2).value,
+             now_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
+    w->refused = side_is_refusal(rc);
+    if (rc == ERR_OK && hlc_physical(stamp) <= now_ms + AHEAD_MAX_MS)
+        w->stamp = stamp;
+    if (rc == ERR_OK && load->running == 0)
+        read_from(eventual_of(load), w->node, w->key);
+}
+
+static void act(struct side_load *load)
+{
+    struct eventual *v = eventual_of(load);
+    unsigned key = (unsigned)prng_below(&load->prng, KEYS);
+    char room[8];
+    /* writes of one key to several nodes at once, which may be separated from each other */
+    for (uint64_t left = prng_range(&load->prng, 0, 2); left > 0; left--) {
+        v->writes = realloc(v->writes, (v->count + 1) * sizeof *v->writes);
+        if (v->writes == NULL)
+            abort();
+        bool deletes = prng_chance(&load->prng, 1, 5);
+        unsigned node = side_random_node(load);
+        v->writes[v->count] =
+            (struct write){ .key = key,
+                            .node = node,
+                            .replica = replica_of(load, node, key_text(key, room)),
+                            .deletes = deletes };
+        send(load, node, deletes ? SIM_CLIENT_DELETE : SIM_CLIENT_PUT, key, v->count++, written);
+    }
+    if (load->running == 0)
+        read_from(v, side_random_node(load), key);
 }
 
 /* Reads the key from one node after the other. The key is checked when all agree on a write that may win; until then
@@ -122,7 +293,7 @@ static void was_read_at_the_end(struct side_load *load, size_t key, err_t rc, st
     struct eventual *v = eventual_of(load);
     if (rc != ERR_OK)
         return;
-    size_t shown = shown_in(v, key, response);
+    size_t shown = shown_in(v, key, value_in(response));
     if (v->answers++ > 0 && shown != v->shown)
         return;
     v->shown = shown;
@@ -150,7 +321,10 @@ static void finish(struct side_load *load)
 
 static void free_eventual(struct side_load *load)
 {
-    free(eventual_of(load)->writes);
+    struct eventual *v = eventual_of(load);
+    free(v->writes);
+    buf_free(&v->scan.start);
+    buf_free(&v->scan.end);
 }
 
 const struct side_ops side_eventual = { .size = sizeof(struct eventual),
