@@ -350,6 +350,69 @@ TEST(eventual_store_shows_its_write_when_its_replica_returns)
         get_replica_back(seed);
 }
 
+/* Scans [start, end) at a node, page by page. Checks that the range has one row, with this value. */
+static void check_only_row(struct sim_cluster *c, unsigned node, const char *start, const char *end,
+                           bool reverse, const char *value)
+{
+    struct call call = { .op = { .more = true } };
+    struct buf position = { 0 };
+    unsigned rows = 0;
+    for (unsigned page = 0; call.op.more; page++) {
+        call = (struct call){ .op = { .kind = SIM_CLIENT_SCAN,
+                                      .key = BYTES(start),
+                                      .end = BYTES(end),
+                                      .reverse = reverse,
+                                      .count = 10 } };
+        if (page > 0)
+            *(reverse ? &call.op.end : &call.op.key) = buf_bytes(&position);
+        ask(c, node, &call);
+        CHECK(call.op.outcome == SIM_CLIENT_DONE && call.op.endpoint == node);
+        struct sim_client_row row;
+        for (struct bytes in = buf_bytes(&call.op.result); sim_client_row(&in, &row); rows++)
+            CHECK_BYTES(row.value, BYTES(value));
+        buf_free(&call.op.result);
+        buf_free(&position);
+        position = buf_take(&call.op.next);
+    }
+    CHECK_EQ(rows, 1);
+    buf_free(&position);
+}
+
+/* A store has pending writes in two regions, and no replica of the region between them. So it forwards the scans that
+ * begin there, to a store that has all three regions. */
+TEST(eventual_scan_shows_a_pending_write_after_a_forwarded_page)
+{
+    const struct bytes middle = bytes_from("\0\0\0\0024", 5); /* key "4" of namespace NS */
+    struct sim_cluster_config config = {
+        .seed = 1, .nodes = NODES + 1, .joiners = 1, .clients = NODES + 1
+    };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    struct region_info info;
+    start_nodes(c, "eventual");
+    unsigned pd = wait_for_leader(c), other = (pd + 1) % NODES, store = (pd + 2) % NODES;
+    CHECK_EQ(put(c, store, "1", "old"), ERR_OK);
+    CHECK_EQ(put(c, store, "7", "old"), ERR_OK);
+    for (unsigned key = 3; key <= 6; key += 3) {
+        CHECK(split_at_key(c, key));
+        sim_cluster_run(c, 3 * SECOND);
+    }
+    CHECK_EQ(leader_of(c, middle, &info), pd);
+    CHECK_EQ(region_transfer(node_regions(sim_cluster_node(c, pd)), info.id, other + 1, NULL),
+             ERR_OK);
+    sim_cluster_run(c, 2 * SECOND);
+    move_replica(c, middle, store, /* to */ NODES);
+    sim_cluster_run(c, 5 * SECOND);
+    CHECK(!has_region_of(c, store, middle));
+
+    cut_both_ways(c, store, pd);
+    CHECK_EQ(put(c, store, "1", "new"), ERR_OK);
+    CHECK_EQ(put(c, store, "7", "new"), ERR_OK);
+    check_only_row(c, store, "4", "9", /* reverse */ false, "new");
+    check_only_row(c, store, "0", "5", /* reverse */ true, "new");
+    CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), 2);
+    sim_cluster_free(c);
+}
+
 /* ---- A restore into the namespace ----------------------------------------------------------- */
 
 struct fill {

@@ -337,6 +337,17 @@ static void read_page(struct eventual_scan *op, uint32_t limit)
     region_scan(op->owner->node->regions, &op->region);
 }
 
+/* Returns true if the scan leaves its region at this position. The reader's page ends there: a store that has
+ * forwarded the request may have a replica of the next region, and pending writes that only it can show. */
+static bool leaves_region(const struct eventual_scan *op, struct bytes position)
+{
+    uint8_t encoded[EVENTUAL_KEY_MAX];
+    struct bytes key = eventual_encode_key(op->asked->args.ns, position, encoded);
+    struct region_info info;
+    return region_info_at(op->owner->node->regions, key, &info) != ERR_OK ||
+           bytes_equal(info.start, key);
+}
+
 /* Returns true if another page of the region should be read: the replica may have more rows, and the reader's page is
  * below its row limit and below half of its byte limit. Reading also ends at READ_ROWS_MAX, or when the node stops. */
 static bool wants_more(const struct eventual_scan *op)
@@ -344,7 +355,7 @@ static bool wants_more(const struct eventual_scan *op)
     const struct storage_scan *args = &op->asked->args;
     return op->region.rc == ERR_OK && op->region.more && !op->full && op->rows < args->limit &&
            op->bytes < args->limit_bytes / 2 && op->requested_rows < READ_ROWS_MAX &&
-           !op->owner->stopped;
+           !op->owner->stopped && !leaves_region(op, buf_bytes(&op->region.next));
 }
 
 /* Called when a page of the region was read, or has failed: reads the next one, or ends the request. */
