@@ -536,16 +536,19 @@ static int add_current(struct cli *cli, struct fetched *c, const char *subject,
     return s.code;
 }
 
-/* Returns how many ids to put into one request. The node looks up each id in every shard. With very many shards, fewer
+/* Returns how many ids to put into one request. The node looks up each id in every slot. With very many slots, fewer
  * ids are sent, or the request would miss its deadline. */
 static size_t ids_at_once(const struct fetched *c)
 {
-    /* upper limit for ids * shards in one request */
+    /* upper limit for ids * slots in one request */
     enum { LOOKUPS = 1 << 18 };
     /* before the first response the number of shards is not known: assumes the maximum */
     uint32_t shards =
         c->page_count > 0 ? c->pages[c->page_count - 1].shards : ASSERTION_BUCKETS_MAX;
-    return shards <= LOOKUPS / IDS_AT_ONCE ? IDS_AT_ONCE : LOOKUPS / shards;
+    /* a response does not tell the slots of the shards: assumes the maximum */
+    uint32_t slots = shards < ASSERTION_BUCKETS_MAX >> SLOTS_BITS_MAX ? shards << SLOTS_BITS_MAX
+                                                                      : ASSERTION_BUCKETS_MAX;
+    return slots <= LOOKUPS / IDS_AT_ONCE ? IDS_AT_ONCE : LOOKUPS / slots;
 }
 
 /* Prints an error, and then the unknown ids, one a line. Returns the exit code. */

@@ -5,6 +5,7 @@
 
 #include "admin.h"
 #include "author.h"
+#include "base/slots.h"
 #include "script/merge.h"
 #include "script/shard.h"
 #include "show.h"
@@ -13,7 +14,7 @@ static void put_row(struct value *row, uint32_t id, const char *name, const char
 {
     value_put_u64(value_set(row, "id"), id);
     value_put_text(value_set(row, "name"), name);
-    value_put_text(value_set(row, "mode"), mode);
+    value_put_bytes(value_set(row, "mode"), slots_plain_mode(mode));
 }
 
 /* Reads the Lua text of a merge function. `name`: the name of a built-in function, or else a file. False: an error was
@@ -72,6 +73,19 @@ static int create_with_options(struct cli *cli, const char *name, const char *mo
     return code;
 }
 
+/* Returns what --slots adds to a mode (base/slots.h); `slots` NULL: nothing. NULL: it is no possible number. */
+static const char *suffix_of_slots(const char *slots)
+{
+    static const char *const suffixes[SLOTS_BITS_MAX + 1][2] = {
+        { "1", "+0" },  { "2", "+1" },  { "4", "+2" },  { "8", "+3" },
+        { "16", "+4" }, { "32", "+5" }, { "64", "+6" }, { "128", "+7" },
+    };
+    for (size_t i = 0; slots != NULL && i <= SLOTS_BITS_MAX; i++)
+        if (strcmp(slots, suffixes[i][0]) == 0)
+            return suffixes[i][1];
+    return slots == NULL ? "" : NULL;
+}
+
 static int run_create(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
@@ -81,10 +95,15 @@ static int run_create(struct cli *cli, int argc, char **argv)
     const char *merge = cli_given(cli, "merge"), *shard = cli_given(cli, "shard-by");
     const char *mode = cli_given(cli, "mode") != NULL ? cli_given(cli, "mode") : "strong";
     const char *buckets = cli_given(cli, "buckets");
+    const char *slots = suffix_of_slots(cli_given(cli, "slots"));
     char mode_and_buckets[32]; /* such as "hash:64" */
     bool has_buckets = strcmp(mode, "assertion") == 0 || strcmp(mode, "hash") == 0;
     if (buckets != NULL && !has_buckets)
         return cli_usage(cli, "--buckets requires --mode hash or --mode assertion");
+    if (slots == NULL || (slots[0] != '\0' && !has_buckets))
+        return cli_usage(
+            cli,
+            "--slots is 1, 2, 4, 8, 16, 32, 64 or 128, and requires --mode hash or --mode assertion");
     if (merge != NULL && strcmp(mode, "eventual") != 0)
         return cli_usage(cli, "--merge requires --mode eventual");
     if (shard != NULL && !has_buckets)
@@ -92,8 +111,8 @@ static int run_create(struct cli *cli, int argc, char **argv)
     if (merge != NULL)
         return create_with_options(cli, argv[0], mode, "merge", merge);
     if (has_buckets) {
-        snprintf(mode_and_buckets, sizeof mode_and_buckets, "%s:%.16s", mode,
-                 buckets != NULL ? buckets : "64");
+        snprintf(mode_and_buckets, sizeof mode_and_buckets, "%s:%.16s%s", mode,
+                 buckets != NULL ? buckets : "64", slots);
         mode = mode_and_buckets;
     }
     if (shard != NULL || cli_given(cli, "replicas") != NULL)
@@ -201,7 +220,10 @@ static const struct cli_option create_options[] = {
       "eventual mode: how concurrent values of a key are merged: max, min, union, counts, or a Lua "
       "file (default: the last write wins)" },
     { "buckets", 0, "N",
-      "hash and assertion modes: the number of buckets; cannot be changed later (default: 64)" },
+      "hash and assertion modes: the number of buckets; a namespace can grow to more regions than that (default: 64)" },
+    { "slots", 0, "N",
+      "assertion mode, and hash mode with --shard-by: into how many regions a bucket can be split, a power of two up to "
+      "128; each slot makes scans and searches slower (default: up to 1,024 for all buckets together)" },
     { "shard-by", 0, "FILE",
       "hash and assertion modes: a Lua file whose function returns the value to shard by (default: "
       "the key or subject)" },

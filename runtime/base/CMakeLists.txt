@@ -28,6 +28,7 @@ add_layer(base
     prng.h
     sign.h
     slab.h
+    slots.h
     test.h
     tso.h
     units.h
@@ -55,6 +56,7 @@ add_layer(base
     prng.c
     sign.c
     slab.c
+    slots.c
     tso_allocator.c
     units.c
     utf8.c
@@ -85,6 +87,7 @@ add_layer(base
     prng_test.c
     sign_test.c
     slab_test.c
+    slots_test.c
     tso_allocator_test.c
     units_test.c
     utf8_test.c

@@ -53,8 +53,31 @@ static err_t check_cluster_version(struct node_namespaces *n, uint32_t version,
                                     : ERR_OK;
 }
 
+/* Appends the slots to n->mode, which is "hash:N" or "assertion:N". `requested`: the mode of the request. If that names
+ * no slots, a namespace that is not from a backup gets them, unless the cluster is too old. */
+static err_t choose_slots(struct node_namespaces *n, struct node_namespace_create *c,
+                          const char *requested)
+{
+    /* the buckets of other hash namespaces are divided anywhere */
+    bool needs_slots = c->function.len > 0 || n->mode[0] == 'a';
+    unsigned bits = slots_of_mode(requested).bits;
+    size_t len = strlen(n->mode);
+    if (strchr(requested, '+') == NULL && needs_slots && !c->restoring &&
+        check_cluster_version(n, PD_VERSION_DIVIDED_BUCKETS, c) == ERR_OK)
+        bits = slots_default_bits(slots_of_mode(n->mode).buckets);
+    c->error = (struct err){ 0 };
+    if (bits == 0)
+        return check_cluster_version(n, PD_VERSION_MODES, c);
+    if (!needs_slots)
+        return err_set(
+            &c->error, ERR_INVALID_ARGUMENT,
+            "a hash namespace without a shard function grows without slots: leave them out");
+    snprintf(n->mode + len, sizeof n->mode - len, "+%u", bits);
+    return check_cluster_version(n, PD_VERSION_DIVIDED_BUCKETS, c);
+}
+
 /* Checks the requested mode, and sets n->mode to the form in which it is stored: "strong", "eventual",
- * "eventual+merge", "hash:64" or "assertion:64". */
+ * "eventual+merge", or "hash:64" or "assertion:64" with their slots. */
 static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create *c)
 {
     char mode[sizeof n->mode];
@@ -78,19 +101,19 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
         /* "& 0xffff" shows the compiler that the number fits into n->mode */
         snprintf(n->mode, sizeof n->mode, "hash:%u",
                  (unsigned)(buckets != 0 ? buckets : HASHED_BUCKETS_DEFAULT) & 0xffff);
-        return check_cluster_version(n, PD_VERSION_MODES, c);
+        return choose_slots(n, c, mode);
     }
     if (strcmp(mode, "assertion") != 0 && !assertion_row_mode(mode, &buckets))
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
             "\"%.*s\" is not a valid mode: use \"strong\", \"eventual\", \"hash:64\" for keys that "
             "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
-            "buckets (1 to %d)",
+            "buckets (1 to %d). These limits count the slots; assertions with slots have at most 999 buckets",
             (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data,
             HASHED_BUCKETS_MAX, ASSERTION_BUCKETS_MAX);
     snprintf(n->mode, sizeof n->mode, "assertion:%u",
              (unsigned)(buckets != 0 ? buckets : ASSERTION_BUCKETS_DEFAULT) & 0xffff);
-    return check_cluster_version(n, PD_VERSION_MODES, c);
+    return choose_slots(n, c, mode);
 }
 
 /* Checks whether the namespace can be created, and sets n->mode. */
@@ -176,7 +199,8 @@ static void create_written(struct region_write *w)
         c->created.id = n->id;
         snprintf(c->created.name, sizeof c->created.name, "%.*s", (int)c->name.len,
                  (const char *)c->name.data);
-        snprintf(c->created.mode, sizeof c->created.mode, "%s", n->mode);
+        snprintf(c->created.mode, sizeof c->created.mode, "%.*s",
+                 (int)slots_plain_mode(n->mode).len, n->mode);
         c->created.restoring = c->restoring;
     }
     create_end(n, c, rc);
@@ -263,7 +287,7 @@ void node_namespaces_create(struct node_namespaces *n, struct node_namespace_cre
 /* Appends a namespace as field `number`: a message with the fields 1 id, 2 name, 3 mode. */
 static void put_namespace(struct buf *b, uint32_t number, const struct storage_namespace *ns)
 {
-    struct bytes name = BYTES(ns->name), mode = BYTES(ns->mode);
+    struct bytes name = BYTES(ns->name), mode = slots_plain_mode(ns->mode);
     pb_append_head(b, number,
                    pb_u64_size(1, ns->id) + pb_bytes_size(2, name.len) +
                        pb_bytes_size(3, mode.len));

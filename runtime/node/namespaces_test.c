@@ -146,6 +146,11 @@ TEST(namespaces_of_new_modes_wait_until_a_new_leader_knows_the_versions)
     options.env = sim_world_env(world);
     CHECK_OK(node_init(&options, &e), e);
     CHECK_OK(node_open(&options, &node, &code, &e), e);
+    /* the only replica would accept the write even before it leads */
+    CHECK_OK(region_info(node->regions, REGION_SYSTEM, &system), e);
+    CHECK(!system.leads);
+    node_namespaces_create(node->namespaces, &c);
+    CHECK_EQ(c.rc, ERR_SERVER_IS_BUSY);
     while (!system.leads) {
         CHECK(sim_world_turn(world));
         CHECK_OK(region_info(node->regions, REGION_SYSTEM, &system), e);

@@ -10,7 +10,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/hlc.h"
+#include "base/slots.h"
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
 #include "storage/store.h"
@@ -330,6 +332,35 @@ bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes
     return is_inside;
 }
 
+struct split_refusal {
+    uint32_t ns;
+    const char *why;
+};
+
+static void explain_refusal(void *user, const struct storage_namespace *ns)
+{
+    struct split_refusal *r = user;
+    if (ns->id != r->ns)
+        return;
+    if (slots_of_mode(ns->mode).bits > 0)
+        r->why = "a slot cannot be divided; choose a key in another slot";
+    else if (ns->function.len == 0 && bytes_starts_with(BYTES(ns->mode), BYTES("hash")))
+        r->why =
+            "a bucket cannot be divided before the upgrade is complete; upgrade all stores and gateways, and run flotilla cluster finalize";
+}
+
+/* Says why a region cannot be split at or near a key inside it. */
+static err_t refuse_split(struct pd *pd, struct bytes key, struct err *e)
+{
+    struct split_refusal r = {
+        key.len >= 4 ? load_u32_be(key.data) : 0,
+        "a bucket or shard without slots cannot be divided; choose a key in another one, or give the namespace slots with flotilla restore --buckets"
+    };
+    if (pd->system.each_namespace != NULL)
+        pd->system.each_namespace(pd->system.self, explain_refusal, &r);
+    return err_set(e, ERR_INVALID_ARGUMENT, "the region cannot be split at this key: %s", r.why);
+}
+
 /* Checks and begins a proposal. First moves the key of a split to a near key where the region may be split. */
 static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
                             const struct pd_origin *origin, struct err *e)
@@ -346,13 +377,9 @@ static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
     bool has_moved = !bytes_equal(buf_bytes(&aligned.split_key), proposed);
     /* The proposed key was in the region, but aligning has moved it to the region's start or out of the region. Say so:
      * the general check would complain about a key that nobody has proposed. */
-    err_t rc =
-        has_moved && !is_inside && contains_key(&r->view, proposed)
-            ? err_set(
-                  e, ERR_INVALID_ARGUMENT,
-                  "the region cannot be split at this key: a bucket or shard cannot be divided; "
-                  "choose a key in another bucket or shard")
-            : check_and_begin(pd, &aligned, origin, e);
+    err_t rc = has_moved && !is_inside && contains_key(&r->view, proposed)
+                   ? refuse_split(pd, proposed, e)
+                   : check_and_begin(pd, &aligned, origin, e);
     buf_free(&aligned.split_key);
     return rc;
 }

@@ -3,6 +3,7 @@
 #include <stddef.h>
 
 #include "base/codec.h"
+#include "base/slots.h"
 #include "limit.h"
 #include "marshal.h"
 #include "u64.h"
@@ -405,7 +406,7 @@ static void push_namespaces(lua_State *L, struct view *view, size_t unused)
         lua_setfield(L, -2, "id");
         lua_pushnumber(L, ns->replicas);
         lua_setfield(L, -2, "replicas");
-        lua_pushstring(L, ns->mode);
+        lua_pushlstring(L, ns->mode, slots_plain_mode(ns->mode).len);
         lua_setfield(L, -2, "mode");
         lua_pushboolean(L, is_hashed(ns));
         lua_setfield(L, -2, "hashed");

@@ -197,7 +197,7 @@ static err_t check_size(const char *what, size_t have, size_t max, struct err *e
 }
 
 /* Returns true for a mode such as "hash:64" or "assertion:64": a prefix, then a number of buckets without a leading
- * 0. */
+ * 0, and perhaps their slots (base/slots.h). */
 static bool has_buckets(struct bytes mode)
 {
     static const char *const prefixes[] = { "assertion:", "hash:" };
@@ -207,7 +207,7 @@ static bool has_buckets(struct bytes mode)
                        memcmp(mode.data, prefixes[k], prefix_len) == 0 &&
                        mode.data[prefix_len] != '0';
         for (size_t i = prefix_len; matches && i < mode.len; i++)
-            matches = mode.data[i] >= '0' && mode.data[i] <= '9';
+            matches = (mode.data[i] >= '0' && mode.data[i] <= '9') || mode.data[i] == '+';
         if (matches)
             return true;
     }

@@ -140,12 +140,15 @@ static bool write_namespace(struct sim_cluster *c, struct bytes body)
 
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring)
 {
+    char hashed[64], assertions[16];
+    snprintf(hashed, sizeof hashed, "hash:%u+%u\nreturn function(key) return key:sub(1, 2) end",
+             s->slots.buckets, s->slots.bits);
+    snprintf(assertions, sizeof assertions, "assertion:%u+%u", s->slots.buckets, s->slots.bits);
     const char *const modes[] = {
         [SIDE_NS_HASH] = "hash:4",
-        [SIDE_NS_BATCHES] =
-            s->hashes_batches ? "hash:4\nreturn function(key) return key:sub(1, 2) end" : "strong",
+        [SIDE_NS_BATCHES] = s->hashes_batches ? hashed : "strong",
         [SIDE_NS_EVENTUAL] = "eventual",
-        [SIDE_NS_ASSERTIONS] = "assertion:4",
+        [SIDE_NS_ASSERTIONS] = assertions,
     };
     bool ok = true;
     sim_cluster_run(c,
@@ -175,8 +178,14 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
         return bytes_from(room, 4 + (size_t)sprintf(text, "e%02u", 4 * number));
     if (ns == SIDE_NS_BATCHES && !s->hashes_batches) /* between the groups of keys */
         return bytes_from(room, 4 + (size_t)sprintf(text, "g%u", number % 4));
+    if (ns != SIDE_NS_HASH) {
+        uint8_t *at = room + 4;
+        slots_put_head(&at,
+                       slots_head_of(s->slots, (uint32_t)prng_below(prng, slots_count(s->slots))));
+        return bytes_from(room, (size_t)(at - room));
+    }
     store_u16_be(room + 4, (uint16_t)prng_below(prng, SIDE_BUCKETS));
-    if (ns == SIDE_NS_HASH && number % 4 != 0) /* inside the bucket, at a key of the workload */
+    if (number % 4 != 0) /* inside the bucket, at a key of the workload */
         return bytes_from(room, 4 + 2 + (size_t)sprintf(text + 2, "k%02u", 2 * (number % 4)));
     return bytes_from(room, 4 + 2);
 }
@@ -199,6 +208,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
             .ops = ops[kind], .kind = kind, .all = s, .cluster = c, .prng = prng_fork(&prng, kind)
         };
     }
+    s->slots =
+        prng_chance(&prng, 1, 3) ? (struct slots){ SIDE_BUCKETS, 0 } : (struct slots){ 2, 2 };
     if (!side_create_namespaces(s, c, /* restoring */ false))
         snprintf(s->error, sizeof s->error, "a new cluster without faults creates no namespaces");
     return s;

@@ -14,7 +14,7 @@
 
 /* The ids of the namespaces that side_loads_new() creates. */
 enum { SIDE_NS_HASH = 2, SIDE_NS_BATCHES, SIDE_NS_EVENTUAL, SIDE_NS_ASSERTIONS };
-enum { SIDE_BUCKETS = 4 }; /* of the namespaces that have buckets */
+enum { SIDE_BUCKETS = 4 }; /* the most that a namespace has */
 enum side_kind {
     SIDE_BATCHES,
     SIDE_EVENTUAL,

@@ -5,6 +5,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "base/slots.h"
 #include "message.h"
 #include "net/ask.h"
 #include "sim_cluster/side.h"
@@ -64,6 +65,7 @@ struct side_loads {
     struct workload *workload;
     bool
         hashes_batches; /* SIDE_NS_BATCHES is a hash namespace with a shard function; else it is strong */
+    struct slots slots; /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
     char error[300];
 };
 

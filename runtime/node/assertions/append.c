@@ -140,7 +140,7 @@ static void put_result(struct buf *out, const struct append_item *item, err_t rc
     if (item->has_id)
         pb_append_bytes(scratch, 2, bytes_from(item->id.bytes, sizeof item->id.bytes));
     pb_append_u64(scratch, 3, item->stamp);
-    pb_append_u64(scratch, 4, item->has_id ? item->bucket : 0);
+    pb_append_u64(scratch, 4, slots_head_bucket(item->head));
     pb_append_u64(scratch, 5, item->duplicate);
     pb_append_u64(scratch, 6, item->fault);
     pb_append_item(out, 2, buf_bytes(scratch));
@@ -184,9 +184,9 @@ static void send_response(struct fan_out *s)
 
 /* ---- Calls to other stores ---------------------------------------------------------------- */
 
-static uint16_t bucket_of(struct fan_out *s, uint32_t item)
+static uint16_t slot_of(struct fan_out *s, uint32_t item)
 {
-    return append_of(s)->items[item].bucket;
+    return append_of(s)->items[item].slot;
 }
 
 static size_t weight_of(struct fan_out *s, uint32_t item)
@@ -279,7 +279,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
 
 static const struct fan_out_ops append_ops = { .method = NET_APPEND_ASSERTION,
                                                .writes = true,
-                                               .bucket = bucket_of,
+                                               .slot = slot_of,
                                                .item_bytes = weight_of,
                                                .run_here = write_here,
                                                .encode_request = encode_request,
@@ -296,7 +296,7 @@ static bool find_duplicate(const struct append *op, struct append_item *item)
     struct buf value = { 0 };
     struct bytes record;
     uint64_t version;
-    assertion_row_key(item->bucket, &item->id, &key);
+    assertion_row_key(item->head, &item->id, &key);
     err_t rc = storage_read(op->base.owner->node->store, /* cas */ true, op->base.fan_out.ns,
                             bytes_from(key.data, key.len), /* cached_only */ false, &version,
                             &value, NULL);
@@ -329,10 +329,11 @@ static void check_records_of_job(struct env_job *job)
         item->has_id = true;
         item->fault = assertion_verify(&item->assertion);
         if (item->fault == ASSERTION_NONE &&
-            node_sharding_bucket(op->base.function, item->assertion.subject,
-                                 item->assertion.predicate, op->base.fan_out.buckets, &item->bucket,
-                                 NULL) != ERR_OK)
+            node_sharding_slot(op->base.function, item->assertion.subject,
+                               item->assertion.predicate, op->base.fan_out.slots, &item->slot,
+                               NULL) != ERR_OK)
             item->fault = ASSERTION_NO_SHARD;
+        item->head = slots_head_of(op->base.fan_out.slots, item->slot);
         if (item->fault == ASSERTION_NONE && only_duplicates)
             only_duplicates = find_duplicate(op, item);
     }

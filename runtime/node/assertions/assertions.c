@@ -79,7 +79,9 @@ err_t assertions_find_namespace(struct assertions_op *op, struct err *e)
     struct node *n = op->owner->node;
     struct fan_out *s = &op->fan_out;
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, s->ns);
-    if (ns != NULL && assertion_row_mode(ns->mode, &s->buckets)) {
+    uint32_t buckets;
+    if (ns != NULL && assertion_row_mode(ns->mode, &buckets)) {
+        s->slots = slots_of_mode(ns->mode);
         op->function = node_sharding_find(n->sharding, ns);
         return ERR_OK;
     }
@@ -106,7 +108,8 @@ void assertions_count_accepted(struct node_assertions *a, const struct fan_out *
         if (a->ingested == NULL)
             abort(); /* no memory for a few bytes for each namespace */
         entry = &a->ingested[a->ingested_count++];
-        *entry = (struct ingested){ s->ns, s->buckets, calloc(s->buckets, sizeof *entry->counts) };
+        *entry = (struct ingested){ s->ns, s->slots.buckets,
+                                    calloc(s->slots.buckets, sizeof *entry->counts) };
         if (entry->counts == NULL)
             abort(); /* no memory for eight bytes for each shard */
     }

@@ -53,7 +53,7 @@ uint32_t assertions_backoff_ms(err_t rc);
 void assertions_fail(struct assertions_op *op, err_t rc, const char *why);
 /* Removes the operation from the owner's list and frees what its fields own, but not the operation itself. */
 void assertions_op_end(struct assertions_op *op);
-/* Looks up the namespace op->fan_out.ns, and sets the number of its buckets and its shard function in `op`.
+/* Looks up the namespace op->fan_out.ns, and sets its slots and its shard function in `op`.
  * ERR_MODE_MISMATCH: it is not for assertions; ERR_SERVER_IS_BUSY: it is not known here yet; ERR_NOT_FOUND. */
 MUST_USE err_t assertions_find_namespace(struct assertions_op *op, struct err *e);
 /* Reads the stamp from a request's Context. `*hlc` is unchanged if it has none. */
@@ -72,10 +72,11 @@ struct append_item {
     struct bytes record;
     struct assertion assertion;
     struct assertion_id id;
-    uint16_t bucket;
-    bool has_id;    /* the record was decoded, so its id is known */
-    bool duplicate; /* the assertion was stored before */
-    uint32_t fault; /* enum assertion_fault, or a number that a later version has added */
+    uint16_t slot;
+    slots_head head; /* of that slot */
+    bool has_id;     /* the record was decoded, so its id is known */
+    bool duplicate;  /* the assertion was stored before */
+    uint32_t fault;  /* enum assertion_fault, or a number that a later version has added */
     uint64_t stamp;
 };
 
@@ -96,7 +97,7 @@ struct found_at {
 };
 struct found {
     struct found_at at;
-    uint16_t bucket;
+    slots_head head;
     size_t offset, len; /* position and length of the record in found_page.bytes */
 };
 /* Assertions that were found. They are in any order until assertions_found_sort(). */
@@ -109,7 +110,7 @@ struct found_page {
     struct found_at last;
 };
 /* Adds a row with a copy of its record. */
-void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t bucket,
+void assertions_found_add(struct found_page *page, const struct found_at *at, slots_head head,
                           struct bytes record);
 /* Compares two positions in the order of a query: negative, 0 or positive. */
 int assertions_found_compare(bool oldest_first, const struct found_at *a, const struct found_at *b);
@@ -127,9 +128,10 @@ void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct
                             uint64_t deadline,
                             void (*done)(void *user, const struct region_write *w), void *user);
 
-/* What to search in the buckets [first, end). All pointers are borrowed. */
+/* What to search in the slots [first, end). All pointers are borrowed. */
 struct reading {
     uint32_t ns, first, end;
+    struct slots slots;             /* of the namespace */
     const struct assertion_id *ids; /* NULL: the index is searched */
     uint32_t id_count;
     enum assertion_index index;

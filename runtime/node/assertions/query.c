@@ -11,6 +11,8 @@
  * requests. Queries beyond this limit do not wait:
  * they count these shards as missing at once.
  *
+ * If shards have slots (base/slots.h), each slot is asked like a shard. Only the response names whole shards.
+ *
  * Field numbers. QueryAssertionsRequest: context 1, namespace_id 2, ids 3, subject 4, predicate 5, oldest_first 6,
  * limit 7, from 8, after 9, first_shard 10, end_shard 11. QueryAssertionsResponse: status 1,
  * assertions 2 { record 1, hlc 2, shard 3 }, more 3, next 4, shards 5, missing 6, hlc 7. */
@@ -146,11 +148,12 @@ static err_t choose_index_and_shards(struct query *q, struct err *e)
         return err_set(e, ERR_INVALID_ARGUMENT, "the query needs ids, a subject or a predicate");
     if (r->limit == 0)
         r->limit = LIMIT_DEFAULT;
-    if (r->end == 0 || r->end > s->buckets)
-        r->end = s->buckets;
+    r->slots = s->slots;
+    if (r->end == 0 || r->end > slots_count(s->slots))
+        r->end = slots_count(s->slots);
     if (r->ids == NULL && r->text.len > 0 && q->base.function == NULL) {
         /* by subject: only its shard */
-        r->first = assertion_row_bucket(r->text, s->buckets);
+        r->first = slots_find(s->slots, r->text);
         r->end = r->first + 1;
     } else if (r->text.len == 0 && r->ids == NULL) {
         /* only by predicate: the other index */
@@ -176,15 +179,27 @@ static void put_cursor(struct buf *out, const struct found_at *at)
     pb_append_bytes(out, 4, bytes_from(cursor, sizeof cursor));
 }
 
-/* Appends the numbers of the shards that have not answered. */
+static uint16_t slot_of(struct fan_out *s, uint32_t item)
+{
+    return (uint16_t)(query_of(s)->reading.first + item);
+}
+
+static uint32_t shard_of(struct fan_out *s, uint32_t item)
+{
+    return (uint32_t)slot_of(s, item) >> s->slots.bits;
+}
+
+/* Appends the numbers of the shards of which a slot has not answered. */
 static void put_missing(struct buf *out, struct query *q, struct buf *scratch)
 {
     struct fan_out *s = &q->base.fan_out;
+    uint32_t last = UINT32_MAX; /* the last shard that was appended */
     for (uint32_t i = 0; i < s->count; i++) {
         uint8_t number[VARINT_MAX], *at = number;
-        if (fan_out_outcome(s, i) == ERR_OK)
+        if (fan_out_outcome(s, i) == ERR_OK || shard_of(s, i) == last)
             continue;
-        put_varint(&at, q->reading.first + i);
+        last = shard_of(s, i);
+        put_varint(&at, last);
         if (buf_append(scratch, bytes_from(number, (size_t)(at - number))) != ERR_OK)
             abort(); /* no memory for some bytes for each shard */
     }
@@ -217,10 +232,10 @@ static void put_rows(struct buf *out, struct query *q)
         }
         pb_append_head(out, 2,
                        pb_item_size(1, record.len) + pb_u64_size(2, row->at.stamp) +
-                           pb_u64_size(3, row->bucket));
+                           pb_u64_size(3, slots_head_bucket(row->head)));
         pb_append_item(out, 1, record);
         pb_append_u64(out, 2, row->at.stamp);
-        pb_append_u64(out, 3, row->bucket);
+        pb_append_u64(out, 3, slots_head_bucket(row->head));
         newest_stamp = row->at.stamp > newest_stamp ? row->at.stamp : newest_stamp;
         appended++;
         /* the response is full: the next page begins after this row */
@@ -255,7 +270,7 @@ static void send_response(struct fan_out *s)
     } else {
         node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
         put_rows(&reply, q);
-        pb_append_u64(&reply, 5, s->count);
+        pb_append_u64(&reply, 5, shard_of(s, s->count - 1) - shard_of(s, 0) + 1);
         put_missing(&reply, q, &scratch);
         assertions_reply(&q->base, ERR_OK, &reply);
     }
@@ -265,11 +280,6 @@ static void send_response(struct fan_out *s)
 }
 
 /* ---- Calls to other stores ---------------------------------------------------------------- */
-
-static uint16_t bucket_of(struct fan_out *s, uint32_t item)
-{
-    return (uint16_t)(query_of(s)->reading.first + item);
-}
 
 /* Returns 0, because a part's request has the same size for any number of shards. */
 static size_t weight_of(struct fan_out *s, uint32_t item)
@@ -333,7 +343,7 @@ static void settle_part(const struct fan_out_part *part)
     for (uint32_t i = 0; i < part->count; i++) {
         fan_out_settle(s, part->items[i]);
         silent_shards_note_answer(&query_of(s)->base.owner->silent, s->ns,
-                                  bucket_of(s, part->items[i]));
+                                  slot_of(s, part->items[i]));
     }
 }
 
@@ -417,7 +427,7 @@ static void read_done(struct local_read *local, err_t rc)
     struct query *q = query_of(part->owner);
     for (uint32_t i = 0; rc == ERR_OK && i < here->page.count; i++) {
         const struct found *row = &here->page.rows[i];
-        assertions_found_add(&q->page, &row->at, row->bucket,
+        assertions_found_add(&q->page, &row->at, row->head,
                              bytes_from(here->page.bytes.data + row->offset, row->len));
     }
     if (rc == ERR_OK && here->page.more)
@@ -442,7 +452,7 @@ static size_t bytes_of_part(const struct fan_out_part *part, const struct readin
         r->index == ASSERTION_BY_SUBJECT && query_of(part->owner)->base.function == NULL;
     if (r->ids != NULL || is_one_shard)
         return r->bytes_max;
-    size_t bytes = SHARES * r->bytes_max * (r->end - r->first) / part->owner->buckets;
+    size_t bytes = SHARES * r->bytes_max * (r->end - r->first) / slots_count(r->slots);
     bytes = bytes > r->bytes_max / FLOOR ? bytes : r->bytes_max / FLOOR;
     return bytes < r->bytes_max ? bytes : r->bytes_max;
 }
@@ -482,7 +492,7 @@ static bool has_all_ids(struct fan_out *s)
 }
 
 static const struct fan_out_ops query_ops = { .method = NET_QUERY_ASSERTIONS,
-                                              .bucket = bucket_of,
+                                              .slot = slot_of,
                                               .item_bytes = weight_of,
                                               .run_here = read_here,
                                               .encode_request = encode_request,
@@ -510,7 +520,7 @@ static bool become_patient(struct query *q)
 static bool must_give_up(struct query *q, uint32_t item, uint64_t now)
 {
     struct fan_out *s = &q->base.fan_out;
-    return silent_shards_contain(&q->base.owner->silent, s->ns, bucket_of(s, item), now) &&
+    return silent_shards_contain(&q->base.owner->silent, s->ns, slot_of(s, item), now) &&
            !become_patient(q);
 }
 
@@ -525,7 +535,8 @@ static void tick_fired(struct env_timer *timer)
     for (uint32_t i = 0; i < s->count; i++) {
         if (!fan_out_may_repeat(fan_out_outcome(s, i)))
             continue; /* the shard has answered, or has failed with a final error */
-        silent_shards_note_waiting(&q->base.owner->silent, s->ns, s->buckets, bucket_of(s, i), now);
+        silent_shards_note_waiting(&q->base.owner->silent, s->ns, slots_count(s->slots),
+                                   slot_of(s, i), now);
         gives_up = gives_up || must_give_up(q, i, now);
     }
     if (gives_up)

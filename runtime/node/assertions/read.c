@@ -1,7 +1,7 @@
 /* Reads assertions from the applied rows of this store.
  *
- *   by id      looks for each id in one bucket after the other; a bucket without the id costs little
- *   by index   reads the first index keys of each bucket, sorts them, and reads the records of the first `limit`
+ *   by id      looks for each id in one slot after the other; a slot without the id costs little
+ *   by index   reads the first index keys of each slot, sorts them, and reads the records of the first `limit`
  *
  * An index row is skipped if its stamp is not that of the assertion (assertion_row.h). */
 #include <stdlib.h>
@@ -13,14 +13,14 @@ enum {
     SEARCHES_MAX = 16,    /* searches of the index for one page */
     SEARCH_ROWS_MIN = 64, /* the second and later searches read at least this many index rows */
 };
-/* A search collects candidate index rows from one bucket after the other. When it has CUT_FACTOR times the requested
+/* A search collects candidate index rows from one slot after the other. When it has CUT_FACTOR times the requested
  * number, it sorts them and drops the surplus. This limits its memory. */
 enum { CUT_FACTOR = 4 };
 
 /* ---- Pages -------------------------------------------------------------------------------- */
 
 /* Adds a row without a record, and returns it. The result is valid until the next call. */
-static struct found *page_add(struct found_page *page, const struct found_at *at, uint16_t bucket)
+static struct found *page_add(struct found_page *page, const struct found_at *at, slots_head head)
 {
     if (page->count == page->cap) {
         page->cap = page->cap == 0 ? 64 : 2 * page->cap;
@@ -29,7 +29,7 @@ static struct found *page_add(struct found_page *page, const struct found_at *at
             abort(); /* no memory for the rows of a page */
     }
     struct found *row = &page->rows[page->count++];
-    *row = (struct found){ .at = *at, .bucket = bucket };
+    *row = (struct found){ .at = *at, .head = head };
     return row;
 }
 
@@ -41,10 +41,10 @@ static void set_record(struct found_page *page, struct found *row, struct bytes 
         abort(); /* no memory for the records of a page, whose size `bytes_max` limits */
 }
 
-void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t bucket,
+void assertions_found_add(struct found_page *page, const struct found_at *at, slots_head head,
                           struct bytes record)
 {
-    set_record(page, page_add(page, at, bucket), record);
+    set_record(page, page_add(page, at, head), record);
 }
 
 int assertions_found_compare(bool oldest_first, const struct found_at *a, const struct found_at *b)
@@ -109,14 +109,14 @@ void assertions_found_free(struct found_page *page)
 /* ---- Records ------------------------------------------------------------------------------ */
 
 /* Reads an assertion's row into `value`; `record` then points into it. ERR_NOT_FOUND: the assertion is not in this
- * bucket. */
-static err_t read_record(struct storage *store, uint32_t ns, uint16_t bucket,
+ * slot. */
+static err_t read_record(struct storage *store, uint32_t ns, slots_head head,
                          const struct assertion_id *id, struct buf *value, uint64_t *stamp,
                          struct bytes *record, struct err *e)
 {
     struct assertion_row_key key;
     uint64_t version;
-    assertion_row_key(bucket, id, &key);
+    assertion_row_key(head, id, &key);
     buf_clear(value);
     err_t rc = storage_read(store, /* cas */ true, ns, bytes_from(key.data, key.len),
                             /* cached_only */ false, &version, value, e);
@@ -139,10 +139,11 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
             break;
         }
         rc = ERR_NOT_FOUND;
-        for (uint32_t bucket = r->first; bucket < r->end && rc == ERR_NOT_FOUND; bucket++) {
-            rc = read_record(store, r->ns, (uint16_t)bucket, &at.id, &value, &at.stamp, &record, e);
+        for (uint32_t slot = r->first; slot < r->end && rc == ERR_NOT_FOUND; slot++) {
+            slots_head head = slots_head_of(r->slots, slot);
+            rc = read_record(store, r->ns, head, &at.id, &value, &at.stamp, &record, e);
             if (rc == ERR_OK)
-                assertions_found_add(page, &at, (uint16_t)bucket, record);
+                assertions_found_add(page, &at, head, record);
         }
     }
     buf_free(&value);
@@ -154,7 +155,7 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
 struct index_scan {
     struct found_page *page;
     enum assertion_index index;
-    uint16_t bucket;
+    slots_head head;
 };
 
 static err_t add_index_row(void *user, struct bytes key, uint64_t version, struct bytes value)
@@ -163,7 +164,7 @@ static err_t add_index_row(void *user, struct bytes key, uint64_t version, struc
     struct found_at at;
     (void)version, (void)value;
     if (assertion_row_take_index_key(c->index, key, &at.stamp, &at.id))
-        page_add(c->page, &at, c->bucket);
+        page_add(c->page, &at, c->head);
     return ERR_OK;
 }
 
@@ -176,16 +177,16 @@ static void add_position(struct assertion_row_key *prefix, const struct found_at
     prefix->len += ASSERTION_ID_SIZE;
 }
 
-/* Sets `start` and `end` to the range of index keys to search in a bucket. `until`: where the search ends; NULL: with
+/* Sets `start` and `end` to the range of index keys to search in a slot. `until`: where the search ends; NULL: with
  * the last row. */
-static void index_range(const struct reading *r, uint16_t bucket, const struct found_at *until,
+static void index_range(const struct reading *r, slots_head head, const struct found_at *until,
                         struct assertion_row_key *start, struct assertion_row_key *end)
 {
     /* `first` and `last` are the bounds in the order of the search. The index has the newest rows first, so with
      * `oldest_first` the search runs backwards, from `end` to `start`. */
     struct assertion_row_key *first = r->oldest_first ? end : start,
                              *last = r->oldest_first ? start : end;
-    assertion_row_prefix(r->index, bucket, r->text, start);
+    assertion_row_prefix(r->index, head, r->text, start);
     size_t prefix_len = start->len;
     *end = *start;
     if (r->has_after)
@@ -200,15 +201,15 @@ static void index_range(const struct reading *r, uint16_t bucket, const struct f
         end->data[prefix_len - 1] = 1;
 }
 
-/* Adds the first index rows of one bucket to the page, without their records. `until`: as for index_range(). */
-static err_t scan_bucket(struct storage *store, const struct reading *r, uint16_t bucket,
-                         const struct found_at *until, struct found_page *page, struct err *e)
+/* Adds the first index rows of one slot to the page, without their records. `until`: as for index_range(). */
+static err_t scan_slot(struct storage *store, const struct reading *r, slots_head head,
+                       const struct found_at *until, struct found_page *page, struct err *e)
 {
     struct assertion_row_key start, end;
-    struct index_scan c = { page, r->index, bucket };
+    struct index_scan c = { page, r->index, head };
     struct buf next = { 0 };
     bool more = false;
-    index_range(r, bucket, until, &start, &end);
+    index_range(r, head, until, &start, &end);
     struct storage_scan scan = { .ns = r->ns,
                                  .start = bytes_from(start.data, start.len),
                                  .end = bytes_from(end.data, end.len),
@@ -247,7 +248,7 @@ static err_t read_rows(struct storage *store, const struct reading *r, struct fo
             break;
         }
         page->last = row.at;
-        rc = read_record(store, r->ns, row.bucket, &row.at.id, &value, &stamp, &record, e);
+        rc = read_record(store, r->ns, row.head, &row.at.id, &value, &stamp, &record, e);
         if (rc != ERR_OK && rc != ERR_NOT_FOUND)
             break;
         if (rc == ERR_NOT_FOUND || stamp != row.at.stamp || !has_wanted_predicate(r, record))
@@ -268,8 +269,8 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
     bool oldest_first = r->oldest_first, is_cut = false;
     struct found_at last; /* the last row of the page when it was cut: no row after it is needed */
     err_t rc = ERR_OK;
-    for (uint32_t bucket = r->first; bucket < r->end && rc == ERR_OK; bucket++) {
-        rc = scan_bucket(store, r, (uint16_t)bucket, is_cut ? &last : NULL, page, e);
+    for (uint32_t slot = r->first; slot < r->end && rc == ERR_OK; slot++) {
+        rc = scan_slot(store, r, slots_head_of(r->slots, slot), is_cut ? &last : NULL, page, e);
         if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row at `after`, dropped below */
             continue;
         /* also sets page->more if it drops rows */
@@ -306,7 +307,7 @@ err_t assertions_read(struct storage *store, const struct reading *r, struct fou
         rc = read_index(store, &next, &found, e);
         for (uint32_t i = 0; i < found.count; i++)
             assertions_found_add(
-                page, &found.rows[i].at, found.rows[i].bucket,
+                page, &found.rows[i].at, found.rows[i].head,
                 bytes_from(found.bytes.data + found.rows[i].offset, found.rows[i].len));
         page->more = found.more;
         page->last = found.last;

@@ -64,10 +64,8 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     struct buf *b = output->out;
     uint32_t replicas = pd_get_replicas(output->node->pd, ns->id);
     bool left_out = ns->restoring || storage_namespace_is_dropped(ns);
-    struct bytes mode = BYTES(ns->mode);
-    /* The mode is "eventual+merge" if there is a merge function. The backup has the part before the plus. */
-    const uint8_t *plus = memchr(mode.data, '+', mode.len);
-    mode.len = plus != NULL ? (size_t)(plus - mode.data) : mode.len;
+    /* The mode as a restore requests it. That adds "+merge" by itself, but no slots. */
+    struct bytes mode = BYTES(strcmp(ns->mode, "eventual+merge") == 0 ? "eventual" : ns->mode);
     pb_append_head(b, 4,
                    pb_u64_size(1, ns->id) + pb_bytes_size(2, strlen(ns->name)) +
                        pb_bytes_size(3, mode.len) + pb_bytes_size(4, ns->function.len) +

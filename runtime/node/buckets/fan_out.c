@@ -17,62 +17,73 @@
 #define PAUSE_MAX_NS (200 * MS)
 /* Replaces PAUSE_MAX_NS if a store was busy. It is longer, because each repetition adds to the load of that store. */
 #define PAUSE_BUSY_NS (1000 * MS)
-#define PART_BYTES    ((size_t)1 << 20) /* limit of the weight of a part */
-enum { BUCKET_PREFIX = 4 + 2 };         /* a key begins with its namespace (4) and bucket (2) */
+#define PART_BYTES    ((size_t)1 << 20)                   /* limit of the weight of a part */
+enum { KEY_ROOM = 4 + SLOTS_HEAD_MAX + COMMAND_KEY_MAX }; /* namespace, head, `at` */
 
-/* ---- Finding the region of a bucket ------------------------------------------------------- */
+/* ---- Finding the region of a slot --------------------------------------------------------- */
 
-/* Returns the first bucket whose key `at` is not before the encoded key `key`. */
-static uint32_t first_bucket_from(uint32_t ns, struct bytes key, struct bytes at)
+/* Returns the encoded key that decides in which region an item of this slot runs. */
+static struct bytes key_of(const struct fan_out *s, uint32_t slot, uint8_t room[KEY_ROOM])
 {
-    if (key.len < 4 || load_u32_be(key.data) < ns) /* before the namespace */
-        return 0;
-    if (load_u32_be(key.data) > ns) /* after the namespace */
-        return UINT32_MAX;
-    if (key.len < BUCKET_PREFIX) /* the bucket number is cut short: missing bytes count as 0 */
-        return key.len == 4 ? 0 : (uint32_t)key.data[4] << 8;
-    struct bytes inside = bytes_from(key.data + BUCKET_PREFIX, key.len - BUCKET_PREFIX);
-    return load_u16_be(key.data + 4) + (bytes_compare(inside, at) > 0 ? 1u : 0);
+    uint8_t *to = room;
+    put_u32_be(&to, s->ns);
+    slots_put_head(&to, slots_head_of(s->slots, slot));
+    put_bytes(&to, s->at);
+    return bytes_from(room, (size_t)(to - room));
 }
 
-/* Returns the first bucket whose item does not lie completely before `key`, the end key of a region. */
-static uint32_t end_bucket_at(const struct fan_out *s, struct bytes key)
+/* Returns the first slot whose key is not before the encoded key `key`, or the number of slots. */
+static uint32_t first_slot_from(const struct fan_out *s, struct bytes key)
 {
-    uint32_t from = first_bucket_from(s->ns, key, s->at);
-    bool ends_inside_bucket = key.len > BUCKET_PREFIX && load_u32_be(key.data) == s->ns;
-    return ends_inside_bucket && s->at.data == NULL ? from - 1 : from;
+    uint8_t room[KEY_ROOM];
+    uint32_t low = 0, high = slots_count(s->slots);
+    while (low < high) {
+        uint32_t middle = (low + high) / 2;
+        if (bytes_compare(key_of(s, middle, room), key) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
 }
 
-/* Finds the region of a bucket and its leader, and sets `region`, `store`, `first` and `end` of `ret`. ERR_UNAVAILABLE:
- * this store does not know them; ERR_FAILED_PRECONDITION: the region has only a part of a bucket that may not be
+/* Returns the first slot whose item does not lie completely before `key`, the end key of a region. */
+static uint32_t end_slot_at(const struct fan_out *s, struct bytes key)
+{
+    uint8_t room[KEY_ROOM];
+    uint32_t from = first_slot_from(s, key);
+    bool divides_item =
+        from > 0 && s->at.data == NULL && bytes_starts_with(key, key_of(s, from - 1, room));
+    return divides_item ? from - 1 : from;
+}
+
+/* Finds the region of a slot and its leader, and sets `region`, `store`, `first` and `end` of `ret`. ERR_UNAVAILABLE:
+ * this store does not know them; ERR_FAILED_PRECONDITION: the region has only a part of a slot that may not be
  * divided. */
-static err_t find_region(const struct fan_out *s, uint16_t bucket, struct fan_out_part *ret)
+static err_t find_region(const struct fan_out *s, uint16_t slot, struct fan_out_part *ret)
 {
-    uint8_t room[BUCKET_PREFIX + COMMAND_KEY_MAX];
-    struct bytes key = { room, BUCKET_PREFIX + s->at.len };
+    uint8_t room[KEY_ROOM];
+    struct bytes key = key_of(s, slot, room);
     struct kv_route route;
     struct pd_report report;
     struct region_info here;
-    uint8_t *to = room;
-    put_u32_be(&to, s->ns);
-    put_u16_be(&to, bucket);
-    put_bytes(&to, s->at);
     if (!node_routes_find(s->node->routes, key, &route) || route.leader_store == 0 ||
         pd_report_read_region(route.region, &report, NULL) != ERR_OK)
         return ERR_UNAVAILABLE;
-    /* An old route may name this store as the leader, although it has no replica of the bucket's region any more. */
+    /* An old route may name this store as the leader, although it has no replica of the slot's region any more. */
     if (route.leader_store == s->node->node_id &&
         region_info_at(s->node->regions, key, &here) != ERR_OK)
         return ERR_UNAVAILABLE;
-    /* After a split the route may still name the old region, whose new range no longer has the bucket. */
+    /* After a split the route may still name the old region, whose new range no longer has the slot. */
     if (bytes_compare(key, route.start) < 0 ||
         (!report.region.end_unbounded && bytes_compare(key, report.region.end_key) >= 0))
         return ERR_UNAVAILABLE;
     ret->region = route.region_id;
     ret->store = route.leader_store;
-    ret->first = first_bucket_from(s->ns, route.start, s->at);
-    ret->end = report.region.end_unbounded ? s->buckets : end_bucket_at(s, report.region.end_key);
-    return ret->first <= bucket && bucket < ret->end ? ERR_OK : ERR_FAILED_PRECONDITION;
+    ret->first = first_slot_from(s, route.start);
+    ret->end =
+        report.region.end_unbounded ? slots_count(s->slots) : end_slot_at(s, report.region.end_key);
+    return ret->first <= slot && slot < ret->end ? ERR_OK : ERR_FAILED_PRECONDITION;
 }
 
 /* ---- Parts -------------------------------------------------------------------------------- */
@@ -86,9 +97,9 @@ static size_t weight_max(const struct fan_out *s)
     return share < PART_BYTES ? share : PART_BYTES;
 }
 
-/* Returns a part with room for an item of this bucket; creates one if necessary. NULL: the item cannot be sent now, and
+/* Returns a part with room for an item of this slot; creates one if necessary. NULL: the item cannot be sent now, and
  * `*rc` says why. */
-static struct fan_out_part *part_with_room(struct fan_out *s, uint16_t bucket, size_t weight,
+static struct fan_out_part *part_with_room(struct fan_out *s, uint16_t slot, size_t weight,
                                            err_t *rc)
 {
     struct fan_out_part found = { 0 };
@@ -96,10 +107,10 @@ static struct fan_out_part *part_with_room(struct fan_out *s, uint16_t bucket, s
     *rc = ERR_OK;
     list_for_each(node, &s->parts) {
         struct fan_out_part *p = container_of(node, struct fan_out_part, link);
-        if (p->first <= bucket && bucket < p->end && p->bytes + weight <= max)
+        if (p->first <= slot && slot < p->end && p->bytes + weight <= max)
             return p;
     }
-    *rc = find_region(s, bucket, &found);
+    *rc = find_region(s, slot, &found);
     if (*rc == ERR_OK && s->local_only && found.store != s->node->node_id)
         *rc = ERR_NOT_LEADER;
     if (*rc != ERR_OK)
@@ -277,7 +288,7 @@ static void round_begin(struct fan_out *s)
         if (s->outcomes[i] == ERR_OK || !fan_out_may_repeat(s->outcomes[i]))
             continue;
         size_t weight = s->ops->item_bytes(s, i);
-        struct fan_out_part *p = part_with_room(s, s->ops->bucket(s, i), weight, &rc);
+        struct fan_out_part *p = part_with_room(s, s->ops->slot(s, i), weight, &rc);
         if (p != NULL)
             part_add(p, i, weight);
         else

@@ -1,7 +1,7 @@
 /* Runs a batch of items on the stores that lead their regions. An item is, for example, an assertion to append, or a
- * bucket to scan.
+ * slot to scan (base/slots.h).
  *
- *   items --by bucket--> part: the items of one region --> runs here, if this store leads the region
+ *   items ---by slot---> part: the items of one region --> runs here, if this store leads the region
  *     ^                                              '--> else a call to the store that leads it
  *     '-- refused, but may succeed later: repeated after a pause, until the deadline
  *
@@ -14,6 +14,7 @@
 #pragma once
 
 #include "base/list.h"
+#include "base/slots.h"
 #include "env/env.h"
 #include "net/peers.h"
 
@@ -25,7 +26,7 @@ struct fan_out_part {
     struct fan_out *owner;
     uint64_t store; /* the store that leads the region */
     uint64_t region;
-    uint32_t first, end;         /* [first, end): the buckets whose items are in the region */
+    uint32_t first, end;         /* [first, end): the slots whose items are in the region */
     uint32_t *items, count, cap; /* indexes of the part's items */
     size_t bytes;                /* size of these items, in bytes */
     struct net_peer_call call;
@@ -34,8 +35,8 @@ struct fan_out_part {
 struct fan_out_ops {
     uint16_t method; /* of calls to other stores */
     bool writes;
-    /* Return the bucket of an item, and its size in bytes. */
-    uint16_t (*bucket)(struct fan_out *s, uint32_t item);
+    /* Return the slot of an item, and its size in bytes. */
+    uint16_t (*slot)(struct fan_out *s, uint32_t item);
     size_t (*item_bytes)(struct fan_out *s, uint32_t item);
     /* Called for a part whose region this store leads. Runs the operation, settles or refuses each item, and then calls
      * fan_out_part_end(), at once or later. */
@@ -55,9 +56,10 @@ struct fan_out_ops {
 struct fan_out {
     const struct fan_out_ops *ops;
     struct node *node;
-    uint32_t ns, buckets; /* the namespace; how many buckets it has */
-    /* For buckets that may be divided among regions: an item runs in the region that has this key of its bucket.
-     * Borrowed. Data NULL: an item needs its whole bucket. */
+    uint32_t ns;
+    struct slots slots; /* of the namespace */
+    /* For slots that may be divided among regions: an item runs in the region that has this key of its slot.
+     * Borrowed. Data NULL: an item needs its whole slot. */
     struct bytes at;
     uint64_t deadline;  /* on the clock of env_now(); must not be UINT64_MAX */
     struct bytes trace; /* trace id of the request, borrowed; empty: none */

@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 
-#include "assert/assertion_row.h"
 #include "base/container.h"
 #include "script/shard.h"
 
@@ -76,14 +75,14 @@ static err_t call_function(struct shard_function *f, struct bytes first, struct 
     return rc;
 }
 
-err_t node_sharding_bucket(struct shard_function *f, struct bytes first, struct bytes second,
-                           uint32_t buckets, uint16_t *ret, struct err *e)
+err_t node_sharding_slot(struct shard_function *f, struct bytes first, struct bytes second,
+                         struct slots slots, uint16_t *ret, struct err *e)
 {
     struct buf function_result = { 0 };
     struct err why = { 0 };
     err_t rc = f != NULL ? call_function(f, first, second, &function_result, &why) : ERR_OK;
     if (rc == ERR_OK)
-        *ret = assertion_row_bucket(f != NULL ? buf_bytes(&function_result) : first, buckets);
+        *ret = slots_find(slots, f != NULL ? buf_bytes(&function_result) : first);
     else
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the namespace's shard function fails: %s", why.msg);
     buf_free(&function_result);

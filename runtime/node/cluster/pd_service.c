@@ -243,21 +243,44 @@ static err_t check_version(void *user, uint32_t version, struct err *e)
     struct node *n = user;
     struct region_info system;
     err_t rc = pd_check_version(n->pd, version, e);
+    if (rc == ERR_OK && version >= PD_VERSION_DIVIDED_BUCKETS &&
+        pd_version_with_gateways(n->pd) < version)
+        return err_set(e, ERR_UPGRADE_REQUIRED,
+                       "a gateway runs an earlier version: upgrade or stop it");
     if (rc != ERR_NOT_LEADER)
         return rc;
-    if (region_info(n->regions, REGION_SYSTEM, &system) != ERR_OK || !system.leads)
+    /* the only replica of a region accepts writes before it leads */
+    if (region_info(n->regions, REGION_SYSTEM, &system) != ERR_OK ||
+        (!system.leads && system.peer_count > 1))
         return ERR_OK;
     return err_set(e, ERR_SERVER_IS_BUSY,
                    "this store has just become the PD leader, and does not know the versions of "
                    "the others yet: try again soon");
 }
 
-/* Moves a split key to the start of a bucket, if its namespace has buckets. The rows of an assertion, and keys for
- * which a shard function returns the same text, must stay in one region, and they lie anywhere in their bucket. Other
- * hash namespaces have no such rows: there a region that has only one bucket is split at the key itself. */
+enum { BUCKET_PREFIX = 4 + 2 }; /* bytes of a key's namespace and bucket */
+
+/* Moves a split key to the start of its slot, or to that of the next one if the region has no slot before it. False:
+ * its bucket has no such slot. */
+static bool align_to_slot(struct slots slots, struct bytes region_start, struct buf *key)
+{
+    unsigned first = region_start.len > BUCKET_PREFIX &&
+                             bytes_starts_with(region_start, bytes_from(key->data, BUCKET_PREFIX))
+                         ? region_start.data[BUCKET_PREFIX]
+                         : SLOTS_MARK;
+    unsigned slot = key->data[BUCKET_PREFIX] > first ? key->data[BUCKET_PREFIX] : first + 1;
+    if (slots.bits == 0 || slot >= SLOTS_MARK + (1u << slots.bits))
+        return false;
+    key->data[BUCKET_PREFIX] = (uint8_t)slot;
+    key->len = BUCKET_PREFIX + 1;
+    return true;
+}
+
+/* Moves a split key to the start of a bucket, if its namespace has buckets. A region that has only one bucket is split
+ * inside it. The rows of an assertion, and keys for which a shard function returns the same text, must stay in one
+ * region, and they lie anywhere in their slot. Other hash namespaces have no such rows, and are split at the key. */
 static void align_split(void *user, struct bytes region_start, struct buf *key)
 {
-    enum { BUCKET_PREFIX = 4 + 2 }; /* namespace, bucket */
     struct node *n = user;
     uint32_t buckets;
     uint8_t next[BUCKET_PREFIX]; /* the start of the next bucket */
@@ -276,8 +299,9 @@ static void align_split(void *user, struct bytes region_start, struct buf *key)
         bytes_equal(route.start, region_start))
         memcpy(key->data, next,
                sizeof next); /* the region begins in this bucket, and has the next one too */
-    else if (is_first && is_hash && ns->function.len == 0 &&
-             pd_version_with_gateways(n->pd) >= PD_VERSION_DIVIDED_BUCKETS)
+    else if (is_first && (is_hash && ns->function.len == 0
+                              ? pd_version_with_gateways(n->pd) >= PD_VERSION_DIVIDED_BUCKETS
+                              : align_to_slot(slots_of_mode(ns->mode), region_start, key)))
         return;
     key->len = BUCKET_PREFIX;
 }

@@ -155,13 +155,15 @@ static void list_namespace(void *user, const struct storage_namespace *ns)
     value_put_map(v);
     set_number(v, "id", ns->id);
     set_text(v, "name", ns->name);
-    set_text(v, "mode", ns->mode);
+    value_put_bytes(value_set(v, "mode"), slots_plain_mode(ns->mode));
     set_number(v, "replicas", node_cluster_replicas(list->node, ns->id));
     if (ns->restoring)
         value_put_bool(value_set(v, "restoring"), true);
     if (ns->function.len > 0)
         value_put_bytes(value_set(v, strcmp(ns->mode, "eventual+merge") == 0 ? "merge" : "shard"),
                         ns->function);
+    if (slots_of_mode(ns->mode).bits > 0)
+        set_number(v, "slots", 1u << slots_of_mode(ns->mode).bits);
 }
 
 NODE_CLUSTER_COMMAND(namespaces)
@@ -293,14 +295,23 @@ err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf
     /* a hash namespace without a shard function: the bucket is computed from the key */
     if (key.len > 0 && ns.function.len == 0 && node_hashed_mode(ns.mode, &buckets))
         return buf_append(ret, node_hashed_encode(ns.id, buckets, key, row));
-    /* in the other namespaces with buckets, `key` must begin with a valid bucket */
-    bool bucketed = node_hashed_mode(ns.mode, &buckets) || assertion_row_mode(ns.mode, &buckets);
-    if (bucketed && key.len > 0 && (key.len < 2 || load_u16_be(key.data) >= buckets))
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "regions of this namespace are found by the two bytes of a bucket or shard, "
-                       "not by a key: for number 4 use flotilla admin region.find namespace=%s "
-                       "'key={\"base64\":\"AAQ=\"}', or region.split",
-                       ns.name);
+    /* in the other namespaces with buckets, `key` must name a shard key, or begin with a valid bucket */
+    struct slots slots = slots_of_mode(ns.mode);
+    struct bytes label = BYTES("shard=");
+    if (slots.buckets != 0 && bytes_starts_with(key, label)) {
+        uint8_t *at = row;
+        uint16_t slot = slots_find(slots, bytes_from(key.data + label.len, key.len - label.len));
+        slots_put_head(&at, slots_head_of(slots, slot));
+        key = bytes_from(row, slots_head_size(slots));
+    }
+    if (slots.buckets != 0 && key.len > 0 &&
+        (key.len < 2 || load_u16_be(key.data) >= slots.buckets))
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "regions of this namespace are not found by a key: give shard=TEXT, where TEXT is %s. Or go "
+            "by the two bytes of a bucket or shard: for number 4 use flotilla admin region.find namespace=%s "
+            "'key={\"base64\":\"AAQ=\"}'",
+            ns.function.len > 0 ? "what the shard function returns" : "a subject", ns.name);
     store_u32_be(head, ns.id);
     err_t rc = buf_append(ret, bytes_from(head, sizeof head));
     return rc == ERR_OK ? buf_append(ret, key) : rc;

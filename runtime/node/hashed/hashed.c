@@ -1,38 +1,36 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "assert/assertion_row.h"
 #include "base/codec.h"
 #include "base/container.h"
-#include "base/units.h"
 #include "drop/drop.h"
 #include "hashed_int.h"
 
 bool node_hashed_mode(const char *mode, uint32_t *buckets)
 {
-    static const char prefix[] = "hash:";
-    uint64_t n;
-    if (strncmp(mode, prefix, sizeof prefix - 1) != 0 ||
-        !units_decimal(BYTES(mode + sizeof prefix - 1), &n) || n < 1 || n > HASHED_BUCKETS_MAX)
+    struct slots slots = slots_of_mode(mode);
+    if (slots.buckets == 0 || slots_count(slots) > HASHED_BUCKETS_MAX ||
+        !bytes_starts_with(BYTES(mode), BYTES("hash:")))
         return false;
-    *buckets = (uint32_t)n;
+    *buckets = slots.buckets;
     return true;
 }
 
 struct hashed_layout node_hashed_layout(const struct node_hashed *h, uint32_t ns)
 {
-    struct hashed_layout place = { 0 };
+    uint32_t buckets;
     /* namespace 1 is "default", which is strong */
     const struct storage_namespace *found =
         ns > 1 ? node_pd_client_namespace_by_id(h->node->pd_client, ns) : NULL;
-    if (found != NULL && node_hashed_mode(found->mode, &place.buckets))
-        place.function = node_sharding_find(h->node->sharding, found);
-    return place;
+    if (found == NULL || !node_hashed_mode(found->mode, &buckets))
+        return (struct hashed_layout){ 0 };
+    return (struct hashed_layout){ slots_of_mode(found->mode),
+                                   node_sharding_find(h->node->sharding, found) };
 }
 
 uint32_t node_hashed_buckets(const struct node_hashed *h, uint32_t ns)
 {
-    return node_hashed_layout(h, ns).buckets;
+    return node_hashed_layout(h, ns).slots.buckets;
 }
 
 void node_hashed_check(struct node_hashed *h, struct node_sharding_check *c)
@@ -51,14 +49,14 @@ bool node_hashed_has_any(const struct node_hashed *h, const struct region_write 
     return false;
 }
 
-struct bytes hashed_encode(uint32_t ns, uint16_t bucket, struct bytes key,
+struct bytes hashed_encode(uint32_t ns, struct slots slots, uint16_t slot, struct bytes key,
                            uint8_t to[4 + COMMAND_KEY_MAX])
 {
     uint8_t *at = to;
-    if (key.len > HASHED_KEY_MAX)
-        key.len = HASHED_KEY_MAX;
+    if (key.len > hashed_key_max(slots))
+        key.len = hashed_key_max(slots);
     put_u32_be(&at, ns);
-    put_u16_be(&at, bucket);
+    slots_put_head(&at, slots_head_of(slots, slot));
     put_bytes(&at, key);
     return bytes_from(to, (size_t)(at - to));
 }
@@ -66,8 +64,8 @@ struct bytes hashed_encode(uint32_t ns, uint16_t bucket, struct bytes key,
 struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
                                 uint8_t to[4 + COMMAND_KEY_MAX])
 {
-    /* the same hash as that of an assertion's subject */
-    return hashed_encode(ns, assertion_row_bucket(key, buckets), key, to);
+    struct slots slots = { .buckets = buckets };
+    return hashed_encode(ns, slots, slots_find(slots, key), key, to);
 }
 
 /* ---- Reads of one key --------------------------------------------------------------------- */
@@ -116,10 +114,10 @@ static void find_bucket(struct env_job *job)
 {
     struct hashed_get *op = container_of(job, struct hashed_get, job);
     struct region_read *q = op->request;
-    uint16_t bucket = 0;
-    op->rc = node_sharding_bucket(op->place.function, q->key, (struct bytes){ 0 },
-                                  op->place.buckets, &bucket, &q->error);
-    op->region_key = hashed_encode(q->ns, bucket, q->key, op->encoded);
+    uint16_t slot = 0;
+    op->rc = node_sharding_slot(op->place.function, q->key, (struct bytes){ 0 }, op->place.slots,
+                                &slot, &q->error);
+    op->region_key = hashed_encode(q->ns, op->place.slots, slot, q->key, op->encoded);
 }
 
 /* Reads the key from the region of the bucket that find_bucket() has found. */
@@ -154,13 +152,13 @@ void node_hashed_get(struct node_hashed *h, struct region_read *q)
     q->backoff_ms = 0;
     q->hint = (struct region_hint){ 0 };
     q->error = (struct err){ 0 };
-    if (q->key.len > HASHED_KEY_MAX) { /* no write of such a key is accepted */
+    struct hashed_layout place = node_hashed_layout(h, q->ns);
+    if (q->key.len > hashed_key_max(place.slots)) { /* no write of such a key is accepted */
         q->rc = ERR_NOT_FOUND;
         q->done(q);
         return;
     }
-    struct hashed_layout place = node_hashed_layout(h, q->ns);
-    if (place.buckets == 0) {
+    if (place.slots.buckets == 0) {
         q->rc = node_dropped_meanwhile(q->ns, &q->error);
         q->done(q);
         return;

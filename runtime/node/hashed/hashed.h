@@ -2,14 +2,14 @@
  * all regions evenly.
  *
  *   kv handlers --> kv_backend --strong--> region
- *                              --hash--> bucket u16 | key: the key that regions and logs know
+ *                              --hash--> head | key: the key that regions and logs know
  *                                          | get     --> region
  *                                          | write   --> a part for each region, on the store that leads it
  *                                          '-- scan  --> fan_out.h: pages of all buckets, merged in key order
  *
  * Clients send plain keys to any node. If a request names a region, that is ignored: the client has looked it up by
  * the plain key, without the bucket. Regions, logs and snapshots treat the rows like those of a strong namespace. A
- * bucket may be divided among regions, unless the namespace has a shard function.
+ * bucket may be divided among regions: with a shard function between its slots (base/slots.h), else anywhere.
  *
  * The operations are those of region/region.h, with the same promise: `done` is called exactly once, perhaps before the
  * function returns. */
@@ -24,11 +24,10 @@ struct node_hashed;
 
 /* A hash namespace may have fewer buckets than an assertion namespace, because each page of a scan reads them all. */
 enum { HASHED_BUCKETS_MAX = 4096, HASHED_BUCKETS_DEFAULT = 64 };
-enum { HASHED_BUCKET_SIZE = 2 }; /* bytes of a bucket's number before the key */
-enum { HASHED_KEY_MAX = COMMAND_KEY_MAX - HASHED_BUCKET_SIZE };
+enum { HASHED_KEY_MAX = COMMAND_KEY_MAX - 2 }; /* without slots */
 
 /* Reads the number of buckets from the mode of a namespace, such as "hash:64". False: it is not such a mode, or the
- * number is not from 1 to HASHED_BUCKETS_MAX. */
+ * number of its slots is not from 1 to HASHED_BUCKETS_MAX. */
 bool node_hashed_mode(const char *mode, uint32_t *buckets);
 
 struct node_hashed *node_hashed_new(struct node *n);
@@ -39,7 +38,7 @@ void node_hashed_free(struct node_hashed *h); /* no operation may be running */
 
 /* How the keys of a namespace are spread. */
 struct hashed_layout {
-    uint32_t buckets;                /* 0: it is not known to be a hash namespace */
+    struct slots slots;              /* {0}: it is not known to be a hash namespace */
     struct shard_function *function; /* NULL: a hash of the whole key chooses the bucket */
 };
 /* Returns how the keys of a namespace are spread over its buckets. */

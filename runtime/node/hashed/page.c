@@ -108,64 +108,92 @@ void hashed_page_free(struct hashed_page *page)
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
-/* Adds a stored row to the page, under its key without the bucket. */
+struct reader {
+    struct storage *store;
+    struct slots slots;
+    struct storage_scan scan; /* with plain keys, and the limits for one slot */
+    struct hashed_page *page;
+};
+
+/* Returns a stored key without its head. */
+static struct bytes plain_key(const struct reader *r, struct bytes key)
+{
+    size_t head = slots_head_size(r->slots);
+    return bytes_from(key.data + head, key.len - head);
+}
+
 static err_t add_row(void *user, struct bytes key, uint64_t version, struct bytes value)
 {
-    hashed_page_add(user, bytes_from(key.data + HASHED_BUCKET_SIZE, key.len - HASHED_BUCKET_SIZE),
-                    version, value);
+    const struct reader *r = user;
+    hashed_page_add(r->page, plain_key(r, key), version, value);
     return ERR_OK;
 }
 
-/* Returns the key under which a row is stored: bucket, plain key. */
-static struct bytes in_bucket(uint32_t bucket, struct bytes key,
-                              uint8_t to[HASHED_BUCKET_SIZE + COMMAND_KEY_MAX])
+/* Returns the key under which a row is stored: head, plain key. */
+static struct bytes in_slot(const struct reader *r, uint32_t slot, struct bytes key,
+                            uint8_t to[SLOTS_HEAD_MAX + COMMAND_KEY_MAX])
 {
     uint8_t *at = to;
-    put_u16_be(&at, (uint16_t)bucket);
+    slots_put_head(&at, slots_head_of(r->slots, slot));
     put_bytes(&at, key);
     return bytes_from(to, (size_t)(at - to));
 }
 
-/* Adds the first rows of a bucket to the page. On average a bucket supplies 1/buckets of a page. This function reads
- * about twice that share of rows, and up to four times that share of bytes, which is usually enough. If the bucket has
- * further rows, the page ends before them. */
-static err_t read_bucket(struct storage *store, const struct hashed_range *range, uint32_t bucket,
-                         struct hashed_page *page, struct err *e)
+/* Adds the first rows of a slot to the page. If the slot has further rows, the page ends before them. */
+static err_t read_slot(struct reader *r, uint32_t slot, struct err *e)
 {
-    enum { EXTRA_ROWS = 4, SHARES_OF_BYTES = 4 };
-    uint8_t start[HASHED_BUCKET_SIZE + COMMAND_KEY_MAX], end[HASHED_BUCKET_SIZE + COMMAND_KEY_MAX];
-    struct storage_scan scan = range->scan;
+    uint8_t start[SLOTS_HEAD_MAX + COMMAND_KEY_MAX], end[SLOTS_HEAD_MAX + COMMAND_KEY_MAX];
+    struct hashed_page *page = r->page;
+    struct storage_scan scan = r->scan;
     struct bytes from = page->more && scan.down ? buf_bytes(&page->next) : scan.start;
     struct bytes until = page->more && !scan.down ? buf_bytes(&page->next) : scan.end;
-    uint32_t rows_max = 2 * (scan.limit / range->buckets) + EXTRA_ROWS;
-    size_t bytes_max = SHARES_OF_BYTES * (scan.limit_bytes / range->buckets);
     struct buf next = { 0 };
-    bool more = false; /* the bucket has further rows, from `next` on */
-    scan.start = in_bucket(bucket, from, start);
-    /* without an end key, the scan ends where the next bucket begins */
-    scan.end = until.data != NULL ? in_bucket(bucket, until, end)
-                                  : in_bucket(bucket + 1, (struct bytes){ 0 }, end);
-    scan.limit = rows_max < scan.limit ? rows_max : scan.limit;
-    scan.limit_bytes = bytes_max < scan.limit_bytes ? bytes_max : scan.limit_bytes;
-    err_t rc = storage_scan(store, &scan, add_row, page, &more, &next, e);
+    bool more = false; /* the slot has further rows, from `next` on */
+    scan.start = in_slot(r, slot, from, start);
+    /* without an end key, the scan ends where the next slot begins */
+    scan.end = until.data != NULL ? in_slot(r, slot, until, end)
+                                  : in_slot(r, slot + 1, (struct bytes){ 0 }, end);
+    err_t rc = storage_scan(r->store, &scan, add_row, r, &more, &next, e);
     if (rc == ERR_OK && more)
-        end_before_key(page,
-                       bytes_from(next.data + HASHED_BUCKET_SIZE, next.len - HASHED_BUCKET_SIZE));
+        end_before_key(page, plain_key(r, buf_bytes(&next)));
     buf_free(&next);
     return rc;
+}
+
+/* Returns the scan with the limits for `count` slots. These supply their share of a page on average. They get about
+ * twice that share of rows, and four times that share of bytes, which is usually enough. A shard function puts runs of
+ * keys into one slot, and a page ends with the first run that is cut off. So slots get at least the rows of one of the
+ * default buckets: pages do not become ever shorter as a namespace is split. */
+static struct storage_scan share_of(const struct hashed_range *range, uint32_t count)
+{
+    enum { EXTRA_ROWS = 4, SHARES_OF_BYTES = 4 };
+    struct storage_scan scan = range->scan;
+    uint32_t slots = slots_count(range->slots);
+    uint64_t share = (uint64_t)scan.limit * count / slots;
+    uint64_t least = range->slots.bits > 0 ? scan.limit / HASHED_BUCKETS_DEFAULT : 0;
+    uint64_t rows = 2 * (share > least ? share : least) + EXTRA_ROWS;
+    size_t bytes = SHARES_OF_BYTES * (scan.limit_bytes / slots) * count;
+    scan.limit = rows < scan.limit ? (uint32_t)rows : scan.limit;
+    scan.limit_bytes = bytes < scan.limit_bytes ? bytes : scan.limit_bytes;
+    return scan;
 }
 
 err_t hashed_page_read(struct storage *store, const struct hashed_range *range,
                        struct hashed_page *page, struct err *e)
 {
+    /* A shard function keeps adjacent keys together, so any of the many slots may have the share of them all. */
+    bool has_slots = range->slots.bits > 0;
+    struct reader r = { store, range->slots,
+                        share_of(range, has_slots ? range->end - range->first : 1), page };
+    const struct storage_scan *all = has_slots ? &r.scan : &range->scan;
     err_t rc = ERR_OK;
     page->down = range->scan.down;
-    for (uint32_t b = range->first; b < range->end && rc == ERR_OK; b++) {
-        rc = read_bucket(store, range, b, page, e);
+    for (uint32_t slot = range->first; slot < range->end && rc == ERR_OK; slot++) {
+        rc = read_slot(&r, slot, e);
         /* limits the memory: cuts the page whenever it has more than twice the wanted size */
-        if (page->count > 2 * range->scan.limit || page->bytes.len / 2 > range->scan.limit_bytes)
-            hashed_page_cut(page, range->scan.limit, range->scan.limit_bytes);
+        if (page->count > 2 * all->limit || page->bytes.len / 2 > all->limit_bytes)
+            hashed_page_cut(page, all->limit, all->limit_bytes);
     }
-    hashed_page_cut(page, range->scan.limit, range->scan.limit_bytes);
+    hashed_page_cut(page, all->limit, all->limit_bytes);
     return rc;
 }

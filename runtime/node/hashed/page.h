@@ -5,9 +5,11 @@
  *   page       a  b  c  d               it ends at the lowest `next`, here e: from there on, rows may be missing
  *
  * So no row before the end of a page is missing. While a page is being read, it has at most about twice its final
- * number of rows. A scan down is the same in the other direction; `next` is a position (base/keys.h). */
+ * number of rows. A scan down is the same in the other direction; `next` is a position (base/keys.h). If buckets have
+ * slots (base/slots.h), each slot is read like a bucket. */
 #pragma once
 
+#include "base/slots.h"
 #include "storage/store.h"
 
 struct hashed_row {
@@ -48,8 +50,8 @@ static inline struct bytes hashed_page_value(const struct hashed_page *page, uin
 /* What to scan. All pointers are borrowed. */
 struct hashed_range {
     struct storage_scan scan; /* with plain keys; its limits are those of the page */
-    uint32_t buckets;         /* number of buckets of the namespace */
-    uint32_t first, end;      /* scan the buckets [first, end) */
+    struct slots slots;       /* of the namespace */
+    uint32_t first, end;      /* scan the slots [first, end) */
 };
 /* Reads the page from the applied rows of this store. May be called on any thread. On an error the page is
  * incomplete. */

@@ -7,7 +7,8 @@
  * A bucket may be divided among regions. A page reads it only in the region where the scan is now, and ends where that
  * region ends.
  *
- * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on.
+ * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on. If
+ * buckets have slots (base/slots.h), each slot counts as a bucket here, and is never divided.
  *
  * The protobuf fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
  * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8, `cas` 9 and `down` 10. The response is a
@@ -47,7 +48,7 @@ static struct hashed_scan *scan_of(struct fan_out *s)
 
 /* ---- Parts -------------------------------------------------------------------------------- */
 
-static uint16_t bucket_of(struct fan_out *s, uint32_t item)
+static uint16_t slot_of(struct fan_out *s, uint32_t item)
 {
     return (uint16_t)(scan_of(s)->range.first + item);
 }
@@ -201,10 +202,10 @@ static void read_done(struct local_read *local, err_t rc)
 /* If the scan leaves the part's region inside a bucket, ends the page there. */
 static void end_page_with_region(struct part_read *r, const struct region_info *region)
 {
-    enum { PREFIX = 4 + HASHED_BUCKET_SIZE }; /* namespace, bucket */
+    enum { PREFIX = 4 + 2 }; /* namespace, bucket */
     const struct storage_scan *scan = &r->range.scan;
     struct bytes bound = scan->down ? region->start : region->end;
-    if (bound.len <= PREFIX || load_u32_be(bound.data) != scan->ns)
+    if (r->range.slots.bits > 0 || bound.len <= PREFIX || load_u32_be(bound.data) != scan->ns)
         return;
     uint16_t bucket = load_u16_be(bound.data + 4);
     struct bytes key = bytes_from(bound.data + PREFIX, bound.len - PREFIX);
@@ -319,15 +320,15 @@ static void answer_scan(struct fan_out *fan_out)
         rc = pass_rows(op, s);
     else
         rc = err_set(&s->error, err_is_shortage(rc) || rc == ERR_CORRUPTION ? rc : ERR_UNAVAILABLE,
-                     "%u of %u buckets could not be read, and a scan needs all of them: %s", failed,
-                     fan_out->count, err_name(rc));
+                     "%u of %u %s could not be read, and a scan needs all of them: %s", failed,
+                     fan_out->count, fan_out->slots.bits > 0 ? "slots" : "buckets", err_name(rc));
     s->rc = rc;
     scan_free(op);
     s->done(s);
 }
 
 static const struct fan_out_ops scan_ops = { .method = NET_HASHED_SCAN,
-                                             .bucket = bucket_of,
+                                             .slot = slot_of,
                                              .item_bytes = weight_of,
                                              .run_here = read_here,
                                              .encode_request = encode_request,
@@ -361,7 +362,7 @@ static void scan_begin(struct hashed_scan *op)
     if (scan->down && (scan->end.data == NULL || scan->end.len > 0))
         fan_out->at = keys_before(scan->end, op->last_key);
     fan_out->ns = op->range.scan.ns;
-    fan_out->buckets = op->range.buckets;
+    fan_out->slots = op->range.slots;
     fan_out->count = op->range.end - op->range.first;
     fan_out->stopped = op->owner->stopped;
     fan_out_init(fan_out);
@@ -379,8 +380,8 @@ void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
                 ? node_pd_client_check_version(h->node->pd_client, PD_VERSION_REVERSE,
                                                "reverse scans of hash namespaces", &s->error)
                 : ERR_OK;
-    uint32_t buckets = node_hashed_buckets(h, s->args.ns);
-    if (buckets == 0)
+    struct slots slots = node_hashed_layout(h, s->args.ns).slots;
+    if (slots.buckets == 0)
         s->rc = node_dropped_meanwhile(s->args.ns, &s->error);
     if (s->rc != ERR_OK) {
         s->done(s);
@@ -392,7 +393,8 @@ void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
     op->fan_out.trace = s->trace;
     op->range.scan = s->args;
     /* all buckets: `first` stays 0 */
-    op->range.buckets = op->range.end = buckets;
+    op->range.slots = slots;
+    op->range.end = slots_count(slots);
     scan_begin(op);
 }
 
@@ -435,9 +437,10 @@ void hashed_scan_handle(void *user, struct net_call *net)
     struct hashed_range *range = &op->range;
     node_call_begin(&op->call, &h->node->calls, h->metrics, net);
     bool is_valid = read_request(net_call_body(net), range);
-    range->buckets = node_hashed_buckets(h, range->scan.ns);
-    if (!is_valid || range->first >= range->end || range->end > range->buckets) {
-        bool unknown = is_valid && range->buckets == 0; /* a new namespace, not known here yet */
+    range->slots = node_hashed_layout(h, range->scan.ns).slots;
+    if (!is_valid || range->first >= range->end || range->end > slots_count(range->slots)) {
+        bool unknown =
+            is_valid && range->slots.buckets == 0; /* a new namespace, not known here yet */
         node_call_fail(&op->call, unknown ? ERR_UNAVAILABLE : ERR_INVALID_ARGUMENT,
                        "there are no such buckets here", /* backoff_ms */ 0);
         scan_free(op);

@@ -95,17 +95,17 @@ static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
     const struct hashed_layout *place = &op->places[i];
     struct command row = *c;
     uint8_t key[4 + COMMAND_KEY_MAX];
-    uint16_t bucket;
-    if (place->buckets != 0) {
-        if (c->key.len > HASHED_KEY_MAX)
+    uint16_t slot;
+    if (place->slots.buckets != 0) {
+        if (c->key.len > hashed_key_max(place->slots))
             return err_set(e, ERR_TOO_LARGE,
-                           "the key has %zu bytes: in a hash namespace the most is %d", c->key.len,
-                           HASHED_KEY_MAX);
-        err_t rc = node_sharding_bucket(place->function, c->key, (struct bytes){ 0 },
-                                        place->buckets, &bucket, e);
+                           "the key has %zu bytes: in a hash namespace the most is %zu", c->key.len,
+                           hashed_key_max(place->slots));
+        err_t rc = node_sharding_slot(place->function, c->key, (struct bytes){ 0 }, place->slots,
+                                      &slot, e);
         if (rc != ERR_OK)
             return rc;
-        struct bytes encoded = hashed_encode(c->namespace_id, bucket, c->key, key);
+        struct bytes encoded = hashed_encode(c->namespace_id, place->slots, slot, c->key, key);
         /* without the 4 bytes of the namespace */
         row.key = bytes_from(encoded.data + 4, encoded.len - 4);
         row.client_id = region_client_id(c);

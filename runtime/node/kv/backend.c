@@ -109,8 +109,9 @@ static bool find_route(void *self, uint32_t ns, struct bytes key, struct kv_rout
     if (place.function != NULL)
         return false; /* the bucket depends on a Lua function, which only lanes may call */
     return node_routes_find(n->routes,
-                            place.buckets != 0 ? node_hashed_encode(ns, place.buckets, key, encoded)
-                                               : encode_key(ns, key, encoded),
+                            place.slots.buckets != 0
+                                ? node_hashed_encode(ns, place.slots.buckets, key, encoded)
+                                : encode_key(ns, key, encoded),
                             ret);
 }
 

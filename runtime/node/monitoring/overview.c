@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/slots.h"
 #include "commands/cluster_commands.h"
 #include "cluster/reports.h"
 #include "commands/script_api.h"
@@ -57,7 +58,7 @@ static void add_namespace(void *user, const struct storage_namespace *ns)
     value_put_map(v);
     value_set_number(v, "id", ns->id);
     value_set_text(v, "name", ns->name);
-    value_set_text(v, "mode", ns->mode);
+    value_put_bytes(value_set(v, "mode"), slots_plain_mode(ns->mode));
 }
 
 static void put_slow_requests(struct node *n, struct value *list)

@@ -1,0 +1,319 @@
+/* Namespaces whose shard keys must stay together grow beyond their buckets: the Lua policies split their regions
+ * between slots, while regions are merged again, a store crashes, and reads go on. */
+#include "sim_cluster/cluster.h"
+
+#include <stdlib.h>
+
+#include "assert/assertion_row.h"
+#include "base/codec.h"
+#include "base/pb.h"
+#include "base/test.h"
+#include "net/method.h"
+#include "net/status.h"
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
+#include "storage/store.h"
+
+#include "assertions_fixture.inc"
+
+enum { STORES = 3, ROUNDS = 160, SHARD_KEYS = 40, ROW_BYTES = 2000, REGION_BYTES = 50000 };
+
+struct growth {
+    struct sim_cluster *c;
+    struct prng prng;
+    unsigned merges;
+    struct node *node; /* whose regions check_region() gets */
+    uint64_t region;   /* whose rows note_row() gets */
+    unsigned regions, rows;
+    uint64_t region_of[SHARD_KEYS];
+};
+
+static struct growth start(uint64_t seed, const char *mode)
+{
+    struct growth g = { .c = sim_cluster_new(&(struct sim_cluster_config){
+                            .seed = seed, .nodes = STORES, .clients = 1, .scripts = true }) };
+    prng_seed(&g.prng, seed);
+    for (unsigned i = 0; i < STORES; i++)
+        sim_cluster_node_config(g.c, i)->policy.params = (struct config_params){
+            1, { { "split", "max_bytes", CONFIG_PARAM_NUMBER, .number = REGION_BYTES } }
+        };
+    start_nodes(g.c, mode);
+    return g;
+}
+
+/* Lets time pass between two writes. Sometimes begins a merge, and once crashes a store. */
+static void disturb(struct growth *g, unsigned round)
+{
+    if (round == ROUNDS / 2) {
+        sim_cluster_crash(g->c, 0, SIM_CRASH_RANDOM, SECOND);
+        sim_cluster_run(g->c, 10 * SECOND);
+    }
+    sim_cluster_run(g->c, 500 * MS);
+    if (round % 10 == 9)
+        g->merges += change_any_region(g->c, replicas_merge, &g->prng);
+}
+
+/* Every row of these tests has its shard key after a '#': in its key, or as the subject in an index row. */
+static err_t note_row(void *user, struct bytes key, uint64_t version, struct bytes value)
+{
+    struct growth *g = user;
+    (void)version, (void)value;
+    if (key.data[SLOTS_HEAD_MAX] == 'p') /* the index by predicate */
+        return ERR_OK;
+    const char *mark = memchr(key.data + SLOTS_HEAD_MAX, '#', key.len - SLOTS_HEAD_MAX);
+    uint64_t *region = &g->region_of[(mark[1] - '0') * 10 + mark[2] - '0'];
+    CHECK(*region == 0 || *region == g->region);
+    *region = g->region;
+    g->rows++;
+    return ERR_OK;
+}
+
+static struct bytes without_namespace(struct bytes key)
+{
+    return key.len >= 4 && load_u32_be(key.data) == NS ? bytes_from(key.data + 4, key.len - 4)
+                                                       : (struct bytes){ 0 };
+}
+
+static void check_region(void *user, const struct region_info *info)
+{
+    struct growth *g = user;
+    struct storage_scan scan = { .ns = NS,
+                                 .start = without_namespace(info->start),
+                                 .end = without_namespace(info->end),
+                                 .limit = UINT16_MAX,
+                                 .limit_bytes = SIZE_MAX };
+    struct buf next = { 0 };
+    bool more;
+    unsigned before = g->rows;
+    if (!info->leads || (!info->end_unbounded && scan.end.len == 0))
+        return;
+    g->region = info->id;
+    CHECK_EQ(storage_scan(node_storage(g->node), &scan, note_row, g, &more, &next, NULL), ERR_OK);
+    g->regions += g->rows > before;
+}
+
+/* Checks that the namespace has as many regions as its size needs, and that each shard key is in only one. */
+static void finish(struct growth *g, unsigned rows)
+{
+    for (unsigned i = 0; i < STORES; i++) {
+        g->node = sim_cluster_node(g->c, i);
+        region_each(node_regions(g->node), check_region, g);
+    }
+    CHECK_EQ(g->rows, rows);
+    CHECK(g->regions >= ROUNDS * ROW_BYTES / REGION_BYTES);
+    CHECK(g->merges > 2);
+    sim_cluster_free(g->c);
+}
+
+/* ---- Assertions --------------------------------------------------------------------------- */
+
+static const char *subject_of(unsigned round, char room[8])
+{
+    snprintf(room, 8, "#%02u", round % SHARD_KEYS);
+    return room;
+}
+
+static struct buf record_of(unsigned round)
+{
+    char subject[8], object[ROW_BYTES];
+    snprintf(object, sizeof object, "%0*u", ROW_BYTES - 1, round);
+    return sign(subject_of(round, subject), object);
+}
+
+/* Sends a query, which all shards must answer. Appends the stamps of the results to `stamps`. Returns `next`. */
+static struct buf query(struct growth *g, struct buf *message, struct buf *stamps)
+{
+    struct buf reply = { 0 }, next = { 0 };
+    struct pb_field f, inner;
+    pb_append_u64(message, QUERY_NAMESPACE, NS);
+    CHECK(send_request(g->c, (unsigned)prng_below(&g->prng, STORES), NET_QUERY_ASSERTIONS, message,
+                       20 * SECOND, &reply));
+    CHECK_EQ(status_of(buf_bytes(&reply)).code, ERR_OK);
+    for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);) {
+        CHECK(f.number != PAGE_MISSING);
+        if (f.number == PAGE_NEXT)
+            CHECK_EQ(buf_append(&next, f.bytes), ERR_OK);
+        while (f.number == PAGE_ASSERTION && pb_next(&f.bytes, &inner))
+            if (inner.number == STORED_HLC)
+                CHECK_EQ(buf_append(stamps, bytes_from(&inner.value, sizeof inner.value)), ERR_OK);
+    }
+    buf_free(&reply);
+    return next;
+}
+
+/* Checks that the pages of a query by predicate have these stamps, and that a query by id finds one of them. */
+static void check_queries(struct growth *g, const uint64_t *stamps, unsigned count)
+{
+    struct buf message = { 0 }, found = { 0 }, next = { 0 };
+    do {
+        pb_append_bytes(&message, QUERY_PREDICATE, BYTES("is"));
+        pb_append_u64(&message, QUERY_OLDEST_FIRST, true);
+        pb_append_u64(&message, QUERY_LIMIT, 50);
+        pb_append_bytes(&message, QUERY_AFTER, buf_bytes(&next));
+        buf_free(&next);
+        next = query(g, &message, &found);
+    } while (next.len > 0);
+    CHECK_BYTES(buf_bytes(&found), bytes_from(stamps, count * sizeof *stamps));
+
+    unsigned round = (unsigned)prng_below(&g->prng, count);
+    struct buf record = record_of(round);
+    struct assertion a;
+    CHECK_EQ(assertion_decode(buf_bytes(&record), &a), ASSERTION_NONE);
+    struct assertion_id id = assertion_id_of(a.content);
+    pb_append_bytes(&message, QUERY_ID, bytes_from(id.bytes, sizeof id.bytes));
+    buf_clear(&found);
+    next = query(g, &message, &found);
+    CHECK_BYTES(buf_bytes(&found), bytes_from(&stamps[round], sizeof *stamps));
+    buf_free(&record);
+    buf_free(&found);
+}
+
+static struct appended submit(struct growth *g, unsigned round, uint64_t seen)
+{
+    struct buf record = record_of(round);
+    struct appended result;
+    for (unsigned tries = 0;
+         (result = append(g->c, tries % STORES, &record, seen, 20 * SECOND)).rc != ERR_OK; tries++)
+        CHECK(tries < 100);
+    buf_free(&record);
+    return result;
+}
+
+TEST(assertion_namespace_outgrows_its_only_shard)
+{
+    struct growth g = start(1, "assertion:1+7");
+    uint64_t stamps[ROUNDS], newest;
+    char subject[8];
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        stamps[round] = submit(&g, round, round > 0 ? stamps[round - 1] : 0).stamp;
+        struct appended again = submit(&g, round / 2, /* seen */ 0);
+        CHECK(again.duplicate && again.stamp == stamps[round / 2]);
+        disturb(&g, round);
+        if (round % 5 == 4)
+            check_queries(&g, stamps, round + 1);
+    }
+    sim_cluster_run(g.c, 90 * SECOND);
+    check_queries(&g, stamps, ROUNDS);
+    for (unsigned i = 0; i < SHARD_KEYS; i++)
+        CHECK_EQ(count_by_subject(g.c, i % STORES, subject_of(i, subject), &newest),
+                 ROUNDS / SHARD_KEYS);
+    finish(&g, ROUNDS);
+}
+
+/* ---- Keys with a shard function ----------------------------------------------------------- */
+
+enum { BATCH = 4 }; /* rows of a round */
+
+static void op_done(struct sim_client_op *op)
+{
+    op->done = NULL;
+}
+
+/* Sends a request until it is done. */
+static void ask(struct growth *g, struct sim_client_op *op)
+{
+    op->ns = NS;
+    op->timeout_ns = 60 * SECOND;
+    for (unsigned tries = 0; tries == 0 || op->outcome != SIM_CLIENT_DONE; tries++) {
+        CHECK(tries < 10);
+        op->done = op_done;
+        sim_client_send(sim_cluster_client(g->c, 0), op);
+        while (op->done != NULL)
+            sim_cluster_run(g->c, MS);
+    }
+}
+
+/* The shard key is at the end, so the keys of a shard key are not next to each other. */
+static struct bytes key_of(unsigned row, char room[16])
+{
+    snprintf(room, 16, "%04u#%02u", row, row / BATCH % SHARD_KEYS);
+    return BYTES(room);
+}
+
+static void check_scan(struct growth *g, unsigned rows, bool reverse)
+{
+    char key[16];
+    unsigned count = 0;
+    struct buf next = { 0 };
+    struct sim_client_row row;
+    struct sim_client_op op = { .kind = SIM_CLIENT_SCAN,
+                                .key = BYTES("0"),
+                                .end = BYTES("9"),
+                                .count = 200,
+                                .reverse = reverse };
+    do {
+        ask(g, &op);
+        for (struct bytes in = buf_bytes(&op.result); sim_client_row(&in, &row); count++) {
+            struct bytes expected = key_of(reverse ? rows - 1 - count : count, key);
+            CHECK_BYTES(row.key, expected);
+        }
+        buf_free(&next);
+        next = buf_take(&op.next);
+        *(reverse ? &op.end : &op.key) = buf_bytes(&next);
+    } while (op.more);
+    CHECK_EQ(count, rows);
+    buf_free(&next);
+    buf_free(&op.result);
+}
+
+TEST(hash_namespace_with_a_shard_function_outgrows_its_buckets)
+{
+    static const uint8_t value[ROW_BYTES / BATCH];
+    struct growth g = start(2, "hash:2+7\nreturn function(key) return key:sub(-2) end");
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        struct sim_client_command commands[BATCH];
+        char keys[BATCH][16];
+        for (unsigned i = 0; i < BATCH; i++)
+            commands[i] = (struct sim_client_command){ .kind = SIM_CLIENT_PUT,
+                                                       .ns = NS,
+                                                       .key = key_of(round * BATCH + i, keys[i]),
+                                                       .value = bytes_from(value, sizeof value) };
+        struct sim_client_op op = { .kind = SIM_CLIENT_BATCH,
+                                    .commands = commands,
+                                    .count = BATCH };
+        ask(&g, &op);
+        buf_free(&op.result);
+        disturb(&g, round);
+        if (round % 10 == 9)
+            check_scan(&g, (round + 1) * BATCH, /* reverse */ round % 20 == 19);
+    }
+    sim_cluster_run(g.c, 90 * SECOND);
+    check_scan(&g, ROUNDS * BATCH, /* reverse */ false);
+    finish(&g, ROUNDS * BATCH);
+}
+
+/* A page ends with the first run of keys that a region cuts off. */
+TEST(a_slot_that_is_alone_in_its_region_supplies_more_than_its_share_of_a_page)
+{
+    enum { RUN = 30 };
+    struct slots slots = slots_of_mode("hash:8+7");
+    struct growth g = { .c = start_cluster(3, /* nodes */ 1, /* clients */ 1,
+                                           "hash:8+7\nreturn function(key) return 'all' end") };
+    for (unsigned i = 0; i < 2; i++) {
+        uint8_t key[4 + SLOTS_HEAD_MAX], *at = key;
+        put_u32_be(&at, NS);
+        slots_put_head(&at, slots_head_of(slots, slots_find(slots, BYTES("all")) + i));
+        CHECK(replicas_split_at(g.c, bytes_from(key, sizeof key)));
+        sim_cluster_run(g.c, 2 * SECOND);
+    }
+    for (unsigned row = 0; row < RUN; row++) {
+        char key[16];
+        struct sim_client_op put = { .kind = SIM_CLIENT_PUT, .key = key_of(row, key) };
+        ask(&g, &put);
+        buf_free(&put.result);
+    }
+    struct sim_client_op scan = {
+        .kind = SIM_CLIENT_SCAN, .key = BYTES("0"), .end = BYTES("9"), .count = 1000
+    };
+    struct sim_client_row row;
+    unsigned count = 0;
+    ask(&g, &scan);
+    for (struct bytes in = buf_bytes(&scan.result); sim_client_row(&in, &row);)
+        count++;
+    CHECK_EQ(count, RUN);
+    buf_free(&scan.result);
+    buf_free(&scan.next);
+    sim_cluster_free(g.c);
+}
+
+TEST_MAIN()
