@@ -4,7 +4,7 @@ add_layer(cli USES base assert backup recover env uv client net pd script storag
   LINKS PkgConfig::libedit
   FACE cli.h
   SOURCES run.c help.c connect.c password.c text.c show.c input.c jsonl.c new_file.c progress.c editor.c
-          admin.c assertion.c assertion_read.c assertion_reindex.c author.c backup_create.c backup_chain.c backup_disk.c backup_settings.c backup_inspect.c cert.c demo_nodes.c compact.c config.c console.c demo.c demo_console.c demo_load.c demo_traffic.c kv.c kv_dump.c kv_load.c namespace.c node.c policy.c policy_folder.c recover.c restore.c restore_fill.c restore_rows.c restore_rules.c revoke.c sim.c local_node.c tso.c user.c
+          admin.c assertion.c assertion_read.c assertion_reindex.c author.c backup_create.c backup_chain.c backup_disk.c backup_settings.c backup_inspect.c cert.c demo_nodes.c compact.c config.c console.c demo.c demo_console.c demo_load.c demo_traffic.c kv.c kv_dump.c kv_load.c namespace.c node.c policy.c policy_folder.c recover.c restore.c restore_buckets.c restore_fill.c restore_rows.c restore_rules.c revoke.c sim.c local_node.c tso.c user.c
   TESTS backup_create_test.c text_test.c show_test.c input_test.c jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)

@@ -166,8 +166,11 @@ void restore_stop_if_replaced(struct restore *r)
 /* Sets the temporary name of a namespace. `backup`: id of the backup. */
 static void set_temporary_name(struct target *t, uint64_t backup)
 {
-    char text[128];
+    char text[192];
     int len = snprintf(text, sizeof text, "%016" PRIx64 " %u %s", backup, t->source_id, t->name);
+    if (!bytes_equal(BYTES(t->mode),
+                     t->source->mode)) /* no attempt continues one with other buckets */
+        len += snprintf(text + len, sizeof text - (size_t)len, " %s", t->mode);
     if (t->fills != 0)
         snprintf(text + len, sizeof text - (size_t)len, " into %u", t->fills);
     else if (t->generation > 0)
@@ -211,6 +214,7 @@ static void choose_targets(struct restore *r)
         t->source = ns;
         snprintf(t->name, sizeof t->name, "%.*s", as != NULL ? (int)strlen(as) : (int)ns->name.len,
                  as != NULL ? as : (const char *)ns->name.data);
+        restore_choose_mode(r, t);
         set_temporary_name(t, head->id);
         t->id = is_default(t) ? FLOTILLA_NAMESPACE : 0;
         r->has_default = r->has_default || is_default(t);
@@ -336,13 +340,12 @@ static void find_generation(const struct restore *r, struct target *t,
 /* Creates a namespace under its temporary name. */
 static void create_namespace(struct restore *r, struct target *t)
 {
-    static const struct backup_namespace for_the_mark = { .mode = { (const uint8_t *)"strong",
-                                                                    6 } };
+    static const struct backup_namespace for_the_mark = { 0 };
     const struct backup_namespace *like = t->fills != 0 ? &for_the_mark : t->source;
     struct value arguments = { 0 }, *answer = NULL;
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), t->temporary_name);
-    value_put_bytes(value_set(&arguments, "mode"), like->mode);
+    value_put_text(value_set(&arguments, "mode"), t->fills != 0 ? "strong" : t->mode);
     value_put_bool(value_set(&arguments, "restoring"), true);
     if (like->function.len > 0)
         value_put_bytes(value_set(&arguments, is_eventual(t) ? "merge" : "shard"), like->function);
@@ -644,6 +647,8 @@ static int run_restore(struct cli *cli, int argc, char **argv)
                        as[strspn(as, "abcdefghijklmnopqrstuvwxyz0123456789_-")] != '\0' ||
                        strcmp(as, "default") == 0))
         return cli_usage(cli, "\"%s\" cannot be the name of a new namespace", as);
+    if (cli_given(cli, "buckets") != NULL && !cli->namespace_given)
+        return cli_usage(cli, "--buckets requires --namespace, the namespace that gets them");
     if (cli_given(cli, "users") != NULL || cli_given(cli, "scripts") != NULL)
         return restore_settings(cli, argv, argc);
     struct restore *r = calloc(1, sizeof *r);
@@ -662,6 +667,8 @@ static int run_restore(struct cli *cli, int argc, char **argv)
         buf_free(&r->batches[i].body);
     buf_free(&r->row);
     backup_chain_close(r->chain);
+    for (size_t i = 0; i < r->target_count; i++)
+        script_shard_close(r->targets[i].function);
     free(r->targets);
     free(r);
     return code;
@@ -669,6 +676,8 @@ static int run_restore(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option options[] = {
     { "as", 0, "NEW", "the name of the restored namespace, with --namespace" },
+    { "buckets", 0, "N",
+      "give a hash or assertion namespace this many buckets, and slots, with --namespace" },
     { "users", 0, NULL, "restore the users instead, into a cluster without any" },
     { "scripts", 0, "FOLDER", "write the scripts of lua_dir into a new folder instead" },
     { 0 },

@@ -28,21 +28,21 @@ bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned)
     return any;
 }
 
-/* Returns true if a namespace of namespace.list has the mode and the function of the backup's. */
-static bool has_same_mode(const struct value *ns, const struct backup_namespace *source)
+/* Returns true if a namespace of namespace.list has the target's mode and function. Its slots may differ. */
+static bool has_same_mode(const struct value *ns, const struct target *t)
 {
     struct bytes mode = value_get_bytes(ns, "mode", BYTES(""));
     bool merges = bytes_equal(mode, BYTES("eventual+merge"));
-    return bytes_equal(merges ? BYTES("eventual") : mode, source->mode) &&
+    return bytes_equal(merges ? BYTES("eventual") : mode, slots_plain_mode(t->mode)) &&
            bytes_equal(value_get_bytes(ns, merges ? "merge" : "shard", BYTES("")),
-                       source->function);
+                       t->source->function);
 }
 
 /* Returns why the namespace `ns` of namespace.list cannot get the target's rows; NULL: it can. */
 static const char *find_obstacle(struct restore *r, const struct target *t, const struct value *ns,
                                  bool continues)
 {
-    if (!has_same_mode(ns, t->source))
+    if (!has_same_mode(ns, t))
         return "has another mode, number of buckets or function than in the backup";
     if (bytes_starts_with(t->source->mode, BYTES("assertion")))
         return "is for assertions";
@@ -51,15 +51,19 @@ static const char *find_obstacle(struct restore *r, const struct target *t, cons
     return NULL;
 }
 
-void restore_check_fill(struct restore *r, const struct target *t, bool continues)
+void restore_check_fill(struct restore *r, struct target *t, bool continues)
 {
     struct value nothing = { 0 }, *all = NULL;
     const char *obstacle = NULL;
     value_put_map(&nothing);
     r->code = admin_call(r->cli, "namespace.list", &nothing, &all);
     for (size_t i = 0; r->code == CLI_OK && i < all->count; i++)
-        if (value_get_u64(&all->items[i], "id", 0) == t->fills)
+        if (value_get_u64(&all->items[i], "id", 0) == t->fills) {
+            uint64_t slots = value_get_u64(&all->items[i], "slots", 1);
             obstacle = find_obstacle(r, t, &all->items[i], continues);
+            for (t->slots.bits = 0; t->slots.bits < SLOTS_BITS_MAX && 1u << t->slots.bits < slots;)
+                t->slots.bits++;
+        }
     value_put_nil(&nothing);
     value_free(all);
     if (r->code != CLI_OK || (obstacle == NULL && r->cluster_version >= FILL_CLUSTER_VERSION))

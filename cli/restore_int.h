@@ -1,10 +1,12 @@
 /* Shared by the files of `flotilla restore`: restore.c, which explains the steps, restore_rows.c,
- * restore_fill.c and restore_rules.c. */
+ * restore_buckets.c, restore_fill.c and restore_rules.c. */
 #pragma once
 
 #include <string.h>
 
 #include "backup_chain.h"
+#include "base/slots.h"
+#include "script/shard.h"
 #include "progress.h"
 
 enum {
@@ -25,6 +27,10 @@ struct target {
     /* number of keys that have a value in the backup, but were deleted in this cluster, and stay deleted */
     uint64_t stay_deleted;
     const struct backup_namespace *source;
+    /* The mode with which it is created, and the slots of the namespace that gets its rows. */
+    char mode[32];
+    struct slots slots, source_slots;
+    struct script_shard *function; /* owned; NULL until a row needs it */
     /* The existing namespace that has its final name, and gets the rows; 0: none. Then `id` has only the mark. */
     uint32_t fills;
 };
@@ -104,11 +110,19 @@ void restore_stop_if_replaced(struct restore *r);
  * they are stored. */
 void restore_copy_rows(struct restore *r);
 
+/* Adds a row to a batch, and sends that if it is full. */
+void restore_write_row(struct restore *r, struct target *t, const struct backup_row *row);
+
+/* Sets the mode and the slots of a target, from its source and --buckets. */
+void restore_choose_mode(struct restore *r, struct target *t);
+/* Writes a row of the backup with restore_write_row(), in the slot that it has in the target. */
+void restore_place_row(struct restore *r, struct target *t, const struct backup_row *row);
+
 /* Returns true if the namespace has a raw key or, with `has_versioned`, a versioned one. Tombstones do not count. */
 bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned);
 /* Fails the restore unless the target's rows may be written into the namespace `t->fills`. `continues`: an earlier
  * attempt has begun to do so; otherwise that namespace must be empty. */
-void restore_check_fill(struct restore *r, const struct target *t, bool continues);
+void restore_check_fill(struct restore *r, struct target *t, bool continues);
 /* Drops the temporary namespaces of the targets that have filled existing ones. */
 void restore_end_fills(struct restore *r);
 

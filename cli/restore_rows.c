@@ -208,17 +208,23 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
     b->rows++;
 }
 
-/* Adds rows to batches, and sends the full ones. */
+void restore_write_row(struct restore *r, struct target *t, const struct backup_row *row)
+{
+    if (next_batch(r) == NULL)
+        return;
+    add_row(r, row, t);
+    if (r->filling->body.len >= BATCH_BYTES || r->filling->rows >= BATCH_ROWS)
+        send_filling_batch(r);
+}
+
+/* Writes the rows that belong to targets. */
 static void write_rows(struct restore *r, struct bytes rows)
 {
     struct backup_row row;
     while (may_continue(r) && backup_row_take(&rows, &row)) {
         struct target *t = target_of(r, row.ns);
-        if (t == NULL || next_batch(r) == NULL)
-            continue;
-        add_row(r, &row, t);
-        if (r->filling->body.len >= BATCH_BYTES || r->filling->rows >= BATCH_ROWS)
-            send_filling_batch(r);
+        if (t != NULL)
+            restore_place_row(r, t, &row);
     }
     progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
 }

@@ -1,0 +1,109 @@
+/* Restores a hash or assertion namespace into one with other buckets or slots (base/slots.h).
+ *
+ *   a row of a hash namespace  -->  the same row with another head
+ *   an assertion               -->  the same, and its index rows
+ *   an index row               -->  nothing: it lacks the subject or the predicate, which choose its slot */
+#include "assert/assertion_row.h"
+#include "base/codec.h"
+#include "restore_int.h"
+
+static bool is_for_assertions(const struct target *t)
+{
+    return bytes_starts_with(t->source->mode, BYTES("assertion"));
+}
+
+void restore_choose_mode(struct restore *r, struct target *t)
+{
+    const char *given = cli_given(r->cli, "buckets");
+    uint64_t buckets;
+    snprintf(t->mode, sizeof t->mode, "%.*s", (int)t->source->mode.len,
+             (const char *)t->source->mode.data);
+    t->slots = t->source_slots = slots_of_mode(t->mode);
+    if (given == NULL || !cli_number(r->cli, "--buckets", given, UINT16_MAX, &buckets, &r->code))
+        return;
+    if (t->slots.buckets == 0 || buckets == 0) {
+        r->code = cli_usage(r->cli,
+                            "--buckets is at least 1, and requires a hash or assertion namespace");
+        return;
+    }
+    t->slots = (struct slots){ .buckets = (uint32_t)buckets };
+    if (is_for_assertions(t) || t->source->function.len > 0)
+        t->slots.bits = slots_default_bits(t->slots.buckets);
+    snprintf(t->mode, sizeof t->mode, t->slots.bits > 0 ? "%s:%u+%u" : "%s:%u",
+             is_for_assertions(t) ? "assertion" : "hash", t->slots.buckets, t->slots.bits);
+}
+
+/* Finds the new head for a key (`second` is {0}), or for a subject and a predicate. */
+static err_t find_head(struct target *t, struct bytes first, struct bytes second, slots_head *ret,
+                       struct err *e)
+{
+    struct buf result = { 0 };
+    err_t rc = ERR_OK;
+    if (t->source->function.len > 0 && t->function == NULL)
+        rc = script_shard_open(t->source->function, &t->function, e);
+    if (t->function != NULL)
+        rc = script_shard_call(t->function, first, second, &result, e);
+    if (rc == ERR_OK)
+        *ret = slots_head_of(
+            t->slots, slots_find(t->slots, t->function != NULL ? buf_bytes(&result) : first));
+    buf_free(&result);
+    return rc;
+}
+
+static err_t move_key(struct restore *r, struct target *t, struct backup_row row, struct err *e)
+{
+    uint8_t room[SLOTS_HEAD_MAX + BACKUP_KEY_MAX], *at = room;
+    struct bytes old_head;
+    slots_head head;
+    if (!take_bytes(&row.key, slots_head_size(t->source_slots), &old_head))
+        return err_set(e, ERR_CORRUPTION, "a key has no bucket");
+    if (row.key.len + slots_head_size(t->slots) > BACKUP_KEY_MAX)
+        return err_set(e, ERR_TOO_LARGE,
+                       "a key of %zu bytes is too long for a namespace with slots", row.key.len);
+    err_t rc = find_head(t, row.key, (struct bytes){ 0 }, &head, e);
+    if (rc != ERR_OK)
+        return rc;
+    slots_put_head(&at, head);
+    put_bytes(&at, row.key);
+    row.key = bytes_from(room, (size_t)(at - room));
+    restore_write_row(r, t, &row);
+    return ERR_OK;
+}
+
+static err_t move_assertion(struct restore *r, struct target *t, struct backup_row row,
+                            struct err *e)
+{
+    struct assertion_row_key key;
+    struct assertion a;
+    struct bytes record;
+    uint64_t stamp;
+    slots_head head;
+    if (row.kind != BACKUP_VERSIONED)
+        return ERR_OK;
+    if (!assertion_row_take_value(row.value, &stamp, &record) ||
+        assertion_decode(record, &a) != ASSERTION_NONE)
+        return err_set(e, ERR_CORRUPTION, "an assertion is malformed");
+    err_t rc = find_head(t, a.subject, a.predicate, &head, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct assertion_id id = assertion_id_of(a.content);
+    assertion_row_key(head, &id, &key);
+    row.key = bytes_from(key.data, key.len);
+    restore_write_row(r, t, &row);
+    for (int i = 0; i < ASSERTION_INDEXES; i++) {
+        assertion_row_index((enum assertion_index)i, head, &a, stamp, &id, &key);
+        restore_write_row(
+            r, t, &(struct backup_row){ .kind = BACKUP_RAW, .key = bytes_from(key.data, key.len) });
+    }
+    return ERR_OK;
+}
+
+void restore_place_row(struct restore *r, struct target *t, const struct backup_row *row)
+{
+    struct err e = { 0 };
+    if (t->slots.buckets == t->source_slots.buckets && t->slots.bits == t->source_slots.bits)
+        restore_write_row(r, t, row);
+    else if ((is_for_assertions(t) ? move_assertion : move_key)(r, t, *row, &e) != ERR_OK)
+        r->code = cli_fail(r->cli, CLI_FAILED, "a row of \"%s\" cannot get another bucket: %s",
+                           t->name, e.msg);
+}

@@ -1,0 +1,70 @@
+#!/usr/bin/env bash
+# Slots, on real processes: namespaces for assertions or with a shard function are split inside their buckets, and a
+# restore gives slots to namespaces that have none.
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+region_of() { "$f" region find -n "$1" "shard=$2" -o json | grep -m1 '"id"'; } # NAMESPACE SHARD_KEY
+# isolate NAMESPACE: gives the slot of alice a region of its own, by splits at its bucket, before it and after it.
+isolate() {
+    for _ in 1 2 3; do until_does "$f" region split -n "$1" shard=alice; done
+    [ "$(region_of "$1" alice)" != "$(region_of "$1" bob)" ] || failed "$1 has alice and bob in one region"
+    run 1 "$f" region split -n "$1" shard=alice
+    errs 'a slot cannot be divided'
+}
+# rows CUSTOMERS FACTS: prints all keys with their versions, and all assertions with their stamps.
+rows() {
+    "$f" -n "$1" kv scan --limit 0 -o raw && "$f" -n "$1" kv scan --cas -o raw &&
+        "$f" -n "$2" assert query --predicate is -o json | grep '"stamp"' &&
+        "$f" -n "$2" assert query alice -o json | grep '"stamp"'
+}
+same_rows() { [ "$(rows "$@" 2>/dev/null)" = "$(cat "$tmp/rows")" ]; }
+
+cluster_run "$tmp" 1 'policy = { interval_ms = 100 }, storage = { ballast_bytes = 0 },'
+echo "return function(key) return key:match('^[^/]*') end" >"$tmp/head.lua"
+run 0 "$f" assert keygen "$tmp/key"
+
+case_of 'a new namespace has slots, and the mode that was requested'
+until_does "$f" namespace create new --mode assertion --buckets 1
+run 0 "$f" admin namespace.list -o json
+says '"slots": 128'
+says '"mode": "assertion:1"'
+isolate new
+run 2 "$f" namespace create odd --mode assertion --slots 3
+run 3 "$f" namespace create odd --mode hash --slots 2
+errs 'grows without slots'
+
+case_of 'a namespace without slots is split only between buckets'
+run 0 "$f" namespace create customers --mode hash --buckets 1 --slots 1 --shard-by "$tmp/head.lua"
+run 0 "$f" namespace create facts --mode assertion --buckets 1 --slots 1
+for name in alice bob carol dave; do
+    until_does "$f" -n customers kv put "$name/city" Oslo
+    run 0 "$f" -n customers kv cas "$name/visits" --expect 0 1
+    until_does "$f" -n facts assert new --key "$tmp/key" $name is here
+done
+rows customers facts >"$tmp/rows" 2>/dev/null
+[ "$(wc -l <"$tmp/rows")" = 13 ] || die "void: rows are missing: $(cat "$tmp/rows")"
+until_does "$f" admin region.split namespace=facts 'key={"base64":"AAA="}'
+run 1 "$f" admin region.split namespace=facts 'key={"base64":"AACQ"}'
+errs 'restore --buckets'
+
+case_of 'a restore gives it slots'
+run 0 "$f" backup create "$tmp/1.backup"
+for name in customers facts; do
+    run 0 "$f" restore "$tmp/1.backup" --namespace $name --as ${name}2 --buckets 1
+    isolate ${name}2
+done
+until_does same_rows customers2 facts2
+run 0 "$f" -n customers2 kv get bob/city
+run 0 "$f" -n facts2 assert new --key "$tmp/key" bob is here -o raw
+says true # a duplicate
+run 2 "$f" restore "$tmp/1.backup" --namespace default --as other --buckets 4
+
+case_of 'a backup keeps the slots, and an existing namespace keeps its own'
+run 0 "$f" backup create "$tmp/2.backup"
+run 0 "$f" restore "$tmp/2.backup" --namespace facts2 --as facts3
+run 0 "$f" namespace create customers3 --mode hash --buckets 1 --shard-by "$tmp/head.lua"
+run 0 "$f" restore "$tmp/2.backup" --namespace customers --as customers3
+until_does same_rows customers3 facts3
+run 0 "$f" -n customers3 kv get bob/city
+
+finish
