@@ -103,7 +103,8 @@ function load.count(stores, region, proposal)
   local all, reads, writes = assert(stores.load), load.of(stores, region)
   local is_move = proposal.kind == 'move'
   if not is_move and proposal.kind ~= 'transfer_leader' then return end
-  local giver, taker = stores.by_id[is_move and proposal.from or all.heirs[region.id] or region.leader], stores.by_id[proposal.to]
+  local giver, taker = stores.by_id[proposal.from], stores.by_id[proposal.to]
+  if not is_move then giver = stores.by_id[all.heirs[region.id] or region.leader] end
   local matters = is_move and writes >= all.small or not is_move and reads >= all.cold
   if matters and giver then load.record_step(stores, giver, taker) end
   load.shift(is_move and writes or reads, giver, taker)

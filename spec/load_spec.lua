@@ -27,6 +27,15 @@ describe('balancing of load', function()
     assert.is_false(begins(11500, 8000))
     assert.is_false(begins(900, 0))
   end)
+
+  it('takes no load from the leader for a replica that is only added', function()
+    local stores, state = stores_with(false)
+    local leader, taker, region = store(1, 13000), store(2, 7000), idle_region(5, 1)
+    stores.by_id, region.writes_per_s = { [leader.id] = leader, [taker.id] = taker }, 3000
+    load.count(stores, region, { kind = 'move', to = taker.id })
+    assert.same({ 13000, 10000 }, { leader.load, taker.load })
+    assert.is_nil(state.began)
+  end)
 end)
 
 describe('balancing of counts', function()
