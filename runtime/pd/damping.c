@@ -25,6 +25,7 @@ struct departure {
 struct history {
     struct departure departures[DEPARTURES];
     uint64_t version, stores_up; /* of the region, and hash_stores_up(), at these departures */
+    size_t regions;              /* the number of all regions at the last one */
     unsigned returns;
     uint64_t last_change, last_return; /* env_now(), or the end of the pause that followed */
     char why[2 * REASON_BYTES + 64];   /* describes the last return */
@@ -146,12 +147,16 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
     if (h == NULL && ((h = calloc(1, sizeof *h)) == NULL ||
                       map_put_u64(&pd->damping.regions, p->region_id, h, NULL) != ERR_OK))
         abort(); /* no memory for a small struct */
-    /* After a split or a merge, or when a store has come or gone, a step back has a new cause. */
+    /* After a split or a merge, or when a store has come or gone, a step back has a new cause. Splits and merges of
+     * many other regions are one too, because they change the counts of the stores. */
     uint64_t stores_up = hash_stores_up(pd);
-    if (h->version != r->view.version || h->stores_up != stores_up)
+    size_t regions = pd->regions.count, slack = h->regions / 16;
+    if (h->version != r->view.version || h->stores_up != stores_up ||
+        regions > h->regions + slack || regions < h->regions - slack)
         memset(h->departures, 0, sizeof h->departures);
     h->version = r->view.version;
     h->stores_up = stores_up;
+    h->regions = regions;
     struct departure *oldest = h->departures;
     for (struct departure *d = h->departures; d < h->departures + DEPARTURES; d++) {
         if (d->kind == p->kind && d->store == p->to_store &&

@@ -5,7 +5,8 @@
  *
  * A change is a return if it goes to a store that the region's leader, or one of its replicas, has left lately. A
  * region whose last return is PD_DAMPING_MEMORY_MS ago, not counting pauses, starts from 0 again. Its earlier
- * stores are forgotten when it splits or merges, and when the set of stores that are up changes.
+ * stores are forgotten when it splits or merges, when the set of stores that are up changes, and when the number of
+ * all regions changes by more than 1/16.
  *
  * A pause never holds back an administrator, a step of a directive, or a change that is urgent: one that adds or
  * removes a replica, or leaves a store that is not up, is nearly full, or must not lead. Nothing is saved, so a new PD

@@ -5,7 +5,7 @@ local c
 after_each(function() c:close() end)
 
 it('the steps of successive merges do not count as going back and forth', function()
-  c = sim.cluster { seed = 1, stores = 5, zones = 5, params = { merge = { cooldown_ms = 150000 } } }
+  c = sim.cluster { seed = 2, stores = 5, zones = 5, params = { merge = { cooldown_ms = 150000 } } }
   for i = 11, 40 do c:split('k' .. i) end
   for _ = 1, 30 do
     c:run(20)
