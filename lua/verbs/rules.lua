@@ -5,7 +5,8 @@
 ---@return string
 local function status_of(rule)
   if rule.holds and rule.prefers_none then
-    return ('holds, but %s gives no store a score above 0: compare it with `flotilla store list`'):format(rule.prefers_none)
+    return ('holds, but %s gives no allowed store a score above 0: compare it with `flotilla store list` and the hard rules')
+      :format(rule.prefers_none)
   end
   if rule.holds then return 'holds' end
   local example = rule.example and (' (region %s)'):format(tostring(rule.example)) or ''

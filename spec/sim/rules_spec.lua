@@ -103,10 +103,22 @@ describe('hard rules', function()
     }
     local rules = c:admin 'policy.rules'
     assert.same({ 'holds', 'holds' }, { rules[1].status, rules[2].status })
-    assert.matches('^holds, but rules/typo.lua:2: prefer_leader gives no store a score above 0', rules[3].status)
+    assert.matches('^holds, but rules/typo.lua:2: prefer_leader gives no allowed store a score above 0', rules[3].status)
     c:add { labels = { area = 'ue' } }
     c:run(10)
     assert.equal('holds', c:admin('policy.rules')[3].status)
+    c:close()
+  end)
+
+  it('name a preference for stores that a hard rule forbids in all of its scope', function()
+    local function us_leads(scope)
+      return ("return { scope = %s, prefer_leader = function(store) return store.labels.area == 'us' end }"):format(scope)
+    end
+    local c = cluster { eu = EU, inside = us_leads "{ prefix = 'eu/a' }", wider = us_leads "{ from = 'eu/' }" }
+    local status = {}
+    for _, rule in ipairs(c:admin 'policy.rules') do status[rule.name] = rule.status end
+    assert.matches('^holds, but rules/inside.lua:1: prefer_leader gives no allowed store a score above 0', status.inside)
+    assert.equal('holds', status.wider)
     c:close()
   end)
 

@@ -27,7 +27,7 @@ local ENOUGH = 255      -- in `places`
 ---@field leader? string
 ---@field reasons string[]
 ---@field problem? string    why the rule cannot hold
----@field prefers_none? string  file, line and name of a preference that gives no store a score above 0
+---@field prefers_none? string  file, line and name of a preference that gives no allowed store a score above 0
 ---@field params? table
 
 ---@class kv.RuleTable
@@ -148,9 +148,6 @@ local function make_row(rule, stores, range)
   for role, hook in pairs { learner = given.may_learn or given.may_hold, leader = given.may_lead } do
     row[role] = ask(row, stores, function(store) return hook(store, params) end)
   end
-  for name, hook in pairs { prefer_leader = given.prefer_leader, prefer_replica = given.prefer_replica } do
-    if soft.prefers_none(hook, params, stores) then row.prefers_none = ('%s: %s'):format(rule.where(name), name) end
-  end
   return row
 end
 
@@ -252,11 +249,12 @@ end
 
 -- Sets `places` of the table, and reports the rules that cannot hold.
 ---@param saved kv.RuleTable
+---@param segments kv.Segment[]
 ---@param stores kv.TableStore[]
 ---@param namespaces table<string, kv.Namespace>
 ---@param report fun(rule: kv.TableRule, field: string, why: string)
-local function find_shortages(saved, stores, namespaces, report)
-  local segments, by_id, bytes = scopes.index(saved.rules), {}, {}
+local function find_shortages(saved, segments, stores, namespaces, report)
+  local by_id, bytes = {}, {}
   for _, namespace in pairs(namespaces) do by_id[namespace.id] = namespace end
   for i, segment in ipairs(segments) do
     local why, field, culprits, places
@@ -276,6 +274,27 @@ local function find_shortages(saved, stores, namespaces, report)
     bytes[i] = string.char(places or ENOUGH)
   end
   saved.places = table.concat(bytes)
+end
+
+-- Sets `prefers_none` of a row if one of its preferences cannot have an effect. Leaves out the stores that a hard rule
+-- forbids in all of the row's range.
+---@param row kv.TableRule
+---@param rule kv.CheckedRule
+---@param segments kv.Segment[]
+---@param stores kv.TableStore[]
+local function check_preferences(row, rule, segments, stores)
+  for name, hook in pairs { prefer_leader = rule.given.prefer_leader, prefer_replica = rule.given.prefer_replica } do
+    local covering, allowed = {}, {}
+    for _, other in ipairs(row.from and segments[scopes.find(segments, row.from)].rules or {}) do
+      covering[#covering + 1] = (not other.to or row.to and row.to <= other.to) and other or nil
+    end
+    local no_voter, no_learner, no_leader = forbidden(covering, 'voter'), forbidden(covering, 'learner'), forbidden(covering, 'leader')
+    for i, store in ipairs(stores) do
+      local may_lead, may_hold = not no_voter[i] and not no_leader[i], not no_voter[i] or not no_learner[i]
+      if may_lead or name == 'prefer_replica' and may_hold then allowed[#allowed + 1] = store end
+    end
+    if soft.prefers_none(hook, values_of(rule.given.params), allowed) then row.prefers_none = ('%s: %s'):format(rule.where(name), name) end
+  end
 end
 
 --- Runs the hard hooks of all rules on all stores.
@@ -308,7 +327,9 @@ function hard.tabulate(rules, digest, stores, namespaces)
       for k, store in ipairs(stores) do saved.values[label][k] = store.shown.labels[label] or '' end
     end
   end
-  find_shortages(saved, stores, namespaces, report)
+  local segments = scopes.index(saved.rules)
+  find_shortages(saved, segments, stores, namespaces, report)
+  for _, row in ipairs(saved.rules) do check_preferences(row, checked[row], segments, stores) end
   return saved
 end
 
