@@ -28,14 +28,15 @@ function answer:add(region, proposal, why_not)
   return true
 end
 
--- Adds a note. Notes that differ only in their numbers are grouped: text() shows the first and a count of the others.
+-- Adds a note, about a region unless that is nil. Notes that differ only in their numbers are grouped: text() shows the
+-- first and a count of the others.
 function answer:note(region, why)
   local pattern = why:gsub('%d[%d.]*', '#')
   local similar = self.alike[pattern]
   if similar then
     similar.more = similar.more + 1
   elseif #self.notes < NOTES_MAX then
-    self.alike[pattern] = { region = tostring(region.id), why = why, more = 0 }
+    self.alike[pattern] = { text = region and ('region %s: %s'):format(tostring(region.id), why) or why, more = 0 }
     self.notes[#self.notes + 1] = self.alike[pattern]
   end
 end
@@ -44,7 +45,7 @@ end
 function answer:text()
   local lines = {}
   for i, note in ipairs(self.notes) do
-    lines[i] = ('region %s: %s%s'):format(note.region, note.why, note.more > 0 and (' (and %d more)'):format(note.more) or '')
+    lines[i] = note.text .. (note.more > 0 and (' (and %d more)'):format(note.more) or '')
   end
   return lines
 end

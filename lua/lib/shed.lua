@@ -361,7 +361,8 @@ function shed:propose(steps)
     if from and (round.directives >= stores.load.params.moves_max or placement.is_busy(stores, from) or placement.is_busy(stores, to)) then
       return
     end
-    local reason = ('store %s has a load of %.0f, store %s of %.0f; the region brings %.0f'):format(tostring(step.giver.id),
+    local has = step.giver == steps[1].giver and 'has' or 'would have' -- its load includes earlier steps of this plan
+    local reason = ('store %s %s a load of %.0f, store %s of %.0f; the region brings %.0f'):format(tostring(step.giver.id), has,
       step.giver.load, tostring(to.id), to.load, (step.leads and step.piece.reads or 0) + (from and step.piece.writes or 0))
     local proposal = from and placement.move(region, from, to, reason) or { kind = 'transfer_leader', to = to.id, reason = reason }
     if not round:take(region, proposal) then return end
@@ -428,7 +429,10 @@ function shed:relieve(giver)
   if after <= enough then
     self:propose(steps)
   elseif pieces[1] then
-    self.round.result:note(pieces[1].region, reason .. ', but no transfer, move or split would help clearly now')
+    local region = pieces[1].region
+    self.round.result:note(region, reason .. (region.bytes < self.round:limits(region).min_bytes
+      and ', but no transfer or move would help clearly now, and the region is below split.min_bytes'
+      or ', but no transfer, move or split would help clearly now'))
   end
   return after <= enough
 end

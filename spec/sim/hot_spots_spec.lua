@@ -89,6 +89,34 @@ describe('load', function()
     c:assert_at_rest(70)
   end)
 
+  it('of a region that is too small to be split stays, and a note names the parameter', function()
+    start(3, 2)
+    steady('k1', 20)
+    c:run(90)
+    assert.matches('has a load of .* below split%.min_bytes', c:admin('plan.last').notes)
+  end)
+
+  it('is exchanged, and the reasons tell real loads from planned ones', function()
+    start(3, 8)
+    local ids = {}
+    for i, to in ipairs { 1, 1, 2, 2, 2, 3, 3, 3 } do
+      local region = c:regions('k' .. i .. '0')[1]
+      ids[i] = region.id
+      -- a transfer by hand keeps the leader there until the release
+      if region.leader == to then c:admin('region.transfer_leader', { id = region.id, store = to % 3 + 1 }) end
+      c:admin('region.transfer_leader', { id = region.id, store = to })
+      c:run(2)
+    end
+    for i = 1, 8 do steady('k' .. i, i <= 2 and 10 or 3) end
+    c:run(40)
+    local before = #c:proposals { kind = 'transfer_leader' }
+    for _, id in ipairs(ids) do c:admin('region.release', { id = id }) end
+    c:wait(function() return leader_of 'k1' ~= leader_of 'k2' end, 200)
+    local transfers = c:proposals { kind = 'transfer_leader' }
+    assert.matches('^store 1 has a load of', transfers[before + 1].reason)
+    assert.matches('^store [23] would have a load of', transfers[before + 2].reason)
+  end)
+
   it('of writes is spread by moves of replicas', function()
     start(6, 1)
     c:load { prefix = 'k1', keys = 100, seconds = 5 }
@@ -130,6 +158,7 @@ describe('a slow store', function()
     for _, running in ipairs(writes) do running:stop() end
     c:run(300)
     assert.equal(0, leaders_of(store))
+    assert.matches(('^store %d is slow: .*; it gets no leaders'):format(store), c:admin('plan.last').notes)
     c:slow(store, nil)
     c:wait(function() return leaders_of(store) == 3 end, 240)
   end)
