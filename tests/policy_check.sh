@@ -23,6 +23,7 @@ errs 'rules/eu.lua:1:'
 errs 'did you mean store.labels?'
 check 1 'prefer_replica = function(s) return s.labels.zone end'
 errs 'must return a finite number'
+errs $'end }\n(in the dry run' # not in the quoted line
 check 1 "isolate = 'rack', may_learn = function() end, may_hold = function(s) return s.zone end"
 errs 'did you mean store.labels.zone?'
 check 1 'split_key = function() return 1 end'

@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/utf8.h"
 #include "limit.h"
@@ -613,9 +614,12 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
         rc = script_state_run(b->state, stop, script_rules_try, b, &hook);
         b->state->view = NULL;
     }
-    if (rc != ERR_OK)
-        err_set(e, rc, "%s (in the dry run over a small made-up view)",
-                plan.pd.rc != ERR_OK ? plan.pd.error : hook.msg);
+    if (rc != ERR_OK) {
+        const char *why = plan.pd.rc != ERR_OK ? plan.pd.error : hook.msg;
+        bool quotes_source = strchr(why, '\n') != NULL; /* the remark must not look like code */
+        err_set(e, rc, "%s%s(in the dry run over a small made-up view)", why,
+                quotes_source ? "\n" : " ");
+    }
     b->check_instructions = plan.pd.instructions;
     b->check_proposals = plan.pd.count;
     script_policy_free(&plan);
