@@ -103,6 +103,8 @@ if command -v busted >/dev/null; then
     # shellcheck disable=SC2016 # the inner shell expands them
     env -i PATH="$PATH" sh -c '"$0" policy new "$1" && "$0" policy test "$1" && cd "$1" && busted' "$program" "$work/policy" \
         >"$work/out" 2>&1 || fail "the specs of a new policy folder fail: $(cat "$work/out")"
+    env -i -C "$work/usr/share/doc/flotilla/examples/placement" PATH="${program%/*}:$PATH" busted spec/freeze_spec.lua \
+        >"$work/out" 2>&1 || fail "busted fails in the installed examples: $(cat "$work/out")"
 fi
 cat >"$work/node.lua" <<LUA
 return {
