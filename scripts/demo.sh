@@ -79,7 +79,7 @@ show flotilla policy rules
 step "4. Morning in Asia: 2,000 reads a second, all for Asia/. One store serves them, until the cluster spreads them"
 "${with_client[@]}" examples/lua/hot_spot.lua Asia/ 2000 &
 readers=$!
-watch load $EPOCHSECONDS
+watch load "${EPOCHREALTIME/,/.}"
 stop_readers
 watch map
 

@@ -118,7 +118,7 @@ local function follow_load()
     for id, share in pairs(shares) do most, change = math.max(most, share), math.max(change, math.abs(share - (last[id] or 0))) end
     local is_done = most > 0 and most <= SPREAD
     if is_done or change >= 1 / BAR / 2 then
-      say('%4d s  %s', os.time() - since, columns(BAR + 6, function(store) return bar(shares[store.id]) end))
+      say('%4.0f s  %s', math.ceil(os.time() - since), columns(BAR + 6, function(store) return bar(shares[store.id]) end))
       last = shares
     end
     return is_done

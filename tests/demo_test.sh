@@ -10,6 +10,7 @@ says 'is forbidden by rule europe'
 says 'Europe/                      ·      ·      ★      ●      ●' # only in Europe, and led by Frankfurt
 says '██████████ 100%'
 says 'has a load of'
+[ "$(grep -c 'store 2 is forbidden by rule' "$tmp/out")" = 1 ] || failed "it shows a decision twice: $out"
 says 'rules/europe.lua:3: a rule has no field "may_hodl"'
 sed -n '/^The tour is over/,$s/^  //p' "$tmp/out" >"$tmp/commands"
 [ "$(grep -c ^flotilla "$tmp/commands")" = 4 ] || failed "it ends with four commands to try: $out"
