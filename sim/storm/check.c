@@ -252,7 +252,7 @@ void storm_check_settles(struct storm *s, const char *when)
         storm_check_ranges(s);
     }
     for (unsigned i = 0; i < s->draw.stores; i++)
-        s->machines[i].start_was_hindered = false; /* all replicas are up to date */
+        storm_machine_settled(&s->machines[i]);
     storm_trace(s, "check", "at rest %s, after %.1f s: %u regions", when,
                 (double)(storm_now(s) - began) / 1e9, s->leader_count);
 }

@@ -18,6 +18,8 @@ void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns)
         sim_world_step_wall(m->world, error_ns - m->clock_error_ns);
     m->clock_error_ns = error_ns;
     m->storm->clock_was_wrong = m->storm->clock_was_wrong || error_ns != 0;
+    if (error_ns > m->storm->clock_error_max_ns)
+        m->storm->clock_error_max_ns = error_ns;
     m->clock_until = ns != 0 ? storm_now(m->storm) + ns : 0;
 }
 
@@ -28,16 +30,26 @@ void storm_clock_boot(struct storm_machine *m)
     m->is_alone = true;
 }
 
+/* Stamps spread, so the wrong clock may have been that of another store. But no clock explains a stamp that is further
+ * ahead than any clock was. */
+void storm_clock_remember(struct storm_machine *m)
+{
+    uint64_t error_ns = (uint64_t)(m->storm->clock_error_max_ns - m->clock_error_ns);
+    uint64_t stamp_ms = hlc_physical(region_hlc(m->regions)),
+             clock_max_ms = (env_wall(m->env) + error_ns) / MS;
+    m->reached_ms = stamp_ms < clock_max_ms ? stamp_ms : clock_max_ms;
+}
+
 /* A start begins above the bound that the last run has saved, which was `hlc_window_ms` ahead of the clock. More
  * restarts must not add to that, or the other stores would refuse the stamps. */
 void storm_clock_check(struct storm_machine *m)
 {
     enum { ROUNDING_MS = 20 }; /* each start may add two milliseconds */
     uint64_t stamp_ms = hlc_physical(region_hlc(m->regions)), now_ms = env_wall(m->env) / MS;
-    if (!m->storm->clock_was_wrong &&
-        stamp_ms > now_ms + m->storm->draw.region.hlc_window_ms + ROUNDING_MS)
+    uint64_t clock_ms = now_ms > m->reached_ms ? now_ms : m->reached_ms;
+    if (stamp_ms > clock_ms + m->storm->draw.region.hlc_window_ms + ROUNDING_MS)
         storm_fail(m->storm, "store %u starts with stamps that are %llu ms ahead of all clocks",
-                   (unsigned)m->id, (unsigned long long)(stamp_ms - now_ms));
+                   (unsigned)m->id, (unsigned long long)(stamp_ms - clock_ms));
 }
 
 /* For region_each(): sets the bool at `user` if this store has the only voter of the region. */

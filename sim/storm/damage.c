@@ -50,7 +50,7 @@ static void damage_file(struct storm_machine *m, const char *path)
         storm_fail(s, "store %u: %s could not be damaged: %s", (unsigned)m->id, path, err_name(rc));
     storm_trace(s, "fault", "s%u: %s %s", (unsigned)m->id, path, names[kind]);
     s->result->counts.damaged_snapshots++;
-    m->files.faulty = true;
+    m->files.faulty = m->files.damaged = true;
     m->files.removed = m->files.removed || kind == MISSING;
 }
 
@@ -75,7 +75,7 @@ void storm_damage_snapshots(struct storm_machine *m)
     err_t rc = env_dir_list(m->env, DIRECTORY, add_file, &files, NULL);
     m->files.exist = files.count > 0 || m->files.removed || (rc != ERR_OK && rc != ERR_NOT_FOUND);
     if (!m->files.exist) {
-        m->files.faulty = false;
+        m->files.faulty = m->files.damaged = false;
         sim_disk_cancel_faults(
             m->disk); /* what delay_files() has left would hinder a later start */
     }

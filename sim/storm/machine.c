@@ -133,6 +133,8 @@ static bool open_store(struct storm_machine *m)
     bool has_errors = m->io_errors_until > storm_now(s),
          has_shortage = m->shortage_until > storm_now(s);
     m->start_was_hindered = m->files.faulty || (m->files.exist && (has_errors || has_shortage));
+    m->may_lack_regions = m->may_lack_regions || m->files.damaged;
+    m->missing_excused = 0;
     /* After a disk error a store starts only if an administrator accepts the damage. A shortage damages nothing. */
     m->config.accept_panic = m->io_errors_until != 0 || m->may_have_panic_file;
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);
@@ -204,19 +206,32 @@ void storm_machine_create(struct storm *s, unsigned i)
 
 /* ---- Stopping -------------------------------------------------------------------------------- */
 
+/* A store that has lost a region with a damaged snapshot file keeps no right neighbour for it. If it then gets a
+ * snapshot from before their merge, it needs a second one. No other merge may lack its right region. */
+static void check_missing_regions(struct storm_machine *m)
+{
+    uint64_t missing = region_stats(m->regions)->missing_regions;
+    if (missing > m->missing_excused && !m->may_lack_regions)
+        storm_fail(m->storm, "store %u: a region had left before it was merged", (unsigned)m->id);
+    m->missing_excused = missing;
+}
+
+void storm_machine_settled(struct storm_machine *m)
+{
+    if (m->regions == NULL) /* the lost store */
+        return;
+    check_missing_regions(m);
+    m->start_was_hindered = m->may_lack_regions = false;
+}
+
 /* Adds the store's statistics to those of the run. Fails the run if they show an error. */
-static void collect_stats(const struct storm_machine *m)
+static void collect_stats(struct storm_machine *m)
 {
     const struct region_stats *stats = region_stats(m->regions);
     if (stats->misplaced_keys > 0)
         storm_fail(m->storm, "store %u: log entries have changed keys of another region",
                    (unsigned)m->id);
-    /* A store that has lost a region with a damaged snapshot file keeps no right neighbour for it. If it then gets a
-     * snapshot from before their merge, it needs a second one. */
-    bool has_lost_regions =
-        m->id == m->storm->draw.damaged_store && m->storm->result->counts.damaged_snapshots > 0;
-    if (stats->missing_regions > 0 && !has_lost_regions)
-        storm_fail(m->storm, "store %u: a region had left before it was merged", (unsigned)m->id);
+    check_missing_regions(m);
     if (stats->differing > 0)
         storm_fail(m->storm, "store %u: replicas of a region differed when they were compared",
                    (unsigned)m->id);
@@ -246,6 +261,7 @@ static void prepare_stop(struct storm_machine *m)
     hurry_lanes(m);
     collect_stats(m);
     storm_restart_remember(m);
+    storm_clock_remember(m);
     storm_clock_end_time_alone(m);
     env_timer_stop(m->env, &m->wake);
     storm_service_stop(m);

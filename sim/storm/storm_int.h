@@ -136,10 +136,15 @@ struct storm_machine {
     /* Its last start may have failed to restore a snapshot, and the regions have not settled since. Then the epochs of
      * its replicas are not checked (promises_check_epoch()). */
     bool start_was_hindered;
+    /* It has started with a damaged snapshot file, and the regions have not settled since. So it may lack a region
+     * that a merge needs. `missing_excused`: how many merges of the running store were excused for that. */
+    bool may_lack_regions;
+    uint64_t missing_excused;
     /* what damage.c knows of its snapshot files */
     struct {
         bool exist;   /* the last start has found some, or could not tell */
         bool faulty;  /* some were damaged or delayed, and each start since then has found files */
+        bool damaged; /* the same, but only for damage */
         bool removed; /* one was removed, so the log may name a file that no start finds */
     } files;
     bool files_wait; /* its starts find their snapshot files intact, but cannot open them at once */
@@ -147,6 +152,7 @@ struct storm_machine {
     bool may_have_panic_file;
     int64_t clock_error_ns; /* how far its wall clock is ahead */
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
+    uint64_t reached_ms;    /* the latest time to which a wrong clock may have raised its stamps */
     uint64_t booted_ns;
     bool is_alone; /* its store has received no message since `booted_ns` */
     enum storm_fitness unfit;
@@ -262,7 +268,8 @@ struct storm {
 
     /* clock.c: how far stamps are ahead of the true time, and how far all clocks were set ahead for that reason */
     uint64_t stamps_ahead_ns, skipped_ns;
-    bool clock_was_wrong; /* that of any machine, at any time so far */
+    bool clock_was_wrong;       /* that of any machine, at any time so far */
+    int64_t clock_error_max_ns; /* the most that a clock was ahead so far */
 
     struct storm_machine machines[STORM_STORES_MAX];
     struct storm_machine *lost; /* stays down until its replicas are replaced; NULL: none */
@@ -361,6 +368,8 @@ bool storm_chance(struct storm *s, uint32_t per_million);
 void storm_machine_create(struct storm *s, unsigned i); /* also starts it, with a new store */
 void storm_machine_crash(struct storm_machine *m, enum sim_crash how);
 void storm_machine_stop(struct storm_machine *m); /* cleanly */
+/* Called when all replicas are up to date: earlier faults of snapshot files excuse nothing from now on. */
+void storm_machine_settled(struct storm_machine *m);
 /* Ends the faults whose time is over, crashes the machines whose disk or store has stopped, and starts those that are
  * due. */
 void storm_machines_update(struct storm *s);
@@ -391,6 +400,8 @@ void storm_restart_check(struct storm_machine *m);
 
 /* Called when a store has started. Fails the run if its stamps are too far ahead, although no clock was ever wrong. */
 void storm_clock_check(struct storm_machine *m);
+/* Called before a store stops: records for that check how far its stamps have come. */
+void storm_clock_remember(struct storm_machine *m);
 /* Sets the wall clock `error_ns` ahead of the true time, for `ns`. `ns` 0: until the next call. */
 void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns);
 /* Sets the wall clock of a machine that has just booted. */
