@@ -1,6 +1,6 @@
-/* A namespace is created, written and dropped, again and again under one name, in all modes that have keys.
+/* A namespace is created, written and dropped, again and again under one name, in all modes.
  *
- *   id 6 .......... dropped, purged        Each value is the id of the namespace to which it was written.
+ *   id 6 .......... dropped, purged        Each value or payload is the id of the namespace to which it was written.
  *                       id 7 .......... dropped, purged
  *
  * 1. A namespace shows only its own rows, and all of them until its drop is requested.
@@ -8,6 +8,9 @@
  * 3. In the end no store has a row or a tombstone of it. */
 #include "side_int.h"
 
+#include <stdlib.h>
+
+#include "assert/assertion_row.h"
 #include "command.h"
 #include "sim_cluster/replicas.h"
 #include "storage/rows.h"
@@ -21,8 +24,8 @@ struct drops {
         id;        /* the first and the newest id that a node has given for the name; 0: none yet */
     uint32_t gone; /* the namespaces up to this id have lost the name */
     /* about the namespace `id` */
-    bool is_eventual, drop_was_sent;
-    unsigned written; /* a bit for each raw key with an acknowledged put */
+    bool is_eventual, has_assertions, drop_was_sent;
+    unsigned written; /* a bit for each raw key or predicate with an acknowledged write */
 
     struct sim_command *command; /* NULL: none runs */
     uint32_t dropping;           /* the namespace that it drops; 0: it creates one */
@@ -53,6 +56,7 @@ static void found(struct side_load *load, size_t item, err_t rc, struct bytes re
     d->gone = id - 1;
     d->id = id;
     d->is_eventual = bytes_equal(side_field(ns, 3).bytes, BYTES("eventual"));
+    d->has_assertions = bytes_starts_with(side_field(ns, 3).bytes, BYTES("assertion"));
     d->drop_was_sent = false;
     d->written = 0;
 }
@@ -79,11 +83,21 @@ static void written(struct side_load *load, size_t bit, err_t rc, struct bytes r
     drops_of(load)->written |= rc == ERR_OK ? (unsigned)bit : 0;
 }
 
-/* Field numbers of RawScanResponse: rows 2 { key 1, value 2 }, more 3. */
+/* Field numbers of AppendAssertionResponse: results 2 { hlc 3 }. Only a stored assertion has a stamp. */
+static void appended(struct side_load *load, size_t bit, err_t rc, struct bytes response)
+{
+    if (side_field(side_field(response, 2).bytes, 3).value != 0)
+        written(load, bit, rc, response);
+}
+
+/* Field numbers of RawScanResponse: rows 2 { key 1, value 2 }, more 3. Of QueryAssertionsResponse: assertions 2
+ * { record 1 }, more 3, missing 6. */
 static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct drops *d = drops_of(load);
-    bool must_show_all = !d->is_eventual && !d->drop_was_sent && side_field(response, 3).value == 0;
+    bool must_show_all = !d->is_eventual && !d->drop_was_sent &&
+                         side_field(response, 3).value == 0 &&
+                         side_field(response, 6).bytes.len == 0;
     unsigned shown = 0;
     struct pb_field f;
     (void)item;
@@ -93,6 +107,11 @@ static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes 
         if (f.number != 2)
             continue;
         struct bytes key = side_field(f.bytes, 1).bytes, value = side_field(f.bytes, 2).bytes;
+        struct assertion a;
+        if (d->has_assertions && assertion_decode(key, &a) == ASSERTION_NONE) {
+            key = a.predicate;
+            value = a.payload;
+        }
         if (key.len != 1 || value.len != 4 || load_u32_be(value.data) != d->id)
             side_fail(load, "namespace %u shows a row that was not written to it", d->id);
         else
@@ -103,8 +122,40 @@ static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes 
     load->checked++;
 }
 
+/* Appends an assertion about the one subject, or queries all of them. The field numbers are those of
+ * proto/assertpb.proto. */
+static void use_assertions(struct drops *d, uint32_t id)
+{
+    struct side_load *load = &d->load;
+    bool appends = prng_chance(&load->prng, 2, 3);
+    unsigned key = (unsigned)prng_below(&load->prng, KEYS);
+    uint8_t name = (uint8_t)('a' + key), payload[4];
+    struct buf body = { 0 }, record = { 0 };
+    struct sign_key author;
+    struct assertion a = { .valid_from_ms = ASSERTION_ANYTIME,
+                           .subject = BYTES("s"),
+                           .predicate = bytes_from(&name, 1),
+                           .payload = bytes_from(payload, sizeof payload) };
+    store_u32_be(payload, id);
+    pb_append_u64(&body, /* namespace_id */ 2, id);
+    if (appends) {
+        sign_key_make(&author, (const uint8_t[SIGN_SEED_SIZE]){ 1 });
+        if (assertion_sign(&a, &author, &record) != ASSERTION_NONE)
+            abort();
+        pb_append_item(&body, /* records */ 3, buf_bytes(&record));
+        buf_free(&record);
+    } else {
+        pb_append_bytes(&body, /* subject */ 4, a.subject);
+    }
+    side_send(load, side_random_node(load), appends ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
+              &body, id <= d->gone ? id : 1u << key,
+              id <= d->gone ? was_sent_to_gone
+              : appends     ? appended
+                            : scanned);
+}
+
 /* Sends a write or a scan to a namespace. The versioned writes leave rows and tombstones to be purged. */
-static void use(struct drops *d, uint32_t id)
+static void use_keys(struct drops *d, uint32_t id)
 {
     static const enum sim_client_kind kinds[] = { SIM_CLIENT_PUT,  SIM_CLIENT_PUT,
                                                   SIM_CLIENT_SCAN, SIM_CLIENT_SCAN,
@@ -133,14 +184,14 @@ static void use(struct drops *d, uint32_t id)
 /* Drops the newest namespace, or creates the next one if that is gone. */
 static void start_command(struct drops *d)
 {
-    static const char *const modes[] = { "strong", "hash:4", "eventual" };
+    static const char *const modes[] = { "strong", "hash:4", "eventual", "assertion:4" };
     struct value *arguments = value_new(VALUE_MAP);
     value_set_text(arguments, "name", NAME);
     d->dropping = d->id > d->gone ? d->id : 0;
     if (d->dropping != 0)
         value_set_u64(arguments, "id", d->id);
     else
-        value_set_text(arguments, "mode", modes[prng_below(&d->load.prng, 3)]);
+        value_set_text(arguments, "mode", modes[prng_below(&d->load.prng, 4)]);
     d->drop_was_sent = true;
     d->command =
         sim_command_start(d->load.cluster, side_random_node(&d->load),
@@ -170,10 +221,13 @@ static void act(struct side_load *load)
         start_command(d);
     if (is_in_use && d->splits < SPLITS_MAX && prng_chance(&load->prng, 1, 100))
         d->splits += replicas_split_at(load->cluster, bytes_from(key, sizeof key));
+    uint32_t id = d->id > d->first && prng_chance(&load->prng, 1, 10) ? d->id - 1 : d->id;
     if (d->id == 0 || prng_chance(&load->prng, 1, is_in_use ? 10 : 2))
         find(load);
+    else if (d->has_assertions)
+        use_assertions(d, id);
     else
-        use(d, d->id > d->first && prng_chance(&load->prng, 1, 10) ? d->id - 1 : d->id);
+        use_keys(d, id);
 }
 
 /* ---- The end ------------------------------------------------------------------------------------------------- */
