@@ -8,6 +8,7 @@
 
 #include "base/container.h"
 #include "sim_storm/limits.h"
+#include "sim_storm/promise.h"
 #include "storage/engine_mem.h"
 
 #define MS     UINT64_C(1000000)
@@ -74,6 +75,9 @@ struct sim_cluster {
     struct client_machine client_machines[SIM_CLUSTER_CLIENTS_MAX];
     /* cut[a][b]: the link from machine a to b is blocked; the clients are numbered after the nodes */
     bool cut[MACHINES_MAX][MACHINES_MAX];
+    bool checks_promises;
+    struct promises promises;
+    char broken_promise[300]; /* empty: none */
 };
 
 const struct sim_cluster_config *sim_cluster_config(const struct sim_cluster *c)
@@ -133,6 +137,49 @@ static uint64_t log_wall(void *user)
 {
     const struct machine *m = user;
     return m->world != NULL ? env_wall(sim_world_env(m->world)) : 0;
+}
+
+/* ---- Promises ------------------------------------------------------------------------------------------------ */
+
+void sim_cluster_check_promises(struct sim_cluster *c, bool on)
+{
+    c->checks_promises = on;
+}
+
+const char *sim_cluster_broken_promise(const struct sim_cluster *c)
+{
+    return c->broken_promise[0] != '\0' ? c->broken_promise : NULL;
+}
+
+/* A machine that has crashed in the middle of a turn sends nothing more. An older copy of a disk lacks what was
+ * promised, so the other nodes must refuse it. */
+static bool is_held_to_promises(const struct machine *m)
+{
+    return m->cluster->checks_promises && m->cluster->broken_promise[0] == '\0' &&
+           !sim_world_crashed(m->world) && m->replaced_disk == NULL;
+}
+
+static void report_promise(const struct machine *m, const struct err *e)
+{
+    snprintf(m->cluster->broken_promise, sizeof m->cluster->broken_promise, "%s: %.280s", m->name,
+             e->msg);
+}
+
+static void add_promises(void *user, struct bytes batch)
+{
+    const struct machine *m = user;
+    struct err e = { 0 };
+    if (is_held_to_promises(m) && promises_add(&m->cluster->promises, batch, &e) != ERR_OK)
+        report_promise(m, &e);
+}
+
+/* Called for each replica of a node that has just started. */
+static void check_promises(void *user, const struct region_info *info)
+{
+    const struct machine *m = user;
+    struct err e = { 0 };
+    if (is_held_to_promises(m) && promises_check(&m->cluster->promises, info, &e) != ERR_OK)
+        report_promise(m, &e);
 }
 
 /* ---- Nodes: start and end ------------------------------------------------------------------------------------ */
@@ -262,6 +309,7 @@ static struct node_options make_node_options(struct machine *m)
                                   .sessions_max = m->cluster->config.sessions_max,
                                   .limits = &m->limits,
                                   .without_scripts = !m->cluster->config.scripts,
+                                  .sends_batch = add_promises,
                                   .stopped = node_stopped,
                                   .user = m };
 }
@@ -340,6 +388,8 @@ static err_t open_node(struct machine *m, struct err *e)
     m->config.accept_panic = false;
     m->cluster->counts.starts++;
     sim_cluster_trace(m->cluster, m->name, "up");
+    if (m->cluster->checks_promises)
+        region_each(node_regions(m->node), check_promises, m);
     return ERR_OK;
 }
 
@@ -667,6 +717,7 @@ struct sim_cluster *sim_cluster_new(const struct sim_cluster_config *config)
     assert(config->nodes - config->joiners <= SIM_CLUSTER_FOUNDERS_MAX);
     c->config = *config;
     prng_seed(&c->prng, config->seed);
+    promises_init(&c->promises);
     c->base_world = sim_world_new(config->seed, NULL);
     sim_world_trace(c->base_world, config->events);
     for (unsigned i = 0; i < config->nodes; i++)
@@ -706,5 +757,6 @@ void sim_cluster_free(struct sim_cluster *c)
         sim_client_free(c->client_machines[i].client);
     }
     sim_world_close(c->base_world);
+    promises_free(&c->promises);
     free(c);
 }

@@ -64,6 +64,12 @@ struct sim_world *sim_cluster_base_world(struct sim_cluster *c);
 void sim_cluster_trace(const struct sim_cluster *c, const char *who, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
 
+/* Switches a check on or off: replicas must keep the terms, votes and log entries that their messages have promised
+ * (sim_storm/promise.h), also after a restart. It is off at first. */
+void sim_cluster_check_promises(struct sim_cluster *c, bool on);
+/* Returns the first broken promise, or NULL. */
+const char *sim_cluster_broken_promise(const struct sim_cluster *c);
+
 /* ---- Nodes, numbered from 0 ---- */
 
 bool sim_cluster_is_up(const struct sim_cluster *c, unsigned node);

@@ -50,10 +50,13 @@ static void fail(struct run *r, const char *fmt, ...)
     sim_cluster_trace(r->cluster, "run", "FAILED: %s", r->ret->why);
 }
 
-/* Returns true if the run has failed. An error that a load or the administrator has found makes it fail. */
+/* Returns true if the run has failed. A broken promise makes it fail, and so does an error that a load or the
+ * administrator has found. */
 static bool failed(struct run *r)
 {
-    const char *error = workload_error(r->load);
+    const char *error = sim_cluster_broken_promise(r->cluster);
+    if (error == NULL)
+        error = workload_error(r->load);
     if (error == NULL)
         error = admin_error(r->admin);
     if (error == NULL)
@@ -100,6 +103,7 @@ static void set_up(struct run *r)
         .events = r->output->events
     };
     r->cluster = sim_cluster_new(&config);
+    sim_cluster_check_promises(r->cluster, true);
     workload_plan_random(&load, &prng);
     /* The number of clients that send exactly-once writes. It comes from the seed, not from `prng`: one more random
      * number would change all later choices of every seed. */
@@ -238,6 +242,7 @@ static void check_after_faults(struct run *r)
 static void check_disaster(struct run *r)
 {
     struct err e = { 0 };
+    sim_cluster_check_promises(r->cluster, false); /* a recovery gives up terms and entries */
     if (r->plan->seed % 7 >= 4 && r->plan->nodes >= 2 &&
         disaster_run(r->cluster, r->plan->seed, &r->ret->disaster, &e) != ERR_OK)
         fail(r, "after the loss of stores: %s", e.msg);

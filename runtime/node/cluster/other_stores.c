@@ -12,6 +12,8 @@
 static void send_batch(void *user, uint64_t store, struct buf *body)
 {
     struct node *n = user;
+    if (n->options.sends_batch != NULL)
+        n->options.sends_batch(n->options.user, buf_bytes(body));
     if (n->disk_hangs)
         net_peers_drop(n->peers, store, body);
     else
