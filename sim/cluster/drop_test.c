@@ -114,6 +114,21 @@ static void drop_under_faults(uint64_t seed, const char *mode)
     sim_cluster_free(c);
 }
 
+TEST(dropped_namespace_loses_more_rows_than_may_be_uncommitted)
+{
+    struct sim_cluster *c = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = NODES, .clients = NODES });
+    for (unsigned node = 0; node < NODES; node++)
+        sim_cluster_node_config(c, node)->region.uncommitted_max = 150;
+    start_nodes(c, "strong");
+    write_keys(c, NS, SIM_CLIENT_PUT, 500);
+    drop(c);
+    sim_cluster_run(c, 30 * SECOND);
+    for (unsigned node = 0; node < NODES; node++)
+        CHECK_EQ(bytes_of(c, node, NS), 0);
+    sim_cluster_free(c);
+}
+
 static void drop_in_all_modes(uint64_t seed)
 {
     drop_under_faults(seed, "strong");

@@ -35,7 +35,7 @@ struct node_purge {
     struct err error;
     /* The batch. Its `count` bodies follow each other in `bytes`. */
     struct buf bytes;
-    uint32_t count;
+    uint32_t count, count_max;
     struct command commands[BATCH_COMMANDS];
     struct bytes bodies[BATCH_COMMANDS];
     struct region_write write;
@@ -83,7 +83,7 @@ static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
         add_command(p, COMMAND_RAW_DELETE, key);
     if (versioned)
         add_command(p, COMMAND_PURGE, key);
-    return p->count + 2 <= BATCH_COMMANDS && p->bytes.len < BATCH_BYTES;
+    return p->count + 2 <= p->count_max && p->bytes.len < BATCH_BYTES;
 }
 
 /* In the lane. */
@@ -105,6 +105,9 @@ static void read_keys(struct env_job *job)
 /* Reads the next batch: of the first range if `goes_on`, else of the one after it. */
 static void next_batch(struct node_purge *p, bool goes_on)
 {
+    /* A store never accepts a batch above region.uncommitted_max. Half of that is left to clients. */
+    uint32_t fitting = p->node->config.region.uncommitted_max / 2;
+    p->count_max = fitting < BATCH_COMMANDS ? fitting : BATCH_COMMANDS;
     if (!goes_on)
         range_free(first_range(p));
     if (!p->stopped && !list_empty(&p->ranges))
