@@ -260,9 +260,8 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     value_set_number(ret, "namespaces_now", newest);
     if (s->held[0] != '\0')
         value_set_text(ret, "held", s->held);
-    const struct pd_decision *d = pd_decision(pd, 0);
-    if (d != NULL && d->error[0] != '\0')
-        value_put_bytes(value_set(ret, "error"), bytes_from(d->error, strcspn(d->error, "\n")));
+    if (pd->plan_error[0] != '\0')
+        value_set_text(ret, "error", pd->plan_error);
     /* A store that has the rules of the PD leader is not the reason why they are not in force. */
     struct value *list = value_set(ret, "other_rules_on");
     value_put_list(list);

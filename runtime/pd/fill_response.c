@@ -199,9 +199,7 @@ void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cur
                                     .hlc = pd->system.stamp(pd->system.self),
                                     .version = pd->version.saved,
                                     .require_version = pd_version_to_require(pd, store) };
-    const struct pd_decision *last = pd_decision(pd, 0);
-    if (last != NULL)
-        response.policy_error = bytes_from(last->error, strcspn(last->error, "\n"));
+    response.policy_error = BYTES(pd->plan_error);
     response.cursor.stores = pd->stores.version;
     if (new_session || cursor->stores != pd->stores.version)
         pd_put_stores(pd, PD_RESPONSE_STORE, out);

@@ -93,6 +93,8 @@ struct pd {
     bool planning;
     bool plan_again;  /* something has changed since the view for the plan was made */
     uint64_t plan_id; /* of the plan under way, or of the last one */
+    /* the first line of the last plan's error; "": it has not failed */
+    char plan_error[PD_TEXT_MAX];
     /* memory for the views of stores and regions, used again for each pd_view */
     struct pd_store_view *store_views;
     struct pd_region_views {

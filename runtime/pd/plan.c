@@ -551,6 +551,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
     const char *text = plan->error != NULL ? plan->error : "";
     struct bytes error = utf8_cut(bytes_from(text, strlen(text)), sizeof d->error - 1);
     snprintf(d->error, sizeof d->error, "%.*s", (int)error.len, text);
+    snprintf(pd->plan_error, sizeof pd->plan_error, "%.*s", (int)strcspn(d->error, "\n"), d->error);
     snprintf(d->notes, sizeof d->notes, "%s", plan->notes != NULL ? plan->notes : "");
     if (plan->rc != ERR_OK) {
         pd->stats.failed++;

@@ -1,5 +1,6 @@
 /* Runs of a policy on the PD leader: its proposals are checked, and directives go on if it is slow, fails or ignores
  * them. */
+#include "base/value.h"
 #include "fixture_change.inc"
 
 /* A policy that gives the same answer to every view. */
@@ -48,6 +49,24 @@ TEST(pd_checks_what_policies_propose)
     CHECK_EQ(d->proposals[1].rc, ERR_OK);
     fixture_run(f, SECOND);
     CHECK_EQ(fixture_region(f, FIRST_REGION)->view.leader_store, 3);
+    fixture_free(f);
+}
+
+TEST(pd_reports_a_failed_plan_also_after_a_proposal_of_an_administrator)
+{
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
+    struct fixed_policy p = { .answer = { .rc = ERR_SCRIPT, .error = "typo\ntraceback" } };
+    struct value rules = { 0 };
+    struct pd_view view;
+    struct err e = { 0 };
+    pd_set_policy(f->pd, &(struct pd_policy){ give_fixed_plan, &p });
+    fixture_run(f, 10 * SECOND);
+    struct pd_proposal to_2 = proposal(f, FIRST_REGION, PD_TRANSFER_LEADER, NO_STORE, 2);
+    CHECK_OK(pd_propose(f->pd, &to_2, "test", &e), e);
+    CHECK_OK(pd_get_view(f->pd, &view, &e), e);
+    pd_describe_rules(f->pd, &view, /* digest */ 0, &rules);
+    CHECK(bytes_equal(value_get_bytes(&rules, "error", BYTES("")), BYTES("typo")));
+    value_put_nil(&rules);
     fixture_free(f);
 }
 
