@@ -419,12 +419,17 @@ static void find_filled(struct restore *r, struct target *t, const struct flotil
                         size_t count)
 {
     const struct flotilla_namespace *existing = find_namespace(all, count, t->name);
-    if (is_default(t) || existing == NULL || (r->all_written && existing->id == t->id))
+    if (is_default(t) || existing == NULL)
         return;
-    r->all_written = false;
-    t->fills = existing->id;
-    set_temporary_name(t, backup_chain_head(r->chain)->id);
-    restore_check_fill(r, t, /* continues */ find_namespace(all, count, t->temporary_name) != NULL);
+    struct target filling = *t;
+    filling.fills = existing->id;
+    set_temporary_name(&filling, backup_chain_head(r->chain)->id);
+    bool continues = find_namespace(all, count, filling.temporary_name) != NULL;
+    r->all_written = r->all_written && existing->id == t->id;
+    if (r->all_written && !continues)
+        return;
+    *t = filling;
+    restore_check_fill(r, t, continues);
 }
 
 /* Continues with the target's namespace if an earlier attempt has created it. Otherwise creates it. */
@@ -539,9 +544,9 @@ static bool finish(struct restore *r)
     if (r->code == CLI_OK && body.len > 0)
         (void)call_and_wait(r, NET_RESTORE_END, &body);
     buf_free(&body);
+    restore_end_fills(r);
     if (r->code == CLI_OK && r->has_default)
         remove_mark(r, r->marked);
-    restore_end_fills(r);
     return r->code == CLI_OK;
 }
 

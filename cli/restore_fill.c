@@ -78,18 +78,23 @@ void restore_check_fill(struct restore *r, struct target *t, bool continues)
         (int)t->source->name.len, (const char *)t->source->name.data);
 }
 
+/* A failed drop does not fail the restore. It may have happened all the same, and then another attempt would be refused,
+ * with the advice to drop the namespace that has just got all its rows. */
 void restore_end_fills(struct restore *r)
 {
     for (const struct target *t = r->targets; t < r->targets + r->target_count && r->code == CLI_OK;
          t++) {
-        struct value arguments = { 0 }, *answer = NULL;
+        struct flotilla_error error;
+        char *answer = NULL, arguments[sizeof t->temporary_name + 40];
         if (t->fills == 0)
             continue;
-        value_put_map(&arguments);
-        value_put_text(value_set(&arguments, "name"), t->temporary_name);
-        value_put_u64(value_set(&arguments, "id"), t->id);
-        r->code = admin_call(r->cli, "namespace.drop", &arguments, &answer);
-        value_put_nil(&arguments);
-        value_free(answer);
+        snprintf(arguments, sizeof arguments, "{\"name\":\"%s\",\"id\":%u}", t->temporary_name,
+                 t->id);
+        if (flotilla_admin(r->cli->db, "namespace.drop", arguments, &answer, &error) != FLOTILLA_OK)
+            cli_warn(r->cli,
+                     "\"%s\" has all its rows, but \"%s\" may be left (%s): if flotilla namespace "
+                     "list shows it, remove it with flotilla namespace drop",
+                     t->name, t->temporary_name, flotilla_code_name(error.code));
+        flotilla_free(answer);
     }
 }

@@ -123,7 +123,7 @@ bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned);
 /* Fails the restore unless the target's rows may be written into the namespace `t->fills`. `continues`: an earlier
  * attempt has begun to do so; otherwise that namespace must be empty. */
 void restore_check_fill(struct restore *r, struct target *t, bool continues);
-/* Drops the temporary namespaces of the targets that have filled existing ones. */
+/* Drops the temporary namespaces of the targets that have filled existing ones, or warns. */
 void restore_end_fills(struct restore *r);
 
 /* Waits until the regions of the new namespaces are on the stores that the placement rules allow. */

@@ -14,6 +14,7 @@ for mode in strong hash eventual; do
 done
 run 0 "$f" -n strong kv cas v --expect 0 one
 run 0 "$f" backup create "$tmp/backup"
+id=$(od -An -j8 -N8 -tx8 --endian=little "$tmp/backup" | tr -d ' ') # in the header of the first block
 
 case_of 'a restore fills an empty namespace, and no other'
 namespaces=$("$f" namespace list -o json)
@@ -55,7 +56,18 @@ is newer
 run 0 "$f" -n strong kv get --cas v -o raw
 is one
 
-case_of 'the same with a merge function'
+case_of 'a repeated restore that finds all rows written removes the namespace of its mark'
+run 0 "$f" -n strong kv delete k
+run 0 "$f" -n strong kv delete --cas v
+"$f" restore - -n strong < <(head -c -20 "$tmp/backup") 2>/dev/null
+until_says restoring-strong "$f" namespace list
+run 0 "$f" -n strong kv put k newer
+run 0 "$f" kv put 'flotilla: this namespace is being restored' "$id has all rows: run it again (1 1)"
+run 0 "$f" restore "$tmp/backup"
+run 0 "$f" namespace list -o json
+is "$namespaces"
+
+case_of 'a restore fills a namespace with a merge function'
 run 0 "$f" namespace create sets --mode eventual --merge union
 until_does "$f" -n sets kv put k a
 run 0 "$f" backup create "$tmp/sets"
@@ -68,7 +80,6 @@ run 1 "$f" restore "$tmp/sets" -n sets --as eventual
 errs 'another mode'
 
 case_of 'a repeated restore writes the rows again if the namespaces that got them are gone'
-id=$(od -An -j8 -N8 -tx8 --endian=little "$tmp/backup" | tr -d ' ') # in the header of the first block
 run 0 "$f" kv put 'flotilla: this namespace is being restored' "$id has all rows in 0123456789abcdef: run it again (1 1)"
 for mode in strong hash eventual; do run 0 "$f" namespace drop $mode --yes; done
 run 0 "$f" restore "$tmp/backup"
@@ -112,6 +123,15 @@ for node in 1 2; do
     run '1|3' "$f" namespace create hash -e "127.0.0.1:${cluster_ports[node]}"
     errs 'until store 3'
 done
+
+case_of 'a restore succeeds although it loses the answer to its last request'
+run 0 "$f" namespace create empty
+has_only_the_drop_left() { "$f" -n empty kv get k && [[ $("$f" namespace list) != *restoring-* ]]; }
+"$f" restore "$tmp/backup" -n strong --as empty -e "127.0.0.1:${cluster_ports[4]}" --timeout 5000 2>"$tmp/restore.log" &
+restore=$!
+until_does has_only_the_drop_left # which waits for store 3
+cluster_kill 4
+wait $restore || failed "$(cat "$tmp/restore.log")"
 cluster_start 3 || die 'store 3 did not start'
 until_does "$f" namespace create hash
 finish
