@@ -1,6 +1,6 @@
 /* Restores a hash or assertion namespace into one with other buckets or slots (base/slots.h).
  *
- *   a row of a hash namespace  -->  the same row with another head
+ *   a row of a hash namespace  -->  the same row in another slot
  *   an assertion               -->  the same, and its index rows
  *   an index row               -->  nothing: it lacks the subject or the predicate, which choose its slot */
 #include "assert/assertion_row.h"
@@ -33,8 +33,8 @@ void restore_choose_mode(struct restore *r, struct target *t)
              is_for_assertions(t) ? "assertion" : "hash", t->slots.buckets, t->slots.bits);
 }
 
-/* Finds the new head for a key (`second` is {0}), or for a subject and a predicate. */
-static err_t find_head(struct target *t, struct bytes first, struct bytes second, slots_head *ret,
+/* Finds the new slot for a key (`second` is {0}), or for a subject and a predicate. */
+static err_t find_slot(struct target *t, struct bytes first, struct bytes second, uint16_t *ret,
                        struct err *e)
 {
     struct buf result = { 0 };
@@ -44,26 +44,21 @@ static err_t find_head(struct target *t, struct bytes first, struct bytes second
     if (t->function != NULL)
         rc = script_shard_call(t->function, first, second, &result, e);
     if (rc == ERR_OK)
-        *ret = slots_head_of(
-            t->slots, slots_find(t->slots, t->function != NULL ? buf_bytes(&result) : first));
+        *ret = slots_find(t->slots, t->function != NULL ? buf_bytes(&result) : first);
     buf_free(&result);
     return rc;
 }
 
 static err_t move_key(struct restore *r, struct target *t, struct backup_row row, struct err *e)
 {
-    uint8_t room[SLOTS_HEAD_MAX + BACKUP_KEY_MAX], *at = room;
-    struct bytes old_head;
-    slots_head head;
-    if (!take_bytes(&row.key, slots_head_size(t->source_slots), &old_head))
+    uint8_t room[BACKUP_KEY_MAX], *at = room;
+    uint16_t slot;
+    if (!take_u16_be(&row.key, &slot))
         return err_set(e, ERR_CORRUPTION, "a key has no bucket");
-    if (row.key.len + slots_head_size(t->slots) > BACKUP_KEY_MAX)
-        return err_set(e, ERR_TOO_LARGE,
-                       "a key of %zu bytes is too long for a namespace with slots", row.key.len);
-    err_t rc = find_head(t, row.key, (struct bytes){ 0 }, &head, e);
+    err_t rc = find_slot(t, row.key, (struct bytes){ 0 }, &slot, e);
     if (rc != ERR_OK)
         return rc;
-    slots_put_head(&at, head);
+    put_u16_be(&at, slot);
     put_bytes(&at, row.key);
     row.key = bytes_from(room, (size_t)(at - room));
     restore_write_row(r, t, &row);
@@ -77,21 +72,21 @@ static err_t move_assertion(struct restore *r, struct target *t, struct backup_r
     struct assertion a;
     struct bytes record;
     uint64_t stamp;
-    slots_head head;
+    uint16_t slot;
     if (row.kind != BACKUP_VERSIONED)
         return ERR_OK;
     if (!assertion_row_take_value(row.value, &stamp, &record) ||
         assertion_decode(record, &a) != ASSERTION_NONE)
         return err_set(e, ERR_CORRUPTION, "an assertion is malformed");
-    err_t rc = find_head(t, a.subject, a.predicate, &head, e);
+    err_t rc = find_slot(t, a.subject, a.predicate, &slot, e);
     if (rc != ERR_OK)
         return rc;
     struct assertion_id id = assertion_id_of(a.content);
-    assertion_row_key(head, &id, &key);
+    assertion_row_key(slot, &id, &key);
     row.key = bytes_from(key.data, key.len);
     restore_write_row(r, t, &row);
     for (int i = 0; i < ASSERTION_INDEXES; i++) {
-        assertion_row_index((enum assertion_index)i, head, &a, stamp, &id, &key);
+        assertion_row_index((enum assertion_index)i, slot, &a, stamp, &id, &key);
         restore_write_row(
             r, t, &(struct backup_row){ .kind = BACKUP_RAW, .key = bytes_from(key.data, key.len) });
     }

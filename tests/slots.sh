@@ -17,6 +17,8 @@ rows() {
         "$f" -n "$2" assert query --predicate is -o json | grep '"stamp"' &&
         "$f" -n "$2" assert query alice -o json | grep '"stamp"'
 }
+# begins_at KEY START: succeeds if the region of a key of "named", in base64, has this start key.
+begins_at() { "$f" admin region.find namespace=named "key={\"base64\":\"$1\"}" | awk '$1 == "start_key" { print $2 }' | grep -qxF "$2"; }
 same_rows() { [ "$(rows "$@" 2>/dev/null)" = "$(cat "$tmp/rows")" ]; }
 
 cluster_run "$tmp" 1 'policy = { interval_ms = 100 }, storage = { ballast_bytes = 0 },'
@@ -33,6 +35,19 @@ run 2 "$f" namespace create odd --mode assertion --slots 3
 run 3 "$f" namespace create odd --mode hash --slots 2
 errs 'grows without slots'
 
+run 0 "$f" namespace create many --mode assertion --buckets 1000 --slots 1
+run 3 "$f" namespace create odd --mode assertion --buckets 1000 --slots 2
+errs 'at most 999 buckets'
+
+case_of 'commands name a place by its bucket, and take the keys that they show'
+run 0 "$f" namespace create named --mode assertion --buckets 8 -o raw
+id=${out%%$'\t'*}
+for key in AAQ= AASD AAU=; do until_does "$f" admin region.split namespace=named "key={\"base64\":\"$key\"}"; done
+until_does begins_at AASD "$id:\\x00\\x04\\x83" # bucket 4, slot 3
+until_does begins_at AASC "$id:\\x00\\x04"
+run 0 "$f" admin region.list limit=1 "after={\"base64\":\"$(printf '%s:\0\4' "$id" | base64)\"}"
+says "$id:\\x00\\x04\\x83"
+
 case_of 'a namespace without slots is split only between buckets'
 run 0 "$f" namespace create customers --mode hash --buckets 1 --slots 1 --shard-by "$tmp/head.lua"
 run 0 "$f" namespace create facts --mode assertion --buckets 1 --slots 1
@@ -41,8 +56,10 @@ for name in alice bob carol dave; do
     run 0 "$f" -n customers kv cas "$name/visits" --expect 0 1
     until_does "$f" -n facts assert new --key "$tmp/key" $name is here
 done
+longest=alice/$(printf %04088d 0) # 4,094 bytes
+run 0 "$f" -n customers kv put "$longest" long
 rows customers facts >"$tmp/rows" 2>/dev/null
-[ "$(wc -l <"$tmp/rows")" = 13 ] || die "void: rows are missing: $(cat "$tmp/rows")"
+[ "$(wc -l <"$tmp/rows")" = 14 ] || die "void: rows are missing: $(cat "$tmp/rows")"
 until_does "$f" admin region.split namespace=facts 'key={"base64":"AAA="}'
 run 1 "$f" admin region.split namespace=facts 'key={"base64":"AACQ"}'
 errs 'restore --buckets'
@@ -58,6 +75,15 @@ run 0 "$f" -n customers2 kv get bob/city
 run 0 "$f" -n facts2 assert new --key "$tmp/key" bob is here -o raw
 says true # a duplicate
 run 2 "$f" restore "$tmp/1.backup" --namespace default --as other --buckets 4
+
+case_of 'with slots, too, a key has up to 4,094 bytes'
+run 0 "$f" -n customers2 kv put "$longest" long
+run 0 "$f" -n customers2 kv get "$longest" -o raw
+is long
+run 0 "$f" -n customers2 kv scan --prefix alice/0 --reverse -o raw
+says "$longest"
+run 3 "$f" -n customers2 kv put "${longest}0" long
+errs 'the most is 4094'
 
 case_of 'a backup keeps the slots, and an existing namespace keeps its own'
 run 0 "$f" backup create "$tmp/2.backup"

@@ -4,7 +4,7 @@
 
 #include "base/codec.h"
 
-/* the byte after the head in the keys of each index */
+/* the byte after the slot in the keys of each index */
 static const uint8_t kinds[ASSERTION_INDEXES] = { 's', 'p' };
 
 bool assertion_row_mode(const char *mode, uint32_t *buckets)
@@ -21,25 +21,20 @@ uint16_t assertion_row_bucket(struct bytes subject, uint32_t buckets)
     return slots_find((struct slots){ .buckets = buckets }, subject);
 }
 
-/* Writes the head and the kind, with which every row key begins. Returns a pointer to the byte after them. */
-static uint8_t *begin_key(struct assertion_row_key *ret, slots_head head, uint8_t kind)
+/* Writes the slot and the kind, with which every row key begins. Returns a pointer to the byte after them. */
+static uint8_t *begin_key(struct assertion_row_key *ret, uint16_t slot, uint8_t kind)
 {
     uint8_t *at = ret->data;
-    slots_put_head(&at, head);
+    put_u16_be(&at, slot);
     put_u8(&at, kind);
     return at;
 }
 
-/* Takes the head and the kind from a key. False: it has another kind. No kind has the bit that marks a slot. */
-static bool take_beginning(struct bytes *key, uint8_t kind, slots_head *head)
+/* Takes the slot and the kind from a key. False: it has another kind. */
+static bool take_beginning(struct bytes *key, uint8_t kind, uint16_t *slot)
 {
-    uint16_t bucket;
-    uint8_t slot = 0, found;
-    if (!take_u16_be(key, &bucket) ||
-        (key->len > 0 && key->data[0] >= SLOTS_MARK && !take_u8(key, &slot)))
-        return false;
-    *head = bucket | (slots_head)slot << 16;
-    return take_u8(key, &found) && found == kind;
+    uint8_t found;
+    return take_u16_be(key, slot) && take_u8(key, &found) && found == kind;
 }
 
 static void end_key(struct assertion_row_key *ret, const uint8_t *at)
@@ -48,24 +43,23 @@ static void end_key(struct assertion_row_key *ret, const uint8_t *at)
     assert(ret->len <= sizeof ret->data);
 }
 
-void assertion_row_key(slots_head head, const struct assertion_id *id,
-                       struct assertion_row_key *ret)
+void assertion_row_key(uint16_t slot, const struct assertion_id *id, struct assertion_row_key *ret)
 {
-    uint8_t *at = begin_key(ret, head, 'a');
+    uint8_t *at = begin_key(ret, slot, 'a');
     put_bytes(&at, bytes_from(id->bytes, sizeof id->bytes));
     end_key(ret, at);
 }
 
-bool assertion_row_take_key(struct bytes key, slots_head *head, struct assertion_id *id)
+bool assertion_row_take_key(struct bytes key, uint16_t *slot, struct assertion_id *id)
 {
-    return take_beginning(&key, 'a', head) && assertion_id_read(key, id);
+    return take_beginning(&key, 'a', slot) && assertion_id_read(key, id);
 }
 
-void assertion_row_prefix(enum assertion_index index, slots_head head, struct bytes text,
+void assertion_row_prefix(enum assertion_index index, uint16_t slot, struct bytes text,
                           struct assertion_row_key *ret)
 {
     assert(text.len <= ASSERTION_SUBJECT_MAX);
-    uint8_t *at = begin_key(ret, head, kinds[index]);
+    uint8_t *at = begin_key(ret, slot, kinds[index]);
     put_bytes(&at, text);
     put_u8(&at, 0);
     end_key(ret, at);
@@ -79,12 +73,12 @@ void assertion_row_append_stamp(uint64_t stamp, struct assertion_row_key *prefix
     end_key(prefix, at);
 }
 
-void assertion_row_index(enum assertion_index index, slots_head head, const struct assertion *a,
+void assertion_row_index(enum assertion_index index, uint16_t slot, const struct assertion *a,
                          uint64_t stamp, const struct assertion_id *id,
                          struct assertion_row_key *ret)
 {
     struct bytes text = index == ASSERTION_BY_PREDICATE ? a->predicate : a->subject;
-    assertion_row_prefix(index, head, text, ret);
+    assertion_row_prefix(index, slot, text, ret);
     assertion_row_append_stamp(stamp, ret);
     uint8_t *at = ret->data + ret->len;
     put_bytes(&at, bytes_from(id->bytes, sizeof id->bytes));
@@ -95,8 +89,8 @@ bool assertion_row_take_index_key(enum assertion_index index, struct bytes key, 
                                   struct assertion_id *id)
 {
     enum { TAIL = 1 + 8 + ASSERTION_ID_SIZE }; /* bytes of the 0, the stamp and the id */
-    slots_head head;
-    if (!take_beginning(&key, kinds[index], &head) || key.len < TAIL)
+    uint16_t slot;
+    if (!take_beginning(&key, kinds[index], &slot) || key.len < TAIL)
         return false;
     struct bytes tail = bytes_from(key.data + key.len - TAIL, TAIL);
     if (tail.data[0] != 0 || !assertion_id_read(bytes_from(tail.data + 9, ASSERTION_ID_SIZE), id))

@@ -1,13 +1,13 @@
 /* The rows of an assertion in its namespace.
  *
- *   versioned   head | 'a' | id                               ->  stamp u64 | record       the assertion
- *   raw         head | 's' | subject | 0 | ~stamp u64 | id    ->  nothing                  newest first
- *   raw         head | 'p' | predicate | 0 | ~stamp u64 | id  ->  nothing                  newest first
+ *   versioned   slot | 'a' | id                               ->  stamp u64 | record       the assertion
+ *   raw         slot | 's' | subject | 0 | ~stamp u64 | id    ->  nothing                  newest first
+ *   raw         slot | 'p' | predicate | 0 | ~stamp u64 | id  ->  nothing                  newest first
  *
- * Numbers are big-endian. The head (base/slots.h) has the bucket (in requests: the shard) and the slot of the subject
- * or, if the namespace has a shard function, of the text that the function returns. All rows of an assertion are in one
- * slot, so one region has them, and one log entry writes them. A 0 byte ends the subject or predicate, which cannot
- * contain one. So a search for "a" does not find "a:b". The id distinguishes rows with equal stamps.
+ * Numbers are big-endian. The slot (base/slots.h) is a part of a bucket (in requests: a shard). It depends on the
+ * subject or, if the namespace has a shard function, on the text that the function returns. All rows of an assertion
+ * are in one slot, so one region has them, and one log entry writes them. A 0 byte ends the subject or predicate,
+ * which cannot contain one. So a search for "a" does not find "a:b". The id distinguishes rows with equal stamps.
  *
  * An assertion exists if it has a versioned row, which is never replaced. The raw rows are indexes. An index row is
  * valid only if it has the same stamp as the versioned row: if an assertion is submitted twice at the same time, both
@@ -21,7 +21,8 @@ enum { ASSERTION_BUCKETS_MAX = 65535, ASSERTION_BUCKETS_DEFAULT = 64 };
 enum assertion_index { ASSERTION_BY_SUBJECT, ASSERTION_BY_PREDICATE, ASSERTION_INDEXES };
 /* bytes of the longest row key */
 enum {
-    ASSERTION_ROW_KEY_MAX = SLOTS_HEAD_MAX + 1 + ASSERTION_SUBJECT_MAX + 1 + 8 + ASSERTION_ID_SIZE
+    ASSERTION_ROW_KEY_MAX =
+        SLOTS_NUMBER_SIZE + 1 + ASSERTION_SUBJECT_MAX + 1 + 8 + ASSERTION_ID_SIZE
 };
 
 /* Reads the number of buckets from the mode of a namespace, such as "assertion:64". False: it is not such a mode, or
@@ -36,16 +37,15 @@ struct assertion_row_key {
     size_t len;
 };
 /* Makes the key of the assertion's versioned row. */
-void assertion_row_key(slots_head head, const struct assertion_id *id,
-                       struct assertion_row_key *ret);
-/* Reads the head and the id from the key of an assertion's versioned row. False: it is not such a key. */
-bool assertion_row_take_key(struct bytes key, slots_head *head, struct assertion_id *id);
+void assertion_row_key(uint16_t slot, const struct assertion_id *id, struct assertion_row_key *ret);
+/* Reads the slot and the id from the key of an assertion's versioned row. False: it is not such a key. */
+bool assertion_row_take_key(struct bytes key, uint16_t *slot, struct assertion_id *id);
 /* Makes the key of an index row. `a` must be a valid assertion. */
-void assertion_row_index(enum assertion_index index, slots_head head, const struct assertion *a,
+void assertion_row_index(enum assertion_index index, uint16_t slot, const struct assertion *a,
                          uint64_t stamp, const struct assertion_id *id,
                          struct assertion_row_key *ret);
 /* Makes the prefix of all index rows of a subject or predicate. */
-void assertion_row_prefix(enum assertion_index index, slots_head head, struct bytes text,
+void assertion_row_prefix(enum assertion_index index, uint16_t slot, struct bytes text,
                           struct assertion_row_key *ret);
 /* Reads the stamp and the id from the end of an index row's key. False: it is not such a key. */
 bool assertion_row_take_index_key(enum assertion_index index, struct bytes key, uint64_t *stamp,

@@ -2,7 +2,7 @@
  *
  *   kind u8 | namespace varint | key length varint | value length varint | version varint | key | value
  *
- * The key is the one that its region stores: in hash and assertion namespaces it begins with the bucket. */
+ * The key is the one that its region stores: in hash and assertion namespaces it begins with the slot. */
 #pragma once
 
 #include "base/buf.h"

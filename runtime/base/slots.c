@@ -7,6 +7,8 @@
 #include "base/jump_hash.h"
 #include "base/units.h"
 
+enum { MARK = 0x80 }; /* in the byte of a shown key that names a slot */
+
 struct slots slots_of_mode(const char *mode)
 {
     const char *colon = strchr(mode, ':');
@@ -43,15 +45,30 @@ uint16_t slots_find(struct slots s, struct bytes shard_key)
     return (uint16_t)(bucket << s.bits | (uint32_t)d.bytes[8] >> (8 - s.bits));
 }
 
-slots_head slots_head_of(struct slots s, uint32_t slot)
+err_t slots_shown_key(struct slots s, struct bytes stored, struct buf *ret)
 {
-    uint32_t bucket = slot >> s.bits;
-    return s.bits == 0 ? bucket : bucket | (SLOTS_MARK + slot - (bucket << s.bits)) << 16;
+    uint8_t head[3], *at = head;
+    uint16_t slot;
+    if (s.bits > 0 && take_u16_be(&stored, &slot)) {
+        unsigned in_bucket = slot % (1u << s.bits);
+        put_u16_be(&at, (uint16_t)(slot >> s.bits));
+        if (in_bucket > 0 || stored.len > 0)
+            put_u8(&at, (uint8_t)(MARK + in_bucket));
+    }
+    err_t rc = buf_append(ret, bytes_from(head, (size_t)(at - head)));
+    return rc == ERR_OK ? buf_append(ret, stored) : rc;
 }
 
-void slots_put_head(uint8_t **at, slots_head head)
+err_t slots_stored_key(struct slots s, struct bytes shown, struct buf *ret)
 {
-    put_u16_be(at, slots_head_bucket(head));
-    if (head >> 16 != 0)
-        put_u8(at, (uint8_t)(head >> 16));
+    uint8_t head[SLOTS_NUMBER_SIZE], *at = head, named = MARK;
+    uint16_t bucket;
+    if (s.bits > 0 && take_u16_be(&shown, &bucket)) {
+        if (shown.len > 0 && shown.data[0] >> s.bits == MARK >> s.bits)
+            (void)!take_u8(&shown, &named);
+        uint32_t slot = ((uint32_t)bucket << s.bits) + named - MARK;
+        put_u16_be(&at, slot < UINT16_MAX ? (uint16_t)slot : UINT16_MAX);
+    }
+    err_t rc = buf_append(ret, bytes_from(head, (size_t)(at - head)));
+    return rc == ERR_OK ? buf_append(ret, shown) : rc;
 }

@@ -1,19 +1,19 @@
 /* Where the rows of a hash or assertion namespace are. The hash of a shard key (a key, a subject, or the result of a
- * shard function) chooses a bucket, and a slot in this bucket. The key of a row begins with them, its head:
+ * shard function) chooses a bucket, and a slot in this bucket. The key of a row begins with the slot's number, a
+ * big-endian u16 that counts through all buckets:
  *
- *   mode "hash:64"      bucket u16 | ...                    one slot for each bucket
- *   mode "hash:64+4"    bucket u16 | 0x80 + slot u8 | ...   2^4 slots for each bucket
+ *   mode "hash:64"      bucket                          one slot for each bucket
+ *   mode "hash:64+4"    bucket << 4 | slot in bucket    2^4 slots for each bucket
  *
- * All rows of a shard key are in one slot, so a region may end between any two slots. Slots are numbered through all
- * buckets, in the order of their keys. All this is on disk, and never changes. */
+ * All rows of a shard key are in one slot, so a region may end between any two slots. All this is on disk, and never
+ * changes. */
 #pragma once
 
 #include "base/buf.h"
 
 enum {
     SLOTS_BITS_MAX = 7,
-    SLOTS_HEAD_MAX = 3, /* bytes */
-    SLOTS_MARK = 0x80,  /* in the byte of a slot */
+    SLOTS_NUMBER_SIZE = 2, /* bytes */
     /* A new namespace gets up to this many slots. A read without a shard key looks into each of them. */
     SLOTS_DEFAULT = 1024,
 };
@@ -22,8 +22,6 @@ struct slots {
     uint32_t buckets;
     unsigned bits; /* each bucket has 2^bits slots */
 };
-/* The head of a row's key: the bucket in the low 16 bits, and above them the byte of the slot, if there is one. */
-typedef uint32_t slots_head;
 
 /* Reads what follows the colon of a mode. {0}: it is malformed, or has no or more than 65,535 slots. */
 struct slots slots_of_mode(const char *mode);
@@ -39,15 +37,12 @@ static inline uint32_t slots_count(struct slots s)
 /* Returns the slot of a shard key. */
 uint16_t slots_find(struct slots s, struct bytes shard_key);
 
-/* `slot` may be slots_count(): that head is above all rows. */
-slots_head slots_head_of(struct slots s, uint32_t slot);
-static inline size_t slots_head_size(struct slots s)
-{
-    return s.bits > 0 ? 3 : 2;
-}
-static inline uint16_t slots_head_bucket(slots_head head)
-{
-    return (uint16_t)head;
-}
-/* Writes a head, and advances `*at`. */
-void slots_put_head(uint8_t **at, slots_head head);
+/* Commands show and take keys that begin with the bucket, whether it has slots or not:
+ *
+ *   stored    slot u16 | rest
+ *   shown     bucket u16 | 0x80 + slot in bucket u8 | rest      only the bucket, if the key is where that begins
+ *
+ * These two append the other form of a key. Without slots both forms are equal. */
+MUST_USE err_t slots_shown_key(struct slots s, struct bytes stored, struct buf *ret);
+/* A key whose third byte names no slot is in the first one of its bucket. */
+MUST_USE err_t slots_stored_key(struct slots s, struct bytes shown, struct buf *ret);

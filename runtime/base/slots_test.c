@@ -28,20 +28,39 @@ TEST(new_namespaces_get_up_to_1024_slots)
     CHECK_EQ(slots_default_bits(513), 0);
 }
 
-static struct bytes head_of(struct slots s, uint32_t slot, uint8_t room[SLOTS_HEAD_MAX])
+#define KEY(text) bytes_from(text, sizeof text - 1)
+
+static void check_forms(unsigned bits, struct bytes stored, struct bytes shown)
 {
-    uint8_t *at = room;
-    slots_put_head(&at, slots_head_of(s, slot));
-    CHECK_EQ(at - room, slots_head_size(s));
-    return bytes_from(room, slots_head_size(s));
+    struct buf key = { 0 };
+    CHECK_EQ(slots_shown_key((struct slots){ 300, bits }, stored, &key), ERR_OK);
+    CHECK_BYTES(buf_bytes(&key), shown);
+    buf_clear(&key);
+    CHECK_EQ(slots_stored_key((struct slots){ 300, bits }, shown, &key), ERR_OK);
+    CHECK_BYTES(buf_bytes(&key), stored);
+    buf_free(&key);
 }
 
-TEST(heads_of_rows_never_change)
+TEST(shown_keys_begin_with_their_bucket)
 {
-    uint8_t room[SLOTS_HEAD_MAX];
-    CHECK_BYTES(head_of((struct slots){ 300, 0 }, 258, room), BYTES("\x01\x02"));
-    CHECK_BYTES(head_of((struct slots){ 300, 7 }, 258 * 128, room), BYTES("\x01\x02\x80"));
-    CHECK_BYTES(head_of((struct slots){ 300, 7 }, 259 * 128 - 1, room), BYTES("\x01\x02\xff"));
+    check_forms(0, KEY("\1\2\x80k"), KEY("\1\2\x80k"));
+    check_forms(4, KEY("\1"), KEY("\1"));
+    check_forms(4, KEY("\0\x40"), KEY("\0\4"));
+    check_forms(4, KEY("\0\x40\x81"), KEY("\0\4\x80\x81"));
+    check_forms(4, KEY("\0\x4f"), KEY("\0\4\x8f"));
+    check_forms(7, KEY("\x81\x7fk"), KEY("\1\2\xffk"));
+}
+
+TEST(a_shown_key_without_a_slot_stays_in_its_bucket)
+{
+    struct buf key = { 0 };
+    CHECK_EQ(slots_stored_key((struct slots){ 64, 4 }, KEY("\0\4\x90"), &key), ERR_OK);
+    CHECK_BYTES(buf_bytes(&key), KEY("\0\x40\x90"));
+    buf_free(&key);
+}
+
+TEST(slots_of_shard_keys_never_change)
+{
     /* BLAKE2b-256 of "abc" is bd dd 81 3c 63 42 39 72 31 ...: the slot is the first bits of 0x31 */
     CHECK_EQ(slots_find((struct slots){ 1, 7 }, BYTES("abc")), 0x31 >> 1);
 }

@@ -72,7 +72,9 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
             "a hash namespace without a shard function grows without slots: leave them out");
-    snprintf(n->mode + len, sizeof n->mode - len, "+%u", bits);
+    if ((size_t)snprintf(n->mode + len, sizeof n->mode - len, "+%u", bits) >= sizeof n->mode - len)
+        return err_set(&c->error, ERR_INVALID_ARGUMENT,
+                       "a namespace with slots has at most 999 buckets: leave the slots out");
     return check_cluster_version(n, PD_VERSION_DIVIDED_BUCKETS, c);
 }
 
@@ -80,10 +82,10 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
  * "eventual+merge", or "hash:64" or "assertion:64" with their slots. */
 static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create *c)
 {
-    char mode[sizeof n->mode];
+    char mode[24];
     uint32_t buckets = 0;
     /* a text that is too long for a mode becomes "", which is refused below */
-    snprintf(mode, sizeof mode, "%.*s", (int)(c->mode.len < 16 ? c->mode.len : 0),
+    snprintf(mode, sizeof mode, "%.*s", (int)(c->mode.len < sizeof mode ? c->mode.len : 0),
              (const char *)c->mode.data);
     if (c->function.len > 0 && (c->mode.len == 0 || strcmp(mode, "strong") == 0))
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
@@ -108,7 +110,7 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
             &c->error, ERR_INVALID_ARGUMENT,
             "\"%.*s\" is not a valid mode: use \"strong\", \"eventual\", \"hash:64\" for keys that "
             "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
-            "buckets (1 to %d). These limits count the slots; assertions with slots have at most 999 buckets",
+            "buckets (1 to %d). With slots (\"+4\": 2^4 in each bucket), these limits are for buckets times slots",
             (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data,
             HASHED_BUCKETS_MAX, ASSERTION_BUCKETS_MAX);
     snprintf(n->mode, sizeof n->mode, "assertion:%u",

@@ -179,10 +179,8 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
     if (ns == SIDE_NS_BATCHES && !s->hashes_batches) /* between the groups of keys */
         return bytes_from(room, 4 + (size_t)sprintf(text, "g%u", number % 4));
     if (ns != SIDE_NS_HASH) {
-        uint8_t *at = room + 4;
-        slots_put_head(&at,
-                       slots_head_of(s->slots, (uint32_t)prng_below(prng, slots_count(s->slots))));
-        return bytes_from(room, (size_t)(at - room));
+        store_u16_be(room + 4, (uint16_t)prng_below(prng, slots_count(s->slots)));
+        return bytes_from(room, 4 + SLOTS_NUMBER_SIZE);
     }
     store_u16_be(room + 4, (uint16_t)prng_below(prng, SIDE_BUCKETS));
     if (number % 4 != 0) /* inside the bucket, at a key of the workload */

@@ -58,9 +58,9 @@ static err_t note_row(void *user, struct bytes key, uint64_t version, struct byt
 {
     struct growth *g = user;
     (void)version, (void)value;
-    if (key.data[SLOTS_HEAD_MAX] == 'p') /* the index by predicate */
+    if (key.data[SLOTS_NUMBER_SIZE] == 'p') /* the index by predicate */
         return ERR_OK;
-    const char *mark = memchr(key.data + SLOTS_HEAD_MAX, '#', key.len - SLOTS_HEAD_MAX);
+    const char *mark = memchr(key.data + SLOTS_NUMBER_SIZE, '#', key.len - SLOTS_NUMBER_SIZE);
     uint64_t *region = &g->region_of[(mark[1] - '0') * 10 + mark[2] - '0'];
     CHECK(*region == 0 || *region == g->region);
     *region = g->region;
@@ -290,9 +290,9 @@ TEST(a_slot_that_is_alone_in_its_region_supplies_more_than_its_share_of_a_page)
     struct growth g = { .c = start_cluster(3, /* nodes */ 1, /* clients */ 1,
                                            "hash:8+7\nreturn function(key) return 'all' end") };
     for (unsigned i = 0; i < 2; i++) {
-        uint8_t key[4 + SLOTS_HEAD_MAX], *at = key;
+        uint8_t key[4 + SLOTS_NUMBER_SIZE], *at = key;
         put_u32_be(&at, NS);
-        slots_put_head(&at, slots_head_of(slots, slots_find(slots, BYTES("all")) + i));
+        put_u16_be(&at, (uint16_t)(slots_find(slots, BYTES("all")) + i));
         CHECK(replicas_split_at(g.c, bytes_from(key, sizeof key)));
         sim_cluster_run(g.c, 2 * SECOND);
     }

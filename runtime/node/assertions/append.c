@@ -129,8 +129,8 @@ static const char *error_text(err_t rc)
 
 /* Appends the AssertionResult of one record to the response. `scratch`: a buffer, passed in so that not every call
  * allocates one. */
-static void put_result(struct buf *out, const struct append_item *item, err_t rc,
-                       struct buf *scratch)
+static void put_result(struct buf *out, struct slots slots, const struct append_item *item,
+                       err_t rc, struct buf *scratch)
 {
     const char *text =
         item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(rc);
@@ -140,7 +140,7 @@ static void put_result(struct buf *out, const struct append_item *item, err_t rc
     if (item->has_id)
         pb_append_bytes(scratch, 2, bytes_from(item->id.bytes, sizeof item->id.bytes));
     pb_append_u64(scratch, 3, item->stamp);
-    pb_append_u64(scratch, 4, slots_head_bucket(item->head));
+    pb_append_u64(scratch, 4, item->slot >> slots.bits);
     pb_append_u64(scratch, 5, item->duplicate);
     pb_append_u64(scratch, 6, item->fault);
     pb_append_item(out, 2, buf_bytes(scratch));
@@ -175,7 +175,7 @@ static void send_response(struct fan_out *s)
     node_put_status(&reply, 1, rc, rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(rc)),
                     assertions_backoff_ms(rc));
     for (uint32_t i = 0; i < s->count; i++)
-        put_result(&reply, &op->items[i], result_of(s, i), &scratch);
+        put_result(&reply, s->slots, &op->items[i], result_of(s, i), &scratch);
     assertions_reply(&op->base, rc, &reply);
     buf_free(&reply);
     buf_free(&scratch);
@@ -296,7 +296,7 @@ static bool find_duplicate(const struct append *op, struct append_item *item)
     struct buf value = { 0 };
     struct bytes record;
     uint64_t version;
-    assertion_row_key(item->head, &item->id, &key);
+    assertion_row_key(item->slot, &item->id, &key);
     err_t rc = storage_read(op->base.owner->node->store, /* cas */ true, op->base.fan_out.ns,
                             bytes_from(key.data, key.len), /* cached_only */ false, &version,
                             &value, NULL);
@@ -333,7 +333,6 @@ static void check_records_of_job(struct env_job *job)
                                item->assertion.predicate, op->base.fan_out.slots, &item->slot,
                                NULL) != ERR_OK)
             item->fault = ASSERTION_NO_SHARD;
-        item->head = slots_head_of(op->base.fan_out.slots, item->slot);
         if (item->fault == ASSERTION_NONE && only_duplicates)
             only_duplicates = find_duplicate(op, item);
     }

@@ -73,10 +73,9 @@ struct append_item {
     struct assertion assertion;
     struct assertion_id id;
     uint16_t slot;
-    slots_head head; /* of that slot */
-    bool has_id;     /* the record was decoded, so its id is known */
-    bool duplicate;  /* the assertion was stored before */
-    uint32_t fault;  /* enum assertion_fault, or a number that a later version has added */
+    bool has_id;    /* the record was decoded, so its id is known */
+    bool duplicate; /* the assertion was stored before */
+    uint32_t fault; /* enum assertion_fault, or a number that a later version has added */
     uint64_t stamp;
 };
 
@@ -97,7 +96,7 @@ struct found_at {
 };
 struct found {
     struct found_at at;
-    slots_head head;
+    uint16_t slot;
     size_t offset, len; /* position and length of the record in found_page.bytes */
 };
 /* Assertions that were found. They are in any order until assertions_found_sort(). */
@@ -110,7 +109,7 @@ struct found_page {
     struct found_at last;
 };
 /* Adds a row with a copy of its record. */
-void assertions_found_add(struct found_page *page, const struct found_at *at, slots_head head,
+void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t slot,
                           struct bytes record);
 /* Compares two positions in the order of a query: negative, 0 or positive. */
 int assertions_found_compare(bool oldest_first, const struct found_at *a, const struct found_at *b);

@@ -230,12 +230,13 @@ static void put_rows(struct buf *out, struct query *q)
             more = true;
             break;
         }
+        uint32_t shard = (uint32_t)row->slot >> q->reading.slots.bits;
         pb_append_head(out, 2,
                        pb_item_size(1, record.len) + pb_u64_size(2, row->at.stamp) +
-                           pb_u64_size(3, slots_head_bucket(row->head)));
+                           pb_u64_size(3, shard));
         pb_append_item(out, 1, record);
         pb_append_u64(out, 2, row->at.stamp);
-        pb_append_u64(out, 3, slots_head_bucket(row->head));
+        pb_append_u64(out, 3, shard);
         newest_stamp = row->at.stamp > newest_stamp ? row->at.stamp : newest_stamp;
         appended++;
         /* the response is full: the next page begins after this row */
@@ -372,7 +373,8 @@ static bool add_received_row(struct query *q, struct bytes in)
     if (assertion_decode(record, &a) != ASSERTION_NONE)
         return false;
     at.id = assertion_id_of(a.content);
-    assertions_found_add(&q->page, &at, (uint16_t)bucket, record);
+    /* a response names only the shard, and so does the one that this row goes into */
+    assertions_found_add(&q->page, &at, (uint16_t)(bucket << q->reading.slots.bits), record);
     return true;
 }
 
@@ -427,7 +429,7 @@ static void read_done(struct local_read *local, err_t rc)
     struct query *q = query_of(part->owner);
     for (uint32_t i = 0; rc == ERR_OK && i < here->page.count; i++) {
         const struct found *row = &here->page.rows[i];
-        assertions_found_add(&q->page, &row->at, row->head,
+        assertions_found_add(&q->page, &row->at, row->slot,
                              bytes_from(here->page.bytes.data + row->offset, row->len));
     }
     if (rc == ERR_OK && here->page.more)

@@ -20,7 +20,7 @@ enum { CUT_FACTOR = 4 };
 /* ---- Pages -------------------------------------------------------------------------------- */
 
 /* Adds a row without a record, and returns it. The result is valid until the next call. */
-static struct found *page_add(struct found_page *page, const struct found_at *at, slots_head head)
+static struct found *page_add(struct found_page *page, const struct found_at *at, uint16_t slot)
 {
     if (page->count == page->cap) {
         page->cap = page->cap == 0 ? 64 : 2 * page->cap;
@@ -29,7 +29,7 @@ static struct found *page_add(struct found_page *page, const struct found_at *at
             abort(); /* no memory for the rows of a page */
     }
     struct found *row = &page->rows[page->count++];
-    *row = (struct found){ .at = *at, .head = head };
+    *row = (struct found){ .at = *at, .slot = slot };
     return row;
 }
 
@@ -41,10 +41,10 @@ static void set_record(struct found_page *page, struct found *row, struct bytes 
         abort(); /* no memory for the records of a page, whose size `bytes_max` limits */
 }
 
-void assertions_found_add(struct found_page *page, const struct found_at *at, slots_head head,
+void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t slot,
                           struct bytes record)
 {
-    set_record(page, page_add(page, at, head), record);
+    set_record(page, page_add(page, at, slot), record);
 }
 
 int assertions_found_compare(bool oldest_first, const struct found_at *a, const struct found_at *b)
@@ -110,13 +110,13 @@ void assertions_found_free(struct found_page *page)
 
 /* Reads an assertion's row into `value`; `record` then points into it. ERR_NOT_FOUND: the assertion is not in this
  * slot. */
-static err_t read_record(struct storage *store, uint32_t ns, slots_head head,
+static err_t read_record(struct storage *store, uint32_t ns, uint16_t slot,
                          const struct assertion_id *id, struct buf *value, uint64_t *stamp,
                          struct bytes *record, struct err *e)
 {
     struct assertion_row_key key;
     uint64_t version;
-    assertion_row_key(head, id, &key);
+    assertion_row_key(slot, id, &key);
     buf_clear(value);
     err_t rc = storage_read(store, /* cas */ true, ns, bytes_from(key.data, key.len),
                             /* cached_only */ false, &version, value, e);
@@ -140,10 +140,9 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
         }
         rc = ERR_NOT_FOUND;
         for (uint32_t slot = r->first; slot < r->end && rc == ERR_NOT_FOUND; slot++) {
-            slots_head head = slots_head_of(r->slots, slot);
-            rc = read_record(store, r->ns, head, &at.id, &value, &at.stamp, &record, e);
+            rc = read_record(store, r->ns, (uint16_t)slot, &at.id, &value, &at.stamp, &record, e);
             if (rc == ERR_OK)
-                assertions_found_add(page, &at, head, record);
+                assertions_found_add(page, &at, (uint16_t)slot, record);
         }
     }
     buf_free(&value);
@@ -155,7 +154,7 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
 struct index_scan {
     struct found_page *page;
     enum assertion_index index;
-    slots_head head;
+    uint16_t slot;
 };
 
 static err_t add_index_row(void *user, struct bytes key, uint64_t version, struct bytes value)
@@ -164,7 +163,7 @@ static err_t add_index_row(void *user, struct bytes key, uint64_t version, struc
     struct found_at at;
     (void)version, (void)value;
     if (assertion_row_take_index_key(c->index, key, &at.stamp, &at.id))
-        page_add(c->page, &at, c->head);
+        page_add(c->page, &at, c->slot);
     return ERR_OK;
 }
 
@@ -179,14 +178,14 @@ static void add_position(struct assertion_row_key *prefix, const struct found_at
 
 /* Sets `start` and `end` to the range of index keys to search in a slot. `until`: where the search ends; NULL: with
  * the last row. */
-static void index_range(const struct reading *r, slots_head head, const struct found_at *until,
+static void index_range(const struct reading *r, uint16_t slot, const struct found_at *until,
                         struct assertion_row_key *start, struct assertion_row_key *end)
 {
     /* `first` and `last` are the bounds in the order of the search. The index has the newest rows first, so with
      * `oldest_first` the search runs backwards, from `end` to `start`. */
     struct assertion_row_key *first = r->oldest_first ? end : start,
                              *last = r->oldest_first ? start : end;
-    assertion_row_prefix(r->index, head, r->text, start);
+    assertion_row_prefix(r->index, slot, r->text, start);
     size_t prefix_len = start->len;
     *end = *start;
     if (r->has_after)
@@ -202,14 +201,14 @@ static void index_range(const struct reading *r, slots_head head, const struct f
 }
 
 /* Adds the first index rows of one slot to the page, without their records. `until`: as for index_range(). */
-static err_t scan_slot(struct storage *store, const struct reading *r, slots_head head,
+static err_t scan_slot(struct storage *store, const struct reading *r, uint16_t slot,
                        const struct found_at *until, struct found_page *page, struct err *e)
 {
     struct assertion_row_key start, end;
-    struct index_scan c = { page, r->index, head };
+    struct index_scan c = { page, r->index, slot };
     struct buf next = { 0 };
     bool more = false;
-    index_range(r, head, until, &start, &end);
+    index_range(r, slot, until, &start, &end);
     struct storage_scan scan = { .ns = r->ns,
                                  .start = bytes_from(start.data, start.len),
                                  .end = bytes_from(end.data, end.len),
@@ -248,7 +247,7 @@ static err_t read_rows(struct storage *store, const struct reading *r, struct fo
             break;
         }
         page->last = row.at;
-        rc = read_record(store, r->ns, row.head, &row.at.id, &value, &stamp, &record, e);
+        rc = read_record(store, r->ns, row.slot, &row.at.id, &value, &stamp, &record, e);
         if (rc != ERR_OK && rc != ERR_NOT_FOUND)
             break;
         if (rc == ERR_NOT_FOUND || stamp != row.at.stamp || !has_wanted_predicate(r, record))
@@ -270,7 +269,7 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
     struct found_at last; /* the last row of the page when it was cut: no row after it is needed */
     err_t rc = ERR_OK;
     for (uint32_t slot = r->first; slot < r->end && rc == ERR_OK; slot++) {
-        rc = scan_slot(store, r, slots_head_of(r->slots, slot), is_cut ? &last : NULL, page, e);
+        rc = scan_slot(store, r, (uint16_t)slot, is_cut ? &last : NULL, page, e);
         if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row at `after`, dropped below */
             continue;
         /* also sets page->more if it drops rows */
@@ -307,7 +306,7 @@ err_t assertions_read(struct storage *store, const struct reading *r, struct fou
         rc = read_index(store, &next, &found, e);
         for (uint32_t i = 0; i < found.count; i++)
             assertions_found_add(
-                page, &found.rows[i].at, found.rows[i].head,
+                page, &found.rows[i].at, found.rows[i].slot,
                 bytes_from(found.bytes.data + found.rows[i].offset, found.rows[i].len));
         page->more = found.more;
         page->last = found.last;

@@ -78,7 +78,7 @@ static void add_index_command(struct write *w, enum command_kind kind, uint32_t 
 {
     struct assertion_row_key key;
     size_t from = w->bytes.len;
-    assertion_row_index(index, item->head, &item->assertion, stamp, &item->id, &key);
+    assertion_row_index(index, item->slot, &item->assertion, stamp, &item->id, &key);
     pb_append_u64(&w->bytes, /* namespace_id */ 2, ns);
     pb_append_bytes(&w->bytes, /* key */ 3, bytes_from(key.data, key.len));
     add_command(w, kind, from);
@@ -92,7 +92,7 @@ static void add_record_command(struct write *w, uint32_t ns, const struct append
     struct assertion_row_key key;
     struct buf *b = &w->bytes;
     size_t from = b->len;
-    assertion_row_key(item->head, &item->id, &key);
+    assertion_row_key(item->slot, &item->id, &key);
     pb_append_u64(b, 2, ns);
     pb_append_bytes(b, 3, bytes_from(key.data, key.len));
     pb_append_head(b, 5, 8 + item->record.len); /* the value: a stamp of 8 bytes, then the record */
@@ -143,7 +143,7 @@ void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct
     struct write *w =
         write_new(a, commands, (size_t)commands * (ASSERTION_ROW_KEY_MAX + COMMAND_ROOM));
     for (const struct found *row = page->rows; row < page->rows + page->count; row++) {
-        struct append_item item = { .id = row->at.id, .head = row->head };
+        struct append_item item = { .id = row->at.id, .slot = row->slot };
         enum assertion_fault fault =
             assertion_decode(bytes_from(page->bytes.data + row->offset, row->len), &item.assertion);
         assert(fault == ASSERTION_NONE);
@@ -170,7 +170,7 @@ static void log_duration(const struct write *w, const struct fan_out *s,
         return;
     assertion_id_print(&item->id, id);
     logger_trace(n->log, "append_assertion", logger_per_value(logger_text("assertion_id", id)),
-                 logger_u64("shard_id", slots_head_bucket(item->head)),
+                 logger_u64("shard_id", item->slot >> s->slots.bits),
                  logger_u64("namespace", s->ns),
                  logger_u64("duration_us", (env_now(n->env) - w->began) / 1000));
 }
@@ -185,7 +185,7 @@ static void settle_item(struct write *w, uint32_t i)
     struct bytes record;
     if (r->rc == ERR_OK) {
         item->stamp = w->stamps[i];
-        assertions_count_accepted(w->owner, s, slots_head_bucket(item->head));
+        assertions_count_accepted(w->owner, s, item->slot >> s->slots.bits);
         log_duration(w, s, item);
         fan_out_settle(s, item_index);
         return;
@@ -229,12 +229,13 @@ static int compare_u64(const void *a, const void *b)
  * in this order. */
 static void sort_by_bucket(struct fan_out_part *part, const struct append_item *items)
 {
+    unsigned bits = part->owner->slots.bits;
     uint64_t *order = calloc(part->count, sizeof *order);
     if (order == NULL)
         abort(); /* no memory for a small array */
     for (uint32_t i = 0; i < part->count; i++)
         /* the bucket in the high half, the item's index in the low half */
-        order[i] = (uint64_t)slots_head_bucket(items[part->items[i]].head) << 32 | part->items[i];
+        order[i] = (uint64_t)(items[part->items[i]].slot >> bits) << 32 | part->items[i];
     qsort(order, part->count, sizeof *order, compare_u64);
     for (uint32_t i = 0; i < part->count; i++)
         part->items[i] = (uint32_t)order[i];

@@ -17,8 +17,8 @@
 #define PAUSE_MAX_NS (200 * MS)
 /* Replaces PAUSE_MAX_NS if a store was busy. It is longer, because each repetition adds to the load of that store. */
 #define PAUSE_BUSY_NS (1000 * MS)
-#define PART_BYTES    ((size_t)1 << 20)                   /* limit of the weight of a part */
-enum { KEY_ROOM = 4 + SLOTS_HEAD_MAX + COMMAND_KEY_MAX }; /* namespace, head, `at` */
+#define PART_BYTES    ((size_t)1 << 20)                      /* limit of the weight of a part */
+enum { KEY_ROOM = 4 + SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX }; /* namespace, slot, `at` */
 
 /* ---- Finding the region of a slot --------------------------------------------------------- */
 
@@ -27,7 +27,7 @@ static struct bytes key_of(const struct fan_out *s, uint32_t slot, uint8_t room[
 {
     uint8_t *to = room;
     put_u32_be(&to, s->ns);
-    slots_put_head(&to, slots_head_of(s->slots, slot));
+    put_u16_be(&to, (uint16_t)slot);
     put_bytes(&to, s->at);
     return bytes_from(room, (size_t)(to - room));
 }

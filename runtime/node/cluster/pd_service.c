@@ -258,22 +258,13 @@ static err_t check_version(void *user, uint32_t version, struct err *e)
                    "the others yet: try again soon");
 }
 
-enum { BUCKET_PREFIX = 4 + 2 }; /* bytes of a key's namespace and bucket */
+enum { SLOT_PREFIX = 4 + SLOTS_NUMBER_SIZE }; /* bytes of a key's namespace and slot */
 
-/* Moves a split key to the start of its slot, or to that of the next one if the region has no slot before it. False:
- * its bucket has no such slot. */
-static bool align_to_slot(struct slots slots, struct bytes region_start, struct buf *key)
+static struct bytes start_of_slot(uint32_t ns, uint32_t slot, uint8_t room[SLOT_PREFIX])
 {
-    unsigned first = region_start.len > BUCKET_PREFIX &&
-                             bytes_starts_with(region_start, bytes_from(key->data, BUCKET_PREFIX))
-                         ? region_start.data[BUCKET_PREFIX]
-                         : SLOTS_MARK;
-    unsigned slot = key->data[BUCKET_PREFIX] > first ? key->data[BUCKET_PREFIX] : first + 1;
-    if (slots.bits == 0 || slot >= SLOTS_MARK + (1u << slots.bits))
-        return false;
-    key->data[BUCKET_PREFIX] = (uint8_t)slot;
-    key->len = BUCKET_PREFIX + 1;
-    return true;
+    store_u32_be(room, ns);
+    store_u16_be(room + 4, (uint16_t)slot);
+    return bytes_from(room, SLOT_PREFIX);
 }
 
 /* Moves a split key to the start of a bucket, if its namespace has buckets. A region that has only one bucket is split
@@ -283,27 +274,28 @@ static void align_split(void *user, struct bytes region_start, struct buf *key)
 {
     struct node *n = user;
     uint32_t buckets;
-    uint8_t next[BUCKET_PREFIX]; /* the start of the next bucket */
+    uint8_t room[SLOT_PREFIX];
     struct kv_route route;
     const struct storage_namespace *ns =
-        key->len > BUCKET_PREFIX ? storage_namespace_by_id(n->store, load_u32_be(key->data)) : NULL;
-    bool is_hash = ns != NULL && node_hashed_mode(ns->mode, &buckets);
-    if (ns == NULL || (!is_hash && !assertion_row_mode(ns->mode, &buckets)))
+        key->len > SLOT_PREFIX ? storage_namespace_by_id(n->store, load_u32_be(key->data)) : NULL;
+    struct slots slots = slots_of_mode(ns != NULL ? ns->mode : "");
+    if (ns == NULL || slots.buckets == 0)
         return;
-    uint16_t bucket = load_u16_be(key->data + 4);
-    bool is_first = bytes_compare(bytes_from(key->data, BUCKET_PREFIX), region_start) <= 0;
-    store_u32_be(next, ns->id);
-    store_u16_be(next + 4, bucket + 1);
-    if (is_first && bucket + 1u < buckets &&
-        node_routes_find(n->routes, bytes_from(next, sizeof next), &route) &&
-        bytes_equal(route.start, region_start))
-        memcpy(key->data, next,
-               sizeof next); /* the region begins in this bucket, and has the next one too */
-    else if (is_first && (is_hash && ns->function.len == 0
-                              ? pd_version_with_gateways(n->pd) >= PD_VERSION_DIVIDED_BUCKETS
-                              : align_to_slot(slots_of_mode(ns->mode), region_start, key)))
+    /* the key's slot, and the slots [first, next) of its bucket */
+    uint32_t slot = load_u16_be(key->data + 4), first = slot >> slots.bits << slots.bits,
+             next = first + (1u << slots.bits);
+    if (bytes_compare(start_of_slot(ns->id, first, room), region_start) > 0)
+        slot = first;
+    else if (next < slots_count(slots) &&
+             node_routes_find(n->routes, start_of_slot(ns->id, next, room), &route) &&
+             bytes_equal(route.start, region_start))
+        slot = next; /* the region begins in this bucket, and has the next one too */
+    else if (node_hashed_mode(ns->mode, &buckets) && ns->function.len == 0 &&
+             pd_version_with_gateways(n->pd) >= PD_VERSION_DIVIDED_BUCKETS)
         return;
-    key->len = BUCKET_PREFIX;
+    else if (slot + 1 < next && bytes_compare(start_of_slot(ns->id, slot, room), region_start) <= 0)
+        slot++; /* the region has no slot before this one */
+    key->len = start_of_slot(ns->id, slot, key->data).len;
 }
 
 /* Calls `add` for each store that was removed from the cluster, as far as this node knows. */

@@ -71,10 +71,12 @@ unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id);
  * about it as `note`: the cluster has fewer stores, the number is even, or it is 1. */
 void node_cluster_put_replicas(struct node *n, uint32_t namespace_id, struct value *ret);
 /* Builds the encoded key from the arguments `namespace` and `key`. In a `hash` namespace it contains the bucket, which
- * is computed from `key`. With a shard function, and for assertions, this is not possible: there `key` must begin with
- * the two bytes of the bucket or shard. ERR_NOT_FOUND: there is no such namespace. */
+ * is computed from `key`. With a shard function, and for assertions, this is not possible: there `key` must be
+ * "shard=TEXT", or begin with the two bytes of a bucket or shard. ERR_NOT_FOUND: there is no such namespace. */
 MUST_USE err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf *ret,
                                 struct err *e);
+/* Sets `ret` to an encoded key in the form that commands show (base/slots.h). */
+void node_cluster_put_key(struct node *n, struct bytes key, struct value *ret);
 /* Finds the region that holds an encoded key. ERR_UNAVAILABLE: the PD has no report of it yet. */
 MUST_USE err_t node_cluster_find(struct node *n, struct bytes key, struct pd_region_view *ret,
                                  struct err *e);

@@ -2,6 +2,7 @@
 #include "cluster_commands.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "assert/assertion_row.h"
@@ -47,18 +48,43 @@ static size_t limit_of(const struct value *arguments)
     return limit >= 1 ? limit < ROWS_MAX ? (size_t)limit : ROWS_MAX : 1;
 }
 
+/* Converts an encoded key with slots_shown_key() or slots_stored_key(). The caller frees the result. */
+static struct buf convert_key(struct node *n, struct bytes key,
+                              err_t (*convert)(struct slots, struct bytes, struct buf *))
+{
+    struct buf result = { 0 };
+    struct bytes id = { 0 };
+    const struct storage_namespace *ns =
+        take_bytes(&key, 4, &id)
+            ? node_pd_client_namespace_by_id(n->pd_client, load_u32_be(id.data))
+            : NULL;
+    if (buf_append(&result, id) != ERR_OK ||
+        convert(slots_of_mode(ns != NULL ? ns->mode : ""), key, &result) != ERR_OK)
+        abort(); /* no memory for a key */
+    return result;
+}
+
+void node_cluster_put_key(struct node *n, struct bytes key, struct value *ret)
+{
+    struct buf shown = convert_key(n, key, slots_shown_key);
+    value_put_bytes(ret, buf_bytes(&shown));
+    buf_free(&shown);
+}
+
 /* Where a page of rows begins, and how much room it still has. The rows are in the order of their keys. */
 struct page {
-    /* start key of the previous page's last row; NULL: this is the first page */
-    const struct value *after;
+    bool is_first;
+    struct buf after; /* else: the stored start key of the previous page's last row; owned */
     size_t rows, bytes, values; /* how much room the page still has */
 };
 
-static struct page page_of(const struct value *arguments)
+static struct page page_of(struct node *n, const struct value *arguments)
 {
     const struct value *after = value_get(arguments, "after");
     bool is_for_other_node = value_get_bool(arguments, NODE_CLUSTER_FORWARDED, false);
-    return (struct page){ .after = after != NULL && after->kind == VALUE_BYTES ? after : NULL,
+    return (struct page){ .is_first = after == NULL || after->kind != VALUE_BYTES,
+                          .after = convert_key(n, value_get_bytes(arguments, "after", BYTES("")),
+                                               slots_stored_key),
                           .rows = limit_of(arguments),
                           .bytes = PAGE_BYTES,
                           .values = is_for_other_node ? VALUE_ITEMS_MAX : SIZE_MAX };
@@ -67,7 +93,7 @@ static struct page page_of(const struct value *arguments)
 /* Returns true if an earlier page had the row with this start key. */
 static bool was_in_earlier_page(const struct page *p, struct bytes start)
 {
-    return p->after != NULL && bytes_compare(start, buf_bytes(&p->after->bytes)) <= 0;
+    return !p->is_first && bytes_compare(start, buf_bytes(&p->after)) <= 0;
 }
 
 /* Subtracts a row with these keys and this number of values from the room in the page. Sets `p->rows` to 0 if another
@@ -192,15 +218,15 @@ static void put_peers(struct value *v, const struct pd_region_view *r)
     }
 }
 
-static void put_region(struct value *v, const struct pd_region_view *r)
+static void put_region(struct node *n, struct value *v, const struct pd_region_view *r)
 {
     value_put_map(v);
     set_u64(v, "id", r->id);
     set_u64(v, "conf_ver", r->conf_ver);
     set_u64(v, "version", r->version);
-    value_put_bytes(value_set(v, "start_key"), r->start_key);
+    node_cluster_put_key(n, r->start_key, value_set(v, "start_key"));
     if (!r->end_unbounded) /* end_key stays nil if the region has no end */
-        value_put_bytes(value_set(v, "end_key"), r->end_key);
+        node_cluster_put_key(n, r->end_key, value_set(v, "end_key"));
     set_u64(v, "leader", r->leader_store);
     set_number(v, "replicas", r->replicas);
     put_peers(v, r);
@@ -226,26 +252,27 @@ static void put_region(struct value *v, const struct pd_region_view *r)
 NODE_CLUSTER_COMMAND(regions)
 {
     struct pd_view view;
-    struct page page = page_of(arguments);
     (void)durable;
     err_t rc = pd_get_view(n->pd, &view, e);
     if (rc != ERR_OK)
         return rc;
+    struct page page = page_of(n, arguments);
     value_put_list(ret);
     for (size_t i = 0; i < view.region_count && page.rows > 0; i++) {
         const struct pd_region_view *r = &view.regions[i];
         if (was_in_earlier_page(&page, r->start_key))
             continue;
-        put_region(value_add(ret), r);
+        put_region(n, value_add(ret), r);
         take_room(&page, r->start_key, r->end_key, REGION_VALUES + PEER_VALUES * r->peer_count);
     }
+    buf_free(&page.after);
     return ERR_OK;
 }
 
 /* Like put_region(), with the fields that only the answer for a single region has. */
-static void put_one_region(struct value *v, const struct pd_region_view *r)
+static void put_one_region(struct node *n, struct value *v, const struct pd_region_view *r)
 {
-    put_region(v, r);
+    put_region(n, v, r);
     set_number(v, "read_bytes_per_s", r->read_bytes_per_s);
     set_number(v, "write_bytes_per_s", r->write_bytes_per_s);
     struct value *zones = value_set(v, "request_zones");
@@ -276,7 +303,7 @@ NODE_CLUSTER_COMMAND(region)
     (void)durable;
     err_t rc = node_cluster_find_by_id(n, value_get_u64(arguments, "id", REGION_SYSTEM), &r, e);
     if (rc == ERR_OK)
-        put_one_region(ret, &r);
+        put_one_region(n, ret, &r);
     return rc;
 }
 
@@ -300,9 +327,10 @@ err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf
     struct bytes label = BYTES("shard=");
     if (slots.buckets != 0 && bytes_starts_with(key, label)) {
         uint8_t *at = row;
-        uint16_t slot = slots_find(slots, bytes_from(key.data + label.len, key.len - label.len));
-        slots_put_head(&at, slots_head_of(slots, slot));
-        key = bytes_from(row, slots_head_size(slots));
+        put_u32_be(&at, ns.id);
+        put_u16_be(&at, slots_find(slots, bytes_from(key.data + label.len, key.len - label.len)));
+        put_u8(&at, 0); /* inside the slot, like a row: a split may then also be after it */
+        return buf_append(ret, bytes_from(row, (size_t)(at - row)));
     }
     if (slots.buckets != 0 && key.len > 0 &&
         (key.len < 2 || load_u16_be(key.data) >= slots.buckets))
@@ -314,7 +342,7 @@ err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf
             ns.function.len > 0 ? "what the shard function returns" : "a subject", ns.name);
     store_u32_be(head, ns.id);
     err_t rc = buf_append(ret, bytes_from(head, sizeof head));
-    return rc == ERR_OK ? buf_append(ret, key) : rc;
+    return rc == ERR_OK ? slots_stored_key(slots, key, ret) : rc;
 }
 
 err_t node_cluster_find(struct node *n, struct bytes key, struct pd_region_view *ret, struct err *e)
@@ -334,7 +362,7 @@ NODE_CLUSTER_COMMAND(at)
     if (rc == ERR_OK)
         rc = node_cluster_find(n, buf_bytes(&key), &r, e);
     if (rc == ERR_OK)
-        put_one_region(ret, &r);
+        put_one_region(n, ret, &r);
     buf_free(&key);
     return rc;
 }
@@ -422,7 +450,6 @@ NODE_CLUSTER_COMMAND(catalog)
     struct catalog c = { .store = n->system.rows };
     struct catalog_snapshot s;
     uint64_t version = value_get_u64(arguments, "version", 0), ts = 0;
-    struct page page = page_of(arguments);
     (void)durable;
     err_t rc = version != 0 ? catalog_ts_of(&c, version, &ts, e) : ERR_OK;
     if (rc == ERR_OK)
@@ -432,6 +459,7 @@ NODE_CLUSTER_COMMAND(catalog)
     value_put_map(ret);
     set_u64(ret, "version", s.identity.version);
     set_number(ret, "route_count", (double)s.routes.count);
+    struct page page = page_of(n, arguments);
     struct value *list = value_set(ret, "routes");
     value_put_list(list);
     for (size_t i = 0; i < s.routes.count && page.rows > 0; i++) {
@@ -444,24 +472,25 @@ NODE_CLUSTER_COMMAND(catalog)
         set_u64(v, "id", r->id);
         set_u64(v, "region", r->group_id);
         set_text(v, "state", route_state_name(r->state));
-        value_put_bytes(value_set(v, "start_key"), r->start);
+        node_cluster_put_key(n, r->start, value_set(v, "start_key"));
         if (!r->end_unbounded)
-            value_put_bytes(value_set(v, "end_key"), r->end);
+            node_cluster_put_key(n, r->end, value_set(v, "end_key"));
     }
+    buf_free(&page.after);
     catalog_snapshot_free(&s);
     return ERR_OK;
 }
 
 /* ---- Decisions ---------------------------------------------------------------------------- */
 
-static void put_proposal(struct value *v, const struct pd_proposal_record *proposal)
+static void put_proposal(struct node *n, struct value *v, const struct pd_proposal_record *proposal)
 {
     value_put_map(v);
     set_text(v, "kind", pd_kind_name(proposal->kind));
     set_u64(v, "region", proposal->region_id);
     if (proposal->kind == PD_SPLIT)
-        value_put_bytes(value_set(v, "key"),
-                        bytes_from(proposal->split_key, proposal->split_key_len));
+        node_cluster_put_key(n, bytes_from(proposal->split_key, proposal->split_key_len),
+                             value_set(v, "key"));
     if (proposal->from_store != 0)
         set_u64(v, "from", proposal->from_store);
     if (proposal->to_store != 0)
@@ -473,7 +502,7 @@ static void put_proposal(struct value *v, const struct pd_proposal_record *propo
     set_text(v, "outcome", proposal->result);
 }
 
-static void put_decision(struct value *v, const struct pd_decision *d)
+static void put_decision(struct node *n, struct value *v, const struct pd_decision *d)
 {
     value_put_map(v);
     set_number(v, "at_ms", (double)d->at_ms);
@@ -490,7 +519,7 @@ static void put_decision(struct value *v, const struct pd_decision *d)
     struct value *list = value_set(v, "proposals");
     value_put_list(list);
     for (unsigned i = 0; i < d->count; i++)
-        put_proposal(value_add(list), &d->proposals[i]);
+        put_proposal(n, value_add(list), &d->proposals[i]);
 }
 
 /* Lists decisions, the newest first. */
@@ -500,7 +529,7 @@ NODE_CLUSTER_COMMAND(decisions)
     (void)durable, (void)e;
     value_put_list(ret);
     for (unsigned back = 0; back < limit && pd_decision(n->pd, back) != NULL; back++)
-        put_decision(value_add(ret), pd_decision(n->pd, back));
+        put_decision(n, value_add(ret), pd_decision(n->pd, back));
     return ERR_OK;
 }
 
@@ -510,7 +539,7 @@ NODE_CLUSTER_COMMAND(plan)
     const struct pd_decision *d = pd_decision(n->pd, 0);
     (void)arguments, (void)durable, (void)e;
     if (d != NULL) {
-        put_decision(ret, d);
+        put_decision(n, ret, d);
         return ERR_OK;
     }
     value_put_map(ret);

@@ -1,5 +1,6 @@
 /* Information about this node as value trees, for scripts, the console and the command line. */
 #include "script_api.h"
+#include "cluster_commands.h"
 #include "config/load.h"
 #include "cluster/pd_client.h"
 
@@ -164,16 +165,22 @@ static void put_peers(struct value *v, const struct region_info *info)
     }
 }
 
+struct region_list {
+    struct node *node;
+    struct value *rows;
+};
+
 static void add_region(void *user, const struct region_info *info)
 {
-    struct value *v = value_add(user);
+    const struct region_list *list = user;
+    struct value *v = value_add(list->rows);
     value_put_map(v);
     put_u64(v, "id", info->id);
     put_u64(v, "conf_ver", info->conf_ver);
     put_u64(v, "version", info->version);
-    value_put_bytes(value_set(v, "start_key"), info->start);
+    node_cluster_put_key(list->node, info->start, value_set(v, "start_key"));
     if (!info->end_unbounded) /* end_key stays nil if the region has no end */
-        value_put_bytes(value_set(v, "end_key"), info->end);
+        node_cluster_put_key(list->node, info->end, value_set(v, "end_key"));
     put_u64(v, "peer", info->peer_id);
     put_u64(v, "leader", info->leader_store);
     put_u64(v, "term", info->term);
@@ -187,9 +194,9 @@ static void add_region(void *user, const struct region_info *info)
 struct value *node_info_regions(struct node *n, const struct value *arguments)
 {
     (void)arguments;
-    struct value *list = value_new(VALUE_LIST);
-    region_each(n->regions, add_region, list);
-    return list;
+    struct region_list list = { n, value_new(VALUE_LIST) };
+    region_each(n->regions, add_region, &list);
+    return list.rows;
 }
 
 struct value *node_info_config(struct node *n, const struct value *arguments)

@@ -49,14 +49,14 @@ bool node_hashed_has_any(const struct node_hashed *h, const struct region_write 
     return false;
 }
 
-struct bytes hashed_encode(uint32_t ns, struct slots slots, uint16_t slot, struct bytes key,
+struct bytes hashed_encode(uint32_t ns, uint16_t slot, struct bytes key,
                            uint8_t to[4 + COMMAND_KEY_MAX])
 {
     uint8_t *at = to;
-    if (key.len > hashed_key_max(slots))
-        key.len = hashed_key_max(slots);
+    if (key.len > HASHED_KEY_MAX)
+        key.len = HASHED_KEY_MAX;
     put_u32_be(&at, ns);
-    slots_put_head(&at, slots_head_of(slots, slot));
+    put_u16_be(&at, slot);
     put_bytes(&at, key);
     return bytes_from(to, (size_t)(at - to));
 }
@@ -65,7 +65,7 @@ struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
                                 uint8_t to[4 + COMMAND_KEY_MAX])
 {
     struct slots slots = { .buckets = buckets };
-    return hashed_encode(ns, slots, slots_find(slots, key), key, to);
+    return hashed_encode(ns, slots_find(slots, key), key, to);
 }
 
 /* ---- Reads of one key --------------------------------------------------------------------- */
@@ -117,7 +117,7 @@ static void find_bucket(struct env_job *job)
     uint16_t slot = 0;
     op->rc = node_sharding_slot(op->place.function, q->key, (struct bytes){ 0 }, op->place.slots,
                                 &slot, &q->error);
-    op->region_key = hashed_encode(q->ns, op->place.slots, slot, q->key, op->encoded);
+    op->region_key = hashed_encode(q->ns, slot, q->key, op->encoded);
 }
 
 /* Reads the key from the region of the bucket that find_bucket() has found. */
@@ -153,7 +153,7 @@ void node_hashed_get(struct node_hashed *h, struct region_read *q)
     q->hint = (struct region_hint){ 0 };
     q->error = (struct err){ 0 };
     struct hashed_layout place = node_hashed_layout(h, q->ns);
-    if (q->key.len > hashed_key_max(place.slots)) { /* no write of such a key is accepted */
+    if (q->key.len > HASHED_KEY_MAX) { /* no write of such a key is accepted */
         q->rc = ERR_NOT_FOUND;
         q->done(q);
         return;

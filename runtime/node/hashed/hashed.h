@@ -2,7 +2,7 @@
  * all regions evenly.
  *
  *   kv handlers --> kv_backend --strong--> region
- *                              --hash--> head | key: the key that regions and logs know
+ *                              --hash--> slot u16 | key: the key that regions and logs know
  *                                          | get     --> region
  *                                          | write   --> a part for each region, on the store that leads it
  *                                          '-- scan  --> fan_out.h: pages of all buckets, merged in key order
@@ -24,7 +24,7 @@ struct node_hashed;
 
 /* A hash namespace may have fewer buckets than an assertion namespace, because each page of a scan reads them all. */
 enum { HASHED_BUCKETS_MAX = 4096, HASHED_BUCKETS_DEFAULT = 64 };
-enum { HASHED_KEY_MAX = COMMAND_KEY_MAX - 2 }; /* without slots */
+enum { HASHED_KEY_MAX = COMMAND_KEY_MAX - SLOTS_NUMBER_SIZE };
 
 /* Reads the number of buckets from the mode of a namespace, such as "hash:64". False: it is not such a mode, or the
  * number of its slots is not from 1 to HASHED_BUCKETS_MAX. */

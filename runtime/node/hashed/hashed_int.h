@@ -17,12 +17,8 @@ struct node_hashed {
     bool stopped;
 };
 
-static inline size_t hashed_key_max(struct slots slots)
-{
-    return COMMAND_KEY_MAX - slots_head_size(slots);
-}
-/* Encodes a key as its region has it: namespace, head, key. A longer key than hashed_key_max() is cut off. */
-struct bytes hashed_encode(uint32_t ns, struct slots slots, uint16_t slot, struct bytes key,
+/* Encodes a key as its region has it: namespace, slot, key. A longer key than HASHED_KEY_MAX is cut off. */
+struct bytes hashed_encode(uint32_t ns, uint16_t slot, struct bytes key,
                            uint8_t to[4 + COMMAND_KEY_MAX]);
 /* These two end the running writes and the running scans. Called when the node stops. */
 void hashed_write_stop(struct node_hashed *h);

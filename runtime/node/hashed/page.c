@@ -108,54 +108,45 @@ void hashed_page_free(struct hashed_page *page)
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
-struct reader {
-    struct storage *store;
-    struct slots slots;
-    struct storage_scan scan; /* with plain keys, and the limits for one slot */
-    struct hashed_page *page;
-};
-
-/* Returns a stored key without its head. */
-static struct bytes plain_key(const struct reader *r, struct bytes key)
+/* Returns a stored key without its slot. */
+static struct bytes plain_key(struct bytes key)
 {
-    size_t head = slots_head_size(r->slots);
-    return bytes_from(key.data + head, key.len - head);
+    return bytes_from(key.data + SLOTS_NUMBER_SIZE, key.len - SLOTS_NUMBER_SIZE);
 }
 
 static err_t add_row(void *user, struct bytes key, uint64_t version, struct bytes value)
 {
-    const struct reader *r = user;
-    hashed_page_add(r->page, plain_key(r, key), version, value);
+    hashed_page_add(user, plain_key(key), version, value);
     return ERR_OK;
 }
 
-/* Returns the key under which a row is stored: head, plain key. */
-static struct bytes in_slot(const struct reader *r, uint32_t slot, struct bytes key,
-                            uint8_t to[SLOTS_HEAD_MAX + COMMAND_KEY_MAX])
+/* Returns the key under which a row is stored: slot, plain key. */
+static struct bytes in_slot(uint32_t slot, struct bytes key,
+                            uint8_t to[SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX])
 {
     uint8_t *at = to;
-    slots_put_head(&at, slots_head_of(r->slots, slot));
+    put_u16_be(&at, (uint16_t)slot);
     put_bytes(&at, key);
     return bytes_from(to, (size_t)(at - to));
 }
 
-/* Adds the first rows of a slot to the page. If the slot has further rows, the page ends before them. */
-static err_t read_slot(struct reader *r, uint32_t slot, struct err *e)
+/* Adds the first rows of a slot to the page. If the slot has further rows, the page ends before them. `scan` has plain
+ * keys, and the limits for one slot. */
+static err_t read_slot(struct storage *store, struct storage_scan scan, uint32_t slot,
+                       struct hashed_page *page, struct err *e)
 {
-    uint8_t start[SLOTS_HEAD_MAX + COMMAND_KEY_MAX], end[SLOTS_HEAD_MAX + COMMAND_KEY_MAX];
-    struct hashed_page *page = r->page;
-    struct storage_scan scan = r->scan;
+    uint8_t start[SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX], end[SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX];
     struct bytes from = page->more && scan.down ? buf_bytes(&page->next) : scan.start;
     struct bytes until = page->more && !scan.down ? buf_bytes(&page->next) : scan.end;
     struct buf next = { 0 };
     bool more = false; /* the slot has further rows, from `next` on */
-    scan.start = in_slot(r, slot, from, start);
+    scan.start = in_slot(slot, from, start);
     /* without an end key, the scan ends where the next slot begins */
-    scan.end = until.data != NULL ? in_slot(r, slot, until, end)
-                                  : in_slot(r, slot + 1, (struct bytes){ 0 }, end);
-    err_t rc = storage_scan(r->store, &scan, add_row, r, &more, &next, e);
+    scan.end = until.data != NULL ? in_slot(slot, until, end)
+                                  : in_slot(slot + 1, (struct bytes){ 0 }, end);
+    err_t rc = storage_scan(store, &scan, add_row, page, &more, &next, e);
     if (rc == ERR_OK && more)
-        end_before_key(page, plain_key(r, buf_bytes(&next)));
+        end_before_key(page, plain_key(buf_bytes(&next)));
     buf_free(&next);
     return rc;
 }
@@ -183,13 +174,12 @@ err_t hashed_page_read(struct storage *store, const struct hashed_range *range,
 {
     /* A shard function keeps adjacent keys together, so any of the many slots may have the share of them all. */
     bool has_slots = range->slots.bits > 0;
-    struct reader r = { store, range->slots,
-                        share_of(range, has_slots ? range->end - range->first : 1), page };
-    const struct storage_scan *all = has_slots ? &r.scan : &range->scan;
+    struct storage_scan scan = share_of(range, has_slots ? range->end - range->first : 1);
+    const struct storage_scan *all = has_slots ? &scan : &range->scan;
     err_t rc = ERR_OK;
     page->down = range->scan.down;
     for (uint32_t slot = range->first; slot < range->end && rc == ERR_OK; slot++) {
-        rc = read_slot(&r, slot, e);
+        rc = read_slot(store, scan, slot, page, e);
         /* limits the memory: cuts the page whenever it has more than twice the wanted size */
         if (page->count > 2 * all->limit || page->bytes.len / 2 > all->limit_bytes)
             hashed_page_cut(page, all->limit, all->limit_bytes);

@@ -205,7 +205,7 @@ static void end_page_with_region(struct part_read *r, const struct region_info *
     enum { PREFIX = 4 + 2 }; /* namespace, bucket */
     const struct storage_scan *scan = &r->range.scan;
     struct bytes bound = scan->down ? region->start : region->end;
-    if (r->range.slots.bits > 0 || bound.len <= PREFIX || load_u32_be(bound.data) != scan->ns)
+    if (bound.len <= PREFIX || load_u32_be(bound.data) != scan->ns)
         return;
     uint16_t bucket = load_u16_be(bound.data + 4);
     struct bytes key = bytes_from(bound.data + PREFIX, bound.len - PREFIX);

@@ -97,15 +97,15 @@ static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
     uint8_t key[4 + COMMAND_KEY_MAX];
     uint16_t slot;
     if (place->slots.buckets != 0) {
-        if (c->key.len > hashed_key_max(place->slots))
+        if (c->key.len > HASHED_KEY_MAX)
             return err_set(e, ERR_TOO_LARGE,
-                           "the key has %zu bytes: in a hash namespace the most is %zu", c->key.len,
-                           hashed_key_max(place->slots));
+                           "the key has %zu bytes: in a hash namespace the most is %d", c->key.len,
+                           HASHED_KEY_MAX);
         err_t rc = node_sharding_slot(place->function, c->key, (struct bytes){ 0 }, place->slots,
                                       &slot, e);
         if (rc != ERR_OK)
             return rc;
-        struct bytes encoded = hashed_encode(c->namespace_id, place->slots, slot, c->key, key);
+        struct bytes encoded = hashed_encode(c->namespace_id, slot, c->key, key);
         /* without the 4 bytes of the namespace */
         row.key = bytes_from(encoded.data + 4, encoded.len - 4);
         row.client_id = region_client_id(c);

@@ -47,7 +47,7 @@ static void put_action(struct value *row, const struct value *namespaces,
             rc = buf_printf(&text, " %s store %llu", store_fields[i], store);
     }
     if (rc == ERR_OK && key.len > 0 && (rc = buf_append(&text, BYTES(" at "))) == ERR_OK)
-        web_key_text(namespaces, key, &text);
+        web_shown_key_text(namespaces, key, &text);
     value_put_bytes(value_set(row, "what"), buf_bytes(&text));
     buf_free(&text);
 }

@@ -1,12 +1,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "assert/assertion_row.h"
 #include "base/codec.h"
 #include "base/hex.h"
+#include "base/slots.h"
 #include "base/units.h"
 #include "base/utf8.h"
-#include "hashed/hashed.h"
+#include "storage/command.h"
 #include "web_int.h"
 
 enum {
@@ -22,19 +22,17 @@ static void append(struct buf *ret, struct bytes text)
         abort(); /* not even memory for a short text */
 }
 
-static void copy_mode(const struct value *ns, char out[40])
+/* {0}: the namespace has no buckets or shards. */
+static struct slots slots_of(const struct value *ns)
 {
+    char text[40];
     struct bytes mode = value_get_bytes(ns, "mode", BYTES(""));
-    snprintf(out, 40, "%.*s", (int)mode.len, (const char *)mode.data);
-}
-
-/* Returns the number of buckets or shards; 0: the namespace has none. */
-static uint32_t buckets_of(const struct value *ns)
-{
-    char mode[40];
-    uint32_t buckets = 0;
-    copy_mode(ns, mode);
-    return node_hashed_mode(mode, &buckets) || assertion_row_mode(mode, &buckets) ? buckets : 0;
+    snprintf(text, sizeof text, "%.*s", (int)mode.len, (const char *)mode.data);
+    struct slots slots = slots_of_mode(text);
+    while (slots.bits < SLOTS_BITS_MAX && 1u << slots.bits < value_get_u64(ns, "slots", 1) &&
+           slots_count(slots) <= UINT16_MAX / 2)
+        slots.bits++;
+    return slots;
 }
 
 /* ---- Keys as text ------------------------------------------------------------------------- */
@@ -91,17 +89,33 @@ void web_request_key_text(const struct value *namespaces, struct bytes key, stru
     append_visible(ret, key);
 }
 
-void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+/* Appends a key without its namespace `ns`, given in the form that commands show. */
+static void append_shown(const struct value *ns, struct bytes key, struct buf *ret)
 {
     char text[32];
-    const struct value *ns = append_namespace(namespaces, &key, ret);
-    if (key.len >= BUCKET_SIZE && buckets_of(ns) != 0) {
+    if (key.len >= BUCKET_SIZE && slots_of(ns).buckets != 0) {
         snprintf(text, sizeof text, "#%u%s", (unsigned)load_u16_be(key.data),
                  key.len > BUCKET_SIZE ? ":" : "");
         append(ret, BYTES(text));
         key = bytes_from(key.data + BUCKET_SIZE, key.len - BUCKET_SIZE);
     }
     append_visible(ret, key);
+}
+
+void web_shown_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+{
+    const struct value *ns = append_namespace(namespaces, &key, ret);
+    append_shown(ns, key, ret);
+}
+
+void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+{
+    struct buf shown = { 0 };
+    const struct value *ns = append_namespace(namespaces, &key, ret);
+    if (slots_shown_key(slots_of(ns), key, &shown) != ERR_OK)
+        abort(); /* no memory for a key */
+    append_shown(ns, buf_bytes(&shown), ret);
+    buf_free(&shown);
 }
 
 /* ---- What a person has typed -------------------------------------------------------------- */
@@ -162,45 +176,48 @@ static bool take_bucket(struct bytes *key, uint16_t *ret)
     return true;
 }
 
-/* Appends the bucket and the key to ret->start, which already has `id`, the id of a namespace with buckets or shards.
- * `key`: as typed, with its bucket ("#12:k") or without; in that case the bucket is computed from the key.
- * `hashed`: the mode of the namespace is `hash`. Else it is `assertion`, and a key without a bucket is not appended. */
-static void append_bucketed(struct web_key_range *ret, uint32_t id, uint32_t buckets, bool hashed,
-                            struct bytes key)
+/* Appends the stored key to `ret`, and sets `exact` and `further_slots` of `range`. `key`: as typed, with its bucket
+ * ("#12:k") or without; in that case the slot is computed from the key. */
+static void append_bucketed(const struct value *ns, struct bytes key, struct buf *ret,
+                            struct web_key_range *range)
 {
+    struct slots slots = slots_of(ns);
+    struct buf shown = { 0 };
+    uint8_t number[BUCKET_SIZE];
     uint16_t bucket;
-    bool has_bucket = take_bucket(&key, &bucket);
-    if (hashed && !has_bucket) {
-        ret->len = node_hashed_encode(id, buckets, key, ret->start).len;
-        ret->exact = true;
+    if (!take_bucket(&key, &bucket)) {
+        store_u16_be(number, slots_find(slots, key));
+        append(ret, bytes_from(number, sizeof number));
+        /* else `key` is the subject of an assertion, and the range is its whole slot */
+        range->exact = bytes_starts_with(value_get_bytes(ns, "mode", BYTES("")), BYTES("hash"));
+        if (range->exact)
+            append(ret, key);
         return;
     }
-    store_u16_be(ret->start + ret->len, has_bucket ? bucket : assertion_row_bucket(key, buckets));
-    ret->len += BUCKET_SIZE;
-    /* If no bucket was typed, `key` is the subject of an assertion, and the range is its whole shard. */
-    if (has_bucket && key.len > 0) {
-        memcpy(ret->start + ret->len, key.data, key.len);
-        ret->len += key.len;
-    }
+    store_u16_be(number, bucket);
+    append(&shown, bytes_from(number, sizeof number));
+    append(&shown, key);
+    if (slots_stored_key(slots, buf_bytes(&shown), ret) != ERR_OK)
+        abort(); /* no memory for a key */
+    if (key.len == 0)
+        range->further_slots = (1u << slots.bits) - 1;
+    buf_free(&shown);
 }
 
 void web_key_parse(const struct value *namespaces, struct bytes typed, struct web_key_range *ret)
 {
-    char mode[40];
     const struct value *ns = take_namespace(namespaces, &typed);
+    struct buf key = unescape(typed), stored = { 0 };
+    *ret = (struct web_key_range){ .len = NAMESPACE_SIZE };
     /* 1: the id of "default", for a node that knows no namespaces yet */
-    uint32_t id = ns != NULL ? (uint32_t)value_get_number(ns, "id", 0) : 1, buckets = 0;
-    struct buf key = unescape(typed);
-    store_u32_be(ret->start, id);
-    ret->len = NAMESPACE_SIZE;
-    ret->exact = false;
-    copy_mode(ns, mode);
-    bool hashed = node_hashed_mode(mode, &buckets);
-    if (key.len > 0 && (hashed || assertion_row_mode(mode, &buckets))) {
-        append_bucketed(ret, id, buckets, hashed, buf_bytes(&key));
-    } else if (key.len > 0) {
-        memcpy(ret->start + ret->len, key.data, key.len);
-        ret->len += key.len;
-    }
+    store_u32_be(ret->start, ns != NULL ? (uint32_t)value_get_number(ns, "id", 0) : 1);
+    if (key.len > 0 && slots_of(ns).buckets != 0)
+        append_bucketed(ns, buf_bytes(&key), &stored, ret);
+    else
+        append(&stored, buf_bytes(&key));
+    if (stored.len > 0)
+        memcpy(ret->start + ret->len, stored.data, stored.len);
+    ret->len += stored.len;
+    buf_free(&stored);
     buf_free(&key);
 }

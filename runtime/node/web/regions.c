@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "base/codec.h"
+#include "base/slots.h"
 #include "base/units.h"
 #include "pd/heartbeat.h"
 #include "web_int.h"
@@ -149,9 +151,16 @@ static bool read_query(const struct value *arguments, struct query *q, struct er
 static bool overlaps(const struct pd_region_view *r, const struct web_key_range *range)
 {
     struct bytes prefix = bytes_from(range->start, range->len);
+    uint8_t room[4 + SLOTS_NUMBER_SIZE];
+    struct bytes last = prefix; /* the prefix of the last keys */
+    if (range->further_slots > 0) {
+        memcpy(room, range->start, sizeof room);
+        store_u16_be(room + 4, (uint16_t)(load_u16_be(room + 4) | range->further_slots));
+        last = bytes_from(room, sizeof room);
+    }
     /* `range` is all keys that begin with `prefix`; if range->exact, it is only the key `prefix`. */
-    bool begins_before_end = bytes_compare(r->start_key, prefix) <= 0 ||
-                             (!range->exact && bytes_starts_with(r->start_key, prefix));
+    bool begins_before_end = bytes_compare(r->start_key, last) <= 0 ||
+                             (!range->exact && bytes_starts_with(r->start_key, last));
     return begins_before_end && (r->end_unbounded || bytes_compare(r->end_key, prefix) > 0);
 }
 

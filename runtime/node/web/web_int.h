@@ -42,6 +42,8 @@ void web_alerts(const struct web_view *view, struct value *ret);
  * namespace with buckets. A backslash, or a byte that is no visible text, becomes \xNN. A long key is cut off and ends
  * with "...". */
 void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);
+/* The same for a key that a command has returned (base/slots.h). */
+void web_shown_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);
 /* The same for the key of a slow request (slow.h), which is as the client has sent it: without a bucket. */
 void web_request_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);
 /* The encoded keys that a search text stands for: those that begin with `start`. */
@@ -49,6 +51,8 @@ struct web_key_range {
     uint8_t start[4 + 4096]; /* namespace, key */
     size_t len;
     bool exact; /* only the key `start` itself */
+    unsigned
+        further_slots; /* `start` is the first slot of a bucket: so many slots after it belong to the range */
 };
 /* Reads a search text: KEY, NAMESPACE:KEY, or a text that web_key_text() has written. If the part before the colon is
  * not the name of a namespace, the whole text is a key of "default".

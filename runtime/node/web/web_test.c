@@ -26,7 +26,7 @@ static const char cluster_json[] =
     "{\"id\":3,\"address\":\"c:1\",\"state\":\"up\",\"replicas\":3}],"
     "\"namespaces\":[{\"id\":1,\"name\":\"default\",\"mode\":\"strong\"},"
     "{\"id\":2,\"name\":\"events\",\"mode\":\"hash:16\"},{\"id\":3,\"name\":\"facts\",\"mode\":"
-    "\"assertion:8\"}]}";
+    "\"assertion:8\"},{\"id\":4,\"name\":\"fine\",\"mode\":\"assertion:8\",\"slots\":16}]}";
 
 struct fixture {
     struct sim_disk *disk;
@@ -220,6 +220,35 @@ TEST(web_regions_are_found_by_id_key_and_namespace)
     fixture_free(&f);
 }
 
+TEST(web_finds_all_regions_of_a_bucket_with_slots)
+{
+    /* region i + 1 begins at starts[i]; bucket 7 of "fine" has the slots 0x70 to 0x7f */
+    static const char starts[][7] = { "\0\0\0\4\0\0", "\0\0\0\4\0\x70", "\0\0\0\4\0\x7f",
+                                      "\0\0\0\4\0\x80", "\0\0\0\5\0\0" };
+    struct fixture f = fixture_new();
+    struct buf regions = { 0 };
+    struct value *cluster = parse(cluster_json);
+    for (size_t i = 0; i < 4; i++)
+        node_cluster_put_region(
+            &regions,
+            &(struct pd_region_view){ .id = i + 1,
+                                      .conf_ver = 1,
+                                      .version = 1,
+                                      .start_key = bytes_from(starts[i], 6),
+                                      .end_key = bytes_from(starts[i + 1], 6),
+                                      .peers = &(struct pd_peer_view){ .id = 1, .store = 1 },
+                                      .peer_count = 1 });
+    value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
+    buf_free(&regions);
+    web_put(f.web, WEB_CLUSTER, cluster);
+    web_put(f.web, WEB_NODE, parse(node_json));
+    set_argument(&f, "search", "fine:#7");
+    check_regions(&f, "2 3 ");
+    set_argument(&f, "search", "fine:#7:\\x8f");
+    check_regions(&f, "3 ");
+    fixture_free(&f);
+}
+
 TEST(web_keys_are_text)
 {
     struct fixture f = fixture_new();
@@ -263,6 +292,8 @@ TEST(web_keys_that_were_copied_from_the_page_are_found)
         { "\0\0\0\1\0a\\\xff", 8, "default:\\x00a\\x5c\\xff" },
         { "\0\0\0\2\0\014k", 7, "events:#12:k" },
         { "\0\0\0\3\0\7", 6, "facts:#7" },
+        { "\0\0\0\4\0\x70", 6, "fine:#7" },
+        { "\0\0\0\4\0\x73", 6, "fine:#7:\\x83" },
         { "\0\0\0\1", 4, "default:" },
     };
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
