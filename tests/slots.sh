@@ -38,6 +38,8 @@ errs 'grows without slots'
 run 0 "$f" namespace create many --mode assertion --buckets 1000 --slots 1
 run 3 "$f" namespace create odd --mode assertion --buckets 1000 --slots 2
 errs 'at most 999 buckets'
+run 1 "$f" namespace create odd --mode hash --slots 128 --shard-by "$tmp/head.lua"
+errs 'buckets times slots may be 1 to 4096'
 
 case_of 'commands name a place by its bucket, and take the keys that they show'
 run 0 "$f" namespace create named --mode assertion --buckets 8 -o raw

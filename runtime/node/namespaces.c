@@ -105,12 +105,18 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
                  (unsigned)(buckets != 0 ? buckets : HASHED_BUCKETS_DEFAULT) & 0xffff);
         return choose_slots(n, c, mode);
     }
-    if (strcmp(mode, "assertion") != 0 && !assertion_row_mode(mode, &buckets))
+    bool is_valid = strcmp(mode, "assertion") == 0 || assertion_row_mode(mode, &buckets);
+    if (!is_valid && strchr(mode, ':') != NULL && strchr(mode, '+') != NULL)
+        return err_set(
+            &c->error, ERR_INVALID_ARGUMENT,
+            "buckets times slots may be 1 to %d in a hash namespace, and 1 to %d for assertions: choose fewer of either",
+            HASHED_BUCKETS_MAX, ASSERTION_BUCKETS_MAX);
+    if (!is_valid)
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
             "\"%.*s\" is not a valid mode: use \"strong\", \"eventual\", \"hash:64\" for keys that "
             "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
-            "buckets (1 to %d). With slots (\"+4\": 2^4 in each bucket), these limits are for buckets times slots",
+            "buckets (1 to %d)",
             (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data,
             HASHED_BUCKETS_MAX, ASSERTION_BUCKETS_MAX);
     snprintf(n->mode, sizeof n->mode, "assertion:%u",
