@@ -78,8 +78,8 @@ void restore_check_fill(struct restore *r, struct target *t, bool continues)
         (int)t->source->name.len, (const char *)t->source->name.data);
 }
 
-/* A failed drop does not fail the restore. It may have happened all the same, and then another attempt would be refused,
- * with the advice to drop the namespace that has just got all its rows. */
+/* A failed drop does not fail the restore. It may have happened all the same, and then another attempt would be
+ * refused, with the advice to drop the namespace that has just got all its rows. */
 void restore_end_fills(struct restore *r)
 {
     for (const struct target *t = r->targets; t < r->targets + r->target_count && r->code == CLI_OK;
