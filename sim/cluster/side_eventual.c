@@ -198,8 +198,8 @@ static void was_scanned(struct side_load *load, size_t item, err_t rc, struct by
     if (rc != ERR_OK)
         return;
     uint32_t forwarded = v->scan.forwarded | forwarded_keys(v);
-    (void)pb_next(&response, &f); /* the status */
-    bool has_row = pb_next(&response, &f);
+    bool has_status = pb_next(&response, &f);
+    bool has_row = has_status && pb_next(&response, &f);
     for (size_t i = 0; i < KEYS; i++) {
         char room[8];
         size_t key = down ? KEYS - 1 - i : i;
