@@ -55,7 +55,7 @@ test-mutations: build-all
 	@JOBS=$(JOBS) scripts/storm-mutations.sh --cluster
 
 bench: build-all
-	@scripts/bench.sh
+	@bench/run.sh
 
 install: build
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) scripts/install.sh install

@@ -13,13 +13,13 @@ foreach(below base env uv)
 endforeach()
 target_link_libraries(env_echo PRIVATE layer_uv PkgConfig::libuv Threads::Threads)
 
-# Load generator that uses libflotilla. scripts/bench.sh compares it with redis-benchmark.
+# Load generator that uses libflotilla. bench/run.sh compares it with redis-benchmark.
 add_executable(loadgen loadgen.c latencies.c)
 get_target_property(face layer_client FACES)
 target_include_directories(loadgen PRIVATE ${face})
 target_link_libraries(loadgen PRIVATE layer_client)
 
-# Opens TLS connections at a fixed rate, for scripts/bench-tls.sh.
+# Opens TLS connections at a fixed rate, for bench/tls.sh.
 add_executable(handshakes handshakes.c latencies.c)
 foreach(below base env net tls uv)
   get_target_property(face layer_${below} FACES)

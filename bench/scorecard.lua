@@ -1,4 +1,4 @@
--- The scorecard of placement policies: how well they spread load in the simulator. scripts/bench.sh runs it.
+-- The scorecard of placement policies: how well they spread load in the simulator. bench/run.sh runs it.
 --
 --   luajit bench/scorecard.lua [NAME=FOLDER]... [CASE]...       default: shipped=lua, and all cases
 --

@@ -67,6 +67,6 @@ if(BUSTED AND (NOT FLOTILLA_SANITIZE OR (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND 
   set_tests_properties(node.client_lua PROPERTIES LABELS node TIMEOUT 180 ENVIRONMENT "${env}")
 endif()
 if(NOT FLOTILLA_SANITIZE) # the examples are built without sanitizers, and could not use a library with them
-  add_test(NAME node.check_install COMMAND ${CMAKE_SOURCE_DIR}/scripts/check-install.sh ${CMAKE_BINARY_DIR})
+  add_test(NAME node.check_install COMMAND ${CMAKE_SOURCE_DIR}/tests/check-install.sh ${CMAKE_BINARY_DIR})
   set_tests_properties(node.check_install PROPERTIES LABELS node TIMEOUT 300 SKIP_RETURN_CODE 77)
 endif()

@@ -107,15 +107,15 @@ while [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind region-seeds 500 env CHANGE_SEED="$seed" CHANGE_SEEDS=500 build/release/bin/region_region_chaos_test
     run_kind storms 50 build/release/bin/flotilla sim --storm --seed "$seed" --seeds 50 --jobs "$jobs"
     run_kind sim-seeds 20 build/release/bin/flotilla sim --seed "$seed" --seeds 20 --jobs "$jobs"
-    run_kind sim-compilers 3 scripts/sim-compilers.sh "$seed" 3
+    run_kind sim-compilers 3 tests/sim-compilers.sh "$seed" 3
     run_kind kill-rounds 20 build/release/bin/kill_loop 20 8 "$seed"
-    run_kind power-cuts 5 scripts/powercut.sh 5 "$seed"
-    run_kind node-faults 3 env FAULTS_SEED="$seed" scripts/node-faults.sh 3
+    run_kind power-cuts 5 tests/power/powercut.sh 5 "$seed"
+    run_kind node-faults 3 env FAULTS_SEED="$seed" tests/node-faults.sh 3
     run_kind shards 1 tests/shards.sh limited
-    run_kind fsyncgate 1 scripts/fsyncgate.sh
-    run_kind upgrades 1 scripts/gate-upgrade.sh
-    run_kind upgrades 1 scripts/gate-upgrade-users.sh
-    run_kind upgrade-kills 2 scripts/gate-upgrade-killed.sh 2
+    run_kind fsyncgate 1 tests/power/fsyncgate.sh
+    run_kind upgrades 1 tests/gate-upgrade.sh
+    run_kind upgrades 1 tests/gate-upgrade-users.sh
+    run_kind upgrade-kills 2 tests/gate-upgrade-killed.sh 2
     [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/released_specs.sh all # its seeds are fixed
     run_kind rule-seeds 10 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/combinations_spec.lua
     run_kind flush-cuts 500 env HUNT_CUTS=500 build/release/bin/storage_engine_rocks_test never_split

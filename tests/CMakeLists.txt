@@ -41,7 +41,7 @@ add_test(NAME node.package COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/package.sh)
 add_test(NAME node.limits COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/limits.sh)
 add_test(NAME node.zones COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/zones.sh)
 foreach(gate static split move)
-  add_test(NAME node.gate_${gate} COMMAND ${CMAKE_SOURCE_DIR}/scripts/gate-${gate}.sh)
+  add_test(NAME node.gate_${gate} COMMAND ${CMAKE_SOURCE_DIR}/tests/gate-${gate}.sh)
 endforeach()
 add_test(NAME node.recover COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/recover.sh)
 add_test(NAME node.recover_namespace COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/recover_namespace.sh)
@@ -62,5 +62,5 @@ set_tests_properties(node.limits node.failover PROPERTIES RUN_SERIAL ON) # they 
 set_tests_properties(node.kill_loop node.whole_node node.full_disk PROPERTIES LABELS "node;data") # they look for lost data
 
 # Simulated clusters: runs that failed once, and fixed seeds (docs/internals/sim.md).
-add_test(NAME sim.seeds COMMAND ${CMAKE_SOURCE_DIR}/scripts/sim-seeds.sh)
+add_test(NAME sim.seeds COMMAND ${CMAKE_SOURCE_DIR}/tests/sim-seeds.sh)
 set_tests_properties(sim.seeds PROPERTIES LABELS "node;data" TIMEOUT 600 ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")

@@ -4,8 +4,8 @@
 # does not count as finished. A backup that is made during writes, splits and a kill -9 is a consistent snapshot.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
-# shellcheck source=../scripts/chain.sh
-. scripts/chain.sh
+# shellcheck source=chain.sh
+. tests/chain.sh
 clean_up() { chain_stop; }
 
 case_of 'a cluster with rows of all kinds'
@@ -63,7 +63,8 @@ run 1 "$f" backup verify "$tmp/cut"
 errs 'the backup is incomplete'
 run 2 "$f" backup show "$tmp/text"
 cp "$tmp/all" "$tmp/damaged"
-printf 'X' | dd of="$tmp/damaged" bs=1 seek=700 conv=notrunc 2>/dev/null
+byte=$(od -An -tu1 -j700 -N1 "$tmp/all")
+printf '%b' "$(printf '\\0%o' $((byte ^ 255)))" | dd of="$tmp/damaged" bs=1 seek=700 conv=notrunc status=none
 run 1 "$f" backup verify "$tmp/damaged"
 errs 'damaged'
 # A limit on the file size stands for a full disk.
@@ -147,7 +148,7 @@ says 3
 
 case_of 'backups under writes, splits and a kill -9'
 chain_start
-# A client writes the numbers 1, 2, 3, ... across regions; a consistent backup has no hole in them (scripts/chain.sh).
+# A client writes the numbers 1, 2, 3, ... across regions; a consistent backup has no hole in them (tests/chain.sh).
 # The first backup tests a split alone. The second cannot do that: after the kill it restarts, with a new snapshot.
 chain_backup "$tmp/split" chain_split 13
 before_split=$chain_before

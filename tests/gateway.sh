@@ -113,7 +113,7 @@ FLOTILLA_ENDPOINT=$stores cluster_gateway 5
 both=127.0.0.1:${cluster_ports[4]},127.0.0.1:${cluster_ports[5]}
 export FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$(dirname "$f")/../lib/libflotilla.so}
 clean_up() { kill "$client" 2>/dev/null; }
-luajit scripts/steady-client.lua "$both" 120 "$tmp/stop" >"$tmp/steady" 2>&1 &
+luajit tests/steady-client.lua "$both" 120 "$tmp/stop" >"$tmp/steady" 2>&1 &
 client=$!
 count=0
 : >"$tmp/new"

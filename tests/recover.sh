@@ -4,7 +4,7 @@
 #   1. Two of three stores are lost for good, and the remaining store has all regions.
 #   2. A region loses its only replica, and is recreated empty. Then the same happens again.
 #   3. The command is interrupted, and a second run must finish the recovery.
-. "$(dirname "$0")/../scripts/gate.sh"
+. "$(dirname "$0")/gate.sh"
 gate_begin 3
 gate_write before
 "$flotilla" region split before/01500 >/dev/null || die 'no split'

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Recovers region 1 from a replica that lacks the newest rows, so the cluster no longer knows a namespace. Another
 # region still has the keys of this namespace. Backups must work all the same.
-. "$(dirname "$0")/../scripts/gate.sh"
+. "$(dirname "$0")/gate.sh"
 gate_begin 3
 cluster_join "$gate_dir" 4 "$gate_config" && cluster_start 4 || die 'node 4 did not join'
 "$flotilla" region split m >"$gate_dir/split" || die 'no split'

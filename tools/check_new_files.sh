@@ -28,7 +28,11 @@ all_files() {
     done
 }
 
-only_new() { grep -vxFf <(git ls-tree -r --name-only $base) || true; }
+# A file that was moved is not new.
+only_new() {
+    grep -xFf <(git diff --name-only -C -l0 --diff-filter=A $base -- '*.sh' '*.bash' '*.lua' &&
+        git ls-files --others --exclude-standard) || true
+}
 without_tests() { grep -vE '(^|/)(spec|tests|hostile|fuzz)/'; }
 
 # check PATTERN COMMAND...: runs the command on the new files that match.

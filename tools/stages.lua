@@ -1,4 +1,4 @@
--- Prints the CPU time of a cluster's nodes by stage, from the output of `perf script` (scripts/profile.sh).
+-- Prints the CPU time of a cluster's nodes by stage, from the output of `perf script` (bench/profile.sh).
 --
 --   perf script -F comm,pid,ip,sym,dso -i FILE | luajit tools/stages.lua PROGRAM LEADER_PID SAMPLES_PER_SECOND OPERATIONS
 --

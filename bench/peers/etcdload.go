@@ -1,4 +1,4 @@
-// etcdload: closed-loop load on an etcd cluster of three, for scripts/bench.sh cluster. Prints the same as loadgen --brief:
+// etcdload: closed-loop load on an etcd cluster of three, for bench/run.sh cluster. Prints the same as loadgen --brief:
 // operations per second, p50 ms, p99 ms, p99.9 ms, CPU microseconds of all servers per operation.
 //
 // Debian: golang-etcd-server-dev; built with GO111MODULE=off GOPATH=/usr/share/gocode.

@@ -1,4 +1,4 @@
-# Prints the rows of scripts/bench-cluster.sh as a table, with the systems side by side, and compares the results with the goals.
+# Prints the rows of bench/cluster.sh as a table, with the systems side by side, and compares the results with the goals.
 #
 #   system op bytes callers   ops/s p50 p99 p99.9 cpu_us peak_MiB
 

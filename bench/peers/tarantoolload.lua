@@ -1,5 +1,5 @@
 -- tarantoolload PORT OP CALLERS CONNECTIONS SECONDS VALUE_BYTES PID,...: closed-loop load on the Tarantool master, for
--- `scripts/bench.sh cluster`. OP: put, new (puts of new keys), get, scan (100 rows) or fill (writes every key once, and
+-- `bench/run.sh cluster`. OP: put, new (puts of new keys), get, scan (100 rows) or fill (writes every key once, and
 -- prints nothing). Prints the same as `loadgen --brief`: operations per second, p50 ms, p99 ms, p99.9 ms, CPU
 -- microseconds of all servers per operation.
 local port, op, pids = arg[1], arg[2], arg[7] or ''

@@ -1,5 +1,5 @@
 -- tarantoolnode ID DIRECTORY PORT [PORT_OF_THE_MASTER]: one of three instances of Tarantool, for
--- `scripts/bench.sh cluster`. ID 1 is the master. Prints `ready` when it accepts requests.
+-- `bench/run.sh cluster`. ID 1 is the master. Prints `ready` when it accepts requests.
 --
 -- The master syncs its log before it responds (wal_mode fsync) and replicates asynchronously to two replicas, which is
 -- Tarantool's default. This guarantees less than a write to a majority, and costs less.

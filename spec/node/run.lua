@@ -3,7 +3,7 @@
 --   start --> load -----------------------------------------------> end of the load --> linearizable? replicas equal?
 --                  begin fault -- a few seconds -- proof that it took effect -- heal -- writes work?
 --
---   luajit run.lua DIR ROUNDS [WORDS]       called by scripts/node-faults.sh
+--   luajit run.lua DIR ROUNDS [WORDS]       called by tests/node-faults.sh
 --
 -- With WORDS, runs only the scenarios whose names contain this text.
 local here = arg[0]:match '^(.*)/' or '.'

@@ -1,4 +1,4 @@
-# A store with real power cuts and failing syncs (scripts/powercut.sh, scripts/fsyncgate.sh).
+# A store with real power cuts and failing syncs (tests/power/powercut.sh, tests/power/fsyncgate.sh).
 add_executable(power_store power_store.c)
 foreach(below base env raft storage uv)
   get_target_property(face layer_${below} FACES)
@@ -10,7 +10,7 @@ add_library(sync_fails SHARED sync_fails.c)
 target_link_libraries(sync_fails PRIVATE ${CMAKE_DL_LIBS})
 
 foreach(script powercut fsyncgate)
-  add_test(NAME power.${script} COMMAND ${CMAKE_SOURCE_DIR}/scripts/${script}.sh)
+  add_test(NAME power.${script} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${script}.sh)
   set_tests_properties(power.${script} PROPERTIES LABELS "node;data" TIMEOUT 300 SKIP_RETURN_CODE 77
                        ENVIRONMENT "POWER_STORE=$<TARGET_FILE:power_store>;SYNC_FAILS=$<TARGET_FILE:sync_fails>")
 endforeach()

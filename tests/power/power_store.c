@@ -13,7 +13,7 @@
  *
  * Exit codes: 0 passed, 1 lost or wrong data, 2 wrong usage or another error, 3 the store stopped after a failed
  * write, 4 the store refuses to open because of a panic mark. If the environment variable ACCEPT_PANIC is set, the
- * store opens despite the mark. Used by scripts/powercut.sh and scripts/fsyncgate.sh. */
+ * store opens despite the mark. Used by tests/power/powercut.sh and tests/power/fsyncgate.sh. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>

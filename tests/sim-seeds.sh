@@ -4,7 +4,7 @@
 #   - COUNT seeds, beginning with FIRST
 #   - storms (flotilla sim --storm) with seeds 12 to 31. None of these is void (too little happens to prove anything).
 #
-#   scripts/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 10
+#   tests/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 10
 set -uo pipefail
 cd "$(dirname "$0")/.."
 flotilla=${FLOTILLA:-build/release/bin/flotilla}

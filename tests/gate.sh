@@ -8,8 +8,8 @@
 #   gate_is_healthy              succeeds if every region has its replicas
 #   gate_end                     stops every node, which must exit cleanly; prints the duration
 set -uo pipefail
-# shellcheck source=lib.sh
-. "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+# shellcheck source=../scripts/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 need_program
 gate_began=$SECONDS gate_dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-gate-XXXXXX")
 gate_config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500 },"

@@ -1,10 +1,10 @@
 -- Reads the raw keys of the default namespace from every replica, and compares the replicas of each region.
 --
---   luajit scripts/compare-replicas.lua ENDPOINT_OF_STORE_1,ENDPOINT_OF_STORE_2,...
+--   luajit tests/compare-replicas.lua ENDPOINT_OF_STORE_1,ENDPOINT_OF_STORE_2,...
 --
 -- No client may write meanwhile, and regions must begin at keys of plain text. Exit code: 0 if all replicas are equal;
 -- 1 if two differ; 3 if one could not be read, for example because it is being moved. Then the caller may try again.
-package.path = arg[0]:gsub('scripts/compare%-replicas%.lua$', '') .. 'client/lua/?.lua;' .. package.path
+package.path = arg[0]:gsub('tests/compare%-replicas%.lua$', '') .. 'client/lua/?.lua;' .. package.path
 local flotilla = require 'flotilla'
 
 local DIFFERENT, NOT_READ = 1, 3

@@ -3,13 +3,13 @@
 # loop-mounted ext4. Then ext4 is shut down without a flush, as in a power cut, and mounted again. The store must still
 # have what it acknowledged in all rounds so far. The acknowledgements are recorded outside this file system.
 #
-#   scripts/powercut.sh [ROUNDS [SEED]]      default: 2 rounds, seed 1
+#   tests/power/powercut.sh [ROUNDS [SEED]]      default: 2 rounds, seed 1
 #
 # The seed determines when the power is cut. Every third cut may come as early as 20 ms after the store's start, while
 # it still recovers from the previous cut. POWER_STORE: path of the program power_store. TMPDIR: folder of the disk
 # image. Exits with 77 if this machine cannot run the test.
 set -uo pipefail
-cd "$(dirname "$0")/.." || exit 2
+cd "$(dirname "$0")/../.." || exit 2
 rounds=${1:-2}
 RANDOM=${2:-1}
 for preset in release dev; do

@@ -1,12 +1,12 @@
 -- Writes new keys and records which writes were acknowledged; later checks that these keys are there.
 --
---   luajit scripts/recorded-writer.lua write ENDPOINTS PREFIX... >ACKNOWLEDGED     writes until it is killed
---   luajit scripts/recorded-writer.lua fill ENDPOINTS PREFIX... >ACKNOWLEDGED      writes 512 KiB for each prefix
---   luajit scripts/recorded-writer.lua check ENDPOINTS <ACKNOWLEDGED
+--   luajit tests/recorded-writer.lua write ENDPOINTS PREFIX... >ACKNOWLEDGED     writes until it is killed
+--   luajit tests/recorded-writer.lua fill ENDPOINTS PREFIX... >ACKNOWLEDGED      writes 512 KiB for each prefix
+--   luajit tests/recorded-writer.lua check ENDPOINTS <ACKNOWLEDGED
 --
 -- ACKNOWLEDGED has one key a line. Each key begins with one of the prefixes and is written once. Its value follows from
 -- the key, so `check` also examines the rows of writes without an answer. A failure ends the program with exit code 1.
-package.path = arg[0]:gsub('scripts/recorded%-writer%.lua$', '') .. 'client/lua/?.lua;' .. package.path
+package.path = arg[0]:gsub('tests/recorded%-writer%.lua$', '') .. 'client/lua/?.lua;' .. package.path
 local flotilla = require 'flotilla'
 
 local FILL_ROWS, FILL_VALUE_BYTES = 8, 64 * 1024 -- for each prefix

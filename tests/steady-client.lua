@@ -2,10 +2,10 @@
 -- library retries them until its deadline. Prints one line: the number of writes, the longest time that a request took,
 -- and the failures.
 --
---   FLOTILLA_LIBRARY=build/release/lib/libflotilla.so luajit scripts/steady-client.lua ENDPOINTS SECONDS STOP_FILE
+--   FLOTILLA_LIBRARY=build/release/lib/libflotilla.so luajit tests/steady-client.lua ENDPOINTS SECONDS STOP_FILE
 --
 -- Ends early once the file STOP_FILE exists. Exit code: 0, or 1 if a request failed or returned a wrong value.
-package.path = arg[0]:gsub('scripts/steady%-client%.lua$', '') .. 'client/lua/?.lua;' .. package.path
+package.path = arg[0]:gsub('tests/steady%-client%.lua$', '') .. 'client/lua/?.lua;' .. package.path
 local ffi = require 'ffi'
 local flotilla = require 'flotilla'
 ffi.cdef 'struct steady_time { long seconds, nanoseconds; }; int clock_gettime(int clock, struct steady_time *ret);'

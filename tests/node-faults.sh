@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs clusters of real processes under faults and load. Their histories must be linearizable (spec/node/README.md).
 #
-#   scripts/node-faults.sh [ROUNDS [WORDS]]      default: 1 round of all scenarios
+#   tests/node-faults.sh [ROUNDS [WORDS]]      default: 1 round of all scenarios
 #
 # WORDS: runs only the scenarios whose names contain this text.
 # FAULTS_SEED (1): chooses the order of the scenarios after the first round, and the nodes that are killed at random.

@@ -6,7 +6,7 @@
 #   - What version 3 adds is refused until the upgrade is final, and works afterwards.
 #   - Rows, the audit log, a join token and a backup of the released version stay good.
 #
-#   scripts/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds commit 48b6aeb3 from the project's history, once
+#   tests/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds commit 48b6aeb3 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 released=${1:-}

@@ -1,8 +1,8 @@
 -- Writes the numbers 1, 2, 3, ... into the namespace `chain`, each after the one before was acknowledged, until it is
 -- killed. The key of 19 is "03/19": it begins with the number modulo 16, so the next key is usually in another region.
 --
---   FLOTILLA_LIBRARY=build/release/lib/libflotilla.so luajit scripts/chain-writer.lua ENDPOINTS
-package.path = arg[0]:gsub('scripts/chain%-writer%.lua$', '') .. 'client/lua/?.lua;' .. package.path
+--   FLOTILLA_LIBRARY=build/release/lib/libflotilla.so luajit tests/chain-writer.lua ENDPOINTS
+package.path = arg[0]:gsub('tests/chain%-writer%.lua$', '') .. 'client/lua/?.lua;' .. package.path
 local flotilla = require 'flotilla'
 
 local db = assert(flotilla.open { endpoint = arg[1] })

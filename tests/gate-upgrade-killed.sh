@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Kills a cluster of the released version during splits, merges and moves, and starts this version on its data.
 #
-#   scripts/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]      default: 2 rounds; builds commit c9a489a, once
+#   tests/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]      default: 2 rounds; builds commit c9a489a, once
 #
 # Each kill ends all four nodes of a new cluster at once, while a client writes. Then this version must open the stores,
 # have every acknowledged write, make all regions healthy, hold equal replicas, and log no error.
@@ -15,7 +15,7 @@
 # MACHINE_LIBRARY (build/release/lib/libmachine.so): the library that makes syncs slow (spec/node/machine.c).
 rounds=${1:-2} released=${2:-}
 [[ $rounds =~ ^[1-9][0-9]*$ ]] || {
-    echo 'usage: scripts/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]' >&2
+    echo 'usage: tests/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]' >&2
     exit 2
 }
 # shellcheck source=lib-upgrade.sh
@@ -33,7 +33,7 @@ config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, region = { copy
 # The areas of region-changer.lua. The first gets 4.5 MiB, so that its snapshot takes seconds.
 areas=(moved{1..4} split{1..8}) large_keys=(moved1/{1..9}) all_keys=({moved{1..4},split{1..8}}/{1..9})
 
-writer() { luajit "$root/scripts/recorded-writer.lua" "$1" "$FLOTILLA_ENDPOINT" "${@:2}"; }
+writer() { luajit "$root/tests/recorded-writer.lua" "$1" "$FLOTILLA_ENDPOINT" "${@:2}"; }
 
 # set_sync_ms STORE MS: makes each sync of the store take MS longer, up to 255. Writes in place: the node maps the file.
 set_sync_ms() {
@@ -61,9 +61,9 @@ start_released_cluster() {
 
 change_regions_and_kill() {
     local i clients ms=$((1500 + RANDOM % 2500))
-    luajit "$root/scripts/recorded-writer.lua" write "$FLOTILLA_ENDPOINT" "${all_keys[@]}" >"$dir/written" &
+    luajit "$root/tests/recorded-writer.lua" write "$FLOTILLA_ENDPOINT" "${all_keys[@]}" >"$dir/written" &
     clients=($!)
-    luajit "$root/scripts/region-changer.lua" "$FLOTILLA_ENDPOINT" $RANDOM &
+    luajit "$root/tests/region-changer.lua" "$FLOTILLA_ENDPOINT" $RANDOM &
     clients+=($!)
     sleep "$((ms / 1000)).$(printf %03d $((ms % 1000)))"
     # With slow disks a change takes longer, and the stores apply it at different times.

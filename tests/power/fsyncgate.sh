@@ -2,7 +2,7 @@
 # Makes syncs of a store fail. At the first failure the store must stop and leave a panic mark (the file PANIC). It must
 # refuse to start until an administrator accepts the mark, and must lose no acknowledged data.
 #
-#   scripts/fsyncgate.sh       POWER_STORE, SYNC_FAILS: paths of the program power_store and of the LD_PRELOAD library
+#   tests/power/fsyncgate.sh       POWER_STORE, SYNC_FAILS: paths of the program power_store and of the LD_PRELOAD library
 #
 # Tests three failures:
 #   log     The disk below the file system runs out of space while a log segment is written. The kernel drops the pages
@@ -12,7 +12,7 @@
 #
 # Exits with 77 if nothing can be tested. Without root only `sync` runs, and a message says so.
 set -uo pipefail
-cd "$(dirname "$0")/.." || exit 2
+cd "$(dirname "$0")/../.." || exit 2
 for preset in release dev; do
     program=${POWER_STORE:-$PWD/build/$preset/bin/power_store}
     shim=${SYNC_FAILS:-$PWD/build/$preset/lib/libsync_fails.so}

@@ -5,8 +5,8 @@
 # The GETs start at fixed times, at 30 % of the peak rate. Some machines cannot keep up with this, because the peak is
 # measured with pipelined requests, which cost the node less. On such a machine set a lower rate, such as RATE=20000.
 set -uo pipefail
-# shellcheck source=lib.sh
-. "$(dirname "$0")/lib.sh"
+# shellcheck source=../scripts/lib.sh
+. "$(dirname "$0")/../scripts/lib.sh"
 need_program
 loadgen=$(dirname "$flotilla")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"

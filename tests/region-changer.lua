@@ -1,11 +1,11 @@
 -- Requests splits, merges and moves in a cluster of four stores until it is killed. It waits for none of them, so many
 -- are under way at any time.
 --
---   luajit scripts/region-changer.lua ENDPOINTS SEED
+--   luajit tests/region-changer.lua ENDPOINTS SEED
 --
 -- An area is the keys AREA/1 to AREA/9, and a region must begin at the key AREA. The regions of an area are split and
 -- merged in turn. Those of areas whose names begin with `moved` are mostly moved instead.
-package.path = arg[0]:gsub('scripts/region%-changer%.lua$', '') .. 'client/lua/?.lua;' .. package.path
+package.path = arg[0]:gsub('tests/region%-changer%.lua$', '') .. 'client/lua/?.lua;' .. package.path
 local ffi = require 'ffi'
 local flotilla = require 'flotilla'
 ffi.cdef 'int poll(void *, unsigned long, int);'

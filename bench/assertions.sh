@@ -7,10 +7,10 @@
 #   - how much writing 10,000 assertions of one subject slows down the other shards
 #   - the size of the rows, and of their files
 #
-#   scripts/bench-assertions.sh [TOTAL]        assertions per measurement (default: 20000)
+#   bench/assertions.sh [TOTAL]        assertions per measurement (default: 20000)
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
-# shellcheck source=lib.sh
+# shellcheck source=../scripts/lib.sh
 . scripts/lib.sh
 need_program
 total=${1:-20000}

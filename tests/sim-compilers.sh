@@ -2,7 +2,7 @@
 # Simulates the same seeds with a build by gcc (release) and one by clang (ASan, UBSan). A run depends only on its seed,
 # so both builds must print the same hash of its events.
 #
-#   scripts/sim-compilers.sh [FIRST] [COUNT]      default: seeds 1 to 3, two virtual minutes each
+#   tests/sim-compilers.sh [FIRST] [COUNT]      default: seeds 1 to 3, two virtual minutes each
 set -euo pipefail
 cd "$(dirname "$0")/.."
 first=${1:-1}

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Compares clusters of Flotilla, etcd and Tarantool. Each has three nodes on this machine. The clusters run at the same
-# time, but only one has load. `scripts/bench.sh cluster` calls this script.
+# time, but only one has load. `bench/run.sh cluster` calls this script.
 #
-#   REPS=2 SECONDS_EACH=1 SUSTAINED=60 VALUES="128 1024" scripts/bench-cluster.sh
+#   REPS=2 SECONDS_EACH=1 SUSTAINED=60 VALUES="128 1024" bench/cluster.sh
 #
 # Measures put, get and scan (100 rows) on 100,000 keys of 16 bytes with values of VALUES bytes, for 1 to 256 callers
 # on at most 4 connections. Then measures puts of new keys for SUSTAINED seconds (0 skips this). Flotilla and etcd
 # acknowledge a put when a majority has synced it, Tarantool when its master has. Progress is printed to stderr; the
 # results stay in build/release/bench-cluster.rows. The other systems are optional (make deps-bench).
 set -uo pipefail
-# shellcheck source=lib.sh
-. "$(dirname "$0")/lib.sh"
+# shellcheck source=../scripts/lib.sh
+. "$(dirname "$0")/../scripts/lib.sh"
 need_program
 bin=$(dirname "$flotilla")
 [ -x "$bin/loadgen" ] || die "there is no $bin/loadgen: run make build-all first"

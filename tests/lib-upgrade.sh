@@ -33,7 +33,7 @@ upgrade_check_logs() {
 upgrade_compare_replicas() {
     local said ends=$((SECONDS + 60))
     while true; do
-        said=$(luajit "$root/scripts/compare-replicas.lua" "$FLOTILLA_ENDPOINT" 2>&1) && break
+        said=$(luajit "$root/tests/compare-replicas.lua" "$FLOTILLA_ENDPOINT" 2>&1) && break
         [ $? -eq 3 ] && [ $SECONDS -lt $ends ] || die "$said"
         sleep 0.5
     done
@@ -77,7 +77,7 @@ drain_first=false pause_max_ms=${PAUSE_MAX_MS:-1000}
 replace() {
     local node=$2 name=$3 writer changer steady code
     rm -f "$gate_dir/stop"
-    luajit "$root/scripts/steady-client.lua" "$FLOTILLA_ENDPOINT" 120 "$gate_dir/stop" >"$gate_dir/steady" 2>&1 &
+    luajit "$root/tests/steady-client.lua" "$FLOTILLA_ENDPOINT" 120 "$gate_dir/stop" >"$gate_dir/steady" 2>&1 &
     steady=$!
     gate_write "$name" &
     writer=$!

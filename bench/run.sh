@@ -1,0 +1,249 @@
+#!/usr/bin/env bash
+# Measures Flotilla and comparable systems alternately. Prints tables; docs/benchmarks.md explains them.
+#
+#   bench/run.sh [storage|rows|node|assertions|cluster|regions|script|load|raft|route|pd]...      default: all
+#
+# REPS (3): repetitions. SECONDS_EACH (3): duration of each measurement. REGIONS (10000): regions in the part "regions".
+#
+# The other systems are optional (make deps-bench). Without them only Flotilla is measured, and a message says so.
+set -uo pipefail
+# shellcheck source=../scripts/lib.sh
+. "$(dirname "$0")/../scripts/lib.sh"
+need_program
+bin=$(dirname "$flotilla")
+reps=${REPS:-3}
+each=${SECONDS_EACH:-3}
+parts=("$@")
+[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster regions script load raft route pd)
+dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
+redis_pid='' redis_port=''
+clean_up() {
+    node_kill
+    cluster_kill_all
+    if [ -n "$redis_pid" ]; then kill "$redis_pid" 2>/dev/null; fi
+    rm -rf "$dir"
+}
+trap clean_up EXIT
+trap 'exit 130' INT TERM
+
+# redis_start FSYNC: starts Redis with an append-only file on a free port. Returns only when the log of Redis says that
+# it listens, so that no client connects to another program on this port.
+redis_start() {
+    if [ -n "$redis_pid" ]; then
+        kill "$redis_pid"
+        wait "$redis_pid" 2>/dev/null
+    fi
+    mkdir -p "$dir/redis"
+    rm -rf "$dir/redis"/*
+    redis_port=$(free_port) || die 'there is no free port'
+    redis-server --port "$redis_port" --bind 127.0.0.1 --dir "$dir/redis" --appendonly yes --appendfsync "$1" --save '' \
+        --daemonize no >"$dir/redis.log" 2>&1 &
+    redis_pid=$!
+    local i
+    for ((i = 0; i < 100; i++)); do
+        grep -q 'eady to accept connections' "$dir/redis.log" && return 0
+        kill -0 "$redis_pid" 2>/dev/null || break
+        sleep 0.05
+    done
+    die "redis-server does not listen; see its output: $(tail -1 "$dir/redis.log")"
+}
+
+# cpu PID: prints the CPU seconds that a process has used so far. Fields 14 and 15: user and system time, in 1/100 s.
+cpu() { awk '{ print ($14 + $15) / 100 }' "/proc/$1/stat"; }
+
+# redis_run TEST CALLERS: prints the same columns as loadgen --brief: requests per second; p50, p99 and p99.9 in ms; CPU
+# time per request in us. redis-benchmark does not report p99.9, so this column is "-".
+redis_run() {
+    local count before after line
+    count=$((each * 20000))
+    [ "$2" -gt 1 ] || count=$((each * 5000))
+    before=$(cpu $redis_pid)
+    line=$(redis-benchmark -p "$redis_port" -t "$1" -c "$2" -n "$count" -d 128 -r 100000 --csv -q 2>/dev/null | tail -1 | tr -d '"')
+    after=$(cpu $redis_pid)
+    # CSV columns: $2 is requests per second, $5 is p50, $7 is p99
+    awk -F, -v before="$before" -v after="$after" -v count="$count" '{
+        printf "%.0f %s %s - %.1f\n", $2, $5, $7, (after - before) / count * 1e6 }' <<<"$line"
+}
+
+# Measures puts and gets, alternately of one node and of Redis.
+node_part() {
+    local have_redis=yes callers rep
+    command -v redis-server >/dev/null || {
+        have_redis=no
+        echo "bench: Redis is not installed (make deps-bench): only the node is measured"
+    }
+    node_new "$dir/node" && node_start || die "the node did not start"
+    # The loop writes to a file, not into a pipe: with a pipe it would run in a subshell, and clean_up() would not know
+    # the process id of Redis.
+    for fsync in always everysec; do
+        echo "bench: Redis with appendfsync $fsync in turn with the node" >&2
+        [ $have_redis = no ] || redis_start $fsync
+        for test in set get; do
+            for callers in 1 16 64 256; do
+                for ((rep = 0; rep < reps; rep++)); do
+                    local op=put
+                    [ $test = set ] || op=get
+                    echo "flotilla synced $op $callers $("$bin/loadgen" --endpoint "$endpoint" --op $op --callers "$callers" \
+                        --connections $((callers < 4 ? callers : 4)) --seconds "$each" --value 128 --keys 100000 --pid "$pid" --brief)"
+                    [ $have_redis = no ] || echo "redis $fsync $op $callers $(redis_run $test "$callers")"
+                done
+            done
+        done
+        [ $have_redis = yes ] || break
+    done >"$dir/node.rows"
+    printf '\n%-9s %-9s %-4s %7s %12s %9s %9s %9s %10s\n' system sync op callers 'ops/s' 'p50 ms' 'p99 ms' 'p99.9 ms' 'cpu us/op'
+    # Rows with the same system, sync, op and callers (columns 1 to 4) are repetitions of one measurement. For each
+    # measurement, prints the row with the median throughput (column 5).
+    sort -k1,4 -k5n "$dir/node.rows" | awk '
+        { k = $1 " " $2 " " $3 " " $4; n[k]++; for (i = 5; i <= 9; i++) v[k, n[k], i] = $i; keys[k] = 1 }
+        END { for (k in keys) { m = int((n[k] + 1) / 2); print k, v[k, m, 5], v[k, m, 6], v[k, m, 7], v[k, m, 8], v[k, m, 9] } }' |
+        sort -k3,3 -k4n -k1,2 | awk '{ printf "%-9s %-9s %-4s %7s %12s %9s %9s %9s %10s\n", $1, $2, $3, $4, $5, $6, $7, $8, $9 }'
+    echo "(medians of $reps; peak memory of the node: $(awk '/VmHWM/ { print int($2 / 1024) " MiB" }' "/proc/$pid/status"))"
+    node_stop
+}
+
+# split_regions COUNT UNTIL: splits regions until there are COUNT, at keys such as r00500. Each pass splits every region
+# once, in the middle, because a region accepts one split at a time. Stops early when the shell's $SECONDS reaches
+# UNTIL. Prints the number of regions.
+split_regions() {
+    local leader regions=0
+    while [ "$regions" -lt "$1" ] && [ $SECONDS -lt "$2" ]; do
+        leader=$(cluster_leader) || return 1
+        "$flotilla" console -e "127.0.0.1:${cluster_ports[leader]}" --eval "(function()
+            local function number_of(key, default) return tonumber((key or ''):match(':r(%d+)$')) or default end
+            for _, r in ipairs(admin.region.list { limit = 10000 }) do
+                local first, last = number_of(r.start_key, 0), number_of(r.end_key, $1)
+                local middle = ('r%05d'):format(math.floor((first + last) / 2))
+                if last - first > 1 then pcall(admin.region.split, { key = middle, wait_ms = 0 }) end
+            end
+        end)()" >/dev/null 2>&1
+        regions=$(region_check regions)
+        echo "bench: ${regions:=0} regions" >&2
+    done
+    echo "$regions"
+}
+
+# region_check FIELD: prints a field of `region check`: regions or problem_count.
+region_check() { "$flotilla" region check -o json 2>/dev/null | sed -n "s/.*\"$1\": *\([0-9]*\).*/\1/p"; }
+
+# wait_until_replicated SECONDS: waits until every region has all its replicas, and prints how many seconds that took.
+# Fails if it takes longer than SECONDS.
+wait_until_replicated() {
+    local began=$SECONDS
+    until [ "$(region_check problem_count)" = 0 ]; do
+        [ $((SECONDS - began)) -lt "$1" ] || return 1
+        sleep 0.2
+    done
+    echo $((SECONDS - began))
+}
+
+# For the three nodes of the cluster together: all_cpu prints the CPU seconds that they have used, all_memory their
+# memory in KiB.
+all_cpu() { for i in 1 2 3; do cpu "${cluster_pids[i]}"; done | awk '{ n += $1 } END { print n }'; }
+all_memory() { for i in 1 2 3; do awk '/VmRSS/ { print $2 }' "/proc/${cluster_pids[i]}/status"; done | awk '{ n += $1 } END { print n }'; }
+
+# Measures a cluster with REGIONS regions: splits under load, an idle time, and a restart.
+regions_part() {
+    local wanted=${REGIONS:-10000} i load count settled memory cpu began idle=20
+    cluster_new "$dir/regions" 3 || die "init failed"
+    for i in 1 2 3; do cluster_start "$i" || die "node $i did not start"; done
+    wait_until_replicated 30 >/dev/null || die "the cluster does not serve"
+    memory=$(all_memory)
+    "$bin/loadgen" --endpoint "$FLOTILLA_ENDPOINT" --op mix --callers 16 --connections 4 --seconds 10 --rate 2000 --value 128 \
+        --keys 100000 >"$dir/splits.load" 2>&1 &
+    load=$!
+    count=$(split_regions "$wanted" $((SECONDS + 300))) || die "there is no leader"
+    wait "$load" || die "requests failed during splits: $(tail -3 "$dir/splits.load")"
+    settled=$(wait_until_replicated 120) || die "regions miss replicas after 120 s: $("$flotilla" region check | head -5)"
+    echo "$count regions on 3 nodes; every replica caught up $settled s after the last split; no request under them failed"
+    sleep 5
+    cpu=$(all_cpu)
+    sleep "$idle"
+    awk -v regions="$count" -v seconds="$idle" -v cpu_before="$cpu" -v cpu_after="$(all_cpu)" \
+        -v memory_before="$memory" -v memory_after="$(all_memory)" 'BEGIN {
+        printf "idle: %.2f %% of a core for a node; %.1f KiB of memory for a replica\n",
+            (cpu_after - cpu_before) / seconds / 3 * 100, (memory_after - memory_before) / 3 / regions }'
+    cluster_stop || die "a node did not stop cleanly"
+    began=$SECONDS
+    for i in 1 2 3; do cluster_start "$i" || die "node $i did not start again"; done
+    wait_until_replicated 120 >/dev/null || die "regions miss replicas 120 s after a restart"
+    echo "a restart of all nodes: every region has its leader and its replicas after $((SECONDS - began)) s"
+    cluster_stop
+}
+
+# Measures our Raft core and etcd's Raft library alternately.
+raft_part() {
+    local rep peer=$dir/etcdraft
+    if ! command -v go >/dev/null ||
+        ! GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$(realpath "$bin/..")/gocache go build -o "$peer" bench/peers/etcdraft.go 2>"$dir/go.log"; then
+        echo "bench: Go or etcd's library is not installed (make deps-bench): only ours is measured"
+        peer=
+    fi
+    for ((rep = 0; rep < reps; rep++)); do
+        "$bin/raft_core" "$each" | sed 's/^/flotilla /'
+        [ -z "$peer" ] || GOMAXPROCS=1 "$peer" "$each" | sed 's/^/etcd     /'
+    done
+}
+
+# Prints the scorecard of today's policies, and of the released ones if this clone has them in its history.
+scorecard_part() {
+    local release=48b6aeb3 folders=(today=lua)
+    if git cat-file -e $release 2>/dev/null && git archive $release lua | tar -x -C "$dir"; then
+        folders+=("$release=$dir/lua")
+    fi
+    LUA_PATH="$bin/../lua/?.lua;;" LUA_CPATH="$bin/../lua/?.so;;" luajit bench/scorecard.lua "${folders[@]}" ||
+        die "the scorecard failed"
+}
+
+for part in "${parts[@]}"; do
+    case $part in
+    storage)
+        printf '\n== storage library and plain RocksDB, same durability\n'
+        "$bin/storage_bench" --seconds "$each" --reps "$reps" --dir "$dir/storage" || die "storage_bench failed"
+        ;;
+    node)
+        printf '\n== node and Redis\n'
+        node_part
+        ;;
+    assertions)
+        printf '\n== signed assertions and bare signature checks\n'
+        bench/assertions.sh || die "bench-assertions failed"
+        ;;
+    cluster)
+        printf '\n== clusters of three nodes: Flotilla, etcd and Tarantool\n'
+        bench/cluster.sh || die "bench-cluster failed"
+        ;;
+    regions)
+        printf '\n== a cluster with many regions: splits, idle, restart\n'
+        regions_part
+        ;;
+    script)
+        printf '\n== scripts: cost of a policy run, and effect of endless scripts on other requests\n'
+        "$bin/script_bench" || die "script_bench failed"
+        bench/hostile.sh || die "bench-hostile failed"
+        ;;
+    load)
+        printf '\n== balance of load in the simulator, and that of the policies of the last release\n'
+        scorecard_part
+        printf '\n== balance of load on real nodes\n'
+        bench/hot-spots.sh || die "hot-spots failed"
+        ;;
+    raft)
+        printf '\n== Raft core and etcd'"'"'s Raft library, in memory; per second of CPU time\n'
+        raft_part
+        ;;
+    rows)
+        printf '\n== moving the rows of a region on RocksDB while another region applies entries\n'
+        "$bin/rows_bench" "$dir/rows" || die "rows_bench failed"
+        ;;
+    route)
+        printf '\n== routing engine and route catalog, in memory; CPU time\n'
+        "$bin/route_bench" || die "route_bench failed"
+        ;;
+    pd)
+        printf '\n== placement driver of 100,000 regions on 100 stores, and passes with 100 rules, in memory; CPU time\n'
+        "$bin/pd_bench" 100000 100 || die "pd_bench failed"
+        ;;
+    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, regions, script, load, raft, route, pd)" ;;
+    esac
+done
