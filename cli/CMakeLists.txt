@@ -1,6 +1,6 @@
 # The program `flotilla`: commands over libflotilla, and a node.
 include(GNUInstallDirs)
-add_layer(cli USES base assert backup recover env uv client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm
+add_layer(cli USES base assert backup recover env uv fields proto decode client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm
   LINKS PkgConfig::libedit
   FACE cli.h
   SOURCES run.c help.c connect.c password.c text.c show.c input.c jsonl.c new_file.c progress.c editor.c

@@ -1,5 +1,40 @@
+# Code that is generated from .proto files. Messages begin in the first column and are not nested (proto/README.md).
+
+# Sets `ret` to the name in lower case, with "_" between its words: RawPutRequest is raw_put_request.
+function(snake_case name ret)
+  string(REGEX REPLACE "([a-z0-9])([A-Z])" "\\1_\\2" name ${name})
+  string(TOLOWER ${name} name)
+  set(${ret} ${name} PARENT_SCOPE)
+endfunction()
+
+# add_fields(<layer> <file.proto>...): a layer of headers "<layer>/<file>.h" with the number of each field, such as
+# PB_RAW_PUT_REQUEST_KEY. It needs no protobuf compiler.
+function(add_fields name)
+  set(faces ${PROJECT_BINARY_DIR}/faces/${name})
+  foreach(proto IN LISTS ARGN)
+    file(READ ${proto} text)
+    string(REGEX REPLACE "//[^\n]*" "" text "${text}")
+    string(REGEX MATCHALL "\nmessage [A-Za-z0-9]+|[a-z0-9_]+ = [0-9]+" parts "${text}")
+    set(lines "")
+    foreach(part IN LISTS parts)
+      if(part MATCHES "^\nmessage (.*)")
+        snake_case(${CMAKE_MATCH_1} message)
+      else()
+        string(REPLACE " =" "" field "${part}")
+        string(TOUPPER "${message}_${field}" field)
+        string(APPEND lines "#define PB_${field}\n")
+      endif()
+    endforeach()
+    get_filename_component(stem ${proto} NAME_WE)
+    file(CONFIGURE OUTPUT ${faces}/${name}/${stem}.h @ONLY CONTENT "/* Generated from ${proto}. */\n#pragma once\n${lines}")
+  endforeach()
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${ARGN})
+  add_library(layer_${name} INTERFACE)
+  set_target_properties(layer_${name} PROPERTIES FACES ${faces})
+endfunction()
+
 # add_protos(<layer> <file.proto>...): generates C into the build tree as layer <layer>; includes are
-# "<layer>/<file>.pb-c.h", and "<layer>/all.h" for a table of all messages:
+# "<layer>/<file>.h", which calls the struct of each message Pb<Name>, and "<layer>/all.h" for a table of all messages:
 #     extern const ProtobufCMessageDescriptor *const <layer>_all[]; extern const size_t <layer>_all_count;
 function(add_protos name)
   set(faces ${PROJECT_BINARY_DIR}/faces/${name})
@@ -14,18 +49,28 @@ function(add_protos name)
     list(APPEND sources ${out}/${stem}.pb-c.c)
     list(APPEND inputs ${CMAKE_CURRENT_SOURCE_DIR}/${proto})
     string(APPEND includes "#include \"${name}/${stem}.pb-c.h\"\n")
-    # Messages begin in the first column and are not nested (proto/README.md; the tests walk the descriptors).
     file(STRINGS ${proto} package_line REGEX "^package ")
     string(REPLACE "package " "" package_line "${package_line}")
-    string(REGEX MATCH "[a-z._]+" package "${package_line}")
-    string(REPLACE "." "__" package "${package}")
+    string(REGEX MATCHALL "[a-z_]+" words "${package_line}")
+    set(package "") # flotilla.kv is flotilla__kv__ before functions, and Flotilla__Kv__ before structs
+    set(type_prefix "")
+    foreach(word IN LISTS words)
+      string(SUBSTRING ${word} 0 1 initial)
+      string(SUBSTRING ${word} 1 -1 rest)
+      string(TOUPPER ${initial} initial)
+      string(APPEND package ${word}__)
+      string(APPEND type_prefix ${initial}${rest}__)
+    endforeach()
+    set(names "")
     file(STRINGS ${proto} messages REGEX "^message ")
     foreach(message IN LISTS messages)
       string(REGEX REPLACE "^message ([A-Za-z0-9]+).*" "\\1" message "${message}")
-      string(REGEX REPLACE "([a-z0-9])([A-Z])" "\\1_\\2" message "${message}")
-      string(TOLOWER ${message} message)
-      string(APPEND rows "    &${package}__${message}__descriptor,\n")
+      snake_case(${message} snake)
+      string(APPEND rows "    &${package}${snake}__descriptor,\n")
+      string(APPEND names "typedef ${type_prefix}${message} Pb${message};\n"
+                          "#define Pb${message}_descriptor ${package}${snake}__descriptor\n")
     endforeach()
+    file(CONFIGURE OUTPUT ${out}/${stem}.h @ONLY CONTENT "#pragma once\n#include \"${stem}.pb-c.h\"\n${names}")
   endforeach()
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${inputs})
   file(CONFIGURE OUTPUT ${out}/all.h @ONLY CONTENT "#pragma once

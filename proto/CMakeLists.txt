@@ -1,14 +1,16 @@
-# Generated into the build tree alone; included as "proto/kvrpc.pb-c.h", with -Wno-missing-braces where needed.
-add_protos(proto kvrpc.proto pdpb.proto adminpb.proto raftpb.proto assertpb.proto backuppb.proto)
+# Generated into the build tree alone (README.md). The client library needs only the numbers of the fields.
+set(protos kvrpc.proto pdpb.proto adminpb.proto raftpb.proto assertpb.proto backuppb.proto)
+add_fields(fields ${protos})
 if(NOT PROJECT_IS_TOP_LEVEL)
   return()
 endif()
-# How messages from outside are decoded: checked, limited, into an arena. Included as "decode/decode.h".
+add_protos(proto ${protos})
+# How the program encodes and decodes messages: checked, limited, into an arena. Included as "decode/message.h".
 add_protos(corpus corpus.proto) # tests alone
 add_layer(decode USES base proto
   LINKS PkgConfig::libprotobuf_c
-  TEST_USES corpus
+  TEST_USES corpus fields
   TEST_LINKS PkgConfig::jansson PkgConfig::libprotobuf_c
-  FACE decode.h
-  SOURCES decode.c
-  TESTS decode_test.c golden_test.c)
+  FACE decode.h message.h
+  SOURCES decode.c message.c
+  TESTS decode_test.c golden_test.c message_test.c)

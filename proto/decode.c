@@ -59,12 +59,14 @@ static unsigned wire_type_of(ProtobufCType type)
     }
 }
 
-/* Skips a number with the given wire type. False: it is cut off. */
-static bool skip_scalar(struct bytes *in, unsigned wire)
+/* Skips a number with the given wire type. `field` is NULL if it is unknown. False: the number is cut off, or
+ * protobuf-c would drop its high bits. */
+static bool skip_scalar(struct bytes *in, const ProtobufCFieldDescriptor *field, unsigned wire)
 {
-    uint64_t wide;
+    uint64_t wide,
+        max = field != NULL && field->type == PROTOBUF_C_TYPE_UINT32 ? UINT32_MAX : UINT64_MAX;
     uint32_t small;
-    return wire == VARINT    ? take_varint(in, &wide)
+    return wire == VARINT    ? take_varint(in, &wide) && wide <= max
            : wire == FIXED64 ? take_u64(in, &wide)
                              : take_u32(in, &small);
 }
@@ -83,8 +85,9 @@ static err_t check_packed_list(struct check *c, const ProtobufCMessageDescriptor
                                const ProtobufCFieldDescriptor *field, struct bytes in)
 {
     while (in.len > 0) {
-        if (!skip_scalar(&in, wire_type_of(field->type)))
-            return MALFORMED(c, type, field, "an element of the packed list is cut off");
+        if (!skip_scalar(&in, field, wire_type_of(field->type)))
+            return MALFORMED(c, type, field,
+                             "an element of the packed list is cut off, or too large");
         err_t rc = count_item(c, type, field);
         if (rc != ERR_OK)
             return rc;
@@ -135,7 +138,7 @@ static err_t check_unknown_field(struct check *c, const ProtobufCMessageDescript
     c->left.unknown--;
     if (wire == LENGTH)
         return take_content(c, type, NULL, in, &content);
-    if (!skip_scalar(in, wire))
+    if (!skip_scalar(in, NULL, wire))
         return MALFORMED(c, type, NULL, "its value is cut off");
     return ERR_OK;
 }
@@ -159,8 +162,8 @@ static err_t check_known_field(struct check *c, const ProtobufCMessageDescriptor
     if (wire != expected && !packed)
         return MALFORMED(c, type, field, "wire type %u, not %u", wire, expected);
     if (wire != LENGTH) {
-        if (!skip_scalar(in, wire))
-            return MALFORMED(c, type, field, "its value is cut off");
+        if (!skip_scalar(in, field, wire))
+            return MALFORMED(c, type, field, "its value is cut off, or too large");
         return list ? count_item(c, type, field) : ERR_OK;
     }
     struct bytes content;

@@ -6,7 +6,7 @@
  * protobuf-c accepts some invalid messages, and a list of empty messages takes forty times as much memory as its
  * encoded form. So decode_check(), which allocates nothing, refuses
  *   - overlong tags, field numbers 0 or above 2^29 - 1, groups, unknown wire types
- *   - lengths beyond the end; varints that are incomplete or above 64 bits
+ *   - lengths beyond the end; varints that are incomplete or above 64 bits, or above 32 bits in a uint32
  *   - a known field with the wrong wire type
  *   - a submessage that appears twice but is not `repeated`: the specification merges the two, but protobuf-c
  *     loses some values of the first one

@@ -1,5 +1,5 @@
 # Backups: their rows, and the file that has them.
-add_layer(backup USES base
+add_layer(backup USES base proto decode
   LINKS PkgConfig::libzstd
   FACE row.h row_sums.h file.h
   SOURCES row.c row_sums.c file.c

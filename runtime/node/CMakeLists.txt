@@ -1,5 +1,5 @@
 # A node: handlers over the region, metrics, HTTP, console, and the process around them.
-add_layer(node USES base assert eventual env proto raft mvcc catalog storage net region pd script config tls uv
+add_layer(node USES base assert eventual env fields proto decode raft mvcc catalog storage net region pd script config tls uv
   LINKS PkgConfig::libmicrohttpd
   FACE command.h main.h node.h console.h
   SOURCES ballast.c calls.c console.c handover.c init.c main.c namespaces.c node.c tso.c

@@ -1,5 +1,5 @@
 # The engine interface with its two engines, and the store that uses it: write-ahead log, layout, commands.
-add_layer(storage USES base eventual backup env proto raft mvcc
+add_layer(storage USES base eventual backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
   FACE start_history.h engine.h engine_mem.h command.h store.h log.h state.h rows.h backup.h
   SOURCES engine.c engine_mem.c engine_rocks.c engine_rocks_space.c garbage.c mem_rows.c

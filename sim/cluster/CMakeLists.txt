@@ -1,5 +1,5 @@
 # Complete nodes in virtual time: machines, clients, faults, verdicts. Uses node and everything below it.
-add_layer(sim_cluster USES assert backup recover base env net raft mvcc catalog storage region pd config node sim_world sim_check sim_process sim_storm
+add_layer(sim_cluster USES assert backup recover base env fields proto decode net raft mvcc catalog storage region pd config node sim_world sim_check sim_process sim_storm
   FACE disaster.h side.h seeds.h run.h nemesis.h admin.h replicas.h workload.h cluster.h client.h
   SOURCES client.c message.c cluster.c workload.c record.c oracle.c admin.c nemesis.c replicas.c run.c seeds.c
           command.c disaster.c disaster_rows.c
