@@ -126,8 +126,8 @@ static void each_namespace(void *self, void (*each)(void *user, const struct sto
                            void *user)
 {
     (void)self;
-    each(user,
-         &(struct storage_namespace){ .id = 0x30303030, .name = "default", .mode = "strong" });
+    each(user, &(struct storage_namespace){
+                   .id = 0x30303030, .name = "default", .mode = mode_parse(BYTES("strong")) });
 }
 
 /* Creates the placement driver in a new term of region 1, as after a change of the leader. */

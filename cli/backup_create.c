@@ -20,6 +20,7 @@
 #include "backup_disk.h"
 #include "backup_settings.h"
 #include "base/container.h"
+#include "base/mode.h"
 #include "base/pb.h"
 #include "client/call.h"
 #include "net/method.h"
@@ -333,7 +334,7 @@ static void decode_begin_response(struct backup *b, struct bytes in)
             struct backup_namespace *ns = &b->namespaces[b->head.namespace_count];
             if (decode_namespace(f.bytes, ns)) {
                 b->head.namespace_count++;
-            } else if (!bytes_equal(ns->mode, BYTES("dropped"))) {
+            } else if (mode_parse(ns->mode).kind != MODE_DROPPED) {
                 cli_fail(b->cli, /* warning only */ 0,
                          "the backup lacks \"%.*s\": its restore has not ended", (int)ns->name.len,
                          (const char *)ns->name.data);
@@ -402,7 +403,7 @@ static void warn_about_missing_writes(const struct backup *b)
 {
     bool has_eventual = false;
     for (size_t i = 0; i < b->head.namespace_count; i++)
-        has_eventual = has_eventual || bytes_equal(b->namespaces[i].mode, BYTES("eventual"));
+        has_eventual = has_eventual || mode_parse(b->namespaces[i].mode).kind == MODE_EVENTUAL;
     for (size_t i = 0; i < b->part_count && has_eventual; i++)
         if (b->parts[i].missing)
             cli_fail(b->cli, /* warning only */ 0,

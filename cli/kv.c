@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "client/call.h"
+#include "base/mode.h"
 #include "progress.h"
 #include "show.h"
 #include "text.h"
@@ -346,7 +347,7 @@ static void use_exactly_once(struct cli *cli)
     for (size_t i = 0; i < count; i++)
         if (all[i].id == cli->ns)
             flotilla_set_exactly_once(cli->db,
-                                      !bytes_starts_with(BYTES(all[i].mode), BYTES("eventual")));
+                                      mode_parse(BYTES(all[i].mode)).kind != MODE_EVENTUAL);
     flotilla_free(all);
 }
 

@@ -5,16 +5,17 @@
 
 #include "admin.h"
 #include "author.h"
-#include "base/slots.h"
+#include "base/mode.h"
 #include "script/merge.h"
 #include "script/shard.h"
 #include "show.h"
 
 static void put_row(struct value *row, uint32_t id, const char *name, const char *mode)
 {
+    struct mode parsed = mode_parse(BYTES(mode));
     value_put_u64(value_set(row, "id"), id);
     value_put_text(value_set(row, "name"), name);
-    value_put_bytes(value_set(row, "mode"), slots_plain_mode(mode));
+    value_put_bytes(value_set(row, "mode"), mode_shown(&parsed));
 }
 
 /* Reads the Lua text of a merge function. `name`: the name of a built-in function, or else a file. False: an error was
@@ -97,14 +98,15 @@ static int run_create(struct cli *cli, int argc, char **argv)
     const char *buckets = cli_given(cli, "buckets");
     const char *slots = suffix_of_slots(cli_given(cli, "slots"));
     char mode_and_buckets[32]; /* such as "hash:64" */
-    bool has_buckets = strcmp(mode, "assertion") == 0 || strcmp(mode, "hash") == 0;
+    enum mode_kind kind = mode_kind_named(BYTES(mode));
+    bool has_buckets = mode_kind_has_buckets(kind);
     if (buckets != NULL && !has_buckets)
         return cli_usage(cli, "--buckets requires --mode hash or --mode assertion");
     if (slots == NULL || (slots[0] != '\0' && !has_buckets))
         return cli_usage(
             cli,
             "--slots is 1, 2, 4, 8, 16, 32, 64 or 128, and requires --mode hash or --mode assertion");
-    if (merge != NULL && strcmp(mode, "eventual") != 0)
+    if (merge != NULL && kind != MODE_EVENTUAL)
         return cli_usage(cli, "--merge requires --mode eventual");
     if (shard != NULL && !has_buckets)
         return cli_usage(cli, "--shard-by requires --mode hash or --mode assertion");

@@ -168,9 +168,9 @@ static void set_temporary_name(struct target *t, uint64_t backup)
 {
     char text[192];
     int len = snprintf(text, sizeof text, "%016" PRIx64 " %u %s", backup, t->source_id, t->name);
-    if (!bytes_equal(BYTES(t->mode),
+    if (!bytes_equal(BYTES(t->mode.text),
                      t->source->mode)) /* no attempt continues one with other buckets */
-        len += snprintf(text + len, sizeof text - (size_t)len, " %s", t->mode);
+        len += snprintf(text + len, sizeof text - (size_t)len, " %s", t->mode.text);
     if (t->fills != 0)
         snprintf(text + len, sizeof text - (size_t)len, " into %u", t->fills);
     else if (t->generation > 0)
@@ -183,9 +183,7 @@ static void set_temporary_name(struct target *t, uint64_t backup)
 /* Returns true if the namespace may have raw keys. This depends on its mode. */
 static bool has_raw_keys(const struct target *t)
 {
-    struct bytes mode = t->source->mode;
-    return t->fills != 0 || bytes_equal(mode, BYTES("strong")) ||
-           bytes_starts_with(mode, BYTES("hash"));
+    return t->fills != 0 || t->mode.kind == MODE_STRONG || t->mode.kind == MODE_HASH;
 }
 
 /* Chooses the namespace that gets the mark: "default", or else the first one that may have raw keys. */
@@ -345,7 +343,7 @@ static void create_namespace(struct restore *r, struct target *t)
     struct value arguments = { 0 }, *answer = NULL;
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), t->temporary_name);
-    value_put_text(value_set(&arguments, "mode"), t->fills != 0 ? "strong" : t->mode);
+    value_put_text(value_set(&arguments, "mode"), t->fills != 0 ? "strong" : t->mode.text);
     value_put_bool(value_set(&arguments, "restoring"), true);
     if (like->function.len > 0)
         value_put_bytes(value_set(&arguments, is_eventual(t) ? "merge" : "shard"), like->function);

@@ -9,16 +9,15 @@
 
 static bool is_for_assertions(const struct target *t)
 {
-    return bytes_starts_with(t->source->mode, BYTES("assertion"));
+    return t->mode.kind == MODE_ASSERTION;
 }
 
 void restore_choose_mode(struct restore *r, struct target *t)
 {
     const char *given = cli_given(r->cli, "buckets");
     uint64_t buckets;
-    snprintf(t->mode, sizeof t->mode, "%.*s", (int)t->source->mode.len,
-             (const char *)t->source->mode.data);
-    t->slots = t->source_slots = slots_of_mode(t->mode);
+    t->mode = mode_parse(t->source->mode);
+    t->slots = t->source_slots = t->mode.slots;
     if (given == NULL || !cli_number(r->cli, "--buckets", given, UINT16_MAX, &buckets, &r->code))
         return;
     if (t->slots.buckets == 0 || buckets == 0) {
@@ -29,8 +28,7 @@ void restore_choose_mode(struct restore *r, struct target *t)
     t->slots = (struct slots){ .buckets = (uint32_t)buckets };
     if (is_for_assertions(t) || t->source->function.len > 0)
         t->slots.bits = slots_default_bits(t->slots.buckets);
-    snprintf(t->mode, sizeof t->mode, t->slots.bits > 0 ? "%s:%u+%u" : "%s:%u",
-             is_for_assertions(t) ? "assertion" : "hash", t->slots.buckets, t->slots.bits);
+    t->mode = mode_make(t->mode.kind, t->slots, /* merges */ false);
 }
 
 /* Finds the new slot for a key (`second` is {0}), or for a subject and a predicate. */

@@ -31,10 +31,9 @@ bool restore_has_rows(struct restore *r, uint32_t ns, bool has_versioned)
 /* Returns true if a namespace of namespace.list has the target's mode and function. Its slots may differ. */
 static bool has_same_mode(const struct value *ns, const struct target *t)
 {
-    struct bytes mode = value_get_bytes(ns, "mode", BYTES(""));
-    bool merges = bytes_equal(mode, BYTES("eventual+merge"));
-    return bytes_equal(merges ? BYTES("eventual") : mode, slots_plain_mode(t->mode)) &&
-           bytes_equal(value_get_bytes(ns, merges ? "merge" : "shard", BYTES("")),
+    struct mode mode = mode_parse(value_get_bytes(ns, "mode", BYTES("")));
+    return mode.kind == t->mode.kind && mode.slots.buckets == t->mode.slots.buckets &&
+           bytes_equal(value_get_bytes(ns, mode.merges ? "merge" : "shard", BYTES("")),
                        t->source->function);
 }
 
@@ -44,7 +43,7 @@ static const char *find_obstacle(struct restore *r, const struct target *t, cons
 {
     if (!has_same_mode(ns, t))
         return "has another mode, number of buckets or function than in the backup";
-    if (bytes_starts_with(t->source->mode, BYTES("assertion")))
+    if (t->mode.kind == MODE_ASSERTION)
         return "is for assertions";
     if (!continues && restore_has_rows(r, t->fills, !is_eventual(t)))
         return "has keys";

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "backup_chain.h"
-#include "base/slots.h"
+#include "base/mode.h"
 #include "script/shard.h"
 #include "progress.h"
 
@@ -28,7 +28,7 @@ struct target {
     uint64_t stay_deleted;
     const struct backup_namespace *source;
     /* The mode with which it is created, and the slots of the namespace that gets its rows. */
-    char mode[32];
+    struct mode mode;
     struct slots slots, source_slots;
     struct script_shard *function; /* owned; NULL until a row needs it */
     /* The existing namespace that has its final name, and gets the rows; 0: none. Then `id` has only the mark. */
@@ -92,7 +92,7 @@ static inline bool is_default(const struct target *t)
 
 static inline bool is_eventual(const struct target *t)
 {
-    return bytes_equal(t->source->mode, BYTES("eventual"));
+    return t->mode.kind == MODE_EVENTUAL;
 }
 
 /* Returns false after an error or Ctrl-C. */

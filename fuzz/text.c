@@ -6,6 +6,7 @@
 #include "base/hex.h"
 #include "base/hlc.h"
 #include "base/logger.h"
+#include "base/mode.h"
 #include "base/nearest.h"
 #include "base/units.h"
 #include "base/utf8.h"
@@ -79,6 +80,22 @@ static void fuzz_units_and_stamps(const char *text)
     static const char *const words[] = { "address", "limits", "frame_max", "x" };
     const char *near = nearest(text, words, 4);
     FUZZ_CHECK(near == NULL || nearest_distance(near, near) == 0);
+}
+
+/* Parses a stored mode. A known one is within its limits, and its fields alone give the same mode again. */
+static void fuzz_mode(struct bytes in)
+{
+    struct bytes function;
+    struct buf stored = { 0 };
+    struct mode m = mode_parse_stored(in, &function);
+    FUZZ_CHECK(strlen(m.text) < sizeof m.text && slots_count(m.slots) <= UINT16_MAX);
+    FUZZ_CHECK(mode_kind_has_buckets(m.kind) == (m.slots.buckets != 0));
+    struct mode made = mode_make(m.kind, m.slots, m.merges), again = mode_parse(BYTES(made.text));
+    FUZZ_CHECK(again.kind == m.kind && again.merges == m.merges &&
+               again.slots.buckets == m.slots.buckets && again.slots.bits == m.slots.bits);
+    FUZZ_CHECK(mode_put_stored(&m, function, &stored) == ERR_OK);
+    FUZZ_CHECK(m.kind == MODE_UNKNOWN || function.len == 0 || bytes_equal(buf_bytes(&stored), in));
+    buf_free(&stored);
 }
 
 /* Parses the input as JSON, and prints its value. Parsing and printing the output must give the same output again. */
@@ -159,6 +176,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         break;
     case 3:
         fuzz_units_and_stamps(text);
+        fuzz_mode(in);
         break;
     case 4:
         fuzz_json(in);

@@ -7,15 +7,6 @@
 /* the byte after the slot in the keys of each index */
 static const uint8_t kinds[ASSERTION_INDEXES] = { 's', 'p' };
 
-bool assertion_row_mode(const char *mode, uint32_t *buckets)
-{
-    struct slots slots = slots_of_mode(mode);
-    if (slots.buckets == 0 || !bytes_starts_with(BYTES(mode), BYTES("assertion:")))
-        return false;
-    *buckets = slots.buckets;
-    return true;
-}
-
 uint16_t assertion_row_bucket(struct bytes subject, uint32_t buckets)
 {
     return slots_find((struct slots){ .buckets = buckets }, subject);

@@ -15,19 +15,15 @@
 #pragma once
 
 #include "assert/assertion.h"
-#include "base/slots.h"
+#include "base/mode.h"
 
-enum { ASSERTION_BUCKETS_MAX = 65535, ASSERTION_BUCKETS_DEFAULT = 64 };
+enum { ASSERTION_BUCKETS_MAX = MODE_ASSERTION_SLOTS_MAX };
 enum assertion_index { ASSERTION_BY_SUBJECT, ASSERTION_BY_PREDICATE, ASSERTION_INDEXES };
 /* bytes of the longest row key */
 enum {
     ASSERTION_ROW_KEY_MAX =
         SLOTS_NUMBER_SIZE + 1 + ASSERTION_SUBJECT_MAX + 1 + 8 + ASSERTION_ID_SIZE
 };
-
-/* Reads the number of buckets from the mode of a namespace, such as "assertion:64". False: it is not such a mode, or
- * the number is not from 1 to ASSERTION_BUCKETS_MAX. */
-bool assertion_row_mode(const char *mode, uint32_t *buckets);
 
 /* Returns the bucket of a subject. `buckets` must be at least 1. */
 uint16_t assertion_row_bucket(struct bytes subject, uint32_t buckets);

@@ -6,17 +6,6 @@ static struct bytes key_bytes(const struct assertion_row_key *key)
     return bytes_from(key->data, key->len);
 }
 
-TEST(assertion_row_modes)
-{
-    uint32_t n = 7;
-    CHECK(assertion_row_mode("assertion:64", &n) && n == 64);
-    CHECK(assertion_row_mode("assertion:65535", &n) && n == 65535);
-    static const char *const others[] = { "strong",      "assertion",       "assertion:",
-                                          "assertion:0", "assertion:65536", "assertion:6x" };
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++)
-        CHECK(!assertion_row_mode(others[i], &n) && n == 65535); /* `n` is unchanged */
-}
-
 /* Stored data depends on these numbers, so they must never change. They were computed with Python's hashlib and the
  * jump hash from its paper. */
 TEST(assertion_row_buckets_never_change)

@@ -21,6 +21,7 @@ add_layer(base
     list.h
     logger.h
     map.h
+    mode.h
     name_list.h
     nearest.h
     password.h
@@ -50,6 +51,7 @@ add_layer(base
     keys.c
     logger.c
     map.c
+    mode.c
     nearest.c
     password.c
     pb.c
@@ -80,6 +82,7 @@ add_layer(base
     logger_test.c
     map_hash_test.c
     map_test.c
+    mode_test.c
     name_list_test.c
     nearest_test.c
     password_test.c

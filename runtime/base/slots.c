@@ -5,28 +5,8 @@
 #include "base/codec.h"
 #include "base/digest.h"
 #include "base/jump_hash.h"
-#include "base/units.h"
 
 enum { MARK = 0x80 }; /* in the byte of a shown key that names a slot */
-
-struct slots slots_of_mode(const char *mode)
-{
-    const char *colon = strchr(mode, ':');
-    uint64_t buckets, bits = 0;
-    if (colon == NULL)
-        return (struct slots){ 0 };
-    const char *end = colon + strcspn(colon, "+");
-    if (!units_decimal(bytes_from(colon + 1, (size_t)(end - colon - 1)), &buckets) ||
-        (*end == '+' && !units_decimal(BYTES(end + 1), &bits)) || bits > SLOTS_BITS_MAX ||
-        buckets < 1 || buckets > (uint64_t)UINT16_MAX >> bits)
-        return (struct slots){ 0 };
-    return (struct slots){ (uint32_t)buckets, (unsigned)bits };
-}
-
-struct bytes slots_plain_mode(const char *mode)
-{
-    return bytes_from(mode, slots_of_mode(mode).buckets != 0 ? strcspn(mode, "+") : strlen(mode));
-}
 
 unsigned slots_default_bits(uint32_t buckets)
 {
@@ -43,6 +23,15 @@ uint16_t slots_find(struct slots s, struct bytes shard_key)
     err_t rc = jump_hash_digest(d.bytes, s.buckets, &bucket); /* uses the first 8 bytes */
     assert(rc == ERR_OK && slots_count(s) <= UINT16_MAX);
     return (uint16_t)(bucket << s.bits | (uint32_t)d.bytes[8] >> (8 - s.bits));
+}
+
+struct bytes slots_encode_key(uint32_t ns, uint32_t slot, struct bytes rest, uint8_t *to)
+{
+    uint8_t *at = to;
+    put_u32_be(&at, ns);
+    put_u16_be(&at, (uint16_t)slot);
+    put_bytes(&at, rest);
+    return bytes_from(to, (size_t)(at - to));
 }
 
 err_t slots_shown_key(struct slots s, struct bytes stored, struct buf *ret)

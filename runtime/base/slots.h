@@ -23,10 +23,6 @@ struct slots {
     unsigned bits; /* each bucket has 2^bits slots */
 };
 
-/* Reads what follows the colon of a mode. {0}: it is malformed, or has no or more than 65,535 slots. */
-struct slots slots_of_mode(const char *mode);
-/* Returns a mode as programs know it: "hash:64" for "hash:64+4". Other modes stay as they are. */
-struct bytes slots_plain_mode(const char *mode);
 /* Returns the bits with which `buckets`, at least 1, have as many slots as possible up to SLOTS_DEFAULT. */
 unsigned slots_default_bits(uint32_t buckets);
 
@@ -36,6 +32,8 @@ static inline uint32_t slots_count(struct slots s)
 }
 /* Returns the slot of a shard key. */
 uint16_t slots_find(struct slots s, struct bytes shard_key);
+/* Encodes a key as regions have it: namespace u32 | slot u16 | rest. `to` must have room for that. */
+struct bytes slots_encode_key(uint32_t ns, uint32_t slot, struct bytes rest, uint8_t *to);
 
 /* Commands show and take keys that begin with the bucket, whether it has slots or not:
  *

@@ -4,22 +4,6 @@
 
 #include "base/test.h"
 
-TEST(slots_are_read_from_a_mode)
-{
-    static const char *const wrong[] = {
-        "strong",   "eventual+merge", "hash:",   "hash:0",          "hash:+1",         "hash:4+",
-        "hash:4+8", "hash:4+1+1",     "hash:4x", "assertion:65536", "assertion:512+7",
-    };
-    CHECK_EQ(slots_count(slots_of_mode("assertion:65535")), 65535);
-    CHECK_EQ(slots_of_mode("hash:64+4").buckets, 64);
-    CHECK_EQ(slots_count(slots_of_mode("hash:64+4")), 1024);
-    CHECK_BYTES(slots_plain_mode("hash:64+4"), BYTES("hash:64"));
-    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
-        CHECK_EQ(slots_of_mode(wrong[i]).buckets, 0);
-        CHECK_BYTES(slots_plain_mode(wrong[i]), BYTES(wrong[i]));
-    }
-}
-
 TEST(new_namespaces_get_up_to_1024_slots)
 {
     CHECK_EQ(slots_default_bits(1), 7);

@@ -4,15 +4,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "assert/assertion_row.h"
 #include "base/container.h"
 #include "base/pb.h"
 #include "drop/drop.h"
-#include "hashed/hashed.h"
 #include "pd/version.h"
 #include "region/lost_majority.h"
 
-enum { NAME_MAX_LEN = 64, WAITING_MAX = 1024, DROP_BACKOFF_MS = 100 };
+enum { NAME_MAX_LEN = 64, MODE_MAX_LEN = 15, WAITING_MAX = 1024, DROP_BACKOFF_MS = 100 };
 
 struct node_namespaces {
     struct node_calls *calls;
@@ -28,7 +26,7 @@ struct node_namespaces {
     struct bytes body_bytes;
     /* the namespace that is being created: its id, and its mode as it is stored */
     uint32_t id;
-    char mode[sizeof(((struct storage_namespace *)0)->mode)];
+    struct mode mode;
     /* returns an error while some stores have an earlier version than `version`; NULL: no check */
     err_t (*check_version)(void *user, uint32_t version, struct err *e);
     void *check_version_user;
@@ -53,75 +51,73 @@ static err_t check_cluster_version(struct node_namespaces *n, uint32_t version,
                                     : ERR_OK;
 }
 
-/* Appends the slots to n->mode, which is "hash:N" or "assertion:N". `requested`: the mode of the request. If that names
- * no slots, a namespace that is not from a backup gets them, unless the cluster is too old. */
+struct mode node_namespaces_parse_mode(struct bytes text)
+{
+    enum mode_kind named = text.len > 0 ? mode_kind_named(text) : MODE_STRONG;
+    struct slots slots = { .buckets = mode_kind_has_buckets(named) ? MODE_BUCKETS_DEFAULT : 0 };
+    struct mode m =
+        named != MODE_UNKNOWN ? mode_make(named, slots, /* merges */ false) : mode_parse(text);
+    return m.merges || m.kind == MODE_DROPPED ? (struct mode){ 0 } : m;
+}
+
+/* Sets n->mode for a mode with buckets. If the request names no slots, a namespace that is not from a backup gets them,
+ * unless the cluster is too old. */
 static err_t choose_slots(struct node_namespaces *n, struct node_namespace_create *c,
-                          const char *requested)
+                          const struct mode *requested)
 {
     /* the buckets of other hash namespaces are divided anywhere */
-    bool needs_slots = c->function.len > 0 || n->mode[0] == 'a';
-    unsigned bits = slots_of_mode(requested).bits;
-    size_t len = strlen(n->mode);
-    if (strchr(requested, '+') == NULL && needs_slots && !c->restoring &&
+    bool needs_slots = c->function.len > 0 || requested->kind == MODE_ASSERTION;
+    bool names_slots = mode_shown(requested).len < strlen(requested->text);
+    struct slots slots = requested->slots;
+    if (!names_slots && needs_slots && !c->restoring &&
         check_cluster_version(n, PD_VERSION_DIVIDED_BUCKETS, c) == ERR_OK)
-        bits = slots_default_bits(slots_of_mode(n->mode).buckets);
+        slots.bits = slots_default_bits(slots.buckets);
     c->error = (struct err){ 0 };
-    if (bits == 0)
+    n->mode = mode_make(requested->kind, slots, /* merges */ false);
+    if (slots.bits == 0)
         return check_cluster_version(n, PD_VERSION_MODES, c);
     if (!needs_slots)
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
             "a hash namespace without a shard function grows without slots: leave them out");
-    if ((size_t)snprintf(n->mode + len, sizeof n->mode - len, "+%u", bits) >= sizeof n->mode - len)
+    if (strlen(n->mode.text) > MODE_MAX_LEN)
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a namespace with slots has at most 999 buckets: leave the slots out");
     return check_cluster_version(n, PD_VERSION_DIVIDED_BUCKETS, c);
 }
 
-/* Checks the requested mode, and sets n->mode to the form in which it is stored: "strong", "eventual",
- * "eventual+merge", or "hash:64" or "assertion:64" with their slots. */
-static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create *c)
+/* Says why the requested mode is not valid. */
+static err_t refuse_mode(struct node_namespace_create *c)
 {
-    char mode[24];
-    uint32_t buckets = 0;
-    /* a text that is too long for a mode becomes "", which is refused below */
-    snprintf(mode, sizeof mode, "%.*s", (int)(c->mode.len < sizeof mode ? c->mode.len : 0),
-             (const char *)c->mode.data);
-    if (c->function.len > 0 && (c->mode.len == 0 || strcmp(mode, "strong") == 0))
-        return err_set(&c->error, ERR_INVALID_ARGUMENT,
-                       "a strong namespace has no function: \"eventual\" has a merge function, "
-                       "\"hash\" and \"assertion\" have a shard function");
-    if (c->mode.len == 0 || strcmp(mode, "strong") == 0) {
-        snprintf(n->mode, sizeof n->mode, "strong");
-        return ERR_OK;
-    }
-    if (strcmp(mode, "eventual") == 0) {
-        snprintf(n->mode, sizeof n->mode, "eventual%s", c->function.len > 0 ? "+merge" : "");
-        return check_cluster_version(n, PD_VERSION_MODES, c);
-    }
-    if (strcmp(mode, "hash") == 0 || node_hashed_mode(mode, &buckets)) {
-        /* "& 0xffff" shows the compiler that the number fits into n->mode */
-        snprintf(n->mode, sizeof n->mode, "hash:%u",
-                 (unsigned)(buckets != 0 ? buckets : HASHED_BUCKETS_DEFAULT) & 0xffff);
-        return choose_slots(n, c, mode);
-    }
-    bool is_valid = strcmp(mode, "assertion") == 0 || assertion_row_mode(mode, &buckets);
-    if (!is_valid && strchr(mode, ':') != NULL && strchr(mode, '+') != NULL)
+    if (memchr(c->mode.data, ':', c->mode.len) != NULL &&
+        memchr(c->mode.data, '+', c->mode.len) != NULL)
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
             "buckets times slots may be 1 to %d in a hash namespace, and 1 to %d for assertions: choose fewer of either",
-            HASHED_BUCKETS_MAX, ASSERTION_BUCKETS_MAX);
-    if (!is_valid)
-        return err_set(
-            &c->error, ERR_INVALID_ARGUMENT,
-            "\"%.*s\" is not a valid mode: use \"strong\", \"eventual\", \"hash:64\" for keys that "
-            "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
-            "buckets (1 to %d)",
-            (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data,
-            HASHED_BUCKETS_MAX, ASSERTION_BUCKETS_MAX);
-    snprintf(n->mode, sizeof n->mode, "assertion:%u",
-             (unsigned)(buckets != 0 ? buckets : ASSERTION_BUCKETS_DEFAULT) & 0xffff);
-    return choose_slots(n, c, mode);
+            MODE_HASH_SLOTS_MAX, MODE_ASSERTION_SLOTS_MAX);
+    return err_set(
+        &c->error, ERR_INVALID_ARGUMENT,
+        "\"%.*s\" is not a valid mode: use \"strong\", \"eventual\", \"hash:64\" for keys that "
+        "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
+        "buckets (1 to %d)",
+        (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data, MODE_HASH_SLOTS_MAX,
+        MODE_ASSERTION_SLOTS_MAX);
+}
+
+/* Checks the requested mode, and sets n->mode. */
+static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create *c)
+{
+    struct mode m = node_namespaces_parse_mode(c->mode);
+    if (m.kind == MODE_UNKNOWN)
+        return refuse_mode(c);
+    if (mode_kind_has_buckets(m.kind))
+        return choose_slots(n, c, &m);
+    if (m.kind == MODE_STRONG && c->function.len > 0)
+        return err_set(&c->error, ERR_INVALID_ARGUMENT,
+                       "a strong namespace has no function: \"eventual\" has a merge function, "
+                       "\"hash\" and \"assertion\" have a shard function");
+    n->mode = mode_make(m.kind, m.slots, /* merges */ c->function.len > 0);
+    return m.kind == MODE_STRONG ? ERR_OK : check_cluster_version(n, PD_VERSION_MODES, c);
 }
 
 /* Checks whether the namespace can be created, and sets n->mode. */
@@ -207,8 +203,7 @@ static void create_written(struct region_write *w)
         c->created.id = n->id;
         snprintf(c->created.name, sizeof c->created.name, "%.*s", (int)c->name.len,
                  (const char *)c->name.data);
-        snprintf(c->created.mode, sizeof c->created.mode, "%.*s",
-                 (int)slots_plain_mode(n->mode).len, n->mode);
+        c->created.mode = n->mode;
         c->created.restoring = c->restoring;
     }
     create_end(n, c, rc);
@@ -219,9 +214,7 @@ static void create_written(struct region_write *w)
 static void put_mode(struct node_namespaces *n, struct bytes function)
 {
     struct buf mode = { 0 };
-    if (buf_append(&mode, BYTES(n->mode)) != ERR_OK ||
-        (function.len > 0 &&
-         (buf_append(&mode, BYTES("\n")) != ERR_OK || buf_append(&mode, function) != ERR_OK)))
+    if (mode_put_stored(&n->mode, function, &mode) != ERR_OK)
         abort(); /* no memory for a short text */
     pb_append_bytes(&n->body, /* mode */ 3, buf_bytes(&mode));
     buf_free(&mode);
@@ -295,7 +288,7 @@ void node_namespaces_create(struct node_namespaces *n, struct node_namespace_cre
 /* Appends a namespace as field `number`: a message with the fields 1 id, 2 name, 3 mode. */
 static void put_namespace(struct buf *b, uint32_t number, const struct storage_namespace *ns)
 {
-    struct bytes name = BYTES(ns->name), mode = slots_plain_mode(ns->mode);
+    struct bytes name = BYTES(ns->name), mode = mode_shown(&ns->mode);
     pb_append_head(b, number,
                    pb_u64_size(1, ns->id) + pb_bytes_size(2, name.len) +
                        pb_bytes_size(3, mode.len));

@@ -55,5 +55,7 @@ struct node_namespace_create {
     struct err error;
     struct list node; /* private */
 };
+/* Parses the mode of such a request, in which "hash" and "assertion" stand for the default number of buckets. */
+struct mode node_namespaces_parse_mode(struct bytes text);
 /* Creates a namespace, after those that were requested before. SERVER_IS_BUSY: too many requests wait. */
 void node_namespaces_create(struct node_namespaces *n, struct node_namespace_create *c);

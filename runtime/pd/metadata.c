@@ -146,13 +146,12 @@ err_t pd_metadata_read_stores(struct pd_metadata *m, struct bytes in, struct err
  * namespace has one. Appends the text to `functions`, which must have room for it. */
 static void read_mode(struct bytes in, struct buf *functions, struct storage_namespace *ns)
 {
-    const uint8_t *newline = memchr(in.data, '\n', in.len);
-    size_t len = newline != NULL ? (size_t)(newline - in.data) : in.len;
-    snprintf(ns->mode, sizeof ns->mode, "%.*s", (int)len, (const char *)in.data);
-    if (newline == NULL)
+    struct bytes function;
+    ns->mode = mode_parse_stored(in, &function);
+    if (function.len == 0)
         return;
-    ns->function = bytes_from(functions->data + functions->len, in.len - len - 1);
-    memcpy(functions->data + functions->len, newline + 1, ns->function.len);
+    ns->function = bytes_from(functions->data + functions->len, function.len);
+    memcpy(functions->data + functions->len, function.data, function.len);
     functions->len += ns->function.len;
 }
 

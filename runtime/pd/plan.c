@@ -145,7 +145,7 @@ static void view_namespace(void *user, const struct storage_namespace *ns)
     *v = (struct pd_namespace_view){ .id = ns->id,
                                      .replicas = own != 0 ? own : pd->config.repair.replicas };
     snprintf(v->name, sizeof v->name, "%s", ns->name);
-    snprintf(v->mode, sizeof v->mode, "%s", ns->mode);
+    v->mode = ns->mode;
 }
 
 /* Returns a view with only what checks need: the stores and the rules. */
@@ -342,9 +342,9 @@ static void explain_refusal(void *user, const struct storage_namespace *ns)
     struct split_refusal *r = user;
     if (ns->id != r->ns)
         return;
-    if (slots_of_mode(ns->mode).bits > 0)
+    if (ns->mode.slots.bits > 0)
         r->why = "a slot cannot be divided; choose a key in another slot";
-    else if (ns->function.len == 0 && bytes_starts_with(BYTES(ns->mode), BYTES("hash")))
+    else if (ns->function.len == 0 && ns->mode.kind == MODE_HASH)
         r->why =
             "a bucket cannot be divided before the upgrade is complete; upgrade all stores and gateways, and run flotilla cluster finalize";
 }

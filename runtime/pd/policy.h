@@ -16,6 +16,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/mode.h"
 
 enum {
     /* pd_peer_view.behind of a replica that has not acknowledged anything to this leader yet */
@@ -126,7 +127,8 @@ struct pd_store_view {
 };
 struct pd_namespace_view {
     uint32_t id, replicas;
-    char name[65], mode[16];
+    char name[65];
+    struct mode mode;
 };
 struct pd_rules;
 struct pd_view {

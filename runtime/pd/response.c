@@ -46,9 +46,7 @@ err_t pd_response_read(struct bytes in, struct pd_response *ret, struct err *e)
 void pd_put_namespace(struct buf *out, uint32_t number, const struct storage_namespace *ns)
 {
     struct buf mode = { 0 }, one = { 0 };
-    if (buf_append(&mode, BYTES(ns->mode)) != ERR_OK ||
-        (ns->function.len > 0 &&
-         (buf_append(&mode, BYTES("\n")) != ERR_OK || buf_append(&mode, ns->function) != ERR_OK)))
+    if (mode_put_stored(&ns->mode, ns->function, &mode) != ERR_OK)
         abort(); /* no memory for LAYOUT_MERGE_MODE_MAX bytes */
     pb_append_u64(&one, 1, ns->id);
     pb_append_bytes(&one, 2, BYTES(ns->name));

@@ -129,8 +129,7 @@ static void push_split_key(lua_State *L, struct view *view, size_t index)
 /* Hash and assertion namespaces put a bucket before each key. */
 static bool is_hashed(const struct pd_namespace_view *ns)
 {
-    return bytes_starts_with(BYTES(ns->mode), BYTES("hash")) ||
-           bytes_starts_with(BYTES(ns->mode), BYTES("assertion"));
+    return mode_kind_has_buckets(ns->mode.kind);
 }
 
 /* Returns the namespace in which the region begins; NULL: none, as for region 1. */
@@ -406,7 +405,7 @@ static void push_namespaces(lua_State *L, struct view *view, size_t unused)
         lua_setfield(L, -2, "id");
         lua_pushnumber(L, ns->replicas);
         lua_setfield(L, -2, "replicas");
-        lua_pushlstring(L, ns->mode, slots_plain_mode(ns->mode).len);
+        lua_pushlstring(L, ns->mode.text, mode_shown(&ns->mode).len);
         lua_setfield(L, -2, "mode");
         lua_pushboolean(L, is_hashed(ns));
         lua_setfield(L, -2, "hashed");

@@ -725,7 +725,7 @@ static err_t apply_namespace_change(struct apply *apply, const struct command *c
     layout_namespace_key(command->namespace_id, key);
     buf_clear(&apply->value);
     if (rc == ERR_OK)
-        rc = namespaces_put_mode(ns, &mode);
+        rc = mode_put_stored(&ns->mode, ns->function, &mode);
     if (rc == ERR_OK)
         rc = layout_namespace(BYTES(ns->name), buf_bytes(&mode), ns->restoring, &apply->value);
     buf_free(&mode);

@@ -212,7 +212,7 @@ TEST(namespace_gets_another_name_when_its_restore_ends)
         CHECK_EQ(storage_namespace_find(fixture.store, BYTES("orders"), &ns), ERR_OK);
         CHECK_EQ(ns.id, 2);
         CHECK(!ns.restoring);
-        CHECK_STR(ns.mode, "hash:8");
+        CHECK_STR(ns.mode.text, "hash:8");
         CHECK_BYTES(ns.function, BYTES("return function() end"));
         CHECK_EQ(storage_namespace_next(fixture.store), 4);
         fixture_crash(&fixture, SIM_CRASH_LOSE);

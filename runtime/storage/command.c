@@ -18,6 +18,7 @@
 #include <limits.h>
 #include <stdlib.h>
 
+#include "base/mode.h"
 #include "base/pb.h"
 #include "command_int.h"
 #include "eventual/row.h"
@@ -196,39 +197,25 @@ static err_t check_size(const char *what, size_t have, size_t max, struct err *e
                    max);
 }
 
-/* Returns true for a mode such as "hash:64" or "assertion:64": a prefix, then a number of buckets without a leading
- * 0, and perhaps their slots (base/slots.h). */
-static bool has_buckets(struct bytes mode)
-{
-    static const char *const prefixes[] = { "assertion:", "hash:" };
-    for (size_t k = 0; k < sizeof prefixes / sizeof *prefixes; k++) {
-        size_t prefix_len = strlen(prefixes[k]);
-        bool matches = mode.len > prefix_len && mode.len <= LAYOUT_MODE_MAX &&
-                       memcmp(mode.data, prefixes[k], prefix_len) == 0 &&
-                       mode.data[prefix_len] != '0';
-        for (size_t i = prefix_len; matches && i < mode.len; i++)
-            matches = (mode.data[i] >= '0' && mode.data[i] <= '9') || mode.data[i] == '+';
-        if (matches)
-            return true;
-    }
-    return false;
-}
-
-/* Returns true if `mode` is a valid mode of a namespace. Stores of the first release know only "strong", and stop at a
+/* Returns true if `stored` is a valid mode of a namespace. Stores of the first release know only "strong", and stop at a
  * log entry with another mode. That is not checked here: the node that creates a namespace checks that the cluster
  * version allows its mode. */
-static bool is_valid_mode(struct bytes mode)
+static bool is_valid_mode(struct bytes stored)
 {
-    const uint8_t *newline = mode.len > 0 ? memchr(mode.data, '\n', mode.len) : NULL;
-    if (newline == NULL)
-        return bytes_equal(mode, BYTES("strong")) || bytes_equal(mode, BYTES("eventual")) ||
-               has_buckets(mode);
-    /* The source of a Lua function follows the newline. layout_namespace() recognises a mode with a function by its
-     * length, so such a mode must be longer than LAYOUT_MODE_MAX. */
-    struct bytes head = bytes_from(mode.data, (size_t)(newline - mode.data));
-    return mode.len > LAYOUT_MODE_MAX && mode.len <= LAYOUT_MERGE_MODE_MAX &&
-           memchr(mode.data, '\0', mode.len) == NULL &&
-           (bytes_equal(head, BYTES("eventual+merge")) || has_buckets(head));
+    struct bytes function;
+    struct mode given = mode_parse_stored(stored, &function);
+    struct mode m = mode_make(given.kind, given.slots, given.merges);
+    size_t len = strlen(m.text);
+    if (m.kind == MODE_UNKNOWN || m.kind == MODE_DROPPED || len > LAYOUT_MODE_MAX ||
+        strcmp(m.text, given.text) != 0)
+        return false;
+    if (stored.len == len)
+        return !m.merges;
+    /* layout_namespace() recognises a mode with a function by its length, so such a mode must be longer than
+     * LAYOUT_MODE_MAX. */
+    return stored.len > LAYOUT_MODE_MAX && stored.len <= LAYOUT_MERGE_MODE_MAX &&
+           memchr(stored.data, '\0', stored.len) == NULL &&
+           (m.merges || mode_kind_has_buckets(m.kind));
 }
 
 static bool is_valid_name(struct bytes name)

@@ -54,38 +54,25 @@ static const struct storage_namespace *find_by_name(const struct table *table, s
     return NULL;
 }
 
-/* A stored mode may have a newline and a Lua function after it. Cuts `mode` before the newline, and returns the
- * function; empty: there is none. */
-static struct bytes split_mode(struct bytes *mode)
-{
-    const uint8_t *newline = memchr(mode->data, '\n', mode->len);
-    size_t len = newline != NULL ? (size_t)(newline - mode->data) : mode->len;
-    struct bytes function =
-        newline != NULL ? bytes_from(newline + 1, mode->len - len - 1) : bytes_from("", 0);
-    mode->len = len;
-    return function;
-}
-
 /* Returns a row with these values: the current table's row if it is equal, otherwise a new one. NULL: out of memory. */
 static const struct storage_namespace *find_or_add_row(struct namespaces *all, uint32_t id,
-                                                       struct bytes name, struct bytes mode,
-                                                       bool restoring)
+                                                       struct bytes name, struct mode mode,
+                                                       struct bytes function, bool restoring)
 {
     const struct table *table = current_table(all);
     const struct storage_namespace *existing = table != NULL ? find_by_id(table, id) : NULL;
-    struct bytes function = split_mode(&mode);
     if (existing != NULL && bytes_equal(BYTES(existing->name), name) &&
-        bytes_equal(BYTES(existing->mode), mode) && bytes_equal(existing->function, function) &&
+        strcmp(existing->mode.text, mode.text) == 0 && bytes_equal(existing->function, function) &&
         existing->restoring == restoring)
         return existing;
     struct row *row = calloc(1, sizeof *row + function.len);
     if (row == NULL)
         return NULL;
-    /* command_check() or layout_take_namespace() has checked the lengths */
-    assert(name.len < sizeof row->ns.name && mode.len < sizeof row->ns.mode);
+    /* command_check() or layout_take_namespace() has checked the length */
+    assert(name.len < sizeof row->ns.name);
     row->ns.id = id;
     memcpy(row->ns.name, name.data, name.len);
-    memcpy(row->ns.mode, mode.data, mode.len);
+    row->ns.mode = mode;
     memcpy(row->function, function.data, function.len);
     row->ns.function = bytes_from(row->function, function.len);
     row->ns.restoring = restoring;
@@ -214,26 +201,20 @@ err_t namespaces_stage(struct namespaces *all, uint32_t id, struct bytes name, s
     const struct table *base = newest_table(all);
     if (base != NULL && (find_by_id(base, id) != NULL || find_by_name(base, name) != NULL))
         return ERR_ALREADY_EXISTS;
-    bool is_dropped =
-        bytes_equal(mode, BYTES(STORAGE_MODE_DROPPED)); /* only while the table is loaded */
+    struct bytes function;
+    struct mode parsed = mode_parse_stored(mode, &function);
+    bool is_dropped = parsed.kind == MODE_DROPPED; /* only while the table is loaded */
     if (base != NULL && !is_dropped &&
         (base->count - base->dropped == NAMESPACES_MAX || base->count == NAMESPACES_EVER_MAX))
         return ERR_RESOURCE_EXHAUSTED;
-    const struct storage_namespace *row = find_or_add_row(all, id, name, mode, restoring);
+    const struct storage_namespace *row =
+        find_or_add_row(all, id, name, parsed, function, restoring);
     struct table *next = row != NULL ? copy_with_row(base, row) : NULL;
     if (next == NULL)
         return ERR_NOMEM;
     free(all->staged); /* no reader has seen it */
     all->staged = next;
     return ERR_OK;
-}
-
-err_t namespaces_put_mode(const struct storage_namespace *ns, struct buf *ret)
-{
-    err_t rc = buf_append(ret, BYTES(ns->mode));
-    if (rc == ERR_OK && ns->function.len > 0)
-        rc = buf_append(ret, BYTES("\n"));
-    return rc == ERR_OK ? buf_append(ret, ns->function) : rc;
 }
 
 /* Stages a table in which `row` replaces the namespace with its id, and sets `*ret` to it. `row` NULL: ERR_NOMEM. */
@@ -263,9 +244,9 @@ err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name
     if (old == NULL)
         return ERR_NOT_FOUND;
     struct bytes name = BYTES(frees_name ? "" : old->name);
+    struct mode dropped = mode_make(MODE_DROPPED, (struct slots){ 0 }, /* merges */ false);
     return stage_replacement(
-        all, find_or_add_row(all, id, name, BYTES(STORAGE_MODE_DROPPED), /* restoring */ false),
-        ret);
+        all, find_or_add_row(all, id, name, dropped, BYTES(""), /* restoring */ false), ret);
 }
 
 err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
@@ -273,17 +254,14 @@ err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes 
 {
     const struct table *base = newest_table(all);
     const struct storage_namespace *old = find_by_id(base, id);
-    struct buf mode = { 0 };
     /* namespace 1, "default", cannot be renamed */
     if (old == NULL || id == 1 || storage_namespace_is_dropped(old) ||
         !bytes_equal(BYTES(old->name), from))
         return ERR_NOT_FOUND;
     if (find_by_name(base, to) != NULL)
         return ERR_ALREADY_EXISTS;
-    err_t rc = namespaces_put_mode(old, &mode);
     const struct storage_namespace *row =
-        rc == ERR_OK ? find_or_add_row(all, id, to, buf_bytes(&mode), /* restoring */ false) : NULL;
-    buf_free(&mode);
+        find_or_add_row(all, id, to, old->mode, old->function, /* restoring */ false);
     return stage_replacement(all, row, ret);
 }
 

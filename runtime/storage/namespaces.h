@@ -54,7 +54,5 @@ MUST_USE err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, stru
  * above. ERR_NOT_FOUND; ERR_NOMEM. */
 MUST_USE err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name,
                                      const struct storage_namespace **ret);
-/* Appends the mode of the namespace in the encoding that namespaces_stage() takes. ERR_NOMEM. */
-MUST_USE err_t namespaces_put_mode(const struct storage_namespace *ns, struct buf *ret);
 /* Apply thread only. Shows readers all changes that were staged since the last call. */
 void namespaces_publish(struct namespaces *all);

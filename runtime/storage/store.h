@@ -20,6 +20,7 @@
 #include "base/buf.h"
 #include "base/digest.h"
 #include "base/err.h"
+#include "base/mode.h"
 #include "env/env.h"
 #include "raft/raft.h"
 #include "storage/start_history.h"
@@ -200,16 +201,16 @@ err_t storage_health(const struct storage *store, struct err *e);
 
 struct storage_namespace {
     uint32_t id;
-    char name[65], mode[16];
-    /* Lua source of the merge function if the mode is "eventual+merge", else of the shard function; empty: none */
+    char name[65];
+    struct mode mode;
+    /* Lua source of the merge function if `mode.merges`, else of the shard function; empty: none */
     struct bytes function;
     bool restoring; /* `flotilla restore` is still filling the namespace */
 };
-/* A dropped namespace keeps its id and has this mode. It has no function, and no name once that is free again. */
-#define STORAGE_MODE_DROPPED "dropped"
+/* A dropped namespace keeps its id and has MODE_DROPPED. It has no function, and no name once that is free again. */
 static inline bool storage_namespace_is_dropped(const struct storage_namespace *ns)
 {
-    return strcmp(ns->mode, STORAGE_MODE_DROPPED) == 0;
+    return ns->mode.kind == MODE_DROPPED;
 }
 /* Calls `each` for every dropped namespace, by ascending id. Any thread. */
 void storage_namespaces_dropped(struct storage *store,

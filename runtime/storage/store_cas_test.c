@@ -448,7 +448,7 @@ TEST(one_entry_is_one_batch_and_one_sync)
 static void print_namespace(void *user, const struct storage_namespace *ns)
 {
     struct buf *names = user;
-    CHECK_EQ(buf_printf(names, "%u:%s:%s ", ns->id, ns->name, ns->mode), ERR_OK);
+    CHECK_EQ(buf_printf(names, "%u:%s:%s ", ns->id, ns->name, ns->mode.text), ERR_OK);
 }
 
 TEST(namespaces_are_durable_and_separate)

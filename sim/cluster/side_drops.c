@@ -55,8 +55,9 @@ static void found(struct side_load *load, size_t item, err_t rc, struct bytes re
     d->first = d->first != 0 ? d->first : id;
     d->gone = id - 1;
     d->id = id;
-    d->is_eventual = bytes_equal(side_field(ns, 3).bytes, BYTES("eventual"));
-    d->has_assertions = bytes_starts_with(side_field(ns, 3).bytes, BYTES("assertion"));
+    enum mode_kind kind = mode_parse(side_field(ns, 3).bytes).kind;
+    d->is_eventual = kind == MODE_EVENTUAL;
+    d->has_assertions = kind == MODE_ASSERTION;
     d->drop_was_sent = false;
     d->written = 0;
 }

@@ -286,7 +286,7 @@ TEST(hash_namespace_with_a_shard_function_outgrows_its_buckets)
 TEST(a_slot_that_is_alone_in_its_region_supplies_more_than_its_share_of_a_page)
 {
     enum { RUN = 30 };
-    struct slots slots = slots_of_mode("hash:8+7");
+    struct slots slots = { .buckets = 8, .bits = 7 };
     struct growth g = { .c = start_cluster(3, /* nodes */ 1, /* clients */ 1,
                                            "hash:8+7\nreturn function(key) return 'all' end") };
     for (unsigned i = 0; i < 2; i++) {

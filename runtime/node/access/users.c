@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "access.h"
-#include "assert/assertion_row.h"
 #include "audit.h"
 #include "base/container.h"
 #include "base/hex.h"
@@ -127,7 +126,6 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
     struct bytes right = value_get_bytes(arguments, "right", none),
                  ns_name = value_get_bytes(arguments, "namespace", none);
     struct storage_namespace ns;
-    uint32_t buckets;
     c->right = pd_right_of(right);
     c->grant.write = bytes_equal(right, BYTES("write"));
     c->grant.prefix = value_get_bytes(arguments, "prefix", BYTES(""));
@@ -148,7 +146,7 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
     if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
         return err_set(e, ERR_NOT_FOUND, "there is no namespace \"%.*s\"",
                        (int)(ns_name.len < 80 ? ns_name.len : 80), (const char *)ns_name.data);
-    if (assertion_row_mode(ns.mode, &buckets) && c->grant.prefix.len > 0)
+    if (ns.mode.kind == MODE_ASSERTION && c->grant.prefix.len > 0)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
             "namespace \"%s\" is for assertions, which have no keys: leave out the prefix",

@@ -79,9 +79,8 @@ err_t assertions_find_namespace(struct assertions_op *op, struct err *e)
     struct node *n = op->owner->node;
     struct fan_out *s = &op->fan_out;
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, s->ns);
-    uint32_t buckets;
-    if (ns != NULL && assertion_row_mode(ns->mode, &buckets)) {
-        s->slots = slots_of_mode(ns->mode);
+    if (ns != NULL && ns->mode.kind == MODE_ASSERTION) {
+        s->slots = ns->mode.slots;
         op->function = node_sharding_find(n->sharding, ns);
         return ERR_OK;
     }

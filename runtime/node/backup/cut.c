@@ -65,7 +65,8 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     uint32_t replicas = pd_get_replicas(output->node->pd, ns->id);
     bool left_out = ns->restoring || storage_namespace_is_dropped(ns);
     /* The mode as a restore requests it. That adds "+merge" by itself, but no slots. */
-    struct bytes mode = BYTES(strcmp(ns->mode, "eventual+merge") == 0 ? "eventual" : ns->mode);
+    struct mode requested = mode_make(ns->mode.kind, ns->mode.slots, /* merges */ false);
+    struct bytes mode = BYTES(requested.text);
     pb_append_head(b, 4,
                    pb_u64_size(1, ns->id) + pb_bytes_size(2, strlen(ns->name)) +
                        pb_bytes_size(3, mode.len) + pb_bytes_size(4, ns->function.len) +

@@ -83,28 +83,24 @@ static uint64_t stamp_of(const struct storage_namespace *ns, const struct comman
     struct eventual_row row;
     struct bytes record;
     uint64_t stamp;
-    uint32_t buckets;
     if (c->kind != COMMAND_ROW)
         return 0;
-    if (strcmp(ns->mode, "eventual") == 0)
-        return c->expected_version; /* a row of this mode has its stamp as its version */
-    if (strcmp(ns->mode, "eventual+merge") == 0)
+    if (ns->mode.merges)
         return eventual_row_decode(c->value, &row) ? row.stamp : 0;
-    return assertion_row_mode(ns->mode, &buckets) &&
-                   assertion_row_take_value(c->value, &stamp, &record)
+    if (ns->mode.kind == MODE_EVENTUAL)
+        return c->expected_version; /* a row of this mode has its stamp as its version */
+    return ns->mode.kind == MODE_ASSERTION && assertion_row_take_value(c->value, &stamp, &record)
                ? stamp
                : 0;
 }
 
 /* Returns true if a namespace of this mode has rows of this kind. */
-static bool may_fill(const char *mode, enum command_fill fill)
+static bool may_fill(struct mode mode, enum command_fill fill)
 {
-    if (strcmp(mode, "eventual") == 0)
-        return fill == COMMAND_FILL_EVENTUAL;
-    if (strcmp(mode, "eventual+merge") == 0)
-        return fill == COMMAND_FILL_MERGED;
+    if (mode.kind == MODE_EVENTUAL)
+        return fill == (mode.merges ? COMMAND_FILL_MERGED : COMMAND_FILL_EVENTUAL);
     return (fill == COMMAND_FILL_RAW || fill == COMMAND_FILL_VERSIONED) &&
-           !bytes_starts_with(BYTES(mode), BYTES("assertion"));
+           mode.kind != MODE_ASSERTION;
 }
 
 /* Checks that a restore may write this row: it replaces no value (enum command_fill), or its namespace is being
@@ -120,8 +116,9 @@ err_t node_check_restored_row(void *self, struct command *c)
     const struct storage_namespace *ns =
         c->namespace_id != 1 ? node_pd_client_namespace_by_id(pd_client, c->namespace_id) : NULL;
     if (c->fill != COMMAND_FILL_NONE && (ns != NULL || c->namespace_id == 1))
-        return may_fill(ns != NULL ? ns->mode : "strong", c->fill) ? ERR_OK
-                                                                   : ERR_FAILED_PRECONDITION;
+        return may_fill(ns != NULL ? ns->mode : (struct mode){ .kind = MODE_STRONG }, c->fill)
+                   ? ERR_OK
+                   : ERR_FAILED_PRECONDITION;
     /* "default" gets ERR_OK here. A namespace that this node does not know gets an error. */
     if (ns == NULL)
         return node_pd_client_check_namespace(pd_client, c->namespace_id);

@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
 #include "base/container.h"
 #include "base/pb.h"
 #include "cluster/other_stores.h"
@@ -25,11 +24,7 @@ enum { KEY_ROOM = 4 + SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX }; /* namespace, slot,
 /* Returns the encoded key that decides in which region an item of this slot runs. */
 static struct bytes key_of(const struct fan_out *s, uint32_t slot, uint8_t room[KEY_ROOM])
 {
-    uint8_t *to = room;
-    put_u32_be(&to, s->ns);
-    put_u16_be(&to, (uint16_t)slot);
-    put_bytes(&to, s->at);
-    return bytes_from(room, (size_t)(to - room));
+    return slots_encode_key(s->ns, slot, s->at, room);
 }
 
 /* Returns the first slot whose key is not before the encoded key `key`, or the number of slots. */

@@ -107,7 +107,7 @@ static void check_ended(struct env_job *job)
  * `function` is a merge function. */
 static void count_shard_function(void *user, const struct storage_namespace *ns)
 {
-    *(unsigned *)user += ns->function.len > 0 && strncmp(ns->mode, "eventual", 8) != 0;
+    *(unsigned *)user += ns->function.len > 0 && !ns->mode.merges;
 }
 
 void node_sharding_check(struct env *env, struct storage *store, struct cores *cores,

@@ -765,6 +765,12 @@ static const struct storage_namespace *find_even_if_dropped(const struct node_pd
     return own == NULL || (cached != NULL && storage_namespace_is_dropped(cached)) ? cached : own;
 }
 
+enum mode_kind node_pd_client_mode(const struct node_pd_client *a, uint32_t id)
+{
+    const struct storage_namespace *ns = id != 1 ? find_even_if_dropped(a, id) : NULL;
+    return ns != NULL ? ns->mode.kind : MODE_STRONG;
+}
+
 bool node_pd_client_is_dropped(const struct node_pd_client *a, uint32_t id)
 {
     const struct storage_namespace *ns = find_even_if_dropped(a, id);

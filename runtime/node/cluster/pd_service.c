@@ -262,9 +262,7 @@ enum { SLOT_PREFIX = 4 + SLOTS_NUMBER_SIZE }; /* bytes of a key's namespace and 
 
 static struct bytes start_of_slot(uint32_t ns, uint32_t slot, uint8_t room[SLOT_PREFIX])
 {
-    store_u32_be(room, ns);
-    store_u16_be(room + 4, (uint16_t)slot);
-    return bytes_from(room, SLOT_PREFIX);
+    return slots_encode_key(ns, slot, BYTES(""), room);
 }
 
 /* Moves a split key to the start of a bucket, if its namespace has buckets. A region that has only one bucket is split
@@ -273,14 +271,13 @@ static struct bytes start_of_slot(uint32_t ns, uint32_t slot, uint8_t room[SLOT_
 static void align_split(void *user, struct bytes region_start, struct buf *key)
 {
     struct node *n = user;
-    uint32_t buckets;
     uint8_t room[SLOT_PREFIX];
     struct kv_route route;
     const struct storage_namespace *ns =
         key->len > SLOT_PREFIX ? storage_namespace_by_id(n->store, load_u32_be(key->data)) : NULL;
-    struct slots slots = slots_of_mode(ns != NULL ? ns->mode : "");
-    if (ns == NULL || slots.buckets == 0)
+    if (ns == NULL || !mode_kind_has_buckets(ns->mode.kind))
         return;
+    struct slots slots = ns->mode.slots;
     /* the key's slot, and the slots [first, next) of its bucket */
     uint32_t slot = load_u16_be(key->data + 4), first = slot >> slots.bits << slots.bits,
              next = first + (1u << slots.bits);
@@ -290,7 +287,7 @@ static void align_split(void *user, struct bytes region_start, struct buf *key)
              node_routes_find(n->routes, start_of_slot(ns->id, next, room), &route) &&
              bytes_equal(route.start, region_start))
         slot = next; /* the region begins in this bucket, and has the next one too */
-    else if (node_hashed_mode(ns->mode, &buckets) && ns->function.len == 0 &&
+    else if (ns->mode.kind == MODE_HASH && ns->function.len == 0 &&
              pd_version_with_gateways(n->pd) >= PD_VERSION_DIVIDED_BUCKETS)
         return;
     else if (slot + 1 < next && bytes_compare(start_of_slot(ns->id, slot, room), region_start) <= 0)

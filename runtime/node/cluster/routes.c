@@ -71,8 +71,7 @@ struct shown_range {
 static void exclude_hashed(void *user, const struct storage_namespace *other)
 {
     struct shown_range *shown = user;
-    uint32_t buckets;
-    if (!node_hashed_mode(other->mode, &buckets))
+    if (other->mode.kind != MODE_HASH)
         return;
     if (other->id == shown->ns)
         shown->hashed = true;
@@ -135,7 +134,7 @@ static void handle_get_region(void *user, struct net_call *net)
         return;
     }
     uint32_t ns = load_u32_be(key.data);
-    bool hashed = node_hashed_buckets(n->hashed, ns) != 0;
+    bool hashed = node_pd_client_mode(n->pd_client, ns) == MODE_HASH;
     if (hashed)
         /* Cuts the key to the namespace id, so that every key of a hash namespace gets the namespace's first region.
          * It must always be the same region: clients cache it, and compare epochs to find the newer of two

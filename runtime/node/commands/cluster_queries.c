@@ -59,7 +59,7 @@ static struct buf convert_key(struct node *n, struct bytes key,
             ? node_pd_client_namespace_by_id(n->pd_client, load_u32_be(id.data))
             : NULL;
     if (buf_append(&result, id) != ERR_OK ||
-        convert(slots_of_mode(ns != NULL ? ns->mode : ""), key, &result) != ERR_OK)
+        convert(ns != NULL ? ns->mode.slots : (struct slots){ 0 }, key, &result) != ERR_OK)
         abort(); /* no memory for a key */
     return result;
 }
@@ -181,15 +181,14 @@ static void list_namespace(void *user, const struct storage_namespace *ns)
     value_put_map(v);
     set_number(v, "id", ns->id);
     set_text(v, "name", ns->name);
-    value_put_bytes(value_set(v, "mode"), slots_plain_mode(ns->mode));
+    value_put_bytes(value_set(v, "mode"), mode_shown(&ns->mode));
     set_number(v, "replicas", node_cluster_replicas(list->node, ns->id));
     if (ns->restoring)
         value_put_bool(value_set(v, "restoring"), true);
     if (ns->function.len > 0)
-        value_put_bytes(value_set(v, strcmp(ns->mode, "eventual+merge") == 0 ? "merge" : "shard"),
-                        ns->function);
-    if (slots_of_mode(ns->mode).bits > 0)
-        set_number(v, "slots", 1u << slots_of_mode(ns->mode).bits);
+        value_put_bytes(value_set(v, ns->mode.merges ? "merge" : "shard"), ns->function);
+    if (ns->mode.slots.bits > 0)
+        set_number(v, "slots", 1u << ns->mode.slots.bits);
 }
 
 NODE_CLUSTER_COMMAND(namespaces)
@@ -314,23 +313,20 @@ err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf
     struct bytes key = value_get_bytes(arguments, "key", (struct bytes){ 0 });
     struct storage_namespace ns;
     uint8_t head[4], row[REGION_KEY_MAX];
-    uint32_t buckets;
     if (storage_namespace_find(n->store, name, &ns) != ERR_OK)
         return err_set(e, ERR_NOT_FOUND, "there is no namespace of that name");
     if (key.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "a key has at most %d bytes", COMMAND_KEY_MAX);
     /* a hash namespace without a shard function: the bucket is computed from the key */
-    if (key.len > 0 && ns.function.len == 0 && node_hashed_mode(ns.mode, &buckets))
-        return buf_append(ret, node_hashed_encode(ns.id, buckets, key, row));
+    if (key.len > 0 && ns.function.len == 0 && ns.mode.kind == MODE_HASH)
+        return buf_append(ret, node_hashed_encode(ns.id, ns.mode.slots.buckets, key, row));
     /* in the other namespaces with buckets, `key` must name a shard key, or begin with a valid bucket */
-    struct slots slots = slots_of_mode(ns.mode);
+    struct slots slots = ns.mode.slots;
     struct bytes label = BYTES("shard=");
     if (slots.buckets != 0 && bytes_starts_with(key, label)) {
-        uint8_t *at = row;
-        put_u32_be(&at, ns.id);
-        put_u16_be(&at, slots_find(slots, bytes_from(key.data + label.len, key.len - label.len)));
-        put_u8(&at, 0); /* inside the slot, like a row: a split may then also be after it */
-        return buf_append(ret, bytes_from(row, (size_t)(at - row)));
+        uint16_t slot = slots_find(slots, bytes_from(key.data + label.len, key.len - label.len));
+        /* one more byte: inside the slot, like a row, so that a split may also be after it */
+        return buf_append(ret, slots_encode_key(ns.id, slot, bytes_from("\0", 1), row));
     }
     if (slots.buckets != 0 && key.len > 0 &&
         (key.len < 2 || load_u16_be(key.data) >= slots.buckets))

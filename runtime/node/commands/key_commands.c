@@ -113,8 +113,12 @@ static bool find_namespace(struct node *n, const struct value *arguments, enum c
         fail(request, ERR_NOT_FOUND, "there is no namespace of that name");
         return false;
     }
-    uint32_t buckets;
-    enum contents contents = assertion_row_mode(ns.mode, &buckets) ? FOR_ASSERTIONS : FOR_KEYS;
+    enum contents contents = ns.mode.kind == MODE_ASSERTION ? FOR_ASSERTIONS : FOR_KEYS;
+    if (ns.mode.kind == MODE_UNKNOWN) {
+        fail(request, ERR_MODE_MISMATCH,
+             "this node does not know the namespace's mode: upgrade it");
+        return false;
+    }
     if (contents != wanted) {
         fail(request, ERR_MODE_MISMATCH,
              contents == FOR_KEYS ? "the namespace is for keys and values, not for assertions"
@@ -346,7 +350,7 @@ static void create_succeeded(struct keys_op *op)
     struct value *result = value_new(VALUE_MAP);
     value_put_number(value_set(result, "id"), ns->id);
     value_put_text(value_set(result, "name"), ns->name);
-    value_put_text(value_set(result, "mode"), ns->mode);
+    value_put_bytes(value_set(result, "mode"), mode_shown(&ns->mode));
     if (op->replicas != 0)
         node_cluster_put_replicas(op->node, ns->id, result);
     op_end(op, ERR_OK, NULL, result);
@@ -428,7 +432,8 @@ void node_keys_create(struct node *n, const struct value *arguments,
         op_refuse(op, rc, e.msg, &(struct region_hint){ 0 }, node_pd_client_leader(n->pd_client));
         return;
     }
-    bool eventual = bytes_equal(buf_bytes(&op->mode), BYTES("eventual"));
+    enum mode_kind kind = node_namespaces_parse_mode(buf_bytes(&op->mode)).kind;
+    bool eventual = kind == MODE_EVENTUAL;
     if ((merge.len > 0 && !eventual) || (shard.len > 0 && eventual)) {
         op_end(op, ERR_INVALID_ARGUMENT,
                "a merge function goes with mode \"eventual\", a shard function with \"hash\" and "
@@ -452,7 +457,7 @@ void node_keys_create(struct node *n, const struct value *arguments,
     op->shard_check = (struct node_sharding_check){
         .text = op->create.function,
         .restored = restoring,
-        .for_assertions = bytes_starts_with(op->create.mode, BYTES("assertion")),
+        .for_assertions = kind == MODE_ASSERTION,
         .done = shard_checked,
     };
     if (merge.len > 0)

@@ -107,11 +107,11 @@ TEST(read_is_refused_if_its_namespace_has_lost_its_mode)
         struct region_read get = { .ns = 2, .key = BYTES("k"), .done = ignore_get };
         struct region_scan scan = { .args = { .ns = 2, .limit = 1 }, .done = ignore_scan };
         if (hashed) {
-            node_hashed_get(f.node->hashed, &get);
-            node_hashed_scan(f.node->hashed, &scan);
+            node_hashed_get(f.node, &get);
+            node_hashed_scan(f.node, &scan);
         } else {
-            node_eventual_get(f.node->eventual, &get);
-            node_eventual_scan(f.node->eventual, &scan);
+            node_eventual_get(f.node, &get);
+            node_eventual_scan(f.node, &scan);
         }
         CHECK_CONTAINS(get.error.msg, "was dropped");
         CHECK_CONTAINS(scan.error.msg, "was dropped");

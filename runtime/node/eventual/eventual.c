@@ -10,24 +10,7 @@
 
 bool node_is_eventual(const struct node_eventual *v, uint32_t ns)
 {
-    if (ns == 1) /* "default", which is strong */
-        return false;
-    const struct storage_namespace *found = node_pd_client_namespace_by_id(v->node->pd_client, ns);
-    return found != NULL &&
-           (strcmp(found->mode, "eventual") == 0 || strcmp(found->mode, "eventual+merge") == 0);
-}
-
-bool node_eventual_has_any(const struct node_eventual *v, const struct region_write *w)
-{
-    /* the last namespace that was found not to be eventual; at first "default" */
-    uint32_t checked = 1;
-    for (uint32_t i = 0; i < w->count; i++) {
-        uint32_t ns = w->commands[i].namespace_id;
-        if (ns != checked && node_is_eventual(v, ns))
-            return true;
-        checked = ns;
-    }
-    return false;
+    return node_pd_client_mode(v->node->pd_client, ns) == MODE_EVENTUAL;
 }
 
 void node_eventual_forget(struct node_eventual *v, uint32_t ns)

@@ -215,15 +215,17 @@ static err_t accept_request(struct node_eventual *v, struct region_write *w)
     return ERR_OK;
 }
 
-void node_eventual_write(struct node_eventual *v, struct region_write *w)
+void node_eventual_write(struct node *n, struct region_write *w)
 {
+    struct node_eventual *v = n->eventual;
     size_t bytes;
     list_init(&w->node);
     if (v->holds_writes) {
         list_push_back(&v->waiting, &w->node);
         return;
     }
-    w->apply = NULL; /* node_eventual_result() returns the results */
+    w->apply = NULL;
+    w->results = NULL;
     w->backoff_ms = 0;
     w->hint = (struct region_hint){ 0 };
     w->hlc = 0;
@@ -249,15 +251,8 @@ void node_eventual_hold(struct node_eventual *v, bool hold)
     if (!hold)
         list_splice(&waiting, &v->waiting);
     while (!list_empty(&waiting))
-        node_eventual_write(v, container_of(list_pop_front(&waiting), struct region_write, node));
-}
-
-const struct storage_result *node_eventual_result(const struct region_write *w, uint32_t i)
-{
-    static const struct storage_result done = { .rc = ERR_OK };
-    assert(w->rc == ERR_OK && i < w->count);
-    (void)w, (void)i;
-    return &done;
+        node_eventual_write(v->node,
+                            container_of(list_pop_front(&waiting), struct region_write, node));
 }
 
 /* ---- The journal -------------------------------------------------------------------------- */

@@ -1,36 +1,19 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
 #include "base/container.h"
 #include "drop/drop.h"
 #include "hashed_int.h"
 
-bool node_hashed_mode(const char *mode, uint32_t *buckets)
-{
-    struct slots slots = slots_of_mode(mode);
-    if (slots.buckets == 0 || slots_count(slots) > HASHED_BUCKETS_MAX ||
-        !bytes_starts_with(BYTES(mode), BYTES("hash:")))
-        return false;
-    *buckets = slots.buckets;
-    return true;
-}
-
 struct hashed_layout node_hashed_layout(const struct node_hashed *h, uint32_t ns)
 {
-    uint32_t buckets;
     /* namespace 1 is "default", which is strong */
     const struct storage_namespace *found =
         ns > 1 ? node_pd_client_namespace_by_id(h->node->pd_client, ns) : NULL;
-    if (found == NULL || !node_hashed_mode(found->mode, &buckets))
+    if (found == NULL || found->mode.kind != MODE_HASH)
         return (struct hashed_layout){ 0 };
-    return (struct hashed_layout){ slots_of_mode(found->mode),
+    return (struct hashed_layout){ found->mode.slots,
                                    node_sharding_find(h->node->sharding, found) };
-}
-
-uint32_t node_hashed_buckets(const struct node_hashed *h, uint32_t ns)
-{
-    return node_hashed_layout(h, ns).slots.buckets;
 }
 
 void node_hashed_check(struct node_hashed *h, struct node_sharding_check *c)
@@ -38,27 +21,11 @@ void node_hashed_check(struct node_hashed *h, struct node_sharding_check *c)
     node_sharding_check(h->node->env, h->node->store, &h->cores, c);
 }
 
-bool node_hashed_has_any(const struct node_hashed *h, const struct region_write *w)
-{
-    for (uint32_t i = 0; i < w->count; i++) {
-        bool same_as_previous =
-            i > 0 && w->commands[i].namespace_id == w->commands[i - 1].namespace_id;
-        if (!same_as_previous && node_hashed_buckets(h, w->commands[i].namespace_id) != 0)
-            return true;
-    }
-    return false;
-}
-
 struct bytes hashed_encode(uint32_t ns, uint16_t slot, struct bytes key,
                            uint8_t to[4 + COMMAND_KEY_MAX])
 {
-    uint8_t *at = to;
-    if (key.len > HASHED_KEY_MAX)
-        key.len = HASHED_KEY_MAX;
-    put_u32_be(&at, ns);
-    put_u16_be(&at, slot);
-    put_bytes(&at, key);
-    return bytes_from(to, (size_t)(at - to));
+    key.len = key.len < HASHED_KEY_MAX ? key.len : HASHED_KEY_MAX;
+    return slots_encode_key(ns, slot, key, to);
 }
 
 struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
@@ -66,6 +33,22 @@ struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
 {
     struct slots slots = { .buckets = buckets };
     return hashed_encode(ns, slots_find(slots, key), key, to);
+}
+
+bool node_hashed_find_route(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret)
+{
+    uint8_t encoded[4 + COMMAND_KEY_MAX];
+    struct hashed_layout place = node_hashed_layout(n->hashed, ns);
+    /* only lanes may call a shard function */
+    return place.slots.buckets != 0 && place.function == NULL &&
+           node_routes_find(n->routes, node_hashed_encode(ns, place.slots.buckets, key, encoded),
+                            ret);
+}
+
+uint64_t node_hashed_hlc(struct node *n, uint64_t region, uint32_t ns, struct bytes key)
+{
+    (void)region, (void)ns, (void)key;
+    return config_is_gateway(&n->config) ? n->hashed->scan_hlc : region_hlc_certain(n->regions);
 }
 
 /* ---- Reads of one key --------------------------------------------------------------------- */
@@ -146,8 +129,9 @@ static void find_bucket_done(struct env_job *job)
     region_get(op->owner->node->regions, &op->region);
 }
 
-void node_hashed_get(struct node_hashed *h, struct region_read *q)
+void node_hashed_get(struct node *n, struct region_read *q)
 {
+    struct node_hashed *h = n->hashed;
     q->version = 0;
     q->backoff_ms = 0;
     q->hint = (struct region_hint){ 0 };

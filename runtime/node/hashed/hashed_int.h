@@ -9,13 +9,19 @@
 struct node_hashed {
     struct node *node;
     struct cores cores; /* threads that read the pages of scans, and call shard functions */
-    struct node_method *metrics;          /* counts the requests to node_hashed_handler() */
-    struct list writes, scans;            /* under way */
-    uint64_t gets;                        /* number of gets under way */
-    const struct hashed_write *answering; /* the write whose `done` is running; NULL: none */
-    uint64_t scan_hlc; /* the highest stamp in other stores' responses to scans */
+    struct node_method *metrics; /* counts the requests to node_hashed_handler() */
+    struct list writes, scans;   /* under way */
+    uint64_t gets;               /* number of gets under way */
+    uint64_t scan_hlc;           /* the highest stamp in other stores' responses to scans */
     bool stopped;
 };
+
+/* How the keys of a namespace are spread over its buckets. */
+struct hashed_layout {
+    struct slots slots;              /* {0}: it is not known to be a hash namespace */
+    struct shard_function *function; /* NULL: a hash of the whole key chooses the bucket */
+};
+struct hashed_layout node_hashed_layout(const struct node_hashed *h, uint32_t ns);
 
 /* Encodes a key as its region has it: namespace, slot, key. A longer key than HASHED_KEY_MAX is cut off. */
 struct bytes hashed_encode(uint32_t ns, uint16_t slot, struct bytes key,

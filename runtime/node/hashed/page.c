@@ -161,7 +161,7 @@ static struct storage_scan share_of(const struct hashed_range *range, uint32_t c
     struct storage_scan scan = range->scan;
     uint32_t slots = slots_count(range->slots);
     uint64_t share = (uint64_t)scan.limit * count / slots;
-    uint64_t least = range->slots.bits > 0 ? scan.limit / HASHED_BUCKETS_DEFAULT : 0;
+    uint64_t least = range->slots.bits > 0 ? scan.limit / MODE_BUCKETS_DEFAULT : 0;
     uint64_t rows = 2 * (share > least ? share : least) + EXTRA_ROWS;
     size_t bytes = SHARES_OF_BYTES * (scan.limit_bytes / slots) * count;
     scan.limit = rows < scan.limit ? (uint32_t)rows : scan.limit;

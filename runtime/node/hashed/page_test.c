@@ -1,4 +1,4 @@
-/* Tests pages that are merged from several buckets, the encoding of keys, and modes such as "hash:64". */
+/* Tests pages that are merged from several buckets, and the encoding of keys. */
 #include "page.h"
 
 #include "base/test.h"
@@ -71,18 +71,6 @@ TEST(hashed_keys_begin_with_their_bucket)
                                                                          8));
     memset(longest, 'k', HASHED_KEY_MAX);
     CHECK_EQ(node_hashed_encode(2, 64, BYTES(longest), to).len, 4 + COMMAND_KEY_MAX);
-}
-
-TEST(hashed_modes_have_a_number_of_buckets)
-{
-    uint32_t buckets = 0;
-    CHECK(node_hashed_mode("hash:64", &buckets) && buckets == 64);
-    CHECK(node_hashed_mode("hash:4096", &buckets) && buckets == 4096);
-    static const char *const wrong[] = {
-        "hash", "hash:", "hash:0", "hash:4097", "hash:6 ", "strong"
-    };
-    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
-        CHECK(!node_hashed_mode(wrong[i], &buckets));
 }
 
 TEST_MAIN()

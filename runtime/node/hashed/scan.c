@@ -152,7 +152,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     h->scan_hlc = hlc > h->scan_hlc ? hlc : h->scan_hlc;
     /* The response to the client has a stamp, which must be at least the stamp of each row. A store takes it from its
      * clock, so raise the clock to the other store's stamp here. A gateway's clock may be wrong, so a gateway sends
-     * `h->scan_hlc` instead (read_hlc() in kv/backend.c). */
+     * `h->scan_hlc` instead (node_hashed_hlc()). */
     if (rc == ERR_OK && hlc != 0 && !config_is_gateway(&h->node->config))
         rc = region_hlc_observe(h->node->regions, hlc, NULL);
     cut_page_if_large(op);
@@ -369,8 +369,9 @@ static void scan_begin(struct hashed_scan *op)
     fan_out_begin(fan_out);
 }
 
-void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
+void node_hashed_scan(struct node *n, struct region_scan *s)
 {
+    struct node_hashed *h = n->hashed;
     s->more = false;
     s->backoff_ms = 0;
     s->hint = (struct region_hint){ 0 };

@@ -159,24 +159,14 @@ static void write_free(struct hashed_write *op)
 /* Passes the result to the caller of the request, and frees `op`. */
 static void answer(struct hashed_write *op, err_t rc)
 {
-    struct node_hashed *h = op->owner;
     struct region_write *w = op->request;
-    /* Calls can nest: `done` may start another write, which is answered at once. So `h->answering` is restored. */
-    const struct hashed_write *outer = h->answering;
     w->rc = rc;
     w->hlc = op->hlc;
     w->backoff_ms = rc == ERR_SERVER_IS_BUSY ? op->backoff_ms : 0;
-    h->answering = op;
+    w->apply = NULL;
+    w->results = op->results;
     w->done(w); /* may free `w` */
-    h->answering = outer;
     write_free(op);
-}
-
-const struct storage_result *node_hashed_result(const struct node_hashed *h,
-                                                const struct region_write *w, uint32_t i)
-{
-    const struct hashed_write *op = h->answering;
-    return op != NULL && op->request == w ? &op->results[i] : NULL;
 }
 
 /* How many commands of a request were done, may have been done, or were refused so far. */
@@ -530,7 +520,6 @@ static void write_begin(struct node_hashed *h, struct region_write *w, bool has_
     bool has_function = false; /* a shard function, which may only run in a lane */
     struct hashed_write *op = allocate(1, sizeof *op);
     uint64_t latest_deadline = env_now(h->node->env) + TIMEOUT_NS;
-    w->apply = NULL; /* node_hashed_result() returns the results */
     w->hint = (struct region_hint){ 0 };
     w->error = (struct err){ 0 };
     op->owner = h;
@@ -564,9 +553,9 @@ static void write_begin(struct node_hashed *h, struct region_write *w, bool has_
     }
 }
 
-void node_hashed_write(struct node_hashed *h, struct region_write *w)
+void node_hashed_write(struct node *n, struct region_write *w)
 {
-    write_begin(h, w, /* has_row_keys */ false);
+    write_begin(n->hashed, w, /* has_row_keys */ false);
 }
 
 void node_hashed_write_rows(struct node_hashed *h, struct region_write *w)

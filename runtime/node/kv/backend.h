@@ -1,6 +1,8 @@
 /* Sends reads and writes of keys to the code for the mode of their namespace.
  *
- *   kv handlers --> strong: regions; hash: hashed.h; eventual: eventual.h; assertion: refused */
+ *   kv handlers --> strong: regions; hash: hashed.h; eventual: eventual.h; assertion: refused
+ *
+ * A mode is a kind in base/mode.h, and a row of the table in backend.c. */
 #pragma once
 
 #include "kv.h"

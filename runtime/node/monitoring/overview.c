@@ -58,8 +58,8 @@ static void add_namespace(void *user, const struct storage_namespace *ns)
     value_put_map(v);
     value_set_number(v, "id", ns->id);
     value_set_text(v, "name", ns->name);
-    value_put_bytes(value_set(v, "mode"), slots_plain_mode(ns->mode));
-    value_set_number(v, "slots", 1u << slots_of_mode(ns->mode).bits);
+    value_put_bytes(value_set(v, "mode"), mode_shown(&ns->mode));
+    value_set_number(v, "slots", 1u << ns->mode.slots.bits);
 }
 
 static void put_slow_requests(struct node *n, struct value *list)

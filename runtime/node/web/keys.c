@@ -3,7 +3,7 @@
 
 #include "base/codec.h"
 #include "base/hex.h"
-#include "base/slots.h"
+#include "base/mode.h"
 #include "base/units.h"
 #include "base/utf8.h"
 #include "storage/command.h"
@@ -22,13 +22,15 @@ static void append(struct buf *ret, struct bytes text)
         abort(); /* not even memory for a short text */
 }
 
+static struct mode mode_of(const struct value *ns)
+{
+    return mode_parse(value_get_bytes(ns, "mode", BYTES("")));
+}
+
 /* {0}: the namespace has no buckets or shards. */
 static struct slots slots_of(const struct value *ns)
 {
-    char text[40];
-    struct bytes mode = value_get_bytes(ns, "mode", BYTES(""));
-    snprintf(text, sizeof text, "%.*s", (int)mode.len, (const char *)mode.data);
-    struct slots slots = slots_of_mode(text);
+    struct slots slots = mode_of(ns).slots;
     while (slots.bits < SLOTS_BITS_MAX && 1u << slots.bits < value_get_u64(ns, "slots", 1) &&
            slots_count(slots) <= UINT16_MAX / 2)
         slots.bits++;
@@ -189,7 +191,7 @@ static void append_bucketed(const struct value *ns, struct bytes key, struct buf
         store_u16_be(number, slots_find(slots, key));
         append(ret, bytes_from(number, sizeof number));
         /* else `key` is the subject of an assertion, and the range is its whole slot */
-        range->exact = bytes_starts_with(value_get_bytes(ns, "mode", BYTES("")), BYTES("hash"));
+        range->exact = mode_of(ns).kind == MODE_HASH;
         if (range->exact)
             append(ret, key);
         return;

@@ -1,0 +1,96 @@
+#include "base/mode.h"
+
+#include <stdio.h>
+
+#include "base/units.h"
+
+static const struct {
+    const char *name;
+    uint32_t slots_max; /* 0: the kind has no buckets */
+} kinds[MODE_KINDS] = {
+    [MODE_UNKNOWN] = { "" },
+    [MODE_STRONG] = { "strong" },
+    [MODE_EVENTUAL] = { "eventual" },
+    [MODE_HASH] = { "hash", MODE_HASH_SLOTS_MAX },
+    [MODE_ASSERTION] = { "assertion", MODE_ASSERTION_SLOTS_MAX },
+    [MODE_DROPPED] = { "dropped" },
+};
+
+enum mode_kind mode_kind_named(struct bytes name)
+{
+    enum mode_kind kind = MODE_KINDS - 1;
+    while (kind != MODE_UNKNOWN && !bytes_equal(name, BYTES(kinds[kind].name)))
+        kind--;
+    return kind;
+}
+
+bool mode_kind_has_buckets(enum mode_kind kind)
+{
+    return kinds[kind].slots_max > 0;
+}
+
+struct mode mode_make(enum mode_kind kind, struct slots slots, bool merges)
+{
+    struct mode m = { .kind = kind, .slots = slots, .merges = merges };
+    if (mode_kind_has_buckets(kind))
+        snprintf(m.text, sizeof m.text, slots.bits > 0 ? "%s:%u+%u" : "%s:%u", kinds[kind].name,
+                 slots.buckets, slots.bits);
+    else
+        snprintf(m.text, sizeof m.text, "%s%s", kinds[kind].name, merges ? "+merge" : "");
+    return m;
+}
+
+/* Cuts `text` before the first `separator`, and sets `rest` to what follows that. False: there is none. */
+static bool cut_at(struct bytes *text, char separator, struct bytes *rest)
+{
+    const uint8_t *at = text->len > 0 ? memchr(text->data, separator, text->len) : NULL;
+    if (at == NULL)
+        return false;
+    size_t len = (size_t)(at - text->data);
+    *rest = bytes_from(at + 1, text->len - len - 1);
+    text->len = len;
+    return true;
+}
+
+struct mode mode_parse(struct bytes text)
+{
+    struct mode m = { 0 };
+    struct bytes number = { 0 }, suffix = { 0 };
+    uint64_t buckets = 0, bits = 0;
+    if (text.len > 0)
+        memcpy(m.text, text.data, text.len < sizeof m.text ? text.len : sizeof m.text - 1);
+    bool is_valid = text.len < sizeof m.text;
+    bool has_suffix = cut_at(&text, '+', &suffix), has_number = cut_at(&text, ':', &number);
+    enum mode_kind kind = mode_kind_named(text);
+    bool merges = kind == MODE_EVENTUAL && bytes_equal(suffix, BYTES("merge"));
+    if (mode_kind_has_buckets(kind))
+        is_valid = is_valid && units_decimal(number, &buckets) &&
+                   (!has_suffix || units_decimal(suffix, &bits)) && bits <= SLOTS_BITS_MAX &&
+                   buckets >= 1 && buckets <= kinds[kind].slots_max >> bits;
+    else
+        is_valid = !has_number && has_suffix == merges;
+    if (is_valid) {
+        m.kind = kind;
+        m.slots = (struct slots){ (uint32_t)buckets, (unsigned)bits };
+        m.merges = merges;
+    }
+    return m;
+}
+
+struct bytes mode_shown(const struct mode *mode)
+{
+    return bytes_from(mode->text, strcspn(mode->text, mode->slots.buckets != 0 ? "+" : ""));
+}
+
+struct mode mode_parse_stored(struct bytes stored, struct bytes *function)
+{
+    if (!cut_at(&stored, '\n', function))
+        *function = BYTES("");
+    return mode_parse(stored);
+}
+
+err_t mode_put_stored(const struct mode *mode, struct bytes function, struct buf *ret)
+{
+    err_t rc = buf_printf(ret, "%s%s", mode->text, function.len > 0 ? "\n" : "");
+    return rc == ERR_OK ? buf_append(ret, function) : rc;
+}

@@ -1,0 +1,49 @@
+/* The mode of a namespace. Disk and wire have it as text; programs parse that once, and use the fields.
+ *
+ *   "strong"   "eventual"   "eventual+merge"   "hash:64"   "hash:64+4"   "assertion:64"   "assertion:64+4"
+ *
+ * The numbers are the buckets, and the bits of their slots (slots.h). Where a mode is stored, a newline and the Lua
+ * source of the namespace's merge or shard function may follow it. */
+#pragma once
+
+#include "base/slots.h"
+
+enum mode_kind {
+    MODE_UNKNOWN, /* the text is malformed, or comes from a later version */
+    MODE_STRONG,
+    MODE_EVENTUAL,
+    MODE_HASH,
+    MODE_ASSERTION,
+    MODE_DROPPED, /* no request can choose it */
+    MODE_KINDS
+};
+
+enum {
+    MODE_BUCKETS_DEFAULT = 64,
+    /* Limits of buckets times slots. A hash namespace may have fewer, because each page of a scan reads them all. */
+    MODE_HASH_SLOTS_MAX = 4096,
+    MODE_ASSERTION_SLOTS_MAX = 65535,
+};
+
+struct mode {
+    enum mode_kind kind;
+    struct slots slots; /* {0}: the kind has no buckets */
+    bool merges;        /* eventual, with a merge function */
+    char text[24];      /* as it was parsed, perhaps cut off; only for output */
+};
+
+/* Returns the kind that has exactly this name, such as "hash". */
+enum mode_kind mode_kind_named(struct bytes name);
+bool mode_kind_has_buckets(enum mode_kind kind);
+
+/* Returns a mode with its text. Limits are not checked. */
+struct mode mode_make(enum mode_kind kind, struct slots slots, bool merges);
+/* Parses the text of a mode. If the kind is MODE_UNKNOWN, only `text` is set. */
+struct mode mode_parse(struct bytes text);
+/* Returns a mode as programs know it: "hash:64" for "hash:64+4". The result points into `mode`. */
+struct bytes mode_shown(const struct mode *mode);
+
+/* Parses a stored mode. `function` points into `stored`; empty: there is none. */
+struct mode mode_parse_stored(struct bytes stored, struct bytes *function);
+/* Appends a mode as it is stored. ERR_NOMEM. */
+MUST_USE err_t mode_put_stored(const struct mode *mode, struct bytes function, struct buf *ret);
