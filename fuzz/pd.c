@@ -150,8 +150,8 @@ static void fuzz_response(struct bytes in)
     while (pd_next_item(&operators, PD_RESPONSE_OPERATOR, &item))
         if (pd_operator_read(item, &operator, & e) != ERR_OK)
             FUZZ_CHECK(e.msg[0] != '\0');
-    pd_metadata_put_stores(&metadata, &stores);
-    FUZZ_CHECK(pd_metadata_read_stores(&reloaded, buf_bytes(&stores), &e) == ERR_OK);
+    pd_metadata_put(&metadata, &stores);
+    FUZZ_CHECK(pd_metadata_read(&reloaded, buf_bytes(&stores), &e) == ERR_OK);
     FUZZ_CHECK(reloaded.store_count == metadata.store_count);
     buf_free(&stores);
     pd_metadata_close(&metadata);

@@ -14,6 +14,8 @@
 #include "mvcc/mvcc.h"
 #include "pd/rows.h"
 
+#define PD_ROW_AUDIT_LOG    "!pd|audited"
+#define PD_ROW_AUDIT_RECORD "!pd|audit|"
 enum { PD_AUDIT_KEPT = 10000 };
 
 struct pd_audit_record {

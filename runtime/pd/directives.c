@@ -5,6 +5,7 @@
 
 #include "base/pb.h"
 #include "pd/check_proposal.h"
+#include "pd_int.h"
 
 void pd_directives_init(struct pd_directives *t)
 {
@@ -76,7 +77,9 @@ void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_vi
     }
 }
 
-void pd_directives_encode(struct buf *out, const struct pd_directive *m)
+/* ---- The record ----------------------------------------------------------------------------- */
+
+static void encode_directive(struct buf *out, const struct pd_directive *m)
 {
     pb_append_u64(out, 1, m->region);
     pb_append_u64(out, 2, m->from);
@@ -106,3 +109,89 @@ err_t pd_directives_read(struct bytes in, struct pd_directive *ret, struct err *
     *ret = m;
     return ERR_OK;
 }
+
+static void begin_directives(struct pd *pd)
+{
+    pd_directives_init(&pd->directives);
+}
+
+static err_t load_directive(struct pd *pd, uint64_t id, struct bytes value, struct err *e)
+{
+    struct pd_directive row;
+    err_t rc = pd_directives_read(value, &row, e);
+    if (rc != ERR_OK || row.region != id)
+        return err_wrap(e, ERR_CORRUPTION, "could not read the directive of region %llu",
+                        (unsigned long long)id);
+    row.last_step = env_now(pd->env);
+    (void)pd_directives_add(&pd->directives, &row);
+    return ERR_OK;
+}
+
+/* If a region is unknown, it was merged, and the former PD leader did not remove the row of its directive. */
+static void end_those_of_merged_regions(struct pd *pd)
+{
+    list_for_each(node, &pd->directives.items) {
+        struct pd_directive *directive = container_of(node, struct pd_directive, node);
+        if (pd_regions_find(&pd->regions, directive->region) == NULL)
+            pd_directives_end(directive);
+    }
+}
+
+static bool are_directives_unsaved(const struct pd *pd)
+{
+    list_for_each(node, &pd->directives.items)
+        if (container_of(node, struct pd_directive, node)->state != PD_DIRECTIVE_SAVED)
+            return true;
+    return false;
+}
+
+/* Adds the rows of new directives, and removes those of directives that have ended. */
+static void save_directives(struct pd *pd, struct pd_rows *rows)
+{
+    struct buf value = { 0 };
+    list_for_each(node, &pd->directives.items) {
+        struct pd_directive *directive = container_of(node, struct pd_directive, node);
+        directive->in_write = true;
+        if (directive->state == PD_DIRECTIVE_ENDED) {
+            pd_rows_remove(rows, PD_ROW_DIRECTIVE, directive->region);
+        } else if (directive->state == PD_DIRECTIVE_NEW) {
+            buf_clear(&value);
+            encode_directive(&value, directive);
+            pd_rows_put(rows, PD_ROW_DIRECTIVE, directive->region, buf_bytes(&value));
+        }
+    }
+    buf_free(&value);
+}
+
+/* Called after a successful write: the new directives that it has saved may begin, and ended ones are removed. */
+static void directives_saved(struct pd *pd)
+{
+    bool some_saved = false;
+    list_for_each_safe(node, &pd->directives.items) {
+        struct pd_directive *directive = container_of(node, struct pd_directive, node);
+        if (directive->state == PD_DIRECTIVE_ENDED && directive->in_write) {
+            pd_directives_remove(&pd->directives, directive);
+        } else if (directive->state == PD_DIRECTIVE_NEW && directive->in_write) {
+            directive->state = PD_DIRECTIVE_SAVED;
+            some_saved = true;
+        }
+    }
+    if (some_saved)
+        pd_schedule_plan(pd);
+}
+
+static void end_directives(struct pd *pd)
+{
+    pd_directives_free(&pd->directives);
+}
+
+const struct pd_record pd_directives_record = {
+    .row = PD_ROW_DIRECTIVE,
+    .begin = begin_directives,
+    .load = load_directive,
+    .loaded = end_those_of_merged_regions,
+    .is_unsaved = are_directives_unsaved,
+    .save = save_directives,
+    .saved = directives_saved,
+    .end = end_directives,
+};

@@ -10,6 +10,8 @@
 #include "base/list.h"
 #include "pd/regions.h"
 
+#define PD_ROW_DIRECTIVE "!pd|move|"
+
 /* Names the proposal that a directive or an operator comes from, so that its result can be recorded there. */
 struct pd_origin {
     uint64_t decision; /* id */
@@ -53,6 +55,5 @@ bool pd_directives_is_done(const struct pd_directive *directive,
 /* Sets `incoming` and `outgoing` of a store: how many replicas the directives move to it, and away from it. */
 void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *store);
 
-/* Encodes and decodes a pd.Directive. */
-void pd_directives_encode(struct buf *out, const struct pd_directive *directive);
+/* Decodes a pd.Directive. */
 MUST_USE err_t pd_directives_read(struct bytes in, struct pd_directive *ret, struct err *e);

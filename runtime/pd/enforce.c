@@ -83,20 +83,41 @@ err_t pd_adopt_rules(struct pd *pd, struct err *e)
     return rc;
 }
 
-err_t pd_enforce_load(void *user, uint64_t id, struct bytes row, struct err *e)
+/* ---- The record ----------------------------------------------------------------------------- */
+
+static err_t load_rules(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
 {
     (void)id;
-    return pd_rules_read(row, &((struct pd *)user)->rules.table, e);
+    return pd_rules_read(row, &pd->rules.table, e);
 }
 
-void pd_enforce_save(struct pd *pd, struct pd_rows *rows)
+static bool are_rules_unsaved(const struct pd *pd)
 {
-    if (pd->rules.unsaved && pd->rules.table != NULL)
-        pd_rows_put(rows, PD_ROW_RULES, /* id */ 0, buf_bytes(&pd->rules.table->row));
-    else if (pd->rules.unsaved)
-        pd_rows_remove(rows, PD_ROW_RULES, /* id */ 0);
+    return pd->rules.unsaved;
+}
+
+static void save_rules(struct pd *pd, struct pd_rows *rows)
+{
+    if (pd->rules.table != NULL)
+        pd_rows_put(rows, pd_enforce_record.row, /* id */ 0, buf_bytes(&pd->rules.table->row));
+    else
+        pd_rows_remove(rows, pd_enforce_record.row, /* id */ 0);
     pd->rules.unsaved = false;
 }
+
+static void end_rules(struct pd *pd)
+{
+    pd_rules_free(pd->rules.table);
+    pd->rules = (struct pd_rules_state){ 0 };
+}
+
+const struct pd_record pd_enforce_record = {
+    .row = "!pd|rules",
+    .load = load_rules,
+    .is_unsaved = are_rules_unsaved,
+    .save = save_rules,
+    .end = end_rules,
+};
 
 /* ---- Proposals ---------------------------------------------------------------------------- */
 

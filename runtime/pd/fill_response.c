@@ -1,7 +1,6 @@
 /* Fills the response to a heartbeat: metadata that the store does not have yet, and operators.
  *
- *   stores, namespaces,   all of a kind, if any of them has changed
- *   users, revocations
+ *   records               those of which the store has another version (records.h)
  *   the catalog           the deltas after the store's version. A store that is too far behind gets a snapshot
  *                         (catalog/journal.h); a long snapshot is sent in parts
  *   locations             regions whose epoch or leader has changed since the last response, the oldest change first,
@@ -11,7 +10,6 @@
 #include "pd_int.h"
 
 #include "base/pb.h"
-#include "pd/user_record.h"
 
 /* Limits in bytes. If a response reaches one, its `more` is true, and the store requests the rest at once. */
 enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 4 << 20 };
@@ -161,17 +159,6 @@ static void put_locations(struct pd *pd, uint64_t seen, struct pd_response *resp
     buf_free(&region);
 }
 
-/* Appends the list of revoked certificates, unless the store has it already. `known`: version of the store's list. */
-static void put_revoked(const struct pd *pd, uint64_t known, struct buf *out)
-{
-    struct buf all = { 0 };
-    if (known == pd->revoked.version)
-        return;
-    pd_revoked_put(&all, &pd->revoked);
-    pb_append_item(out, PD_RESPONSE_REVOKED, buf_bytes(&all));
-    buf_free(&all);
-}
-
 /* ---- The response ------------------------------------------------------------------------- */
 
 /* Appends the operators of the regions that the store leads, at most PD_OPERATORS_MAX. */
@@ -200,14 +187,7 @@ void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cur
                                     .version = pd->version.saved,
                                     .require_version = pd_version_to_require(pd, store) };
     response.policy_error = BYTES(pd->plan_error);
-    response.cursor.stores = pd->stores.version;
-    if (new_session || cursor->stores != pd->stores.version)
-        pd_put_stores(pd, PD_RESPONSE_STORE, out);
-    response.cursor.namespaces =
-        pd->system.namespaces(pd->system.self, cursor->namespaces, PD_RESPONSE_NAMESPACE, out);
-    response.cursor.users =
-        pd_users_put_if_changed(pd->system.rows, cursor->users, PD_RESPONSE_USERS, out);
-    put_revoked(pd, cursor->revoked, out);
+    pd_records_send(pd, cursor, &response.cursor, out);
     response.cursor.locations = new_session ? 0 : cursor->locations;
     put_locations(pd, response.cursor.locations, &response, out);
     put_catalog(pd, cursor, &response, out);

@@ -14,6 +14,7 @@
 #include "catalog/catalog.h"
 #include "mvcc/history.h"
 #include "pd/check_proposal.h"
+#include "pd/directives.h"
 #include "pd/metadata.h"
 #include "pd/operator_record.h"
 #include "pd/pd.h"

@@ -68,7 +68,7 @@ static inline err_t count_row(void *user, uint64_t id, struct bytes value, struc
     return ERR_OK;
 }
 
-static inline size_t count_rows(struct fixture *f, enum pd_row kind)
+static inline size_t count_rows(struct fixture *f, const char *kind)
 {
     size_t n = 0;
     struct err e = { 0 };

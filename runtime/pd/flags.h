@@ -5,7 +5,7 @@
  *   maintenance   duration   kept as the time at which it ends, so it also ends under another PD leader
  *   other names   boolean, number or text, for the user's own rules
  *
- * The flags are saved in the row of the store (rows.h). */
+ * The flags are saved in the row of the store (store_record.c). */
 #pragma once
 
 #include "base/value.h"

@@ -11,9 +11,9 @@ void pd_cursor_put(struct buf *out, uint32_t number, const struct pd_cursor *c)
     struct bytes hash = bytes_from(c->catalog.hash.bytes, DIGEST_SIZE);
     struct buf body = { 0 };
     pb_append_fixed64(&body, 1, c->session);
-    pb_append_u64(&body, 2, c->stores);
+    pb_append_u64(&body, 2, c->records[PD_RECORD_STORES]);
     pb_append_u64(&body, 3, c->locations);
-    pb_append_u64(&body, 4, c->namespaces);
+    pb_append_u64(&body, 4, c->records[PD_RECORD_NAMESPACES]);
     if (c->catalog.version != 0) {
         pb_append_u64(&body, 5, c->catalog.version);
         pb_append_bytes(&body, 6, incarnation);
@@ -21,8 +21,8 @@ void pd_cursor_put(struct buf *out, uint32_t number, const struct pd_cursor *c)
     }
     pb_append_u64(&body, 8, c->part_version);
     pb_append_u64(&body, 9, c->part_bytes_plus_one);
-    pb_append_fixed64(&body, 10, c->users);
-    pb_append_fixed64(&body, 11, c->revoked);
+    pb_append_fixed64(&body, 10, c->records[PD_RECORD_USERS]);
+    pb_append_fixed64(&body, 11, c->records[PD_RECORD_REVOKED]);
     pb_append_item(out, number, buf_bytes(&body));
     buf_free(&body);
 }
@@ -37,8 +37,8 @@ static bool read_fixed(struct bytes in, uint8_t *out, size_t len)
 err_t pd_cursor_read(struct bytes in, struct pd_cursor *ret, struct err *e)
 {
     struct pd_cursor c = { 0 };
-    uint64_t *const numbers[] = { &c.session, &c.stores, &c.locations, &c.namespaces,
-                                  &c.catalog.version };
+    uint64_t *const numbers[] = { &c.session, &c.records[PD_RECORD_STORES], &c.locations,
+                                  &c.records[PD_RECORD_NAMESPACES], &c.catalog.version };
     struct pb_field f;
     bool good = true;
     while (good && pb_next(&in, &f)) {
@@ -53,9 +53,9 @@ err_t pd_cursor_read(struct bytes in, struct pd_cursor *ret, struct err *e)
         else if (f.number == 9 && f.type == PB_VARINT)
             c.part_bytes_plus_one = f.value;
         else if (f.number == 10 && f.type == PB_FIXED64)
-            c.users = f.value;
+            c.records[PD_RECORD_USERS] = f.value;
         else if (f.number == 11 && f.type == PB_FIXED64)
-            c.revoked = f.value;
+            c.records[PD_RECORD_REVOKED] = f.value;
     }
     if (!good || in.len != 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "a heartbeat's cursor is malformed");

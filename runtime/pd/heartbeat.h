@@ -8,24 +8,20 @@
 #pragma once
 
 #include "catalog/record.h"
+#include "pd/records.h"
 #include "pd/report.h"
 #include "pd/store_record.h"
 #include "storage/start_history.h"
 
-/* Which metadata a store has received so far. `stores` and `locations` count changes within one PD session. A store
- * that names another session receives all stores and locations again. */
+/* Which metadata a store has received so far. `locations` counts changes within one PD session. A store that names
+ * another session receives all locations again. */
 struct pd_cursor {
-    /* `session`: id of the PD session; `stores`: pd_stores.version; `locations`: pd_regions.change */
-    uint64_t session, stores, locations;
-    uint64_t namespaces; /* result of pd_system.namespaces(); it changes with the namespaces */
+    uint64_t session, locations;       /* id of the PD session; pd_regions.change */
+    uint64_t records[PD_RECORD_COUNT]; /* the version of each record that is sent; 0: none */
     struct catalog_identity catalog;
     uint64_t part_version; /* of the catalog snapshot that the store is receiving in parts */
     /* how many bytes of that snapshot the store has, plus one; 0: the store cannot receive parts */
     uint64_t part_bytes_plus_one;
-    /* Version of the list of users (pd_users_put_if_changed()). In a heartbeat 0 means that the store has not received
-     * the list yet; in a response, that the PD leader runs an earlier version, which has no users. */
-    uint64_t users;
-    uint64_t revoked; /* pd_revoked.version of the store's list; not set in responses */
 };
 /* Appends the cursor as field `number`. */
 void pd_cursor_put(struct buf *out, uint32_t number, const struct pd_cursor *cursor);

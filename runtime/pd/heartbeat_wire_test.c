@@ -79,9 +79,11 @@ TEST(wire_heartbeat_is_decoded_as_it_was_encoded)
                                       .pending_writes = 5,
                                       .reads_per_s = 12.5,
                                       .cursor = { .session = 99,
-                                                  .stores = 3,
                                                   .locations = 4,
-                                                  .namespaces = 2 } },
+                                                  .records = { [PD_RECORD_STORES] = 3,
+                                                               [PD_RECORD_NAMESPACES] = 2,
+                                                               [PD_RECORD_USERS] = 5,
+                                                               [PD_RECORD_REVOKED] = 6 } } },
                         back;
     struct pd_operator_result result = { .id = 5, .rc = ERR_EPOCH_NOT_MATCH, .text = "stale" },
                               decoded;

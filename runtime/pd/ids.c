@@ -2,6 +2,9 @@
 
 #include <assert.h>
 
+#include "base/pb.h"
+#include "pd_int.h"
+
 void pd_ids_start(struct pd_ids *ids, uint64_t stored)
 {
     ids->next = ids->end = stored > 0 ? stored : 1;
@@ -38,3 +41,53 @@ bool pd_ids_take(struct pd_ids *ids, unsigned n, uint64_t *first)
     ids->next += n;
     return true;
 }
+
+/* ---- The record ----------------------------------------------------------------------------- */
+
+static void begin_ids(struct pd *pd)
+{
+    pd_ids_start(&pd->ids, 0);
+    pd->save.ids_end = 0;
+}
+
+static err_t load_id_bound(struct pd *pd, uint64_t id, struct bytes value, struct err *e)
+{
+    struct pb_field f;
+    uint64_t end = 0;
+    (void)id;
+    while (pb_next(&value, &f))
+        if (f.number == 1)
+            end = f.value;
+    if (value.len != 0 || end == 0)
+        return err_set(e, ERR_CORRUPTION, "the bound of allocated ids is malformed");
+    pd_ids_start(&pd->ids, end);
+    return ERR_OK;
+}
+
+static bool needs_id_bound(const struct pd *pd)
+{
+    return pd_ids_next_bound(&pd->ids) != 0;
+}
+
+static void save_id_bound(struct pd *pd, struct pd_rows *rows)
+{
+    struct buf value = { 0 };
+    pd->save.ids_end = pd_ids_next_bound(&pd->ids);
+    pb_append_fixed64(&value, 1, pd->save.ids_end);
+    pd_rows_put(rows, pd_ids_record.row, /* id */ 0, buf_bytes(&value));
+    buf_free(&value);
+}
+
+static void id_bound_saved(struct pd *pd)
+{
+    pd_ids_saved(&pd->ids, pd->save.ids_end);
+}
+
+const struct pd_record pd_ids_record = {
+    .row = "!pd|numbers",
+    .begin = begin_ids,
+    .load = load_id_bound,
+    .is_unsaved = needs_id_bound,
+    .save = save_id_bound,
+    .saved = id_bound_saved,
+};

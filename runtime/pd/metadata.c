@@ -1,6 +1,5 @@
 #include "pd/metadata.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/pb.h"
@@ -31,11 +30,9 @@ void pd_metadata_close(struct pd_metadata *m)
     catalog_reader_close(m->reader);
     catalog_engine_free(m->catalog);
     buf_free(&m->parts);
-    free(m->stores);
-    free(m->namespaces);
-    buf_free(&m->functions);
-    pd_users_free(&m->users);
-    pd_revoked_free(&m->revoked);
+    for (size_t i = 0; i < PD_RECORD_COUNT; i++)
+        if (pd_records[i]->field != 0)
+            pd_records[i]->free_cached(m);
     *m = (struct pd_metadata){ 0 };
 }
 
@@ -45,7 +42,9 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m)
     catalog_engine_identity(m->catalog, &c.catalog);
     c.part_version = m->parts_version;
     c.part_bytes_plus_one = m->parts.len + 1; /* plus 1, because 0 means "cannot receive parts" */
-    c.revoked = m->revoked.version;
+    for (size_t i = 0; i < PD_RECORD_COUNT; i++)
+        if (pd_records[i]->cached_version != NULL)
+            c.records[i] = pd_records[i]->cached_version(m);
     return c;
 }
 
@@ -74,23 +73,18 @@ unsigned pd_metadata_stores_after(const struct pd_metadata *m, uint64_t id, uint
     return count;
 }
 
-/* Copies the address from `newer` to `s`. Also copies the start counter and start id, which tell how recent the address
- * is. */
-static void copy_address(struct pd_store *s, const struct pd_store *newer)
-{
-    memcpy(s->address, newer->address, sizeof s->address);
-    s->starts = newer->starts;
-    s->start_id = newer->start_id;
-}
-
 void pd_metadata_add_store(struct pd_metadata *m, const struct pd_store *store)
 {
     size_t at = 0;
     while (at < m->store_count && m->stores[at].id < store->id)
         at++;
     if (at < m->store_count && m->stores[at].id == store->id) {
-        if (store->starts > m->stores[at].starts || m->stores[at].address[0] == '\0')
-            copy_address(&m->stores[at], store);
+        struct pd_store *known = &m->stores[at];
+        if (store->starts > known->starts || known->address[0] == '\0') {
+            memcpy(known->address, store->address, sizeof known->address);
+            known->starts = store->starts; /* these two tell how recent the address is */
+            known->start_id = store->start_id;
+        }
         return;
     }
     struct pd_store *more = realloc(m->stores, (m->store_count + 1) * sizeof *more);
@@ -102,195 +96,65 @@ void pd_metadata_add_store(struct pd_metadata *m, const struct pd_store *store)
     m->store_count++;
 }
 
-void pd_metadata_put_stores(const struct pd_metadata *m, struct buf *out)
+/* ---- Records -------------------------------------------------------------------------------- */
+
+void pd_metadata_put(const struct pd_metadata *m, struct buf *out)
 {
-    struct buf one = { 0 };
-    for (size_t i = 0; i < m->store_count; i++) {
-        buf_clear(&one);
-        pd_store_put(&one, &m->stores[i]);
-        pb_append_item(out, PD_RESPONSE_STORE, buf_bytes(&one));
-    }
-    buf_free(&one);
+    for (size_t i = 0; i < PD_RECORD_COUNT; i++)
+        if (pd_records[i]->field != 0)
+            pd_records[i]->put_cached(m, out);
 }
 
-err_t pd_metadata_read_stores(struct pd_metadata *m, struct bytes in, struct err *e)
+/* Replaces the cached record, and sets `*changed`, if `in` has the record. */
+static err_t receive(struct pd_metadata *m, const struct pd_record *record, struct bytes in,
+                     bool *changed, struct err *e)
 {
-    struct pd_metadata received = { 0 }; /* only its stores are used */
-    struct pd_store store;
-    struct bytes item;
-    err_t rc = ERR_OK;
-    while (rc == ERR_OK && pd_next_item(&in, PD_RESPONSE_STORE, &item)) {
-        rc = pd_store_read(item, &store, e);
-        const struct pd_store *known = rc == ERR_OK ? pd_metadata_find_store(m, store.id) : NULL;
-        /* The store may have a new address that the PD leader does not know yet. */
-        if (known != NULL && known->starts > store.starts && known->address[0] != '\0')
-            copy_address(&store, known);
-        if (rc == ERR_OK)
-            pd_metadata_add_store(&received, &store);
-    }
-    if (rc == ERR_OK && in.len != 0)
-        rc = err_set(e, ERR_CORRUPTION, "the list of stores is damaged");
-    if (rc != ERR_OK) {
-        free(received.stores);
-        return rc;
-    }
-    free(m->stores);
-    m->stores = received.stores;
-    m->store_count = received.store_count;
-    return ERR_OK;
-}
-
-/* ---- Namespaces --------------------------------------------------------------------------- */
-
-/* Reads a stored mode: the name of the mode, and after a newline the Lua text of the merge or shard function, if the
- * namespace has one. Appends the text to `functions`, which must have room for it. */
-static void read_mode(struct bytes in, struct buf *functions, struct storage_namespace *ns)
-{
-    struct bytes function;
-    ns->mode = mode_parse_stored(in, &function);
-    if (function.len == 0)
-        return;
-    ns->function = bytes_from(functions->data + functions->len, function.len);
-    memcpy(functions->data + functions->len, function.data, function.len);
-    functions->len += ns->function.len;
-}
-
-static void read_namespace(struct bytes in, struct buf *functions, struct storage_namespace *ns)
-{
-    struct pb_field f;
-    *ns = (struct storage_namespace){ 0 };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1)
-            ns->id = (uint32_t)f.value;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            snprintf(ns->name, sizeof ns->name, "%.*s", (int)f.bytes.len,
-                     (const char *)f.bytes.data);
-        else if (f.number == 3 && f.type == PB_BYTES)
-            read_mode(f.bytes, functions, ns);
-        else if (f.number == 4)
-            ns->restoring = f.value != 0;
-    }
-}
-
-void pd_metadata_put_namespaces(const struct pd_metadata *m, struct buf *out)
-{
-    for (size_t i = 0; i < m->namespace_count; i++)
-        pd_put_namespace(out, PD_RESPONSE_NAMESPACE, &m->namespaces[i]);
-}
-
-static int compare_ids(const void *a, const void *b)
-{
-    uint32_t x = ((const struct storage_namespace *)a)->id,
-             y = ((const struct storage_namespace *)b)->id;
-    return (x > y) - (x < y);
-}
-
-bool pd_metadata_read_namespaces(struct pd_metadata *m, struct bytes in)
-{
-    struct bytes item, counted_in = in;
-    size_t found = 0, bytes = 0;
-    /* Counts first: `functions` must not be enlarged later, because the namespaces point into it. */
-    for (; pd_next_item(&counted_in, PD_RESPONSE_NAMESPACE, &item); found++)
-        bytes += item.len;
-    if (found == 0)
-        return false;
-    free(m->namespaces);
-    m->namespace_count = 0;
-    m->namespaces = calloc(found, sizeof *m->namespaces);
-    buf_clear(&m->functions);
-    if (m->namespaces == NULL || buf_reserve(&m->functions, bytes) == NULL)
-        abort(); /* no memory, although namespaces are few and small */
-    while (pd_next_item(&in, PD_RESPONSE_NAMESPACE, &item))
-        read_namespace(item, &m->functions, &m->namespaces[m->namespace_count++]);
-    qsort(m->namespaces, found, sizeof *m->namespaces, compare_ids);
-    return true;
-}
-
-const struct storage_namespace *pd_metadata_find_namespace(const struct pd_metadata *m, uint32_t id)
-{
-    const struct storage_namespace key = { .id = id };
-    return m->namespace_count > 0
-               ? bsearch(&key, m->namespaces, m->namespace_count, sizeof key, compare_ids)
-               : NULL;
-}
-
-const struct storage_namespace *pd_metadata_find_namespace_by_name(const struct pd_metadata *m,
-                                                                   struct bytes name)
-{
-    for (size_t i = 0; i < m->namespace_count; i++)
-        if (bytes_equal(BYTES(m->namespaces[i].name), name))
-            return &m->namespaces[i];
-    return NULL;
-}
-
-/* ---- Users -------------------------------------------------------------------------------- */
-
-void pd_metadata_put_users(const struct pd_metadata *m, struct buf *out)
-{
-    struct buf users = { 0 };
-    if (!m->users_known)
-        return;
-    pd_users_put(&users, &m->users);
-    pb_append_item(out, PD_RESPONSE_USERS, buf_bytes(&users));
-    buf_free(&users);
-}
-
-err_t pd_metadata_read_users(struct pd_metadata *m, struct bytes in, bool *changed, struct err *e)
-{
-    struct bytes item;
-    struct pd_users users;
-    if (!pd_next_item(&in, PD_RESPONSE_USERS, &item))
+    struct bytes item, rest = in;
+    size_t count = 0;
+    while (record->field != 0 && pd_next_item(&rest, record->field, &item))
+        count++;
+    if (count == 0)
         return ERR_OK;
-    err_t rc = pd_users_read(item, &users, e);
-    if (rc != ERR_OK)
-        return rc;
-    pd_users_free(&m->users);
-    m->users = users;
-    m->users_known = true;
-    m->users_changes++;
-    *changed = true;
-    return ERR_OK;
-}
-
-/* Applies the users of a response. If they are damaged, the node keeps those that it has, and its next heartbeat
- * requests the new ones again. */
-static err_t update_users(struct pd_metadata *m, struct bytes in, struct pd_cursor *cursor,
-                          bool *changed, struct err *e)
-{
-    err_t rc = pd_metadata_read_users(m, in, changed, e);
-    if (rc != ERR_OK)
-        cursor->users = 0; /* version 0: the next heartbeat requests the users again */
-    if (rc == ERR_OK && cursor->users == 0 && !m->users_known)
-        /* the PD leader runs an earlier version, which has no users: so the list is known to be empty */
-        m->users_known = *changed = true;
+    struct bytes *items = calloc(count, sizeof *items);
+    if (items == NULL)
+        abort(); /* no memory, although records have few items */
+    for (size_t i = 0; pd_next_item(&in, record->field, &item); i++)
+        items[i] = item;
+    err_t rc = record->receive(m, items, count, e);
+    *changed = *changed || rc == ERR_OK;
+    free(items);
     return rc;
 }
 
-/* ---- Revoked certificates ----------------------------------------------------------------- */
-
-void pd_metadata_put_revoked(const struct pd_metadata *m, struct buf *out)
+/* Applies the records of a response with this cursor. If one is damaged, the node keeps the one that it has, and its
+ * next heartbeat requests the new one again. The others are applied. */
+static err_t update_records(struct pd_metadata *m, struct bytes in, struct pd_cursor *cursor,
+                            bool *changed, struct err *e)
 {
-    struct buf all = { 0 };
-    if (m->revoked.version == 0)
-        return;
-    pd_revoked_put(&all, &m->revoked);
-    pb_append_item(out, PD_RESPONSE_REVOKED, buf_bytes(&all));
-    buf_free(&all);
+    err_t rc = ERR_OK;
+    for (size_t i = 0; i < PD_RECORD_COUNT; i++) {
+        const struct pd_record *record = pd_records[i];
+        if (receive(m, record, in, changed, e) != ERR_OK) {
+            cursor->records[i] = 0;
+            rc = ERR_CORRUPTION;
+        } else if (cursor->records[i] == 0 && record->unsupported != NULL) {
+            *changed = record->unsupported(m) || *changed;
+        }
+    }
+    return rc;
 }
 
-err_t pd_metadata_read_revoked(struct pd_metadata *m, struct bytes in, bool *changed, struct err *e)
+err_t pd_metadata_read(struct pd_metadata *m, struct bytes in, struct err *e)
 {
-    struct bytes item;
-    struct pd_revoked revoked;
-    if (!pd_next_item(&in, PD_RESPONSE_REVOKED, &item))
-        return ERR_OK;
-    err_t rc = pd_revoked_read(item, &revoked, e);
-    if (rc != ERR_OK)
-        return rc;
-    pd_revoked_free(&m->revoked);
-    m->revoked = revoked;
-    *changed = true;
-    return ERR_OK;
+    struct bytes rest = in;
+    struct pb_field f;
+    bool changed = false;
+    while (pb_next(&rest, &f))
+        continue;
+    err_t rc = rest.len == 0 ? ERR_OK : err_set(e, ERR_CORRUPTION, "the list of stores is damaged");
+    for (size_t i = 0; rc == ERR_OK && i < PD_RECORD_COUNT; i++)
+        rc = receive(m, pd_records[i], in, &changed, e);
+    return rc;
 }
 
 /* ---- The catalog and locations ------------------------------------------------------------ */
@@ -450,7 +314,6 @@ err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct pd_respon
                         bool *changed, struct err *e)
 {
     struct pd_response response;
-    struct bytes item, stores_in = in;
     err_t rc = pd_response_read(in, &response, e);
     *changed = false;
     if (rc != ERR_OK)
@@ -460,16 +323,7 @@ err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct pd_respon
                        "stale response from the PD leader of term %llu: the current term is %llu",
                        (unsigned long long)response.term, (unsigned long long)m->term);
     *ret = response;
-    if (pd_next_item(&stores_in, PD_RESPONSE_STORE, &item)) {
-        rc = pd_metadata_read_stores(m, in, e);
-        if (rc != ERR_OK)
-            return rc;
-        *changed = true;
-    }
-    *changed = pd_metadata_read_namespaces(m, in) || *changed;
-    rc = update_users(m, in, &response.cursor, changed, e);
-    if (rc == ERR_OK)
-        rc = pd_metadata_read_revoked(m, in, changed, e);
+    rc = update_records(m, in, &response.cursor, changed, e);
     update_locations(m, in);
     m->term = response.term;
     m->cursor = response.cursor;

@@ -8,8 +8,8 @@
  *   catalog       key -> region, versioned (catalog/engine.h)
  *   locations     region -> epoch, peers, leader
  *
- * The node also saves the stores, namespaces, users and revocations in its file STORES. With them it can start when it
- * reaches no other node.
+ * All but the last two are records (records.h), which the node also saves in its file STORES. With them it can start
+ * when it reaches no other node.
  *
  * All of it may be stale. A stale location is harmless: the wrong store answers NOT_LEADER and names the right one. */
 #pragma once
@@ -46,31 +46,20 @@ MUST_USE err_t pd_metadata_open(struct pd_metadata *m, struct env *env, struct e
 void pd_metadata_close(struct pd_metadata *m); /* {0} is allowed */
 
 /* Decodes a StoreHeartbeatResponse with status OK into `ret`, and applies the metadata in it. Sets `*changed` to
- * whether the stores, the namespaces, the users or the revocations were replaced. ERR_FAILED_PRECONDITION: the response
- * is from a former PD leader, and nothing was changed. */
+ * whether a record was replaced. ERR_FAILED_PRECONDITION: the response is from a former PD leader, and nothing was
+ * changed. ERR_CORRUPTION: a record is damaged; the rest of the response was applied. */
 MUST_USE err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct pd_response *ret,
                                  bool *changed, struct err *e);
 /* Returns the versions of all metadata that this node has. The next heartbeat reports them, so that its response
  * has only what is newer. */
 struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m);
 
-/* Encodes the stores for the file STORES. */
-void pd_metadata_put_stores(const struct pd_metadata *m, struct buf *out);
-/* Replaces the stores by those in `in`, from the file STORES or a response. A store keeps its cached address if that is
- * newer than the one in `in`, judged by the store's start counter (pd_store.starts). */
-MUST_USE err_t pd_metadata_read_stores(struct pd_metadata *m, struct bytes in, struct err *e);
-/* Encode the namespaces for the file STORES, and decode them. False: `in` has none, and nothing was changed. */
-void pd_metadata_put_namespaces(const struct pd_metadata *m, struct buf *out);
-bool pd_metadata_read_namespaces(struct pd_metadata *m, struct bytes in);
-/* Encode the users for the file STORES, and decode them. Sets `*changed` if `in` has users. ERR_CORRUPTION. */
-void pd_metadata_put_users(const struct pd_metadata *m, struct buf *out);
-MUST_USE err_t pd_metadata_read_users(struct pd_metadata *m, struct bytes in, bool *changed,
-                                      struct err *e);
-/* Encode the revoked certificates for the file STORES, and decode them. Sets `*changed` if `in` has them.
- * ERR_CORRUPTION. */
-void pd_metadata_put_revoked(const struct pd_metadata *m, struct buf *out);
-MUST_USE err_t pd_metadata_read_revoked(struct pd_metadata *m, struct bytes in, bool *changed,
-                                        struct err *e);
+/* Encodes the cached records (records.h) for the file STORES: as the same fields as in a response. */
+void pd_metadata_put(const struct pd_metadata *m, struct buf *out);
+/* Replaces the cached records by those that `in` has, up to the first damaged one. Skips other fields. Here and in
+ * pd_metadata_apply(), a store keeps its cached address if that is from a later start (pd_store.starts). */
+MUST_USE err_t pd_metadata_read(struct pd_metadata *m, struct bytes in, struct err *e);
+
 /* Adds the store if it is not known. For a known store, only the address is updated: if the cached address is empty,
  * or `store` has a higher start counter (pd_store.starts). */
 void pd_metadata_add_store(struct pd_metadata *m, const struct pd_store *store);

@@ -55,13 +55,13 @@ TEST(metadata_the_latest_start_of_a_store_has_its_address)
     CHECK_STR(pd_metadata_find_store(&metadata, 4)->address, "new:2");
     /* store 3: the address of start 5 replaces that of start 4, and is not replaced by older ones */
     pd_metadata_add_store(&metadata, &before_move);
-    pd_metadata_put_stores(&metadata, &old_list);
+    pd_metadata_put(&metadata, &old_list);
     pd_metadata_add_store(&metadata, &moved);
     pd_metadata_add_store(&metadata, &from_config);
     pd_metadata_add_store(&metadata, &before_move);
     CHECK_STR(pd_metadata_find_store(&metadata, 3)->address, "new:1");
     /* a whole list of stores from before the move does not bring the old address back either */
-    CHECK_OK(pd_metadata_read_stores(&metadata, buf_bytes(&old_list), &e), e);
+    CHECK_OK(pd_metadata_read(&metadata, buf_bytes(&old_list), &e), e);
     CHECK_STR(pd_metadata_find_store(&metadata, 3)->address, "new:1");
     CHECK_EQ(pd_metadata_find_store(&metadata, 3)->starts, 5);
     buf_free(&old_list);

@@ -75,9 +75,6 @@ MUST_USE err_t pd_handle_heartbeat(struct pd *pd, struct bytes heartbeat, struct
  * moment. */
 MUST_USE err_t pd_allocate_store_id(struct pd *pd, uint32_t version, uint64_t *store_id,
                                     struct err *e);
-/* Appends every store but the gateways as a field `number` with a pd.Store. Appends nothing if another store is the PD
- * leader. */
-void pd_put_stores(const struct pd *pd, uint32_t number, struct buf *out);
 
 /* ---- Join tokens (tokens.h) ---------------------------------------------------------------- */
 

@@ -8,6 +8,7 @@
 #include "pd/ids.h"
 #include "pd/operators.h"
 #include "pd/pd.h"
+#include "pd/records.h"
 #include "pd/replica_counts.h"
 #include "pd/revoked.h"
 #include "pd/rows.h"
@@ -18,6 +19,10 @@
 
 #define PD_MS UINT64_C(1000000) /* one millisecond in nanoseconds */
 
+/* When the rows of a write have this many bytes, no more regions are added. The next write saves the others. A write
+ * is one log entry, which must fit into a segment of the log, and that may have only 1 MiB. */
+enum { PD_REGIONS_BYTES = 512 << 10 };
+
 /* The write of everything that has changed since the previous write (save.c). At most one is under way. */
 struct pd_save {
     struct env_timer timer;
@@ -27,7 +32,8 @@ struct pd_save {
     struct pd_write write;
     struct buf bytes;         /* the encoded batch */
     struct catalog_plan plan; /* changes of the catalog in this write; {0}: none */
-    uint64_t ids_end;         /* new bound of ids in this write; 0: none */
+    uint64_t
+        ids_end; /* the last bound of ids that this session has written, or is writing; 0: none */
     /* struct pd_wait, of callers whose changes are in this write */
     struct list waiting;
 };
@@ -112,6 +118,16 @@ struct pd {
 /* pd.c: ends the PD session and frees its state. Waiting callers get `rc`. */
 void pd_step_down(struct pd *pd, err_t rc);
 
+/* records.c: each calls the functions of all records (records.h). */
+MUST_USE err_t pd_records_load(struct pd *pd, struct err *e); /* begin(), load(), loaded() */
+bool pd_records_are_unsaved(const struct pd *pd);
+void pd_records_save(struct pd *pd, struct pd_rows *rows);
+void pd_records_saved(struct pd *pd);
+void pd_records_end(struct pd *pd);
+/* Appends the records of which the store has another version than `known`, and sets their versions in `sent`. */
+void pd_records_send(struct pd *pd, const struct pd_cursor *known, struct pd_cursor *sent,
+                     struct buf *out);
+
 /* save.c */
 void pd_save_init(struct pd *pd);
 /* Starts the timer of the next write if there is anything to write or a caller waits. */
@@ -130,10 +146,6 @@ MUST_USE err_t pd_version_admit(const struct pd *pd, uint64_t store, uint32_t ve
 /* Returns the min_version that the store must record: programs of earlier versions can then no longer open its data
  * directory. 0: the store has recorded it already. */
 uint32_t pd_version_to_require(const struct pd *pd, uint64_t store);
-/* Reads the version of the cluster from its row. */
-MUST_USE err_t pd_version_load(struct pd *pd, struct err *e);
-/* Adds the row with the version of the cluster to a write if the version has changed. */
-void pd_version_put(const struct pd *pd, struct pd_rows *rows);
 
 /* handle_heartbeat.c: ends the region's operator if it is done, stale or has timed out, and the region's directive if
  * it is done. Call this when the region, its operator or its directive has changed. */
@@ -153,9 +165,6 @@ MUST_USE err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
 /* Writes at most `max` proposals to `ret`, and returns how many: they cancel forbidden directives, and split regions at
  * the boundaries of scopes. The caller frees their `split_key`. */
 size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
-/* For pd_rows_each(), with the struct pd as `user`. */
-MUST_USE err_t pd_enforce_load(void *user, uint64_t id, struct bytes row, struct err *e);
-void pd_enforce_save(struct pd *pd, struct pd_rows *rows);
 
 /* plan.c */
 /* Timer callback: runs the policy and handles its proposals. */

@@ -115,7 +115,7 @@ void pd_replicas_of_region(const struct pd_replicas *r, uint32_t configured,
     }
 }
 
-/* ---- The row ------------------------------------------------------------------------------- */
+/* ---- The record ---------------------------------------------------------------------------- */
 
 /* Decodes one namespace and its number of replicas. False: the bytes are damaged. */
 static bool read_one(struct bytes in, struct pd_namespace_replicas *ret)
@@ -149,21 +149,44 @@ err_t pd_replicas_read(struct bytes in, struct pd_replicas *ret, struct err *e)
     return ERR_OK;
 }
 
-void pd_replicas_save(struct pd_replicas *r, struct pd_rows *rows)
+static err_t load_replicas(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
 {
+    (void)id;
+    return pd_replicas_read(row, &pd->replicas, e);
+}
+
+static bool are_replicas_unsaved(const struct pd *pd)
+{
+    return pd->replicas.unsaved;
+}
+
+static void save_replicas(struct pd *pd, struct pd_rows *rows)
+{
+    struct pd_replicas *r = &pd->replicas;
     struct buf row = { 0 };
-    if (!r->unsaved)
-        return;
     for (size_t i = 0; i < r->count; i++) {
         const struct pd_namespace_replicas *one = &r->items[i];
         pb_append_head(&row, 1, pb_u64_size(1, one->namespace_id) + pb_u64_size(2, one->replicas));
         pb_append_u64(&row, 1, one->namespace_id);
         pb_append_u64(&row, 2, one->replicas);
     }
-    pd_rows_put(rows, PD_ROW_REPLICAS, /* id */ 0, buf_bytes(&row));
+    pd_rows_put(rows, pd_replicas_record.row, /* id */ 0, buf_bytes(&row));
     r->unsaved = false;
     buf_free(&row);
 }
+
+static void end_replicas(struct pd *pd)
+{
+    pd_replicas_free(&pd->replicas);
+}
+
+const struct pd_record pd_replicas_record = {
+    .row = "!pd|replicas",
+    .load = load_replicas,
+    .is_unsaved = are_replicas_unsaved,
+    .save = save_replicas,
+    .end = end_replicas,
+};
 
 /* ---- Requests of administrators (pd.h) ----------------------------------------------------- */
 

@@ -10,7 +10,6 @@
 #pragma once
 
 #include "pd/policy.h"
-#include "pd/rows.h"
 
 enum { PD_REPLICAS_MAX = 9 }; /* the parameter `replicas` of lua/repair.lua has the same limit */
 
@@ -37,5 +36,3 @@ void pd_replicas_of_region(const struct pd_replicas *r, uint32_t configured,
 
 /* Decodes pd.Replicas. After ERR_CORRUPTION `ret` is not changed. */
 MUST_USE err_t pd_replicas_read(struct bytes in, struct pd_replicas *ret, struct err *e);
-/* Adds the row !pd|replicas to `rows`, if pd_replicas_set() was called since the last save. */
-void pd_replicas_save(struct pd_replicas *r, struct pd_rows *rows);

@@ -11,6 +11,7 @@
 #include "pd/policy.h"
 #include "raft/raft.h"
 
+#define PD_ROW_REGION "!pd|region|" /* region_record.c; pd_report_read_region() reads such a row */
 enum { PD_SAMPLES_MAX = 32, PD_ZONES_MAX = 8 }; /* sampled keys and zones in one report */
 
 struct pd_report {

@@ -1,7 +1,5 @@
 #include "pd/response.h"
 
-#include <stdlib.h>
-
 #include "base/pb.h"
 
 void pd_response_put(struct buf *out, const struct pd_response *response)
@@ -41,20 +39,6 @@ err_t pd_response_read(struct bytes in, struct pd_response *ret, struct err *e)
     if (rc == ERR_OK)
         *ret = response;
     return rc;
-}
-
-void pd_put_namespace(struct buf *out, uint32_t number, const struct storage_namespace *ns)
-{
-    struct buf mode = { 0 }, one = { 0 };
-    if (mode_put_stored(&ns->mode, ns->function, &mode) != ERR_OK)
-        abort(); /* no memory for LAYOUT_MERGE_MODE_MAX bytes */
-    pb_append_u64(&one, 1, ns->id);
-    pb_append_bytes(&one, 2, BYTES(ns->name));
-    pb_append_bytes(&one, 3, buf_bytes(&mode));
-    pb_append_u64(&one, 4, ns->restoring);
-    pb_append_item(out, number, buf_bytes(&one));
-    buf_free(&mode);
-    buf_free(&one);
 }
 
 void pd_response_put_part(struct buf *out, const struct pd_snapshot_part *p)

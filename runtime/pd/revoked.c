@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "pd/metadata.h"
 #include "pd_int.h"
 
 void pd_revoked_free(struct pd_revoked *r)
@@ -66,9 +67,9 @@ err_t pd_revoked_remove(struct pd_revoked *r, const struct pd_revocation *one, s
     return ERR_OK;
 }
 
-/* ---- The row ---- */
+/* ---- The record ---- */
 
-void pd_revoked_put(struct buf *out, const struct pd_revoked *r)
+static void put_list(struct buf *out, const struct pd_revoked *r)
 {
     struct buf one = { 0 };
     pb_append_fixed64(out, 1, r->version);
@@ -107,7 +108,8 @@ static bool read_one(struct bytes in, struct pd_revocation *ret)
     return good && in.len == 0 && (ret->name[0] != '\0' || ret->serial[0] != '\0');
 }
 
-err_t pd_revoked_read(struct bytes in, struct pd_revoked *ret, struct err *e)
+/* Replaces `ret` by the list in a pd.Revoked. After ERR_CORRUPTION it is not changed. */
+static err_t read_list(struct bytes in, struct pd_revoked *ret, struct err *e)
 {
     struct pd_revoked r = { 0 };
     struct pb_field f;
@@ -124,20 +126,87 @@ err_t pd_revoked_read(struct bytes in, struct pd_revoked *ret, struct err *e)
         pd_revoked_free(&r);
         return err_set(e, ERR_CORRUPTION, "the list of revoked certificates is damaged");
     }
+    pd_revoked_free(ret);
     *ret = r;
     return ERR_OK;
 }
 
-void pd_revoked_save(struct pd_revoked *r, struct pd_rows *rows)
+static err_t load_revoked(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
+{
+    (void)id;
+    return read_list(row, &pd->revoked, e);
+}
+
+static bool is_revoked_unsaved(const struct pd *pd)
+{
+    return pd->revoked.unsaved;
+}
+
+static void save_revoked(struct pd *pd, struct pd_rows *rows)
 {
     struct buf row = { 0 };
-    if (!r->unsaved)
-        return;
-    pd_revoked_put(&row, r);
-    pd_rows_put(rows, PD_ROW_REVOKED, /* id */ 0, buf_bytes(&row));
-    r->unsaved = false;
+    put_list(&row, &pd->revoked);
+    pd_rows_put(rows, pd_revoked_record.row, /* id */ 0, buf_bytes(&row));
+    pd->revoked.unsaved = false;
     buf_free(&row);
 }
+
+static void end_revoked(struct pd *pd)
+{
+    pd_revoked_free(&pd->revoked);
+}
+
+static void put_item(struct buf *out, const struct pd_revoked *r)
+{
+    struct buf all = { 0 };
+    put_list(&all, r);
+    pb_append_item(out, PD_RESPONSE_REVOKED, buf_bytes(&all));
+    buf_free(&all);
+}
+
+static uint64_t send_revoked(struct pd *pd, uint64_t known, struct buf *out)
+{
+    if (known != pd->revoked.version)
+        put_item(out, &pd->revoked);
+    return 0; /* the list itself has the version */
+}
+
+static err_t receive_revoked(struct pd_metadata *m, const struct bytes *items, size_t count,
+                             struct err *e)
+{
+    (void)count;
+    return read_list(items[0], &m->revoked, e);
+}
+
+static void put_cached_revoked(const struct pd_metadata *m, struct buf *out)
+{
+    if (m->revoked.version != 0)
+        put_item(out, &m->revoked);
+}
+
+static void free_cached_revoked(struct pd_metadata *m)
+{
+    pd_revoked_free(&m->revoked);
+}
+
+static uint64_t cached_version(const struct pd_metadata *m)
+{
+    return m->revoked.version;
+}
+
+const struct pd_record pd_revoked_record = {
+    .row = "!pd|revoked",
+    .load = load_revoked,
+    .is_unsaved = is_revoked_unsaved,
+    .save = save_revoked,
+    .end = end_revoked,
+    .field = PD_RESPONSE_REVOKED,
+    .send = send_revoked,
+    .receive = receive_revoked,
+    .put_cached = put_cached_revoked,
+    .free_cached = free_cached_revoked,
+    .cached_version = cached_version,
+};
 
 /* ---- Requests of administrators (pd.h) ---- */
 

@@ -6,7 +6,7 @@
  * start. */
 #pragma once
 
-#include "pd/rows.h"
+#include "base/buf.h"
 
 enum {
     PD_REVOKED_MAX = 1000,
@@ -38,11 +38,6 @@ MUST_USE err_t pd_revoked_add(struct pd_revoked *r, const struct pd_revocation *
  * none. */
 MUST_USE err_t pd_revoked_remove(struct pd_revoked *r, const struct pd_revocation *one,
                                  struct err *e);
-/* Encode and decode a pd.Revoked. After ERR_CORRUPTION `ret` is not changed. */
-void pd_revoked_put(struct buf *out, const struct pd_revoked *r);
-MUST_USE err_t pd_revoked_read(struct bytes in, struct pd_revoked *ret, struct err *e);
-/* Adds the row !pd|revoked to `rows`, if the list has changed since the last save. */
-void pd_revoked_save(struct pd_revoked *r, struct pd_rows *rows);
 
 struct pd;
 /* Returns the version of the PD leader's list, with changes that are not durable yet. */

@@ -67,19 +67,18 @@ TEST(a_node_keeps_the_list_for_its_next_start)
     struct pd_revocation anna = by_name("anna", 5);
     struct buf file = { 0 };
     struct err e = { 0 };
-    bool changed = false;
     before.revoked.version = 7;
     CHECK_OK(pd_revoked_add(&before.revoked, &anna, &e), e);
-    pd_metadata_put_revoked(&before, &file);
-    CHECK_OK(pd_metadata_read_revoked(&after, buf_bytes(&file), &changed, &e), e);
-    CHECK(changed && after.revoked.version == 7 && after.revoked.count == 1);
+    pd_metadata_put(&before, &file);
+    CHECK_OK(pd_metadata_read(&after, buf_bytes(&file), &e), e);
+    CHECK(after.revoked.version == 7 && after.revoked.count == 1);
     /* The list is cut off at every length. It must be refused, unless the cut is before the first revocation: then it
      * may be read as an empty list. In `file`, 3 bytes of tag and length come before the list, whose first 9 bytes are
      * its version. */
     for (size_t len = 3; len < file.len; len++) {
         struct buf part = { 0 };
         pb_append_item(&part, PD_RESPONSE_REVOKED, bytes_from(file.data + 3, len - 3));
-        if (pd_metadata_read_revoked(&after, buf_bytes(&part), &changed, &e) == ERR_OK)
+        if (pd_metadata_read(&after, buf_bytes(&part), &e) == ERR_OK)
             CHECK(after.revoked.count == 0 && len <= 3 + 9);
         buf_free(&part);
     }

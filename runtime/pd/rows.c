@@ -1,32 +1,23 @@
 #include "pd/rows.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/codec.h"
 
 enum { PAGE = 256 }; /* rows that one scan reads */
 
-static struct bytes prefix_of(enum pd_row kind)
-{
-    static const char *const prefixes[] = {
-        "!pd|numbers", "!pd|store|",  "!pd|region|", "!pd|move|",   "!pd|version",  "!pd|token|",
-        "!pd|users",   "!pd|audited", "!pd|audit|",  "!pd|revoked", "!pd|replicas", "!pd|rules",
-    };
-    return BYTES(prefixes[kind]);
-}
-
 /* Returns true if there is only one row of the kind, whose key has no id. */
-static bool is_single(enum pd_row kind)
+static bool is_single(const char *kind)
 {
-    return kind == PD_ROW_ID_BOUND || kind == PD_ROW_VERSION || kind == PD_ROW_USERS ||
-           kind == PD_ROW_AUDIT_LOG || kind == PD_ROW_REVOKED || kind == PD_ROW_REPLICAS ||
-           kind == PD_ROW_RULES;
+    return kind[strlen(kind) - 1] != '|';
 }
 
 /* Writes the key of a row to `out`, and returns its length. */
-static size_t make_key(enum pd_row kind, uint64_t id, uint8_t out[PD_ROW_KEY_MAX])
+static size_t make_key(const char *kind, uint64_t id, uint8_t out[PD_ROW_KEY_MAX])
 {
-    struct bytes prefix = prefix_of(kind);
+    struct bytes prefix = BYTES(kind);
+    assert(prefix.len + 8 <= PD_ROW_KEY_MAX);
     memcpy(out, prefix.data, prefix.len);
     if (is_single(kind))
         return prefix.len;
@@ -64,7 +55,7 @@ void pd_rows_add_borrowed(struct pd_rows *rows, const struct mvcc_mutation *item
 }
 
 /* Adds a mutation that writes the row, or removes it if `value` is NULL. */
-static void add_mutation(struct pd_rows *rows, enum pd_row kind, uint64_t id,
+static void add_mutation(struct pd_rows *rows, const char *kind, uint64_t id,
                          const struct bytes *value)
 {
     uint8_t key[PD_ROW_KEY_MAX];
@@ -77,12 +68,12 @@ static void add_mutation(struct pd_rows *rows, enum pd_row kind, uint64_t id,
     pd_rows_add_borrowed(rows, &m, 1);
 }
 
-void pd_rows_put(struct pd_rows *rows, enum pd_row kind, uint64_t id, struct bytes value)
+void pd_rows_put(struct pd_rows *rows, const char *kind, uint64_t id, struct bytes value)
 {
     add_mutation(rows, kind, id, &value);
 }
 
-void pd_rows_remove(struct pd_rows *rows, enum pd_row kind, uint64_t id)
+void pd_rows_remove(struct pd_rows *rows, const char *kind, uint64_t id)
 {
     add_mutation(rows, kind, id, NULL);
 }
@@ -99,7 +90,7 @@ void pd_rows_free(struct pd_rows *rows)
 /* ---- Reading ------------------------------------------------------------------------------ */
 
 struct scan {
-    enum pd_row kind;
+    const char *kind;
     err_t (*each)(void *user, uint64_t id, struct bytes value, struct err *e);
     void *user;
     /* The last key that was read, followed by a zero byte. That is the next possible key, where the next page
@@ -112,7 +103,7 @@ struct scan {
 static err_t scan_row(void *user, struct bytes key, struct bytes value, struct err *e)
 {
     struct scan *s = user;
-    size_t prefix_len = prefix_of(s->kind).len, id_len = is_single(s->kind) ? 0 : 8;
+    size_t prefix_len = strlen(s->kind), id_len = is_single(s->kind) ? 0 : 8;
     if (key.len != prefix_len + id_len)
         return err_set(e, ERR_CORRUPTION, "a row of the placement driver has a key of %zu bytes",
                        key.len);
@@ -121,7 +112,7 @@ static err_t scan_row(void *user, struct bytes key, struct bytes value, struct e
     return s->each(s->user, id_len > 0 ? load_u64_be(key.data + prefix_len) : 0, value, e);
 }
 
-err_t pd_rows_get(const struct mvcc *store, enum pd_row kind, uint64_t id, struct buf *ret,
+err_t pd_rows_get(const struct mvcc *store, const char *kind, uint64_t id, struct buf *ret,
                   struct err *e)
 {
     uint8_t key[PD_ROW_KEY_MAX];
@@ -129,14 +120,14 @@ err_t pd_rows_get(const struct mvcc *store, enum pd_row kind, uint64_t id, struc
                          store->last_commit_ts(store->self), ret, e);
 }
 
-err_t pd_rows_each(const struct mvcc *store, enum pd_row kind,
+err_t pd_rows_each(const struct mvcc *store, const char *kind,
                    err_t (*each)(void *user, uint64_t id, struct bytes value, struct err *e),
                    void *user, struct err *e)
 {
     struct scan s = { .kind = kind, .each = each, .user = user };
-    struct bytes prefix = prefix_of(kind);
+    struct bytes prefix = BYTES(kind);
     uint8_t end[PD_ROW_KEY_MAX];
-    memcpy(end, prefix.data, prefix.len);
+    (void)make_key(kind, /* id */ 0, end);
     end[prefix.len - 1]++; /* the first key after all those with this prefix */
     struct mvcc_range range = { .start = prefix,
                                 .end = bytes_from(end, prefix.len),

@@ -1,40 +1,14 @@
 /* The rows of the placement driver in the system namespace, beside those of the route catalog (catalog/record.h).
+ * README.md lists them. A kind of rows is named by its key, which must not begin with the key of another kind:
  *
- *   !pd|numbers              pd.NumberBound: the bound of allocated ids (ids.h)
- *   !pd|version              pd.ClusterVersion
- *   !pd|store| id be64       pd.Store, and the fields PD_ROW_STORE_*
- *   !pd|region| id be64      kv.Region with the newest reported epoch, and the fields PD_ROW_REGION_*
- *   !pd|move| region be64    pd.Directive
- *   !pd|token| hash be64     a join token (tokens.c); `hash`: the first 8 bytes of the hash of its secret
- *   !pd|revoked              pd.Revoked
- *   !pd|replicas             pd.Replicas
- *   !pd|rules                the table of hard rules (rules.h)
- *
- * The following rows belong to users.h, and are never in one write with the others:
- *
- *   !pd|users                pd.Users
- *   !pd|audited              pd.AuditLog
- *   !pd|audit| number be64   pd.AuditRecord */
+ *   "!pd|version"     one row with this key
+ *   "!pd|store|"      the key ends with a bar: many rows, whose keys continue with an id as be64 */
 #pragma once
 
 #include "base/arena.h"
 #include "mvcc/mvcc.h"
 
-enum pd_row {
-    PD_ROW_ID_BOUND,
-    PD_ROW_STORE,
-    PD_ROW_REGION,
-    PD_ROW_DIRECTIVE,
-    PD_ROW_VERSION,
-    PD_ROW_TOKEN,
-    PD_ROW_USERS,
-    PD_ROW_AUDIT_LOG,
-    PD_ROW_AUDIT_RECORD,
-    PD_ROW_REVOKED,
-    PD_ROW_REPLICAS,
-    PD_ROW_RULES,
-};
-enum { PD_ROW_KEY_MAX = 12 + 8 }; /* the longest prefix, and an id */
+enum { PD_ROW_KEY_MAX = 24 + 8 }; /* the longest key of a kind, and an id */
 /* The row of a region is a kv.Region. If an administrator has moved the region lately, the row has one more field, a
  * fixed64 with this number: the time when the region's cooldown ends, in ms of the hybrid logical clock. Earlier
  * versions ignore the field. */
@@ -53,19 +27,19 @@ struct pd_rows {
     struct arena memory; /* of the copied keys and values */
 };
 /* Adds a row with a copy of `value`. Aborts if memory runs out: a row needs little. */
-void pd_rows_put(struct pd_rows *rows, enum pd_row kind, uint64_t id, struct bytes value);
-void pd_rows_remove(struct pd_rows *rows, enum pd_row kind, uint64_t id);
+void pd_rows_put(struct pd_rows *rows, const char *kind, uint64_t id, struct bytes value);
+void pd_rows_remove(struct pd_rows *rows, const char *kind, uint64_t id);
 /* Adds mutations without copying their keys and values, which must stay valid until pd_rows_free(). */
 void pd_rows_add_borrowed(struct pd_rows *rows, const struct mvcc_mutation *items, size_t count);
 void pd_rows_free(struct pd_rows *rows); /* resets to {0}; NULL and {0} are allowed */
 
 /* Appends the value that a row has at the last commit. `id` is ignored for kinds with a single row. ERR_NOT_FOUND:
  * there is no such row. */
-MUST_USE err_t pd_rows_get(const struct mvcc *store, enum pd_row kind, uint64_t id, struct buf *ret,
+MUST_USE err_t pd_rows_get(const struct mvcc *store, const char *kind, uint64_t id, struct buf *ret,
                            struct err *e);
 /* Calls `each` for every row of a kind, as of the last commit, by ascending id. Stops at the first error of `each`
  * and returns it. */
-MUST_USE err_t pd_rows_each(const struct mvcc *store, enum pd_row kind,
+MUST_USE err_t pd_rows_each(const struct mvcc *store, const char *kind,
                             err_t (*each)(void *user, uint64_t id, struct bytes value,
                                           struct err *e),
                             void *user, struct err *e);

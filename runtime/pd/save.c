@@ -1,6 +1,6 @@
 /* Saves changes of the PD leader's state. All changes within 100 ms become one write.
  *
- *   changes ......... timer --> batch: rows of stores, regions, directives, ids; the catalog if a range has changed
+ *   changes ......... timer --> batch: rows of the changed records (records.h); the catalog if a range has changed
  *                                 |  one write at a time
  *                                 v
  *                            applied: waiting callers are notified, and operators of new directives may begin
@@ -9,15 +9,9 @@
 
 #include <stdlib.h>
 
-#include "base/hlc.h"
-#include "base/pb.h"
-
 #define SAVE_DELAY_NS (100 * PD_MS)
-/* When the rows of a write have this many bytes, no more regions are added. The next write saves the others. A write
- * is one log entry, which must fit into a segment of the log, and that may have only 1 MiB. */
-enum { REGIONS_BYTES = 512 << 10 };
-/* The same for the routes of the catalog, which are added first. They leave room for regions. */
-enum { ROUTES_BYTES = REGIONS_BYTES / 2 };
+/* A write has at most this many bytes of the catalog's routes. They are added first, and leave room for regions. */
+enum { ROUTES_BYTES = PD_REGIONS_BYTES / 2 };
 
 void pd_complete_waits(struct list *waits, err_t rc)
 {
@@ -40,98 +34,7 @@ void pd_wait(struct pd *pd, struct pd_wait *w)
     pd_schedule_save(pd);
 }
 
-/* ---- Building the batch ------------------------------------------------------------------- */
-
-static void add_stores(struct pd *pd, struct pd_rows *rows)
-{
-    struct buf value = { 0 };
-    uint64_t now = env_now(pd->env);
-    for (size_t i = 0; i < pd->stores.count; i++) {
-        struct pd_store_status *s = pd->stores.items[i];
-        if (s->saved)
-            continue;
-        /* The row has the time since the store's last heartbeat, for the next PD leader. At the start of a session
-         * every store is assumed to be up. For a store that is up, the row keeps `silent_before_ms`: the time that
-         * earlier sessions have saved, or 0 once the store has sent a heartbeat. */
-        s->saved_silence_ms =
-            pd_stores_is_up(s, now) ? s->silent_before_ms : pd_stores_silence_ms(s, now);
-        buf_clear(&value);
-        pd_store_put(&value, &s->store);
-        pb_append_u64(&value, PD_ROW_STORE_SILENCE, s->saved_silence_ms);
-        pd_flags_put(&value, &s->flags);
-        pd_rows_put(rows, PD_ROW_STORE, s->store.id, buf_bytes(&value));
-        s->saved = true;
-    }
-    buf_free(&value);
-}
-
-/* Adds the rows of unsaved regions, until `rows` has REGIONS_BYTES. The loop goes backwards through the list of
- * changes, because most unsaved regions have changed recently, and are near its end. */
-static void add_regions(struct pd *pd, struct pd_rows *rows)
-{
-    struct buf value = { 0 };
-    uint64_t now_ms = hlc_physical(pd->system.stamp(pd->system.self));
-    for (struct list *node = pd->regions.changes.prev;
-         pd->regions.unsaved > 0 && node != &pd->regions.changes && rows->bytes < REGIONS_BYTES;
-         node = node->prev) {
-        struct pd_region *r = container_of(node, struct pd_region, changes_node);
-        if (r->saved)
-            continue;
-        buf_clear(&value);
-        pd_report_put_region(&value, &r->view);
-        uint64_t cooldown_ms = pd_regions_cooldown_ms(r, env_now(pd->env));
-        if (cooldown_ms != 0)
-            pb_append_fixed64(&value, PD_ROW_REGION_COOLDOWN, now_ms + cooldown_ms);
-        pb_append_u64(&value, PD_ROW_REGION_FORCED, r->forced);
-        pd_rows_put(rows, PD_ROW_REGION, r->view.id, buf_bytes(&value));
-        r->saved = true;
-        pd->regions.unsaved--;
-    }
-    buf_free(&value);
-}
-
-/* Removes the rows of merged regions, until `rows` has REGIONS_BYTES. */
-static void remove_merged_regions(struct pd *pd, struct pd_rows *rows)
-{
-    while (pd->regions.merged_count > 0 && rows->bytes < REGIONS_BYTES)
-        pd_rows_remove(rows, PD_ROW_REGION, pd->regions.merged[--pd->regions.merged_count]);
-}
-
-/* Adds the rows of new directives, and removes those of directives that have ended. */
-static void add_directives(struct pd *pd, struct pd_rows *rows)
-{
-    struct buf value = { 0 };
-    list_for_each(node, &pd->directives.items) {
-        struct pd_directive *directive = container_of(node, struct pd_directive, node);
-        directive->in_write = true;
-        if (directive->state == PD_DIRECTIVE_ENDED) {
-            pd_rows_remove(rows, PD_ROW_DIRECTIVE, directive->region);
-        } else if (directive->state == PD_DIRECTIVE_NEW) {
-            buf_clear(&value);
-            pd_directives_encode(&value, directive);
-            pd_rows_put(rows, PD_ROW_DIRECTIVE, directive->region, buf_bytes(&value));
-        }
-    }
-    buf_free(&value);
-}
-
-static void add_version(struct pd *pd, struct pd_rows *rows)
-{
-    pd_version_put(pd, rows);
-    pd->version.writing = pd->version.next;
-}
-
-/* Adds the new bound below which ids may be allocated, if too few are left (ids.h). */
-static void add_id_bound(struct pd *pd, struct pd_rows *rows)
-{
-    struct buf value = { 0 };
-    pd->save.ids_end = pd_ids_next_bound(&pd->ids);
-    if (pd->save.ids_end == 0)
-        return;
-    pb_append_fixed64(&value, 1, pd->save.ids_end);
-    pd_rows_put(rows, PD_ROW_ID_BOUND, /* id */ 0, buf_bytes(&value));
-    buf_free(&value);
-}
+/* ---- The catalog -------------------------------------------------------------------------- */
 
 static struct route route_of(const struct pd_region_view *r)
 {
@@ -275,17 +178,8 @@ static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
 
 static bool has_unsaved_changes(const struct pd *pd)
 {
-    bool unsaved = pd->regions.unsaved > 0 || pd->regions.merged_count > 0 ||
-                   pd->regions.changed_routes_count > 0 || !pd->catalog_compared ||
-                   pd_ids_next_bound(&pd->ids) != 0 || pd->version.next != pd->version.saved ||
-                   pd_tokens_has_unsaved(&pd->tokens) || pd->revoked.unsaved ||
-                   pd->replicas.unsaved || pd->rules.unsaved;
-    for (size_t i = 0; !unsaved && i < pd->stores.count; i++)
-        unsaved = !pd->stores.items[i]->saved;
-    list_for_each(node, &pd->directives.items)
-        unsaved =
-            unsaved || container_of(node, struct pd_directive, node)->state != PD_DIRECTIVE_SAVED;
-    return unsaved;
+    return pd->regions.changed_routes_count > 0 || !pd->catalog_compared ||
+           pd_records_are_unsaved(pd);
 }
 
 void pd_schedule_save(struct pd *pd)
@@ -296,23 +190,6 @@ void pd_schedule_save(struct pd *pd)
     /* Without ids no store can join and no replica can be added, so a higher bound for ids is saved at once. */
     bool urgent = pd->ids.next == pd->ids.end;
     env_timer_start(pd->env, &pd->save.timer, urgent ? 0 : SAVE_DELAY_NS);
-}
-
-/* Called after a successful write: the new directives that it has saved may begin, and ended ones are removed. */
-static void apply_saved_directives(struct pd *pd)
-{
-    bool some_saved = false;
-    list_for_each_safe(node, &pd->directives.items) {
-        struct pd_directive *directive = container_of(node, struct pd_directive, node);
-        if (directive->state == PD_DIRECTIVE_ENDED && directive->in_write) {
-            pd_directives_remove(&pd->directives, directive);
-        } else if (directive->state == PD_DIRECTIVE_NEW && directive->in_write) {
-            directive->state = PD_DIRECTIVE_SAVED;
-            some_saved = true;
-        }
-    }
-    if (some_saved)
-        pd_schedule_plan(pd);
 }
 
 /* Adds the saved changes of the catalog to the journal, from which stores get them. */
@@ -354,12 +231,7 @@ static void write_done(struct pd_write *w)
     pd->save.under_way = false;
     pd->stats.saves += rc == ERR_OK;
     if (same_session && rc == ERR_OK) {
-        if (pd->save.ids_end != 0)
-            pd_ids_saved(&pd->ids, pd->save.ids_end);
-        pd->version.saved = pd->version.writing;
-        if (pd_stores_mark_durable(&pd->stores))
-            pd_schedule_plan(pd);
-        apply_saved_directives(pd);
+        pd_records_saved(pd);
         rc = add_to_journal(pd, &w->error);
     }
     catalog_plan_free(&pd->save.plan);
@@ -376,7 +248,7 @@ static void write_done(struct pd_write *w)
 }
 
 /* Encodes the unsaved changes as one batch in pd->save.bytes. If very many regions have changed, leaves some of them to
- * the next write (REGIONS_BYTES, ROUTES_BYTES). */
+ * the next write (PD_REGIONS_BYTES, ROUTES_BYTES). */
 static err_t make_batch(struct pd *pd, struct err *e)
 {
     struct pd_rows rows = { 0 };
@@ -384,16 +256,7 @@ static err_t make_batch(struct pd *pd, struct err *e)
     struct mvcc_batch batch = { .start_ts = store->last_commit_ts(store->self) };
     err_t rc = add_catalog(pd, &rows, e);
     if (rc == ERR_OK) {
-        add_id_bound(pd, &rows);
-        add_version(pd, &rows);
-        add_stores(pd, &rows);
-        add_directives(pd, &rows);
-        pd_tokens_save(&pd->tokens, &rows);
-        pd_revoked_save(&pd->revoked, &rows);
-        pd_replicas_save(&pd->replicas, &rows);
-        pd_enforce_save(pd, &rows);
-        remove_merged_regions(pd, &rows);
-        add_regions(pd, &rows);
+        pd_records_save(pd, &rows);
         batch.mutations = rows.items;
         batch.count = rows.count;
         batch.commit_ts = batch.start_ts + 1;

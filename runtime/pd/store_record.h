@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "pd/policy.h"
 
+#define PD_ROW_STORE "!pd|store|"
 enum {
     PD_ADDRESS_MAX = 108, /* bytes, including the NUL */
     PD_LABELS_MAX = 8,

@@ -7,7 +7,8 @@
 #include "base/pb.h"
 #include "pd_int.h"
 
-#define DAY_MS (UINT64_C(24) * 3600 * 1000)
+#define PD_ROW_TOKEN "!pd|token|" /* with pd_token_id() */
+#define DAY_MS       (UINT64_C(24) * 3600 * 1000)
 /* A token expires at most this long after its first use. The time is short, because each retry of the join request gets
  * a new certificate. It must cover the 30 s for which a joining node retries (node/cluster/join.h). */
 #define REPEAT_MS UINT64_C(60000)
@@ -54,7 +55,7 @@ err_t pd_tokens_add(struct pd_tokens *t, const struct pd_token *token, uint64_t 
     return ERR_OK;
 }
 
-/* ---- Rows ---- */
+/* ---- The record ---- */
 
 uint64_t pd_token_id(const struct digest *secret_hash)
 {
@@ -67,8 +68,9 @@ static void read_digest(struct bytes in, struct digest *ret)
         memcpy(ret->bytes, in.data, in.len);
 }
 
-err_t pd_tokens_load(struct pd_tokens *t, struct bytes row, struct err *e)
+static err_t load_token(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
 {
+    (void)id;
     struct pd_token token = { .saved = true };
     struct pb_field f;
     while (pb_next(&row, &f)) {
@@ -87,20 +89,21 @@ err_t pd_tokens_load(struct pd_tokens *t, struct bytes row, struct err *e)
     }
     if (row.len != 0 || token.expires_ms == 0)
         return err_set(e, ERR_CORRUPTION, "the row of a join token is malformed");
-    append(t, &token);
+    append(&pd->tokens, &token);
     return ERR_OK;
 }
 
-bool pd_tokens_has_unsaved(const struct pd_tokens *t)
+static bool are_tokens_unsaved(const struct pd *pd)
 {
-    bool has_unsaved = false;
-    for (size_t i = 0; i < t->count; i++)
-        has_unsaved = has_unsaved || !t->items[i].saved || t->items[i].removed;
-    return has_unsaved;
+    for (size_t i = 0; i < pd->tokens.count; i++)
+        if (!pd->tokens.items[i].saved || pd->tokens.items[i].removed)
+            return true;
+    return false;
 }
 
-void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows)
+static void save_tokens(struct pd *pd, struct pd_rows *rows)
 {
+    struct pd_tokens *t = &pd->tokens;
     struct buf value = { 0 };
     size_t kept = 0;
     for (size_t i = 0; i < t->count; i++) {
@@ -127,6 +130,19 @@ void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows)
     t->count = kept;
     buf_free(&value);
 }
+
+static void end_tokens(struct pd *pd)
+{
+    pd_tokens_free(&pd->tokens);
+}
+
+const struct pd_record pd_tokens_record = {
+    .row = PD_ROW_TOKEN,
+    .load = load_token,
+    .is_unsaved = are_tokens_unsaved,
+    .save = save_tokens,
+    .end = end_tokens,
+};
 
 /* ---- Requests of administrators and new nodes (pd.h) ---- */
 

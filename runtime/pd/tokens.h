@@ -12,7 +12,6 @@
 #include "base/err.h"
 
 struct pd;
-struct pd_rows;
 
 enum { PD_TOKENS_MAX = 1000 };
 
@@ -43,11 +42,6 @@ struct pd_token *pd_tokens_find(const struct pd_tokens *t, const struct digest *
  * PD_TOKENS_MAX others. */
 MUST_USE err_t pd_tokens_add(struct pd_tokens *t, const struct pd_token *token, uint64_t now_ms,
                              struct err *e);
-/* Decodes a row, and adds its token. */
-MUST_USE err_t pd_tokens_load(struct pd_tokens *t, struct bytes row, struct err *e);
-bool pd_tokens_has_unsaved(const struct pd_tokens *t);
-/* Adds to `rows` what is not saved yet: new and changed tokens, and the removal of old ones. */
-void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows);
 
 /* For the PD leader. pd.h has the functions that make and use tokens. */
 const struct pd_tokens *pd_get_tokens(const struct pd *pd);

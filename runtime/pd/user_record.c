@@ -7,7 +7,8 @@
 #include "base/password.h"
 #include "base/pb.h"
 #include "base/utf8.h"
-#include "pd/rows.h"
+#include "pd/metadata.h"
+#include "pd_int.h"
 
 static const struct {
     uint32_t right;
@@ -261,7 +262,7 @@ err_t pd_users_read(struct bytes in, struct pd_users *ret, struct err *e)
     return ERR_OK;
 }
 
-/* ---- The row ---- */
+/* ---- The record. users.c writes its row, together with the audit log ---- */
 
 err_t pd_users_load(const struct mvcc *rows, struct pd_users *ret, struct err *e)
 {
@@ -299,6 +300,58 @@ uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32
     buf_free(&row);
     return version;
 }
+
+static uint64_t send_users(struct pd *pd, uint64_t known, struct buf *out)
+{
+    return pd_users_put_if_changed(pd->system.rows, known, PD_RESPONSE_USERS, out);
+}
+
+static err_t receive_users(struct pd_metadata *m, const struct bytes *items, size_t count,
+                           struct err *e)
+{
+    struct pd_users users;
+    (void)count;
+    err_t rc = pd_users_read(items[0], &users, e);
+    if (rc != ERR_OK)
+        return rc;
+    pd_users_free(&m->users);
+    m->users = users;
+    m->users_known = true;
+    m->users_changes++;
+    return ERR_OK;
+}
+
+static void put_cached_users(const struct pd_metadata *m, struct buf *out)
+{
+    struct buf users = { 0 };
+    if (!m->users_known)
+        return;
+    pd_users_put(&users, &m->users);
+    pb_append_item(out, PD_RESPONSE_USERS, buf_bytes(&users));
+    buf_free(&users);
+}
+
+static void free_cached_users(struct pd_metadata *m)
+{
+    pd_users_free(&m->users);
+}
+
+/* The PD leader runs an earlier version, which has no users: so the list is known to be empty. */
+static bool users_unsupported(struct pd_metadata *m)
+{
+    bool was_known = m->users_known;
+    m->users_known = true;
+    return !was_known;
+}
+
+const struct pd_record pd_user_record = {
+    .field = PD_RESPONSE_USERS,
+    .send = send_users,
+    .receive = receive_users,
+    .put_cached = put_cached_users,
+    .free_cached = free_cached_users,
+    .unsupported = users_unsupported,
+};
 
 /* ---- Changes ---- */
 

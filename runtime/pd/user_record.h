@@ -11,6 +11,8 @@
 #include "base/err.h"
 #include "mvcc/mvcc.h"
 
+#define PD_ROW_USERS "!pd|users"
+
 /* Rights over the whole cluster. The bits are saved: never change or reuse one. */
 enum pd_right {
     PD_RIGHT_POLICY = 1,  /* reload scripts, see what policies decide */

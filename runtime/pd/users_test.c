@@ -219,7 +219,7 @@ TEST(users_all_waiting_changes_are_answered_when_the_node_stops)
 }
 
 /* Changes a row, or removes it (`value` NULL), like an intruder with access to a store's files. */
-static void put_row(struct fake *f, enum pd_row kind, uint64_t id, const struct buf *value)
+static void put_row(struct fake *f, const char *kind, uint64_t id, const struct buf *value)
 {
     struct pd_rows rows = { 0 };
     struct err e = { 0 };

@@ -43,38 +43,56 @@ uint32_t pd_version_to_require(const struct pd *pd, uint64_t store)
     return s != NULL && limits_version(s) && s->min_version < wanted ? wanted : 0;
 }
 
-/* ---- The row ------------------------------------------------------------------------------ */
+/* ---- The record ----------------------------------------------------------------------------- */
 
-void pd_version_put(const struct pd *pd, struct pd_rows *rows)
+static void set_version(struct pd *pd, uint32_t version)
 {
-    struct buf value = { 0 };
-    if (pd->version.next == pd->version.saved)
-        return;
-    pb_append_u64(&value, 1, pd->version.next);
-    pd_rows_put(rows, PD_ROW_VERSION, 0, buf_bytes(&value));
-    buf_free(&value);
+    pd->version = (struct pd_versions){ .saved = version, .writing = version, .next = version };
 }
 
-/* Reads the row that has the version of the cluster. */
-static err_t load_version(void *user, uint64_t id, struct bytes value, struct err *e)
+static void begin_version(struct pd *pd)
 {
-    struct pd *pd = user;
+    set_version(pd, PD_VERSION_FIRST);
+}
+
+static err_t load_version(struct pd *pd, uint64_t id, struct bytes value, struct err *e)
+{
     struct pb_field f;
     (void)id;
     while (pb_next(&value, &f))
         if (f.number == 1 && f.type == PB_VARINT)
-            pd->version.saved = (uint32_t)f.value;
+            set_version(pd, (uint32_t)f.value);
     return value.len == 0 ? ERR_OK
                           : err_set(e, ERR_CORRUPTION, "the version of the cluster is malformed");
 }
 
-err_t pd_version_load(struct pd *pd, struct err *e)
+static bool is_version_unsaved(const struct pd *pd)
 {
-    pd->version = (struct pd_versions){ .saved = PD_VERSION_FIRST };
-    err_t rc = pd_rows_each(pd->system.rows, PD_ROW_VERSION, load_version, pd, e);
-    pd->version.next = pd->version.writing = pd->version.saved;
-    return rc;
+    return pd->version.next != pd->version.saved;
 }
+
+static void save_version(struct pd *pd, struct pd_rows *rows)
+{
+    struct buf value = { 0 };
+    pd->version.writing = pd->version.next;
+    pb_append_u64(&value, 1, pd->version.next);
+    pd_rows_put(rows, pd_version_record.row, /* id */ 0, buf_bytes(&value));
+    buf_free(&value);
+}
+
+static void version_saved(struct pd *pd)
+{
+    pd->version.saved = pd->version.writing;
+}
+
+const struct pd_record pd_version_record = {
+    .row = "!pd|version",
+    .begin = begin_version,
+    .load = load_version,
+    .is_unsaved = is_version_unsaved,
+    .save = save_version,
+    .saved = version_saved,
+};
 
 /* ---- Checks, and the end of an upgrade ---------------------------------------------------- */
 

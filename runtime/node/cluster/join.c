@@ -104,7 +104,7 @@ static err_t read_answer(struct node_join *j, struct bytes in, struct net_status
     if (j->expected_cluster != NULL &&
         memcmp(j->cluster_id, j->expected_cluster, sizeof j->cluster_id) != 0)
         return ERR_FAILED_PRECONDITION;
-    return buf_append(&j->stores, response); /* pd_metadata_read_stores() skips the other fields */
+    return buf_append(&j->stores, response); /* pd_metadata_read() skips the other fields */
 }
 
 /* Reads a JoinByTokenResponse: status 1, join 2 (a JoinResponse), certificate 3, authority 4, authority_key 5. */

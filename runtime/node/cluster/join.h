@@ -37,7 +37,7 @@ struct node_join {
 
     uint8_t cluster_id[STORAGE_CLUSTER_ID];
     uint32_t version;  /* for storage_ident.min_version; 0: PD_VERSION_FIRST */
-    struct buf stores; /* for pd_metadata_read_stores() */
+    struct buf stores; /* for pd_metadata_read() */
     /* Only set with a token: this node's certificate, and the authority, whose key a gateway does not get. The caller
      * frees `certificate` and `authority`. */
     struct buf certificate;

@@ -115,7 +115,7 @@ void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
      * cluster it is PD_VERSION_FIRST until every store has started. A store with so low a min_version would keep the
      * cluster at that version, because the cluster's version is the lowest min_version of all stores. */
     pb_append_u64(out, 4, node_pd_client_min_version(n->pd_client));
-    pd_metadata_put_stores(node_pd_client_metadata(n->pd_client), out);
+    pd_store_record.put_cached(node_pd_client_metadata(n->pd_client), out);
 }
 
 /* Gives a new store its id, and sends the list of stores. Field numbers of JoinRequest: store_id 1 (0: a new store),

@@ -22,33 +22,12 @@ void stores_file_free(struct stores_file *f)
 
 /* ---- Contents ----------------------------------------------------------------------------- */
 
-static void encode(const struct pd_metadata *metadata, struct buf *out)
-{
-    pd_metadata_put_stores(metadata, out);
-    pd_metadata_put_namespaces(metadata, out);
-    pd_metadata_put_users(metadata, out);
-    pd_metadata_put_revoked(metadata, out);
-}
-
-static err_t decode(struct bytes in, struct pd_metadata *metadata, struct err *e)
-{
-    bool changed = false;
-    err_t rc = pd_metadata_read_stores(metadata, in, e);
-    if (rc == ERR_OK)
-        rc = pd_metadata_read_users(metadata, in, &changed, e);
-    if (rc == ERR_OK)
-        rc = pd_metadata_read_revoked(metadata, in, &changed, e);
-    if (rc == ERR_OK)
-        (void)pd_metadata_read_namespaces(metadata, in);
-    return rc;
-}
-
 err_t stores_file_load(const struct stores_file *f, struct pd_metadata *metadata, struct err *e)
 {
     struct buf contents = { 0 };
     err_t rc = env_read_file(f->env, f->path, FILE_BYTES_MAX, &contents, e);
     if (rc == ERR_OK)
-        rc = decode(buf_bytes(&contents), metadata, e);
+        rc = pd_metadata_read(metadata, buf_bytes(&contents), e);
     buf_free(&contents);
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
@@ -57,7 +36,7 @@ err_t stores_file_save_now(const struct stores_file *f, const struct pd_metadata
                            struct err *e)
 {
     struct buf contents = { 0 };
-    encode(metadata, &contents);
+    pd_metadata_put(metadata, &contents);
     err_t rc = env_write_file(f->env, f->path, buf_bytes(&contents), e);
     buf_free(&contents);
     return rc;
@@ -107,7 +86,7 @@ static void write_newer(struct stores_file *f)
 void stores_file_save(struct stores_file *f, const struct pd_metadata *metadata)
 {
     buf_clear(&f->newer);
-    encode(metadata, &f->newer);
+    pd_metadata_put(metadata, &f->newer);
     if (!f->is_writing)
         write_newer(f);
 }
