@@ -19,12 +19,14 @@
 #include "backup_chain.h"
 #include "backup_disk.h"
 #include "backup_settings.h"
+#include "base/codec.h"
 #include "base/container.h"
 #include "base/mode.h"
-#include "base/pb.h"
 #include "client/call.h"
+#include "decode/message.h"
 #include "net/method.h"
 #include "progress.h"
+#include "proto/backuppb.h"
 
 enum {
     REQUESTS = 6,     /* how many requests for rows run at the same time */
@@ -206,14 +208,6 @@ struct part {
     uint64_t store;
     uint32_t regions, next_region; /* number of regions; index of the next one to read */
     uint64_t last_request;         /* time of the last request to the store, from progress_now() */
-    bool missing; /* the store did not answer, but the other stores have all regions */
-    /* Number of writes to eventual namespaces that this store has accepted, but no region leader has. The backup lacks
-     * them. */
-    uint64_t left_out;
-    /* one of these writes, as an example for the user: its namespace (4 bytes, big-endian) and key */
-    struct bytes left_out_key;
-    /* the error with which the region's leader refuses this write; FLOTILLA_OK: no leader is known */
-    int left_out_code;
 };
 
 struct backup;
@@ -238,12 +232,10 @@ struct backup {
     struct backup_settings settings;
 
     /* State of the present attempt (attempt_reset()). */
-    bool answered;      /* BackupBegin has been answered */
-    uint64_t id;        /* of the backup, from BackupBegin; 0: none yet */
-    uint64_t paused_us; /* how long writes had to wait for the backup to begin */
     struct backup_head head;
-    /* the response to BackupBegin; `head`, `namespaces` and `parts` point into it */
-    struct buf begin_response;
+    /* the response to BackupBegin, in `arena`; `head` and `namespaces` point into it. NULL: none yet */
+    const PbBackupBeginResponse *begun;
+    struct arena arena;
     struct backup_namespace namespaces[BACKUP_NAMESPACES_MAX];
     struct part parts[STORES_MAX];
     size_t part_count;
@@ -267,103 +259,53 @@ struct backup {
 
 static void give_up(struct backup *b, err_t rc, const char *why);
 
-/* Decodes a BackupNamespace (proto/backuppb.proto). Returns false if the backup leaves the namespace out, because its
- * restore has not ended, or it is dropped. */
-static bool decode_namespace(struct bytes in, struct backup_namespace *ret)
+/* Fills b->head, b->namespaces and b->parts from b->begun. */
+static void take_begin_response(struct backup *b)
 {
-    struct pb_field f;
-    bool restoring = false;
-    *ret = (struct backup_namespace){ 0 };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1)
-            ret->id = (uint32_t)f.value;
-        else if (f.number == 2)
-            ret->name = f.bytes;
-        else if (f.number == 3)
-            ret->mode = f.bytes;
-        else if (f.number == 4)
-            ret->function = f.bytes;
-        else if (f.number == 5)
-            ret->replicas = (uint32_t)f.value;
-        else if (f.number == 6)
-            restoring = f.value != 0;
-    }
-    return !restoring;
-}
-
-/* Decodes a BackupPart (proto/backuppb.proto). */
-static struct part decode_part(struct bytes in)
-{
-    struct pb_field f;
-    struct part part = { 0 };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1)
-            part.store = f.value;
-        else if (f.number == 2)
-            part.regions = (uint32_t)f.value;
-        else if (f.number == 3)
-            part.missing = f.value != 0;
-        else if (f.number == 4)
-            part.left_out = f.value;
-        else if (f.number == 5 && f.type == PB_BYTES)
-            part.left_out_key = f.bytes;
-        else if (f.number == 6)
-            part.left_out_code = (int)f.value;
-    }
-    return part;
-}
-
-/* Fills b->head, b->namespaces and b->parts from a BackupBeginResponse. Its fields: id 2, stamp 3, cluster_id 4,
- * namespaces 5, parts 6, paused_us 7, disk_reserve_percent 8. */
-static void decode_begin_response(struct backup *b, struct bytes in)
-{
-    struct pb_field f;
+    const PbBackupBeginResponse *m = b->begun;
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    b->head.created_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-    b->head.program = BYTES("flotilla");
-    b->head.namespaces = b->namespaces;
-    while (pb_next(&in, &f)) {
-        if (f.number == 2)
-            b->head.id = b->id = f.value;
-        else if (f.number == 3)
-            b->head.stamp = f.value;
-        else if (f.number == 4)
-            b->head.cluster = f.bytes;
-        else if (f.number == 5 && b->head.namespace_count < BACKUP_NAMESPACES_MAX) {
-            struct backup_namespace *ns = &b->namespaces[b->head.namespace_count];
-            if (decode_namespace(f.bytes, ns)) {
-                b->head.namespace_count++;
-            } else if (mode_parse(ns->mode).kind != MODE_DROPPED) {
-                cli_fail(b->cli, /* warning only */ 0,
-                         "the backup lacks \"%.*s\": its restore has not ended", (int)ns->name.len,
-                         (const char *)ns->name.data);
-            }
-        } else if (f.number == 6 && b->part_count < STORES_MAX)
-            b->parts[b->part_count++] = decode_part(f.bytes);
-        else if (f.number == 6)
-            give_up(b, ERR_TOO_LARGE, "the cluster has more stores than a backup can read");
-        else if (f.number == 7)
-            b->paused_us = f.value;
-        else if (f.number == 8)
-            b->target.disk.reserve_percent = (unsigned)f.value;
+    b->head = (struct backup_head){ .id = m->id,
+                                    .stamp = m->stamp,
+                                    .created_ms = (uint64_t)now.tv_sec * 1000 +
+                                                  (uint64_t)now.tv_nsec / 1000000,
+                                    .cluster = from_pb(m->cluster_id),
+                                    .program = BYTES("flotilla"),
+                                    .namespaces = b->namespaces };
+    b->target.disk.reserve_percent = m->disk_reserve_percent;
+    for (size_t i = 0; i < m->n_namespaces && b->head.namespace_count < BACKUP_NAMESPACES_MAX;
+         i++) {
+        struct backup_namespace ns = backup_namespace_from(m->namespaces[i]);
+        if (!m->namespaces[i]->restoring)
+            b->namespaces[b->head.namespace_count++] = ns;
+        else if (!bytes_equal(ns.mode, BYTES("dropped")))
+            cli_fail(b->cli, /* warning only */ 0,
+                     "the backup lacks \"%.*s\": its restore has not ended", (int)ns.name.len,
+                     (const char *)ns.name.data);
     }
+    for (size_t i = 0; i < m->n_parts && i < STORES_MAX; i++)
+        b->parts[b->part_count++] =
+            (struct part){ .store = m->parts[i]->store, .regions = m->parts[i]->regions };
+    if (m->n_parts > STORES_MAX)
+        give_up(b, ERR_TOO_LARGE, "the cluster has more stores than a backup can read");
 }
 
 /* Called with the response to BackupBegin. Keeps its content in `b`, or sets b->code. */
 static void on_begin_response(void *user, int code, const char *message, struct flotilla_bytes body)
 {
     struct backup *b = user;
-    b->answered = true;
+    struct err e = { 0 };
     if (code != FLOTILLA_OK) {
         struct flotilla_error error = { .code = code };
         snprintf(error.message, sizeof error.message, "%s", message);
         b->code = cli_error(b->cli, &error);
         return;
     }
-    if (buf_append(&b->begin_response, bytes_from(body.data, body.len)) != ERR_OK)
-        abort();
-    decode_begin_response(b, buf_bytes(&b->begin_response));
+    b->begun = PB_DECODE(BackupBeginResponse, bytes_from(body.data, body.len), &b->arena, &e);
+    if (b->begun != NULL)
+        take_begin_response(b);
+    else
+        give_up(b, e.code, e.msg);
 }
 
 /* Returns the namespace with this id. NULL: the backup lacks it. */
@@ -376,7 +318,7 @@ static const struct backup_namespace *namespace_of(const struct backup *b, uint3
 }
 
 /* Warns if the backup lacks writes to eventual namespaces that the store has accepted, but no region leader has. */
-static void warn_about_left_out(const struct backup *b, const struct part *p)
+static void warn_about_left_out(const struct backup *b, const PbBackupPart *p)
 {
     struct buf key = { 0 };
     /* left_out_key: the namespace id (4 bytes), then the key */
@@ -392,7 +334,7 @@ static void warn_about_left_out(const struct backup *b, const struct part *p)
              "to do",
              p->store, p->left_out, (int)key.len, (const char *)key.data,
              ns != NULL ? (int)ns->name.len : 1, ns != NULL ? (const char *)ns->name.data : "?",
-             p->left_out_code != FLOTILLA_OK ? flotilla_code_name(p->left_out_code)
+             p->left_out_code != FLOTILLA_OK ? flotilla_code_name((int)p->left_out_code)
                                              : "no leader is known");
     buf_free(&key);
 }
@@ -405,14 +347,14 @@ static void warn_about_missing_writes(const struct backup *b)
     for (size_t i = 0; i < b->head.namespace_count; i++)
         has_eventual = has_eventual || mode_parse(b->namespaces[i].mode).kind == MODE_EVENTUAL;
     for (size_t i = 0; i < b->part_count && has_eventual; i++)
-        if (b->parts[i].missing)
+        if (b->begun->parts[i]->missing)
             cli_fail(b->cli, /* warning only */ 0,
                      "store %" PRIu64
                      " does not answer: writes to eventual namespaces that only it "
                      "has are missing",
                      b->parts[i].store);
     for (size_t i = 0; i < b->part_count; i++)
-        warn_about_left_out(b, &b->parts[i]);
+        warn_about_left_out(b, b->begun->parts[i]);
 }
 
 /* ---- Rows --------------------------------------------------------------------------------- */
@@ -420,12 +362,10 @@ static void warn_about_missing_writes(const struct backup *b)
 /* Returns true if the cluster has named the namespace, even as one that the backup leaves out. */
 static bool is_known(const struct backup *b, uint32_t id)
 {
-    struct backup_namespace ns = { 0 };
-    struct pb_field f;
-    for (struct bytes in = buf_bytes(&b->begin_response); ns.id != id && pb_next(&in, &f);)
-        if (f.number == 5)
-            (void)decode_namespace(f.bytes, &ns);
-    return ns.id == id;
+    for (size_t i = 0; i < b->begun->n_namespaces; i++)
+        if (b->begun->namespaces[i]->id == id)
+            return true;
+    return id == 0; /* the system's */
 }
 
 /* Returns true if the backup includes the namespace `id`. Regions may also hold rows of namespaces that are being
@@ -494,14 +434,26 @@ static void give_up(struct backup *b, err_t rc, const char *why)
         b->code = cli_fail(b->cli, rc == ERR_CANCELLED ? CLI_INTERRUPTED : CLI_FAILED, "%s", why);
 }
 
-/* Called with the response to a request for rows. Gives the rows that filter_rows() keeps to the writer, if there is
- * one, and sends the next request. Fields of BackupReadResponse: rows 2, next 3. */
+/* Gives the rows that filter_rows() keeps to the writer, if there is one, and advances the cursor. */
+static err_t take_rows(struct row_request *q, const PbBackupReadResponse *m, struct err *e)
+{
+    struct backup *b = q->backup;
+    struct bytes rows = from_pb(m->rows);
+    buf_clear(&q->after);
+    if (buf_append(&q->after, from_pb(m->next)) != ERR_OK)
+        abort();
+    err_t rc = filter_rows(b, &rows, e);
+    return rc == ERR_OK && rows.len > 0 && b->writer != NULL
+               ? backup_writer_rows(b->writer, rows, e)
+               : rc;
+}
+
+/* Called with the response to a request for rows. Takes them, and sends the next request. */
 static void on_read_response(void *user, int code, const char *message, struct flotilla_bytes body)
 {
     struct row_request *q = user;
     struct backup *b = q->backup;
-    struct bytes in = bytes_from(body.data, body.len), rows = { 0 };
-    struct pb_field f;
+    struct arena arena = { 0 };
     struct err e = { 0 };
     q->busy = false;
     if (code != FLOTILLA_OK) {
@@ -513,16 +465,10 @@ static void on_read_response(void *user, int code, const char *message, struct f
     }
     if (b->read_failed || b->code != CLI_OK)
         return;
-    buf_clear(&q->after);
-    while (pb_next(&in, &f)) {
-        if (f.number == 2)
-            rows = f.bytes;
-        else if (f.number == 3 && buf_append(&q->after, f.bytes) != ERR_OK)
-            abort();
-    }
-    err_t rc = filter_rows(b, &rows, &e);
-    if (rc == ERR_OK && rows.len > 0 && b->writer != NULL)
-        rc = backup_writer_rows(b->writer, rows, &e);
+    const PbBackupReadResponse *m =
+        PB_DECODE(BackupReadResponse, bytes_from(body.data, body.len), &arena, &e);
+    err_t rc = m != NULL ? take_rows(q, m, &e) : e.code;
+    arena_free(&arena);
     if (rc != ERR_OK)
         give_up(b, rc, e.msg);
     else
@@ -549,7 +495,7 @@ static bool choose_region(struct row_request *q)
 }
 
 /* Requests more rows of the same region, or the first rows of another region. Does nothing if no region is left, or the
- * attempt has failed. Fields of BackupReadRequest: id 1, store 2, region 3, after 4. */
+ * attempt has failed. */
 static void send_next_request(struct row_request *q)
 {
     struct backup *b = q->backup;
@@ -558,10 +504,8 @@ static void send_next_request(struct row_request *q)
     if (*b->interrupted || b->read_failed || b->code != CLI_OK ||
         (q->after.len == 0 && !choose_region(q)))
         return;
-    pb_append_fixed64(&body, 1, b->id);
-    pb_append_u64(&body, 2, q->part->store);
-    pb_append_u64(&body, 3, q->region);
-    pb_append_bytes(&body, 4, buf_bytes(&q->after));
+    PB_ENCODE(&body, PB(BackupReadRequest, .id = b->head.id, .store = q->part->store,
+                        .region = q->region, .after = to_pb(buf_bytes(&q->after))));
     q->part->last_request = progress_now();
     q->busy = flotilla_call(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
                             READ_MS, on_read_response, q, &error) == FLOTILLA_OK;
@@ -588,9 +532,8 @@ static void keep_alive(struct backup *b)
         if (p->regions == 0 || progress_now() - p->last_request < KEEP_ALIVE_MS)
             continue;
         p->last_request = progress_now();
-        pb_append_fixed64(&body, /* id */ 1, b->id);
-        pb_append_u64(&body, /* store */ 2, p->store);
-        pb_append_u64(&body, 5, 1); /* bytes_max: as few rows as possible */
+        PB_ENCODE(&body,
+                  PB(BackupReadRequest, .id = b->head.id, .store = p->store, .bytes_max = 1));
         (void)flotilla_call(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
                             READ_MS, ignore_response, NULL, NULL);
         buf_free(&body);
@@ -616,9 +559,9 @@ static void end_backup_on_stores(struct backup *b)
 {
     struct buf body = { 0 };
     /* After Ctrl-C, exit at once without telling the stores. They delete the rows by themselves after two minutes. */
-    if (b->id == 0 || *b->interrupted)
+    if (b->head.id == 0 || *b->interrupted)
         return;
-    pb_append_fixed64(&body, 1, b->id);
+    PB_ENCODE(&body, PB(BackupEndRequest, .id = b->head.id));
     if (flotilla_call(b->cli->db, NET_BACKUP_END, flotilla_bytes(body.data, body.len),
                       /* ms */ 2000, ignore_response, NULL, NULL) == FLOTILLA_OK)
         wait_for_answers(b);
@@ -634,13 +577,13 @@ static void attempt_reset(struct backup *b)
     b->sums = backup_sums_new(bytes_from(b->sums_key, sizeof b->sums_key));
     b->has_sums = false;
     buf_clear(&b->changed);
-    b->answered = b->read_failed = b->warned_of_lost_namespace = b->has_last_namespace = false;
+    b->read_failed = b->warned_of_lost_namespace = b->has_last_namespace = false;
     /* The cache of has_namespace() starts with a true entry: namespace 0, the system's, is never in a backup. */
     b->last_namespace = 0;
-    b->id = 0;
     b->part_count = 0;
     b->head = (struct backup_head){ 0 };
-    buf_clear(&b->begin_response);
+    b->begun = NULL;
+    arena_reset(&b->arena);
 }
 
 /* Reads all rows of the backup's moment from the stores. The first call in an attempt adds them to the checksums. If
@@ -703,7 +646,7 @@ static void attempt(struct backup *b)
         return;
     }
     wait_for_answers(b);
-    if (!b->answered || b->code != CLI_OK)
+    if (b->begun == NULL || b->code != CLI_OK)
         return;
     warn_about_missing_writes(b);
     if (b->target.partial != NULL)
@@ -758,7 +701,7 @@ static void print_summary(const struct backup *b, uint64_t elapsed_ms)
             "waited for %.1f ms\n",
             rows, stamp, (double)elapsed_ms / 1000,
             (double)rows * 1000 / (double)(elapsed_ms > 0 ? elapsed_ms : 1),
-            (double)backup_writer_bytes(b->writer) / (1 << 20), (double)b->paused_us / 1000);
+            (double)backup_writer_bytes(b->writer) / (1 << 20), (double)b->begun->paused_us / 1000);
 }
 
 /* Returns true if `name` looks like a stamp or time from `backup show`, and no file has that name. */
@@ -840,7 +783,7 @@ static int run_create(struct cli *cli, int argc, char **argv)
     backup_writer_free(b->writer);
     for (int i = 0; i < REQUESTS; i++)
         buf_free(&b->requests[i].after);
-    buf_free(&b->begin_response);
+    arena_free(&b->arena);
     backup_settings_free(&b->settings);
     buf_free(&b->kept);
     buf_free(&b->changed);

@@ -28,7 +28,10 @@
 #include "base/pb.h"
 #include "base/value.h"
 #include "client/call.h"
+#include "decode/message.h"
+#include "fields/backuppb.h"
 #include "net/method.h"
+#include "proto/backuppb.h"
 #include "restore_int.h"
 
 enum {
@@ -62,15 +65,14 @@ static int wait_for_request(struct restore *r, bool may_cancel)
 static void on_response(void *user, int code, const char *message, struct flotilla_bytes body)
 {
     struct restore *r = user;
-    struct bytes in = bytes_from(body.data, body.len);
-    struct pb_field f;
-    while (pb_next(&in, &f)) { /* of a RestoreBeginResponse */
-        if (f.number == 2 && f.type == PB_VARINT)
-            r->last_number =
-                f.value; /* `stamp`: the sequence numbers of the rows must be greater */
-        if (f.number == 3 && f.type == PB_VARINT)
-            r->cluster_version = f.value;
+    struct arena arena = { 0 };
+    const PbRestoreBeginResponse *m =
+        PB_DECODE(RestoreBeginResponse, bytes_from(body.data, body.len), &arena, NULL);
+    if (m != NULL && m->stamp != 0) { /* the response to RestoreEnd has only a status */
+        r->last_number = m->stamp;
+        r->cluster_version = m->cluster_version;
     }
+    arena_free(&arena);
     request_ended(r, code, message);
 }
 
@@ -235,7 +237,8 @@ static void all_written_state(const struct restore *r, char ret[static STATE_MAX
 {
     struct buf ids = { 0 };
     for (size_t i = 0; i < r->target_count; i++)
-        pb_append_u64(&ids, 1, r->targets[i].fills != 0 ? r->targets[i].fills : r->targets[i].id);
+        pb_append_u64(&ids, PB_RESTORED_NAMESPACE_ID,
+                      r->targets[i].fills != 0 ? r->targets[i].fills : r->targets[i].id);
     struct digest d = digest_of(buf_bytes(&ids));
     snprintf(ret, STATE_MAX, ALL_WRITTEN " in %016" PRIx64, load_u64(d.bytes));
     buf_free(&ids);
@@ -526,18 +529,15 @@ static bool finish(struct restore *r)
         set_mark(r, state); /* tells a repeated restore to accept the final names */
     for (size_t i = 0; i < r->target_count; i++) {
         const struct target *t = &r->targets[i];
-        struct bytes name = BYTES(t->name), temporary_name = BYTES(t->temporary_name);
         if (is_default(t) || t->fills != 0)
             continue;
         /* Any continued namespace may have a mark: an earlier attempt with --namespace may have set it there. */
         if (r->code == CLI_OK && has_raw_keys(t) && (t == r->marked || t->continued))
             remove_mark(r, t);
-        pb_append_head(&body, 1, /* RestoreEndRequest.namespaces */
-                       pb_u64_size(1, t->id) + pb_bytes_size(2, name.len) +
-                           pb_bytes_size(3, temporary_name.len));
-        pb_append_u64(&body, 1, t->id);
-        pb_append_bytes(&body, 2, name);
-        pb_append_bytes(&body, 3, temporary_name);
+        PbRestoredNamespace *ns = PB(RestoredNamespace, .id = t->id, .name = PB_TEXT(t->name),
+                                     .restoring = PB_TEXT(t->temporary_name));
+        PB_ENCODE(&body, PB(RestoreEndRequest, .n_namespaces = 1,
+                            .namespaces = &ns)); /* adds to the list */
     }
     if (r->code == CLI_OK && body.len > 0)
         (void)call_and_wait(r, NET_RESTORE_END, &body);

@@ -1,6 +1,9 @@
 /* Writes the rows of a restore, in batches of which BATCHES_MAX run at the same time. */
 #include "base/pb.h"
 #include "client/call.h"
+#include "decode/message.h"
+#include "fields/backuppb.h"
+#include "fields/kvrpc.h"
 #include "net/method.h"
 #include "restore_int.h"
 
@@ -29,38 +32,25 @@ static void send_batch(struct batch *b)
 struct outcome {
     uint32_t count;       /* number of results */
     uint64_t first_error; /* the first code that is not OK; 0: there is none */
+    uint64_t hlc;         /* the cluster's clock */
 };
 
-/* Reads a BatchResponse. Each field 2 is the CommandResult of one row: its field 1 is a Status, its field 2 the version
- * that the key has now. If that is newer than in the backup, the key is counted in its target's `stay_deleted`. */
+/* Reads a BatchResponse, which has a result for each row. If the key now has a newer version than in the backup, it is
+ * counted in its target's `stay_deleted`. */
 static struct outcome read_outcome(const struct batch *b, struct bytes in)
 {
-    struct outcome ret = { 0 };
-    struct pb_field result, field, status;
-    while (pb_next(&in, &result)) {
-        if (result.number != 2 || result.type != PB_BYTES)
-            continue;
-        uint32_t i = ret.count++;
-        uint64_t backup_version = i < b->rows ? b->sent[i].version : 0;
-        while (pb_next(&result.bytes, &field)) {
-            if (field.number == 2 && backup_version != 0 && field.value > backup_version)
-                b->sent[i].target->stay_deleted++;
-            while (field.number == 1 && field.type == PB_BYTES && pb_next(&field.bytes, &status))
-                if (status.number == 1 && ret.first_error == 0)
-                    ret.first_error = status.value;
-        }
+    struct arena arena = { 0 };
+    const PbBatchResponse *m = PB_DECODE(BatchResponse, in, &arena, NULL);
+    struct outcome ret = { .hlc = m != NULL ? m->hlc : 0 };
+    for (uint32_t i = 0; m != NULL && i < m->n_results; i++, ret.count++) {
+        const PbCommandResult *result = m->results[i];
+        if (i < b->rows && b->sent[i].version != 0 && result->version > b->sent[i].version)
+            b->sent[i].target->stay_deleted++;
+        if (result->status != NULL && ret.first_error == 0)
+            ret.first_error = result->status->code;
     }
+    arena_free(&arena);
     return ret;
-}
-
-/* Raises r->last_number to the cluster's clock, field 3 (`hlc`) of a BatchResponse. Low sequence numbers are a risk: a
- * region that remembers too many clients forgets those with the lowest numbers, and then refuses their writes. */
-static void raise_number_to_clock(struct restore *r, struct bytes in)
-{
-    struct pb_field f;
-    while (pb_next(&in, &f))
-        if (f.number == 3 && f.type == PB_VARINT && f.value > r->last_number)
-            r->last_number = f.value;
 }
 
 /* Called with the response to a batch: counts its rows and empties it, or marks it to be sent again, or ends the
@@ -91,7 +81,10 @@ static void batch_done(void *user, int code, const char *message, struct flotill
             r->code = cli_error(r->cli, &error);
         return;
     }
-    raise_number_to_clock(r, bytes_from(body.data, body.len));
+    /* Low sequence numbers are a risk: a region that remembers too many clients forgets those with the lowest numbers,
+     * and then refuses their writes. */
+    if (outcome.hlc > r->last_number)
+        r->last_number = outcome.hlc;
     r->rows += b->rows;
     b->rows = 0;
     buf_clear(&b->body);
@@ -170,11 +163,8 @@ static unsigned fill_of(const struct backup_row *row, const struct target *t)
     return row->kind == BACKUP_RAW ? FILL_RAW : FILL_VERSIONED;
 }
 
-/* Adds a row to the batch that is being filled: a raw row as the command raw_put (field 1), any other as a RestoredRow
- * (ROW_FIELD). For an existing namespace all are RestoredRows. The protobuf field numbers are:
- *
- *   raw_put:      context 1, namespace 2, key 3, value 4
- *   RestoredRow:  context 1, namespace 2, key 3, version 4, value 5, deleted 6, fill 7 */
+/* Adds a row to the batch that is being filled: a raw row as the command raw_put, any other as a RestoredRow. For an
+ * existing namespace all are RestoredRows. Both have the same numbers for context, namespace and key. */
 static void add_row(struct restore *r, const struct backup_row *row, struct target *t)
 {
     enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
@@ -183,28 +173,28 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
     struct buf *to = &r->row;
     buf_clear(to);
     r->last_number++;
-    if (raw || t->fills != 0) { /* Context: client_id, seq, answered */
-        pb_append_head(to, 1, CONTEXT_BYTES);
-        pb_append_fixed64(to, 8, r->client);
-        pb_append_fixed64(to, 9, r->last_number);
-        pb_append_fixed64(to, 10, b->answered);
+    if (raw || t->fills != 0) {
+        pb_append_head(to, PB_RESTORED_ROW_CONTEXT, CONTEXT_BYTES);
+        pb_append_fixed64(to, PB_CONTEXT_CLIENT_ID, r->client);
+        pb_append_fixed64(to, PB_CONTEXT_SEQ, r->last_number);
+        pb_append_fixed64(to, PB_CONTEXT_ANSWERED, b->answered);
     }
-    pb_append_u64(to, 2, t->fills != 0 ? t->fills : t->id);
-    pb_append_bytes(to, 3, row->key);
+    pb_append_u64(to, PB_RESTORED_ROW_NAMESPACE_ID, t->fills != 0 ? t->fills : t->id);
+    pb_append_bytes(to, PB_RESTORED_ROW_KEY, row->key);
     if (raw)
-        pb_append_bytes(to, 4, row->value);
+        pb_append_bytes(to, PB_RAW_PUT_REQUEST_VALUE, row->value);
     else {
-        pb_append_u64(to, 4, row->version);
-        pb_append_bytes(to, 5, row->value);
-        pb_append_u64(to, 6, row->kind == BACKUP_DELETED);
+        pb_append_u64(to, PB_RESTORED_ROW_VERSION, row->version);
+        pb_append_bytes(to, PB_RESTORED_ROW_VALUE, row->value);
+        pb_append_u64(to, PB_RESTORED_ROW_DELETED, row->kind == BACKUP_DELETED);
     }
     if (t->fills != 0)
-        pb_append_u64(to, 7, fill_of(row, t));
+        pb_append_u64(to, PB_RESTORED_ROW_FILL, fill_of(row, t));
     b->sent[b->rows].target = t;
     b->sent[b->rows].version = row->kind == BACKUP_VERSIONED ? row->version : 0;
-    /* field 2 of the batch: one command */
-    pb_append_head(&b->body, 2, pb_item_size(raw ? 1 : ROW_FIELD, to->len));
-    pb_append_item(&b->body, raw ? 1 : ROW_FIELD, buf_bytes(to));
+    uint32_t command = raw ? PB_COMMAND_RAW_PUT : ROW_FIELD;
+    pb_append_head(&b->body, PB_BATCH_REQUEST_COMMANDS, pb_item_size(command, to->len));
+    pb_append_item(&b->body, command, buf_bytes(to));
     b->rows++;
 }
 

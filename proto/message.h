@@ -28,6 +28,8 @@ static inline struct bytes from_pb(ProtobufCBinaryData b)
 /* The same, but it lives in the arena. */
 #define PB_NEW(arena, Name, ...)                                                                   \
     ((Pb##Name *)pb_copy(arena, bytes_from(PB(Name, __VA_ARGS__), sizeof(Pb##Name))).data)
+/* A Status with the code for `rc`, and the struct bytes `text`. */
+#define PB_STATUS(rc, text) PB(Status, .code = err_to_wire(rc), .message = to_pb(text))
 /* Adds `item` to the list `field` of the message `m`, which is evaluated several times. All items of the list must be
  * added in this way. */
 #define PB_ADD(arena, m, field, item)                                                              \

@@ -7,7 +7,8 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/digest.h"
-#include "base/pb.h"
+#include "decode/message.h"
+#include "proto/backuppb.h"
 
 enum {
     HEADER_BYTES = 36, /* of a block */
@@ -26,61 +27,57 @@ static void *abort_if_null(void *memory)
 
 /* ---- Namespaces and their numbers of rows ---- */
 
+struct backup_namespace backup_namespace_from(const PbBackupNamespace *m)
+{
+    return (struct backup_namespace){ .id = m->id,
+                                      .name = from_pb(m->name),
+                                      .mode = from_pb(m->mode),
+                                      .function = from_pb(m->function),
+                                      .replicas = m->replicas };
+}
+
 /* What was written or read so far. */
 struct contents {
-    struct backup_head head;             /* its texts point into `texts` */
+    struct backup_head head;             /* its texts are in `arena` */
     struct backup_namespace *namespaces; /* those of the head, with their numbers of rows */
-    struct buf texts;
+    struct arena arena;
     size_t last_namespace; /* index of the namespace of the last row */
     uint64_t rows;
     struct digest_state digest; /* of all bytes so far */
 };
 
-static struct bytes copy_text(struct buf *texts, struct bytes text)
+/* Decodes the content of a HEAD block into c->head, and begins the digest of the file. Returns the format; 0: the
+ * block is malformed. */
+static uint64_t contents_begin(struct contents *c, uint64_t id, struct bytes block)
 {
-    /* contents_copy() has reserved memory for all texts, so the buffer is not reallocated, and earlier copies stay
-     * valid */
-    struct bytes kept = bytes_from(texts->data + texts->len, text.len);
-    if (text.len > 0 && buf_append(texts, text) != ERR_OK)
-        abort();
-    return kept;
-}
-
-/* Copies the head with all its texts, and begins the digest of the file. */
-static void contents_copy(struct contents *c, const struct backup_head *head)
-{
-    /* 1 more, so that `texts` has memory even if all texts are empty */
-    size_t size = 1 + head->cluster.len + head->program.len + head->sums_key.len +
-                  head->changed.len + head->users.len + head->scripts.len;
-    for (size_t i = 0; i < head->namespace_count; i++)
-        size += head->namespaces[i].name.len + head->namespaces[i].mode.len +
-                head->namespaces[i].function.len;
-    abort_if_null(buf_reserve(&c->texts, size));
-    c->namespaces = abort_if_null(calloc(head->namespace_count + 1, sizeof *c->namespaces));
-    c->head = *head;
-    c->head.cluster = copy_text(&c->texts, head->cluster);
-    c->head.program = copy_text(&c->texts, head->program);
-    c->head.sums_key = copy_text(&c->texts, head->sums_key);
-    c->head.changed = copy_text(&c->texts, head->changed);
-    c->head.users = copy_text(&c->texts, head->users);
-    c->head.scripts = copy_text(&c->texts, head->scripts);
-    c->head.namespaces = c->namespaces;
-    for (size_t i = 0; i < head->namespace_count; i++) {
-        const struct backup_namespace *from = &head->namespaces[i];
-        c->namespaces[i] =
-            (struct backup_namespace){ .id = from->id,
-                                       .name = copy_text(&c->texts, from->name),
-                                       .mode = copy_text(&c->texts, from->mode),
-                                       .function = copy_text(&c->texts, from->function),
-                                       .replicas = from->replicas };
-    }
+    arena_init(&c->arena, 4 * BACKUP_BLOCK_MAX, NULL, 0);
+    const PbBackupFileHead *m = PB_DECODE(BackupFileHead, block, &c->arena, NULL);
+    if (m == NULL)
+        return 0;
+    c->namespaces = abort_if_null(calloc(m->n_namespaces + 1, sizeof *c->namespaces));
+    for (size_t i = 0; i < m->n_namespaces; i++)
+        c->namespaces[i] = backup_namespace_from(m->namespaces[i]);
+    c->head = (struct backup_head){ .id = id,
+                                    .stamp = m->stamp,
+                                    .created_ms = m->created_ms,
+                                    .cluster = from_pb(m->cluster),
+                                    .program = from_pb(m->program),
+                                    .sums_key = from_pb(m->sums_key),
+                                    .since = m->since,
+                                    .since_stamp = m->since_stamp,
+                                    .changed = from_pb(m->changed),
+                                    .users = from_pb(m->users),
+                                    .scripts = from_pb(m->scripts),
+                                    .namespaces = c->namespaces,
+                                    .namespace_count = m->n_namespaces };
     digest_begin(&c->digest);
+    return m->format;
 }
 
 static void contents_free(struct contents *c)
 {
     free(c->namespaces);
-    buf_free(&c->texts);
+    arena_free(&c->arena);
 }
 
 /* Returns the namespace with this id; NULL: there is none. Most rows are of the same namespace as the row before, so
@@ -118,34 +115,25 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
 
 /* ---- Messages ---- */
 
-/* Encodes the content of the HEAD block. Field numbers: 1 format, 2 stamp, 3 created_ms, 4 cluster, 5 program, 6
- * namespaces { 1 id, 2 name, 3 mode,
- * 4 function, 5 replicas }, 7 sums_key, 8 since, 9 since_stamp, 10 changed, 11 users, 12 scripts */
+/* Encodes the content of the HEAD block. */
 static void put_head(struct buf *b, const struct backup_head *head)
 {
-    pb_append_u64(b, 1, BACKUP_FORMAT);
-    pb_append_u64(b, 2, head->stamp);
-    pb_append_u64(b, 3, head->created_ms);
-    pb_append_bytes(b, 4, head->cluster);
-    pb_append_bytes(b, 5, head->program);
+    struct arena arena = { 0 };
+    PbBackupFileHead *m =
+        PB(BackupFileHead, .format = BACKUP_FORMAT, .stamp = head->stamp,
+           .created_ms = head->created_ms, .cluster = to_pb(head->cluster),
+           .program = to_pb(head->program), .sums_key = to_pb(head->sums_key), .since = head->since,
+           .since_stamp = head->since_stamp, .changed = to_pb(head->changed),
+           .users = to_pb(head->users), .scripts = to_pb(head->scripts));
     for (size_t i = 0; i < head->namespace_count; i++) {
         const struct backup_namespace *ns = &head->namespaces[i];
-        pb_append_head(b, 6,
-                       pb_u64_size(1, ns->id) + pb_bytes_size(2, ns->name.len) +
-                           pb_bytes_size(3, ns->mode.len) + pb_bytes_size(4, ns->function.len) +
-                           pb_u64_size(5, ns->replicas));
-        pb_append_u64(b, 1, ns->id);
-        pb_append_bytes(b, 2, ns->name);
-        pb_append_bytes(b, 3, ns->mode);
-        pb_append_bytes(b, 4, ns->function);
-        pb_append_u64(b, 5, ns->replicas);
+        PB_ADD(&arena, m, namespaces,
+               PB_NEW(&arena, BackupNamespace, .id = ns->id, .name = to_pb(ns->name),
+                      .mode = to_pb(ns->mode), .function = to_pb(ns->function),
+                      .replicas = ns->replicas));
     }
-    pb_append_bytes(b, 7, head->sums_key);
-    pb_append_u64(b, 8, head->since);
-    pb_append_u64(b, 9, head->since_stamp);
-    pb_append_bytes(b, 10, head->changed);
-    pb_append_bytes(b, 11, head->users);
-    pb_append_bytes(b, 12, head->scripts);
+    PB_ENCODE(b, m);
+    arena_free(&arena);
 }
 
 /* Checks the fields that only an incremental backup has. `changed` has a bit for each group of rows. The number of
@@ -160,98 +148,49 @@ static bool is_increment_sound(const struct backup_head *head)
            head->since_stamp < head->stamp && head->sums_key.len > 0;
 }
 
-/* Reads a namespace of the head; its texts point into `in`. False: it is malformed. */
-static bool take_namespace(struct bytes in, struct backup_namespace *ret)
+static bool are_namespaces_sound(const struct backup_head *head)
 {
-    struct pb_field f;
-    *ret = (struct backup_namespace){ 0 };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT && f.value <= UINT32_MAX)
-            ret->id = (uint32_t)f.value;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            ret->name = f.bytes;
-        else if (f.number == 3 && f.type == PB_BYTES)
-            ret->mode = f.bytes;
-        else if (f.number == 4 && f.type == PB_BYTES)
-            ret->function = f.bytes;
-        else if (f.number == 5 && f.type == PB_VARINT && f.value <= UINT32_MAX)
-            ret->replicas = (uint32_t)f.value;
+    for (size_t i = 0; i < head->namespace_count; i++) {
+        const struct backup_namespace *ns = &head->namespaces[i];
+        if (ns->id <= (i > 0 ? ns[-1].id : 0) || ns->name.len == 0 || ns->name.len > 64 ||
+            ns->mode.len == 0)
+            return false;
     }
-    return in.len == 0 && ret->id != 0 && ret->name.len > 0 && ret->name.len <= 64 &&
-           ret->mode.len > 0;
+    return head->namespace_count <= BACKUP_NAMESPACES_MAX;
 }
 
-/* Reads the head (put_head() lists the field numbers); its texts point into `in`. `namespaces` has room for
- * BACKUP_NAMESPACES_MAX. */
-static err_t take_head(struct bytes in, struct backup_namespace *namespaces,
-                       struct backup_head *ret, struct err *e)
+static err_t check_head(const struct backup_head *head, uint64_t format, struct err *e)
 {
-    struct pb_field f;
-    uint64_t format = 0;
-    ret->namespaces = namespaces;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            format = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
-            ret->stamp = f.value;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            ret->created_ms = f.value;
-        else if (f.number == 4 && f.type == PB_BYTES)
-            ret->cluster = f.bytes;
-        else if (f.number == 5 && f.type == PB_BYTES)
-            ret->program = f.bytes;
-        else if (f.number == 7 && f.type == PB_BYTES)
-            ret->sums_key = f.bytes;
-        else if (f.number == 8 && f.type == PB_VARINT)
-            ret->since = f.value;
-        else if (f.number == 9 && f.type == PB_VARINT)
-            ret->since_stamp = f.value;
-        else if (f.number == 10 && f.type == PB_BYTES)
-            ret->changed = f.bytes;
-        else if (f.number == 11 && f.type == PB_BYTES)
-            ret->users = f.bytes;
-        else if (f.number == 12 && f.type == PB_BYTES)
-            ret->scripts = f.bytes;
-        else if (f.number == 6 && f.type == PB_BYTES) {
-            size_t i = ret->namespace_count;
-            if (i == BACKUP_NAMESPACES_MAX || !take_namespace(f.bytes, &namespaces[i]) ||
-                (i > 0 && namespaces[i].id <= namespaces[i - 1].id))
-                return err_set(e, ERR_CORRUPTION, "the list of namespaces is malformed");
-            ret->namespace_count++;
-        }
-    }
     if (format > BACKUP_FORMAT)
         return err_set(
             e, ERR_UPGRADE_REQUIRED,
             "the backup has format %llu, but this program supports only up to %d: use a newer "
             "version of flotilla",
             (unsigned long long)format, (int)BACKUP_FORMAT);
+    if (!are_namespaces_sound(head))
+        return err_set(e, ERR_CORRUPTION, "the list of namespaces is malformed");
     /* format 1 has no checksums of rows, and so no key for them */
-    bool sound = in.len == 0 && format != 0 && is_increment_sound(ret) &&
-                 ret->sums_key.len == (format == 1 ? 0 : BACKUP_SUMS_KEY_BYTES);
+    bool sound = format != 0 && is_increment_sound(head) &&
+                 head->sums_key.len == (format == 1 ? 0 : BACKUP_SUMS_KEY_BYTES);
     return sound ? ERR_OK : err_set(e, ERR_CORRUPTION, "the head is malformed");
 }
 
-/* Encodes the content of the END block. Field numbers: 1 rows, 2 digest, 3 namespaces { 1 id, 2 raw, 3 versioned, 4
- * deleted, 5 bytes } */
+/* Encodes the content of the END block. */
 static void put_end(struct buf *b, const struct contents *c)
 {
     struct digest_state all = c->digest; /* a copy, because digest_end() changes it */
     struct digest digest = digest_end(&all);
-    pb_append_u64(b, 1, c->rows);
-    pb_append_bytes(b, 2, bytes_from(digest.bytes, sizeof digest.bytes));
+    struct arena arena = { 0 };
+    PbBackupFileEnd *m =
+        PB(BackupFileEnd, .rows = c->rows, .digest = { sizeof digest.bytes, digest.bytes });
     for (size_t i = 0; i < c->head.namespace_count; i++) {
         const struct backup_namespace *ns = &c->namespaces[i];
-        pb_append_head(b, 3,
-                       pb_u64_size(1, ns->id) + pb_u64_size(2, ns->raw) +
-                           pb_u64_size(3, ns->versioned) + pb_u64_size(4, ns->deleted) +
-                           pb_u64_size(5, ns->bytes));
-        pb_append_u64(b, 1, ns->id);
-        pb_append_u64(b, 2, ns->raw);
-        pb_append_u64(b, 3, ns->versioned);
-        pb_append_u64(b, 4, ns->deleted);
-        pb_append_u64(b, 5, ns->bytes);
+        PB_ADD(&arena, m, namespaces,
+               PB_NEW(&arena, BackupFileCounts, .id = ns->id, .raw = ns->raw,
+                      .versioned = ns->versioned, .deleted = ns->deleted, .bytes = ns->bytes));
     }
+    PB_ENCODE(b, m);
+    arena_free(&arena);
 }
 
 /* ---- Writing ---- */
@@ -309,9 +248,10 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
     w->write = write;
     w->user = user;
     w->zstd = abort_if_null(ZSTD_createCCtx());
-    contents_copy(&w->contents, head);
     put_head(&message, head);
-    err_t rc = write_block(w, BLOCK_HEAD, buf_bytes(&message), e);
+    err_t rc = contents_begin(&w->contents, head->id, buf_bytes(&message)) != 0
+                   ? write_block(w, BLOCK_HEAD, buf_bytes(&message), e)
+                   : err_set(e, ERR_NOMEM, "no memory for a head of %zu bytes", message.len);
     buf_free(&message);
     if (rc == ERR_OK)
         *ret = w;
@@ -486,20 +426,17 @@ static void finish_block(struct backup_reader *r)
 
 static err_t read_head(struct backup_reader *r, struct err *e)
 {
-    struct backup_namespace *namespaces =
-        abort_if_null(calloc(BACKUP_NAMESPACES_MAX, sizeof *namespaces));
-    struct backup_head head = { 0 };
     struct header h;
     err_t rc = read_block(r, &h, e);
-    if (rc == ERR_OK)
-        rc = take_head(buf_bytes(&r->content), namespaces, &head, e);
+    if (rc != ERR_OK)
+        return rc;
+    uint64_t id = load_u64(r->block.data + 8); /* `backup` in the block's header (file.h) */
+    uint64_t format = contents_begin(&r->contents, id, buf_bytes(&r->content));
+    rc = check_head(&r->contents.head, format, e);
     if (rc == ERR_OK) {
-        head.id = load_u64(r->block.data + 8); /* `backup` in the block's header (file.h) */
-        contents_copy(&r->contents, &head);
         r->has_head = true;
         finish_block(r);
     }
-    free(namespaces);
     return rc;
 }
 

@@ -11,7 +11,7 @@
  * Rows are divided into groups, each with a checksum (row_sums.h). An incremental backup has only the groups that have
  * changed since the previous backup. It has all rows of these groups, and they replace the groups' earlier rows.
  *
- * HEAD and END are protobuf messages (file.c has their fields); ROWS has rows (row.h). SUMS has the checksums of all
+ * HEAD and END are protobuf messages (proto/backuppb.proto); ROWS has rows (row.h). SUMS has the checksums of all
  * rows of the cluster, also of those that an incremental backup leaves out; a file of format 1 has no SUMS. END has the
  * number of rows of each namespace, and a BLAKE2b-256 of all bytes before it. A file without END is incomplete, and no
  * valid backup. */
@@ -36,6 +36,10 @@ struct backup_namespace {
     /* of the rows written or read so far: their number by kind, and the bytes of their keys and values */
     uint64_t raw, versioned, deleted, bytes;
 };
+
+/* Returns the namespace of a BackupNamespace, into which its texts point. */
+struct Flotilla__Backup__BackupNamespace;
+struct backup_namespace backup_namespace_from(const struct Flotilla__Backup__BackupNamespace *m);
 
 struct backup_head {
     uint64_t id;         /* random; every block has it */

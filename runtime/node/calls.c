@@ -3,7 +3,9 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "answer.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 /* Responses up to this size are copied. So the caller can use its buffer again, instead of allocating another one. */
@@ -110,17 +112,19 @@ void node_put_status(struct buf *b, uint32_t number, err_t rc, struct bytes mess
         return;
     }
     unsigned code = (unsigned)err_to_wire(rc);
-    size_t len = pb_u64_size(1, code) + pb_bytes_size(2, message.len) + pb_u64_size(4, backoff_ms);
-    pb_append_head(b, number, len);
-    pb_append_u64(b, 1, code);
-    pb_append_bytes(b, 2, message);
-    pb_append_u64(b, 4, backoff_ms);
+    pb_append_head(b, number,
+                   pb_u64_size(PB_STATUS_CODE, code) +
+                       pb_bytes_size(PB_STATUS_MESSAGE, message.len) +
+                       pb_u64_size(PB_STATUS_BACKOFF_MS, backoff_ms));
+    pb_append_u64(b, PB_STATUS_CODE, code);
+    pb_append_bytes(b, PB_STATUS_MESSAGE, message);
+    pb_append_u64(b, PB_STATUS_BACKOFF_MS, backoff_ms);
 }
 
 void node_call_fail(struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms)
 {
     struct buf body = { 0 };
-    node_put_status(&body, 1, rc, BYTES(message), backoff_ms);
+    node_put_status(&body, PB_RESPONSE_STATUS, rc, BYTES(message), backoff_ms);
     node_call_reply(c, rc, &body);
     buf_free(&body);
 }
@@ -128,29 +132,24 @@ void node_call_fail(struct node_call *c, err_t rc, const char *message, uint32_t
 void node_call_not_leader(struct node_call *c, uint64_t region_id, uint64_t store,
                           struct bytes address)
 {
-    struct buf body = { 0 };
-    size_t detail =
-        pb_u64_size(1, region_id) + pb_u64_size(2, store) + pb_bytes_size(3, address.len);
-    pb_append_head(&body, 1, pb_u64_size(1, ERR_NOT_LEADER) + pb_item_size(6, detail));
-    pb_append_u64(&body, 1, ERR_NOT_LEADER);
-    pb_append_head(&body, 6, detail);
-    pb_append_u64(&body, 1, region_id);
-    pb_append_u64(&body, 2, store);
-    pb_append_bytes(&body, 3, address);
-    node_call_reply(c, ERR_NOT_LEADER, &body);
-    buf_free(&body);
+    PbStatus *status =
+        PB(Status, .code = ERR_NOT_LEADER, .detail_case = FLOTILLA__KV__STATUS__DETAIL_NOT_LEADER);
+    status->not_leader = PB(NotLeader, .region_id = region_id, .leader_store = store,
+                            .leader_address = to_pb(address));
+    node_answer(c, ERR_NOT_LEADER, &PB(Response, .status = status)->base);
 }
 
 void node_call_epoch_not_match(struct node_call *c, const char *message, struct bytes current)
 {
     struct buf body = { 0 };
     struct bytes text = BYTES(message);
-    pb_append_head(&body, 1,
-                   pb_u64_size(1, ERR_EPOCH_NOT_MATCH) + pb_bytes_size(2, text.len) +
-                       pb_item_size(7, current.len));
-    pb_append_u64(&body, 1, ERR_EPOCH_NOT_MATCH);
-    pb_append_bytes(&body, 2, text);
-    pb_append_item(&body, 7, current);
+    pb_append_head(&body, PB_RESPONSE_STATUS,
+                   pb_u64_size(PB_STATUS_CODE, ERR_EPOCH_NOT_MATCH) +
+                       pb_bytes_size(PB_STATUS_MESSAGE, text.len) +
+                       pb_item_size(PB_STATUS_EPOCH_NOT_MATCH, current.len));
+    pb_append_u64(&body, PB_STATUS_CODE, ERR_EPOCH_NOT_MATCH);
+    pb_append_bytes(&body, PB_STATUS_MESSAGE, text);
+    pb_append_item(&body, PB_STATUS_EPOCH_NOT_MATCH, current);
     node_call_reply(c, ERR_EPOCH_NOT_MATCH, &body);
     buf_free(&body);
 }
@@ -196,16 +195,8 @@ void node_call_refuse_system(struct node_call *c, err_t rc, const char *message,
 void node_call_too_large(struct node_call *c, const char *message, const char *limit, uint64_t max,
                          uint64_t have)
 {
-    struct buf detail = { 0 }, status = { 0 }, body = { 0 };
-    pb_append_bytes(&detail, 1, BYTES(limit));
-    pb_append_u64(&detail, 2, max);
-    pb_append_u64(&detail, 3, have);
-    pb_append_u64(&status, 1, ERR_TOO_LARGE);
-    pb_append_bytes(&status, 2, BYTES(message));
-    pb_append_item(&status, 5, buf_bytes(&detail));
-    pb_append_item(&body, 1, buf_bytes(&status));
-    buf_free(&detail);
-    buf_free(&status);
-    node_call_reply(c, ERR_TOO_LARGE, &body);
-    buf_free(&body);
+    PbStatus *status = PB_STATUS(ERR_TOO_LARGE, BYTES(message));
+    status->detail_case = FLOTILLA__KV__STATUS__DETAIL_LIMIT;
+    status->limit = PB(Limit, .name = PB_TEXT(limit), .max = max, .have = have);
+    node_answer(c, ERR_TOO_LARGE, &PB(Response, .status = status)->base);
 }

@@ -4,10 +4,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "answer.h"
 #include "base/container.h"
-#include "base/pb.h"
 #include "drop/drop.h"
 #include "pd/version.h"
+#include "proto/pdpb.h"
 #include "region/lost_majority.h"
 
 enum { NAME_MAX_LEN = 64, MODE_MAX_LEN = 15, WAITING_MAX = 1024, DROP_BACKOFF_MS = 100 };
@@ -22,7 +23,7 @@ struct node_namespaces {
     bool busy;
     struct region_write write;
     struct command command;
-    struct buf body; /* a pd.Namespace with the fields 1 id, 2 name, 3 mode, 4 restoring */
+    struct buf body; /* an encoded Namespace */
     struct bytes body_bytes;
     /* the namespace that is being created: its id, and its mode as it is stored */
     uint32_t id;
@@ -210,13 +211,15 @@ static void create_written(struct region_write *w)
     create_next(n);
 }
 
-/* Appends the field `mode` to n->body: the mode, and if there is a function, a newline and the function. */
-static void put_mode(struct node_namespaces *n, struct bytes function)
+/* Sets n->body. If there is a function, it follows the mode after a newline. */
+static void encode_body(struct node_namespaces *n, const struct node_namespace_create *c)
 {
     struct buf mode = { 0 };
-    if (mode_put_stored(&n->mode, function, &mode) != ERR_OK)
+    if (mode_put_stored(&n->mode, c->function, &mode) != ERR_OK)
         abort(); /* no memory for a short text */
-    pb_append_bytes(&n->body, /* mode */ 3, buf_bytes(&mode));
+    buf_clear(&n->body);
+    PB_ENCODE(&n->body, PB(Namespace, .id = n->id, .name = to_pb(c->name),
+                           .mode = to_pb(buf_bytes(&mode)), .restoring = c->restoring));
     buf_free(&mode);
 }
 
@@ -245,11 +248,7 @@ static void create_next(struct node_namespaces *n)
             continue;
         }
         n->id = next_id(n);
-        buf_clear(&n->body);
-        pb_append_u64(&n->body, /* id */ 1, n->id);
-        pb_append_bytes(&n->body, /* name */ 2, c->name);
-        put_mode(n, c->function);
-        pb_append_u64(&n->body, /* restoring */ 4, c->restoring);
+        encode_body(n, c);
         n->body_bytes = buf_bytes(&n->body);
         rc = command_decode(COMMAND_NAMESPACE, n->body_bytes, &n->command, &c->error);
         if (rc != ERR_OK) {
@@ -285,190 +284,129 @@ void node_namespaces_create(struct node_namespaces *n, struct node_namespace_cre
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
-/* Appends a namespace as field `number`: a message with the fields 1 id, 2 name, 3 mode. */
-static void put_namespace(struct buf *b, uint32_t number, const struct storage_namespace *ns)
+static PbNamespace *to_message(struct arena *arena, const struct storage_namespace *ns)
 {
-    struct bytes name = BYTES(ns->name), mode = mode_shown(&ns->mode);
-    pb_append_head(b, number,
-                   pb_u64_size(1, ns->id) + pb_bytes_size(2, name.len) +
-                       pb_bytes_size(3, mode.len));
-    pb_append_u64(b, 1, ns->id);
-    pb_append_bytes(b, 2, name);
-    pb_append_bytes(b, 3, mode);
+    return PB_NEW(arena, Namespace, .id = ns->id, .name = pb_copy(arena, BYTES(ns->name)),
+                  .mode = pb_copy(arena, mode_shown(&ns->mode)));
 }
 
-/* Reads the fields 1 and 2 of a request, which have the type bytes. No request of this file has other fields. */
-static bool read_two_fields(struct bytes in, struct bytes *first, struct bytes *second)
-{
-    struct pb_field f;
-    *first = *second = (struct bytes){ (const uint8_t *)"", 0 };
-    while (pb_next(&in, &f)) {
-        if (f.type == PB_BYTES && f.number == 1)
-            *first = f.bytes;
-        if (f.type == PB_BYTES && f.number == 2)
-            *second = f.bytes;
-    }
-    return in.len == 0;
-}
-
-/* A request that reads namespaces. It waits for a read barrier, which proves that this store leads region 1. */
-struct read_op {
-    struct region_barrier barrier;
+struct op {
     struct node_call call;
     struct node_namespaces *owner;
-    struct buf name; /* the name to find */
-    /* builds the response in `reply`, which is empty, and sends it */
-    void (*answer)(struct read_op *op, struct buf *reply);
+    struct arena arena;                  /* of the request and the response */
+    struct node_namespace_create create; /* only CreateNamespace */
+    /* GetNamespace and ListNamespaces wait for it: it proves that this store leads region 1 */
+    struct region_barrier barrier;
+    const PbGetNamespaceRequest *get; /* NULL: another method */
+    PbListNamespacesResponse *list;
 };
 
-/* The barrier has ended: answers the request if this store leads region 1. */
-static void read_answer(struct region_barrier *barrier)
+static void op_free(struct op *op)
 {
-    struct read_op *op = container_of(barrier, struct read_op, barrier);
-    struct buf reply = { 0 };
-    if (barrier->rc != ERR_OK)
-        node_call_refuse_system(&op->call, barrier->rc, barrier->error.msg, barrier->backoff_ms,
-                                &barrier->hint);
-    else
-        op->answer(op, &reply);
-    buf_free(&reply);
-    buf_free(&op->name);
+    arena_free(&op->arena);
     free(op);
 }
 
-/* Creates the operation, without starting its barrier. */
-static struct read_op *read_new(const struct method *m, struct net_call *net,
-                                void (*answer)(struct read_op *op, struct buf *reply))
-{
-    struct read_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
-    node_call_begin(&op->call, m->owner->calls, m->counts, net);
-    op->owner = m->owner;
-    op->answer = answer;
-    op->barrier.region_id = REGION_SYSTEM;
-    op->barrier.deadline = net_call_deadline(net);
-    op->barrier.done = read_answer;
-    return op;
-}
-
-static void read_fail(struct read_op *op, err_t rc, const char *why)
+static void op_fail(struct op *op, err_t rc, const char *why)
 {
     node_call_fail(&op->call, rc, why, /* backoff_ms */ 0);
-    buf_free(&op->name);
-    free(op);
+    op_free(op);
 }
 
-static void answer_get(struct read_op *op, struct buf *reply)
+static void answer_get(struct op *op, const struct storage_namespace *ns)
 {
-    struct storage_namespace ns;
-    if (storage_namespace_find(op->owner->store, buf_bytes(&op->name), &ns) != ERR_OK) {
-        node_call_fail(&op->call, ERR_NOT_FOUND, "there is no namespace of that name: create it",
-                       /* backoff_ms */ 0);
-        return;
-    }
-    node_put_status(reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    put_namespace(reply, 2, &ns);
-    node_call_reply(&op->call, ERR_OK, reply);
-}
-
-/* Answers with a cached namespace, without the proof that this store leads region 1. */
-static void reply_cached(struct read_op *op, const struct storage_namespace *ns)
-{
-    struct buf reply = { 0 };
-    node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    put_namespace(&reply, 2, ns);
-    node_call_reply(&op->call, ERR_OK, &reply);
-    buf_free(&reply);
-    free(op);
-}
-
-static void handle_get(void *user, struct net_call *net)
-{
-    const struct method *m = user;
-    struct read_op *op = read_new(m, net, answer_get);
-    struct bytes name, unused;
-    struct storage_namespace known;
-    if (!read_two_fields(net_call_body(net), &name, &unused)) {
-        read_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
-        return;
-    }
-    if (m->owner->find_cached != NULL &&
-        m->owner->find_cached(m->owner->find_cached_user, name, &known)) {
-        reply_cached(op, &known);
-        return;
-    }
-    if (buf_append(&op->name, name) != ERR_OK) {
-        read_fail(op, ERR_RESOURCE_EXHAUSTED, "no memory for a name");
-        return;
-    }
-    region_barrier(m->owner->regions, &op->barrier);
+    NODE_ANSWER(&op->call, GetNamespaceResponse, .namespace_ = to_message(&op->arena, ns));
+    op_free(op);
 }
 
 static void list_one(void *user, const struct storage_namespace *ns)
 {
-    put_namespace(user, 2, ns);
+    struct op *op = user;
+    PB_ADD(&op->arena, op->list, namespaces, to_message(&op->arena, ns));
 }
 
-static void answer_list(struct read_op *op, struct buf *reply)
+/* The barrier has ended: answers the request if this store leads region 1. */
+static void read_answer(struct region_barrier *barrier)
 {
-    node_put_status(reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    storage_namespaces(op->owner->store, list_one, reply);
-    node_call_reply(&op->call, ERR_OK, reply);
+    struct op *op = container_of(barrier, struct op, barrier);
+    struct storage_namespace ns;
+    if (barrier->rc != ERR_OK) {
+        node_call_refuse_system(&op->call, barrier->rc, barrier->error.msg, barrier->backoff_ms,
+                                &barrier->hint);
+        op_free(op);
+    } else if (op->get == NULL) {
+        op->list = PB_NEW(&op->arena, ListNamespacesResponse, .status = PB(Status));
+        storage_namespaces(op->owner->store, list_one, op);
+        node_answer(&op->call, ERR_OK, &op->list->base);
+        op_free(op);
+    } else if (storage_namespace_find(op->owner->store, from_pb(op->get->name), &ns) == ERR_OK) {
+        answer_get(op, &ns);
+    } else {
+        op_fail(op, ERR_NOT_FOUND, "there is no namespace of that name: create it");
+    }
+}
+
+static struct op *op_new(const struct method *m, struct net_call *net)
+{
+    struct op *op = calloc(1, sizeof *op);
+    if (op == NULL)
+        abort(); /* no memory for a small struct */
+    node_call_begin(&op->call, m->owner->calls, m->counts, net);
+    op->owner = m->owner;
+    op->barrier.region_id = REGION_SYSTEM;
+    op->barrier.deadline = op->create.deadline = net_call_deadline(net);
+    op->barrier.done = read_answer;
+    return op;
+}
+
+static void handle_get(void *user, struct net_call *net)
+{
+    struct op *op = op_new(user, net);
+    struct node_namespaces *n = op->owner;
+    struct storage_namespace cached;
+    op->get = PB_DECODE_REQUEST(GetNamespaceRequest, net_call_body(net), &op->arena, NULL);
+    if (op->get == NULL)
+        op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
+    else if (n->find_cached != NULL &&
+             n->find_cached(n->find_cached_user, from_pb(op->get->name), &cached))
+        answer_get(op, &cached); /* without the proof that this store leads region 1 */
+    else
+        region_barrier(n->regions, &op->barrier);
 }
 
 static void handle_list(void *user, struct net_call *net)
 {
-    const struct method *m = user;
-    struct read_op *op = read_new(m, net, answer_list);
-    struct bytes body = net_call_body(net);
-    /* The request defines no fields. The loop skips unknown ones, and stops early if the body is malformed. */
-    struct pb_field unknown;
-    while (pb_next(&body, &unknown))
-        continue;
-    if (body.len != 0) {
-        read_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
-        return;
-    }
-    region_barrier(m->owner->regions, &op->barrier);
+    struct op *op = op_new(user, net);
+    if (PB_DECODE_REQUEST(ListNamespacesRequest, net_call_body(net), &op->arena, NULL) == NULL)
+        op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
+    else
+        region_barrier(op->owner->regions, &op->barrier);
 }
-
-struct create_op {
-    struct node_namespace_create create;
-    struct node_call call;
-};
 
 static void create_done(struct node_namespace_create *c)
 {
-    struct create_op *op = container_of(c, struct create_op, create);
-    if (c->rc != ERR_OK) {
+    struct op *op = container_of(c, struct op, create);
+    if (c->rc != ERR_OK)
         node_call_refuse_system(&op->call, c->rc, c->error.msg, c->backoff_ms, &c->hint);
-    } else {
-        struct buf reply = { 0 };
-        node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-        put_namespace(&reply, 2, &c->created);
-        node_call_reply(&op->call, ERR_OK, &reply);
-        buf_free(&reply);
-    }
-    free(op);
+    else
+        NODE_ANSWER(&op->call, CreateNamespaceResponse,
+                    .namespace_ = to_message(&op->arena, &c->created));
+    op_free(op);
 }
 
 static void handle_create(void *user, struct net_call *net)
 {
-    const struct method *m = user;
-    struct create_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
-    node_call_begin(&op->call, m->owner->calls, m->counts, net);
-    op->create.deadline = net_call_deadline(net);
-    op->create.done = create_done;
-    if (!read_two_fields(net_call_body(net), &op->create.name, &op->create.mode)) {
-        node_call_fail(&op->call, ERR_INVALID_ARGUMENT, "the request is malformed",
-                       /* backoff_ms */ 0);
-        free(op);
+    struct op *op = op_new(user, net);
+    const PbCreateNamespaceRequest *q =
+        PB_DECODE_REQUEST(CreateNamespaceRequest, net_call_body(net), &op->arena, NULL);
+    if (q == NULL) {
+        op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
         return;
     }
-    node_namespaces_create(m->owner, &op->create);
+    op->create.name = from_pb(q->name);
+    op->create.mode = from_pb(q->mode);
+    op->create.done = create_done;
+    node_namespaces_create(op->owner, &op->create);
 }
 
 struct node_namespaces *node_namespaces_new(struct node_calls *calls, struct region_store *regions,

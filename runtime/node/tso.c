@@ -2,8 +2,9 @@
 
 #include <stdlib.h>
 
+#include "answer.h"
 #include "base/container.h"
-#include "base/pb.h"
+#include "proto/pdpb.h"
 
 struct node_tso {
     struct node_calls *calls;
@@ -38,16 +39,10 @@ static void op_release(struct tso_op *op)
 static void send_stamps(struct pd_tso_request *q)
 {
     struct tso_op *op = container_of(q, struct tso_op, request);
-    if (q->rc != ERR_OK) {
+    if (q->rc != ERR_OK)
         node_call_refuse_system(&op->call, q->rc, q->error.msg, /* backoff_ms */ 0, &q->hint);
-    } else {
-        struct buf reply = { 0 };
-        node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-        pb_append_fixed64(&reply, /* first */ 2, q->first);
-        pb_append_u64(&reply, /* count */ 3, q->count);
-        node_call_reply(&op->call, ERR_OK, &reply);
-        buf_free(&reply);
-    }
+    else
+        NODE_ANSWER(&op->call, GetTsoResponse, .first = q->first, .count = q->count);
     op_release(op);
 }
 
@@ -63,19 +58,17 @@ static void handle_get_tso(void *user, struct net_call *net)
     }
     op->owner = t;
     node_call_begin(&op->call, t->calls, t->counts, net);
-    struct bytes in = net_call_body(net);
-    struct pb_field f;
-    uint64_t count = 0;
-    while (pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_VARINT)
-            count = f.value;
-    if (in.len != 0) {
+    struct arena arena = { 0 };
+    const PbGetTsoRequest *q = PB_DECODE_REQUEST(GetTsoRequest, net_call_body(net), &arena, NULL);
+    bool is_sound = q != NULL;
+    op->request.count = is_sound ? q->count : 0;
+    arena_free(&arena);
+    if (!is_sound) {
         node_call_fail(&op->call, ERR_INVALID_ARGUMENT, "the request is malformed",
                        /* backoff_ms */ 0);
         op_release(op);
         return;
     }
-    op->request.count = count > UINT32_MAX ? UINT32_MAX : (uint32_t)count;
     op->request.deadline = net_call_deadline(net);
     op->request.done = send_stamps;
     pd_tso_get(t->oracle, &op->request);

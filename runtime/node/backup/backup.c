@@ -5,7 +5,8 @@
 
 #include "backup_int.h"
 #include "base/container.h"
-#include "base/pb.h"
+#include "decode/message.h"
+#include "proto/backuppb.h"
 
 /* A step of a backup that another node has requested. */
 struct asked_step {
@@ -21,31 +22,25 @@ static void step_done(struct backup_step *step, err_t rc, struct buf *answer)
     free(s);
 }
 
-/* Does a step for another node. Field numbers of BackupStepRequest: id 1, step 2, stamp 3 */
+/* Does a step for another node. */
 static void handle_step(void *user, struct net_call *net)
 {
     struct node_backups *b = user;
-    struct bytes in = net_call_body(net);
-    struct pb_field f;
+    struct arena arena = { 0 };
     struct asked_step *s = calloc(1, sizeof *s);
     if (s == NULL)
         abort(); /* no memory for a small struct */
     node_call_begin(&s->call, &b->node->calls, b->metrics[BACKUP_METHOD_STEP], net);
-    s->step.done = step_done;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_FIXED64)
-            s->step.id = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT && f.value <= BACKUP_END)
-            s->step.kind = (enum backup_step_kind)f.value;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            s->step.stamp = f.value;
-    }
-    if (in.len == 0 && s->step.id != 0) {
+    const PbBackupStepRequest *q = PB_DECODE(BackupStepRequest, net_call_body(net), &arena, NULL);
+    if (q != NULL && q->id != 0) {
+        s->step =
+            (struct backup_step){ q->id, q->step <= BACKUP_END ? q->step : 0, q->stamp, step_done };
         backup_step_run(b, &s->step);
-        return;
+    } else {
+        node_call_fail(&s->call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
+        free(s);
     }
-    node_call_fail(&s->call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
-    free(s);
+    arena_free(&arena);
 }
 
 struct node_backups *node_backups_new(struct node *n)

@@ -1,11 +1,11 @@
 /* Begins a backup: has all stores do the steps of backup.h. If a step fails, this node begins again with PREPARE. */
 #include <stdlib.h>
 
+#include "answer.h"
 #include "backup_int.h"
 #include "base/container.h"
-#include "base/pb.h"
 #include "cluster/other_stores.h"
-#include "net/status.h"
+#include "proto/backuppb.h"
 
 enum { STEPS = BACKUP_RESUME + 1 };
 /* How long this node waits for the answers to each step. A store that gets no further message lets its writes continue
@@ -24,13 +24,12 @@ static const uint64_t step_timeout_ns[STEPS] = { [BACKUP_PREPARE] = 4000 * BACKU
 struct asked_store {
     struct begin *begin;
     uint64_t store;
-    bool takes_part;           /* it has completed PREPARE */
-    bool calling;              /* `call` has not ended */
-    struct buf answer;         /* to PREPARE, later to PAUSE */
-    struct buf hold_answer;    /* its answer to HOLD, which says what the backup leaves out */
-    uint32_t region_count;     /* how many it leads */
-    struct backup_step step;   /* used if `store` is this node */
-    struct net_peer_call call; /* used for all others */
+    bool takes_part;                         /* it has completed PREPARE */
+    bool calling;                            /* `call` has not ended */
+    const PbBackupStepResponse *answer;      /* to PREPARE, later to PAUSE; NULL: none */
+    const PbBackupStepResponse *hold_answer; /* says what the backup leaves out; NULL: none */
+    struct backup_step step;                 /* used if `store` is this node */
+    struct net_peer_call call;               /* used for all others */
 };
 
 /* One BackupBegin request. */
@@ -49,6 +48,7 @@ struct begin {
     enum backup_step_kind step;
     struct asked_store *stores;
     size_t store_count;
+    struct arena arena;      /* of the stores' answers */
     unsigned unanswered;     /* stores that have not answered the step */
     bool stopping;           /* the node stops */
     uint64_t outdated_store; /* a store whose version has no backups; 0: there is none */
@@ -69,14 +69,6 @@ static void ignore_answer(struct backup_step *step, err_t rc, struct buf *answer
     (void)step, (void)rc, (void)answer;
 }
 
-/* Field numbers of BackupStepRequest: id 1, step 2, stamp 3 */
-static void encode_step(struct buf *body, uint64_t id, enum backup_step_kind step, uint64_t stamp)
-{
-    pb_append_fixed64(body, 1, id);
-    pb_append_u64(body, 2, step);
-    pb_append_u64(body, 3, stamp);
-}
-
 /* Sends BACKUP_END to a store, which then forgets the backup. */
 static void send_end(struct node_backups *b, uint64_t store, uint64_t id)
 {
@@ -90,7 +82,7 @@ static void send_end(struct node_backups *b, uint64_t store, uint64_t id)
     struct buf body = { 0 };
     if (call == NULL)
         abort(); /* no memory for a small struct */
-    encode_step(&body, id, BACKUP_END, /* stamp */ 0);
+    PB_ENCODE(&body, PB(BackupStepRequest, .id = id, .step = BACKUP_END));
     *call = (struct net_peer_call){ .method = NET_BACKUP_STEP,
                                     .body = buf_bytes(&body),
                                     .deadline = env_now(n->env) + 1000 * BACKUP_NS_PER_MS,
@@ -101,10 +93,7 @@ static void send_end(struct node_backups *b, uint64_t store, uint64_t id)
 
 static void free_stores(struct begin *g)
 {
-    for (size_t i = 0; i < g->store_count; i++) {
-        buf_free(&g->stores[i].answer);
-        buf_free(&g->stores[i].hold_answer);
-    }
+    arena_free(&g->arena);
     free(g->stores);
     g->stores = NULL;
     g->store_count = 0;
@@ -161,46 +150,25 @@ static void retry_or_fail(struct begin *g)
 
 /* ---- The answers -------------------------------------------------------------------------- */
 
-/* The range of keys of a region, from a store's answer. */
-struct key_range {
-    struct bytes start, end;
-    bool unbounded;
-};
-
-/* Field numbers of BackupRegion: start key 1, end key 2, whether the end is unbounded 3 */
-static struct key_range read_range(struct bytes in)
+static int compare_regions(const void *a, const void *b)
 {
-    struct pb_field f;
-    struct key_range p = { .start = BYTES(""), .end = BYTES("") };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            p.start = f.bytes;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            p.end = f.bytes;
-        else if (f.number == 3)
-            p.unbounded = f.value != 0;
-    }
-    return p;
+    const PbBackupRegion *const *x = a, *const *y = b;
+    return bytes_compare(from_pb((*x)->start_key), from_pb((*y)->start_key));
 }
 
-static int compare_ranges(const void *a, const void *b)
-{
-    return bytes_compare(((const struct key_range *)a)->start,
-                         ((const struct key_range *)b)->start);
-}
-
-/* Returns true if each key is in exactly one of the ranges. Sorts them. */
-static bool cover_each_key_once(struct key_range *ranges, size_t count)
+/* Returns true if each key is in exactly one of the regions. Sorts them. */
+static bool cover_each_key_once(PbBackupRegion **regions, size_t count)
 {
     struct bytes previous_end = BYTES("");
     if (count == 0)
         return false;
-    qsort(ranges, count, sizeof *ranges, compare_ranges);
+    qsort(regions, count, sizeof *regions, compare_regions);
     for (size_t i = 0; i < count; i++) {
-        /* each range begins where the one before ends, and exactly the last one has no end */
-        if (!bytes_equal(ranges[i].start, previous_end) || ranges[i].unbounded != (i + 1 == count))
+        /* each region begins where the one before ends, and exactly the last one has no end */
+        if (!bytes_equal(from_pb(regions[i]->start_key), previous_end) ||
+            regions[i]->unbounded != (i + 1 == count))
             return false;
-        previous_end = ranges[i].end;
+        previous_end = from_pb(regions[i]->end_key);
     }
     return true;
 }
@@ -212,82 +180,53 @@ static bool names_regions(enum backup_step_kind step)
     return step == BACKUP_PREPARE || step == BACKUP_PAUSE;
 }
 
-/* Reads the answers of all stores: finds the greatest stamp, and counts the regions of each store. Returns false if
- * some key is in no region, or in several. Fields of BackupStepResponse: stamp 2, regions 3. */
+/* Reads the answers of all stores, and finds the greatest stamp. Returns false if some key is in no region, or in
+ * several. */
 static bool read_answers(struct begin *g)
 {
-    struct pb_field f;
-    size_t count = 0, at = 0;
+    PbBackupStepResponse *all = PB(BackupStepResponse);
     g->stamp = 0;
     for (size_t i = 0; i < g->store_count; i++) {
-        struct asked_store *s = &g->stores[i];
-        s->region_count = 0;
-        for (struct bytes in = buf_bytes(&s->answer); pb_next(&in, &f);) {
-            if (f.number == 2 && f.value > g->stamp)
-                g->stamp = f.value;
-            s->region_count += f.number == 3;
-        }
-        count += s->region_count;
+        const PbBackupStepResponse *a = g->stores[i].answer;
+        if (a == NULL)
+            continue;
+        g->stamp = a->stamp > g->stamp ? a->stamp : g->stamp;
+        for (size_t r = 0; r < a->n_regions; r++)
+            PB_ADD(&g->arena, all, regions, a->regions[r]);
     }
-    struct key_range *ranges = calloc(count + 1, sizeof *ranges);
-    if (ranges == NULL)
-        abort(); /* no memory for some bytes for each region */
-    for (size_t i = 0; i < g->store_count; i++)
-        for (struct bytes in = buf_bytes(&g->stores[i].answer); pb_next(&in, &f);)
-            if (f.number == 3)
-                ranges[at++] = read_range(f.bytes);
-    bool complete = cover_each_key_once(ranges, count);
-    free(ranges);
-    return complete;
+    return cover_each_key_once(all->regions, all->n_regions);
 }
 
-/* Appends the BackupPart of a store: how many regions the backup has from it, and which writes are left out. Field
- * numbers of BackupPart: store 1, regions 2, missing 3, left_out 4, left_out_key 5, left_out_code 6. The last three are
- * copied from the store's answer to HOLD, where their numbers are 5, 6 and 7. */
-static void put_part(struct buf *body, const struct asked_store *s)
+/* Adds to `m` what a store has answered: how many regions the backup has from it, which writes are left out, and the
+ * namespaces if it leads region 1. */
+static void add_part(struct arena *arena, PbBackupBeginResponse *m, const struct asked_store *s)
 {
-    struct buf part = { 0 };
-    struct pb_field f;
-    pb_append_u64(&part, 1, s->store);
-    pb_append_u64(&part, 2, s->region_count);
-    pb_append_u64(&part, 3, !s->takes_part);
-    for (struct bytes in = buf_bytes(&s->hold_answer); pb_next(&in, &f);)
-        if (f.number == 6 && f.type == PB_BYTES)
-            pb_append_bytes(&part, 5, f.bytes);
-        else if (f.number == 5 || f.number == 7)
-            pb_append_u64(&part, f.number - 1, f.value);
-    pb_append_item(body, 6, buf_bytes(&part));
-    buf_free(&part);
+    PbBackupPart *part = PB_NEW(arena, BackupPart, .store = s->store, .missing = !s->takes_part);
+    PB_ADD(arena, m, parts, part);
+    if (!s->takes_part)
+        return;
+    part->regions = (uint32_t)s->answer->n_regions;
+    part->left_out = s->hold_answer->left_out;
+    part->left_out_key = s->hold_answer->left_out_key;
+    part->left_out_code = s->hold_answer->left_out_code;
+    for (size_t i = 0; i < s->answer->n_namespaces; i++)
+        PB_ADD(arena, m, namespaces, s->answer->namespaces[i]);
+    if (s->answer->disk_reserve_percent > m->disk_reserve_percent)
+        m->disk_reserve_percent = s->answer->disk_reserve_percent;
 }
 
-/* Answers the client: the backup has begun.
- * Field numbers of BackupBeginResponse: status 1, id 2, stamp 3, cluster_id 4, namespaces 5, parts 6, paused_us 7,
- * disk_reserve_percent 8 */
+/* Answers the client: the backup has begun. */
 static void reply_begun(struct begin *g)
 {
     struct node *n = g->owner->node;
-    struct buf body = { 0 };
-    struct pb_field f;
-    uint64_t reserve_percent = 0; /* the greatest of all stores */
-    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_fixed64(&body, 2, g->id);
-    pb_append_u64(&body, 3, g->stamp);
-    pb_append_bytes(&body, 4, bytes_from(n->cluster_id, sizeof n->cluster_id));
-    for (size_t i = 0; i < g->store_count; i++) {
-        const struct asked_store *s = &g->stores[i];
-        for (struct bytes in = buf_bytes(&s->answer); pb_next(&in, &f);)
-            if (f.number == 4) /* a namespace */
-                pb_append_item(&body, 5, f.bytes);
-            else if (f.number == 8 && f.value > reserve_percent) /* disk_reserve_percent */
-                reserve_percent = f.value;
-        put_part(&body, s);
-    }
-    pb_append_u64(&body, 7, g->paused_ns / 1000);
-    pb_append_u64(&body, 8, reserve_percent);
+    PbBackupBeginResponse *m =
+        PB(BackupBeginResponse, .status = PB(Status), .id = g->id, .stamp = g->stamp,
+           .cluster_id = { sizeof n->cluster_id, n->cluster_id }, .paused_us = g->paused_ns / 1000);
+    for (size_t i = 0; i < g->store_count; i++)
+        add_part(&g->arena, m, &g->stores[i]);
     logger_info(n->log, "a backup has begun", logger_u64("stamp", g->stamp),
-                logger_u64("paused_us", g->paused_ns / 1000));
-    node_call_reply(&g->call, ERR_OK, &body);
-    buf_free(&body);
+                logger_u64("paused_us", m->paused_us));
+    node_answer(&g->call, ERR_OK, &m->base);
     begin_free(g);
 }
 
@@ -326,26 +265,15 @@ static void count_down(struct begin *g)
         step_end(g);
 }
 
-/* Records why the attempt fails: the store's message, or the name of the error if there is none. */
-static void note_failure(struct asked_store *s, err_t rc, struct bytes message)
-{
-    struct begin *g = s->begin;
-    snprintf(g->why, sizeof g->why, "store %llu: %.*s", (unsigned long long)s->store,
-             message.len > 0 ? (int)message.len : (int)strlen(err_name(rc)),
-             message.len > 0 ? (const char *)message.data : err_name(rc));
-}
-
 /* Handles a store's answer to the step. `rc`: why there is no answer; ERR_OK: there is one. */
 static void handle_answer(struct asked_store *s, err_t rc, struct bytes body)
 {
     struct begin *g = s->begin;
-    struct net_status status = { .code = ERR_INTERNAL };
-    struct pb_field f;
-    if (rc == ERR_OK) { /* from here on `rc` is the status in the answer, its field 1 */
-        for (struct bytes in = body; pb_next(&in, &f);)
-            if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
-                status = (struct net_status){ .code = ERR_INTERNAL };
-        rc = status.code;
+    const PbBackupStepResponse *answer = NULL;
+    struct err e = { 0 };
+    if (rc == ERR_OK) { /* from here on `rc` is the status in the answer */
+        answer = PB_DECODE(BackupStepResponse, body, &g->arena, &e);
+        rc = answer != NULL ? pb_status(answer->status, &e) : ERR_INTERNAL;
     }
     if (g->step == BACKUP_PREPARE)
         s->takes_part = rc == ERR_OK;
@@ -356,14 +284,12 @@ static void handle_answer(struct asked_store *s, err_t rc, struct bytes body)
     bool is_unreachable =
         rc == ERR_UNAVAILABLE || rc == ERR_DEADLINE_EXCEEDED || rc == ERR_UNDETERMINED;
     if (rc != ERR_OK && (g->step != BACKUP_PREPARE || !is_unreachable))
-        note_failure(s, rc, status.message);
+        snprintf(g->why, sizeof g->why, "store %llu: %s", (unsigned long long)s->store,
+                 e.msg[0] != 0 ? e.msg : err_name(rc));
     if (names_regions(g->step))
-        buf_clear(&s->answer);
-    struct buf *kept = names_regions(g->step)   ? &s->answer
-                       : g->step == BACKUP_HOLD ? &s->hold_answer
-                                                : NULL;
-    if (kept != NULL && rc == ERR_OK && buf_append(kept, body) != ERR_OK)
-        abort(); /* no memory for an answer that fits a frame */
+        s->answer = rc == ERR_OK ? answer : NULL;
+    else if (g->step == BACKUP_HOLD)
+        s->hold_answer = answer;
     count_down(g);
 }
 
@@ -394,7 +320,7 @@ static void step_begin(struct begin *g, enum backup_step_kind step)
         g->paused_ns = now - g->paused_at;
     g->step = step;
     g->unanswered = 1; /* so that the step does not end before it is sent to all stores */
-    encode_step(&body, g->id, step, g->stamp);
+    PB_ENCODE(&body, PB(BackupStepRequest, .id = g->id, .step = step, .stamp = g->stamp));
     for (size_t i = 0; i < g->store_count; i++) {
         struct asked_store *s = &g->stores[i];
         if ((step != BACKUP_PREPARE && !s->takes_part) || s->store == n->node_id)
@@ -476,21 +402,20 @@ void backup_handle_begin(void *user, struct net_call *net)
         begin_attempt(g);
 }
 
-/* Has all stores forget a backup. Field numbers of BackupEndRequest: id 1 */
+/* Has all stores forget a backup. */
 void backup_handle_end(void *user, struct net_call *net)
 {
     struct node_backups *b = user;
     struct node *n = b->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct bytes in = net_call_body(net);
-    struct pb_field f;
-    uint64_t id = 0;
+    struct arena arena = { 0 };
     struct node_call call;
     node_call_begin(&call, &n->calls, b->metrics[BACKUP_METHOD_END], net);
-    while (pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_FIXED64)
-            id = f.value;
-    if (in.len != 0 || id == 0) {
+    const PbBackupEndRequest *q =
+        PB_DECODE_REQUEST(BackupEndRequest, net_call_body(net), &arena, NULL);
+    uint64_t id = q != NULL ? q->id : 0;
+    arena_free(&arena);
+    if (id == 0) {
         node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
         return;
     }

@@ -5,7 +5,8 @@
 
 #include "backup_int.h"
 #include "base/container.h"
-#include "base/pb.h"
+#include "decode/message.h"
+#include "proto/backuppb.h"
 
 #define POLL_NS BACKUP_NS_PER_MS /* interval of the checks whether a step is done */
 /* Time limits between the steps. When one is reached, the backup ends, and the writes that wait for it continue. */
@@ -23,60 +24,51 @@ enum { CUTS_MAX = 8 };        /* backups in which this store takes part at a tim
 
 /* ---- Answers ------------------------------------------------------------------------------ */
 
-/* Field numbers of BackupStepResponse: status 1, stamp 2, regions 3, namespaces 4, left_out 5, left_out_key 6,
- * left_out_code 7, disk_reserve_percent 8 */
+static void send_answer(struct backup_step *step, err_t rc, const PbBackupStepResponse *m)
+{
+    struct buf body = { 0 };
+    PB_ENCODE(&body, m);
+    step->done(step, rc, &body);
+    buf_free(&body);
+}
 
 static void answer(struct backup_step *step, err_t rc, const char *why)
 {
-    struct buf body = { 0 };
-    node_put_status(&body, 1, rc, BYTES(why), 0);
-    step->done(step, rc, &body);
-    buf_free(&body);
+    send_answer(step, rc, PB(BackupStepResponse, .status = PB_STATUS(rc, BYTES(why))));
 }
 
 /* Answers HOLD. `unsent`: writes to eventual namespaces that have not reached their regions. The backup lacks them. */
 static void answer_hold(struct node *n, struct backup_step *step,
                         const struct node_eventual_unsent *unsent)
 {
-    struct buf body = { 0 };
-    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_u64(&body, 5, unsent->writes);
-    pb_append_bytes(&body, 6, unsent->key);
-    pb_append_u64(&body, 7, unsent->refused);
     if (unsent->writes > 0)
         logger_warn(n->log,
                     "a backup leaves out writes to eventual namespaces that wait on this store",
                     logger_u64("writes", unsent->writes));
-    step->done(step, ERR_OK, &body);
-    buf_free(&body);
+    send_answer(step, ERR_OK,
+                PB(BackupStepResponse, .status = PB(Status), .left_out = unsent->writes,
+                   .left_out_key = to_pb(unsent->key), .left_out_code = unsent->refused));
 }
 
-struct namespace_output {
+/* A response to PREPARE or PAUSE that is being built. */
+struct regions_answer {
     struct node *node;
-    struct buf *out;
+    struct arena arena;
+    PbBackupStepResponse *m;
 };
 
-/* Appends a namespace to the response to PAUSE. Field numbers of BackupNamespace: id 1, name 2, mode 3, function 4,
- * replicas 5, restoring 6 */
-static void put_namespace(void *user, const struct storage_namespace *ns)
+static void add_namespace(void *user, const struct storage_namespace *ns)
 {
-    const struct namespace_output *output = user;
-    struct buf *b = output->out;
-    uint32_t replicas = pd_get_replicas(output->node->pd, ns->id);
-    bool left_out = ns->restoring || storage_namespace_is_dropped(ns);
+    struct regions_answer *a = user;
     /* The mode as a restore requests it. That adds "+merge" by itself, but no slots. */
-    struct mode requested = mode_make(ns->mode.kind, ns->mode.slots, /* merges */ false);
-    struct bytes mode = BYTES(requested.text);
-    pb_append_head(b, 4,
-                   pb_u64_size(1, ns->id) + pb_bytes_size(2, strlen(ns->name)) +
-                       pb_bytes_size(3, mode.len) + pb_bytes_size(4, ns->function.len) +
-                       pb_u64_size(5, replicas) + pb_u64_size(6, left_out));
-    pb_append_u64(b, 1, ns->id);
-    pb_append_bytes(b, 2, BYTES(ns->name));
-    pb_append_bytes(b, 3, mode);
-    pb_append_bytes(b, 4, ns->function);
-    pb_append_u64(b, 5, replicas);
-    pb_append_u64(b, 6, left_out);
+    struct mode mode = mode_make(ns->mode.kind, ns->mode.slots, /* merges */ false);
+    PB_ADD(&a->arena, a->m, namespaces,
+           PB_NEW(&a->arena, BackupNamespace, .id = ns->id,
+                  .name = pb_copy(&a->arena, BYTES(ns->name)),
+                  .mode = pb_copy(&a->arena, BYTES(mode.text)),
+                  .function = pb_copy(&a->arena, ns->function),
+                  .replicas = pd_get_replicas(a->node->pd, ns->id),
+                  .restoring = ns->restoring || storage_namespace_is_dropped(ns)));
 }
 
 /* Answers PREPARE or PAUSE with the regions that this store leads. If it leads the system region, the response to PAUSE
@@ -84,26 +76,21 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
 static void answer_regions(struct backup_cut *cut, struct backup_step *step)
 {
     struct node *n = cut->owner->node;
-    struct buf body = { 0 };
-    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_u64(&body, 2, region_hlc_certain(n->regions));
-    pb_append_u64(&body, 8, n->config.storage.disk_reserve_percent);
+    struct regions_answer a = { .node = n };
+    a.m = PB(BackupStepResponse, .status = PB(Status), .stamp = region_hlc_certain(n->regions),
+             .disk_reserve_percent = n->config.storage.disk_reserve_percent);
     for (uint32_t i = 0; i < cut->region_count; i++) {
         const struct backup_region *r = &cut->regions[i];
-        pb_append_head(&body, 3,
-                       pb_bytes_size(1, r->start.len) + pb_bytes_size(2, r->end.len) +
-                           pb_u64_size(3, r->end_unbounded));
-        pb_append_bytes(&body, 1, buf_bytes(&r->start));
-        pb_append_bytes(&body, 2, buf_bytes(&r->end));
-        pb_append_u64(&body, 3, r->end_unbounded);
+        PB_ADD(&a.arena, a.m, regions,
+               PB_NEW(&a.arena, BackupRegion, .start_key = to_pb(buf_bytes(&r->start)),
+                      .end_key = to_pb(buf_bytes(&r->end)), .unbounded = r->end_unbounded));
         if (r->id == REGION_SYSTEM && step->kind == BACKUP_PAUSE) {
-            storage_namespaces(n->store, put_namespace, &(struct namespace_output){ n, &body });
-            storage_namespaces_dropped(n->store, put_namespace,
-                                       &(struct namespace_output){ n, &body });
+            storage_namespaces(n->store, add_namespace, &a);
+            storage_namespaces_dropped(n->store, add_namespace, &a);
         }
     }
-    step->done(step, ERR_OK, &body);
-    buf_free(&body);
+    send_answer(step, ERR_OK, a.m);
+    arena_free(&a.arena);
 }
 
 /* ---- The rows ----------------------------------------------------------------------------- */

@@ -2,9 +2,10 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "answer.h"
 #include "backup_int.h"
 #include "base/container.h"
-#include "base/pb.h"
+#include "proto/backuppb.h"
 
 enum {
     ROWS_BYTES = 1 << 20,  /* limit for the rows in a response */
@@ -43,55 +44,21 @@ static void read_free(struct read *q)
     free(q);
 }
 
-/* Field numbers of BackupReadResponse: status 1, rows 2, next 3 */
 static void read_done(struct env_job *job)
 {
     struct read *q = container_of(job, struct read, job);
-    struct buf body = { 0 };
-    if (q->rc != ERR_OK) {
+    if (q->rc != ERR_OK)
         node_call_fail(&q->call, q->rc, q->error.msg, 0);
-    } else {
-        node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-        pb_append_bytes(&body, 2, buf_bytes(&q->rows));
-        pb_append_bytes(&body, 3, buf_bytes(&q->after));
-        node_call_reply(&q->call, ERR_OK, &body);
-        buf_free(&body);
-    }
+    else
+        NODE_ANSWER(&q->call, BackupReadResponse, .rows = to_pb(buf_bytes(&q->rows)),
+                    .next = to_pb(buf_bytes(&q->after)));
     backup_cut_touch(q->cut);
     backup_cut_release(q->cut);
     read_free(q);
 }
 
-struct request {
-    uint64_t id;        /* of the backup */
-    uint64_t store;     /* that has kept the rows */
-    uint64_t region;    /* index in the list of regions that the store has kept */
-    uint64_t bytes_max; /* limit for the rows; 0: none */
-    struct bytes after; /* where to begin in the region; empty: at its start */
-};
-
-/* Field numbers of BackupReadRequest: id 1, store 2, region 3, after 4, bytes_max 5 */
-static bool decode_request(struct bytes in, struct request *ret)
-{
-    struct pb_field f;
-    *ret = (struct request){ .after = BYTES("") };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_FIXED64)
-            ret->id = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
-            ret->store = f.value;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            ret->region = f.value;
-        else if (f.number == 4 && f.type == PB_BYTES)
-            ret->after = f.bytes;
-        else if (f.number == 5 && f.type == PB_VARINT)
-            ret->bytes_max = f.value;
-    }
-    return in.len == 0;
-}
-
 /* Returns how many bytes of rows the response may have. */
-static size_t rows_max(const struct request *r, const struct net_call *net)
+static size_t rows_max(const PbBackupReadRequest *r, const struct net_call *net)
 {
     size_t response_max = net_call_response_max(net);
     size_t max = response_max > 2 * OTHER_BYTES ? response_max - OTHER_BYTES : OTHER_BYTES;
@@ -99,25 +66,18 @@ static size_t rows_max(const struct request *r, const struct net_call *net)
     return r->bytes_max != 0 && r->bytes_max < max ? (size_t)r->bytes_max : max;
 }
 
-void backup_handle_read(void *user, struct net_call *net)
+static void read_begin(struct node_backups *b, struct node_call call,
+                       const PbBackupReadRequest *asked)
 {
-    struct node_backups *b = user;
-    struct node_call call;
-    struct request asked;
     struct err e = { 0 };
-    node_call_begin(&call, &b->node->calls, b->metrics[BACKUP_METHOD_READ], net);
-    if (!decode_request(net_call_body(net), &asked)) {
-        node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
-        return;
-    }
-    if (asked.store != b->node->node_id) {
+    if (asked->store != b->node->node_id) {
         /* Another store has the rows. node_forward() sends to a leader, so the hint names that store as the leader. */
-        struct region_hint to = { .leader_store = asked.store };
+        struct region_hint to = { .leader_store = asked->store };
         if (!node_forward(&call, &to, /* client_follows */ false))
             node_call_fail(&call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);
         return;
     }
-    struct backup_cut *cut = backup_cut_find(b, asked.id);
+    struct backup_cut *cut = backup_cut_find(b, asked->id);
     if (cut == NULL || b->stopped) {
         node_call_fail(
             &call, ERR_NOT_FOUND,
@@ -126,7 +86,7 @@ void backup_handle_read(void *user, struct net_call *net)
             0);
         return;
     }
-    if (asked.region >= cut->region_count) {
+    if (asked->region >= cut->region_count) {
         node_call_fail(&call, ERR_INVALID_ARGUMENT,
                        "the region index is out of range for this backup", 0);
         return;
@@ -137,13 +97,28 @@ void backup_handle_read(void *user, struct net_call *net)
         return;
     }
     struct read *q = calloc(1, sizeof *q);
-    if (q == NULL || buf_append(&q->after, asked.after) != ERR_OK)
+    if (q == NULL || buf_append(&q->after, from_pb(asked->after)) != ERR_OK)
         abort(); /* no memory for a small struct and a key */
     q->call = call;
     q->cut = cut;
-    q->region = (uint32_t)asked.region;
-    q->bytes_max = rows_max(&asked, net);
+    q->region = asked->region;
+    q->bytes_max = rows_max(asked, call.net);
     q->job = (struct env_job){ .run = read_run, .done = read_done };
     cut->uses++;
     env_work(b->lane, &q->job);
+}
+
+void backup_handle_read(void *user, struct net_call *net)
+{
+    struct node_backups *b = user;
+    struct node_call call;
+    struct arena arena = { 0 };
+    node_call_begin(&call, &b->node->calls, b->metrics[BACKUP_METHOD_READ], net);
+    const PbBackupReadRequest *q =
+        PB_DECODE_REQUEST(BackupReadRequest, net_call_body(net), &arena, NULL);
+    if (q != NULL)
+        read_begin(b, call, q);
+    else
+        node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
+    arena_free(&arena);
 }

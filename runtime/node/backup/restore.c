@@ -2,12 +2,13 @@
 
 #include <stdlib.h>
 
+#include "answer.h"
 #include "assert/assertion_row.h"
 #include "base/container.h"
-#include "base/pb.h"
 #include "eventual/row.h"
 #include "node_int.h"
 #include "pd/version.h"
+#include "proto/backuppb.h"
 
 enum method { BEGIN, END }; /* RestoreBegin, RestoreEnd */
 /* how long a client waits before it retries, if this node has not learned the cluster's version yet */
@@ -27,12 +28,12 @@ struct request {
     struct command *commands; /* COMMAND_RENAME for each namespace; NULL: this is RestoreBegin */
     struct bytes *bodies;     /* the encoded commands */
     uint32_t count;
+    struct arena arena; /* of `commands`, `bodies`, and their bytes */
 };
 
 static void request_free(struct request *q)
 {
-    free(q->commands);
-    free(q->bodies);
+    arena_free(&q->arena);
     free(q);
 }
 
@@ -183,19 +184,6 @@ static err_t check_and_filter_renames(struct request *q, struct err *e)
     return ERR_OK;
 }
 
-/* Answers RestoreBegin. Field numbers of RestoreBeginResponse: status 1, stamp 2, cluster_version 3. The client gives
- * its exactly-once writes sequence numbers above this stamp. */
-static void answer_begin(struct request *q)
-{
-    struct buf body = { 0 };
-    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_u64(&body, 2, region_hlc(q->node->regions));
-    pb_append_u64(&body, 3, pd_version(q->node->pd));
-    node_call_reply(&q->call, ERR_OK, &body);
-    buf_free(&body);
-    request_free(q);
-}
-
 /* Called when the read barrier on the system region has ended. If this store leads the system region, answers
  * RestoreBegin, or renames the namespaces of RestoreEnd. */
 static void begin_or_rename(struct region_barrier *barrier)
@@ -210,7 +198,9 @@ static void begin_or_rename(struct region_barrier *barrier)
     }
     err_t rc = pd_check_version(q->node->pd, PD_VERSION_RESTORE, &e);
     if (rc == ERR_OK && q->commands == NULL) { /* RestoreBegin */
-        answer_begin(q);
+        NODE_ANSWER(&q->call, RestoreBeginResponse, .stamp = region_hlc(q->node->regions),
+                    .cluster_version = pd_version(q->node->pd));
+        request_free(q);
         return;
     }
     if (rc == ERR_OK)
@@ -249,30 +239,27 @@ static void handle_begin(void *user, struct net_call *net)
     region_barrier(q->node->regions, &q->barrier);
 }
 
-/* Field numbers of RestoreEndRequest: namespaces 1 { id 1, name 2, restoring 3 }. Each item of `namespaces` is also
- * the body of a COMMAND_RENAME. */
+/* Each RestoredNamespace of the request becomes the body of a COMMAND_RENAME. */
 static void handle_end(void *user, struct net_call *net)
 {
     struct request *q = request_new(user, END, net);
-    struct bytes in = net_call_body(net);
-    struct pb_field f;
     struct err e = { 0 };
-    uint32_t count = 0;
-    while (pb_next(&in, &f))
-        count += f.number == 1 && f.type == PB_BYTES;
-    if (in.len != 0 || count > COMMAND_COUNT_MAX) {
+    const PbRestoreEndRequest *m =
+        PB_DECODE_REQUEST(RestoreEndRequest, net_call_body(net), &q->arena, NULL);
+    if (m == NULL || m->n_namespaces > COMMAND_COUNT_MAX) {
         end_request(q, ERR_INVALID_ARGUMENT, "the request is malformed");
         return;
     }
-    q->commands = calloc(count + 1, sizeof *q->commands);
-    q->bodies = calloc(count + 1, sizeof *q->bodies);
+    q->commands = arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->commands);
+    q->bodies = arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->bodies);
     if (q->commands == NULL || q->bodies == NULL)
         abort(); /* no memory for some bytes for each namespace */
-    for (in = net_call_body(net); pb_next(&in, &f);) {
-        if (f.number != 1 || f.type != PB_BYTES)
-            continue;
-        q->bodies[q->count] = f.bytes;
-        err_t rc = command_decode(COMMAND_RENAME, f.bytes, &q->commands[q->count++], &e);
+    for (; q->count < m->n_namespaces; q->count++) {
+        struct buf body = { 0 };
+        PB_ENCODE(&body, m->namespaces[q->count]);
+        q->bodies[q->count] = from_pb(pb_copy(&q->arena, buf_bytes(&body)));
+        buf_free(&body);
+        err_t rc = command_decode(COMMAND_RENAME, q->bodies[q->count], &q->commands[q->count], &e);
         if (rc != ERR_OK) {
             end_request(q, rc, e.msg);
             return;
