@@ -127,8 +127,10 @@ static const struct env_peer *peer_of(struct net_conn *c)
 
 struct net_caller *net_call_caller(struct net_conn *c)
 {
-    if (c->caller.peer == NULL)
+    if (c->caller.peer == NULL) {
         c->caller.peer = peer_of(c);
+        c->caller.response_max = net_conn_frame_max(c) - NET_FRAME_HEADER;
+    }
     return &c->caller;
 }
 
@@ -161,12 +163,6 @@ static bool refuse_unauthorized(struct net_conn *c, const struct net_frame *f)
     return true;
 }
 
-/* True if the method may be called by a peer that encrypts, but has shown no certificate. */
-static bool is_for_strangers(const struct net_server *s, uint16_t method)
-{
-    return method == s->stranger_methods[0] || method == s->stranger_methods[1];
-}
-
 /* Refuses a request that must not reach its handler. Returns true if it was refused. */
 static bool refuse_early(struct net_conn *c, const struct net_frame *f, const struct net_handler *h,
                          uint64_t deadline)
@@ -181,7 +177,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
     } else if (h->internal && c->store == 0) {
         snprintf(text, sizeof text, "%s is for stores of this cluster", h->name);
         respond_status(c, f->method, f->request_id, ERR_PERMISSION_DENIED, text, 0);
-    } else if (c->stranger && peer_of(c)->is_stranger && !is_for_strangers(s, f->method)) {
+    } else if (c->stranger && peer_of(c)->is_stranger && !h->for_strangers) {
         respond_status(c, f->method, f->request_id, ERR_PERMISSION_DENIED,
                        "no client certificate was presented: log in with a password (flotilla "
                        "--user NAME), or get a certificate (flotilla cert user)",
@@ -243,16 +239,18 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
     struct bytes zone = forwarded_zone(f);
     struct bytes own_zone =
         c->store == 0 ? net_zone_name(c->zone != NULL ? c->zone : &s->zone) : (struct bytes){ 0 };
+    struct net_request request = { .method = f->method,
+                                   .caller = net_call_caller(c),
+                                   .body = f->body,
+                                   .trace = bytes_from(f->raw.data, f->raw.len - zone.len),
+                                   .zone = zone.len > 0 ? zone : own_zone,
+                                   .deadline = deadline };
     *call = (struct net_call){ .conn = c,
                                .slab = slab_ref(c->in),
-                               .body = f->body,
-                               .trace = bytes_from(f->raw.data, f->raw.len - zone.len),
-                               .zone = zone.len > 0 ? zone : own_zone,
+                               .request = request,
                                .id = f->request_id,
-                               .deadline = deadline,
                                .mean = &s->response_sizes[h - s->handlers].mean,
                                .expected = is_forwarded_part ? 0 : net_call_expected_size(s, h),
-                               .method = f->method,
                                .secret = h->secret };
     list_push_back(&c->calls, &call->link);
     c->inflight++;
@@ -281,9 +279,9 @@ static void end_call(struct net_call *call)
     assert(c->inflight > 0);
     list_remove(&call->link);
     if (call->secret)
-        wipe(call->slab, call->body);
+        wipe(call->slab, call->request.body);
     slab_unref(call->slab);
-    s->stats.inflight_bytes -= call->body.len;
+    s->stats.inflight_bytes -= call->request.body.len;
     s->stats.inflight--;
     s->expected -= call->expected;
     c->expected -= call->expected;
@@ -305,20 +303,11 @@ static void update_mean_size(struct net_call *call, size_t len)
     *call->mean = (uint32_t)(mean + ((int64_t)len - mean) / MEAN_OF);
 }
 
-/* Calls the callback of net_call_on_reply(), at most once. */
-static void run_on_reply(struct net_call *call, struct bytes body)
-{
-    if (call->on_reply != NULL)
-        call->on_reply(call->on_reply_user, call, body);
-    call->on_reply = NULL;
-}
-
 void net_call_reply(struct net_call *call, struct buf *body)
 {
-    run_on_reply(call, buf_bytes(body));
     update_mean_size(call, body->len);
     if (call->conn->state == NET_CONN_OPEN)
-        respond(call->conn, call->method, call->id, body);
+        respond(call->conn, call->request.method, call->id, body);
     else
         buf_free(body);
     end_call(call);
@@ -327,11 +316,10 @@ void net_call_reply(struct net_call *call, struct buf *body)
 void net_call_reply_bytes(struct net_call *call, struct bytes body)
 {
     struct net_conn *c = call->conn;
-    run_on_reply(call, body);
     if (c->state == NET_CONN_OPEN && body.len <= NET_REPLY_COPY_MAX) {
         update_mean_size(call, body.len);
         net_out_frame(c, &(struct net_frame){ .kind = NET_FRAME_RESPONSE,
-                                              .method = call->method,
+                                              .method = call->request.method,
                                               .request_id = call->id,
                                               .body = body });
         c->server->stats.replies++;
@@ -348,14 +336,15 @@ void net_call_fail(struct net_call *call, err_t rc, const char *message)
 {
     assert(rc != ERR_OK);
     if (call->conn->state == NET_CONN_OPEN)
-        respond_status(call->conn, call->method, call->id, rc, message, /* backoff_ms */ 0);
+        respond_status(call->conn, call->request.method, call->id, rc, message, /* backoff_ms */ 0);
     end_call(call);
 }
 
 void net_call_busy(struct net_call *call, uint32_t backoff_ms, const char *message)
 {
     if (call->conn->state == NET_CONN_OPEN)
-        respond_status(call->conn, call->method, call->id, ERR_SERVER_IS_BUSY, message, backoff_ms);
+        respond_status(call->conn, call->request.method, call->id, ERR_SERVER_IS_BUSY, message,
+                       backoff_ms);
     end_call(call);
 }
 
@@ -385,49 +374,19 @@ void net_call_cancel_all(struct net_conn *c)
     } while (again);
 }
 
-uint16_t net_call_method(const struct net_call *call)
+const struct net_request *net_call_request(const struct net_call *call)
 {
-    return call->method;
+    return &call->request;
 }
 
 struct bytes net_call_body(const struct net_call *call)
 {
-    return call->body;
+    return call->request.body;
 }
 
-struct bytes net_call_trace(const struct net_call *call)
+const struct net_server *net_call_server(const struct net_call *call)
 {
-    return call->trace;
-}
-
-struct bytes net_call_zone(const struct net_call *call)
-{
-    return call->zone;
-}
-
-size_t net_call_response_max(const struct net_call *call)
-{
-    return net_conn_frame_max(call->conn) - NET_FRAME_HEADER;
-}
-
-uint64_t net_call_deadline(const struct net_call *call)
-{
-    return call->deadline;
-}
-
-const struct env_peer *net_call_peer(const struct net_call *call)
-{
-    return peer_of(call->conn);
-}
-
-bool net_call_follows_redirects(const struct net_call *call)
-{
-    return call->conn->follows_redirects;
-}
-
-uint64_t net_call_store(const struct net_call *call)
-{
-    return call->conn->store;
+    return call->conn->server;
 }
 
 uint64_t net_call_connection(const struct net_call *call)
@@ -447,14 +406,17 @@ bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
     peer->is_node = peer->is_gateway = peer->is_stranger = false;
     c->stranger = false;
     net_server_remove_stranger(c);
-    c->caller = (struct net_caller){ .peer = peer, .login = login };
+    c->caller = (struct net_caller){ .peer = peer,
+                                     .follows_redirects = c->caller.follows_redirects,
+                                     .response_max = c->caller.response_max,
+                                     .login = login };
     return true;
 }
 
 void net_call_begin_session(struct net_call *call, uint32_t idle_ms)
 {
     struct net_conn *c = call->conn;
-    c->session.method = call->method;
+    c->session.method = call->request.method;
     c->session.idle_ms = idle_ms;
     /* From the next tick on, net_conn_check_timeouts() regularly checks that the caller is still authorized. */
     if (c->state == NET_CONN_OPEN)
@@ -467,12 +429,4 @@ void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), vo
     call->on_cancel_user = user;
     if (call->cancelled && cancelled != NULL)
         cancelled(user);
-}
-
-void net_call_on_reply(struct net_call *call,
-                       void (*seen)(void *user, const struct net_call *call, struct bytes response),
-                       void *user)
-{
-    call->on_reply = seen;
-    call->on_reply_user = user;
 }

@@ -263,7 +263,7 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
         net_conn_hello_ended(c);
         if (c->state == NET_CONN_HELLO) /* answer_hello() may have closed the connection */
             c->state = NET_CONN_OPEN;
-        c->follows_redirects = (h.features & NET_FEATURE_REDIRECTS) != 0;
+        c->caller.follows_redirects = (h.features & NET_FEATURE_REDIRECTS) != 0;
         if (h.node_id != 0)
             mark_as_store(c, &h);
         else if (h.zone.len > 0 && (c->zone = malloc(sizeof *c->zone)) != NULL)

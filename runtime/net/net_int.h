@@ -82,10 +82,9 @@ struct net_conn {
     /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
     bool must_replace_older;
     /* The peer has no rights, and so gets little memory. There are two cases:
-     * - it uses TLS, but has neither shown a certificate nor logged in; it may only call server->stranger_methods;
+     * - it uses TLS, but has neither shown a certificate nor logged in; it may only call handlers `for_strangers`;
      * - the callback server->has_no_rights returns true for it. */
     bool stranger;
-    bool follows_redirects;         /* its hello has NET_FEATURE_REDIRECTS */
     bool gateway;                   /* the peer has a gateway's certificate: pushes are refused */
     struct list link;               /* server->conns */
     struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
@@ -117,8 +116,8 @@ struct net_conn {
      * - linger_until: when a lingering connection will be closed */
     uint64_t partial_since, slow_since, linger_until;
     struct env_peer peer;
-    struct net_zone *zone;    /* that a client has named; owned; NULL: none */
-    struct net_caller caller; /* for server->authorize */
+    struct net_zone *zone; /* that a client has named; owned; NULL: none */
+    struct net_caller caller;
     struct {
         uint16_t method; /* of the request that has begun the session; 0: there is no session */
         uint32_t idle_ms;
@@ -129,16 +128,13 @@ struct net_call {
     struct net_conn *conn;
     struct slab *slab; /* holds the body */
     struct list link;  /* conn->calls, or server->idle_calls */
-    struct bytes body, trace, zone;
-    uint64_t id, deadline;
-    uint32_t *mean;  /* net_response_sizes.mean of the method */
-    size_t expected; /* expected response size */
-    uint16_t method;
+    struct net_request request;
+    uint64_t id;
+    uint32_t *mean;         /* net_response_sizes.mean of the method */
+    size_t expected;        /* expected response size */
     bool cancelled, secret; /* secret: as in struct net_handler */
     void (*on_cancel)(void *user);
     void *on_cancel_user;
-    void (*on_reply)(void *user, const struct net_call *call, struct bytes response);
-    void *on_reply_user;
 };
 
 /* Response sizes of a method, in bytes. */
@@ -166,7 +162,6 @@ struct net_server {
                        char *why, size_t size);
     void *authorize_user;
     bool (*has_no_rights)(void *user, struct net_caller *caller);
-    uint16_t stranger_methods[2];
     err_t (*check_store)(void *user, uint64_t store, uint64_t incarnation, struct bytes starts,
                          struct bytes address, struct err *e);
     void *check_store_user;

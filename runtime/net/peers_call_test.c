@@ -64,7 +64,7 @@ TEST(peers_deadlines)
     ask(&sent, a, 2, LATER, BYTES("x"), 50 * ms);
     WAIT(b->held_count == 1);
     /* The other store gets the remaining time. */
-    uint64_t left = net_call_deadline(b->held[0]) - env_now(b->env);
+    uint64_t left = net_call_request(b->held[0])->deadline - env_now(b->env);
     CHECK(left > 40 * ms && left <= 51 * ms);
     run(45 * ms);
     CHECK(!sent.done);

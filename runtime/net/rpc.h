@@ -30,6 +30,9 @@ struct net_handler {
     bool internal; /* only for stores and gateways of this cluster; clients get PERMISSION_DENIED */
     /* requests have a password or a token, so the server overwrites their bodies after the response */
     bool secret;
+    /* A stranger is a peer that uses TLS without a certificate (env_peer.is_stranger). It may call only the methods
+     * with this flag until it has logged in. */
+    bool for_strangers;
     /* To answer a client, a node sends requests of this same method to other stores. The server accepts these requests
      * from a store even if it has no memory for the response. Otherwise two stores whose clients use all of
      * inflight_bytes_max would refuse each other's requests. */
@@ -41,7 +44,11 @@ struct net_caller {
     const struct env_peer *peer; /* its address and credentials */
     uint64_t store;              /* node id of a store or gateway of this cluster; 0: a client */
     bool checks_users;           /* this store or gateway checks the rights of its own clients */
-    uint64_t login;              /* the argument of net_call_log_in(); 0: not logged in */
+    bool follows_redirects;      /* its hello has NET_FEATURE_REDIRECTS */
+    /* Size of the largest response that it accepts. A longer one is replaced by TOO_LARGE, which does not say whether
+     * the request was done. */
+    size_t response_max;
+    uint64_t login; /* the argument of net_call_log_in(); 0: not logged in */
     /* Set by config.authorize when it refuses a request because the login is no longer valid. The server then ends the
      * connection, so that the client logs in again. */
     bool login_ended;
@@ -49,6 +56,16 @@ struct net_caller {
      * fields are 0 at first. */
     uint64_t version;
     const void *rights;
+};
+
+/* A request. All that it points to is borrowed until the response. */
+struct net_request {
+    uint16_t method;
+    const struct net_caller *caller;
+    struct bytes body;
+    struct bytes trace; /* the trace id that the client has given it (trace.h); empty: none */
+    struct bytes zone;  /* that it comes from (zone.h); empty: not known */
+    uint64_t deadline;  /* the value of env_now() at which the client gives up; UINT64_MAX: never */
 };
 
 struct net_limits {
@@ -96,12 +113,9 @@ struct net_server_config {
                        char *why, size_t size);
     void *authorize_user;
     /* Returns true if a client has no rights at all, although it may have a certificate. The client then gets the same
-     * strict limits as a stranger (next field). Called with `authorize_user` whenever bytes of the client have arrived.
+     * strict limits as a stranger (net_handler). Called with `authorize_user` whenever bytes of the client have arrived.
      * NULL: all have rights. */
     bool (*has_no_rights)(void *user, struct net_caller *caller);
-    /* A stranger is a peer that uses TLS without a certificate (env_peer.is_stranger). It may call only these methods
-     * until it has logged in; 0: none. */
-    uint16_t stranger_methods[2];
     /* Checks a store that sends a hello. `starts` is its start history (storage/start_history.h), `address` its
      * address. Both are borrowed, and empty if the hello does not have them. Any code but ERR_OK refuses the store,
      * with the text of `e`. Not called for gateways, which only `check_peer` checks. NULL: all stores are accepted. */
@@ -137,23 +151,10 @@ void net_server_close(struct net_server *server);
 
 /* ---- Calls ---- */
 
-uint16_t net_call_method(const struct net_call *call);
+const struct net_request *net_call_request(
+    const struct net_call *call);                        /* valid until the response */
 struct bytes net_call_body(const struct net_call *call); /* borrowed until the response */
-/* Returns the trace id that the client has given the request (trace.h), borrowed until the response; empty: none. */
-struct bytes net_call_trace(const struct net_call *call);
-/* Returns the zone that the request comes from (zone.h), borrowed until the response; empty: not known. */
-struct bytes net_call_zone(const struct net_call *call);
-/* Returns the size of the largest possible response. A longer one is replaced by TOO_LARGE, which
- * does not say whether the request was done. */
-size_t net_call_response_max(const struct net_call *call);
-/* The value of env_now() at which the client gives up; UINT64_MAX: never. */
-uint64_t net_call_deadline(const struct net_call *call);
-/* The peer's address and credentials; valid until the response. */
-const struct env_peer *net_call_peer(const struct net_call *call);
-/* True if the peer's hello has NET_FEATURE_REDIRECTS. */
-bool net_call_follows_redirects(const struct net_call *call);
-/* The id of the peer, if it is a store or gateway; 0: a client. */
-uint64_t net_call_store(const struct net_call *call);
+const struct net_server *net_call_server(const struct net_call *call);
 /* A number that no other connection of this server has, for state that belongs to the
  * connection. */
 uint64_t net_call_connection(const struct net_call *call);
@@ -172,11 +173,6 @@ void net_call_begin_session(struct net_call *call, uint32_t idle_ms);
  * happened, the callback runs inside this function. It runs at most once. The call must still be answered; if the
  * connection is closed, the response is dropped. */
 void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), void *user);
-/* Sets a callback that sees the response before net_call_reply() or net_call_reply_bytes() sends it. `response` is
- * borrowed until the callback returns. The callback must not answer the call. */
-void net_call_on_reply(struct net_call *call,
-                       void (*seen)(void *user, const struct net_call *call, struct bytes response),
-                       void *user);
 /* Sends an encoded response message and ends the call. Takes ownership of `body`, which becomes
  * {0}. */
 void net_call_reply(struct net_call *call, struct buf *body);

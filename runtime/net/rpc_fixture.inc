@@ -152,8 +152,9 @@ static void fixture_open_admitting(struct fixture *f, struct net_limits limits, 
     static struct net_handler handlers[6];
     *f = (struct fixture){ 0 };
     handlers[0] = (struct net_handler){ .method = ECHO, .name = "Echo", .handle = echo, .user = f };
-    handlers[1] =
-        (struct net_handler){ .method = LATER, .name = "Later", .handle = hold_call, .user = f };
+    handlers[1] = (struct net_handler){
+        .method = LATER, .name = "Later", .handle = hold_call, .user = f, .for_strangers = true
+    };
     handlers[2] =
         (struct net_handler){ .method = BIG, .name = "Big", .handle = reply_big, .user = f };
     handlers[3] = (struct net_handler){

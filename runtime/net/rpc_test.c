@@ -204,7 +204,7 @@ TEST(net_server_refuses_requests_after_their_deadline)
         &p, (struct net_frame){
                 .kind = NET_FRAME_REQUEST, .method = ECHO, .deadline_ms = 60000, .request_id = 3 });
     WAIT(f->held_count == 1);
-    CHECK_EQ(net_call_deadline(f->held[0]), UINT64_MAX);
+    CHECK_EQ(net_call_request(f->held[0])->deadline, UINT64_MAX);
     /* requests 2 and 3 wait behind the held one; meanwhile the deadline of request 2 passes */
     run_seconds(1);
     answer_held(f);

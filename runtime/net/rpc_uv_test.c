@@ -92,9 +92,9 @@ TEST(net_server_gets_credentials_over_a_unix_socket)
     peer_greet(&p, f);
     peer_request(&p, LATER, 1, BYTES("me"));
     WAIT(f->held_count == 1);
-    CHECK(net_call_peer(f->held[0])->has_credentials);
-    CHECK_EQ(net_call_peer(f->held[0])->uid, getuid());
-    CHECK_EQ(net_call_peer(f->held[0])->pid, getpid());
+    CHECK(net_call_request(f->held[0])->caller->peer->has_credentials);
+    CHECK_EQ(net_call_request(f->held[0])->caller->peer->uid, getuid());
+    CHECK_EQ(net_call_request(f->held[0])->caller->peer->pid, getpid());
     answer_held(f);
     admitted_uid = getuid() + 1; /* from now on the user of this process is refused */
     struct peer other;

@@ -374,7 +374,6 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->authorize = config->authorize;
     s->authorize_user = config->authorize_user;
     s->has_no_rights = config->has_no_rights;
-    memcpy(s->stranger_methods, config->stranger_methods, sizeof s->stranger_methods);
     s->check_store = config->check_store;
     s->check_store_user = config->check_store_user;
     s->push = config->push;

@@ -314,8 +314,8 @@ TEST(net_call_store_returns_the_id_of_the_peer)
     WAIT(f->held_count == 1);
     peer_request(&store, LATER, 1, BYTES("x"));
     WAIT(f->held_count == 2);
-    CHECK_EQ(net_call_store(f->held[0]), 0);
-    CHECK_EQ(net_call_store(f->held[1]), 9);
+    CHECK_EQ(net_call_request(f->held[0])->caller->store, 0);
+    CHECK_EQ(net_call_request(f->held[1])->caller->store, 9);
     answer_held(f);
     peer_end(&client);
     peer_end(&store);

@@ -85,13 +85,13 @@ TEST(net_server_logs_in_a_connection_without_other_requests)
     WAIT(f->held_count == 2);
     CHECK_EQ(f->lookups, 1);
     CHECK(!net_call_log_in(f->held[0], "anna", /* login */ 7));
-    CHECK_STR(net_call_peer(f->held[0])->name, "");
+    CHECK_STR(net_call_request(f->held[0])->caller->peer->name, "");
     /* when the other request is answered, the login succeeds */
     net_call_reply_bytes(f->held[1], BYTES("done"));
     f->held_count = 1;
     CHECK(net_call_log_in(f->held[0], "anna", 7));
-    CHECK_STR(net_call_peer(f->held[0])->name, "anna");
-    CHECK(net_call_peer(f->held[0])->has_certificate);
+    CHECK_STR(net_call_request(f->held[0])->caller->peer->name, "anna");
+    CHECK(net_call_request(f->held[0])->caller->peer->has_certificate);
     answer_held(f);
     WAIT(peer_frame(&p, &frame));
     peer_request(&p, ECHO, 4, BYTES("as anna"));
@@ -467,7 +467,6 @@ TEST(net_server_replaces_the_oldest_of_too_many_strangers)
     limits.hello_ms = 1000000;
     limits.idle_ms = 1000000;
     begin(33, limits);
-    f->server->stranger_methods[0] = LATER;
     peer_greet(&client, f);
     greet_as_stranger(&logged_in);
     peer_request(&logged_in, LATER, 2, BYTES("a login"));

@@ -71,6 +71,16 @@ err_t net_status_read(struct bytes in, struct net_status *ret)
     return ERR_OK;
 }
 
+struct net_status net_status_of(struct bytes response)
+{
+    struct net_status status = { .code = ERR_INTERNAL };
+    struct pb_field f;
+    while (pb_next(&response, &f))
+        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) == ERR_OK)
+            break;
+    return status;
+}
+
 err_t net_status_append(struct buf *out, err_t code, const char *message, uint32_t backoff_ms)
 {
     struct bytes text = message != NULL ? BYTES(message) : (struct bytes){ 0 };

@@ -24,6 +24,8 @@ struct net_status {
 };
 /* Decodes a Status. `ret` borrows its texts from `in`. ERR_CORRUPTION: `in` is malformed, and `ret` is unchanged. */
 MUST_USE err_t net_status_read(struct bytes in, struct net_status *ret);
+/* Returns the Status of a response, which borrows its texts. ERR_INTERNAL: there is none, or it is malformed. */
+struct net_status net_status_of(struct bytes response);
 /* Appends field 1 of a response: a Status with the code err_to_wire(code), the message (NULL: none) and the backoff
  * (0: none). */
 MUST_USE err_t net_status_append(struct buf *out, err_t code, const char *message,

@@ -2,7 +2,7 @@
 add_layer(node USES base assert eventual env fields proto decode raft mvcc catalog storage net region pd script config tls uv
   LINKS PkgConfig::libmicrohttpd
   FACE command.h main.h node.h console.h
-  SOURCES ballast.c calls.c console.c handover.c init.c main.c namespaces.c node.c tso.c
+  SOURCES ballast.c calls.c console.c handover.c init.c main.c namespaces.c node.c serve.c slow.c tso.c
           http.c http_access.c http_assertions.c http_call.c http_conn.c http_tunnel.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/revoked.c
           access/tokens.c access/users.c access/users_copy.c
@@ -22,7 +22,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/heat.c monitoring/metrics.c monitoring/misuse.c monitoring/overview.c monitoring/readiness.c
-          monitoring/region_health.c monitoring/slow.c
+          monitoring/region_health.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
   TESTS ballast_test.c calls_test.c http_tunnel_test.c namespaces_test.c node_sim_test.c node_uv_test.c

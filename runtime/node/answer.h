@@ -9,7 +9,8 @@
     node_answer(call, ERR_OK, &PB(Name, .status = PB(Status), __VA_ARGS__)->base)
 
 /* Sends the response, whose status is `rc`. */
-static inline void node_answer(struct node_call *c, err_t rc, const ProtobufCMessage *response)
+static inline void node_answer(const struct node_call *c, err_t rc,
+                               const ProtobufCMessage *response)
 {
     struct buf body = { 0 };
     pb_encode(&body, response);

@@ -2,32 +2,83 @@
 
 #include <assert.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "answer.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
-#include "net/method.h"
-
-/* Responses up to this size are copied. So the caller can use its buffer again, instead of allocating another one. */
-enum { SMALL_REPLY = 4096 };
 
 /* Numbers of the fields that are encoded here (proto/kvrpc.proto). Status: code 1, message 2, oneof
  * { conflict 3, backoff_ms 4, limit 5, not_leader 6, epoch_not_match 7 }; Limit: name 1, max 2,
  * have 3; NotLeader: region_id 1, leader_store 2, leader_address 3 */
 
-struct node_method *node_calls_add(struct node_calls *calls, const char *name)
+void node_calls_add(struct node_calls *calls, const struct node_method *rows, size_t count,
+                    void *self)
 {
-    assert(calls->count < NODE_METHODS_MAX);
-    struct node_method *m = &calls->methods[calls->count++];
-    m->name = name;
-    return m;
+    for (const struct node_method *m = rows; m < rows + count; m++) {
+        assert(calls->count < NODE_METHODS_MAX && (int)m->number < NODE_METHOD_NUMBERS);
+        assert(calls->place[m->number] == 0);
+        assert(m->need != 0 && m->gateway != 0 && m->repeat != 0 && m->audit != 0);
+        assert((m->audit == AUDIT_NEVER) == (m->audit_name == NULL));
+        calls->served[calls->count++] =
+            (struct node_served){ .method = m, .calls = calls, .self = self };
+        calls->place[m->number] = (uint8_t)calls->count;
+    }
 }
 
-void node_call_begin(struct node_call *c, struct node_calls *calls, struct node_method *method,
-                     struct net_call *net)
+/* ---- Requests from this process -------------------------------------------------------------- */
+
+struct asked {
+    struct net_request request; /* first, so that reply_to_asker() finds the rest */
+    struct asked *self;
+    struct net_caller caller;
+    struct env_peer peer;
+    struct buf body;
+    void (*answer)(void *user, struct bytes response);
+    void *user;
+};
+
+static void end_asked(struct asked *a, const struct buf *response)
 {
-    *c = (struct node_call){ calls, method, net, env_now(calls->env) };
+    a->answer(a->user, buf_bytes(response));
+    buf_free(&a->body);
+    free(a);
 }
+
+static void reply_to_asker(const struct node_call *call, struct buf *response)
+{
+    end_asked(((const struct asked *)call->request)->self, response);
+}
+
+void node_calls_ask(struct node_calls *calls, const struct net_request *request, struct buf *body,
+                    void (*answer)(void *user, struct bytes response), void *user)
+{
+    struct node_served *served = node_calls_find(calls, request->method);
+    struct asked *a = malloc(sizeof *a);
+    char why[sizeof((struct err *)0)->msg];
+    if (a == NULL)
+        abort(); /* no memory for a small struct */
+    assert(served != NULL);
+    *a = (struct asked){ *request, a,   *request->caller, *request->caller->peer, buf_take(body),
+                         answer,   user };
+    a->request.caller = &a->caller;
+    a->request.body = buf_bytes(&a->body);
+    a->caller.peer = &a->peer;
+    a->caller.response_max = SIZE_MAX;
+    err_t rc = calls->authorize == NULL ? ERR_OK
+                                        : calls->authorize(calls->self, &a->caller, request->method,
+                                                           a->request.body, why, sizeof why);
+    if (rc == ERR_OK) {
+        node_call_run(served, &a->request, /* net */ NULL, reply_to_asker);
+        return;
+    }
+    struct buf refusal = { 0 };
+    node_put_status(&refusal, 1, rc, BYTES(why), /* backoff_ms */ 0);
+    end_asked(a, &refusal);
+    buf_free(&refusal);
+}
+
+/* ---- Responses ------------------------------------------------------------------------------- */
 
 /* Returns false for results that are normal in a healthy cluster. */
 static bool is_failure(err_t rc)
@@ -46,62 +97,45 @@ static bool is_failure(err_t rc)
     }
 }
 
-void node_calls_list_or_log(struct node_calls *calls, const struct slow_request *r,
-                            struct bytes body, bool is_listed)
-{
-    if (is_listed && r->ms > SLOW_MS)
-        slow_add(&calls->slow, r, body);
-    if (r->trace[0] != '\0' && calls->log != NULL)
-        logger_info(calls->log, "a traced request was slow, or has failed",
-                    logger_text("trace", r->trace), logger_text("method", r->method),
-                    logger_text("result", r->result), logger_double("ms", r->ms),
-                    logger_text("client", r->client));
-}
-
 /* Called for a request that was slow or has failed. Logs it if it has a trace id, and adds it to the list of slow
- * requests if it was slow. That list leaves out:
- * - requests of other stores without a trace id, because the store that has forwarded them lists them,
- * - admin requests, which may wait on purpose,
- * - logins, which have a password and are always slow. */
-static void report_slow_or_failed(struct node_call *c, err_t rc, uint64_t us)
+ * requests if it was slow. That list leaves out requests of other stores without a trace id, because the store that has
+ * forwarded them lists them. */
+static void report_slow_or_failed(const struct node_call *c, err_t rc, uint64_t us)
 {
-    struct slow_request r = { .at_ms = env_wall(c->calls->env) / 1000000,
-                              .method = c->method->name,
+    struct node_calls *calls = c->served->calls;
+    const struct net_caller *caller = c->request->caller;
+    struct slow_request r = { .at_ms = env_wall(calls->env) / 1000000,
+                              .method = c->served->method->name,
                               .result = err_name(rc),
                               .ms = (double)us / 1000 };
-    uint16_t method = net_call_method(c->net);
-    net_trace_print(net_call_trace(c->net), r.trace);
+    net_trace_print(c->request->trace, r.trace);
     /* without a trace id, only slow requests of clients are reported */
-    if (r.trace[0] == '\0' && (us <= SLOW_MS * 1000 || net_call_store(c->net) != 0))
+    if (r.trace[0] == '\0' && (us <= SLOW_MS * 1000 || caller->store != 0))
         return;
-    snprintf(r.client, sizeof r.client, "%s", net_call_peer(c->net)->address);
-    node_calls_list_or_log(c->calls, &r, net_call_body(c->net),
-                           /* is_listed */ method != NET_ADMIN && method != NET_LOGIN);
+    snprintf(r.client, sizeof r.client, "%s", caller->peer->address);
+    if (r.ms > SLOW_MS && !c->served->method->may_wait)
+        slow_add(&calls->slow, &r, c->request->body);
+    if (r.trace[0] != '\0' && calls->log != NULL)
+        logger_info(calls->log, "a traced request was slow, or has failed",
+                    logger_text("trace", r.trace), logger_text("method", r.method),
+                    logger_text("result", r.result), logger_double("ms", r.ms),
+                    logger_text("client", r.client));
 }
 
-/* Counts a response in the metrics. If the request was slow or has failed, reports it. If its method has `is_recorded`,
- * adds the request to the audit log. */
-static void count_response(struct node_call *c, err_t rc)
+void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
 {
+    struct node_served *served = c->served;
+    struct node_calls *calls = served->calls;
     unsigned code = (unsigned)err_to_wire(rc);
-    uint64_t us = (env_now(c->calls->env) - c->began) / 1000;
-    c->method->outcomes[code < NODE_CODES ? code : ERR_INTERNAL]++;
-    histogram_add(&c->method->latency_us, us);
+    uint64_t us = (env_now(calls->env) - c->began) / 1000;
+    served->outcomes[code < NODE_CODES ? code : ERR_INTERNAL]++;
+    histogram_add(&served->latency_us, us);
     if (us > SLOW_MS * 1000 || is_failure(rc))
         report_slow_or_failed(c, rc, us);
-    if (c->method->is_recorded && c->calls->record != NULL)
-        c->calls->record(c->calls->self, c, rc);
-}
-
-void node_call_reply(struct node_call *c, err_t rc, struct buf *body)
-{
-    count_response(c, rc);
-    if (body->len <= SMALL_REPLY) {
-        net_call_reply_bytes(c->net, buf_bytes(body));
-        buf_clear(body);
-    } else {
-        net_call_reply(c->net, body);
-    }
+    if (served->method->audit == AUDIT_ALWAYS && calls->record != NULL)
+        calls->record(calls->self, c, buf_bytes(body));
+    c->reply(c, body);
+    buf_clear(body);
 }
 
 void node_put_status(struct buf *b, uint32_t number, err_t rc, struct bytes message,
@@ -121,7 +155,7 @@ void node_put_status(struct buf *b, uint32_t number, err_t rc, struct bytes mess
     pb_append_u64(b, PB_STATUS_BACKOFF_MS, backoff_ms);
 }
 
-void node_call_fail(struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms)
+void node_call_fail(const struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms)
 {
     struct buf body = { 0 };
     node_put_status(&body, PB_RESPONSE_STATUS, rc, BYTES(message), backoff_ms);
@@ -129,7 +163,7 @@ void node_call_fail(struct node_call *c, err_t rc, const char *message, uint32_t
     buf_free(&body);
 }
 
-void node_call_not_leader(struct node_call *c, uint64_t region_id, uint64_t store,
+void node_call_not_leader(const struct node_call *c, uint64_t region_id, uint64_t store,
                           struct bytes address)
 {
     PbStatus *status =
@@ -139,7 +173,7 @@ void node_call_not_leader(struct node_call *c, uint64_t region_id, uint64_t stor
     node_answer(c, ERR_NOT_LEADER, &PB(Response, .status = status)->base);
 }
 
-void node_call_epoch_not_match(struct node_call *c, const char *message, struct bytes current)
+void node_call_epoch_not_match(const struct node_call *c, const char *message, struct bytes current)
 {
     struct buf body = { 0 };
     struct bytes text = BYTES(message);
@@ -154,11 +188,12 @@ void node_call_epoch_not_match(struct node_call *c, const char *message, struct 
     buf_free(&body);
 }
 
-void node_call_refuse(struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms,
+void node_call_refuse(const struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms,
                       const struct region_hint *hint)
 {
-    const char *address = NULL, *why_cut_off = rc == ERR_NOT_LEADER && c->calls->cut_off != NULL
-                                                   ? c->calls->cut_off(c->calls->self)
+    const struct node_calls *calls = c->served->calls;
+    const char *address = NULL, *why_cut_off = rc == ERR_NOT_LEADER && calls->cut_off != NULL
+                                                   ? calls->cut_off(calls->self)
                                                    : NULL;
     if (why_cut_off != NULL)
         message = why_cut_off;
@@ -168,32 +203,33 @@ void node_call_refuse(struct node_call *c, err_t rc, const char *message, uint32
                        rc == ERR_NOT_LEADER ? NODE_NO_LEADER_BACKOFF_MS : backoff_ms);
         return;
     }
-    if (c->calls->address_of != NULL)
-        address = c->calls->address_of(c->calls->self, hint->leader_store);
+    if (calls->address_of != NULL)
+        address = calls->address_of(calls->self, hint->leader_store);
     node_call_not_leader(c, hint->region_id, hint->leader_store,
                          BYTES(address != NULL ? address : ""));
 }
 
-void node_call_refuse_system(struct node_call *c, err_t rc, const char *message,
+void node_call_refuse_system(const struct node_call *c, err_t rc, const char *message,
                              uint32_t backoff_ms, const struct region_hint *hint)
 {
+    const struct node_calls *calls = c->served->calls;
     struct region_hint pd_leader = *hint;
     /* This node has no replica of region 1, so the response names the PD leader. */
-    if (rc == ERR_REGION_NOT_FOUND && c->calls->pd_leader != NULL) {
+    if (rc == ERR_REGION_NOT_FOUND && calls->pd_leader != NULL) {
         rc = ERR_NOT_LEADER;
         message =
             "only the store that leads region 1 can answer this, and this node does not reach it: are most "
             "stores of the cluster running?";
-        pd_leader = (struct region_hint){ REGION_SYSTEM, c->calls->pd_leader(c->calls->self) };
+        pd_leader = (struct region_hint){ REGION_SYSTEM, calls->pd_leader(calls->self) };
     }
-    if (rc == ERR_NOT_LEADER && c->calls->forward != NULL &&
-        c->calls->forward(c, &pd_leader, net_call_follows_redirects(c->net)))
+    if (rc == ERR_NOT_LEADER && calls->forward != NULL &&
+        calls->forward(c, &pd_leader, c->request->caller->follows_redirects))
         return;
     node_call_refuse(c, rc, message, backoff_ms, &pd_leader);
 }
 
-void node_call_too_large(struct node_call *c, const char *message, const char *limit, uint64_t max,
-                         uint64_t have)
+void node_call_too_large(const struct node_call *c, const char *message, const char *limit,
+                         uint64_t max, uint64_t have)
 {
     PbStatus *status = PB_STATUS(ERR_TOO_LARGE, BYTES(message));
     status->detail_case = FLOTILLA__KV__STATUS__DETAIL_LIMIT;

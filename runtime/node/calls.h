@@ -1,31 +1,40 @@
-/* What every request handler needs: encoding a Status, and counting requests by method and result.
+/* The requests of a node, whatever has brought them.
  *
- * A handler keeps a node_call until it answers. The response is counted, and its latency measured. */
+ *   a server (serve.h) ---------------.
+ *                                      node_call --> handler of the method's row (method.h) --> node_call_reply()
+ *   HTTP, scripts: node_calls_ask() --'     '<------------------------- reply -------------------------'
+ *
+ * Each response is counted and its latency measured. If the row says so, it is recorded in the audit log. */
 #pragma once
 
 #include "base/buf.h"
 #include "base/histogram.h"
 #include "env/env.h"
+#include "method.h"
 #include "net/rpc.h"
 #include "region/region.h"
-#include "monitoring/slow.h"
+#include "slow.h"
 
-enum { NODE_METHODS_MAX = 64, NODE_CODES = 64 };
+enum { NODE_METHODS_MAX = 64, NODE_METHOD_NUMBERS = 0x1000, NODE_CODES = 64 };
 /* Suggested pause before a retry while the leader is not known. */
 enum { NODE_NO_LEADER_BACKOFF_MS = 50 };
 
-struct node_call;
-struct node_method {
-    const char *name;              /* "RawPut" */
-    bool is_recorded;              /* its requests are in the audit log */
+/* A method that this node serves. */
+struct node_served {
+    const struct node_method *method;
+    struct node_calls *calls;
+    void *self;                    /* for its handler */
     uint64_t outcomes[NODE_CODES]; /* responses by Status code */
     struct histogram latency_us;   /* from the start of the handler to its response */
 };
 /* What all handlers of a node share. */
 struct node_calls {
     struct env *env;
-    struct node_method methods[NODE_METHODS_MAX];
+    struct node_served served[NODE_METHODS_MAX];
+    struct net_handler handlers[NODE_METHODS_MAX]; /* of the node's server */
     unsigned count;
+    uint8_t
+        place[NODE_METHOD_NUMBERS]; /* by a method's number: 1 + its index in `served`; 0: none */
     struct slow_list slow;
     struct logger *log; /* NULL: nothing is logged */
     /* Returns the address of a store; NULL: not known. The function pointer may be NULL. */
@@ -40,52 +49,77 @@ struct node_calls {
     /* On a gateway that has no connection to any store, returns the reason; otherwise NULL. The function pointer may be
      * NULL. */
     const char *(*cut_off)(void *self);
-    /* Adds a request and its result to the audit log. Called for methods with `is_recorded`. NULL: nothing is
-     * recorded. */
-    void (*record)(void *self, const struct node_call *call, err_t rc);
+    /* Checks the rights for a request of node_calls_ask(), as in net_server_config. NULL: all is allowed. */
+    err_t (*authorize)(void *self, struct net_caller *caller, uint16_t method, struct bytes body,
+                       char *why, size_t size);
+    /* Adds a request with AUDIT_ALWAYS and its response to the audit log. NULL: nothing is recorded. */
+    void (*record)(void *self, const struct node_call *call, struct bytes response);
     void *self; /* passed to the functions above as `self` */
 };
 
+/* A request that must be answered exactly once. May be copied. */
 struct node_call {
-    struct node_calls *calls;
-    struct node_method *method;
-    struct net_call *net;
+    struct node_served *served;
+    const struct net_request *request; /* its body and its caller; valid until the response */
+    struct net_call *net;              /* NULL: it comes from node_calls_ask() */
+    /* delivers the response; may take its memory */
+    void (*reply)(const struct node_call *call, struct buf *response);
     uint64_t began; /* env_now() when the handler was called */
 };
 
-/* Registers a method, so that its requests are counted. The result is valid as long as `calls`. */
-struct node_method *node_calls_add(struct node_calls *calls, const char *name);
-void node_call_begin(struct node_call *c, struct node_calls *calls, struct node_method *method,
-                     struct net_call *net);
-/* Reports a request that was slow or has failed. If it has a trace id, it is logged. If it was slow and `is_listed` is
- * set, it is added to calls->slow. node_call_reply() does this itself, so call this function only for requests that are
- * answered in another way. */
-void node_calls_list_or_log(struct node_calls *calls, const struct slow_request *r,
-                            struct bytes body, bool is_listed);
+/* Serves the methods in the array `rows`, which must be static. Their handlers get `self`. */
+#define NODE_CALLS_ADD(calls, rows, self)                                                          \
+    node_calls_add(calls, rows, sizeof(rows) / sizeof *(rows), self)
+void node_calls_add(struct node_calls *calls, const struct node_method *rows, size_t count,
+                    void *self);
+/* Returns the method with this number; NULL: it is not served. */
+static inline struct node_served *node_calls_find(struct node_calls *calls, uint16_t number)
+{
+    unsigned place = number < NODE_METHOD_NUMBERS ? calls->place[number] : 0;
+    return place != 0 ? &calls->served[place - 1] : NULL;
+}
+
+/* Passes a request, whose caller has the right to it, to its handler. */
+static inline void node_call_run(struct node_served *served, const struct net_request *request,
+                                 struct net_call *net,
+                                 void (*reply)(const struct node_call *call, struct buf *response))
+{
+    struct node_call call = { served, request, net, reply, env_now(served->calls->env) };
+    served->method->handle(served->self, &call);
+}
+
+/* Handles a request that comes from this process as if a client had sent it, with the same checks of rights. The node
+ * forwards it where a client would follow a redirect. `request` is copied with its caller, but its trace id is borrowed
+ * until the response. `body` replaces request->body; the function takes ownership. `answer` is called once, perhaps
+ * before this function returns; `response` is borrowed. */
+void node_calls_ask(struct node_calls *calls, const struct net_request *request, struct buf *body,
+                    void (*answer)(void *user, struct bytes response), void *user);
+
 /* Sends the response `body`, whose status is `rc`. Afterwards `body` is empty, but may still have memory: use it again,
  * or free it. */
-void node_call_reply(struct node_call *c, err_t rc, struct buf *body);
+void node_call_reply(const struct node_call *c, err_t rc, struct buf *body);
 /* Sends a response that has only a Status. backoff_ms 0: no pause is suggested. */
-void node_call_fail(struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms);
+void node_call_fail(const struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms);
 /* Sends TOO_LARGE with the name of the limit, its value `max`, and the size `have` that exceeds it. */
-void node_call_too_large(struct node_call *c, const char *message, const char *limit, uint64_t max,
-                         uint64_t have);
+void node_call_too_large(const struct node_call *c, const char *message, const char *limit,
+                         uint64_t max, uint64_t have);
 
 /* Sends NOT_LEADER with the leader's store id and address ("127.0.0.1:7701"). The client sends its request again, to
  * that address. 0 and "": the leader is not known. */
-void node_call_not_leader(struct node_call *c, uint64_t region_id, uint64_t store,
+void node_call_not_leader(const struct node_call *c, uint64_t region_id, uint64_t store,
                           struct bytes address);
 /* Sends EPOCH_NOT_MATCH. `current`: the regions that cover the keys now, encoded as the fields of EpochNotMatch. */
-void node_call_epoch_not_match(struct node_call *c, const char *message, struct bytes current);
+void node_call_epoch_not_match(const struct node_call *c, const char *message,
+                               struct bytes current);
 /* Sends the error with which a region has refused the request. NOT_LEADER names the leader, if it is known. A gateway
  * that is connected to no store sends the reason for that instead of the leader. */
-void node_call_refuse(struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms,
+void node_call_refuse(const struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms,
                       const struct region_hint *hint);
 
 /* Like node_call_refuse(), for requests to the system region. If this node has no replica of that region, the error
  * names the PD leader. If the client cannot connect to the PD leader, this node forwards the request instead of
  * refusing it (forward.h). */
-void node_call_refuse_system(struct node_call *c, err_t rc, const char *message,
+void node_call_refuse_system(const struct node_call *c, err_t rc, const char *message,
                              uint32_t backoff_ms, const struct region_hint *hint);
 
 /* Appends a Status as field `number`. The field is empty for OK without a message. */

@@ -1,63 +1,57 @@
 /* Checks the responses that calls.c encodes by hand: protobuf-c must be able to decode them. Also checks which
- * requests get into the list of slow ones. Connection and clock are fakes: this file defines net_call_*() and
- * env_now(). */
+ * requests get into the list of slow ones. Connection and clock are fakes. */
 #include "calls.h"
+
+#include <stdio.h>
 
 #include "base/pb.h"
 #include "base/test.h"
-#include "net/method.h"
+#include "net/status.h"
 #include "proto/kvrpc.pb-c.h"
 
 struct net_call {
     struct buf reply, body;
     struct bytes trace;
-    struct env_peer peer;
-    uint16_t method;
+    uint16_t method; /* 0: RawPut */
     uint64_t store;
+    struct env_peer peer;
+    struct net_caller caller;
+    struct net_request request;
 };
 struct env {
     uint64_t now;
 };
 
-void net_call_reply(struct net_call *call, struct buf *body)
+static void keep_reply(const struct node_call *call, struct buf *body)
 {
-    call->reply = buf_take(body);
+    call->net->reply = buf_take(body);
 }
 
-void net_call_reply_bytes(struct net_call *call, struct bytes body)
+static void keep_call(void *self, const struct node_call *call)
 {
-    CHECK_EQ(buf_append(&call->reply, body), ERR_OK);
+    *(struct node_call *)self = *call;
 }
 
-struct bytes net_call_body(const struct net_call *call)
-{
-    return buf_bytes(&call->body);
-}
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_RAW_PUT, "RawPut", keep_call, NEEDS_WRITE_KEY, GATEWAY_ALLOWED, REPEAT_UNSAFE,
+                AUDIT_NEVER),
+    NODE_METHOD(NET_ADMIN, "Admin", keep_call, NEEDS_VERB, GATEWAY_REFUSED, REPEAT_UNSAFE,
+                AUDIT_NEVER, .may_wait = true),
+};
 
-struct bytes net_call_trace(const struct net_call *call)
+/* Returns the call that the handler gets for a request. */
+static struct node_call begin(struct node_calls *calls, struct net_call *net)
 {
-    return call->trace;
-}
-
-const struct env_peer *net_call_peer(const struct net_call *call)
-{
-    return &call->peer;
-}
-
-uint16_t net_call_method(const struct net_call *call)
-{
-    return call->method;
-}
-
-bool net_call_follows_redirects(const struct net_call *call)
-{
-    (void)call;
-    return true;
-}
-
-uint64_t net_call_store(const struct net_call *call)
-{
-    return call->store;
+    static struct node_call call;
+    if (calls->count == 0)
+        NODE_CALLS_ADD(calls, methods, &call);
+    net->caller = (struct net_caller){ .peer = &net->peer, .store = net->store };
+    net->request = (struct net_request){ .caller = &net->caller,
+                                         .body = buf_bytes(&net->body),
+                                         .trace = net->trace };
+    node_call_run(node_calls_find(calls, net->method != 0 ? net->method : NET_RAW_PUT),
+                  &net->request, net, keep_reply);
+    return call;
 }
 
 uint64_t env_now(struct env *env)
@@ -75,11 +69,9 @@ static void check_not_leader(uint64_t region, uint64_t store, const char *addres
 {
     struct node_calls calls = { 0 };
     struct net_call net = { 0 };
-    struct node_call call;
-    struct node_method *method = node_calls_add(&calls, "RawPut");
-    node_call_begin(&call, &calls, method, &net);
+    struct node_call call = begin(&calls, &net);
     node_call_not_leader(&call, region, store, BYTES(address));
-    CHECK_EQ(method->outcomes[ERR_NOT_LEADER], 1);
+    CHECK_EQ(call.served->outcomes[ERR_NOT_LEADER], 1);
     Flotilla__Kv__RawPutResponse *r =
         flotilla__kv__raw_put_response__unpack(NULL, net.reply.len, net.reply.data);
     CHECK(r != NULL && r->status != NULL);
@@ -106,8 +98,7 @@ TEST(an_unknown_leader_comes_with_a_pause)
 {
     struct node_calls calls = { 0 };
     struct net_call net = { 0 };
-    struct node_call call;
-    node_call_begin(&call, &calls, node_calls_add(&calls, "RawPut"), &net);
+    struct node_call call = begin(&calls, &net);
     node_call_refuse(&call, ERR_NOT_LEADER, "nobody leads", /* backoff_ms */ 0,
                      &(struct region_hint){ .region_id = 7, .leader_store = 0 });
     Flotilla__Kv__RawPutResponse *r =
@@ -136,7 +127,7 @@ TEST(a_gateway_that_is_cut_off_says_why)
     for (int i = 0; i < 2; i++) {
         struct net_call net = { 0 };
         calls.self = i == 0 ? reason : NULL;
-        node_call_begin(&call, &calls, node_calls_add(&calls, "RawPut"), &net);
+        call = begin(&calls, &net);
         node_call_refuse(&call, ERR_NOT_LEADER, "", 0,
                          &(struct region_hint){ .region_id = 7, .leader_store = 3 });
         Flotilla__Kv__RawPutResponse *r =
@@ -154,8 +145,7 @@ TEST(a_gateway_that_is_cut_off_says_why)
  * so far. */
 static uint64_t answer_after(struct node_calls *calls, struct net_call *net, uint64_t ms)
 {
-    struct node_call call;
-    node_call_begin(&call, calls, &calls->methods[0], net);
+    struct node_call call = begin(calls, net);
     calls->env->now += ms * 1000000;
     node_call_fail(&call, ERR_OK, "", 0);
     buf_free(&net->reply);
@@ -169,7 +159,6 @@ TEST(calls_remember_slow_requests_of_clients)
     struct net_call client = { .method = NET_RAW_PUT }, store = { .store = 2 },
                     admin = { .method = NET_ADMIN };
     const uint8_t trace[NET_TRACE_BYTES] = { 0x4b, 0xf9 };
-    (void)node_calls_add(&calls, "RawPut");
     pb_append_u64(&client.body, 2, 1);            /* namespace id */
     pb_append_bytes(&client.body, 3, BYTES("k")); /* key */
     /* listed: only a request of a client that takes longer than SLOW_MS, and is no admin request */
@@ -194,6 +183,48 @@ TEST(calls_remember_slow_requests_of_clients)
     CHECK_STR(slow_get(&calls.slow, 0)->trace, "4bf90000000000000000000000000000");
     CHECK_STR(slow_get(&calls.slow, 1)->trace, "");
     buf_free(&client.body);
+}
+
+static err_t allow_only_anna(void *self, struct net_caller *caller, uint16_t method,
+                             struct bytes body, char *why, size_t size)
+{
+    (void)self;
+    snprintf(why, size, "no %04x %.*s", method, (int)body.len, (const char *)body.data);
+    return strcmp(caller->peer->name, "anna") == 0 ? ERR_OK : ERR_PERMISSION_DENIED;
+}
+
+static void keep_response(void *user, struct bytes response)
+{
+    CHECK_EQ(buf_append(user, response), ERR_OK);
+}
+
+TEST(a_request_from_this_process_has_the_checks_and_the_handler_of_any_other)
+{
+    struct node_calls calls = { .authorize = allow_only_anna };
+    struct node_call call = { 0 };
+    struct env_peer peer = { .name = "bob" };
+    const struct net_caller caller = { .peer = &peer };
+    const struct net_request request = { .method = NET_RAW_PUT, .caller = &caller };
+    struct buf body = { 0 }, response = { 0 };
+    NODE_CALLS_ADD(&calls, methods, &call);
+    CHECK_EQ(buf_append(&body, BYTES("one")), ERR_OK);
+    node_calls_ask(&calls, &request, &body, keep_response, &response);
+    CHECK(call.request == NULL);
+    CHECK_EQ(net_status_of(buf_bytes(&response)).code, ERR_PERMISSION_DENIED);
+    CHECK_BYTES(net_status_of(buf_bytes(&response)).message, BYTES("no 0101 one"));
+
+    buf_clear(&response);
+    strcpy(peer.name, "anna");
+    CHECK_EQ(buf_append(&body, BYTES("two")), ERR_OK);
+    node_calls_ask(&calls, &request, &body, keep_response, &response);
+    strcpy(peer.name, "gone"); /* the call has its own copy */
+    CHECK(call.net == NULL && response.len == 0);
+    CHECK_BYTES(call.request->body, BYTES("two"));
+    CHECK_STR(call.request->caller->peer->name, "anna");
+    node_call_fail(&call, ERR_CONFLICT, "later", 0);
+    CHECK_EQ(net_status_of(buf_bytes(&response)).code, ERR_CONFLICT);
+    CHECK_EQ(calls.served[0].outcomes[ERR_CONFLICT], 1);
+    buf_free(&response);
 }
 
 TEST_MAIN()

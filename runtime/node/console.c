@@ -17,14 +17,19 @@
 #include "access/audit.h"
 #include "base/container.h"
 #include "base/pb.h"
-#include "net/rpc.h"
 #include "node_int.h"
+#include "serve.h"
 
 enum {
     TEXT_MAX = 1 << 20,   /* bytes of a statement */
     FORMAT_MAX = 16,      /* bytes of a format's name */
     MORE_CONNECTIONS = 8, /* connections above the limit of sessions; they get an error */
 };
+
+/* The methods of the Unix socket. */
+static const uint16_t local_methods[] = { NET_CONSOLE_EVAL, NET_CONSOLE_COMPLETE,
+                                          NET_CREATE_TOKEN };
+enum { LOCAL_METHODS = sizeof local_methods / sizeof *local_methods };
 
 /* One of the two servers at which requests arrive. Connection numbers are unique only within a server, so a session is
  * identified by its listener and its connection. */
@@ -40,7 +45,7 @@ struct session {
     uint64_t connection;
     bool gone; /* its connection is closed */
     struct script_session *script;
-    struct net_call *call; /* the running request; NULL: idle */
+    struct node_call call; /* the running request; `net` NULL: idle */
     char format[FORMAT_MAX];
 };
 
@@ -52,7 +57,7 @@ struct node_console {
     struct listener local, remote;
     uint32_t idle_ms;
     struct net_server *server; /* of the Unix socket */
-    struct net_handler handlers[3];
+    struct net_handler handlers[LOCAL_METHODS];
     struct session *sessions;
     struct env_timer closer; /* closes the sessions whose connections are closed */
     /* an absolute path, valid from any working directory */
@@ -86,32 +91,32 @@ static void close_gone_sessions(struct env_timer *timer)
     struct node_console *c = container_of(timer, struct node_console, closer);
     for (struct session *next, *s = c->sessions; s != NULL; s = next) {
         next = s->next;
-        if (s->gone && s->call == NULL)
+        if (s->gone && s->call.net == NULL)
             end_session(s);
     }
 }
 
-static struct session *make_session(const struct listener *l, struct net_call *call, struct err *e)
+static struct session *make_session(const struct listener *l, const struct node_call *call,
+                                    struct err *e)
 {
     struct node_console *c = l->console;
     struct session *s = calloc(1, sizeof *s);
     if (s == NULL)
         abort(); /* no memory for a small struct */
     char who[NODE_WHO_MAX];
-    node_access_describe(net_call_peer(call), who);
+    node_access_describe(call->request->caller->peer, who);
     err_t rc = l->is_remote ? script_session_open_remote(c->scripts, who, &s->script, e)
                             : script_session_open(c->scripts, who, &s->script, e);
     if (l->is_remote)
-        node_audit_request(c->node->audit, net_call_peer(call), net_call_method(call),
-                           net_call_body(call), net_call_trace(call), rc, e->msg);
+        node_audit_request(c->node->audit, call->served->method, call->request, rc, e->msg);
     if (rc != ERR_OK) {
         free(s);
         return NULL;
     }
-    net_call_begin_session(call, c->idle_ms);
+    net_call_begin_session(call->net, c->idle_ms);
     s->console = c;
     s->listener = l;
-    s->connection = net_call_connection(call);
+    s->connection = net_call_connection(call->net);
     s->next = c->sessions;
     c->sessions = s;
     logger_info(c->log, "console opened", logger_text("who", who),
@@ -119,19 +124,35 @@ static struct session *make_session(const struct listener *l, struct net_call *c
     return s;
 }
 
-/* Returns the idle session of the connection, and opens one if there is none. NULL: there was an error, and the call is
- * answered. */
-static struct session *idle_session_or_fail(const struct listener *l, struct net_call *call)
+static void cancel_statement(void *user)
+{
+    struct session *s = user;
+    script_session_cancel(s->script);
+}
+
+/* Begins a request in the session of its connection, and opens one if there is none. NULL: there was an error, and the
+ * call is answered. */
+static struct session *begin_request(struct node_console *c, const struct node_call *call)
 {
     struct err e = { 0 };
-    struct session *s = find_session(l, net_call_connection(call));
-    if (s != NULL && s->call != NULL) {
-        net_call_fail(call, ERR_FAILED_PRECONDITION,
-                      "a statement of this console is running; wait for it, or cancel it");
+    if (c == NULL) {
+        node_call_fail(call, ERR_FAILED_PRECONDITION,
+                       "this node has no console: console.address is 'off' in its config", 0);
         return NULL;
     }
-    if (s == NULL && (s = make_session(l, call, &e)) == NULL)
-        net_call_fail(call, e.code, e.msg);
+    const struct listener *l = net_call_server(call->net) == c->server ? &c->local : &c->remote;
+    struct session *s = find_session(l, net_call_connection(call->net));
+    if (s != NULL && s->call.net != NULL) {
+        node_call_fail(call, ERR_FAILED_PRECONDITION,
+                       "a statement of this console is running; wait for it, or cancel it", 0);
+        return NULL;
+    }
+    if (s == NULL && (s = make_session(l, call, &e)) == NULL) {
+        node_call_fail(call, e.code, e.msg, 0);
+        return NULL;
+    }
+    s->call = *call;
+    net_call_on_cancel(call->net, cancel_statement, s);
     return s;
 }
 
@@ -146,39 +167,24 @@ static void connection_ended(void *user, uint64_t connection)
         return;
     logger_info(c->log, "console closed", logger_u64("connection", connection));
     s->gone = true;
-    if (s->call != NULL)
+    if (s->call.net != NULL)
         script_session_cancel(s->script);
     else
         env_timer_start(c->env, &c->closer, 0);
 }
 
-static void cancel_statement(void *user)
-{
-    struct session *s = user;
-    script_session_cancel(s->script);
-}
-
 /* Answers the session's running request. If the connection has closed meanwhile, the session can be closed now. */
-static void reply_to_call(struct session *s, struct buf *body)
+static void reply_to_call(struct session *s, err_t rc, struct buf *body)
 {
-    struct net_call *call = s->call;
-    s->call = NULL;
-    net_call_reply(call, body);
+    struct node_call call = s->call;
+    s->call.net = NULL;
+    node_call_reply(&call, rc, body);
+    buf_free(body);
     if (s->gone)
         env_timer_start(s->console->env, &s->console->closer, 0);
 }
 
 /* ---- Eval --------------------------------------------------------------------------------------------------- */
-
-/* Appends a Status as field 1 of a response. */
-static void put_status(struct buf *body, err_t rc, struct bytes message)
-{
-    struct buf status = { 0 };
-    pb_append_u64(&status, 1, (uint64_t)err_to_wire(rc));
-    pb_append_bytes(&status, 2, message);
-    pb_append_item(body, 1, buf_bytes(&status));
-    buf_free(&status);
-}
 
 /* Field numbers of ConsoleEvalResponse: status 1, output 2, incomplete 3, elapsed_us 4, instructions 5,
  * warnings 6. */
@@ -191,21 +197,21 @@ static void eval_done(void *user, const struct script_answer *answer)
     err_t rc = answer->incomplete         ? ERR_OK
                : answer->rc == ERR_SCRIPT ? ERR_INVALID_ARGUMENT
                                           : answer->rc;
-    put_status(&body, rc, failed ? answer->output : (struct bytes){ 0 });
+    node_put_status(&body, 1, rc, failed ? answer->output : (struct bytes){ 0 }, 0);
     if (!failed && !answer->incomplete)
         pb_append_bytes(&body, 2, answer->output);
     pb_append_u64(&body, 3, answer->incomplete);
     pb_append_u64(&body, 4, answer->elapsed_ns / 1000);
     pb_append_u64(&body, 5, answer->instructions);
     pb_append_bytes(&body, 6, answer->warnings);
-    reply_to_call(s, &body);
+    reply_to_call(s, rc, &body);
 }
 
 /* Field numbers of ConsoleEvalRequest: text 1, format 2, budget_ms 3, width 4. */
-static void handle_eval(void *user, struct net_call *call)
+static void handle_eval(void *user, const struct node_call *call)
 {
-    const struct listener *l = user;
-    struct bytes in = net_call_body(call), text = { 0 }, format = BYTES("table");
+    struct node *n = user;
+    struct bytes in = call->request->body, text = { 0 }, format = BYTES("table");
     uint64_t budget_ms = 0, width = 0;
     struct pb_field f;
     while (pb_next(&in, &f)) {
@@ -219,20 +225,18 @@ static void handle_eval(void *user, struct net_call *call)
             width = f.value;
     }
     if (in.len != 0 || text.len > TEXT_MAX) {
-        net_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB");
+        node_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB", 0);
         return;
     }
     if (!bytes_equal(format, BYTES("table")) && !bytes_equal(format, BYTES("lua")) &&
         !bytes_equal(format, BYTES("json"))) {
-        net_call_fail(call, ERR_INVALID_ARGUMENT, "the format must be table, lua or json");
+        node_call_fail(call, ERR_INVALID_ARGUMENT, "the format must be table, lua or json", 0);
         return;
     }
-    struct session *s = idle_session_or_fail(l, call);
+    struct session *s = begin_request(n->console, call);
     if (s == NULL)
         return;
-    s->call = call;
     snprintf(s->format, sizeof s->format, "%.*s", (int)format.len, (const char *)format.data);
-    net_call_on_cancel(call, cancel_statement, s);
     script_session_set_width(s->script, width > UINT16_MAX ? UINT16_MAX : (uint32_t)width);
     script_session_eval(s->script, text, s->format,
                         budget_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)budget_ms, eval_done, s);
@@ -244,61 +248,47 @@ static void handle_eval(void *user, struct net_call *call)
 static void complete_done(void *user, size_t start, const struct bytes *words, size_t count)
 {
     struct buf body = { 0 };
-    put_status(&body, ERR_OK, (struct bytes){ 0 });
+    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
     pb_append_u64(&body, 2, start);
     for (size_t i = 0; i < count; i++)
         pb_append_item(&body, 3, words[i]);
-    reply_to_call(user, &body);
+    reply_to_call(user, ERR_OK, &body);
 }
 
 /* Finds words that complete the end of `text`, the line that a user is typing in the console. */
-static void handle_complete(void *user, struct net_call *call)
+static void handle_complete(void *user, const struct node_call *call)
 {
-    const struct listener *l = user;
-    struct bytes in = net_call_body(call), text = { 0 };
+    struct node *n = user;
+    struct bytes in = call->request->body, text = { 0 };
     struct pb_field f;
     while (pb_next(&in, &f))
         if (f.type == PB_BYTES && f.number == 1)
             text = f.bytes;
     if (in.len != 0 || text.len > TEXT_MAX) {
-        net_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB");
+        node_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB", 0);
         return;
     }
-    struct session *s = idle_session_or_fail(l, call);
+    struct session *s = begin_request(n->console, call);
     if (s == NULL)
         return;
-    s->call = call;
-    net_call_on_cancel(call, cancel_statement, s);
     script_session_complete(s->script, text, complete_done, s);
 }
 
-/* ---- The node's port ---------------------------------------------------------------------------------------- */
-
-/* Handles a request that node_access_authorize() has allowed. */
-static void handle_remote(void *user, struct net_call *call)
-{
-    struct node_console *c = ((struct node *)user)->console;
-    if (c == NULL)
-        net_call_fail(call, ERR_FAILED_PRECONDITION,
-                      "this node has no console: console.address is 'off' in its config");
-    else if (net_call_method(call) == NET_CONSOLE_EVAL)
-        handle_eval(&c->remote, call);
-    else
-        handle_complete(&c->remote, call);
-}
-
-void node_console_handlers(struct node *n, struct net_handler ret[NODE_CONSOLE_HANDLERS])
-{
-    ret[0] = (struct net_handler){
-        .method = NET_CONSOLE_EVAL, .name = "ConsoleEval", .handle = handle_remote, .user = n
-    };
-    ret[1] = (struct net_handler){ .method = NET_CONSOLE_COMPLETE,
-                                   .name = "ConsoleComplete",
-                                   .handle = handle_remote,
-                                   .user = n };
-}
-
 /* ---- Opening and closing ------------------------------------------------------------------------------------ */
+
+/* A remote session gets an audit record when it opens. Each command of a statement is checked separately. */
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_CONSOLE_EVAL, "ConsoleEval", handle_eval, NEEDS_CONSOLE, GATEWAY_REFUSED,
+                REPEAT_UNSAFE, AUDIT_REFUSALS, .audit_name = "console", .may_wait = true),
+    NODE_METHOD(NET_CONSOLE_COMPLETE, "ConsoleComplete", handle_complete, NEEDS_CONSOLE,
+                GATEWAY_REFUSED, REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "console",
+                .may_wait = true),
+};
+
+void node_console_serve(struct node *n)
+{
+    NODE_CALLS_ADD(&n->calls, methods, n);
+}
 
 /* Only root and the node's own user may use the socket, because its sessions may do everything. */
 static bool admit(void *user, const struct env_peer *peer)
@@ -338,14 +328,10 @@ err_t node_console_open(struct env *env, struct logger *log, struct script_host 
     c->local = (struct listener){ .console = c };
     c->remote = (struct listener){ .console = c, .is_remote = true };
     c->idle_ms = config->idle_ms;
-    c->handlers[0] = (struct net_handler){
-        .method = NET_CONSOLE_EVAL, .name = "ConsoleEval", .handle = handle_eval, .user = &c->local
-    };
-    c->handlers[1] = (struct net_handler){ .method = NET_CONSOLE_COMPLETE,
-                                           .name = "ConsoleComplete",
-                                           .handle = handle_complete,
-                                           .user = &c->local };
-    c->handlers[2] = config->more;
+    for (unsigned i = 0; i < LOCAL_METHODS; i++) {
+        c->handlers[i] = node_serve_method(node_calls_find(&c->node->calls, local_methods[i]));
+        c->handlers[i].internal = false; /* whoever is admitted may do what a node may */
+    }
     struct net_server_config server = {
         .address = config->address,
         .limits = {
@@ -361,7 +347,7 @@ err_t node_console_open(struct env *env, struct logger *log, struct script_host 
             .idle_ms = config->idle_ms,
         },
         .handlers = c->handlers,
-        .handler_count = config->more.handle != NULL ? 3 : 2,
+        .handler_count = LOCAL_METHODS,
         .cluster_id = config->cluster_id,
         .node_id = config->node_id,
         .identity = "flotilla/" FLOTILLA_VERSION,

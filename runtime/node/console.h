@@ -8,16 +8,14 @@
 
 #include "base/logger.h"
 #include "env/env.h"
-#include "net/rpc.h"
 #include "config/config.h"
 #include "script/script.h"
 
 struct node;
 struct node_console;
 
-/* Sets the handlers for the node's port. They refuse all requests while the node has no console. */
-enum { NODE_CONSOLE_HANDLERS = 2 };
-void node_console_handlers(struct node *n, struct net_handler ret[NODE_CONSOLE_HANDLERS]);
+/* Adds the console's methods to the node. They refuse all requests while the node has no console. */
+void node_console_serve(struct node *n);
 
 struct node_console_config {
     struct node *node;   /* its server must be open */
@@ -25,7 +23,6 @@ struct node_console_config {
     uint32_t idle_ms;    /* a connection without requests is closed after this time */
     struct bytes cluster_id;
     uint64_t node_id;
-    struct net_handler more; /* another method on the same socket; `handle` NULL: none */
 };
 MUST_USE err_t node_console_open(struct env *env, struct logger *log, struct script_host *scripts,
                                  const struct node_console_config *config,

@@ -43,19 +43,6 @@ uint64_t node_http_denied(const struct node_http *http);
 /* Sets what /metrics and /readyz return. Takes the text out of `metrics`, which is empty afterwards and may be filled
  * again. `not_ready`: why the node is not ready; "": it is ready. */
 void node_http_publish(struct node_http *http, struct buf *metrics, const char *not_ready);
-/* Sets the handler `ask`, which is called on the loop for each request for /assertions. `method` is
- * NET_APPEND_ASSERTION or NET_QUERY_ASSERTIONS. `message` is the encoded request of that method, without the id of the
- * namespace, which `ask` must add. `ask` must call node_http_answer(), at once or later. */
-struct http_call;
-void node_http_serve(struct node_http *http,
-                     void (*ask)(void *user, struct http_call *call, uint16_t method,
-                                 const char *namespace_name, struct buf *message),
-                     void *user);
-/* Returns the trace id from the header `traceparent`, valid until the request is answered; empty: the header is missing
- * or malformed. */
-struct bytes node_http_trace(const struct http_call *call);
-/* Answers a request. `reply` is the response message of its method; the client gets it as JSON. */
-void node_http_answer(struct http_call *call, struct bytes reply);
 
 /* Replaces a part of what the web page shows. Takes ownership of `value`. WEB_NODE must be the last part of a refresh:
  * after it the requests that wait for new values are answered. */

@@ -94,6 +94,21 @@ err_t http_access_check(struct node *n, const struct http_caller *caller, enum h
                         ns.id, e);
 }
 
+void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t method,
+                     struct bytes trace, struct buf *body,
+                     void (*answer)(void *user, struct bytes response), void *user)
+{
+    const struct env_peer peer =
+        caller != NULL ? peer_of(caller)
+                       : (struct env_peer){ .address = "HTTP", .has_credentials = true };
+    struct net_caller as_rpc = { .peer = &peer,
+                                 .login = caller != NULL ? caller->login.password_id : 0 };
+    struct net_request request = {
+        .method = method, .caller = &as_rpc, .trace = trace, .deadline = UINT64_MAX
+    };
+    node_calls_ask(&n->calls, &request, body, answer, user);
+}
+
 /* ---- Plain HTTP --------------------------------------------------------------------------- */
 
 err_t node_access_check_remote_http(const struct node *n, struct err *e)

@@ -42,6 +42,12 @@ bool http_access_is_anonymous(const struct http_caller *caller);
 MUST_USE err_t http_access_check(struct node *n, const struct http_caller *caller,
                                  enum http_need need, const char *namespace_name, struct err *e);
 
+/* Sends a request of `caller` to its handler, as node_calls_ask() does. `caller` NULL: the request has
+ * come over plain HTTP, and is allowed. */
+void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t method,
+                     struct bytes trace, struct buf *body,
+                     void (*answer)(void *user, struct bytes response), void *user);
+
 /* Checks whether a client on another machine may use /assertions over plain HTTP: only if allow_remote is set and
  * there are no users. ERR_SERVER_IS_BUSY: the node does not know the users yet. */
 MUST_USE err_t node_access_check_remote_http(const struct node *n, struct err *e);

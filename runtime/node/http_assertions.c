@@ -196,11 +196,7 @@ unsigned http_assertions_make_request(struct http_request *r, struct bytes body,
 /* Reads the Status of a response: returns its code, and writes its message to `message`. */
 static err_t read_status(struct bytes in, char message[400])
 {
-    struct net_status status = { .code = ERR_INTERNAL };
-    struct pb_field f;
-    while (pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
-            status = (struct net_status){ .code = ERR_INTERNAL };
+    struct net_status status = net_status_of(in);
     snprintf(message, 400, "%.*s", (int)(status.message.len < 399 ? status.message.len : 399),
              (const char *)status.message.data);
     return status.code;

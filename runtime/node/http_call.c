@@ -1,7 +1,7 @@
 /* Requests that need the loop. Their connections are suspended while the loop has them.
  *
  *   GATHERING --http_call_check()------> CHECKING ------------------------------------> GATHERING
- *             --http_call_ask()--------> QUEUED --> ASKED --node_http_answer()--------> ANSWERED
+ *             --http_call_ask()--------> QUEUED --> ASKED --the response--------------> ANSWERED
  *             --http_call_refresh_page()----------> ASKED --node_http_show()----------> ANSWERED
  *
  * Each of these steps may set call->refusal instead. A query is QUEUED until there is memory for its result.
@@ -16,6 +16,7 @@
 
 #include "base/base64.h"
 #include "base/container.h"
+#include "base/pb.h"
 #include "net/method.h"
 #include "node_int.h"
 
@@ -32,9 +33,6 @@ enum { BODY_MAX = 2 << 20 }; /* bytes of the body of a POST request */
 struct http_shared {
     atomic_uint references; /* reference count: the server, and each call */
     bool closed;            /* the server is closed; used only by the loop thread */
-    void (*ask)(void *user, struct http_call *call, uint16_t method, const char *namespace_name,
-                struct buf *message);
-    void *user;
 };
 
 static void retry_fired(struct env_timer *timer);
@@ -202,7 +200,7 @@ void http_call_set_reserved(struct http_call *call, uint64_t bytes)
     env_lock_leave(h->lock);
 }
 
-/* Suspends the connection in `state`, and lets the loop call `run_on_loop`. If the node is starting or stopping, or the
+/* Suspends the connection in `state`, and lets the loop call `run_on_loop`. If the node is stopping, or the
  * loop has too many requests, refuses the call instead, and returns false. */
 static bool suspend(struct http_call *call, enum http_call_state state,
                     void (*run_on_loop)(struct env_job *job))
@@ -210,8 +208,8 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     struct node_http *h = call->http;
     const char *why = NULL;
     env_lock_enter(h->lock);
-    if (h->closing || h->shared->ask == NULL)
-        why = "the node is starting, or stopping";
+    if (h->closing)
+        why = "the node is stopping";
     else if (h->suspended_count == SUSPENDED_MAX)
         why = "too many requests are running: try again soon";
     if (why == NULL) {
@@ -294,31 +292,39 @@ static unsigned status_of_refusal(const struct http_call *call, err_t rc)
     return may_send_password ? MHD_HTTP_UNAUTHORIZED : MHD_HTTP_FORBIDDEN;
 }
 
-/* Checks that the caller has the right to the request. For a call that is about to run (ASKED), also checks that
- * the namespace exists. ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
-static err_t check_access(const struct http_call *call, struct err *e)
+/* Checks that the caller has the right to the request. For a call that is about to run (ASKED), also finds its
+ * namespace. ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
+static err_t check_access(const struct http_call *call, struct storage_namespace *ns, struct err *e)
 {
     struct node *n = call->http->node;
-    struct storage_namespace ns;
-    if (call->is_encrypted)
-        return http_access_check(n, &call->caller, need_of(call), call->namespace_name, e);
-    err_t rc = needs_rights(call) ? node_access_check_remote_http(n, e) : ERR_OK;
+    err_t rc = call->is_encrypted
+                   ? http_access_check(n, &call->caller, need_of(call), call->namespace_name, e)
+               : needs_rights(call) ? node_access_check_remote_http(n, e)
+                                    : ERR_OK;
     if (rc == ERR_OK && call->state == ASKED)
-        rc = http_access_find_namespace(n, call->namespace_name, &ns, e);
+        rc = http_access_find_namespace(n, call->namespace_name, ns, e);
     return rc;
 }
 
-/* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the callback of
- * node_http_serve() if it is ASKED.
+static void answered(void *user, struct bytes response)
+{
+    struct http_call *call = user;
+    if (buf_append(&call->reply, response) != ERR_OK)
+        buf_clear(&call->reply); /* an empty reply becomes an INTERNAL error */
+    hand_back(call, /* code: not refused */ 0, ERR_OK, "");
+}
+
+/* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the handler of its
+ * method if it is ASKED.
  *
  * A namespace that the node does not know may be new, so check_access() returns SERVER_IS_BUSY until the node's next
  * heartbeat. The client library retries after that error, but HTTP clients do not, so this function retries for
  * them. */
 static void admit(struct http_call *call)
 {
-    struct http_shared *shared = call->shared;
+    struct storage_namespace ns = { 0 };
     struct err e = { 0 };
-    err_t rc = check_access(call, &e);
+    err_t rc = check_access(call, &ns, &e);
     if (rc == ERR_SERVER_IS_BUSY && call->retries++ < RETRIES_MAX) {
         env_timer_start(call->http->env, &call->retry, RETRY_NS);
     } else if (rc != ERR_OK) {
@@ -328,9 +334,11 @@ static void admit(struct http_call *call)
     } else if (call->state == CHECKING) {
         hand_back(call, /* code: not refused */ 0, ERR_OK, "");
     } else {
-        shared->ask(shared->user, call,
-                    call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
-                    call->namespace_name, &call->message);
+        pb_append_u64(&call->message, /* namespace_id */ 2, ns.id);
+        http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL,
+                        call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
+                        bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),
+                        &call->message, answered, call);
     }
 }
 
@@ -398,11 +406,6 @@ void http_call_add_to_body(struct http_call *call, struct bytes part)
     call->body_bytes = call->body.len;
 }
 
-struct bytes node_http_trace(const struct http_call *call)
-{
-    return bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0);
-}
-
 /* The loop's part of http_call_ask(). admit() checks the rights again: the user or the namespace may have changed while
  * the body arrived, or while the call was queued. */
 static void ask_on_loop(struct env_job *job)
@@ -418,24 +421,6 @@ bool http_call_ask(struct http_call *call)
 {
     bool returns_page = !call->request.post && call->request.path[0] == 0;
     return suspend(call, returns_page ? QUEUED : ASKED, ask_on_loop);
-}
-
-void node_http_answer(struct http_call *call, struct bytes reply)
-{
-    if (buf_append(&call->reply, reply) != ERR_OK)
-        buf_clear(&call->reply); /* an empty reply becomes an INTERNAL error */
-    hand_back(call, /* code: not refused */ 0, ERR_OK, "");
-}
-
-void node_http_serve(struct node_http *h,
-                     void (*ask)(void *user, struct http_call *call, uint16_t method,
-                                 const char *namespace_name, struct buf *message),
-                     void *user)
-{
-    env_lock_enter(h->lock);
-    h->shared->ask = ask;
-    h->shared->user = user;
-    env_lock_leave(h->lock);
 }
 
 /* ---- The web page ------------------------------------------------------------------------- */

@@ -14,7 +14,6 @@
 enum { NAME_MAX_LEN = 64, MODE_MAX_LEN = 15, WAITING_MAX = 1024, DROP_BACKOFF_MS = 100 };
 
 struct node_namespaces {
-    struct node_calls *calls;
     struct region_store *regions;
     struct storage *store;
     /* of struct node_namespace_create. If `busy`, the first one is being created */
@@ -35,11 +34,6 @@ struct node_namespaces {
     bool (*find_cached)(void *user, struct bytes name, struct storage_namespace *ret);
     void *find_cached_user;
     const struct node_drops *drops; /* NULL: no namespace is dropped */
-    struct method {
-        struct node_namespaces *owner;
-        struct node_method *counts;
-    } methods[NODE_NAMESPACE_HANDLERS];
-    struct net_handler handlers[NODE_NAMESPACE_HANDLERS];
 };
 
 /* ---- Creating ----------------------------------------------------------------------------- */
@@ -346,25 +340,25 @@ static void read_answer(struct region_barrier *barrier)
     }
 }
 
-static struct op *op_new(const struct method *m, struct net_call *net)
+static struct op *op_new(struct node_namespaces *n, const struct node_call *call)
 {
     struct op *op = calloc(1, sizeof *op);
     if (op == NULL)
         abort(); /* no memory for a small struct */
-    node_call_begin(&op->call, m->owner->calls, m->counts, net);
-    op->owner = m->owner;
+    op->call = *call;
+    op->owner = n;
     op->barrier.region_id = REGION_SYSTEM;
-    op->barrier.deadline = op->create.deadline = net_call_deadline(net);
+    op->barrier.deadline = op->create.deadline = call->request->deadline;
     op->barrier.done = read_answer;
     return op;
 }
 
-static void handle_get(void *user, struct net_call *net)
+static void handle_get(void *user, const struct node_call *call)
 {
-    struct op *op = op_new(user, net);
+    struct op *op = op_new(user, call);
     struct node_namespaces *n = op->owner;
     struct storage_namespace cached;
-    op->get = PB_DECODE_REQUEST(GetNamespaceRequest, net_call_body(net), &op->arena, NULL);
+    op->get = PB_DECODE_REQUEST(GetNamespaceRequest, call->request->body, &op->arena, NULL);
     if (op->get == NULL)
         op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
     else if (n->find_cached != NULL &&
@@ -374,10 +368,10 @@ static void handle_get(void *user, struct net_call *net)
         region_barrier(n->regions, &op->barrier);
 }
 
-static void handle_list(void *user, struct net_call *net)
+static void handle_list(void *user, const struct node_call *call)
 {
-    struct op *op = op_new(user, net);
-    if (PB_DECODE_REQUEST(ListNamespacesRequest, net_call_body(net), &op->arena, NULL) == NULL)
+    struct op *op = op_new(user, call);
+    if (PB_DECODE_REQUEST(ListNamespacesRequest, call->request->body, &op->arena, NULL) == NULL)
         op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
     else
         region_barrier(op->owner->regions, &op->barrier);
@@ -394,11 +388,11 @@ static void create_done(struct node_namespace_create *c)
     op_free(op);
 }
 
-static void handle_create(void *user, struct net_call *net)
+static void handle_create(void *user, const struct node_call *call)
 {
-    struct op *op = op_new(user, net);
+    struct op *op = op_new(user, call);
     const PbCreateNamespaceRequest *q =
-        PB_DECODE_REQUEST(CreateNamespaceRequest, net_call_body(net), &op->arena, NULL);
+        PB_DECODE_REQUEST(CreateNamespaceRequest, call->request->body, &op->arena, NULL);
     if (q == NULL) {
         op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
         return;
@@ -409,32 +403,26 @@ static void handle_create(void *user, struct net_call *net)
     node_namespaces_create(op->owner, &op->create);
 }
 
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_GET_NAMESPACE, "GetNamespace", handle_get, NEEDS_USER, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER),
+    NODE_METHOD(NET_LIST_NAMESPACES, "ListNamespaces", handle_list, NEEDS_USER, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER),
+    NODE_METHOD(NET_CREATE_NAMESPACE, "CreateNamespace", handle_create, NEEDS_OPERATE,
+                GATEWAY_ALLOWED, REPEAT_UNSAFE, AUDIT_ALWAYS, .audit_name = "namespace.create",
+                .audit_fields = { "name", "mode" }),
+};
+
 struct node_namespaces *node_namespaces_new(struct node_calls *calls, struct region_store *regions,
                                             struct storage *store)
 {
-    static const struct {
-        uint16_t number;
-        const char *name;
-        void (*handle)(void *user, struct net_call *net);
-    } methods[NODE_NAMESPACE_HANDLERS] = {
-        { NET_GET_NAMESPACE, "GetNamespace", handle_get },
-        { NET_LIST_NAMESPACES, "ListNamespaces", handle_list },
-        { NET_CREATE_NAMESPACE, "CreateNamespace", handle_create },
-    };
     struct node_namespaces *n = calloc(1, sizeof *n);
     if (n == NULL)
         abort(); /* no memory for a small struct */
-    n->calls = calls;
     n->regions = regions;
     n->store = store;
     list_init(&n->waiting);
-    for (unsigned i = 0; i < NODE_NAMESPACE_HANDLERS; i++) {
-        n->methods[i] = (struct method){ n, node_calls_add(calls, methods[i].name) };
-        n->handlers[i] =
-            (struct net_handler){ methods[i].number, methods[i].name, methods[i].handle,
-                                  &n->methods[i], .internal = false };
-        n->methods[i].counts->is_recorded = methods[i].number == NET_CREATE_NAMESPACE;
-    }
+    NODE_CALLS_ADD(calls, methods, n);
     return n;
 }
 
@@ -468,9 +456,4 @@ void node_namespaces_free(struct node_namespaces *n)
     assert(!n->busy && list_empty(&n->waiting));
     buf_free(&n->body);
     free(n);
-}
-
-const struct net_handler *node_namespaces_handlers(const struct node_namespaces *n)
-{
-    return n->handlers;
 }

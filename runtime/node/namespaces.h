@@ -31,9 +31,6 @@ void node_namespaces_use_drops(struct node_namespaces *n, const struct node_drop
 /* No request may be running. NULL is allowed. */
 void node_namespaces_free(struct node_namespaces *n);
 
-enum { NODE_NAMESPACE_HANDLERS = 3 };
-const struct net_handler *node_namespaces_handlers(const struct node_namespaces *n);
-
 /* A request to create a namespace. The caller owns it. `done` is called once, perhaps before node_namespaces_create()
  * returns. */
 struct node_namespace_create {

@@ -14,6 +14,8 @@
 #include "config/labels.h"
 #include "config/load.h"
 #include "cluster/store_check.h"
+#include "backup/restore.h"
+#include "serve.h"
 
 #define MS                UINT64_C(1000000)
 #define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
@@ -71,6 +73,17 @@ uint64_t node_pending_age_ms(const struct node *n)
 struct script_host *node_scripts(struct node *n)
 {
     return n->scripts;
+}
+
+void node_ask_assertions(struct node *n, uint16_t method, struct buf *message,
+                         void (*answer)(void *user, struct bytes reply), void *user)
+{
+    const struct env_peer peer = { .address = "console", .has_credentials = true };
+    const struct net_caller caller = { .peer = &peer };
+    const struct net_request request = { .method = method,
+                                         .caller = &caller,
+                                         .deadline = UINT64_MAX };
+    node_calls_ask(&n->calls, &request, message, answer, user);
 }
 
 const char *node_console_listen_address(const struct node *n)
@@ -354,15 +367,14 @@ static uint64_t pd_leader_of(void *self)
     return node_pd_client_leader(((const struct node *)self)->pd_client);
 }
 
-/* Returns true if the client of `call` cannot connect to the store, so that this node must forward its requests. Either
+/* Returns true if the client cannot connect to the store, so that this node must forward its requests. Either
  * the client has no certificate, which stores demand with TLS; or this node knows only a host name of the store, and
  * clients connect only to IP addresses. */
-static bool is_unreachable(void *self, const struct net_call *call, uint64_t store)
+static bool is_unreachable(void *self, const struct env_peer *client, uint64_t store)
 {
     struct node *n = self;
     const char *address = node_client_address(n, store);
-    return (config_has_tls(&n->config) && !n->config.allow_remote &&
-            !net_call_peer(call)->has_certificate) ||
+    return (config_has_tls(&n->config) && !n->config.allow_remote && !client->has_certificate) ||
            (address != NULL && env_address_has_name(address));
 }
 
@@ -371,7 +383,8 @@ static bool find_namespace(void *user, struct bytes name, struct storage_namespa
     return node_pd_client_namespace_by_name(((struct node *)user)->pd_client, name, ret);
 }
 
-/* Creates the parts that handle requests, and collects their handlers for the server. */
+/* Creates the parts that handle requests, each of which adds its methods to n->calls. The server searches
+ * the methods in this order. */
 static void make_handlers(struct node *n)
 {
     bool gateway = config_is_gateway(&n->config);
@@ -383,9 +396,11 @@ static void make_handlers(struct node *n)
         &n->calls, &(struct node_forwards_config){ call_store, n, gateway, is_unreachable });
     n->calls.pd_leader = pd_leader_of;
     n->calls.cut_off = gateway ? node_stores_why_cut_off : NULL;
+    n->calls.authorize = node_access_authorize;
     n->calls.self = n;
     n->backend = node_backend(n);
-    n->backups = node_backups_new(n);
+    n->backend.write_restored = node_restore_write;
+    n->backend.check_restored_row = node_check_restored_row;
     n->kv = kv_new(&n->calls, &n->backend,
                    &(struct kv_config){ .scan_rows_max = n->config.region.scan_rows_max,
                                         .scan_bytes_max = n->config.region.scan_bytes_max });
@@ -408,26 +423,9 @@ static void make_handlers(struct node *n)
     n->hashed = node_hashed_new(n);
     if (node_sharding_open(n->env, &n->sharding, NULL) != ERR_OK)
         abort(); /* no memory for a lock */
-    struct net_handler *h = n->handlers;
-    memcpy(h, kv_handlers(n->kv), KV_HANDLERS * sizeof *h);
-    h += KV_HANDLERS;
-    memcpy(h, node_namespaces_handlers(n->namespaces), NODE_NAMESPACE_HANDLERS * sizeof *h);
-    h += NODE_NAMESPACE_HANDLERS;
-    memcpy(h, node_pd_service_handlers(n->pd_service), NODE_PD_SERVICE_HANDLERS * sizeof *h);
-    h += NODE_PD_SERVICE_HANDLERS;
-    memcpy(h, node_assertions_handlers(n->assertions), NODE_ASSERTION_HANDLERS * sizeof *h);
-    h += NODE_ASSERTION_HANDLERS;
-    memcpy(h, node_enroll_handlers(n->enroll), NODE_ENROLL_HANDLERS * sizeof *h);
-    h += NODE_ENROLL_HANDLERS;
-    h = node_backups_handlers(n->backups, h);
-    node_console_handlers(n, h);
-    h += NODE_CONSOLE_HANDLERS;
-    h[0] = node_tso_handler(n->tso);
-    h[1] = node_admin_handler(n->admin);
-    h[2] = node_routes_handler(n->routes);
-    h[3] = node_eventual_handler(n->eventual);
-    h[4] = node_hashed_handler(n->hashed);
-    h[5] = node_logins_handler(n->logins);
+    n->backups = node_backups_new(n);
+    node_eventual_serve(n->eventual);
+    node_console_serve(n);
 }
 
 /* Returns the HLC stamp that a new client gets when it connects. The client gives its exactly-once writes sequence
@@ -512,8 +510,6 @@ static err_t open_server(struct node *n, struct err *e)
                     .hello_ms = config->limits.hello_ms,
                     .idle_ms = config->limits.idle_ms,
                     .slow_ms = SLOW_READER_MS },
-        .handlers = n->handlers,
-        .handler_count = NODE_HANDLERS,
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
         .node_id = n->node_id,
         .identity = n->identity,
@@ -523,7 +519,6 @@ static err_t open_server(struct node *n, struct err *e)
         .authorize = node_access_authorize,
         .authorize_user = n,
         .has_no_rights = node_access_has_no_rights,
-        .stranger_methods = { NET_JOIN_BY_TOKEN, NET_LOGIN },
         .check_store = node_stores_handle_hello,
         .check_store_user = n,
         .push = node_stores_handle_push,
@@ -531,16 +526,11 @@ static err_t open_server(struct node *n, struct err *e)
         .clock = hlc_for_new_client,
         .clock_user = n,
     };
-    err_t rc = net_server_open(n->env, n->log, &c, &n->server, e);
+    err_t rc = node_serve(&n->calls, &c, config->region.scan_bytes_max, &n->server, e);
     if (rc != ERR_OK)
         return rc;
     snprintf(n->address, sizeof n->address, "%s", net_server_address(n->server));
     advertise(n);
-    net_server_set_response_size(n->server, NET_RAW_SCAN, config->region.scan_bytes_max);
-    net_server_set_response_size(n->server, NET_CAS_SCAN, config->region.scan_bytes_max);
-    net_server_set_response_size(n->server, NET_RAW_SCAN_REVERSE, config->region.scan_bytes_max);
-    net_server_set_response_size(n->server, NET_CAS_SCAN_REVERSE, config->region.scan_bytes_max);
-    net_server_set_response_size(n->server, NET_QUERY_ASSERTIONS, config->region.scan_bytes_max);
     return ERR_OK;
 }
 
@@ -583,7 +573,6 @@ static err_t open_console(struct node *n, struct err *e)
         .idle_ms = config->console.idle_s * 1000,
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
         .node_id = n->node_id,
-        .more = node_enroll_console_handler(n->enroll),
     };
     return node_console_open(n->env, n->log, n->scripts, &c, &n->console, e);
 }
@@ -597,10 +586,7 @@ static err_t open_http(struct node *n, struct err *e)
                                      .allow_remote = n->config.http.allow_remote_page,
                                      .names = { n->config.address, n->config.advertise_address,
                                                 self != NULL ? self->address : "" } };
-    err_t rc = node_http_open(n, n->config.http.address, &pages, &n->http, e);
-    if (rc == ERR_OK)
-        node_assertions_serve_http(n->assertions, n->http);
-    return rc;
+    return node_http_open(n, n->config.http.address, &pages, &n->http, e);
 }
 
 /* Chooses the exit code for a store that could not be opened. Service managers do not restart the node after

@@ -42,12 +42,6 @@
 
 enum node_state { NODE_OPENING, NODE_SERVING, NODE_DRAINING, NODE_DRAINED, NODE_FAILED };
 
-enum {
-    NODE_HANDLERS = KV_HANDLERS + NODE_NAMESPACE_HANDLERS + NODE_PD_SERVICE_HANDLERS +
-                    NODE_ASSERTION_HANDLERS + NODE_BACKUP_HANDLERS + NODE_ENROLL_HANDLERS +
-                    NODE_CONSOLE_HANDLERS + 6 /* the single handlers in make_handlers() */
-};
-
 struct node {
     struct node_options options;
     struct config config;
@@ -88,7 +82,6 @@ struct node {
     struct node_backups *backups;
     struct node_tso *tso; /* handles requests for timestamps */
     struct node_admin *admin;
-    struct net_handler handlers[NODE_HANDLERS];
     struct net_server *server;
     struct script_host *scripts;
     struct pd_system system; /* with which `pd` reads and writes region 1 */

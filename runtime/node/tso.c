@@ -7,8 +7,6 @@
 #include "proto/pdpb.h"
 
 struct node_tso {
-    struct node_calls *calls;
-    struct node_method *counts; /* counts the requests */
     struct pd_tso *oracle;
     struct tso_op *pool; /* free list of answered requests; linked by `next` */
     unsigned pooled;     /* length of `pool` */
@@ -46,7 +44,7 @@ static void send_stamps(struct pd_tso_request *q)
     op_release(op);
 }
 
-static void handle_get_tso(void *user, struct net_call *net)
+static void handle_get_tso(void *user, const struct node_call *call)
 {
     struct node_tso *t = user;
     struct tso_op *op = t->pool;
@@ -57,9 +55,9 @@ static void handle_get_tso(void *user, struct net_call *net)
         abort(); /* no memory for a small struct */
     }
     op->owner = t;
-    node_call_begin(&op->call, t->calls, t->counts, net);
+    op->call = *call;
     struct arena arena = { 0 };
-    const PbGetTsoRequest *q = PB_DECODE_REQUEST(GetTsoRequest, net_call_body(net), &arena, NULL);
+    const PbGetTsoRequest *q = PB_DECODE_REQUEST(GetTsoRequest, call->request->body, &arena, NULL);
     bool is_sound = q != NULL;
     op->request.count = is_sound ? q->count : 0;
     arena_free(&arena);
@@ -69,18 +67,22 @@ static void handle_get_tso(void *user, struct net_call *net)
         op_release(op);
         return;
     }
-    op->request.deadline = net_call_deadline(net);
+    op->request.deadline = call->request->deadline;
     op->request.done = send_stamps;
     pd_tso_get(t->oracle, &op->request);
 }
+
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_GET_TSO, "GetTso", handle_get_tso, NEEDS_USER, GATEWAY_ALLOWED, REPEAT_SAFE,
+                AUDIT_NEVER),
+};
 
 struct node_tso *node_tso_new(struct node_calls *calls, struct pd_tso *oracle)
 {
     struct node_tso *t = calloc(1, sizeof *t);
     if (t == NULL)
         abort(); /* no memory for a small struct */
-    t->calls = calls;
-    t->counts = node_calls_add(calls, "GetTso");
+    NODE_CALLS_ADD(calls, methods, t);
     t->oracle = oracle;
     return t;
 }
@@ -95,12 +97,4 @@ void node_tso_free(struct node_tso *t)
         free(op);
     }
     free(t);
-}
-
-struct net_handler node_tso_handler(struct node_tso *t)
-{
-    struct net_handler h = {
-        .method = NET_GET_TSO, .name = "GetTso", .handle = handle_get_tso, .user = t
-    };
-    return h;
 }

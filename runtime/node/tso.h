@@ -9,4 +9,3 @@ struct node_tso;
 
 struct node_tso *node_tso_new(struct node_calls *calls, struct pd_tso *oracle);
 void node_tso_free(struct node_tso *t); /* NULL is allowed */
-struct net_handler node_tso_handler(struct node_tso *t);

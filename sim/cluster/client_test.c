@@ -53,7 +53,7 @@ static void fake_handle(void *user, struct net_call *call)
     fake_status(f, &status);
     pb_append_item(&body, 1, buf_bytes(&status));
     /* a get with the status OK also has `found` and `value` */
-    if (net_call_method(call) == NET_RAW_GET && status.len == 0) {
+    if (net_call_request(call)->method == NET_RAW_GET && status.len == 0) {
         pb_append_u64(&body, 2, 1);
         pb_append_bytes(&body, 3, BYTES("here"));
     }

@@ -25,112 +25,6 @@ static bool has_no_users(const struct node *n, const struct pd_metadata *m)
     return m->users.count == 0 && (m->users_known || !config_has_tls(&n->config));
 }
 
-/* ---- The methods -------------------------------------------------------------------------- */
-
-/* The right that a caller needs for the requests of a method. PD_RIGHT_ADMIN is enough for every method. */
-enum need {
-    ANYBODY,   /* needs no right: the handler checks the caller */
-    SOME_USER, /* needs no right, but the caller must be a user */
-    /* an admin verb: any user may send it, but a large request needs PD_RIGHT_OPERATE. The commands that the verb runs
-     * are checked separately */
-    VERB,
-    OPERATE,     /* PD_RIGHT_OPERATE */
-    CONSOLE,     /* PD_RIGHT_OPERATE, because statements use the node's CPU and memory */
-    BACKUPS,     /* PD_RIGHT_BACKUP */
-    RESTORES,    /* PD_RIGHT_ADMIN */
-    READ_KEY,    /* to read the key in field 3 */
-    WRITE_KEY,   /* to write the key in field 3 */
-    READ_RANGE,  /* to read all keys from field 3 to field 4, or to the end of the namespace */
-    WRITE_BATCH, /* to write the key of each command */
-    FIND_KEY,    /* to read at least one key of the namespace whose id is at the start of field 1 */
-    READ_ALL,    /* to read the whole namespace */
-    WRITE_ALL,   /* to write to the whole namespace */
-    NODES,       /* only nodes of this cluster send these requests */
-};
-
-/* Returns what a user needs for calling a method. */
-static enum need need_of(enum net_method method)
-{
-    switch (method) {
-    case NET_HELLO:
-    case NET_JOIN: /* its handler accepts only a node's certificate */
-    case NET_JOIN_BY_TOKEN:
-    case NET_LOGIN:
-        return ANYBODY;
-    case NET_GET_TSO:
-    case NET_GET_NAMESPACE:
-    case NET_LIST_NAMESPACES:
-        return SOME_USER;
-    case NET_ADMIN:
-        return VERB;
-    case NET_CREATE_NAMESPACE:
-        return OPERATE;
-    case NET_CONSOLE_EVAL: /* each command of a statement is checked separately */
-    case NET_CONSOLE_COMPLETE:
-        return CONSOLE;
-    case NET_BACKUP_BEGIN:
-    case NET_BACKUP_READ:
-    case NET_BACKUP_END:
-        return BACKUPS;
-    case NET_RESTORE_BEGIN:
-    case NET_RESTORE_ROWS:
-    case NET_RESTORE_END:
-        return RESTORES;
-    case NET_RAW_GET:
-    case NET_CAS_GET:
-        return READ_KEY;
-    case NET_RAW_PUT:
-    case NET_RAW_DELETE:
-    case NET_CAS:
-    case NET_CAS_DELETE:
-        return WRITE_KEY;
-    case NET_RAW_SCAN:
-    case NET_CAS_SCAN:
-    case NET_RAW_SCAN_REVERSE:
-    case NET_CAS_SCAN_REVERSE:
-        return READ_RANGE;
-    case NET_BATCH:
-        return WRITE_BATCH;
-    case NET_GET_REGION:
-        return FIND_KEY;
-    case NET_QUERY_ASSERTIONS:
-        return READ_ALL;
-    case NET_APPEND_ASSERTION:
-        return WRITE_ALL;
-    case NET_HASHED_WRITES:
-    case NET_HASHED_SCAN:
-    case NET_STORE_HEARTBEAT:
-    case NET_CREATE_TOKEN:
-    case NET_RENEW_CERTIFICATE:
-    case NET_DRIVER_ASK:
-    case NET_EVENTUAL_WRITES:
-    case NET_BACKUP_STEP:
-    case NET_RAFT:
-    case NET_WAKE:
-        return NODES;
-    }
-    return NODES; /* no method has this number */
-}
-
-/* Returns true if stores accept a method from a gateway. A gateway checks the rights of its clients, and forwards what
- * they may do. Stores refuse the methods with which a gateway could become or replace a store, and those that a gateway
- * carries out itself. */
-static bool is_accepted_from_gateway(enum net_method method)
-{
-    switch (method) {
-    case NET_CREATE_TOKEN: /* a store that joins with a token gets the authority's key */
-    case NET_EVENTUAL_WRITES:
-    case NET_RAFT:
-    case NET_WAKE:
-    case NET_ADMIN: /* a gateway runs verbs itself, and sends their commands (NET_DRIVER_ASK) */
-    case NET_CONSOLE_EVAL:
-    case NET_CONSOLE_COMPLETE:
-        return false;
-    default:
-        return true;
-    }
-}
-
 /* ---- What a request is about -------------------------------------------------------------- */
 
 /* The key that a request reads or writes; for a scan, the range [key, end). */
@@ -248,21 +142,21 @@ static void list_prefixes(const struct refusal *r, const struct pd_user *user, u
 }
 
 /* Writes to r->why that the user may not read or write these keys, and how an administrator can allow it. */
-static err_t refuse_keys(const struct refusal *r, const struct pd_user *user, enum need need,
+static err_t refuse_keys(const struct refusal *r, const struct pd_user *user, enum node_need need,
                          uint32_t ns)
 {
-    bool write = need == WRITE_KEY || need == WRITE_ALL || need == WRITE_BATCH;
+    bool write = need == NEEDS_WRITE_KEY || need == NEEDS_WRITE_ALL || need == NEEDS_WRITE_BATCH;
     const char *name = namespace_name(r->node, ns);
     snprintf(r->why, r->size,
              "user \"%s\" may not %s %s namespace \"%s\": an administrator allows it with flotilla "
              "user grant %s %s -n %s",
              r->name, write ? "write" : "read",
-             need == READ_RANGE                      ? "this whole range of"
-             : need == READ_ALL || need == WRITE_ALL ? "all of"
-             : need == FIND_KEY                      ? "any key of"
-                                                     : "this key of",
+             need == NEEDS_READ_RANGE                            ? "this whole range of"
+             : need == NEEDS_READ_ALL || need == NEEDS_WRITE_ALL ? "all of"
+             : need == NEEDS_SOME_KEY                            ? "any key of"
+                                                                 : "this key of",
              name, r->name, write ? "write" : "read", name);
-    if (need == READ_RANGE)
+    if (need == NEEDS_READ_RANGE)
         list_prefixes(r, user, ns);
     return ERR_PERMISSION_DENIED;
 }
@@ -276,17 +170,17 @@ static err_t refuse_malformed(const struct refusal *r)
 /* ---- Checks ------------------------------------------------------------------------------- */
 
 /* Returns true if the user has the right to read or write these keys, as `need` says. */
-static bool may_use(const struct pd_user *user, enum need need, const struct target *t)
+static bool may_use(const struct pd_user *user, enum node_need need, const struct target *t)
 {
     switch (need) {
-    case READ_KEY:
-    case WRITE_KEY:
-        return pd_user_may_use_key(user, t->ns, t->key, need == WRITE_KEY);
-    case READ_RANGE:
+    case NEEDS_READ_KEY:
+    case NEEDS_WRITE_KEY:
+        return pd_user_may_use_key(user, t->ns, t->key, need == NEEDS_WRITE_KEY);
+    case NEEDS_READ_RANGE:
         return pd_user_may_read_range(user, t->ns, t->key, t->has_end ? &t->end : NULL);
-    case READ_ALL:
-    case WRITE_ALL:
-        return pd_user_may_use_all(user, t->ns, need == WRITE_ALL);
+    case NEEDS_READ_ALL:
+    case NEEDS_WRITE_ALL:
+        return pd_user_may_use_all(user, t->ns, need == NEEDS_WRITE_ALL);
     default:
         return false;
     }
@@ -304,8 +198,8 @@ static err_t check_batch(const struct refusal *r, const struct pd_user *user, st
         while (pb_next(&command.bytes, &f)) {
             if (f.type != PB_BYTES || !read_target(f.bytes, /* last_field */ 3, &t))
                 return refuse_malformed(r);
-            if (!may_use(user, WRITE_KEY, &t))
-                return refuse_keys(r, user, WRITE_BATCH, t.ns);
+            if (!may_use(user, NEEDS_WRITE_KEY, &t))
+                return refuse_keys(r, user, NEEDS_WRITE_BATCH, t.ns);
         }
         if (command.bytes.len != 0)
             return refuse_malformed(r);
@@ -324,7 +218,7 @@ static err_t check_route(const struct refusal *r, const struct pd_user *user, st
             return refuse_malformed(r);
         uint32_t ns = load_u32_be(f.bytes.data);
         if (!pd_user_may_use_some(user, ns))
-            return refuse_keys(r, user, FIND_KEY, ns);
+            return refuse_keys(r, user, NEEDS_SOME_KEY, ns);
     }
     return in.len == 0 ? ERR_OK : refuse_malformed(r);
 }
@@ -335,43 +229,45 @@ static err_t check_route(const struct refusal *r, const struct pd_user *user, st
 enum { SMALL_VERB_MAX = 32 << 10 };
 
 /* Checks whether a user who is not an administrator may send a request. */
-static err_t check_user(const struct refusal *r, const struct pd_user *user, enum need need,
+static err_t check_user(const struct refusal *r, const struct pd_user *user, enum node_need need,
                         struct bytes body)
 {
     struct target t;
     /* the highest field that read_target() reads: 2 namespace, 3 key, 4 and 5 the end of a range */
-    uint32_t last_field = need == READ_RANGE ? 5 : need == READ_KEY || need == WRITE_KEY ? 3 : 2;
+    uint32_t last_field = need == NEEDS_READ_RANGE                            ? 5
+                          : need == NEEDS_READ_KEY || need == NEEDS_WRITE_KEY ? 3
+                                                                              : 2;
     switch (need) {
-    case ANYBODY:
-    case SOME_USER:
+    case NEEDS_NOTHING:
+    case NEEDS_USER:
         return ERR_OK;
-    case VERB:
+    case NEEDS_VERB:
         return body.len <= SMALL_VERB_MAX || (user->rights & PD_RIGHT_OPERATE) != 0
                    ? ERR_OK
                    : refuse_right(r, "send a command of more than 32 KiB", "operate");
-    case OPERATE:
-    case CONSOLE:
+    case NEEDS_OPERATE:
+    case NEEDS_CONSOLE:
         return (user->rights & PD_RIGHT_OPERATE) != 0
                    ? ERR_OK
-                   : refuse_right(r, need == CONSOLE ? "open a console" : "create namespaces",
+                   : refuse_right(r, need == NEEDS_CONSOLE ? "open a console" : "create namespaces",
                                   "operate");
-    case BACKUPS:
+    case NEEDS_BACKUP:
         return (user->rights & PD_RIGHT_BACKUP) != 0 ? ERR_OK
                                                      : refuse_right(r, "make backups", "backup");
-    case RESTORES: /* only for administrators, whose requests never come here */
+    case NEEDS_ADMIN: /* only for administrators, whose requests never come here */
         return refuse_right(r, "restore backups", "admin");
-    case NODES:
+    case NEEDS_NODE:
         snprintf(r->why, r->size, "only nodes of this cluster call this method");
         return ERR_PERMISSION_DENIED;
-    case WRITE_BATCH:
+    case NEEDS_WRITE_BATCH:
         return check_batch(r, user, body);
-    case FIND_KEY:
+    case NEEDS_SOME_KEY:
         return check_route(r, user, body);
-    case READ_KEY:
-    case WRITE_KEY:
-    case READ_RANGE:
-    case READ_ALL:
-    case WRITE_ALL:
+    case NEEDS_READ_KEY:
+    case NEEDS_WRITE_KEY:
+    case NEEDS_READ_RANGE:
+    case NEEDS_READ_ALL:
+    case NEEDS_WRITE_ALL:
         break;
     }
     if (!read_target(body, last_field, &t))
@@ -432,28 +328,41 @@ static bool may_ask_for_console(const struct net_caller *c)
     return c->peer->has_certificate && !c->peer->is_gateway && c->store == 0;
 }
 
-err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t method,
+/* Adds a request that lacks the right to the audit log, if its method says so. Returns `rc`. */
+static err_t record_refusal(const struct node *n, const struct node_method *method,
+                            const struct net_caller *caller, struct bytes body, err_t rc,
+                            const char *why)
+{
+    if (rc == ERR_PERMISSION_DENIED && method->audit != AUDIT_NEVER)
+        node_audit_request(n->audit, method,
+                           &(struct net_request){ .caller = caller, .body = body }, rc, why);
+    return rc;
+}
+
+err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t number,
                             struct bytes body, char *why, size_t size)
 {
-    const struct node *n = node;
+    static const struct node_method without_row = { .need = NEEDS_NODE,
+                                                    .gateway = GATEWAY_REFUSED,
+                                                    .audit = AUDIT_NEVER };
+    struct node *n = node;
+    const struct node_served *served = node_calls_find(&n->calls, number);
+    const struct node_method *method = served != NULL ? served->method : &without_row;
     const struct pd_metadata *m = metadata_of(n);
     /* A client with a gateway's certificate has no rights if there are users (identify()). If there are none, it has
      * only the rights of a gateway: otherwise a stolen certificate would be enough to create the first user. */
     bool is_gateway = caller->peer->is_gateway && (caller->store != 0 || has_no_users(n, m));
-    if (is_gateway && !is_accepted_from_gateway((enum net_method)method)) {
+    if (is_gateway && method->gateway != GATEWAY_ALLOWED) {
         snprintf(why, size,
                  "only stores may do this, and the sender has a gateway certificate: run the "
                  "command on a store");
         return ERR_PERMISSION_DENIED;
     }
-    bool is_console = method == NET_CONSOLE_EVAL || method == NET_CONSOLE_COMPLETE;
-    if (is_console && !may_ask_for_console(caller)) {
+    if (method->need == NEEDS_CONSOLE && !may_ask_for_console(caller)) {
         snprintf(why, size,
                  "a console on this port needs the certificate or the password of a user: flotilla "
                  "--certs DIR console. On the node's machine, use its Unix socket");
-        node_audit_request(n->audit, caller->peer, method, body, /* trace */ (struct bytes){ 0 },
-                           ERR_PERMISSION_DENIED, why);
-        return ERR_PERMISSION_DENIED;
+        return record_refusal(n, method, caller, body, ERR_PERMISSION_DENIED, why);
     }
     /* without users all is allowed, except to a caller that has logged in as a user who was removed since */
     if (has_no_users(n, m) && caller->login == 0)
@@ -461,8 +370,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     const struct pd_user *user = user_of(node, caller);
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return ERR_OK;
-    enum need need = need_of((enum net_method)method);
-    if (need == ANYBODY)
+    if (method->need == NEEDS_NOTHING)
         return ERR_OK;
     if (!m->users_known) {
         snprintf(why, size, NOT_RECEIVED);
@@ -470,13 +378,9 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     }
     const struct refusal r = { n, caller->peer->name, why, size };
     caller->login_ended = user == &no_rights && caller->login != 0;
-    err_t rc = user == &no_rights ? refuse_non_user(&r, caller) : check_user(&r, user, need, body);
-    /* the audit log gets refusals of administrative requests, but not of those for keys */
-    if (rc == ERR_PERMISSION_DENIED && (method == NET_ADMIN || is_console || need == OPERATE ||
-                                        need == BACKUPS || need == RESTORES))
-        node_audit_request(n->audit, caller->peer, method, body, /* trace */ (struct bytes){ 0 },
-                           rc, why);
-    return rc;
+    err_t rc =
+        user == &no_rights ? refuse_non_user(&r, caller) : check_user(&r, user, method->need, body);
+    return record_refusal(n, method, caller, body, rc, why);
 }
 
 /* ---- Commands ----------------------------------------------------------------------------- */
@@ -569,16 +473,16 @@ static const struct command_row {
 /* The commands with which a console uses keys. They need the same grants as the requests of clients. */
 static const struct key_command {
     const char *name;
-    enum need need;
+    enum node_need need;
     const char *namespace_name; /* that the command uses if its arguments name none */
 } key_commands[] = {
-    { "kv.get", READ_KEY, "default" },
-    { "kv.scan", READ_RANGE, "default" },
-    { "cas.get", READ_KEY, "default" },
-    { "cas.scan", READ_RANGE, "default" },
-    { "assertion.query", READ_ALL, "assertions" },
-    { "assertion.show", READ_ALL, "assertions" },
-    { "assertion.append", WRITE_ALL, "assertions" },
+    { "kv.get", NEEDS_READ_KEY, "default" },
+    { "kv.scan", NEEDS_READ_RANGE, "default" },
+    { "cas.get", NEEDS_READ_KEY, "default" },
+    { "cas.scan", NEEDS_READ_RANGE, "default" },
+    { "assertion.query", NEEDS_READ_ALL, "assertions" },
+    { "assertion.show", NEEDS_READ_ALL, "assertions" },
+    { "assertion.append", NEEDS_WRITE_ALL, "assertions" },
 };
 
 /* Returns the row of a command. For an unknown command, the row has an empty name, and requires PD_RIGHT_ADMIN. */
@@ -711,7 +615,7 @@ static err_t check_command_keys(const struct node *n, const struct pd_user *user
         n->pd_client, value_get_bytes(arguments, "namespace", BYTES(c->namespace_name)), &ns);
     struct target t = {
         .ns = is_known ? ns.id : 0, /* 0 needs a grant for all namespaces */
-        .key = value_get_bytes(arguments, c->need == READ_KEY ? "key" : "from", BYTES("")),
+        .key = value_get_bytes(arguments, c->need == NEEDS_READ_KEY ? "key" : "from", BYTES("")),
         .end = value_get_bytes(arguments, "to", BYTES("")),
     };
     t.has_end = t.end.len > 0;

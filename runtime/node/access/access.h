@@ -5,7 +5,7 @@
  *   admin verb, console statement --host.call--> node_access_check_command()
  *
  * The node to which a user is connected checks every request before it does or forwards anything, so other nodes do not
- * check what a node sends. access.c says who may call each method and run each command.
+ * check what a node sends. The row of a method (method.h) says who may call it.
  *
  *   may do everything    whoever shows a store's certificate, the console's Unix socket, and whoever connects over
  *                        loopback without a certificate

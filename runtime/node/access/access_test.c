@@ -150,7 +150,6 @@ static const struct {
     /* letters from the table `callers`: who may call the method when there are users */
     const char *allowed;
 } methods[] = {
-    { NET_HELLO, "LNSGawrpoyub12345" },         /* runtime/net answers it */
     { NET_JOIN, "LNSGawrpoyub12345" },          /* its handler requires a node's certificate */
     { NET_JOIN_BY_TOKEN, "LNSGawrpoyub12345" }, /* its handler checks the token */
     { NET_LOGIN, "LNSGawrpoyub12345" },         /* its handler checks the password */
@@ -346,6 +345,8 @@ TEST(access_table_above_has_every_method)
     while (fgets(line, sizeof line, in) != NULL) {
         const char *at = strstr(line, "= 0x");
         if (at == NULL || sscanf(at, "= 0x%x", &number) != 1)
+            continue;
+        if (number == NET_HELLO) /* runtime/net answers it before any check of rights */
             continue;
         size_t m = 0;
         while (m < sizeof methods / sizeof *methods && methods[m].method != number)
@@ -611,12 +612,21 @@ TEST(access_to_backups_is_recorded)
     CHECK_EQ(refused, 1);
     /* the methods that begin a backup or restore are recorded when they are allowed, too */
     for (unsigned i = 0; i < f->node->calls.count; i++) {
-        const struct node_method *m = &f->node->calls.methods[i];
-        recorded += m->is_recorded &&
+        const struct node_method *m = f->node->calls.served[i].method;
+        recorded += m->audit == AUDIT_ALWAYS &&
                     (strcmp(m->name, "BackupBegin") == 0 || strcmp(m->name, "RestoreBegin") == 0);
     }
     CHECK_EQ(recorded, 2);
     fixture_free(f);
+}
+
+static void record_creation(struct fixture *f, const struct env_peer *peer, err_t rc,
+                            const char *error)
+{
+    const struct net_caller caller = { .peer = peer };
+    node_audit_request(f->node->audit,
+                       node_calls_find(&f->node->calls, NET_CREATE_NAMESPACE)->method,
+                       &(struct net_request){ .caller = &caller }, rc, error);
 }
 
 static void count_creations(void *user, const struct pd_audit_record *r, const struct digest *hash)
@@ -633,8 +643,7 @@ TEST(audit_log_has_few_records_of_commands_that_fail)
     int records = 0;
     /* of a burst of failures, the first ten are recorded */
     for (int i = 0; i < 30; i++)
-        node_audit_request(f->node->audit, &peer, NET_CREATE_NAMESPACE, BYTES(""),
-                           /* trace */ (struct bytes){ 0 }, ERR_ALREADY_EXISTS, NULL);
+        record_creation(f, &peer, ERR_ALREADY_EXISTS, NULL);
     sim_world_run_for(f->world, UINT64_C(2000000000));
     CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
                            count_creations, &records, &e),
@@ -643,8 +652,7 @@ TEST(audit_log_has_few_records_of_commands_that_fail)
     /* then one failure a minute, for an hour: one in five minutes is recorded */
     for (int minute = 0; minute < 60; minute++) {
         sim_world_run_for(f->world, UINT64_C(60000000000));
-        node_audit_request(f->node->audit, &peer, NET_CREATE_NAMESPACE, BYTES(""),
-                           /* trace */ (struct bytes){ 0 }, ERR_ALREADY_EXISTS, NULL);
+        record_creation(f, &peer, ERR_ALREADY_EXISTS, NULL);
     }
     records = 0;
     CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
@@ -672,8 +680,7 @@ TEST(audit_log_says_how_many_commands_have_no_record)
     struct err e = { 0 };
     char result[300] = "";
     for (int i = 0; i < 1007; i++) /* the queue has room for 1000 */
-        node_audit_request(f->node->audit, &peer, NET_CREATE_NAMESPACE, BYTES(""),
-                           /* trace */ (struct bytes){ 0 }, ERR_OK, NULL);
+        record_creation(f, &peer, ERR_OK, NULL);
     sim_world_run_for(f->world, UINT64_C(60000000000));
     CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 1,
                            keep_result, result, &e),
@@ -690,9 +697,7 @@ TEST(audit_log_has_every_command_whose_result_is_not_known)
     struct err e = { 0 };
     int records = 0;
     for (int i = 0; i < 40; i++)
-        node_audit_request(f->node->audit, &peer, NET_CREATE_NAMESPACE, BYTES(""),
-                           /* trace */ (struct bytes){ 0 },
-                           i < 20 ? ERR_ALREADY_EXISTS : ERR_UNDETERMINED, NULL);
+        record_creation(f, &peer, i < 20 ? ERR_ALREADY_EXISTS : ERR_UNDETERMINED, NULL);
     sim_world_run_for(f->world, UINT64_C(2000000000));
     CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
                            count_creations, &records, &e),

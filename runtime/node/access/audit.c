@@ -226,49 +226,28 @@ void node_audit_command(struct node_audit *a, const char *name, const struct val
     buf_free(&what);
 }
 
-/* Returns the name that the audit log has for a method. NULL for NET_ADMIN, whose requests have a verb in field 1. */
-static const char *command_of(uint16_t method)
+void node_audit_request(struct node_audit *a, const struct node_method *method,
+                        const struct net_request *request, err_t rc, const char *error)
 {
-    switch (method) {
-    case NET_CREATE_NAMESPACE:
-        return "namespace.create";
-    case NET_CONSOLE_EVAL:
-    case NET_CONSOLE_COMPLETE:
-        return "console";
-    case NET_BACKUP_BEGIN:
-    case NET_BACKUP_READ:
-    case NET_BACKUP_END:
-        return "backup";
-    case NET_RESTORE_BEGIN:
-    case NET_RESTORE_ROWS:
-    case NET_RESTORE_END:
-        return "restore";
-    default:
-        return NULL;
-    }
-}
-
-void node_audit_request(struct node_audit *a, const struct env_peer *peer, uint16_t method,
-                        struct bytes body, struct bytes trace, err_t rc, const char *error)
-{
-    const char *command = command_of(method);
     char trace_text[NET_TRACE_TEXT];
-    bool creates_namespace = method == NET_CREATE_NAMESPACE; /* fields: name 1, mode 2 */
     char who[NODE_WHO_MAX], sent_by[NODE_WHO_MAX + 8];
     struct value arguments = { 0 };
-    struct bytes verb = BYTES(command != NULL ? command : "admin");
+    struct bytes body = request->body, verb = BYTES(method->audit_name);
     struct pb_field f;
     /* Builds the arguments that a command of a script would have, so that both get the same kind of record. */
-    node_access_describe(peer, who);
+    node_access_describe(request->caller->peer, who);
     snprintf(sent_by, sizeof sent_by, "admin:%s", who);
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "who"), sent_by);
-    while (pb_next(&body, &f))
-        if (f.type == PB_BYTES && creates_namespace && f.number <= 2)
-            value_put_bytes(value_set(&arguments, f.number == 1 ? "name" : "mode"), f.bytes);
-        else if (f.type == PB_BYTES && command == NULL && f.number == 1)
+    while (pb_next(&body, &f)) {
+        if (f.type != PB_BYTES || f.number > 2)
+            continue;
+        if (method->audit_fields[f.number - 1] != NULL)
+            value_put_bytes(value_set(&arguments, method->audit_fields[f.number - 1]), f.bytes);
+        else if (method->need == NEEDS_VERB && f.number == 1)
             verb = f.bytes;
-    net_trace_print(trace, trace_text);
+    }
+    net_trace_print(request->trace, trace_text);
     value_put_text(value_set(&arguments, "trace"), trace_text);
     struct node_sender sender = node_access_sender(&arguments);
     struct buf what = { 0 };
@@ -279,28 +258,17 @@ void node_audit_request(struct node_audit *a, const struct env_peer *peer, uint1
     value_put_nil(&arguments);
 }
 
-/* Records a request with the code and the message in the Status of its response. */
-static void record_response(void *user, const struct net_call *call, struct bytes response)
-{
-    struct net_status status = { .code = ERR_OK };
-    struct pb_field f;
-    char error[TEXT_MAX];
-    while (pb_next(&response, &f))
-        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
-            status.code = ERR_INTERNAL;
-    snprintf(error, sizeof error, "%.*s", (int)status.message.len,
-             status.message.len > 0 ? (const char *)status.message.data : "");
-    node_audit_request(user, net_call_peer(call), net_call_method(call), net_call_body(call),
-                       net_call_trace(call), status.code, error);
-}
-
-void node_audit_call(void *node, const struct node_call *call, err_t rc)
+void node_audit_call(void *node, const struct node_call *call, struct bytes response)
 {
     const struct node *n = node;
-    bool is_from_client = net_call_store(call->net) == 0;
+    struct net_status status = net_status_of(response);
+    char error[TEXT_MAX];
     /* NOT_LEADER gets no record here: the client repeats the request at the leader, which records it */
-    if (is_from_client && rc != ERR_NOT_LEADER)
-        net_call_on_reply(call->net, record_response, n->audit);
+    if (call->request->caller->store != 0 || status.code == ERR_NOT_LEADER)
+        return;
+    snprintf(error, sizeof error, "%.*s", (int)status.message.len,
+             status.message.len > 0 ? (const char *)status.message.data : "");
+    node_audit_request(n->audit, call->served->method, call->request, status.code, error);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */

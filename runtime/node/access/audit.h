@@ -13,7 +13,8 @@
 struct node;
 struct node_audit;
 struct node_call;
-struct env_peer;
+struct node_method;
+struct net_request;
 
 /* Names of command arguments that are never logged: the hash of a password, and users with such hashes. */
 #define NODE_AUDIT_HASH_ARG  "password_hash"
@@ -26,12 +27,11 @@ void node_audit_free(struct node_audit *a); /* NULL is allowed */
  * or NULL. `refused`: the sender had no right to the command. */
 void node_audit_command(struct node_audit *a, const char *name, const struct value *arguments,
                         err_t rc, const char *error, bool refused);
-/* Records a request of a client: NET_ADMIN, NET_CREATE_NAMESPACE, or a method of backups and restores. `trace`: its
- * trace id; empty: none. */
-void node_audit_request(struct node_audit *a, const struct env_peer *peer, uint16_t method,
-                        struct bytes body, struct bytes trace, err_t rc, const char *error);
+/* Records a request of a client under the `audit_name` of its method. */
+void node_audit_request(struct node_audit *a, const struct node_method *method,
+                        const struct net_request *request, err_t rc, const char *error);
 /* For node_calls.record: records the request of a client when it is answered. `node` is this node. */
-void node_audit_call(void *node, const struct node_call *call, err_t rc);
+void node_audit_call(void *node, const struct node_call *call, struct bytes response);
 /* Appends a command as a line: "region.split key=k5 namespace=default". Leaves out secret and empty arguments, and
  * those that name the sender. */
 void node_audit_print(struct bytes command, const struct value *arguments, struct buf *out);

@@ -8,6 +8,7 @@
 #include "base/container.h"
 #include "base/pb.h"
 #include "net/status.h"
+#include "net/status.h"
 #include "node_int.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
@@ -21,14 +22,11 @@
 #define RENEW_NS (20 * SECOND)
 #define WARN_NS  (600 * SECOND) /* interval of the warnings that a renewal has failed */
 #define FIRST_NS (2 * SECOND)   /* to the first check; also while no PD leader is known */
-enum { JOIN, CREATE, RENEW };   /* indexes of `counts` and `handlers`, by kind of request */
 enum { TTL_MAX_S = 30 * 24 * 3600, NAME_MAX_LEN = 64, REQUEST_MAX = 4096 };
 
 struct node_enroll {
     struct node *node;
     struct tls_directory directory;
-    struct node_method *counts[NODE_ENROLL_HANDLERS];
-    struct net_handler handlers[NODE_ENROLL_HANDLERS];
     /* requests that wait for a durable row, or for the proof that this store is the PD leader */
     unsigned running;
     struct list forwarded; /* struct forwarded */
@@ -146,11 +144,11 @@ static struct create_request read_create_request(struct bytes in)
 }
 
 /* Records in the audit log that a token was made. If another store has sent the request, that store records it. */
-static void record_token(const struct node_enroll *x, const struct net_call *net)
+static void record_token(const struct node_enroll *x, const struct node_call *call)
 {
-    if (net_call_store(net) == 0)
-        add_audit_record(x->node, "cluster.token", net_call_peer(net), "ttl_s",
-                         read_create_request(net_call_body(net)).ttl_s);
+    if (call->request->caller->store == 0)
+        add_audit_record(x->node, "cluster.token", call->request->caller->peer, "ttl_s",
+                         read_create_request(call->request->body).ttl_s);
 }
 
 /* Sends the response when the row of a new join token is durable, or could not be written. */
@@ -160,7 +158,7 @@ static void token_save_done(struct pd_wait *w)
     struct buf answer = { 0 };
     pb_append_bytes(&answer, /* token */ 2, BYTES(c->text));
     if (w->rc == ERR_OK) {
-        record_token(c->owner, c->call.net);
+        record_token(c->owner, &c->call);
         node_pd_reply(&c->call, &answer);
     } else {
         node_pd_refuse(c->owner->node, &c->call, ERR_UNAVAILABLE,
@@ -207,17 +205,16 @@ static err_t make_token(struct node_enroll *x, const struct create_request *q,
     return rc;
 }
 
-static void handle_create(void *user, struct net_call *net)
+static void create_token(struct node_enroll *x, const struct node_call *call)
 {
-    struct node_enroll *x = user;
     struct err e = { 0 };
     struct creation *c = calloc(1, sizeof *c);
     if (c == NULL)
         abort(); /* no memory for a small struct */
     c->owner = x;
     c->wait.done = token_save_done;
-    node_call_begin(&c->call, &x->node->calls, x->counts[CREATE], net);
-    struct create_request q = read_create_request(net_call_body(net));
+    c->call = *call;
+    struct create_request q = read_create_request(call->request->body);
     err_t rc = make_token(x, &q, c->text, &e);
     if (rc != ERR_OK) {
         node_pd_refuse(x->node, &c->call, rc, e.msg);
@@ -233,54 +230,48 @@ struct forwarded {
     struct node_enroll *owner;
     struct net_peer_call peer;
     struct list link;
-    struct net_call *net;
+    struct node_call call;
 };
-
-/* Returns true if a CreateTokenResponse has a token, which is field 2. Otherwise it has an error. */
-static bool has_token(struct bytes response)
-{
-    struct pb_field f;
-    bool ret = false;
-    while (pb_next(&response, &f))
-        ret = ret || f.number == 2;
-    return ret;
-}
 
 /* Sends the response of the PD leader to the console. */
 static void forward_done(struct net_peer_call *peer, err_t rc, struct bytes body)
 {
     struct forwarded *f = container_of(peer, struct forwarded, peer);
     list_remove(&f->link);
-    if (rc == ERR_OK && has_token(body))
-        record_token(f->owner, f->net);
-    if (rc == ERR_OK)
-        net_call_reply_bytes(f->net, body);
+    struct buf response = { 0 };
+    if (rc == ERR_OK && net_status_of(body).code == ERR_OK)
+        record_token(f->owner, &f->call);
+    if (rc == ERR_OK && buf_append(&response, body) == ERR_OK)
+        node_call_reply(&f->call, net_status_of(body).code, &response);
     else
-        net_call_fail(f->net, ERR_UNAVAILABLE, "the PD leader has not answered: try again soon");
+        node_call_fail(&f->call, ERR_UNAVAILABLE, "the PD leader has not answered: try again soon",
+                       0);
+    buf_free(&response);
     free(f);
 }
 
-/* Handles CreateToken requests from the console's socket. If another store is the PD leader, forwards them to it. */
-static void handle_create_from_console(void *user, struct net_call *net)
+/* Handles CreateToken. A request of a client comes from the console's socket, which only root and the node's user can
+ * use. If another store is the PD leader, such a request is forwarded to it. */
+static void handle_create(void *user, const struct node_call *call)
 {
     struct node_enroll *x = user;
     struct node *n = x->node;
     uint64_t leader = node_pd_client_leader(n->pd_client);
-    if (pd_is_leader(n->pd)) {
-        handle_create(x, net);
+    if (pd_is_leader(n->pd) || call->request->caller->store != 0) {
+        create_token(x, call);
         return;
     }
     if (leader == 0 || leader == n->node_id) {
-        net_call_fail(net, ERR_UNAVAILABLE, "the PD leader is not known: try again soon");
+        node_call_fail(call, ERR_UNAVAILABLE, "the PD leader is not known: try again soon", 0);
         return;
     }
     struct forwarded *f = calloc(1, sizeof *f);
     if (f == NULL)
         abort(); /* no memory for a small struct */
     f->owner = x;
-    f->net = net;
+    f->call = *call;
     f->peer = (struct net_peer_call){ .method = NET_CREATE_TOKEN,
-                                      .body = net_call_body(net),
+                                      .body = call->request->body,
                                       .deadline = env_now(n->env) + TIMEOUT_NS,
                                       .done = forward_done };
     list_init(&f->link);
@@ -342,7 +333,7 @@ static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 
     return text[0] != '\0' ? text : "node";
 }
 
-/* Makes the certificate of the store or gateway that has sent `net`.
+/* Makes the certificate of the store or gateway that has sent `call`.
  *
  * The sender cannot choose the subject alternative names. Otherwise a gateway could impersonate a store, or any web
  * site, to HTTPS clients. The names are the IP address from which the request comes, and the reserved DNS name
@@ -350,14 +341,14 @@ static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 
  *
  * A store that joins gets the authority's key. At its first start it makes a certificate with its own address and
  * id. */
-static err_t sign_certificate(struct node_enroll *x, const struct net_call *net,
+static err_t sign_certificate(struct node_enroll *x, const struct node_call *call,
                               const struct tls_pair *authority, struct bytes request, bool gateway,
                               struct bytes name, struct buf *ret, struct err *e)
 {
     char text[NAME_MAX_LEN + 1], host[TLS_HOST_MAX], hosts[TLS_HOST_MAX + 16], uri[TLS_URI_MAX];
-    tls_host_of(net_call_peer(net)->address, host);
+    tls_host_of(call->request->caller->peer->address, host);
     snprintf(hosts, sizeof hosts, "%s%snode.invalid", host, host[0] != '\0' ? "," : "");
-    tls_node_uri(x->node->cluster_id, gateway ? 0 : net_call_store(net), uri);
+    tls_node_uri(x->node->cluster_id, gateway ? 0 : call->request->caller->store, uri);
     const struct tls_subject subject = { .owner = gateway ? TLS_GATEWAY : TLS_NODE,
                                          .name = certificate_name(name, text),
                                          .hosts = hosts,
@@ -397,7 +388,7 @@ static void token_use_done(struct pd_wait *w)
         pb_append_bytes(&answer, 4, buf_bytes(&authority.certificate));
         if (!j->gateway)
             pb_append_bytes(&answer, 5, buf_bytes(&authority.key));
-        add_audit_record(n, "cluster.join", net_call_peer(j->call.net), "store", j->store);
+        add_audit_record(n, "cluster.join", j->call.request->caller->peer, "store", j->store);
         node_pd_reply(&j->call, &answer);
     } else {
         node_pd_refuse(n, &j->call, rc, e.msg);
@@ -425,7 +416,7 @@ static err_t use_token(struct node_enroll *x, const struct join_request *q, stru
     if (rc == ERR_OK)
         rc = find_fingerprint(&authority, &j->authority, e);
     if (rc == ERR_OK)
-        rc = sign_certificate(x, j->call.net, &authority, q->request, q->gateway, q->name,
+        rc = sign_certificate(x, &j->call, &authority, q->request, q->gateway, q->name,
                               &j->certificate, e);
     tls_pair_free(&authority);
     return rc == ERR_OK ? pd_token_use(x->node->pd, &secret_hash, &q->hash, &j->authority,
@@ -433,7 +424,7 @@ static err_t use_token(struct node_enroll *x, const struct join_request *q, stru
                         : rc;
 }
 
-static void handle_join(void *user, struct net_call *net)
+static void handle_join(void *user, const struct node_call *call)
 {
     struct node_enroll *x = user;
     struct node *n = x->node;
@@ -444,15 +435,15 @@ static void handle_join(void *user, struct net_call *net)
         abort(); /* no memory for a small struct */
     j->owner = x;
     j->wait.done = token_use_done;
-    node_call_begin(&j->call, &n->calls, x->counts[JOIN], net);
-    const struct env_peer *peer = net_call_peer(net);
+    j->call = *call;
+    const struct env_peer *peer = call->request->caller->peer;
     /* a stranger uses TLS without a certificate */
     bool has_tls = peer->has_certificate || peer->is_stranger;
     err_t rc = !has_tls
                    ? err_set(&e, ERR_PERMISSION_DENIED,
                              "a join token is accepted only over TLS, because the response has a "
                              "private key")
-               : read_join_request(net_call_body(net), &q)
+               : read_join_request(call->request->body, &q)
                    ? use_token(x, &q, j, &e)
                    : err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed");
     if (rc != ERR_OK) {
@@ -485,11 +476,11 @@ struct renewing {
  * The new certificate of a gateway has the name of the old one, whatever the request says: under another name the
  * gateway would escape a revocation. Gateways of earlier versions have certificates of stores, and get certificates of
  * gateways here. */
-static err_t make_renewed_certificate(struct node_enroll *x, const struct net_call *net,
+static err_t make_renewed_certificate(struct node_enroll *x, const struct node_call *call,
                                       struct buf *answer, struct err *e)
 {
-    const struct env_peer *peer = net_call_peer(net);
-    struct bytes in = net_call_body(net), request = { 0 }, name = { 0 };
+    const struct env_peer *peer = call->request->caller->peer;
+    struct bytes in = call->request->body, request = { 0 }, name = { 0 };
     struct pb_field f;
     struct tls_pair authority = { 0 };
     struct buf certificate = { 0 };
@@ -506,7 +497,7 @@ static err_t make_renewed_certificate(struct node_enroll *x, const struct net_ca
         name = BYTES(peer->name);
     err_t rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)
-        rc = sign_certificate(x, net, &authority, request, gateway, name, &certificate, e);
+        rc = sign_certificate(x, call, &authority, request, gateway, name, &certificate, e);
     if (rc == ERR_OK) {
         pb_append_bytes(answer, 2, buf_bytes(&certificate));
         pb_append_bytes(answer, 3, buf_bytes(&authority.certificate));
@@ -533,7 +524,7 @@ static void answer_renewal(struct region_barrier *b)
     else if (enforced_version != pd_revoked_version(n->pd))
         rc = err_set(&e, ERR_SERVER_IS_BUSY, "the revoked certificates have just changed");
     else
-        rc = make_renewed_certificate(r->owner, r->call.net, &answer, &e);
+        rc = make_renewed_certificate(r->owner, &r->call, &answer, &e);
     if (rc == ERR_OK)
         node_pd_reply(&r->call, &answer);
     else
@@ -543,15 +534,15 @@ static void answer_renewal(struct region_barrier *b)
     free(r);
 }
 
-static void handle_renew(void *user, struct net_call *net)
+static void handle_renew(void *user, const struct node_call *call)
 {
     struct node_enroll *x = user;
     struct renewing *r = calloc(1, sizeof *r);
     if (r == NULL)
         abort(); /* no memory for a small struct */
     r->owner = x;
-    node_call_begin(&r->call, &x->node->calls, x->counts[RENEW], net);
-    if (!net_call_peer(net)->is_node) {
+    r->call = *call;
+    if (!call->request->caller->peer->is_node) {
         node_pd_refuse(x->node, &r->call, ERR_PERMISSION_DENIED,
                        "only nodes renew their certificates");
         free(r);
@@ -658,18 +649,18 @@ static void renew_if_due(struct env_timer *timer)
 
 /* ---- Opening and closing -------------------------------------------------------------------- */
 
+/* A gateway may not create tokens: a store that joins with one gets the authority's key. */
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_JOIN_BY_TOKEN, "JoinByToken", handle_join, NEEDS_NOTHING, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER, .has_secret = true),
+    NODE_METHOD(NET_CREATE_TOKEN, "CreateToken", handle_create, NEEDS_NODE, GATEWAY_REFUSED,
+                REPEAT_UNSAFE, AUDIT_NEVER),
+    NODE_METHOD(NET_RENEW_CERTIFICATE, "RenewCertificate", handle_renew, NEEDS_NODE,
+                GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER),
+};
+
 struct node_enroll *node_enroll_new(struct node *n)
 {
-    static const struct {
-        uint16_t number;
-        const char *name;
-        void (*handle)(void *user, struct net_call *net);
-        bool internal;
-    } methods[NODE_ENROLL_HANDLERS] = {
-        [JOIN] = { NET_JOIN_BY_TOKEN, "JoinByToken", handle_join, .internal = false },
-        [CREATE] = { NET_CREATE_TOKEN, "CreateToken", handle_create, .internal = true },
-        [RENEW] = { NET_RENEW_CERTIFICATE, "RenewCertificate", handle_renew, .internal = true },
-    };
     struct node_enroll *x = calloc(1, sizeof *x);
     if (x == NULL)
         abort(); /* not even memory for a small struct */
@@ -677,15 +668,7 @@ struct node_enroll *node_enroll_new(struct node *n)
     x->timer.fire = renew_if_due;
     list_init(&x->forwarded);
     tls_directory_paths(n->config.data_dir, &x->directory);
-    for (unsigned i = 0; i < NODE_ENROLL_HANDLERS; i++) {
-        x->counts[i] = node_calls_add(&n->calls, methods[i].name);
-        x->handlers[i] = (struct net_handler){ .method = methods[i].number,
-                                               .name = methods[i].name,
-                                               .handle = methods[i].handle,
-                                               .user = x,
-                                               .internal = methods[i].internal,
-                                               .secret = i == JOIN };
-    }
+    NODE_CALLS_ADD(&n->calls, methods, x);
     return x;
 }
 
@@ -715,7 +698,7 @@ void node_enroll_stop(struct node_enroll *x)
         struct forwarded *f = container_of(x->forwarded.next, struct forwarded, link);
         (void)net_peers_cancel(&f->peer);
         list_remove(&f->link);
-        net_call_fail(f->net, ERR_UNAVAILABLE, "the node is stopping");
+        node_call_fail(&f->call, ERR_UNAVAILABLE, "the node is stopping", 0);
         free(f);
     }
 }
@@ -727,17 +710,4 @@ void node_enroll_free(struct node_enroll *x)
     assert(x->running == 0 && list_empty(&x->forwarded));
     tls_pair_free(&x->request);
     free(x);
-}
-
-const struct net_handler *node_enroll_handlers(const struct node_enroll *x)
-{
-    return x->handlers;
-}
-
-struct net_handler node_enroll_console_handler(struct node_enroll *x)
-{
-    return (struct net_handler){ .method = NET_CREATE_TOKEN,
-                                 .name = "CreateToken",
-                                 .handle = handle_create_from_console,
-                                 .user = x };
 }

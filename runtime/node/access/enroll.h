@@ -25,9 +25,3 @@ void node_enroll_start(struct node_enroll *x);
  * allowed. */
 void node_enroll_stop(struct node_enroll *x);
 void node_enroll_free(struct node_enroll *x); /* No request may be running. NULL is allowed. */
-
-enum { NODE_ENROLL_HANDLERS = 3 };
-const struct net_handler *node_enroll_handlers(const struct node_enroll *x);
-/* Returns the handler of CreateToken for the console's socket, which only root and the node's user can use. It forwards
- * the request to the PD leader. */
-struct net_handler node_enroll_console_handler(struct node_enroll *x);

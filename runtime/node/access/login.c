@@ -29,9 +29,8 @@ enum {
 
 struct node_logins {
     struct node *node;
-    struct node_method *counts; /* counts the requests */
-    struct env_lane *lane;      /* checks the passwords; NULL: not open */
-    unsigned waiting;           /* logins whose password the lane has not checked yet */
+    struct env_lane *lane; /* checks the passwords; NULL: not open */
+    unsigned waiting;      /* logins whose password the lane has not checked yet */
     atomic_bool stopped;
     struct attempts users, addresses; /* failed logins of each user, and of each address */
     bool has_keys;                    /* `key`, `users.key` and `addresses.key` are set */
@@ -395,16 +394,16 @@ static void answer_login(struct node_login *login, err_t rc, const char *why)
     free(c);
 }
 
-static void handle_login(void *user, struct net_call *net)
+static void handle_login(void *user, const struct node_call *call)
 {
     struct node_logins *l = user;
     struct login_call *c = calloc(1, sizeof *c);
     if (c == NULL)
         abort(); /* no memory for a small struct */
-    node_call_begin(&c->call, &l->node->calls, l->counts, net);
-    c->login = (struct node_login){ .peer = net_call_peer(net), .done = answer_login };
-    read_request(net_call_body(net), &c->login);
-    if (net_call_store(net) != 0)
+    c->call = *call;
+    c->login = (struct node_login){ .peer = call->request->caller->peer, .done = answer_login };
+    read_request(call->request->body, &c->login);
+    if (call->request->caller->store != 0)
         answer_login(&c->login, ERR_FAILED_PRECONDITION,
                      "a store or gateway cannot log in as a user");
     else
@@ -413,13 +412,18 @@ static void handle_login(void *user, struct net_call *net)
 
 /* ---- Opening and closing ------------------------------------------------------------------- */
 
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_LOGIN, "Login", handle_login, NEEDS_NOTHING, GATEWAY_ALLOWED, REPEAT_SAFE,
+                AUDIT_NEVER, .has_secret = true, .may_wait = true),
+};
+
 struct node_logins *node_logins_new(struct node *n)
 {
     struct node_logins *l = calloc(1, sizeof *l);
     if (l == NULL)
         abort(); /* not even memory for a small struct */
     l->node = n;
-    l->counts = node_calls_add(&n->calls, "Login");
+    NODE_CALLS_ADD(&n->calls, methods, l);
     /* after `failures_max` failures a user or an address has to wait; every `forget_interval_ns` one failure is
      * forgotten */
     l->users.failures_max = 10;
@@ -441,11 +445,4 @@ void node_logins_stop(struct node_logins *l)
 void node_logins_free(struct node_logins *l)
 {
     free(l);
-}
-
-struct net_handler node_logins_handler(struct node_logins *l)
-{
-    return (struct net_handler){
-        .method = NET_LOGIN, .name = "Login", .handle = handle_login, .user = l, .secret = true
-    };
 }

@@ -23,7 +23,6 @@ struct node_logins *node_logins_new(struct node *n);
 /* Refuses the logins whose password is not checked yet. Call it before the server is closed. NULL is allowed. */
 void node_logins_stop(struct node_logins *l);
 void node_logins_free(struct node_logins *l); /* NULL is allowed. */
-struct net_handler node_logins_handler(struct node_logins *l);
 
 /* A name and a password to check. The caller keeps this struct, and what it points to, valid until `done`. */
 struct node_login {

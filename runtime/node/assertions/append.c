@@ -176,7 +176,7 @@ static void send_response(struct fan_out *s)
                     assertions_backoff_ms(rc));
     for (uint32_t i = 0; i < s->count; i++)
         put_result(&reply, s->slots, &op->items[i], result_of(s, i), &scratch);
-    assertions_reply(&op->base, rc, &reply);
+    node_call_reply(&op->base.call, rc, &reply);
     buf_free(&reply);
     buf_free(&scratch);
     append_free(op);
@@ -424,7 +424,7 @@ void assertions_append(struct assertions_op *base)
     struct append *op = container_of(base, struct append, base);
     struct err e = { 0 };
     base->fan_out.ops = &append_ops;
-    err_t rc = read_request(op, base->body, &e);
+    err_t rc = read_request(op, base->call.request->body, &e);
     if (rc == ERR_OK)
         rc = assertions_find_namespace(base, &e);
     /* Refuses a client's stamp that is too far ahead of the clock. A gateway, and a store whose clock may be wrong,

@@ -12,12 +12,9 @@
 #pragma once
 
 #include "calls.h"
-#include "http.h"
 
 struct node;
 struct node_assertions;
-
-enum { NODE_ASSERTION_HANDLERS = 2 };
 
 struct node_assertions *node_assertions_new(struct node *n);
 /* Ends calls to other stores, and the pauses before another attempt. Writes and reads that have begun in this store's
@@ -25,18 +22,9 @@ struct node_assertions *node_assertions_new(struct node *n);
 void node_assertions_stop(struct node_assertions *a); /* NULL is allowed */
 /* No operation may be running. NULL is allowed. */
 void node_assertions_free(struct node_assertions *a);
-/* Handles a request that comes over HTTP or from this process. `body` is the message that a client would send; the
- * function takes ownership. `trace`: the trace id, borrowed until `answer` has returned; empty: none. `answer` is
- * called once, perhaps before this function returns. It gets the response message, which is borrowed. */
-void node_assertions_ask(struct node_assertions *a, uint16_t method, struct buf *body,
-                         struct bytes trace, void (*answer)(void *user, struct bytes reply),
-                         void *user);
 /* Calls `each` for every shard for which this store has accepted assertions as the leader. `count`: how many since this
  * store started. */
 void node_assertions_each_count(const struct node_assertions *a,
                                 void (*each)(void *user, uint32_t ns, uint32_t shard,
                                              uint64_t count),
                                 void *user);
-/* From now on `a` also handles the requests for /assertions that come over HTTP. */
-void node_assertions_serve_http(struct node_assertions *a, struct node_http *http);
-const struct net_handler *node_assertions_handlers(const struct node_assertions *a);

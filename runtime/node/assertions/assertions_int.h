@@ -19,8 +19,6 @@ struct node_assertions {
     struct cores cores;
     struct list under_way; /* struct assertions_op */
     bool stopped;
-    struct node_method *metrics[NODE_ASSERTION_HANDLERS]; /* of requests and their results */
-    struct net_handler handlers[NODE_ASSERTION_HANDLERS];
     struct ingested *ingested;
     size_t ingested_count;
     uint64_t orphans; /* number of duplicates whose index rows were written, and then deleted */
@@ -36,17 +34,10 @@ struct node_assertions {
 struct assertions_op {
     struct list link; /* in the owner's under_way */
     struct node_assertions *owner;
-    /* the RPC; for a request of node_assertions_ask() only `method` and `began` are set */
     struct node_call call;
-    struct buf own; /* the memory of `body`, for a request of node_assertions_ask() */
-    void (*answer)(void *user, struct bytes reply); /* NULL: the request is an RPC */
-    void *user;
-    struct bytes body;
     struct fan_out fan_out;
     struct shard_function *function; /* of the namespace; NULL: the subject decides the shard */
 };
-/* Sends an encoded response whose status is `rc`. */
-void assertions_reply(struct assertions_op *op, err_t rc, struct buf *reply);
 /* Returns how long a client should wait before it repeats what has failed with `rc`; 0: a pause does not help. */
 uint32_t assertions_backoff_ms(err_t rc);
 /* Answers the request with an error that has the text `why`. */

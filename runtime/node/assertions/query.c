@@ -109,7 +109,7 @@ static err_t read_field(struct query *q, const struct pb_field *f, struct err *e
 
 static err_t read_request(struct query *q, struct err *e)
 {
-    struct bytes in = q->base.body;
+    struct bytes in = q->base.call.request->body;
     struct pb_field f;
     err_t rc = ERR_OK;
     q->ids = calloc(IDS_MAX, sizeof *q->ids);
@@ -273,7 +273,7 @@ static void send_response(struct fan_out *s)
         put_rows(&reply, q);
         pb_append_u64(&reply, 5, shard_of(s, s->count - 1) - shard_of(s, 0) + 1);
         put_missing(&reply, q, &scratch);
-        assertions_reply(&q->base, ERR_OK, &reply);
+        node_call_reply(&q->base.call, ERR_OK, &reply);
     }
     buf_free(&reply);
     buf_free(&scratch);
@@ -305,7 +305,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     struct query *q = query_of(part->owner);
     struct reading r = reading_of(part);
     struct pb_field f;
-    for (struct bytes in = q->base.body; pb_next(&in, &f);) {
+    for (struct bytes in = q->base.call.request->body; pb_next(&in, &f);) {
         if (f.number >= 10 || f.number == 1)
             continue;
         if (f.type == PB_BYTES)
@@ -587,7 +587,7 @@ void assertions_query(struct assertions_op *base)
     }
     fan_out_init(&base->fan_out);
     /* Only a client's RPC holds reserved memory while it waits, so other queries need not avoid silent shards. */
-    if (base->answer == NULL && !base->fan_out.local_only)
+    if (base->call.net != NULL && !base->fan_out.local_only)
         avoid_silent_shards(q);
     fan_out_begin(&base->fan_out);
 }

@@ -23,15 +23,15 @@ static void step_done(struct backup_step *step, err_t rc, struct buf *answer)
 }
 
 /* Does a step for another node. */
-static void handle_step(void *user, struct net_call *net)
+static void handle_step(void *user, const struct node_call *call)
 {
     struct node_backups *b = user;
     struct arena arena = { 0 };
     struct asked_step *s = calloc(1, sizeof *s);
     if (s == NULL)
         abort(); /* no memory for a small struct */
-    node_call_begin(&s->call, &b->node->calls, b->metrics[BACKUP_METHOD_STEP], net);
-    const PbBackupStepRequest *q = PB_DECODE(BackupStepRequest, net_call_body(net), &arena, NULL);
+    s->call = *call;
+    const PbBackupStepRequest *q = PB_DECODE(BackupStepRequest, call->request->body, &arena, NULL);
     if (q != NULL && q->id != 0) {
         s->step =
             (struct backup_step){ q->id, q->step <= BACKUP_END ? q->step : 0, q->stamp, step_done };
@@ -43,37 +43,27 @@ static void handle_step(void *user, struct net_call *net)
     arena_free(&arena);
 }
 
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_BACKUP_BEGIN, "BackupBegin", backup_handle_begin, NEEDS_BACKUP, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_ALWAYS, .audit_name = "backup"),
+    NODE_METHOD(NET_BACKUP_READ, "BackupRead", backup_handle_read, NEEDS_BACKUP, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "backup"),
+    NODE_METHOD(NET_BACKUP_END, "BackupEnd", backup_handle_end, NEEDS_BACKUP, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "backup"),
+    NODE_METHOD(NET_BACKUP_STEP, "BackupStep", handle_step, NEEDS_NODE, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER),
+};
+
 struct node_backups *node_backups_new(struct node *n)
 {
-    static const struct {
-        uint16_t number;
-        const char *name;
-        void (*handle)(void *user, struct net_call *net);
-        bool internal;
-    } methods[BACKUP_HANDLERS] = {
-        [BACKUP_METHOD_BEGIN] = { NET_BACKUP_BEGIN, "BackupBegin", backup_handle_begin,
-                                  .internal = false },
-        [BACKUP_METHOD_READ] = { NET_BACKUP_READ, "BackupRead", backup_handle_read,
-                                 .internal = false },
-        [BACKUP_METHOD_END] = { NET_BACKUP_END, "BackupEnd", backup_handle_end, .internal = false },
-        [BACKUP_METHOD_STEP] = { NET_BACKUP_STEP, "BackupStep", handle_step, .internal = true },
-    };
     struct node_backups *b = calloc(1, sizeof *b);
     if (b == NULL)
         abort(); /* not even memory for a small struct */
     b->node = n;
-    b->restores = node_restores_new(n);
-    n->backend.write_restored = node_restore_write;
-    n->backend.check_restored_row = node_check_restored_row;
+    node_restores_serve(n);
     list_init(&b->cuts);
     list_init(&b->begins);
-    for (unsigned i = 0; i < BACKUP_HANDLERS; i++) {
-        b->metrics[i] = node_calls_add(&n->calls, methods[i].name);
-        b->metrics[i]->is_recorded = methods[i].number == NET_BACKUP_BEGIN;
-        b->handlers[i] =
-            (struct net_handler){ methods[i].number, methods[i].name, methods[i].handle, b,
-                                  .internal = methods[i].internal };
-    }
+    NODE_CALLS_ADD(&n->calls, methods, b);
     return b;
 }
 
@@ -93,14 +83,5 @@ void node_backups_free(struct node_backups *b)
     if (b == NULL)
         return;
     assert(list_empty(&b->cuts) && list_empty(&b->begins));
-    node_restores_free(b->restores);
     free(b);
-}
-
-struct net_handler *node_backups_handlers(const struct node_backups *b, struct net_handler *to)
-{
-    memcpy(to, b->handlers, sizeof b->handlers);
-    memcpy(to + BACKUP_HANDLERS, node_restores_handlers(b->restores),
-           NODE_RESTORE_HANDLERS * sizeof *to);
-    return to + NODE_BACKUP_HANDLERS;
 }

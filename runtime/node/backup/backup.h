@@ -28,18 +28,11 @@
  * stores, so that later writes get greater stamps. */
 #pragma once
 
-#include "net/rpc.h"
-
 struct node;
 struct node_backups;
 
-/* Also sets the functions for restores in the node's kv_backend. */
 struct node_backups *node_backups_new(struct node *n);
 /* Lets all writes continue, and ends all requests for backups. Call it before the regions stop. NULL is allowed. */
 void node_backups_stop(struct node_backups *b);
 /* Call it after the regions have stopped. NULL is allowed. */
 void node_backups_free(struct node_backups *b);
-
-enum { NODE_BACKUP_HANDLERS = 6 }; /* number of the handlers for backups and restores */
-/* Copies the handlers to `to`, and returns a pointer just past the last one. */
-struct net_handler *node_backups_handlers(const struct node_backups *b, struct net_handler *to);

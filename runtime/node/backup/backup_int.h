@@ -7,11 +7,7 @@
 #include "restore.h"
 #include "storage/backup.h"
 
-enum { BACKUP_HANDLERS = NODE_BACKUP_HANDLERS - NODE_RESTORE_HANDLERS };
 #define BACKUP_NS_PER_MS UINT64_C(1000000) /* a millisecond, in ns */
-
-/* indexes of node_backups.metrics and .handlers */
-enum { BACKUP_METHOD_BEGIN, BACKUP_METHOD_READ, BACKUP_METHOD_END, BACKUP_METHOD_STEP };
 
 /* backup.h says what a store does in each step. */
 enum backup_step_kind {
@@ -62,9 +58,6 @@ struct backup_cut {
 
 struct node_backups {
     struct node *node;
-    struct node_method *metrics[BACKUP_HANDLERS];
-    struct net_handler handlers[BACKUP_HANDLERS];
-    struct node_restores *restores;
     struct list cuts;                /* struct backup_cut */
     struct list begins;              /* requests that this node coordinates (begin.c) */
     struct backup_cut *blocking_cut; /* the backup for which this store's writes wait; NULL: none */
@@ -86,11 +79,11 @@ void backup_cut_stop(struct node_backups *b); /* ends all backups on this store:
 
 /* ---- begin.c ---- */
 
-void backup_handle_begin(void *user, struct net_call *net);
-void backup_handle_end(void *user, struct net_call *net);
+void backup_handle_begin(void *user, const struct node_call *call);
+void backup_handle_end(void *user, const struct node_call *call);
 /* Ends all requests of backup_handle_begin() with an error, because the node stops. */
 void backup_begin_stop(struct node_backups *b);
 
 /* ---- read.c ---- */
 
-void backup_handle_read(void *user, struct net_call *net);
+void backup_handle_read(void *user, const struct node_call *call);

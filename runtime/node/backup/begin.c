@@ -382,7 +382,7 @@ static void retry_timer_fire(struct env_timer *timer)
     begin_attempt(container_of(timer, struct begin, timer));
 }
 
-void backup_handle_begin(void *user, struct net_call *net)
+void backup_handle_begin(void *user, const struct node_call *call)
 {
     struct node_backups *b = user;
     uint64_t deadline_max = env_now(b->node->env) + 60000 * BACKUP_NS_PER_MS;
@@ -390,12 +390,12 @@ void backup_handle_begin(void *user, struct net_call *net)
     if (g == NULL)
         abort(); /* no memory for a small struct */
     g->owner = b;
-    g->deadline = net_call_deadline(net) < deadline_max ? net_call_deadline(net) : deadline_max;
+    g->deadline = call->request->deadline < deadline_max ? call->request->deadline : deadline_max;
     g->retry_ns = RETRY_NS;
     g->timer.fire = retry_timer_fire;
     list_init(&g->link);
     list_push_back(&b->begins, &g->link);
-    node_call_begin(&g->call, &b->node->calls, b->metrics[BACKUP_METHOD_BEGIN], net);
+    g->call = *call;
     if (b->stopped)
         fail(g, ERR_UNAVAILABLE, "the node is stopping: ask another one");
     else
@@ -403,20 +403,18 @@ void backup_handle_begin(void *user, struct net_call *net)
 }
 
 /* Has all stores forget a backup. */
-void backup_handle_end(void *user, struct net_call *net)
+void backup_handle_end(void *user, const struct node_call *call)
 {
     struct node_backups *b = user;
     struct node *n = b->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     struct arena arena = { 0 };
-    struct node_call call;
-    node_call_begin(&call, &n->calls, b->metrics[BACKUP_METHOD_END], net);
     const PbBackupEndRequest *q =
-        PB_DECODE_REQUEST(BackupEndRequest, net_call_body(net), &arena, NULL);
+        PB_DECODE_REQUEST(BackupEndRequest, call->request->body, &arena, NULL);
     uint64_t id = q != NULL ? q->id : 0;
     arena_free(&arena);
     if (id == 0) {
-        node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
+        node_call_fail(call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
         return;
     }
     if (!config_is_gateway(&n->config))
@@ -424,7 +422,7 @@ void backup_handle_end(void *user, struct net_call *net)
     for (size_t i = 0; i < m->store_count && !b->stopped; i++)
         if (m->stores[i].id != n->node_id && !m->stores[i].gateway)
             send_end(b, m->stores[i].id, id);
-    node_call_fail(&call, ERR_OK, "", 0); /* the response has only a status */
+    node_call_fail(call, ERR_OK, "", 0); /* the response has only a status */
 }
 
 void backup_begin_stop(struct node_backups *b)

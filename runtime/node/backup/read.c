@@ -58,67 +58,65 @@ static void read_done(struct env_job *job)
 }
 
 /* Returns how many bytes of rows the response may have. */
-static size_t rows_max(const PbBackupReadRequest *r, const struct net_call *net)
+static size_t rows_max(const PbBackupReadRequest *r, const struct node_call *call)
 {
-    size_t response_max = net_call_response_max(net);
+    size_t response_max = call->request->caller->response_max;
     size_t max = response_max > 2 * OTHER_BYTES ? response_max - OTHER_BYTES : OTHER_BYTES;
     max = max < ROWS_BYTES ? max : ROWS_BYTES;
     return r->bytes_max != 0 && r->bytes_max < max ? (size_t)r->bytes_max : max;
 }
 
-static void read_begin(struct node_backups *b, struct node_call call,
+static void read_begin(struct node_backups *b, const struct node_call *call,
                        const PbBackupReadRequest *asked)
 {
     struct err e = { 0 };
     if (asked->store != b->node->node_id) {
         /* Another store has the rows. node_forward() sends to a leader, so the hint names that store as the leader. */
         struct region_hint to = { .leader_store = asked->store };
-        if (!node_forward(&call, &to, /* client_follows */ false))
-            node_call_fail(&call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);
+        if (!node_forward(call, &to, /* client_follows */ false))
+            node_call_fail(call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);
         return;
     }
     struct backup_cut *cut = backup_cut_find(b, asked->id);
     if (cut == NULL || b->stopped) {
         node_call_fail(
-            &call, ERR_NOT_FOUND,
+            call, ERR_NOT_FOUND,
             "the store does not have the rows of this backup any more: it was restarted, its disk "
             "has become nearly full, or nobody has read them for two minutes",
             0);
         return;
     }
     if (asked->region >= cut->region_count) {
-        node_call_fail(&call, ERR_INVALID_ARGUMENT,
+        node_call_fail(call, ERR_INVALID_ARGUMENT,
                        "the region index is out of range for this backup", 0);
         return;
     }
     if (b->lane == NULL &&
         env_lane_open(b->node->env, ENV_LANE_BULK, "backup", &b->lane, &e) != ERR_OK) {
-        node_call_fail(&call, ERR_SERVER_IS_BUSY, e.msg, /* backoff_ms */ 100);
+        node_call_fail(call, ERR_SERVER_IS_BUSY, e.msg, /* backoff_ms */ 100);
         return;
     }
     struct read *q = calloc(1, sizeof *q);
     if (q == NULL || buf_append(&q->after, from_pb(asked->after)) != ERR_OK)
         abort(); /* no memory for a small struct and a key */
-    q->call = call;
+    q->call = *call;
     q->cut = cut;
     q->region = asked->region;
-    q->bytes_max = rows_max(asked, call.net);
+    q->bytes_max = rows_max(asked, call);
     q->job = (struct env_job){ .run = read_run, .done = read_done };
     cut->uses++;
     env_work(b->lane, &q->job);
 }
 
-void backup_handle_read(void *user, struct net_call *net)
+void backup_handle_read(void *user, const struct node_call *call)
 {
     struct node_backups *b = user;
-    struct node_call call;
     struct arena arena = { 0 };
-    node_call_begin(&call, &b->node->calls, b->metrics[BACKUP_METHOD_READ], net);
     const PbBackupReadRequest *q =
-        PB_DECODE_REQUEST(BackupReadRequest, net_call_body(net), &arena, NULL);
+        PB_DECODE_REQUEST(BackupReadRequest, call->request->body, &arena, NULL);
     if (q != NULL)
         read_begin(b, call, q);
     else
-        node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
+        node_call_fail(call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
     arena_free(&arena);
 }

@@ -10,15 +10,8 @@
 #include "pd/version.h"
 #include "proto/backuppb.h"
 
-enum method { BEGIN, END }; /* RestoreBegin, RestoreEnd */
 /* how long a client waits before it retries, if this node has not learned the cluster's version yet */
 enum { VERSION_BACKOFF_MS = 100 };
-
-struct node_restores {
-    struct node *node;
-    struct node_method *counts[NODE_RESTORE_HANDLERS]; /* statistics, by enum method */
-    struct net_handler handlers[NODE_RESTORE_HANDLERS];
-};
 
 struct request {
     struct node *node;
@@ -219,33 +212,32 @@ static void begin_or_rename(struct region_barrier *barrier)
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
-static struct request *request_new(struct node_restores *r, enum method method,
-                                   struct net_call *net)
+static struct request *request_new(struct node *n, const struct node_call *call)
 {
     struct request *q = calloc(1, sizeof *q);
     if (q == NULL)
         abort(); /* no memory for a small struct */
-    q->node = r->node;
-    node_call_begin(&q->call, &r->node->calls, r->counts[method], net);
+    q->node = n;
+    q->call = *call;
     q->barrier = (struct region_barrier){ .region_id = REGION_SYSTEM,
-                                          .deadline = net_call_deadline(net),
+                                          .deadline = call->request->deadline,
                                           .done = begin_or_rename };
     return q;
 }
 
-static void handle_begin(void *user, struct net_call *net)
+static void handle_begin(void *user, const struct node_call *call)
 {
-    struct request *q = request_new(user, BEGIN, net);
+    struct request *q = request_new(user, call);
     region_barrier(q->node->regions, &q->barrier);
 }
 
 /* Each RestoredNamespace of the request becomes the body of a COMMAND_RENAME. */
-static void handle_end(void *user, struct net_call *net)
+static void handle_end(void *user, const struct node_call *call)
 {
-    struct request *q = request_new(user, END, net);
+    struct request *q = request_new(user, call);
     struct err e = { 0 };
     const PbRestoreEndRequest *m =
-        PB_DECODE_REQUEST(RestoreEndRequest, net_call_body(net), &q->arena, NULL);
+        PB_DECODE_REQUEST(RestoreEndRequest, call->request->body, &q->arena, NULL);
     if (m == NULL || m->n_namespaces > COMMAND_COUNT_MAX) {
         end_request(q, ERR_INVALID_ARGUMENT, "the request is malformed");
         return;
@@ -268,28 +260,14 @@ static void handle_end(void *user, struct net_call *net)
     region_barrier(q->node->regions, &q->barrier);
 }
 
-struct node_restores *node_restores_new(struct node *n)
-{
-    struct node_restores *r = calloc(1, sizeof *r);
-    if (r == NULL)
-        abort(); /* not even memory for a small struct */
-    r->node = n;
-    r->counts[BEGIN] = node_calls_add(&n->calls, "RestoreBegin");
-    r->counts[END] = node_calls_add(&n->calls, "RestoreEnd");
-    r->counts[BEGIN]->is_recorded = true;
-    r->handlers[BEGIN] = (struct net_handler){ NET_RESTORE_BEGIN, "RestoreBegin", handle_begin, r,
-                                               .internal = false };
-    r->handlers[END] =
-        (struct net_handler){ NET_RESTORE_END, "RestoreEnd", handle_end, r, .internal = false };
-    return r;
-}
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_RESTORE_BEGIN, "RestoreBegin", handle_begin, NEEDS_ADMIN, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_ALWAYS, .audit_name = "restore"),
+    NODE_METHOD(NET_RESTORE_END, "RestoreEnd", handle_end, NEEDS_ADMIN, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "restore"),
+};
 
-void node_restores_free(struct node_restores *r)
+void node_restores_serve(struct node *n)
 {
-    free(r);
-}
-
-const struct net_handler *node_restores_handlers(const struct node_restores *r)
-{
-    return r->handlers;
+    NODE_CALLS_ADD(&n->calls, methods, n);
 }

@@ -8,19 +8,15 @@
  * requests. */
 #pragma once
 
-#include "net/rpc.h"
+#include "base/err.h"
 
 struct node;
-struct node_restores;
 
-struct node_restores *node_restores_new(struct node *n);
-void node_restores_free(struct node_restores *r); /* No request may be running. NULL is allowed. */
+/* Adds both methods to the node. */
+void node_restores_serve(struct node *n);
 
 /* Functions of struct kv_backend (kv.h): write_restored and check_restored_row. `self` is the node. */
 struct command;
 struct region_write;
 void node_restore_write(void *self, struct region_write *w);
 err_t node_check_restored_row(void *self, struct command *c);
-
-enum { NODE_RESTORE_HANDLERS = 2 };
-const struct net_handler *node_restores_handlers(const struct node_restores *r);

@@ -17,16 +17,12 @@
 enum { DOWN_MS = 300000 };
 static const double FREE_MIN = 0.1;
 
-enum handler { HEARTBEAT, JOIN, COMMAND };
-
 struct node_pd_service {
     struct node *node;
-    struct node_method *counts[NODE_PD_SERVICE_HANDLERS]; /* statistics, by enum handler */
-    struct net_handler handlers[NODE_PD_SERVICE_HANDLERS];
     unsigned commands; /* number of forwarded commands that have no response yet */
 };
 
-void node_pd_reply(struct node_call *call, const struct buf *fields)
+void node_pd_reply(const struct node_call *call, const struct buf *fields)
 {
     struct buf body = { 0 };
     node_put_status(&body, /* field */ 1, ERR_OK, (struct bytes){ 0 }, /* backoff_ms */ 0);
@@ -36,7 +32,7 @@ void node_pd_reply(struct node_call *call, const struct buf *fields)
     buf_free(&body);
 }
 
-void node_pd_refuse(const struct node *n, struct node_call *call, err_t rc, const char *why)
+void node_pd_refuse(const struct node *n, const struct node_call *call, err_t rc, const char *why)
 {
     struct region_hint hint = { REGION_SYSTEM, node_pd_client_leader(n->pd_client) };
     node_call_refuse(call, rc, why, /* backoff_ms */ rc == ERR_SERVER_IS_BUSY ? 100 : 0, &hint);
@@ -46,34 +42,35 @@ void node_pd_refuse(const struct node *n, struct node_call *call, err_t rc, cons
 
 /* If the sender has the certificate of a gateway, its heartbeat must have the sender's own id and say that it is a
  * gateway. Otherwise the heartbeat is refused. Heartbeats of stores are not checked here. */
-static err_t check_gateway_heartbeat(const struct net_call *net, struct err *e)
+static err_t check_gateway_heartbeat(const struct node_call *call, struct err *e)
 {
     struct pd_heartbeat heartbeat;
-    if (!net_call_peer(net)->is_gateway)
+    if (!call->request->caller->peer->is_gateway)
         return ERR_OK;
-    err_t rc = pd_heartbeat_read(net_call_body(net), &heartbeat, e);
-    if (rc != ERR_OK || (heartbeat.store.gateway && heartbeat.store.id == net_call_store(net)))
+    err_t rc = pd_heartbeat_read(call->request->body, &heartbeat, e);
+    if (rc != ERR_OK ||
+        (heartbeat.store.gateway && heartbeat.store.id == call->request->caller->store))
         return rc;
     return err_set(e, ERR_PERMISSION_DENIED,
                    "node %llu claims to be store %llu, but has a gateway certificate",
-                   (unsigned long long)net_call_store(net), (unsigned long long)heartbeat.store.id);
+                   (unsigned long long)call->request->caller->store,
+                   (unsigned long long)heartbeat.store.id);
 }
 
-static void handle_heartbeat(void *user, struct net_call *net)
+static void handle_heartbeat(void *user, const struct node_call *call)
 {
     struct node_pd_service *d = user;
-    struct node_call call;
     struct buf answer = { 0 };
     struct err e = { 0 };
-    node_call_begin(&call, &d->node->calls, d->counts[HEARTBEAT], net);
-    err_t rc = check_gateway_heartbeat(net, &e);
+    err_t rc = check_gateway_heartbeat(call, &e);
     if (rc == ERR_OK)
-        rc = pd_handle_heartbeat(d->node->pd, net_call_body(net), &answer, &e);
+        rc = pd_handle_heartbeat(d->node->pd, call->request->body, &answer, &e);
     if (rc == ERR_OK) {
-        node_revoked_seen(d->node->revoked, net_call_store(net), net_call_peer(net));
-        node_pd_reply(&call, &answer);
+        node_revoked_seen(d->node->revoked, call->request->caller->store,
+                          call->request->caller->peer);
+        node_pd_reply(call, &answer);
     } else {
-        node_pd_refuse(d->node, &call, rc, e.msg);
+        node_pd_refuse(d->node, call, rc, e.msg);
     }
     buf_free(&answer);
 }
@@ -120,34 +117,33 @@ void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
 
 /* Gives a new store its id, and sends the list of stores. Field numbers of JoinRequest: store_id 1 (0: a new store),
  * version 2. node_pd_service_put_join() describes the response. */
-static void handle_join(void *user, struct net_call *net)
+static void handle_join(void *user, const struct node_call *call)
 {
     struct node_pd_service *d = user;
     struct node *n = d->node;
-    struct node_call call;
     struct buf answer = { 0 };
     struct err e = { 0 };
-    struct bytes in = net_call_body(net);
+    struct bytes in = call->request->body;
     struct pb_field f;
     uint64_t id = 0;
     uint32_t version = PD_VERSION_FIRST;
-    node_call_begin(&call, &n->calls, d->counts[JOIN], net);
     while (pb_next(&in, &f)) {
         if (f.number == 1 && f.type == PB_VARINT)
             id = f.value;
         else if (f.number == 2 && f.type == PB_VARINT)
             version = (uint32_t)f.value;
     }
-    err_t rc = in.len != 0 ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
-                           : node_check_peer(n, net_call_peer(net), /* is_node */ true, &e);
+    err_t rc = in.len != 0
+                   ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
+                   : node_check_peer(n, call->request->caller->peer, /* is_node */ true, &e);
     /* A store that already has an id requests only the list of stores, which any store can send. */
     if (rc == ERR_OK && id == 0)
         rc = pd_allocate_store_id(n->pd, version, &id, &e);
     if (rc == ERR_OK) {
         node_pd_service_put_join(n, id, &answer);
-        node_pd_reply(&call, &answer);
+        node_pd_reply(call, &answer);
     } else {
-        node_pd_refuse(n, &call, rc, e.msg);
+        node_pd_refuse(n, call, rc, e.msg);
     }
     buf_free(&answer);
 }
@@ -184,33 +180,33 @@ static void command_done(struct node_cluster_request *request)
 
 /* Refuses a command that a gateway must not send. Accepts all commands of stores. In the arguments of `audit.add`, sets
  * `node` to the gateway's id, so that a gateway cannot write audit records for another node. */
-static err_t check_gateway_command(const struct net_call *net, struct bytes name,
+static err_t check_gateway_command(const struct node_call *call, struct bytes name,
                                    struct value *arguments, struct err *e)
 {
     char command[40];
-    if (!net_call_peer(net)->is_gateway)
+    if (!call->request->caller->peer->is_gateway)
         return ERR_OK;
     /* A name that is too long becomes "". If it were truncated, it could equal the name of another command. */
     snprintf(command, sizeof command, "%.*s", (int)(name.len < sizeof command ? name.len : 0),
              (const char *)name.data);
     if (arguments->kind == VALUE_MAP && strcmp(command, "audit.add") == 0)
-        value_set_u64(arguments, "node", net_call_store(net));
+        value_set_u64(arguments, "node", call->request->caller->store);
     return node_access_check_gateway(command, e);
 }
 
 /* Runs a command that another node has forwarded. Field numbers of DriverAskRequest: name 1, arguments 2 (packed
  * values). */
-static void handle_command(void *user, struct net_call *net)
+static void handle_command(void *user, const struct node_call *call)
 {
     struct node_pd_service *d = user;
-    struct bytes in = net_call_body(net), name = { 0 }, arguments = { 0 };
+    struct bytes in = call->request->body, name = { 0 }, arguments = { 0 };
     struct pb_field f;
     struct err e = { 0 };
     struct received_command *q = calloc(1, sizeof *q);
     if (q == NULL)
         abort(); /* no memory for a small struct */
     q->service = d;
-    node_call_begin(&q->call, &d->node->calls, d->counts[COMMAND], net);
+    q->call = *call;
     while (pb_next(&in, &f)) {
         if (f.number == 1)
             name = f.bytes;
@@ -219,7 +215,7 @@ static void handle_command(void *user, struct net_call *net)
     }
     err_t rc = value_unpack(arguments, &q->arguments, &e);
     if (rc == ERR_OK)
-        rc = check_gateway_command(net, name, q->arguments, &e);
+        rc = check_gateway_command(call, name, q->arguments, &e);
     if (rc != ERR_OK) {
         node_call_fail(&q->call, rc, e.msg, /* backoff_ms */ 0);
         value_free(q->arguments);
@@ -341,28 +337,23 @@ static struct pd *new_pd(struct node *n)
     return pd_new(n->env, n->log, &n->system, /* policy */ NULL, &config);
 }
 
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_STORE_HEARTBEAT, "StoreHeartbeat", handle_heartbeat, NEEDS_NODE,
+                GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER),
+    /* the handler accepts only a node's certificate */
+    NODE_METHOD(NET_JOIN, "Join", handle_join, NEEDS_NOTHING, GATEWAY_ALLOWED, REPEAT_SAFE,
+                AUDIT_NEVER),
+    NODE_METHOD(NET_DRIVER_ASK, "DriverAsk", handle_command, NEEDS_NODE, GATEWAY_ALLOWED,
+                REPEAT_UNSAFE, AUDIT_NEVER),
+};
+
 struct node_pd_service *node_pd_service_new(struct node *n)
 {
-    static const struct {
-        uint16_t number;
-        const char *name;
-        void (*handle)(void *user, struct net_call *net);
-        bool internal;
-    } methods[NODE_PD_SERVICE_HANDLERS] = {
-        [HEARTBEAT] = { NET_STORE_HEARTBEAT, "StoreHeartbeat", handle_heartbeat, .internal = true },
-        [JOIN] = { NET_JOIN, "Join", handle_join, .internal = false },
-        [COMMAND] = { NET_DRIVER_ASK, "DriverAsk", handle_command, .internal = true },
-    };
     struct node_pd_service *d = calloc(1, sizeof *d);
     if (d == NULL)
         abort(); /* no memory for a small struct */
     d->node = n;
-    for (unsigned i = 0; i < NODE_PD_SERVICE_HANDLERS; i++) {
-        d->counts[i] = node_calls_add(&n->calls, methods[i].name);
-        d->handlers[i] =
-            (struct net_handler){ methods[i].number, methods[i].name, methods[i].handle, d,
-                                  .internal = methods[i].internal };
-    }
+    NODE_CALLS_ADD(&n->calls, methods, d);
     n->system = pd_system_new(n->env, n->regions, n->store);
     n->pd = new_pd(n);
     node_namespaces_set_version_check(n->namespaces, check_version, n);
@@ -373,9 +364,4 @@ void node_pd_service_free(struct node_pd_service *d)
 {
     assert(d == NULL || d->commands == 0);
     free(d);
-}
-
-const struct net_handler *node_pd_service_handlers(const struct node_pd_service *d)
-{
-    return d->handlers;
 }

@@ -20,13 +20,10 @@ void node_pd_service_wake_all(struct node *n);
 void node_pd_service_free(struct node_pd_service *d);
 
 /* Sends a response with status OK. `fields`: the other fields of the response, encoded. */
-void node_pd_reply(struct node_call *call, const struct buf *fields);
+void node_pd_reply(const struct node_call *call, const struct buf *fields);
 /* Sends the error `rc`. If it is NOT_LEADER, the response names the PD leader. */
-void node_pd_refuse(const struct node *n, struct node_call *call, err_t rc, const char *why);
+void node_pd_refuse(const struct node *n, const struct node_call *call, err_t rc, const char *why);
 
 /* Appends the response to a store that joins, without the status: the id of that store, the cluster's id, the
  * min_version with which the store creates its data directory, and the list of all stores. */
 void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out);
-
-enum { NODE_PD_SERVICE_HANDLERS = 3 };
-const struct net_handler *node_pd_service_handlers(const struct node_pd_service *d);

@@ -9,9 +9,8 @@
 
 struct node_routes {
     struct node *node;
-    struct node_method *counts; /* statistics of GetRegion */
-    struct buf region;          /* kv.Region of the last result */
-    struct buf start;           /* start key of the last result */
+    struct buf region; /* kv.Region of the last result */
+    struct buf start;  /* start key of the last result */
 };
 
 /* Fills the route from a region that has a replica on this store. */
@@ -114,20 +113,18 @@ void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *rou
 }
 
 /* Field numbers. GetRegionRequest: key 1. GetRegionResponse: status 1, region 2, leader_store 3, leader_address 4. */
-static void handle_get_region(void *user, struct net_call *net)
+static void handle_get_region(void *user, const struct node_call *call)
 {
     struct node_routes *p = user;
     struct node *n = p->node;
-    struct node_call call;
     struct kv_route route;
-    struct bytes in = net_call_body(net), key = bytes_from("", 0);
+    struct bytes in = call->request->body, key = bytes_from("", 0);
     struct pb_field f;
-    node_call_begin(&call, &n->calls, p->counts, net);
     while (pb_next(&in, &f))
         if (f.number == 1 && f.type == PB_BYTES)
             key = f.bytes;
     if (in.len != 0 || key.len < 4 || key.len > REGION_KEY_MAX) {
-        node_call_fail(&call, ERR_INVALID_ARGUMENT,
+        node_call_fail(call, ERR_INVALID_ARGUMENT,
                        "a key begins with the four bytes of its namespace, and has at most 4100 "
                        "bytes",
                        0);
@@ -141,7 +138,7 @@ static void handle_get_region(void *user, struct net_call *net)
          * responses. */
         key.len = 4;
     if (!node_routes_find(p, key, &route)) {
-        node_call_fail(&call, ERR_UNAVAILABLE,
+        node_call_fail(call, ERR_UNAVAILABLE,
                        "the region of that key is not known here yet: try again soon",
                        NODE_NO_LEADER_BACKOFF_MS);
         return;
@@ -158,9 +155,14 @@ static void handle_get_region(void *user, struct net_call *net)
     pb_append_item(&reply, 2, route.region);
     pb_append_u64(&reply, 3, route.leader_store);
     pb_append_bytes(&reply, 4, BYTES(address != NULL ? address : ""));
-    node_call_reply(&call, ERR_OK, &reply);
+    node_call_reply(call, ERR_OK, &reply);
     buf_free(&reply);
 }
+
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_GET_REGION, "GetRegion", handle_get_region, NEEDS_SOME_KEY, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER),
+};
 
 struct node_routes *node_routes_new(struct node *n)
 {
@@ -168,7 +170,7 @@ struct node_routes *node_routes_new(struct node *n)
     if (p == NULL)
         abort(); /* no memory for a small struct */
     p->node = n;
-    p->counts = node_calls_add(&n->calls, "GetRegion");
+    NODE_CALLS_ADD(&n->calls, methods, p);
     return p;
 }
 
@@ -179,11 +181,4 @@ void node_routes_free(struct node_routes *p)
     buf_free(&p->region);
     buf_free(&p->start);
     free(p);
-}
-
-struct net_handler node_routes_handler(struct node_routes *p)
-{
-    return (struct net_handler){
-        .method = NET_GET_REGION, .name = "GetRegion", .handle = handle_get_region, .user = p
-    };
 }

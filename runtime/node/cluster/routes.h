@@ -10,7 +10,6 @@ struct node_routes;
 
 struct node_routes *node_routes_new(struct node *n);
 void node_routes_free(struct node_routes *p); /* NULL is allowed */
-struct net_handler node_routes_handler(struct node_routes *p);
 /* Implements kv_backend.find_route: finds the region of a key, if this node knows it. */
 bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *ret);
 /* Implements kv_backend.narrow_route: changes the route's range to the one that clients of namespace `ns` see. A hash

@@ -8,8 +8,6 @@
 #include "net/trace.h"
 
 struct node_admin {
-    struct node_calls *calls;
-    struct node_method *counts; /* of requests and their results */
     struct script_host *host;
     unsigned running; /* number of verbs that are running */
 };
@@ -44,14 +42,12 @@ static void verb_done(void *user, err_t rc, struct bytes result)
 }
 
 /* Field numbers of AdminRequest: verb 1, arguments 2. */
-static void run_verb(void *user, struct net_call *net)
+static void run_verb(void *user, const struct node_call *call)
 {
     struct node_admin *a = user;
-    struct node_call call;
     char trace[NET_TRACE_TEXT];
-    struct bytes in = net_call_body(net), verb = { 0 }, arguments = BYTES("{}");
+    struct bytes in = call->request->body, verb = { 0 }, arguments = BYTES("{}");
     struct pb_field f;
-    node_call_begin(&call, a->calls, a->counts, net);
     while (pb_next(&in, &f)) {
         if (f.type == PB_BYTES && f.number == 1)
             verb = f.bytes;
@@ -59,19 +55,19 @@ static void run_verb(void *user, struct net_call *net)
             arguments = f.bytes;
     }
     if (in.len != 0 || verb.len == 0 || verb.len > VERB_MAX || arguments.len > ARGUMENTS_MAX) {
-        node_call_fail(&call, ERR_INVALID_ARGUMENT,
+        node_call_fail(call, ERR_INVALID_ARGUMENT,
                        "an admin request is a verb of at most 64 bytes and a JSON object of at "
                        "most 1 MiB",
                        0);
         return;
     }
     if (a->host == NULL) {
-        node_call_fail(&call, ERR_UNAVAILABLE, "this node runs without scripts",
+        node_call_fail(call, ERR_UNAVAILABLE, "this node runs without scripts",
                        /* backoff_ms */ 0);
         return;
     }
     if (a->running >= RUNNING_MAX) {
-        node_call_fail(&call, ERR_SERVER_IS_BUSY, "64 admin verbs are already running",
+        node_call_fail(call, ERR_SERVER_IS_BUSY, "64 admin verbs are already running",
                        /* backoff_ms */ 100);
         return;
     }
@@ -79,20 +75,25 @@ static void run_verb(void *user, struct net_call *net)
     if (op == NULL)
         abort(); /* no memory for a small struct */
     op->owner = a;
-    op->call = call;
-    node_access_describe(net_call_peer(net), op->who);
-    net_trace_print(net_call_trace(net), trace);
+    op->call = *call;
+    node_access_describe(call->request->caller->peer, op->who);
+    net_trace_print(call->request->trace, trace);
     a->running++;
     script_admin(a->host, verb, arguments, op->who, trace, verb_done, op);
 }
+
+/* A gateway runs verbs itself, and sends their commands (DriverAsk). Each command has its own audit record. */
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_ADMIN, "Admin", run_verb, NEEDS_VERB, GATEWAY_REFUSED, REPEAT_UNSAFE,
+                AUDIT_REFUSALS, .audit_name = "admin", .may_wait = true),
+};
 
 struct node_admin *node_admin_new(struct node_calls *calls)
 {
     struct node_admin *a = calloc(1, sizeof *a);
     if (a == NULL)
         abort(); /* no memory for a small struct */
-    a->calls = calls;
-    a->counts = node_calls_add(calls, "Admin");
+    NODE_CALLS_ADD(calls, methods, a);
     return a;
 }
 
@@ -105,10 +106,4 @@ void node_admin_free(struct node_admin *a)
 {
     assert(a == NULL || a->running == 0);
     free(a);
-}
-
-struct net_handler node_admin_handler(struct node_admin *a)
-{
-    struct net_handler h = { .method = NET_ADMIN, .name = "Admin", .handle = run_verb, .user = a };
-    return h;
 }

@@ -13,4 +13,3 @@ struct node_admin *node_admin_new(struct node_calls *calls);
  * before the host is closed. */
 void node_admin_set_host(struct node_admin *a, struct script_host *host);
 void node_admin_free(struct node_admin *a); /* no verb may be running; NULL is allowed */
-struct net_handler node_admin_handler(struct node_admin *a);

@@ -21,17 +21,11 @@ struct pending {
 static void answered(void *user, struct bytes answer)
 {
     struct pending *pending = user;
-    struct net_status status = { .code = ERR_INTERNAL };
+    struct net_status status = net_status_of(answer);
     struct value *result = NULL;
     struct err e = { 0 };
-    struct bytes in = answer;
-    struct pb_field f;
-    err_t rc = ERR_OK;
-    while (pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_BYTES)
-            rc = net_status_read(f.bytes, &status);
-    if (rc != ERR_OK || status.code != ERR_OK)
-        err_set(&e, rc != ERR_OK ? rc : status.code, "%.*s", (int)status.message.len,
+    if (status.code != ERR_OK)
+        err_set(&e, status.code, "%.*s", (int)status.message.len,
                 (const char *)status.message.data);
     else
         result = pending->convert(answer, &e);
@@ -63,8 +57,7 @@ static void send_request(struct node *n, uint16_t method, struct buf *message,
         abort(); /* no memory for a small struct */
     *pending = (struct pending){ call, convert };
     pb_append_u64(message, 2, ns.id); /* namespace_id, in queries and appends */
-    node_assertions_ask(n->assertions, method, message, /* trace */ (struct bytes){ 0 }, answered,
-                        pending);
+    node_ask_assertions(n, method, message, answered, pending);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */

@@ -209,9 +209,12 @@ void node_eventual_close(struct node_eventual *v)
     free(v);
 }
 
-struct net_handler node_eventual_handler(struct node_eventual *v)
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_EVENTUAL_WRITES, "EventualWrites", eventual_receive, NEEDS_NODE,
+                GATEWAY_REFUSED, REPEAT_SAFE, AUDIT_NEVER),
+};
+
+void node_eventual_serve(struct node_eventual *v)
 {
-    v->metrics = node_calls_add(&v->node->calls, "EventualWrites");
-    return (struct net_handler){ NET_EVENTUAL_WRITES, "EventualWrites", eventual_receive, v,
-                                 .internal = true };
+    NODE_CALLS_ADD(&v->node->calls, methods, v);
 }

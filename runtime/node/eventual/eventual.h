@@ -70,8 +70,8 @@ struct node_eventual_check {
 };
 void node_eventual_check(struct node_eventual *v, struct node_eventual_check *c);
 
-/* Returns the handler that receives the pending writes of other stores, for regions that this store leads. */
-struct net_handler node_eventual_handler(struct node_eventual *v);
+/* From now on receives the pending writes of other stores, for regions that this store leads. */
+void node_eventual_serve(struct node_eventual *v);
 
 /* Returns a stamp at or above the stamps of all writes that clients may have read on this node, whatever the key. */
 uint64_t node_eventual_hlc(struct node *n, uint64_t region, uint32_t ns, struct bytes key);

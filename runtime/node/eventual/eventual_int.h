@@ -20,7 +20,6 @@ struct eventual_batch {
 
 struct node_eventual {
     struct node *node;
-    struct node_method *metrics; /* counts the requests to node_eventual_handler() */
     struct eventual_pending *pending;
     uint64_t under_way;   /* running operations; must be 0 at node_eventual_close() */
     bool is_set_up;       /* eventual_set_up_once() was called */
@@ -201,7 +200,7 @@ uint64_t eventual_oldest_stamp(const struct node_eventual *v);
 void eventual_send_stop(struct node_eventual *v);
 void eventual_send_free(struct node_eventual *v);
 /* Handles NET_EVENTUAL_WRITES: another store sends its pending writes of a region that this store leads. */
-void eventual_receive(void *user, struct net_call *net);
+void eventual_receive(void *user, const struct node_call *call);
 
 enum { EVENTUAL_KEY_MAX = 4 + COMMAND_KEY_MAX };
 /* Encodes a key as regions and pending writes have it: the namespace, then the user's key. */

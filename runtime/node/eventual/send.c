@@ -762,7 +762,7 @@ static err_t read_bodies(struct received_writes *r, struct bytes in, struct err 
     return in.len == 0 ? ERR_OK : err_set(e, ERR_INVALID_ARGUMENT, "the request is malformed");
 }
 
-void eventual_receive(void *user, struct net_call *net)
+void eventual_receive(void *user, const struct node_call *call)
 {
     struct node_eventual *v = user;
     struct received_writes *r = calloc(1, sizeof *r);
@@ -770,8 +770,8 @@ void eventual_receive(void *user, struct net_call *net)
     if (r == NULL)
         abort(); /* no memory for a small struct */
     r->owner = v;
-    node_call_begin(&r->call, &v->node->calls, v->metrics, net);
-    err_t rc = read_bodies(r, net_call_body(net), &e);
+    r->call = *call;
+    err_t rc = read_bodies(r, call->request->body, &e);
     if (rc != ERR_OK) {
         received_writes_end(r, rc, e.msg);
         return;
@@ -783,7 +783,7 @@ void eventual_receive(void *user, struct net_call *net)
         r->merge = (struct eventual_leader_merge){ .owner = v,
                                                    .bodies = r->bodies,
                                                    .count = r->write.count,
-                                                   .deadline = net_call_deadline(net),
+                                                   .deadline = call->request->deadline,
                                                    .all_required = !r->accepts_partial,
                                                    .done = received_merge_done };
         eventual_leader_merge_start(&r->merge);
@@ -791,7 +791,7 @@ void eventual_receive(void *user, struct net_call *net)
     }
     r->write.commands = r->commands;
     r->write.bodies = r->bodies;
-    r->write.deadline = net_call_deadline(net);
+    r->write.deadline = call->request->deadline;
     r->write.when_full = eventual_only_deletes(r->commands, r->write.count);
     r->write.done = received_write_done;
     v->under_way++;

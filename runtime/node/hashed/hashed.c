@@ -165,6 +165,12 @@ void node_hashed_get(struct node *n, struct region_read *q)
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
 
+/* Another store scans the buckets whose regions this store leads. */
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_HASHED_SCAN, "HashedScan", hashed_scan_handle, NEEDS_NODE, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER),
+};
+
 struct node_hashed *node_hashed_new(struct node *n)
 {
     struct node_hashed *h = calloc(1, sizeof *h);
@@ -174,7 +180,7 @@ struct node_hashed *node_hashed_new(struct node *n)
     list_init(&h->writes);
     list_init(&h->scans);
     cores_init(&h->cores, n->env, n->options.cores);
-    h->metrics = node_calls_add(&n->calls, "HashedScan");
+    NODE_CALLS_ADD(&n->calls, methods, h);
     return h;
 }
 
@@ -192,10 +198,4 @@ void node_hashed_free(struct node_hashed *h)
 {
     assert(h == NULL || (h->gets == 0 && list_empty(&h->writes) && list_empty(&h->scans)));
     free(h);
-}
-
-struct net_handler node_hashed_handler(struct node_hashed *h)
-{
-    return (struct net_handler){ NET_HASHED_SCAN, "HashedScan", hashed_scan_handle, h,
-                                 .internal = true };
 }

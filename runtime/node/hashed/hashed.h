@@ -52,6 +52,3 @@ bool node_hashed_find_route(struct node *n, uint32_t ns, struct bytes key, struc
 
 /* Returns the highest stamp in the responses of other stores to scans of this node. */
 uint64_t node_hashed_scan_hlc(const struct node_hashed *h);
-
-/* Returns the handler for scans that come from other stores: it reads the buckets whose regions this store leads. */
-struct net_handler node_hashed_handler(struct node_hashed *h);

@@ -8,11 +8,10 @@
 
 struct node_hashed {
     struct node *node;
-    struct cores cores; /* threads that read the pages of scans, and call shard functions */
-    struct node_method *metrics; /* counts the requests to node_hashed_handler() */
-    struct list writes, scans;   /* under way */
-    uint64_t gets;               /* number of gets under way */
-    uint64_t scan_hlc;           /* the highest stamp in other stores' responses to scans */
+    struct cores cores;        /* threads that read the pages of scans, and call shard functions */
+    struct list writes, scans; /* under way */
+    uint64_t gets;             /* number of gets under way */
+    uint64_t scan_hlc;         /* the highest stamp in other stores' responses to scans */
     bool stopped;
 };
 
@@ -30,4 +29,4 @@ struct bytes hashed_encode(uint32_t ns, uint16_t slot, struct bytes key,
 void hashed_write_stop(struct node_hashed *h);
 void hashed_scan_stop(struct node_hashed *h);
 /* Handles NET_HASHED_SCAN: another store scans buckets whose regions this store leads. */
-void hashed_scan_handle(void *user, struct net_call *net);
+void hashed_scan_handle(void *user, const struct node_call *call);

@@ -431,13 +431,13 @@ static bool read_request(struct bytes in, struct hashed_range *range)
            scan->end.len <= COMMAND_KEY_MAX;
 }
 
-void hashed_scan_handle(void *user, struct net_call *net)
+void hashed_scan_handle(void *user, const struct node_call *call)
 {
     struct node_hashed *h = user;
-    struct hashed_scan *op = scan_new(h, net_call_deadline(net));
+    struct hashed_scan *op = scan_new(h, call->request->deadline);
     struct hashed_range *range = &op->range;
-    node_call_begin(&op->call, &h->node->calls, h->metrics, net);
-    bool is_valid = read_request(net_call_body(net), range);
+    op->call = *call;
+    bool is_valid = read_request(call->request->body, range);
     range->slots = node_hashed_layout(h, range->scan.ns).slots;
     if (!is_valid || range->first >= range->end || range->end > slots_count(range->slots)) {
         bool unknown =

@@ -80,9 +80,10 @@ static void inherit_context(struct command *c, const struct region_context *cont
 
 /* Checks that the request may write to the namespace. Clients get ERR_MODE_MISMATCH for a namespace of assertions. A
  * batch from another store may write there, because that store has checked the assertions. */
-static err_t check_namespace(const struct kv_method *m, struct command *c, struct err *e)
+static err_t check_namespace(const struct kv_op *op, struct command *c, struct err *e)
 {
-    const struct kv_backend *b = &m->kv->backend;
+    const struct kv_method *m = op->method;
+    const struct kv_backend *b = &op->kv->backend;
     uint32_t id = c->namespace_id;
     if (m->restored) {
         err_t rc = b->check_restored_row(b->self, c);
@@ -92,9 +93,9 @@ static err_t check_namespace(const struct kv_method *m, struct command *c, struc
         if (rc == ERR_INVALID_ARGUMENT)
             return err_set(e, rc, "a raw row of a backup needs a client_id and a seq");
         /* kv_check_namespace() finds the other errors too, and adds a message */
-        return rc == ERR_OK ? ERR_OK : kv_check_namespace(m->kv, id, e);
+        return rc == ERR_OK ? ERR_OK : kv_check_namespace(op->kv, id, e);
     }
-    err_t rc = kv_check_namespace(m->kv, id, e);
+    err_t rc = kv_check_namespace(op->kv, id, e);
     return m->from_store && rc == ERR_MODE_MISMATCH ? ERR_OK : rc;
 }
 
@@ -111,7 +112,7 @@ static err_t decode_commands(struct kv_op *op, struct bytes in,
         err_t rc = decode_command(f.bytes, m->from_store || m->restored, &op->commands[i],
                                   &op->bodies[i], e);
         if (rc == ERR_OK)
-            rc = check_namespace(m, &op->commands[i], e);
+            rc = check_namespace(op, &op->commands[i], e);
         if (rc != ERR_OK)
             return err_wrap(e, rc, "nothing was done because of command %u of the batch", i);
         inherit_context(&op->commands[i], context);
@@ -126,8 +127,7 @@ static void put_command_result(struct kv_op *op, struct buf *scratch,
                                const struct storage_result *result, const struct command *command)
 {
     struct storage_result shown = *result;
-    if (op->write.count > 1 &&
-        op->reply.len + shown.value.len > op->method->kv->config.scan_bytes_max)
+    if (op->write.count > 1 && op->reply.len + shown.value.len > op->kv->config.scan_bytes_max)
         shown.has_value = false;
     buf_clear(scratch);
     kv_put_result(scratch, 1, &shown, command);
@@ -140,7 +140,7 @@ static void put_command_result(struct kv_op *op, struct buf *scratch,
  * a client that looks no further that they were done. Stores and restores read each result. */
 static bool is_expired(const struct kv_op *op)
 {
-    const struct kv_backend *b = &op->method->kv->backend;
+    const struct kv_backend *b = &op->kv->backend;
     bool expired = !op->method->from_store && !op->method->restored;
     for (uint32_t i = 0; i < op->write.count && expired; i++)
         expired = b->result(b->self, &op->write, i)->rc == ERR_SESSION_EXPIRED;
@@ -156,7 +156,7 @@ static void batch_done(struct region_write *w)
         return;
     }
     /* Field numbers of BatchResponse: status 1, results 2 { status 1, version 2 }, hlc 3 */
-    const struct kv_backend *b = &op->method->kv->backend;
+    const struct kv_backend *b = &op->kv->backend;
     struct buf scratch = { 0 };
     /* A batch of one command from another store may be a client's single write, which that store passes on. On a
      * conflict that client must get the key's current value. So if there was no room for the value, the batch fails
@@ -170,7 +170,7 @@ static void batch_done(struct region_write *w)
         put_command_result(op, &scratch, b->result(b->self, w, i), &op->commands[i]);
     buf_free(&scratch);
     pb_append_u64(&op->reply, 3, w->hlc);
-    if (op->reply.len > net_call_response_max(op->call.net))
+    if (op->reply.len > op->call.request->caller->response_max)
         kv_op_fail(
             op, ERR_UNDETERMINED,
             "the batch was done, but its results do not fit into a frame (limits.frame_max): read "
@@ -180,11 +180,12 @@ static void batch_done(struct region_write *w)
         kv_op_reply(op, status.rc);
 }
 
-void kv_handle_batch(void *user, struct net_call *call)
+void kv_handle_batch(void *user, const struct node_call *call)
 {
-    const struct kv_method *m = user;
-    struct kv_op *op = kv_op_begin(m, call);
-    struct bytes body = net_call_body(call);
+    struct kv *kv = user;
+    struct kv_op *op = kv_op_begin(kv, call);
+    const struct kv_method *m = op->method;
+    struct bytes body = call->request->body;
     struct region_context context;
     uint64_t count = 0;
     if (body.len > COMMAND_ENTRY_MAX) {
@@ -211,11 +212,11 @@ void kv_handle_batch(void *user, struct net_call *call)
     op->write.bodies = op->bodies;
     op->write.count = (uint32_t)count;
     op->write.when_full = false; /* a pooled operation still has data of its last request */
-    op->write.trace = net_call_trace(call);
-    op->write.zone = net_call_zone(call);
-    op->write.deadline = net_call_deadline(call);
+    op->write.trace = call->request->trace;
+    op->write.zone = call->request->zone;
+    op->write.deadline = call->request->deadline;
     op->write.done = batch_done;
-    const struct kv_backend *b = &m->kv->backend;
+    const struct kv_backend *b = &op->kv->backend;
     (m->restored     ? b->write_restored
      : m->from_store ? b->write_rows
                      : b->write)(b->self, &op->write);

@@ -1,5 +1,5 @@
-/* A test fixture: the key-value handlers with a fake store. It defines net_call_*, net_peers_cancel() and the clock
- * itself, so that the tests need no connection. */
+/* A test fixture: the key-value handlers with a fake store. It defines net_peers_cancel() and the clock itself, so
+ * that the tests need no connection. */
 #pragma once
 #include "kv.h"
 
@@ -16,80 +16,26 @@ enum {
     READ_HLC = 60,         /* the stamp of a read is this plus the length of its key */
 };
 
-struct net_call {
+struct fake_call {
+    struct net_request request;
+    struct net_caller caller;
     struct buf body, reply;
     unsigned replies;
-    uint16_t method;
     uint64_t store;
     size_t room; /* space for its response; 0: unlimited */
 };
 
-struct bytes net_call_body(const struct net_call *call)
+static void fake_reply(const struct node_call *c, struct buf *body)
 {
-    return buf_bytes(&call->body);
-}
-
-struct bytes net_call_zone(const struct net_call *call)
-{
-    (void)call;
-    return (struct bytes){ 0 };
-}
-struct bytes net_call_trace(const struct net_call *call)
-{
-    (void)call;
-    return (struct bytes){ 0 };
-}
-
-uint16_t net_call_method(const struct net_call *call)
-{
-    return call->method;
-}
-
-bool net_call_follows_redirects(const struct net_call *call)
-{
-    (void)call;
-    return true;
-}
-
-uint64_t net_call_store(const struct net_call *call)
-{
-    return call->store;
-}
-
-const struct env_peer *net_call_peer(const struct net_call *call)
-{
-    static const struct env_peer peer = { .address = "127.0.0.1:1" };
-    (void)call;
-    return &peer;
+    struct fake_call *call = (struct fake_call *)c->net;
+    call->replies++;
+    CHECK_EQ(buf_append(&call->reply, buf_bytes(body)), ERR_OK);
 }
 
 bool net_peers_cancel(struct net_peer_call *call)
 {
     (void)call;
     return true; /* the request was sent already */
-}
-
-size_t net_call_response_max(const struct net_call *call)
-{
-    return call->room != 0 ? call->room : SIZE_MAX;
-}
-
-uint64_t net_call_deadline(const struct net_call *call)
-{
-    (void)call;
-    return CALL_DEADLINE;
-}
-
-void net_call_reply(struct net_call *call, struct buf *body)
-{
-    call->replies++;
-    call->reply = buf_take(body);
-}
-
-void net_call_reply_bytes(struct net_call *call, struct bytes body)
-{
-    call->replies++;
-    CHECK_EQ(buf_append(&call->reply, body), ERR_OK);
 }
 
 uint64_t env_now(struct env *env)
@@ -108,7 +54,7 @@ uint64_t env_wall(struct env *env)
 struct fake {
     struct node_calls calls;
     struct kv *kv;
-    struct net_call call;
+    struct fake_call call;
     /* what the fake store returns */
     err_t rc;
     uint32_t backoff_ms;
@@ -255,6 +201,7 @@ static struct fake *forwarding_new(bool gateway)
     struct fake *f = fake_new();
     f->rc = ERR_REGION_NOT_FOUND;
     kv_free(f->kv);
+    f->calls = (struct node_calls){ 0 };
     struct kv_backend b = { .write = fake_write,
                             .get = fake_get,
                             .check_namespace = fake_check_namespace,
@@ -274,11 +221,18 @@ static void call_handler(struct fake *f, uint16_t method, struct bytes body)
     buf_clear(&f->call.body);
     CHECK_EQ(buf_append(&f->call.body, body), ERR_OK);
     f->call.replies = 0;
-    f->call.method = method;
-    const struct net_handler *h = kv_handlers(f->kv);
-    for (unsigned i = 0; i < KV_HANDLERS; i++)
-        if (h[i].method == method)
-            h[i].handle(h[i].user, &f->call);
+    static const struct env_peer peer = { .address = "127.0.0.1:1" };
+    f->call.caller =
+        (struct net_caller){ .peer = &peer,
+                             .store = f->call.store,
+                             .follows_redirects = true,
+                             .response_max = f->call.room != 0 ? f->call.room : SIZE_MAX };
+    f->call.request = (struct net_request){ .method = method,
+                                            .caller = &f->call.caller,
+                                            .body = buf_bytes(&f->call.body),
+                                            .deadline = CALL_DEADLINE };
+    node_call_run(node_calls_find(&f->calls, method), &f->call.request, (struct net_call *)&f->call,
+                  fake_reply);
 }
 
 /* Like call_handler(), for a request that is answered at once. */

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "base/container.h"
-#include "base/pb.h"
 #include "net/status.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
@@ -24,23 +23,6 @@ struct forwarded {
     unsigned tries;            /* how many times the request was sent */
 };
 
-/* Returns true if requests with this method may not be idempotent. The writes of a restore are idempotent, so they are
- * not listed. */
-static bool may_differ_when_repeated(uint16_t method)
-{
-    switch (method) {
-    case NET_RAW_PUT:
-    case NET_RAW_DELETE:
-    case NET_CAS:
-    case NET_CAS_DELETE:
-    case NET_BATCH:
-    case NET_CREATE_NAMESPACE:
-        return true;
-    default:
-        return false;
-    }
-}
-
 static void forwarded_free(struct forwarded *f)
 {
     list_remove(&f->link);
@@ -52,7 +34,7 @@ static void forwarded_free(struct forwarded *f)
  * cases it gets NOT_LEADER, and tries again. */
 static void fail_forwarded(struct forwarded *f, bool may_be_done)
 {
-    if (may_be_done && may_differ_when_repeated(f->peer.method))
+    if (may_be_done && f->call.served->method->repeat == REPEAT_UNSAFE)
         node_call_fail(
             &f->call, ERR_UNDETERMINED,
             "the request was sent to the region's leader, whose response did not arrive: it may "
@@ -63,31 +45,17 @@ static void fail_forwarded(struct forwarded *f, bool may_be_done)
     forwarded_free(f);
 }
 
-/* Returns the status in a response. INTERNAL: there is none, or it is malformed. */
-static struct net_status read_status(struct bytes answer)
-{
-    struct pb_field f;
-    struct net_status status = { .code = ERR_INTERNAL };
-    while (pb_next(&answer, &f))
-        if (f.number == 1 && f.type == PB_BYTES) {
-            if (net_status_read(f.bytes, &status) != ERR_OK)
-                status = (struct net_status){ .code = ERR_INTERNAL };
-            break;
-        }
-    return status;
-}
-
 static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body);
 
 static void send(struct forwarded *f)
 {
-    struct net_call *net = f->call.net;
+    const struct net_request *request = f->call.request;
     f->tries++;
-    f->peer = (struct net_peer_call){ .method = net_call_method(net),
-                                      .body = net_call_body(net),
-                                      .trace = net_call_trace(net),
-                                      .zone = net_call_zone(net),
-                                      .deadline = net_call_deadline(net),
+    f->peer = (struct net_peer_call){ .method = request->method,
+                                      .body = request->body,
+                                      .trace = request->trace,
+                                      .zone = request->zone,
+                                      .deadline = request->deadline,
                                       .impatient = true,
                                       .done = call_done };
     f->owner->config.call(f->owner->config.self, f->to.leader_store, &f->peer);
@@ -109,7 +77,7 @@ static bool follow_redirect(struct forwarded *f, const struct net_status *status
 static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
 {
     struct forwarded *f = container_of(peer, struct forwarded, peer);
-    struct net_status status = read_status(body);
+    struct net_status status = net_status_of(body);
     struct buf reply = { 0 };
     if (rc == ERR_TOO_LARGE) { /* trying again would not help */
         node_call_fail(&f->call, rc,
@@ -130,8 +98,8 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
     }
     /* The connection replaces a response that is too long by TOO_LARGE. The client would then think that its write was
      * not done. So it gets UNDETERMINED instead. */
-    bool hides_write =
-        body.len > net_call_response_max(f->call.net) && may_differ_when_repeated(f->peer.method);
+    bool hides_write = body.len > f->call.request->caller->response_max &&
+                       f->call.served->method->repeat == REPEAT_UNSAFE;
     if (!hides_write && buf_append(&reply, body) == ERR_OK) {
         node_call_reply(&f->call, status.code, &reply);
         forwarded_free(f);
@@ -143,14 +111,16 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
 
 bool node_forward(const struct node_call *call, const struct region_hint *to, bool client_follows)
 {
-    struct node_forwards *owner = call->calls->forwards;
+    struct node_forwards *owner = call->served->calls->forwards;
     /* a request that another node has sent is never passed on to a third one */
-    if (owner == NULL || owner->stopped || to->leader_store == 0 || net_call_store(call->net) != 0)
+    if (owner == NULL || owner->stopped || to->leader_store == 0 ||
+        call->request->caller->store != 0)
         return false;
     const struct node_forwards_config *config = &owner->config;
-    bool client_goes_there = client_follows && !config->gateway &&
-                             (config->is_unreachable == NULL ||
-                              !config->is_unreachable(config->self, call->net, to->leader_store));
+    bool client_goes_there =
+        client_follows && !config->gateway &&
+        (config->is_unreachable == NULL ||
+         !config->is_unreachable(config->self, call->request->caller->peer, to->leader_store));
     if (client_goes_there)
         return false;
     struct forwarded *f = calloc(1, sizeof *f);

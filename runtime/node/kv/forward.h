@@ -21,7 +21,7 @@ struct node_forwards_config {
     bool gateway;
     /* Returns true if the client cannot connect to the store, so that its request is forwarded. NULL: every client
      * can. */
-    bool (*is_unreachable)(void *self, const struct net_call *call, uint64_t store);
+    bool (*is_unreachable)(void *self, const struct env_peer *client, uint64_t store);
 };
 /* Creates the state, and lets `calls` forward requests from now on. */
 struct node_forwards *node_forwards_new(struct node_calls *calls,

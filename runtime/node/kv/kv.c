@@ -13,9 +13,8 @@ enum {
     NO_ROOM_MS = 20,
 };
 
-struct kv_op *kv_op_begin(const struct kv_method *m, struct net_call *call)
+struct kv_op *kv_op_begin(struct kv *kv, const struct node_call *call)
 {
-    struct kv *kv = m->kv;
     struct kv_op *op = kv->pool;
     if (op != NULL) {
         kv->pool = op->next;
@@ -24,10 +23,11 @@ struct kv_op *kv_op_begin(const struct kv_method *m, struct net_call *call)
         abort(); /* no memory for a small struct */
     }
     kv->under_way++;
-    op->method = m;
+    op->kv = kv;
+    op->method = call->served->method->variant;
     op->error.code = ERR_OK;
     op->error.msg[0] = 0;
-    node_call_begin(&op->call, kv->calls, m->metrics, call);
+    op->call = *call;
     return op;
 }
 
@@ -40,7 +40,7 @@ static void op_free(struct kv_op *op)
 
 void kv_op_end(struct kv_op *op)
 {
-    struct kv *kv = op->method->kv;
+    struct kv *kv = op->kv;
     kv->under_way--;
     free(op->commands);
     free(op->bodies);
@@ -195,7 +195,7 @@ static void write_done(struct region_write *w)
         kv_op_refuse(op, w->rc, w->error.msg, w->backoff_ms, &w->hint, &op->command, /* count */ 1);
         return;
     }
-    const struct kv_backend *b = &op->method->kv->backend;
+    const struct kv_backend *b = &op->kv->backend;
     const struct storage_result *result = b->result(b->self, w, 0);
     if (kv_op_fail_if_no_room(op, result))
         return;
@@ -211,14 +211,15 @@ static void write_done(struct region_write *w)
     kv_op_reply(op, result->rc);
 }
 
-void kv_handle_write(void *user, struct net_call *call)
+void kv_handle_write(void *user, const struct node_call *call)
 {
-    const struct kv_method *m = user;
-    struct kv_op *op = kv_op_begin(m, call);
-    op->body = net_call_body(call);
+    struct kv *kv = user;
+    struct kv_op *op = kv_op_begin(kv, call);
+    const struct kv_method *m = op->method;
+    op->body = call->request->body;
     err_t rc = command_decode(m->kind, op->body, &op->command, &op->error);
     if (rc == ERR_OK)
-        rc = kv_check_namespace(m->kv, op->command.namespace_id, &op->error);
+        rc = kv_check_namespace(kv, op->command.namespace_id, &op->error);
     if (rc != ERR_OK) {
         kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;
@@ -227,11 +228,11 @@ void kv_handle_write(void *user, struct net_call *call)
     op->write.bodies = &op->body;
     op->write.count = 1;
     op->write.when_full = false; /* a pooled operation still has data of its last request */
-    op->write.trace = net_call_trace(call);
-    op->write.zone = net_call_zone(call);
-    op->write.deadline = net_call_deadline(call);
+    op->write.trace = call->request->trace;
+    op->write.zone = call->request->zone;
+    op->write.deadline = call->request->deadline;
     op->write.done = write_done;
-    m->kv->backend.write(m->kv->backend.self, &op->write);
+    kv->backend.write(kv->backend.self, &op->write);
 }
 
 /* ---- Reads of one key --------------------------------------------------------------------- */
@@ -248,7 +249,7 @@ static void get_done(struct region_read *q)
         kv_op_refuse(op, q->rc, q->error.msg, q->backoff_ms, &q->hint, &asked, /* count */ 1);
         return;
     }
-    const struct kv_backend *b = &op->method->kv->backend;
+    const struct kv_backend *b = &op->kv->backend;
     node_put_status(&op->reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
     pb_append_u64(&op->reply, 2, found);
     if (op->method->cas) { /* CasGetResponse: found 2, version 3, value 4, hlc 5 */
@@ -263,16 +264,17 @@ static void get_done(struct region_read *q)
     kv_op_reply(op, ERR_OK);
 }
 
-void kv_handle_get(void *user, struct net_call *call)
+void kv_handle_get(void *user, const struct node_call *call)
 {
-    const struct kv_method *m = user;
-    struct kv_op *op = kv_op_begin(m, call);
+    struct kv *kv = user;
+    struct kv_op *op = kv_op_begin(kv, call);
+    const struct kv_method *m = op->method;
     struct command c;
     /* RawGetRequest and CasGetRequest have the same fields as RawDeleteRequest: context 1, namespace_id 2, key 3. So
      * they use the same decoder and have the same limits. */
-    err_t rc = command_decode(COMMAND_RAW_DELETE, net_call_body(call), &c, &op->error);
+    err_t rc = command_decode(COMMAND_RAW_DELETE, call->request->body, &c, &op->error);
     if (rc == ERR_OK)
-        rc = kv_check_namespace(m->kv, c.namespace_id, &op->error);
+        rc = kv_check_namespace(kv, c.namespace_id, &op->error);
     if (rc != ERR_OK) {
         kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;
@@ -280,60 +282,59 @@ void kv_handle_get(void *user, struct net_call *call)
     struct region_read *q = &op->read;
     q->context =
         (struct region_context){ c.region_id,  c.conf_ver, c.epoch_version, c.peer_id,
-                                 c.client_hlc, c.stale_ms, c.read_at,       net_call_zone(call) };
+                                 c.client_hlc, c.stale_ms, c.read_at,       call->request->zone };
     q->cas = m->cas;
     q->ns = c.namespace_id;
     q->key = c.key;
     q->value = &op->value;
-    q->deadline = net_call_deadline(call);
+    q->deadline = call->request->deadline;
     q->done = get_done;
-    m->kv->backend.get(m->kv->backend.self, q);
+    kv->backend.get(kv->backend.self, q);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
 
+#define VARIANT(...) .variant = (&(const struct kv_method){ __VA_ARGS__ })
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_RAW_PUT, "RawPut", kv_handle_write, NEEDS_WRITE_KEY, GATEWAY_ALLOWED,
+                REPEAT_UNSAFE, AUDIT_NEVER, VARIANT(.kind = COMMAND_RAW_PUT)),
+    NODE_METHOD(NET_RAW_GET, "RawGet", kv_handle_get, NEEDS_READ_KEY, GATEWAY_ALLOWED, REPEAT_SAFE,
+                AUDIT_NEVER, VARIANT(.cas = false)),
+    NODE_METHOD(NET_RAW_DELETE, "RawDelete", kv_handle_write, NEEDS_WRITE_KEY, GATEWAY_ALLOWED,
+                REPEAT_UNSAFE, AUDIT_NEVER, VARIANT(.kind = COMMAND_RAW_DELETE)),
+    NODE_METHOD(NET_RAW_SCAN, "RawScan", kv_handle_scan, NEEDS_READ_RANGE, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER, .returns_page = true, VARIANT(.cas = false)),
+    NODE_METHOD(NET_CAS, "Cas", kv_handle_write, NEEDS_WRITE_KEY, GATEWAY_ALLOWED, REPEAT_UNSAFE,
+                AUDIT_NEVER, VARIANT(.kind = COMMAND_CAS)),
+    NODE_METHOD(NET_CAS_GET, "CasGet", kv_handle_get, NEEDS_READ_KEY, GATEWAY_ALLOWED, REPEAT_SAFE,
+                AUDIT_NEVER, VARIANT(.cas = true)),
+    NODE_METHOD(NET_CAS_DELETE, "CasDelete", kv_handle_write, NEEDS_WRITE_KEY, GATEWAY_ALLOWED,
+                REPEAT_UNSAFE, AUDIT_NEVER, VARIANT(.kind = COMMAND_CAS_DELETE)),
+    NODE_METHOD(NET_CAS_SCAN, "CasScan", kv_handle_scan, NEEDS_READ_RANGE, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER, .returns_page = true, VARIANT(.cas = true)),
+    NODE_METHOD(NET_RAW_SCAN_REVERSE, "RawScanReverse", kv_handle_scan, NEEDS_READ_RANGE,
+                GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER, .returns_page = true,
+                VARIANT(.down = true)),
+    NODE_METHOD(NET_CAS_SCAN_REVERSE, "CasScanReverse", kv_handle_scan, NEEDS_READ_RANGE,
+                GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER, .returns_page = true,
+                VARIANT(.cas = true, .down = true)),
+    NODE_METHOD(NET_BATCH, "Batch", kv_handle_batch, NEEDS_WRITE_BATCH, GATEWAY_ALLOWED,
+                REPEAT_UNSAFE, AUDIT_NEVER, VARIANT(.from_store = false)),
+    NODE_METHOD(NET_HASHED_WRITES, "HashedWrites", kv_handle_batch, NEEDS_NODE, GATEWAY_ALLOWED,
+                REPEAT_UNSAFE, AUDIT_NEVER, VARIANT(.from_store = true)),
+    NODE_METHOD(NET_RESTORE_ROWS, "RestoreRows", kv_handle_batch, NEEDS_ADMIN, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "restore", VARIANT(.restored = true)),
+};
+
 struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
                   const struct kv_config *config)
 {
-    static const struct {
-        uint16_t number;
-        const char *name;
-        void (*handle)(void *user, struct net_call *call);
-        enum command_kind kind;
-        bool cas, down, from_store, restored;
-    } methods[KV_HANDLERS] = {
-        { NET_RAW_PUT, "RawPut", kv_handle_write, COMMAND_RAW_PUT, .cas = false },
-        { NET_RAW_GET, "RawGet", kv_handle_get, 0, .cas = false },
-        { NET_RAW_DELETE, "RawDelete", kv_handle_write, COMMAND_RAW_DELETE, .cas = false },
-        { NET_RAW_SCAN, "RawScan", kv_handle_scan, 0, .cas = false },
-        { NET_CAS, "Cas", kv_handle_write, COMMAND_CAS, .cas = true },
-        { NET_CAS_GET, "CasGet", kv_handle_get, 0, .cas = true },
-        { NET_CAS_DELETE, "CasDelete", kv_handle_write, COMMAND_CAS_DELETE, .cas = true },
-        { NET_CAS_SCAN, "CasScan", kv_handle_scan, 0, .cas = true },
-        { NET_RAW_SCAN_REVERSE, "RawScanReverse", kv_handle_scan, 0, .down = true },
-        { NET_CAS_SCAN_REVERSE, "CasScanReverse", kv_handle_scan, 0, .cas = true, .down = true },
-        { NET_BATCH, "Batch", kv_handle_batch, 0, .cas = false },
-        { NET_HASHED_WRITES, "HashedWrites", kv_handle_batch, 0, .from_store = true },
-        { NET_RESTORE_ROWS, "RestoreRows", kv_handle_batch, 0, .restored = true },
-    };
     struct kv *kv = calloc(1, sizeof *kv);
     if (kv == NULL)
         abort(); /* no memory for a small struct */
-    kv->calls = calls;
     kv->backend = *backend;
     kv->config = *config;
-    for (unsigned i = 0; i < KV_HANDLERS; i++) {
-        kv->methods[i] = (struct kv_method){ .kv = kv,
-                                             .metrics = node_calls_add(calls, methods[i].name),
-                                             .kind = methods[i].kind,
-                                             .cas = methods[i].cas,
-                                             .down = methods[i].down,
-                                             .from_store = methods[i].from_store,
-                                             .restored = methods[i].restored };
-        kv->handlers[i] =
-            (struct net_handler){ methods[i].number, methods[i].name, methods[i].handle,
-                                  &kv->methods[i], .internal = methods[i].from_store };
-    }
+    NODE_CALLS_ADD(calls, methods, kv);
     return kv;
 }
 
@@ -348,11 +349,6 @@ void kv_free(struct kv *kv)
         op_free(op);
     }
     free(kv);
-}
-
-const struct net_handler *kv_handlers(const struct kv *kv)
-{
-    return kv->handlers;
 }
 
 uint64_t kv_under_way(const struct kv *kv)

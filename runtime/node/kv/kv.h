@@ -1,8 +1,8 @@
 /* Handlers of key-value requests.
  *
- *   net_call --body, decoded in place--> struct command --> kv_backend (the regions; a fake in tests)
+ *  node_call --body, decoded in place--> struct command --> kv_backend (the regions; a fake in tests)
  *                                                                | later
- *   net_call_reply <--response, encoded by hand-- results
+ *  node_call_reply <--response, encoded by hand-- results
  *
  * Request bodies are borrowed from the connection until the response. Operations are pooled. */
 #pragma once
@@ -56,13 +56,10 @@ struct kv_config {
 };
 
 struct kv;
-/* `calls` must outlive the result. */
+/* Adds the methods to `calls`. */
 struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
                   const struct kv_config *config);
 void kv_free(struct kv *kv); /* No operation may be running. NULL is allowed. */
 
-enum { KV_HANDLERS = 13 };
-/* Returns the handlers to register with a server; valid as long as `kv`. */
-const struct net_handler *kv_handlers(const struct kv *kv);
 /* Returns the number of operations that have no response yet. */
 uint64_t kv_under_way(const struct kv *kv);

@@ -6,10 +6,8 @@
 
 enum { KV_OPS_KEPT = 1024 }; /* maximum number of operations in the pool */
 
-/* One RPC method. */
+/* How the methods of one handler differ (node_method.variant). */
 struct kv_method {
-    struct kv *kv;
-    struct node_method *metrics;
     enum command_kind kind; /* only for single writes */
     bool cas;               /* only for reads: the keys are versioned */
     bool down;              /* only for scans: from the last key to the first */
@@ -20,6 +18,7 @@ struct kv_method {
 /* One request, from its handler to its response. */
 struct kv_op {
     struct kv_op *next; /* in the pool */
+    struct kv *kv;
     const struct kv_method *method;
     struct node_call call;
     union {
@@ -37,17 +36,14 @@ struct kv_op {
 };
 
 struct kv {
-    struct node_calls *calls;
     struct kv_backend backend;
     struct kv_config config;
-    struct kv_method methods[KV_HANDLERS];
-    struct net_handler handlers[KV_HANDLERS];
     struct kv_op *pool;
     unsigned pooled;
     uint64_t under_way;
 };
 
-struct kv_op *kv_op_begin(const struct kv_method *m, struct net_call *call);
+struct kv_op *kv_op_begin(struct kv *kv, const struct node_call *call);
 /* Returns the operation to the pool. Call it after the response was sent, or when another part of the node will send
  * the response. */
 void kv_op_end(struct kv_op *op);
@@ -76,7 +72,7 @@ MUST_USE err_t kv_decode_context_without_seq(struct bytes in, struct region_cont
 void kv_put_result(struct buf *b, uint32_t number, const struct storage_result *result,
                    const struct command *command);
 
-void kv_handle_write(void *user, struct net_call *call);
-void kv_handle_get(void *user, struct net_call *call);
-void kv_handle_scan(void *user, struct net_call *call);
-void kv_handle_batch(void *user, struct net_call *call);
+void kv_handle_write(void *user, const struct node_call *call);
+void kv_handle_get(void *user, const struct node_call *call);
+void kv_handle_scan(void *user, const struct node_call *call);
+void kv_handle_batch(void *user, const struct node_call *call);

@@ -639,8 +639,8 @@ TEST(kv_counts_responses_by_method_and_status)
     f->rc = ERR_SERVER_IS_BUSY;
     send(f, NET_RAW_GET, &q.base);
     for (unsigned i = 0; i < f->calls.count; i++) {
-        const struct node_method *m = &f->calls.methods[i];
-        if (strcmp(m->name, "RawGet") == 0) {
+        const struct node_served *m = &f->calls.served[i];
+        if (strcmp(m->method->name, "RawGet") == 0) {
             CHECK_EQ(m->outcomes[ERR_OK], 1);
             CHECK_EQ(m->outcomes[ERR_SERVER_IS_BUSY], 1);
             CHECK_EQ(m->latency_us.count, 2);

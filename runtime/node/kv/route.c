@@ -68,7 +68,7 @@ static bool are_in_several_regions(struct kv *kv, const struct command *asked, u
 void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t backoff_ms,
                   const struct region_hint *hint, const struct command *asked, uint32_t count)
 {
-    struct kv *kv = op->method->kv;
+    struct kv *kv = op->kv;
     struct kv_route route;
     struct region_hint leader = *hint;
     bool hides_regions = kv->backend.hides_regions != NULL &&

@@ -41,7 +41,7 @@ static void scan_done(struct region_scan *s)
     pb_append_u64(&op->reply, 3, s->more);
     if (s->more)
         pb_append_bytes(&op->reply, 4, buf_bytes(&s->next));
-    const struct kv_backend *b = &op->method->kv->backend;
+    const struct kv_backend *b = &op->kv->backend;
     pb_append_u64(&op->reply, 5, b->read_hlc(b->self, s->context.region_id, s->args.ns, first_key));
     buf_free(&s->next);
     kv_op_reply(op, ERR_OK);
@@ -97,14 +97,14 @@ static err_t scan_check(const struct region_scan *s, bool has_end, struct err *e
     return ERR_OK;
 }
 
-void kv_handle_scan(void *user, struct net_call *call)
+void kv_handle_scan(void *user, const struct node_call *call)
 {
-    const struct kv_method *m = user;
-    struct kv *kv = m->kv;
-    struct kv_op *op = kv_op_begin(m, call);
+    struct kv *kv = user;
+    struct kv_op *op = kv_op_begin(kv, call);
+    const struct kv_method *m = op->method;
     struct region_scan *s = &op->scan;
     bool has_end;
-    err_t rc = scan_decode(net_call_body(call), s, &has_end, &op->error);
+    err_t rc = scan_decode(call->request->body, s, &has_end, &op->error);
     if (rc == ERR_OK)
         rc = scan_check(s, has_end, &op->error);
     if (rc == ERR_OK)
@@ -121,9 +121,9 @@ void kv_handle_scan(void *user, struct net_call *call)
     s->next = (struct buf){ 0 };
     s->row = scan_row;
     s->user = op;
-    s->trace = net_call_trace(call);
-    s->context.zone = net_call_zone(call);
-    s->deadline = net_call_deadline(call);
+    s->trace = call->request->trace;
+    s->context.zone = call->request->zone;
+    s->deadline = call->request->deadline;
     s->done = scan_done;
     /* scan_row() appends the rows after this status; after an error the response is not used */
     node_put_status(&op->reply, 1, ERR_OK, (struct bytes){ 0 }, 0);

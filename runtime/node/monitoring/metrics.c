@@ -42,20 +42,20 @@ static void add_requests(const struct node *n, const struct metrics_sink *s)
                                     METRIC_HISTOGRAM };
     char labels[128];
     for (unsigned i = 0; i < n->calls.count; i++) {
-        const struct node_method *m = &n->calls.methods[i];
+        const struct node_served *m = &n->calls.served[i];
         for (unsigned code = 0; code < NODE_CODES; code++) {
             /* errors that have never occurred are left out */
             if (m->outcomes[code] == 0 && code != ERR_OK)
                 continue;
-            snprintf(labels, sizeof labels, "method=\"%s\",code=\"%s\"", m->name,
+            snprintf(labels, sizeof labels, "method=\"%s\",code=\"%s\"", m->method->name,
                      err_name((err_t)code));
             s->sample(s->user, &total, labels, (double)m->outcomes[code]);
         }
     }
     /* The latencies need a loop of their own: Prometheus wants all samples of one metric together. */
     for (unsigned i = 0; i < n->calls.count; i++) {
-        const struct node_method *m = &n->calls.methods[i];
-        snprintf(labels, sizeof labels, "method=\"%s\"", m->name);
+        const struct node_served *m = &n->calls.served[i];
+        snprintf(labels, sizeof labels, "method=\"%s\"", m->method->name);
         s->histogram(s->user, &latency, labels, &m->latency_us);
     }
 }

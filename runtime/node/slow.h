@@ -1,5 +1,5 @@
 /* The latest slow requests that this node has answered. A request from another store is listed only if it has a trace
- * id. Admin requests and logins are not listed. */
+ * id. Methods with `may_wait` are not listed. */
 #pragma once
 
 #include "base/buf.h"
