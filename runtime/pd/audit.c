@@ -1,7 +1,7 @@
 #include "pd/audit.h"
 
-#include "base/pb.h"
 #include "base/utf8.h"
+#include "codec.h"
 
 enum { WHO_MAX = 128, FROM_MAX = 64, WHAT_MAX = 512, RESULT_MAX = 256 };
 
@@ -11,38 +11,20 @@ struct audit_log {
     struct digest hash; /* of record next - 1 */
 };
 
-static void put_digest(struct buf *out, uint32_t number, const struct digest *d)
-{
-    pb_append_bytes(out, number, bytes_from(d->bytes, sizeof d->bytes));
-}
-
-static bool read_digest(struct bytes in, struct digest *ret)
-{
-    if (in.len == sizeof ret->bytes)
-        memcpy(ret->bytes, in.data, sizeof ret->bytes);
-    return in.len == sizeof ret->bytes;
-}
-
-/* Reads the row PD_ROW_AUDIT_LOG, with the field numbers of pd_audit_append(). If there is no such row, the log is
- * empty. */
+/* Reads the row PD_ROW_AUDIT_LOG. If there is no such row, the log is empty. */
 static err_t read_log(const struct mvcc *rows, struct audit_log *ret, struct err *e)
 {
     struct buf row = { 0 };
-    struct pb_field f;
+    struct arena arena = PD_ARENA;
     struct audit_log log = { .first = 1, .next = 1 };
-    bool good = true;
     err_t rc = pd_rows_get(rows, PD_ROW_AUDIT_LOG, 0, &row, e);
-    struct bytes in = buf_bytes(&row);
-    while (rc == ERR_OK && pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            log.first = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
-            log.next = f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
-            good = good && read_digest(f.bytes, &log.hash);
-    }
-    if (rc == ERR_OK && (!good || in.len != 0 || log.first == 0 || log.first > log.next))
+    const PbAuditLog *m = rc == ERR_OK ? PB_DECODE(AuditLog, buf_bytes(&row), &arena, NULL) : NULL;
+    if (m != NULL)
+        log = (struct audit_log){ .first = m->first, .next = m->next };
+    if (rc == ERR_OK && (m == NULL || !pd_codec_exact(m->hash, log.hash.bytes, DIGEST_SIZE) ||
+                         log.first == 0 || log.first > log.next))
         rc = err_set(e, ERR_CORRUPTION, "the row that describes the audit log is damaged");
+    arena_free(&arena);
     if (rc == ERR_NOT_FOUND) {
         *e = (struct err){ 0 };
         rc = ERR_OK;
@@ -59,52 +41,46 @@ err_t pd_audit_append(const struct mvcc *rows, struct pd_rows *out, const struct
                       struct err *e)
 {
     struct audit_log log;
-    struct buf record = { 0 }, log_row = { 0 };
+    struct buf record = { 0 };
     err_t rc = read_log(rows, &log, e);
     if (rc != ERR_OK)
         return rc;
-    pb_append_u64(&record, 1, log.next);
-    pb_append_u64(&record, 2, r->time_ms);
-    pb_append_u64(&record, 3, r->node);
-    pb_append_bytes(&record, 4, utf8_cut(r->who, WHO_MAX));
-    pb_append_bytes(&record, 5, utf8_cut(r->from, FROM_MAX));
-    pb_append_bytes(&record, 6, utf8_cut(r->what, WHAT_MAX));
-    pb_append_bytes(&record, 7, utf8_cut(r->result, RESULT_MAX));
-    put_digest(&record, 8, &log.hash);
+    PB_ENCODE(&record, PB(AuditRecord, .number = log.next, .time_ms = r->time_ms, .node = r->node,
+                          .who = to_pb(utf8_cut(r->who, WHO_MAX)),
+                          .from = to_pb(utf8_cut(r->from, FROM_MAX)),
+                          .what = to_pb(utf8_cut(r->what, WHAT_MAX)),
+                          .result = to_pb(utf8_cut(r->result, RESULT_MAX)),
+                          .previous = PD_ARRAY(log.hash.bytes)));
     pd_rows_put(out, PD_ROW_AUDIT_RECORD, log.next, buf_bytes(&record));
     log.next++;
     if (log.next - log.first > PD_AUDIT_KEPT)
         pd_rows_remove(out, PD_ROW_AUDIT_RECORD, log.first++);
     log.hash = digest_of(buf_bytes(&record));
-    pb_append_u64(&log_row, 1, log.first);
-    pb_append_u64(&log_row, 2, log.next);
-    put_digest(&log_row, 3, &log.hash);
-    pd_rows_put(out, PD_ROW_AUDIT_LOG, 0, buf_bytes(&log_row));
+    const PbAuditLog *m =
+        PB(AuditLog, .first = log.first, .next = log.next, .hash = PD_ARRAY(log.hash.bytes));
+    pd_codec_put_row(out, PD_ROW_AUDIT_LOG, 0, &m->base);
     buf_free(&record);
-    buf_free(&log_row);
     return ERR_OK;
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
-/* Decodes a record, with the field numbers of pd_audit_append(). False: it is malformed. */
+/* Decodes a record, whose texts point into `in`. False: it is malformed. */
 static bool read_record(struct bytes in, struct pd_audit_record *ret)
 {
-    struct pb_field f;
-    bool good = false;
-    *ret = (struct pd_audit_record){ 0 };
-    while (pb_next(&in, &f)) {
-        if (f.type == PB_VARINT && f.number >= 1 && f.number <= 3)
-            *(f.number == 1 ? &ret->number : f.number == 2 ? &ret->time_ms : &ret->node) = f.value;
-        else if (f.type == PB_BYTES && f.number >= 4 && f.number <= 7)
-            *(f.number == 4   ? &ret->who
-              : f.number == 5 ? &ret->from
-              : f.number == 6 ? &ret->what
-                              : &ret->result) = f.bytes;
-        else if (f.type == PB_BYTES && f.number == 8)
-            good = read_digest(f.bytes, &ret->previous);
-    }
-    return good && in.len == 0;
+    struct arena arena = PD_ARENA;
+    const PbAuditRecord *m = PB_DECODE(AuditRecord, in, &arena, NULL);
+    if (m != NULL)
+        *ret = (struct pd_audit_record){ .number = m->number,
+                                         .time_ms = m->time_ms,
+                                         .node = m->node,
+                                         .who = pd_codec_borrow(in, PB_AUDIT_RECORD_WHO),
+                                         .from = pd_codec_borrow(in, PB_AUDIT_RECORD_FROM),
+                                         .what = pd_codec_borrow(in, PB_AUDIT_RECORD_WHAT),
+                                         .result = pd_codec_borrow(in, PB_AUDIT_RECORD_RESULT) };
+    bool good = m != NULL && pd_codec_exact(m->previous, ret->previous.bytes, DIGEST_SIZE);
+    arena_free(&arena);
+    return good;
 }
 
 /* Reads a record. Its texts point into `row`. ERR_CORRUPTION: it is missing or damaged. */
@@ -126,7 +102,7 @@ err_t pd_audit_each(const struct mvcc *rows, uint64_t before, uint64_t limit,
                     void *user, struct err *e)
 {
     struct audit_log log;
-    struct pd_audit_record r;
+    struct pd_audit_record r = { 0 };
     struct buf row = { 0 };
     err_t rc = read_log(rows, &log, e);
     /* log.next is used as a cursor, which moves from the newest record to the oldest */
@@ -146,7 +122,7 @@ err_t pd_audit_each(const struct mvcc *rows, uint64_t before, uint64_t limit,
 err_t pd_audit_verify(const struct mvcc *rows, struct pd_audit_check *ret, struct err *e)
 {
     struct audit_log log;
-    struct pd_audit_record r;
+    struct pd_audit_record r = { 0 };
     struct buf row = { 0 };
     err_t rc = read_log(rows, &log, e);
     if (rc != ERR_OK)

@@ -1,9 +1,8 @@
 #include "pd/directives.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
-#include "base/pb.h"
+#include "codec.h"
 #include "pd/check_proposal.h"
 #include "pd_int.h"
 
@@ -79,35 +78,30 @@ void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_vi
 
 /* ---- The record ----------------------------------------------------------------------------- */
 
-static void encode_directive(struct buf *out, const struct pd_directive *m)
+static void put_row(struct pd_rows *rows, const struct pd_directive *d)
 {
-    pb_append_u64(out, 1, m->region);
-    pb_append_u64(out, 2, m->from);
-    pb_append_u64(out, 3, m->to);
-    pb_append_u64(out, 4, m->created_ms);
-    pb_append_bytes(out, 5, BYTES(m->reason));
-    pb_append_u64(out, 6, m->learner);
+    const PbDirective *m =
+        PB(Directive, .region_id = d->region, .from_store = d->from, .to_store = d->to,
+           .made_ms = d->created_ms, .reason = PB_TEXT(d->reason), .learner = d->learner);
+    pd_codec_put_row(rows, PD_ROW_DIRECTIVE, d->region, &m->base);
 }
 
 err_t pd_directives_read(struct bytes in, struct pd_directive *ret, struct err *e)
 {
-    struct pd_directive m = { .state = PD_DIRECTIVE_SAVED };
-    uint64_t *const numbers[] = { &m.region, &m.from, &m.to, &m.created_ms };
-    struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.number <= 4 && f.type == PB_VARINT)
-            *numbers[f.number - 1] = f.value;
-        else if (f.number == 5 && f.type == PB_BYTES)
-            snprintf(m.reason, sizeof m.reason, "%.*s", (int)f.bytes.len,
-                     (const char *)f.bytes.data);
-        else if (f.number == 6 && f.type == PB_VARINT)
-            m.learner = f.value != 0;
+    struct arena arena = PD_ARENA;
+    const PbDirective *m = PB_DECODE(Directive, in, &arena, NULL);
+    bool good = m != NULL && m->region_id != 0 && m->from_store != m->to_store;
+    if (good) {
+        *ret = (struct pd_directive){ .region = m->region_id,
+                                      .from = m->from_store,
+                                      .to = m->to_store,
+                                      .created_ms = m->made_ms,
+                                      .learner = m->learner,
+                                      .state = PD_DIRECTIVE_SAVED };
+        pd_codec_cut_text(m->reason, ret->reason, sizeof ret->reason);
     }
-    if (in.len != 0 || m.region == 0 || m.from == m.to)
-        return err_set(e, ERR_CORRUPTION, "the directive of region %llu is malformed",
-                       (unsigned long long)m.region);
-    *ret = m;
-    return ERR_OK;
+    arena_free(&arena);
+    return good ? ERR_OK : err_set(e, ERR_CORRUPTION, "the directive is malformed");
 }
 
 static void begin_directives(struct pd *pd)
@@ -148,19 +142,14 @@ static bool are_directives_unsaved(const struct pd *pd)
 /* Adds the rows of new directives, and removes those of directives that have ended. */
 static void save_directives(struct pd *pd, struct pd_rows *rows)
 {
-    struct buf value = { 0 };
     list_for_each(node, &pd->directives.items) {
         struct pd_directive *directive = container_of(node, struct pd_directive, node);
         directive->in_write = true;
-        if (directive->state == PD_DIRECTIVE_ENDED) {
+        if (directive->state == PD_DIRECTIVE_ENDED)
             pd_rows_remove(rows, PD_ROW_DIRECTIVE, directive->region);
-        } else if (directive->state == PD_DIRECTIVE_NEW) {
-            buf_clear(&value);
-            encode_directive(&value, directive);
-            pd_rows_put(rows, PD_ROW_DIRECTIVE, directive->region, buf_bytes(&value));
-        }
+        else if (directive->state == PD_DIRECTIVE_NEW)
+            put_row(rows, directive);
     }
-    buf_free(&value);
 }
 
 /* Called after a successful write: the new directives that it has saved may begin, and ended ones are removed. */

@@ -10,6 +10,7 @@
 #include "pd_int.h"
 
 #include "base/pb.h"
+#include "codec.h"
 
 /* Limits in bytes. If a response reaches one, its `more` is true, and the store requests the rest at once. */
 enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 4 << 20 };
@@ -32,7 +33,7 @@ static void put_deltas(struct pd *pd, struct catalog_identity *cursor, struct pd
             response->more = true;
             break;
         }
-        pb_append_item(out, PD_RESPONSE_CATALOG_DELTA, delta);
+        pb_append_item(out, PB_STORE_HEARTBEAT_RESPONSE_DELTAS, delta);
         cursor->version++;
     }
 }
@@ -79,12 +80,12 @@ static void put_snapshot(struct pd *pd, const struct pd_cursor *store_cursor,
 {
     struct bytes snapshot = buf_bytes(&pd->snapshot);
     bool accepts_parts = store_cursor->part_bytes_plus_one != 0;
-    struct pd_snapshot_part part = { .version = pd->snapshot_identity.version,
-                                     .size = snapshot.len };
+    PbSnapshotPart part =
+        *PB(SnapshotPart, .version = pd->snapshot_identity.version, .size = snapshot.len);
     /* if the snapshot is older than the catalog, the store also needs the deltas that follow it */
     response->more = response->more || part.version < pd->head.version;
     if (snapshot.len <= part_bytes(pd) || (!accepts_parts && snapshot.len <= WHOLE_SNAPSHOT_MAX)) {
-        pb_append_item(out, PD_RESPONSE_CATALOG_SNAPSHOT, snapshot);
+        pb_append_item(out, PB_STORE_HEARTBEAT_RESPONSE_SNAPSHOT, snapshot);
         return;
     }
     if (!accepts_parts) {
@@ -99,12 +100,12 @@ static void put_snapshot(struct pd *pd, const struct pd_cursor *store_cursor,
     if (store_cursor->part_version == part.version &&
         store_cursor->part_bytes_plus_one - 1 < snapshot.len)
         part.offset = store_cursor->part_bytes_plus_one - 1;
-    part.bytes = bytes_from(snapshot.data + part.offset, snapshot.len - part.offset);
+    part.bytes = to_pb(bytes_from(snapshot.data + part.offset, snapshot.len - part.offset));
     if (part.bytes.len > part_bytes(pd)) {
         part.bytes.len = part_bytes(pd);
         response->more = true;
     }
-    pd_response_put_part(out, &part);
+    PB_ENCODE(out, PB(StoreHeartbeatResponse, .snapshot_part = &part));
 }
 
 /* Appends the changes of the catalog that the store lacks, or a snapshot if the journal no longer has them. */

@@ -5,7 +5,6 @@
 
 #include "base/hlc.h"
 #include "base/nearest.h"
-#include "base/pb.h"
 #include "base/units.h"
 #include "base/utf8.h"
 #include "pd_int.h"
@@ -219,23 +218,21 @@ void pd_flags_describe(const struct pd_store_view *store, struct value *ret)
 
 /* ---- The row ------------------------------------------------------------------------------ */
 
-void pd_flags_put(struct buf *row, const struct pd_flags *flags)
+void pd_flags_pack(const struct pd_flags *flags, struct buf *out)
 {
     struct value map = { 0 };
-    struct buf packed = { 0 };
     put_map(flags->items, flags->count, &map);
-    if (flags->count > 0 && value_pack(&map, &packed) != ERR_OK)
+    if (flags->count > 0 && value_pack(&map, out) != ERR_OK)
         abort(); /* no memory for a few flags */
-    pb_append_bytes(row, PD_ROW_STORE_FLAGS, buf_bytes(&packed));
-    pb_append_fixed64(row, PD_ROW_STORE_MAINTENANCE, flags->maintenance_end_ms);
-    buf_free(&packed);
     value_put_nil(&map);
 }
 
-static err_t read_map(struct bytes packed, struct pd_flags *flags, struct err *e)
+err_t pd_flags_unpack(struct bytes packed, struct pd_flags *flags, struct err *e)
 {
     struct value *map = NULL;
     struct pd_flag f = { 0 };
+    if (packed.len == 0)
+        return ERR_OK;
     err_t rc = value_unpack(packed, &map, e);
     if (rc == ERR_OK && map->kind != VALUE_MAP)
         rc = err_set(e, ERR_CORRUPTION, "they are not a map");
@@ -245,20 +242,5 @@ static err_t read_map(struct bytes packed, struct pd_flags *flags, struct err *e
             rc = put_flag(flags, &f, e);
     }
     value_free(map);
-    return rc;
-}
-
-err_t pd_flags_read(struct bytes row, struct pd_flags *ret, struct err *e)
-{
-    struct pd_flags flags = { 0 };
-    struct pb_field f;
-    while (pb_next(&row, &f)) {
-        if (f.number == PD_ROW_STORE_MAINTENANCE && f.type == PB_FIXED64)
-            flags.maintenance_end_ms = f.value;
-        else if (f.number == PD_ROW_STORE_FLAGS && f.type == PB_BYTES &&
-                 read_map(f.bytes, &flags, e) != ERR_OK)
-            return err_wrap(e, ERR_CORRUPTION, "could not read the flags of a store");
-    }
-    *ret = flags;
-    return ERR_OK;
+    return rc == ERR_OK ? rc : err_wrap(e, ERR_CORRUPTION, "could not read the flags of a store");
 }

@@ -35,7 +35,7 @@ void pd_flags_view(const struct pd *pd, const struct pd_flags *flags, struct pd_
 /* Adds the fields `flags` and `maintenance_ms` of a store to the map `ret`. */
 void pd_flags_describe(const struct pd_store_view *store, struct value *ret);
 
-/* Appends the flags to the row of their store. */
-void pd_flags_put(struct buf *row, const struct pd_flags *flags);
-/* Reads the flags from the row of a store. ERR_CORRUPTION. */
-MUST_USE err_t pd_flags_read(struct bytes row, struct pd_flags *ret, struct err *e);
+/* Appends the flags, without `maintenance`, as a packed map; nothing if there are none. */
+void pd_flags_pack(const struct pd_flags *flags, struct buf *out);
+/* Adds the flags that pd_flags_pack() has written to `flags`. ERR_CORRUPTION. */
+MUST_USE err_t pd_flags_unpack(struct bytes packed, struct pd_flags *flags, struct err *e);

@@ -23,9 +23,6 @@ struct pd_cursor {
     /* how many bytes of that snapshot the store has, plus one; 0: the store cannot receive parts */
     uint64_t part_bytes_plus_one;
 };
-/* Appends the cursor as field `number`. */
-void pd_cursor_put(struct buf *out, uint32_t number, const struct pd_cursor *cursor);
-MUST_USE err_t pd_cursor_read(struct bytes in, struct pd_cursor *ret, struct err *e);
 
 struct pd_heartbeat {
     struct pd_store store;

@@ -3,9 +3,9 @@
 #include "pd/response.h"
 #include "pd/operator_record.h"
 
+#include "base/prng.h"
 #include "base/test.h"
-#include "decode/decode.h"
-#include "proto/pdpb.pb-c.h"
+#include "codec.h"
 
 static const struct pd_store a_store = {
     .id = 7,
@@ -229,6 +229,92 @@ TEST(wire_operators_of_a_later_version_are_refused_with_a_reason)
                  role <= PD_ROLE_REMOVED ? ERR_OK : ERR_UPGRADE_REQUIRED);
     }
     buf_free(&b);
+}
+
+/* Returns 0, or a number of up to `bits` bits. */
+static uint64_t any_number(struct prng *p, unsigned bits)
+{
+    return prng_chance(p, 1, 4) ? 0 : prng_below(p, UINT64_C(1) << (1 + prng_below(p, bits)));
+}
+
+static PbRegion *any_region(struct prng *p, struct arena *a)
+{
+    PbRegion *m = PB_NEW(a, Region, .id = 1 + any_number(p, 62),
+                         .start_key = PB_TEXT(prng_chance(p, 1, 2) ? "" : "b"),
+                         .epoch = PB_NEW(a, Epoch, .conf_ver = 1 + any_number(p, 62),
+                                         .version = 1 + any_number(p, 62)));
+    m->end_case = prng_chance(p, 1, 2) ? FLOTILLA__KV__REGION__END_UNBOUNDED
+                                       : FLOTILLA__KV__REGION__END_END_KEY;
+    if (m->end_case == FLOTILLA__KV__REGION__END_UNBOUNDED)
+        m->unbounded = true;
+    else
+        m->end_key = PB_TEXT("x");
+    for (uint64_t i = 1 + prng_below(p, RAFT_MAX_PEERS); i > 0; i--)
+        PB_ADD(a, m, peers,
+               PB_NEW(a, Peer, .id = any_number(p, 50) << 8 | i,
+                      .store_id = any_number(p, 50) << 8 | i, .role = prng_chance(p, 1, 2)));
+    return m;
+}
+
+static PbRegionReport *any_report(struct prng *p, struct arena *a)
+{
+    PbRegionReport *m = PB_NEW(a, RegionReport, .region = any_region(p, a),
+                               .middle_key = PB_TEXT(prng_chance(p, 1, 2) ? "" : "m"));
+    uint64_t *numbers[] = { &m->term, &m->bytes, &m->keys, &m->reads, &m->writes, &m->differing },
+             *rates[] = { &m->read_rate, &m->write_rate, &m->read_byte_rate, &m->write_byte_rate };
+    protobuf_c_boolean *flags[] = { &m->changing, &m->measured, &m->fenced, &m->is_new };
+    for (size_t i = 0; i < 6; i++)
+        *numbers[i] = any_number(p, 63);
+    for (size_t i = 0; i < 4; i++) {
+        *rates[i] = 125 * any_number(p, 40); /* eighths, which a double holds exactly */
+        *flags[i] = prng_chance(p, 1, 2);
+    }
+    m->peer = m->region->peers[0]->id;
+    m->replicas = (uint32_t)any_number(p, 32);
+    for (size_t i = 0; i < m->region->n_peers; i++)
+        PB_ADD(a, m, peers,
+               PB_NEW(a, PeerReport, .behind = any_number(p, 63), .alive = prng_chance(p, 1, 2)));
+    for (uint64_t i = prng_below(p, PD_SAMPLES_MAX + 1); i > 0; i--)
+        PB_ADD(a, m, samples, PB_TEXT(i % 2 ? "c" : "sample"));
+    for (uint64_t i = prng_below(p, PD_ZONES_MAX + 1); i > 0; i--)
+        PB_ADD(a, m, zones,
+               PB_NEW(a, ZoneShare, .zone = PB_TEXT("fra"), .share = 125 * prng_below(p, 9)));
+    return m;
+}
+
+/* Reports and locations are encoded by hand. They must read what protobuf-c writes, and write the same bytes. */
+TEST(wire_random_reports_and_locations_are_encoded_as_by_protobuf_c)
+{
+    struct prng p;
+    prng_seed(&p, 1);
+    for (unsigned round = 0; round < 2000; round++) {
+        struct arena arena = { 0 };
+        struct buf want = { 0 }, have = { 0 }, region = { 0 };
+        struct bytes item, region_bytes;
+        struct pd_report r;
+        struct err e = { 0 };
+        uint64_t leader;
+        PbRegionReport *m = any_report(&p, &arena);
+        PbRegionPlace *place =
+            PB(RegionPlace, .region = m->region, .leader_store = any_number(&p, 63));
+        PB_ENCODE(&want, PB(StoreHeartbeatRequest, .n_reports = 1, .reports = &m));
+        PB_ENCODE(&want, PB(StoreHeartbeatResponse, .n_places = 1, .places = &place));
+        struct bytes in = buf_bytes(&want);
+        CHECK(pd_next_item(&in, PD_HEARTBEAT_REPORT, &item));
+        CHECK_OK(pd_report_read(item, &r, &e), e);
+        CHECK(r.term == m->term && r.region.approx_bytes == m->bytes && r.region.reads == m->reads);
+        CHECK(pd_next_item(&in, PD_RESPONSE_LOCATION, &item));
+        CHECK_OK(pd_response_read_location(item, &region_bytes, &leader, &e), e);
+        pd_report_put(&have, PD_HEARTBEAT_REPORT, &r);
+        pd_report_put_region(&region, &r.region);
+        CHECK_BYTES(region_bytes, buf_bytes(&region));
+        pd_response_put_location(&have, region_bytes, leader);
+        CHECK_BYTES(buf_bytes(&have), buf_bytes(&want));
+        buf_free(&want);
+        buf_free(&have);
+        buf_free(&region);
+        arena_free(&arena);
+    }
 }
 
 TEST_MAIN()

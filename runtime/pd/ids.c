@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#include "base/pb.h"
+#include "codec.h"
 #include "pd_int.h"
 
 void pd_ids_start(struct pd_ids *ids, uint64_t stored)
@@ -50,15 +50,14 @@ static void begin_ids(struct pd *pd)
     pd->save.ids_end = 0;
 }
 
-static err_t load_id_bound(struct pd *pd, uint64_t id, struct bytes value, struct err *e)
+static err_t load_id_bound(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
 {
-    struct pb_field f;
-    uint64_t end = 0;
+    struct arena arena = PD_ARENA;
+    const PbNumberBound *m = PB_DECODE(NumberBound, row, &arena, NULL);
+    uint64_t end = m != NULL ? m->end : 0;
     (void)id;
-    while (pb_next(&value, &f))
-        if (f.number == 1)
-            end = f.value;
-    if (value.len != 0 || end == 0)
+    arena_free(&arena);
+    if (end == 0)
         return err_set(e, ERR_CORRUPTION, "the bound of allocated ids is malformed");
     pd_ids_start(&pd->ids, end);
     return ERR_OK;
@@ -71,11 +70,9 @@ static bool needs_id_bound(const struct pd *pd)
 
 static void save_id_bound(struct pd *pd, struct pd_rows *rows)
 {
-    struct buf value = { 0 };
     pd->save.ids_end = pd_ids_next_bound(&pd->ids);
-    pb_append_fixed64(&value, 1, pd->save.ids_end);
-    pd_rows_put(rows, pd_ids_record.row, /* id */ 0, buf_bytes(&value));
-    buf_free(&value);
+    pd_codec_put_row(rows, pd_ids_record.row, /* id */ 0,
+                     &PB(NumberBound, .end = pd->save.ids_end)->base);
 }
 
 static void id_bound_saved(struct pd *pd)

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "codec.h"
+#include "fields/kvrpc.h"
 #include "pd/report.h"
 
 /* Stale locations are dropped when there are more than 2 * regions + LOCATIONS_SPARE locations. */
@@ -151,9 +153,12 @@ err_t pd_metadata_read(struct pd_metadata *m, struct bytes in, struct err *e)
     bool changed = false;
     while (pb_next(&rest, &f))
         continue;
-    err_t rc = rest.len == 0 ? ERR_OK : err_set(e, ERR_CORRUPTION, "the list of stores is damaged");
-    for (size_t i = 0; rc == ERR_OK && i < PD_RECORD_COUNT; i++)
-        rc = receive(m, pd_records[i], in, &changed, e);
+    if (rest.len != 0)
+        return err_set(e, ERR_CORRUPTION, "the list of stores is damaged");
+    err_t rc = ERR_OK;
+    for (size_t i = 0; i < PD_RECORD_COUNT; i++)
+        if (receive(m, pd_records[i], in, &changed, e) != ERR_OK)
+            rc = ERR_CORRUPTION;
     return rc;
 }
 
@@ -179,25 +184,24 @@ static err_t apply_snapshot(struct pd_metadata *m, struct bytes in, struct err *
 
 /* Adds a part of a long catalog snapshot, and applies the snapshot after its last part. Ignores a part that does not
  * continue the received ones. The cursor of the next heartbeat then requests the right part. */
-static err_t add_part(struct pd_metadata *m, struct bytes in, struct err *e)
+static err_t add_part(struct pd_metadata *m, const PbSnapshotPart *part, struct err *e)
 {
-    struct pd_snapshot_part part;
-    err_t rc = pd_response_read_part(in, &part, e);
-    if (rc != ERR_OK)
-        return rc;
-    if (part.offset == 0)
+    if (part == NULL || part->version == 0 || part->bytes.len == 0 || part->offset > part->size ||
+        part->bytes.len > part->size - part->offset)
+        return err_set(e, ERR_INVALID_ARGUMENT, "a part of a catalog snapshot is malformed");
+    if (part->offset == 0)
         drop_parts(m);
-    else if (part.version != m->parts_version || part.offset != m->parts.len)
+    else if (part->version != m->parts_version || part->offset != m->parts.len)
         return ERR_OK;
-    if (buf_append(&m->parts, part.bytes) != ERR_OK) {
+    if (buf_append(&m->parts, from_pb(part->bytes)) != ERR_OK) {
         drop_parts(m);
         return err_set(e, ERR_NOMEM, "no memory for a catalog of %llu bytes",
-                       (unsigned long long)part.size);
+                       (unsigned long long)part->size);
     }
-    m->parts_version = part.version;
-    if (m->parts.len < part.size)
+    m->parts_version = part->version;
+    if (m->parts.len < part->size)
         return ERR_OK;
-    rc = apply_snapshot(m, buf_bytes(&m->parts), e);
+    err_t rc = apply_snapshot(m, buf_bytes(&m->parts), e);
     drop_parts(m);
     return rc;
 }
@@ -207,16 +211,13 @@ static err_t update_catalog(struct pd_metadata *m, struct bytes in, struct err *
 {
     struct bytes item, parts_in = in, deltas_in = in;
     struct catalog_delta delta;
-    struct arena arena;
+    struct arena arena = { .cap = PB_ARENA_BYTES_MAX };
     err_t rc = ERR_OK;
-    if (pd_next_item(&in, PD_RESPONSE_CATALOG_SNAPSHOT, &item))
+    if (pd_next_item(&in, PB_STORE_HEARTBEAT_RESPONSE_SNAPSHOT, &item))
         rc = apply_snapshot(m, item, e);
-    else if (pd_next_item(&parts_in, PD_RESPONSE_CATALOG_PART, &item))
-        rc = add_part(m, item, e);
-    if (rc != ERR_OK)
-        return rc;
-    arena_init(&arena, SIZE_MAX, NULL, 0); /* needs no limit: the size of a message is limited */
-    while (rc == ERR_OK && pd_next_item(&deltas_in, PD_RESPONSE_CATALOG_DELTA, &item)) {
+    else if (pd_next_item(&parts_in, PB_STORE_HEARTBEAT_RESPONSE_SNAPSHOT_PART, &item))
+        rc = add_part(m, PB_DECODE(SnapshotPart, item, &arena, NULL), e);
+    while (rc == ERR_OK && pd_next_item(&deltas_in, PB_STORE_HEARTBEAT_RESPONSE_DELTAS, &item)) {
         rc = catalog_delta_decode(item, &arena, &delta, e);
         if (rc == ERR_OK)
             rc = catalog_engine_apply_delta(m->catalog, &delta, e);
@@ -231,7 +232,7 @@ static uint64_t region_id(struct bytes region)
 {
     struct pb_field f;
     while (pb_next(&region, &f))
-        if (f.number == 1)
+        if (f.number == PB_REGION_ID)
             return f.value;
     return 0;
 }

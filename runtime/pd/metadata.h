@@ -27,8 +27,7 @@ struct pd_metadata {
     struct pd_store *stores; /* sorted by id */
     size_t store_count;
     struct storage_namespace *namespaces;
-    /* Lua text of the merge and shard functions; `namespaces` points into it */
-    struct buf functions;
+    struct arena namespace_memory; /* of `namespaces` and the Lua text of their functions */
     size_t namespace_count;
     struct pd_users users;
     bool users_known; /* false: the list of users has not been received yet */
@@ -56,8 +55,9 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m);
 
 /* Encodes the cached records (records.h) for the file STORES: as the same fields as in a response. */
 void pd_metadata_put(const struct pd_metadata *m, struct buf *out);
-/* Replaces the cached records by those that `in` has, up to the first damaged one. Skips other fields. Here and in
- * pd_metadata_apply(), a store keeps its cached address if that is from a later start (pd_store.starts). */
+/* Replaces the cached records by those that `in` has, and skips its other fields. Here and in pd_metadata_apply(), a
+ * store keeps its cached address if that is from a later start (pd_store.starts). ERR_CORRUPTION: `in` is damaged, or
+ * one record in it; then the others were replaced. */
 MUST_USE err_t pd_metadata_read(struct pd_metadata *m, struct bytes in, struct err *e);
 
 /* Adds the store if it is not known. For a known store, only the address is updated: if the cached address is empty,

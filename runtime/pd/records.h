@@ -52,6 +52,7 @@ struct pd_record {
     /* ---- A record that every node caches. It is sent whole, whenever the node has another version ---- */
 
     uint32_t field; /* its number in StoreHeartbeatResponse and in STORES; 0: it is not sent */
+    uint32_t cursor_field;   /* the number of its version, which has 64 bits, in FollowCursor */
     bool counts_per_session; /* a version from another PD session means nothing */
     /* Appends the record as `field`, once or once for each item, unless the node has it. `known`: the node's version;
      * 0: it has none. Returns the version for the cursor of the response. */

@@ -10,12 +10,14 @@ TEST(every_record_has_the_functions_of_its_groups)
         const struct pd_record *r = pd_records[i];
         bool is_saved = r->row != NULL, is_sent = r->field != 0;
         CHECK(is_saved || is_sent);
+        CHECK((r->cursor_field != 0) == is_sent);
         CHECK((r->load != NULL) == is_saved && (r->is_unsaved != NULL) == is_saved &&
               (r->save != NULL) == is_saved);
         CHECK((r->send != NULL) == is_sent && (r->receive != NULL) == is_sent &&
               (r->put_cached != NULL) == is_sent && (r->free_cached != NULL) == is_sent);
         for (size_t k = 0; is_sent && k < i; k++)
-            CHECK(pd_records[k]->field != r->field);
+            CHECK(pd_records[k]->field != r->field &&
+                  pd_records[k]->cursor_field != r->cursor_field);
     }
     CHECK_EQ(PD_RECORD_REGIONS, PD_RECORD_COUNT - 1);
 }

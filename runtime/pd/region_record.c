@@ -1,9 +1,11 @@
 /* The rows of regions: for each one the newest reported epoch, its range and its peers, and what an administrator has
- * decided about it. Leaders, sizes and load are not saved. */
+ * decided about it. Leaders, sizes and load are not saved. A row is a kv.Region and a RegionRow, encoded by hand like
+ * all regions (report.h). */
 #include "pd_int.h"
 
 #include "base/hlc.h"
 #include "base/pb.h"
+#include "fields/pdpb.h"
 
 static void begin_regions(struct pd *pd)
 {
@@ -17,9 +19,9 @@ static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
     uint64_t now_ms = hlc_physical(pd->system.stamp(pd->system.self));
     struct pb_field f;
     while (pb_next(&row, &f)) {
-        if (f.number == PD_ROW_REGION_FORCED)
+        if (f.number == PB_REGION_ROW_FORCED)
             pd_regions_find(&pd->regions, id)->forced = true;
-        if (f.number != PD_ROW_REGION_COOLDOWN || f.type != PB_FIXED64 || f.value <= now_ms)
+        if (f.number != PB_REGION_ROW_COOLDOWN_END_MS || f.type != PB_FIXED64 || f.value <= now_ms)
             continue;
         uint64_t left_ms = f.value - now_ms < PD_COOLDOWN_MS ? f.value - now_ms : PD_COOLDOWN_MS;
         /* now, minus the part of the cooldown that has passed */
@@ -68,8 +70,8 @@ static void save_regions(struct pd *pd, struct pd_rows *rows)
         pd_report_put_region(&value, &r->view);
         uint64_t cooldown_ms = pd_regions_cooldown_ms(r, env_now(pd->env));
         if (cooldown_ms != 0)
-            pb_append_fixed64(&value, PD_ROW_REGION_COOLDOWN, now_ms + cooldown_ms);
-        pb_append_u64(&value, PD_ROW_REGION_FORCED, r->forced);
+            pb_append_fixed64(&value, PB_REGION_ROW_COOLDOWN_END_MS, now_ms + cooldown_ms);
+        pb_append_u64(&value, PB_REGION_ROW_FORCED, r->forced);
         pd_rows_put(rows, PD_ROW_REGION, r->view.id, buf_bytes(&value));
         r->saved = true;
         pd->regions.unsaved--;

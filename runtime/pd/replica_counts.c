@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
-#include "base/pb.h"
+#include "codec.h"
 #include "pd_int.h"
 
 enum { NAMESPACE_BYTES = 4 }; /* the id of the namespace, with which each encoded key begins */
@@ -117,30 +117,19 @@ void pd_replicas_of_region(const struct pd_replicas *r, uint32_t configured,
 
 /* ---- The record ---------------------------------------------------------------------------- */
 
-/* Decodes one namespace and its number of replicas. False: the bytes are damaged. */
-static bool read_one(struct bytes in, struct pd_namespace_replicas *ret)
-{
-    struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            ret->namespace_id = (uint32_t)f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
-            ret->replicas = f.value <= PD_REPLICAS_MAX ? (uint32_t)f.value : 0;
-    }
-    return in.len == 0 && ret->namespace_id != 0 && ret->replicas != 0;
-}
-
 err_t pd_replicas_read(struct bytes in, struct pd_replicas *ret, struct err *e)
 {
     struct pd_replicas r = { 0 };
-    struct pb_field f;
-    bool good = true;
-    while (good && pb_next(&in, &f)) {
-        struct pd_namespace_replicas one = { 0 };
-        if (f.number == 1 && f.type == PB_BYTES && (good = read_one(f.bytes, &one)))
-            pd_replicas_set(&r, one.namespace_id, one.replicas);
+    struct arena arena = { 0 };
+    const PbReplicas *m = PB_DECODE(Replicas, in, &arena, NULL);
+    bool good = m != NULL;
+    for (size_t i = 0; good && i < m->n_namespaces; i++) {
+        const PbNamespaceReplicas *one = m->namespaces[i];
+        good = one->namespace_id != 0 && one->replicas != 0 && one->replicas <= PD_REPLICAS_MAX;
+        pd_replicas_set(&r, one->namespace_id, one->replicas);
     }
-    if (!good || in.len != 0) {
+    arena_free(&arena);
+    if (!good) {
         pd_replicas_free(&r);
         return err_set(e, ERR_CORRUPTION, "the namespaces' numbers of replicas are damaged");
     }
@@ -163,16 +152,15 @@ static bool are_replicas_unsaved(const struct pd *pd)
 static void save_replicas(struct pd *pd, struct pd_rows *rows)
 {
     struct pd_replicas *r = &pd->replicas;
-    struct buf row = { 0 };
-    for (size_t i = 0; i < r->count; i++) {
-        const struct pd_namespace_replicas *one = &r->items[i];
-        pb_append_head(&row, 1, pb_u64_size(1, one->namespace_id) + pb_u64_size(2, one->replicas));
-        pb_append_u64(&row, 1, one->namespace_id);
-        pb_append_u64(&row, 2, one->replicas);
-    }
-    pd_rows_put(rows, pd_replicas_record.row, /* id */ 0, buf_bytes(&row));
+    struct arena arena = { 0 };
+    PbReplicas *m = PB(Replicas);
+    for (size_t i = 0; i < r->count; i++)
+        PB_ADD(&arena, m, namespaces,
+               PB_NEW(&arena, NamespaceReplicas, .namespace_id = r->items[i].namespace_id,
+                      .replicas = r->items[i].replicas));
+    pd_codec_put_row(rows, pd_replicas_record.row, /* id */ 0, &m->base);
     r->unsaved = false;
-    buf_free(&row);
+    arena_free(&arena);
 }
 
 static void end_replicas(struct pd *pd)

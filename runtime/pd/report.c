@@ -1,6 +1,8 @@
 #include "pd/report.h"
 
 #include "base/pb.h"
+#include "fields/kvrpc.h"
+#include "fields/pdpb.h"
 #include "pd/store_record.h"
 #include "region/meta.h"
 
@@ -12,26 +14,29 @@ static const uint64_t rate_max = UINT64_C(1) << 50; /* cap; a double holds it ex
 
 static size_t peer_size(const struct pd_peer_view *p)
 {
-    return pb_u64_size(1, p->id) + pb_u64_size(2, p->store) + pb_u64_size(3, p->learner);
+    return pb_u64_size(PB_PEER_ID, p->id) + pb_u64_size(PB_PEER_STORE_ID, p->store) +
+           pb_u64_size(PB_PEER_ROLE, p->learner);
 }
 
 void pd_report_put_region(struct buf *out, const struct pd_region_view *r)
 {
-    pb_append_u64(out, 1, r->id);
-    pb_append_bytes(out, 2, r->start_key);
+    pb_append_u64(out, PB_REGION_ID, r->id);
+    pb_append_bytes(out, PB_REGION_START_KEY, r->start_key);
     if (r->end_unbounded)
-        pb_append_u64(out, 4, /* true */ 1);
+        pb_append_u64(out, PB_REGION_UNBOUNDED, /* true */ 1);
     else
-        pb_append_item(out, 3, r->end_key);
+        pb_append_item(out, PB_REGION_END_KEY, r->end_key);
     /* the epoch and each peer are nested messages: first their tag and length, then their fields */
-    pb_append_head(out, 5, pb_u64_size(1, r->conf_ver) + pb_u64_size(2, r->version));
-    pb_append_u64(out, 1, r->conf_ver);
-    pb_append_u64(out, 2, r->version);
+    pb_append_head(out, PB_REGION_EPOCH,
+                   pb_u64_size(PB_EPOCH_CONF_VER, r->conf_ver) +
+                       pb_u64_size(PB_EPOCH_VERSION, r->version));
+    pb_append_u64(out, PB_EPOCH_CONF_VER, r->conf_ver);
+    pb_append_u64(out, PB_EPOCH_VERSION, r->version);
     for (size_t i = 0; i < r->peer_count; i++) {
-        pb_append_head(out, 6, peer_size(&r->peers[i]));
-        pb_append_u64(out, 1, r->peers[i].id);
-        pb_append_u64(out, 2, r->peers[i].store);
-        pb_append_u64(out, 3, r->peers[i].learner ? LEARNER : VOTER);
+        pb_append_head(out, PB_REGION_PEERS, peer_size(&r->peers[i]));
+        pb_append_u64(out, PB_PEER_ID, r->peers[i].id);
+        pb_append_u64(out, PB_PEER_STORE_ID, r->peers[i].store);
+        pb_append_u64(out, PB_PEER_ROLE, r->peers[i].learner ? LEARNER : VOTER);
     }
 }
 
@@ -39,9 +44,9 @@ static bool read_epoch(struct bytes in, struct pd_region_view *r)
 {
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
+        if (f.number == PB_EPOCH_CONF_VER && f.type == PB_VARINT)
             r->conf_ver = f.value;
-        if (f.number == 2 && f.type == PB_VARINT)
+        if (f.number == PB_EPOCH_VERSION && f.type == PB_VARINT)
             r->version = f.value;
     }
     return in.len == 0;
@@ -56,11 +61,11 @@ static bool read_peer(struct bytes in, struct pd_report *ret)
     while (pb_next(&in, &f)) {
         if (f.type != PB_VARINT)
             continue;
-        if (f.number == 1)
+        if (f.number == PB_PEER_ID)
             p.id = f.value;
-        else if (f.number == 2)
+        else if (f.number == PB_PEER_STORE_ID)
             p.store = f.value;
-        else if (f.number == 3)
+        else if (f.number == PB_PEER_ROLE)
             p.learner = f.value == LEARNER;
     }
     if (in.len != 0 || p.id == 0 || p.store == 0 || ret->region.peer_count == RAFT_MAX_PEERS)
@@ -88,17 +93,17 @@ err_t pd_report_read_region(struct bytes in, struct pd_report *ret, struct err *
     bool good = true, has_end_key = false;
     *r = (struct pd_region_view){ .start_key = bytes_from("", 0), .peers = ret->peers };
     while (good && pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
+        if (f.number == PB_REGION_ID && f.type == PB_VARINT)
             r->id = f.value;
-        else if (f.number == 2 && f.type == PB_BYTES)
+        else if (f.number == PB_REGION_START_KEY && f.type == PB_BYTES)
             r->start_key = f.bytes;
-        else if (f.number == 3 && f.type == PB_BYTES)
+        else if (f.number == PB_REGION_END_KEY && f.type == PB_BYTES)
             r->end_key = f.bytes, has_end_key = true;
-        else if (f.number == 4 && f.type == PB_VARINT)
+        else if (f.number == PB_REGION_UNBOUNDED && f.type == PB_VARINT)
             r->end_unbounded = f.value != 0;
-        else if (f.number == 5)
+        else if (f.number == PB_REGION_EPOCH)
             good = read_epoch(f.bytes, r);
-        else if (f.number == 6)
+        else if (f.number == PB_REGION_PEERS)
             good = read_peer(f.bytes, ret);
     }
     good = good && in.len == 0 && r->id != 0 && r->conf_ver != 0 && r->version != 0 &&
@@ -123,36 +128,39 @@ static uint64_t encode_rate(double per_s)
 static void put_report_fields(struct buf *out, const struct pd_report *report)
 {
     const struct pd_region_view *r = &report->region;
-    pb_append_u64(out, 2, report->term);
-    pb_append_u64(out, 3, report->peer);
-    pb_append_u64(out, 4, report->changing);
-    pb_append_u64(out, 5, r->approx_bytes);
-    pb_append_u64(out, 6, r->approx_keys);
-    pb_append_bytes(out, 7, r->middle_key);
-    pb_append_u64(out, 8, r->reads);
-    pb_append_u64(out, 9, r->writes);
-    pb_append_u64(out, 10, encode_rate(r->reads_per_s));
-    pb_append_u64(out, 11, encode_rate(r->writes_per_s));
+    pb_append_u64(out, PB_REGION_REPORT_TERM, report->term);
+    pb_append_u64(out, PB_REGION_REPORT_PEER, report->peer);
+    pb_append_u64(out, PB_REGION_REPORT_CHANGING, report->changing);
+    pb_append_u64(out, PB_REGION_REPORT_BYTES, r->approx_bytes);
+    pb_append_u64(out, PB_REGION_REPORT_KEYS, r->approx_keys);
+    pb_append_bytes(out, PB_REGION_REPORT_MIDDLE_KEY, r->middle_key);
+    pb_append_u64(out, PB_REGION_REPORT_READS, r->reads);
+    pb_append_u64(out, PB_REGION_REPORT_WRITES, r->writes);
+    pb_append_u64(out, PB_REGION_REPORT_READ_RATE, encode_rate(r->reads_per_s));
+    pb_append_u64(out, PB_REGION_REPORT_WRITE_RATE, encode_rate(r->writes_per_s));
     for (size_t i = 0; i < r->peer_count; i++) { /* a nested PeerReport for each peer */
-        pb_append_head(out, 12,
-                       pb_u64_size(1, r->peers[i].behind) + pb_u64_size(2, r->peers[i].alive));
-        pb_append_u64(out, 1, r->peers[i].behind);
-        pb_append_u64(out, 2, r->peers[i].alive);
+        pb_append_head(out, PB_REGION_REPORT_PEERS,
+                       pb_u64_size(PB_PEER_REPORT_BEHIND, r->peers[i].behind) +
+                           pb_u64_size(PB_PEER_REPORT_ALIVE, r->peers[i].alive));
+        pb_append_u64(out, PB_PEER_REPORT_BEHIND, r->peers[i].behind);
+        pb_append_u64(out, PB_PEER_REPORT_ALIVE, r->peers[i].alive);
     }
     for (size_t i = 0; i < r->sample_count && i < PD_SAMPLES_MAX; i++)
-        pb_append_item(out, 13, r->samples[i]);
-    pb_append_u64(out, 14, report->measured);
-    pb_append_u64(out, 15, r->fenced);
-    pb_append_u64(out, 16, r->differing);
-    pb_append_u64(out, 17, r->replicas);
-    pb_append_u64(out, 18, report->is_new);
-    pb_append_u64(out, 19, encode_rate(r->read_bytes_per_s));
-    pb_append_u64(out, 20, encode_rate(r->write_bytes_per_s));
+        pb_append_item(out, PB_REGION_REPORT_SAMPLES, r->samples[i]);
+    pb_append_u64(out, PB_REGION_REPORT_MEASURED, report->measured);
+    pb_append_u64(out, PB_REGION_REPORT_FENCED, r->fenced);
+    pb_append_u64(out, PB_REGION_REPORT_DIFFERING, r->differing);
+    pb_append_u64(out, PB_REGION_REPORT_REPLICAS, r->replicas);
+    pb_append_u64(out, PB_REGION_REPORT_IS_NEW, report->is_new);
+    pb_append_u64(out, PB_REGION_REPORT_READ_BYTE_RATE, encode_rate(r->read_bytes_per_s));
+    pb_append_u64(out, PB_REGION_REPORT_WRITE_BYTE_RATE, encode_rate(r->write_bytes_per_s));
     for (size_t i = 0; i < r->zone_count && i < PD_ZONES_MAX; i++) { /* nested ZoneShare */
         uint64_t share = (uint64_t)(r->zones[i].share * thousand);
-        pb_append_head(out, 21, pb_item_size(1, r->zones[i].name.len) + pb_u64_size(2, share));
-        pb_append_item(out, 1, r->zones[i].name);
-        pb_append_u64(out, 2, share);
+        pb_append_head(out, PB_REGION_REPORT_ZONES,
+                       pb_item_size(PB_ZONE_SHARE_ZONE, r->zones[i].name.len) +
+                           pb_u64_size(PB_ZONE_SHARE_SHARE, share));
+        pb_append_item(out, PB_ZONE_SHARE_ZONE, r->zones[i].name);
+        pb_append_u64(out, PB_ZONE_SHARE_SHARE, share);
     }
 }
 
@@ -160,7 +168,7 @@ void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *rep
 {
     struct buf region = { 0 }, body = { 0 };
     pd_report_put_region(&region, &report->region);
-    pb_append_item(&body, 1, buf_bytes(&region));
+    pb_append_item(&body, PB_REGION_REPORT_REGION, buf_bytes(&region));
     put_report_fields(&body, report);
     pb_append_item(out, number, buf_bytes(&body));
     buf_free(&region);
@@ -172,9 +180,9 @@ static bool read_peer_report(struct bytes in, struct pd_peer_view *p)
 {
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
+        if (f.number == PB_PEER_REPORT_BEHIND && f.type == PB_VARINT)
             p->behind = f.value;
-        if (f.number == 2 && f.type == PB_VARINT)
+        if (f.number == PB_PEER_REPORT_ALIVE && f.type == PB_VARINT)
             p->alive = f.value != 0;
     }
     return in.len == 0;
@@ -185,9 +193,9 @@ static bool read_zone(struct bytes in, struct pd_zone_share *ret)
 {
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_ZONE_SHARE_ZONE && f.type == PB_BYTES)
             ret->name = f.bytes;
-        if (f.number == 2 && f.type == PB_VARINT)
+        if (f.number == PB_ZONE_SHARE_SHARE && f.type == PB_VARINT)
             ret->share = (double)f.value / thousand;
     }
     return in.len == 0 && ret->name.len > 0 && ret->name.len < PD_LABEL_MAX && ret->share <= 1;
@@ -198,52 +206,52 @@ static void read_number(const struct pb_field *f, struct pd_report *ret)
 {
     struct pd_region_view *r = &ret->region;
     switch (f->number) {
-    case 2:
+    case PB_REGION_REPORT_TERM:
         ret->term = f->value;
         break;
-    case 3:
+    case PB_REGION_REPORT_PEER:
         ret->peer = f->value;
         break;
-    case 4:
+    case PB_REGION_REPORT_CHANGING:
         ret->changing = f->value != 0;
         break;
-    case 5:
+    case PB_REGION_REPORT_BYTES:
         r->approx_bytes = f->value;
         break;
-    case 6:
+    case PB_REGION_REPORT_KEYS:
         r->approx_keys = f->value;
         break;
-    case 8:
+    case PB_REGION_REPORT_READS:
         r->reads = f->value;
         break;
-    case 9:
+    case PB_REGION_REPORT_WRITES:
         r->writes = f->value;
         break;
-    case 10:
+    case PB_REGION_REPORT_READ_RATE:
         r->reads_per_s = (double)f->value / thousand;
         break;
-    case 11:
+    case PB_REGION_REPORT_WRITE_RATE:
         r->writes_per_s = (double)f->value / thousand;
         break;
-    case 14:
+    case PB_REGION_REPORT_MEASURED:
         ret->measured = f->value != 0;
         break;
-    case 15:
+    case PB_REGION_REPORT_FENCED:
         r->fenced = f->value != 0;
         break;
-    case 16:
+    case PB_REGION_REPORT_DIFFERING:
         r->differing = f->value;
         break;
-    case 17:
+    case PB_REGION_REPORT_REPLICAS:
         r->replicas = (uint32_t)f->value;
         break;
-    case 18:
+    case PB_REGION_REPORT_IS_NEW:
         ret->is_new = f->value != 0;
         break;
-    case 19:
+    case PB_REGION_REPORT_READ_BYTE_RATE:
         r->read_bytes_per_s = (double)f->value / thousand;
         break;
-    case 20:
+    case PB_REGION_REPORT_WRITE_BYTE_RATE:
         r->write_bytes_per_s = (double)f->value / thousand;
         break;
     default:
@@ -270,19 +278,20 @@ err_t pd_report_read(struct bytes in, struct pd_report *ret, struct err *e)
     while (good && pb_next(&in, &f)) {
         if (f.type == PB_VARINT) {
             read_number(&f, ret);
-        } else if (f.number == 1 && f.type == PB_BYTES) {
+        } else if (f.number == PB_REGION_REPORT_REGION && f.type == PB_BYTES) {
             err_t rc = pd_report_read_region(f.bytes, ret, e);
             if (rc != ERR_OK)
                 return rc;
-        } else if (f.number == 7 && is_inside(r, f.bytes)) {
+        } else if (f.number == PB_REGION_REPORT_MIDDLE_KEY && is_inside(r, f.bytes)) {
             r->middle_key = f.bytes;
-        } else if (f.number == 12) {
+        } else if (f.number == PB_REGION_REPORT_PEERS) {
             /* the PeerReports are in the order of the region's peers */
             good = peer_reports < r->peer_count &&
                    read_peer_report(f.bytes, &ret->peers[peer_reports++]);
-        } else if (f.number == 13 && r->sample_count < PD_SAMPLES_MAX && is_inside(r, f.bytes)) {
+        } else if (f.number == PB_REGION_REPORT_SAMPLES && r->sample_count < PD_SAMPLES_MAX &&
+                   is_inside(r, f.bytes)) {
             ret->samples[r->sample_count++] = f.bytes;
-        } else if (f.number == 21 && r->zone_count < PD_ZONES_MAX) {
+        } else if (f.number == PB_REGION_REPORT_ZONES && r->zone_count < PD_ZONES_MAX) {
             good = read_zone(f.bytes, &ret->zones[r->zone_count++]);
         }
     }

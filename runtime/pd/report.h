@@ -4,7 +4,10 @@
  *   leader                       epoch, range, peers, sizes and rates. If several stores claim to lead the region,
  *                                the newest epoch counts, then the latest term
  *   other replica                epoch, range, peers and its own peer id. It reports only if it has just lost the
- *                                leadership, or knows no leader: it may have been removed without being told */
+ *                                leadership, or knows no leader: it may have been removed without being told
+ *
+ * Reports and regions are encoded by hand: a large cluster has 100,000 of them, and requests that a node forwards read
+ * a region in place. heartbeat_wire_test.c compares the bytes with those of protobuf-c. */
 #pragma once
 
 #include "base/buf.h"

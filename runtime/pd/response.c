@@ -1,80 +1,63 @@
 #include "pd/response.h"
 
 #include "base/pb.h"
+#include "codec.h"
 
-void pd_response_put(struct buf *out, const struct pd_response *response)
+_Static_assert(PD_RESPONSE_OPERATOR == PB_STORE_HEARTBEAT_RESPONSE_ORDERS &&
+                   PD_RESPONSE_STORE == PB_STORE_HEARTBEAT_RESPONSE_STORES &&
+                   PD_RESPONSE_LOCATION == PB_STORE_HEARTBEAT_RESPONSE_PLACES,
+               "as in pdpb.proto");
+
+void pd_response_put(struct buf *out, const struct pd_response *r)
 {
-    pb_append_u64(out, 2, response->term);
-    pd_cursor_put(out, 3, &response->cursor);
-    pb_append_u64(out, 4, response->more);
-    pb_append_fixed64(out, 11, response->hlc);
-    pb_append_u64(out, 13, response->version);
-    pb_append_u64(out, 14, response->require_version);
-    pb_append_bytes(out, 17, response->policy_error);
+    PbFollowCursor cursor = pd_cursor_to_message(&r->cursor);
+    PB_ENCODE(out, PB(StoreHeartbeatResponse, .term = r->term, .cursor = &cursor, .more = r->more,
+                      .hlc = r->hlc, .version = r->version, .require_version = r->require_version,
+                      .policy_error = to_pb(r->policy_error)));
+}
+
+static bool is_in_head(uint32_t number)
+{
+    return number == PB_STORE_HEARTBEAT_RESPONSE_TERM ||
+           number == PB_STORE_HEARTBEAT_RESPONSE_CURSOR ||
+           number == PB_STORE_HEARTBEAT_RESPONSE_MORE ||
+           number == PB_STORE_HEARTBEAT_RESPONSE_HLC ||
+           number == PB_STORE_HEARTBEAT_RESPONSE_VERSION ||
+           number == PB_STORE_HEARTBEAT_RESPONSE_REQUIRE_VERSION;
 }
 
 err_t pd_response_read(struct bytes in, struct pd_response *ret, struct err *e)
 {
-    struct pd_response response = { 0 };
-    struct pb_field f;
-    err_t rc = ERR_OK;
-    while (rc == ERR_OK && pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_VARINT)
-            response.term = f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
-            rc = pd_cursor_read(f.bytes, &response.cursor, e);
-        else if (f.number == 4 && f.type == PB_VARINT)
-            response.more = f.value != 0;
-        else if (f.number == 11 && f.type == PB_FIXED64)
-            response.hlc = f.value;
-        else if (f.number == 13 && f.type == PB_VARINT)
-            response.version = (uint32_t)f.value;
-        else if (f.number == 14 && f.type == PB_VARINT)
-            response.require_version = (uint32_t)f.value;
-        else if (f.number == 17 && f.type == PB_BYTES)
-            response.policy_error = f.bytes;
-    }
-    if (rc == ERR_OK && (in.len != 0 || response.term == 0))
-        rc = err_set(e, ERR_INVALID_ARGUMENT, "the response to a heartbeat is malformed");
-    if (rc == ERR_OK)
-        *ret = response;
-    return rc;
-}
-
-void pd_response_put_part(struct buf *out, const struct pd_snapshot_part *p)
-{
-    pb_append_head(out, PD_RESPONSE_CATALOG_PART,
-                   pb_u64_size(1, p->version) + pb_u64_size(2, p->offset) +
-                       pb_u64_size(3, p->size) + pb_item_size(4, p->bytes.len));
-    pb_append_u64(out, 1, p->version);
-    pb_append_u64(out, 2, p->offset);
-    pb_append_u64(out, 3, p->size);
-    pb_append_item(out, 4, p->bytes);
-}
-
-err_t pd_response_read_part(struct bytes in, struct pd_snapshot_part *ret, struct err *e)
-{
-    struct pd_snapshot_part p = { 0 };
-    struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.number == 4 && f.type == PB_BYTES)
-            p.bytes = f.bytes;
-        else if (f.number >= 1 && f.number <= 3 && f.type == PB_VARINT)
-            *(f.number == 1 ? &p.version : f.number == 2 ? &p.offset : &p.size) = f.value;
-    }
-    if (in.len != 0 || p.version == 0 || p.bytes.len == 0 || p.offset > p.size ||
-        p.bytes.len > p.size - p.offset)
-        return err_set(e, ERR_INVALID_ARGUMENT, "a part of a catalog snapshot is malformed");
-    *ret = p;
-    return ERR_OK;
+    struct arena arena = PD_ARENA;
+    struct buf head = { 0 };
+    struct pd_cursor cursor;
+    const PbStoreHeartbeatResponse *m =
+        pd_codec_select(in, is_in_head, &head)
+            ? PB_DECODE(StoreHeartbeatResponse, buf_bytes(&head), &arena, NULL)
+            : NULL;
+    bool good = m != NULL && m->term != 0 && pd_cursor_from_message(m->cursor, &cursor);
+    if (good)
+        *ret = (struct pd_response){ .term = m->term,
+                                     .cursor = cursor,
+                                     .hlc = m->hlc,
+                                     .more = m->more,
+                                     .version = m->version,
+                                     .require_version = m->require_version,
+                                     .policy_error = pd_codec_borrow(
+                                         in, PB_STORE_HEARTBEAT_RESPONSE_POLICY_ERROR) };
+    buf_free(&head);
+    arena_free(&arena);
+    return good ? ERR_OK
+                : err_set(e, ERR_INVALID_ARGUMENT, "the response to a heartbeat is malformed");
 }
 
 void pd_response_put_location(struct buf *out, struct bytes region, uint64_t leader_store)
 {
     pb_append_head(out, PD_RESPONSE_LOCATION,
-                   pb_item_size(1, region.len) + pb_u64_size(2, leader_store));
-    pb_append_item(out, 1, region);
-    pb_append_u64(out, 2, leader_store);
+                   pb_item_size(PB_REGION_PLACE_REGION, region.len) +
+                       pb_u64_size(PB_REGION_PLACE_LEADER_STORE, leader_store));
+    pb_append_item(out, PB_REGION_PLACE_REGION, region);
+    pb_append_u64(out, PB_REGION_PLACE_LEADER_STORE, leader_store);
 }
 
 err_t pd_response_read_location(struct bytes in, struct bytes *region, uint64_t *leader_store,
@@ -84,9 +67,9 @@ err_t pd_response_read_location(struct bytes in, struct bytes *region, uint64_t 
     *region = (struct bytes){ 0 };
     *leader_store = 0;
     while (pb_next(&in, &f)) {
-        if (f.number == 1)
+        if (f.number == PB_REGION_PLACE_REGION)
             *region = f.bytes;
-        else if (f.number == 2)
+        else if (f.number == PB_REGION_PLACE_LEADER_STORE)
             *leader_store = f.value;
     }
     if (in.len != 0 || region->len == 0)

@@ -7,17 +7,11 @@
 #include "pd/heartbeat.h"
 #include "storage/store.h"
 
-/* The numbers of the repeated fields, each with the function that encodes it. */
+/* The numbers of the repeated fields that other layers read, each with the function that decodes it. */
 enum {
-    PD_RESPONSE_OPERATOR = 5,         /* pd_operator_put() */
-    PD_RESPONSE_STORE = 6,            /* pd_store_put() */
-    PD_RESPONSE_NAMESPACE = 7,        /* pd_put_namespace() */
-    PD_RESPONSE_CATALOG_DELTA = 8,    /* catalog_delta_encode() */
-    PD_RESPONSE_CATALOG_SNAPSHOT = 9, /* catalog_snapshot_encode() */
-    PD_RESPONSE_LOCATION = 10,        /* pd_response_put_location() */
-    PD_RESPONSE_CATALOG_PART = 12,    /* pd_response_put_part() */
-    PD_RESPONSE_USERS = 15,           /* pd_users_put() */
-    PD_RESPONSE_REVOKED = 16,         /* pd_revoked_put() */
+    PD_RESPONSE_OPERATOR = 5,  /* pd_operator_read() */
+    PD_RESPONSE_STORE = 6,     /* pd_store_read() */
+    PD_RESPONSE_LOCATION = 10, /* pd_response_read_location() */
 };
 
 struct pd_response {
@@ -39,14 +33,6 @@ MUST_USE err_t pd_response_read(struct bytes in, struct pd_response *ret, struct
 /* Appends a namespace (pd.Namespace) as field `number`. If it has a merge or shard function, its field `mode` has the
  * mode, a newline and the function. */
 void pd_put_namespace(struct buf *out, uint32_t number, const struct storage_namespace *ns);
-
-/* One part of an encoded snapshot of the route catalog. `version`: of the catalog; `size`: of the whole snapshot. */
-struct pd_snapshot_part {
-    uint64_t version, offset, size;
-    struct bytes bytes;
-};
-void pd_response_put_part(struct buf *out, const struct pd_snapshot_part *part);
-MUST_USE err_t pd_response_read_part(struct bytes in, struct pd_snapshot_part *ret, struct err *e);
 
 /* Encode and decode the location of a region: its epoch, peers and leader. `region`: an encoded kv.Region.
  * `leader_store` 0: the leader is not known. */

@@ -1,9 +1,8 @@
 #include "pd/revoked.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
-#include "base/pb.h"
+#include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"
 
@@ -69,64 +68,35 @@ err_t pd_revoked_remove(struct pd_revoked *r, const struct pd_revocation *one, s
 
 /* ---- The record ---- */
 
-static void put_list(struct buf *out, const struct pd_revoked *r)
+static PbRevoked *to_message(const struct pd_revoked *r, struct arena *arena)
 {
-    struct buf one = { 0 };
-    pb_append_fixed64(out, 1, r->version);
-    for (size_t i = 0; i < r->count; i++) {
-        buf_clear(&one);
-        pb_append_bytes(&one, 1, BYTES(r->items[i].name));
-        pb_append_bytes(&one, 2, BYTES(r->items[i].serial));
-        pb_append_u64(&one, 3, r->items[i].time_ms);
-        pb_append_item(out, 2, buf_bytes(&one));
-    }
-    buf_free(&one);
-}
-
-/* Copies a text to `ret`. False: it is too long or has a NUL. */
-static bool read_text(struct bytes in, char *ret, size_t size)
-{
-    bool fits = in.len < size && (in.len == 0 || memchr(in.data, 0, in.len) == NULL);
-    if (fits)
-        snprintf(ret, size, "%.*s", (int)in.len, (const char *)in.data);
-    return fits;
-}
-
-/* Decodes one revocation. False: it is damaged. */
-static bool read_one(struct bytes in, struct pd_revocation *ret)
-{
-    struct pb_field f;
-    bool good = true;
-    while (good && pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            good = read_text(f.bytes, ret->name, sizeof ret->name);
-        else if (f.number == 2 && f.type == PB_BYTES)
-            good = read_text(f.bytes, ret->serial, sizeof ret->serial);
-        else if (f.number == 3 && f.type == PB_VARINT)
-            ret->time_ms = f.value;
-    }
-    return good && in.len == 0 && (ret->name[0] != '\0' || ret->serial[0] != '\0');
+    PbRevoked *m = PB_NEW(arena, Revoked, .version = r->version);
+    for (size_t i = 0; i < r->count; i++)
+        PB_ADD(arena, m, revocations,
+               PB_NEW(arena, Revocation, .name = PB_TEXT(r->items[i].name),
+                      .serial = PB_TEXT(r->items[i].serial), .time_ms = r->items[i].time_ms));
+    return m;
 }
 
 /* Replaces `ret` by the list in a pd.Revoked. After ERR_CORRUPTION it is not changed. */
 static err_t read_list(struct bytes in, struct pd_revoked *ret, struct err *e)
 {
-    struct pd_revoked r = { 0 };
-    struct pb_field f;
-    bool good = true;
-    while (good && pb_next(&in, &f)) {
-        struct pd_revocation one = { 0 };
-        if (f.number == 1 && f.type == PB_FIXED64)
-            r.version = f.value;
-        else if (f.number == 2 && f.type == PB_BYTES &&
-                 (good = r.count < PD_REVOKED_MAX && read_one(f.bytes, &one)))
-            append(&r, &one);
+    struct arena arena = PD_ARENA;
+    const PbRevoked *m = PB_DECODE(Revoked, in, &arena, NULL);
+    bool good = m != NULL && m->n_revocations <= PD_REVOKED_MAX;
+    struct pd_revoked r = { .version = good ? m->version : 0 };
+    for (size_t i = 0; good && i < m->n_revocations; i++) {
+        const PbRevocation *item = m->revocations[i];
+        struct pd_revocation one = { .time_ms = item->time_ms };
+        good = pd_codec_text(item->name, one.name, sizeof one.name) &&
+               pd_codec_text(item->serial, one.serial, sizeof one.serial) &&
+               item->name.len + item->serial.len > 0;
+        append(&r, &one);
     }
-    if (!good || in.len != 0) {
-        pd_revoked_free(&r);
+    arena_free(&arena);
+    pd_revoked_free(good ? ret : &r);
+    if (!good)
         return err_set(e, ERR_CORRUPTION, "the list of revoked certificates is damaged");
-    }
-    pd_revoked_free(ret);
     *ret = r;
     return ERR_OK;
 }
@@ -144,11 +114,11 @@ static bool is_revoked_unsaved(const struct pd *pd)
 
 static void save_revoked(struct pd *pd, struct pd_rows *rows)
 {
-    struct buf row = { 0 };
-    put_list(&row, &pd->revoked);
-    pd_rows_put(rows, pd_revoked_record.row, /* id */ 0, buf_bytes(&row));
+    struct arena arena = { 0 };
+    pd_codec_put_row(rows, pd_revoked_record.row, /* id */ 0,
+                     &to_message(&pd->revoked, &arena)->base);
     pd->revoked.unsaved = false;
-    buf_free(&row);
+    arena_free(&arena);
 }
 
 static void end_revoked(struct pd *pd)
@@ -158,10 +128,9 @@ static void end_revoked(struct pd *pd)
 
 static void put_item(struct buf *out, const struct pd_revoked *r)
 {
-    struct buf all = { 0 };
-    put_list(&all, r);
-    pb_append_item(out, PD_RESPONSE_REVOKED, buf_bytes(&all));
-    buf_free(&all);
+    struct arena arena = { 0 };
+    PB_ENCODE(out, PB(StoreHeartbeatResponse, .revoked = to_message(r, &arena)));
+    arena_free(&arena);
 }
 
 static uint64_t send_revoked(struct pd *pd, uint64_t known, struct buf *out)
@@ -200,7 +169,8 @@ const struct pd_record pd_revoked_record = {
     .is_unsaved = is_revoked_unsaved,
     .save = save_revoked,
     .end = end_revoked,
-    .field = PD_RESPONSE_REVOKED,
+    .field = PB_STORE_HEARTBEAT_RESPONSE_REVOKED,
+    .cursor_field = PB_FOLLOW_CURSOR_REVOKED,
     .send = send_revoked,
     .receive = receive_revoked,
     .put_cached = put_cached_revoked,

@@ -77,7 +77,7 @@ TEST(a_node_keeps_the_list_for_its_next_start)
      * its version. */
     for (size_t len = 3; len < file.len; len++) {
         struct buf part = { 0 };
-        pb_append_item(&part, PD_RESPONSE_REVOKED, bytes_from(file.data + 3, len - 3));
+        pb_append_item(&part, pd_revoked_record.field, bytes_from(file.data + 3, len - 3));
         if (pd_metadata_read(&after, buf_bytes(&part), &e) == ERR_OK)
             CHECK(after.revoked.count == 0 && len <= 3 + 9);
         buf_free(&part);

@@ -9,16 +9,6 @@
 #include "mvcc/mvcc.h"
 
 enum { PD_ROW_KEY_MAX = 24 + 8 }; /* the longest key of a kind, and an id */
-/* The row of a region is a kv.Region. If an administrator has moved the region lately, the row has one more field, a
- * fixed64 with this number: the time when the region's cooldown ends, in ms of the hybrid logical clock. Earlier
- * versions ignore the field. */
-enum { PD_ROW_REGION_COOLDOWN = 100 };
-enum { PD_ROW_REGION_FORCED = 101 }; /* a further field: 1 if pd_region_view.forced */
-/* The row of a store is a pd.Store with one more field, a varint with this number: for how many ms the store had sent
- * no heartbeat when the row was written. It is absent if the store was up. Earlier versions ignore the field. */
-enum { PD_ROW_STORE_SILENCE = 100 };
-/* Two more fields have its flags (flags.h): a packed map (base/value.h), and a fixed64 with the end of maintenance. */
-enum { PD_ROW_STORE_FLAGS = 101, PD_ROW_STORE_MAINTENANCE = 102 };
 
 /* Changes of rows that are written together; {0} is empty. `bytes`: length of all their keys and values. */
 struct pd_rows {

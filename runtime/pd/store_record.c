@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/pb.h"
 #include "base/utf8.h"
+#include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"
 
@@ -14,82 +14,62 @@ const char *pd_desired_state_name(enum pd_desired_state state)
     return names[state];
 }
 
+PbStore *pd_store_to_message(const struct pd_store *s, struct arena *arena)
+{
+    PbStore *m = PB_NEW(arena, Store, .id = s->id, .incarnation = s->incarnation,
+                        .address = PB_TEXT(s->address), .wish = s->desired_state,
+                        .gateway = s->gateway, .boots = s->starts, .boot_id = s->start_id);
+    for (unsigned i = 0; i < s->label_count; i++)
+        PB_ADD(arena, m, labels,
+               PB_NEW(arena, Label, .key = PB_TEXT(s->labels[i].key),
+                      .value = PB_TEXT(s->labels[i].value)));
+    return m;
+}
+
 void pd_store_put(struct buf *out, const struct pd_store *s)
 {
-    pb_append_u64(out, 1, s->id);
-    pb_append_fixed64(out, 2, s->incarnation);
-    pb_append_bytes(out, 3, BYTES(s->address));
-    for (unsigned i = 0; i < s->label_count; i++) {
-        struct bytes key = BYTES(s->labels[i].key), value = BYTES(s->labels[i].value);
-        pb_append_head(out, 4, pb_bytes_size(1, key.len) + pb_bytes_size(2, value.len));
-        pb_append_bytes(out, 1, key);
-        pb_append_bytes(out, 2, value);
-    }
-    pb_append_u64(out, 5, s->desired_state);
-    pb_append_u64(out, 6, s->gateway);
-    pb_append_u64(out, 7, s->starts);
-    pb_append_fixed64(out, 8, s->start_id);
+    struct arena arena = { 0 };
+    PB_ENCODE(out, pd_store_to_message(s, &arena));
+    arena_free(&arena);
 }
 
 /* Copies a text to `out`. False: it is too long, has a NUL or is not UTF-8. */
-static bool read_text(struct bytes in, char *out, size_t size)
+static bool read_text(ProtobufCBinaryData in, char *out, size_t size)
 {
-    if (in.len >= size || (in.len > 0 && memchr(in.data, 0, in.len) != NULL) || !utf8_is_valid(in))
-        return false;
-    if (in.len > 0)
-        memcpy(out, in.data, in.len);
-    out[in.len] = '\0';
-    return true;
+    return pd_codec_text(in, out, size) && utf8_is_valid(from_pb(in));
 }
 
-/* Decodes a label and adds it to the store. False: it is malformed, or the store has PD_LABELS_MAX already. */
-static bool read_label(struct bytes in, struct pd_store *s)
+err_t pd_store_from_message(const PbStore *m, struct pd_store *ret, struct err *e)
 {
-    struct pb_field f;
-    bool good = s->label_count < PD_LABELS_MAX;
-    struct pd_store_label *l = &s->labels[good ? s->label_count++ : 0];
-    while (good && pb_next(&in, &f)) {
-        if (f.number == 1)
-            good = read_text(f.bytes, l->key, sizeof l->key);
-        else if (f.number == 2)
-            good = read_text(f.bytes, l->value, sizeof l->value);
+    struct pd_store s = { .id = m != NULL ? m->id : 0 };
+    bool good = s.id != 0 && m->wish <= PD_STORE_REMOVED && m->n_labels <= PD_LABELS_MAX &&
+                read_text(m->address, s.address, sizeof s.address);
+    for (size_t i = 0; good && i < m->n_labels; i++) {
+        struct pd_store_label *l = &s.labels[s.label_count++];
+        good = read_text(m->labels[i]->key, l->key, sizeof l->key) && l->key[0] != '\0' &&
+               read_text(m->labels[i]->value, l->value, sizeof l->value);
     }
-    return good && in.len == 0 && l->key[0] != '\0';
-}
-
-err_t pd_store_read(struct bytes in, struct pd_store *ret, struct err *e)
-{
-    struct pd_store s = { 0 };
-    struct pb_field f;
-    bool good = true;
-    while (good && pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            s.id = f.value;
-        else if (f.number == 2 && f.type == PB_FIXED64)
-            s.incarnation = f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
-            good = read_text(f.bytes, s.address, sizeof s.address);
-        else if (f.number == 4 && f.type == PB_BYTES)
-            good = read_label(f.bytes, &s);
-        else if (f.number == 7 && f.type == PB_VARINT)
-            s.starts = f.value;
-        else if (f.number == 8 && f.type == PB_FIXED64)
-            s.start_id = f.value;
-        else if (f.number == 5 && f.type == PB_VARINT) {
-            good = f.value <= PD_STORE_REMOVED;
-            s.desired_state = good ? (enum pd_desired_state)f.value : PD_STORE_SERVING;
-        } else if (f.number == 6 && f.type == PB_VARINT) {
-            s.gateway = f.value != 0;
-        }
-    }
-    if (!good || in.len != 0 || s.id == 0)
+    if (!good)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
             "store %llu is malformed: it needs an id, an address of at most %d bytes, and at most "
             "%d labels, with names and values of at most %d bytes",
             (unsigned long long)s.id, PD_ADDRESS_MAX - 1, PD_LABELS_MAX, PD_LABEL_MAX - 1);
+    s.incarnation = m->incarnation;
+    s.starts = m->boots;
+    s.start_id = m->boot_id;
+    s.desired_state = (enum pd_desired_state)m->wish;
+    s.gateway = m->gateway;
     *ret = s;
     return ERR_OK;
+}
+
+err_t pd_store_read(struct bytes in, struct pd_store *ret, struct err *e)
+{
+    struct arena arena = PD_ARENA;
+    err_t rc = pd_store_from_message(PB_DECODE(Store, in, &arena, NULL), ret, e);
+    arena_free(&arena);
+    return rc;
 }
 
 bool pd_store_same_registration(const struct pd_store *a, const struct pd_store *b)
@@ -112,14 +92,16 @@ static err_t load_store(struct pd *pd, uint64_t id, struct bytes value, struct e
         return err_wrap(e, ERR_CORRUPTION, "could not read the row of store %llu",
                         (unsigned long long)id);
     struct pd_store_status *s = pd_stores_add(&pd->stores, &store, env_now(pd->env));
-    struct pb_field f;
-    s->saved = true;
-    rc = pd_flags_read(value, &s->flags, e);
-    s->saved_flags = s->flags;
-    /* The row also says how long the store has been silent under former PD leaders. */
-    while (pb_next(&value, &f))
-        if (f.number == PD_ROW_STORE_SILENCE && f.type == PB_VARINT)
-            s->silent_before_ms = s->saved_silence_ms = f.value;
+    struct arena arena = PD_ARENA;
+    const PbStoreRow *m = PB_DECODE(StoreRow, value, &arena, e);
+    rc = m != NULL ? pd_flags_unpack(from_pb(m->flags), &s->flags, e) : ERR_CORRUPTION;
+    if (rc == ERR_OK) {
+        s->saved = true;
+        s->flags.maintenance_end_ms = m->maintenance_end_ms;
+        s->saved_flags = s->flags;
+        s->silent_before_ms = s->saved_silence_ms = m->silence_ms; /* under former PD leaders */
+    }
+    arena_free(&arena);
     return rc;
 }
 
@@ -133,7 +115,7 @@ static bool are_stores_unsaved(const struct pd *pd)
 
 static void save_stores(struct pd *pd, struct pd_rows *rows)
 {
-    struct buf value = { 0 };
+    struct buf value = { 0 }, flags = { 0 };
     uint64_t now = env_now(pd->env);
     for (size_t i = 0; i < pd->stores.count; i++) {
         struct pd_store_status *s = pd->stores.items[i];
@@ -146,12 +128,16 @@ static void save_stores(struct pd *pd, struct pd_rows *rows)
             pd_stores_is_up(s, now) ? s->silent_before_ms : pd_stores_silence_ms(s, now);
         buf_clear(&value);
         pd_store_put(&value, &s->store);
-        pb_append_u64(&value, PD_ROW_STORE_SILENCE, s->saved_silence_ms);
-        pd_flags_put(&value, &s->flags);
+        buf_clear(&flags);
+        pd_flags_pack(&s->flags, &flags);
+        PB_ENCODE(&value,
+                  PB(StoreRow, .silence_ms = s->saved_silence_ms, .flags = to_pb(buf_bytes(&flags)),
+                     .maintenance_end_ms = s->flags.maintenance_end_ms));
         pd_rows_put(rows, PD_ROW_STORE, s->store.id, buf_bytes(&value));
         s->saved = true;
     }
     buf_free(&value);
+    buf_free(&flags);
 }
 
 static void stores_saved(struct pd *pd)
@@ -169,10 +155,9 @@ static void end_stores(struct pd *pd)
 
 static void put_item(struct buf *out, const struct pd_store *store)
 {
-    struct buf one = { 0 };
-    pd_store_put(&one, store);
-    pb_append_item(out, PD_RESPONSE_STORE, buf_bytes(&one));
-    buf_free(&one);
+    struct arena arena = { 0 };
+    pd_codec_put_item(out, pd_store_record.field, &pd_store_to_message(store, &arena)->base);
+    arena_free(&arena);
 }
 
 /* Leaves out the gateways. Stores send nothing to a gateway: only clients connect to it. */
@@ -225,7 +210,8 @@ const struct pd_record pd_store_record = {
     .save = save_stores,
     .saved = stores_saved,
     .end = end_stores,
-    .field = PD_RESPONSE_STORE,
+    .field = PB_STORE_HEARTBEAT_RESPONSE_STORES,
+    .cursor_field = PB_FOLLOW_CURSOR_STORES,
     .counts_per_session = true,
     .send = send_stores,
     .receive = receive_stores,

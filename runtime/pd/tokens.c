@@ -4,7 +4,7 @@
 
 #include "base/codec.h"
 #include "base/hlc.h"
-#include "base/pb.h"
+#include "codec.h"
 #include "pd_int.h"
 
 #define PD_ROW_TOKEN "!pd|token|" /* with pd_token_id() */
@@ -62,35 +62,33 @@ uint64_t pd_token_id(const struct digest *secret_hash)
     return load_u64_be(secret_hash->bytes);
 }
 
-static void read_digest(struct bytes in, struct digest *ret)
-{
-    if (in.len == sizeof ret->bytes)
-        memcpy(ret->bytes, in.data, in.len);
-}
-
 static err_t load_token(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
 {
+    struct arena arena = PD_ARENA;
+    const PbTokenRow *m = PB_DECODE(TokenRow, row, &arena, NULL);
+    bool good = m != NULL && m->expires_ms != 0;
     (void)id;
-    struct pd_token token = { .saved = true };
-    struct pb_field f;
-    while (pb_next(&row, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            read_digest(f.bytes, &token.secret_hash);
-        else if (f.number == 2)
-            token.expires_ms = f.value;
-        else if (f.number == 3)
-            token.store = f.value;
-        else if (f.number == 4 && f.type == PB_BYTES)
-            read_digest(f.bytes, &token.request_hash);
-        else if (f.number == 5)
-            token.gateway = f.value != 0;
-        else if (f.number == 6 && f.type == PB_BYTES)
-            read_digest(f.bytes, &token.authority);
+    if (good) {
+        struct pd_token token = {
+            .expires_ms = m->expires_ms, .store = m->store_id, .gateway = m->gateway, .saved = true
+        };
+        (void)pd_codec_exact(m->secret_hash, token.secret_hash.bytes, DIGEST_SIZE);
+        (void)pd_codec_exact(m->request_hash, token.request_hash.bytes, DIGEST_SIZE);
+        (void)pd_codec_exact(m->authority, token.authority.bytes, DIGEST_SIZE);
+        append(&pd->tokens, &token);
     }
-    if (row.len != 0 || token.expires_ms == 0)
-        return err_set(e, ERR_CORRUPTION, "the row of a join token is malformed");
-    append(&pd->tokens, &token);
-    return ERR_OK;
+    arena_free(&arena);
+    return good ? ERR_OK : err_set(e, ERR_CORRUPTION, "the row of a join token is malformed");
+}
+
+static void put_row(struct pd_rows *rows, const struct pd_token *token)
+{
+    PbTokenRow *m = PB(TokenRow, .secret_hash = PD_ARRAY(token->secret_hash.bytes),
+                       .expires_ms = token->expires_ms, .store_id = token->store,
+                       .gateway = token->gateway, .authority = PD_ARRAY(token->authority.bytes));
+    if (token->store != 0)
+        m->request_hash = PD_ARRAY(token->request_hash.bytes);
+    pd_codec_put_row(rows, PD_ROW_TOKEN, pd_token_id(&token->secret_hash), &m->base);
 }
 
 static bool are_tokens_unsaved(const struct pd *pd)
@@ -104,7 +102,6 @@ static bool are_tokens_unsaved(const struct pd *pd)
 static void save_tokens(struct pd *pd, struct pd_rows *rows)
 {
     struct pd_tokens *t = &pd->tokens;
-    struct buf value = { 0 };
     size_t kept = 0;
     for (size_t i = 0; i < t->count; i++) {
         struct pd_token *token = &t->items[i];
@@ -112,23 +109,12 @@ static void save_tokens(struct pd *pd, struct pd_rows *rows)
             pd_rows_remove(rows, PD_ROW_TOKEN, pd_token_id(&token->secret_hash));
             continue;
         }
-        if (!token->saved) {
-            buf_clear(&value);
-            pb_append_bytes(&value, 1, bytes_from(token->secret_hash.bytes, DIGEST_SIZE));
-            pb_append_u64(&value, 2, token->expires_ms);
-            pb_append_u64(&value, 3, token->store);
-            if (token->store != 0)
-                pb_append_bytes(&value, 4, bytes_from(token->request_hash.bytes, DIGEST_SIZE));
-            if (token->gateway)
-                pb_append_u64(&value, 5, 1);
-            pb_append_bytes(&value, 6, bytes_from(token->authority.bytes, DIGEST_SIZE));
-            pd_rows_put(rows, PD_ROW_TOKEN, pd_token_id(&token->secret_hash), buf_bytes(&value));
-            token->saved = true;
-        }
+        if (!token->saved)
+            put_row(rows, token);
+        token->saved = true;
         t->items[kept++] = *token;
     }
     t->count = kept;
-    buf_free(&value);
 }
 
 static void end_tokens(struct pd *pd)

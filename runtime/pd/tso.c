@@ -6,7 +6,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/hlc.h"
-#include "base/pb.h"
+#include "codec.h"
 #include "base/tso.h"
 
 /* time limit for saving a window, and for a proof of leadership */
@@ -134,7 +134,7 @@ static void save_window(struct pd_tso *t, uint64_t window_end_ms)
     if (t->saving_ms != 0 || t->closing)
         return;
     buf_clear(&t->body);
-    pb_append_fixed64(&t->body, 1, window_end_ms);
+    PB_ENCODE(&t->body, PB(TsoWindow, .window_ms = window_end_ms));
     t->body_bytes = buf_bytes(&t->body);
     err_t rc = command_decode(COMMAND_TSO, t->body_bytes, &t->command, &e);
     assert(rc == ERR_OK); /* our own bytes */

@@ -6,6 +6,7 @@
 #include "base/digest.h"
 #include "base/password.h"
 #include "base/pb.h"
+#include "codec.h"
 #include "base/utf8.h"
 #include "pd/metadata.h"
 #include "pd_int.h"
@@ -165,96 +166,55 @@ static void add_grant(struct pd_users *u, struct pd_user *user, const struct pd_
 
 /* ---- Encoding ---- */
 
-static void put_user(struct buf *out, const struct pd_user *user)
+static PbUser *to_message(const struct pd_user *user, struct arena *arena)
 {
-    struct buf one = { 0 };
-    pb_append_bytes(&one, 1, user->name);
-    pb_append_u64(&one, 2, user->rights);
-    for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++) {
-        pb_append_head(&one, 3,
-                       pb_u64_size(1, g->ns) + pb_bytes_size(2, g->prefix.len) +
-                           pb_u64_size(3, g->write));
-        pb_append_u64(&one, 1, g->ns);
-        pb_append_bytes(&one, 2, g->prefix);
-        pb_append_u64(&one, 3, g->write);
-    }
-    pb_append_bytes(&one, 4, user->password);
-    pb_append_item(out, 2, buf_bytes(&one));
-    buf_free(&one);
+    PbUser *m = PB_NEW(arena, User, .name = to_pb(user->name), .rights = user->rights,
+                       .password = to_pb(user->password));
+    for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++)
+        PB_ADD(arena, m, grants,
+               PB_NEW(arena, Grant, .namespace_id = g->ns, .prefix = to_pb(g->prefix),
+                      .write = g->write));
+    return m;
 }
 
 void pd_users_put(struct buf *out, const struct pd_users *u)
 {
-    pb_append_fixed64(out, 1, u->version);
+    struct arena arena = { 0 };
+    PbUsers *m = PB(Users, .version = u->version);
     for (size_t i = 0; i < u->count; i++)
-        put_user(out, &u->items[i]);
+        PB_ADD(&arena, m, users, to_message(&u->items[i], &arena));
+    PB_ENCODE(out, m);
+    arena_free(&arena);
 }
 
-/* Reads a grant. Returns false if `in` is malformed. `*is_known` becomes false if this version cannot read a field of
- * the grant: that field may restrict the grant, so the caller must leave the grant out. */
-static bool read_grant(struct bytes in, struct pd_grant *ret, bool *is_known)
+/* Adds a decoded user. False: the name is not valid, or is that of a user who was added before. */
+static bool read_user(struct pd_users *u, const PbUser *m)
 {
-    struct pb_field f;
-    *ret = (struct pd_grant){ .prefix = bytes_from("", 0) };
-    *is_known = true;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT && f.value <= UINT32_MAX)
-            ret->ns = (uint32_t)f.value;
-        else if (f.number == 2 && f.type == PB_BYTES && f.bytes.len <= PD_PREFIX_MAX)
-            ret->prefix = f.bytes;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            ret->write = f.value != 0;
-        else
-            *is_known = false;
-    }
-    return in.len == 0;
-}
-
-/* Reads a user and adds it. False: `in` is malformed, or has the name of a user who was added before. */
-static bool read_user(struct pd_users *u, struct bytes in)
-{
-    struct bytes name = { 0 }, password = { 0 }, second_pass = in;
-    struct pd_grant grant;
-    struct pb_field f;
-    uint64_t rights = 0;
-    bool is_new, is_known;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            name = f.bytes;
-        else if (f.number == 2 && f.type == PB_VARINT)
-            rights = f.value;
-        else if (f.number == 4 && f.type == PB_BYTES)
-            password = f.bytes;
-    }
-    if (in.len != 0 || !pd_user_name_is_valid(name))
+    bool is_new;
+    if (!pd_user_name_is_valid(from_pb(m->name)))
         return false;
-    struct pd_user *user = add_user(u, name, &is_new);
-    user->rights = (uint32_t)rights;
-    user->password = copy(u, password);
-    /* the grants are read in a second pass, because they need the user, whose name may come after them */
-    while (pb_next(&second_pass, &f)) {
-        if (f.number != 3 || f.type != PB_BYTES)
-            continue;
-        if (!read_grant(f.bytes, &grant, &is_known))
-            return false;
-        if (is_known)
-            add_grant(u, user, &grant);
+    struct pd_user *user = add_user(u, from_pb(m->name), &is_new);
+    user->rights = m->rights;
+    user->password = copy(u, from_pb(m->password));
+    for (size_t i = 0; i < m->n_grants; i++) {
+        const PbGrant *g = m->grants[i];
+        /* A field of a later version may restrict the grant, so a grant that has one is left out. */
+        if (g->base.n_unknown_fields == 0 && g->prefix.len <= PD_PREFIX_MAX)
+            add_grant(u, user, &(struct pd_grant){ g->namespace_id, g->write, from_pb(g->prefix) });
     }
     return is_new;
 }
 
 err_t pd_users_read(struct bytes in, struct pd_users *ret, struct err *e)
 {
-    struct pd_users u = { 0 };
-    struct pb_field f;
-    bool good = true;
-    while (good && pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_FIXED64)
-            u.version = f.value;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            good = read_user(&u, f.bytes);
-    }
-    if (!good || in.len != 0) {
+    struct arena arena = PD_ARENA;
+    const PbUsers *m = PB_DECODE(Users, in, &arena, NULL);
+    bool good = m != NULL;
+    struct pd_users u = { .version = good ? m->version : 0 };
+    for (size_t i = 0; good && i < m->n_users; i++)
+        good = read_user(&u, m->users[i]);
+    arena_free(&arena);
+    if (!good) {
         pd_users_free(&u);
         return err_set(e, ERR_CORRUPTION, "the list of users is damaged");
     }
@@ -291,7 +251,8 @@ uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32
     uint64_t version = NO_ROW;
     err_t rc = pd_rows_get(rows, PD_ROW_USERS, 0, &row, &e);
     struct bytes in = buf_bytes(&row);
-    if (rc == ERR_OK && pb_next(&in, &f) && f.number == 1 && f.type == PB_FIXED64)
+    /* This runs for every heartbeat, so only the first field is read. */
+    if (rc == ERR_OK && pb_next(&in, &f) && f.number == PB_USERS_VERSION && f.type == PB_FIXED64)
         version = f.value;
     if (rc != ERR_OK && rc != ERR_NOT_FOUND)
         version = known != 0 ? known : UNREADABLE; /* the receiver keeps its users */
@@ -303,7 +264,7 @@ uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32
 
 static uint64_t send_users(struct pd *pd, uint64_t known, struct buf *out)
 {
-    return pd_users_put_if_changed(pd->system.rows, known, PD_RESPONSE_USERS, out);
+    return pd_users_put_if_changed(pd->system.rows, known, pd_user_record.field, out);
 }
 
 static err_t receive_users(struct pd_metadata *m, const struct bytes *items, size_t count,
@@ -327,7 +288,7 @@ static void put_cached_users(const struct pd_metadata *m, struct buf *out)
     if (!m->users_known)
         return;
     pd_users_put(&users, &m->users);
-    pb_append_item(out, PD_RESPONSE_USERS, buf_bytes(&users));
+    pb_append_item(out, pd_user_record.field, buf_bytes(&users));
     buf_free(&users);
 }
 
@@ -345,7 +306,8 @@ static bool users_unsupported(struct pd_metadata *m)
 }
 
 const struct pd_record pd_user_record = {
-    .field = PD_RESPONSE_USERS,
+    .field = PB_STORE_HEARTBEAT_RESPONSE_USERS,
+    .cursor_field = PB_FOLLOW_CURSOR_USERS,
     .send = send_users,
     .receive = receive_users,
     .put_cached = put_cached_users,

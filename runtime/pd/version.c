@@ -1,6 +1,6 @@
 #include "pd/version.h"
 
-#include "base/pb.h"
+#include "codec.h"
 #include "pd_int.h"
 
 #define ID(x) ((unsigned long long)(x))
@@ -55,15 +55,17 @@ static void begin_version(struct pd *pd)
     set_version(pd, PD_VERSION_FIRST);
 }
 
-static err_t load_version(struct pd *pd, uint64_t id, struct bytes value, struct err *e)
+static err_t load_version(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
 {
-    struct pb_field f;
+    struct arena arena = PD_ARENA;
+    const PbClusterVersion *m = PB_DECODE(ClusterVersion, row, &arena, NULL);
+    err_t rc =
+        m != NULL ? ERR_OK : err_set(e, ERR_CORRUPTION, "the version of the cluster is malformed");
     (void)id;
-    while (pb_next(&value, &f))
-        if (f.number == 1 && f.type == PB_VARINT)
-            set_version(pd, (uint32_t)f.value);
-    return value.len == 0 ? ERR_OK
-                          : err_set(e, ERR_CORRUPTION, "the version of the cluster is malformed");
+    if (m != NULL && m->version != 0)
+        set_version(pd, m->version);
+    arena_free(&arena);
+    return rc;
 }
 
 static bool is_version_unsaved(const struct pd *pd)
@@ -73,11 +75,9 @@ static bool is_version_unsaved(const struct pd *pd)
 
 static void save_version(struct pd *pd, struct pd_rows *rows)
 {
-    struct buf value = { 0 };
     pd->version.writing = pd->version.next;
-    pb_append_u64(&value, 1, pd->version.next);
-    pd_rows_put(rows, pd_version_record.row, /* id */ 0, buf_bytes(&value));
-    buf_free(&value);
+    pd_codec_put_row(rows, pd_version_record.row, /* id */ 0,
+                     &PB(ClusterVersion, .version = pd->version.next)->base);
 }
 
 static void version_saved(struct pd *pd)
