@@ -4,15 +4,15 @@
 #include <string.h>
 
 #include "base/container.h"
-#include "base/pb.h"
-#include "net/status.h"
+#include "decode/message.h"
+#include "proto/pdpb.h"
 
 #define SECOND     UINT64_C(1000000000)
 #define SEARCH_NS  (30 * SECOND) /* for the whole search */
 #define REQUEST_NS (3 * SECOND)  /* for one address */
 #define RESOLVE_NS (10 * SECOND) /* in addition, to resolve a host name */
 #define PAUSE_NS   (SECOND / 2)  /* before the next address */
-enum { REDIRECTS_MAX = 5 };
+enum { REDIRECTS_MAX = 5, ANSWER_MEMORY_MAX = 64 << 20 /* bytes of a decoded response */ };
 
 static void free_answer(struct node_join *j)
 {
@@ -75,90 +75,75 @@ static void retry_or_fail(struct node_join *j, err_t rc, const char *why)
 
 /* ---- Responses ---------------------------------------------------------------------------- */
 
-/* Reads a JoinResponse: status 1, store_id 2, cluster_id 3, version 4, stores 6. Returns the code of its status. If
- * that is OK, but the response is from another cluster than the expected one, returns ERR_FAILED_PRECONDITION. */
-static err_t read_answer(struct node_join *j, struct bytes in, struct net_status *status)
+/* Takes what a JoinResponse with the status OK has. ERR_FAILED_PRECONDITION: it is from another cluster than the
+ * expected one. */
+static err_t take_answer(struct node_join *j, const PbJoinResponse *m)
 {
-    struct pb_field f;
-    struct bytes response = in;
-    bool has_cluster_id = false;
-    err_t rc = ERR_CORRUPTION;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            rc = net_status_read(f.bytes, status);
-        else if (f.number == 2 && f.type == PB_VARINT && j->store_id == 0)
-            j->store_id = f.value;
-        else if (f.number == 3 && f.bytes.len == sizeof j->cluster_id) {
-            memcpy(j->cluster_id, f.bytes.data, f.bytes.len);
-            has_cluster_id = true;
-        } else if (f.number == 4 && f.type == PB_VARINT) {
-            j->version = (uint32_t)f.value;
-        }
-    }
-    if (rc != ERR_OK || in.len != 0)
-        return ERR_CORRUPTION;
-    if (status->code != ERR_OK)
-        return status->code;
-    if (!has_cluster_id || j->store_id == 0)
+    if (m->cluster_id.len != sizeof j->cluster_id || (j->store_id == 0 && m->store_id == 0))
         return ERR_CORRUPTION;
     if (j->expected_cluster != NULL &&
-        memcmp(j->cluster_id, j->expected_cluster, sizeof j->cluster_id) != 0)
+        memcmp(m->cluster_id.data, j->expected_cluster, sizeof j->cluster_id) != 0)
         return ERR_FAILED_PRECONDITION;
-    return buf_append(&j->stores, response); /* pd_metadata_read() skips the other fields */
+    memcpy(j->cluster_id, m->cluster_id.data, sizeof j->cluster_id);
+    j->store_id = j->store_id != 0 ? j->store_id : m->store_id;
+    j->version = m->version;
+    PB_ENCODE(&j->stores, m); /* pd_metadata_read() skips the other fields */
+    return ERR_OK;
 }
 
-/* Reads a JoinByTokenResponse: status 1, join 2 (a JoinResponse), certificate 3, authority 4, authority_key 5. */
-static err_t read_token_answer(struct node_join *j, struct bytes in, struct net_status *status)
+/* Reads a JoinResponse, or a JoinByTokenResponse with one in it. Sets `status`, unless the response has none. Returns
+ * its code, or, if that is OK, the result of take_answer(). */
+static err_t read_answer(struct node_join *j, struct bytes in, struct arena *arena,
+                         const PbStatus **status)
 {
-    struct buf *const fields[] = { &j->certificate, &j->authority.certificate, &j->authority.key };
-    struct bytes join = { 0 };
-    struct pb_field f;
-    err_t rc = ERR_CORRUPTION;
+    const PbJoinResponse *m = NULL;
     free_answer(j); /* of an earlier attempt */
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            rc = net_status_read(f.bytes, status);
-        else if (f.number == 2 && f.type == PB_BYTES)
-            join = f.bytes;
-        else if (f.number >= 3 && f.number <= 5 && f.type == PB_BYTES &&
-                 buf_append(fields[f.number - 3], f.bytes) != ERR_OK)
+    if (j->token == NULL) {
+        m = PB_DECODE(JoinResponse, in, arena, NULL);
+    } else {
+        const PbJoinByTokenResponse *t = PB_DECODE(JoinByTokenResponse, in, arena, NULL);
+        if (t == NULL || t->status == NULL)
+            return ERR_CORRUPTION;
+        *status = t->status;
+        if (t->status->code != ERR_OK)
+            return pb_status(t->status, NULL);
+        if (buf_append(&j->certificate, from_pb(t->certificate)) != ERR_OK ||
+            buf_append(&j->authority.certificate, from_pb(t->authority)) != ERR_OK ||
+            buf_append(&j->authority.key, from_pb(t->authority_key)) != ERR_OK)
             return ERR_NOMEM;
+        m = t->join;
     }
-    if (rc != ERR_OK || in.len != 0)
+    if (m == NULL || m->status == NULL)
         return ERR_CORRUPTION;
-    return status->code != ERR_OK ? status->code : read_answer(j, join, status);
+    *status = m->status;
+    return m->status->code != ERR_OK ? pb_status(m->status, NULL) : take_answer(j, m);
 }
 
-/* Called when an address has responded, or cannot be reached. Ends the search, asks the leader that the response names,
- * or tries the next address after a pause. */
-static void request_done(struct net_ask *question, err_t rc, struct bytes body)
+/* Ends the search, asks the leader that the response names, or tries the next address after a pause. */
+static void handle_answer(struct node_join *j, struct bytes body, struct arena *arena)
 {
-    struct node_join *j = container_of(question, struct node_join, ask);
-    struct net_status status = { 0 };
+    const PbStatus *status = PB(Status);
     char text[300];
-    j->asking = false;
-    if (rc != ERR_OK) {
-        retry_or_fail(j, rc, question->error.msg);
-        return;
-    }
-    rc = j->token != NULL ? read_token_answer(j, body, &status) : read_answer(j, body, &status);
+    err_t rc = read_answer(j, body, arena, &status);
+    struct bytes message = from_pb(status->message);
     if (rc == ERR_OK) {
         end_search(j, rc);
         return;
     }
-    /* the node has accepted the request, but read_answer() has found the wrong cluster id */
-    if (rc == ERR_FAILED_PRECONDITION && status.code == ERR_OK) {
+    /* the node has accepted the request, but take_answer() has found the wrong cluster id */
+    if (rc == ERR_FAILED_PRECONDITION && status->code == ERR_OK) {
         retry_or_fail(j, rc, "this node belongs to another cluster");
         return;
     }
     /* These errors end the search, because other addresses would give the same result. A token is refused by the PD
      * leader, and all other nodes would only redirect to it. */
     if (rc == ERR_UPGRADE_REQUIRED || (rc == ERR_PERMISSION_DENIED && j->token != NULL)) {
-        end_search(j, err_set(&j->error, rc, "%.*s", (int)status.message.len,
-                              (const char *)status.message.data));
+        end_search(j, err_set(&j->error, rc, "%.*s", (int)message.len, (const char *)message.data));
         return;
     }
-    struct bytes leader = status.leader_address;
+    struct bytes leader = status->detail_case == FLOTILLA__KV__STATUS__DETAIL_NOT_LEADER
+                              ? from_pb(status->not_leader->leader_address)
+                              : BYTES("");
     if (rc == ERR_NOT_LEADER && leader.len > 0 && leader.len < sizeof j->address &&
         j->redirects++ < REDIRECTS_MAX) {
         memcpy(j->address, leader.data, leader.len);
@@ -166,26 +151,35 @@ static void request_done(struct net_ask *question, err_t rc, struct bytes body)
         send_request(j);
         return;
     }
-    snprintf(text, sizeof text, "%s: %.*s", err_name(rc), (int)status.message.len,
-             (const char *)status.message.data);
+    snprintf(text, sizeof text, "%s: %.*s", err_name(rc), (int)message.len,
+             (const char *)message.data);
     retry_or_fail(j, rc, text);
 }
 
-/* Encodes a JoinRequest: store id 1, version 2. If the node joins with a token, encodes a JoinByTokenRequest instead:
- * secret 1, certificate request 2, version 3, name 4, gateway 5. */
+/* Called when an address has responded, or cannot be reached. */
+static void request_done(struct net_ask *question, err_t rc, struct bytes body)
+{
+    struct node_join *j = container_of(question, struct node_join, ask);
+    struct arena arena = { .cap = ANSWER_MEMORY_MAX };
+    j->asking = false;
+    if (rc != ERR_OK)
+        retry_or_fail(j, rc, question->error.msg);
+    else
+        handle_answer(j, body, &arena);
+    arena_free(&arena);
+}
+
 static void put_request(const struct node_join *j, struct buf *out)
 {
     buf_clear(out);
-    if (j->token == NULL) {
-        pb_append_u64(out, 1, j->store_id);
-        pb_append_u64(out, 2, STORAGE_VERSION);
-        return;
-    }
-    pb_append_bytes(out, 1, bytes_from(j->token->secret, sizeof j->token->secret));
-    pb_append_bytes(out, 2, buf_bytes(&j->request.certificate));
-    pb_append_u64(out, 3, STORAGE_VERSION);
-    pb_append_bytes(out, 4, BYTES(j->name));
-    pb_append_u64(out, 5, j->gateway);
+    if (j->token == NULL)
+        PB_ENCODE(out, PB(JoinRequest, .store_id = j->store_id, .version = STORAGE_VERSION));
+    else
+        PB_ENCODE(out,
+                  PB(JoinByTokenRequest,
+                     .secret = to_pb(bytes_from(j->token->secret, sizeof j->token->secret)),
+                     .certificate_request = to_pb(buf_bytes(&j->request.certificate)),
+                     .version = STORAGE_VERSION, .name = PB_TEXT(j->name), .gateway = j->gateway));
 }
 
 static void send_request(struct node_join *j)

@@ -10,6 +10,7 @@
 #include "base/pb.h"
 #include "base/utf8.h"
 #include "config/labels.h"
+#include "fields/pdpb.h"
 #include "net/status.h"
 #include "join.h"
 #include "node_int.h"
@@ -499,13 +500,13 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->send_again = a->send_again || a->reports.more;
 }
 
-/* Returns the status in a response, its field 1. ERR_INTERNAL: the response has none, or a malformed one. */
+/* Returns the status in a response. ERR_INTERNAL: the response has none, or a malformed one. */
 static struct net_status status_of(struct bytes message)
 {
     struct net_status status = { .code = ERR_INTERNAL };
     struct pb_field f;
     while (pb_next(&message, &f))
-        if (f.number == 1 && f.type == PB_BYTES) {
+        if (f.number == PB_STORE_HEARTBEAT_RESPONSE_STATUS && f.type == PB_BYTES) {
             if (net_status_read(f.bytes, &status) != ERR_OK)
                 status.code = ERR_INTERNAL;
             break;
