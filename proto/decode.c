@@ -59,12 +59,13 @@ static unsigned wire_type_of(ProtobufCType type)
     }
 }
 
-/* Skips a number with the given wire type. `field` is NULL if it is unknown. False: the number is cut off, or
- * protobuf-c would drop its high bits. */
-static bool skip_scalar(struct bytes *in, const ProtobufCFieldDescriptor *field, unsigned wire)
+/* Skips a number with the given wire type. `field` is NULL if it is unknown. False: the number is cut off, or too
+ * large. */
+static bool skip_scalar(const struct check *c, struct bytes *in,
+                        const ProtobufCFieldDescriptor *field, unsigned wire)
 {
-    uint64_t wide,
-        max = field != NULL && field->type == PROTOBUF_C_TYPE_UINT32 ? UINT32_MAX : UINT64_MAX;
+    bool is_narrow = c->left.exact_uint32 && field != NULL && field->type == PROTOBUF_C_TYPE_UINT32;
+    uint64_t wide, max = is_narrow ? UINT32_MAX : UINT64_MAX;
     uint32_t small;
     return wire == VARINT    ? take_varint(in, &wide) && wide <= max
            : wire == FIXED64 ? take_u64(in, &wide)
@@ -85,7 +86,7 @@ static err_t check_packed_list(struct check *c, const ProtobufCMessageDescriptor
                                const ProtobufCFieldDescriptor *field, struct bytes in)
 {
     while (in.len > 0) {
-        if (!skip_scalar(&in, field, wire_type_of(field->type)))
+        if (!skip_scalar(c, &in, field, wire_type_of(field->type)))
             return MALFORMED(c, type, field,
                              "an element of the packed list is cut off, or too large");
         err_t rc = count_item(c, type, field);
@@ -138,7 +139,7 @@ static err_t check_unknown_field(struct check *c, const ProtobufCMessageDescript
     c->left.unknown--;
     if (wire == LENGTH)
         return take_content(c, type, NULL, in, &content);
-    if (!skip_scalar(in, NULL, wire))
+    if (!skip_scalar(c, in, NULL, wire))
         return MALFORMED(c, type, NULL, "its value is cut off");
     return ERR_OK;
 }
@@ -162,7 +163,7 @@ static err_t check_known_field(struct check *c, const ProtobufCMessageDescriptor
     if (wire != expected && !packed)
         return MALFORMED(c, type, field, "wire type %u, not %u", wire, expected);
     if (wire != LENGTH) {
-        if (!skip_scalar(in, field, wire))
+        if (!skip_scalar(c, in, field, wire))
             return MALFORMED(c, type, field, "its value is cut off, or too large");
         return list ? count_item(c, type, field) : ERR_OK;
     }

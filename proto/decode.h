@@ -6,7 +6,7 @@
  * protobuf-c accepts some invalid messages, and a list of empty messages takes forty times as much memory as its
  * encoded form. So decode_check(), which allocates nothing, refuses
  *   - overlong tags, field numbers 0 or above 2^29 - 1, groups, unknown wire types
- *   - lengths beyond the end; varints that are incomplete or above 64 bits, or above 32 bits in a uint32
+ *   - lengths beyond the end; varints that are incomplete or above 64 bits
  *   - a known field with the wrong wire type
  *   - a submessage that appears twice but is not `repeated`: the specification merges the two, but protobuf-c
  *     loses some values of the first one
@@ -31,11 +31,13 @@ enum {
 
 struct decode_limits {
     uint32_t depth, unknown, items;
+    bool
+        exact_uint32; /* refuses a uint32 above 32 bits, of which protobuf-c would keep the low bits */
 };
 #define DECODE_LIMITS                                                                              \
     (struct decode_limits)                                                                         \
     {                                                                                              \
-        DECODE_DEPTH_MAX, DECODE_UNKNOWN_MAX, DECODE_ITEMS_MAX                                     \
+        DECODE_DEPTH_MAX, DECODE_UNKNOWN_MAX, DECODE_ITEMS_MAX, false                              \
     }
 
 /* Checks a message without decoding it. ERR_INVALID_ARGUMENT: it is malformed, and `e` names the

@@ -12,7 +12,7 @@
 
 enum { CAP = 1 << 20 };
 
-static const struct decode_limits few_items = { DECODE_DEPTH_MAX, DECODE_UNKNOWN_MAX, 512 };
+static const struct decode_limits few_items = { DECODE_DEPTH_MAX, DECODE_UNKNOWN_MAX, 512, false };
 
 /* Decodes a message into an arena of CAP bytes. If `again` is not NULL, appends the re-encoded message to it. */
 static err_t decode(const ProtobufCMessageDescriptor *type, struct bytes in,

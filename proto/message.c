@@ -41,8 +41,11 @@ void pb_encode(struct buf *out, const ProtobufCMessage *m)
 }
 
 ProtobufCMessage *pb_decode(const ProtobufCMessageDescriptor *type, struct bytes in,
-                            struct decode_limits limits, struct arena *arena, struct err *e)
+                            uint32_t unknown_max, uint32_t items_max, struct arena *arena,
+                            struct err *e)
 {
+    struct decode_limits limits = { DECODE_DEPTH_MAX, unknown_max, items_max,
+                                    .exact_uint32 = true };
     ProtobufCMessage *m;
     return decode_message(type, in, limits, with_cap(arena), &m, e) == ERR_OK ? m : NULL;
 }

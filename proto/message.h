@@ -47,15 +47,14 @@ ProtobufCBinaryData pb_copy(struct arena *arena, struct bytes b);
 /* ---- Decoding ---- */
 
 /* Returns the message in `in`, which it does not refer to. NULL: decode_message() has refused it, and `e` (may be NULL)
- * has the code and the reason. For the requests of clients: the limits are DECODE_LIMITS. */
+ * has the code and the reason. For the requests of clients: the limits are those of decode.h. */
 #define PB_DECODE_REQUEST(Name, in, arena, e)                                                      \
-    ((Pb##Name *)pb_decode(&Pb##Name##_descriptor, in, DECODE_LIMITS, arena, e))
+    ((Pb##Name *)pb_decode(&Pb##Name##_descriptor, in, DECODE_UNKNOWN_MAX, DECODE_ITEMS_MAX,       \
+                           arena, e))
 /* The same for what a store has written: its messages, responses, rows and files. Their lists grow with the cluster,
  * and a later version may add a field to each item. So the limit of items and of unknown fields is PB_ITEMS_MAX. */
 #define PB_DECODE(Name, in, arena, e)                                                              \
-    ((Pb##Name *)pb_decode(&Pb##Name##_descriptor, in,                                             \
-                           (struct decode_limits){ DECODE_DEPTH_MAX, PB_ITEMS_MAX, PB_ITEMS_MAX }, \
-                           arena, e))
+    ((Pb##Name *)pb_decode(&Pb##Name##_descriptor, in, PB_ITEMS_MAX, PB_ITEMS_MAX, arena, e))
 enum {
     PB_ITEMS_MAX = 1 << 22,
     PB_ARENA_BYTES_MAX = 512 << 20 /* the cap of an arena that is {0} */
@@ -70,4 +69,5 @@ err_t pb_status(const PbStatus *status, struct err *e);
 void *pb_grow(struct arena *arena, void *items, size_t count, size_t item_size);
 void pb_encode(struct buf *out, const ProtobufCMessage *m);
 ProtobufCMessage *pb_decode(const ProtobufCMessageDescriptor *type, struct bytes in,
-                            struct decode_limits limits, struct arena *arena, struct err *e);
+                            uint32_t unknown_max, uint32_t items_max, struct arena *arena,
+                            struct err *e);
