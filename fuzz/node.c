@@ -112,8 +112,7 @@ static void check_response(struct client *client, const struct net_frame *f)
      * ListNamespacesRequest, which has no fields: all fields are then unknown ones, and only their syntax is checked.
      * The request's real type would be too strict. With it a field of the wrong wire type is an error, but the node may
      * ignore such a field, as other protobuf implementations do. */
-    struct decode_limits loose = { DECODE_DEPTH_MAX, /* unknown */ UINT32_MAX,
-                                   /* items */ UINT32_MAX };
+    struct decode_limits loose = { DECODE_DEPTH_MAX, .unknown = UINT32_MAX, .items = UINT32_MAX };
     if (decode_check(&flotilla__pd__list_namespaces_request__descriptor, client->requests[i].body,
                      loose, NULL) != ERR_OK)
         FUZZ_CHECK(code != 0);

@@ -31,8 +31,8 @@ enum {
 
 struct decode_limits {
     uint32_t depth, unknown, items;
-    bool
-        exact_uint32; /* refuses a uint32 above 32 bits, of which protobuf-c would keep the low bits */
+    /* refuses a uint32 above 32 bits, of which protobuf-c would keep the low bits */
+    bool exact_uint32;
 };
 #define DECODE_LIMITS                                                                              \
     (struct decode_limits)                                                                         \

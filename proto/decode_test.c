@@ -183,10 +183,10 @@ TEST(decode_list_limits_are_exact)
     /* two more items of the same list in one packed field */
     CHECK_EQ(buf_append(&in, bytes_from("\x22\x02\x01\x02", 4)), ERR_OK);
     CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in),
-                    (struct decode_limits){ 8, 8, /* items */ 5 }, NULL, &e),
+                    (struct decode_limits){ 8, 8, .items = 5 }, NULL, &e),
              ERR_OK);
     CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in),
-                    (struct decode_limits){ 8, 8, /* items */ 4 }, NULL, &e),
+                    (struct decode_limits){ 8, 8, .items = 4 }, NULL, &e),
              ERR_TOO_LARGE);
     buf_free(&in);
 }
