@@ -5,6 +5,8 @@
 #include <stdlib.h>
 
 #include "console.h"
+#include "fields/adminpb.h"
+#include "fields/pdpb.h"
 #include "net/method.h"
 
 enum { TEXT_MAX = 1024 * 1024 };
@@ -134,11 +136,11 @@ void client_forget_names(struct flotilla *f)
         container_of(node, struct client_name, link)->name[0] = '\0';
 }
 
-/* Decodes a Namespace: 1 id, 2 name, 3 mode. */
 static struct flotilla_namespace namespace_of(struct bytes message)
 {
-    struct flotilla_namespace ns = { .id = (uint32_t)client_message_u64(message, 1) };
-    struct bytes name = client_message_bytes(message, 2), mode = client_message_bytes(message, 3);
+    struct flotilla_namespace ns = { .id = (uint32_t)client_message_u64(message, PB_NAMESPACE_ID) };
+    struct bytes name = client_message_bytes(message, PB_NAMESPACE_NAME),
+                 mode = client_message_bytes(message, PB_NAMESPACE_MODE);
     snprintf(ns.name, sizeof ns.name, "%.*s", (int)(name.len > 64 ? 64 : name.len),
              (const char *)name.data);
     snprintf(ns.mode, sizeof ns.mode, "%.*s", (int)(mode.len > 15 ? 15 : mode.len),
@@ -146,8 +148,7 @@ static struct flotilla_namespace namespace_of(struct bytes message)
     return ns;
 }
 
-/* Sends a GetNamespace or CreateNamespace request and returns the namespace's id in `*ret`. In both responses field 2
- * is the Namespace. */
+/* Sends a GetNamespace or CreateNamespace request and returns the namespace's id in `*ret`. */
 static int request_namespace_id(struct flotilla *f, struct client_op *op, const char *name,
                                 uint32_t *ret, struct flotilla_error *error)
 {
@@ -157,7 +158,8 @@ static int request_namespace_id(struct flotilla *f, struct client_op *op, const 
         op != NULL && (op->flags & CLIENT_WRITE) ? FLOTILLA_UNDETERMINED : FLOTILLA_INTERNAL;
     int rc = run_blocking(f, op, &x, error);
     if (rc == FLOTILLA_OK) {
-        struct flotilla_namespace ns = namespace_of(client_message_bytes(buf_bytes(&x.body), 2));
+        struct flotilla_namespace ns = namespace_of(
+            client_message_bytes(buf_bytes(&x.body), PB_GET_NAMESPACE_RESPONSE_NAMESPACE));
         if (ns.id == 0) {
             rc = client_error(error, missing_code, "the server's response has no namespace id");
         } else {
@@ -186,7 +188,7 @@ int flotilla_namespace_find(struct flotilla *f, const char *name, uint32_t *ret,
             return FLOTILLA_OK;
         }
     }
-    struct text_field fields[] = { { 1, BYTES(name) } };
+    struct text_field fields[] = { { PB_GET_NAMESPACE_REQUEST_NAME, BYTES(name) } };
     return request_namespace_id(f, new_request(NET_GET_NAMESPACE, /* flags */ 0, fields, 1, error),
                                 name, ret, error);
 }
@@ -197,8 +199,9 @@ int flotilla_namespace_create(struct flotilla *f, const char *name, const char *
     struct flotilla_error fallback;
     error = error != NULL ? error : &fallback;
     client_error_clear(error);
-    struct text_field fields[] = { { 1, BYTES(name) },
-                                   { 2, BYTES(mode != NULL ? mode : "strong") } };
+    struct text_field fields[] = { { PB_CREATE_NAMESPACE_REQUEST_NAME, BYTES(name) },
+                                   { PB_CREATE_NAMESPACE_REQUEST_MODE,
+                                     BYTES(mode != NULL ? mode : "strong") } };
     return request_namespace_id(
         f, new_request(NET_CREATE_NAMESPACE, CLIENT_WRITE, fields, 2, error), name, ret, error);
 }
@@ -227,16 +230,16 @@ int flotilla_namespace_list(struct flotilla *f, struct flotilla_namespace **ret,
         run_blocking(f, new_request(NET_LIST_NAMESPACES, /* flags */ 0, NULL, 0, error), &x, error);
     struct pb_field field;
     size_t n = 0;
-    /* field 2 of a ListNamespacesResponse is a Namespace: counts them first */
+    /* counts the namespaces first */
     for (struct bytes in = buf_bytes(&x.body); rc == FLOTILLA_OK && pb_next(&in, &field);)
-        n += field.number == 2;
+        n += field.number == PB_LIST_NAMESPACES_RESPONSE_NAMESPACES;
     struct flotilla_namespace *all = rc == FLOTILLA_OK ? calloc(n + 1, sizeof *all) : NULL;
     if (rc == FLOTILLA_OK && all == NULL)
         rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for %zu namespaces", n);
     if (rc == FLOTILLA_OK) {
         n = 0;
         for (struct bytes in = buf_bytes(&x.body); pb_next(&in, &field);)
-            if (field.number == 2)
+            if (field.number == PB_LIST_NAMESPACES_RESPONSE_NAMESPACES)
                 all[n++] = namespace_of(field.bytes);
         f->uses_namespace_ids = true;
         *ret = all;
@@ -274,8 +277,9 @@ int flotilla_admin(struct flotilla *f, const char *verb, const char *arguments, 
     error = error != NULL ? error : &fallback;
     client_error_clear(error);
     struct exchange x = { 0 };
-    struct text_field fields[] = { { 1, BYTES(verb) },
-                                   { 2, BYTES(arguments != NULL ? arguments : "{}") } };
+    struct text_field fields[] = { { PB_ADMIN_REQUEST_VERB, BYTES(verb) },
+                                   { PB_ADMIN_REQUEST_ARGUMENTS,
+                                     BYTES(arguments != NULL ? arguments : "{}") } };
     int rc = run_blocking(f, new_request(NET_ADMIN, CLIENT_WRITE, fields, 2, error), &x, error);
     /* If a command that changes nothing was not answered, the caller may send it again: the result is UNAVAILABLE, not
      * UNDETERMINED. The library does not repeat it by itself, because another node may answer differently. */
@@ -284,7 +288,7 @@ int flotilla_admin(struct flotilla *f, const char *verb, const char *arguments, 
                           "\"%s\" was sent and not answered; it is read-only and safe to retry",
                           verb);
     if (rc == FLOTILLA_OK) {
-        char *text = copy_text(client_message_bytes(buf_bytes(&x.body), /* result */ 2));
+        char *text = copy_text(client_message_bytes(buf_bytes(&x.body), PB_ADMIN_RESPONSE_RESULT));
         if (text == NULL)
             rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED,
                               "the verb was run; no memory for its result");
@@ -331,20 +335,21 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
                             "blocking calls are not allowed in a callback");
     struct exchange x = { 0 };
-    /* A ConsoleEvalRequest: 1 text, 2 format, 3 budget_ms, 4 width. Its response: 2 output, 3 incomplete,
-     * 4 elapsed_us, 5 instructions, 6 warnings. */
-    const struct number_field numbers[] = { { 3, budget_ms }, { 4, width } };
-    struct text_field fields[] = { { 1, BYTES(text) }, { 2, BYTES(format) } };
+    const struct number_field numbers[] = { { PB_CONSOLE_EVAL_REQUEST_BUDGET_MS, budget_ms },
+                                            { PB_CONSOLE_EVAL_REQUEST_WIDTH, width } };
+    struct text_field fields[] = { { PB_CONSOLE_EVAL_REQUEST_TEXT, BYTES(text) },
+                                   { PB_CONSOLE_EVAL_REQUEST_FORMAT, BYTES(format) } };
     struct client_op *op = request_with_numbers(NET_CONSOLE_EVAL, CLIENT_WRITE | CLIENT_NO_RETRY,
                                                 fields, 2, numbers, 2, error);
     int rc = op == NULL ? error->code : eval_until_done(f, op, &x, cancel, error);
-    struct bytes body = buf_bytes(&x.body), output = client_message_bytes(body, 2);
+    struct bytes body = buf_bytes(&x.body),
+                 output = client_message_bytes(body, PB_CONSOLE_EVAL_RESPONSE_OUTPUT);
     ret->text = copy_text(output);
     ret->len = ret->text != NULL ? output.len : 0;
-    ret->incomplete = client_message_u64(body, 3) != 0;
-    ret->elapsed_us = client_message_u64(body, 4);
-    ret->instructions = client_message_u64(body, 5);
-    struct bytes warnings = client_message_bytes(body, 6);
+    ret->incomplete = client_message_u64(body, PB_CONSOLE_EVAL_RESPONSE_INCOMPLETE) != 0;
+    ret->elapsed_us = client_message_u64(body, PB_CONSOLE_EVAL_RESPONSE_ELAPSED_US);
+    ret->instructions = client_message_u64(body, PB_CONSOLE_EVAL_RESPONSE_INSTRUCTIONS);
+    struct bytes warnings = client_message_bytes(body, PB_CONSOLE_EVAL_RESPONSE_WARNINGS);
     if (warnings.len > 0)
         memcpy(ret->warnings, warnings.data,
                warnings.len < sizeof ret->warnings ? warnings.len : sizeof ret->warnings - 1);
@@ -358,7 +363,8 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
 int flotilla_console_token(struct flotilla *f, uint64_t ttl_s, bool gateway, char **token,
                            struct flotilla_error *error)
 {
-    const struct number_field fields[] = { { 1, ttl_s }, { 2, gateway } };
+    const struct number_field fields[] = { { PB_CREATE_TOKEN_REQUEST_TTL_S, ttl_s },
+                                           { PB_CREATE_TOKEN_REQUEST_GATEWAY, gateway } };
     struct flotilla_error fallback;
     error = error != NULL ? error : &fallback;
     client_error_clear(error);
@@ -366,7 +372,8 @@ int flotilla_console_token(struct flotilla *f, uint64_t ttl_s, bool gateway, cha
     int rc = run_blocking(
         f, request_with_numbers(NET_CREATE_TOKEN, /* flags */ 0, NULL, 0, fields, 2, error), &x,
         error);
-    char *text = copy_text(client_message_bytes(buf_bytes(&x.body), /* token */ 2));
+    char *text =
+        copy_text(client_message_bytes(buf_bytes(&x.body), PB_CREATE_TOKEN_RESPONSE_TOKEN));
     if (rc == FLOTILLA_OK && text == NULL)
         rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a token");
     if (rc == FLOTILLA_OK)
@@ -384,15 +391,15 @@ int flotilla_console_complete(struct flotilla *f, const char *text, uint32_t *st
     error = error != NULL ? error : &fallback;
     client_error_clear(error);
     struct exchange x = { 0 };
-    struct text_field fields[] = { { 1, BYTES(text) } };
+    struct text_field fields[] = { { PB_CONSOLE_COMPLETE_REQUEST_TEXT, BYTES(text) } };
     int rc = run_blocking(f, new_request(NET_CONSOLE_COMPLETE, /* flags */ 0, fields, 1, error), &x,
                           error);
     struct bytes body = buf_bytes(&x.body);
     struct pb_field field;
     size_t n = 0, size = 0;
-    /* field 3 of a ConsoleCompleteResponse is a word: counts the words and their bytes first */
+    /* counts the words and their bytes first */
     for (struct bytes in = body; pb_next(&in, &field);)
-        if (field.number == 3) {
+        if (field.number == PB_CONSOLE_COMPLETE_RESPONSE_WORDS) {
             n++;
             size += field.bytes.len + 1;
         }
@@ -404,7 +411,7 @@ int flotilla_console_complete(struct flotilla *f, const char *text, uint32_t *st
         char *at = (char *)(list + n + 1);
         n = 0;
         for (struct bytes in = body; pb_next(&in, &field);)
-            if (field.number == 3) {
+            if (field.number == PB_CONSOLE_COMPLETE_RESPONSE_WORDS) {
                 list[n++] = at;
                 memcpy(at, field.bytes.len > 0 ? (const void *)field.bytes.data : "",
                        field.bytes.len);
@@ -412,7 +419,7 @@ int flotilla_console_complete(struct flotilla *f, const char *text, uint32_t *st
                 at += field.bytes.len + 1;
             }
         list[n] = NULL;
-        *start = (uint32_t)client_message_u64(body, 2);
+        *start = (uint32_t)client_message_u64(body, PB_CONSOLE_COMPLETE_RESPONSE_START);
         *words = list;
         *count = n;
     }

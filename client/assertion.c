@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fields/assertpb.h"
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 /* ---- Submitting assertions ---- */
@@ -35,17 +37,17 @@ static void read_result(struct bytes in, struct flotilla_appended *ret)
 {
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_ASSERTION_RESULT_STATUS && f.type == PB_BYTES)
             read_status(f.bytes, ret);
-        else if (f.number == 2 && f.bytes.len == sizeof ret->id)
+        else if (f.number == PB_ASSERTION_RESULT_ID && f.bytes.len == sizeof ret->id)
             memcpy(ret->id, f.bytes.data, sizeof ret->id);
-        else if (f.number == 3)
+        else if (f.number == PB_ASSERTION_RESULT_HLC)
             ret->stamp = f.value;
-        else if (f.number == 4)
+        else if (f.number == PB_ASSERTION_RESULT_SHARD)
             ret->shard = (uint32_t)f.value;
-        else if (f.number == 5)
+        else if (f.number == PB_ASSERTION_RESULT_DUPLICATE)
             ret->duplicate = f.value != 0;
-        else if (f.number == 6)
+        else if (f.number == PB_ASSERTION_RESULT_FAULT)
             ret->fault = (uint32_t)f.value;
     }
 }
@@ -59,7 +61,8 @@ static void finish_append(struct client_op *op, const struct client_reply *reply
     size_t i = 0;
     /* A node that reaches no leader refuses the request, but still sends the result of each record. */
     while (pb_next(&in, &f))
-        if (f.number == 2 && f.type == PB_BYTES && i < a->count) {
+        if (f.number == PB_APPEND_ASSERTION_RESPONSE_RESULTS && f.type == PB_BYTES &&
+            i < a->count) {
             struct flotilla_appended *r = &a->results[i++];
             read_result(f.bytes, r);
             /* The record is valid (no fault), but the last attempt has not stored it. An earlier attempt got no
@@ -82,13 +85,13 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
                               struct flotilla_error *error)
 {
     struct append a = { .f = f, .results = results, .count = count };
-    /* An AppendAssertionRequest: 1 context, 2 namespace_id, 3 records. Its Context has only field 5, `hlc`. */
-    size_t context_size = pb_u64_size(5, f->seen_stamp),
-           size = pb_u64_size(2, ns) + pb_item_size(1, context_size);
+    size_t context_size = pb_u64_size(PB_CONTEXT_HLC, f->seen_stamp),
+           size = pb_u64_size(PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID, ns) +
+                  pb_item_size(PB_APPEND_ASSERTION_REQUEST_CONTEXT, context_size);
     client_error_clear(error);
     for (size_t i = 0; i < count; i++) {
         results[i] = (struct flotilla_appended){ .code = FLOTILLA_INTERNAL };
-        size += pb_item_size(3, records[i].len);
+        size += pb_item_size(PB_APPEND_ASSERTION_REQUEST_RECORDS, records[i].len);
     }
     if (size > CLIENT_BATCH_MAX)
         return client_error(error, FLOTILLA_TOO_LARGE,
@@ -99,11 +102,12 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
     if (op == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");
     uint8_t *at = client_op_body(op);
-    pb_put_head(&at, 1, context_size);
-    pb_put_u64(&at, 5, f->seen_stamp);
-    pb_put_u64(&at, 2, ns);
+    pb_put_head(&at, PB_APPEND_ASSERTION_REQUEST_CONTEXT, context_size);
+    pb_put_u64(&at, PB_CONTEXT_HLC, f->seen_stamp);
+    pb_put_u64(&at, PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID, ns);
     for (size_t i = 0; i < count; i++)
-        pb_put_item(&at, 3, bytes_from(records[i].data, records[i].len));
+        pb_put_item(&at, PB_APPEND_ASSERTION_REQUEST_RECORDS,
+                    bytes_from(records[i].data, records[i].len));
     op->ns = ns;
     op->finish = finish_append;
     return client_op_run(f, op, &a.wait, error);
@@ -138,11 +142,11 @@ static void read_found(struct bytes in, struct flotilla_assertion_found *ret)
 {
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_STORED_ASSERTION_RECORD && f.type == PB_BYTES)
             ret->record = to_public(f.bytes);
-        else if (f.number == 2)
+        else if (f.number == PB_STORED_ASSERTION_HLC)
             ret->stamp = f.value;
-        else if (f.number == 3)
+        else if (f.number == PB_STORED_ASSERTION_SHARD)
             ret->shard = (uint32_t)f.value;
     }
 }
@@ -153,15 +157,15 @@ static void read_page(struct bytes in, struct flotilla_assertion_page *page)
     struct pb_field f;
     uint64_t shard;
     while (pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_BYTES)
+        if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_ASSERTIONS && f.type == PB_BYTES)
             read_found(f.bytes, &page->items[page->count++]);
-        else if (f.number == 3)
+        else if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_MORE)
             page->more = f.value != 0;
-        else if (f.number == 4 && f.type == PB_BYTES)
+        else if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_NEXT && f.type == PB_BYTES)
             page->next = to_public(f.bytes);
-        else if (f.number == 5)
+        else if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_SHARDS)
             page->shards = (uint32_t)f.value;
-        else if (f.number == 6) /* the missing shards, as packed varints */
+        else if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_MISSING) /* packed varints */
             while (take_varint(&f.bytes, &shard))
                 page->missing[page->missing_count++] = (uint32_t)shard;
     }
@@ -173,9 +177,9 @@ static bool copy_response(struct bytes in, struct flotilla_assertion_page *page)
     struct pb_field f;
     size_t items = 0, missing = 0;
     for (struct bytes at = in; pb_next(&at, &f);) {
-        items += f.number == 2; /* a StoredAssertion */
-        /* field 6 lists the missing shards; each number takes at least one byte */
-        missing += f.number == 6 ? f.bytes.len : 0;
+        items += f.number == PB_QUERY_ASSERTIONS_RESPONSE_ASSERTIONS;
+        /* each number takes at least one byte */
+        missing += f.number == PB_QUERY_ASSERTIONS_RESPONSE_MISSING ? f.bytes.len : 0;
     }
     page->memory = malloc(in.len + 1);
     page->items = calloc(items + 1, sizeof *page->items);
@@ -212,11 +216,15 @@ int flotilla_assertion_query(struct flotilla *f, uint32_t ns,
                              struct flotilla_assertion_page *ret, struct flotilla_error *error)
 {
     struct search s = { .f = f, .page = ret };
-    /* the field numbers are those of a QueryAssertionsRequest */
-    size_t size = pb_u64_size(2, ns) + q->id_count * pb_item_size(3, FLOTILLA_ASSERTION_ID) +
-                  pb_bytes_size(4, q->subject.len) + pb_bytes_size(5, q->predicate.len) +
-                  pb_u64_size(6, q->oldest_first) + pb_u64_size(7, q->limit) +
-                  pb_u64_size(8, q->from) + pb_bytes_size(9, q->after.len);
+    size_t size =
+        pb_u64_size(PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID, ns) +
+        q->id_count * pb_item_size(PB_QUERY_ASSERTIONS_REQUEST_IDS, FLOTILLA_ASSERTION_ID) +
+        pb_bytes_size(PB_QUERY_ASSERTIONS_REQUEST_SUBJECT, q->subject.len) +
+        pb_bytes_size(PB_QUERY_ASSERTIONS_REQUEST_PREDICATE, q->predicate.len) +
+        pb_u64_size(PB_QUERY_ASSERTIONS_REQUEST_OLDEST_FIRST, q->oldest_first) +
+        pb_u64_size(PB_QUERY_ASSERTIONS_REQUEST_LIMIT, q->limit) +
+        pb_u64_size(PB_QUERY_ASSERTIONS_REQUEST_FROM, q->from) +
+        pb_bytes_size(PB_QUERY_ASSERTIONS_REQUEST_AFTER, q->after.len);
     *ret = (struct flotilla_assertion_page){ 0 };
     client_error_clear(error);
     if (size > CLIENT_BATCH_MAX)
@@ -225,15 +233,16 @@ int flotilla_assertion_query(struct flotilla *f, uint32_t ns,
     if (op == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");
     uint8_t *at = client_op_body(op);
-    pb_put_u64(&at, 2, ns);
+    pb_put_u64(&at, PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID, ns);
     for (size_t i = 0; i < q->id_count; i++)
-        pb_put_item(&at, 3, bytes_from(q->ids[i], FLOTILLA_ASSERTION_ID));
-    pb_put_bytes(&at, 4, from_public(q->subject));
-    pb_put_bytes(&at, 5, from_public(q->predicate));
-    pb_put_u64(&at, 6, q->oldest_first);
-    pb_put_u64(&at, 7, q->limit);
-    pb_put_u64(&at, 8, q->from);
-    pb_put_bytes(&at, 9, from_public(q->after));
+        pb_put_item(&at, PB_QUERY_ASSERTIONS_REQUEST_IDS,
+                    bytes_from(q->ids[i], FLOTILLA_ASSERTION_ID));
+    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_SUBJECT, from_public(q->subject));
+    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_PREDICATE, from_public(q->predicate));
+    pb_put_u64(&at, PB_QUERY_ASSERTIONS_REQUEST_OLDEST_FIRST, q->oldest_first);
+    pb_put_u64(&at, PB_QUERY_ASSERTIONS_REQUEST_LIMIT, q->limit);
+    pb_put_u64(&at, PB_QUERY_ASSERTIONS_REQUEST_FROM, q->from);
+    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_AFTER, from_public(q->after));
     op->ns = ns;
     op->finish = finish_search;
     return client_op_run(f, op, &s.wait, error);

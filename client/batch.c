@@ -1,11 +1,10 @@
 /* Batches of writes. A write is encoded when it is added (as part of a kvrpc.BatchRequest). After the commit each write
  * has its own result. */
 #include "client_int.h"
+#include "fields/kvrpc.h"
 
 #include <assert.h>
 #include <stdlib.h>
-
-enum { COMMAND_PUT = 1, COMMAND_DELETE = 2, COMMAND_CAS = 3, COMMAND_CAS_DELETE = 4 };
 
 /* The server writes a batch as one log entry, whose size is limited. */
 enum {
@@ -94,7 +93,7 @@ static bool reserve_outcome(struct flotilla_batch *b)
 
 /* A write that is to be encoded. */
 struct command {
-    uint32_t number; /* COMMAND_PUT ...: its field number in kv.Command */
+    uint32_t number; /* PB_COMMAND_RAW_PUT ...: its field number in kv.Command */
     uint32_t ns;
     struct bytes key, value;
     /* field numbers of `value` and `expected`, which depend on the kind of write */
@@ -120,26 +119,26 @@ static int add_command(struct flotilla_batch *b, const struct command *c)
     if (c->key.len > CLIENT_KEY_MAX || c->value.len > CLIENT_VALUE_MAX)
         return FLOTILLA_TOO_LARGE;
     /* three nested messages: the request, such as a CasRequest, is in a Command, which is in the BatchRequest */
-    size_t request_size = pb_u64_size(2, c->ns) + pb_bytes_size(3, c->key.len) +
-                          (c->conditional ? pb_u64_size(4, 1) : 0) +
+    size_t request_size = pb_u64_size(PB_KEY_REQUEST_NAMESPACE_ID, c->ns) +
+                          pb_bytes_size(PB_KEY_REQUEST_KEY, c->key.len) +
+                          (c->conditional ? pb_u64_size(PB_CAS_DELETE_REQUEST_CONDITIONAL, 1) : 0) +
                           pb_u64_size(c->expected_field, c->expected) +
                           pb_bytes_size(c->value_field, c->value.len);
     size_t command_size = pb_head_size(c->number, request_size) + request_size;
-    size_t size = pb_head_size(2, command_size) + command_size;
+    size_t size = pb_head_size(PB_BATCH_REQUEST_COMMANDS, command_size) + command_size;
     if (!fits(b, request_size, size))
         return FLOTILLA_TOO_LARGE;
     uint8_t *at = buf_reserve(&b->wire, size);
     if (at == NULL || !reserve_outcome(b))
         return FLOTILLA_RESOURCE_EXHAUSTED;
     const uint8_t *end = at + size;
-    pb_put_head(&at, 2, command_size);
+    pb_put_head(&at, PB_BATCH_REQUEST_COMMANDS, command_size);
     pb_put_head(&at, c->number, request_size);
-    pb_put_u64(&at, 2, c->ns);
-    pb_put_bytes(&at, 3, c->key);
-    if (c->conditional) /* only a CasDeleteRequest: `conditional` is its field 4, and `expected` its field 5 */
-        pb_put_u64(&at, 4, 1);
-    /* Fields are written in the order of their numbers: in a CasRequest `expected` is 4, and the value is 5. A field
-     * that is 0 or empty is not written, so this also works for the kinds of write that lack one. */
+    pb_put_u64(&at, PB_KEY_REQUEST_NAMESPACE_ID, c->ns);
+    pb_put_bytes(&at, PB_KEY_REQUEST_KEY, c->key);
+    if (c->conditional)
+        pb_put_u64(&at, PB_CAS_DELETE_REQUEST_CONDITIONAL, 1);
+    /* A field that is 0 or empty is not written, so this also works for the kinds of write that lack one. */
     pb_put_u64(&at, c->expected_field, c->expected);
     pb_put_bytes(&at, c->value_field, c->value);
     assert(at == end);
@@ -154,40 +153,42 @@ static int add_command(struct flotilla_batch *b, const struct command *c)
 int flotilla_batch_put(struct flotilla_batch *b, uint32_t ns, struct flotilla_bytes key,
                        struct flotilla_bytes value)
 {
-    return add_command(b, &(struct command){ .number = COMMAND_PUT,
+    return add_command(b, &(struct command){ .number = PB_COMMAND_RAW_PUT,
                                              .ns = ns,
                                              .key = client_bytes(key),
                                              .value = client_bytes(value),
-                                             .value_field = 4 });
+                                             .value_field = PB_RAW_PUT_REQUEST_VALUE });
 }
 
 int flotilla_batch_delete(struct flotilla_batch *b, uint32_t ns, struct flotilla_bytes key)
 {
     return add_command(
-        b, &(struct command){ .number = COMMAND_DELETE, .ns = ns, .key = client_bytes(key) });
+        b,
+        &(struct command){ .number = PB_COMMAND_RAW_DELETE, .ns = ns, .key = client_bytes(key) });
 }
 
 int flotilla_batch_cas_put(struct flotilla_batch *b, uint32_t ns, struct flotilla_bytes key,
                            uint64_t expected, struct flotilla_bytes value)
 {
-    return add_command(b, &(struct command){ .number = COMMAND_CAS,
+    return add_command(b, &(struct command){ .number = PB_COMMAND_CAS,
                                              .ns = ns,
                                              .key = client_bytes(key),
                                              .value = client_bytes(value),
-                                             .value_field = 5,
-                                             .expected_field = 4,
+                                             .value_field = PB_CAS_REQUEST_VALUE,
+                                             .expected_field = PB_CAS_REQUEST_EXPECTED_VERSION,
                                              .expected = expected });
 }
 
 int flotilla_batch_cas_delete(struct flotilla_batch *b, uint32_t ns, struct flotilla_bytes key,
                               const uint64_t *expected)
 {
-    return add_command(b, &(struct command){ .number = COMMAND_CAS_DELETE,
-                                             .ns = ns,
-                                             .key = client_bytes(key),
-                                             .conditional = expected != NULL,
-                                             .expected_field = 5,
-                                             .expected = expected != NULL ? *expected : 0 });
+    return add_command(b,
+                       &(struct command){ .number = PB_COMMAND_CAS_DELETE,
+                                          .ns = ns,
+                                          .key = client_bytes(key),
+                                          .conditional = expected != NULL,
+                                          .expected_field = PB_CAS_DELETE_REQUEST_EXPECTED_VERSION,
+                                          .expected = expected != NULL ? *expected : 0 });
 }
 
 int flotilla_batch_result(const struct flotilla_batch *b, size_t i, uint64_t *version)
@@ -205,7 +206,7 @@ static bool read_outcome(struct bytes in, struct outcome *ret)
     struct net_status status = { 0 };
     if (!client_message_valid(in))
         return false;
-    struct bytes encoded_status = client_message_bytes(in, 1);
+    struct bytes encoded_status = client_message_bytes(in, PB_COMMAND_RESULT_STATUS);
     if (encoded_status.data == NULL || net_status_read(encoded_status, &status) != ERR_OK)
         return false;
     /* `number` is the code as the server sent it. It differs from `code` if this library does not know it. */
@@ -214,7 +215,8 @@ static bool read_outcome(struct bytes in, struct outcome *ret)
      * may have done the write. */
     if (ret->code == FLOTILLA_SESSION_EXPIRED)
         ret->code = FLOTILLA_UNDETERMINED;
-    ret->version = status.has_conflict ? status.current_version : client_message_u64(in, 2);
+    ret->version = status.has_conflict ? status.current_version
+                                       : client_message_u64(in, PB_COMMAND_RESULT_VERSION);
     return true;
 }
 
@@ -226,7 +228,7 @@ static bool store_results(struct flotilla_batch *b, const uint32_t *order, size_
     struct pb_field f;
     size_t i = 0;
     while (pb_next(&response, &f)) {
-        if (f.number != 2) /* not a CommandResult */
+        if (f.number != PB_BATCH_RESPONSE_RESULTS)
             continue;
         struct outcome o;
         if (i == n || f.type != PB_BYTES || !read_outcome(f.bytes, &o))

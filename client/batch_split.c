@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 /* A batch that was split, and what is known of its result. */
@@ -47,13 +48,13 @@ static bool next_command(struct bytes *in, struct command *ret)
     if (!pb_next(in, &command_field))
         return false;
     struct command c = { .encoded = bytes_from(from, (size_t)(in->data - from)) };
-    /* A Command has a single field: a request such as RawPutRequest. Its field 2 is the namespace, 3 the key. */
+    /* A Command has a single field: a request such as RawPutRequest. */
     struct bytes request =
         pb_next(&command_field.bytes, &member) ? member.bytes : (struct bytes){ 0 };
     while (pb_next(&request, &field))
-        if (field.number == 2)
+        if (field.number == PB_KEY_REQUEST_NAMESPACE_ID)
             c.ns = (uint32_t)field.value;
-        else if (field.number == 3) {
+        else if (field.number == PB_KEY_REQUEST_KEY) {
             c.key = field.bytes;
             break; /* the value, which comes next, is not needed */
         }
@@ -121,7 +122,7 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
         message = "the server's response is missing required fields";
     }
     if (code == FLOTILLA_OK) {
-        uint64_t hlc = client_message_u64(reply->body, /* hlc */ 3);
+        uint64_t hlc = client_message_u64(reply->body, PB_BATCH_RESPONSE_HLC);
         split->hlc = hlc > split->hlc ? hlc : split->hlc;
         split->any_done = true;
     } else {
@@ -337,7 +338,8 @@ bool client_split(struct flotilla *f, struct client_op *op)
 static bool is_expired(struct bytes result)
 {
     struct net_status status = { 0 };
-    return net_status_read(client_message_bytes(result, 1), &status) == ERR_OK &&
+    return net_status_read(client_message_bytes(result, PB_COMMAND_RESULT_STATUS), &status) ==
+               ERR_OK &&
            status.code == ERR_SESSION_EXPIRED;
 }
 
@@ -347,7 +349,7 @@ static size_t count_expired(struct bytes response)
     struct pb_field field;
     size_t expired = 0;
     while (pb_next(&response, &field))
-        expired += field.number == 2 /* a CommandResult */ && is_expired(field.bytes);
+        expired += field.number == PB_BATCH_RESPONSE_RESULTS && is_expired(field.bytes);
     return expired;
 }
 
@@ -383,7 +385,7 @@ static struct client_op *make_part_of_expired(struct client_op *op, struct bytes
     struct pb_field field;
     bool good = all != NULL && pieces != NULL;
     for (size_t i = 0, k = 0; good && pb_next(&response, &field);) {
-        if (field.number != 2) /* not a CommandResult */
+        if (field.number != PB_BATCH_RESPONSE_RESULTS)
             continue;
         all[i] =
             (struct command_result){ .index = (uint32_t)i, .expired = is_expired(field.bytes) };
@@ -419,7 +421,7 @@ bool client_split_expired(struct flotilla *f, struct client_op *op,
             client_op_free(part);
         return false;
     }
-    uint64_t hlc = client_message_u64(reply->body, /* hlc */ 3);
+    uint64_t hlc = client_message_u64(reply->body, PB_BATCH_RESPONSE_HLC);
     /* Stores all results, which were checked above. Those of the expired writes are replaced when the new part ends. */
     (void)!client_batch_fill_part(split->op->batch, op->order, op->count, reply->body);
     split->hlc = hlc > split->hlc ? hlc : split->hlc;

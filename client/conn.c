@@ -21,6 +21,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "fields/adminpb.h"
 #include "net/method.h"
 
 enum {
@@ -282,8 +283,8 @@ static void store_peer_address(struct client_conn *c)
 static void send_hello(struct client_conn *c, uint64_t now)
 {
     uint8_t body[160 + NET_ZONE_MAX], *at = body;
-    pb_put_u64(&at, 1, 1); /* protocol_min */
-    pb_put_u64(&at, 2, 1); /* protocol_max */
+    pb_put_u64(&at, PB_HELLO_REQUEST_PROTOCOL_MIN, 1);
+    pb_put_u64(&at, PB_HELLO_REQUEST_PROTOCOL_MAX, 1);
     /* A server refuses a hello with the id of another cluster. A cluster id from the options is always sent. An id that
      * was learned from an earlier hello response is sent only:
      *   - to servers that are not in the options, such as the leader named in a redirect: the address may belong to
@@ -292,10 +293,11 @@ static void send_hello(struct client_conn *c, uint64_t now)
      *     to other namespaces */
     if (c->f->cluster_id_is_option ||
         (c->f->know_cluster_id && (!c->seed || c->f->uses_namespace_ids)))
-        pb_put_bytes(&at, 3, bytes_from(c->f->cluster_id, sizeof c->f->cluster_id));
-    pb_put_bytes(&at, /* identity */ 4, BYTES(c->f->identity));
-    pb_put_bytes(&at, /* zone */ 10, net_zone_name(&c->f->zone));
-    pb_put_u64(&at, /* features */ 5, NET_FEATURE_REDIRECTS);
+        pb_put_bytes(&at, PB_HELLO_REQUEST_CLUSTER_ID,
+                     bytes_from(c->f->cluster_id, sizeof c->f->cluster_id));
+    pb_put_bytes(&at, PB_HELLO_REQUEST_IDENTITY, BYTES(c->f->identity));
+    pb_put_bytes(&at, PB_HELLO_REQUEST_ZONE, net_zone_name(&c->f->zone));
+    pb_put_u64(&at, PB_HELLO_REQUEST_FEATURES, NET_FEATURE_REDIRECTS);
     store_peer_address(c);
     c->state = CLIENT_HELLO;
     bool encrypts = c->f->tls != NULL && strncmp(c->endpoint, "unix:", 5) != 0;
@@ -332,12 +334,13 @@ static void log_in(struct client_conn *c, uint64_t now)
         client_conn_refuse(c, now);
         return;
     }
-    size_t size = pb_bytes_size(1, user.len) + pb_bytes_size(2, password.len);
+    size_t size = pb_bytes_size(PB_LOGIN_REQUEST_USER, user.len) +
+                  pb_bytes_size(PB_LOGIN_REQUEST_PASSWORD, password.len);
     uint8_t *body = malloc(size + 1), *at = body;
     bool sent = false;
     if (body != NULL) {
-        pb_put_bytes(&at, 1, user);
-        pb_put_bytes(&at, 2, password);
+        pb_put_bytes(&at, PB_LOGIN_REQUEST_USER, user);
+        pb_put_bytes(&at, PB_LOGIN_REQUEST_PASSWORD, password);
         sent = send_control(c, NET_FRAME_REQUEST, NET_LOGIN, /* id */ 0, /* flags */ 0,
                             bytes_from(body, (size_t)(at - body)));
         explicit_bzero(body, size);
@@ -355,7 +358,7 @@ static void log_in(struct client_conn *c, uint64_t now)
 static void handle_login(struct client_conn *c, const struct net_frame *frame, uint64_t now)
 {
     struct net_status status = { 0 };
-    struct bytes encoded_status = client_message_bytes(frame->body, /* status */ 1);
+    struct bytes encoded_status = client_message_bytes(frame->body, PB_LOGIN_RESPONSE_STATUS);
     if (!client_message_valid(frame->body) || net_status_read(encoded_status, &status) != ERR_OK)
         status = (struct net_status){ .code = ERR_INTERNAL };
     if (status.code == ERR_OK) {
@@ -375,14 +378,13 @@ static void handle_login(struct client_conn *c, const struct net_frame *frame, u
         client_conn_drop(c, now);
 }
 
-/* Handles the response to the hello: stores the limits of the server, and then logs in, or begins to send requests. The
- * field numbers are those of HelloResponse in proto/adminpb.proto. */
+/* Handles the response to the hello: stores the limits of the server, and then logs in, or begins to send requests. */
 static void handle_hello(struct client_conn *c, const struct net_frame *frame, uint64_t now)
 {
     struct net_status status = { 0 };
-    struct bytes encoded_status = client_message_bytes(frame->body, 1),
-                 cluster_id = client_message_bytes(frame->body, 3),
-                 identity = client_message_bytes(frame->body, 5);
+    struct bytes encoded_status = client_message_bytes(frame->body, PB_HELLO_RESPONSE_STATUS),
+                 cluster_id = client_message_bytes(frame->body, PB_HELLO_RESPONSE_CLUSTER_ID),
+                 identity = client_message_bytes(frame->body, PB_HELLO_RESPONSE_IDENTITY);
     if (frame->method != NET_HELLO || !client_message_valid(frame->body) ||
         net_status_read(encoded_status, &status) != ERR_OK) {
         client_error(&c->last_error, FLOTILLA_FAILED_PRECONDITION,
@@ -415,14 +417,17 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
              (int)(identity.len > 63 ? 63 : identity.len), (const char *)identity.data);
     for (size_t i = 0; i < cluster_id.len && i < 16; i++)
         snprintf(server->cluster_id + 2 * i, 3, "%02x", cluster_id.data[i]);
-    server->protocol = bounded_u32(client_message_u64(frame->body, 2), 0, UINT32_MAX);
-    server->node_id = client_message_u64(frame->body, 4);
-    server->frame_max =
-        bounded_u32(client_message_u64(frame->body, 7), NET_FRAME_MAX_BEFORE_HELLO, NET_FRAME_MAX);
-    server->inflight_max = bounded_u32(client_message_u64(frame->body, 8), 1, UINT32_MAX);
+    server->protocol =
+        bounded_u32(client_message_u64(frame->body, PB_HELLO_RESPONSE_PROTOCOL), 0, UINT32_MAX);
+    server->node_id = client_message_u64(frame->body, PB_HELLO_RESPONSE_NODE_ID);
+    server->frame_max = bounded_u32(client_message_u64(frame->body, PB_HELLO_RESPONSE_FRAME_MAX),
+                                    NET_FRAME_MAX_BEFORE_HELLO, NET_FRAME_MAX);
+    server->inflight_max =
+        bounded_u32(client_message_u64(frame->body, PB_HELLO_RESPONSE_INFLIGHT_MAX), 1, UINT32_MAX);
     c->f->have_server = true;
-    c->takes_traces = (client_message_u64(frame->body, /* features */ 6) & NET_FEATURE_TRACES) != 0;
-    c->clock = client_message_u64(frame->body, /* hlc */ 10);
+    c->takes_traces =
+        (client_message_u64(frame->body, PB_HELLO_RESPONSE_FEATURES) & NET_FEATURE_TRACES) != 0;
+    c->clock = client_message_u64(frame->body, PB_HELLO_RESPONSE_HLC);
     c->frame_max = server->frame_max;
     c->inflight_max = server->inflight_max;
     if (c->f->inflight_max != 0 && c->f->inflight_max < c->inflight_max)

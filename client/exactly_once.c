@@ -21,6 +21,7 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 /* Each command of a batch has a context of CONTEXT_SIZE bytes: a tag, a length, and a body of CONTEXT_BODY bytes. The
@@ -85,19 +86,19 @@ static struct client_op *add_contexts(struct client_op *op)
     struct command c;
     size_t size = 0;
     while (next_command(&in, &c))
-        size += pb_item_size(/* commands */ 2, command_size(&c));
+        size += pb_item_size(PB_BATCH_REQUEST_COMMANDS, command_size(&c));
     struct client_op *copy = client_op_new(op->method, op->flags, size, /* tail */ 0);
     if (copy == NULL)
         return NULL;
     uint8_t *at = client_op_body(copy);
     for (in = body_of(op); next_command(&in, &c);) {
-        pb_put_head(&at, /* commands */ 2, command_size(&c));
+        pb_put_head(&at, PB_BATCH_REQUEST_COMMANDS, command_size(&c));
         pb_put_head(&at, c.number, CONTEXT_SIZE + c.request.len);
-        pb_put_head(&at, /* context */ 1, CONTEXT_BODY);
-        /* The fields client_id (8) and seq (9) are 0 until number_commands() sets them. */
-        put_u8(&at, 8 << 3 | PB_FIXED64);
+        pb_put_head(&at, PB_KEY_REQUEST_CONTEXT, CONTEXT_BODY);
+        /* The fields client_id and seq are 0 until number_commands() sets them. */
+        put_u8(&at, PB_CONTEXT_CLIENT_ID << 3 | PB_FIXED64);
         put_u64(&at, 0);
-        put_u8(&at, 9 << 3 | PB_FIXED64);
+        put_u8(&at, PB_CONTEXT_SEQ << 3 | PB_FIXED64);
         put_u64(&at, 0);
         put_bytes(&at, c.request);
     }
@@ -238,26 +239,27 @@ void client_once_unblock(struct flotilla *f)
 
 /* ---- Responses ---- */
 
-/* Returns the stamp of the write, or of the data that was read; 0: the response has none. The stamp is the field `hlc`,
- * whose number depends on the type of the response (proto/kvrpc.proto). */
+/* Returns the stamp of the write, or of the data that was read; 0: the response has none. */
 static uint64_t stamp_of(const struct client_op *op, const struct client_reply *reply)
 {
     switch (op->method) {
     case NET_RAW_PUT:
     case NET_RAW_DELETE:
-        return client_message_u64(reply->body, 2);
+        return client_message_u64(reply->body, PB_RAW_PUT_RESPONSE_HLC);
     case NET_CAS:
     case NET_CAS_DELETE:
+        return client_message_u64(reply->body, PB_CAS_RESPONSE_HLC);
     case NET_BATCH:
-        return client_message_u64(reply->body, 3);
+        return client_message_u64(reply->body, PB_BATCH_RESPONSE_HLC);
     case NET_RAW_GET:
-        return client_message_u64(reply->body, 4);
+        return client_message_u64(reply->body, PB_RAW_GET_RESPONSE_HLC);
     case NET_CAS_GET:
+        return client_message_u64(reply->body, PB_CAS_GET_RESPONSE_HLC);
     case NET_RAW_SCAN:
     case NET_CAS_SCAN:
     case NET_RAW_SCAN_REVERSE:
     case NET_CAS_SCAN_REVERSE:
-        return client_message_u64(reply->body, 5);
+        return client_message_u64(reply->body, PB_RAW_SCAN_RESPONSE_HLC);
     default:
         return 0;
     }

@@ -8,6 +8,7 @@
  * GetRegion does no harm: the wrong server refuses the operation, and names the right one. */
 #include "client_int.h"
 
+#include "fields/pdpb.h"
 #include "net/method.h"
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
@@ -23,9 +24,10 @@ static void pause_asking(struct flotilla *f, uint64_t for_ms)
  * has a region with a leader for the key in `op`. */
 static bool cache_region(struct flotilla *f, struct client_op *op, struct bytes answer)
 {
-    struct bytes address = client_message_bytes(answer, /* leader_address */ 4);
+    struct bytes address = client_message_bytes(answer, PB_GET_REGION_RESPONSE_LEADER_ADDRESS);
     struct client_conn *leader = client_servers_from_hint(f, address);
-    (void)!client_regions_learn(f, client_message_bytes(answer, /* region */ 2), leader);
+    (void)!client_regions_learn(f, client_message_bytes(answer, PB_GET_REGION_RESPONSE_REGION),
+                                leader);
     const struct client_region *r = client_regions_find(f, op->ns, client_op_key(op));
     return r != NULL && r->leader != NULL;
 }
@@ -54,12 +56,13 @@ bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
     if (f->lookup_paused || f->closing)
         return false;
     size_t encoded_key_len = 4 + key.len; /* the namespace, then the key */
-    struct client_op *op = client_op_new(NET_GET_REGION, CLIENT_INNER,
-                                         pb_bytes_size(1, encoded_key_len), /* tail */ 0);
+    struct client_op *op =
+        client_op_new(NET_GET_REGION, CLIENT_INNER,
+                      pb_bytes_size(PB_GET_REGION_REQUEST_KEY, encoded_key_len), /* tail */ 0);
     if (op == NULL)
         return false;
     uint8_t *at = client_op_body(op);
-    pb_put_head(&at, /* key */ 1, encoded_key_len);
+    pb_put_head(&at, PB_GET_REGION_REQUEST_KEY, encoded_key_len);
     put_u32_be(&at, ns);
     put_bytes(&at, key);
     op->ns = ns;

@@ -4,6 +4,8 @@
 
 #include <assert.h>
 
+#include "fields/kvrpc.h"
+#include "fields/pdpb.h"
 #include "net/method.h"
 
 enum { TSO_COUNT_MAX = 1 << 18 };
@@ -104,40 +106,43 @@ static size_t size_after_key(const struct flotilla_op *op)
 {
     switch (op->kind) {
     case FLOTILLA_OP_RAW_PUT:
-        return pb_bytes_size(4, op->value.len);
+        return pb_bytes_size(PB_RAW_PUT_REQUEST_VALUE, op->value.len);
     case FLOTILLA_OP_CAS_PUT:
-        return pb_u64_size(4, op->expected) + pb_bytes_size(5, op->value.len) +
-               pb_u64_size(6, op->want_current);
+        return pb_u64_size(PB_CAS_REQUEST_EXPECTED_VERSION, op->expected) +
+               pb_bytes_size(PB_CAS_REQUEST_VALUE, op->value.len) +
+               pb_u64_size(PB_CAS_REQUEST_WANT_CURRENT, op->want_current);
     case FLOTILLA_OP_CAS_DELETE:
-        return pb_u64_size(4, op->conditional) + pb_u64_size(5, op->conditional ? op->expected : 0);
+        return pb_u64_size(PB_CAS_DELETE_REQUEST_CONDITIONAL, op->conditional) +
+               pb_u64_size(PB_CAS_DELETE_REQUEST_EXPECTED_VERSION,
+                           op->conditional ? op->expected : 0);
     default:
         return 0;
     }
 }
 
-/* Encodes the fields that follow the key. The field numbers are from proto/kvrpc.proto. */
+/* Encodes the fields that follow the key. */
 static void put_after_key(uint8_t **at, const struct flotilla_op *op)
 {
     if (op->kind == FLOTILLA_OP_RAW_PUT) {
-        pb_put_bytes(at, 4, client_bytes(op->value));
+        pb_put_bytes(at, PB_RAW_PUT_REQUEST_VALUE, client_bytes(op->value));
     } else if (op->kind == FLOTILLA_OP_CAS_PUT) {
-        pb_put_u64(at, 4, op->expected);
-        pb_put_bytes(at, 5, client_bytes(op->value));
-        pb_put_u64(at, 6, op->want_current);
+        pb_put_u64(at, PB_CAS_REQUEST_EXPECTED_VERSION, op->expected);
+        pb_put_bytes(at, PB_CAS_REQUEST_VALUE, client_bytes(op->value));
+        pb_put_u64(at, PB_CAS_REQUEST_WANT_CURRENT, op->want_current);
     } else if (op->kind == FLOTILLA_OP_CAS_DELETE) {
-        pb_put_u64(at, 4, op->conditional);
-        pb_put_u64(at, 5, op->conditional ? op->expected : 0);
+        pb_put_u64(at, PB_CAS_DELETE_REQUEST_CONDITIONAL, op->conditional);
+        pb_put_u64(at, PB_CAS_DELETE_REQUEST_EXPECTED_VERSION, op->conditional ? op->expected : 0);
     }
 }
 
 static size_t body_size(const struct flotilla_op *op)
 {
     if (op->kind == FLOTILLA_OP_GET_TSO)
-        return pb_u64_size(1, op->count);
+        return pb_u64_size(PB_GET_TSO_REQUEST_COUNT, op->count);
     if (op->kind == FLOTILLA_OP_BATCH)
         return client_batch_bytes(op->batch).len;
-    return pb_u64_size(/* namespace_id */ 2, op->ns) + pb_bytes_size(/* key */ 3, op->key.len) +
-           size_after_key(op);
+    return pb_u64_size(PB_KEY_REQUEST_NAMESPACE_ID, op->ns) +
+           pb_bytes_size(PB_KEY_REQUEST_KEY, op->key.len) + size_after_key(op);
 }
 
 struct client_op *client_message_request(const struct flotilla_op *op, struct flotilla_error *error)
@@ -156,7 +161,7 @@ struct client_op *client_message_request(const struct flotilla_op *op, struct fl
     request->batch = op->batch;
     uint8_t *at = client_op_body(request);
     if (op->kind == FLOTILLA_OP_GET_TSO) {
-        pb_put_u64(&at, 1, op->count);
+        pb_put_u64(&at, PB_GET_TSO_REQUEST_COUNT, op->count);
     } else if (op->kind == FLOTILLA_OP_BATCH) {
         request->keys = CLIENT_KEYS_MANY;
         request->count = (uint32_t)flotilla_batch_count(op->batch);
@@ -168,8 +173,8 @@ struct client_op *client_message_request(const struct flotilla_op *op, struct fl
         request->keys = CLIENT_KEYS_ONE;
         request->ns = op->ns;
         request->key_len = (uint32_t)op->key.len;
-        pb_put_u64(&at, 2, op->ns);
-        pb_put_bytes(&at, 3, client_bytes(op->key));
+        pb_put_u64(&at, PB_KEY_REQUEST_NAMESPACE_ID, op->ns);
+        pb_put_bytes(&at, PB_KEY_REQUEST_KEY, client_bytes(op->key));
         request->key_at = (uint32_t)(at - client_op_body(request)) - request->key_len;
         put_after_key(&at, op);
     }
@@ -189,18 +194,24 @@ static struct response_fields response_fields_of(enum flotilla_op_kind kind)
     switch (kind) {
     case FLOTILLA_OP_RAW_PUT:
     case FLOTILLA_OP_DELETE:
-        return (struct response_fields){ .hlc = 2 };
+        return (struct response_fields){ .hlc = PB_RAW_PUT_RESPONSE_HLC };
     case FLOTILLA_OP_GET:
-        return (struct response_fields){ .found = 2, .value = 3, .hlc = 4 };
+        return (struct response_fields){ .found = PB_RAW_GET_RESPONSE_FOUND,
+                                         .value = PB_RAW_GET_RESPONSE_VALUE,
+                                         .hlc = PB_RAW_GET_RESPONSE_HLC };
     case FLOTILLA_OP_CAS_PUT:
     case FLOTILLA_OP_CAS_DELETE:
-        return (struct response_fields){ .version = 2, .hlc = 3 };
+        return (struct response_fields){ .version = PB_CAS_RESPONSE_VERSION,
+                                         .hlc = PB_CAS_RESPONSE_HLC };
     case FLOTILLA_OP_CAS_GET:
-        return (struct response_fields){ .found = 2, .version = 3, .value = 4, .hlc = 5 };
+        return (struct response_fields){ .found = PB_CAS_GET_RESPONSE_FOUND,
+                                         .version = PB_CAS_GET_RESPONSE_VERSION,
+                                         .value = PB_CAS_GET_RESPONSE_VALUE,
+                                         .hlc = PB_CAS_GET_RESPONSE_HLC };
     case FLOTILLA_OP_BATCH:
-        return (struct response_fields){ .hlc = 3 };
+        return (struct response_fields){ .hlc = PB_BATCH_RESPONSE_HLC };
     case FLOTILLA_OP_GET_TSO:
-        return (struct response_fields){ .first = 2 };
+        return (struct response_fields){ .first = PB_GET_TSO_RESPONSE_FIRST };
     }
     return (struct response_fields){ 0 };
 }

@@ -17,6 +17,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
@@ -233,7 +234,7 @@ static bool read_status(const struct net_frame *frame, struct net_status *ret)
     struct pb_field field;
     bool found = false;
     while (pb_next(&in, &field)) {
-        if (field.number != /* status */ 1)
+        if (field.number != PB_RESPONSE_STATUS)
             continue;
         if (found || field.type != PB_BYTES || net_status_read(field.bytes, ret) != ERR_OK)
             return false;

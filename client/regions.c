@@ -8,6 +8,7 @@
  *   if the ids are equal       its `conf_ver` or its `version` is lower
  *   if the ids differ          its `version` is lower */
 #include "client_int.h"
+#include "fields/kvrpc.h"
 
 #include <stdlib.h>
 
@@ -86,9 +87,9 @@ static bool read_epoch(struct bytes in, struct client_epoch *ret)
 {
     struct pb_field f;
     while (pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_VARINT)
+        if (f.number == PB_EPOCH_CONF_VER && f.type == PB_VARINT)
             ret->conf_ver = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
+        else if (f.number == PB_EPOCH_VERSION && f.type == PB_VARINT)
             ret->version = f.value;
     return in.len == 0;
 }
@@ -107,15 +108,16 @@ static bool read_region(struct bytes in, struct new_region *ret)
     struct new_region region = { 0 };
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
+        if (f.number == PB_REGION_ID && f.type == PB_VARINT)
             region.epoch.id = f.value;
-        else if (f.number == 2 && f.type == PB_BYTES)
+        else if (f.number == PB_REGION_START_KEY && f.type == PB_BYTES)
             region.start = f.bytes;
-        else if (f.number == 3 && f.type == PB_BYTES)
+        else if (f.number == PB_REGION_END_KEY && f.type == PB_BYTES)
             region.end = f.bytes, region.bounded = true;
-        else if (f.number == 4 && f.type == PB_VARINT)
+        else if (f.number == PB_REGION_UNBOUNDED && f.type == PB_VARINT)
             region.unbounded = f.value != 0;
-        else if (f.number == 5 && (f.type != PB_BYTES || !read_epoch(f.bytes, &region.epoch)))
+        else if (f.number == PB_REGION_EPOCH &&
+                 (f.type != PB_BYTES || !read_epoch(f.bytes, &region.epoch)))
             return false;
     }
     *ret = region;

@@ -16,6 +16,7 @@
  * operation's deadline, the refusal is the result. */
 #include "client_int.h"
 
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 /* Returns the region to which the operation was sent; NULL: the cache does not have it. */
@@ -76,7 +77,7 @@ static bool learn_regions(struct flotilla *f, struct client_op *op, const struct
     struct pb_field field;
     bool changed = false;
     while (pb_next(&in, &field))
-        if (field.number == /* current */ 1 && field.type == PB_BYTES)
+        if (field.number == PB_EPOCH_NOT_MATCH_CURRENT && field.type == PB_BYTES)
             changed = client_regions_learn(f, field.bytes, /* leader */ NULL) || changed;
     /* If no region was new, the cached region of the request may be outdated all the same. It is dropped if the
      * response has no regions, or if the request was retried several times. */

@@ -12,6 +12,7 @@
  * waits for the one whose pause ends first. retry.c handles refusals. */
 #include "client_int.h"
 
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 bool client_conn_is_usable(const struct client_conn *c)
@@ -70,42 +71,45 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
 }
 
 /* Encodes the context of an operation into the space before its body: region, stamps and sequence number. `region`: the
- * region and its epoch; id 0: not known. The field numbers are those of Context in proto/kvrpc.proto. */
+ * region and its epoch; id 0: not known. */
 static void put_context(const struct flotilla *f, struct client_op *op, struct client_epoch region)
 {
     bool may_be_stale = client_op_may_be_stale(op);
     uint64_t seen = client_op_writes_keys(op) ? f->seen_stamp : 0,
              stale_ms = may_be_stale ? op->stale_ms : 0, at_stamp = may_be_stale ? op->read_at : 0;
-    size_t size = pb_u64_size(5, seen) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at_stamp);
+    size_t size = pb_u64_size(PB_CONTEXT_HLC, seen) + pb_u64_size(PB_CONTEXT_STALE_MS, stale_ms) +
+                  pb_u64_size(PB_CONTEXT_AT, at_stamp);
     /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
     bool exactly_once = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;
     /* Sent as `answered`: tells the server that the client has the results of all writes with a lower number. */
     uint64_t lowest_pending = exactly_once ? client_once_lowest_pending(f, op->client) : 0;
     if (region.id != 0)
-        size += pb_u64_size(1, region.id) + pb_u64_size(2, region.conf_ver) +
-                pb_u64_size(3, region.version);
+        size += pb_u64_size(PB_CONTEXT_REGION_ID, region.id) +
+                pb_u64_size(PB_CONTEXT_CONF_VER, region.conf_ver) +
+                pb_u64_size(PB_CONTEXT_VERSION, region.version);
     if (exactly_once)
-        size += pb_fixed64_size(8, op->client) + pb_fixed64_size(9, op->seq) +
-                pb_fixed64_size(10, lowest_pending);
+        size += pb_fixed64_size(PB_CONTEXT_CLIENT_ID, op->client) +
+                pb_fixed64_size(PB_CONTEXT_SEQ, op->seq) +
+                pb_fixed64_size(PB_CONTEXT_ANSWERED, lowest_pending);
     op->region = region;
-    op->context_len = size == 0 ? 0 : (uint32_t)pb_item_size(1, size);
+    op->context_len = size == 0 ? 0 : (uint32_t)pb_item_size(PB_KEY_REQUEST_CONTEXT, size);
     if (size == 0)
         return;
     /* The context is written so that it ends where the body begins. */
     uint8_t *at = client_op_wire(op) + NET_FRAME_HEADER;
-    pb_put_head(&at, 1, size);
+    pb_put_head(&at, PB_KEY_REQUEST_CONTEXT, size);
     if (region.id != 0) {
-        pb_put_u64(&at, 1, region.id);
-        pb_put_u64(&at, 2, region.conf_ver);
-        pb_put_u64(&at, 3, region.version);
+        pb_put_u64(&at, PB_CONTEXT_REGION_ID, region.id);
+        pb_put_u64(&at, PB_CONTEXT_CONF_VER, region.conf_ver);
+        pb_put_u64(&at, PB_CONTEXT_VERSION, region.version);
     }
-    pb_put_u64(&at, 5, seen);
-    pb_put_u64(&at, 6, stale_ms);
-    pb_put_u64(&at, 7, at_stamp);
+    pb_put_u64(&at, PB_CONTEXT_HLC, seen);
+    pb_put_u64(&at, PB_CONTEXT_STALE_MS, stale_ms);
+    pb_put_u64(&at, PB_CONTEXT_AT, at_stamp);
     if (exactly_once) {
-        pb_put_fixed64(&at, 8, op->client);
-        pb_put_fixed64(&at, 9, op->seq);
-        pb_put_fixed64(&at, 10, lowest_pending);
+        pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, op->client);
+        pb_put_fixed64(&at, PB_CONTEXT_SEQ, op->seq);
+        pb_put_fixed64(&at, PB_CONTEXT_ANSWERED, lowest_pending);
     }
 }
 
@@ -130,9 +134,9 @@ static void put_range_end(struct client_op *op, const struct client_region *r)
     }
     uint8_t *at = client_op_tail(op);
     if (end.data != NULL)
-        pb_put_bytes(&at, /* end_key */ 4, end);
+        pb_put_bytes(&at, PB_RAW_SCAN_REQUEST_END_KEY, end);
     else
-        pb_put_u64(&at, /* unbounded */ 5, 1);
+        pb_put_u64(&at, PB_RAW_SCAN_REQUEST_UNBOUNDED, 1);
     op->tail_len = (uint32_t)(at - client_op_tail(op));
 }
 

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/keys.h"
+#include "fields/kvrpc.h"
 #include "net/method.h"
 
 enum { PAGE_DEFAULT = 1000 };
@@ -72,23 +73,25 @@ static void route_by_last_key(const struct flotilla_scan *s, struct client_op *o
 static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_error *error)
 {
     uint32_t limit = s->limited && s->left < s->page ? (uint32_t)s->left : s->page;
-    /* The field numbers are those of RawScanRequest and CasScanRequest in proto/kvrpc.proto. */
-    size_t size = pb_u64_size(2, s->ns) + pb_bytes_size(3, s->start.len) + pb_u64_size(6, limit) +
-                  pb_u64_size(7, s->keys_only);
+    size_t size = pb_u64_size(PB_RAW_SCAN_REQUEST_NAMESPACE_ID, s->ns) +
+                  pb_bytes_size(PB_RAW_SCAN_REQUEST_START_KEY, s->start.len) +
+                  pb_u64_size(PB_RAW_SCAN_REQUEST_LIMIT, limit) +
+                  pb_u64_size(PB_RAW_SCAN_REQUEST_KEYS_ONLY, s->keys_only);
     if (s->reverse)
-        size += s->bounded ? pb_bytes_size(4, s->end.len) : pb_u64_size(5, true);
+        size += s->bounded ? pb_bytes_size(PB_RAW_SCAN_REQUEST_END_KEY, s->end.len)
+                           : pb_u64_size(PB_RAW_SCAN_REQUEST_UNBOUNDED, true);
     /* Otherwise the end key is encoded later, when the request is routed. It is that of the scan or that of a region,
      * so there must be room for either. */
     size_t end_key_room = s->end.len > CLIENT_KEY_MAX ? s->end.len : CLIENT_KEY_MAX;
-    struct client_op *op =
-        client_op_new(s->method, /* flags */ 0, size, pb_bytes_size(4, end_key_room));
+    struct client_op *op = client_op_new(s->method, /* flags */ 0, size,
+                                         pb_bytes_size(PB_RAW_SCAN_REQUEST_END_KEY, end_key_room));
     if (op == NULL) {
         client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");
         return NULL;
     }
     uint8_t *at = client_op_body(op);
-    pb_put_u64(&at, 2, s->ns);
-    pb_put_bytes(&at, 3, buf_bytes(&s->start));
+    pb_put_u64(&at, PB_RAW_SCAN_REQUEST_NAMESPACE_ID, s->ns);
+    pb_put_bytes(&at, PB_RAW_SCAN_REQUEST_START_KEY, buf_bytes(&s->start));
     op->keys = CLIENT_KEYS_RANGE;
     op->ns = s->ns;
     op->stale_ms = s->stale_ms;
@@ -97,11 +100,11 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
     op->key_at = (uint32_t)(at - client_op_body(op)) - op->key_len;
     if (s->bounded)
         op->end = buf_bytes(&s->end);
-    pb_put_u64(&at, 6, limit);
-    pb_put_u64(&at, 7, s->keys_only);
+    pb_put_u64(&at, PB_RAW_SCAN_REQUEST_LIMIT, limit);
+    pb_put_u64(&at, PB_RAW_SCAN_REQUEST_KEYS_ONLY, s->keys_only);
     if (s->reverse) {
-        pb_put_bytes(&at, 4, buf_bytes(&s->end));
-        pb_put_u64(&at, 5, !s->bounded);
+        pb_put_bytes(&at, PB_RAW_SCAN_REQUEST_END_KEY, buf_bytes(&s->end));
+        pb_put_u64(&at, PB_RAW_SCAN_REQUEST_UNBOUNDED, !s->bounded);
         route_by_last_key(s, op);
     }
     buf_clear(&s->response);
@@ -133,8 +136,8 @@ static int continue_from(struct flotilla_scan *s, struct bytes key, struct floti
 static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
 {
     struct bytes page = buf_bytes(&s->response);
-    bool more = client_message_u64(page, /* more */ 3) != 0;
-    struct bytes next_key = client_message_bytes(page, /* next_key */ 4);
+    bool more = client_message_u64(page, PB_RAW_SCAN_RESPONSE_MORE) != 0;
+    struct bytes next_key = client_message_bytes(page, PB_RAW_SCAN_RESPONSE_NEXT_KEY);
     /* the region has no more rows: the next page begins where the region ends */
     if (!more && s->region_end.len > 0) {
         more = true;
@@ -230,7 +233,8 @@ bool flotilla_scan_ready(const struct flotilla_scan *s)
     if (s->limited && s->left == 0)
         return true;
     while (pb_next(&at, &f))
-        if (f.number == 2 && f.type == PB_BYTES) /* a row that was not read yet */
+        if (f.number == PB_RAW_SCAN_RESPONSE_ROWS &&
+            f.type == PB_BYTES) /* a row that was not read yet */
             return true;
     return s->begun && !s->more; /* the last page was read */
 }
@@ -304,11 +308,12 @@ void client_scan_at_leader(struct flotilla_scan *s)
 
 static struct flotilla_row row_of(struct bytes message)
 {
-    struct bytes key = client_message_bytes(message, 1), value = client_message_bytes(message, 2);
+    struct bytes key = client_message_bytes(message, PB_KEY_VALUE_KEY),
+                 value = client_message_bytes(message, PB_KEY_VALUE_VALUE);
     return (struct flotilla_row){
         .key = flotilla_bytes(key.data, key.len),
         .value = flotilla_bytes(value.data, value.len),
-        .version = client_message_u64(message, 3),
+        .version = client_message_u64(message, PB_KEY_VALUE_VERSION),
     };
 }
 
@@ -319,7 +324,7 @@ bool flotilla_scan_next(struct flotilla_scan *s, struct flotilla_row *row,
     while (!s->limited || s->left > 0) {
         struct pb_field f;
         while (pb_next(&s->at, &f)) {
-            if (f.number != 2 || f.type != PB_BYTES) /* not a row */
+            if (f.number != PB_RAW_SCAN_RESPONSE_ROWS || f.type != PB_BYTES)
                 continue;
             if (!client_message_valid(f.bytes)) {
                 client_error(error, FLOTILLA_INTERNAL, "a row of the server's page cannot be read");

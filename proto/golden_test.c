@@ -16,6 +16,9 @@
 #include "corpus/corpus.pb-c.h"
 #include "decode/decode.h"
 #include "proto/all.h"
+#include "proto/backuppb.h"
+#include "proto/kvrpc.h"
+#include "proto/pdpb.h"
 
 static struct arena memory;
 
@@ -316,6 +319,41 @@ TEST(proto_fields_have_the_allowed_types)
                          f->name);
         }
     }
+}
+
+/* Checks that `type` has all fields of `common`, with the same numbers and types. */
+static void check_has_fields(const ProtobufCMessageDescriptor *type,
+                             const ProtobufCMessageDescriptor *common)
+{
+    for (unsigned i = 0; i < common->n_fields; i++) {
+        const ProtobufCFieldDescriptor *want = &common->fields[i],
+                                       *f = protobuf_c_message_descriptor_get_field(type, want->id);
+        if (f == NULL || f->type != want->type || f->descriptor != want->descriptor ||
+            strstr(f->name, want->name) == NULL)
+            fail_msg("%s lacks %s.%s", type->name, common->name, want->name);
+    }
+}
+
+/* The hand-written codecs use the field numbers of the first message of a row for all the others. */
+TEST(proto_messages_that_share_a_codec_share_their_fields)
+{
+    const ProtobufCMessageDescriptor *rows[][11] = {
+        { &PbKeyRequest_descriptor, &PbRawPutRequest_descriptor, &PbRawGetRequest_descriptor,
+          &PbRawDeleteRequest_descriptor, &PbRawScanRequest_descriptor, &PbCasRequest_descriptor,
+          &PbCasGetRequest_descriptor, &PbCasDeleteRequest_descriptor, &PbCasScanRequest_descriptor,
+          &PbRestoredRow_descriptor },
+        { &PbRawScanRequest_descriptor, &PbCasScanRequest_descriptor },
+        { &PbRawScanResponse_descriptor, &PbCasScanResponse_descriptor },
+        { &PbRawPutResponse_descriptor, &PbRawDeleteResponse_descriptor },
+        { &PbCasResponse_descriptor, &PbCasDeleteResponse_descriptor },
+        { &PbGetNamespaceResponse_descriptor, &PbCreateNamespaceResponse_descriptor },
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++)
+        for (size_t k = 1; rows[i][k] != NULL; k++)
+            check_has_fields(rows[i][k], rows[i][0]);
+    for (size_t i = 0; i < proto_all_count; i++)
+        if (strstr(proto_all[i]->short_name, "Response") != NULL)
+            check_has_fields(proto_all[i], &PbResponse_descriptor);
 }
 
 static void print_line(const char *title, ProtobufCMessage *m, void *user)

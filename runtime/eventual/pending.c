@@ -9,6 +9,7 @@
 #include "base/container.h"
 #include "base/pb.h"
 #include "base/prng.h"
+#include "fields/storepb.h"
 
 enum { HEIGHT_MAX = 12 };
 
@@ -208,11 +209,11 @@ static bool take_parts(struct bytes body, struct parts *ret)
     struct pb_field f;
     *ret = (struct parts){ 0 };
     while (pb_next(&body, &f)) {
-        if (f.number == 2 && f.type == PB_VARINT)
+        if (f.number == PB_EVENTUAL_WRITE_NAMESPACE_ID && f.type == PB_VARINT)
             ret->ns = (uint32_t)f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
+        else if (f.number == PB_EVENTUAL_WRITE_KEY && f.type == PB_BYTES)
             ret->key = f.bytes;
-        else if (f.number == 4 && f.type == PB_BYTES)
+        else if (f.number == PB_EVENTUAL_WRITE_ROW && f.type == PB_BYTES)
             ret->row = f.bytes;
     }
     return body.len == 0 && ret->key.len > 0;

@@ -7,6 +7,8 @@
 
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/adminpb.h"
+#include "fields/kvrpc.h"
 #include "net/frame.h"
 #include "net/status.h"
 
@@ -105,8 +107,8 @@ static void send_request(struct ask_request *q, uint16_t method, uint64_t id, st
 static void send_hello(struct ask_request *q)
 {
     struct buf body = { 0 };
-    pb_append_u64(&body, 1, PROTOCOL); /* protocol_min */
-    pb_append_u64(&body, 2, PROTOCOL); /* protocol_max */
+    pb_append_u64(&body, PB_HELLO_REQUEST_PROTOCOL_MIN, PROTOCOL);
+    pb_append_u64(&body, PB_HELLO_REQUEST_PROTOCOL_MAX, PROTOCOL);
     send_request(q, NET_HELLO, HELLO_ID, buf_bytes(&body));
     buf_free(&body);
 }
@@ -122,12 +124,12 @@ static void fail_with_status(struct ask_request *q, struct bytes status)
     fail(q, decoded && s.code != ERR_OK ? s.code : ERR_UNAVAILABLE, text);
 }
 
-/* Returns field 1 of a response message: its encoded Status. Empty: there is none. */
+/* Returns the encoded Status of a response. Empty: there is none. */
 static struct bytes status_of(struct bytes message)
 {
     struct pb_field f;
     while (pb_next(&message, &f))
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_RESPONSE_STATUS && f.type == PB_BYTES)
             return f.bytes;
     return bytes_from("", 0);
 }

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "fields/adminpb.h"
 #include "net/status.h"
 
 /* SHOWN_MAX: size of the buffer for an error text from the other store; a longer text is cut off */
@@ -129,20 +130,19 @@ void peers_conn_write_first(struct peers_conn *c, struct net_peers_frame *f)
     write_frame(c, f);
 }
 
-/* Sends a HelloRequest (proto/adminpb.proto). */
 static void send_hello(struct peers_conn *c)
 {
     struct net_peers *p = c->peers;
     struct net_peers_frame *f = net_peers_frame_new(p, NET_FRAME_REQUEST, NET_HELLO, /* id */ 0);
-    pb_append_u64(&f->body, 1, PROTOCOL); /* protocol_min */
-    pb_append_u64(&f->body, 2, PROTOCOL); /* protocol_max */
-    pb_append_bytes(&f->body, 3, buf_bytes(&p->cluster_id));
-    pb_append_bytes(&f->body, 4, buf_bytes(&p->identity));
-    pb_append_u64(&f->body, 5, NET_FEATURE_USERS);
-    pb_append_u64(&f->body, 6, p->node_id);
-    pb_append_fixed64(&f->body, 7, p->incarnation);
-    pb_append_bytes(&f->body, 8, buf_bytes(&p->starts));
-    pb_append_bytes(&f->body, 9, buf_bytes(&p->address));
+    pb_append_u64(&f->body, PB_HELLO_REQUEST_PROTOCOL_MIN, PROTOCOL);
+    pb_append_u64(&f->body, PB_HELLO_REQUEST_PROTOCOL_MAX, PROTOCOL);
+    pb_append_bytes(&f->body, PB_HELLO_REQUEST_CLUSTER_ID, buf_bytes(&p->cluster_id));
+    pb_append_bytes(&f->body, PB_HELLO_REQUEST_IDENTITY, buf_bytes(&p->identity));
+    pb_append_u64(&f->body, PB_HELLO_REQUEST_FEATURES, NET_FEATURE_USERS);
+    pb_append_u64(&f->body, PB_HELLO_REQUEST_NODE_ID, p->node_id);
+    pb_append_fixed64(&f->body, PB_HELLO_REQUEST_INCARNATION, p->incarnation);
+    pb_append_bytes(&f->body, PB_HELLO_REQUEST_BOOTS, buf_bytes(&p->starts));
+    pb_append_bytes(&f->body, PB_HELLO_REQUEST_ADDRESS, buf_bytes(&p->address));
     write_frame(c, f);
 }
 
@@ -161,19 +161,19 @@ static bool hello_read(struct bytes in, struct hello *h)
     struct pb_field f;
     *h = (struct hello){ 0 };
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES) {
+        if (f.number == PB_HELLO_RESPONSE_STATUS && f.type == PB_BYTES) {
             if (h->has_status || net_status_read(f.bytes, &h->status) != ERR_OK)
                 return false;
             h->has_status = true;
-        } else if (f.number == 3 && f.type == PB_BYTES) {
+        } else if (f.number == PB_HELLO_RESPONSE_CLUSTER_ID && f.type == PB_BYTES) {
             h->cluster_id = f.bytes;
         } else if (f.type == PB_VARINT) {
-            uint64_t *to = f.number == 2   ? &h->protocol
-                           : f.number == 4 ? &h->node_id
-                           : f.number == 6 ? &h->features
-                           : f.number == 7 ? &h->frame_max
-                           : f.number == 9 ? &h->idle_ms
-                                           : NULL;
+            uint64_t *to = f.number == PB_HELLO_RESPONSE_PROTOCOL    ? &h->protocol
+                           : f.number == PB_HELLO_RESPONSE_NODE_ID   ? &h->node_id
+                           : f.number == PB_HELLO_RESPONSE_FEATURES  ? &h->features
+                           : f.number == PB_HELLO_RESPONSE_FRAME_MAX ? &h->frame_max
+                           : f.number == PB_HELLO_RESPONSE_IDLE_MS   ? &h->idle_ms
+                                                                     : NULL;
             if (to != NULL)
                 *to = f.value;
         }

@@ -8,51 +8,10 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "fields/raftpb.h"
 
-/* Field numbers of a batch. */
-enum {
-    BATCH_FROM = 1,
-    BATCH_TO,
-    BATCH_HLC,
-    BATCH_MESSAGE,
-    BATCH_CLOCK,
-    BATCH_AHEAD,
-    BATCH_SYNCED,
-    BATCH_CERTAIN,
-    BATCH_ASKS_TIME,
-    BATCH_STARTS,
-    BATCH_FIELDS
-};
-/* Field numbers of a message. */
-enum {
-    REGION = 1,
-    FROM,
-    TO,
-    CONF_VER,
-    VERSION,
-    TYPE,
-    TERM,
-    LOG_TERM,
-    INDEX,
-    COMMIT,
-    HINT,
-    REJECT,
-    CTX,
-    ENTRIES,
-    SNAPSHOT,
-    COMMIT_TERM,
-    FORCED,
-    REPLICATED,
-    SNAPSHOT_ID,
-    PART,
-    LAST,
-    ROWS,
-    INT_FIELDS = ROWS /* length of an array with all integer fields, indexed by field number */
-};
-enum { ENTRY_TERM = 1, ENTRY_TYPE, ENTRY_DATA };
-enum { SNAP_INDEX = 1, SNAP_TERM, SNAP_CONF, SNAP_DATA };
-enum { CONF_MEMBER = 1, CONF_AUTO_LEAVE };
-enum { MEMBER_ID = 1, MEMBER_SETS };
+/* length of an array with all integer fields of a message, indexed by field number */
+enum { INT_FIELDS = PB_RAFT_MESSAGE_ROWS };
 enum { SET_VOTER = 1, SET_OUTGOING = 2, SET_LEARNER = 4, SET_LEARNER_NEXT = 8, ALL_SETS = 15 };
 
 static const uint64_t number_max = UINT64_MAX >> 1; /* largest value of ids, terms and indexes */
@@ -97,25 +56,25 @@ static void collect_numbers(const struct region_message *m, uint64_t v[INT_FIELD
 {
     const struct raft_msg *r = &m->raft;
     const uint64_t all[INT_FIELDS] = {
-        [REGION] = m->region_id,
-        [FROM] = r->from,
-        [TO] = r->to,
-        [CONF_VER] = m->conf_ver,
-        [VERSION] = m->version,
-        [TYPE] = wire_type(r->type),
-        [TERM] = r->term,
-        [LOG_TERM] = r->log_term,
-        [INDEX] = r->index,
-        [COMMIT] = r->commit,
-        [HINT] = r->hint,
-        [REJECT] = r->reject,
-        [CTX] = r->ctx,
-        [COMMIT_TERM] = r->commit_term,
-        [FORCED] = r->forced,
-        [REPLICATED] = m->replicated,
-        [SNAPSHOT_ID] = m->part.snapshot_id,
-        [PART] = m->part.number,
-        [LAST] = m->part.last,
+        [PB_RAFT_MESSAGE_REGION_ID] = m->region_id,
+        [PB_RAFT_MESSAGE_FROM_PEER] = r->from,
+        [PB_RAFT_MESSAGE_TO_PEER] = r->to,
+        [PB_RAFT_MESSAGE_CONF_VER] = m->conf_ver,
+        [PB_RAFT_MESSAGE_VERSION] = m->version,
+        [PB_RAFT_MESSAGE_TYPE] = wire_type(r->type),
+        [PB_RAFT_MESSAGE_TERM] = r->term,
+        [PB_RAFT_MESSAGE_LOG_TERM] = r->log_term,
+        [PB_RAFT_MESSAGE_INDEX] = r->index,
+        [PB_RAFT_MESSAGE_COMMIT] = r->commit,
+        [PB_RAFT_MESSAGE_HINT] = r->hint,
+        [PB_RAFT_MESSAGE_REJECT] = r->reject,
+        [PB_RAFT_MESSAGE_CTX] = r->ctx,
+        [PB_RAFT_MESSAGE_COMMIT_TERM] = r->commit_term,
+        [PB_RAFT_MESSAGE_FORCED] = r->forced,
+        [PB_RAFT_MESSAGE_HELD] = m->replicated,
+        [PB_RAFT_MESSAGE_COPY] = m->part.snapshot_id,
+        [PB_RAFT_MESSAGE_PART] = m->part.number,
+        [PB_RAFT_MESSAGE_LAST] = m->part.last,
     };
     memcpy(v, all, sizeof all);
 }
@@ -130,24 +89,27 @@ static unsigned sets_of(const struct raft_conf *c, unsigned member)
 
 static size_t member_size(const struct raft_conf *c, unsigned member)
 {
-    return pb_u64_size(MEMBER_ID, c->id[member]) + pb_u64_size(MEMBER_SETS, sets_of(c, member));
+    return pb_u64_size(PB_RAFT_MEMBER_ID, c->id[member]) +
+           pb_u64_size(PB_RAFT_MEMBER_SETS, sets_of(c, member));
 }
 
 static size_t entry_size(const struct raft_ent *ent)
 {
-    return pb_u64_size(ENTRY_TERM, ent->term) + pb_u64_size(ENTRY_TYPE, ent->type) +
-           pb_bytes_size(ENTRY_DATA, ent->len);
+    return pb_u64_size(PB_RAFT_ENTRY_TERM, ent->term) + pb_u64_size(PB_RAFT_ENTRY_TYPE, ent->type) +
+           pb_bytes_size(PB_RAFT_ENTRY_DATA, ent->len);
 }
 
 /* Computes s->snap and s->conf: the sizes of the message's snapshot, and of the configuration in it. */
 static void snap_size(const struct region_message *m, struct sizes *s)
 {
     const struct raft_snap *snap = m->raft.snap;
-    s->conf = pb_u64_size(CONF_AUTO_LEAVE, snap->conf.auto_leave);
+    s->conf = pb_u64_size(PB_RAFT_CONF_AUTO_LEAVE, snap->conf.auto_leave);
     for (unsigned i = 0; i < snap->conf.n; i++)
-        s->conf += pb_item_size(CONF_MEMBER, member_size(&snap->conf, i));
-    s->snap = pb_u64_size(SNAP_INDEX, snap->index) + pb_u64_size(SNAP_TERM, snap->term) +
-              pb_item_size(SNAP_CONF, s->conf) + pb_bytes_size(SNAP_DATA, m->snap_data.len);
+        s->conf += pb_item_size(PB_RAFT_CONF_MEMBERS, member_size(&snap->conf, i));
+    s->snap = pb_u64_size(PB_RAFT_SNAPSHOT_INDEX, snap->index) +
+              pb_u64_size(PB_RAFT_SNAPSHOT_TERM, snap->term) +
+              pb_item_size(PB_RAFT_SNAPSHOT_CONF, s->conf) +
+              pb_bytes_size(PB_RAFT_SNAPSHOT_DATA, m->snap_data.len);
 }
 
 static struct sizes message_size(const struct region_message *m, const uint64_t v[INT_FIELDS])
@@ -156,37 +118,37 @@ static struct sizes message_size(const struct region_message *m, const uint64_t 
     for (uint32_t i = 1; i < INT_FIELDS; i++)
         s.message += pb_u64_size(i, v[i]);
     for (uint32_t i = 0; i < m->raft.nents; i++)
-        s.message += pb_item_size(ENTRIES, entry_size(&m->raft.ents[i]));
+        s.message += pb_item_size(PB_RAFT_MESSAGE_ENTRIES, entry_size(&m->raft.ents[i]));
     if (m->raft.snap != NULL) {
         snap_size(m, &s);
-        s.message += pb_item_size(SNAPSHOT, s.snap);
+        s.message += pb_item_size(PB_RAFT_MESSAGE_SNAPSHOT, s.snap);
     }
-    s.message += pb_bytes_size(ROWS, m->part.rows.len);
+    s.message += pb_bytes_size(PB_RAFT_MESSAGE_ROWS, m->part.rows.len);
     return s;
 }
 
 static void put_entry(uint8_t **at, const struct raft_ent *ent)
 {
-    pb_put_head(at, ENTRIES, entry_size(ent));
-    pb_put_u64(at, ENTRY_TERM, ent->term);
-    pb_put_u64(at, ENTRY_TYPE, ent->type);
-    pb_put_bytes(at, ENTRY_DATA, bytes_from(ent->data, ent->len));
+    pb_put_head(at, PB_RAFT_MESSAGE_ENTRIES, entry_size(ent));
+    pb_put_u64(at, PB_RAFT_ENTRY_TERM, ent->term);
+    pb_put_u64(at, PB_RAFT_ENTRY_TYPE, ent->type);
+    pb_put_bytes(at, PB_RAFT_ENTRY_DATA, bytes_from(ent->data, ent->len));
 }
 
 static void put_snap(uint8_t **at, const struct region_message *m, const struct sizes *s)
 {
     const struct raft_snap *snap = m->raft.snap;
-    pb_put_head(at, SNAPSHOT, s->snap);
-    pb_put_u64(at, SNAP_INDEX, snap->index);
-    pb_put_u64(at, SNAP_TERM, snap->term);
-    pb_put_head(at, SNAP_CONF, s->conf);
+    pb_put_head(at, PB_RAFT_MESSAGE_SNAPSHOT, s->snap);
+    pb_put_u64(at, PB_RAFT_SNAPSHOT_INDEX, snap->index);
+    pb_put_u64(at, PB_RAFT_SNAPSHOT_TERM, snap->term);
+    pb_put_head(at, PB_RAFT_SNAPSHOT_CONF, s->conf);
     for (unsigned i = 0; i < snap->conf.n; i++) {
-        pb_put_head(at, CONF_MEMBER, member_size(&snap->conf, i));
-        pb_put_u64(at, MEMBER_ID, snap->conf.id[i]);
-        pb_put_u64(at, MEMBER_SETS, sets_of(&snap->conf, i));
+        pb_put_head(at, PB_RAFT_CONF_MEMBERS, member_size(&snap->conf, i));
+        pb_put_u64(at, PB_RAFT_MEMBER_ID, snap->conf.id[i]);
+        pb_put_u64(at, PB_RAFT_MEMBER_SETS, sets_of(&snap->conf, i));
     }
-    pb_put_u64(at, CONF_AUTO_LEAVE, snap->conf.auto_leave);
-    pb_put_bytes(at, SNAP_DATA, m->snap_data);
+    pb_put_u64(at, PB_RAFT_CONF_AUTO_LEAVE, snap->conf.auto_leave);
+    pb_put_bytes(at, PB_RAFT_SNAPSHOT_DATA, m->snap_data);
 }
 
 /* Asserts most of what the receiver will check (message.h). */
@@ -207,14 +169,15 @@ static void assert_valid(const struct region_message *m)
 err_t region_batch_begin(struct buf *out, uint64_t from_store, uint64_t to_store, uint64_t hlc)
 {
     assert(out->len == 0 && from_store != 0 && to_store != 0 && hlc != 0);
-    size_t size = pb_u64_size(BATCH_FROM, from_store) + pb_u64_size(BATCH_TO, to_store) +
-                  pb_fixed64_size(BATCH_HLC, hlc);
+    size_t size = pb_u64_size(PB_RAFT_BATCH_FROM_STORE, from_store) +
+                  pb_u64_size(PB_RAFT_BATCH_TO_STORE, to_store) +
+                  pb_fixed64_size(PB_RAFT_BATCH_HLC, hlc);
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
-    pb_put_u64(&at, BATCH_FROM, from_store);
-    pb_put_u64(&at, BATCH_TO, to_store);
-    pb_put_fixed64(&at, BATCH_HLC, hlc);
+    pb_put_u64(&at, PB_RAFT_BATCH_FROM_STORE, from_store);
+    pb_put_u64(&at, PB_RAFT_BATCH_TO_STORE, to_store);
+    pb_put_fixed64(&at, PB_RAFT_BATCH_HLC, hlc);
     out->len = size;
     return ERR_OK;
 }
@@ -225,23 +188,23 @@ err_t region_batch_add(struct buf *out, const struct region_message *m)
     assert_valid(m);
     collect_numbers(m, v);
     struct sizes s = message_size(m, v);
-    size_t size = pb_item_size(BATCH_MESSAGE, s.message);
+    size_t size = pb_item_size(PB_RAFT_BATCH_MESSAGES, s.message);
     if (size > REGION_BATCH_MAX - out->len)
         return ERR_TOO_LARGE;
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
-    pb_put_head(&at, BATCH_MESSAGE, s.message);
+    pb_put_head(&at, PB_RAFT_BATCH_MESSAGES, s.message);
     /* the fields are written in the order of their numbers, as protobuf libraries do */
-    for (uint32_t i = 1; i < ENTRIES; i++)
+    for (uint32_t i = 1; i < PB_RAFT_MESSAGE_ENTRIES; i++)
         pb_put_u64(&at, i, v[i]);
     for (uint32_t i = 0; i < m->raft.nents; i++)
         put_entry(&at, &m->raft.ents[i]);
     if (m->raft.snap != NULL)
         put_snap(&at, m, &s);
-    for (uint32_t i = SNAPSHOT + 1; i < INT_FIELDS; i++)
+    for (uint32_t i = PB_RAFT_MESSAGE_SNAPSHOT + 1; i < INT_FIELDS; i++)
         pb_put_u64(&at, i, v[i]);
-    pb_put_bytes(&at, ROWS, m->part.rows);
+    pb_put_bytes(&at, PB_RAFT_MESSAGE_ROWS, m->part.rows);
     assert(at == out->data + out->len + size);
     out->len += size;
     return ERR_OK;
@@ -260,21 +223,21 @@ static int64_t unzigzag(uint64_t v)
 
 err_t region_batch_end(struct buf *out, const struct region_store_status *status)
 {
-    size_t size = pb_fixed64_size(BATCH_CLOCK, status->clock_us) +
-                  pb_u64_size(BATCH_AHEAD, zigzag(status->ahead_us)) +
-                  pb_u64_size(BATCH_SYNCED, status->synced) +
-                  pb_fixed64_size(BATCH_CERTAIN, status->certain_hlc) +
-                  pb_u64_size(BATCH_ASKS_TIME, status->asks_time) +
-                  pb_u64_size(BATCH_STARTS, status->starts);
+    size_t size = pb_fixed64_size(PB_RAFT_BATCH_CLOCK_US, status->clock_us) +
+                  pb_u64_size(PB_RAFT_BATCH_AHEAD_US, zigzag(status->ahead_us)) +
+                  pb_u64_size(PB_RAFT_BATCH_SYNCED, status->synced) +
+                  pb_fixed64_size(PB_RAFT_BATCH_CERTAIN_HLC, status->certain_hlc) +
+                  pb_u64_size(PB_RAFT_BATCH_ASKS_TIME, status->asks_time) +
+                  pb_u64_size(PB_RAFT_BATCH_STARTS, status->starts);
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
-    pb_put_fixed64(&at, BATCH_CLOCK, status->clock_us);
-    pb_put_u64(&at, BATCH_AHEAD, zigzag(status->ahead_us));
-    pb_put_u64(&at, BATCH_SYNCED, status->synced);
-    pb_put_fixed64(&at, BATCH_CERTAIN, status->certain_hlc);
-    pb_put_u64(&at, BATCH_ASKS_TIME, status->asks_time);
-    pb_put_u64(&at, BATCH_STARTS, status->starts);
+    pb_put_fixed64(&at, PB_RAFT_BATCH_CLOCK_US, status->clock_us);
+    pb_put_u64(&at, PB_RAFT_BATCH_AHEAD_US, zigzag(status->ahead_us));
+    pb_put_u64(&at, PB_RAFT_BATCH_SYNCED, status->synced);
+    pb_put_fixed64(&at, PB_RAFT_BATCH_CERTAIN_HLC, status->certain_hlc);
+    pb_put_u64(&at, PB_RAFT_BATCH_ASKS_TIME, status->asks_time);
+    pb_put_u64(&at, PB_RAFT_BATCH_STARTS, status->starts);
     out->len += size;
     return ERR_OK;
 }
@@ -304,12 +267,13 @@ static err_t read_entry(struct bytes in, struct raft_ent *ret, struct err *e)
     struct pb_field f;
     uint32_t type = 0;
     err_t rc;
-    while ((rc = next_field(&in, ENTRY_DATA + 1, 1u << ENTRY_DATA, &f, e)) == ERR_OK) {
-        if (f.number == ENTRY_TERM) {
+    while ((rc = next_field(&in, PB_RAFT_ENTRY_DATA + 1, 1u << PB_RAFT_ENTRY_DATA, &f, e)) ==
+           ERR_OK) {
+        if (f.number == PB_RAFT_ENTRY_TERM) {
             ent.term = f.value;
-        } else if (f.number == ENTRY_TYPE) {
+        } else if (f.number == PB_RAFT_ENTRY_TYPE) {
             type = (uint32_t)f.value;
-        } else if (f.number == ENTRY_DATA) {
+        } else if (f.number == PB_RAFT_ENTRY_DATA) {
             if (f.bytes.len > REGION_ENTRY_MAX)
                 return MALFORMED(e, "an entry of %zu bytes, at most %d are allowed", f.bytes.len,
                                  (int)REGION_ENTRY_MAX);
@@ -333,10 +297,10 @@ static err_t read_member(struct bytes in, struct raft_conf *c, struct err *e)
     uint64_t id = 0;
     uint32_t sets = 0;
     err_t rc;
-    while ((rc = next_field(&in, MEMBER_SETS + 1, /* bytes_fields */ 0, &f, e)) == ERR_OK) {
-        if (f.number == MEMBER_ID)
+    while ((rc = next_field(&in, PB_RAFT_MEMBER_SETS + 1, /* bytes_fields */ 0, &f, e)) == ERR_OK) {
+        if (f.number == PB_RAFT_MEMBER_ID)
             id = f.value;
-        else if (f.number == MEMBER_SETS)
+        else if (f.number == PB_RAFT_MEMBER_SETS)
             sets = (uint32_t)f.value;
     }
     if (rc != ERR_NOT_FOUND)
@@ -359,10 +323,11 @@ static err_t read_conf(struct bytes in, struct raft_conf *ret, struct err *e)
     struct raft_conf c = { 0 };
     struct pb_field f;
     err_t rc;
-    while ((rc = next_field(&in, CONF_AUTO_LEAVE + 1, 1u << CONF_MEMBER, &f, e)) == ERR_OK) {
-        if (f.number == CONF_AUTO_LEAVE)
+    while ((rc = next_field(&in, PB_RAFT_CONF_AUTO_LEAVE + 1, 1u << PB_RAFT_CONF_MEMBERS, &f, e)) ==
+           ERR_OK) {
+        if (f.number == PB_RAFT_CONF_AUTO_LEAVE)
             c.auto_leave = f.value != 0;
-        else if (f.number == CONF_MEMBER && (rc = read_member(f.bytes, &c, e)) != ERR_OK)
+        else if (f.number == PB_RAFT_CONF_MEMBERS && (rc = read_member(f.bytes, &c, e)) != ERR_OK)
             return rc;
     }
     if (rc != ERR_NOT_FOUND)
@@ -384,15 +349,16 @@ static err_t read_snap(struct bytes in, struct raft_snap *ret, struct bytes *dat
     bool has_conf = false;
     err_t rc;
     *data = (struct bytes){ 0 };
-    while ((rc = next_field(&in, SNAP_DATA + 1, 1u << SNAP_CONF | 1u << SNAP_DATA, &f, e)) ==
+    while ((rc = next_field(&in, PB_RAFT_SNAPSHOT_DATA + 1,
+                            1u << PB_RAFT_SNAPSHOT_CONF | 1u << PB_RAFT_SNAPSHOT_DATA, &f, e)) ==
            ERR_OK) {
-        if (f.number == SNAP_INDEX) {
+        if (f.number == PB_RAFT_SNAPSHOT_INDEX) {
             snap.index = f.value;
-        } else if (f.number == SNAP_TERM) {
+        } else if (f.number == PB_RAFT_SNAPSHOT_TERM) {
             snap.term = f.value;
-        } else if (f.number == SNAP_DATA) {
+        } else if (f.number == PB_RAFT_SNAPSHOT_DATA) {
             *data = f.bytes;
-        } else if (f.number == SNAP_CONF) {
+        } else if (f.number == PB_RAFT_SNAPSHOT_CONF) {
             /* protobuf libraries disagree about what two such fields mean, so no store may send them */
             if (has_conf)
                 return MALFORMED(e, "a snapshot with two configurations");
@@ -424,26 +390,28 @@ static err_t read_fields(struct bytes in, struct found *found, struct err *e)
     struct pb_field f;
     struct bytes from_this_field = in;
     err_t rc;
-    const uint32_t bytes_fields = 1u << ENTRIES | 1u << SNAPSHOT | 1u << ROWS;
-    for (; (rc = next_field(&in, ROWS + 1, bytes_fields, &f, e)) == ERR_OK; from_this_field = in) {
-        if (f.number == ENTRIES) {
+    const uint32_t bytes_fields =
+        1u << PB_RAFT_MESSAGE_ENTRIES | 1u << PB_RAFT_MESSAGE_SNAPSHOT | 1u << PB_RAFT_MESSAGE_ROWS;
+    for (; (rc = next_field(&in, PB_RAFT_MESSAGE_ROWS + 1, bytes_fields, &f, e)) == ERR_OK;
+         from_this_field = in) {
+        if (f.number == PB_RAFT_MESSAGE_ENTRIES) {
             if (found->entries++ == 0)
                 found->first = from_this_field;
-        } else if (f.number == SNAPSHOT) {
+        } else if (f.number == PB_RAFT_MESSAGE_SNAPSHOT) {
             if (found->snap.data != NULL)
                 return MALFORMED(e, "a message with two snapshots");
             found->snap = f.bytes;
-        } else if (f.number == ROWS) {
+        } else if (f.number == PB_RAFT_MESSAGE_ROWS) {
             found->rows = f.bytes;
         } else if (f.number < INT_FIELDS) {
             found->v[f.number] = f.value;
         }
     }
     /* like protobuf libraries: a uint32 keeps its low 32 bits, and a bool is true if any bit is set */
-    found->v[TYPE] &= UINT32_MAX;
-    found->v[REJECT] = found->v[REJECT] != 0;
-    found->v[FORCED] = found->v[FORCED] != 0;
-    found->v[LAST] = found->v[LAST] != 0;
+    found->v[PB_RAFT_MESSAGE_TYPE] &= UINT32_MAX;
+    found->v[PB_RAFT_MESSAGE_REJECT] = found->v[PB_RAFT_MESSAGE_REJECT] != 0;
+    found->v[PB_RAFT_MESSAGE_FORCED] = found->v[PB_RAFT_MESSAGE_FORCED] != 0;
+    found->v[PB_RAFT_MESSAGE_LAST] = found->v[PB_RAFT_MESSAGE_LAST] != 0;
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
 
@@ -453,23 +421,26 @@ static err_t check_numbers(const struct found *found, struct err *e)
 {
     const uint64_t *v = found->v, entries = found->entries;
     bool has_snap = found->snap.data != NULL;
-    if (v[TYPE] == 0 || v[TYPE] >= TYPES)
-        return MALFORMED(e, "a message of type %llu", (unsigned long long)v[TYPE]);
-    if (v[REGION] == 0 || v[FROM] == RAFT_NONE || v[TO] == RAFT_NONE)
+    if (v[PB_RAFT_MESSAGE_TYPE] == 0 || v[PB_RAFT_MESSAGE_TYPE] >= TYPES)
+        return MALFORMED(e, "a message of type %llu", (unsigned long long)v[PB_RAFT_MESSAGE_TYPE]);
+    if (v[PB_RAFT_MESSAGE_REGION_ID] == 0 || v[PB_RAFT_MESSAGE_FROM_PEER] == RAFT_NONE ||
+        v[PB_RAFT_MESSAGE_TO_PEER] == RAFT_NONE)
         return MALFORMED(e, "a message without a region or without peers");
     for (unsigned i = 1; i < INT_FIELDS; i++)
-        if (i != CTX && i != SNAPSHOT_ID && v[i] > number_max)
+        if (i != PB_RAFT_MESSAGE_CTX && i != PB_RAFT_MESSAGE_COPY && v[i] > number_max)
             return MALFORMED(e, "field %u of a message is 2^63 or above", i);
-    uint8_t type = type_of_wire[v[TYPE]];
+    uint8_t type = type_of_wire[v[PB_RAFT_MESSAGE_TYPE]];
     if ((type == RAFT_MSG_SNAP) != has_snap)
         return MALFORMED(e, "a snapshot is missing, or is in a message that must have none");
     if (found->rows.len > 0 && type != REGION_MSG_PART)
-        return MALFORMED(e, "rows in a message of type %llu", (unsigned long long)v[TYPE]);
+        return MALFORMED(e, "rows in a message of type %llu",
+                         (unsigned long long)v[PB_RAFT_MESSAGE_TYPE]);
     if (entries > 0 && !has_entries(type))
-        return MALFORMED(e, "entries in a message of type %llu", (unsigned long long)v[TYPE]);
-    if (entries > REGION_MESSAGE_ENTRIES_MAX || v[INDEX] + entries > number_max)
+        return MALFORMED(e, "entries in a message of type %llu",
+                         (unsigned long long)v[PB_RAFT_MESSAGE_TYPE]);
+    if (entries > REGION_MESSAGE_ENTRIES_MAX || v[PB_RAFT_MESSAGE_INDEX] + entries > number_max)
         return MALFORMED(e, "%llu entries after index %llu", (unsigned long long)entries,
-                         (unsigned long long)v[INDEX]);
+                         (unsigned long long)v[PB_RAFT_MESSAGE_INDEX]);
     return ERR_OK;
 }
 
@@ -488,7 +459,7 @@ static err_t read_entries(struct region_batch_reader *r, struct bytes in, struct
     struct pb_field f;
     uint32_t n = 0;
     while (n < m->nents && pb_next(&in, &f)) {
-        if (f.number != ENTRIES)
+        if (f.number != PB_RAFT_MESSAGE_ENTRIES)
             continue;
         err_t rc = read_entry(f.bytes, &r->ents[n], e);
         if (rc != ERR_OK)
@@ -514,26 +485,26 @@ static err_t read_message(struct region_batch_reader *r, struct bytes in,
     if (rc != ERR_OK)
         return rc;
     struct region_message m = {
-        .region_id = v[REGION],
-        .conf_ver = v[CONF_VER],
-        .version = v[VERSION],
-        .replicated = v[REPLICATED],
-        .part = { .snapshot_id = v[SNAPSHOT_ID],
-                  .number = v[PART],
-                  .last = v[LAST],
+        .region_id = v[PB_RAFT_MESSAGE_REGION_ID],
+        .conf_ver = v[PB_RAFT_MESSAGE_CONF_VER],
+        .version = v[PB_RAFT_MESSAGE_VERSION],
+        .replicated = v[PB_RAFT_MESSAGE_HELD],
+        .part = { .snapshot_id = v[PB_RAFT_MESSAGE_COPY],
+                  .number = v[PB_RAFT_MESSAGE_PART],
+                  .last = v[PB_RAFT_MESSAGE_LAST],
                   .rows = found.rows },
-        .raft = { .type = type_of_wire[v[TYPE]],
-                  .reject = v[REJECT],
-                  .forced = v[FORCED],
-                  .from = v[FROM],
-                  .to = v[TO],
-                  .term = v[TERM],
-                  .log_term = v[LOG_TERM],
-                  .index = v[INDEX],
-                  .commit = v[COMMIT],
-                  .hint = v[HINT],
-                  .commit_term = v[COMMIT_TERM],
-                  .ctx = v[CTX],
+        .raft = { .type = type_of_wire[v[PB_RAFT_MESSAGE_TYPE]],
+                  .reject = v[PB_RAFT_MESSAGE_REJECT],
+                  .forced = v[PB_RAFT_MESSAGE_FORCED],
+                  .from = v[PB_RAFT_MESSAGE_FROM_PEER],
+                  .to = v[PB_RAFT_MESSAGE_TO_PEER],
+                  .term = v[PB_RAFT_MESSAGE_TERM],
+                  .log_term = v[PB_RAFT_MESSAGE_LOG_TERM],
+                  .index = v[PB_RAFT_MESSAGE_INDEX],
+                  .commit = v[PB_RAFT_MESSAGE_COMMIT],
+                  .hint = v[PB_RAFT_MESSAGE_HINT],
+                  .commit_term = v[PB_RAFT_MESSAGE_COMMIT_TERM],
+                  .ctx = v[PB_RAFT_MESSAGE_CTX],
                   .nents = (uint32_t)found.entries },
     };
     if (found.entries > 0)
@@ -551,27 +522,30 @@ static err_t read_message(struct region_batch_reader *r, struct bytes in,
  * type. */
 static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
 {
-    bool fixed = f->number == BATCH_HLC || f->number == BATCH_CLOCK || f->number == BATCH_CERTAIN;
-    enum pb_type want = fixed ? PB_FIXED64 : f->number == BATCH_MESSAGE ? PB_BYTES : PB_VARINT;
-    if (f->number == BATCH_FROM)
+    bool fixed = f->number == PB_RAFT_BATCH_HLC || f->number == PB_RAFT_BATCH_CLOCK_US ||
+                 f->number == PB_RAFT_BATCH_CERTAIN_HLC;
+    enum pb_type want = fixed                                 ? PB_FIXED64
+                        : f->number == PB_RAFT_BATCH_MESSAGES ? PB_BYTES
+                                                              : PB_VARINT;
+    if (f->number == PB_RAFT_BATCH_FROM_STORE)
         r->from_store = f->value;
-    else if (f->number == BATCH_TO)
+    else if (f->number == PB_RAFT_BATCH_TO_STORE)
         r->to_store = f->value;
-    else if (f->number == BATCH_HLC)
+    else if (f->number == PB_RAFT_BATCH_HLC)
         r->hlc = f->value;
-    else if (f->number == BATCH_CLOCK)
+    else if (f->number == PB_RAFT_BATCH_CLOCK_US)
         r->status.clock_us = f->value;
-    else if (f->number == BATCH_AHEAD)
+    else if (f->number == PB_RAFT_BATCH_AHEAD_US)
         r->status.ahead_us = unzigzag(f->value);
-    else if (f->number == BATCH_SYNCED)
+    else if (f->number == PB_RAFT_BATCH_SYNCED)
         r->status.synced = f->value;
-    else if (f->number == BATCH_CERTAIN)
+    else if (f->number == PB_RAFT_BATCH_CERTAIN_HLC)
         r->status.certain_hlc = f->value;
-    else if (f->number == BATCH_ASKS_TIME)
+    else if (f->number == PB_RAFT_BATCH_ASKS_TIME)
         r->status.asks_time = f->value != 0;
-    else if (f->number == BATCH_STARTS)
+    else if (f->number == PB_RAFT_BATCH_STARTS)
         r->status.starts = f->value;
-    return f->number >= BATCH_FIELDS || f->type == want;
+    return f->number > PB_RAFT_BATCH_STARTS || f->type == want;
 }
 
 err_t region_batch_open(struct region_batch_reader *r, struct bytes in, struct err *e)
@@ -599,7 +573,7 @@ err_t region_batch_next(struct region_batch_reader *r, struct region_message *re
 {
     struct pb_field f;
     while (pb_next(&r->rest, &f))
-        if (f.number == BATCH_MESSAGE)
+        if (f.number == PB_RAFT_BATCH_MESSAGES)
             return read_message(r, f.bytes, ret, e);
     return ERR_NOT_FOUND; /* region_batch_open() has checked all fields, so this is the end of the batch */
 }

@@ -22,6 +22,10 @@
 #include "base/pb.h"
 #include "command_int.h"
 #include "eventual/row.h"
+#include "fields/backuppb.h"
+#include "fields/kvrpc.h"
+#include "fields/pdpb.h"
+#include "fields/storepb.h"
 #include "layout.h"
 #include "mvcc/mvcc.h"
 
@@ -44,54 +48,62 @@ struct field {
         type, offsetof(struct command, member)                                                     \
     }
 
-enum { FIELDS_MAX = 11 }; /* the highest protobuf field number in these tables, plus 1 */
+enum { FIELDS_MAX = PB_CONTEXT_ANSWERED + 1 }; /* above all field numbers in these tables */
 /* The fields of each kind of command, by their protobuf numbers. */
 static const struct field fields[][FIELDS_MAX] = {
-    [COMMAND_RAW_PUT] = { [1] = { FIELD_CONTEXT, 0 },
-                          [2] = FIELD(FIELD_U32, namespace_id),
-                          [3] = FIELD(FIELD_BYTES, key),
-                          [4] = FIELD(FIELD_BYTES, value) },
-    [COMMAND_RAW_DELETE] = { [1] = { FIELD_CONTEXT, 0 },
-                             [2] = FIELD(FIELD_U32, namespace_id),
-                             [3] = FIELD(FIELD_BYTES, key) },
-    [COMMAND_CAS] = { [1] = { FIELD_CONTEXT, 0 },
-                      [2] = FIELD(FIELD_U32, namespace_id),
-                      [3] = FIELD(FIELD_BYTES, key),
-                      [4] = FIELD(FIELD_U64, expected_version),
-                      [5] = FIELD(FIELD_BYTES, value),
-                      [6] = FIELD(FIELD_BOOL, want_current) },
-    [COMMAND_CAS_DELETE] = { [1] = { FIELD_CONTEXT, 0 },
-                             [2] = FIELD(FIELD_U32, namespace_id),
-                             [3] = FIELD(FIELD_BYTES, key),
-                             [4] = FIELD(FIELD_BOOL, conditional),
-                             [5] = FIELD(FIELD_U64, expected_version) },
-    [COMMAND_NAMESPACE] = { [1] = FIELD(FIELD_U32, namespace_id),
-                            [2] = FIELD(FIELD_BYTES, key),
-                            [3] = FIELD(FIELD_BYTES, value),
-                            [4] = FIELD(FIELD_BOOL, restoring) },
-    [COMMAND_TSO] = { [1] = FIELD(FIELD_FIXED64, window_end_ms) },
-    [COMMAND_EVENTUAL] = { [2] = FIELD(FIELD_U32, namespace_id),
-                           [3] = FIELD(FIELD_BYTES, key),
-                           [4] = FIELD(FIELD_BYTES, value) },
-    [COMMAND_ROW] = { [1] = { FIELD_CONTEXT, 0 },
-                      [2] = FIELD(FIELD_U32, namespace_id),
-                      [3] = FIELD(FIELD_BYTES, key),
-                      [4] = FIELD(FIELD_U64, expected_version),
-                      [5] = FIELD(FIELD_BYTES, value),
-                      [6] = FIELD(FIELD_BOOL, deleted),
-                      [7] = FIELD(FIELD_U32, fill) },
-    [COMMAND_RENAME] = { [1] = FIELD(FIELD_U32, namespace_id),
-                         [2] = FIELD(FIELD_BYTES, key),
-                         [3] = FIELD(FIELD_BYTES, value) },
-    [COMMAND_DROP] = { [1] = FIELD(FIELD_U32, namespace_id), [2] = FIELD(FIELD_BOOL, deleted) },
-    [COMMAND_PURGE] = { [2] = FIELD(FIELD_U32, namespace_id), [3] = FIELD(FIELD_BYTES, key) },
+    [COMMAND_RAW_PUT] = { [PB_RAW_PUT_REQUEST_CONTEXT] = { FIELD_CONTEXT, 0 },
+                          [PB_RAW_PUT_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                          [PB_RAW_PUT_REQUEST_KEY] = FIELD(FIELD_BYTES, key),
+                          [PB_RAW_PUT_REQUEST_VALUE] = FIELD(FIELD_BYTES, value) },
+    [COMMAND_RAW_DELETE] = { [PB_RAW_DELETE_REQUEST_CONTEXT] = { FIELD_CONTEXT, 0 },
+                             [PB_RAW_DELETE_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                             [PB_RAW_DELETE_REQUEST_KEY] = FIELD(FIELD_BYTES, key) },
+    [COMMAND_CAS] = { [PB_CAS_REQUEST_CONTEXT] = { FIELD_CONTEXT, 0 },
+                      [PB_CAS_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                      [PB_CAS_REQUEST_KEY] = FIELD(FIELD_BYTES, key),
+                      [PB_CAS_REQUEST_EXPECTED_VERSION] = FIELD(FIELD_U64, expected_version),
+                      [PB_CAS_REQUEST_VALUE] = FIELD(FIELD_BYTES, value),
+                      [PB_CAS_REQUEST_WANT_CURRENT] = FIELD(FIELD_BOOL, want_current) },
+    [COMMAND_CAS_DELETE] = { [PB_CAS_DELETE_REQUEST_CONTEXT] = { FIELD_CONTEXT, 0 },
+                             [PB_CAS_DELETE_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                             [PB_CAS_DELETE_REQUEST_KEY] = FIELD(FIELD_BYTES, key),
+                             [PB_CAS_DELETE_REQUEST_CONDITIONAL] = FIELD(FIELD_BOOL, conditional),
+                             [PB_CAS_DELETE_REQUEST_EXPECTED_VERSION] =
+                                 FIELD(FIELD_U64, expected_version) },
+    [COMMAND_NAMESPACE] = { [PB_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                            [PB_NAMESPACE_NAME] = FIELD(FIELD_BYTES, key),
+                            [PB_NAMESPACE_MODE] = FIELD(FIELD_BYTES, value),
+                            [PB_NAMESPACE_RESTORING] = FIELD(FIELD_BOOL, restoring) },
+    [COMMAND_TSO] = { [PB_TSO_WINDOW_WINDOW_MS] = FIELD(FIELD_FIXED64, window_end_ms) },
+    [COMMAND_EVENTUAL] = { [PB_EVENTUAL_WRITE_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                           [PB_EVENTUAL_WRITE_KEY] = FIELD(FIELD_BYTES, key),
+                           [PB_EVENTUAL_WRITE_ROW] = FIELD(FIELD_BYTES, value) },
+    [COMMAND_ROW] = { [PB_RESTORED_ROW_CONTEXT] = { FIELD_CONTEXT, 0 },
+                      [PB_RESTORED_ROW_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                      [PB_RESTORED_ROW_KEY] = FIELD(FIELD_BYTES, key),
+                      [PB_RESTORED_ROW_VERSION] = FIELD(FIELD_U64, expected_version),
+                      [PB_RESTORED_ROW_VALUE] = FIELD(FIELD_BYTES, value),
+                      [PB_RESTORED_ROW_DELETED] = FIELD(FIELD_BOOL, deleted),
+                      [PB_RESTORED_ROW_FILL] = FIELD(FIELD_U32, fill) },
+    [COMMAND_RENAME] = { [PB_RESTORED_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                         [PB_RESTORED_NAMESPACE_NAME] = FIELD(FIELD_BYTES, key),
+                         [PB_RESTORED_NAMESPACE_RESTORING] = FIELD(FIELD_BYTES, value) },
+    [COMMAND_DROP] = { [PB_DROP_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                       [PB_DROP_NAMESPACE_FREES_NAME] = FIELD(FIELD_BOOL, deleted) },
+    [COMMAND_PURGE] = { [PB_KEY_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                        [PB_KEY_REQUEST_KEY] = FIELD(FIELD_BYTES, key) },
 };
 static const struct field context_fields[FIELDS_MAX] = {
-    [1] = FIELD(FIELD_U64, region_id),     [2] = FIELD(FIELD_U64, conf_ver),
-    [3] = FIELD(FIELD_U64, epoch_version), [4] = FIELD(FIELD_U64, peer_id),
-    [5] = FIELD(FIELD_U64, client_hlc),    [6] = FIELD(FIELD_U64, stale_ms),
-    [7] = FIELD(FIELD_U64, read_at),       [8] = FIELD(FIELD_FIXED64, client_id),
-    [9] = FIELD(FIELD_FIXED64, seq),       [10] = FIELD(FIELD_FIXED64, answered)
+    [PB_CONTEXT_REGION_ID] = FIELD(FIELD_U64, region_id),
+    [PB_CONTEXT_CONF_VER] = FIELD(FIELD_U64, conf_ver),
+    [PB_CONTEXT_VERSION] = FIELD(FIELD_U64, epoch_version),
+    [PB_CONTEXT_PEER_ID] = FIELD(FIELD_U64, peer_id),
+    [PB_CONTEXT_HLC] = FIELD(FIELD_U64, client_hlc),
+    [PB_CONTEXT_STALE_MS] = FIELD(FIELD_U64, stale_ms),
+    [PB_CONTEXT_AT] = FIELD(FIELD_U64, read_at),
+    [PB_CONTEXT_CLIENT_ID] = FIELD(FIELD_FIXED64, client_id),
+    [PB_CONTEXT_SEQ] = FIELD(FIELD_FIXED64, seq),
+    [PB_CONTEXT_ANSWERED] = FIELD(FIELD_FIXED64, answered)
 };
 
 /* Reads a varint of at most `max_bytes` bytes and drops the bits above the 64th. Returns false if it is
@@ -197,8 +209,8 @@ static err_t check_size(const char *what, size_t have, size_t max, struct err *e
                    max);
 }
 
-/* Returns true if `stored` is a valid mode of a namespace. Stores of the first release know only "strong", and stop at a
- * log entry with another mode. That is not checked here: the node that creates a namespace checks that the cluster
+/* Returns true if `stored` is a valid mode of a namespace. Stores of the first release know only "strong", and stop at
+ * a log entry with another mode. That is not checked here: the node that creates a namespace checks that the cluster
  * version allows its mode. */
 static bool is_valid_mode(struct bytes stored)
 {
@@ -344,18 +356,18 @@ void storage_result_free(struct storage_result *result)
 
 /* ---- Encoding ---- */
 
-/* Writes the request's context as the submessage `id`. The log needs only its fields for exactly-once writes: 8, 9 and
- * 10 in `context_fields`. */
+/* Writes the request's context as the submessage `id`. The log needs only its fields for exactly-once writes. */
 static void put_context(uint8_t **at, uint32_t id, const struct command *command)
 {
-    size_t size = pb_fixed64_size(8, command->client_id) + pb_fixed64_size(9, command->seq) +
-                  pb_fixed64_size(10, command->answered);
+    size_t size = pb_fixed64_size(PB_CONTEXT_CLIENT_ID, command->client_id) +
+                  pb_fixed64_size(PB_CONTEXT_SEQ, command->seq) +
+                  pb_fixed64_size(PB_CONTEXT_ANSWERED, command->answered);
     if (size == 0)
         return;
     pb_put_head(at, id, size);
-    pb_put_fixed64(at, 8, command->client_id);
-    pb_put_fixed64(at, 9, command->seq);
-    pb_put_fixed64(at, 10, command->answered);
+    pb_put_fixed64(at, PB_CONTEXT_CLIENT_ID, command->client_id);
+    pb_put_fixed64(at, PB_CONTEXT_SEQ, command->seq);
+    pb_put_fixed64(at, PB_CONTEXT_ANSWERED, command->answered);
 }
 
 err_t command_encode(const struct command *command, struct buf *ret)

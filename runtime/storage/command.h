@@ -31,17 +31,16 @@ enum command_kind {
     COMMAND_MERGE = 8,
     COMMAND_FENCE = 9,
     COMMAND_SYSTEM = 10, /* changes of the system namespace, encoded by mvcc_batch_encode() */
-    /* Stores a row of an eventual namespace, unless the key has a row that wins over it (eventual/row.h). Protobuf
-     * fields: 2 namespace, 3 key, 4 value. Stores make these commands; clients cannot send them. */
+    /* EventualWrite: stores a row of an eventual namespace, unless the key has a row that wins over it
+     * (eventual/row.h). Stores make these commands; clients cannot send them. */
     COMMAND_EVENTUAL = 11,
-    /* Stores a versioned row of a backup, unless the key already has this version or a later one. Protobuf fields:
-     * 2 namespace, 3 key, 4 version, 5 value, 6 deleted. From cluster version 3 also 1 context and 7 fill. */
+    /* RestoredRow: stores a versioned row of a backup, unless the key already has this version or a later one. Its
+     * fields `context` and `fill` need cluster version 3. */
     COMMAND_ROW = 12,
-    /* pd.Namespace, with the old name in the field `mode`: renames a namespace at the end of its restore */
-    COMMAND_RENAME = 13,
-    /* Cluster version 3. Marks a namespace as dropped. Protobuf fields: 1 namespace, 2 its name becomes free. */
-    COMMAND_DROP = 14,
-    /* Cluster version 3. Deletes a versioned key of a dropped namespace, and its tombstone: 2 namespace, 3 key. */
+    COMMAND_RENAME = 13, /* RestoredNamespace: renames a namespace at the end of its restore */
+    COMMAND_DROP = 14,   /* DropNamespace. Cluster version 3 */
+    /* KeyRequest without a context: deletes a versioned key of a dropped namespace, and its tombstone. Cluster
+     * version 3. */
     COMMAND_PURGE = 15,
 };
 

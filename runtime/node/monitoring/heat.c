@@ -6,7 +6,9 @@
 #include "base/hlc.h"
 #include "base/pb.h"
 #include "commands/cluster_commands.h"
+#include "decode/message.h"
 #include "node_int.h"
+#include "proto/storepb.h"
 
 #define STEP_NS (HEAT_STEP_MS * UINT64_C(1000000))
 /* interval between a node's requests while it has no column */
@@ -29,59 +31,32 @@ struct node_heat {
 
 /* ---- Columns ------------------------------------------------------------------------------ */
 
-/* Field numbers. Column: at_ms 1, bands 2. Band: start 1, reads 2, writes 3, bytes 4 */
-static void put_band(struct buf *out, const struct heat_band *b)
-{
-    uint64_t reads = (uint64_t)(b->reads_per_s * rate_scale),
-             writes = (uint64_t)(b->writes_per_s * rate_scale), bytes = (uint64_t)b->bytes;
-    pb_append_head(out, 2,
-                   pb_bytes_size(1, b->start.len) + pb_u64_size(2, reads) + pb_u64_size(3, writes) +
-                       pb_u64_size(4, bytes));
-    pb_append_bytes(out, 1, b->start);
-    pb_append_u64(out, 2, reads);
-    pb_append_u64(out, 3, writes);
-    pb_append_u64(out, 4, bytes);
-}
-
 void heat_put_column(struct buf *out, uint64_t at_ms, const struct heat_band *bands, size_t count)
 {
-    struct buf column = { 0 };
-    pb_append_u64(&column, 1, at_ms);
-    for (size_t i = 0; i < count; i++)
-        put_band(&column, &bands[i]);
-    pb_append_item(out, 1, buf_bytes(&column));
-    buf_free(&column);
+    struct arena arena = { 0 };
+    PbHeatColumn *column = PB(HeatColumn, .at_ms = at_ms);
+    for (const struct heat_band *b = bands; b < bands + count; b++)
+        PB_ADD(&arena, column, bands,
+               PB_NEW(&arena, HeatBand, .start = to_pb(b->start),
+                      .reads = (uint64_t)(b->reads_per_s * rate_scale),
+                      .writes = (uint64_t)(b->writes_per_s * rate_scale),
+                      .bytes = (uint64_t)b->bytes));
+    PB_ENCODE(out, PB(Heat, .n_columns = 1, .columns = &column));
+    arena_free(&arena);
 }
 
-static struct heat_band read_band(struct bytes in)
+size_t heat_next_column(struct bytes *in, struct arena *arena, uint64_t *at_ms,
+                        struct heat_band bands[HEAT_BANDS])
 {
-    struct heat_band b = { .start = bytes_from("", 0) };
     struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            b.start = f.bytes;
-        else if (f.number == 2)
-            b.reads_per_s = (double)f.value / rate_scale;
-        else if (f.number == 3)
-            b.writes_per_s = (double)f.value / rate_scale;
-        else if (f.number == 4)
-            b.bytes = (double)f.value;
-    }
-    return b;
-}
-
-size_t heat_next_column(struct bytes *in, uint64_t *at_ms, struct heat_band bands[HEAT_BANDS])
-{
-    struct pb_field column, f;
+    const PbHeatColumn *column =
+        pb_next(in, &f) ? PB_DECODE(HeatColumn, f.bytes, arena, NULL) : NULL;
     size_t count = 0;
-    *at_ms = 0;
-    if (!pb_next(in, &column) || column.type != PB_BYTES)
-        return 0;
-    while (pb_next(&column.bytes, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            *at_ms = f.value;
-        else if (f.number == 2 && f.type == PB_BYTES && count < HEAT_BANDS)
-            bands[count++] = read_band(f.bytes);
+    for (; column != NULL && count < column->n_bands && count < HEAT_BANDS; count++) {
+        const PbHeatBand *b = column->bands[count];
+        bands[count] = (struct heat_band){ from_pb(b->start), (double)b->reads / rate_scale,
+                                           (double)b->writes / rate_scale, (double)b->bytes };
+        *at_ms = column->at_ms;
     }
     return count;
 }
@@ -207,13 +182,15 @@ static void column_request_done(struct node_cluster_request *request)
     struct heat_band bands[HEAT_BANDS];
     uint64_t at_ms;
     size_t count;
+    struct arena arena = { 0 };
     h->asking = false;
     if (request->rc == ERR_OK && !h->stopped && request->result->kind == VALUE_BYTES) {
         struct bytes in = buf_bytes(&request->result->bytes);
-        while ((count = heat_next_column(&in, &at_ms, bands)) > 0)
+        while ((count = heat_next_column(&in, &arena, &at_ms, bands)) > 0)
             if (h->count == 0 || at_ms > newest(h)->at_ms)
                 add_column(h, at_ms, bands, count);
     }
+    arena_free(&arena);
     value_free(request->result);
 }
 

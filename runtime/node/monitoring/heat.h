@@ -8,6 +8,7 @@
  * most some MiB of memory and is not saved. */
 #pragma once
 
+#include "base/arena.h"
 #include "base/buf.h"
 
 enum {
@@ -24,9 +25,10 @@ struct heat_band {
 };
 /* Appends an encoded column to `out`. `at_ms`: the time of the column, in milliseconds since 1970. */
 void heat_put_column(struct buf *out, uint64_t at_ms, const struct heat_band *bands, size_t count);
-/* Takes the next column from `in`, and returns the number of its bands. Their `start` points into `in`. Returns 0 at
+/* Takes the next column from `in`, and returns the number of its bands. Their `start` is in `arena`. Returns 0 at
  * the end, or if the column is malformed. */
-size_t heat_next_column(struct bytes *in, uint64_t *at_ms, struct heat_band bands[HEAT_BANDS]);
+size_t heat_next_column(struct bytes *in, struct arena *arena, uint64_t *at_ms,
+                        struct heat_band bands[HEAT_BANDS]);
 
 /* Divides a sequence of items into at most `groups` groups of neighbours, and returns the group of one item.
  * `weight_before` is the sum of the weights of the items before it. An item that has a large part of `total_weight`

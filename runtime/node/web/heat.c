@@ -21,6 +21,7 @@ struct column {
     size_t count;
 };
 struct matrix {
+    struct arena arena;                              /* of the bands' keys */
     double (*measure)(const struct heat_band *band); /* reads(), writes() or bytes() */
     struct column columns[HEAT_COLUMNS];
     size_t column_count;
@@ -57,7 +58,7 @@ static void read_columns(struct matrix *m, struct bytes in)
     m->bands = new_array((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->bands);
     m->starts = new_array((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->starts);
     while (m->column_count < HEAT_COLUMNS) {
-        size_t count = heat_next_column(&in, &at_ms, bands);
+        size_t count = heat_next_column(&in, &m->arena, &at_ms, bands);
         if (count == 0)
             break;
         m->columns[m->column_count++] = (struct column){ at_ms, band_total, count };
@@ -222,6 +223,7 @@ unsigned web_heat(const struct web_view *view, const struct value *arguments, st
     value_set_number(ret, "step_ms", HEAT_STEP_MS);
     put_rows(value_set(ret, "rows"), m, web_namespaces(view));
     put_columns(value_set(ret, "columns"), m);
+    arena_free(&m->arena);
     free(m->bands);
     free(m->starts);
     free(m->row_of);
