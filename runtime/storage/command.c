@@ -215,11 +215,10 @@ static err_t check_size(const char *what, size_t have, size_t max, struct err *e
 static bool is_valid_mode(struct bytes stored)
 {
     struct bytes function;
-    struct mode given = mode_parse_stored(stored, &function);
-    struct mode m = mode_make(given.kind, given.slots, given.merges);
+    struct mode m = mode_parse_stored(stored, &function);
     size_t len = strlen(m.text);
     if (m.kind == MODE_UNKNOWN || m.kind == MODE_DROPPED || len > LAYOUT_MODE_MAX ||
-        strcmp(m.text, given.text) != 0)
+        strstr(m.text, ":0") != NULL /* a leading 0 */)
         return false;
     if (stored.len == len)
         return !m.merges;

@@ -428,6 +428,7 @@ TEST(namespace_names_have_only_allowed_characters)
     CHECK_EQ(check_namespace("a", "eventual:1", 2), ERR_INVALID_ARGUMENT);
     CHECK_EQ(check_namespace("a", "assertion:1", 2), ERR_OK);
     CHECK_EQ(check_namespace("a", "assertion:65535", 2), ERR_OK);
+    CHECK_EQ(check_namespace("a", "assertion:8+0", 2), ERR_OK);
     CHECK_EQ(check_namespace("a", "assertion:", 2), ERR_INVALID_ARGUMENT);
     CHECK_EQ(check_namespace("a", "assertion:064", 2), ERR_INVALID_ARGUMENT);
     CHECK_EQ(check_namespace("a", "assertion:6x", 2), ERR_INVALID_ARGUMENT);
