@@ -7,10 +7,8 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/digest.h"
-#include "base/pb.h"
 #include "base/utf8.h"
 #include "config/labels.h"
-#include "fields/pdpb.h"
 #include "net/status.h"
 #include "join.h"
 #include "node_int.h"
@@ -500,27 +498,13 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->send_again = a->send_again || a->reports.more;
 }
 
-/* Returns the status in a response. ERR_INTERNAL: the response has none, or a malformed one. */
-static struct net_status status_of(struct bytes message)
-{
-    struct net_status status = { .code = ERR_INTERNAL };
-    struct pb_field f;
-    while (pb_next(&message, &f))
-        if (f.number == PB_STORE_HEARTBEAT_RESPONSE_STATUS && f.type == PB_BYTES) {
-            if (net_status_read(f.bytes, &status) != ERR_OK)
-                status.code = ERR_INTERNAL;
-            break;
-        }
-    return status;
-}
-
 static void heartbeat_done(struct net_peer_call *call, err_t rc, struct bytes body)
 {
     struct node_pd_client *a = container_of(call, struct node_pd_client, call);
     a->awaits_response = false;
     if (!a->running)
         return;
-    struct net_status status = status_of(body);
+    struct net_status status = net_status_of(body);
     if (rc != ERR_OK)
         heartbeat_failed(a);
     else if (status.code == ERR_NOT_LEADER)
