@@ -89,6 +89,13 @@ void arena_free(struct arena *a)
     arena_reset(a);
 }
 
+void arena_wipe(struct arena *a)
+{
+    for (struct arena_chunk *c = a->chunks; c != NULL; c = c->next)
+        explicit_bzero(c->data, c->len);
+    arena_reset(a);
+}
+
 void *arena_allocator_alloc(void *arena, size_t size)
 {
     return arena_alloc(arena, size);

@@ -34,6 +34,8 @@ void *arena_zalloc(struct arena *a, size_t count, size_t size);
 void arena_reset(struct arena *a);
 /* The same as arena_reset(); for the end of the arena's life. {0} is allowed. */
 void arena_free(struct arena *a);
+/* Overwrites the chunks that the arena has allocated, and frees them: for a password or another secret. */
+void arena_wipe(struct arena *a);
 
 /* The functions of a ProtobufCAllocator (protobuf-c): arena_alloc(), and a free that does nothing. */
 void *arena_allocator_alloc(void *arena, size_t size);

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "fields/adminpb.h"
 #include "net/status.h"
 
 /* IDENTITY_SHOWN: bytes of an identity that are logged or sent as text; the rest is cut off */
@@ -28,25 +29,25 @@ static err_t hello_read(struct bytes body, struct hello *ret)
     struct hello h = { 0 };
     struct pb_field f;
     while (pb_next(&body, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
+        if (f.number == PB_HELLO_REQUEST_PROTOCOL_MIN && f.type == PB_VARINT)
             h.protocol_min = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
+        else if (f.number == PB_HELLO_REQUEST_PROTOCOL_MAX && f.type == PB_VARINT)
             h.protocol_max = f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
+        else if (f.number == PB_HELLO_REQUEST_CLUSTER_ID && f.type == PB_BYTES)
             h.cluster_id = f.bytes;
-        else if (f.number == 4 && f.type == PB_BYTES)
+        else if (f.number == PB_HELLO_REQUEST_IDENTITY && f.type == PB_BYTES)
             h.identity = f.bytes;
-        else if (f.number == 5 && f.type == PB_VARINT)
+        else if (f.number == PB_HELLO_REQUEST_FEATURES && f.type == PB_VARINT)
             h.features = f.value;
-        else if (f.number == 6 && f.type == PB_VARINT)
+        else if (f.number == PB_HELLO_REQUEST_NODE_ID && f.type == PB_VARINT)
             h.node_id = f.value;
-        else if (f.number == 7 && f.type == PB_FIXED64)
+        else if (f.number == PB_HELLO_REQUEST_INCARNATION && f.type == PB_FIXED64)
             h.incarnation = f.value;
-        else if (f.number == 8 && f.type == PB_BYTES)
+        else if (f.number == PB_HELLO_REQUEST_BOOTS && f.type == PB_BYTES)
             h.starts = f.bytes;
-        else if (f.number == 9 && f.type == PB_BYTES)
+        else if (f.number == PB_HELLO_REQUEST_ADDRESS && f.type == PB_BYTES)
             h.address = f.bytes;
-        else if (f.number == 10 && f.type == PB_BYTES)
+        else if (f.number == PB_HELLO_REQUEST_ZONE && f.type == PB_BYTES)
             h.zone = f.bytes;
     }
     if (body.len != 0)
@@ -162,17 +163,16 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
         return;
     }
     uint8_t *at = body.data + body.len;
-    /* the fields of a HelloResponse (proto/adminpb.proto) */
-    pb_put_u64(&at, 2, PROTOCOL_MAX);
-    pb_put_bytes(&at, 3, buf_bytes(&s->cluster_id));
-    pb_put_u64(&at, 4, s->node_id);
-    pb_put_bytes(&at, 5, buf_bytes(&s->identity));
-    pb_put_u64(&at, 6, NET_FEATURE_TRACES | NET_FEATURE_ZONES);
-    pb_put_u64(&at, 7, is_store ? NET_FRAME_MAX : l->frame_max);
-    pb_put_u64(&at, 8, l->inflight_max);
-    pb_put_u64(&at, 9, l->idle_ms);
+    pb_put_u64(&at, PB_HELLO_RESPONSE_PROTOCOL, PROTOCOL_MAX);
+    pb_put_bytes(&at, PB_HELLO_RESPONSE_CLUSTER_ID, buf_bytes(&s->cluster_id));
+    pb_put_u64(&at, PB_HELLO_RESPONSE_NODE_ID, s->node_id);
+    pb_put_bytes(&at, PB_HELLO_RESPONSE_IDENTITY, buf_bytes(&s->identity));
+    pb_put_u64(&at, PB_HELLO_RESPONSE_FEATURES, NET_FEATURE_TRACES | NET_FEATURE_ZONES);
+    pb_put_u64(&at, PB_HELLO_RESPONSE_FRAME_MAX, is_store ? NET_FRAME_MAX : l->frame_max);
+    pb_put_u64(&at, PB_HELLO_RESPONSE_INFLIGHT_MAX, l->inflight_max);
+    pb_put_u64(&at, PB_HELLO_RESPONSE_IDLE_MS, l->idle_ms);
     if (s->clock != NULL)
-        pb_put_fixed64(&at, 10, s->clock(s->clock_user));
+        pb_put_fixed64(&at, PB_HELLO_RESPONSE_HLC, s->clock(s->clock_user));
     body.len = (size_t)(at - body.data);
     struct net_frame f = { .kind = NET_FRAME_RESPONSE, .method = NET_HELLO, .request_id = id };
     net_out_frame_owned(c, &f, &body);

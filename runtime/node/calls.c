@@ -73,7 +73,7 @@ void node_calls_ask(struct node_calls *calls, const struct net_request *request,
         return;
     }
     struct buf refusal = { 0 };
-    node_put_status(&refusal, 1, rc, BYTES(why), /* backoff_ms */ 0);
+    node_put_status(&refusal, PB_RESPONSE_STATUS, rc, BYTES(why), /* backoff_ms */ 0);
     end_asked(a, &refusal);
     buf_free(&refusal);
 }

@@ -15,9 +15,10 @@
 #include <unistd.h>
 
 #include "access/audit.h"
+#include "answer.h"
 #include "base/container.h"
-#include "base/pb.h"
 #include "node_int.h"
+#include "proto/adminpb.h"
 #include "serve.h"
 
 enum {
@@ -174,60 +175,37 @@ static void connection_ended(void *user, uint64_t connection)
 }
 
 /* Answers the session's running request. If the connection has closed meanwhile, the session can be closed now. */
-static void reply_to_call(struct session *s, err_t rc, struct buf *body)
+static void reply_to_call(struct session *s, err_t rc, const ProtobufCMessage *response)
 {
     struct node_call call = s->call;
     s->call.net = NULL;
-    node_call_reply(&call, rc, body);
-    buf_free(body);
+    node_answer(&call, rc, response);
     if (s->gone)
         env_timer_start(s->console->env, &s->console->closer, 0);
 }
 
 /* ---- Eval --------------------------------------------------------------------------------------------------- */
 
-/* Field numbers of ConsoleEvalResponse: status 1, output 2, incomplete 3, elapsed_us 4, instructions 5,
- * warnings 6. */
 static void eval_done(void *user, const struct script_answer *answer)
 {
     struct session *s = user;
-    struct buf body = { 0 };
     /* An incomplete statement is not an error: the console then reads more lines. */
     bool failed = answer->rc != ERR_OK && !answer->incomplete;
     err_t rc = answer->incomplete         ? ERR_OK
                : answer->rc == ERR_SCRIPT ? ERR_INVALID_ARGUMENT
                                           : answer->rc;
-    node_put_status(&body, 1, rc, failed ? answer->output : (struct bytes){ 0 }, 0);
-    if (!failed && !answer->incomplete)
-        pb_append_bytes(&body, 2, answer->output);
-    pb_append_u64(&body, 3, answer->incomplete);
-    pb_append_u64(&body, 4, answer->elapsed_ns / 1000);
-    pb_append_u64(&body, 5, answer->instructions);
-    pb_append_bytes(&body, 6, answer->warnings);
-    reply_to_call(s, rc, &body);
+    struct bytes none = { 0 };
+    PbConsoleEvalResponse *m =
+        PB(ConsoleEvalResponse, .status = PB_STATUS(rc, failed ? answer->output : none),
+           .output = to_pb(failed || answer->incomplete ? none : answer->output),
+           .incomplete = answer->incomplete, .elapsed_us = answer->elapsed_ns / 1000,
+           .instructions = answer->instructions, .warnings = to_pb(answer->warnings));
+    reply_to_call(s, rc, &m->base);
 }
 
-/* Field numbers of ConsoleEvalRequest: text 1, format 2, budget_ms 3, width 4. */
-static void handle_eval(void *user, const struct node_call *call)
+static void begin_eval(struct node *n, const struct node_call *call, const PbConsoleEvalRequest *q)
 {
-    struct node *n = user;
-    struct bytes in = call->request->body, text = { 0 }, format = BYTES("table");
-    uint64_t budget_ms = 0, width = 0;
-    struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.type == PB_BYTES && f.number == 1)
-            text = f.bytes;
-        else if (f.type == PB_BYTES && f.number == 2 && f.bytes.len > 0)
-            format = f.bytes;
-        else if (f.type == PB_VARINT && f.number == 3)
-            budget_ms = f.value;
-        else if (f.type == PB_VARINT && f.number == 4)
-            width = f.value;
-    }
-    if (in.len != 0 || text.len > TEXT_MAX) {
-        node_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB", 0);
-        return;
-    }
+    struct bytes format = q->format.len > 0 ? from_pb(q->format) : BYTES("table");
     if (!bytes_equal(format, BYTES("table")) && !bytes_equal(format, BYTES("lua")) &&
         !bytes_equal(format, BYTES("json"))) {
         node_call_fail(call, ERR_INVALID_ARGUMENT, "the format must be table, lua or json", 0);
@@ -237,9 +215,20 @@ static void handle_eval(void *user, const struct node_call *call)
     if (s == NULL)
         return;
     snprintf(s->format, sizeof s->format, "%.*s", (int)format.len, (const char *)format.data);
-    script_session_set_width(s->script, width > UINT16_MAX ? UINT16_MAX : (uint32_t)width);
-    script_session_eval(s->script, text, s->format,
-                        budget_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)budget_ms, eval_done, s);
+    script_session_set_width(s->script, q->width > UINT16_MAX ? UINT16_MAX : q->width);
+    script_session_eval(s->script, from_pb(q->text), s->format, q->budget_ms, eval_done, s);
+}
+
+static void handle_eval(void *user, const struct node_call *call)
+{
+    struct arena arena = { 0 };
+    const PbConsoleEvalRequest *q =
+        PB_DECODE_REQUEST(ConsoleEvalRequest, call->request->body, &arena, NULL);
+    if (q == NULL || q->text.len > TEXT_MAX)
+        node_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB", 0);
+    else
+        begin_eval(user, call, q);
+    arena_free(&arena);
 }
 
 /* ---- Complete ----------------------------------------------------------------------------------------------- */
@@ -247,31 +236,28 @@ static void handle_eval(void *user, const struct node_call *call)
 /* Sends a ConsoleCompleteResponse. `start` is the offset in the line of the word that `words` can complete. */
 static void complete_done(void *user, size_t start, const struct bytes *words, size_t count)
 {
-    struct buf body = { 0 };
-    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_u64(&body, 2, start);
+    struct arena arena = { 0 };
+    PbConsoleCompleteResponse *m =
+        PB(ConsoleCompleteResponse, .status = PB(Status), .start = (uint32_t)start);
     for (size_t i = 0; i < count; i++)
-        pb_append_item(&body, 3, words[i]);
-    reply_to_call(user, ERR_OK, &body);
+        PB_ADD(&arena, m, words, to_pb(words[i]));
+    reply_to_call(user, ERR_OK, &m->base);
+    arena_free(&arena);
 }
 
 /* Finds words that complete the end of `text`, the line that a user is typing in the console. */
 static void handle_complete(void *user, const struct node_call *call)
 {
     struct node *n = user;
-    struct bytes in = call->request->body, text = { 0 };
-    struct pb_field f;
-    while (pb_next(&in, &f))
-        if (f.type == PB_BYTES && f.number == 1)
-            text = f.bytes;
-    if (in.len != 0 || text.len > TEXT_MAX) {
+    struct arena arena = { 0 };
+    struct session *s;
+    const PbConsoleCompleteRequest *q =
+        PB_DECODE_REQUEST(ConsoleCompleteRequest, call->request->body, &arena, NULL);
+    if (q == NULL || q->text.len > TEXT_MAX)
         node_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB", 0);
-        return;
-    }
-    struct session *s = begin_request(n->console, call);
-    if (s == NULL)
-        return;
-    script_session_complete(s->script, text, complete_done, s);
+    else if ((s = begin_request(n->console, call)) != NULL)
+        script_session_complete(s->script, from_pb(q->text), complete_done, s);
+    arena_free(&arena);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------------------------ */

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 #include "node_int.h"
 
 err_t http_access_find_namespace(struct node *n, const char *name, struct storage_namespace *ret,
@@ -52,7 +53,7 @@ static err_t check_method(struct node *n, const struct http_caller *caller, enum
     struct net_caller as_rpc = { .peer = &peer, .login = caller->login.password_id };
     struct buf body = { 0 };
     char why[400];
-    pb_append_u64(&body, 2, ns); /* a request with only the field namespace_id */
+    pb_append_u64(&body, PB_KEY_REQUEST_NAMESPACE_ID, ns);
     err_t rc = node_access_authorize(n, &as_rpc, method, buf_bytes(&body), why, sizeof why);
     buf_free(&body);
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "%s", why);

@@ -8,7 +8,8 @@
 #include "base/hex.h"
 #include "base/pb.h"
 #include "base/units.h"
-#include "net/status.h"
+#include "decode/message.h"
+#include "fields/assertpb.h"
 
 enum { CREATED = 201, MULTI_STATUS = 207, FORBIDDEN = 403, NOT_FOUND = 404 };
 
@@ -84,7 +85,7 @@ enum assertion_fault http_assertions_add_records(struct bytes json, struct buf *
         buf_clear(&record);
         f = assertion_json_read(is_list ? &parsed->items[i] : parsed, &record, e);
         if (f == ASSERTION_NONE)
-            pb_append_item(message, 3, buf_bytes(&record));
+            pb_append_item(message, PB_APPEND_ASSERTION_REQUEST_RECORDS, buf_bytes(&record));
         else if (is_list)
             err_wrap(e, e->code, "nothing was stored because of assertion %zu of the list", i);
     }
@@ -142,7 +143,7 @@ static bool has_known_arguments(const struct http_request *r)
     return true;
 }
 
-/* Makes a QueryAssertionsRequest (assertions/query.c has its fields). Returns 0, or the HTTP status of the error in
+/* Makes a QueryAssertionsRequest. Returns 0, or the HTTP status of the error in
  * `out`. */
 static unsigned make_query(const struct http_request *r, struct buf *out)
 {
@@ -154,15 +155,16 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
                 hex_decode(value_get_bytes(r->arguments, "after", none), &after) == ERR_OK &&
                 read_number(r->arguments, "limit", &limit) &&
                 read_number(r->arguments, "at", &at) &&
-                append_text(r->arguments, "subject", 4, out) &&
-                append_text(r->arguments, "predicate", 5, out);
-    pb_append_u64(out, 6, bytes_equal(order, BYTES("oldest")));
+                append_text(r->arguments, "subject", PB_QUERY_ASSERTIONS_REQUEST_SUBJECT, out) &&
+                append_text(r->arguments, "predicate", PB_QUERY_ASSERTIONS_REQUEST_PREDICATE, out);
+    pb_append_u64(out, PB_QUERY_ASSERTIONS_REQUEST_OLDEST_FIRST,
+                  bytes_equal(order, BYTES("oldest")));
     good = good && (order.len == 0 || bytes_equal(order, BYTES("oldest")) ||
                     bytes_equal(order, BYTES("newest")));
-    pb_append_u64(out, 7, limit);
+    pb_append_u64(out, PB_QUERY_ASSERTIONS_REQUEST_LIMIT, limit);
     if (value_get(r->arguments, "at") != NULL)
-        pb_append_u64(out, 8, assertion_query_from(at));
-    pb_append_bytes(out, 9, buf_bytes(&after));
+        pb_append_u64(out, PB_QUERY_ASSERTIONS_REQUEST_FROM, assertion_query_from(at));
+    pb_append_bytes(out, PB_QUERY_ASSERTIONS_REQUEST_AFTER, buf_bytes(&after));
     buf_free(&after);
     if (good)
         return 0;
@@ -187,59 +189,41 @@ unsigned http_assertions_make_request(struct http_request *r, struct bytes body,
     if (!assertion_id_parse(BYTES(r->path + 1), &id))
         return http_assertions_error(ERR_INVALID_ARGUMENT, "UNKNOWN_ID",
                                      "an id is 66 hexadecimal digits that begin with 01", out);
-    pb_append_item(out, 3, bytes_from(id.bytes, sizeof id.bytes)); /* QueryAssertionsRequest.ids */
+    pb_append_item(out, PB_QUERY_ASSERTIONS_REQUEST_IDS, bytes_from(id.bytes, sizeof id.bytes));
     return 0;
 }
 
 /* ---- Answers ------------------------------------------------------------------------------ */
 
-/* Reads the Status of a response: returns its code, and writes its message to `message`. */
-static err_t read_status(struct bytes in, char message[400])
+unsigned http_assertions_put_result(const PbAssertionResult *m, struct value *map)
 {
-    struct net_status status = net_status_of(in);
-    snprintf(message, 400, "%.*s", (int)(status.message.len < 399 ? status.message.len : 399),
-             (const char *)status.message.data);
-    return status.code;
-}
-
-unsigned http_assertions_put_result(struct bytes in, struct value *map)
-{
-    char message[400], id[ASSERTION_ID_TEXT];
+    char id[ASSERTION_ID_TEXT];
     struct assertion_id binary_id;
-    struct pb_field f;
-    uint64_t numbers[7] = { 0 }; /* by field number: stamp 3, shard 4, duplicate 5, fault 6 */
-    err_t rc = read_status(in, message);
+    struct err e = { 0 };
     value_put_map(map);
-    while (pb_next(&in, &f)) {
-        if (f.number == 2 && assertion_id_read(f.bytes, &binary_id)) {
-            assertion_id_print(&binary_id, id);
-            value_put_text(value_set(map, "id"), id);
-        }
-        if (f.number < 7)
-            numbers[f.number] = f.value;
+    if (assertion_id_read(from_pb(m->id), &binary_id)) {
+        assertion_id_print(&binary_id, id);
+        value_put_text(value_set(map, "id"), id);
     }
-    if (rc != ERR_OK) {
-        put_error(map, numbers[6] != 0 ? assertion_fault_name((unsigned)numbers[6]) : err_name(rc),
-                  message);
-        return http_status_of(rc);
+    if (pb_status(m->status, &e) != ERR_OK) {
+        put_error(map, m->fault != 0 ? assertion_fault_name(m->fault) : err_name(e.code), e.msg);
+        return http_status_of(e.code);
     }
-    value_put_u64(value_set(map, "stamp"), numbers[3]);
-    value_put_u64(value_set(map, "shard"), numbers[4]);
-    value_put_bool(value_set(map, "duplicate"), numbers[5] != 0);
-    return numbers[5] != 0 ? 200 : CREATED;
+    value_put_u64(value_set(map, "stamp"), m->hlc);
+    value_put_u64(value_set(map, "shard"), m->shard);
+    value_put_bool(value_set(map, "duplicate"), m->duplicate);
+    return m->duplicate ? 200 : CREATED;
 }
 
 /* Converts an AppendAssertionResponse, and returns the HTTP status. For a single assertion that is the status of its
  * result. For a list it is 207 if at least one was refused, else 201 if at least one is new, else 200. */
-static unsigned answer_append(const struct http_request *r, struct bytes in, struct buf *out)
+static unsigned answer_append(const struct http_request *r, const PbAppendAssertionResponse *m,
+                              struct buf *out)
 {
     struct value *list = value_new(VALUE_LIST);
-    struct pb_field f;
     unsigned code = 0;
-    while (pb_next(&in, &f)) {
-        if (f.number != 2 || f.type != PB_BYTES)
-            continue;
-        unsigned result = http_assertions_put_result(f.bytes, value_add(list));
+    for (size_t i = 0; i < m->n_results; i++) {
+        unsigned result = http_assertions_put_result(m->results[i], value_add(list));
         /* misses the case that only the first assertion was refused, which is handled after the loop */
         bool any_refused = result >= 300 || code == MULTI_STATUS;
         if (list->count == 1)
@@ -256,48 +240,31 @@ static unsigned answer_append(const struct http_request *r, struct bytes in, str
     return code;
 }
 
-void http_assertions_put_found(struct bytes in, struct value *map)
+void http_assertions_put_found(const PbStoredAssertion *m, struct value *map)
 {
-    struct bytes record = { 0 };
     struct assertion a;
-    struct pb_field f;
-    uint64_t stamp = 0, shard = 0;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            record = f.bytes;
-        stamp = f.number == 2 ? f.value : stamp;
-        shard = f.number == 3 ? f.value : shard;
-    }
     value_put_map(map);
-    if (assertion_decode(record, &a) != ASSERTION_NONE)
+    if (assertion_decode(from_pb(m->record), &a) != ASSERTION_NONE)
         return;
     assertion_json_write(&a, map);
-    value_put_u64(value_set(map, "stamp"), stamp);
-    value_put_u64(value_set(map, "shard"), shard);
+    value_put_u64(value_set(map, "stamp"), m->hlc);
+    value_put_u64(value_set(map, "shard"), m->shard);
 }
 
-/* Converts the assertions of a QueryAssertionsResponse to a list, until their JSON has `json_max` bytes. Returns false
- * if some are left out. */
-static bool put_assertions(struct bytes in, size_t json_max, struct value *list)
+/* Converts the assertions of a response to a list, until their JSON has `json_max` bytes. Returns false if some are
+ * left out. */
+static bool put_assertions(const PbQueryAssertionsResponse *m, size_t json_max, struct value *list)
 {
     struct buf json = { 0 };
-    struct pb_field f;
-    size_t json_len = 0;
-    bool has_all = true;
     value_put_list(list);
-    while (has_all && pb_next(&in, &f)) {
-        if (f.number != 2 || f.type != PB_BYTES)
-            continue;
-        has_all = json_len < json_max;
-        if (has_all) {
-            struct value *found = value_add(list);
-            http_assertions_put_found(f.bytes, found);
-            put_json(found, 200, &json); /* only to measure it */
-            json_len += json.len;
-        }
+    for (size_t i = 0, json_len = 0; i < m->n_assertions && json_len < json_max; i++) {
+        struct value *found = value_add(list);
+        http_assertions_put_found(m->assertions[i], found);
+        put_json(found, 200, &json); /* only to measure it */
+        json_len += json.len;
     }
     buf_free(&json);
-    return has_all;
+    return list->count == m->n_assertions;
 }
 
 /* Sets `next` to the cursor with which a query continues after the assertion `found`. The cursor is the assertion's
@@ -310,27 +277,17 @@ static err_t put_next_after(const struct value *found, struct buf *next)
                       (int)id.len, (const char *)id.data);
 }
 
-/* Converts a QueryAssertionsResponse (assertions/query.c has its fields) to JSON, and returns the HTTP status. */
-static unsigned answer_query(const struct http_request *r, struct bytes in, struct buf *out)
+/* Converts a response to JSON, and returns the HTTP status. */
+static unsigned answer_query(const struct http_request *r, const PbQueryAssertionsResponse *m,
+                             struct buf *out)
 {
     struct value *page = value_new(VALUE_MAP), *missing = value_new(VALUE_LIST);
     struct value *list = value_set(page, "assertions");
     struct buf next = { 0 };
-    struct pb_field f;
-    uint64_t shard, shards = 0;
-    bool more = false, is_cut = !put_assertions(in, r->json_max, list);
-    unsigned code = 200;
-    while (pb_next(&in, &f)) {
-        if (f.number == 3)
-            more = f.value != 0;
-        else if (f.number == 4 && hex_encode(f.bytes, &next) != ERR_OK)
-            code = 500;
-        else if (f.number == 5)
-            shards = f.value;
-        else if (f.number == 6)
-            while (take_varint(&f.bytes, &shard))
-                value_put_u64(value_add(missing), shard);
-    }
+    bool more = m->more, is_cut = !put_assertions(m, r->json_max, list);
+    unsigned code = hex_encode(from_pb(m->next), &next) == ERR_OK ? 200 : 500;
+    for (size_t i = 0; i < m->n_missing; i++)
+        value_put_u64(value_add(missing), m->missing[i]);
     if (is_cut) { /* by json_max: the next page begins after the last assertion in `list` */
         more = true;
         if (put_next_after(&list->items[list->count - 1], &next) != ERR_OK)
@@ -350,7 +307,7 @@ static unsigned answer_query(const struct http_request *r, struct bytes in, stru
         value_put_bool(value_set(page, "more"), more);
         if (more)
             value_put_bytes(value_set(page, "next"), buf_bytes(&next));
-        value_put_u64(value_set(page, "shards"), shards);
+        value_put_u64(value_set(page, "shards"), m->shards);
         value_put_copy(value_set(page, "missing"), missing);
         code = put_json(page, code, out);
     }
@@ -362,9 +319,19 @@ static unsigned answer_query(const struct http_request *r, struct bytes in, stru
 
 unsigned http_assertions_answer(const struct http_request *r, struct bytes answer, struct buf *out)
 {
-    char message[400];
-    err_t rc = read_status(answer, message);
-    if (rc != ERR_OK)
-        return http_assertions_error(rc, err_name(rc), message, out);
-    return r->post ? answer_append(r, answer, out) : answer_query(r, answer, out);
+    struct arena arena = { 0 };
+    struct err e = { 0 };
+    const PbAppendAssertionResponse *appended =
+        r->post ? PB_DECODE(AppendAssertionResponse, answer, &arena, &e) : NULL;
+    const PbQueryAssertionsResponse *page =
+        r->post ? NULL : PB_DECODE(QueryAssertionsResponse, answer, &arena, &e);
+    unsigned code;
+    if (appended != NULL && pb_status(appended->status, &e) == ERR_OK)
+        code = answer_append(r, appended, out);
+    else if (page != NULL && pb_status(page->status, &e) == ERR_OK)
+        code = answer_query(r, page, out);
+    else
+        code = http_assertions_error(e.code, err_name(e.code), e.msg, out);
+    arena_free(&arena);
+    return code;
 }

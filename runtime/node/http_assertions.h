@@ -10,6 +10,7 @@
 
 #include "assert/assertion.h"
 #include "base/value.h"
+#include "proto/assertpb.h"
 
 struct http_request {
     bool post;                     /* false: GET */
@@ -35,6 +36,6 @@ unsigned http_assertions_error(err_t rc, const char *name, const char *message, 
 enum assertion_fault http_assertions_add_records(struct bytes json, struct buf *message,
                                                  struct err *e);
 /* Converts one AssertionResult to a map. Returns the HTTP status code: 300 and above are errors. */
-unsigned http_assertions_put_result(struct bytes in, struct value *map);
+unsigned http_assertions_put_result(const PbAssertionResult *m, struct value *map);
 /* Converts one assertion of a QueryAssertionsResponse to a map. */
-void http_assertions_put_found(struct bytes in, struct value *map);
+void http_assertions_put_found(const PbStoredAssertion *m, struct value *map);

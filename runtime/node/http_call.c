@@ -17,6 +17,7 @@
 #include "base/base64.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/assertpb.h"
 #include "net/method.h"
 #include "node_int.h"
 
@@ -334,7 +335,10 @@ static void admit(struct http_call *call)
     } else if (call->state == CHECKING) {
         hand_back(call, /* code: not refused */ 0, ERR_OK, "");
     } else {
-        pb_append_u64(&call->message, /* namespace_id */ 2, ns.id);
+        pb_append_u64(&call->message,
+                      call->request.post ? PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID
+                                         : PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID,
+                      ns.id);
         http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL,
                         call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
                         bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),

@@ -2,20 +2,21 @@
 
 #include "base/codec.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 
 /* Returns the first command if `body` is a BatchRequest, and the whole `body` of any other request. */
 static struct bytes first_command(struct bytes body)
 {
     struct bytes in = body;
     struct pb_field f, command;
-    /* Field 2 of a BatchRequest is `commands`. A Command has a single field: the request that it wraps. */
+    /* A Command has a single field: the request that it wraps. */
     while (pb_next(&in, &f))
-        if (f.number == 2 && f.type == PB_BYTES)
+        if (f.number == PB_BATCH_REQUEST_COMMANDS && f.type == PB_BYTES)
             return pb_next(&f.bytes, &command) && command.type == PB_BYTES ? command.bytes : body;
     return body;
 }
 
-/* Reads the namespace and the first key of a key-value request: fields 2 and 3 (proto/kvrpc.proto). */
+/* Reads the namespace and the first key of a key-value request. */
 static void read_key(struct bytes body, struct slow_request *ret)
 {
     struct pb_field f;
@@ -23,9 +24,9 @@ static void read_key(struct bytes body, struct slow_request *ret)
     struct bytes key = { 0 };
     body = first_command(body);
     while (pb_next(&body, &f)) {
-        if (f.number == 2 && f.type == PB_VARINT)
+        if (f.number == PB_KEY_REQUEST_NAMESPACE_ID && f.type == PB_VARINT)
             ns = f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
+        else if (f.number == PB_KEY_REQUEST_KEY && f.type == PB_BYTES)
             key = f.bytes;
     }
     if (ns == 0)

@@ -6,6 +6,7 @@
 #include "access.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/adminpb.h"
 #include "net/status.h"
 #include "net/trace.h"
 #include "node_int.h"
@@ -240,11 +241,12 @@ void node_audit_request(struct node_audit *a, const struct node_method *method,
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "who"), sent_by);
     while (pb_next(&body, &f)) {
-        if (f.type != PB_BYTES || f.number > 2)
+        if (f.type != PB_BYTES ||
+            f.number > sizeof method->audit_fields / sizeof *method->audit_fields)
             continue;
         if (method->audit_fields[f.number - 1] != NULL)
             value_put_bytes(value_set(&arguments, method->audit_fields[f.number - 1]), f.bytes);
-        else if (method->need == NEEDS_VERB && f.number == 1)
+        else if (method->need == NEEDS_VERB && f.number == PB_ADMIN_REQUEST_VERB)
             verb = f.bytes;
     }
     net_trace_print(request->trace, trace_text);

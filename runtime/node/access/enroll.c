@@ -4,12 +4,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "answer.h"
 #include "audit.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/pdpb.h"
 #include "net/status.h"
 #include "net/status.h"
 #include "node_int.h"
+#include "proto/pdpb.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
 #include "tls/token.h"
@@ -130,16 +133,13 @@ struct create_request {
     bool gateway; /* only a gateway can join with the token */
 };
 
-/* Field numbers of CreateTokenRequest: ttl_s 1, gateway 2. */
+/* A malformed request has the invalid `ttl_s` 0. */
 static struct create_request read_create_request(struct bytes in)
 {
-    struct pb_field f;
-    struct create_request ret = { 0 };
-    while (pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_VARINT)
-            ret.ttl_s = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
-            ret.gateway = f.value != 0;
+    struct arena arena = { 0 };
+    const PbCreateTokenRequest *q = PB_DECODE_REQUEST(CreateTokenRequest, in, &arena, NULL);
+    struct create_request ret = { q != NULL ? q->ttl_s : 0, q != NULL && q->gateway };
+    arena_free(&arena);
     return ret;
 }
 
@@ -155,16 +155,13 @@ static void record_token(const struct node_enroll *x, const struct node_call *ca
 static void token_save_done(struct pd_wait *w)
 {
     struct creation *c = container_of(w, struct creation, wait);
-    struct buf answer = { 0 };
-    pb_append_bytes(&answer, /* token */ 2, BYTES(c->text));
     if (w->rc == ERR_OK) {
         record_token(c->owner, &c->call);
-        node_pd_reply(&c->call, &answer);
+        NODE_ANSWER(&c->call, CreateTokenResponse, .token = PB_TEXT(c->text));
     } else {
         node_pd_refuse(c->owner->node, &c->call, ERR_UNAVAILABLE,
                        "the PD leader has changed: ask for another token");
     }
-    buf_free(&answer);
     c->owner->running--;
     free(c);
 }
@@ -281,17 +278,6 @@ static void handle_create(void *user, const struct node_call *call)
 
 /* ---- Joining ------------------------------------------------------------------------------- */
 
-struct join_request {
-    /* of the whole message. A used token is accepted again only with the same hash, so a retry cannot change the name
-     * or the role */
-    struct digest hash;
-    struct bytes secret;  /* of the token */
-    struct bytes request; /* the certificate signing request */
-    struct bytes name;    /* common name for the certificate */
-    uint32_t version;     /* STORAGE_VERSION of the new node */
-    bool gateway;
-};
-
 /* One JoinByToken request. */
 struct joining {
     struct pd_wait wait;
@@ -303,25 +289,10 @@ struct joining {
     struct buf certificate; /* of the new node */
 };
 
-/* Field numbers of JoinByTokenRequest: secret 1, certificate_request 2, version 3, name 4, gateway 5. */
-static bool read_join_request(struct bytes in, struct join_request *ret)
+static bool is_sound(const PbJoinByTokenRequest *q)
 {
-    struct pb_field f;
-    *ret = (struct join_request){ .hash = digest_of(in), .version = STORAGE_VERSION };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            ret->secret = f.bytes;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            ret->request = f.bytes;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            ret->version = (uint32_t)f.value;
-        else if (f.number == 4 && f.type == PB_BYTES)
-            ret->name = f.bytes;
-        else if (f.number == 5 && f.type == PB_VARINT)
-            ret->gateway = f.value != 0;
-    }
-    return in.len == 0 && ret->secret.len == TLS_TOKEN_SECRET && ret->request.len > 0 &&
-           ret->request.len <= REQUEST_MAX;
+    return q != NULL && q->secret.len == TLS_TOKEN_SECRET && q->certificate_request.len > 0 &&
+           q->certificate_request.len <= REQUEST_MAX;
 }
 
 /* Returns the common name for a certificate: the requested `name`, truncated into `text`, or "node" if it is empty. */
@@ -363,7 +334,7 @@ static void joining_free(struct joining *j)
 }
 
 /* Called when the use of the token is durable, or when another store has become the PD leader. Sends the
- * JoinByTokenResponse (status 1, join 2, certificate 3, authority 4, authority_key 5). */
+ * JoinByTokenResponse. */
 static void token_use_done(struct pd_wait *w)
 {
     struct joining *j = container_of(w, struct joining, wait);
@@ -381,13 +352,13 @@ static void token_use_done(struct pd_wait *w)
         rc = err_set(&e, ERR_PERMISSION_DENIED,
                      "the cluster's authority has just been replaced: make another join token");
     if (rc == ERR_OK) {
-        node_put_status(&join, 1, ERR_OK, (struct bytes){ 0 }, 0);
+        PB_ENCODE(&join, PB(JoinResponse, .status = PB(Status)));
         node_pd_service_put_join(n, j->store, &join);
-        pb_append_item(&answer, 2, buf_bytes(&join));
-        pb_append_bytes(&answer, 3, buf_bytes(&j->certificate));
-        pb_append_bytes(&answer, 4, buf_bytes(&authority.certificate));
-        if (!j->gateway)
-            pb_append_bytes(&answer, 5, buf_bytes(&authority.key));
+        pb_append_item(&answer, PB_JOIN_BY_TOKEN_RESPONSE_JOIN, buf_bytes(&join));
+        PB_ENCODE(&answer,
+                  PB(JoinByTokenResponse, .certificate = to_pb(buf_bytes(&j->certificate)),
+                     .authority = to_pb(buf_bytes(&authority.certificate)),
+                     .authority_key = to_pb(j->gateway ? BYTES("") : buf_bytes(&authority.key))));
         add_audit_record(n, "cluster.join", j->call.request->caller->peer, "store", j->store);
         node_pd_reply(&j->call, &answer);
     } else {
@@ -402,25 +373,29 @@ static void token_use_done(struct pd_wait *w)
 
 /* Checks the token, makes the new node's certificate, and only then marks the token as used: so a malformed request
  * does not use up the token. Sets `certificate`, `authority` and `store` in `j`. */
-static err_t use_token(struct node_enroll *x, const struct join_request *q, struct joining *j,
+static err_t use_token(struct node_enroll *x, const PbJoinByTokenRequest *q, struct joining *j,
                        struct err *e)
 {
-    struct digest secret_hash = digest_of(q->secret);
+    struct digest secret_hash = digest_of(from_pb(q->secret));
+    /* A used token is accepted again only with the same hash, so a retry cannot change the name or the role. */
+    struct digest hash = digest_of(j->call.request->body);
+    uint32_t version = q->version != 0 ? q->version : STORAGE_VERSION;
+    j->gateway = q->gateway;
     struct tls_pair authority = { 0 };
     char name[NAME_MAX_LEN + 1];
-    err_t rc = pd_token_check(x->node->pd, &secret_hash, &q->hash, q->gateway, e);
+    err_t rc = pd_token_check(x->node->pd, &secret_hash, &hash, q->gateway, e);
     if (rc == ERR_OK && q->gateway)
-        rc = node_revoked_check_gateway_name(x->node, certificate_name(q->name, name), e);
+        rc = node_revoked_check_gateway_name(x->node, certificate_name(from_pb(q->name), name), e);
     if (rc == ERR_OK)
         rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)
         rc = find_fingerprint(&authority, &j->authority, e);
     if (rc == ERR_OK)
-        rc = sign_certificate(x, &j->call, &authority, q->request, q->gateway, q->name,
-                              &j->certificate, e);
+        rc = sign_certificate(x, &j->call, &authority, from_pb(q->certificate_request), q->gateway,
+                              from_pb(q->name), &j->certificate, e);
     tls_pair_free(&authority);
-    return rc == ERR_OK ? pd_token_use(x->node->pd, &secret_hash, &q->hash, &j->authority,
-                                       q->gateway, q->version, &j->store, e)
+    return rc == ERR_OK ? pd_token_use(x->node->pd, &secret_hash, &hash, &j->authority, q->gateway,
+                                       version, &j->store, e)
                         : rc;
 }
 
@@ -428,7 +403,7 @@ static void handle_join(void *user, const struct node_call *call)
 {
     struct node_enroll *x = user;
     struct node *n = x->node;
-    struct join_request q = { 0 };
+    struct arena arena = { 0 };
     struct err e = { 0 };
     struct joining *j = calloc(1, sizeof *j);
     if (j == NULL)
@@ -439,13 +414,15 @@ static void handle_join(void *user, const struct node_call *call)
     const struct env_peer *peer = call->request->caller->peer;
     /* a stranger uses TLS without a certificate */
     bool has_tls = peer->has_certificate || peer->is_stranger;
+    const PbJoinByTokenRequest *q =
+        PB_DECODE_REQUEST(JoinByTokenRequest, call->request->body, &arena, NULL);
     err_t rc = !has_tls
                    ? err_set(&e, ERR_PERMISSION_DENIED,
                              "a join token is accepted only over TLS, because the response has a "
                              "private key")
-               : read_join_request(call->request->body, &q)
-                   ? use_token(x, &q, j, &e)
-                   : err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed");
+               : is_sound(q) ? use_token(x, q, j, &e)
+                             : err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed");
+    arena_wipe(&arena);
     if (rc != ERR_OK) {
         if (rc != ERR_NOT_LEADER && rc != ERR_SERVER_IS_BUSY)
             logger_warn(n->log, "a node could not join with a token",
@@ -454,7 +431,6 @@ static void handle_join(void *user, const struct node_call *call)
         joining_free(j);
         return;
     }
-    j->gateway = q.gateway;
     x->running++;
     pd_wait(n->pd, &j->wait);
 }
@@ -468,40 +444,25 @@ struct renewing {
     struct node_call call;
 };
 
-/* Makes the certificate that a node has requested. Appends it and the authority's certificate to the response.
- *
- * Field numbers. RenewCertificateRequest: certificate_request 1, name 2, gateway 3. RenewCertificateResponse: status 1,
- * certificate 2, authority 3.
+/* Makes the certificate that a node has requested. Sends the response unless it returns an error.
  *
  * The new certificate of a gateway has the name of the old one, whatever the request says: under another name the
  * gateway would escape a revocation. Gateways of earlier versions have certificates of stores, and get certificates of
  * gateways here. */
-static err_t make_renewed_certificate(struct node_enroll *x, const struct node_call *call,
-                                      struct buf *answer, struct err *e)
+static err_t send_renewed_certificate(struct node_enroll *x, const struct node_call *call,
+                                      const PbRenewCertificateRequest *q, struct err *e)
 {
     const struct env_peer *peer = call->request->caller->peer;
-    struct bytes in = call->request->body, request = { 0 }, name = { 0 };
-    struct pb_field f;
+    struct bytes name = peer->is_gateway ? BYTES(peer->name) : from_pb(q->name);
     struct tls_pair authority = { 0 };
     struct buf certificate = { 0 };
-    bool gateway = peer->is_gateway;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            request = f.bytes;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            name = f.bytes;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            gateway = gateway || f.value != 0;
-    }
-    if (peer->is_gateway)
-        name = BYTES(peer->name);
     err_t rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)
-        rc = sign_certificate(x, call, &authority, request, gateway, name, &certificate, e);
-    if (rc == ERR_OK) {
-        pb_append_bytes(answer, 2, buf_bytes(&certificate));
-        pb_append_bytes(answer, 3, buf_bytes(&authority.certificate));
-    }
+        rc = sign_certificate(x, call, &authority, from_pb(q->certificate_request),
+                              peer->is_gateway || q->gateway, name, &certificate, e);
+    if (rc == ERR_OK)
+        NODE_ANSWER(call, RenewCertificateResponse, .certificate = to_pb(buf_bytes(&certificate)),
+                    .authority = to_pb(buf_bytes(&authority.certificate)));
     buf_free(&certificate);
     tls_pair_free(&authority);
     return rc;
@@ -515,8 +476,10 @@ static void answer_renewal(struct region_barrier *b)
 {
     struct renewing *r = container_of(b, struct renewing, barrier);
     struct node *n = r->owner->node;
-    struct buf answer = { 0 };
+    struct arena arena = { 0 };
     struct err e = { 0 };
+    const PbRenewCertificateRequest *q =
+        PB_DECODE_REQUEST(RenewCertificateRequest, r->call.request->body, &arena, &e);
     uint64_t enforced_version = node_pd_client_metadata(n->pd_client)->revoked.version;
     err_t rc;
     if (b->rc != ERR_OK || !pd_is_leader(n->pd))
@@ -524,12 +487,10 @@ static void answer_renewal(struct region_barrier *b)
     else if (enforced_version != pd_revoked_version(n->pd))
         rc = err_set(&e, ERR_SERVER_IS_BUSY, "the revoked certificates have just changed");
     else
-        rc = make_renewed_certificate(r->owner, &r->call, &answer, &e);
-    if (rc == ERR_OK)
-        node_pd_reply(&r->call, &answer);
-    else
+        rc = q != NULL ? send_renewed_certificate(r->owner, &r->call, q, &e) : e.code;
+    if (rc != ERR_OK)
         node_pd_refuse(n, &r->call, rc, e.msg);
-    buf_free(&answer);
+    arena_free(&arena);
     r->owner->running--;
     free(r);
 }
@@ -555,28 +516,18 @@ static void handle_renew(void *user, const struct node_call *call)
     region_barrier(x->node->regions, &r->barrier);
 }
 
-/* Saves the new certificate from the response `body`, and its key. The node uses them when it reads its files again
+/* Saves the new certificate from the response, and its key. The node uses them when it reads its files again
  * (tls_reload). */
-static err_t save_renewed(struct node_enroll *x, struct bytes body, struct err *e)
+static err_t save_renewed(struct node_enroll *x, const PbRenewCertificateResponse *m, struct err *e)
 {
-    struct bytes certificate = { 0 }, authority = { 0 };
-    struct net_status status = { .code = ERR_CORRUPTION };
+    struct bytes certificate = from_pb(m->certificate), authority = from_pb(m->authority);
     struct buf certificate_and_key = { 0 };
-    struct pb_field f;
-    while (pb_next(&body, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
-            status.code = ERR_CORRUPTION;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            certificate = f.bytes;
-        else if (f.number == 3 && f.type == PB_BYTES)
-            authority = f.bytes;
-    }
-    if (status.code != ERR_OK && status.message.len > 0)
-        return err_set(e, status.code, "%.*s", (int)status.message.len,
-                       (const char *)status.message.data);
-    if (status.code != ERR_OK || certificate.len == 0 || authority.len == 0)
+    err_t rc = pb_status(m->status, e);
+    if (rc != ERR_OK && e->msg[0] != '\0')
+        return rc;
+    if (rc != ERR_OK || certificate.len == 0 || authority.len == 0)
         return err_set(e, ERR_UNAVAILABLE, "the store has sent no certificate");
-    err_t rc = buf_append(&certificate_and_key, certificate);
+    rc = buf_append(&certificate_and_key, certificate);
     if (rc == ERR_OK)
         rc = buf_append(&certificate_and_key, buf_bytes(&x->request.key));
     if (rc == ERR_OK)
@@ -601,11 +552,15 @@ static void renewal_done(struct net_peer_call *call, err_t rc, struct bytes body
 {
     struct node_enroll *x = container_of(call, struct node_enroll, renewal);
     struct err e = { 0 };
+    struct arena arena = { 0 };
     x->renewing = false;
-    if (rc == ERR_OK)
-        rc = save_renewed(x, body, &e);
-    else
+    if (rc == ERR_OK) {
+        const PbRenewCertificateResponse *m = PB_DECODE(RenewCertificateResponse, body, &arena, &e);
+        rc = m != NULL ? save_renewed(x, m, &e) : e.code;
+    } else {
         err_set(&e, rc, "the store has not answered");
+    }
+    arena_free(&arena);
     tls_pair_free(&x->request);
     x->request = (struct tls_pair){ 0 };
     if (rc != ERR_OK)
@@ -635,9 +590,10 @@ static void renew_if_due(struct env_timer *timer)
         warn_not_renewed(x, &e);
         return;
     }
-    pb_append_bytes(&body, /* certificate_request */ 1, buf_bytes(&x->request.certificate));
-    pb_append_bytes(&body, /* name */ 2, BYTES(node_advertised(n)));
-    pb_append_u64(&body, /* gateway */ 3, config_is_gateway(&n->config));
+    PB_ENCODE(&body,
+              PB(RenewCertificateRequest,
+                 .certificate_request = to_pb(buf_bytes(&x->request.certificate)),
+                 .name = PB_TEXT(node_advertised(n)), .gateway = config_is_gateway(&n->config)));
     x->renewing = true;
     x->renewal = (struct net_peer_call){ .method = NET_RENEW_CERTIFICATE,
                                          .body = buf_bytes(&body),

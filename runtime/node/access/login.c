@@ -5,14 +5,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "answer.h"
 #include "attempts.h"
 #include "audit.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/digest.h"
 #include "base/password.h"
-#include "base/pb.h"
 #include "node_int.h"
+#include "proto/adminpb.h"
 
 #define SECOND UINT64_C(1000000000)
 enum {
@@ -348,29 +349,15 @@ void node_logins_check(struct node_logins *l, struct node_login *request)
 /* ---- The method Login ---------------------------------------------------------------------- */
 
 struct login_call {
-    struct node_login login; /* its name and password are in the call's body */
+    struct node_login login; /* its name and password are in `arena` */
+    struct arena arena;
     struct node_call call;
 };
-
-/* Reads the name and the password. If the request is malformed, the name is empty, which no user has. */
-static void read_request(struct bytes in, struct node_login *ret)
-{
-    struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            ret->name = f.bytes;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            ret->password = f.bytes;
-    }
-    if (in.len != 0)
-        ret->name = (struct bytes){ 0 };
-}
 
 /* Gives the connection the rights of the user, whose password was right. */
 static void log_in(struct login_call *c)
 {
     char name[PD_USER_NAME_MAX + 1] = "";
-    struct buf answer = { 0 };
     memcpy(name, c->login.name.data, c->login.name.len);
     if (!net_call_log_in(c->call.net, name, c->login.password_id)) {
         node_call_fail(&c->call, ERR_FAILED_PRECONDITION,
@@ -379,9 +366,7 @@ static void log_in(struct login_call *c)
                        /* backoff_ms */ 0);
         return;
     }
-    node_put_status(&answer, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    node_call_reply(&c->call, ERR_OK, &answer);
-    buf_free(&answer);
+    node_answer(&c->call, ERR_OK, &PB(LoginResponse, .status = PB(Status))->base);
 }
 
 static void answer_login(struct node_login *login, err_t rc, const char *why)
@@ -391,6 +376,7 @@ static void answer_login(struct node_login *login, err_t rc, const char *why)
         log_in(c);
     else
         node_call_fail(&c->call, rc, why, rc == ERR_SERVER_IS_BUSY ? BUSY_MS : 0);
+    arena_wipe(&c->arena);
     free(c);
 }
 
@@ -402,7 +388,11 @@ static void handle_login(void *user, const struct node_call *call)
         abort(); /* no memory for a small struct */
     c->call = *call;
     c->login = (struct node_login){ .peer = call->request->caller->peer, .done = answer_login };
-    read_request(call->request->body, &c->login);
+    const PbLoginRequest *q = PB_DECODE_REQUEST(LoginRequest, call->request->body, &c->arena, NULL);
+    if (q != NULL) { /* otherwise the name is empty, which no user has */
+        c->login.name = from_pb(q->user);
+        c->login.password = from_pb(q->password);
+    }
     if (call->request->caller->store != 0)
         answer_login(&c->login, ERR_FAILED_PRECONDITION,
                      "a store or gateway cannot log in as a user");

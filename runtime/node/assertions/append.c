@@ -1,7 +1,4 @@
-/* Appends assertions: checks the records of a request, and sends the new ones to the leaders of their shards.
- *
- * Field numbers. AppendAssertionRequest: context 1, namespace_id 2, records 3. AppendAssertionResponse: status 1,
- * results 2 { status 1, id 2, hlc 3, shard 4, duplicate 5, fault 6 }. */
+/* Appends assertions: checks the records of a request, and sends the new ones to the leaders of their shards. */
 #include "assertions_int.h"
 
 #include <assert.h>
@@ -9,6 +6,8 @@
 
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/assertpb.h"
+#include "fields/kvrpc.h"
 #include "net/status.h"
 #include "node_int.h"
 
@@ -73,11 +72,11 @@ static err_t read_request(struct append *op, struct bytes body, struct err *e)
     struct pb_field f;
     err_t rc = ERR_OK;
     while (rc == ERR_OK && pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_APPEND_ASSERTION_REQUEST_CONTEXT && f.type == PB_BYTES)
             rc = assertions_read_context(f.bytes, &op->hlc, e);
-        else if (f.number == 2 && f.type == PB_VARINT)
+        else if (f.number == PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID && f.type == PB_VARINT)
             s->ns = (uint32_t)f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
+        else if (f.number == PB_APPEND_ASSERTION_REQUEST_RECORDS && f.type == PB_BYTES)
             s->count++;
     }
     if (rc != ERR_OK)
@@ -97,7 +96,7 @@ static err_t read_request(struct append *op, struct bytes body, struct err *e)
         return err_set(e, ERR_RESOURCE_EXHAUSTED, "no memory for %u assertions", s->count);
     uint32_t i = 0;
     for (in = body; pb_next(&in, &f);)
-        if (f.number == 3 && f.type == PB_BYTES)
+        if (f.number == PB_APPEND_ASSERTION_REQUEST_RECORDS && f.type == PB_BYTES)
             op->items[i++].record = f.bytes;
     return ERR_OK;
 }
@@ -135,15 +134,16 @@ static void put_result(struct buf *out, struct slots slots, const struct append_
     const char *text =
         item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(rc);
     buf_clear(scratch);
-    node_put_status(scratch, 1, rc, rc == ERR_OK ? (struct bytes){ 0 } : BYTES(text),
-                    assertions_backoff_ms(rc));
+    node_put_status(scratch, PB_ASSERTION_RESULT_STATUS, rc,
+                    rc == ERR_OK ? (struct bytes){ 0 } : BYTES(text), assertions_backoff_ms(rc));
     if (item->has_id)
-        pb_append_bytes(scratch, 2, bytes_from(item->id.bytes, sizeof item->id.bytes));
-    pb_append_u64(scratch, 3, item->stamp);
-    pb_append_u64(scratch, 4, item->slot >> slots.bits);
-    pb_append_u64(scratch, 5, item->duplicate);
-    pb_append_u64(scratch, 6, item->fault);
-    pb_append_item(out, 2, buf_bytes(scratch));
+        pb_append_bytes(scratch, PB_ASSERTION_RESULT_ID,
+                        bytes_from(item->id.bytes, sizeof item->id.bytes));
+    pb_append_u64(scratch, PB_ASSERTION_RESULT_HLC, item->stamp);
+    pb_append_u64(scratch, PB_ASSERTION_RESULT_SHARD, item->slot >> slots.bits);
+    pb_append_u64(scratch, PB_ASSERTION_RESULT_DUPLICATE, item->duplicate);
+    pb_append_u64(scratch, PB_ASSERTION_RESULT_FAULT, item->fault);
+    pb_append_item(out, PB_APPEND_ASSERTION_RESPONSE_RESULTS, buf_bytes(scratch));
 }
 
 /* Returns the result of a record. If the record has failed and any attempt had no answer, the result is UNDETERMINED,
@@ -172,7 +172,8 @@ static void send_response(struct fan_out *s)
     struct append *op = append_of(s);
     struct buf reply = { 0 }, scratch = { 0 };
     err_t rc = status_of(s);
-    node_put_status(&reply, 1, rc, rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(rc)),
+    node_put_status(&reply, PB_APPEND_ASSERTION_RESPONSE_STATUS, rc,
+                    rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(rc)),
                     assertions_backoff_ms(rc));
     for (uint32_t i = 0; i < s->count; i++)
         put_result(&reply, s->slots, &op->items[i], result_of(s, i), &scratch);
@@ -221,12 +222,11 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
      * gateway sends only the client's stamp, because no store checks the clock of a gateway. */
     uint64_t now = config_is_gateway(&n->config) ? 0 : region_hlc_certain(n->regions);
     uint64_t seen = op->hlc > now ? op->hlc : now;
-    /* a Context with only the stamp, its field 5 */
-    pb_append_head(body, 1, pb_u64_size(5, seen));
-    pb_append_u64(body, 5, seen);
-    pb_append_u64(body, 2, part->owner->ns);
+    pb_append_head(body, PB_APPEND_ASSERTION_REQUEST_CONTEXT, pb_u64_size(PB_CONTEXT_HLC, seen));
+    pb_append_u64(body, PB_CONTEXT_HLC, seen);
+    pb_append_u64(body, PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID, part->owner->ns);
     for (uint32_t i = 0; i < part->count; i++)
-        pb_append_item(body, 3, op->items[part->items[i]].record);
+        pb_append_item(body, PB_APPEND_ASSERTION_REQUEST_RECORDS, op->items[part->items[i]].record);
 }
 
 /* Reads the leader's result for one record into `item`. Returns the code of its status; ERR_INTERNAL: the result is
@@ -238,13 +238,14 @@ static err_t read_result(struct bytes in, struct append_item *item)
     uint64_t stamp = 0, fault = 0;
     bool duplicate = false;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
+        if (f.number == PB_ASSERTION_RESULT_STATUS && f.type == PB_BYTES &&
+            net_status_read(f.bytes, &status) != ERR_OK)
             return ERR_INTERNAL;
-        if (f.number == 3 && f.type == PB_VARINT)
+        if (f.number == PB_ASSERTION_RESULT_HLC && f.type == PB_VARINT)
             stamp = f.value;
-        if (f.number == 5 && f.type == PB_VARINT)
+        if (f.number == PB_ASSERTION_RESULT_DUPLICATE && f.type == PB_VARINT)
             duplicate = f.value != 0;
-        if (f.number == 6 && f.type == PB_VARINT)
+        if (f.number == PB_ASSERTION_RESULT_FAULT && f.type == PB_VARINT)
             fault = f.value;
     }
     if (in.len != 0 || (status.code == ERR_OK && stamp == 0))
@@ -264,7 +265,8 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     struct pb_field f;
     uint32_t i = 0;
     while (pb_next(&body, &f)) {
-        if (f.number != 2 || f.type != PB_BYTES || i == part->count)
+        if (f.number != PB_APPEND_ASSERTION_RESPONSE_RESULTS || f.type != PB_BYTES ||
+            i == part->count)
             continue;
         uint32_t item = part->items[i++];
         err_t rc = read_result(f.bytes, &op->items[item]);

@@ -17,6 +17,7 @@
 #include "assertions_int.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 #include "node_int.h"
 
 enum { COMMANDS_PER_ITEM = 1 + ASSERTION_INDEXES }; /* the record, and a row in each index */
@@ -79,13 +80,12 @@ static void add_index_command(struct write *w, enum command_kind kind, uint32_t 
     struct assertion_row_key key;
     size_t from = w->bytes.len;
     assertion_row_index(index, item->slot, &item->assertion, stamp, &item->id, &key);
-    pb_append_u64(&w->bytes, /* namespace_id */ 2, ns);
-    pb_append_bytes(&w->bytes, /* key */ 3, bytes_from(key.data, key.len));
+    pb_append_u64(&w->bytes, PB_KEY_REQUEST_NAMESPACE_ID, ns);
+    pb_append_bytes(&w->bytes, PB_KEY_REQUEST_KEY, bytes_from(key.data, key.len));
     add_command(w, kind, from);
 }
 
-/* Adds a compare-and-swap that writes an assertion's record. It conflicts if the assertion is stored already.
- * Field numbers of CasRequest: namespace_id 2, key 3, value 5, want_current 6 */
+/* Adds a compare-and-swap that writes an assertion's record. It conflicts if the assertion is stored already. */
 static void add_record_command(struct write *w, uint32_t ns, const struct append_item *item,
                                uint64_t stamp)
 {
@@ -93,13 +93,14 @@ static void add_record_command(struct write *w, uint32_t ns, const struct append
     struct buf *b = &w->bytes;
     size_t from = b->len;
     assertion_row_key(item->slot, &item->id, &key);
-    pb_append_u64(b, 2, ns);
-    pb_append_bytes(b, 3, bytes_from(key.data, key.len));
-    pb_append_head(b, 5, 8 + item->record.len); /* the value: a stamp of 8 bytes, then the record */
+    pb_append_u64(b, PB_CAS_REQUEST_NAMESPACE_ID, ns);
+    pb_append_bytes(b, PB_CAS_REQUEST_KEY, bytes_from(key.data, key.len));
+    pb_append_head(b, PB_CAS_REQUEST_VALUE,
+                   8 + item->record.len); /* the value: a stamp of 8 bytes, then the record */
     if (assertion_row_value(stamp, item->record, b) != ERR_OK)
         abort(); /* cannot happen: write_new() has reserved this memory */
     /* `want_current`: on a conflict the result has the stored value, which begins with the stamp */
-    pb_append_u64(b, 6, 1);
+    pb_append_u64(b, PB_CAS_REQUEST_WANT_CURRENT, 1);
     add_command(w, COMMAND_CAS, from);
 }
 

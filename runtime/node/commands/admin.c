@@ -4,8 +4,9 @@
 #include <stdlib.h>
 
 #include "access/access.h"
-#include "base/pb.h"
+#include "answer.h"
 #include "net/trace.h"
+#include "proto/adminpb.h"
 
 struct node_admin {
     struct script_host *host;
@@ -28,33 +29,22 @@ enum {
 static void verb_done(void *user, err_t rc, struct bytes result)
 {
     struct admin_op *op = user;
-    struct buf reply = { 0 };
     if (rc == ERR_SCRIPT) /* a Lua error in the verb, most likely because of its arguments */
         rc = ERR_INVALID_ARGUMENT;
-    /* Field numbers of AdminResponse: status 1, result 2. */
-    node_put_status(&reply, 1, rc, rc != ERR_OK ? result : (struct bytes){ 0 }, /* backoff_ms */ 0);
     if (rc == ERR_OK)
-        pb_append_bytes(&reply, 2, result);
-    node_call_reply(&op->call, rc, &reply);
-    buf_free(&reply);
+        NODE_ANSWER(&op->call, AdminResponse, .result = to_pb(result));
+    else
+        node_answer(&op->call, rc, &PB(AdminResponse, .status = PB_STATUS(rc, result))->base);
     op->owner->running--;
     free(op);
 }
 
-/* Field numbers of AdminRequest: verb 1, arguments 2. */
-static void run_verb(void *user, const struct node_call *call)
+/* `q` is NULL if the request is malformed. */
+static void begin_verb(struct node_admin *a, const struct node_call *call, const PbAdminRequest *q)
 {
-    struct node_admin *a = user;
     char trace[NET_TRACE_TEXT];
-    struct bytes in = call->request->body, verb = { 0 }, arguments = BYTES("{}");
-    struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.type == PB_BYTES && f.number == 1)
-            verb = f.bytes;
-        if (f.type == PB_BYTES && f.number == 2 && f.bytes.len > 0)
-            arguments = f.bytes;
-    }
-    if (in.len != 0 || verb.len == 0 || verb.len > VERB_MAX || arguments.len > ARGUMENTS_MAX) {
+    if (q == NULL || q->verb.len == 0 || q->verb.len > VERB_MAX ||
+        q->arguments.len > ARGUMENTS_MAX) {
         node_call_fail(call, ERR_INVALID_ARGUMENT,
                        "an admin request is a verb of at most 64 bytes and a JSON object of at "
                        "most 1 MiB",
@@ -79,7 +69,16 @@ static void run_verb(void *user, const struct node_call *call)
     node_access_describe(call->request->caller->peer, op->who);
     net_trace_print(call->request->trace, trace);
     a->running++;
-    script_admin(a->host, verb, arguments, op->who, trace, verb_done, op);
+    script_admin(a->host, from_pb(q->verb),
+                 q->arguments.len > 0 ? from_pb(q->arguments) : BYTES("{}"), op->who, trace,
+                 verb_done, op);
+}
+
+static void run_verb(void *user, const struct node_call *call)
+{
+    struct arena arena = { 0 };
+    begin_verb(user, call, PB_DECODE_REQUEST(AdminRequest, call->request->body, &arena, NULL));
+    arena_free(&arena);
 }
 
 /* A gateway runs verbs itself, and sends their commands (DriverAsk). Each command has its own audit record. */

@@ -2,10 +2,9 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
 #include "base/hlc.h"
-#include "base/pb.h"
 #include "base/units.h"
+#include "decode/message.h"
 #include "http_assertions.h"
 #include "net/status.h"
 #include "node_int.h"
@@ -14,7 +13,7 @@
 struct pending {
     struct script_call *call;
     /* Converts the response to the result for the script. Returns NULL after an error, which is in `e`. */
-    struct value *(*convert)(struct bytes answer, struct err *e);
+    struct value *(*convert)(struct bytes answer, struct arena *arena, struct err *e);
 };
 
 /* Converts the response, and replies to the script. */
@@ -23,12 +22,14 @@ static void answered(void *user, struct bytes answer)
     struct pending *pending = user;
     struct net_status status = net_status_of(answer);
     struct value *result = NULL;
+    struct arena arena = { 0 };
     struct err e = { 0 };
     if (status.code != ERR_OK)
         err_set(&e, status.code, "%.*s", (int)status.message.len,
                 (const char *)status.message.data);
     else
-        result = pending->convert(answer, &e);
+        result = pending->convert(answer, &arena, &e);
+    arena_free(&arena);
     script_call_reply(pending->call, e.code, e.msg, result);
     free(pending);
 }
@@ -37,7 +38,8 @@ static void answered(void *user, struct bytes answer)
  * Takes ownership of `message`. */
 static void send_request(struct node *n, uint16_t method, struct buf *message,
                          const struct value *arguments, struct script_call *call,
-                         struct value *(*convert)(struct bytes answer, struct err *e))
+                         struct value *(*convert)(struct bytes answer, struct arena *arena,
+                                                  struct err *e))
 {
     struct bytes name = value_get_bytes(arguments, "namespace", BYTES("assertions"));
     struct storage_namespace ns;
@@ -56,34 +58,28 @@ static void send_request(struct node *n, uint16_t method, struct buf *message,
     if (pending == NULL)
         abort(); /* no memory for a small struct */
     *pending = (struct pending){ call, convert };
-    pb_append_u64(message, 2, ns.id); /* namespace_id, in queries and appends */
+    if (method == NET_APPEND_ASSERTION)
+        PB_ENCODE(message, PB(AppendAssertionRequest, .namespace_id = ns.id));
+    else
+        PB_ENCODE(message, PB(QueryAssertionsRequest, .namespace_id = ns.id));
     node_ask_assertions(n, method, message, answered, pending);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
-/* Adds an assertion to `rows`, with only the fields that a screen has room for, and its id to `ids`. `found`: a
- * StoredAssertion { record 1, hlc 2 }. If the assertion does not say since when it is valid, the field `since` is the
+/* Adds an assertion to `rows`, with only the fields that a screen has room for, and its id to `ids`. If the assertion does not say since when it is valid, the field `since` is the
  * time of its stamp, in parentheses. */
-static void add_row(struct bytes found, struct value *rows, struct value *ids)
+static void add_row(const PbStoredAssertion *found, struct value *rows, struct value *ids)
 {
     char id_text[ASSERTION_ID_TEXT], time[UNITS_TEXT_MAX], since[UNITS_TEXT_MAX + 2];
-    struct bytes record = { 0 };
     struct assertion a;
-    struct pb_field f;
-    uint64_t stamp = 0;
-    while (pb_next(&found, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            record = f.bytes;
-        stamp = f.number == 2 ? f.value : stamp;
-    }
-    if (assertion_decode(record, &a) != ASSERTION_NONE) /* NONE means "no fault" */
+    if (assertion_decode(from_pb(found->record), &a) != ASSERTION_NONE) /* NONE means "no fault" */
         return;
     struct assertion_id id = assertion_id_of(a.content);
     assertion_id_print(&id, id_text);
     value_put_text(value_add(ids), id_text);
     bool dated = a.valid_from_ms != ASSERTION_ANYTIME;
-    units_print_time(dated ? a.valid_from_ms : (int64_t)hlc_physical(stamp), time);
+    units_print_time(dated ? a.valid_from_ms : (int64_t)hlc_physical(found->hlc), time);
     snprintf(since, sizeof since, dated ? "%s" : "(%s)", time);
     struct value *row = value_add(rows);
     value_put_map(row);
@@ -94,28 +90,22 @@ static void add_row(struct bytes found, struct value *rows, struct value *ids)
     value_put_text(value_set(row, "since"), since);
 }
 
-/* Converts a QueryAssertionsResponse. Field numbers: assertions 2, more 3, next 4, missing 6 (a list of shards). */
-static struct value *convert_query(struct bytes in, struct err *e)
+static struct value *convert_query(struct bytes in, struct arena *arena, struct err *e)
 {
+    const PbQueryAssertionsResponse *m = PB_DECODE(QueryAssertionsResponse, in, arena, e);
+    if (m == NULL)
+        return NULL;
     struct value *ret = value_new(VALUE_MAP), *rows = value_new(VALUE_LIST),
                  *ids = value_new(VALUE_LIST);
-    struct pb_field f;
-    uint64_t shard, missing = 0; /* `missing`: how many shards have not answered */
-    (void)e;
-    while (pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_BYTES)
-            add_row(f.bytes, rows, ids);
-        else if (f.number == 3)
-            value_put_bool(value_set(ret, "more"), f.value != 0);
-        else if (f.number == 4 && f.type == PB_BYTES)
-            value_put_bytes(value_set(ret, "next"), f.bytes);
-        else if (f.number == 6 && f.type == PB_BYTES)
-            while (take_varint(&f.bytes, &shard))
-                missing++;
-    }
+    for (size_t i = 0; i < m->n_assertions; i++)
+        add_row(m->assertions[i], rows, ids);
+    if (m->more)
+        value_put_bool(value_set(ret, "more"), true);
+    if (m->next.len > 0)
+        value_put_bytes(value_set(ret, "next"), from_pb(m->next));
     value_put_copy(value_set(ret, "rows"), rows);
     value_put_copy(value_set(ret, "ids"), ids);
-    value_put_number(value_set(ret, "missing"), (double)missing);
+    value_put_number(value_set(ret, "missing"), (double)m->n_missing);
     value_free(rows);
     value_free(ids);
     return ret;
@@ -182,32 +172,28 @@ void node_script_query_assertions(struct node *n, const struct value *arguments,
         return;
     }
     double limit = value_get_number(arguments, "limit", 0);
-    /* Field numbers of QueryAssertionsRequest (proto/assertpb.proto): subject 4, predicate 5, oldest_first 6, limit 7
-     * (0: the default), from 8, after 9. */
-    pb_append_bytes(&message, 4, value_get_bytes(arguments, "subject", none));
-    pb_append_bytes(&message, 5, value_get_bytes(arguments, "predicate", none));
-    pb_append_u64(&message, 6, value_get_bool(arguments, "oldest_first", false));
-    pb_append_u64(&message, 7, limit >= 1 && limit < UINT32_MAX ? (uint64_t)limit : 0);
+    PbQueryAssertionsRequest *m =
+        PB(QueryAssertionsRequest, .subject = to_pb(value_get_bytes(arguments, "subject", none)),
+           .predicate = to_pb(value_get_bytes(arguments, "predicate", none)),
+           .oldest_first = value_get_bool(arguments, "oldest_first", false),
+           .limit = limit >= 1 && limit < UINT32_MAX ? (uint32_t)limit : 0,
+           .after = to_pb(value_get_bytes(arguments, "after", none)));
     if (value_get(arguments, "at") != NULL)
-        pb_append_u64(&message, 8, assertion_query_from(value_get_u64(arguments, "at", 0)));
-    pb_append_bytes(&message, 9, value_get_bytes(arguments, "after", none));
+        m->from = assertion_query_from(value_get_u64(arguments, "at", 0));
+    PB_ENCODE(&message, m);
     send_request(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_query);
 }
 
-/* Converts the QueryAssertionsResponse that answers a query for one id. Field numbers: assertions 2, missing 6. */
-static struct value *convert_show(struct bytes in, struct err *e)
+/* Converts the response to a query for one id. */
+static struct value *convert_show(struct bytes in, struct arena *arena, struct err *e)
 {
+    const PbQueryAssertionsResponse *m = PB_DECODE(QueryAssertionsResponse, in, arena, e);
     struct value *ret = NULL;
-    struct pb_field f;
-    bool missing = false; /* some shards have not answered */
-    while (pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_BYTES && ret == NULL)
-            http_assertions_put_found(f.bytes, ret = value_new(VALUE_MAP));
-        missing = missing || (f.number == 6 && f.type == PB_BYTES && f.bytes.len > 0);
-    }
-    if (ret == NULL && missing)
+    if (m != NULL && m->n_assertions > 0)
+        http_assertions_put_found(m->assertions[0], ret = value_new(VALUE_MAP));
+    else if (m != NULL && m->n_missing > 0)
         err_set(e, ERR_UNAVAILABLE, "some shards did not answer: the assertion may exist");
-    else if (ret == NULL)
+    else if (m != NULL)
         err_set(e, ERR_NOT_FOUND, "there is no such assertion");
     return ret;
 }
@@ -222,21 +208,20 @@ void node_script_show_assertion(struct node *n, const struct value *arguments,
                           "an id is 66 hexadecimal digits that begin with 01", NULL);
         return;
     }
-    pb_append_item(&message, 3, bytes_from(id.bytes, sizeof id.bytes)); /* the field `ids` */
+    ProtobufCBinaryData wanted = { sizeof id.bytes, id.bytes };
+    PB_ENCODE(&message, PB(QueryAssertionsRequest, .n_ids = 1, .ids = &wanted));
     send_request(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_show);
 }
 
 /* ---- Appending ---------------------------------------------------------------------------- */
 
-/* Converts an AppendAssertionResponse to a list with the result of each assertion (field 2). */
-static struct value *convert_append(struct bytes in, struct err *e)
+/* Converts a response to a list with the result of each assertion. */
+static struct value *convert_append(struct bytes in, struct arena *arena, struct err *e)
 {
-    struct value *ret = value_new(VALUE_LIST);
-    struct pb_field f;
-    (void)e;
-    while (pb_next(&in, &f))
-        if (f.number == 2 && f.type == PB_BYTES)
-            (void)http_assertions_put_result(f.bytes, value_add(ret));
+    const PbAppendAssertionResponse *m = PB_DECODE(AppendAssertionResponse, in, arena, e);
+    struct value *ret = m != NULL ? value_new(VALUE_LIST) : NULL;
+    for (size_t i = 0; m != NULL && i < m->n_results; i++)
+        (void)http_assertions_put_result(m->results[i], value_add(ret));
     return ret;
 }
 

@@ -16,6 +16,7 @@
 #include "base/container.h"
 #include "base/pb.h"
 #include "eventual_int.h"
+#include "fields/kvrpc.h"
 #include "node_int.h"
 #include "storage/log.h"
 
@@ -129,11 +130,10 @@ static err_t merge_stored(struct eventual_leader_merge *j, struct eventual_leade
 static void encode_cas(struct eventual_leader_merge *j, const struct command *c, uint64_t version,
                        const struct eventual_row *row)
 {
-    /* field numbers from proto/kvrpc.proto: 2 namespace_id, 3 key, 4 expected_version, 5 value */
-    pb_append_u64(&j->text, 2, c->namespace_id);
-    pb_append_bytes(&j->text, 3, c->key);
-    pb_append_u64(&j->text, 4, version);
-    pb_append_head(&j->text, 5, eventual_row_size(row));
+    pb_append_u64(&j->text, PB_CAS_REQUEST_NAMESPACE_ID, c->namespace_id);
+    pb_append_bytes(&j->text, PB_CAS_REQUEST_KEY, c->key);
+    pb_append_u64(&j->text, PB_CAS_REQUEST_EXPECTED_VERSION, version);
+    pb_append_head(&j->text, PB_CAS_REQUEST_VALUE, eventual_row_size(row));
     if (eventual_row_encode(&j->text, row) != ERR_OK)
         abort(); /* no memory for a row */
     j->ends[j->changed++] = j->text.len;

@@ -10,6 +10,7 @@
 #include "base/container.h"
 #include "base/pb.h"
 #include "eventual_int.h"
+#include "fields/storepb.h"
 #include "node_int.h"
 #include "storage/log.h"
 
@@ -169,10 +170,9 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
 void eventual_put_body(struct buf *to, uint32_t ns, struct bytes key,
                        const struct eventual_row *row)
 {
-    /* protobuf fields: 2 namespace, 3 key, 4 row */
-    pb_append_u64(to, 2, ns);
-    pb_append_bytes(to, 3, key);
-    pb_append_head(to, 4, eventual_row_size(row));
+    pb_append_u64(to, PB_EVENTUAL_WRITE_NAMESPACE_ID, ns);
+    pb_append_bytes(to, PB_EVENTUAL_WRITE_KEY, key);
+    pb_append_head(to, PB_EVENTUAL_WRITE_ROW, eventual_row_size(row));
     if (eventual_row_encode(to, row) != ERR_OK)
         abort(); /* no memory for a row */
 }

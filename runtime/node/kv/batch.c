@@ -8,10 +8,13 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "fields/kvrpc.h"
 
 /* indexed by the field number in a command's oneof */
-static const enum command_kind kinds[] = { 0, COMMAND_RAW_PUT, COMMAND_RAW_DELETE, COMMAND_CAS,
-                                           COMMAND_CAS_DELETE };
+static const enum command_kind kinds[] = { [PB_COMMAND_RAW_PUT] = COMMAND_RAW_PUT,
+                                           [PB_COMMAND_RAW_DELETE] = COMMAND_RAW_DELETE,
+                                           [PB_COMMAND_CAS] = COMMAND_CAS,
+                                           [PB_COMMAND_CAS_DELETE] = COMMAND_CAS_DELETE };
 enum { ROW = COMMAND_ROW }; /* field number of a versioned row of a backup; not in kvrpc.proto */
 
 /* Decodes the context of a batch, and counts its commands. */
@@ -24,12 +27,12 @@ static err_t decode_context_and_count(struct bytes in, struct region_context *co
     while (pb_next(&in, &f)) {
         if (f.type != PB_BYTES)
             continue;
-        if (f.number == 1) {
+        if (f.number == PB_BATCH_REQUEST_CONTEXT) {
             err_t rc = kv_decode_context_without_seq(f.bytes, context, e);
             if (rc != ERR_OK)
                 return rc;
         }
-        *count += f.number == 2;
+        *count += f.number == PB_BATCH_REQUEST_COMMANDS;
     }
     if (in.len != 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "the batch is malformed");
@@ -106,7 +109,7 @@ static err_t decode_commands(struct kv_op *op, struct bytes in,
     struct pb_field f;
     uint32_t i = 0;
     while (pb_next(&in, &f)) {
-        if (f.number != 2 || f.type != PB_BYTES)
+        if (f.number != PB_BATCH_REQUEST_COMMANDS || f.type != PB_BYTES)
             continue;
         const struct kv_method *m = op->method;
         err_t rc = decode_command(f.bytes, m->from_store || m->restored, &op->commands[i],
@@ -130,10 +133,10 @@ static void put_command_result(struct kv_op *op, struct buf *scratch,
     if (op->write.count > 1 && op->reply.len + shown.value.len > op->kv->config.scan_bytes_max)
         shown.has_value = false;
     buf_clear(scratch);
-    kv_put_result(scratch, 1, &shown, command);
+    kv_put_result(scratch, PB_COMMAND_RESULT_STATUS, &shown, command);
     if (shown.rc == ERR_OK)
-        pb_append_u64(scratch, 2, shown.version);
-    pb_append_item(&op->reply, 2, buf_bytes(scratch));
+        pb_append_u64(scratch, PB_COMMAND_RESULT_VERSION, shown.version);
+    pb_append_item(&op->reply, PB_BATCH_RESPONSE_RESULTS, buf_bytes(scratch));
 }
 
 /* Returns true if a client's batch has only expired writes. Then that is the status of the request too: OK would tell
@@ -155,7 +158,6 @@ static void batch_done(struct region_write *w)
         kv_op_refuse(op, w->rc, w->error.msg, w->backoff_ms, &w->hint, op->commands, w->count);
         return;
     }
-    /* Field numbers of BatchResponse: status 1, results 2 { status 1, version 2 }, hlc 3 */
     const struct kv_backend *b = &op->kv->backend;
     struct buf scratch = { 0 };
     /* A batch of one command from another store may be a client's single write, which that store passes on. On a
@@ -165,11 +167,11 @@ static void batch_done(struct region_write *w)
         kv_op_fail_if_no_room(op, b->result(b->self, w, 0)))
         return;
     struct storage_result status = { .rc = is_expired(op) ? ERR_SESSION_EXPIRED : ERR_OK };
-    kv_put_result(&op->reply, 1, &status, op->commands);
+    kv_put_result(&op->reply, PB_BATCH_RESPONSE_STATUS, &status, op->commands);
     for (uint32_t i = 0; i < w->count; i++)
         put_command_result(op, &scratch, b->result(b->self, w, i), &op->commands[i]);
     buf_free(&scratch);
-    pb_append_u64(&op->reply, 3, w->hlc);
+    pb_append_u64(&op->reply, PB_BATCH_RESPONSE_HLC, w->hlc);
     if (op->reply.len > op->call.request->caller->response_max)
         kv_op_fail(
             op, ERR_UNDETERMINED,

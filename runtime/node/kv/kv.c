@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "fields/kvrpc.h"
 
 enum {
     VALUE_KEPT = 64 << 10, /* largest buffer that a pooled operation keeps */
@@ -93,16 +94,19 @@ err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e)
 
 err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret, struct err *e)
 {
-    /* Fields 1 to 7 of a Context go to `by_number`. Fields 8 to 10 are for exactly-once writes, and are refused. */
-    enum { CLIENT_ID = 8, ANSWERED = 10 };
     struct pb_field f;
     *ret = (struct region_context){ 0 };
     while (pb_next(&in, &f)) {
-        uint64_t *by_number[] = { &ret->region_id, &ret->conf_ver, &ret->version, &ret->peer_id,
-                                  &ret->hlc,       &ret->stale_ms, &ret->at };
-        if (f.number <= sizeof by_number / sizeof *by_number && f.type == PB_VARINT)
-            *by_number[f.number - 1] = f.value;
-        if (f.number >= CLIENT_ID && f.number <= ANSWERED)
+        uint64_t *by_number[] = { [PB_CONTEXT_REGION_ID] = &ret->region_id,
+                                  [PB_CONTEXT_CONF_VER] = &ret->conf_ver,
+                                  [PB_CONTEXT_VERSION] = &ret->version,
+                                  [PB_CONTEXT_PEER_ID] = &ret->peer_id,
+                                  [PB_CONTEXT_HLC] = &ret->hlc,
+                                  [PB_CONTEXT_STALE_MS] = &ret->stale_ms,
+                                  [PB_CONTEXT_AT] = &ret->at };
+        if (f.number <= PB_CONTEXT_AT && f.type == PB_VARINT)
+            *by_number[f.number] = f.value;
+        if (f.number >= PB_CONTEXT_CLIENT_ID && f.number <= PB_CONTEXT_ANSWERED)
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "client_id, seq and answered belong to single writes: a scan has none, "
                            "and a batch has them in the context of each command");
@@ -114,8 +118,7 @@ err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret,
 
 /* ---- Writes ------------------------------------------------------------------------------- */
 
-/* Appends the fields of a Status with the detail Conflict. Status: code 1, message 2, conflict 3. Conflict:
- * current_version 1, absent 2, current_value 3, has_value 4. */
+/* Appends the fields of a Status with the detail Conflict. */
 static void put_conflict(struct buf *b, const struct storage_result *result,
                          const struct command *command)
 {
@@ -130,18 +133,19 @@ static void put_conflict(struct buf *b, const struct storage_result *result,
         snprintf(text, sizeof text, "the key is at version %llu, not %llu",
                  (unsigned long long)result->version,
                  (unsigned long long)command->expected_version);
-    pb_append_u64(b, 1, ERR_CONFLICT);
-    pb_append_bytes(b, 2, BYTES(text));
-    size_t len = pb_u64_size(1, result->version) + pb_u64_size(2, result->absent) +
-                 pb_u64_size(4, result->has_value);
+    pb_append_u64(b, PB_STATUS_CODE, ERR_CONFLICT);
+    pb_append_bytes(b, PB_STATUS_MESSAGE, BYTES(text));
+    size_t len = pb_u64_size(PB_CONFLICT_CURRENT_VERSION, result->version) +
+                 pb_u64_size(PB_CONFLICT_ABSENT, result->absent) +
+                 pb_u64_size(PB_CONFLICT_HAS_VALUE, result->has_value);
     if (result->has_value)
-        len += pb_item_size(3, result->value.len);
-    pb_append_head(b, 3, len);
-    pb_append_u64(b, 1, result->version);
-    pb_append_u64(b, 2, result->absent);
+        len += pb_item_size(PB_CONFLICT_CURRENT_VALUE, result->value.len);
+    pb_append_head(b, PB_STATUS_CONFLICT, len);
+    pb_append_u64(b, PB_CONFLICT_CURRENT_VERSION, result->version);
+    pb_append_u64(b, PB_CONFLICT_ABSENT, result->absent);
     if (result->has_value)
-        pb_append_item(b, 3, buf_bytes(&result->value));
-    pb_append_u64(b, 4, result->has_value);
+        pb_append_item(b, PB_CONFLICT_CURRENT_VALUE, buf_bytes(&result->value));
+    pb_append_u64(b, PB_CONFLICT_HAS_VALUE, result->has_value);
 }
 
 void kv_put_result(struct buf *b, uint32_t number, const struct storage_result *result,
@@ -200,13 +204,13 @@ static void write_done(struct region_write *w)
     if (kv_op_fail_if_no_room(op, result))
         return;
     bool versioned = op->method->kind == COMMAND_CAS || op->method->kind == COMMAND_CAS_DELETE;
-    kv_put_result(&op->reply, 1, result, &op->command);
+    kv_put_result(&op->reply, PB_RESPONSE_STATUS, result, &op->command);
     if (versioned) { /* CasResponse, CasDeleteResponse: version 2, hlc 3 */
         if (result->rc == ERR_OK)
-            pb_append_u64(&op->reply, 2, result->version);
-        pb_append_u64(&op->reply, 3, w->hlc);
-    } else { /* RawPutResponse, RawDeleteResponse: hlc 2 */
-        pb_append_u64(&op->reply, 2, w->hlc);
+            pb_append_u64(&op->reply, PB_CAS_RESPONSE_VERSION, result->version);
+        pb_append_u64(&op->reply, PB_CAS_RESPONSE_HLC, w->hlc);
+    } else {
+        pb_append_u64(&op->reply, PB_RAW_PUT_RESPONSE_HLC, w->hlc);
     }
     kv_op_reply(op, result->rc);
 }
@@ -250,16 +254,17 @@ static void get_done(struct region_read *q)
         return;
     }
     const struct kv_backend *b = &op->kv->backend;
-    node_put_status(&op->reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_u64(&op->reply, 2, found);
-    if (op->method->cas) { /* CasGetResponse: found 2, version 3, value 4, hlc 5 */
-        pb_append_u64(&op->reply, 3, q->version);
+    node_put_status(&op->reply, PB_RESPONSE_STATUS, ERR_OK, (struct bytes){ 0 }, 0);
+    pb_append_u64(&op->reply,
+                  op->method->cas ? PB_CAS_GET_RESPONSE_FOUND : PB_RAW_GET_RESPONSE_FOUND, found);
+    if (op->method->cas) {
+        pb_append_u64(&op->reply, PB_CAS_GET_RESPONSE_VERSION, q->version);
         if (found)
-            pb_append_item(&op->reply, 4, buf_bytes(&op->value));
-    } else if (found) { /* RawGetResponse: found 2, value 3, hlc 4 */
-        pb_append_item(&op->reply, 3, buf_bytes(&op->value));
+            pb_append_item(&op->reply, PB_CAS_GET_RESPONSE_VALUE, buf_bytes(&op->value));
+    } else if (found) {
+        pb_append_item(&op->reply, PB_RAW_GET_RESPONSE_VALUE, buf_bytes(&op->value));
     }
-    pb_append_u64(&op->reply, op->method->cas ? 5 : 4,
+    pb_append_u64(&op->reply, op->method->cas ? PB_CAS_GET_RESPONSE_HLC : PB_RAW_GET_RESPONSE_HLC,
                   b->read_hlc(b->self, q->context.region_id, q->ns, q->key));
     kv_op_reply(op, ERR_OK);
 }

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "fields/kvrpc.h"
 #include "forward.h"
 
 /* maximum number of regions in one refusal; the client learns the others from the refusals of its next requests */
@@ -43,7 +44,7 @@ static void put_current_regions(struct kv *kv, const struct command *asked, uint
             abort(); /* no memory for a few kilobytes */
     }
     for (size_t i = 0; i < n; i++) {
-        pb_append_item(out, 1, buf_bytes(&found[i].region));
+        pb_append_item(out, PB_EPOCH_NOT_MATCH_CURRENT, buf_bytes(&found[i].region));
         buf_free(&found[i].start);
         buf_free(&found[i].region);
     }

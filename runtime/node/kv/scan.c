@@ -1,25 +1,23 @@
-/* Handles scans, in both directions.
- *
- * Field numbers. RawScanRequest, CasScanRequest: context 1, namespace_id 2, start_key 3,
- * oneof end { end_key 4, unbounded 5 }, limit 6, keys_only 7.
- * Responses: status 1, rows 2 { key 1, value 2, version 3 }, more 3, next_key 4, hlc 5. */
+/* Handles scans, in both directions. */
 #include "kv_int.h"
 
 #include "base/container.h"
+#include "fields/kvrpc.h"
 
 /* Appends a row to the response. Called on a thread of the READ lane, or on the loop thread. */
 static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes value)
 {
     struct kv_op *op = user;
     bool with_value = !op->scan.args.keys_only;
-    size_t len = pb_bytes_size(1, key.len) + pb_u64_size(3, version);
+    size_t len =
+        pb_bytes_size(PB_KEY_VALUE_KEY, key.len) + pb_u64_size(PB_KEY_VALUE_VERSION, version);
     if (with_value)
-        len += pb_item_size(2, value.len);
-    pb_append_head(&op->reply, 2, len);
-    pb_append_bytes(&op->reply, 1, key);
+        len += pb_item_size(PB_KEY_VALUE_VALUE, value.len);
+    pb_append_head(&op->reply, PB_RAW_SCAN_RESPONSE_ROWS, len);
+    pb_append_bytes(&op->reply, PB_KEY_VALUE_KEY, key);
     if (with_value)
-        pb_append_item(&op->reply, 2, value);
-    pb_append_u64(&op->reply, 3, version);
+        pb_append_item(&op->reply, PB_KEY_VALUE_VALUE, value);
+    pb_append_u64(&op->reply, PB_KEY_VALUE_VERSION, version);
     return ERR_OK;
 }
 
@@ -38,11 +36,12 @@ static void scan_done(struct region_scan *s)
         kv_op_refuse(op, s->rc, s->error.msg, s->backoff_ms, &s->hint, &asked, /* count */ 1);
         return;
     }
-    pb_append_u64(&op->reply, 3, s->more);
+    pb_append_u64(&op->reply, PB_RAW_SCAN_RESPONSE_MORE, s->more);
     if (s->more)
-        pb_append_bytes(&op->reply, 4, buf_bytes(&s->next));
+        pb_append_bytes(&op->reply, PB_RAW_SCAN_RESPONSE_NEXT_KEY, buf_bytes(&s->next));
     const struct kv_backend *b = &op->kv->backend;
-    pb_append_u64(&op->reply, 5, b->read_hlc(b->self, s->context.region_id, s->args.ns, first_key));
+    pb_append_u64(&op->reply, PB_RAW_SCAN_RESPONSE_HLC,
+                  b->read_hlc(b->self, s->context.region_id, s->args.ns, first_key));
     buf_free(&s->next);
     kv_op_reply(op, ERR_OK);
 }
@@ -57,23 +56,23 @@ static err_t scan_decode(struct bytes in, struct region_scan *s, bool *has_end, 
     s->context = (struct region_context){ 0 };
     s->args = (struct storage_scan){ .start = { (const uint8_t *)"", 0 } };
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES) {
+        if (f.number == PB_RAW_SCAN_REQUEST_CONTEXT && f.type == PB_BYTES) {
             err_t rc = kv_decode_context_without_seq(f.bytes, &s->context, e);
             if (rc != ERR_OK)
                 return rc;
-        } else if (f.number == 2 && f.type == PB_VARINT) {
+        } else if (f.number == PB_RAW_SCAN_REQUEST_NAMESPACE_ID && f.type == PB_VARINT) {
             s->args.ns = (uint32_t)f.value;
-        } else if (f.number == 3 && f.type == PB_BYTES) {
+        } else if (f.number == PB_RAW_SCAN_REQUEST_START_KEY && f.type == PB_BYTES) {
             s->args.start = f.bytes;
-        } else if (f.number == 4 && f.type == PB_BYTES) {
+        } else if (f.number == PB_RAW_SCAN_REQUEST_END_KEY && f.type == PB_BYTES) {
             s->args.end = f.bytes;
             *has_end = true;
-        } else if (f.number == 5 && f.type == PB_VARINT) {
+        } else if (f.number == PB_RAW_SCAN_REQUEST_UNBOUNDED && f.type == PB_VARINT) {
             s->args.end = (struct bytes){ 0 };
             *has_end = false;
-        } else if (f.number == 6 && f.type == PB_VARINT) {
+        } else if (f.number == PB_RAW_SCAN_REQUEST_LIMIT && f.type == PB_VARINT) {
             limit = f.value & UINT32_MAX;
-        } else if (f.number == 7 && f.type == PB_VARINT) {
+        } else if (f.number == PB_RAW_SCAN_REQUEST_KEYS_ONLY && f.type == PB_VARINT) {
             s->args.keys_only = f.value != 0;
         }
     }
@@ -126,6 +125,6 @@ void kv_handle_scan(void *user, const struct node_call *call)
     s->deadline = call->request->deadline;
     s->done = scan_done;
     /* scan_row() appends the rows after this status; after an error the response is not used */
-    node_put_status(&op->reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    node_put_status(&op->reply, PB_RAW_SCAN_RESPONSE_STATUS, ERR_OK, (struct bytes){ 0 }, 0);
     kv->backend.scan(kv->backend.self, s);
 }
