@@ -10,7 +10,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           assertions/silent_shards.c assertions/write.c
           backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
-          cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
+          cluster/join.c cluster/leader_call.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c
           commands/admin.c commands/cluster.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
@@ -28,7 +28,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
   TESTS ballast_test.c calls_test.c http_tunnel_test.c namespaces_test.c node_sim_test.c node_uv_test.c
         access/access_test.c access/attempts_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
-        cluster/join_test.c
+        cluster/join_test.c cluster/leader_call_test.c
         commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
         hashed/page_test.c
         kv/kv_test.c

@@ -352,11 +352,6 @@ static err_t open_store(struct node *n, struct err *e)
     return rc == ERR_OK ? node_pd_client_open(n, &n->pd_client, e) : rc;
 }
 
-static void call_store(void *self, uint64_t store, struct net_peer_call *call)
-{
-    net_peers_call(((struct node *)self)->peers, store, call);
-}
-
 static const char *address_of(void *self, uint64_t store)
 {
     return node_client_address(self, store);
@@ -393,7 +388,7 @@ static void make_handlers(struct node *n)
     /* clients of a gateway are not sent to other nodes, which they may be unable to reach */
     n->calls.address_of = gateway ? NULL : address_of;
     n->forwards = node_forwards_new(
-        &n->calls, &(struct node_forwards_config){ call_store, n, gateway, is_unreachable });
+        &n->calls, &(struct node_forwards_config){ n->peers, n, gateway, is_unreachable });
     n->calls.pd_leader = pd_leader_of;
     n->calls.cut_off = gateway ? node_stores_why_cut_off : NULL;
     n->calls.authorize = node_access_authorize;

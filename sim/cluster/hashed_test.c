@@ -234,6 +234,36 @@ TEST(hash_namespace_does_no_exactly_once_write_twice)
     sim_cluster_free(c);
 }
 
+/* The response to a plain put is lost. If a node sent the put again, it would replace a newer value. */
+TEST(hash_namespace_repeats_no_plain_write_that_may_be_done)
+{
+    struct sim_cluster *c = start(4);
+    struct region_info info;
+    uint8_t bucket_0[6] = { 0, 0, 0, NS };
+    unsigned leader = leader_of(c, bytes_from(bucket_0, sizeof bucket_0), &info),
+             other = (leader + 1) % NODES;
+    struct call write = { .op = { .kind = SIM_CLIENT_PUT,
+                                  .ns = NS,
+                                  .key = BYTES("k"),
+                                  .value = BYTES("old"),
+                                  .timeout_ns = 60 * SECOND,
+                                  .done = call_done } };
+    check_value(c, other, "k", NULL);
+    sim_cluster_cut_link(c, leader, other); /* the request arrives, its answer does not */
+    sim_client_send(sim_cluster_client(c, other), &write.op);
+    sim_cluster_run(c, 300 * MS);
+    check_value(c, leader, "k", "old");
+    request(c, leader, SIM_CLIENT_PUT, "k", "new", 0);
+    CHECK(!write.done);
+    sim_world_reset_streams(sim_cluster_world(c, leader)); /* the answer is lost for good */
+    sim_cluster_restore_links(c);
+    while (!write.done)
+        sim_cluster_run(c, MS);
+    check_value(c, leader, "k", "new");
+    CHECK_EQ(write.op.outcome, SIM_CLIENT_UNDETERMINED);
+    sim_cluster_free(c);
+}
+
 /* An exactly-once write arrives when its region has already done hundreds of later writes of the same client. Their
  * sequence numbers have gaps, because other writes of the client went to other regions. The region must do the late
  * write, and not mistake it for a duplicate whose result it has forgotten. */

@@ -16,7 +16,7 @@
 
 uint32_t assertions_backoff_ms(err_t rc)
 {
-    return fan_out_may_repeat(rc) ? NODE_NO_LEADER_BACKOFF_MS : 0;
+    return leader_call_may_repeat(rc) ? NODE_NO_LEADER_BACKOFF_MS : 0;
 }
 
 void assertions_fail(struct assertions_op *op, err_t rc, const char *why)
@@ -26,7 +26,6 @@ void assertions_fail(struct assertions_op *op, err_t rc, const char *why)
 
 void assertions_op_end(struct assertions_op *op)
 {
-    list_remove(&op->link);
     fan_out_free(&op->fan_out);
 }
 
@@ -119,8 +118,8 @@ static void handle(void *user, const struct node_call *call)
     struct assertions_op *op = appends ? assertions_append_new() : assertions_query_new();
     op->owner = a;
     op->call = *call;
-    list_init(&op->link);
-    list_push_back(&a->under_way, &op->link);
+    list_init(&op->fan_out.link);
+    list_push_back(&a->under_way, &op->fan_out.link);
     op->fan_out.node = a->node;
     op->fan_out.deadline = deadline < deadline_max ? deadline : deadline_max;
     op->fan_out.trace = request->trace;
@@ -157,17 +156,7 @@ void node_assertions_stop(struct node_assertions *a)
         return;
     a->stopped = true;
     cores_close(&a->cores);
-    /* fan_out_stop() may free an operation, or leave it in `under_way` until it ends later. The loop takes the
-     * operations from another list, so that it stops each one only once. */
-    struct list to_stop;
-    list_init(&to_stop);
-    list_splice(&to_stop, &a->under_way);
-    while (!list_empty(&to_stop)) {
-        struct assertions_op *op =
-            container_of(list_pop_front(&to_stop), struct assertions_op, link);
-        list_push_back(&a->under_way, &op->link);
-        fan_out_stop(&op->fan_out);
-    }
+    fan_out_stop_all(&a->under_way);
 }
 
 void node_assertions_free(struct node_assertions *a)

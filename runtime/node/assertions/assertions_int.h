@@ -17,7 +17,7 @@ struct ingested {
 struct node_assertions {
     struct node *node;
     struct cores cores;
-    struct list under_way; /* struct assertions_op */
+    struct list under_way; /* the fan_out of each struct assertions_op */
     bool stopped;
     struct ingested *ingested;
     size_t ingested_count;
@@ -32,7 +32,6 @@ struct node_assertions {
 
 /* What append and query requests have in common. */
 struct assertions_op {
-    struct list link; /* in the owner's under_way */
     struct node_assertions *owner;
     struct node_call call;
     struct fan_out fan_out;

@@ -265,7 +265,7 @@ static void send_response(struct fan_out *s)
     if (error != ERR_OK && (answered == 0 || s->local_only)) {
         /* Every temporary error is reported as UNAVAILABLE. A lost call ends with UNDETERMINED, which would wrongly
          * tell the client that something may have been written. */
-        bool may_repeat = fan_out_may_repeat(error) || error == NOT_ASKED;
+        bool may_repeat = leader_call_may_repeat(error) || error == NOT_ASKED;
         assertions_fail(&q->base, may_repeat ? ERR_UNAVAILABLE : error,
                         "none of the leaders of the queried shards has answered");
     } else {
@@ -281,13 +281,6 @@ static void send_response(struct fan_out *s)
 }
 
 /* ---- Calls to other stores ---------------------------------------------------------------- */
-
-/* Returns 0, because a part's request has the same size for any number of shards. */
-static size_t weight_of(struct fan_out *s, uint32_t item)
-{
-    (void)s, (void)item;
-    return 0;
-}
 
 /* Returns what to read for a part: from its first to its last shard. */
 static struct reading reading_of(const struct fan_out_part *part)
@@ -348,12 +341,6 @@ static void settle_part(const struct fan_out_part *part)
     }
 }
 
-static void refuse_part(const struct fan_out_part *part, err_t rc)
-{
-    for (uint32_t i = 0; i < part->count; i++)
-        fan_out_refuse(part->owner, part->items[i], rc);
-}
-
 /* Adds an assertion of another store's response to the page. False: it cannot be decoded. */
 static bool add_received_row(struct query *q, struct bytes in)
 {
@@ -400,7 +387,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     if (is_valid && body.len == 0)
         settle_part(part);
     else
-        refuse_part(part, ERR_INTERNAL);
+        fan_out_record(part, ERR_INTERNAL);
 }
 
 /* ---- Reading on this store ---------------------------------------------------------------- */
@@ -438,7 +425,7 @@ static void read_done(struct local_read *local, err_t rc)
     if (rc == ERR_OK)
         settle_part(part);
     else
-        refuse_part(part, rc);
+        fan_out_record(part, rc);
     assertions_found_free(&here->page);
     free(here);
     fan_out_part_end(part);
@@ -495,7 +482,6 @@ static bool has_all_ids(struct fan_out *s)
 
 static const struct fan_out_ops query_ops = { .method = NET_QUERY_ASSERTIONS,
                                               .slot = slot_of,
-                                              .item_bytes = weight_of,
                                               .run_here = read_here,
                                               .encode_request = encode_request,
                                               .decode_response = decode_response,
@@ -535,7 +521,7 @@ static void tick_fired(struct env_timer *timer)
     uint64_t now = env_now(s->node->env);
     bool gives_up = false;
     for (uint32_t i = 0; i < s->count; i++) {
-        if (!fan_out_may_repeat(fan_out_outcome(s, i)))
+        if (!fan_out_may_repeat(s, i))
             continue; /* the shard has answered, or has failed with a final error */
         silent_shards_note_waiting(&q->base.owner->silent, s->ns, slots_count(s->slots),
                                    slot_of(s, i), now);

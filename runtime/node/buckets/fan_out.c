@@ -1,19 +1,15 @@
 #include "fan_out.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/container.h"
-#include "base/pb.h"
 #include "cluster/other_stores.h"
-#include "net/status.h"
 #include "node_int.h"
-#include "pd/report.h"
 
 #define MS           UINT64_C(1000000)
-#define CALL_NS      (3000 * MS) /* time limit of one call: other stores may hang */
-#define PAUSE_MIN_NS (10 * MS)   /* before the first repetition; doubled for each later one */
-#define PAUSE_MAX_NS (200 * MS)
+#define PAUSE_MAX_NS (200 * MS) /* between two rounds */
 /* Replaces PAUSE_MAX_NS if a store was busy. It is longer, because each repetition adds to the load of that store. */
 #define PAUSE_BUSY_NS (1000 * MS)
 #define PART_BYTES    ((size_t)1 << 20)                      /* limit of the weight of a part */
@@ -60,10 +56,8 @@ static err_t find_region(const struct fan_out *s, uint16_t slot, struct fan_out_
     uint8_t room[KEY_ROOM];
     struct bytes key = key_of(s, slot, room);
     struct kv_route route;
-    struct pd_report report;
     struct region_info here;
-    if (!node_routes_find(s->node->routes, key, &route) || route.leader_store == 0 ||
-        pd_report_read_region(route.region, &report, NULL) != ERR_OK)
+    if (!node_routes_find(s->node->routes, key, &route) || route.leader_store == 0)
         return ERR_UNAVAILABLE;
     /* An old route may name this store as the leader, although it has no replica of the slot's region any more. */
     if (route.leader_store == s->node->node_id &&
@@ -71,13 +65,12 @@ static err_t find_region(const struct fan_out *s, uint16_t slot, struct fan_out_
         return ERR_UNAVAILABLE;
     /* After a split the route may still name the old region, whose new range no longer has the slot. */
     if (bytes_compare(key, route.start) < 0 ||
-        (!report.region.end_unbounded && bytes_compare(key, report.region.end_key) >= 0))
+        (route.end.len > 0 && bytes_compare(key, route.end) >= 0))
         return ERR_UNAVAILABLE;
     ret->region = route.region_id;
     ret->store = route.leader_store;
     ret->first = first_slot_from(s, route.start);
-    ret->end =
-        report.region.end_unbounded ? slots_count(s->slots) : end_slot_at(s, report.region.end_key);
+    ret->end = route.end.len == 0 ? slots_count(s->slots) : end_slot_at(s, route.end);
     return ret->first <= slot && slot < ret->end ? ERR_OK : ERR_FAILED_PRECONDITION;
 }
 
@@ -90,6 +83,18 @@ static size_t weight_max(const struct fan_out *s)
 {
     size_t share = storage_entry_max(s->node->store) / 4;
     return share < PART_BYTES ? share : PART_BYTES;
+}
+
+static struct fan_out_part *part_new(struct fan_out *s, const struct fan_out_part *place)
+{
+    struct fan_out_part *p = malloc(sizeof *p);
+    if (p == NULL)
+        abort(); /* no memory for a small struct */
+    *p = *place;
+    p->owner = s;
+    list_init(&p->link);
+    list_push_back(&s->parts, &p->link);
+    return p;
 }
 
 /* Returns a part with room for an item of this slot; creates one if necessary. NULL: the item cannot be sent now, and
@@ -108,16 +113,22 @@ static struct fan_out_part *part_with_room(struct fan_out *s, uint16_t slot, siz
     *rc = find_region(s, slot, &found);
     if (*rc == ERR_OK && s->local_only && found.store != s->node->node_id)
         *rc = ERR_NOT_LEADER;
-    if (*rc != ERR_OK)
+    return *rc == ERR_OK ? part_new(s, &found) : NULL;
+}
+
+/* Returns the part for the region of an item that is a key; creates it if necessary. NULL: its leader is not known. */
+static struct fan_out_part *part_for_key(struct fan_out *s, uint32_t item)
+{
+    struct kv_route route;
+    if (!s->ops->find_route(s, item, &route) || route.leader_store == 0)
         return NULL;
-    struct fan_out_part *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a small struct */
-    *p = found;
-    p->owner = s;
-    list_init(&p->link);
-    list_push_back(&s->parts, &p->link);
-    return p;
+    list_for_each(node, &s->parts) {
+        struct fan_out_part *p = container_of(node, struct fan_out_part, link);
+        if (p->region == route.region_id)
+            return p;
+    }
+    return part_new(
+        s, &(struct fan_out_part){ .store = route.leader_store, .region = route.region_id });
 }
 
 static void part_add(struct fan_out_part *p, uint32_t item, size_t weight)
@@ -132,35 +143,20 @@ static void part_add(struct fan_out_part *p, uint32_t item, size_t weight)
     p->bytes += weight;
 }
 
-/* Refuses the items of a part that are not settled yet. */
-static void refuse_unsettled(struct fan_out_part *p, err_t rc)
-{
-    for (uint32_t i = 0; i < p->count; i++)
-        if (p->owner->outcomes[p->items[i]] != ERR_OK)
-            fan_out_refuse(p->owner, p->items[i], rc);
-}
-
-/* The call to another store has ended: with a response, or with the error `rc`. */
-static void call_ended(struct net_peer_call *call, err_t rc, struct bytes body)
+/* The call to another store has ended. */
+static void call_ended(struct leader_call *call, const struct net_status *status, struct bytes body)
 {
     struct fan_out_part *p = container_of(call, struct fan_out_part, call);
-    struct bytes in = body;
-    struct pb_field f;
-    struct net_status status = { .code = ERR_INTERNAL };
-    while (rc == ERR_OK && pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_BYTES) {
-            if (net_status_read(f.bytes, &status) != ERR_OK)
-                status.code = ERR_INTERNAL;
-            break;
-        }
-    if (rc == ERR_OK && status.code == ERR_UNIMPLEMENTED)
-        rc = ERR_UPGRADE_REQUIRED; /* the region's leader is a store of an earlier version */
-    else if (rc == ERR_OK)
-        rc = status.code;
-    if (rc == ERR_OK)
-        p->owner->ops->decode_response(p, body);
-    else
-        refuse_unsettled(p, rc);
+    struct fan_out *s = p->owner;
+    if (status->code == ERR_OK) {
+        s->ops->decode_response(p, body);
+    } else {
+        /* UNIMPLEMENTED: the region's leader is a store of an earlier version */
+        fan_out_record(p, status->code == ERR_UNIMPLEMENTED ? ERR_UPGRADE_REQUIRED : status->code);
+        snprintf(s->why, sizeof s->why, "%.*s", (int)status->message.len,
+                 status->message.len > 0 ? (const char *)status->message.data : "");
+        s->backoff_ms = status->backoff_ms;
+    }
     fan_out_part_end(p);
 }
 
@@ -173,35 +169,24 @@ static void part_start(struct fan_out_part *p)
         s->ops->run_here(p);
         return;
     }
-    uint64_t until = env_now(n->env) + CALL_NS;
+    uint64_t until = s->at_most_once ? s->deadline : env_now(n->env) + LEADER_CALL_NS;
     s->ops->encode_request(p, &body);
-    p->call = (struct net_peer_call){ .method = s->ops->method,
-                                      .body = buf_bytes(&body),
-                                      .trace = s->trace,
-                                      .deadline = until < s->deadline ? until : s->deadline,
-                                      .impatient = true,
-                                      .done = call_ended };
-    net_peers_call(n->peers, p->store, &p->call);
+    p->call.peer = (struct net_peer_call){ .method = s->ops->method,
+                                           .body = buf_bytes(&body),
+                                           .trace = s->trace,
+                                           .zone = s->zone,
+                                           .deadline = until < s->deadline ? until : s->deadline,
+                                           .impatient = true };
+    p->call.done = call_ended;
+    leader_call_start(n->peers, p->store, &p->call);
     buf_free(&body);
 }
 
 /* ---- Rounds: a round is one attempt at all unfinished items ------------------------------- */
 
-bool fan_out_may_repeat(err_t rc)
+bool fan_out_may_repeat(const struct fan_out *s, uint32_t item)
 {
-    switch (rc) {
-    case ERR_NOT_LEADER:
-    case ERR_EPOCH_NOT_MATCH:
-    case ERR_REGION_NOT_FOUND:
-    case ERR_SERVER_IS_BUSY:
-    case ERR_UNAVAILABLE:
-    case ERR_WRITE_FENCED:
-    case ERR_UNDETERMINED:
-    case ERR_DEADLINE_EXCEEDED: /* of a single call */
-        return true;
-    default:
-        return false;
-    }
+    return leader_call_may_repeat(s->outcomes[item]) && !(s->at_most_once && s->doubtful[item]);
 }
 
 bool fan_out_should_give_up(unsigned rounds)
@@ -215,15 +200,17 @@ bool fan_out_has_reached_no_leader(const struct fan_out *s)
     for (uint32_t i = 0; i < s->count; i++) {
         if (s->outcomes[i] == ERR_SERVER_IS_BUSY)
             return false;
-        is_unfinished = is_unfinished || fan_out_may_repeat(s->outcomes[i]);
+        is_unfinished = is_unfinished || fan_out_may_repeat(s, i);
     }
     return is_unfinished && !s->has_progress;
 }
 
 /* Returns true if further rounds are left to the client. Not all clients repeat a write that may have been done, so it
  * stays here unless this node seems to be cut off. The same holds for clients that repeat nothing. */
-static bool gives_up(const struct fan_out *s)
+static bool gives_up(struct fan_out *s)
 {
+    if (s->ops->gives_up != NULL && s->ops->gives_up(s))
+        return true;
     if (!fan_out_should_give_up(s->rounds) || !fan_out_has_reached_no_leader(s))
         return false;
     bool client_retries = s->client_retries;
@@ -235,17 +222,17 @@ static bool gives_up(const struct fan_out *s)
 /* All parts of a round have ended: ends the operation, or begins another round after a pause. */
 static void round_end(struct fan_out *s)
 {
-    /* Exponential backoff. After 7 doublings the pause is above both limits, so the shift stops there. */
-    uint64_t pause = PAUSE_MIN_NS << (s->rounds < 7 ? s->rounds : 7), pause_max = PAUSE_MAX_NS;
+    uint64_t pause_max = PAUSE_MAX_NS;
     bool again = false;
     /* the results may be complete without the refused items: then these count as settled */
     if (s->ops->suffices != NULL && s->ops->suffices(s))
         memset(s->outcomes, 0, s->count * sizeof *s->outcomes); /* ERR_OK */
     for (uint32_t i = 0; i < s->count; i++) {
-        again = again || fan_out_may_repeat(s->outcomes[i]);
-        pause_max = s->outcomes[i] == ERR_SERVER_IS_BUSY ? PAUSE_BUSY_NS : pause_max;
+        again = again || fan_out_may_repeat(s, i);
+        if (s->outcomes[i] == ERR_SERVER_IS_BUSY && !s->ops->is_eager)
+            pause_max = PAUSE_BUSY_NS;
     }
-    pause = pause < pause_max ? pause : pause_max;
+    uint64_t pause = leader_call_pause_ns(s->rounds, pause_max);
     if (!again || s->local_only || s->stopped || gives_up(s) ||
         env_now(s->node->env) + pause >= s->deadline) {
         s->ops->ended(s);
@@ -279,11 +266,13 @@ static void round_begin(struct fan_out *s)
 {
     s->running = 1; /* so that the round does not end while parts are still being started */
     for (uint32_t i = 0; i < s->count; i++) {
-        err_t rc;
-        if (s->outcomes[i] == ERR_OK || !fan_out_may_repeat(s->outcomes[i]))
+        err_t rc = ERR_UNAVAILABLE;
+        if (!fan_out_may_repeat(s, i))
             continue;
-        size_t weight = s->ops->item_bytes(s, i);
-        struct fan_out_part *p = part_with_room(s, s->ops->slot(s, i), weight, &rc);
+        size_t weight = s->ops->item_bytes != NULL ? s->ops->item_bytes(s, i) : 0;
+        struct fan_out_part *p = s->ops->slot != NULL
+                                     ? part_with_room(s, s->ops->slot(s, i), weight, &rc)
+                                     : part_for_key(s, i);
         if (p != NULL)
             part_add(p, i, weight);
         else
@@ -342,6 +331,15 @@ void fan_out_refuse(struct fan_out *s, uint32_t item, err_t rc)
     s->doubtful[item] = s->doubtful[item] || rc == ERR_UNDETERMINED;
 }
 
+void fan_out_record(const struct fan_out_part *part, err_t rc)
+{
+    for (uint32_t i = 0; i < part->count; i++)
+        if (rc == ERR_OK)
+            fan_out_settle(part->owner, part->items[i]);
+        else
+            fan_out_refuse(part->owner, part->items[i], rc);
+}
+
 err_t fan_out_outcome(const struct fan_out *s, uint32_t item)
 {
     return s->outcomes[item];
@@ -365,18 +363,28 @@ void fan_out_stop(struct fan_out *s)
     s->running++; /* one more, so that `ended` is not called before all parts are cancelled */
     list_for_each_safe(node, &s->parts) {
         struct fan_out_part *p = container_of(node, struct fan_out_part, link);
-        if (p->store == s->node->node_id)
-            continue; /* the region layer ends this part */
-        /* UNDETERMINED if the other store may have received the request */
-        refuse_unsettled(p, net_peers_cancel(&p->call) ? ERR_UNDETERMINED : ERR_UNAVAILABLE);
-        fan_out_part_end(p);
+        if (p->store != s->node->node_id) /* else the region layer ends this part */
+            leader_call_cancel(&p->call);
     }
     count_down(s);
+}
+
+void fan_out_stop_all(struct list *all)
+{
+    struct list to_stop; /* a list of its own, because a fan_out that ends leaves `all` */
+    list_init(&to_stop);
+    list_splice(&to_stop, all);
+    while (!list_empty(&to_stop)) {
+        struct fan_out *s = container_of(list_pop_front(&to_stop), struct fan_out, link);
+        list_push_back(all, &s->link);
+        fan_out_stop(s);
+    }
 }
 
 void fan_out_free(struct fan_out *s)
 {
     assert(s->running == 0 && (s->outcomes == NULL || list_empty(&s->parts)));
+    list_remove(&s->link);
     free(s->outcomes);
     free(s->doubtful);
     s->outcomes = NULL;

@@ -3,27 +3,16 @@
 #include <stdlib.h>
 
 #include "pd_client.h"
+#include "base/codec.h"
 #include "base/pb.h"
 #include "node_int.h"
 #include "reports.h"
 
 struct node_routes {
     struct node *node;
-    struct buf region; /* kv.Region of the last result */
-    struct buf start;  /* start key of the last result */
+    struct buf region;     /* kv.Region of the last result */
+    struct buf start, end; /* range of the last result */
 };
-
-/* Fills the route from a region that has a replica on this store. */
-static void put_local(struct node_routes *p, const struct region_info *info, struct kv_route *ret)
-{
-    struct pd_report report;
-    node_reports_fill(info, &report);
-    pd_report_put_region(&p->region, &report.region);
-    if (buf_append(&p->start, info->start) != ERR_OK)
-        abort(); /* no memory for a key */
-    ret->region_id = info->id;
-    ret->leader_store = info->leader_store;
-}
 
 /* ---- Lookup ------------------------------------------------------------------------------- */
 
@@ -36,20 +25,36 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
     bool is_cached = pd_metadata_locate(node_pd_client_metadata(n->pd_client), key, &cached);
     buf_clear(&p->region);
     buf_clear(&p->start);
+    buf_clear(&p->end);
     *ret = (struct kv_route){ .region_id = cached.id, .leader_store = cached.leader_store };
-    if (region_info_at(n->regions, key, &info) == ERR_OK)
-        put_local(p, &info, ret); /* a replica on this store is preferred to the cache */
-    else if (!is_cached || pd_report_read_region(cached.region, &report, NULL) != ERR_OK)
+    /* a replica on this store is preferred to the cache */
+    if (region_info_at(n->regions, key, &info) == ERR_OK) {
+        node_reports_fill(&info, &report);
+        pd_report_put_region(&p->region, &report.region);
+        *ret = (struct kv_route){ .region_id = info.id, .leader_store = info.leader_store };
+    } else if (!is_cached || pd_report_read_region(cached.region, &report, NULL) != ERR_OK) {
         return false;
-    else if (buf_append(&p->region, cached.region) != ERR_OK ||
-             buf_append(&p->start, report.region.start_key) != ERR_OK)
+    } else if (buf_append(&p->region, cached.region) != ERR_OK) {
         abort(); /* no memory for less than a kilobyte */
+    }
+    if (buf_append(&p->start, report.region.start_key) != ERR_OK ||
+        (!report.region.end_unbounded && buf_append(&p->end, report.region.end_key) != ERR_OK))
+        abort(); /* no memory for a key */
     /* If the replica on this store knows no leader, the cache may know one. */
     if (ret->leader_store == 0 && ret->region_id == cached.id)
         ret->leader_store = cached.leader_store;
     ret->region = buf_bytes(&p->region);
     ret->start = buf_bytes(&p->start);
+    ret->end = buf_bytes(&p->end);
     return true;
+}
+
+bool node_routes_find_row(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret)
+{
+    uint8_t encoded[REGION_KEY_MAX], *at = encoded;
+    put_u32_be(&at, ns);
+    put_bytes(&at, key);
+    return node_routes_find(n->routes, bytes_from(encoded, 4 + key.len), ret);
 }
 
 /* ---- Regions as clients see them ---------------------------------------------------------- */
@@ -180,5 +185,6 @@ void node_routes_free(struct node_routes *p)
         return;
     buf_free(&p->region);
     buf_free(&p->start);
+    buf_free(&p->end);
     free(p);
 }

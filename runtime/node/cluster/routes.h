@@ -12,6 +12,8 @@ struct node_routes *node_routes_new(struct node *n);
 void node_routes_free(struct node_routes *p); /* NULL is allowed */
 /* Implements kv_backend.find_route: finds the region of a key, if this node knows it. */
 bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *ret);
+/* The same for the key of a row in namespace `ns`, which has at most COMMAND_KEY_MAX bytes. */
+bool node_routes_find_row(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret);
 /* Implements kv_backend.narrow_route: changes the route's range to the one that clients of namespace `ns` see. A hash
  * namespace is a single range for them, and other ranges end where a hash namespace begins. */
 void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *route);

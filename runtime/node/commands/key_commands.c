@@ -8,7 +8,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "cluster_commands.h"
-#include "buckets/fan_out.h"
+#include "cluster/leader_call.h"
 #include "node_int.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, SCAN_BYTES_MAX = 1 << 20 };
@@ -283,8 +283,8 @@ static void reindex_done(struct node_reindex *r)
     if (r->rc != ERR_OK) {
         /* Temporary errors become NOT_LEADER, so that cluster.c retries the command. This is safe: reindexing a page is
          * idempotent. */
-        op_refuse(op, fan_out_may_repeat(r->rc) ? ERR_NOT_LEADER : r->rc, r->error.msg, &r->hint,
-                  cached_leader(op->node, r->ns, r->from));
+        op_refuse(op, leader_call_may_repeat(r->rc) ? ERR_NOT_LEADER : r->rc, r->error.msg,
+                  &r->hint, cached_leader(op->node, r->ns, r->from));
         return;
     }
     struct value *result = value_new(VALUE_MAP);

@@ -73,7 +73,7 @@ struct node_eventual {
     bool send_due; /* unsent writes are sent in this turn */
     size_t unseen; /* how many unsent writes must still be looked at before the next pause */
     struct env_timer timer;
-    uint64_t pause_ns;              /* before the next attempt to send */
+    unsigned repetitions;           /* attempts to send since a leader has acknowledged a flight */
     uint64_t checked_at, warned_at; /* env_now() of the last remove_applied() and warning */
     uint64_t acknowledged_at;       /* env_now() when a leader has last acknowledged a flight */
     /* env_now() until which deletes are sent before puts, because a leader's disk was full */

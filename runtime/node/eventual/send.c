@@ -13,16 +13,14 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "cluster/leader_call.h"
 #include "eventual_int.h"
-#include "net/status.h"
 #include "node_int.h"
 #include "pd/report.h"
 #include "storage/log.h"
 
-#define MS      UINT64_C(1000000)
-#define CALL_NS (3000 * MS) /* time limit of a flight */
-/* The pause between two attempts to send. It doubles until a leader acknowledges a flight. */
-#define PAUSE_MIN_NS (10 * MS)
+#define MS UINT64_C(1000000)
+/* Limit of the pause between two attempts to send, which doubles until a leader acknowledges a flight. */
 #define PAUSE_MAX_NS (500 * MS)
 #define CHECK_NS     (5 * MS) /* interval of checks whether sent writes are applied */
 /* A round is one call of send_round(). It looks at ROUND_WRITES unsent writes at most. If there are more, the next
@@ -48,10 +46,9 @@ struct flight {
     /* The region, and the store that leads it. `store` 0: no leader is known, so this flight gets no writes and never
      * starts. It only shows that the leader need not be looked up again in this round. */
     uint64_t region, store;
-    struct buf start, end; /* range of the region when the flight began */
-    bool end_unbounded;
-    uint32_t writes_max; /* limit of `count` */
-    bool merges;         /* all writes are of namespaces with a merge function; false: none is */
+    struct buf start, end; /* range of the region when the flight began; `end` empty: it has none */
+    uint32_t writes_max;   /* limit of `count` */
+    bool merges;           /* all writes are of namespaces with a merge function; false: none is */
     struct eventual_write **writes; /* references */
     uint32_t count, cap;
     size_t bytes;
@@ -61,7 +58,7 @@ struct flight {
     struct command *commands;
     struct bytes *bodies;
     /* used if another store leads the region */
-    struct net_peer_call call;
+    struct leader_call call;
     struct region_epoch epoch; /* from the response; zero: it has none */
 };
 
@@ -92,7 +89,7 @@ static void flight_free(struct flight *f)
 static bool has_key(const struct flight *f, struct bytes key)
 {
     return bytes_compare(key, buf_bytes(&f->start)) >= 0 &&
-           (f->end_unbounded || bytes_compare(key, buf_bytes(&f->end)) < 0);
+           (f->end.len == 0 || bytes_compare(key, buf_bytes(&f->end)) < 0);
 }
 
 /* ---- Limits -------------------------------------------------------------------------------- */
@@ -133,7 +130,7 @@ static void flight_acknowledged(struct flight *f, uint64_t hlc)
     struct node_eventual *v = f->owner;
     v->sent_count += f->count;
     v->acknowledged_at = env_now(v->node->env);
-    v->pause_ns = PAUSE_MIN_NS;
+    v->repetitions = 0;
     set_writes_max(v, f->region, f->writes_max * 2);
     v->send_due = true;
     struct sent_writes *s = calloc(1, sizeof *s);
@@ -283,7 +280,7 @@ bool eventual_only_deletes(const struct command *commands, uint32_t count)
 /* Starts a flight to a region that this store leads. */
 static void send_here(struct flight *f)
 {
-    uint64_t deadline = env_now(f->owner->node->env) + CALL_NS;
+    uint64_t deadline = env_now(f->owner->node->env) + LEADER_CALL_NS;
     f->commands = calloc(f->count, sizeof *f->commands);
     f->bodies = calloc(f->count, sizeof *f->bodies);
     if (f->commands == NULL || f->bodies == NULL)
@@ -316,16 +313,14 @@ static void send_here(struct flight *f)
 
 /* Called when the leader's store has answered, or cannot be reached. The protobuf fields of the response: 1 `status`;
  * 2 `hlc`; 3 `merged`, the number of merged writes (absent: all); 4 `conf_ver` and 5 `version`, the region's epoch. */
-static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes body)
+static void flight_call_done(struct leader_call *call, const struct net_status *status,
+                             struct bytes body)
 {
-    struct net_status status = { .code = ERR_INTERNAL };
     struct pb_field field;
     struct flight *f = container_of(call, struct flight, call);
     uint64_t hlc = 0, merged = 0;
-    while (rc == ERR_OK && pb_next(&body, &field)) {
-        if (field.number == 1 && field.type == PB_BYTES &&
-            net_status_read(field.bytes, &status) != ERR_OK)
-            status.code = ERR_INTERNAL;
+    err_t rc = status->code;
+    while (pb_next(&body, &field)) {
         if (field.number == 2 && field.type == PB_VARINT)
             hlc = field.value;
         if (field.number == 3 && field.type == PB_VARINT)
@@ -335,7 +330,6 @@ static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes 
         if (field.number == 5 && field.type == PB_VARINT)
             f->epoch.version = field.value;
     }
-    rc = rc == ERR_OK ? (err_t)status.code : rc;
     if (rc == ERR_OK && merged > 0 && merged < f->count)
         requeue_unmerged(f, (uint32_t)merged);
     flight_end(f, rc, hlc);
@@ -357,11 +351,11 @@ static void flight_start(struct flight *f)
         pb_append_item(&body, 1, f->writes[i]->body);
     /* field 2, `accepts_partial`: allows the leader to merge only the first writes, if time is short */
     pb_append_u64(&body, 2, f->merges);
-    f->call = (struct net_peer_call){ .method = NET_EVENTUAL_WRITES,
-                                      .body = buf_bytes(&body),
-                                      .deadline = env_now(v->node->env) + CALL_NS,
-                                      .done = flight_call_done };
-    net_peers_call(v->node->peers, f->store, &f->call);
+    f->call.peer = (struct net_peer_call){ .method = NET_EVENTUAL_WRITES,
+                                           .body = buf_bytes(&body),
+                                           .deadline = env_now(v->node->env) + LEADER_CALL_NS };
+    f->call.done = flight_call_done;
+    leader_call_start(v->node->peers, f->store, &f->call);
     buf_free(&body);
 }
 
@@ -378,21 +372,15 @@ static bool find_leader(struct node *n, struct bytes key, struct flight *ret)
 {
     struct region_info here;
     struct kv_route route;
-    struct pd_report report;
-    if (region_info_at(n->regions, key, &here) == ERR_OK && !here.broken) {
-        ret->region = here.id;
+    if (!node_routes_find(n->routes, key, &route))
+        return false;
+    ret->region = route.region_id;
+    ret->store = route.leader_store;
+    copy_key(&ret->start, route.start);
+    copy_key(&ret->end, route.end);
+    /* If this store's replica knows no leader, the writes wait for one. A cached leader could hold the flight up. */
+    if (region_info_at(n->regions, key, &here) == ERR_OK && !here.broken)
         ret->store = here.leads ? n->node_id : here.leader_store;
-        ret->end_unbounded = here.end_unbounded;
-        copy_key(&ret->start, here.start);
-        copy_key(&ret->end, here.end);
-    } else if (node_routes_find(n->routes, key, &route) &&
-               pd_report_read_region(route.region, &report, NULL) == ERR_OK) {
-        ret->region = route.region_id;
-        ret->store = route.leader_store;
-        ret->end_unbounded = report.region.end_unbounded;
-        copy_key(&ret->start, route.start);
-        copy_key(&ret->end, report.region.end_key);
-    }
     return ret->store != 0;
 }
 
@@ -561,7 +549,7 @@ static void timer_fired(struct env_timer *timer)
         return;
     /* The rounds have gone through all unsent writes. Start over, and double the pause (exponential backoff). */
     v->unseen = eventual_pending_count(v->pending); /* an upper limit: some are sent already */
-    v->pause_ns = v->pause_ns * 2 < PAUSE_MAX_NS ? v->pause_ns * 2 : PAUSE_MAX_NS;
+    v->repetitions++;
 }
 
 void eventual_send_soon(struct node_eventual *v)
@@ -587,11 +575,11 @@ void eventual_send_turn(struct node_eventual *v)
         v->unseen =
             v->unseen > ROUND_WRITES && !list_empty(&v->unsent) ? v->unseen - ROUND_WRITES : 0;
     v->send_due = false;
-    if (v->pause_ns == 0)
-        v->pause_ns = PAUSE_MIN_NS;
     v->timer.fire = timer_fired;
     if ((!list_empty(&v->unsent) || !list_empty(&v->sent)) && !env_timer_active(&v->timer))
-        env_timer_start(v->node->env, &v->timer, v->unseen > 0 ? ROUND_NS : v->pause_ns);
+        env_timer_start(v->node->env, &v->timer,
+                        v->unseen > 0 ? ROUND_NS
+                                      : leader_call_pause_ns(v->repetitions, PAUSE_MAX_NS));
 }
 
 /* The result is an estimate. `v->unsent` is not sorted by stamp: refused writes go to its end, and so do writes that
@@ -653,10 +641,8 @@ void eventual_send_stop(struct node_eventual *v)
     env_timer_stop(v->node->env, &v->timer);
     list_for_each_safe(node, &v->flights) {
         struct flight *f = container_of(node, struct flight, link);
-        if (f->store == v->node->node_id)
-            continue; /* the region layer ends this flight */
-        (void)net_peers_cancel(&f->call);
-        flight_end(f, ERR_UNAVAILABLE, /* hlc */ 0);
+        if (f->store != v->node->node_id) /* else the region layer ends this flight */
+            leader_call_cancel(&f->call);
     }
 }
 

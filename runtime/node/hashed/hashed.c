@@ -177,8 +177,7 @@ struct node_hashed *node_hashed_new(struct node *n)
     if (h == NULL)
         abort(); /* no memory for a small struct */
     h->node = n;
-    list_init(&h->writes);
-    list_init(&h->scans);
+    list_init(&h->under_way);
     cores_init(&h->cores, n->env, n->options.cores);
     NODE_CALLS_ADD(&n->calls, methods, h);
     return h;
@@ -190,12 +189,11 @@ void node_hashed_stop(struct node_hashed *h)
         return;
     h->stopped = true;
     cores_close(&h->cores);
-    hashed_scan_stop(h);
-    hashed_write_stop(h);
+    fan_out_stop_all(&h->under_way);
 }
 
 void node_hashed_free(struct node_hashed *h)
 {
-    assert(h == NULL || (h->gets == 0 && list_empty(&h->writes) && list_empty(&h->scans)));
+    assert(h == NULL || (h->gets == 0 && list_empty(&h->under_way)));
     free(h);
 }

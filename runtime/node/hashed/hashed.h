@@ -4,7 +4,7 @@
  *   kv handlers --> kv_backend --strong--> region
  *                              --hash--> slot u16 | key: the key that regions and logs know
  *                                          | get     --> region
- *                                          | write   --> a part for each region, on the store that leads it
+ *                                          | write   --> fan_out.h: a part for each region, on the store that leads it
  *                                          '-- scan  --> fan_out.h: pages of all buckets, merged in key order
  *
  * Clients send plain keys to any node. If a request names a region, that is ignored: the client has looked it up by

@@ -22,7 +22,6 @@
 #include "base/pb.h"
 #include "hashed_int.h"
 #include "buckets/local_read.h"
-#include "buckets/fan_out.h"
 #include "drop/drop.h"
 #include "pd/version.h"
 
@@ -31,7 +30,6 @@
 enum { PD_VERSION_REVERSE = 3 }; /* of the cluster */
 
 struct hashed_scan {
-    struct list link; /* in owner->scans */
     struct node_hashed *owner;
     struct region_scan *request; /* NULL: another store has sent the request, see `call` */
     struct node_call call;
@@ -51,24 +49,6 @@ static struct hashed_scan *scan_of(struct fan_out *s)
 static uint16_t slot_of(struct fan_out *s, uint32_t item)
 {
     return (uint16_t)(scan_of(s)->range.first + item);
-}
-
-/* Returns how much a bucket adds to the size of a part's request: nothing, because the request names only a range of
- * buckets. So a part may have any number of buckets. */
-static size_t weight_of(struct fan_out *s, uint32_t item)
-{
-    (void)s, (void)item;
-    return 0;
-}
-
-/* Records `rc`, the result of reading a part, for each of its buckets. */
-static void settle_or_refuse_part(const struct fan_out_part *part, err_t rc)
-{
-    for (uint32_t i = 0; i < part->count; i++)
-        if (rc == ERR_OK)
-            fan_out_settle(part->owner, part->items[i]);
-        else
-            fan_out_refuse(part->owner, part->items[i], rc);
 }
 
 /* Returns what to scan for a part: from its first to its last bucket. */
@@ -156,7 +136,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     if (rc == ERR_OK && hlc != 0 && !config_is_gateway(&h->node->config))
         rc = region_hlc_observe(h->node->regions, hlc, NULL);
     cut_page_if_large(op);
-    settle_or_refuse_part(part, rc);
+    fan_out_record(part, rc);
 }
 
 uint64_t node_hashed_scan_hlc(const struct node_hashed *h)
@@ -193,7 +173,7 @@ static void read_done(struct local_read *local, err_t rc)
     if (rc == ERR_OK && r->page.more)
         hashed_page_end(&op->page, buf_bytes(&r->page.next));
     cut_page_if_large(op);
-    settle_or_refuse_part(part, rc);
+    fan_out_record(part, rc);
     hashed_page_free(&r->page);
     free(r);
     fan_out_part_end(part);
@@ -254,7 +234,6 @@ static err_t error_of_buckets(const struct hashed_scan *op, uint32_t *failed)
 
 static void scan_free(struct hashed_scan *op)
 {
-    list_remove(&op->link);
     fan_out_free(&op->fan_out);
     hashed_page_free(&op->page);
     free(op);
@@ -329,7 +308,6 @@ static void answer_scan(struct fan_out *fan_out)
 
 static const struct fan_out_ops scan_ops = { .method = NET_HASHED_SCAN,
                                              .slot = slot_of,
-                                             .item_bytes = weight_of,
                                              .run_here = read_here,
                                              .encode_request = encode_request,
                                              .decode_response = decode_response,
@@ -345,8 +323,8 @@ static struct hashed_scan *scan_new(struct node_hashed *h, uint64_t deadline)
     if (op == NULL)
         abort(); /* no memory for a small struct */
     op->owner = h;
-    list_init(&op->link);
-    list_push_back(&h->scans, &op->link);
+    list_init(&op->fan_out.link);
+    list_push_back(&h->under_way, &op->fan_out.link);
     op->fan_out.ops = &scan_ops;
     op->fan_out.node = h->node;
     op->fan_out.deadline = deadline < latest_deadline ? deadline : latest_deadline;
@@ -449,16 +427,4 @@ void hashed_scan_handle(void *user, const struct node_call *call)
     }
     op->fan_out.local_only = true;
     scan_begin(op);
-}
-
-void hashed_scan_stop(struct node_hashed *h)
-{
-    struct list to_stop; /* a list of its own, because a scan that ends leaves h->scans */
-    list_init(&to_stop);
-    list_splice(&to_stop, &h->scans);
-    while (!list_empty(&to_stop)) {
-        struct hashed_scan *op = container_of(list_pop_front(&to_stop), struct hashed_scan, link);
-        list_push_back(&h->scans, &op->link);
-        fan_out_stop(&op->fan_out);
-    }
 }

@@ -1,9 +1,6 @@
 /* kv.h says what each function of a kv_backend does. */
 #include "backend.h"
 
-#include <string.h>
-
-#include "base/codec.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
 
@@ -29,16 +26,6 @@ static uint64_t strong_hlc(struct node *n, uint64_t region, uint32_t ns, struct 
     return region_read_hlc(n->regions, region, ns, key);
 }
 
-/* The length of the key was checked when the request was decoded. */
-static bool plain_route(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret)
-{
-    uint8_t encoded[REGION_KEY_MAX];
-    store_u32_be(encoded, ns);
-    if (key.len > 0)
-        memcpy(encoded + 4, key.data, key.len);
-    return node_routes_find(n->routes, bytes_from(encoded, 4 + key.len), ret);
-}
-
 /* ---- The modes ---------------------------------------------------------------------------- */
 
 struct mode_ops {
@@ -54,16 +41,17 @@ struct mode_ops {
 
 /* A mode without `get` has no keys for clients: check_namespace() refuses their requests. */
 static const struct mode_ops modes[MODE_KINDS] = {
-    [MODE_STRONG] = { 1, strong_write, strong_get, strong_scan, strong_hlc, plain_route, false },
+    [MODE_STRONG] = { 1, strong_write, strong_get, strong_scan, strong_hlc, node_routes_find_row,
+                      false },
     [MODE_HASH] = { 2, node_hashed_write, node_hashed_get, node_hashed_scan, node_hashed_hlc,
                     node_hashed_find_route, true },
     [MODE_EVENTUAL] = { 3, node_eventual_write, node_eventual_get, node_eventual_scan,
-                        node_eventual_hlc, plain_route, false },
+                        node_eventual_hlc, node_routes_find_row, false },
     /* Dropped since check_namespace(). Its rows must not be read as those of a strong namespace: hashed.h refuses. */
-    [MODE_DROPPED] = { 1, strong_write, node_hashed_get, node_hashed_scan, strong_hlc, plain_route,
-                       false },
-    [MODE_ASSERTION] = { .find_route = plain_route },
-    [MODE_UNKNOWN] = { .find_route = plain_route },
+    [MODE_DROPPED] = { 1, strong_write, node_hashed_get, node_hashed_scan, strong_hlc,
+                       node_routes_find_row, false },
+    [MODE_ASSERTION] = { .find_route = node_routes_find_row },
+    [MODE_UNKNOWN] = { .find_route = node_routes_find_row },
 };
 
 static const struct mode_ops *mode_of(const struct node *n, uint32_t ns)

@@ -1,4 +1,4 @@
-/* A test fixture: the key-value handlers with a fake store. It defines net_peers_cancel() and the clock itself, so
+/* A test fixture: the key-value handlers with a fake store. It defines net_peers_* and the clock itself, so
  * that the tests need no connection. */
 #pragma once
 #include "kv.h"
@@ -157,14 +157,14 @@ static bool fake_find_route(void *self, uint32_t ns, struct bytes key, struct kv
     (void)self, (void)ns;
     bool left = bytes_compare(key, BYTES("m")) < 0;
     /* region, leader, start key, and an encoded kv.Region that has only its id (field 1) */
-    *ret = left ? (struct kv_route){ 7, 3, BYTES(""), BYTES("\x08\x07") }
-                : (struct kv_route){ 8, 0, BYTES("m"), BYTES("\x08\x08") };
+    *ret = left ? (struct kv_route){ 7, 3, BYTES(""), BYTES("\x08\x07"), { 0 } }
+                : (struct kv_route){ 8, 0, BYTES("m"), BYTES("\x08\x08"), { 0 } };
     return key.len > 0;
 }
 
-static void fake_forward(void *self, uint64_t store, struct net_peer_call *call)
+void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call)
 {
-    struct fake *f = self;
+    struct fake *f = (struct fake *)p;
     f->forwarded_to = store;
     f->forwarded = call;
 }
@@ -210,7 +210,7 @@ static struct fake *forwarding_new(bool gateway)
     f->kv = kv_new(&f->calls, &b, &(struct kv_config){ .scan_rows_max = 1, .scan_bytes_max = 1 });
     f->forwards = node_forwards_new(
         &f->calls,
-        &(struct node_forwards_config){ .call = fake_forward, .self = f, .gateway = gateway });
+        &(struct node_forwards_config){ .peers = (struct net_peers *)f, .gateway = gateway });
     return f;
 }
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
-#include "net/status.h"
+#include "cluster/leader_call.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
 
@@ -19,7 +19,7 @@ struct forwarded {
     struct node_forwards *owner;
     struct node_call call;     /* the client's request */
     struct region_hint to;     /* its region, and the store that gets the request */
-    struct net_peer_call peer; /* the call to that store */
+    struct leader_call leader; /* the call to that store */
     unsigned tries;            /* how many times the request was sent */
 };
 
@@ -45,20 +45,17 @@ static void fail_forwarded(struct forwarded *f, bool may_be_done)
     forwarded_free(f);
 }
 
-static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body);
-
 static void send(struct forwarded *f)
 {
     const struct net_request *request = f->call.request;
     f->tries++;
-    f->peer = (struct net_peer_call){ .method = request->method,
-                                      .body = request->body,
-                                      .trace = request->trace,
-                                      .zone = request->zone,
-                                      .deadline = request->deadline,
-                                      .impatient = true,
-                                      .done = call_done };
-    f->owner->config.call(f->owner->config.self, f->to.leader_store, &f->peer);
+    f->leader.peer = (struct net_peer_call){ .method = request->method,
+                                             .body = request->body,
+                                             .trace = request->trace,
+                                             .zone = request->zone,
+                                             .deadline = request->deadline,
+                                             .impatient = true };
+    leader_call_start(f->owner->config.peers, f->to.leader_store, &f->leader);
 }
 
 /* Only on a gateway: sends the request again, to the leader that a response NOT_LEADER names. The client could not do
@@ -74,24 +71,24 @@ static bool follow_redirect(struct forwarded *f, const struct net_status *status
 }
 
 /* Passes the response of the leader on to the client. If there is none, the client gets an error. */
-static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
+static void call_done(struct leader_call *call, const struct net_status *status, struct bytes body)
 {
-    struct forwarded *f = container_of(peer, struct forwarded, peer);
-    struct net_status status = net_status_of(body);
+    struct forwarded *f = container_of(call, struct forwarded, leader);
+    err_t rc = status->code;
     struct buf reply = { 0 };
-    if (rc == ERR_TOO_LARGE) { /* trying again would not help */
+    if (!call->has_response && rc == ERR_TOO_LARGE) { /* trying again would not help */
         node_call_fail(&f->call, rc,
                        "the request is larger than the region's leader accepts (limits.frame_max)",
                        /* backoff_ms */ 0);
         forwarded_free(f);
         return;
     }
-    if (rc != ERR_OK) {
+    if (!call->has_response) {
         fail_forwarded(f, /* may_be_done */ rc == ERR_UNDETERMINED);
         return;
     }
-    if (status.code == ERR_NOT_LEADER && f->owner->config.gateway) {
-        if (!follow_redirect(f, &status))
+    if (rc == ERR_NOT_LEADER && f->owner->config.gateway) {
+        if (!follow_redirect(f, status))
             /* a gateway's client gets no address, because it may be unable to reach that store */
             fail_forwarded(f, /* may_be_done */ false);
         return;
@@ -101,7 +98,7 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
     bool hides_write = body.len > f->call.request->caller->response_max &&
                        f->call.served->method->repeat == REPEAT_UNSAFE;
     if (!hides_write && buf_append(&reply, body) == ERR_OK) {
-        node_call_reply(&f->call, status.code, &reply);
+        node_call_reply(&f->call, rc, &reply);
         forwarded_free(f);
     } else {
         fail_forwarded(f, /* may_be_done */ true);
@@ -129,6 +126,7 @@ bool node_forward(const struct node_call *call, const struct region_hint *to, bo
     f->owner = owner;
     f->call = *call;
     f->to = *to;
+    f->leader.done = call_done;
     list_init(&f->link);
     list_push_back(&owner->under_way, &f->link);
     send(f);
@@ -155,8 +153,7 @@ void node_forwards_stop(struct node_forwards *forwards)
     forwards->stopped = true;
     while (!list_empty(&forwards->under_way)) {
         struct forwarded *f = container_of(forwards->under_way.next, struct forwarded, link);
-        bool sent = net_peers_cancel(&f->peer);
-        fail_forwarded(f, /* may_be_done */ sent);
+        leader_call_cancel(&f->leader);
     }
 }
 

@@ -16,7 +16,7 @@
 #include "net/peers.h"
 
 struct node_forwards_config {
-    void (*call)(void *self, uint64_t store, struct net_peer_call *call); /* as net_peers_call() */
+    struct net_peers *peers;
     void *self;
     bool gateway;
     /* Returns true if the client cannot connect to the store, so that its request is forwarded. NULL: every client

@@ -16,6 +16,7 @@ struct kv_route {
     /* valid until the next lookup */
     struct bytes start;  /* the region's start key */
     struct bytes region; /* encoded kv.Region */
+    struct bytes end;    /* the region's end key, which is never narrowed; empty: it has none */
 };
 
 /* The handlers' interface to the store. backend.c implements it with regions, kv_test.c with a fake. Each operation
