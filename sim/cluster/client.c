@@ -6,6 +6,8 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "fields/adminpb.h"
+#include "fields/kvrpc.h"
 #include "message.h"
 #include "net/frame.h"
 #include "net/method.h"
@@ -392,7 +394,7 @@ static void handle_response(struct conn *conn, const struct net_frame *frame)
     op->results = 0;
     bool is_valid = true, has_status = false;
     while (is_valid && pb_next(&in, &f)) {
-        if (f.number == 1) { /* `status` */
+        if (f.number == PB_RESPONSE_STATUS) {
             has_status = true;
             is_valid = message_decode_status(f.bytes, &s);
         } else {
@@ -418,11 +420,10 @@ static bool handle_frame(struct conn *conn, const struct net_frame *f)
     } else if (f->kind == NET_FRAME_RESPONSE && f->method == NET_HELLO) {
         struct bytes in = f->body;
         struct pb_field field;
-        /* HelloResponse: status 1, hlc 10 */
-        bool ok = pb_next(&in, &field) && field.number == 1 &&
+        bool ok = pb_next(&in, &field) && field.number == PB_HELLO_RESPONSE_STATUS &&
                   message_decode_status(field.bytes, &s) && s.code == ERR_OK;
         while (pb_next(&in, &field))
-            if (field.number == 10 && field.value > conn->client->seq_above)
+            if (field.number == PB_HELLO_RESPONSE_HLC && field.value > conn->client->seq_above)
                 conn->client->seq_above = field.value; /* the server's clock */
         if (!ok) {
             conn_drop(conn, /* not_done */ true);
@@ -504,10 +505,9 @@ static void conn_connect_done(struct env_connect *connect, err_t rc, struct env_
     conn->stream = stream;
     conn->state = CONN_HELLO;
     env_stream_start(stream, &conn_ops, conn);
-    /* protocol_min and protocol_max */
-    pb_append_u64(&body, 1, 1);
-    pb_append_u64(&body, 2, 1);
-    pb_append_bytes(&body, /* zone */ 10, net_zone_name(&conn->client->zone));
+    pb_append_u64(&body, PB_HELLO_REQUEST_PROTOCOL_MIN, 1);
+    pb_append_u64(&body, PB_HELLO_REQUEST_PROTOCOL_MAX, 1);
+    pb_append_bytes(&body, PB_HELLO_REQUEST_ZONE, net_zone_name(&conn->client->zone));
     conn_send(conn, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
                                          .method = NET_HELLO,
                                          .request_id = 0,

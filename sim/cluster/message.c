@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "fields/kvrpc.h"
+#include "fields/pdpb.h"
 #include "net/method.h"
 
 enum { DEFAULT_NAMESPACE = 1 }; /* id of the namespace "default" */
@@ -24,42 +26,42 @@ uint16_t message_method(const struct sim_client_op *op)
     return methods[op->kind];
 }
 
-/* Appends the Context of a request as field 1, unless all its fields are 0. The numbers are field numbers of Context
- * (proto/kvrpc.proto). */
+/* Appends the Context of a request, unless all its fields are 0. */
 static void encode_context(const struct message_context *c, uint64_t stale_ms, uint64_t at,
                            struct buf *body)
 {
-    size_t size = pb_u64_size(5, c->stamp) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at);
+    size_t size = pb_u64_size(PB_CONTEXT_HLC, c->stamp) +
+                  pb_u64_size(PB_CONTEXT_STALE_MS, stale_ms) + pb_u64_size(PB_CONTEXT_AT, at);
     if (c->seq != 0)
-        size += 3 * pb_fixed64_size(8, 1); /* fields 8 to 10, which have the same size */
+        size += 3 * pb_fixed64_size(PB_CONTEXT_CLIENT_ID,
+                                    1); /* with seq and answered, which have the same size */
     if (size == 0)
         return;
-    pb_append_head(body, 1, size);
-    pb_append_u64(body, 5, c->stamp);
-    pb_append_u64(body, 6, stale_ms);
-    pb_append_u64(body, 7, at);
+    pb_append_head(body, PB_KEY_REQUEST_CONTEXT, size);
+    pb_append_u64(body, PB_CONTEXT_HLC, c->stamp);
+    pb_append_u64(body, PB_CONTEXT_STALE_MS, stale_ms);
+    pb_append_u64(body, PB_CONTEXT_AT, at);
     if (c->seq != 0) {
-        pb_append_fixed64(body, 8, c->client_id);
-        pb_append_fixed64(body, 9, c->seq);
-        pb_append_fixed64(body, 10, c->answered);
+        pb_append_fixed64(body, PB_CONTEXT_CLIENT_ID, c->client_id);
+        pb_append_fixed64(body, PB_CONTEXT_SEQ, c->seq);
+        pb_append_fixed64(body, PB_CONTEXT_ANSWERED, c->answered);
     }
 }
 
-/* Appends the namespace, the key and the arguments of a command, with the field numbers of its request message
- * (proto/kvrpc.proto). */
+/* Appends the namespace, the key and the arguments of a command. */
 static void encode_command(const struct sim_client_command *c, struct buf *body)
 {
-    pb_append_u64(body, 2, c->ns != 0 ? c->ns : DEFAULT_NAMESPACE);
-    pb_append_bytes(body, 3, c->key);
+    pb_append_u64(body, PB_KEY_REQUEST_NAMESPACE_ID, c->ns != 0 ? c->ns : DEFAULT_NAMESPACE);
+    pb_append_bytes(body, PB_KEY_REQUEST_KEY, c->key);
     if (c->kind == SIM_CLIENT_PUT)
-        pb_append_bytes(body, 4, c->value);
+        pb_append_bytes(body, PB_RAW_PUT_REQUEST_VALUE, c->value);
     if (c->kind == SIM_CLIENT_CAS) {
-        pb_append_u64(body, 4, c->expected);
-        pb_append_bytes(body, 5, c->value);
+        pb_append_u64(body, PB_CAS_REQUEST_EXPECTED_VERSION, c->expected);
+        pb_append_bytes(body, PB_CAS_REQUEST_VALUE, c->value);
     }
     if (c->kind == SIM_CLIENT_CAS_DELETE && c->conditional) {
-        pb_append_u64(body, 4, /* conditional */ 1);
-        pb_append_u64(body, 5, c->expected);
+        pb_append_u64(body, PB_CAS_DELETE_REQUEST_CONDITIONAL, /* conditional */ 1);
+        pb_append_u64(body, PB_CAS_DELETE_REQUEST_EXPECTED_VERSION, c->expected);
     }
 }
 
@@ -69,10 +71,10 @@ static void encode_batch(const struct sim_client_op *op, const struct message_co
                          struct buf *body)
 {
     /* for each kind, its field number in the message of a command */
-    static const uint32_t command_fields[] = { [SIM_CLIENT_PUT] = 1,
-                                               [SIM_CLIENT_DELETE] = 2,
-                                               [SIM_CLIENT_CAS] = 3,
-                                               [SIM_CLIENT_CAS_DELETE] = 4 };
+    static const uint32_t command_fields[] = { [SIM_CLIENT_PUT] = PB_COMMAND_RAW_PUT,
+                                               [SIM_CLIENT_DELETE] = PB_COMMAND_RAW_DELETE,
+                                               [SIM_CLIENT_CAS] = PB_COMMAND_CAS,
+                                               [SIM_CLIENT_CAS_DELETE] = PB_COMMAND_CAS_DELETE };
     struct message_context each = *context, whole = { .stamp = context->stamp };
     struct buf request = { 0 }, command = { 0 };
     encode_context(&whole, /* stale_ms */ 0, /* at */ 0, body);
@@ -84,7 +86,7 @@ static void encode_batch(const struct sim_client_op *op, const struct message_co
         each.seq += each.seq != 0; /* in an exactly-once batch, each command has the next number */
         encode_command(&op->commands[i], &request);
         pb_append_item(&command, command_fields[op->commands[i].kind], buf_bytes(&request));
-        pb_append_item(body, 2, buf_bytes(&command));
+        pb_append_item(body, PB_BATCH_REQUEST_COMMANDS, buf_bytes(&command));
     }
     buf_free(&request);
     buf_free(&command);
@@ -99,7 +101,7 @@ void message_encode(const struct sim_client_op *op, const struct message_context
     }
     encode_context(context, op->stale_ms, op->at, body);
     if (op->kind == SIM_CLIENT_TSO) {
-        pb_append_u64(body, 1, op->count);
+        pb_append_u64(body, PB_GET_TSO_REQUEST_COUNT, op->count);
         return;
     }
     encode_command(&(struct sim_client_command){ .kind = op->kind,
@@ -110,33 +112,31 @@ void message_encode(const struct sim_client_op *op, const struct message_context
                                                  .conditional = op->conditional },
                    body);
     if (op->kind == SIM_CLIENT_SCAN || op->kind == SIM_CLIENT_CAS_SCAN) {
-        pb_append_bytes(body, 4, op->end);
-        pb_append_u64(body, 6, op->count);
+        pb_append_bytes(body, PB_RAW_SCAN_REQUEST_END_KEY, op->end);
+        pb_append_u64(body, PB_RAW_SCAN_REQUEST_LIMIT, op->count);
     }
 }
 
 /* ---- Responses ----------------------------------------------------------------------------------------------- */
 
-/* Field numbers of Status: code 1, conflict 3 { current_version 1, absent 2 }, backoff_ms 4,
- * not_leader 6 { leader_address 3 } */
 bool message_decode_status(struct bytes in, struct message_status *s)
 {
     struct pb_field f, inner;
     *s = (struct message_status){ 0 };
     while (pb_next(&in, &f)) {
-        if (f.number == 1)
+        if (f.number == PB_STATUS_CODE)
             s->code = (unsigned)f.value;
-        if (f.number == 4)
+        if (f.number == PB_STATUS_BACKOFF_MS)
             s->backoff_ms = (uint32_t)f.value;
-        s->has_conflict |= f.number == 3;
-        while (f.number == 3 && pb_next(&f.bytes, &inner)) {
-            if (inner.number == 1)
+        s->has_conflict |= f.number == PB_STATUS_CONFLICT;
+        while (f.number == PB_STATUS_CONFLICT && pb_next(&f.bytes, &inner)) {
+            if (inner.number == PB_CONFLICT_CURRENT_VERSION)
                 s->version = inner.value;
-            if (inner.number == 2)
+            if (inner.number == PB_CONFLICT_ABSENT)
                 s->absent = inner.value != 0;
         }
-        while (f.number == 6 && pb_next(&f.bytes, &inner))
-            if (inner.number == 3)
+        while (f.number == PB_STATUS_NOT_LEADER && pb_next(&f.bytes, &inner))
+            if (inner.number == PB_NOT_LEADER_LEADER_ADDRESS)
                 s->leader = inner.bytes;
     }
     return in.len == 0;
@@ -160,9 +160,9 @@ static bool decode_result(struct sim_client_op *op, struct bytes in)
         return false;
     struct sim_client_command *c = &op->commands[op->results++];
     while (pb_next(&in, &f)) {
-        if (f.number == 1) /* `status` */
+        if (f.number == PB_COMMAND_RESULT_STATUS)
             has_status = message_decode_status(f.bytes, &s);
-        if (f.number == 2) /* `version` */
+        if (f.number == PB_COMMAND_RESULT_VERSION)
             version = f.value;
     }
     c->code = s.code;
@@ -171,55 +171,57 @@ static bool decode_result(struct sim_client_op *op, struct bytes in)
     return has_status && in.len == 0;
 }
 
-/* Stores a field of the response to a scan: `rows` 2, `more` 3, `next_key` 4 or `hlc` 5. Rows stay encoded in
+/* Stores a field of the response to a scan. Rows stay encoded in
  * op->result; sim_client_row() decodes them. */
 static void decode_page(struct sim_client_op *op, const struct pb_field *f)
 {
-    if (f->number == 2)
-        pb_append_item(&op->result, 2, f->bytes);
-    if (f->number == 3)
+    if (f->number == PB_RAW_SCAN_RESPONSE_ROWS)
+        pb_append_item(&op->result, PB_RAW_SCAN_RESPONSE_ROWS, f->bytes);
+    if (f->number == PB_RAW_SCAN_RESPONSE_MORE)
         op->more = f->value != 0;
-    if (f->number == 4)
+    if (f->number == PB_RAW_SCAN_RESPONSE_NEXT_KEY)
         append(&op->next, f->bytes);
-    if (f->number == 5)
+    if (f->number == PB_RAW_SCAN_RESPONSE_HLC)
         op->hlc = f->value;
 }
 
 bool message_decode_field(struct sim_client_op *op, const struct pb_field *f)
 {
-    bool is_raw_write = op->kind == SIM_CLIENT_PUT || op->kind == SIM_CLIENT_DELETE;
-    if (sim_client_kind_writes(op->kind) && f->number == (is_raw_write ? 2 : 3)) { /* `hlc` */
+    uint32_t hlc_field = op->kind == SIM_CLIENT_PUT || op->kind == SIM_CLIENT_DELETE
+                             ? PB_RAW_PUT_RESPONSE_HLC
+                         : op->kind == SIM_CLIENT_BATCH ? PB_BATCH_RESPONSE_HLC
+                                                        : PB_CAS_RESPONSE_HLC;
+    if (sim_client_kind_writes(op->kind) && f->number == hlc_field) {
         op->hlc = f->value;
         return true;
     }
     switch (op->kind) {
     case SIM_CLIENT_GET:
     case SIM_CLIENT_CAS_GET: {
-        /* RawGetResponse: found 2, value 3, hlc 4. CasGetResponse: found 2, version 3, value 4, hlc 5. */
-        unsigned value_field = op->kind == SIM_CLIENT_GET ? 3 : 4;
-        if (f->number == 2)
+        bool is_raw = op->kind == SIM_CLIENT_GET;
+        if (f->number == PB_CAS_GET_RESPONSE_FOUND)
             op->found = f->value != 0;
-        else if (f->number == value_field)
+        else if (f->number == (is_raw ? PB_RAW_GET_RESPONSE_VALUE : PB_CAS_GET_RESPONSE_VALUE))
             append(&op->result, f->bytes);
-        else if (f->number == 3)
+        else if (f->number == PB_CAS_GET_RESPONSE_VERSION)
             op->version = f->value;
-        if (f->number == value_field + 1)
+        if (f->number == (is_raw ? PB_RAW_GET_RESPONSE_HLC : PB_CAS_GET_RESPONSE_HLC))
             op->hlc = f->value;
         return true;
     }
     case SIM_CLIENT_CAS:
     case SIM_CLIENT_CAS_DELETE:
-        op->version = f->number == 2 ? f->value : op->version;
+        op->version = f->number == PB_CAS_RESPONSE_VERSION ? f->value : op->version;
         return true;
     case SIM_CLIENT_TSO:
-        op->first = f->number == 2 ? f->value : op->first;
+        op->first = f->number == PB_GET_TSO_RESPONSE_FIRST ? f->value : op->first;
         return true;
     case SIM_CLIENT_SCAN:
     case SIM_CLIENT_CAS_SCAN:
         decode_page(op, f);
         return true;
     case SIM_CLIENT_BATCH:
-        return f->number != 2 || decode_result(op, f->bytes); /* 2: `results` */
+        return f->number != PB_BATCH_RESPONSE_RESULTS || decode_result(op, f->bytes);
     default:
         return true;
     }
@@ -232,11 +234,11 @@ bool sim_client_row(struct bytes *rows, struct sim_client_row *ret)
         return false;
     *ret = (struct sim_client_row){ 0 };
     while (pb_next(&row.bytes, &f)) {
-        if (f.number == 1)
+        if (f.number == PB_KEY_VALUE_KEY)
             ret->key = f.bytes;
-        if (f.number == 2)
+        if (f.number == PB_KEY_VALUE_VALUE)
             ret->value = f.bytes;
-        if (f.number == 3)
+        if (f.number == PB_KEY_VALUE_VERSION)
             ret->version = f.value;
     }
     return true;

@@ -5,7 +5,10 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "decode/message.h"
+#include "proto/pdpb.h"
 #include "region/region.h"
+#include "fields/kvrpc.h"
 #include "sim_cluster/replicas.h"
 
 const char *side_kind_name(enum side_kind kind)
@@ -52,7 +55,8 @@ static void request_ended(struct net_ask *ask, err_t rc, struct bytes response)
 {
     struct side_request *place = container_of(ask, struct side_request, ask), q = *place;
     struct message_status status = { .code = ERR_UNDETERMINED };
-    if (rc == ERR_OK && !message_decode_status(side_field(response, 1).bytes, &status))
+    if (rc == ERR_OK &&
+        !message_decode_status(side_field(response, PB_RESPONSE_STATUS).bytes, &status))
         side_fail(q.load, "a response of %s has no valid status", q.ask.address);
     sim_cluster_trace(q.load->cluster, "side", "%s %zu: method 0x%04x at %s -> %s",
                       side_kind_name(q.load->kind), q.item, q.ask.method, q.ask.address,
@@ -157,10 +161,8 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         struct buf body = { 0 };
         char name[16];
         snprintf(name, sizeof name, "side%u", id);
-        pb_append_u64(&body, 1, id);
-        pb_append_bytes(&body, 2, BYTES(name));
-        pb_append_bytes(&body, 3, BYTES(modes[id]));
-        pb_append_u64(&body, 4, restoring);
+        PB_ENCODE(&body, PB(Namespace, .id = id, .name = PB_TEXT(name), .mode = PB_TEXT(modes[id]),
+                            .restoring = restoring));
         for (int tries = 0; !(ok = write_namespace(c, buf_bytes(&body))) && tries < 30; tries++)
             sim_cluster_run(c, SECOND);
         buf_free(&body);

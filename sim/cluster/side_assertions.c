@@ -3,15 +3,14 @@
  * 1. An assertion has one stamp: in all responses, queries and backups.
  * 2. The pages of a query show each acknowledged assertion, once and in order, and none that was always refused. A
  *    query is for a subject, or for the predicate of all assertions. It is given up when a page lacks a shard.
- * 3. A backup has those that were stored before it began, and none from after its stamp.
- *
- * The field numbers are those of proto/assertpb.proto. */
+ * 3. A backup has those that were stored before it began, and none from after its stamp. */
 #include "side_int.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "assert/assertion_row.h"
+#include "fields/assertpb.h"
 #include "sim_storm/limits.h"
 
 enum { SUBJECTS = 8, ANY_SUBJECT = SUBJECTS }; /* assertion n is about subject n % SUBJECTS */
@@ -83,22 +82,23 @@ static void note_listed(struct assertions *a, enum listing kind, struct bytes re
 static void appended(struct side_load *load, size_t index, err_t rc, struct bytes response)
 {
     struct assertions *a = assertions_of(load);
-    struct bytes result = side_field(response, /* results */ 2).bytes;
+    struct bytes result = side_field(response, PB_APPEND_ASSERTION_RESPONSE_RESULTS).bytes;
     struct message_status status = { .code = rc };
-    if (rc == ERR_OK && !message_decode_status(side_field(result, 1).bytes, &status))
+    if (rc == ERR_OK &&
+        !message_decode_status(side_field(result, PB_ASSERTION_RESULT_STATUS).bytes, &status))
         side_fail(load, "the result of assertion %zu is malformed", index);
     a->all[index].open -= side_is_refusal((err_t)status.code);
     if (status.code != ERR_OK)
         return;
-    note_stamp(a, index, side_field(result, /* hlc */ 3).value);
+    note_stamp(a, index, side_field(result, PB_ASSERTION_RESULT_HLC).value);
     load->checked++;
 }
 
 static void append(struct assertions *a, size_t index)
 {
     struct buf body = { 0 };
-    pb_append_u64(&body, /* namespace_id */ 2, SIDE_NS_ASSERTIONS);
-    pb_append_item(&body, /* records */ 3, buf_bytes(&a->all[index].record));
+    pb_append_u64(&body, PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID, SIDE_NS_ASSERTIONS);
+    pb_append_item(&body, PB_APPEND_ASSERTION_REQUEST_RECORDS, buf_bytes(&a->all[index].record));
     a->all[index].open++;
     side_send(&a->load, side_random_node(&a->load), NET_APPEND_ASSERTION, &body, index, appended);
 }
@@ -133,21 +133,20 @@ static bool has_passed(const struct assertions *a, uint64_t stamp)
 
 static void request_page(struct assertions *a, size_t subject, struct bytes after);
 
-/* Fields of the response: assertions 2 { record 1, hlc 2 }, more 3, next 4, missing 6. */
 static void queried(struct side_load *load, size_t subject, err_t rc, struct bytes response)
 {
     struct assertions *a = assertions_of(load);
     struct pb_field f;
-    if (rc != ERR_OK || side_field(response, 6).bytes.len > 0)
+    if (rc != ERR_OK || side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_MISSING).bytes.len > 0)
         return;
-    bool more = side_field(response, 3).value != 0;
+    bool more = side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_MORE).value != 0;
     for (struct bytes in = response; pb_next(&in, &f);)
-        if (f.number == 2) {
-            uint64_t stamp = side_field(f.bytes, 2).value;
+        if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_ASSERTIONS) {
+            uint64_t stamp = side_field(f.bytes, PB_STORED_ASSERTION_HLC).value;
             if (has_passed(a, stamp))
                 side_fail(load, "a query shows the stamp %" PRIu64 " out of order", stamp);
             a->query.stamp = stamp;
-            note_listed(a, QUERY, side_field(f.bytes, 1).bytes, stamp);
+            note_listed(a, QUERY, side_field(f.bytes, PB_STORED_ASSERTION_RECORD).bytes, stamp);
         }
     for (size_t i = 0; i < a->count; i++) {
         const struct statement *s = &a->all[i];
@@ -157,7 +156,7 @@ static void queried(struct side_load *load, size_t subject, err_t rc, struct byt
             side_fail(load, "a query lacks assertion %zu, which was stored before", i);
     }
     if (more)
-        request_page(a, subject, side_field(response, 4).bytes);
+        request_page(a, subject, side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_NEXT).bytes);
     else
         load->checked++;
 }
@@ -166,14 +165,14 @@ static void request_page(struct assertions *a, size_t subject, struct bytes afte
 {
     struct buf body = { 0 };
     char text[8];
-    pb_append_u64(&body, /* namespace_id */ 2, SIDE_NS_ASSERTIONS);
+    pb_append_u64(&body, PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID, SIDE_NS_ASSERTIONS);
     if (subject == ANY_SUBJECT)
-        pb_append_bytes(&body, /* predicate */ 5, BYTES("is"));
+        pb_append_bytes(&body, PB_QUERY_ASSERTIONS_REQUEST_PREDICATE, BYTES("is"));
     else
-        pb_append_bytes(&body, /* subject */ 4, subject_of(subject, text));
-    pb_append_u64(&body, /* oldest_first */ 6, a->query.oldest_first);
-    pb_append_u64(&body, /* limit */ 7, limits_random(&a->load.prng, 1, 1000));
-    pb_append_bytes(&body, /* after */ 9, after);
+        pb_append_bytes(&body, PB_QUERY_ASSERTIONS_REQUEST_SUBJECT, subject_of(subject, text));
+    pb_append_u64(&body, PB_QUERY_ASSERTIONS_REQUEST_OLDEST_FIRST, a->query.oldest_first);
+    pb_append_u64(&body, PB_QUERY_ASSERTIONS_REQUEST_LIMIT, limits_random(&a->load.prng, 1, 1000));
+    pb_append_bytes(&body, PB_QUERY_ASSERTIONS_REQUEST_AFTER, after);
     side_send(&a->load, side_random_node(&a->load), NET_QUERY_ASSERTIONS, &body, subject, queried);
 }
 

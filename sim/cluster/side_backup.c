@@ -10,6 +10,10 @@
 
 #include "base/digest.h"
 #include "base/hlc.h"
+#include "decode/message.h"
+#include "fields/backuppb.h"
+#include "fields/kvrpc.h"
+#include "proto/backuppb.h"
 #include "storage/command.h"
 
 enum { RESTORED_AT_ONCE = 32 << 10 }; /* bytes of rows */
@@ -50,7 +54,7 @@ static void ended(struct side_load *load, size_t item, err_t rc, struct bytes re
 static void end(struct backups *b)
 {
     struct buf body = { 0 };
-    pb_append_fixed64(&body, 1, b->id);
+    PB_ENCODE(&body, PB(BackupEndRequest, .id = b->id));
     side_send(&b->load, side_random_node(&b->load), NET_BACKUP_END, &body, 0, ended);
 }
 
@@ -74,9 +78,9 @@ static void read_on(struct backups *b, struct bytes after)
     struct buf body = { 0 };
     struct pb_field f;
     while (b->region == b->regions && pb_next(&b->later, &f))
-        if (f.number == /* parts */ 6) {
-            b->store = side_field(f.bytes, 1).value;
-            b->regions = side_field(f.bytes, 2).value;
+        if (f.number == PB_BACKUP_BEGIN_RESPONSE_PARTS) {
+            b->store = side_field(f.bytes, PB_BACKUP_PART_STORE).value;
+            b->regions = side_field(f.bytes, PB_BACKUP_PART_REGIONS).value;
             b->region = 0;
         }
     if (b->region == b->regions) {
@@ -84,24 +88,22 @@ static void read_on(struct backups *b, struct bytes after)
         end(b);
         return;
     }
-    pb_append_fixed64(&body, 1, b->id);
-    pb_append_u64(&body, 2, b->store);
-    pb_append_u64(&body, 3, b->region);
-    pb_append_bytes(&body, 4, after);
-    pb_append_u64(&body, /* bytes_max */ 5, prng_range(&b->load.prng, 4 << 10, 32 << 10));
+    PB_ENCODE(&body, PB(BackupReadRequest, .id = b->id, .store = b->store,
+                        .region = (uint32_t)b->region, .after = to_pb(after),
+                        .bytes_max = (uint32_t)prng_range(&b->load.prng, 4 << 10, 32 << 10)));
     side_send(&b->load, side_random_node(&b->load), NET_BACKUP_READ, &body, b->region, was_read);
 }
 
 static void was_read(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct backups *b = backups_of(load);
-    struct bytes next = side_field(response, 3).bytes;
+    struct bytes next = side_field(response, PB_BACKUP_READ_RESPONSE_NEXT).bytes;
     (void)item;
     if (rc != ERR_OK) {
         end(b);
         return;
     }
-    append(&b->backup.rows, side_field(response, 2).bytes);
+    append(&b->backup.rows, side_field(response, PB_BACKUP_READ_RESPONSE_ROWS).bytes);
     b->region += next.len == 0;
     read_on(b, next);
 }
@@ -112,8 +114,8 @@ static void begun(struct side_load *load, size_t item, err_t rc, struct bytes re
     (void)item;
     if (rc != ERR_OK)
         return;
-    b->id = side_field(response, 2).value;
-    b->backup.stamp = side_field(response, 3).value;
+    b->id = side_field(response, PB_BACKUP_BEGIN_RESPONSE_ID).value;
+    b->backup.stamp = side_field(response, PB_BACKUP_BEGIN_RESPONSE_STAMP).value;
     buf_clear(&b->backup.rows);
     buf_clear(&b->parts);
     append(&b->parts, response);
@@ -152,7 +154,7 @@ static void put_row(struct buf *body, const struct backup_row *row, uint64_t seq
                          .seq = kind == COMMAND_RAW_PUT ? seq : 0 };
     if (command_encode(&c, &command) != ERR_OK)
         abort();
-    pb_append_head(body, 2, pb_item_size(kind, command.len));
+    pb_append_head(body, PB_BATCH_REQUEST_COMMANDS, pb_item_size(kind, command.len));
     pb_append_item(body, kind, buf_bytes(&command));
     buf_free(&command);
 }
@@ -189,18 +191,15 @@ static void renamed(struct side_load *load, size_t item, err_t rc, struct bytes 
 
 static void end_restore(struct side_load *load, size_t item)
 {
-    struct buf body = { 0 }, one = { 0 };
+    struct buf body = { 0 };
     for (uint32_t id = SIDE_NS_HASH; id <= SIDE_NS_ASSERTIONS; id++) {
         char name[16], old_name[16];
         snprintf(name, sizeof name, "restored%u", id);
         snprintf(old_name, sizeof old_name, "side%u", id);
-        buf_clear(&one);
-        pb_append_u64(&one, 1, id);
-        pb_append_bytes(&one, 2, BYTES(name));
-        pb_append_bytes(&one, 3, BYTES(old_name));
-        pb_append_item(&body, 1, buf_bytes(&one));
+        PbRestoredNamespace *ns =
+            PB(RestoredNamespace, .id = id, .name = PB_TEXT(name), .restoring = PB_TEXT(old_name));
+        PB_ENCODE(&body, PB(RestoreEndRequest, .n_namespaces = 1, .namespaces = &ns));
     }
-    buf_free(&one);
     side_send(load, side_random_node(load), NET_RESTORE_END, &body, item, renamed);
 }
 

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "base/hlc.h"
+#include "fields/kvrpc.h"
 
 enum { GROUPS = SIDE_REQUESTS_MAX, KEYS_STEP = 4, KEYS_MAX = GROUPS * KEYS_STEP };
 
@@ -59,17 +60,16 @@ static void check_group(struct batches *b, size_t group, const struct group_rows
         side_fail(&b->load, "%s shows batch %" PRIu64 ", which was refused", where, rows->number);
 }
 
-/* Field numbers of RawScanResponse: rows 2 { value 2 }, more 3. */
 static void scanned(struct side_load *load, size_t group, err_t rc, struct bytes response)
 {
     struct batches *b = batches_of(load);
     struct group_rows rows = { 0 };
     struct pb_field f;
-    if (rc != ERR_OK || side_field(response, 3).value != 0)
+    if (rc != ERR_OK || side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0)
         return;
     while (pb_next(&response, &f))
-        if (f.number == 2)
-            add_row(&rows, side_field(f.bytes, 2).bytes);
+        if (f.number == PB_RAW_SCAN_RESPONSE_ROWS)
+            add_row(&rows, side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes);
     check_group(b, group, &rows, "a scan");
     if (rows.count == 0 && b->done[group] != 0)
         side_fail(load, "batch %" PRIu64 " was acknowledged, and is lost", b->done[group]);
@@ -89,7 +89,6 @@ static void scan(struct side_load *load, size_t group)
     side_send_op(load, side_random_node(load), &op, NULL, group, scanned);
 }
 
-/* Field numbers of BatchResponse: results 2 { status 1 }, hlc 3. */
 static void written(struct side_load *load, size_t number, err_t rc, struct bytes response)
 {
     struct batches *b = batches_of(load);
@@ -97,10 +96,11 @@ static void written(struct side_load *load, size_t number, err_t rc, struct byte
     struct pb_field f;
     unsigned done = 0;
     while (pb_next(&response, &f)) {
-        if (f.number == 2 && message_decode_status(side_field(f.bytes, 1).bytes, &status))
+        if (f.number == PB_BATCH_RESPONSE_RESULTS &&
+            message_decode_status(side_field(f.bytes, PB_COMMAND_RESULT_STATUS).bytes, &status))
             done += status.code == ERR_OK;
         /* the stamp of a clock that is far ahead would be refused by the other stores */
-        if (f.number == 3 && f.value > b->stamp &&
+        if (f.number == PB_BATCH_RESPONSE_HLC && f.value > b->stamp &&
             hlc_physical(f.value) < env_wall(sim_cluster_client_env(load->cluster, 0)) / MS + 1000)
             b->stamp = f.value;
     }

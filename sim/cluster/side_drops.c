@@ -13,6 +13,9 @@
 #include "assert/assertion_row.h"
 #include "command.h"
 #include "sim_cluster/replicas.h"
+#include "fields/assertpb.h"
+#include "fields/kvrpc.h"
+#include "fields/pdpb.h"
 #include "storage/rows.h"
 
 #define NAME "passing"
@@ -39,12 +42,11 @@ static struct drops *drops_of(struct side_load *load)
 
 /* ---- Clients ------------------------------------------------------------------------------------------------- */
 
-/* Field numbers of GetNamespaceResponse: namespace 2 { id 1, mode 3 }. */
 static void found(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct drops *d = drops_of(load);
-    struct bytes ns = side_field(response, 2).bytes;
-    uint32_t id = (uint32_t)side_field(ns, 1).value;
+    struct bytes ns = side_field(response, PB_GET_NAMESPACE_RESPONSE_NAMESPACE).bytes;
+    uint32_t id = (uint32_t)side_field(ns, PB_NAMESPACE_ID).value;
     (void)item;
     if (rc != ERR_OK)
         return;
@@ -55,7 +57,7 @@ static void found(struct side_load *load, size_t item, err_t rc, struct bytes re
     d->first = d->first != 0 ? d->first : id;
     d->gone = id - 1;
     d->id = id;
-    enum mode_kind kind = mode_parse(side_field(ns, 3).bytes).kind;
+    enum mode_kind kind = mode_parse(side_field(ns, PB_NAMESPACE_MODE).bytes).kind;
     d->is_eventual = kind == MODE_EVENTUAL;
     d->has_assertions = kind == MODE_ASSERTION;
     d->drop_was_sent = false;
@@ -65,7 +67,7 @@ static void found(struct side_load *load, size_t item, err_t rc, struct bytes re
 static void find(struct side_load *load)
 {
     struct buf body = { 0 };
-    pb_append_bytes(&body, 1, BYTES(NAME));
+    pb_append_bytes(&body, PB_GET_NAMESPACE_REQUEST_NAME, BYTES(NAME));
     side_send(load, side_random_node(load), NET_GET_NAMESPACE, &body, 0, found);
 }
 
@@ -84,30 +86,32 @@ static void written(struct side_load *load, size_t bit, err_t rc, struct bytes r
     drops_of(load)->written |= rc == ERR_OK ? (unsigned)bit : 0;
 }
 
-/* Field numbers of AppendAssertionResponse: results 2 { hlc 3 }. Only a stored assertion has a stamp. */
+/* Only a stored assertion has a stamp. */
 static void appended(struct side_load *load, size_t bit, err_t rc, struct bytes response)
 {
-    if (side_field(side_field(response, 2).bytes, 3).value != 0)
+    if (side_field(side_field(response, PB_APPEND_ASSERTION_RESPONSE_RESULTS).bytes,
+                   PB_ASSERTION_RESULT_HLC)
+            .value != 0)
         written(load, bit, rc, response);
 }
 
-/* Field numbers of RawScanResponse: rows 2 { key 1, value 2 }, more 3. Of QueryAssertionsResponse: assertions 2
- * { record 1 }, more 3, missing 6. */
+/* Also reads a QueryAssertionsResponse: `assertions` has the number of `rows`, and `record` that of `key`. */
 static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct drops *d = drops_of(load);
     bool must_show_all = !d->is_eventual && !d->drop_was_sent &&
-                         side_field(response, 3).value == 0 &&
-                         side_field(response, 6).bytes.len == 0;
+                         side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value == 0 &&
+                         side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_MISSING).bytes.len == 0;
     unsigned shown = 0;
     struct pb_field f;
     (void)item;
     if (rc != ERR_OK)
         return;
     while (pb_next(&response, &f)) {
-        if (f.number != 2)
+        if (f.number != PB_RAW_SCAN_RESPONSE_ROWS)
             continue;
-        struct bytes key = side_field(f.bytes, 1).bytes, value = side_field(f.bytes, 2).bytes;
+        struct bytes key = side_field(f.bytes, PB_KEY_VALUE_KEY).bytes,
+                     value = side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes;
         struct assertion a;
         if (d->has_assertions && assertion_decode(key, &a) == ASSERTION_NONE) {
             key = a.predicate;
@@ -123,8 +127,7 @@ static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes 
     load->checked++;
 }
 
-/* Appends an assertion about the one subject, or queries all of them. The field numbers are those of
- * proto/assertpb.proto. */
+/* Appends an assertion about the one subject, or queries all of them. */
 static void use_assertions(struct drops *d, uint32_t id)
 {
     struct side_load *load = &d->load;
@@ -138,15 +141,15 @@ static void use_assertions(struct drops *d, uint32_t id)
                            .predicate = bytes_from(&name, 1),
                            .payload = bytes_from(payload, sizeof payload) };
     store_u32_be(payload, id);
-    pb_append_u64(&body, /* namespace_id */ 2, id);
+    pb_append_u64(&body, PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID, id);
     if (appends) {
         sign_key_make(&author, (const uint8_t[SIGN_SEED_SIZE]){ 1 });
         if (assertion_sign(&a, &author, &record) != ASSERTION_NONE)
             abort();
-        pb_append_item(&body, /* records */ 3, buf_bytes(&record));
+        pb_append_item(&body, PB_APPEND_ASSERTION_REQUEST_RECORDS, buf_bytes(&record));
         buf_free(&record);
     } else {
-        pb_append_bytes(&body, /* subject */ 4, a.subject);
+        pb_append_bytes(&body, PB_QUERY_ASSERTIONS_REQUEST_SUBJECT, a.subject);
     }
     side_send(load, side_random_node(load), appends ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
               &body, id <= d->gone ? id : 1u << key,

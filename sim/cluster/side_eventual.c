@@ -13,6 +13,7 @@
 
 #include "base/hlc.h"
 #include "base/keys.h"
+#include "fields/kvrpc.h"
 #include "region/region.h"
 
 enum { KEYS = 32, AHEAD_MAX_MS = 100, NEIGHBOURS_MAX = 4, PAGE_ROWS_MAX = 3 };
@@ -90,10 +91,12 @@ static void send(struct side_load *load, unsigned node, enum sim_client_kind kin
 
 /* ---- Checks -------------------------------------------------------------------------------------------------- */
 
-/* Returns the value in a RawGetResponse (found 2, value 3); {0}: it has none. */
+/* Returns the value in a RawGetResponse; {0}: it has none. */
 static struct bytes value_in(struct bytes response)
 {
-    return side_field(response, 2).value != 0 ? side_field(response, 3).bytes : (struct bytes){ 0 };
+    return side_field(response, PB_RAW_GET_RESPONSE_FOUND).value != 0
+               ? side_field(response, PB_RAW_GET_RESPONSE_VALUE).bytes
+               : (struct bytes){ 0 };
 }
 
 /* Returns the put that has written the value; ABSENT if that is {0}. */
@@ -187,12 +190,11 @@ static uint32_t forwarded_keys(struct eventual *v)
 
 static void scan_on(struct eventual *v);
 
-/* Field numbers of RawScanResponse: rows 2 { key 1, value 2 }, more 3, next_key 4. */
 static void was_scanned(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct eventual *v = eventual_of(load);
-    bool down = v->scan.down, more = side_field(response, 3).value != 0;
-    struct bytes next = side_field(response, 4).bytes;
+    bool down = v->scan.down, more = side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0;
+    struct bytes next = side_field(response, PB_RAW_SCAN_RESPONSE_NEXT_KEY).bytes;
     struct pb_field f;
     (void)item;
     if (rc != ERR_OK)
@@ -208,12 +210,14 @@ static void was_scanned(struct side_load *load, size_t item, err_t rc, struct by
             bytes_compare(text, buf_bytes(&v->scan.end)) >= 0 ||
             (more && !keys_passed(down, text, next)))
             continue;
-        bool found = has_row && f.number == 2 && bytes_equal(side_field(f.bytes, 1).bytes, text);
-        check_read(v, key, found ? side_field(f.bytes, 2).bytes : (struct bytes){ 0 },
+        bool found = has_row && f.number == PB_RAW_SCAN_RESPONSE_ROWS &&
+                     bytes_equal(side_field(f.bytes, PB_KEY_VALUE_KEY).bytes, text);
+        check_read(v, key,
+                   found ? side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes : (struct bytes){ 0 },
                    /* maybe_forwarded */ (forwarded >> key & 1) != 0);
         has_row = found ? pb_next(&response, &f) : has_row;
     }
-    if (has_row && f.number == 2)
+    if (has_row && f.number == PB_RAW_SCAN_RESPONSE_ROWS)
         side_fail(load, "a page has a row that is out of order, or outside of what it covers");
     load->checked++;
     if (more) {
@@ -255,7 +259,7 @@ static void read_from(struct eventual *v, unsigned node, size_t key)
 static void written(struct side_load *load, size_t index, err_t rc, struct bytes response)
 {
     struct write *w = &eventual_of(load)->writes[index];
-    uint64_t stamp = side_field(response, /* hlc */ 2).value,
+    uint64_t stamp = side_field(response, PB_RAW_PUT_RESPONSE_HLC).value,
              now_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
     w->refused = side_is_refusal(rc);
     if (rc == ERR_OK && hlc_physical(stamp) <= now_ms + AHEAD_MAX_MS)

@@ -7,6 +7,7 @@
 #include "base/container.h"
 #include "base/keys.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 
 enum { NAMESPACE = 1, FIRST_CLIENT_ID = 4711 };
 
@@ -228,14 +229,14 @@ static void put_context(const struct storm_op *op, struct buf *body)
 {
     const struct storm_client *c = op->client;
     struct buf context = { 0 };
-    pb_append_u64(&context, /* hlc */ 5, c->hlc);
+    pb_append_u64(&context, PB_CONTEXT_HLC, c->hlc);
     if (op->resend) {
-        pb_append_fixed64(&context, /* client_id */ 8, FIRST_CLIENT_ID + c->id);
-        pb_append_fixed64(&context, /* seq */ 9, c->seq);
+        pb_append_fixed64(&context, PB_CONTEXT_CLIENT_ID, FIRST_CLIENT_ID + c->id);
+        pb_append_fixed64(&context, PB_CONTEXT_SEQ, c->seq);
         /* the client has one request at a time, so all its writes with lower numbers have a result */
-        pb_append_fixed64(&context, /* answered */ 10, c->seq);
+        pb_append_fixed64(&context, PB_CONTEXT_ANSWERED, c->seq);
     }
-    pb_append_item(body, /* context */ 1, buf_bytes(&context));
+    pb_append_item(body, PB_KEY_REQUEST_CONTEXT, buf_bytes(&context));
     buf_free(&context);
 }
 
@@ -248,18 +249,20 @@ static void add_command(struct storm_op *op, enum command_kind kind, struct stor
     char text[8];
     bool cas = kind == COMMAND_CAS || kind == COMMAND_CAS_DELETE;
     storm_key_text(w->key, text);
-    /* Field numbers in proto/kvrpc.proto. PutRequest: `value` 4. CasRequest: `expected_version` 4, `value` 5.
-     * CasDeleteRequest: `conditional` 4, `expected_version` 5. */
     put_context(op, &w->bytes);
-    pb_append_u64(&w->bytes, /* namespace */ 2, NAMESPACE);
-    pb_append_bytes(&w->bytes, /* key */ 3, BYTES(text));
+    pb_append_u64(&w->bytes, PB_KEY_REQUEST_NAMESPACE_ID, NAMESPACE);
+    pb_append_bytes(&w->bytes, PB_KEY_REQUEST_KEY, BYTES(text));
     if (kind == COMMAND_CAS_DELETE)
-        pb_append_u64(&w->bytes, /* conditional */ 4, 1);
+        pb_append_u64(&w->bytes, PB_CAS_DELETE_REQUEST_CONDITIONAL, 1);
     if (cas)
-        pb_append_u64(&w->bytes, kind == COMMAND_CAS ? 4 : 5, w->expected);
+        pb_append_u64(&w->bytes,
+                      kind == COMMAND_CAS ? PB_CAS_REQUEST_EXPECTED_VERSION
+                                          : PB_CAS_DELETE_REQUEST_EXPECTED_VERSION,
+                      w->expected);
     if (!w->deletes) {
         storm_value_make(s, w->number, &value);
-        pb_append_bytes(&w->bytes, cas ? 5 : 4, buf_bytes(&value));
+        pb_append_bytes(&w->bytes, cas ? PB_CAS_REQUEST_VALUE : PB_RAW_PUT_REQUEST_VALUE,
+                        buf_bytes(&value));
     }
     buf_free(&value);
     op->bodies[op->count] = buf_bytes(&w->bytes);
