@@ -278,7 +278,7 @@ static void take_begin_response(struct backup *b)
         struct backup_namespace ns = backup_namespace_from(m->namespaces[i]);
         if (!m->namespaces[i]->restoring)
             b->namespaces[b->head.namespace_count++] = ns;
-        else if (!bytes_equal(ns.mode, BYTES("dropped")))
+        else if (mode_parse(ns.mode).kind != MODE_DROPPED)
             cli_fail(b->cli, /* warning only */ 0,
                      "the backup lacks \"%.*s\": its restore has not ended", (int)ns.name.len,
                      (const char *)ns.name.data);

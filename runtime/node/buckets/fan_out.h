@@ -1,13 +1,13 @@
 /* Runs a batch of items on the stores that lead their regions. An item is, for example, an assertion to append, a
  * key to write, or a slot to scan (base/slots.h).
  *
- *   items ---by region-> part: the items of one region --> runs here, if this store leads the region
+ *   items --by region--> part: the items of one region --> runs here, if this store leads the region
  *     ^                                              '--> else a call to the store that leads it
  *     '-- refused, but may succeed later: repeated after a pause, until the deadline
  *
- * An item is "settled" when it has succeeded. An item whose response was lost is repeated, unless `at_most_once` is set.
- * If the items of a region have too many bytes for one part, they are divided into several. A store that gets a part
- * from another store does not pass it on to a third one.
+ * An item is "settled" when it has succeeded. An item whose response was lost is repeated, so items must be idempotent,
+ * unless `at_most_once` is set. If the items of a region have too many bytes for one part, they are divided into
+ * several. A store that gets a part from another store does not pass it on to a third one.
  *
  * If no leader takes any item, the operation ends early (fan_out_should_give_up()): this node may be cut off, and
  * another one may succeed. */
