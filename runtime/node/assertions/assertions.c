@@ -5,6 +5,7 @@
 
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 #include "node_int.h"
 
 /* No request takes longer than this, even if its deadline is later. */
@@ -33,7 +34,7 @@ err_t assertions_read_context(struct bytes in, uint64_t *hlc, struct err *e)
 {
     struct pb_field f;
     while (pb_next(&in, &f))
-        if (f.number == 5 && f.type == PB_VARINT) /* the stamp */
+        if (f.number == PB_CONTEXT_HLC && f.type == PB_VARINT)
             *hlc = f.value;
     return in.len == 0 ? ERR_OK
                        : err_set(e, ERR_INVALID_ARGUMENT, "the request's context is malformed");

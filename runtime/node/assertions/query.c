@@ -11,11 +11,7 @@
  * requests. Queries beyond this limit do not wait:
  * they count these shards as missing at once.
  *
- * If shards have slots (base/slots.h), each slot is asked like a shard. Only the response names whole shards.
- *
- * Field numbers. QueryAssertionsRequest: context 1, namespace_id 2, ids 3, subject 4, predicate 5, oldest_first 6,
- * limit 7, from 8, after 9, first_shard 10, end_shard 11. QueryAssertionsResponse: status 1,
- * assertions 2 { record 1, hlc 2, shard 3 }, more 3, next 4, shards 5, missing 6, hlc 7. */
+ * If shards have slots (base/slots.h), each slot is asked like a shard. Only the response names whole shards. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -24,6 +20,7 @@
 #include "base/container.h"
 #include "base/pb.h"
 #include "buckets/local_read.h"
+#include "fields/assertpb.h"
 #include "node_int.h"
 
 enum {
@@ -73,36 +70,36 @@ static err_t read_cursor(struct bytes in, struct found_at *ret, struct err *e)
     return ERR_OK;
 }
 
-/* Reads a field of the request. The field numbers are listed at the top of this file. */
+/* Reads a field of the request. */
 static err_t read_field(struct query *q, const struct pb_field *f, struct err *e)
 {
     struct reading *r = &q->reading;
-    if (f->number == 1 && f->type == PB_BYTES)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_CONTEXT && f->type == PB_BYTES)
         return assertions_read_context(f->bytes, &q->hlc, e);
-    if (f->number == 3 && f->type == PB_BYTES) {
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_IDS && f->type == PB_BYTES) {
         if (r->id_count == IDS_MAX || !assertion_id_read(f->bytes, &q->ids[r->id_count++]))
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "ids have 33 bytes and begin with 01, and a query can have at most %d",
                            IDS_MAX);
         r->ids = q->ids;
     }
-    if (f->number == 4 && f->type == PB_BYTES)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_SUBJECT && f->type == PB_BYTES)
         r->text = f->bytes;
-    if (f->number == 5 && f->type == PB_BYTES)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_PREDICATE && f->type == PB_BYTES)
         r->predicate = f->bytes;
-    if (f->number == 6)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_OLDEST_FIRST)
         r->oldest_first = f->value != 0;
-    if (f->number == 7)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_LIMIT)
         r->limit = f->value < LIMIT_MAX ? (uint32_t)f->value : LIMIT_MAX;
-    if (f->number == 8)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_FROM)
         r->start_stamp = f->value;
-    if (f->number == 9 && f->type == PB_BYTES) {
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_AFTER && f->type == PB_BYTES) {
         r->has_after = true;
         return read_cursor(f->bytes, &r->after, e);
     }
-    if (f->number == 10)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_FIRST_SHARD)
         r->first = (uint32_t)f->value;
-    if (f->number == 11)
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_END_SHARD)
         r->end = (uint32_t)f->value;
     return ERR_OK;
 }
@@ -116,7 +113,7 @@ static err_t read_request(struct query *q, struct err *e)
     if (q->ids == NULL)
         abort(); /* no memory for some kilobytes */
     while (rc == ERR_OK && pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_VARINT)
+        if (f.number == PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID && f.type == PB_VARINT)
             q->base.fan_out.ns = q->reading.ns = (uint32_t)f.value;
         else
             rc = read_field(q, &f, e);
@@ -176,7 +173,7 @@ static void put_cursor(struct buf *out, const struct found_at *at)
     uint8_t cursor[CURSOR];
     store_u64_be(cursor, at->stamp);
     memcpy(cursor + 8, at->id.bytes, ASSERTION_ID_SIZE);
-    pb_append_bytes(out, 4, bytes_from(cursor, sizeof cursor));
+    pb_append_bytes(out, PB_QUERY_ASSERTIONS_RESPONSE_NEXT, bytes_from(cursor, sizeof cursor));
 }
 
 static uint16_t slot_of(struct fan_out *s, uint32_t item)
@@ -203,7 +200,7 @@ static void put_missing(struct buf *out, struct query *q, struct buf *scratch)
         if (buf_append(scratch, bytes_from(number, (size_t)(at - number))) != ERR_OK)
             abort(); /* no memory for some bytes for each shard */
     }
-    pb_append_bytes(out, 6, buf_bytes(scratch));
+    pb_append_bytes(out, PB_QUERY_ASSERTIONS_RESPONSE_MISSING, buf_bytes(scratch));
 }
 
 /* Sorts the page, and appends its first assertions, as many as the response may have. If there are more, also appends
@@ -231,22 +228,23 @@ static void put_rows(struct buf *out, struct query *q)
             break;
         }
         uint32_t shard = (uint32_t)row->slot >> q->reading.slots.bits;
-        pb_append_head(out, 2,
-                       pb_item_size(1, record.len) + pb_u64_size(2, row->at.stamp) +
-                           pb_u64_size(3, shard));
-        pb_append_item(out, 1, record);
-        pb_append_u64(out, 2, row->at.stamp);
-        pb_append_u64(out, 3, shard);
+        pb_append_head(out, PB_QUERY_ASSERTIONS_RESPONSE_ASSERTIONS,
+                       pb_item_size(PB_STORED_ASSERTION_RECORD, record.len) +
+                           pb_u64_size(PB_STORED_ASSERTION_HLC, row->at.stamp) +
+                           pb_u64_size(PB_STORED_ASSERTION_SHARD, shard));
+        pb_append_item(out, PB_STORED_ASSERTION_RECORD, record);
+        pb_append_u64(out, PB_STORED_ASSERTION_HLC, row->at.stamp);
+        pb_append_u64(out, PB_STORED_ASSERTION_SHARD, shard);
         newest_stamp = row->at.stamp > newest_stamp ? row->at.stamp : newest_stamp;
         appended++;
         /* the response is full: the next page begins after this row */
         if (appended == r->limit || out->len >= r->bytes_max)
             next = row->at;
     }
-    pb_append_u64(out, 3, more); /* the field numbers are listed at the top of this file */
+    pb_append_u64(out, PB_QUERY_ASSERTIONS_RESPONSE_MORE, more);
     if (more && r->ids == NULL)
         put_cursor(out, &next);
-    pb_append_u64(out, 7, newest_stamp);
+    pb_append_u64(out, PB_QUERY_ASSERTIONS_RESPONSE_HLC, newest_stamp);
 }
 
 /* Called when all shards have answered or failed. */
@@ -269,9 +267,11 @@ static void send_response(struct fan_out *s)
         assertions_fail(&q->base, may_repeat ? ERR_UNAVAILABLE : error,
                         "none of the leaders of the queried shards has answered");
     } else {
-        node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
+        node_put_status(&reply, PB_QUERY_ASSERTIONS_RESPONSE_STATUS, ERR_OK, (struct bytes){ 0 },
+                        0);
         put_rows(&reply, q);
-        pb_append_u64(&reply, 5, shard_of(s, s->count - 1) - shard_of(s, 0) + 1);
+        pb_append_u64(&reply, PB_QUERY_ASSERTIONS_RESPONSE_SHARDS,
+                      shard_of(s, s->count - 1) - shard_of(s, 0) + 1);
         put_missing(&reply, q, &scratch);
         node_call_reply(&q->base.call, ERR_OK, &reply);
     }
@@ -292,22 +292,23 @@ static struct reading reading_of(const struct fan_out_part *part)
     return r;
 }
 
-/* Copies the client's request without its context (field 1), and adds the range of shards of this part (10 and 11). */
+/* Copies the client's request without its context, and adds the range of shards of this part. */
 static void encode_request(const struct fan_out_part *part, struct buf *body)
 {
     struct query *q = query_of(part->owner);
     struct reading r = reading_of(part);
     struct pb_field f;
     for (struct bytes in = q->base.call.request->body; pb_next(&in, &f);) {
-        if (f.number >= 10 || f.number == 1)
+        if (f.number >= PB_QUERY_ASSERTIONS_REQUEST_FIRST_SHARD ||
+            f.number == PB_QUERY_ASSERTIONS_REQUEST_CONTEXT)
             continue;
         if (f.type == PB_BYTES)
             pb_append_item(body, f.number, f.bytes);
         else
             pb_append_u64(body, f.number, f.value);
     }
-    pb_append_u64(body, 10, r.first);
-    pb_append_u64(body, 11, r.end);
+    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_FIRST_SHARD, r.first);
+    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_END_SHARD, r.end);
 }
 
 /* Called when a part has more assertions than it has returned. `last` is the position where its search has ended. The
@@ -350,11 +351,11 @@ static bool add_received_row(struct query *q, struct bytes in)
     struct pb_field f;
     uint64_t bucket = 0;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_STORED_ASSERTION_RECORD && f.type == PB_BYTES)
             record = f.bytes;
-        if (f.number == 2)
+        if (f.number == PB_STORED_ASSERTION_HLC)
             at.stamp = f.value;
-        if (f.number == 3)
+        if (f.number == PB_STORED_ASSERTION_SHARD)
             bucket = f.value;
     }
     if (assertion_decode(record, &a) != ASSERTION_NONE)
@@ -374,11 +375,11 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     struct found_at last = { 0 };
     bool more = false, is_valid = true;
     while (is_valid && pb_next(&body, &f)) {
-        if (f.number == 2 && f.type == PB_BYTES)
+        if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_ASSERTIONS && f.type == PB_BYTES)
             is_valid = add_received_row(q, f.bytes);
-        else if (f.number == 3)
+        else if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_MORE)
             more = f.value != 0;
-        else if (f.number == 4 && f.type == PB_BYTES)
+        else if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_NEXT && f.type == PB_BYTES)
             is_valid = read_cursor(f.bytes, &last, NULL) == ERR_OK;
     }
     if (more)

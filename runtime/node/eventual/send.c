@@ -15,6 +15,7 @@
 #include "base/pb.h"
 #include "cluster/leader_call.h"
 #include "eventual_int.h"
+#include "fields/storepb.h"
 #include "node_int.h"
 #include "pd/report.h"
 #include "storage/log.h"
@@ -311,8 +312,7 @@ static void send_here(struct flight *f)
     region_propose(f->owner->node->regions, &f->write);
 }
 
-/* Called when the leader's store has answered, or cannot be reached. The protobuf fields of the response: 1 `status`;
- * 2 `hlc`; 3 `merged`, the number of merged writes (absent: all); 4 `conf_ver` and 5 `version`, the region's epoch. */
+/* Called when the leader's store has answered, or cannot be reached. */
 static void flight_call_done(struct leader_call *call, const struct net_status *status,
                              struct bytes body)
 {
@@ -321,13 +321,13 @@ static void flight_call_done(struct leader_call *call, const struct net_status *
     uint64_t hlc = 0, merged = 0;
     err_t rc = status->code;
     while (pb_next(&body, &field)) {
-        if (field.number == 2 && field.type == PB_VARINT)
+        if (field.number == PB_EVENTUAL_WRITES_RESPONSE_HLC && field.type == PB_VARINT)
             hlc = field.value;
-        if (field.number == 3 && field.type == PB_VARINT)
+        if (field.number == PB_EVENTUAL_WRITES_RESPONSE_MERGED && field.type == PB_VARINT)
             merged = field.value;
-        if (field.number == 4 && field.type == PB_VARINT)
+        if (field.number == PB_EVENTUAL_WRITES_RESPONSE_CONF_VER && field.type == PB_VARINT)
             f->epoch.conf_ver = field.value;
-        if (field.number == 5 && field.type == PB_VARINT)
+        if (field.number == PB_EVENTUAL_WRITES_RESPONSE_VERSION && field.type == PB_VARINT)
             f->epoch.version = field.value;
     }
     if (rc == ERR_OK && merged > 0 && merged < f->count)
@@ -348,9 +348,8 @@ static void flight_start(struct flight *f)
         return;
     }
     for (uint32_t i = 0; i < f->count; i++)
-        pb_append_item(&body, 1, f->writes[i]->body);
-    /* field 2, `accepts_partial`: allows the leader to merge only the first writes, if time is short */
-    pb_append_u64(&body, 2, f->merges);
+        pb_append_item(&body, PB_EVENTUAL_WRITES_REQUEST_WRITES, f->writes[i]->body);
+    pb_append_u64(&body, PB_EVENTUAL_WRITES_REQUEST_ACCEPTS_PARTIAL, f->merges);
     f->call.peer = (struct net_peer_call){ .method = NET_EVENTUAL_WRITES,
                                            .body = buf_bytes(&body),
                                            .deadline = env_now(v->node->env) + LEADER_CALL_NS };
@@ -689,17 +688,17 @@ static struct region_epoch epoch_of_all(const struct received_writes *r)
     return current.version == r->epoch.version ? current : r->epoch;
 }
 
-/* Answers the store that has sent the writes, and frees `r`. flight_call_done() lists the fields of the response. */
+/* Answers the store that has sent the writes, and frees `r`. */
 static void received_writes_end(struct received_writes *r, err_t rc, const char *why)
 {
     struct buf reply = { 0 };
-    node_put_status(&reply, 1, rc, BYTES(why), 0);
-    pb_append_u64(&reply, 2, r->write.hlc);
+    node_put_status(&reply, PB_EVENTUAL_WRITES_RESPONSE_STATUS, rc, BYTES(why), 0);
+    pb_append_u64(&reply, PB_EVENTUAL_WRITES_RESPONSE_HLC, r->write.hlc);
     if (rc == ERR_OK) {
         struct region_epoch epoch = epoch_of_all(r);
-        pb_append_u64(&reply, 3, r->merge.merged);
-        pb_append_u64(&reply, 4, epoch.conf_ver);
-        pb_append_u64(&reply, 5, epoch.version);
+        pb_append_u64(&reply, PB_EVENTUAL_WRITES_RESPONSE_MERGED, r->merge.merged);
+        pb_append_u64(&reply, PB_EVENTUAL_WRITES_RESPONSE_CONF_VER, epoch.conf_ver);
+        pb_append_u64(&reply, PB_EVENTUAL_WRITES_RESPONSE_VERSION, epoch.version);
     }
     node_call_reply(&r->call, rc, &reply);
     buf_free(&reply);
@@ -728,7 +727,7 @@ static err_t read_bodies(struct received_writes *r, struct bytes in, struct err 
     struct pb_field f;
     uint32_t count = 0;
     for (struct bytes all = in; pb_next(&all, &f);)
-        count += f.number == 1 && f.type == PB_BYTES;
+        count += f.number == PB_EVENTUAL_WRITES_REQUEST_WRITES && f.type == PB_BYTES;
     if (count == 0 || count > COMMAND_COUNT_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT, "invalid number of writes in a request: %u", count);
     r->commands = calloc(count, sizeof *r->commands);
@@ -736,9 +735,9 @@ static err_t read_bodies(struct received_writes *r, struct bytes in, struct err 
     if (r->commands == NULL || r->bodies == NULL)
         return err_set(e, ERR_RESOURCE_EXHAUSTED, "no memory for %u writes", count);
     while (pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_VARINT)
+        if (f.number == PB_EVENTUAL_WRITES_REQUEST_ACCEPTS_PARTIAL && f.type == PB_VARINT)
             r->accepts_partial = f.value != 0;
-        if (f.number != 1 || f.type != PB_BYTES)
+        if (f.number != PB_EVENTUAL_WRITES_REQUEST_WRITES || f.type != PB_BYTES)
             continue;
         err_t rc = read_command(f.bytes, &r->commands[r->write.count], e);
         if (rc != ERR_OK)

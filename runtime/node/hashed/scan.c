@@ -8,18 +8,15 @@
  * region ends.
  *
  * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on. If
- * buckets have slots (base/slots.h), each slot counts as a bucket here, and is never divided.
- *
- * The protobuf fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
- * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8, `cas` 9 and `down` 10. The response is a
- * RawScanResponse: `status` 1, `rows` 2 (each with `key` 1, `value` 2 and `version` 3), `more` 3, `next_key` 4 and
- * `hlc` 5. */
+ * buckets have slots (base/slots.h), each slot counts as a bucket here, and is never divided. */
 #include <stdlib.h>
 
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/keys.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
+#include "fields/storepb.h"
 #include "hashed_int.h"
 #include "buckets/local_read.h"
 #include "drop/drop.h"
@@ -74,31 +71,31 @@ static void cut_page_if_large(struct hashed_scan *op)
 static void encode_request(const struct fan_out_part *part, struct buf *body)
 {
     struct hashed_range range = range_of(part);
-    pb_append_u64(body, 1, range.scan.ns);
-    pb_append_u64(body, 2, range.first);
-    pb_append_u64(body, 3, range.end);
-    pb_append_bytes(body, 4, range.scan.start);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_NAMESPACE_ID, range.scan.ns);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_FIRST, range.first);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_END, range.end);
+    pb_append_bytes(body, PB_HASHED_SCAN_REQUEST_START_KEY, range.scan.start);
     if (range.scan.end.data != NULL)
-        pb_append_item(body, 5, range.scan.end);
-    pb_append_u64(body, 6, range.scan.limit);
-    pb_append_u64(body, 7, range.scan.limit_bytes);
-    pb_append_u64(body, 8, range.scan.keys_only);
-    pb_append_u64(body, 9, range.scan.cas);
-    pb_append_u64(body, 10, range.scan.down);
+        pb_append_item(body, PB_HASHED_SCAN_REQUEST_END_KEY, range.scan.end);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_LIMIT, range.scan.limit);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_LIMIT_BYTES, range.scan.limit_bytes);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_KEYS_ONLY, range.scan.keys_only);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_CAS, range.scan.cas);
+    pb_append_u64(body, PB_HASHED_SCAN_REQUEST_DOWN, range.scan.down);
 }
 
-/* Adds a row of a response to the page. Its fields are `key` 1, `value` 2 and `version` 3. False: it is malformed. */
+/* Adds a row of a response to the page. False: it is malformed. */
 static bool read_row(struct hashed_page *page, struct bytes in)
 {
     struct bytes key = { 0 }, value = { 0 };
     uint64_t version = 0;
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_KEY_VALUE_KEY && f.type == PB_BYTES)
             key = f.bytes;
-        else if (f.number == 2 && f.type == PB_BYTES)
+        else if (f.number == PB_KEY_VALUE_VALUE && f.type == PB_BYTES)
             value = f.bytes;
-        else if (f.number == 3)
+        else if (f.number == PB_KEY_VALUE_VERSION)
             version = f.value;
     }
     if (in.len != 0 || key.len == 0 || key.len > COMMAND_KEY_MAX)
@@ -107,7 +104,7 @@ static bool read_row(struct hashed_page *page, struct bytes in)
     return true;
 }
 
-/* Adds the rows in another store's response to the page. The top of this file lists the fields. */
+/* Adds the rows in another store's response to the page. */
 static void decode_response(const struct fan_out_part *part, struct bytes body)
 {
     struct hashed_scan *op = scan_of(part->owner);
@@ -116,13 +113,13 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     bool more = false, is_valid = true;
     uint64_t hlc = 0;
     while (is_valid && pb_next(&body, &f)) {
-        if (f.number == 2 && f.type == PB_BYTES)
+        if (f.number == PB_RAW_SCAN_RESPONSE_ROWS && f.type == PB_BYTES)
             is_valid = read_row(&op->page, f.bytes);
-        else if (f.number == 3)
+        else if (f.number == PB_RAW_SCAN_RESPONSE_MORE)
             more = f.value != 0;
-        else if (f.number == 4 && f.type == PB_BYTES)
+        else if (f.number == PB_RAW_SCAN_RESPONSE_NEXT_KEY && f.type == PB_BYTES)
             next = f.bytes;
-        else if (f.number == 5)
+        else if (f.number == PB_RAW_SCAN_RESPONSE_HLC)
             hlc = f.value;
     }
     if (more)
@@ -239,7 +236,7 @@ static void scan_free(struct hashed_scan *op)
     free(op);
 }
 
-/* Answers the store that has sent the request, with a RawScanResponse. The top of this file lists its fields. */
+/* Answers the store that has sent the request, with a RawScanResponse. */
 static void answer_store(struct hashed_scan *op, err_t rc)
 {
     struct hashed_page *page = &op->page;
@@ -248,21 +245,22 @@ static void answer_store(struct hashed_scan *op, err_t rc)
         node_call_fail(&op->call, rc, "the buckets could not be read here", /* backoff_ms */ 0);
         return;
     }
-    node_put_status(&out, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    node_put_status(&out, PB_RAW_SCAN_RESPONSE_STATUS, ERR_OK, (struct bytes){ 0 }, 0);
     for (uint32_t i = 0; i < page->count; i++) {
         struct bytes key = hashed_page_key(page, i), value = hashed_page_value(page, i);
         uint64_t version = page->rows[i].version;
-        pb_append_head(&out, 2,
-                       pb_bytes_size(1, key.len) + pb_bytes_size(2, value.len) +
-                           pb_u64_size(3, version));
-        pb_append_bytes(&out, 1, key);
-        pb_append_bytes(&out, 2, value);
-        pb_append_u64(&out, 3, version);
+        pb_append_head(&out, PB_RAW_SCAN_RESPONSE_ROWS,
+                       pb_bytes_size(PB_KEY_VALUE_KEY, key.len) +
+                           pb_bytes_size(PB_KEY_VALUE_VALUE, value.len) +
+                           pb_u64_size(PB_KEY_VALUE_VERSION, version));
+        pb_append_bytes(&out, PB_KEY_VALUE_KEY, key);
+        pb_append_bytes(&out, PB_KEY_VALUE_VALUE, value);
+        pb_append_u64(&out, PB_KEY_VALUE_VERSION, version);
     }
-    pb_append_u64(&out, 3, page->more);
+    pb_append_u64(&out, PB_RAW_SCAN_RESPONSE_MORE, page->more);
     if (page->more)
-        pb_append_bytes(&out, 4, buf_bytes(&page->next));
-    pb_append_u64(&out, 5, region_hlc_certain(op->owner->node->regions));
+        pb_append_bytes(&out, PB_RAW_SCAN_RESPONSE_NEXT_KEY, buf_bytes(&page->next));
+    pb_append_u64(&out, PB_RAW_SCAN_RESPONSE_HLC, region_hlc_certain(op->owner->node->regions));
     node_call_reply(&op->call, ERR_OK, &out);
     buf_free(&out);
 }
@@ -384,25 +382,25 @@ static bool read_request(struct bytes in, struct hashed_range *range)
     struct pb_field f;
     scan->start = bytes_from("", 0);
     while (pb_next(&in, &f)) {
-        if (f.number == 1)
+        if (f.number == PB_HASHED_SCAN_REQUEST_NAMESPACE_ID)
             scan->ns = (uint32_t)f.value;
-        else if (f.number == 2)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_FIRST)
             range->first = (uint32_t)f.value;
-        else if (f.number == 3)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_END)
             range->end = (uint32_t)f.value;
-        else if (f.number == 4 && f.type == PB_BYTES)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_START_KEY && f.type == PB_BYTES)
             scan->start = f.bytes;
-        else if (f.number == 5 && f.type == PB_BYTES)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_END_KEY && f.type == PB_BYTES)
             scan->end = f.bytes;
-        else if (f.number == 6)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_LIMIT)
             scan->limit = (uint32_t)f.value;
-        else if (f.number == 7)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_LIMIT_BYTES)
             scan->limit_bytes = f.value;
-        else if (f.number == 8)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_KEYS_ONLY)
             scan->keys_only = f.value != 0;
-        else if (f.number == 9)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_CAS)
             scan->cas = f.value != 0;
-        else if (f.number == 10)
+        else if (f.number == PB_HASHED_SCAN_REQUEST_DOWN)
             scan->down = f.value != 0;
     }
     return in.len == 0 && scan->limit > 0 && scan->start.len <= COMMAND_KEY_MAX &&

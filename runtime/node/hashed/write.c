@@ -11,6 +11,7 @@
 
 #include "base/container.h"
 #include "base/pb.h"
+#include "fields/kvrpc.h"
 #include "hashed_int.h"
 
 #define TIMEOUT_NS UINT64_C(10000000000) /* no write takes longer, even if its deadline is later */
@@ -284,16 +285,17 @@ static void write_here(struct fan_out_part *p)
 
 /* ---- A part for another store ------------------------------------------------------------- */
 
-/* Reads the result of one command, whose fields are `status` 1 and `version` 2. */
+/* Reads the result of one command. */
 static bool read_result(struct bytes in, struct storage_result *ret)
 {
     struct net_status status = { 0 };
     struct pb_field f;
     storage_result_free(ret);
     while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
+        if (f.number == PB_COMMAND_RESULT_STATUS && f.type == PB_BYTES &&
+            net_status_read(f.bytes, &status) != ERR_OK)
             return false;
-        if (f.number == 2)
+        if (f.number == PB_COMMAND_RESULT_VERSION)
             ret->version = f.value;
     }
     ret->rc = status.code;
@@ -307,8 +309,7 @@ static bool read_result(struct bytes in, struct storage_result *ret)
     return in.len == 0;
 }
 
-/* Reads a BatchResponse, whose fields are `status` 1, `results` 2 and `hlc` 3. It must have one result for each
- * command. */
+/* Reads a BatchResponse. It must have one result for each command. */
 static void decode_response(const struct fan_out_part *p, struct bytes in)
 {
     struct hashed_write *op = write_of(p->owner);
@@ -316,9 +317,9 @@ static void decode_response(const struct fan_out_part *p, struct bytes in)
     uint32_t count = 0;
     bool is_valid = true;
     while (is_valid && pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_BYTES)
+        if (f.number == PB_BATCH_RESPONSE_RESULTS && f.type == PB_BYTES)
             is_valid = count < p->count && read_result(f.bytes, &op->results[p->items[count++]]);
-        else if (f.number == 3 && f.value > op->hlc)
+        else if (f.number == PB_BATCH_RESPONSE_HLC && f.value > op->hlc)
             op->hlc = f.value;
     }
     if (!is_valid || in.len != 0 || count != p->count) {
@@ -330,8 +331,7 @@ static void decode_response(const struct fan_out_part *p, struct bytes in)
         record_result(p->owner, p->items[i]);
 }
 
-/* Writes a BatchRequest. Its fields are `context` 1, in which only `hlc` 5 is set, and `commands` 2. Each command is a
- * oneof, whose field number is its kind. */
+/* Writes a BatchRequest. Each command is a oneof, whose field number is its kind. */
 static void encode_request(const struct fan_out_part *p, struct buf *body)
 {
     struct hashed_write *op = write_of(p->owner);
@@ -341,13 +341,13 @@ static void encode_request(const struct fan_out_part *p, struct buf *body)
         hlc = client_hlc > hlc ? client_hlc : hlc;
     }
     if (hlc != 0) {
-        pb_append_head(body, 1, pb_u64_size(5, hlc));
-        pb_append_u64(body, 5, hlc);
+        pb_append_head(body, PB_BATCH_REQUEST_CONTEXT, pb_u64_size(PB_CONTEXT_HLC, hlc));
+        pb_append_u64(body, PB_CONTEXT_HLC, hlc);
     }
     for (uint32_t i = 0; i < p->count; i++) {
         struct bytes command = op->bodies[p->items[i]];
         uint32_t kind = op->commands[p->items[i]].kind;
-        pb_append_head(body, 2, pb_item_size(kind, command.len));
+        pb_append_head(body, PB_BATCH_REQUEST_COMMANDS, pb_item_size(kind, command.len));
         pb_append_item(body, kind, command);
     }
 }
