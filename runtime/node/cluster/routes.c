@@ -5,6 +5,7 @@
 #include "pd_client.h"
 #include "base/codec.h"
 #include "base/pb.h"
+#include "fields/pdpb.h"
 #include "node_int.h"
 #include "reports.h"
 
@@ -117,7 +118,7 @@ void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *rou
     route->start = buf_bytes(&p->start);
 }
 
-/* Field numbers. GetRegionRequest: key 1. GetRegionResponse: status 1, region 2, leader_store 3, leader_address 4. */
+/* Encodes by hand, because the route has its region encoded already (pd/report.h). */
 static void handle_get_region(void *user, const struct node_call *call)
 {
     struct node_routes *p = user;
@@ -126,7 +127,7 @@ static void handle_get_region(void *user, const struct node_call *call)
     struct bytes in = call->request->body, key = bytes_from("", 0);
     struct pb_field f;
     while (pb_next(&in, &f))
-        if (f.number == 1 && f.type == PB_BYTES)
+        if (f.number == PB_GET_REGION_REQUEST_KEY && f.type == PB_BYTES)
             key = f.bytes;
     if (in.len != 0 || key.len < 4 || key.len > REGION_KEY_MAX) {
         node_call_fail(call, ERR_INVALID_ARGUMENT,
@@ -156,10 +157,11 @@ static void handle_get_region(void *user, const struct node_call *call)
     const char *address =
         route.leader_store != 0 ? node_client_address(n, route.leader_store) : NULL;
     struct buf reply = { 0 };
-    node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_item(&reply, 2, route.region);
-    pb_append_u64(&reply, 3, route.leader_store);
-    pb_append_bytes(&reply, 4, BYTES(address != NULL ? address : ""));
+    node_put_status(&reply, PB_GET_REGION_RESPONSE_STATUS, ERR_OK, (struct bytes){ 0 }, 0);
+    pb_append_item(&reply, PB_GET_REGION_RESPONSE_REGION, route.region);
+    pb_append_u64(&reply, PB_GET_REGION_RESPONSE_LEADER_STORE, route.leader_store);
+    pb_append_bytes(&reply, PB_GET_REGION_RESPONSE_LEADER_ADDRESS,
+                    BYTES(address != NULL ? address : ""));
     node_call_reply(call, ERR_OK, &reply);
     buf_free(&reply);
 }
