@@ -1,4 +1,5 @@
-/* Runs the commands of scripts (runtime/script/README.md) also on a node without scripts. For simulations. */
+/* Runs the commands of scripts (runtime/script/README.md) also on a node without scripts. For simulations, and
+ * for the help of the command line. */
 #pragma once
 
 #include "base/value.h"
@@ -10,3 +11,6 @@ struct node;
 void node_command_run(struct node *n, const char *name, struct value *arguments,
                       void (*done)(void *user, err_t rc, const char *error, struct value *result),
                       void *user);
+/* Returns a map from the name of each command to a list of rights, one of which it needs. An empty list: every user may
+ * run it. The caller frees the result. */
+struct value *node_command_rights(void);

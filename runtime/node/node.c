@@ -1,5 +1,6 @@
 #include "node_int.h"
 #include "commands/recover_commands.h"
+#include "commands/table.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -670,6 +671,7 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     n->env = options->env;
     n->log = options->log;
     n->opened = env_now(n->env);
+    n->commands = node_commands;
     list_init(&n->forwarded);
     list_init(&n->waiting_steps);
     n->drain_timer.fire = drain_timer_fired;

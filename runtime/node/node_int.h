@@ -7,7 +7,7 @@
 #include "assertions/assertions.h"
 #include "backup/backup.h"
 #include "calls.h"
-#include "commands/cluster.h"
+#include "dispatcher/dispatcher.h"
 #include "access/enroll.h"
 #include "drop/drop.h"
 #include "drop/purge.h"
@@ -93,9 +93,10 @@ struct node {
     struct node_routes *routes;
     struct node_users *users; /* commands that change users, on the PD leader */
     struct node_audit *audit;
-    struct list forwarded;   /* commands that were forwarded to another store (cluster.c) */
+    const struct node_command *commands; /* the table of all commands */
+    struct list forwarded;   /* commands that were forwarded to another store (dispatcher/) */
     bool forwarding_stopped; /* nothing is forwarded any more */
-    /* commands that wait until their change of a region is done (cluster.c) */
+    /* commands that wait until their change of a region is done (dispatcher/) */
     struct list waiting_steps;
     struct node_console *console;
     struct node_http *http;

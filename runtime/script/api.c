@@ -172,16 +172,6 @@ void script_call_reply(struct script_call *call, err_t rc, const char *error, st
         call_free(call);
 }
 
-bool script_call_is_abandoned(const struct script_call *call)
-{
-    if (call->host == NULL)
-        return call->done == NULL;
-    env_lock_enter(call->host->lock);
-    bool abandoned = call->abandoned;
-    env_lock_leave(call->host->lock);
-    return abandoned;
-}
-
 void script_api_close(struct script_host *host)
 {
     while (!list_empty(&host->calls)) {
@@ -298,6 +288,16 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
     return rc;
 }
 
+/* Returns the number of bytes of all texts in `v`. NULL is allowed. */
+static size_t count_bytes(const struct value *v)
+{
+    size_t count = v != NULL && v->kind == VALUE_BYTES ? v->bytes.len : 0;
+    for (size_t i = 0; v != NULL && (v->kind == VALUE_LIST || v->kind == VALUE_MAP) && i < v->count;
+         i++)
+        count += count_bytes(&v->items[i]);
+    return count;
+}
+
 /* host.call(name, arguments) */
 static int l_call(lua_State *L)
 {
@@ -316,6 +316,12 @@ static int l_call(lua_State *L)
     script_limit_charge(L, 0); /* raises an error if the script was ended during the call */
     if (rc != ERR_OK)
         return luaL_error(L, "%s", e.msg);
+    size_t needed = count_bytes(result);
+    if (s->memory + needed > s->memory_max)
+        lua_gc(L, LUA_GCCOLLECT, 0);
+    if (s->memory + needed > s->memory_max)
+        return luaL_error(
+            L, "TOO_LARGE: the values exceed policy.session_memory_bytes: use a smaller limit");
     script_marshal_push(L, result);
     value_free(script_marshal_take(s));
     return 1;
@@ -323,8 +329,19 @@ static int l_call(lua_State *L)
 
 void script_api_open(lua_State *L)
 {
+    const char *name = "";
+    struct bytes text = { 0 };
+    /* the embedded file, because a full copy of an earlier version has none */
+    for (size_t i = 0; strcmp(name, "lib/scan.lua") != 0 && script_embedded(i, &name, &text);)
+        i++;
     lua_newtable(L);
+    if (script_sources_compile(L, text, "=host.call") != 0)
+        lua_error(L);
+    lua_call(L, 0, 1);
+    lua_getfield(L, -1, "with_pages");
+    lua_remove(L, -2);
     lua_pushcfunction(L, l_call);
+    lua_call(L, 1, 1);
     lua_setfield(L, -2, "call");
     lua_setglobal(L, "host");
 }

@@ -43,10 +43,6 @@ struct script_api {
 /* Replies to a request; call it on the loop thread. `result` (NULL: nil) is taken over. If `rc` is not ERR_OK, `error`
  * is the text for the script. */
 void script_call_reply(struct script_call *call, err_t rc, const char *error, struct value *result);
-/* Returns true if no script waits for the reply any more, so that long work can end early. The request still needs its
- * reply. Call it on the loop thread. */
-bool script_call_is_abandoned(const struct script_call *call);
-
 /* Sends a request from the loop thread as if a script had sent it. For simulations, which have no thread on which a
  * script could wait. `arguments` (a map, or NULL) is taken over. `who` names the sender. `done` is called once, perhaps
  * before this function returns, and then owns `result`. */

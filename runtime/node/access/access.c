@@ -389,144 +389,25 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t numb
  * record. */
 enum { ARGUMENTS_MAX = 16 };
 
-/* Every command that a script may send (runtime/script/README.md). */
-static const struct command_row {
-    const char *name;
-    uint32_t rights;  /* one of these is enough; 0: every user may run it */
-    bool is_recorded; /* in the audit log */
-} commands[] = {
-    { "status", 0, false },
-    { "metrics", 0, false },
-    { "namespace.list", 0, false },
-    { "store.list", 0, false },
-    { "store.known", 0, false },
-    { "policy.list", 0, false },
-    { "tso", 0, false },
-    /* PD_RIGHT_OPERATE | PD_RIGHT_POLICY: the results have keys, which not every user may see */
-    { "region.here", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "region.list", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "region.show", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "region.at", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "region.check", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "catalog.show", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "policy.rules", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "policy.adopt", PD_RIGHT_POLICY, true },
-    { "policy.decisions", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "plan.last", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "cluster.overview", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "cluster.heat", PD_RIGHT_OPERATE | PD_RIGHT_POLICY, false },
-    { "policy.export", PD_RIGHT_POLICY | PD_RIGHT_BACKUP, false },
-    { "policy.reload", PD_RIGHT_POLICY, true },
-    { "config.show", PD_RIGHT_OPERATE, false },
-    { "config.set", PD_RIGHT_OPERATE, true },
-    { "log.level", PD_RIGHT_OPERATE, true },
-    { "log.tail", PD_RIGHT_OPERATE, false },
-    { "net.cut", PD_RIGHT_OPERATE, true },
-    { "namespace.create", PD_RIGHT_OPERATE, true },
-    { "namespace.alter", PD_RIGHT_OPERATE, true },
-    { "assertion.reindex", PD_RIGHT_OPERATE, true },
-    { "store.set", PD_RIGHT_OPERATE, true },
-    { "store.drain", PD_RIGHT_OPERATE, true },
-    { "store.serve", PD_RIGHT_OPERATE, true },
-    { "store.remove", PD_RIGHT_OPERATE, true },
-    { "region.split", PD_RIGHT_OPERATE, true },
-    { "region.merge", PD_RIGHT_OPERATE, true },
-    { "region.move", PD_RIGHT_OPERATE, true },
-    { "region.cancel", PD_RIGHT_OPERATE, true },
-    { "region.release", PD_RIGHT_OPERATE, true },
-    { "region.transfer", PD_RIGHT_OPERATE, true },
-    { "cluster.finalize", PD_RIGHT_OPERATE, true },
-    { "recover.inspect", PD_RIGHT_OPERATE, false },
-    { "recover.plan", PD_RIGHT_OPERATE, true },
-    { "recover.commit", PD_RIGHT_OPERATE, true },
-    { "recover.drop", PD_RIGHT_OPERATE, true },
-    { "recover.restart", PD_RIGHT_OPERATE, true },
-    { "audit.list", PD_RIGHT_AUDIT, false },
-    { "audit.verify", PD_RIGHT_AUDIT, false },
-    { "store.compact", PD_RIGHT_OPERATE, true },
-    { "store.compaction", PD_RIGHT_OPERATE, false },
-    { "store.confirm_drop", PD_RIGHT_ADMIN, false },
-    { "namespace.drop", PD_RIGHT_ADMIN, true },
-    { "user.list", PD_RIGHT_ADMIN, false },
-    { "user.export", PD_RIGHT_BACKUP, true },
-    { "user.import", PD_RIGHT_ADMIN, true },
-    { "user.create", PD_RIGHT_ADMIN, true },
-    { "user.remove", PD_RIGHT_ADMIN, true },
-    { "user.grant", PD_RIGHT_ADMIN, true },
-    { "user.revoke", PD_RIGHT_ADMIN, true },
-    { "user.password", PD_RIGHT_ADMIN, true },
-    { "cert.revoke", PD_RIGHT_ADMIN, true },
-    { "cert.unrevoke", PD_RIGHT_ADMIN, true },
-    { "cert.revoked", PD_RIGHT_ADMIN, false },
-    { "token.list", PD_RIGHT_ADMIN, false },
-    { "token.revoke", PD_RIGHT_ADMIN, true },
-    /* these need a right to their keys instead: see `key_commands` */
-    { "kv.get", 0, false },
-    { "kv.scan", 0, false },
-    { "cas.get", 0, false },
-    { "cas.scan", 0, false },
-    { "assertion.query", 0, false },
-    { "assertion.show", 0, false },
-    { "assertion.append", 0, false },
-};
-
-/* The commands with which a console uses keys. They need the same grants as the requests of clients. */
-static const struct key_command {
-    const char *name;
-    enum node_need need;
-    const char *namespace_name; /* that the command uses if its arguments name none */
-} key_commands[] = {
-    { "kv.get", NEEDS_READ_KEY, "default" },
-    { "kv.scan", NEEDS_READ_RANGE, "default" },
-    { "cas.get", NEEDS_READ_KEY, "default" },
-    { "cas.scan", NEEDS_READ_RANGE, "default" },
-    { "assertion.query", NEEDS_READ_ALL, "assertions" },
-    { "assertion.show", NEEDS_READ_ALL, "assertions" },
-    { "assertion.append", NEEDS_WRITE_ALL, "assertions" },
-};
-
-/* Returns the row of a command. For an unknown command, the row has an empty name, and requires PD_RIGHT_ADMIN. */
-static const struct command_row *find_command(const char *name)
+/* Returns the row of a command. An unknown command needs PD_RIGHT_ADMIN. */
+static const struct node_command *find_command(const struct node *n, struct bytes name)
 {
-    static const struct command_row unknown = { "", PD_RIGHT_ADMIN, true };
-    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++)
-        if (strcmp(commands[i].name, name) == 0)
-            return &commands[i];
-    return &unknown;
+    static const struct node_command unknown = { .rights = PD_RIGHT_ADMIN,
+                                                 .audit = NODE_AUDIT_ALWAYS };
+    const struct node_command *row = node_command_find(n->commands, name);
+    return row != NULL ? row : &unknown;
 }
 
-bool node_access_has_command(const char *name)
+err_t node_access_check_gateway(const struct node *n, struct bytes name, struct err *e)
 {
-    return find_command(name)->name[0] != '\0';
-}
-
-const char *node_access_command_name(size_t i)
-{
-    return i < sizeof commands / sizeof *commands ? commands[i].name : NULL;
-}
-
-bool node_access_is_recorded(const char *name, const struct value *arguments)
-{
-    bool only_shows = strcmp(name, "log.level") == 0 && value_get(arguments, "level") == NULL;
-    /* A rebuild of indexes takes one command for each page. Only the first, which has no `from`, is recorded. */
-    bool continues = strcmp(name, "assertion.reindex") == 0 &&
-                     value_get_bytes(arguments, "from", (struct bytes){ 0 }).len > 0;
-    return find_command(name)->is_recorded && !only_shows && !continues;
-}
-
-err_t node_access_check_gateway(const char *name, struct err *e)
-{
-    const struct command_row *row = find_command(name);
-    /* The commands that change access or destroy a namespace are those that need PD_RIGHT_ADMIN and are recorded.
-     * The exception is audit.add, with which a gateway records its own commands. */
-    bool changes_access =
-        row->rights == PD_RIGHT_ADMIN && row->is_recorded && strcmp(name, "audit.add") != 0;
-    return changes_access
-               ? err_set(e, ERR_PERMISSION_DENIED,
-                         "stores do not accept %s from a gateway, because it could impersonate any "
-                         "user: send the command to a store (flotilla -e ADDRESS)",
-                         name)
-               : ERR_OK;
+    const struct node_command *row = find_command(n, name);
+    /* The commands that change access or destroy a namespace are those that need PD_RIGHT_ADMIN and are recorded. */
+    if (row->rights != PD_RIGHT_ADMIN || row->audit == NODE_AUDIT_NEVER)
+        return ERR_OK;
+    return err_set(e, ERR_PERMISSION_DENIED,
+                   "stores do not accept %s from a gateway, because it could impersonate any "
+                   "user: send the command to a store (flotilla -e ADDRESS)",
+                   row->name != NULL ? row->name : "an unknown command");
 }
 
 void node_access_describe(const struct env_peer *peer, char ret[NODE_WHO_MAX])
@@ -579,10 +460,12 @@ struct node_sender node_access_sender(const struct value *arguments)
     return s;
 }
 
-/* Checks whether the first users may be created or imported. As soon as there is a user, this node checks every
- * request, and recognises users by their certificates, so it must use TLS. */
-static err_t check_first_users(const struct node *n, struct err *e)
+err_t node_access_check_first_users(const struct node *n, const struct value *arguments,
+                                    struct err *e)
 {
+    (void)arguments;
+    if (metadata_of(n)->users.count > 0)
+        return ERR_OK;
     if (!metadata_of(n)->users_known)
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "this node has not received the list of users yet: try again soon");
@@ -601,14 +484,21 @@ static err_t check_first_users(const struct node *n, struct err *e)
 
 /* Checks whether a user may use the keys of a command. Returns ERR_OK for a command without keys. Reads the arguments
  * exactly as the command does (commands/key_commands.c, commands/script_assertions.c). */
-static err_t check_command_keys(const struct node *n, const struct pd_user *user, const char *name,
-                                const struct value *arguments, struct err *e)
+static err_t check_command_keys(const struct node *n, const struct pd_user *user,
+                                enum node_command_keys keys, const struct value *arguments,
+                                struct err *e)
 {
-    const struct key_command *c = key_commands,
-                             *end = key_commands + sizeof key_commands / sizeof *key_commands;
-    while (c < end && strcmp(c->name, name) != 0)
-        c++;
-    if (c == end)
+    static const struct key_command {
+        enum node_need need;
+        const char *namespace_name; /* that the command uses if its arguments name none */
+    } uses[] = {
+        [NODE_READS_KEY] = { NEEDS_READ_KEY, "default" },
+        [NODE_READS_RANGE] = { NEEDS_READ_RANGE, "default" },
+        [NODE_READS_ASSERTIONS] = { NEEDS_READ_ALL, "assertions" },
+        [NODE_APPENDS_ASSERTIONS] = { NEEDS_WRITE_ALL, "assertions" },
+    };
+    const struct key_command *c = &uses[keys];
+    if (keys == NODE_USES_NO_KEYS)
         return ERR_OK;
     struct storage_namespace ns;
     bool is_known = node_pd_client_namespace_by_name(
@@ -630,18 +520,13 @@ static err_t check_command_keys(const struct node *n, const struct pd_user *user
     return err_set(e, rc, "%s", why);
 }
 
-err_t node_access_check_command(const struct node *n, const char *name,
-                                const struct value *arguments, struct err *e)
+/* Checks whether the sender of a command has the rights that its row names. */
+static err_t check_sender(const struct node *n, const struct node_command *row,
+                          const struct value *arguments, struct err *e)
 {
     const struct pd_metadata *m = metadata_of(n);
-    const struct command_row *row = find_command(name);
     struct node_sender s = node_access_sender(arguments);
-    if (strcmp(name, "audit.add") == 0) /* nodes send it to each other; a script may not run it */
-        return err_set(e, ERR_UNIMPLEMENTED, "there is no command of that name");
-    bool adds_users = strcmp(name, "user.create") == 0 || strcmp(name, "user.import") == 0;
-    if (m->users.count == 0)
-        return adds_users ? check_first_users(n, e) : ERR_OK;
-    if (s.kind == NODE_SENDER_TRUSTED)
+    if (m->users.count == 0 || s.kind == NODE_SENDER_TRUSTED)
         return ERR_OK;
     const struct pd_user *user =
         s.kind == NODE_SENDER_USER ? pd_users_find(&m->users, s.name) : NULL;
@@ -651,7 +536,7 @@ err_t node_access_check_command(const struct node *n, const char *name,
         return err_set(e, ERR_INVALID_ARGUMENT, "a command has at most %d arguments",
                        (int)ARGUMENTS_MAX);
     if (row->rights == 0 || (user->rights & (row->rights | PD_RIGHT_ADMIN)) != 0)
-        return check_command_keys(n, user, name, arguments, e);
+        return check_command_keys(n, user, row->keys, arguments, e);
     /* if several rights would do, the message names only one */
     uint32_t right = (row->rights & PD_RIGHT_OPERATE) != 0  ? PD_RIGHT_OPERATE
                      : (row->rights & PD_RIGHT_POLICY) != 0 ? PD_RIGHT_POLICY
@@ -661,4 +546,14 @@ err_t node_access_check_command(const struct node *n, const char *name,
                    "flotilla user grant %.*s %s",
                    (int)s.name.len, (const char *)s.name.data, pd_right_name(right),
                    (int)s.name.len, (const char *)s.name.data, pd_right_name(right));
+}
+
+err_t node_access_check_command(const struct node *n, const char *name,
+                                const struct value *arguments, struct err *e)
+{
+    const struct node_command *row = find_command(n, BYTES(name));
+    if (row->is_for_nodes)
+        return err_set(e, ERR_UNIMPLEMENTED, "there is no command of that name");
+    err_t rc = check_sender(n, row, arguments, e);
+    return rc == ERR_OK && row->check != NULL ? row->check(n, arguments, e) : rc;
 }

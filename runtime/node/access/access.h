@@ -49,11 +49,8 @@ struct node_sender node_access_sender(const struct value *arguments);
 err_t node_access_check_command(const struct node *n, const char *name,
                                 const struct value *arguments, struct err *e);
 /* Checks whether stores accept this command from a gateway. They refuse it if it changes who may use the cluster. */
-err_t node_access_check_gateway(const char *name, struct err *e);
-/* For tests: returns true if the table in access.c has the command. Only administrators may run one that is missing
- * there. */
-bool node_access_has_command(const char *name);
-/* For tests: returns the name of command number `i` of that table; NULL: there are no more. */
-const char *node_access_command_name(size_t i);
-/* Returns true if the audit log gets a record when this command is run. */
-bool node_access_is_recorded(const char *name, const struct value *arguments);
+err_t node_access_check_gateway(const struct node *n, struct bytes name, struct err *e);
+/* Checks whether the first users may be created or imported; ERR_OK if there are users. As soon as there is one, this
+ * node checks every request, and recognises users by their certificates, so it must use TLS. */
+err_t node_access_check_first_users(const struct node *n, const struct value *arguments,
+                                    struct err *e);

@@ -11,6 +11,7 @@
 #include "base/test.h"
 #include "env/env_ops.h"
 #include "net/status.h"
+#include "commands/table.h"
 #include "node_int.h"
 #include "pd/audit.h"
 #include "pd/version.h"
@@ -359,7 +360,7 @@ TEST(access_table_above_has_every_method)
     CHECK_EQ(count, sizeof methods / sizeof *methods);
 }
 
-/* Checks that the table in access.c has every command in the file `path`. A command is the text between `before` and
+/* Checks that commands/rows.inc has every command in the file `path`. A command is the text between `before` and
  * `quote`. Returns the number of commands. */
 static unsigned check_commands(const char *path, const char *before, char quote)
 {
@@ -372,7 +373,7 @@ static unsigned check_commands(const char *path, const char *before, char quote)
             if (end == NULL)
                 break;
             *end = '\0';
-            if (!node_access_has_command(name))
+            if (node_command_find(node_commands, BYTES(name)) == NULL)
                 fail_msg("%s: no right is declared for the command %s", path, name);
             count++;
             at = end + 1;
@@ -381,13 +382,10 @@ static unsigned check_commands(const char *path, const char *before, char quote)
     return count;
 }
 
-TEST(access_is_declared_for_every_command_of_scripts)
+TEST(access_is_declared_for_every_command_of_the_console)
 {
-    CHECK(check_commands("lua/admin.lua", "ask '", '\'') > 20);
-    CHECK(check_commands("lua/admin.lua", "ask_region '", '\'') > 0);
-    CHECK(check_commands("lua/admin.lua", "host.call('", '\'') > 5);
     CHECK(check_commands("lua/console.lua", "host.call('", '\'') > 5);
-    CHECK(!node_access_has_command("new.command"));
+    CHECK(node_command_find(node_commands, BYTES("new.command")) == NULL);
 }
 
 TEST(access_changes_on_an_open_connection)
@@ -783,7 +781,7 @@ static const struct {
     { "user.password", "a" },      { "cert.revoke", "a" },        { "cert.unrevoke", "a" },
     { "cert.revoked", "a" },       { "kv.get", "awrp" },          { "kv.scan", "awrp" },
     { "cas.get", "awrp" },         { "cas.scan", "awrp" },        { "assertion.query", "awr" },
-    { "assertion.show", "awr" },   { "assertion.append", "aw" },
+    { "assertion.show", "awr" },   { "assertion.append", "aw" },  { "rights", "awrpoyub" },
 };
 
 /* Checks whether the caller with this letter may run a command with the arguments `words`. */
@@ -807,8 +805,10 @@ TEST(access_of_every_command_for_every_right)
     const char *name;
     size_t declared = 0;
     make_users(f);
-    for (; (name = node_access_command_name(declared)) != NULL; declared++) {
+    for (; (name = node_commands[declared].name) != NULL; declared++) {
         size_t c = 0;
+        if (node_commands[declared].is_for_nodes)
+            continue;
         while (c < count && strcmp(commands[c].name, name) != 0)
             c++;
         if (c == count)
@@ -821,7 +821,7 @@ TEST(access_of_every_command_for_every_right)
                 fail_msg("%s of caller %c: %s", name, *letter, err_name(rc));
         }
     }
-    CHECK_EQ(declared, count);
+    CHECK_EQ(declared, count + 1); /* and audit.add, which no script may run */
     fixture_free(f);
 }
 
@@ -875,9 +875,11 @@ TEST(audit_log_shows_every_argument_of_a_long_command)
 TEST(access_records_a_rebuild_of_indexes_once)
 {
     struct value *arguments = value_new(VALUE_MAP);
-    CHECK(node_access_is_recorded("assertion.reindex", arguments));
+    const struct node_command *reindex =
+        node_command_find(node_commands, BYTES("assertion.reindex"));
+    CHECK(node_command_is_audited(reindex, arguments));
     value_put_text(value_set(arguments, "from"), "a later page");
-    CHECK(!node_access_is_recorded("assertion.reindex", arguments));
+    CHECK(!node_command_is_audited(reindex, arguments));
     value_free(arguments);
 }
 

@@ -6,7 +6,6 @@
 
 #include "access.h"
 #include "base/units.h"
-#include "commands/cluster_commands.h"
 #include "pd/check_proposal.h"
 #include "node_int.h"
 #include "tls/own_certificate.h"

@@ -4,7 +4,6 @@
 
 #include "base/hlc.h"
 #include "base/units.h"
-#include "commands/cluster_commands.h"
 #include "node_int.h"
 #include "pd/tokens.h"
 #include "tls/own_certificate.h"

@@ -7,7 +7,6 @@
 #include "base/container.h"
 #include "base/hex.h"
 #include "base/units.h"
-#include "commands/cluster_commands.h"
 #include "node_int.h"
 #include "pd/users.h"
 #include "pd/version.h"
@@ -76,17 +75,6 @@ static void describe_user(const struct node *n, const struct pd_user *user, stru
 
 /* ---- Changes ------------------------------------------------------------------------------ */
 
-/* Ends the request. After an error, frees request->result. */
-static void end_request(struct node_cluster_request *request, err_t rc)
-{
-    request->rc = rc;
-    if (rc != ERR_OK) {
-        value_free(request->result);
-        request->result = NULL;
-    }
-    request->done(request);
-}
-
 /* Called when a change was written or refused: ends the request. audit.add (PD_CHANGE_NONE) has no result. */
 static void change_ended(struct pd_change *c)
 {
@@ -114,7 +102,7 @@ static void change_ended(struct pd_change *c)
     buf_free(&op->imported);
     err_t rc = c->rc;
     free(op);
-    end_request(request, rc);
+    node_cluster_end(request, rc);
 }
 
 /* Reads the arguments `right`, `namespace` and `prefix` into `c`. Only the rights to keys, read and write, have a
@@ -218,9 +206,10 @@ static bool is_dropped(const struct pd_change *c, uint32_t ns)
     return node_pd_client_is_dropped(op->node->pd_client, ns);
 }
 
-void node_users_change(struct node *n, struct bytes command, const struct value *arguments,
+void node_users_change(struct node *n, const struct value *arguments,
                        struct node_cluster_request *request)
 {
+    struct bytes command = BYTES(request->command->name);
     struct node_sender sender = node_access_sender(arguments);
     struct change_op *op = calloc(1, sizeof *op);
     if (op == NULL)
@@ -257,7 +246,7 @@ void node_users_change(struct node *n, struct bytes command, const struct value 
     if (rc != ERR_OK) {
         buf_free(&op->imported);
         free(op);
-        end_request(request, rc);
+        node_cluster_end(request, rc);
         return;
     }
     fill_record(op, command, arguments);

@@ -1,7 +1,7 @@
 /* Commands that read or change the users and the audit log. They run on the PD leader (pd/users.h). */
 #pragma once
 
-#include "commands/cluster.h"
+#include "dispatcher/dispatcher.h"
 
 struct node_users;
 
@@ -13,5 +13,5 @@ void node_users_free(struct node_users *u); /* call it after the regions have st
 
 /* Runs one of the commands user.create, user.remove, user.grant, user.revoke, user.password, user.import and audit.add.
  * Only for the PD leader. `arguments` must live until request->done is called. */
-void node_users_change(struct node *n, struct bytes command, const struct value *arguments,
+void node_users_change(struct node *n, const struct value *arguments,
                        struct node_cluster_request *request);

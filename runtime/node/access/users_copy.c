@@ -5,7 +5,6 @@
  * Namespaces are copied by name, because their ids differ in another cluster. */
 #include "users_copy.h"
 
-#include "commands/cluster_commands.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
 #include "pd/version.h"

@@ -7,8 +7,7 @@
 #include "assert/assertion_row.h"
 #include "base/codec.h"
 #include "base/pb.h"
-#include "commands/cluster.h"
-#include "commands/cluster_commands.h"
+#include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "pd/version.h"
 
@@ -180,18 +179,14 @@ static void command_done(struct node_cluster_request *request)
 
 /* Refuses a command that a gateway must not send. Accepts all commands of stores. In the arguments of `audit.add`, sets
  * `node` to the gateway's id, so that a gateway cannot write audit records for another node. */
-static err_t check_gateway_command(const struct node_call *call, struct bytes name,
-                                   struct value *arguments, struct err *e)
+static err_t check_gateway_command(const struct node *n, const struct node_call *call,
+                                   struct bytes name, struct value *arguments, struct err *e)
 {
-    char command[40];
     if (!call->request->caller->peer->is_gateway)
         return ERR_OK;
-    /* A name that is too long becomes "". If it were truncated, it could equal the name of another command. */
-    snprintf(command, sizeof command, "%.*s", (int)(name.len < sizeof command ? name.len : 0),
-             (const char *)name.data);
-    if (arguments->kind == VALUE_MAP && strcmp(command, "audit.add") == 0)
+    if (arguments->kind == VALUE_MAP && bytes_equal(name, BYTES("audit.add")))
         value_set_u64(arguments, "node", call->request->caller->store);
-    return node_access_check_gateway(command, e);
+    return node_access_check_gateway(n, name, e);
 }
 
 /* Runs a command that another node has forwarded. Field numbers of DriverAskRequest: name 1, arguments 2 (packed
@@ -215,7 +210,7 @@ static void handle_command(void *user, const struct node_call *call)
     }
     err_t rc = value_unpack(arguments, &q->arguments, &e);
     if (rc == ERR_OK)
-        rc = check_gateway_command(call, name, q->arguments, &e);
+        rc = check_gateway_command(d->node, call, name, q->arguments, &e);
     if (rc != ERR_OK) {
         node_call_fail(&q->call, rc, e.msg, /* backoff_ms */ 0);
         value_free(q->arguments);

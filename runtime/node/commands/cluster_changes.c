@@ -9,7 +9,6 @@
 #include "monitoring/region_health.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"
-#include "pd/flags.h"
 #include "pd/version.h"
 
 /* ---- Namespaces --------------------------------------------------------------------------- */
@@ -70,15 +69,6 @@ NODE_CLUSTER_COMMAND(alter_namespace)
 }
 
 /* ---- Stores ------------------------------------------------------------------------------- */
-
-NODE_CLUSTER_COMMAND(set_flags)
-{
-    uint64_t id = value_get_u64(arguments, "id", 0);
-    *durable = true;
-    value_put_map(ret);
-    value_set_u64(ret, "id", id);
-    return pd_flags_set(n->pd, id, value_get(arguments, "flags"), ret, e);
-}
 
 static err_t set_desired_state(struct node *n, const struct value *arguments,
                                enum pd_desired_state wanted, struct value *ret, bool *durable,
@@ -181,7 +171,7 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
             : "");
     rc = pd_propose(n->pd, p, by, e);
     /* A move takes long, so it is answered as soon as the PD's decision is durable. The same holds for the cancellation
-     * of a move. A split, merge or leader transfer is a single operator, and cluster.c waits for its result. */
+     * of a move. A split, merge or leader transfer is a single operator, and the dispatcher waits for its result. */
     *durable = p->kind == PD_MOVE || p->kind == PD_CANCEL;
     value_put_map(ret);
     value_put_u64(value_set(ret, "region"), p->region_id);

@@ -1,5 +1,4 @@
 /* Lists the regions of a cluster with 10,000 regions. */
-#include "cluster.h"
 #include "cluster_commands.h"
 
 #include "base/test.h"

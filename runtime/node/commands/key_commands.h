@@ -4,10 +4,10 @@
  *   the leader of the key's region    for keys and indexes
  *   any store with a replica          for keys of an eventual namespace
  *
- * Other stores answer NOT_LEADER and name the leader, if they know it. cluster.c then forwards the command. */
+ * Other stores answer NOT_LEADER and name the leader, if they know it. The dispatcher then forwards the command. */
 #pragma once
 
-#include "cluster.h"
+#include "dispatcher/dispatcher.h"
 
 struct node;
 

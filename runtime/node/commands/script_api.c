@@ -1,7 +1,7 @@
-/* What scripts can request from the node, by name. The table is in runtime/script/README.md.
+/* What scripts can request from the node, by name. The table is in rows.inc.
  *
  *   host.call(name, arguments) --> node_script_api --> about this node: answered here
- *                                              --> about keys and the cluster: on the store that can answer (cluster.h)
+ *                                              --> about keys and the cluster: on the store that can answer (dispatcher/)
  *
  * Commands about this node only read, except for `config.set`, `log.level`, `net.cut` and those of `flotilla recover`
  * (recover_commands.h). Commands about assertions are requests like those of clients (script_assertions.h). */
@@ -15,17 +15,14 @@
 #include "base/container.h"
 #include "config/load.h"
 #include "node/command.h"
-#include "recover_commands.h"
 #include "script/direct_call.h"
-#include "script_assertions.h"
 
-enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, LINES_MAX = 200 };
-#define SCAN_NS UINT64_C(10000000000) /* time limit of a scan over any number of regions */
+enum { LINES_MAX = 200 };
 
 /* ---- The log ------------------------------------------------------------------------------ */
 
 /* Sets the level of the log, if the arguments have one. The result is the level. */
-static void log_level(struct node *n, const struct value *arguments, struct script_call *call)
+void node_log_level(struct node *n, const struct value *arguments, struct script_call *call)
 {
     struct bytes text = value_get_bytes(arguments, "level", (struct bytes){ 0 });
     char word[16];
@@ -51,7 +48,7 @@ static void log_level(struct node *n, const struct value *arguments, struct scri
 }
 
 /* Changes an option. The change is lost when the node stops. The result is the new value, in the unit of the option. */
-static void set_option(struct node *n, const struct value *arguments, struct script_call *call)
+void node_set_option(struct node *n, const struct value *arguments, struct script_call *call)
 {
     char name[64], text[64]; /* longer than all names and values that are allowed */
     struct bytes given_name = value_get_bytes(arguments, "name", BYTES(""));
@@ -79,7 +76,7 @@ static void add_line(void *user, struct bytes line)
     value_put_bytes(value_add(user), line);
 }
 
-static void log_tail(struct node *n, const struct value *arguments, struct script_call *call)
+void node_log_tail(struct node *n, const struct value *arguments, struct script_call *call)
 {
     double lines = value_get_number(arguments, "lines", 20);
     struct value *list = value_new(VALUE_LIST);
@@ -91,7 +88,7 @@ static void log_tail(struct node *n, const struct value *arguments, struct scrip
 /* ---- Faults ------------------------------------------------------------------------------- */
 
 /* Drops all messages to the stores in the argument `stores`, for tests and demos. */
-static void net_cut(struct node *n, const struct value *arguments, struct script_call *call)
+void node_net_cut(struct node *n, const struct value *arguments, struct script_call *call)
 {
     uint64_t stores[NODE_PARTITION_MAX];
     unsigned count = 0;
@@ -117,53 +114,6 @@ static void net_cut(struct node *n, const struct value *arguments, struct script
     script_call_reply(call, ERR_OK, NULL, result);
 }
 
-/* ---- The commands about this node --------------------------------------------------------- */
-
-/* Runs a command about this node, or about assertions. */
-static void run_node_command(struct node *n, const char *name, const struct value *arguments,
-                             struct script_call *call)
-{
-    static const struct {
-        const char *name;
-        struct value *(*make)(struct node *n, const struct value *arguments);
-    } immediate[] = {
-        /* commands whose result is returned at once */
-        { "status", node_info_status },      { "metrics", node_info_metrics },
-        { "store.known", node_info_stores }, { "region.here", node_info_regions },
-        { "config.show", node_info_config }, { "recover.inspect", node_recovery_inspect },
-    };
-    for (size_t i = 0; i < sizeof immediate / sizeof *immediate; i++) {
-        if (strcmp(name, immediate[i].name) == 0) {
-            script_call_reply(call, ERR_OK, NULL, immediate[i].make(n, arguments));
-            return;
-        }
-    }
-    static const struct {
-        const char *name;
-        void (*request)(struct node *n, const struct value *arguments, struct script_call *call);
-    } deferred[] = {
-        /* commands that reply themselves, at once or later */
-        { "config.set", set_option },
-        { "log.level", log_level },
-        { "log.tail", log_tail },
-        { "net.cut", net_cut },
-        { "recover.commit", node_recovery_commit },
-        { "recover.drop", node_recovery_drop },
-        { "recover.plan", node_recovery_plan },
-        { "recover.restart", node_recovery_restart },
-        { "assertion.query", node_script_query_assertions },
-        { "assertion.show", node_script_show_assertion },
-        { "assertion.append", node_script_append_assertions },
-    };
-    for (size_t i = 0; i < sizeof deferred / sizeof *deferred; i++) {
-        if (strcmp(name, deferred[i].name) == 0) {
-            deferred[i].request(n, arguments, call);
-            return;
-        }
-    }
-    script_call_reply(call, ERR_UNIMPLEMENTED, "there is no command of that name", NULL);
-}
-
 /* ---- The commands about the cluster ------------------------------------------------------- */
 
 struct cluster_op {
@@ -178,92 +128,22 @@ static void cluster_answered(struct node_cluster_request *request)
     free(op);
 }
 
-/* ---- Scans -------------------------------------------------------------------------------- */
-
-/* A scan over several regions, one after the other. Each response has the key from which the next request continues. */
-struct scan {
-    struct node_cluster_request request;
-    struct node *node;
-    struct script_call *call;
-    char name[16];           /* "kv.scan" or "cas.scan" */
-    struct value *arguments; /* arguments of the next request */
-    struct value *rows;
-    uint64_t bytes; /* of the values in `rows` */
-    double limit;
-    uint64_t deadline; /* env_now() after which no further region is scanned */
-};
-
-/* Replies with the rows or the error, and frees the scan. */
-static void scan_end(struct scan *s, err_t rc, const char *error)
-{
-    if (rc != ERR_OK) {
-        value_free(s->rows);
-        s->rows = NULL;
-    }
-    script_call_reply(s->call, rc, error, s->rows);
-    value_free(s->arguments);
-    free(s);
-}
-
-/* A region has answered: adds its rows to the result, and scans the next region if there is more to read. */
-static void scan_answered(struct node_cluster_request *request)
-{
-    struct scan *s = container_of(request, struct scan, request);
-    if (request->rc != ERR_OK) {
-        scan_end(s, request->rc, request->error.msg);
-        return;
-    }
-    const struct value *rows = value_get(request->result, "rows");
-    struct bytes next = value_get_bytes(request->result, "next", (struct bytes){ 0 });
-    for (size_t i = 0; rows != NULL && rows->kind == VALUE_LIST && i < rows->count; i++) {
-        value_put_copy(value_add(s->rows), &rows->items[i]);
-        s->bytes += value_get_bytes(&rows->items[i], "value", BYTES("")).len;
-    }
-    double rows_left = s->limit - (double)s->rows->count;
-    bool more = next.len > 0 && rows_left >= 1;
-    value_put_bytes(value_set(s->arguments, "from"), next);
-    value_put_number(value_set(s->arguments, "limit"), rows_left);
-    value_free(request->result);
-    if (s->bytes > s->node->config.policy.session_memory_bytes)
-        scan_end(s, ERR_TOO_LARGE,
-                 "the values exceed policy.session_memory_bytes: use a smaller limit");
-    else if (!more)
-        scan_end(s, ERR_OK, NULL);
-    else if (script_call_is_abandoned(s->call))
-        scan_end(s, ERR_CANCELLED, "the statement has ended");
-    else if (env_now(s->node->env) >= s->deadline)
-        scan_end(s, ERR_DEADLINE_EXCEEDED, "the result has too many regions: use a smaller range");
-    else
-        node_cluster_run(s->node, s->name, s->arguments, &s->request);
-}
-
-static void start_scan(struct node *n, const char *name, const struct value *arguments,
-                       struct script_call *call)
-{
-    struct scan *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort(); /* no memory for a small struct */
-    s->request.done = scan_answered;
-    s->node = n;
-    s->call = call;
-    snprintf(s->name, sizeof s->name, "%s", name);
-    s->arguments = value_new(VALUE_MAP);
-    if (arguments != NULL && arguments->kind == VALUE_MAP)
-        value_put_copy(s->arguments, arguments);
-    s->rows = value_new(VALUE_LIST);
-    s->limit = value_get_number(s->arguments, "limit", ROWS_DEFAULT);
-    s->limit = s->limit > ROWS_MAX ? ROWS_MAX : s->limit;
-    s->deadline = env_now(n->env) + SCAN_NS;
-    node_cluster_run(n, s->name, s->arguments, &s->request);
-}
-
 /* Runs a command of a script. Answers `call` before it returns, or later. */
 static void run_command(void *user, const char *name, const struct value *arguments,
                         struct script_call *call)
 {
     struct node *n = user;
-    if (!node_cluster_has_command(name)) {
-        run_node_command(n, name, arguments, call);
+    const struct node_command *c = node_command_find(n->commands, BYTES(name));
+    if (c != NULL && c->describe != NULL) {
+        script_call_reply(call, ERR_OK, NULL, c->describe(n, arguments));
+        return;
+    }
+    if (c != NULL && c->reply != NULL) {
+        c->reply(n, arguments, call);
+        return;
+    }
+    if (c == NULL || c->place == NODE_RUNS_HERE) {
+        script_call_reply(call, ERR_UNIMPLEMENTED, "there is no command of that name", NULL);
         return;
     }
     /* Refuse a `name` that is given but empty: the PD leader would treat it as absent, and list all users. The default
@@ -272,10 +152,6 @@ static void run_command(void *user, const char *name, const struct value *argume
         value_get_bytes(arguments, "name", BYTES("all")).len == 0) {
         script_call_reply(call, ERR_NOT_FOUND, "there is no user \"\": see flotilla user list",
                           NULL);
-        return;
-    }
-    if (strcmp(name, "kv.scan") == 0 || strcmp(name, "cas.scan") == 0) {
-        start_scan(n, name, arguments, call);
         return;
     }
     struct cluster_op *op = calloc(1, sizeof *op);
@@ -292,10 +168,7 @@ static void run_command(void *user, const char *name, const struct value *argume
 static err_t check_rights(void *user, const char *name, const struct value *arguments,
                           struct err *e)
 {
-    err_t rc = node_access_check_command(user, name, arguments, e);
-    return rc == ERR_OK && strcmp(name, "cert.revoke") == 0
-               ? node_revoked_check_not_own(user, arguments, e)
-               : rc;
+    return node_access_check_command(user, name, arguments, e);
 }
 
 /* Called when a command of a script has ended. Writes it to the audit log if it was refused, or if commands of its
@@ -304,11 +177,10 @@ static void record_command(void *user, const char *name, const struct value *arg
                            const char *error, bool refused)
 {
     struct node *n = user;
-    /* the PD leader writes the audit record of a changed user together with the change */
-    bool recorded_by_pd_leader =
-        rc == ERR_OK && strncmp(name, "user.", 5) == 0 && strcmp(name, "user.export") != 0;
+    const struct node_command *c = node_command_find(n->commands, BYTES(name));
+    bool is_recorded_already = c != NULL && c->audit == NODE_AUDIT_WITH_CHANGE && rc == ERR_OK;
     refused = refused || rc == ERR_PERMISSION_DENIED;
-    if (refused || (node_access_is_recorded(name, arguments) && !recorded_by_pd_leader))
+    if (refused || c == NULL || (node_command_is_audited(c, arguments) && !is_recorded_already))
         node_audit_command(n->audit, name, arguments, rc, error, refused);
 }
 

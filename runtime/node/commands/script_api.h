@@ -12,3 +12,6 @@ struct value *node_info_stores(struct node *n, const struct value *arguments);
 /* lists the regions that have a replica on this store */
 struct value *node_info_regions(struct node *n, const struct value *arguments);
 struct value *node_info_config(struct node *n, const struct value *arguments);
+
+/* These commands are in script_api.c. */
+node_command_reply node_set_option, node_log_level, node_log_tail, node_net_cut;

@@ -1,6 +1,7 @@
 #include "store_commands.h"
 
 #include "node_int.h"
+#include "pd/flags.h"
 #include "storage/rows.h"
 
 static void answer(struct node_cluster_request *request, err_t rc, struct value *result)
@@ -63,4 +64,28 @@ void node_store_confirm_drop(struct node *n, const struct value *arguments,
     else
         answer(request, err_set(&request->error, ERR_SERVER_IS_BUSY, "the drop is not saved yet"),
                NULL);
+}
+
+static void flags_saved(struct pd_wait *w)
+{
+    struct node_cluster_request *request = container_of(w, struct node_cluster_request, wait);
+    node_cluster_end(request, w->rc == ERR_OK ? ERR_OK
+                                              : err_set(&request->error, ERR_NOT_LEADER,
+                                                        "the PD leader has changed"));
+}
+
+void node_store_set_flags(struct node *n, const struct value *arguments,
+                          struct node_cluster_request *request)
+{
+    uint64_t id = value_get_u64(arguments, "id", 0);
+    request->result = value_new(VALUE_MAP);
+    value_set_u64(request->result, "id", id);
+    err_t rc =
+        pd_flags_set(n->pd, id, value_get(arguments, "flags"), request->result, &request->error);
+    request->leader = rc == ERR_NOT_LEADER ? node_pd_client_leader(n->pd_client) : 0;
+    request->wait.done = flags_saved;
+    if (rc == ERR_OK)
+        pd_wait(n->pd, &request->wait);
+    else
+        node_cluster_end(request, rc);
 }

@@ -1,15 +1,15 @@
-/* Commands that run on the store that their argument `id` names. On any other node they end with ERR_NOT_LEADER, so
- * that cluster.c forwards them to that store. */
+/* Commands about the store that their argument `id` names. All but store.set run on that store: on any other node they
+ * end with ERR_NOT_LEADER, so that the dispatcher forwards them. */
 #pragma once
 
-#include "cluster.h"
+#include "dispatcher/dispatcher.h"
 
 /* store.compact: begins a full compaction (storage/rows.h), and answers like store.compaction. */
-void node_store_compact(struct node *n, const struct value *arguments,
-                        struct node_cluster_request *request);
+node_command_start node_store_compact;
 /* store.compaction: the size of the store's database, and whether its last full compaction has ended. */
-void node_store_compaction(struct node *n, const struct value *arguments,
-                           struct node_cluster_request *request);
+node_command_start node_store_compaction;
 /* store.confirm_drop { namespace_id }: ERR_SERVER_IS_BUSY until the store has saved the drop (drop/drop.h). */
-void node_store_confirm_drop(struct node *n, const struct value *arguments,
-                             struct node_cluster_request *request);
+node_command_start node_store_confirm_drop;
+/* store.set: runs as a command for the leader of region 1, so that it is repeated under the next leader. That is safe,
+ * because it is idempotent. It is needed, because the flags of an earlier command often move this leadership. */
+node_command_start node_store_set_flags;

@@ -9,7 +9,7 @@
  * 3. The row of a dropped namespace stays, so its id is never used again. */
 #pragma once
 
-#include "commands/cluster.h"
+#include "dispatcher/dispatcher.h"
 
 struct node_drops;
 

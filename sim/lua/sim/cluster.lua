@@ -1,6 +1,10 @@
 -- The class of a simulated cluster: its state, and its requests to the PD leader. The other files of this folder add
 -- methods to it. Those whose names begin with _ are not for specs.
 
+local core = require 'flotilla.simcore'
+
+local scan = assert(loadstring(core.scripts()['lib/scan.lua'], '@lib/scan.lua'))()
+
 ---@class Sim.Cluster
 ---@field seed integer
 ---@field scripts table<string, string>   the files of the nodes' lua_dir: name -> text; other names give the shipped scripts
@@ -39,7 +43,7 @@ end
 ---@param name string
 ---@param arguments? table
 function cluster:ask(name, arguments)
-  local answer = self:_request(name, arguments)
+  local answer = scan.with_pages(function(...) return self:_request(...) end)(name, arguments)
   if name == 'policy.list' then self:_mark_seen(answer.last_error) end
   for _, decision in ipairs(name == 'policy.decisions' and answer or name == 'plan.last' and { answer } or {}) do
     self:_mark_seen(decision.error)

@@ -1,17 +1,13 @@
-#include "cluster.h"
+#include "dispatcher.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
-#include "cluster/pd_client.h"
 #include "base/pb.h"
-#include "cluster_commands.h"
-#include "key_commands.h"
-#include "net/status.h"
 #include "cluster/other_stores.h"
+#include "cluster/pd_client.h"
+#include "net/status.h"
 #include "node_int.h"
-#include "pd/check_proposal.h"
-#include "access/users.h"
-#include "store_commands.h"
 
 #define MS         UINT64_C(1000000)
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */
@@ -22,119 +18,7 @@
 #define RETRY_NS (100 * MS) /* pause before another attempt */
 enum { TRIES_MAX = 4 };     /* to how many stores a command is sent before a pause */
 
-static const struct {
-    const char *name;
-    /* Runs the command, or only starts it if its kind is STEP. Sets `*durable` if the response must wait until the PD's
-     * change is durable. NULL if the kind is USERS. */
-    err_t (*answer)(struct node *n, const struct value *arguments, struct value *result,
-                    bool *durable, struct err *e);
-    enum {
-        READS,   /* may be repeated after a lost response */
-        CHANGES, /* may not be repeated: it would change something twice */
-        WAITS,   /* as CHANGES, but is tried again for up to WAIT_NS while the PD says "soon" */
-        STEP,    /* changes a region; the response is sent when that is done, or after `wait_ms` */
-        USERS,   /* runs in node_users_change() */
-    } kind;
-} commands[] = {
-    { "cluster.overview", node_cluster_overview, READS },
-    { "cluster.heat", node_cluster_heat, READS },
-    { "namespace.list", node_cluster_namespaces, READS },
-    { "namespace.alter", node_cluster_alter_namespace, CHANGES },
-    { "store.list", node_cluster_stores, READS },
-    { "store.drain", node_cluster_drain, CHANGES },
-    { "store.serve", node_cluster_serve, CHANGES },
-    { "store.remove", node_cluster_remove, WAITS },
-    { "cluster.finalize", node_cluster_finalize, READS }, /* a change, but idempotent */
-    { "region.list", node_cluster_regions, READS },
-    { "region.show", node_cluster_region, READS },
-    { "region.at", node_cluster_at, READS },
-    { "region.split", node_cluster_split, STEP },
-    { "region.move", node_cluster_move, CHANGES },
-    { "region.merge", node_cluster_merge, STEP },
-    { "region.cancel", node_cluster_cancel, CHANGES },
-    { "region.transfer", node_cluster_transfer, STEP },
-    { "region.release", node_cluster_release, READS }, /* a change, but idempotent */
-    { "region.check", node_cluster_check, READS },
-    { "catalog.show", node_cluster_catalog, READS },
-    { "policy.decisions", node_cluster_decisions, READS },
-    { "policy.rules", node_cluster_rules, READS },
-    { "policy.adopt", node_cluster_adopt, READS }, /* a change, but idempotent */
-    { "plan.last", node_cluster_plan, READS },
-    { "cert.revoke", node_cluster_cert_revoke, CHANGES },
-    { "cert.unrevoke", node_cluster_cert_unrevoke, CHANGES },
-    { "cert.revoked", node_cluster_cert_revoked, READS },
-    { "token.list", node_cluster_tokens, READS },
-    { "token.revoke", node_cluster_token_revoke, CHANGES },
-    { "user.list", node_cluster_users, READS },
-    { "user.export", node_cluster_user_export, READS },
-    { "user.import", NULL, USERS },
-    { "user.create", NULL, USERS },
-    { "user.remove", NULL, USERS },
-    { "user.grant", NULL, USERS },
-    { "user.revoke", NULL, USERS },
-    { "user.password", NULL, USERS },
-    { "audit.list", node_cluster_audit, READS },
-    { "audit.verify", node_cluster_audit_verify, READS },
-    { "audit.add", NULL, USERS },
-};
-enum { COMMANDS = sizeof commands / sizeof *commands };
-
-/* Runs a command that needs the leader of a region (key_commands.h) or a certain store (store_commands.h)
- * instead of the PD leader. */
-typedef void region_command(struct node *n, const struct value *arguments,
-                            struct node_cluster_request *request);
-
-static region_command set_flags;
-
-/* Returns the function of a command that needs the leader of a region. NULL: `name` is another command, or none. */
-static region_command *find_region_command(struct bytes name)
-{
-    static const struct {
-        const char *name;
-        region_command *request;
-    } run_on_leader[] = {
-        { "kv.get", node_keys_get },
-        { "kv.scan", node_keys_scan },
-        { "cas.get", node_keys_cas_get },
-        { "cas.scan", node_keys_cas_scan },
-        { "tso", node_keys_tso },
-        { "namespace.create", node_keys_create },
-        { "assertion.reindex", node_keys_reindex },
-        { "namespace.drop", node_drop },
-        { "store.compact", node_store_compact },
-        { "store.compaction", node_store_compaction },
-        { "store.confirm_drop", node_store_confirm_drop },
-        { "store.set", set_flags },
-    };
-    for (size_t i = 0; i < sizeof run_on_leader / sizeof *run_on_leader; i++)
-        if (bytes_equal(BYTES(run_on_leader[i].name), name))
-            return run_on_leader[i].request;
-    return NULL;
-}
-
-/* Returns the index of a command in `commands`; COMMANDS: it is not there. */
-static size_t command_index(struct bytes name)
-{
-    size_t i = 0;
-    while (i < COMMANDS && !bytes_equal(BYTES(commands[i].name), name))
-        i++;
-    return i;
-}
-
-/* Returns true if the command is not idempotent. */
-static bool must_not_run_twice(struct bytes name)
-{
-    size_t i = command_index(name);
-    region_command *run = find_region_command(name);
-    return i < COMMANDS ? commands[i].kind != READS : run == node_keys_create || run == node_drop;
-}
-
-bool node_cluster_has_command(const char *name)
-{
-    return command_index(BYTES(name)) < COMMANDS || find_region_command(BYTES(name)) != NULL;
-}
-
-static void end_request(struct node_cluster_request *request, err_t rc)
+void node_cluster_end(struct node_cluster_request *request, err_t rc)
 {
     request->rc = rc;
     if (rc != ERR_OK) {
@@ -179,7 +63,7 @@ static void end_step(struct node_cluster_request *request, err_t rc)
 {
     env_timer_stop(request->node->env, &request->timer);
     list_remove(&request->link);
-    end_request(request, rc);
+    node_cluster_end(request, rc);
 }
 
 static void step_succeeded(struct node_cluster_request *request)
@@ -221,8 +105,7 @@ static void handle_lost_pd_leadership(struct node_cluster_request *request,
 static bool took_effect_late(struct node_cluster_request *request)
 {
     struct pd_region_view r;
-    return request->has_failed_before &&
-           commands[request->command].answer == node_cluster_transfer &&
+    return request->transfer_has_failed &&
            pd_find_region(request->node->pd, value_get_u64(request->arguments, "id", 0), &r) &&
            r.leader_store == value_get_u64(request->arguments, "store", 0);
 }
@@ -236,8 +119,8 @@ static bool begin_step(struct node_cluster_request *request)
     bool durable;
     value_put_nil(request->result);
     request->error = (struct err){ 0 };
-    err_t rc = commands[request->command].answer(n, request->arguments, request->result, &durable,
-                                                 &request->error);
+    err_t rc =
+        request->command->answer(n, request->arguments, request->result, &durable, &request->error);
     if (rc == ERR_OK)
         request->decision = pd_decision(n->pd, 0)->id; /* the newest decision is this command's */
     else if (took_effect_late(request)) {
@@ -251,7 +134,7 @@ static bool begin_step(struct node_cluster_request *request)
     return rc == ERR_OK;
 }
 
-/* Drives a command of the kind STEP: starts its change of a region, unless it was started before, and ends the command
+/* Drives a command of NODE_RUNS_ON_PD_UNTIL_DONE: starts its change of a region, unless it was started before, and ends the command
  * when the change is done. Until then `timer` calls this function again. */
 static void poll_step(struct env_timer *timer)
 {
@@ -271,7 +154,7 @@ static void poll_step(struct env_timer *timer)
         /* Usually a change fails because the region or its leader had just changed. So the command tries again until
          * its time is over. */
         request->decision = 0;
-        request->has_failed_before = true;
+        request->transfer_has_failed = proposal->kind == PD_TRANSFER_LEADER;
         env_timer_start(n->env, &request->timer, RETRY_NS);
     } else if (has_result && !proposal->done) {
         end_step(request, err_set(&request->error, ERR_FAILED_PRECONDITION,
@@ -290,15 +173,14 @@ static void poll_step(struct env_timer *timer)
 
 /* Runs a command that may wait: `poll` drives it. It waits at most as long as the argument `wait_ms` says, and never
  * longer than WAIT_NS. */
-static void run_waiting(struct node *n, size_t command, const struct value *arguments,
+static void run_waiting(struct node *n, const struct value *arguments,
                         void (*poll)(struct env_timer *timer), struct node_cluster_request *request)
 {
     double wait_ns = value_get_number(arguments, "wait_ms", -1) * MS;
     request->node = n;
-    request->command = command;
     request->arguments = arguments;
     request->decision = 0;
-    request->has_failed_before = false;
+    request->transfer_has_failed = false;
     request->until =
         env_now(n->env) + (wait_ns >= 0 && wait_ns < WAIT_NS ? (uint64_t)wait_ns : WAIT_NS);
     request->timer = (struct env_timer){ .fire = poll };
@@ -316,7 +198,7 @@ static void durable_wait_done(struct pd_wait *w)
     if (w->rc != ERR_OK)
         err_set(&request->error, ERR_UNDETERMINED,
                 "the PD leader has changed before this was durable: check whether it was done");
-    end_request(request, w->rc == ERR_OK ? ERR_OK : ERR_UNDETERMINED);
+    node_cluster_end(request, w->rc == ERR_OK ? ERR_OK : ERR_UNDETERMINED);
 }
 
 /* Ends a command that has run: at once, or when its change is durable. */
@@ -324,38 +206,14 @@ static void end_when_durable(struct node *n, struct node_cluster_request *reques
                              bool durable)
 {
     if (rc != ERR_OK || !durable) {
-        end_request(request, rc);
+        node_cluster_end(request, rc);
         return;
     }
     request->wait.done = durable_wait_done;
     pd_wait(n->pd, &request->wait);
 }
 
-static void flags_saved(struct pd_wait *w)
-{
-    struct node_cluster_request *request = container_of(w, struct node_cluster_request, wait);
-    end_request(request, w->rc == ERR_OK ? ERR_OK
-                                         : err_set(&request->error, ERR_NOT_LEADER,
-                                                   "the PD leader has changed"));
-}
-
-/* Runs store.set as a command for the leader of region 1, so that it is repeated under the next leader. That is safe,
- * because it is idempotent. It is needed, because the flags of an earlier command often move this leadership. */
-static void set_flags(struct node *n, const struct value *arguments,
-                      struct node_cluster_request *request)
-{
-    bool durable = false;
-    request->result = value_new(VALUE_NIL);
-    err_t rc = node_cluster_set_flags(n, arguments, request->result, &durable, &request->error);
-    request->leader = rc == ERR_NOT_LEADER ? node_pd_client_leader(n->pd_client) : 0;
-    request->wait.done = flags_saved;
-    if (rc == ERR_OK)
-        pd_wait(n->pd, &request->wait);
-    else
-        end_request(request, rc);
-}
-
-/* Drives a command of the kind WAITS. ERR_SERVER_IS_BUSY means that it has changed nothing. */
+/* Drives a command of NODE_RUNS_ON_PD_UNTIL_FREE. ERR_SERVER_IS_BUSY means that it has changed nothing. */
 static void poll_change(struct env_timer *timer)
 {
     struct node_cluster_request *request = container_of(timer, struct node_cluster_request, timer);
@@ -367,8 +225,8 @@ static void poll_change(struct env_timer *timer)
     }
     value_put_nil(request->result);
     request->error = (struct err){ 0 };
-    err_t rc = commands[request->command].answer(n, request->arguments, request->result, &durable,
-                                                 &request->error);
+    err_t rc =
+        request->command->answer(n, request->arguments, request->result, &durable, &request->error);
     if (rc == ERR_SERVER_IS_BUSY && env_now(n->env) < request->until) {
         env_timer_start(n->env, &request->timer, RETRY_NS);
         return;
@@ -380,37 +238,32 @@ static void poll_change(struct env_timer *timer)
 void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,
                            struct node_cluster_request *request)
 {
-    size_t i = command_index(name);
+    const struct node_command *c = node_command_find(n->commands, name);
     bool durable = false;
+    request->command = c;
     request->error = (struct err){ 0 };
     request->leader = 0;
-    region_command *run_on_leader = find_region_command(name);
-    if (run_on_leader != NULL) {
-        run_on_leader(n, arguments, request);
+    if (c != NULL && c->place == NODE_RUNS_ON_LEADER) {
+        c->start(n, arguments, request);
         return;
     }
     request->result = value_new(VALUE_NIL);
-    if (i == COMMANDS) {
-        end_request(request, err_set(&request->error, ERR_UNIMPLEMENTED,
-                                     "there is no command of that name"));
-        return;
-    }
-    if (!pd_is_leader(n->pd)) {
+    if (c == NULL || c->place == NODE_RUNS_HERE) {
+        node_cluster_end(request, err_set(&request->error, ERR_UNIMPLEMENTED,
+                                          "there is no command of that name"));
+    } else if (!pd_is_leader(n->pd)) {
         request->leader = node_pd_client_leader(n->pd_client);
-        end_request(request,
-                    err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
-        return;
+        node_cluster_end(
+            request, err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
+    } else if (c->place != NODE_RUNS_ON_PD) {
+        run_waiting(n, arguments, c->place == NODE_RUNS_ON_PD_UNTIL_DONE ? poll_step : poll_change,
+                    request);
+    } else if (c->start != NULL) {
+        c->start(n, arguments, request);
+    } else {
+        err_t rc = c->answer(n, arguments, request->result, &durable, &request->error);
+        end_when_durable(n, request, rc, durable);
     }
-    if (commands[i].kind == STEP || commands[i].kind == WAITS) {
-        run_waiting(n, i, arguments, commands[i].kind == STEP ? poll_step : poll_change, request);
-        return;
-    }
-    if (commands[i].kind == USERS) {
-        node_users_change(n, name, arguments, request);
-        return;
-    }
-    err_t rc = commands[i].answer(n, arguments, request->result, &durable, &request->error);
-    end_when_durable(n, request, rc, durable);
 }
 
 /* ---- Forwarding a command ----------------------------------------------------------------- */
@@ -424,10 +277,10 @@ struct forwarded_request {
     /* for a command that needs the leader of a region: the attempt to run it on this store */
     struct node_cluster_request here;
     /* function of a command that needs the leader of a region; NULL: the command needs the PD leader */
-    region_command *run_on_leader;
+    node_command_start *run_on_leader;
     uint64_t leader;         /* the region's leader; 0: not known */
     struct value *arguments; /* kept for another attempt on this store while no leader is known */
-    bool only_once;          /* must_not_run_twice() */
+    bool only_once;          /* NODE_MAY_RUN_ONCE */
     struct env_timer retry;
     struct net_peer_call call;
     struct buf body;
@@ -446,7 +299,7 @@ static void end_forwarded(struct forwarded_request *p, err_t rc)
     value_free(p->arguments);
     buf_free(&p->body);
     free(p);
-    end_request(request, rc);
+    node_cluster_end(request, rc);
 }
 
 /* Called when no store could run the command. A region without a leader soon gets one, so a command for a region's
@@ -573,7 +426,9 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
                       struct node_cluster_request *request)
 {
     struct buf packed = { 0 };
-    region_command *run_on_leader = find_region_command(BYTES(name));
+    const struct node_command *c = node_command_find(n->commands, BYTES(name));
+    assert(c != NULL && c->place != NODE_RUNS_HERE);
+    node_command_start *run_on_leader = c->place == NODE_RUNS_ON_LEADER ? c->start : NULL;
     if (run_on_leader == NULL && pd_is_leader(n->pd)) {
         node_cluster_run_here(n, BYTES(name), arguments, request);
         return;
@@ -587,7 +442,7 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     p->node = n;
     p->request = request;
     p->run_on_leader = run_on_leader;
-    p->only_once = must_not_run_twice(BYTES(name));
+    p->only_once = c->repeat == NODE_MAY_RUN_ONCE;
     p->retry.fire = retry_fired;
     list_init(&p->link);
     p->deadline = env_now(n->env) + TIMEOUT_NS;
@@ -597,6 +452,7 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     buf_free(&packed);
     if (run_on_leader != NULL) {
         p->here.done = local_done;
+        p->here.command = c;
         p->arguments = value_new(VALUE_NIL);
         value_put_copy(p->arguments, arguments != NULL ? arguments : &nothing);
         run_on_leader(n, p->arguments, &p->here);
