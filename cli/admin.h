@@ -1,4 +1,4 @@
-/* Running admin verbs of the node (admin.c). */
+/* Calls an admin verb of the node. A verb takes a JSON object and returns JSON. */
 #pragma once
 
 #include "base/value.h"
@@ -8,7 +8,3 @@
  * it), or prints an error and returns the exit code. */
 int admin_call(struct cli *cli, const char *verb, const struct value *arguments,
                struct value **ret);
-/* Connects, runs a verb and prints its result. Returns the exit code. Frees the content of `arguments`. */
-int admin_run(struct cli *cli, const char *verb, struct value *arguments);
-/* Runs the verb of the command cli->command, with the command's arguments and options. Returns the exit code. */
-int admin_run_command(struct cli *cli, int argc, char **argv);

@@ -1,5 +1,5 @@
-/* The program `flotilla`. Each file with commands has a table that describes them. Parsing, help, the man page and
- * completion use these tables.
+/* The program `flotilla`. Each C file with commands has a table that describes them. The other commands are made from
+ * admin verbs. They, help and completion are written in Lua (primitives.h).
  *
  *      flotilla kv get --cas k1 -o json
  *               ------ ----- -- ------- a global option, allowed anywhere
@@ -44,10 +44,7 @@ struct cli_option {
 
 struct cli;
 struct cli_command {
-    const char *name;  /* one or two words: "tso", "kv put"; NULL ends a list */
-    const char *alias; /* older name of the command, which is still accepted; may be NULL */
-    /* the admin verb that the command runs on the node (admin.c); NULL: the verb is named like the command */
-    const char *verb;
+    const char *name;      /* one or two words: "tso", "kv put"; NULL ends a list */
     const char *arguments; /* placeholders of the arguments in help texts: "KEY VALUE|-" */
     const char *summary;   /* one line of help */
     const char *detail;    /* more lines of help; may be NULL */
@@ -64,7 +61,7 @@ struct cli_command {
     int (*run)(struct cli *cli, int argc, char **argv);
 };
 
-enum { CLI_OPTIONS_MAX = 16 };
+enum { CLI_OPTIONS_MAX = 30 };
 struct cli {
     const struct cli_command *command;
     const char *endpoint; /* --endpoint, else $FLOTILLA_ENDPOINT, else the default */
@@ -95,13 +92,15 @@ struct cli {
 
 /* Runs a command line, and returns the exit code. */
 int cli_main(struct cli *cli, int argc, char **argv);
-/* Returns command number `i`, in the order of the help; NULL: there are no more. */
+/* Returns command number `i` of those that are written in C; NULL: there are no more. */
 const struct cli_command *cli_command_at(size_t i);
-/* Returns the command with this name or alias; NULL: there is none. */
-const struct cli_command *cli_command_find(const char *name);
 const struct cli_option *cli_global_options(void);
-/* Returns true if a command accepts the global option with this long name. */
-bool cli_accepts(const struct cli_command *c, const char *option);
+/* Handles global option number `which`. Sets `*help` if it is --help. Returns -1 to continue, or an exit code to end the
+ * program with. */
+int cli_apply_global_option(struct cli *cli, int which, const char *argument, bool *help);
+/* Parses the options of cli->command, which begin at words[*first], and checks the number of its arguments. Moves these
+ * to the end of `words`, and sets `*first` to the first one. Returns like cli_apply_global_option(). */
+int cli_parse(struct cli *cli, int count, char **words, int *first, bool *help);
 /* Returns the argument of an option of the running command. "": the option has no argument; NULL:
  * it was not given. */
 const char *cli_given(const struct cli *cli, const char *option);
@@ -129,26 +128,11 @@ int cli_error(struct cli *cli, const struct flotilla_error *error);
  * names the socket. The caller frees the result. NULL: an error was printed, and `*code` is the exit code. */
 char *cli_console_endpoint(struct cli *cli, int *code);
 
-/* ---- help.c ---- */
-
-void cli_help_all(FILE *out);
-void cli_help_command(FILE *out, const struct cli_command *command);
-/* Lists the commands that begin with `noun` ("kv"). False: there are none. */
-bool cli_help_noun(FILE *out, const char *noun);
-void cli_help_usage(FILE *out, const struct cli_command *command);
-void cli_help_man(FILE *out);
-/* Prints the options, exit codes and commands in Markdown, for docs/command-line.md
- * (tools/manual.lua). */
-void cli_help_markdown(FILE *out);
-/* Prints the possible completions of the last word, one in each line. */
-void cli_help_complete(FILE *out, int count, char **words);
-
 /* ---- The commands, one file per group ---- */
 
 extern const struct cli_command cli_node_commands[], cli_kv_commands[], cli_kv_load_commands[],
     cli_kv_dump_commands[], cli_backup_commands[], cli_restore_commands[], cli_assert_commands[],
-    cli_assertion_read_commands[], cli_assertion_reindex_commands[], cli_tso_commands[],
-    cli_admin_commands[], cli_compact_commands[], cli_recover_commands[], cli_namespace_commands[],
+    cli_assertion_read_commands[], cli_tso_commands[], cli_recover_commands[],
     cli_policy_commands[], cli_policy_folder_commands[], cli_config_commands[],
     cli_console_commands[], cli_demo_commands[], cli_sim_commands[], cli_cert_commands[],
-    cli_revoke_commands[], cli_token_commands[], cli_user_commands[], cli_help_commands[];
+    cli_token_commands[];

@@ -10,7 +10,7 @@
 #include "cli.h"
 #include "password.h"
 
-/* Returns true if `error` says that the node's lua/admin.lua lacks the admin verb that the command needs. Always false
+/* Returns true if `error` says that the node's scripts lack the admin verb that the command needs. Always false
  * for `flotilla admin VERB`: there the user types the verb, so an unknown verb is probably a typo. */
 static bool is_verb_missing(const struct cli *cli, const struct flotilla_error *error)
 {
@@ -44,7 +44,7 @@ int cli_error(struct cli *cli, const struct flotilla_error *error)
     if (is_verb_missing(cli, error))
         hint =
             "\nthe node runs an earlier version, or lua_dir has outdated scripts: delete its admin.lua and "
-            "console.lua, or copy admin.lua, console.lua and the missing files of lib/ and verbs/ from "
+            "console.lua, or copy admin.lua, console.lua and the missing files of admin/ and lib/ from "
             "share/flotilla/lua of the node's version";
     return cli_fail(cli, code, "%s%s", error->message, hint);
 }

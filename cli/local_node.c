@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "admin.h"
+#include "base/value.h"
 #include "base/units.h"
 #include "client/console.h"
 #include "config_file.h"
@@ -81,27 +81,15 @@ char *local_node_tls_directory(struct cli *cli, int *code)
     return ret;
 }
 
-enum { ID_TEXT = 17 };
-
-/* Writes the id of the join token `text`. False: `text` is no token, and `ret` is unchanged. */
-static bool print_token_id(const char *text, char ret[ID_TEXT])
+bool local_node_token_id(const char *text, char ret[LOCAL_NODE_TOKEN_ID])
 {
     struct tls_token token;
     struct err e = { 0 };
     if (tls_token_read(text, &token, &e) != ERR_OK || digest_init() != ERR_OK)
         return false;
     struct digest hash = digest_of(bytes_from(token.secret, sizeof token.secret));
-    snprintf(ret, ID_TEXT, "%016llx", (unsigned long long)pd_token_id(&hash));
+    snprintf(ret, LOCAL_NODE_TOKEN_ID, "%016llx", (unsigned long long)pd_token_id(&hash));
     return true;
-}
-
-/* For a whole token only its id is sent, so that the audit log never has a secret, also not one with a typing error. */
-static int run_revoke(struct cli *cli, int argc, char **argv)
-{
-    char id[ID_TEXT], *given = strlen(argv[0]) < ID_TEXT ? argv[0] : id;
-    if (given == id && !print_token_id(argv[0], id))
-        return cli_usage(cli, "give a whole join token, or its id from flotilla token list");
-    return admin_run_command(cli, argc, &given);
 }
 
 static int run_token(struct cli *cli, int argc, char **argv)
@@ -139,8 +127,8 @@ static int run_token(struct cli *cli, int argc, char **argv)
     } else {
         fprintf(cli->out, "%s\n", token);
         fprintf(cli->err, "on the new machine: flotilla init --join HOST:PORT --token TOKEN\n");
-        char id[ID_TEXT];
-        if (print_token_id(token, id))
+        char id[LOCAL_NODE_TOKEN_ID];
+        if (local_node_token_id(token, id))
             fprintf(cli->err, "to take it back: flotilla token revoke %s\n", id);
         flotilla_free(token);
     }
@@ -167,25 +155,5 @@ const struct cli_command cli_token_commands[] = {
       .options = options,
       .connects = true,
       .run = run_token },
-    { .name = "token list",
-      .arguments = "",
-      .summary = "list the join tokens, without their secrets",
-      .detail =
-          "`cluster token` makes them. Used and expired ones stay in the list for at least a day.\n",
-      .examples = "flotilla token list\n",
-      .formats = true,
-      .connects = true,
-      .run = admin_run_command },
-    { .name = "token revoke",
-      .arguments = "ID",
-      .summary = "refuse a join token from now on",
-      .detail =
-          "ID is from `token list`, or the token itself. A node that has joined with it stays in the cluster.\n",
-      .examples = "flotilla token revoke 3fa85c0d91e27b64\n",
-      .least = 1,
-      .most = 1,
-      .formats = true,
-      .connects = true,
-      .run = run_revoke },
     { 0 },
 };

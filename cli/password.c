@@ -131,6 +131,13 @@ int password_to_log_in(struct cli *cli, char ret[PASSWORD_MAX + 1])
     return code;
 }
 
+bool password_needs_terminal(const struct cli *cli)
+{
+    const char *text = getenv("FLOTILLA_PASSWORD");
+    return cli->user != NULL && cli->user[0] != '\0' && cli->password_file == NULL &&
+           (text == NULL || text[0] == '\0');
+}
+
 int password_to_set(struct cli *cli, const char *file, char ret[PASSWORD_MAX + 1])
 {
     if (file != NULL || !isatty(STDIN_FILENO))

@@ -8,9 +8,10 @@
 
 #include "base/nearest.h"
 #include "cli.h"
+#include "primitives.h"
 #include "text.h"
 
-enum { COMMANDS_MAX = 128, NAME_BYTES_MAX = 64 };
+enum { NAME_BYTES_MAX = 64 };
 
 static const struct cli_option globals[] = {
     { "endpoint", 'e', "ADDRESS",
@@ -38,31 +39,15 @@ const struct cli_option *cli_global_options(void)
 const struct cli_command *cli_command_at(size_t i)
 {
     static const struct cli_command *const tables[] = {
-        cli_node_commands,
-        cli_kv_commands,
-        cli_kv_load_commands,
-        cli_kv_dump_commands,
-        cli_backup_commands,
-        cli_restore_commands,
-        cli_assert_commands,
-        cli_assertion_read_commands,
-        cli_assertion_reindex_commands,
-        cli_tso_commands,
-        cli_admin_commands,
-        cli_compact_commands,
-        cli_recover_commands,
-        cli_namespace_commands,
-        cli_policy_folder_commands,
-        cli_policy_commands,
-        cli_config_commands,
-        cli_console_commands,
-        cli_cert_commands,
-        cli_revoke_commands,
-        cli_token_commands,
-        cli_user_commands,
-        cli_demo_commands,
-        cli_sim_commands,
-        cli_help_commands,
+        cli_node_commands,          cli_kv_commands,
+        cli_kv_load_commands,       cli_kv_dump_commands,
+        cli_backup_commands,        cli_restore_commands,
+        cli_assert_commands,        cli_assertion_read_commands,
+        cli_tso_commands,           cli_recover_commands,
+        cli_policy_folder_commands, cli_policy_commands,
+        cli_config_commands,        cli_console_commands,
+        cli_cert_commands,          cli_token_commands,
+        cli_demo_commands,          cli_sim_commands,
     };
     for (size_t n = 0; n < sizeof tables / sizeof tables[0]; n++)
         for (const struct cli_command *c = tables[n]; c->name != NULL; c++)
@@ -109,12 +94,13 @@ int cli_usage(struct cli *cli, const char *fmt, ...)
     va_start(args, fmt);
     print_error(cli, fmt, args);
     va_end(args);
-    if (cli->command != NULL) {
-        cli_help_usage(cli->err, cli->command);
-        fprintf(cli->err, "see: flotilla %s --help\n", cli->command->name);
-    } else {
+    const struct cli_command *c = cli->command;
+    if (c != NULL)
+        fprintf(cli->err, "usage: flotilla %s%s%s%s\nsee: flotilla %s --help\n", c->name,
+                c->options != NULL && c->options[0].name != NULL ? " [OPTION]..." : "",
+                c->arguments[0] != '\0' ? " " : "", c->arguments, c->name);
+    else
         fprintf(cli->err, "see: flotilla help\n");
-    }
     return CLI_USAGE;
 }
 
@@ -134,74 +120,6 @@ bool cli_number(struct cli *cli, const char *what, const char *text, uint64_t ma
     }
     *ret = n;
     return true;
-}
-
-/* ---- Finding the command ---- */
-
-/* Returns true if the word is the name of a group of commands, such as "kv". */
-static bool is_group(const char *word)
-{
-    size_t len = strlen(word);
-    const struct cli_command *c;
-    for (size_t i = 0; (c = cli_command_at(i)) != NULL; i++)
-        if (strncmp(c->name, word, len) == 0 && c->name[len] == ' ')
-            return true;
-    return false;
-}
-
-const struct cli_command *cli_command_find(const char *name)
-{
-    const struct cli_command *c;
-    if (strcmp(name, "region at-key") == 0) /* the name that other databases use */
-        name = "region find";
-    for (size_t i = 0; (c = cli_command_at(i)) != NULL; i++)
-        if (strcmp(c->name, name) == 0 || (c->alias != NULL && strcmp(c->alias, name) == 0))
-            return c;
-    return NULL;
-}
-
-/* Prints the error for a command that does not exist, with a suggestion. Returns CLI_USAGE. */
-static int print_unknown_command(struct cli *cli, const char *word)
-{
-    size_t count = 0;
-    const struct cli_command *c;
-    const char *names[COMMANDS_MAX], *by_second_word = NULL;
-    char nouns[COMMANDS_MAX][NAME_BYTES_MAX];
-    for (size_t i = 0; i < COMMANDS_MAX && (c = cli_command_at(i)) != NULL; i++) {
-        snprintf(nouns[i], sizeof nouns[i], "%.*s", (int)strcspn(c->name, " "), c->name);
-        names[count++] = nouns[i];
-        const char *space = strchr(c->name, ' ');
-        if (space != NULL && strcmp(space + 1, word) == 0 && by_second_word == NULL)
-            by_second_word = c->name; /* "flotilla get" probably means "flotilla kv get" */
-    }
-    const char *meant = by_second_word != NULL ? by_second_word : nearest(word, names, count);
-    if (meant != NULL)
-        return cli_usage(cli, "there is no command \"%s\"; did you mean \"%s\"?", word, meant);
-    return cli_usage(cli, "there is no command \"%s\"", word);
-}
-
-/* Prints the error for a command line that names a group, such as "kv", but none of its commands. `word`: what follows
- * the group; NULL: there is none. Returns CLI_USAGE. */
-static int print_unknown_subcommand(struct cli *cli, const char *group, const char *word)
-{
-    size_t count = 0, len = strlen(group);
-    const struct cli_command *c;
-    const char *names[COMMANDS_MAX];
-    for (size_t i = 0; i < COMMANDS_MAX && (c = cli_command_at(i)) != NULL; i++)
-        if (strncmp(c->name, group, len) == 0 && c->name[len] == ' ')
-            names[count++] = c->name + len + 1;
-    if (word == NULL) {
-        fprintf(cli->err, "flotilla %s: the command is incomplete\n", group);
-        cli_help_noun(cli->err, group);
-        return CLI_USAGE;
-    }
-    const char *meant = nearest(word, names, count);
-    if (meant != NULL)
-        return cli_usage(cli, "there is no command \"%s %s\"; did you mean \"%s %s\"?", group, word,
-                         group, meant);
-    cli_fail(cli, CLI_USAGE, "there is no command \"%s %s\"", group, word);
-    cli_help_noun(cli->err, group);
-    return CLI_USAGE;
 }
 
 /* ---- Options ---- */
@@ -273,9 +191,7 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
     return cli_usage(cli, "there is no option --%s", name);
 }
 
-/* Handles option number `which` of `globals`. Sets `*help` if it is --help. Returns -1 to continue, or an exit code to
- * end the program with. */
-static int apply_global_option(struct cli *cli, int which, const char *argument, bool *help)
+int cli_apply_global_option(struct cli *cli, int which, const char *argument, bool *help)
 {
     static const char *const formats[] = { "table", "json", "lua", "raw" };
     int code = -1;
@@ -321,7 +237,8 @@ static int apply_global_option(struct cli *cli, int which, const char *argument,
     return code;
 }
 
-bool cli_accepts(const struct cli_command *c, const char *global)
+/* Returns true if a command accepts the global option with this long name. */
+static bool accepts(const struct cli_command *c, const char *global)
 {
     switch (global[0]) {
     case 'c': /* certs */
@@ -364,9 +281,9 @@ static int parse_options(struct cli *cli, int argc, char **argv, const char *mod
             continue;
         }
         const char *name = globals[option - GLOBAL_FIRST].name;
-        if (cli->command != NULL && !cli_accepts(cli->command, name))
+        if (cli->command != NULL && !accepts(cli->command, name))
             return cli_usage(cli, "--%s does not apply to this command", name);
-        int code = apply_global_option(cli, option - GLOBAL_FIRST, optarg, help);
+        int code = cli_apply_global_option(cli, option - GLOBAL_FIRST, optarg, help);
         if (code != -1)
             return code;
     }
@@ -382,15 +299,36 @@ const char *cli_given(const struct cli *cli, const char *option)
 
 /* ---- Running a command ---- */
 
-/* Checks the number of arguments. Returns -1 to continue, or prints an error and returns the exit code. */
-static int check_argument_count(struct cli *cli, int count, char **words)
+int cli_parse(struct cli *cli, int count, char **words, int *first, bool *help)
 {
     const struct cli_command *c = cli->command;
-    if (count < c->least)
+    /* getopt_long() skips the first word. So it gets the last word of the command's name as the first one. */
+    int skipped = *first - 1;
+    optind = 0;
+    int code = parse_options(cli, count - skipped, words + skipped, ":", help);
+    *first = skipped + optind;
+    if (code != -1 || *help)
+        return code;
+    if (count - *first < c->least)
         return cli_usage(cli, "an argument is missing");
-    if (c->most >= 0 && count > c->most)
-        return cli_usage(cli, "\"%s\" is one argument too many", words[c->most]);
+    if (c->most >= 0 && count - *first > c->most)
+        return cli_usage(cli, "\"%s\" is one argument too many", words[*first + c->most]);
     return -1;
+}
+
+/* Returns the command in C that the first one or two words name, and sets `*name_words`. NULL: there is none. */
+static const struct cli_command *find_command(int count, char **words, int *name_words)
+{
+    const struct cli_command *c;
+    char both[NAME_BYTES_MAX] = "";
+    if (count > 1)
+        snprintf(both, sizeof both, "%s %s", words[0], words[1]);
+    for (size_t i = 0; count > 0 && (c = cli_command_at(i)) != NULL; i++) {
+        *name_words = strcmp(c->name, both) == 0 ? 2 : 1;
+        if (*name_words == 2 || strcmp(c->name, words[0]) == 0)
+            return c;
+    }
+    return NULL;
 }
 
 /* Closes the connection and flushes the output. Returns `code`, but CLI_FAILED instead of CLI_OK if the output could
@@ -422,42 +360,14 @@ int cli_main(struct cli *cli, int argc, char **argv)
         return finish(cli, code);
     int rest = argc - optind; /* number of words after the global options */
     char **words = argv + optind;
-    if (rest == 0) {
-        cli_help_all(help ? cli->out : cli->err);
-        return finish(cli, help ? CLI_OK : CLI_USAGE);
-    }
-    int name_words = 1; /* number of words in the command's name */
-    if (is_group(words[0]) && cli_command_find(words[0]) == NULL) {
-        char name[NAME_BYTES_MAX];
-        bool asks_for_help =
-            rest > 1 && (strcmp(words[1], "--help") == 0 || strcmp(words[1], "-h") == 0);
-        if (asks_for_help || (help && rest == 1)) {
-            cli_help_noun(cli->out, words[0]);
-            return finish(cli, CLI_OK);
-        }
-        snprintf(name, sizeof name, "%s %s", words[0], rest > 1 ? words[1] : "");
-        cli->command = cli_command_find(name);
-        name_words = 2;
-        if (cli->command == NULL)
-            return finish(cli, print_unknown_subcommand(cli, words[0], rest > 1 ? words[1] : NULL));
-    } else {
-        cli->command = cli_command_find(words[0]);
-        if (cli->command == NULL)
-            return finish(cli, print_unknown_command(cli, words[0]));
-    }
-    /* getopt_long() skips the first word. So it gets the last word of the command's name as the first one. */
-    optind = 0;
-    int command_argc = rest - name_words + 1;
-    char **command_argv = words + name_words - 1;
-    code = parse_options(cli, command_argc, command_argv, ":", &help);
-    if (code != -1)
-        return finish(cli, code);
-    if (help) {
-        cli_help_command(cli->out, cli->command);
-        return finish(cli, CLI_OK);
-    }
-    code = check_argument_count(cli, command_argc - optind, command_argv + optind);
+    int name_words = 0;
+    cli->command = find_command(rest, words, &name_words);
+    if (cli->command == NULL)
+        return finish(cli, cli_run_in_lua(cli, rest, words, help));
+    int first = name_words;
+    code = cli_parse(cli, rest, words, &first, &help);
     if (code == -1)
-        code = cli->command->run(cli, command_argc - optind, command_argv + optind);
+        code = help ? cli_run_in_lua(cli, name_words, words, /* wants_help */ true)
+                    : cli->command->run(cli, rest - first, words + first);
     return finish(cli, code);
 }

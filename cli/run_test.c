@@ -25,6 +25,8 @@ static int cli_run(const char *line)
     snprintf(copy, sizeof copy, "%s", line);
     for (char *save, *w = strtok_r(copy, " ", &save); w != NULL; w = strtok_r(NULL, " ", &save))
         argv[argc++] = w;
+    /* help and unknown commands ask the node for its verbs: no node of this machine must get that */
+    setenv("FLOTILLA_ENDPOINT", "unix:/nonexistent/socket", /* overwrite */ 1);
     struct cli cli = { .in = stdin, .out = tmpfile(), .err = tmpfile() };
     FILE *out = cli.out, *err = cli.err;
     int code = cli_main(&cli, argc, argv);
@@ -121,6 +123,24 @@ TEST(cli_help_exists_for_every_command)
     CHECK_CONTAINS(out_text, "kv scan");
 }
 
+/* The manual names all commands, also those that are made from verbs. */
+TEST(cli_help_exists_for_every_command_of_the_manual)
+{
+    static char manual[sizeof out_text];
+    size_t n = 0;
+    CHECK_EQ(cli_run("help --markdown"), CLI_OK);
+    strcpy(manual, out_text);
+    for (const char *at = manual; (at = strstr(at, "\n### ")) != NULL; n++) {
+        char line[100];
+        at += strlen("\n### ");
+        snprintf(line, sizeof line, "%.*s --help", (int)strcspn(at, "\n"), at);
+        CHECK_EQ(cli_run(line), CLI_OK);
+        CHECK_STR(err_text, "");
+        CHECK_CONTAINS(out_text, "examples:\n  ");
+    }
+    CHECK(n >= 70);
+}
+
 /* An address that refuses connections, and that no other program can use while `fd` is open. */
 struct closed_address {
     int fd; /* bound, and does not listen */
@@ -208,7 +228,7 @@ TEST(cli_completes_commands_options_and_formats)
         { "help --complete -- kv scan --ke", "--keys-only\n" },
         { "help --complete -- kv scan -o j", "json\n" },
         { "help --complete -- -n x kv ge", "get\n" },
-        { "help --complete -- --endpoint=h:1 kv ge", "get\n" },
+        { "help --complete -- --endpoint=unix:/nonexistent/socket kv ge", "get\n" },
         { "help --complete -- kv get x", "" },
         { "help --complete -- --vers", "--version\n" },
     };
@@ -230,10 +250,8 @@ TEST(cli_error_names_the_endpoint_without_a_server)
     CHECK_CONTAINS(err_text, a.text);
     CHECK_CONTAINS(err_text, "the endpoint comes from --endpoint; -e names another one");
     /* without -e, the error names the environment variable */
-    setenv("FLOTILLA_ENDPOINT", "unix:/nonexistent/socket", 1);
     CHECK_EQ(cli_run("kv get k"), CLI_UNREACHABLE);
     CHECK_CONTAINS(err_text, "$FLOTILLA_ENDPOINT");
-    unsetenv("FLOTILLA_ENDPOINT");
 }
 
 TEST_MAIN()

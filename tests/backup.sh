@@ -222,7 +222,7 @@ node_kill
 
 case_of 'a lua_dir whose scripts are of an earlier version'
 cp -r lua "$tmp/lua"
-sed -i "s/'user.export'/'user.other'/; s/'recover.inspect'/'recover.other'/" "$tmp/lua/admin.lua"
+sed -i "s/'user.export'/'user.other'/; s/'recover.inspect'/'recover.other'/" "$tmp"/lua/admin/{user,recover}.lua
 node_new "$tmp/two" "storage = { ballast_bytes = 0 }, policy = { lua_dir = '$tmp/lua' }," && node_start || die 'the node did not start'
 run 0 "$f" backup create "$tmp/own"
 errs "has no users: there is no verb 'user.export'"
@@ -230,9 +230,9 @@ run 3 "$f" recover --lost 2
 errs 'copy admin.lua'
 
 case_of 'users cannot be read for a moment'
-sed "s/run = ask 'user.export'/run = function() error('UNAVAILABLE: soon', 0) end/" lua/admin.lua >"$tmp/lua/admin.lua"
+sed "s/name = 'user.export',/& run = function() error('UNAVAILABLE: soon', 0) end,/" lua/admin/user.lua >"$tmp/lua/admin/user.lua"
 until_says soon bash -c "'$f' admin user.export 2>&1"
-{ sleep 2 && cp lua/admin.lua "$tmp/lua/admin.lua"; } &
+{ sleep 2 && cp lua/admin/user.lua "$tmp/lua/admin/user.lua"; } &
 run 0 "$f" backup create "$tmp/own"
 case $err in *'has no users'*) failed 'an error that has passed has left the users out of the backup' ;; esac
 node_kill

@@ -536,7 +536,7 @@ _flotilla "$f"
 COMP_WORDS=("$f" policy '') COMP_CWORD=2
 _flotilla "$f"
 [ "${COMPREPLY[*]}" = 'list reload rules adopt decisions new test check' ] || failed "policy completes to \"${COMPREPLY[*]}\""
-COMP_WORDS=("$f" -e 127.0.0.1 : 7700 kv sc) COMP_CWORD=6 # bash divides words at colons
+COMP_WORDS=("$f" -e "${endpoint%:*}" : "${endpoint##*:}" kv sc) COMP_CWORD=6 # bash divides words at colons
 _flotilla "$f"
 [ "${COMPREPLY[*]}" = scan ] || failed "kv sc completes to \"${COMPREPLY[*]}\" after an endpoint"
 

@@ -1,4 +1,5 @@
--- Loads and checks the admin verbs of verbs/*.lua. A file returns one verb (kv.Verb), or a list of them:
+-- Loads and checks the admin verbs of admin/*.lua (shipped) and verbs/*.lua (a user's). A file returns one verb (kv.Verb),
+-- or a list of them:
 --
 --   return {
 --     name = 'store.evict', doc = 'Moves all leaders off a store.',
@@ -13,7 +14,10 @@ local args = require 'lib.args'
 local verb_files = {}
 
 -- The fields of a verb and of an argument, with their Lua types.
-local VERB = { name = 'string', alias = 'string', role = 'string', doc = 'string', example = 'string', args = 'table', run = 'function' }
+local VERB = {
+  name = 'string', alias = 'string', role = 'string', doc = 'string', example = 'string', args = 'table', request = 'string',
+  run = 'function', command = 'any',
+}
 local ARGUMENT = {
   name = 'string', type = 'string', doc = 'string', required = 'boolean', default = 'any', min = 'number', max = 'number',
   choices = 'table',
@@ -84,11 +88,15 @@ end
 ---@param verb kv.Verb
 ---@param names kv.VerbNames
 ---@param default_name string?
+---@param is_shipped boolean  then `request` defaults to the name
 ---@return string? problem
-local function complete(verb, names, default_name)
-  local problem = check_fields(verb, VERB, { 'doc', 'run', not default_name and 'name' or nil })
+local function complete(verb, names, default_name, is_shipped)
+  local problem = check_fields(verb, VERB, { 'doc', not default_name and 'name' or nil })
   if problem then return problem end
-  verb.name, verb.args, verb.role = verb.name or default_name, verb.args or {}, verb.role or 'operator'
+  verb.name, verb.args = verb.name or default_name, verb.args or {}
+  verb.request = verb.request or is_shipped and verb.name or nil
+  if not verb.run and not verb.request then return 'the field run is missing' end
+  verb.run = verb.run or function(arguments, host) return host.call(verb.request, arguments) end
   problem = check_arguments(verb.args) or reserve(names, verb.name) or verb.alias and reserve(names, verb.alias) or nil
   if problem then return problem end
   local words = { verb.name }
@@ -98,7 +106,20 @@ local function complete(verb, names, default_name)
   verb.example = verb.example or table.concat(words, ' ')
 end
 
---- Returns the verbs of all files in verbs/. Raises an error if one is wrong.
+--- Returns the names of the modules with verbs. Specs that were written for earlier versions run without modules():
+--- they get the verbs of these versions.
+---@return string[]
+local function verb_modules()
+  if not modules then
+    return { 'admin.audit', 'admin.cert', 'admin.namespace', 'admin.node', 'admin.policy', 'admin.recover', 'admin.region', 'admin.store',
+      'admin.user' }
+  end
+  local names = modules 'admin'
+  for _, name in ipairs(modules 'verbs') do names[#names + 1] = name end
+  return names
+end
+
+--- Returns the verbs of all files in admin/ and verbs/. Raises an error if one is wrong.
 ---@param others kv.Verb[] the verbs that exist already
 ---@return kv.Verb[]
 function verb_files.load(others)
@@ -107,13 +128,13 @@ function verb_files.load(others)
     reserve(names, verb.name)
     if verb.alias then reserve(names, verb.alias) end
   end
-  for _, module in ipairs(modules and modules 'verbs' or {}) do -- specs outside of the sandbox may have no modules()
+  for _, module in ipairs(verb_modules()) do
     local file, returned = module:gsub('%.', '/') .. '.lua', require(module)
     if type(returned) ~= 'table' then error(file .. ': the file must return a verb, or a list of verbs', 0) end
-    local is_one = not is_list(returned)
+    local is_one, folder, file_name = not is_list(returned), module:match '^(%a+)%.(.*)'
     for i, verb in ipairs(is_one and { returned } or returned) do
-      local default_name = is_one and module:sub(#'verbs.' + 1) or nil
-      local problem = complete(verb, names, default_name)
+      local default_name = is_one and file_name or nil
+      local problem = complete(verb, names, default_name, folder == 'admin')
       if problem then
         error(("%s: verb '%s': %s"):format(file, tostring(type(verb) == 'table' and verb.name or default_name or i), problem), 0)
       end

@@ -23,7 +23,9 @@ function modules(folder) end
 ---@field name? string words with dots between them, such as 'tenant.freeze'; default: the name of the file
 ---@field doc string one sentence for `flotilla admin help`
 ---@field args? kv.VerbArgument[]
----@field run fun(arguments: table, host: kv.Host): any gets the checked arguments; its result is printed
+---@field run? fun(arguments: table, host: kv.Host): any gets the checked arguments; its result is printed. Default: sends `request`
+---@field request? string the request whose right the help shows; default for a shipped verb: its name
+---@field command? kv.Command|kv.Command[]|false only for shipped verbs; false: it is no command of its own
 ---@field example? string
 ---@field alias? string a second name
 ---@field role? 'viewer'|'operator'|'author'|'auditor'|'admin' only shown by help: the node checks each request of `run`

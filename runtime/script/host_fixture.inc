@@ -62,7 +62,7 @@ static inline void put_scripts(struct env *env, const char *dir)
     CHECK_OK(env_mkdir(env, path, &e), e);
     snprintf(path, sizeof path, "%s/lib/rules", dir);
     CHECK_OK(env_mkdir(env, path, &e), e);
-    snprintf(path, sizeof path, "%s/verbs", dir);
+    snprintf(path, sizeof path, "%s/admin", dir);
     CHECK_OK(env_mkdir(env, path, &e), e);
     for (size_t i = 0; i < script_sources_count(s); i++) {
         snprintf(path, sizeof path, "%s/%s", dir, script_sources_name(s, i));

@@ -22,7 +22,7 @@ static struct bytes count_text(struct reading *r, int index)
     size_t len;
     const char *text = lua_tolstring(r->L, index, &len);
     r->bytes += len;
-    if (r->bytes > SCRIPT_MARSHAL_BYTES)
+    if (r->bytes > SCRIPT_MARSHAL_BYTES && !script_state_of(r->L)->passes_any_size)
         luaL_error(r->L, "the value is too large: more than %d bytes of text",
                    SCRIPT_MARSHAL_BYTES);
     script_limit_charge_bytes(r->L, len);
@@ -161,7 +161,7 @@ static void read_value(struct reading *r, int index, struct value *to, int depth
     if (depth > VALUE_DEPTH_MAX)
         luaL_error(L, "the value is nested too deep (more than %d levels), or contains itself",
                    VALUE_DEPTH_MAX);
-    if (++r->items > VALUE_ITEMS_MAX)
+    if (++r->items > VALUE_ITEMS_MAX && !script_state_of(L)->passes_any_size)
         luaL_error(L, "the value is too large: more than %d items", VALUE_ITEMS_MAX);
     switch (lua_type(L, index)) {
     case LUA_TNIL:

@@ -85,7 +85,7 @@ uint64_t script_rules_digest(const struct script_sources *s, const struct value 
         return 0;
     digest_begin(&state);
     for (size_t i = 0; i < script_sources_count(s); i++) {
-        if (!script_sources_is_own(s, i) || is_in(s, i, "verbs/"))
+        if (!script_sources_is_own(s, i) || is_in(s, i, "verbs/") || is_in(s, i, "admin/"))
             continue;
         add_text(&state, BYTES(script_sources_name(s, i)));
         add_text(&state, script_sources_text(s, i));

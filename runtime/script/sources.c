@@ -117,6 +117,14 @@ struct script_sources *script_sources_embedded(const char *override, struct byte
     return complete(s);
 }
 
+struct script_sources *script_sources_with(const struct embedded_file *files, size_t count)
+{
+    struct script_sources *s = sources_new("embedded");
+    for (const struct embedded_file *f = files; f < files + count; f++)
+        add_file(s, f->name, bytes_from(f->begin, (size_t)(f->end - f->begin)), /* is_own */ true);
+    return complete(s);
+}
+
 bool script_embedded(size_t i, const char **name, struct bytes *text)
 {
     if (i >= script_files_count)

@@ -44,6 +44,8 @@ MUST_USE err_t script_sources_import(const char *origin, const struct value *fil
 /* Returns the embedded files. If `override` is not NULL, the file with this name has the content `text` instead; if
  * there is no such file, it is added. */
 struct script_sources *script_sources_embedded(const char *override, struct bytes text);
+/* Returns the shipped files and these. */
+struct script_sources *script_sources_with(const struct embedded_file *files, size_t count);
 /* Adds a reference. NULL is allowed. */
 struct script_sources *script_sources_retain(struct script_sources *s);
 void script_sources_release(struct script_sources *s); /* removes a reference; NULL is allowed */

@@ -50,7 +50,8 @@ struct script_state {
     const struct script_stop *stop;
     const char *stack; /* position of the C stack when this run began */
     /* input and output */
-    struct value *value;          /* passes a value from Lua to C, or from C to Lua */
+    struct value *value;  /* passes a value from Lua to C, or from C to Lua */
+    bool passes_any_size; /* for trusted scripts: marshal.h does not limit the size of `value` */
     struct buf error_text, trace; /* message and traceback of an error, for people */
     /* receives the output of print(); NULL: print() does nothing */
     struct buf *out;

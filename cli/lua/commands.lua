@@ -1,0 +1,198 @@
+-- All commands of the program: the rows in C, the shipped verbs, and on request the verbs that only the node has.
+--
+--   verb      zone.move_out { zone (required), wait_ms, force (boolean), namespace }
+--   command   flotilla zone move-out ZONE [--wait-ms N] [--force] [-n NAME]
+--
+-- The field `command` of a shipped verb (kv.Command) replaces any part of that.
+
+-- luacheck: read globals host
+
+local admin = require 'admin'
+local cli = require 'cli'
+
+local built_in = host.call('describe').value
+
+local commands = { global_options = built_in.global_options, version = built_in.version }
+
+-- The first words of commands, in the order of the help. Others follow them.
+local ORDER = 'init join start kv backup restore assert tso status metrics config log store cluster region catalog policy plan fault '
+  .. 'admin recover namespace console cert token user audit demo sim help'
+local VERBS_FIRST = { config = true, cluster = true, policy = true } -- in other groups they follow the commands in C
+
+local PLACEHOLDERS = { number = 'N', integer = 'N', u64 = 'N', ids = 'N,...', table = 'JSON', boolean = 'true|false' }
+
+---@type kv.Command[]
+local all = built_in.commands
+local early_count = 0 -- verbs in `all` that stand before the commands in C
+---@type table<string, kv.Command>
+local by_name = {}
+
+--- Returns the option for an argument of a verb. It gets the prefix `with-` if a global option has its name.
+---@param argument kv.VerbArgument
+---@return kv.Option
+local function option_of(argument)
+  local name, default = argument.name:gsub('_', '-'), argument.default
+  for _, global in ipairs(commands.global_options) do name = global.name == name and 'with-' .. name or name end
+  local is_flag = argument.type == 'boolean' and not default
+  return {
+    name = name, field = argument.name, argument = not is_flag and (PLACEHOLDERS[argument.type] or 'TEXT') or nil,
+    doc = (argument.doc or '') .. (default and default ~= '' and (' (default: %s)'):format(tostring(default)) or ''),
+  }
+end
+
+--- Rewrites the example of a verb, 'store.remove id=3 force=true', for its command.
+---@param c kv.Command
+---@param example string
+---@return string
+local function example_of(c, example)
+  local words, values = { 'flotilla', c.name }, {}
+  for name, value in example:gmatch ' ([%w_]+)=(%S+)' do values[name] = value:find '[^%w_.,:/=-]' and "'" .. value .. "'" or value end
+  for _, field in ipairs(c.fields) do words[#words + 1] = values[field] end
+  for _, option in ipairs(c.options) do
+    local value = values[option.field or option.name]
+    words[#words + 1] = value and '--' .. option.name .. (option.argument and ' ' .. value or '')
+  end
+  words[#words + 1] = c.has_namespace and values.namespace and '-n ' .. values.namespace or nil
+  return table.concat(words, ' ')
+end
+
+--- Sets `fields`, `least` and `most` from the placeholders of a command, such as 'ID [LEVEL]' or 'ID NAME...'.
+---@param c kv.Command
+---@param names table<string, string>  the arguments of the verb, by their placeholders
+local function count_arguments(c, names)
+  c.fields, c.least, c.most = {}, 0, 0
+  for word in c.arguments:gmatch '%S+' do
+    if word:sub(1, 1) ~= '[' then c.least = c.least + 1 end
+    c.most = word:find('...', 1, true) and -1 or c.most + 1
+    c.fields[#c.fields + 1] = c.most > 0 and names[word:match '[^%[%]]+'] or nil
+  end
+end
+
+--- Makes the command for a verb.
+---@param verb kv.Verb
+---@param c kv.Command  the fields that are given; the others are added
+---@return kv.Command
+local function command_of(verb, c)
+  local required, names, options, is_positional = {}, {}, {}, {}
+  for _, argument in ipairs(verb.args) do
+    names[argument.name:upper()] = argument.name
+    if argument.required then required[#required + 1] = argument.name:upper() end
+  end
+  c.verb, c.connects, c.formats = verb, true, c.formats ~= false
+  c.name = c.name or verb.name:gsub('%.', ' ', 1):gsub('[._]', '-')
+  c.summary = c.summary or verb.doc:gsub('%.$', ''):gsub('^%u%l', string.lower)
+  c.arguments = c.arguments or table.concat(required, ' ')
+  count_arguments(c, names)
+  for _, field in ipairs(c.fields) do is_positional[field] = true end
+  for _, argument in ipairs(verb.args) do
+    if argument.name == 'namespace' and not is_positional.namespace then
+      c.has_namespace = true
+    elseif not is_positional[argument.name] then
+      options[#options + 1] = option_of(argument)
+    end
+  end
+  c.options = c.options or options
+  c.examples = c.examples or { example_of(c, verb.example or '') }
+  c.right = admin.right(verb, built_in.rights)
+  return c
+end
+
+--- Returns the command with this name or alias.
+---@param name string
+---@return kv.Command?
+function commands.find(name) return by_name[name] end
+
+--- Returns the commands that begin with the word `noun`, and have a second word.
+---@param noun string
+---@return kv.Command[]
+function commands.group(noun)
+  local found = {}
+  for _, c in ipairs(all) do found[#found + 1] = c.name:match '^(%S+) ' == noun and c or nil end
+  return found
+end
+
+--- Adds a command, unless another one would hide it or be hidden by it.
+---@param c kv.Command
+function commands.add(c)
+  if by_name[c.name] or by_name[c.name:match '^%S+'] or not c.name:find ' ' and commands.group(c.name)[1] then return end
+  local is_early = VERBS_FIRST[c.name:match '^%S+']
+  early_count = early_count + (is_early and 1 or 0)
+  table.insert(all, is_early and early_count or #all + 1, c)
+  by_name[c.name] = c
+  for _, alias in ipairs(c.aliases or {}) do by_name[alias] = c end
+end
+
+--- Returns all commands in the order of the help, and their first words.
+---@return kv.Command[], string[]
+function commands.sorted()
+  local sorted, nouns, by_noun = {}, {}, {}
+  local function list_of(noun)
+    if not by_noun[noun] then nouns[#nouns + 1], by_noun[noun] = noun, {} end
+    return by_noun[noun]
+  end
+  for noun in ORDER:gmatch '%S+' do list_of(noun) end
+  for _, c in ipairs(all) do table.insert(list_of(c.name:match '^%S+'), c) end
+  for _, noun in ipairs(nouns) do
+    for _, c in ipairs(by_noun[noun]) do sorted[#sorted + 1] = c end
+  end
+  return sorted, nouns
+end
+
+--- Returns the global option that `word` is or begins, and the argument that the word contains: '-n', '--endpoint=host:1'.
+---@param word string
+---@return kv.Option?, string?
+function commands.global_option(word)
+  for _, option in ipairs(commands.global_options) do
+    local long, short = '--' .. option.name, option.letter and '-' .. option.letter
+    if word == long or word == short then return option end
+    if word:sub(1, #long + 1) == long .. '=' then return option, word:sub(#long + 2) end
+    if word:sub(1, 2) == short then return option, word:sub(3) end
+  end
+end
+
+--- Adds the verbs that only the node has. Returns false if the node does not list them. Prints no error.
+---@param words string[]  of the command line; their global options name the node
+---@param is_brief boolean  waits only for a moment, and does not ask for a password
+---@return boolean
+function commands.add_from_node(words, is_brief)
+  local options = { is_quiet = true, is_brief = is_brief }
+  for i, word in ipairs(words) do
+    if word == '--' then break end
+    local option, argument = commands.global_option(word)
+    if option then options[option.name] = argument or words[i + 1] end
+  end
+  local rows = host.call('connect', options).code == cli.OK and cli.ask 'help'
+  for _, row in ipairs(type(rows) == 'table' and rows or {}) do
+    if type(row.verb) == 'string' and row.verb:find '^%a[%w_.-]*$' and not admin.find(row.verb) then
+      local args = {}
+      for bracket, name, kind in tostring(row.arguments):gmatch '(%[?)([%w_-]+)=(%w+)' do
+        args[#args + 1] = { name = name, type = kind, required = bracket == '' }
+      end
+      commands.add(command_of({ name = row.verb, doc = tostring(row.doc), args = args }, { is_from_node = true }))
+    end
+  end
+  return type(rows) == 'table'
+end
+
+--- Returns the command with the texts for its help, which the node's list of verbs lacks.
+---@param c kv.Command
+---@return kv.Command
+function commands.with_help(c)
+  local described = c.is_from_node and cli.ask('help', { verb = c.verb.name })
+  if not described then return c end
+  c = command_of({ name = c.verb.name, doc = c.verb.doc, args = described.arguments, example = described.example }, {})
+  c.right = described.right
+  return c
+end
+
+for _, c in ipairs(all) do
+  local examples = {}
+  for line in c.example_lines:gmatch '[^\n]+' do examples[#examples + 1] = line end
+  by_name[c.name], c.examples = c, examples
+end
+for _, verb in ipairs(admin.verbs) do
+  local given = verb.command or {}
+  for _, c in ipairs(verb.command == false and {} or given[1] and given or { given }) do commands.add(command_of(verb, c)) end
+end
+
+return commands

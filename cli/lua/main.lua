@@ -1,0 +1,160 @@
+-- Runs every command line that names no command in C: verbs, `admin`, help, and mistakes.
+
+-- luacheck: read globals host
+
+local cli = require 'cli'
+local commands = require 'commands'
+local help = require 'help'
+
+local main = {}
+
+--- Returns the command that the first one or two words name, and the number of these words.
+---@param words string[]
+---@return kv.Command?, integer
+local function named_by(words)
+  local c = commands.find(words[1] or '')
+  if c then return c, 1 end
+  return words[2] and commands.find(words[1] .. ' ' .. words[2]), 2
+end
+
+--- Prints the help for the whole program, a command, or a group of commands.
+---@param words string[]
+local function show_help(words)
+  if not named_by(words) then commands.add_from_node({}, true) end
+  local c = named_by(words)
+  if c then return cli.print(help.command(commands.with_help(c))) end
+  if not words[1] then return cli.print(help.all()) end
+  if not words[2] and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
+  cli.usage('there is no command "%s"', table.concat(words, ' ', 1, math.min(#words, 2)))
+end
+
+commands.add {
+  name = 'admin', arguments = '[VERB [NAME=VALUE]...]', summary = "run an admin verb of the node's scripts",
+  detail = [[
+Without a verb it lists all verbs; `flotilla admin help VERB` describes one, with its arguments.
+A value that is valid JSON is sent as JSON, any other as text.
+]],
+  examples = { 'flotilla admin', 'flotilla admin namespace.create name=orders mode=strong', 'flotilla admin log.tail lines=5 -o raw' },
+  options = {}, fields = {}, least = 0, most = -1, formats = true, connects = true,
+  run = function(_, _, words)
+    local verb = table.remove(words, 1) or 'help'
+    local names_verb = verb == 'help' and #words == 1 and not words[1]:find '='
+    return cli.run(verb, names_verb and { verb = words[1] } or cli.named(words))
+  end,
+}
+
+commands.add {
+  name = 'help', arguments = '[COMMAND]', summary = 'show what a command does, with examples',
+  detail = "If a node answers within a second, the help also has the verbs of that node's scripts.\n",
+  options = {
+    { name = 'man', doc = 'print the man page' },
+    { name = 'markdown', doc = 'print the reference of all commands in Markdown' },
+    { name = 'complete', doc = 'print what may complete the last word (after --); for the shell' },
+  },
+  examples = { 'flotilla help', 'flotilla help kv put', 'flotilla help --man | man -l -' },
+  fields = {}, least = 0, most = -1, connects = true,
+  run = function(_, given, words)
+    if given.man then return cli.print(help.man()) end
+    if given.markdown then return cli.print(help.markdown()) end
+    if given.complete then return cli.print(help.complete(words)) end
+    return show_help(words)
+  end,
+}
+
+--- Returns the command that `noun` or `noun word` probably means.
+---@param noun string
+---@param word string?  nil: `noun` is no group
+---@return string?
+local function suggestion(noun, word)
+  local sorted, known = commands.sorted()
+  for _, c in ipairs(word and {} or sorted) do
+    if c.name:match ' (.*)' == noun then return c.name end -- "flotilla get" probably means "flotilla kv get"
+  end
+  if word then known = {} end
+  for i, c in ipairs(commands.group(noun)) do known[i] = c.name:match ' (.*)' end
+  local meant = host.call('nearest', { word = word or noun, known = known }).value
+  return meant and (word and noun .. ' ' or '') .. meant
+end
+
+--- Prints the error for words that name no command.
+---@param words string[]
+---@param has_node boolean  the node has listed its verbs
+---@return integer exit_code
+local function refuse(words, has_node)
+  local noun, is_group = words[1], commands.group(words[1])[1] ~= nil
+  local word = is_group and words[2] or nil
+  if is_group and not word then
+    cli.note(('flotilla %s: the command is incomplete\n%s'):format(noun, help.group(noun)))
+    return cli.USAGE
+  end
+  local meant = suggestion(noun, word)
+  local text = ('there is no command "%s"'):format(word and noun .. ' ' .. word or noun)
+    .. (meant and ('; did you mean "%s"?'):format(meant) or '')
+    .. (has_node and '' or '\nif it is a verb of your own: the node has not listed its verbs, and flotilla admin says why')
+  if meant or not is_group then cli.usage('%s', text) end
+  cli.warn('%s', text)
+  cli.note(help.group(noun))
+  return cli.USAGE
+end
+
+--- Returns the arguments and options of a command line by the names of the verb's arguments, and the remaining words.
+---@param c kv.Command
+---@param parsed table  the result of the primitive `parse`
+---@return table, string[]
+local function arguments_of(c, parsed)
+  local given = { namespace = c.has_namespace and parsed.namespace or nil }
+  for _, field in ipairs(c.fields) do given[field] = table.remove(parsed.words, 1) end
+  for _, option in ipairs(c.options) do
+    local text = parsed.options[option.name]
+    given[option.field or option.name:gsub('-', '_')] = text and (not option.argument or text)
+  end
+  for _, argument in ipairs(c.verb and c.verb.args or {}) do
+    local text = given[argument.name]
+    if text and argument.type == 'table' then given[argument.name] = cli.json(text) end
+    if text and argument.type == 'integer' and argument.name == 'limit' then cli.number('--limit', text, 2 ^ 32 - 1) end
+  end
+  return given, parsed.words
+end
+
+--- Parses the command line for a command, and runs it.
+---@param c kv.Command
+---@param name_words integer
+---@return integer? exit_code
+local function run(c, name_words)
+  local result = host.call('parse', {
+    name_words = name_words, name = c.name, arguments = c.arguments, options = c.options, least = c.least, most = c.most,
+    formats = c.formats, has_namespace = c.has_namespace,
+  })
+  local parsed = result.value
+  if not parsed then return result.code end
+  if parsed.help then return cli.print(help.command(commands.with_help(c))) end
+  cli.command, cli.endpoint, cli.is_read_by_position = c, parsed.endpoint, parsed.is_read_by_position
+  local given, rest = arguments_of(c, parsed)
+  if c.run then return c.run(cli, given, rest) end
+  return cli.run(c.verb.alias or c.verb.name, given) -- an alias is the older name, which earlier versions know too
+end
+
+--- Runs a command line.
+---@param words string[]  those after the global options
+---@param wants_help boolean  the words name what --help was given for
+---@return integer? exit_code
+local function dispatch(words, wants_help)
+  if wants_help then return show_help(words) end
+  if not words[1] then
+    cli.note(help.all())
+    return cli.USAGE
+  end
+  local is_group_help = (words[2] == '--help' or words[2] == '-h') and not commands.find(words[1])
+  local has_node = not named_by(words) and commands.add_from_node(words, is_group_help or not words[2] and #commands.group(words[1]) > 0)
+  local c, name_words = named_by(words)
+  if c then return run(c, name_words) end
+  if is_group_help and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
+  return refuse(words, has_node)
+end
+
+--- Called by cli/primitives.c.
+---@param line { words: string[], wants_help: boolean }
+---@return integer exit_code
+function main.run(line) return cli.attempt(dispatch, line.words, line.wants_help) end
+
+return main

@@ -1,0 +1,448 @@
+/* What the Lua part of the program can request with host.call(name, arguments). The result is { code, value }: if `code`
+ * is not CLI_OK, an error was printed. Only embedded scripts run here, so the arguments are trusted. lua/cli.lua in this
+ * folder wraps the primitives. */
+#include "primitives.h"
+
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "admin.h"
+#include "author.h"
+#include "base/nearest.h"
+#include "base/units.h"
+#include "local_node.h"
+#include "node/command.h"
+#include "password.h"
+#include "progress.h"
+#include "script/merge.h"
+#include "script/program.h"
+#include "script/shard.h"
+#include "show.h"
+
+extern const struct embedded_file cli_scripts[];
+extern const size_t cli_scripts_count;
+
+struct run {
+    struct cli *cli;
+    int count;
+    char **words;
+    struct cli_command command; /* set by parse() */
+    struct cli_option options[CLI_OPTIONS_MAX + 1];
+    struct progress progress;
+    struct value texts; /* a list that owns the results of text_of() */
+};
+
+/* Begins the definition of a primitive, which returns an exit code and may fill `ret`. */
+#define PRIMITIVE(name)                                                                            \
+    static int name(struct run *r, const struct value *in,                                         \
+                    struct value *ret __attribute__((unused)))
+
+/* Returns bytes as a string that lives as long as the run. NULL: `v` is NULL, or not bytes. */
+static const char *text_of(struct run *r, const struct value *v)
+{
+    if (v == NULL || v->kind != VALUE_BYTES)
+        return NULL;
+    struct value *copy = value_add(&r->texts);
+    value_put_copy(copy, v);
+    if (buf_append(&copy->bytes, bytes_from("", 1)) != ERR_OK)
+        abort();
+    return (const char *)copy->bytes.data;
+}
+
+static const char *field(struct run *r, const struct value *map, const char *name)
+{
+    return text_of(r, value_get(map, name));
+}
+
+/* ---- Commands ---- */
+
+static void put_options(struct value *list, const struct cli_option *o)
+{
+    for (value_put_list(list); o != NULL && o->name != NULL; o++) {
+        struct value *option = value_add(list);
+        value_put_map(option);
+        value_set_text(option, "name", o->name);
+        value_set_text(option, "doc", o->doc);
+        if (o->letter != 0)
+            value_put_bytes(value_set(option, "letter"), bytes_from(&o->letter, 1));
+        if (o->argument != NULL)
+            value_set_text(option, "argument", o->argument);
+    }
+}
+
+/* Returns the commands that are written in C, the global options, and the rights that a node enforces. */
+PRIMITIVE(describe)
+{
+    const struct cli_command *c;
+    struct value *rights = node_command_rights();
+    (void)r, (void)in;
+    value_put_map(ret);
+    value_set_text(ret, "version", flotilla_version());
+    value_put_copy(value_set(ret, "rights"), rights);
+    value_free(rights);
+    put_options(value_set(ret, "global_options"), cli_global_options());
+    struct value *list = value_set(ret, "commands");
+    value_put_list(list);
+    for (size_t i = 0; (c = cli_command_at(i)) != NULL; i++) {
+        struct value *row = value_add(list);
+        value_put_map(row);
+        value_set_text(row, "name", c->name);
+        value_set_text(row, "arguments", c->arguments);
+        value_set_text(row, "summary", c->summary);
+        value_set_text(row, "detail", c->detail != NULL ? c->detail : "");
+        value_set_text(row, "example_lines", c->examples);
+        value_set_bool(row, "formats", c->formats);
+        value_set_bool(row, "connects", c->connects);
+        value_set_bool(row, "has_namespace", c->has_namespace);
+        put_options(value_set(row, "options"), c->options);
+    }
+    return CLI_OK;
+}
+
+/* Makes `in` the running command, and parses the command line for it. The result is nil if the program ends. */
+PRIMITIVE(parse)
+{
+    struct cli *cli = r->cli;
+    const struct value *options = value_get(in, "options");
+    for (size_t i = 0; i < options->count && i < CLI_OPTIONS_MAX; i++)
+        r->options[i] = (struct cli_option){ .name = field(r, &options->items[i], "name"),
+                                             .argument = field(r, &options->items[i], "argument") };
+    r->command =
+        (struct cli_command){ .name = field(r, in, "name"),
+                              .arguments = field(r, in, "arguments"),
+                              .options = r->options,
+                              .least = (int)value_get_number(in, "least", 0),
+                              .most = (int)value_get_number(in, "most", 0),
+                              .formats = value_get_bool(in, "formats", false),
+                              .connects = true,
+                              .has_namespace = value_get_bool(in, "has_namespace", false) };
+    cli->command = &r->command;
+    bool help = false;
+    int first = (int)value_get_number(in, "name_words", 1);
+    int code = cli_parse(cli, r->count, r->words, &first, &help);
+    if (code != -1)
+        return code;
+    value_put_map(ret);
+    value_set_bool(ret, "help", help);
+    value_set_text(ret, "endpoint", cli->endpoint);
+    if (cli->namespace_given)
+        value_set_text(ret, "namespace", cli->namespace_name);
+    /* scripts read tables in pipes, and raw output, by position */
+    value_set_bool(ret, "is_read_by_position",
+                   cli->format == CLI_RAW ||
+                       (cli->format == CLI_TABLE && text_terminal_width(cli->out) == 0));
+    struct value *v = value_set(ret, "words");
+    for (value_put_list(v); first < r->count; first++)
+        value_put_text(value_add(v), r->words[first]);
+    value_put_map(v = value_set(ret, "options"));
+    for (size_t i = 0; r->options[i].name != NULL; i++)
+        if (cli->given[i] != NULL)
+            value_set_text(v, r->options[i].name, cli->given[i]);
+    return CLI_OK;
+}
+
+PRIMITIVE(find_nearest)
+{
+    const struct value *known = value_get(in, "known");
+    const char **words = calloc(known->count + 1, sizeof *words);
+    if (words == NULL)
+        abort();
+    for (size_t i = 0; i < known->count; i++)
+        words[i] = text_of(r, &known->items[i]);
+    const char *meant = nearest(field(r, in, "word"), words, known->count);
+    if (meant != NULL)
+        value_put_text(ret, meant);
+    free(words);
+    return CLI_OK;
+}
+
+/* ---- The node ---- */
+
+/* `in` may have global options, by their long names. `is_brief`: waits only for a moment, and asks for no password. */
+PRIMITIVE(connect_to_node)
+{
+    enum { BRIEF_MS = 1000 };
+    struct cli *cli = r->cli;
+    bool help = false;
+    for (int i = 0; cli_global_options()[i].name != NULL; i++) {
+        const struct cli_option *o = &cli_global_options()[i];
+        if (o->argument != NULL && value_get(in, o->name) != NULL)
+            (void)cli_apply_global_option(cli, i, field(r, in, o->name), &help);
+    }
+    if (value_get_bool(in, "is_brief", false)) {
+        if (password_needs_terminal(cli))
+            return CLI_USAGE;
+        cli->timeout_ms = cli->timeout_ms != 0 ? cli->timeout_ms : BRIEF_MS;
+    }
+    return cli_connect(cli);
+}
+
+PRIMITIVE(call)
+{
+    const struct value none = { .kind = VALUE_MAP }, *arguments = value_get(in, "arguments");
+    struct value *answer = NULL;
+    int code = cli_connect(r->cli);
+    if (code == CLI_OK)
+        code = admin_call(r->cli, field(r, in, "verb"),
+                          arguments != NULL && arguments->count > 0 ? arguments : &none, &answer);
+    if (code == CLI_OK)
+        value_put_copy(ret, answer);
+    value_free(answer);
+    return code;
+}
+
+PRIMITIVE(check_namespace)
+{
+    r->cli->namespace_name = field(r, in, "name");
+    return cli_namespace(r->cli);
+}
+
+PRIMITIVE(create_namespace)
+{
+    struct flotilla_error error;
+    uint32_t id;
+    if (flotilla_namespace_create(r->cli->db, field(r, in, "name"), field(r, in, "mode"), &id,
+                                  &error) != FLOTILLA_OK)
+        return cli_error(r->cli, &error);
+    value_put_u64(ret, id);
+    return CLI_OK;
+}
+
+/* ---- Output ---- */
+
+PRIMITIVE(print)
+{
+    text_print(value_get_bool(in, "is_note", false) ? r->cli->err : r->cli->out,
+               value_get_bytes(in, "text", BYTES("")));
+    return CLI_OK;
+}
+
+/* Prints an error; with the code CLI_OK, a warning. */
+PRIMITIVE(fail)
+{
+    int code = (int)value_get_number(in, "code", CLI_FAILED);
+    return code == CLI_USAGE ? cli_usage(r->cli, "%s", field(r, in, "text"))
+                             : cli_fail(r->cli, code, "%s", field(r, in, "text"));
+}
+
+PRIMITIVE(show_value)
+{
+    struct bytes how = value_get_bytes(in, "how", BYTES(""));
+    struct value v = { 0 };
+    struct show_rows rows;
+    if (value_get(in, "value") != NULL)
+        value_put_copy(&v, value_get(in, "value"));
+    r->command.columns = field(r, in, "columns");
+    r->command.columns_on_terminal = value_get_bool(in, "on_terminal", false);
+    if (bytes_equal(how, BYTES("rows"))) {
+        show_rows_begin(&rows, r->cli, CLI_TEXT, /* cut */ 0);
+        for (size_t i = 0; i < v.count; i++)
+            value_put_copy(show_rows_add(&rows), &v.items[i]);
+        show_rows_end(&rows);
+    } else if (bytes_equal(how, BYTES("fitted"))) {
+        show_fitted(r->cli, &v);
+    } else {
+        show(r->cli, &v);
+    }
+    value_put_nil(&v);
+    return CLI_OK;
+}
+
+/* Meanwhile a terminal shows the line `status`. */
+PRIMITIVE(sleep_for)
+{
+    long ms = (long)value_get_number(in, "ms", 0);
+    const char *status = isatty(fileno(r->cli->err)) == 1 ? field(r, in, "status") : NULL;
+    if (status != NULL)
+        fputs(status, r->cli->err);
+    nanosleep(&(struct timespec){ ms / 1000, ms % 1000 * 1000000 }, NULL);
+    if (status != NULL)
+        fputs("\r\x1b[K", r->cli->err);
+    return CLI_OK;
+}
+
+/* Without `rows`, removes the line. */
+PRIMITIVE(show_progress)
+{
+    if (value_get(in, "rows") != NULL)
+        progress_update(&r->progress, value_get_u64(in, "bytes", 0), value_get_u64(in, "rows", 0));
+    else
+        progress_end(&r->progress);
+    return CLI_OK;
+}
+
+PRIMITIVE(print_size)
+{
+    char text[UNITS_TEXT_MAX];
+    (void)r;
+    units_about_bytes(value_get_u64(in, "bytes", 0), text);
+    value_put_text(ret, text);
+    return CLI_OK;
+}
+
+/* ---- Input ---- */
+
+PRIMITIVE(read_line)
+{
+    char line[80] = "";
+    (void)in;
+    fflush(r->cli->err);
+    if (fgets(line, sizeof line, r->cli->in) == NULL)
+        fputc('\n', r->cli->err);
+    value_put_bytes(ret, bytes_from(line, strcspn(line, "\r\n")));
+    return CLI_OK;
+}
+
+/* Returns the Lua text of a merge or shard function. `file` may also be the name of a built-in merge function. */
+PRIMITIVE(read_function)
+{
+    const char *file = field(r, in, "file");
+    bool merges = strcmp(field(r, in, "kind"), "merge") == 0;
+    struct buf names = { 0 };
+    struct bytes text = BYTES("");
+    int code = CLI_OK;
+    bool is_built_in = merges && script_merge_find(file, &text);
+    value_put_bytes(ret, text);
+    if (merges && !is_built_in && access(file, F_OK) != 0) {
+        script_merge_names(&names);
+        code = cli_fail(r->cli, CLI_USAGE,
+                        "there is no file \"%s\", and no such merge function: use %.*s", file,
+                        (int)names.len, (const char *)names.data);
+    } else if (!is_built_in) {
+        (void)cli_read_input(r->cli, file, merges ? SCRIPT_MERGE_TEXT_MAX : SCRIPT_SHARD_TEXT_MAX,
+                             &ret->bytes, &code);
+    }
+    buf_free(&names);
+    return code;
+}
+
+/* Only the hash leaves this function: Lua could not wipe the password. */
+PRIMITIVE(hash_new_password)
+{
+    char password[PASSWORD_MAX + 1], hash[PASSWORD_HASH_SIZE + 1];
+    int code = password_to_set(r->cli, field(r, in, "file"), password);
+    if (code != CLI_OK)
+        return code;
+    if (password_make_hash(BYTES(password), hash) != ERR_OK)
+        code = cli_fail(r->cli, CLI_FAILED,
+                        "could not hash the password: this needs 64 MiB of memory");
+    else
+        value_put_text(ret, hash);
+    explicit_bzero(password, sizeof password);
+    return code;
+}
+
+PRIMITIVE(token_id)
+{
+    char id[LOCAL_NODE_TOKEN_ID];
+    if (local_node_token_id(field(r, in, "text"), id))
+        value_put_text(ret, id);
+    return CLI_OK;
+}
+
+/* Decodes an argument as --hex or --base64 says. */
+PRIMITIVE(decode)
+{
+    enum cli_coding coding;
+    value_put_text(ret, "");
+    return text_coding(r->cli, &coding) && text_parse(r->cli, field(r, in, "what"),
+                                                      field(r, in, "text"), coding, &ret->bytes)
+               ? CLI_OK
+               : CLI_USAGE;
+}
+
+PRIMITIVE(parse_number)
+{
+    uint64_t n = 0;
+    int code = CLI_OK;
+    if (cli_number(r->cli, field(r, in, "what"), field(r, in, "text"),
+                   value_get_u64(in, "max", UINT64_MAX), &n, &code))
+        value_put_u64(ret, n);
+    return code;
+}
+
+/* Returns the value of `text` if it is valid JSON, otherwise the text. A number that JSON would respell, such as 1e3 or
+ * 5.0, also stays text, because it may be a key. */
+PRIMITIVE(parse_json)
+{
+    struct bytes text = value_get_bytes(in, "text", BYTES(""));
+    struct value *json = NULL;
+    struct buf again = { 0 };
+    struct err e = { 0 };
+    (void)r;
+    if (value_from_json(text, &json, &e) == ERR_OK &&
+        (json->kind != VALUE_NUMBER || (value_to_json(json, /* pretty */ false, &again) == ERR_OK &&
+                                        bytes_equal(buf_bytes(&again), text))))
+        value_put_copy(ret, json);
+    else
+        value_put_bytes(ret, text);
+    value_free(json);
+    buf_free(&again);
+    return CLI_OK;
+}
+
+/* ---- Running Lua ---- */
+
+/* With the argument `is_quiet`, a primitive prints no error. */
+static void run_primitive(void *user, const char *name, const struct value *in, struct value *ret)
+{
+    static const struct {
+        const char *name;
+        int (*run)(struct run *r, const struct value *in, struct value *ret);
+    } primitives[] = {
+        { "describe", describe },
+        { "parse", parse },
+        { "nearest", find_nearest },
+        { "connect", connect_to_node },
+        { "call", call },
+        { "check_namespace", check_namespace },
+        { "create_namespace", create_namespace },
+        { "print", print },
+        { "fail", fail },
+        { "show", show_value },
+        { "sleep", sleep_for },
+        { "progress", show_progress },
+        { "size", print_size },
+        { "read_line", read_line },
+        { "read_function", read_function },
+        { "hash_new_password", hash_new_password },
+        { "token_id", token_id },
+        { "decode", decode },
+        { "number", parse_number },
+        { "json", parse_json },
+    };
+    struct run *r = user;
+    FILE *err = r->cli->err;
+    FILE *nowhere = value_get_bool(in, "is_quiet", false) ? fopen("/dev/null", "we") : NULL;
+    r->cli->err = nowhere != NULL ? nowhere : err;
+    value_put_map(ret);
+    for (size_t i = 0; i < sizeof primitives / sizeof *primitives; i++)
+        if (strcmp(name, primitives[i].name) == 0)
+            value_set_number(ret, "code", primitives[i].run(r, in, value_set(ret, "value")));
+    r->cli->err = err;
+    if (nowhere != NULL)
+        fclose(nowhere);
+}
+
+int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
+{
+    struct run r = { .cli = cli, .count = count, .words = words, .texts.kind = VALUE_LIST };
+    const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
+    struct value line = { .kind = VALUE_MAP }, *result = NULL;
+    struct err e = { 0 };
+    progress_begin(&r.progress, cli->err, /* total */ 0);
+    value_set_bool(&line, "wants_help", wants_help);
+    struct value *list = value_set(&line, "words");
+    value_put_list(list);
+    for (int i = 0; i < count; i++)
+        value_put_text(value_add(list), words[i]);
+    int code = script_program_run(&program, &line, &result, &e) == ERR_OK
+                   ? (int)result->number
+                   : cli_fail(cli, CLI_FAILED, "%s", e.msg);
+    cli->command = NULL;
+    value_free(result);
+    value_put_nil(&line);
+    value_put_nil(&r.texts);
+    return code;
+}

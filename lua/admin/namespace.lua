@@ -1,0 +1,171 @@
+-- Verbs about namespaces.
+
+local name = { name = 'name', type = 'string', required = true, doc = 'the namespace' }
+
+-- What --slots adds to a mode.
+local SLOTS = { ['1'] = '+0', ['2'] = '+1', ['4'] = '+2', ['8'] = '+3', ['16'] = '+4', ['32'] = '+5', ['64'] = '+6', ['128'] = '+7' }
+
+--- Runs `namespace create`.
+---@param cli kv.Cli
+---@param given table
+local function create(cli, given)
+  cli.connect()
+  local mode, file = given.mode or 'strong', given.merge or given.shard_by
+  local has_buckets = mode == 'assertion' or mode == 'hash'
+  if given.buckets and not has_buckets then cli.usage '--buckets requires --mode hash or --mode assertion' end
+  if given.slots and not (SLOTS[given.slots] and has_buckets) then
+    cli.usage '--slots is 1, 2, 4, 8, 16, 32, 64 or 128, and requires --mode hash or --mode assertion'
+  end
+  if given.merge and mode ~= 'eventual' then cli.usage '--merge requires --mode eventual' end
+  if given.shard_by and not has_buckets then cli.usage '--shard-by requires --mode hash or --mode assertion' end
+  if has_buckets then mode = ('%s:%s%s'):format(mode, given.buckets or '64', SLOTS[given.slots] or '') end
+  if not file and not given.replicas then
+    local id = cli.create_namespace(given.name, mode)
+    return cli.show(cli.record('id name mode', { id = id, name = given.name, mode = (mode:gsub('%+%d$', '')) }))
+  end
+  local arguments, kind = { name = given.name, mode = mode, replicas = given.replicas }, given.merge and 'merge' or 'shard'
+  arguments[kind] = file and cli.read_function(kind, file)
+  -- The node would take an empty text for "no function", and a function cannot be added to the namespace later.
+  if arguments[kind] == '' then cli.usage('%s is empty: it must return the %s function', file, kind) end
+  cli.show(cli.call('namespace.create', arguments))
+end
+
+--- Runs `namespace drop`.
+---@param cli kv.Cli
+---@param given table
+local function drop(cli, given)
+  local id
+  for _, ns in ipairs(cli.call 'namespace.list') do id = ns.name == given.name and ns.id or id end
+  if not id then cli.fail(cli.NO, 'there is no namespace "%s": see flotilla namespace list', given.name) end
+  if given.name ~= 'default' and not given.yes then -- the node refuses "default", so there is nothing to confirm
+    cli.note(('All keys of the namespace "%s" at %s will be deleted for good. Type its name to drop it: '):format(given.name, cli.endpoint))
+    if cli.read_line() ~= given.name then cli.fail(cli.NO, 'the name was not typed. Nothing was done; --yes drops without asking') end
+  end
+  -- with the id, because another namespace may have got the name while the user was asked
+  local waits_for = cli.call('namespace.drop', { name = given.name, id = id }).waits_for
+  if waits_for then
+    cli.warn('"%s" is dropped, but store %s has not confirmed that: the name is free when it has, or is removed', given.name, waits_for)
+  end
+end
+
+--- Runs `namespace list`. Leaves out the merge or shard function, which may be long.
+---@param cli kv.Cli
+local function list(cli)
+  local rows = {}
+  for i, ns in ipairs(cli.call 'namespace.list') do rows[i] = cli.record('id name mode replicas restoring', ns) end
+  cli.show_rows(rows)
+end
+
+--- Runs `assert reindex`: calls the verb for one page after the other.
+---@param cli kv.Cli
+---@param given table
+local function reindex(cli, given)
+  local arguments, assertions, bytes = { namespace = given.namespace or 'assertions' }, 0, 0
+  cli.check_namespace(arguments.namespace)
+  local code = cli.attempt(function()
+    repeat
+      local page = cli.call('assertion.reindex', arguments)
+      assertions, bytes, arguments.from = assertions + page.assertions, bytes + page.bytes, page.next
+      cli.progress(assertions, bytes)
+    until not page.next
+  end)
+  cli.progress()
+  if code == cli.OK then cli.show { assertions = assertions } end
+  if code ~= cli.OK and assertions > 0 then cli.warn('stopped after %d assertions; it is safe to run the command again', assertions) end
+  return code
+end
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'namespace.list', doc = 'The namespaces.',
+    command = { summary = 'list the namespaces', run = list, examples = { 'flotilla namespace list', 'flotilla namespace list -o json' } },
+  },
+  {
+    name = 'namespace.create', doc = 'Makes a namespace.', example = 'namespace.create name=orders mode=strong',
+    args = {
+      { name = 'name', type = 'string', required = true, doc = 'what it is called' },
+      { name = 'mode', type = 'string', default = 'strong', doc = 'strong, eventual, hash:64 (64 buckets), or assertion:64 (64 shards)' },
+      { name = 'merge', type = 'string', default = '', doc = 'for mode eventual: a Lua function that merges two values' },
+      { name = 'shard', type = 'string', default = '', doc = 'with hash and assertion: a Lua function that chooses the bucket' },
+      { name = 'replicas', type = 'integer', min = 1, max = 9, doc = 'number of replicas; default: repair.replicas' },
+      { name = 'restoring', type = 'boolean', doc = 'only for flotilla restore: backups leave it out until the restore ends' },
+    },
+    command = {
+      summary = 'create a namespace', run = create,
+      detail = [[
+NAME has 1 to 64 of the characters a-z 0-9 _ -. Namespaces do not see each other's keys. A cluster has at most 1,000.
+The command exits with 1 if the name is taken.
+]],
+      options = {
+        { name = 'mode', argument = 'MODE',
+          doc = 'strong (default): keys and values; hash: the same, spread evenly over all regions; eventual: keys and values that '
+            .. 'can be written without a quorum; assertion: signed assertions (flotilla assert)' },
+        { name = 'merge', argument = 'FUNCTION',
+          doc = 'eventual mode: how concurrent values of a key are merged: max, min, union, counts, or a Lua file '
+            .. '(default: the last write wins)' },
+        { name = 'buckets', argument = 'N',
+          doc = 'hash and assertion modes: the number of buckets; a namespace can grow to more regions than that (default: 64)' },
+        { name = 'slots', argument = 'N',
+          doc = 'assertion mode, and hash mode with --shard-by: into how many regions a bucket can be split, a power of two up to '
+            .. '128; each slot makes scans and searches slower (default: up to 1,024 for all buckets together)' },
+        { name = 'shard-by', argument = 'FILE',
+          doc = 'hash and assertion modes: a Lua file whose function returns the value to shard by (default: the key or subject)' },
+        { name = 'replicas', argument = 'N',
+          doc = 'how many stores have a copy of each key: 1 to 9 (default: repair.replicas of the config, 3)' },
+      },
+      examples = {
+        'flotilla namespace create orders',
+        'flotilla -n orders kv put 1 apples',
+        'flotilla namespace create accounts --replicas 5',
+        'flotilla namespace create events --mode hash --buckets 64',
+        'flotilla namespace create carts --mode eventual',
+        'flotilla namespace create scores --mode eventual --merge max',
+        'flotilla namespace create facts --mode assertion --buckets 64',
+        'flotilla namespace create hot --mode assertion --shard-by pairs.lua',
+      },
+    },
+  },
+  {
+    name = 'namespace.alter', doc = 'Sets how many replicas a namespace has.', example = 'namespace.alter name=orders replicas=5',
+    args = {
+      name, { name = 'replicas', type = 'integer', required = true, min = 0, max = 9, doc = 'number of replicas; 0: use repair.replicas' },
+    },
+    command = {
+      arguments = 'NAME', summary = 'change how many replicas a namespace has',
+      detail = 'Replicas are added and removed in the background: `region check` names the regions that still lack some.\n',
+      options = {
+        { name = 'replicas', argument = 'N',
+          doc = 'how many stores have a copy of each key: 1 to 9, or 0 for repair.replicas of the config' },
+      },
+    },
+  },
+  {
+    name = 'namespace.drop', doc = 'Deletes a namespace with all its keys, without asking.', example = 'namespace.drop name=orders',
+    args = { name, { name = 'id', type = 'u64', doc = 'only if it has this id; then the verb may be repeated' } },
+    command = {
+      summary = 'delete a namespace with all its keys', options = { { name = 'yes', doc = 'do not ask' } }, formats = false, run = drop,
+      detail = [[
+Asks you to type the name. The stores refuse its requests at once, and delete its rows in the background. Rights to
+it end too. Only a backup brings it back. The name can be used again when every store has confirmed the drop.
+]],
+      examples = { 'flotilla namespace drop orders', 'flotilla namespace drop test-17 --yes' },
+    },
+  },
+  {
+    name = 'assertion.reindex', doc = 'Rebuilds the index for one page of assertions.', example = 'assertion.reindex namespace=facts',
+    args = {
+      { name = 'namespace', type = 'string', default = 'assertions', doc = 'a namespace for assertions' },
+      { name = 'from', type = 'bytes', doc = '`next` from the previous page; default: the first page' },
+    },
+    command = {
+      name = 'assert reindex', options = {}, summary = 'rebuild the indexes of a namespace from its assertions', run = reindex,
+      detail = [[
+For the case that "assert get" finds an assertion and "assert query" does not. Writes the index rows of
+all assertions again, on all replicas, while the namespace is in use. Ids and stamps stay the same. It
+is safe to interrupt the command, and to run it again. The default of --namespace is "assertions".
+]],
+      examples = { 'flotilla -n facts assert reindex' },
+    },
+  },
+}

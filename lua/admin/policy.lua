@@ -1,0 +1,128 @@
+-- Verbs about the scripts, their rules and their decisions.
+
+local decisions = require 'lib.decisions'
+
+-- Says in words whether a rule holds.
+---@param rule table  an item of `rules` in the result of the request policy.rules
+---@return string
+local function status_of(rule)
+  if rule.holds and rule.prefers_none then
+    return ('holds, but %s gives no allowed store a score above 0: compare it with `flotilla store list` and the hard rules')
+      :format(rule.prefers_none)
+  end
+  if rule.holds then return 'holds' end
+  local example = rule.example and (' (region %s)'):format(tostring(rule.example)) or ''
+  if rule.problem then return ('cannot hold%s: %s'):format(example, rule.problem) end
+  local regions = rule.regions == 1 and '1 region' or ('%d regions'):format(rule.regions)
+  if rule.forced == rule.regions then return ('overridden for %s%s: `region release` ends that'):format(regions, example) end
+  return ('does not hold yet for %s%s'):format(regions, example)
+end
+
+--- Runs policy.rules.
+---@param host kv.Host
+---@return table[]
+local function list_rules(_, host)
+  local answer = host.call('policy.rules')
+  local rows, stores = answer.rules, {}
+  for _, rule in ipairs(rows) do rule.status = status_of(rule) end
+  for i, id in ipairs(answer.other_rules_on) do stores[i] = tostring(id) end
+  local why = answer.held
+    or stores[1] and ('store %s: they come into force when all running stores have them'):format(table.concat(stores, ', '))
+  if why then rows[#rows + 1] = { name = '(other rules)', scope = '', holds = false, status = 'not in force: ' .. why } end
+  if answer.error then
+    local name, row = answer.error:match '^rules/(.-)%.lua:' or '(policy)', nil
+    for _, rule in ipairs(rows) do row = rule.name == name and rule or row end
+    if not row then
+      row = { name = name, scope = '' }
+      rows[#rows + 1] = row
+    end
+    row.holds, row.status = false, 'every plan fails, and only urgent repairs go on: ' .. answer.error
+  end
+  return rows
+end
+
+--- Says what must happen before rows are written. A rule that cannot hold, or was overridden by hand, is not waited for.
+---@param answer table  the result of the request policy.rules
+---@param namespace integer  the id of the newest namespace that gets rows
+---@return { waits_for: string?, regions: integer? }
+local function pending(answer, namespace)
+  if not answer.in_force then
+    return { waits_for = 'the rules to come into force' .. (answer.held and ': ' .. answer.held or '') }
+  elseif answer.namespaces and answer.namespaces < math.max(answer.namespaces_now, namespace) then
+    return { waits_for = 'the rules to cover the new namespaces' }
+  end
+  local regions, first = 0, nil
+  for _, rule in ipairs(answer.rules) do
+    if not rule.problem and rule.regions > rule.forced then
+      regions, first = regions + rule.regions - rule.forced, first or rule.name
+    end
+  end
+  return { regions = regions, waits_for = first and ('rule %s to hold (regions to move: %d)'):format(first, regions) }
+end
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'policy.list', doc = 'The running scripts: source, digest, policies, last reload error.',
+    command = {
+      summary = 'show the scripts that run, and their digest',
+      by_position = function(answer) answer.last_error = answer.last_error and answer.last_error:match '^[^\n]*' end,
+    },
+  },
+  { name = 'policy.export', doc = "The files of the node's lua_dir; none if the embedded scripts run.", command = false },
+  {
+    name = 'policy.reload', doc = 'Reloads the scripts; if one is invalid, the old scripts keep running.',
+    run = function(_, host)
+      local answer = host.call('policy.reload')
+      local bundle = host.call('policy.list')
+      return { changed = answer.changed, digest = bundle.digest, source = bundle.source, generation = bundle.generation }
+    end,
+    command = {
+      summary = 'load the scripts again',
+      detail = [[
+The node builds and checks the scripts first. If one is wrong, the running scripts stay, the message names file and
+line, and the command exits with 1.
+]],
+    },
+  },
+  {
+    name = 'policy.rules', doc = 'The rules in force, and whether each one holds.', run = list_rules,
+    command = {
+      summary = 'show the rules in force, and whether each one holds', columns = 'name scope status', columns_on_terminal = true,
+    },
+  },
+  {
+    name = 'policy.adopt', doc = "Puts the PD leader's rules in force, although other nodes have different ones.",
+    command = {
+      summary = "put the PD leader's rules in force, although other nodes have different ones",
+      detail = 'New rules come into force by themselves as soon as all running stores have them.\n',
+    },
+  },
+  {
+    name = 'policy.pending', request = 'policy.rules', command = false, -- a restore waits with it
+    doc = 'What must happen until new rows reach only the stores that the rules allow.',
+    args = { { name = 'namespace', type = 'integer', default = 1, doc = 'the id of a namespace that was just created' } },
+    run = function(arguments, host)
+      local ok, answer = pcall(host.call, 'policy.rules')
+      if ok then return pending(answer, arguments.namespace) end
+      if not tostring(answer):find('no command of that name', 1, true) then error(answer, 0) end
+      return { regions = 0 } -- the PD leader is too old for rules
+    end,
+  },
+  {
+    name = 'policy.decisions', doc = 'Recent proposals, with their source, reason and result.', example = 'policy.decisions limit=5',
+    args = { { name = 'limit', type = 'integer', default = 20, min = 1, max = 10000, doc = 'how many' } },
+    run = function(arguments, host) return decisions(host.call('policy.decisions', arguments)) end,
+    command = {
+      summary = 'show recent proposals with their reasons and results', columns = 'time by what reason result',
+      detail = 'The newest comes first. Refused proposals have the code and the message of the check.\n',
+      examples = {
+        'flotilla policy decisions --limit 5', 'flotilla policy decisions -o json   # stores, regions and codes as separate fields',
+      },
+    },
+  },
+  {
+    name = 'plan.last', doc = 'The newest decision, of the policies or a user: proposals, notes.',
+    command = { summary = 'show the newest decision, with its proposals and notes' },
+  },
+}

@@ -1,0 +1,203 @@
+-- Verbs about regions and their routes.
+
+local readable_key = require 'lib.readable_key'
+local region_pages = require 'lib.region_pages'
+
+local PAGE_MAX = 10000 -- rows that one call may ask for
+
+local region = { name = 'id', type = 'u64', required = true, doc = 'the region' }
+local namespace = { name = 'namespace', type = 'string', default = 'default', doc = 'the namespace of the key' }
+local wait = { name = 'wait_ms', type = 'integer', default = 4000, min = 0, max = 4000, doc = 'how long to wait until it is done' }
+local limit = { name = 'limit', type = 'integer', default = 1000, min = 1, max = PAGE_MAX, doc = 'how many' }
+local after = { name = 'after', type = 'bytes', doc = 'continue after this start key (the last one on the previous page)' }
+local force_option = { name = 'force', doc = 'even if a rule forbids the store; the region then stays until `region release`' }
+
+--- Converts the start and end key of a region or route to text that people can read.
+---@param x table
+---@return table
+local function with_readable_keys(x)
+  x.start_key, x.end_key = readable_key(x.start_key), readable_key(x.end_key)
+  return x
+end
+
+--- Returns a `run` for a request to which the node responds with one region.
+---@param name string
+---@return fun(arguments: table, host: kv.Host): table
+local function ask_region(name)
+  return function(arguments, host) return with_readable_keys(host.call(name, arguments)) end
+end
+
+--- Returns a `run` for a request with the argument `force`. If only a rule or a flag is in the way, the error names `force`.
+---@param name string
+---@return fun(arguments: table, host: kv.Host): any
+local function ask_forcible(name)
+  return function(arguments, host)
+    local ok, result = pcall(host.call, name, arguments)
+    if ok then return result end
+    if type(result) == 'string' and (result:find 'rule .* forbids ' or result:find 'is set to leaders=false') then
+      result = result .. '; --force (force=true) overrides that until `region release`'
+    end
+    error(result, 0)
+  end
+end
+
+--- Returns the fields of a region that region.list shows.
+---@param r table
+---@return table
+local function region_row(r)
+  local stores, learners = {}, {}
+  for k, peer in ipairs(r.peers or {}) do
+    stores[k] = peer.store
+    if peer.role == 'learner' then learners[#learners + 1] = peer.store end
+  end
+  return with_readable_keys {
+    id = r.id, start_key = r.start_key, end_key = r.end_key, leader = r.leader, stores = stores, bytes = r.bytes,
+    keys = r.keys, reads_per_s = r.reads_per_s, writes_per_s = r.writes_per_s, learners = learners[1] and learners,
+  }
+end
+
+--- Returns the `run` of a command that calls a verb page by page, until it has --limit rows (0: all). It prints them
+--- together, also after an error.
+---@param verb string  its result is the list of rows, or has that list as `routes`
+---@return fun(cli: kv.Cli, arguments: table): integer
+local function all_pages(verb)
+  return function(cli, arguments)
+    local wanted, all = tonumber(arguments.limit) or 0, nil
+    local code = cli.attempt(function()
+      local rows = {}
+      repeat
+        arguments.limit = wanted > 0 and math.min(wanted - #rows, PAGE_MAX) or nil
+        local answer = cli.call(verb, arguments)
+        local page = answer.routes or answer
+        for _, row in ipairs(page) do rows[#rows + 1] = row end
+        if answer.routes then answer.routes, arguments.version = rows, answer.version end -- all pages must be of one version
+        all = all or answer.routes and answer or rows
+        local last = page[#page] or {}
+        arguments.after = last.start_key
+      until (last.end_key or '') == '' or (wanted > 0 and #rows >= wanted)
+    end)
+    if all then cli.show_answer(verb, all) end
+    return code
+  end
+end
+
+--- Returns the `run` of a command with the argument KEY. It warns if KEY looks as if it was copied from `region list`. There,
+--- "1:k5" means the key k5 in namespace 1. As an argument it is taken literally.
+---@param verb string
+---@return fun(cli: kv.Cli, arguments: table): integer?
+local function with_key(verb)
+  return function(cli, arguments)
+    cli.connect()
+    local id, key = arguments.key:match '^(%d+):(.*)'
+    for _, ns in ipairs(id and not arguments.namespace and cli.ask 'namespace.list' or {}) do
+      if ns.id == tonumber(id) then
+        cli.warn('note: "%s" is treated as a literal key that begins with "%s:"\n'
+          .. 'if you mean the key "%s" of namespace %s, as shown by region list, use -n %s and "%s"',
+          arguments.key, ns.id, key, ns.name, ns.name, key)
+      end
+    end
+    return cli.run(verb, arguments)
+  end
+end
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'region.list', doc = 'The regions of the cluster, in key order.', example = 'region.list limit=10', args = { limit, after },
+    run = function(arguments, host) return region_pages.regions(arguments, host, region_row) end,
+    command = {
+      summary = 'list the regions in key order', detail = 'Keys are shown as NAMESPACE:KEY, with the number of the namespace.\n',
+      options = { { name = 'limit', argument = 'N', doc = 'show at most N (default: all)' } }, run = all_pages 'region.list',
+      by_position = function(rows)
+        for _, row in ipairs(rows) do row.learners = nil end
+      end,
+    },
+  },
+  {
+    name = 'region.show', doc = 'One region: range, epoch, replicas, size, load.', example = 'region.show id=1',
+    args = { { name = 'id', type = 'u64', doc = 'the region; the first one if left out' } }, run = ask_region 'region.show',
+    command = { arguments = 'ID', summary = 'show one region: range, epoch, replicas, size, load' },
+  },
+  {
+    name = 'region.find', alias = 'region.at', request = 'region.at', doc = 'The region that holds a key.', example = 'region.find key=k1',
+    args = { { name = 'key', type = 'bytes', required = true, doc = 'the key, as in kv commands' }, namespace },
+    run = ask_region 'region.at',
+    command = {
+      aliases = { 'region at', 'region at-key' }, summary = 'show the region that holds a key', run = with_key 'region.at',
+      examples = { 'flotilla region find user:100', 'flotilla region find -n facts shard=sensor:7' },
+    },
+  },
+  { name = 'region.here', doc = 'The replicas on this node.', command = { summary = 'list the replicas on the node' } },
+  {
+    name = 'region.split', doc = 'Splits a region at a key.', example = 'region.split key=k5',
+    args = { { name = 'key', type = 'bytes', required = true, doc = 'the start key of the new region' }, namespace, wait },
+    command = {
+      summary = 'split a region; the key begins the new one', run = with_key 'region.split',
+      detail = 'Waits until the split is done, for 4 seconds at most, and names the new region.\n',
+      examples = { 'flotilla region split user:5', 'flotilla region split -n facts shard=sensor:7' },
+    },
+  },
+  {
+    name = 'region.move', doc = 'Moves a replica from one store to another.', example = 'region.move id=7 from=1 to=4',
+    args = {
+      region,
+      { name = 'from', type = 'u64', doc = 'the source store; omit it to add a replica' },
+      { name = 'to', type = 'u64', doc = 'the target store; omit it to remove a replica' },
+      { name = 'force', type = 'boolean', default = false,
+        doc = 'allow fewer replicas than repair.replicas, and a store that a rule forbids; noted in policy.decisions' },
+    },
+    run = ask_forcible 'region.move',
+    command = {
+      arguments = 'ID FROM TO', options = { force_option }, summary = 'move a replica from one store to another',
+      detail = 'The move continues in the background; `policy decisions` shows its result.\n',
+    },
+  },
+  {
+    name = 'region.merge', doc = 'Merges a region with the one after it.', example = 'region.merge id=7', args = { region, wait },
+    command = { summary = 'merge a region with its right neighbour' },
+  },
+  {
+    name = 'region.cancel', doc = 'Cancels a replica move in progress.', example = 'region.cancel id=7', args = { region },
+    command = { summary = 'cancel the move of a replica' },
+  },
+  {
+    name = 'region.transfer_leader', request = 'region.transfer', doc = 'Transfers the leadership of a region to another store.',
+    example = 'region.transfer_leader id=7 store=2',
+    args = {
+      region, { name = 'store', type = 'u64', required = true, doc = 'the store of the new leader' }, wait,
+      { name = 'force', type = 'boolean', doc = 'allow a store that a rule or leaders=false forbids' },
+    },
+    run = ask_forcible 'region.transfer',
+    command = { options = { force_option }, summary = 'make the replica on another store the leader' },
+  },
+  {
+    name = 'region.release', doc = 'Lets the policies move a region again that was placed by hand.', example = 'region.release id=7',
+    args = { region }, command = { summary = 'let the policies move a region again that was placed by hand' },
+  },
+  {
+    name = 'region.check', doc = 'Checks that each key is in exactly one region, and that each region has its replicas.',
+    command = { summary = 'check that every key has a region and every region its replicas', is_check = true },
+  },
+  {
+    name = 'catalog.show', doc = 'The route catalog: the current or an earlier version.', example = 'catalog.show version=12',
+    args = { { name = 'version', type = 'u64', doc = 'the catalog version; default: the newest' }, limit, after },
+    run = function(arguments, host)
+      local catalog -- the first page; the others must be of the same version
+      local routes = region_pages.gather(arguments.after, arguments.limit, function(from, count)
+        local page = host.call('catalog.show', { version = catalog and catalog.version or arguments.version, after = from, limit = count })
+        catalog = catalog or page
+        return page.routes
+      end, with_readable_keys)
+      catalog.routes = routes
+      return catalog
+    end,
+    command = {
+      summary = 'show the route catalog, also an older version', run = all_pages 'catalog.show',
+      options = {
+        { name = 'version', argument = 'N', doc = 'show that version of the catalog' },
+        { name = 'limit', argument = 'N', doc = 'show at most N routes (default: all)' },
+      },
+      examples = { 'flotilla catalog show', 'flotilla catalog show --version 12' },
+    },
+  },
+}

@@ -1,0 +1,194 @@
+-- Verbs about the stores of the cluster.
+
+local store = { name = 'id', type = 'u64', required = true, doc = 'the store' }
+
+--- Returns a store as store.list has it. Raises an error if there is none with this id.
+---@param host kv.Host
+---@param id any
+---@return table
+local function find(host, id)
+  for _, one in ipairs(host.call('store.list')) do
+    if u64(one.id) == id then return one end
+  end
+  error(('there is no store %s: see store.list'):format(tostring(id)), 0)
+end
+
+--- Returns a `run` that sends the request `name` to a store that is up.
+---@param name string
+---@return fun(arguments: table, host: kv.Host): any
+local function ask_store(name)
+  return function(arguments, host)
+    local s = find(host, arguments.id)
+    if s.state == 'up' or s.state == 'draining' then return host.call(name, arguments) end
+    error(('store %s cannot be compacted: its state is "%s"'):format(tostring(s.id), s.state), 0)
+  end
+end
+
+--- Runs `store list`. If that fails, as it does without a majority, shows the stores as the node itself knows them.
+---@param cli kv.Cli
+local function list(cli)
+  cli.connect()
+  local code = cli.attempt(cli.run, 'store.list')
+  local known = code ~= cli.OK and code ~= cli.INTERRUPTED and cli.ask 'store.known'
+  if known then
+    cli.note 'these are the stores that this node knows. More than half of them must run and reach each other;\n'
+    cli.note 'if their data is lost for good, see flotilla help recover\n'
+    cli.show(known)
+  end
+  return code
+end
+
+--- Compacts a store, waits for the end, and adds its sizes to `rows`.
+---@param cli kv.Cli
+---@param id any
+---@param rows table[]
+local function compact_one(cli, id, rows)
+  local answer = cli.call('store.compact', { id = id })
+  local before = answer.bytes
+  while answer.state == 'running' do
+    cli.sleep(500, ('compacting store %s: %s'):format(tostring(id), cli.size(answer.bytes)))
+    answer = cli.call('store.compaction', { id = id })
+  end
+  if answer.state ~= 'done' then cli.fail(cli.NO, 'store %s has restarted: run the command again', id) end
+  rows[#rows + 1] = cli.record('id before_bytes after_bytes', { id = id, before_bytes = before, after_bytes = answer.bytes })
+  if answer.missing_bytes > 0 then
+    cli.fail(cli.NO, 'store %s needs %s more free space to compact all its files: delete its file BALLAST, or make room in another way',
+      id, cli.size(answer.missing_bytes))
+  end
+end
+
+--- Runs `store compact`. Goes on after a store has failed, and returns the exit code of the last failure.
+---@param cli kv.Cli
+---@param arguments table
+local function compact(cli, arguments)
+  local rows, code = {}, cli.OK
+  for _, s in ipairs(arguments.id and { { id = cli.number('ID', arguments.id) } } or cli.call 'store.list') do
+    local result = s.state ~= 'removed' and s.state ~= 'gateway' and cli.attempt(compact_one, cli, s.id, rows) or cli.OK
+    if result ~= cli.OK then code = result end
+  end
+  if rows[1] then cli.show(rows) end
+  return code
+end
+
+--- Repeats cluster.finalize until all stores have confirmed the new cluster version, for at most about 15 seconds.
+---@param cli kv.Cli
+local function finalize(cli)
+  local answer = cli.call 'cluster.finalize'
+  for _ = 1, 75 do
+    if answer.done then break end
+    cli.sleep(200)
+    answer = cli.call 'cluster.finalize'
+  end
+  if not answer.done then
+    cli.fail(cli.NO, 'store %s has not confirmed yet: see its log, then run the command again', answer.waits_for or 0)
+  end
+  cli.show(answer)
+end
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'store.list', doc = 'The stores of the cluster: address, disk usage, state.',
+    command = {
+      summary = 'list the stores of the cluster', run = list,
+      detail = [[
+Any node can answer. last_heartbeat_ms: milliseconds since the last heartbeat; starts: how often the store was
+started; incoming, outgoing: replicas that are being moved to the store, and away from it.
+A terminal shows the columns that fit. In a pipe the table has the old names heard_ms, coming and going, for scripts
+that read it, and ends with the flags if a store has any. JSON and Lua have both names.
+Without a PD leader the command fails, but still shows which stores the node is connected to.
+]],
+      examples = { 'flotilla store list', 'flotilla store list -o json' },
+      columns = 'id address state heard_ms regions leaders held starts coming going capacity_bytes available_bytes reads_per_s '
+        .. 'writes_per_s labels version flags?',
+    },
+  },
+  {
+    name = 'store.known', doc = 'The stores that this node knows, and which it reaches. Needs no PD leader.',
+    command = { summary = 'list the stores that the node knows, and which it reaches' },
+  },
+  {
+    name = 'store.show', request = 'store.list', doc = 'One store.', example = 'store.show id=3', args = { store },
+    run = function(arguments, host) return find(host, arguments.id) end,
+    command = { summary = 'show one store' },
+  },
+  {
+    name = 'store.set', doc = 'Sets flags of a store: leaders, weight, maintenance, or your own.',
+    example = 'store.set id=3 flags={"weight":2}',
+    args = { store, { name = 'flags', type = 'table', required = true, doc = 'values by name; an empty text unsets a flag' } },
+    command = {
+      {
+        arguments = 'ID NAME=VALUE...', options = {}, summary = 'set flags of a store, which placement obeys',
+        detail = [[
+leaders=false   the store leads no region that another store can lead
+weight=2        it gets twice the replicas and leaders of a store with the default, 1
+maintenance=2h  for that time it gets no leaders and no new replicas, and may be down without being replaced
+Any other name is a flag of your own, which rules see as store.flags.NAME. Flags last until they are unset.
+]],
+        examples = { 'flotilla store set 3 maintenance=2h', 'flotilla store set 4 weight=2 tier=ssd' },
+        run = function(cli, arguments, rest) return cli.run('store.set', { id = arguments.id, flags = cli.named(rest) }) end,
+      },
+      {
+        name = 'store unset', arguments = 'ID NAME...', options = {}, summary = 'remove flags of a store',
+        examples = { 'flotilla store unset 3 maintenance' },
+        run = function(cli, arguments, rest)
+          local flags = {}
+          for _, name in ipairs(rest) do flags[name] = '' end
+          return cli.run('store.set', { id = arguments.id, flags = flags })
+        end,
+      },
+    },
+  },
+  {
+    name = 'store.drain', doc = 'Moves all replicas off a store, so that it can be removed.', example = 'store.drain id=3',
+    args = { store },
+    command = {
+      summary = 'move all replicas of a store to other stores',
+      detail = 'The store keeps serving until its last replica has moved. `store undrain` ends the drain.\n',
+      examples = { 'flotilla store drain 3', 'flotilla store show 3   # until it has no regions' },
+    },
+  },
+  {
+    name = 'store.undrain', alias = 'store.serve', request = 'store.serve', doc = 'Ends the drain of a store: it gets replicas again.',
+    example = 'store.undrain id=3', args = { store },
+    command = { aliases = { 'store serve' }, summary = 'end the drain of a store' },
+  },
+  {
+    name = 'store.remove', doc = 'Permanently removes an empty or lost store.', example = 'store.remove id=3',
+    args = { store, { name = 'force', type = 'boolean', default = false, doc = 'even if a region loses its majority permanently' } },
+    command = {
+      summary = 'remove a store from the cluster for ever',
+      detail = [[
+For a store that is drained or lost. Its number is never used again. Replicas that it still had are made anew from
+the others.
+]],
+    },
+  },
+  {
+    name = 'store.compact', doc = 'Begins to free the space of all deleted and replaced rows of a store.', example = 'store.compact id=3',
+    args = { store }, run = ask_store 'store.compact',
+    command = {
+      arguments = '[ID]', summary = 'free the disk space of all deleted and replaced rows', run = compact,
+      detail = [[
+Stores free space by themselves where that is worth the work. This command frees the rest, and may rewrite all data
+of a store, which keeps serving. Without ID it compacts one store after the other. Ctrl-C ends only the wait. Rows
+that a running backup needs stay.
+]],
+      examples = { 'flotilla store compact 3', 'flotilla store compact' },
+    },
+  },
+  {
+    name = 'store.compaction', doc = "The size of a store's database, and whether store.compact has ended.",
+    example = 'store.compaction id=3', args = { store }, run = ask_store 'store.compaction', command = false,
+  },
+  {
+    name = 'cluster.finalize', doc = 'Finalizes an upgrade; stores cannot be downgraded afterwards. Call it until the result is done.',
+    command = {
+      summary = 'finalize an upgrade; stores cannot be downgraded afterwards', run = finalize,
+      detail = [[
+Run it when all stores run the new version and you do not need to roll back. Region merges and the new features
+of this version are disabled until then.
+]],
+    },
+  },
+}

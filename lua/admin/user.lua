@@ -1,0 +1,113 @@
+-- Verbs for users and their rights.
+
+local user = { name = 'name', type = 'string', required = true, doc = 'the user name, as in the certificate' }
+local rights = {
+  user,
+  {
+    name = 'right', type = 'string', required = true, choices = { 'read', 'write', 'policy', 'operate', 'audit', 'backup', 'admin' },
+    doc = 'what the user may do',
+  },
+  { name = 'namespace', type = 'string', default = '', doc = 'for read and write: the namespace; * for all' },
+  { name = 'prefix', type = 'bytes', default = '', doc = 'for read and write: only keys with this prefix' },
+}
+local right_options = {
+  { name = 'prefix', argument = 'PREFIX', doc = 'for read and write rights: only keys with this prefix' },
+  { name = 'hex', doc = 'the prefix is hexadecimal' },
+  { name = 'base64', doc = 'the prefix is base64' },
+}
+local RIGHTS = [[
+RIGHT is read or write, for the keys of a namespace (-n NAME; -n '*': all namespaces, also later ones), or
+policy, operate, audit, backup or admin, for the whole cluster. docs/users.md says what each allows.
+]]
+
+--- Returns the `run` of `user grant` or `user revoke`. Only the rights read and write have a namespace. With another right,
+--- -n is a mistake: it is sent anyway, so that the node reports it.
+---@param verb string
+---@return fun(cli: kv.Cli, given: table): integer?
+local function change_right(verb)
+  return function(cli, given)
+    local namespace = given.namespace or (given.right == 'read' or given.right == 'write') and 'default' or nil
+    local prefix = cli.decode('the prefix', given.prefix or '')
+    return cli.run(verb, { name = given.name, right = given.right, namespace = namespace, prefix = prefix })
+  end
+end
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'user.create', doc = 'Makes a user. The first one becomes the administrator.', example = 'user.create name=anna',
+    args = { user },
+    command = {
+      summary = 'create a user, who has no rights yet',
+      detail = [[
+NAME is the name in the user's certificate (flotilla cert user). The first user becomes the administrator, and from
+then on every node checks what its clients may do. If you have a certificate, create yourself first.
+]],
+      examples = { 'flotilla user create anna', 'flotilla --certs anna user create shop' },
+    },
+  },
+  { name = 'user.list', doc = 'The users and their rights.', command = { summary = 'list the users and their rights' } },
+  {
+    name = 'user.show', request = 'user.list', doc = 'One user.', example = 'user.show name=anna', args = { user },
+    run = function(arguments, host) return host.call('user.list', arguments)[1] end,
+    command = { summary = 'show one user' },
+  },
+  {
+    name = 'user.remove', doc = 'Removes a user.', example = 'user.remove name=anna', args = { user },
+    command = {
+      summary = 'remove a user, whose certificate and password are then refused',
+      detail = 'If the last user is removed, every certificate has full access again.\n',
+    },
+  },
+  {
+    name = 'user.grant', doc = 'Gives a user a right.', example = 'user.grant name=anna right=read namespace=orders', args = rights,
+    command = {
+      summary = 'give a user a right', options = right_options, run = change_right 'user.grant',
+      detail = RIGHTS .. 'It also applies to connections that are open.\n',
+      examples = {
+        'flotilla user grant shop write -n orders',
+        'flotilla user grant shop read -n default --prefix price/',
+        'flotilla user grant shop read --hex --prefix 00ff   # user list shows \\x00\\xff',
+        'flotilla user grant bob operate',
+      },
+    },
+  },
+  {
+    name = 'user.revoke', doc = 'Takes a right away.', example = 'user.revoke name=anna right=read namespace=orders', args = rights,
+    command = {
+      summary = 'take a right away from a user', options = right_options, run = change_right 'user.revoke',
+      detail = RIGHTS .. 'Name the namespace and the prefix as they were granted. Revoking write keeps read; revoking read removes both.\n',
+      examples = { 'flotilla user revoke shop write -n orders', 'flotilla user revoke bob operate' },
+    },
+  },
+  {
+    name = 'user.password', doc = "Sets a user's password, or removes it.", example = 'user.password name=anna',
+    args = { user, { name = 'password_hash', type = 'string', default = '', doc = 'made by flotilla user password; empty: remove it' } },
+    command = {
+      summary = 'set, change or remove the password of a user',
+      detail = [[
+The terminal asks for the new password, and does not show it. Without a terminal it is read from
+standard input.
+The user logs in with flotilla --user NAME --certs DIR, where DIR has only ca.crt. Connections that were
+opened with the old password lose all rights.
+]],
+      options = {
+        { name = 'file', argument = 'FILE', doc = 'read the password from a file; -: from standard input' },
+        { name = 'remove', doc = 'remove the password: the user can only use a certificate then' },
+      },
+      examples = {
+        'flotilla user password bob', 'flotilla user password shop --file /run/secrets/shop', 'flotilla user password bob --remove',
+      },
+      run = function(cli, given)
+        if given.remove and given.file then cli.usage '--remove needs no password: leave out --file' end
+        local hash = not given.remove and cli.hash_new_password(given.file) or nil
+        return cli.run('user.password', { name = given.name, password_hash = hash })
+      end,
+    },
+  },
+  { name = 'user.export', doc = 'All users with their password hashes, for a backup.', command = false },
+  {
+    name = 'user.import', doc = 'Imports users into a cluster that has no users.', example = 'user.import users=FILE', command = false,
+    args = { { name = 'users', type = 'string', required = true, doc = 'what user.export has returned, as JSON' } },
+  },
+}

@@ -1,0 +1,60 @@
+---@meta
+-- Type annotations for the commands of `flotilla` that are made from shipped verbs. A node does not load this file.
+
+---@type kv.Host
+host = {}
+
+---@class kv.Option
+---@field name string the long name
+---@field doc string
+---@field argument? string its placeholder in the help; nil: the option is a flag
+---@field letter? string
+---@field field? string the argument of the verb that it sets; default: the name, with _ for -
+
+---@class kv.Command how a shipped verb appears in the command line. What is left out is derived from the verb
+---@field name? string such as 'store drain'
+---@field aliases? string[] the help shows the first
+---@field arguments? string placeholders: the verb's arguments in capitals. '[LEVEL]' is optional, 'NAME...' takes all other words
+---@field options? kv.Option[] default: the other arguments of the verb. Its argument `namespace` is always the option -n
+---@field summary? string one line of help
+---@field detail? string more lines, each with its line end
+---@field examples? string[] command lines
+---@field formats? boolean false: the command has no result, and refuses -o
+---@field columns? string the columns of a table, with spaces between
+---@field columns_on_terminal? boolean `columns` also applies to a terminal, which else shows all that fit
+---@field by_position? fun(answer: any) adapts the answer for pipes and raw output, whose columns and lines must stay the same
+---@field is_check? boolean the command exits with 1 if the answer has ok = false
+---@field run? fun(cli: kv.Cli, given: table, rest: string[]): integer? runs in the program, and returns the exit code (default 0)
+---@field [any] any what cli/lua/commands.lua adds
+
+---@class kv.Cli what the `run` of a command can do. A function that fails prints the error, and ends the command
+---@field OK integer
+---@field NO integer
+---@field USAGE integer
+---@field INTERRUPTED integer
+---@field endpoint string
+---@field attempt fun(f: function, ...): integer calls `f`, and returns its exit code, also if it has failed
+---@field connect fun()
+---@field call fun(verb: string, arguments: table?): any runs a verb on the node
+---@field ask fun(verb: string, arguments: table?): any like call(), but returns nil instead of failing
+---@field run fun(verb: string, arguments: table?): integer runs a verb, prints its answer, and returns the exit code
+---@field show_answer fun(verb: string, answer: any) prints an answer as run() does
+---@field show fun(value: any) prints a value with all its columns, in the format of -o
+---@field show_rows fun(rows: table[]) the same, with one row in each line also in JSON
+---@field record fun(names: string, from: table): table copies these fields, and keeps their order for printing
+---@field fail fun(code: integer, format: string, ...)
+---@field usage fun(format: string, ...) fails because of a mistake in the command line
+---@field warn fun(format: string, ...)
+---@field note fun(text: string) writes to standard error
+---@field sleep fun(ms: integer, status: string?) meanwhile a terminal shows `status`
+---@field progress fun(rows: integer?, bytes: integer?) without arguments, removes the progress line
+---@field size fun(bytes: number): string such as '1.4 GiB'
+---@field number fun(what: string, text: string, max: integer?): any parses a u64
+---@field named fun(words: string[]): table parses words such as 'weight=2'
+---@field decode fun(what: string, text: string): string decodes as --hex or --base64 says
+---@field read_line fun(): string
+---@field read_function fun(kind: 'merge'|'shard', file: string): string
+---@field hash_new_password fun(file: string?): string reads a password, and returns its hash
+---@field token_id fun(token: string): string?
+---@field check_namespace fun(name: string) fails if there is no such namespace
+---@field create_namespace fun(name: string, mode: string): any returns its id

@@ -1,0 +1,83 @@
+#!/usr/bin/env bash
+# One Lua file adds a verb to the command line, its help, its completion and the console.
+# shellcheck disable=SC2119 # node_start needs no arguments
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit 2
+# shellcheck source=../scripts/lib.sh
+. scripts/lib.sh
+# shellcheck source=expect.sh
+. tests/expect.sh
+need_program
+trap 'node_kill; rm -rf "$tmp"' EXIT
+f=$flotilla own=$tmp/own nowhere=unix:$tmp/nowhere
+
+mkdir -p "$own/rules" "$own/verbs"
+node_new "$tmp/node" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { lua_dir = '$own', watch = false }," ||
+    die 'init failed'
+node_start || die 'the node did not start'
+run 2 "$f" zone move-out fra
+errs 'there is no command "zone"'
+
+cat >"$own/verbs/zone.lua" <<'LUA'
+return {
+  name = 'zone.move_out', request = 'store.set', doc = 'Moves all leaders out of a zone.', example = 'zone.move_out zone=fra wait_ms=5',
+  args = {
+    { name = 'zone', type = 'string', required = true },
+    { name = 'wait_ms', type = 'integer', default = 7, doc = 'how long to wait' },
+    { name = 'force', type = 'boolean' }, { name = 'user', type = 'string' }, { name = 'flags', type = 'table' },
+    { name = 'namespace', type = 'string' },
+  },
+  run = function(a) return ('%s %d %s %s %s %s'):format(a.zone, a.wait_ms, a.force, a.user, a.flags and a.flags.x, a.namespace) end,
+}
+LUA
+run 0 "$f" policy reload
+
+case_of 'the command line'
+run 0 "$f" zone move-out fra
+is 'fra 7 nil nil nil nil'
+run 0 env FLOTILLA_ENDPOINT="$nowhere" "$f" zone move-out --force 007 --wait-ms 5 --with-user bob --flags '{"x":1}' -n shop -e "$FLOTILLA_ENDPOINT"
+is '007 5 true bob 1 shop'
+run 2 "$f" zone move-out
+errs 'usage: flotilla zone move-out [OPTION]... ZONE'
+run 1 "$f" zone move-out fra --wait-ms soon
+errs 'wait_ms must be a whole number'
+run 2 "$f" zone move-ot fra
+errs 'did you mean "zone move-out"?'
+
+case_of 'help'
+run 0 "$f" help
+says 'zone move-out ZONE                  moves all leaders out of a zone'
+run 0 "$f" zone --help
+says 'zone move-out ZONE'
+run 0 "$f" zone move-out --help
+says 'how long to wait (default: 7)'
+says 'flotilla zone move-out fra --wait-ms 5'
+says 'right that a user needs: operate'
+run 0 "$f" admin help recover.drop -o json
+says '"right": "operate"'
+
+case_of 'completion'
+run 0 "$f" help --complete -- zo
+is zone
+run 0 env FLOTILLA_ENDPOINT="$nowhere" "$f" help --complete -- -e "$FLOTILLA_ENDPOINT" zone m
+is move-out
+run 0 "$f" help --complete -- zone move-out --wa
+is --wait-ms
+
+case_of 'the console'
+run 0 "$f" console --eval "admin.zone.move_out('ams', 9)"
+says 'ams 9 nil'
+run 0 "$f" console --eval 'help zone.move_out'
+says operate
+
+case_of 'without a node the shipped verbs still have help and completion'
+node_stop || failed 'the node did not stop cleanly'
+export FLOTILLA_ENDPOINT=$nowhere
+run 0 "$f" namespace drop --help
+says 'right that a user needs: admin'
+run 0 "$f" help --complete -- store und
+is undrain
+run 2 "$f" zone move-out fra
+errs 'the node has not listed its verbs'
+run 4 "$f" admin
+finish
