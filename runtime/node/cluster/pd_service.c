@@ -6,10 +6,11 @@
 #include "pd_client.h"
 #include "assert/assertion_row.h"
 #include "base/codec.h"
-#include "base/pb.h"
+#include "decode/message.h"
 #include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "pd/version.h"
+#include "proto/pdpb.h"
 
 /* Defaults of parameters, as in lua/placement.lua: how long a store may be down before its replicas are replaced, and
  * the share of its disk that must stay free. */
@@ -24,7 +25,7 @@ struct node_pd_service {
 void node_pd_reply(const struct node_call *call, const struct buf *fields)
 {
     struct buf body = { 0 };
-    node_put_status(&body, /* field */ 1, ERR_OK, (struct bytes){ 0 }, /* backoff_ms */ 0);
+    PB_ENCODE(&body, PB(Response, .status = PB(Status)));
     if (buf_append(&body, buf_bytes(fields)) != ERR_OK)
         abort(); /* no memory for a small response */
     node_call_reply(call, ERR_OK, &body);
@@ -104,40 +105,31 @@ void node_pd_service_wake_all(struct node *n)
 
 void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
 {
-    /* Field numbers of JoinResponse: store_id 2, cluster_id 3, version 4. */
-    pb_append_u64(out, 2, store);
-    pb_append_bytes(out, 3, bytes_from(n->cluster_id, sizeof n->cluster_id));
     /* The new store gets this store's min_version (pd/version.h). The cluster's version would be wrong here: in a new
      * cluster it is PD_VERSION_FIRST until every store has started. A store with so low a min_version would keep the
      * cluster at that version, because the cluster's version is the lowest min_version of all stores. */
-    pb_append_u64(out, 4, node_pd_client_min_version(n->pd_client));
+    PB_ENCODE(out, PB(JoinResponse, .store_id = store,
+                      .cluster_id = to_pb(bytes_from(n->cluster_id, sizeof n->cluster_id)),
+                      .version = node_pd_client_min_version(n->pd_client)));
     pd_store_record.put_cached(node_pd_client_metadata(n->pd_client), out);
 }
 
-/* Gives a new store its id, and sends the list of stores. Field numbers of JoinRequest: store_id 1 (0: a new store),
- * version 2. node_pd_service_put_join() describes the response. */
+/* Gives a new store its id, and sends the list of stores. */
 static void handle_join(void *user, const struct node_call *call)
 {
     struct node_pd_service *d = user;
     struct node *n = d->node;
     struct buf answer = { 0 };
     struct err e = { 0 };
-    struct bytes in = call->request->body;
-    struct pb_field f;
-    uint64_t id = 0;
-    uint32_t version = PD_VERSION_FIRST;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            id = f.value;
-        else if (f.number == 2 && f.type == PB_VARINT)
-            version = (uint32_t)f.value;
-    }
-    err_t rc = in.len != 0
-                   ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
-                   : node_check_peer(n, call->request->caller->peer, /* is_node */ true, &e);
+    struct arena arena = { 0 };
+    const PbJoinRequest *m = PB_DECODE_REQUEST(JoinRequest, call->request->body, &arena, NULL);
+    uint64_t id = m != NULL ? m->store_id : 0;
+    err_t rc = m == NULL ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
+                         : node_check_peer(n, call->request->caller->peer, /* is_node */ true, &e);
     /* A store that already has an id requests only the list of stores, which any store can send. */
     if (rc == ERR_OK && id == 0)
-        rc = pd_allocate_store_id(n->pd, version, &id, &e);
+        rc = pd_allocate_store_id(n->pd, m->version != 0 ? m->version : PD_VERSION_FIRST, &id, &e);
+    arena_free(&arena);
     if (rc == ERR_OK) {
         node_pd_service_put_join(n, id, &answer);
         node_pd_reply(call, &answer);
@@ -154,6 +146,7 @@ struct received_command {
     struct node_pd_service *service;
     struct node_call call;
     struct value *arguments;
+    struct arena memory; /* of the decoded request */
 };
 
 /* A forwarded command has ended on this store: sends its result to the node that has forwarded it. */
@@ -162,7 +155,7 @@ static void command_done(struct node_cluster_request *request)
     struct received_command *q = container_of(request, struct received_command, request);
     struct buf answer = { 0 }, packed = { 0 };
     if (request->rc == ERR_OK && value_pack(request->result, &packed) == ERR_OK) {
-        pb_append_item(&answer, 2, buf_bytes(&packed)); /* DriverAskResponse.result */
+        PB_ENCODE(&answer, PB(DriverAskResponse, .result = to_pb(buf_bytes(&packed))));
         node_pd_reply(&q->call, &answer);
     } else {
         node_call_refuse(&q->call, request->rc != ERR_OK ? request->rc : ERR_RESOURCE_EXHAUSTED,
@@ -171,6 +164,7 @@ static void command_done(struct node_cluster_request *request)
     }
     value_free(request->result);
     value_free(q->arguments);
+    arena_free(&q->memory);
     buf_free(&answer);
     buf_free(&packed);
     q->service->commands--;
@@ -189,31 +183,26 @@ static err_t check_gateway_command(const struct node *n, const struct node_call 
     return node_access_check_gateway(n, name, e);
 }
 
-/* Runs a command that another node has forwarded. Field numbers of DriverAskRequest: name 1, arguments 2 (packed
- * values). */
+/* Runs a command that another node has forwarded. */
 static void handle_command(void *user, const struct node_call *call)
 {
     struct node_pd_service *d = user;
-    struct bytes in = call->request->body, name = { 0 }, arguments = { 0 };
-    struct pb_field f;
     struct err e = { 0 };
     struct received_command *q = calloc(1, sizeof *q);
     if (q == NULL)
         abort(); /* no memory for a small struct */
     q->service = d;
     q->call = *call;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1)
-            name = f.bytes;
-        else if (f.number == 2)
-            arguments = f.bytes;
-    }
-    err_t rc = value_unpack(arguments, &q->arguments, &e);
+    const PbDriverAskRequest *m =
+        PB_DECODE_REQUEST(DriverAskRequest, call->request->body, &q->memory, &e);
+    struct bytes name = m != NULL ? from_pb(m->name) : BYTES("");
+    err_t rc = m != NULL ? value_unpack(from_pb(m->arguments), &q->arguments, &e) : e.code;
     if (rc == ERR_OK)
         rc = check_gateway_command(d->node, call, name, q->arguments, &e);
     if (rc != ERR_OK) {
         node_call_fail(&q->call, rc, e.msg, /* backoff_ms */ 0);
         value_free(q->arguments);
+        arena_free(&q->memory);
         free(q);
         return;
     }
