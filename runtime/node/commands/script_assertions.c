@@ -67,8 +67,8 @@ static void send_request(struct node *n, uint16_t method, struct buf *message,
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
-/* Adds an assertion to `rows`, with only the fields that a screen has room for, and its id to `ids`. If the assertion does not say since when it is valid, the field `since` is the
- * time of its stamp, in parentheses. */
+/* Adds an assertion to `rows`, with only the fields that a screen has room for, and its id to `ids`. If the assertion
+ * does not say since when it is valid, the field `since` is the time of its stamp, in parentheses. */
 static void add_row(const PbStoredAssertion *found, struct value *rows, struct value *ids)
 {
     char id_text[ASSERTION_ID_TEXT], time[UNITS_TEXT_MAX], since[UNITS_TEXT_MAX + 2];

@@ -655,8 +655,7 @@ void eventual_send_free(struct node_eventual *v)
 
 /* ---- Writes from other stores ------------------------------------------------------------- */
 
-/* Pending writes that another store has sent, because this store leads their region. The protobuf fields of
- * EventualWritesRequest: 1 `bodies`, repeated; 2 `accepts_partial`: this store may merge only the first writes. */
+/* Pending writes that another store has sent, because this store leads their region. */
 struct received_writes {
     struct region_write write;
     struct eventual_leader_merge merge; /* only for writes to namespaces with a merge function */

@@ -1,8 +1,8 @@
 /* Batches: several commands in one log entry, each with its own result.
  *
- * The protobuf fields of BatchRequest: context 1, commands 2. Each command is a oneof { raw_put 1, raw_delete 2, cas 3,
- * cas_delete 4 } with the request message of the RPC for a single write. The bytes of that message become the command's
- * body unchanged. A command must contain exactly one such message, because protobuf would merge repeated ones. */
+ * Each command of a BatchRequest has the request message of a single write. The bytes of that message become the
+ * command's body unchanged. A command must contain exactly one such message, because protobuf would merge repeated
+ * ones. */
 #include "kv_int.h"
 
 #include <stdlib.h>
