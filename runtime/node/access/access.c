@@ -6,6 +6,8 @@
 #include "base/codec.h"
 #include "base/pb.h"
 #include "base/utf8.h"
+#include "fields/kvrpc.h"
+#include "fields/pdpb.h"
 #include "node_int.h"
 
 #define NOT_RECEIVED "this node has not received the list of users yet: nothing was done, try again"
@@ -34,8 +36,8 @@ struct target {
     bool has_end;
 };
 
-/* Reads the fields that say which keys a request is about: namespace (field 2) and key (3); of a scan also the end (4)
- * or "unbounded" (5). `last_field` is the highest field number to read. Returns false if the request is malformed, or
+/* Reads the fields that say which keys a request is about: namespace and key; of a scan also the end or
+ * "unbounded". `last_field` is the highest field number to read. Returns false if the request is malformed, or
  * has a field twice: the handler decodes the request again, and could use the other value. */
 static bool read_target(struct bytes in, uint32_t last_field, struct target *t)
 {
@@ -43,22 +45,23 @@ static bool read_target(struct bytes in, uint32_t last_field, struct target *t)
     unsigned seen = 0;
     *t = (struct target){ .key = bytes_from("", 0) };
     while (pb_next(&in, &f)) {
-        if (f.number < 2 || f.number > last_field)
+        if (f.number < PB_KEY_REQUEST_NAMESPACE_ID || f.number > last_field)
             continue;
         if ((seen & 1u << f.number) != 0)
             return false;
         seen |= 1u << f.number;
-        if (f.number == 2 && f.type == PB_VARINT && f.value <= UINT32_MAX)
+        if (f.number == PB_KEY_REQUEST_NAMESPACE_ID && f.type == PB_VARINT && f.value <= UINT32_MAX)
             t->ns = (uint32_t)f.value;
-        else if (f.number == 3 && f.type == PB_BYTES)
+        else if (f.number == PB_KEY_REQUEST_KEY && f.type == PB_BYTES)
             t->key = f.bytes;
-        else if (f.number == 4 && f.type == PB_BYTES) {
+        else if (f.number == PB_RAW_SCAN_REQUEST_END_KEY && f.type == PB_BYTES) {
             t->end = f.bytes;
             t->has_end = true;
-        } else if (f.number != 5 || f.type != PB_VARINT)
+        } else if (f.number != PB_RAW_SCAN_REQUEST_UNBOUNDED || f.type != PB_VARINT)
             return false;
     }
-    bool has_two_ends = (seen & 1u << 4) != 0 && (seen & 1u << 5) != 0; /* an end, and unbounded */
+    bool has_two_ends = (seen & 1u << PB_RAW_SCAN_REQUEST_END_KEY) != 0 &&
+                        (seen & 1u << PB_RAW_SCAN_REQUEST_UNBOUNDED) != 0;
     return in.len == 0 && !has_two_ends;
 }
 
@@ -186,17 +189,16 @@ static bool may_use(const struct pd_user *user, enum node_need need, const struc
     }
 }
 
-/* Checks each command of a batch. If one is not allowed, the whole batch is refused. A command has one of the fields
- * raw_put (1), raw_delete (2), cas (3) and cas_delete (4). */
+/* Checks each command of a batch. If one is not allowed, the whole batch is refused. */
 static err_t check_batch(const struct refusal *r, const struct pd_user *user, struct bytes in)
 {
     struct pb_field command, f;
     struct target t;
     while (pb_next(&in, &command)) {
-        if (command.number != 2 || command.type != PB_BYTES)
+        if (command.number != PB_BATCH_REQUEST_COMMANDS || command.type != PB_BYTES)
             continue;
         while (pb_next(&command.bytes, &f)) {
-            if (f.type != PB_BYTES || !read_target(f.bytes, /* last_field */ 3, &t))
+            if (f.type != PB_BYTES || !read_target(f.bytes, PB_KEY_REQUEST_KEY, &t))
                 return refuse_malformed(r);
             if (!may_use(user, NEEDS_WRITE_KEY, &t))
                 return refuse_keys(r, user, NEEDS_WRITE_BATCH, t.ns);
@@ -212,7 +214,7 @@ static err_t check_route(const struct refusal *r, const struct pd_user *user, st
 {
     struct pb_field f;
     while (pb_next(&in, &f)) {
-        if (f.number != 1)
+        if (f.number != PB_GET_REGION_REQUEST_KEY)
             continue;
         if (f.type != PB_BYTES || f.bytes.len < 4)
             return refuse_malformed(r);
@@ -233,10 +235,11 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
                         struct bytes body)
 {
     struct target t;
-    /* the highest field that read_target() reads: 2 namespace, 3 key, 4 and 5 the end of a range */
-    uint32_t last_field = need == NEEDS_READ_RANGE                            ? 5
-                          : need == NEEDS_READ_KEY || need == NEEDS_WRITE_KEY ? 3
-                                                                              : 2;
+    /* the highest field that read_target() reads */
+    uint32_t last_field = need == NEEDS_READ_RANGE ? PB_RAW_SCAN_REQUEST_UNBOUNDED
+                          : need == NEEDS_READ_KEY || need == NEEDS_WRITE_KEY
+                              ? PB_KEY_REQUEST_KEY
+                              : PB_KEY_REQUEST_NAMESPACE_ID;
     switch (need) {
     case NEEDS_NOTHING:
     case NEEDS_USER:
