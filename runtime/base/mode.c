@@ -8,12 +8,12 @@ static const struct {
     const char *name;
     uint32_t slots_max; /* 0: the kind has no buckets */
 } kinds[MODE_KINDS] = {
-    [MODE_UNKNOWN] = { "" },
-    [MODE_STRONG] = { "strong" },
-    [MODE_EVENTUAL] = { "eventual" },
+    [MODE_UNKNOWN] = { "", 0 },
+    [MODE_STRONG] = { "strong", 0 },
+    [MODE_EVENTUAL] = { "eventual", 0 },
     [MODE_HASH] = { "hash", MODE_HASH_SLOTS_MAX },
     [MODE_ASSERTION] = { "assertion", MODE_ASSERTION_SLOTS_MAX },
-    [MODE_DROPPED] = { "dropped" },
+    [MODE_DROPPED] = { "dropped", 0 },
 };
 
 enum mode_kind mode_kind_named(struct bytes name)
