@@ -1,93 +1,178 @@
 #!/usr/bin/env bash
-# Tests the tests of the Raft core. Compiles the core with each mutation in runtime/raft/mutations (a source change that
-# adds a known bug), runs the fast tests, and prints which of them detect the bug. Exits with 1 if they miss a bug that
-# is well known (the first line of its mutation says "(public)"), or more than 10 % of the others. Also exits with 1 if a
-# mutation does not apply or compile.
+# Tests the tests: puts each known bug (mutation) into a copy of the source tree, and runs what must detect it. Prints a
+# row for each try. docs/internals/mutations.md says which detector gets which mutation, and when this script fails.
 #
-#   scripts/test-mutations.sh [NAME]...      default: all
+#   scripts/test-mutations.sh [--list] [--by unit|trap|raft|storm|cluster] [WORD]...
 #
-# SIM_SECONDS: time limit of the simulator for each mutation (default 20).
+# WORD selects the mutations whose paths contain it, such as runtime/mvcc or d10_; default: all. --list only prints them.
+# SECONDS_MAX is the time of a simulator for each mutation (600; raft: 20), SEED (1) its first seed, JOBS its cores.
+# shellcheck disable=SC2317 # the detectors are called as by_$by
 set -uo pipefail
-cd "$(dirname "$0")/.."
-build=build/release
-seconds=${SIM_SECONDS:-20}
-work=build/mutations
-shared=${FLOTILLA_SHARED:-../shared} # has the scripts of etcd's Raft library; without this folder no scripts run
-cmake --preset release >/dev/null && cmake --build --preset release --target raft_script raft_sim layer_test >/dev/null || exit 1
-mkdir -p $work/common/tests
-faces=(-I$build/faces/base -I$build/faces/raft -I$build/faces/sim_group)
-flags=(-std=gnu11 -O1 -w -D_GNU_SOURCE)
-base=$build/runtime/base/liblayer_base.a
-harness=$build/runtime/base/liblayer_test.a
-libs=(-lxxhash -ljansson -lsodium)
-
-names=("$@")
-[ ${#names[@]} -gt 0 ] || mapfile -t names < <(cd runtime/raft/mutations && ls ./*.txt | sed 's,^\./,,; s/\.txt$//')
-
-# The tests are compiled once: a mutation changes only the core.
-for file in runtime/raft/*_test.c; do
-    gcc "${flags[@]}" "${faces[@]}" -Iruntime/raft -c "$file" -o "$work/common/tests/$(basename "$file" .c).o" || exit 1
-done
-for file in runtime/raft/script/*.c sim/group/*.c; do
-    case $file in *_test.c) continue ;; esac
-    out=$work/common/$(echo "$file" | tr / _).o
-    gcc "${flags[@]}" "${faces[@]}" -Iruntime/raft -c "$file" -o "$out" || exit 1
+cd "$(dirname "$0")/.." || exit 2
+copy=$PWD/build/mutations/tree log=$PWD/build/mutations/log unchanged=$PWD/build/mutations/flotilla
+jobs=${JOBS:-$(nproc)} only='' list=''
+export FLOTILLA_SHARED=${FLOTILLA_SHARED:-$PWD/../shared}
+while [[ ${1:-} == -* ]]; do
+    case "$1 ${2:-}" in
+    '--list '*) list=yes && shift ;;
+    '--by unit' | '--by trap' | '--by raft' | '--by storm' | '--by cluster') only=$2 && shift 2 ;;
+    *) sed -n '2,8s/^# \?//p' "$0" >&2 && exit 2 ;;
+    esac
 done
 
-# try NAME: runs the unit tests, the Raft scripts and the simulator against this mutation, and prints a table row.
-try() {
-    # `cases` and `scripts`: numbers of failed unit tests and Raft scripts. `sim`: why the simulator failed. "-": none.
-    local name=$1 dir=$work/$1 code why cases=- scripts=- sim=- detected=no
-    rm -rf "$dir"
-    luajit tools/mutate.lua "runtime/raft/mutations/$name.txt" runtime/raft "$dir" || return 2
-    why=$(sed -n '1s/^# //p' "runtime/raft/mutations/$name.txt")
-    local core=()
-    for file in "$dir"/*.c; do
-        case $file in *_test.c) continue ;; esac
-        gcc "${flags[@]}" "${faces[@]}" -I"$dir" -c "$file" -o "${file%.c}.o" || return 2
-        core+=("${file%.c}.o")
-    done
-    gcc -o "$dir/raft_script" $work/common/runtime_raft_script_*.o "${core[@]}" $base "${libs[@]}" || return 2
-    gcc -o "$dir/raft_sim" $work/common/sim_group_*.o "${core[@]}" $base "${libs[@]}" || return 2
-    # Counts the failed cases of the unit tests. A crash or a timeout counts as one case.
-    local failed=0 n
-    for test in $work/common/tests/*.o; do
-        gcc -o "$dir/cases" "$test" "${core[@]}" "$harness" $base -lcmocka "${libs[@]}" || return 2
-        timeout 20 "$dir/cases" >"$dir/cases.log" 2>&1 && continue
-        n=$(sort -u "$dir/cases.log" | grep -c '^\[  FAILED  \] [a-z]')
-        failed=$((failed + (n > 0 ? n : 1)))
-    done
-    [ $failed -eq 0 ] || cases=$failed
-    if [ -d "$shared/raft-scripts" ]; then
-        scripts=$(find "$shared/raft-scripts" runtime/raft/golden -name '*.txt' 2>/dev/null |
-            while read -r file; do timeout 10 "$dir/raft_script" --jitter 0 --check "$file" >/dev/null 2>&1 || echo x; done | wc -l)
-    fi
-    timeout "$seconds" "$dir/raft_sim" --seed 1 --seeds 100000 --events 20000 --first >"$dir/sim.log" 2>&1
-    code=$?
-    if [ $code -eq 1 ] || [ $code -ge 128 ]; then # failed or crashed
-        # takes a short reason for the table from the log
-        sim=$(grep -m1 -oE '\(([ID][0-9]+[^)]*)\)|Assertion|broke|does not open' "$dir/sim.log" | tr -d '()' | head -1)
-        sim=${sim:-crash}
-    fi
-    if [ "$scripts" != - ] && [ "$scripts" -gt 0 ]; then detected=yes; fi
-    if [ "$sim" != - ] || [ "$cases" != - ]; then detected=yes; fi
-    [ "$scripts" != 0 ] || scripts=-
-    printf '| %s | %s | %s | %s | %s | %s |\n' "$name" "$why" "$cases" "$scripts" "$sim" "$detected"
-    rm -rf "$dir"
+# ---- Who must detect what -------------------------------------------------------------------------------------
+
+# tries_of MUTATION: prints a line "DETECTOR ARGUMENT..." for each detector of this mutation, at least one.
+tries_of() {
+    local name=${1#runtime/} simulator row
+    name=${name/mutations\//} name=${name%.txt}
+    {
+        [[ $name != raft/* ]] || echo raft
+        for simulator in storm cluster; do
+            sed 's/#.*//' sim/$simulator/mutations.txt | awk -v name="$name" -v by=$simulator '$1 == name { $1 = by; print }'
+        done
+        # In a row of the table of traps, a link to a test is [`NAME`](../../FILE).
+        grep -F "(../../$1)" docs/internals/traps.md | while IFS= read -r row; do
+            echo "trap $(grep -oE '\[.[a-z0-9_]+.\]\([^)]*_test\.c\)' <<<"$row" | sed -E 's/\[.(.*).\]\(\.\.\/\.\.\/(.*)\)/\2 \1/' | xargs)"
+        done || true
+    } | grep . || echo unit
 }
 
-printf '| mutation | what it breaks | cases | scripts | simulator | detected |\n|---|---|---|---|---|---|\n'
-rows=$work/rows.md
-: >$rows
-broken=()
-for name in "${names[@]}"; do try "$name" | tee -a $rows || broken+=("$name"); done
-public=$(grep -c '(public).*| no |$' $rows)
-all=$(grep -vc '(public)' $rows)
-detected=$(grep -v '(public)' $rows | grep -c '| yes |$')
-echo
-echo "mutations: $(grep -c '| yes |$' $rows) of $(wc -l <$rows) detected; public ones not detected: $public; others: $detected of $all detected"
-if [ ${#broken[@]} -gt 0 ]; then
-    echo "these mutations do not apply or compile, so update them: ${broken[*]}" >&2
-    exit 1
+# ---- Detectors ------------------------------------------------------------------------------------------------
+# Each prints what has detected the mutation and returns 0, or returns 1 if nothing has, or 2 if the build fails.
+
+build() { (cd "$copy" && cmake --build --preset "$1" -j"$jobs" --target "${@:2}") >"$log" 2>&1; }
+
+# program_of TEST_FILE: prints the name of the program that cmake/layers.cmake makes of this file.
+program_of() { sed -E 's,^runtime/,,; s,^([^/]+)/([^/]+)/\2_,\1/\2_,; s,/,_,g; s,\.c$,,' <<<"$1"; }
+
+# unit_tests PRESET [TEST_FILE NAME]...: runs the tests whose names contain NAME, until one fails.
+unit_tests() {
+    local preset=$1 program
+    shift
+    while [ $# -gt 0 ]; do
+        program=$(program_of "$1")
+        build "$preset" "$program" || return 2
+        # In a shell of its own, so that the shell's message about a crash goes to the log.
+        if ! timeout 240 sh -c '"$@" || exit 1' sh "$copy/build/$preset/bin/$program" "$2" >"$log" 2>&1; then
+            # After a crash, the last test that was started is the one that has failed.
+            echo "$program: $({ grep -m1 '^\[  FAILED  \] [a-z]' "$log" || grep '^\[ RUN' "$log"; } | awk 'END { print $NF }')"
+            return 0
+        fi
+        shift 2
+    done
+    return 1
+}
+
+# The unit tests of the layer. The test of the changed file is the most likely to fail, so it runs first.
+layer_tests() {
+    local file tests=()
+    for file in $({ git ls-files "$layer/${changed[0]%.c}_test.c" && git ls-files "$layer/*_test.c"; } | awk '!seen[$0]++'); do
+        tests+=("$file" '')
+    done
+    unit_tests "$1" "${tests[@]}"
+}
+
+by_unit() { layer_tests dev; }
+by_trap() { unit_tests dev "$@"; }
+
+by_raft() {
+    local bin=$copy/build/release/bin file
+    build release raft_script raft_sim || return 2
+    for file in $(find runtime/raft/golden "$FLOTILLA_SHARED/raft-scripts" -name '*.txt' 2>/dev/null | sort); do
+        timeout 10 "$bin/raft_script" --jitter 0 --check "$file" >"$log" 2>&1 || { echo "script ${file##*/}" && return 0; }
+    done
+    layer_tests release
+    case $? in 0) return 0 ;; 2) return 2 ;; esac
+    timeout "${SECONDS_MAX:-20}" "$bin/raft_sim" --seed "${SEED:-1}" --seeds 100000 --events 20000 --first >"$log" 2>&1
+    (($? % 124 != 0)) || return 1 # 124: the time is over
+    echo "raft_sim: $(grep -m1 -oE '\([ID][0-9]+[^)]*\)|Assertion|broke|does not open' "$log" || echo crash)"
+}
+
+# fails PROGRAM LOG OPTION...: succeeds if the run fails. A void run (exit code 3) has not failed.
+fails() {
+    "$1" sim "${@:3}" >"$2" 2>&1
+    [[ $? != [03] ]]
+}
+
+reason() { { grep -m1 -E 'Assertion|FAILED.' "$1" || tail -1 "$1"; } | cut -c1-160; }
+
+# search FIRST_SEED OPTION...: one of the parallel jobs. Runs its seeds until the time is over or a job has found a
+# failure. Ignores seeds that also fail without the mutation.
+search() {
+    local seed began=$SECONDS
+    for ((seed = $1; SECONDS - began < ${SECONDS_MAX:-600}; seed += jobs)); do
+        [ ! -e "$log.found" ] || break
+        fails "$copy/build/release/bin/flotilla" "$log.$1" --seed "$seed" "${@:2}" || continue
+        if fails "$unchanged" "$log.$1.unchanged" --seed "$seed" "${@:2}"; then
+            echo "seed $seed fails without a mutation: $(reason "$log.$1.unchanged")" >&2
+        else
+            echo "seed $seed after $((SECONDS - began)) s: $(reason "$log.$1")" >>"$log.found"
+        fi
+    done
+}
+
+simulate() {
+    local job
+    build release flotilla || return 2
+    rm -f "$log.found"
+    for ((job = 0; job < jobs; job++)); do search $((${SEED:-1} + job)) "$@" & done
+    wait
+    head -1 "$log.found" 2>/dev/null
+}
+
+by_storm() { simulate --storm "$@"; }
+by_cluster() { simulate --no-shrink "$@"; }
+
+# ---- The run --------------------------------------------------------------------------------------------------
+
+tries=()
+for mutation in $(git ls-files --cached --others --exclude-standard '*/mutations/*.txt' | grep -F "$(printf '%s\n' "$@")"); do
+    while read -r try; do
+        [[ $try != "$only"* ]] || tries+=("$mutation $try")
+    done < <(tries_of "$mutation")
+done
+[ ${#tries[@]} -gt 0 ] || { echo "no mutation matches; --list shows all" >&2 && exit 2; }
+[ -z "$list" ] || { printf '%s\n' "${tries[@]}" && exit; }
+
+echo "updating the copy of the source tree in build/mutations; its first build takes minutes"
+while IFS= read -r -d '' file; do
+    [ ! -f "$file" ] || cmp -s "$file" "$copy/$file" || install -D "$file" "$copy/$file"
+done < <(git ls-files -z --cached --others --exclude-standard)
+for preset in dev release; do # -w: a removed line may leave unused names
+    (cd "$copy" && cmake --preset $preset -DCMAKE_C_FLAGS=-w >/dev/null) || exit 1
+done
+if [[ ${tries[*]} =~ \.txt\ (storm|cluster) ]]; then
+    build release flotilla || { tail -20 "$log" && exit 1; }
+    cp "$copy/build/release/bin/flotilla" "$unchanged"
 fi
-[ "$public" -eq 0 ] && [ $((detected * 10)) -ge $((all * 9)) ]
+
+declare -A tried=() survived=()
+failed=0
+printf '| mutation | what it breaks | detector | result |\n|---|---|---|---|\n'
+for try in "${tries[@]}"; do
+    read -ra words <<<"$try"
+    mutation=${words[0]} by=${words[1]} layer=${words[0]%/mutations/*}
+    why=$(sed -n '1s/^# //p' "$mutation")
+    mapfile -t changed < <(sed -n 's/^file: //p' "$mutation")
+    luajit tools/mutate.lua "$mutation" "$layer" "$copy/$layer" || exit 1
+    result=$("by_$by" "${words[@]:2}")
+    status=$?
+    for file in "${changed[@]}"; do cp "$layer/$file" "$copy/$layer/$file"; done
+    [[ $by != raft || $why != *'(public)'* ]] || by=raft-public
+    tried[$by]=$((${tried[$by]:-0} + 1))
+    case $status in
+    1) result='**survives**' survived[$by]=$((${survived[$by]:-0} + 1)) ;;
+    2) result="**does not compile**: $(grep -m1 'error' "$log")" failed=1 ;;
+    esac
+    printf '| %s/%s | %s | %s | %s |\n' "${layer#runtime/}" "$(basename "$mutation" .txt)" "$why" "$by" "$result"
+done
+
+echo
+for by in "${!tried[@]}"; do
+    allowed=0
+    [[ ! $by =~ ^(raft|storm|cluster)$ ]] || allowed=$((${tried[$by]} / 10)) # a search may miss a bug
+    echo "mutations: $by: ${survived[$by]:-0} of ${tried[$by]} survive; $allowed may"
+    [ "${survived[$by]:-0}" -le $allowed ] || failed=1
+done
+exit $failed

@@ -277,6 +277,15 @@ local function check_mutation(file)
   if parts == 0 then bad(file.path, 2, 'is not a mutation (see tools/mutate.lua)') end
 end
 
+-- The list of a simulator names mutations as LAYER/NAME. The runner would not notice a wrong name.
+local function check_mutation_list(file)
+  if not file.path:match('^sim/.*/mutations%.txt$') then return end
+  for n, line in lines(file.text) do
+    local layer, name = line:match('^([%w_]+)/([%w_]+)')
+    if layer and not read(('runtime/%s/mutations/%s.txt'):format(layer, name)) then bad(file.path, n, 'names no mutation') end
+  end
+end
+
 -- A trap is a known way to lose data. docs/internals/traps.md must have a row for each trap. Each test that a row links
 -- to must exist, and have the number of the trap in its name (_d07_ for trap D7).
 -- `trap_ranges`: the numbers of all traps.
@@ -347,6 +356,7 @@ for _, file in ipairs(files) do
   check_lines(file)
   check_links(file)
   check_mutation(file)
+  check_mutation_list(file)
 end
 check_readmes(files)
 check_traps(files)

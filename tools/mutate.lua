@@ -1,6 +1,6 @@
--- Copies a source folder and adds one known bug (a mutation), so that a script can check which tests find it.
+-- Adds one known bug (a mutation) to a copy of a source folder, so that a script can check which tests find it.
 --
---   luajit tools/mutate.lua MUTATION.txt SOURCE_DIR OUT_DIR      copies the .c and .h files, and changes the copy
+--   luajit tools/mutate.lua MUTATION.txt SOURCE_DIR COPY_DIR     writes the changed files to COPY_DIR
 --   luajit tools/mutate.lua --list DIR                           prints the name of each mutation, and what it breaks
 --
 -- A mutation is a text file:
@@ -54,20 +54,17 @@ if arg[1] == '--list' then
 end
 
 local mutation, from, to = parse(arg[1]), arg[2], arg[3]
-for _, name in ipairs(files(from, '%.[ch]$')) do
-  local text = read(from .. '/' .. name)
-  for _, part in ipairs(mutation) do
-    if name == part.file then
-      local at, last = text:find(part.old, 1, true)
-      if not at or text:find(part.old, last + 1, true) then
-        error(('%s: its old lines do not occur exactly once in %s'):format(arg[1], name), 0)
-      end
-      text = text:sub(1, at - 1) .. part.new .. text:sub(last + 1)
-    end
+local texts = {}
+for _, part in ipairs(mutation) do
+  local text = texts[part.file] or read(from .. '/' .. part.file)
+  local at, last = text:find(part.old, 1, true)
+  if not at or text:find(part.old, last + 1, true) then
+    error(('%s: its old lines do not occur exactly once in %s'):format(arg[1], part.file), 0)
   end
-  local path = to .. '/' .. name
-  os.execute(('mkdir -p %q'):format(path:match('^(.*)/')))
-  local out = assert(io.open(path, 'wb'))
+  texts[part.file] = text:sub(1, at - 1) .. part.new .. text:sub(last + 1)
+end
+for name, text in pairs(texts) do
+  local out = assert(io.open(to .. '/' .. name, 'wb'))
   out:write(text)
   out:close()
 end
