@@ -6,9 +6,9 @@ PREFIX ?= /usr/local
 
 help:
 	@echo "make demo        install what is needed, build, run the tour, leave a shell (the first thing to try)"
-	@echo "make test        install what is needed, build, run every test lane (under 30 minutes on two cores)"
+	@echo "make test        install what is needed, build, run the tests (15 minutes on two cores)"
 	@echo "make build       the release build: build/release/bin/flotilla"
-	@echo "make check       what every commit passes: dev build (ASan, UBSan), unit, spec, tidy"
+	@echo "make check       what every commit passes: the quick tests with ASan and UBSan, and the checks of the source"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"
 	@echo "make test-mutations  known bugs, compiled in one by one: who notices"
 	@echo "make bench       benchmarks beside their peers, interleaved (make deps-bench first)"
@@ -35,24 +35,20 @@ build-dev: deps-test
 	@cmake --preset dev >/dev/null
 	@cmake --build --preset dev -j$(JOBS)
 
-check: build-dev
-	@cd build/dev && ctest -L 'unit|spec|tidy' --output-on-failure -j$(JOBS)
+check: deps-test
+	@JOBS=$(JOBS) scripts/test.sh check
 
 demo: build
 	@scripts/demo.sh
 
 test: deps-test
-	@scripts/test.sh
+	@JOBS=$(JOBS) scripts/test.sh
 
 test-deep: deps-test
 	@scripts/test-deep.sh $(MINUTES)
 
-test-mutations: build-all
-	@scripts/test-mutations.sh
-	@scripts/layer-mutations.sh catalog
-	@scripts/layer-mutations.sh mvcc
-	@scripts/trap-mutations.sh
-	@JOBS=$(JOBS) scripts/storm-mutations.sh --cluster
+test-mutations: deps-test
+	@JOBS=$(JOBS) scripts/test-mutations.sh
 
 bench: build-all
 	@bench/run.sh

@@ -44,10 +44,3 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/flotilla.1 DESTINATION ${CMAKE_INSTALL
 # The generated pages of the manual are up to date.
 add_test(NAME tidy.manual COMMAND luajit ${CMAKE_SOURCE_DIR}/tools/manual.lua $<TARGET_FILE:flotilla> --check)
 set_tests_properties(tidy.manual PROPERTIES LABELS tidy TIMEOUT 60)
-
-# The program against a node of its own: tests/cli_test.sh, tests/console_test.sh.
-foreach(test cli console)
-  add_test(NAME node.${test} COMMAND ${CMAKE_SOURCE_DIR}/tests/${test}_test.sh)
-  set_tests_properties(node.${test} PROPERTIES LABELS node TIMEOUT 300 SKIP_RETURN_CODE 77
-                       ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")
-endforeach()

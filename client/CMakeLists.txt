@@ -56,17 +56,11 @@ add_test(NAME client.cplusplus COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cplusplus_tes
 set_tests_properties(client.cplusplus PROPERTIES LABELS unit TIMEOUT 60 SKIP_RETURN_CODE 77)
 find_program(BUSTED busted)
 if(BUSTED AND (NOT FLOTILLA_SANITIZE OR (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND FLOTILLA_SANITIZE MATCHES "address")))
-  add_test(NAME node.client_lua COMMAND ${BUSTED} spec/client_spec.lua WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-  set(env "FLOTILLA=$<TARGET_FILE:flotilla>;FLOTILLA_LIBRARY=$<TARGET_FILE:libflotilla>"
-      "FLOTILLA_ASSERTION_LIBRARY=$<TARGET_FILE:libflotilla_assertion>")
+  set(env FLOTILLA_LIBRARY=$<TARGET_FILE:libflotilla> FLOTILLA_ASSERTION_LIBRARY=$<TARGET_FILE:libflotilla_assertion>)
   if(FLOTILLA_SANITIZE) # luajit has no sanitizer, so the sanitizer's runtime must be loaded before it
     execute_process(COMMAND ${CMAKE_C_COMPILER} -print-file-name=libasan.so
       OUTPUT_VARIABLE asan OUTPUT_STRIP_TRAILING_WHITESPACE)
     list(APPEND env "LD_PRELOAD=${asan}" "ASAN_OPTIONS=detect_leaks=0")
   endif()
-  set_tests_properties(node.client_lua PROPERTIES LABELS node TIMEOUT 180 ENVIRONMENT "${env}")
-endif()
-if(NOT FLOTILLA_SANITIZE) # the examples are built without sanitizers, and could not use a library with them
-  add_test(NAME node.check_install COMMAND ${CMAKE_SOURCE_DIR}/tests/check-install.sh ${CMAKE_BINARY_DIR})
-  set_tests_properties(node.check_install PROPERTIES LABELS node TIMEOUT 300 SKIP_RETURN_CODE 77)
+  add_node_test(node.client_lua 15 ENV ${env} COMMAND ${BUSTED} spec/client_spec.lua)
 endif()

@@ -24,3 +24,29 @@ function(depend_on_all_but_unit_tests target directory)
     depend_on_all_but_unit_tests(${target} ${subdirectory})
   endforeach()
 endfunction()
+
+# Adds a test with real processes (label "node"). It runs beside others, see tests/isolated.sh.
+#
+#   add_node_test(<name> <seconds> [ALONE] [ENV <NAME=value>...] COMMAND <command>...)
+#
+# <seconds> is its usual duration: long tests start first. Its time limit is generous, because each wait in a test has
+# a limit of its own. ALONE: no other test runs meanwhile.
+function(add_node_test name seconds)
+  cmake_parse_arguments(T "ALONE" "" "ENV;COMMAND" ${ARGN})
+  add_test(NAME ${name} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}
+           COMMAND ${PROJECT_SOURCE_DIR}/tests/isolated.sh env FLOTILLA=$<TARGET_FILE:flotilla> ${T_ENV} ${T_COMMAND})
+  math(EXPR limit "150 + 4 * ${seconds}")
+  set_tests_properties(${name} PROPERTIES LABELS node COST ${seconds} TIMEOUT ${limit} RUN_SERIAL ${T_ALONE}
+                       SKIP_RETURN_CODE 77)
+endfunction()
+
+# Adds a test that only computes, and would take too long with sanitizers (label "sim").
+#
+#   add_sim_test(<name> <seconds> <command>...)
+function(add_sim_test name seconds)
+  if(NOT FLOTILLA_SANITIZE)
+    add_test(NAME ${name} COMMAND ${ARGN} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
+    set_tests_properties(${name} PROPERTIES LABELS sim COST ${seconds} TIMEOUT 600 SKIP_RETURN_CODE 77
+                         ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>;FLOTILLA_BUILD=${PROJECT_BINARY_DIR}")
+  endif()
+endfunction()

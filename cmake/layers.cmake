@@ -47,6 +47,8 @@ function(add_layer name)
   foreach(test IN LISTS L_TESTS)
     test_name(${test} t)
     add_executable(${name}_${t} ${test})
+    # Optimising a fixture takes longer than running it. Without inlining, gcc takes a buffer's address for a read of it.
+    target_compile_options(${name}_${t} PRIVATE "$<$<CONFIG:Debug>:-O0;$<$<C_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>>")
     target_include_directories(${name}_${t} PRIVATE ${sees} ${CMAKE_CURRENT_SOURCE_DIR})
     target_link_libraries(${name}_${t} PRIVATE ${me} layer_test ${L_TEST_LINKS} Threads::Threads)
     foreach(also IN LISTS L_TEST_USES)

@@ -17,4 +17,6 @@ if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
 endif()
 set(CMAKE_C_FLAGS_RELEASE "-O2 -g")
 set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O2 -g")
-set(CMAKE_C_FLAGS_DEBUG "-O1 -g -fno-omit-frame-pointer")
+# Line numbers are enough for the reports of sanitizers. For a debugger: cmake --preset dev -DFLOTILLA_DEBUG_FLAGS=-g
+set(FLOTILLA_DEBUG_FLAGS "-O1 -g1" CACHE STRING "optimisation and debug information of the build type Debug")
+set(CMAKE_C_FLAGS_DEBUG "${FLOTILLA_DEBUG_FLAGS} -fno-omit-frame-pointer")

@@ -4,9 +4,9 @@ add_custom_target(fuzz_programs)
 # The inputs for runs without libFuzzer.
 add_layer(fuzz_inputs USES base FACE inputs.h SOURCES inputs.c TESTS inputs_test.c)
 
-# A target is one file with LLVMFuzzerTestOneInput(). In the preset `fuzz` it is a libFuzzer program, and label fuzz
-# replays the corpus under its limits. In the other presets replay.c runs the corpus, then MUTANTS mutants (about one
-# second), label unit. Both run the same inputs every time; scripts/fuzz.sh searches for new ones.
+# A target is one file with LLVMFuzzerTestOneInput(). In the preset `fuzz` it is a libFuzzer program, with which
+# scripts/fuzz.sh searches for new inputs. In the other presets it is a unit test: replay.c runs the corpus, then MUTANTS
+# mutants (about one second).
 #
 #   add_fuzz(<name> MUTANTS <count> ALSO <sources> USES <layers> INCLUDES <folders of a layer's own headers> LINKS <libs>)
 function(add_fuzz name)
@@ -24,8 +24,6 @@ function(add_fuzz name)
   target_link_libraries(${me} PRIVATE ${F_LINKS} Threads::Threads)
   if(FLOTILLA_FUZZ)
     target_link_options(${me} PRIVATE -fsanitize=fuzzer)
-    add_test(NAME fuzz.${name} COMMAND ${CMAKE_SOURCE_DIR}/scripts/fuzz.sh 0 ${name})
-    set_tests_properties(fuzz.${name} PROPERTIES LABELS fuzz TIMEOUT 600 ENVIRONMENT "FUZZ_BUILD=${CMAKE_BINARY_DIR}")
   else()
     target_sources(${me} PRIVATE replay.c)
     target_link_libraries(${me} PRIVATE layer_fuzz_inputs)

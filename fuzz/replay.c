@@ -12,6 +12,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -19,9 +20,16 @@
 #include "fuzz.h"
 #include "inputs.h"
 
-/* Time limit of one input, in seconds; then SIGALRM ends the child process. An input normally takes milliseconds, so
- * one that reaches the limit is in an endless loop. */
-enum { INPUT_TIMEOUT_S = 60 };
+/* The limits that scripts/fuzz.sh gives to libFuzzer. After INPUT_TIMEOUT_S, SIGALRM ends the child process. An input
+ * normally takes milliseconds, so one that reaches the limit is in an endless loop. */
+enum { INPUT_TIMEOUT_S = 10, RESIDENT_KIB_MAX = 1024 * 1024 };
+
+/* The address sanitizer calls this function when the program starts. */
+__attribute__((visibility("default"))) const char *__asan_default_options(void);
+const char *__asan_default_options(void)
+{
+    return "max_allocation_size_mb=64";
+}
 
 static uint64_t env_number(const char *name, uint64_t default_value)
 {
@@ -47,6 +55,8 @@ static void run(const struct inputs *inputs, uint64_t count, volatile uint64_t *
         alarm(INPUT_TIMEOUT_S);
         LLVMFuzzerTestOneInput(in.data, in.len);
         free((void *)(uintptr_t)in.data);
+        struct rusage usage;
+        FUZZ_CHECK(getrusage(RUSAGE_SELF, &usage) == 0 && usage.ru_maxrss <= RESIDENT_KIB_MAX);
     }
     alarm(0);
     *current = count;

@@ -15,7 +15,7 @@ build=(
 # For the tests: clang, the linters, busted for the Lua specs, and programs that the tests call.
 test=(
     expect
-    clang clang-format clang-tidy libclang-rt-14-dev lua-busted lua-check lua-filesystem shellcheck
+    clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem shellcheck
     git curl openssl strace e2fsprogs mount util-linux procps
     dpkg-dev file # for make package
     iproute2 # for tests in which a node can send to another one, but not receive from it

@@ -5,7 +5,7 @@
 #
 #   scripts/fuzz.sh [SECONDS] [TARGET]...     default: all targets
 #
-# SECONDS (10): how long to search for inputs of each target. 0: only replays the corpus, as make test does.
+# SECONDS (10): how long to search for inputs of each target. 0: only replays the corpus.
 # FUZZ_SEED=N sets the seed of libFuzzer. Runs with equal seeds may still differ, because libFuzzer also depends on
 # memory addresses. Needs: cmake --preset fuzz && cmake --build --preset fuzz (FUZZ_BUILD: another build directory).
 set -uo pipefail

@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards
-    fsyncgate upgrades upgrade-kills released-specs rule-seeds flush-cuts fuzz-seconds)
+    fsyncgate upgrades upgrade-kills released-specs rule-seeds flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -34,7 +34,7 @@ rm -f $logs/*.all.log
 failed=0
 declare -A rounds=() skipped=() void=()
 
-for preset in release fuzz; do
+for preset in release fuzz dev; do
     echo "deep: building preset $preset"
     { cmake --preset $preset && cmake --build --preset $preset -j"$jobs"; } >"$logs/build-$preset.log" 2>&1 || {
         tail -30 "$logs/build-$preset.log"
@@ -120,6 +120,9 @@ while [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind rule-seeds 10 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/combinations_spec.lua
     run_kind flush-cuts 500 env HUNT_CUTS=500 build/release/bin/storage_engine_rocks_test never_split
     run_kind fuzz-seconds 10 env FUZZ_SEED="$seed" scripts/fuzz.sh 10
+    run_kind fuzz-mutants 1 env FUZZ_SEED="$seed" FUZZ_MUTANTS_FACTOR=5 ctest --test-dir build/dev -R '^fuzz\.' -j"$jobs" --output-on-failure
+    [ -n "${rounds[reloads]:-}" ] || run_kind reloads 2000 build/release/bin/script_reload_soak 2000 256
+    [ -n "${rounds[sanitized-specs]:-}" ] || run_kind sanitized-specs 1 scripts/test.sh long
     seed=$((seed + 1000))
 done
 

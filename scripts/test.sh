@@ -1,105 +1,135 @@
 #!/usr/bin/env bash
-# Runs the tests in groups (lanes), and compares the time of each lane with its budget. Exits with 1 if anything failed.
+# Builds and runs the tests in groups (lanes). Exits with 1 if anything failed; no test gets a second try.
 #
-#   scripts/test.sh [LANE]...      default: all
+#   scripts/test.sh [LANE]...      default: node sim dev tsan, which is make test
 #
-# Lanes: dev (unit tests, Lua specs and source checks, with ASan and UBSan), release (tests with real processes), tsan
-# (tests of threads, with the thread sanitizer), fuzz (libFuzzer replays the corpus, with limits of memory and time).
-# Skipped tests print their reasons, and the last line has the totals. Seeds are fixed and runs are limited by counts,
-# not by time, so a commit always gets the same result (docs/internals/decisions/0003). FUZZ_SEED=random mutates the
-# fuzz corpus in another way each time.
+#   node    release build: tests with real processes, each in a network of its own (tests/README.md)
+#   sim     release build: seeds of the simulators, and specs of policies on simulated clusters
+#   dev     ASan and UBSan: unit tests, fuzz targets, Lua specs, checks of the source
+#   check   the same without the tests in tests/slow.txt: make check
+#   tsan    thread sanitizer: the tests of threads
+#   long    ASan and UBSan: all specs on simulated clusters; part of make test-deep
 #
-# Tests with real processes run in parallel, so one may exceed a time limit only because of the others. If one fails, it
-# runs again, alone. If it then passes, it counts as passed, and the summary names it. Tests that look for lost data
-# (label "data") do not run again. If more than three tests have failed, none runs again.
+# JOBS is the number of cores to use. Seeds are fixed and runs are limited by counts, not by time, so a commit always
+# gets the same result (docs/internals/decisions/0003).
 set -uo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit 2
 jobs=${JOBS:-$(nproc)}
-export FUZZ_MUTANTS_FACTOR=${FUZZ_MUTANTS_FACTOR:-5} # five times as many mutated inputs as `make check`
 lanes=("$@")
-[ ${#lanes[@]} -gt 0 ] || lanes=(dev release tsan fuzz)
+[ ${#lanes[@]} -gt 0 ] || lanes=(node sim dev tsan)
+for name in "${lanes[@]}"; do
+    [[ $name =~ ^(node|sim|dev|check|tsan|long)$ ]] && continue
+    echo "test: unknown lane \"$name\" (node, sim, dev, check, tsan, long)" >&2
+    exit 2
+done
 
 passed=0 failed=0 skipped=0
-only_alone=() # tests that failed in parallel with others, and passed alone
-report=()
-began=$SECONDS
+times=() skips=() failures=() # lines of the summary
 
-# junit FILE ATTRIBUTE: prints a total from ctest's report FILE. ATTRIBUTE is tests, failures or skipped.
-junit() {
-    grep -m1 -A8 '<testsuite' "$1" | tr '\n\t' '  ' | sed -n "s/.* $2=\"\([0-9]*\)\".*/\1/p"
+# ---- Building -------------------------------------------------------------------------------------------------
+
+# build PRESET TARGET: prints a line for each tenth of the work, and the compiler's messages if it fails.
+build() {
+    local log=build/$1/build.log line tenths=0
+    mkdir -p "build/$1"
+    { cmake --preset "$1" && NINJA_STATUS='[%f/%t] ' cmake --build "build/$1" -t "$2" -j"$jobs"; } 2>&1 | tee "$log" |
+        while read -r line; do
+            [[ $line =~ ^\[([0-9]+)/([0-9]{3,})\] ]] || continue
+            ((10 * BASH_REMATCH[1] / BASH_REMATCH[2] > tenths)) || continue
+            tenths=$((10 * BASH_REMATCH[1] / BASH_REMATCH[2]))
+            echo "building $1: ${BASH_REMATCH[1]} of ${BASH_REMATCH[2]}"
+        done && return
+    grep -vE '^(\[[0-9]+/[0-9]+\]|--) ' "$log" | tail -40
+    return 1
 }
 
-# run_alone DIR: repeats the tests that have just failed, one after another, except those with the label "data". Sets
-# `rescued` to the number of tests that pass now.
-run_alone() {
-    local log=$1/Testing/Temporary/LastTestsFailed.log names name
-    rescued=0
-    names=$(sed 's/^[0-9]*://' "$log")
-    for name in $names; do
-        if (cd "$1" && ctest -N -L data) | grep -q ": $name\$"; then
-            echo "== $name looks for lost data, so it does not run again"
-            continue
-        fi
-        echo "== once more, alone: $name"
-        (cd "$1" && ctest -R "^${name//./\\.}\$" --no-tests=error --output-on-failure) || continue
-        rescued=$((rescued + 1))
-        only_alone+=("$name")
-    done
+# Tests with real processes wait most of the time. Meanwhile the builds of later lanes run at the lowest priority, in a
+# session of their own (see tests/isolated.sh). Each lane then finishes its build, and reports any error.
+ahead=''
+start_building_ahead() {
+    local work='echo 19 >/proc/self/autogroup;'
+    [[ ! ${lanes[*]} =~ dev|check ]] || work+="cmake --preset dev && cmake --build build/dev -j$jobs && scripts/lint.sh;"
+    [[ ! ${lanes[*]} =~ tsan ]] || work+="cmake --preset tsan && cmake --build build/tsan -j$jobs -t thread_tests"
+    setsid chrt --idle 0 bash -c "$work" >/dev/null 2>&1 &
+    ahead=$!
+}
+stop_building_ahead() {
+    [ -n "$ahead" ] || return 0
+    kill -TERM -- -"$ahead" 2>/dev/null
+    wait "$ahead" 2>/dev/null
+    while pgrep -g "$ahead" -r R,S,D >/dev/null; do sleep 0.1; done # ninja first ends its compilers
+    ahead=''
+}
+trap stop_building_ahead EXIT
+trap 'exit 130' INT TERM HUP
+
+# ---- Running --------------------------------------------------------------------------------------------------
+
+# total FILE ATTRIBUTE: prints a total from ctest's JUnit report. ATTRIBUTE is tests, failures or skipped.
+total() { sed -n "/<testcase/q; s/.*\b$2=\"\([0-9]*\)\".*/\1/p" "$1"; }
+
+# run_tests LANE PRESET CTEST_OPTION...: adds the results to the summary.
+run_tests() {
+    local dir=$PWD/build/$2 status=0 fails=0 not_run
+    local report=$dir/$1.xml log=$dir/$1.log
+    rm -f "$report"
+    ctest --test-dir "$dir" --no-tests=error --output-on-failure --output-junit "$report" "${@:3}" |
+        grep --line-buffered -v '^ *Start *[0-9]*: ' || status=1
+    if [ -f "$report" ]; then
+        cp "$dir/Testing/Temporary/LastTest.log" "$log"
+        fails=$(total "$report" failures) not_run=$(total "$report" skipped)
+        passed=$((passed + $(total "$report" tests) - fails - not_run)) skipped=$((skipped + not_run))
+        mapfile -t -O ${#skips[@]} skips < <(awk '/^[0-9]+\/[0-9]+ Test: / { test = $3 }
+            sub(/^([a-z-]+: )?(SKIP|skip)( in part)?: /, "") { print "skipped in " test ": " $0 }' "$log" | sort -u)
+        mapfile -t -O ${#failures[@]} failures < <(
+            sed -n "s|.*<testcase name=\"\([^\"]*\)\".*status=\"fail\".*|FAILED: \1 (build/$2/$1.log)|p" "$report")
+    fi
+    if [ $status -ne 0 ] && [ "$fails" -eq 0 ]; then
+        fails=1
+        failures+=("FAILED: ctest could not run all tests of lane $1")
+    fi
+    failed=$((failed + fails))
 }
 
-# lane NAME BUDGET_SECONDS PRESET TARGET LABELS PARALLEL: builds TARGET of PRESET, and runs the tests with these labels,
-# at most PARALLEL at a time. Adds the results to the totals and to `report`. The label "node" marks tests with real
-# processes.
+# Sets `cpu` to the CPU seconds of all child processes that have ended.
+read_cpu() {
+    local stat
+    read -ra stat </proc/$$/stat
+    cpu=$(((stat[15] + stat[16]) / 100))
+}
+
+# lane NAME PRESET TARGET CTEST_OPTION...
 lane() {
-    local name=$1 budget=$2 preset=$3 target=$4 labels=$5 parallel=$6 t0=$SECONDS rescued
-    local dir=$PWD/build/$preset note='' built tests fails skips
-    echo "== lane $name: preset $preset, labels $labels, budget $budget s"
-    mkdir -p "$dir"
-    if ! { cmake --preset "$preset" && cmake --build "$dir" -t "$target" -j"$jobs"; } >"$dir/build.log" 2>&1; then
-        tail -40 "$dir/build.log"
+    local began=$SECONDS built cpu_before
+    read_cpu
+    cpu_before=$cpu
+    printf '\n== lane %s, after %d s\n' "$1" $SECONDS
+    if ! build "$2" "$3"; then
         failed=$((failed + 1))
-        report+=("$(printf '%-8s %5d s of %4d s   THE BUILD FAILED' "$name" $((SECONDS - t0)) "$budget")")
+        failures+=("FAILED: the build of lane $1 (build/$2/build.log)")
         return
     fi
-    built=$((SECONDS - t0))
-    rm -f "$dir/$name.xml"
-    (cd "$dir" && ctest -L "$labels" --no-tests=error --output-on-failure --output-junit "$dir/$name.xml" -j"$parallel")
-    grep -hE '^(SKIP|skip)' "$dir/Testing/Temporary/LastTest.log" 2>/dev/null | sort -u
-    if [ -f "$dir/$name.xml" ]; then
-        tests=$(junit "$dir/$name.xml" tests)
-        fails=$(junit "$dir/$name.xml" failures)
-        skips=$(junit "$dir/$name.xml" skipped)
-        if [ "$fails" -gt 0 ] && [ "$fails" -le 3 ] && [ "$labels" = node ]; then
-            run_alone "$dir"
-            fails=$((fails - rescued))
-        fi
-        passed=$((passed + tests - fails - skips))
-        failed=$((failed + fails))
-        skipped=$((skipped + skips))
-    else
-        failed=$((failed + 1))
-        note='   NO TEST RAN'
-    fi
-    [ $((SECONDS - t0)) -le "$budget" ] || note="$note   over budget"
-    report+=("$(printf '%-8s %5d s of %4d s   build %d s%s' "$name" $((SECONDS - t0)) "$budget" "$built" "$note")")
+    built=$SECONDS
+    [ "$1" != node ] || start_building_ahead
+    run_tests "$1" "$2" "${@:4}"
+    stop_building_ahead
+    read_cpu
+    times+=("$(printf '%-6s %6d %6d %6d' "$1" $((built - began)) $((SECONDS - built)) $((cpu - cpu_before)))")
 }
 
+slow="^($(sed 's/ *#.*//; /^$/d' tests/slow.txt | paste -sd'|'))\$"
 for name in "${lanes[@]}"; do
     case $name in
-    dev) lane dev 420 dev all 'unit|spec|tidy' "$jobs" ;;
-    release) lane release 420 release node_tests 'node' "$jobs" ;;
-    tsan) lane tsan 120 tsan thread_tests 'threads' 1 ;;
-    fuzz) lane fuzz 240 fuzz fuzz_programs 'fuzz' "$jobs" ;;
-    *)
-        echo "test: unknown lane \"$name\" (dev, release, tsan, fuzz)" >&2
-        exit 2
-        ;;
+    node) lane node release node_tests -L node -j$((3 * jobs)) ;;
+    sim) lane sim release node_tests -L sim -j"$jobs" ;;
+    dev) lane dev dev all -L 'unit|spec|tidy' -j"$jobs" ;;
+    check) lane check dev all -L 'unit|spec|tidy' -E "$slow" -j"$jobs" ;;
+    tsan) lane tsan tsan thread_tests -L threads -j1 ;;
+    long) lane long dev all -L long -j"$jobs" ;;
     esac
 done
 
-printf '\nlane       took, of its budget\n'
-printf '%s\n' "${report[@]}"
-printf 'total    %5d s of 1200 s\n\n' $((SECONDS - began))
-[ ${#only_alone[@]} -eq 0 ] || echo "passed only when they ran alone: ${only_alone[*]}"
-echo "flotilla: $passed passed, $failed failed, $skipped skipped"
+printf '\nlane    build  tests    CPU (seconds)\n'
+printf '%s\n' "${times[@]}" '' "${skips[@]}" "${failures[@]}"
+echo "flotilla: $passed passed, $failed failed, $skipped skipped in $SECONDS s"
 [ $failed -eq 0 ] && [ $passed -gt 0 ]

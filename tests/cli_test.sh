@@ -555,7 +555,10 @@ run 0 "$f" kv scan --from busy/ --to busy0 --keys-only --limit 0 -o raw
 [ "$(wc -l <"$tmp/out")" = 19600 ] || failed "19600 keys: $(wc -l <"$tmp/out")"
 
 case_of 'the limit of namespaces'
-run 1 "$f" console --eval 'for i = 2, 1001 do admin.namespace.create { name = "n" .. i } end'
+for ((first = 2; first < 952; first += 50)); do # a statement has 10 s
+    run 0 "$f" console --eval "for i = $first, $first + 49 do admin.namespace.create { name = 'n' .. i } end"
+done
+run 1 "$f" console --eval 'for i = 952, 1001 do admin.namespace.create { name = "n" .. i } end'
 errs 'there are 1000 namespaces, the most that a cluster can have'
 node_stop || failed 'the busy node did not stop cleanly'
 node_dir=$first_dir pid=$first_pid endpoint=$first_endpoint

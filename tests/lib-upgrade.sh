@@ -4,6 +4,7 @@
 #   replace PROGRAM NODE NAME    restarts a node with another program, while clients work and regions change
 #   upgrade_compare_replicas     exits the script unless the replicas of every region have the same rows
 #   upgrade_check_logs FILE...   exits the script if a log has an error, except for $upgrade_misplaced_keys
+# shellcheck shell=bash disable=SC2034 # the gates use $current
 # shellcheck source=gate.sh
 . "$(dirname "${BASH_SOURCE[0]}")/gate.sh"
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -34,7 +35,7 @@ upgrade_compare_replicas() {
     local said ends=$((SECONDS + 60))
     while true; do
         said=$(luajit "$root/tests/compare-replicas.lua" "$FLOTILLA_ENDPOINT" 2>&1) && break
-        [ $? -eq 3 ] && [ $SECONDS -lt $ends ] || die "$said"
+        (($? == 3 && SECONDS < ends)) || die "$said"
         sleep 0.5
     done
     echo "$said"

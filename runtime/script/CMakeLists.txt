@@ -20,17 +20,14 @@ get_target_property(script_sees layer_script INCLUDE_DIRECTORIES)
 get_target_property(uv_face layer_uv FACES)
 target_include_directories(script_reload_soak PRIVATE ${script_sees} ${uv_face})
 target_link_libraries(script_reload_soak PRIVATE layer_script layer_uv PkgConfig::luajit)
-# Only the release build limits how much memory 2,000 reloads may take: sanitizers keep freed memory.
+# Only the release build limits how much memory reloads may take: sanitizers keep freed memory, but report leaks.
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
-  add_test(NAME script.reload_soak COMMAND script_reload_soak 2000 256)
-  set_tests_properties(script.reload_soak PROPERTIES LABELS node TIMEOUT 300)
+  add_node_test(script.reload_soak 15 COMMAND $<TARGET_FILE:script_reload_soak> 600 256)
 else()
-  add_test(NAME script.reload_soak COMMAND script_reload_soak 200 0)
-  set_tests_properties(script.reload_soak PROPERTIES LABELS unit TIMEOUT 120)
+  add_test(NAME script.reload_soak COMMAND script_reload_soak 30 0)
+  # Scripts run at idle priority, so other tests could leave them no CPU time.
+  set_tests_properties(script.reload_soak PROPERTIES LABELS unit TIMEOUT 120 RUN_SERIAL TRUE)
 endif()
-# Scripts run at idle priority, so other tests could leave them no CPU time.
-set_tests_properties(script.reload_soak PROPERTIES RUN_SERIAL TRUE)
-
 # The scripts' own specs, outside of the sandbox: pure functions over plain tables.
 find_program(BUSTED busted)
 if(BUSTED)

@@ -154,7 +154,7 @@ static void read_under_faults(uint64_t seed)
             k->load = l;
             k->node = i;
             snprintf(k->name, sizeof k->name, "%u", 100 * i + j);
-            snprintf(k->end, sizeof k->end, "%s!", k->name); /* no other key is in this range */
+            snprintf(k->end, sizeof k->end, "%u!", 100 * i + j); /* no other key is in this range */
         }
     while (l->sent < REQUESTS) {
         disturb(l);

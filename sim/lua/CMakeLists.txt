@@ -16,25 +16,21 @@ install(TARGETS simcore LIBRARY DESTINATION lib/lua/5.1/flotilla COMPONENT serve
 install(FILES sim.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 install(DIRECTORY sim DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 
-# Specs of policies on simulated clusters (spec/sim). With a sanitizer, its runtime must be loaded before luajit.
+# Specs of policies on simulated clusters (spec/sim).
 find_program(BUSTED busted)
-if(BUSTED AND (NOT FLOTILLA_SANITIZE OR (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND FLOTILLA_SANITIZE MATCHES "address")))
-  add_test(NAME spec.sim COMMAND ${BUSTED} --run=sim WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-  set(env "FLOTILLA_BUILD=${CMAKE_BINARY_DIR}")
-  if(FLOTILLA_SANITIZE)
-    execute_process(COMMAND ${CMAKE_C_COMPILER} -print-file-name=libasan.so
-      OUTPUT_VARIABLE asan OUTPUT_STRIP_TRAILING_WHITESPACE)
-    list(APPEND env "LD_PRELOAD=${asan}" "ASAN_OPTIONS=detect_leaks=0")
-  endif()
-  set_tests_properties(spec.sim PROPERTIES LABELS spec TIMEOUT 600 ENVIRONMENT "${env}")
+if(BUSTED)
+  add_sim_test(spec.sim 60 ${BUSTED} --run=sim)
 endif()
 
-if(NOT FLOTILLA_SANITIZE)
-  add_test(NAME node.released_specs COMMAND ${CMAKE_SOURCE_DIR}/tests/released_specs.sh)
-  set_tests_properties(node.released_specs PROPERTIES LABELS node TIMEOUT 300 SKIP_RETURN_CODE 77
-                       ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")
-  add_test(NAME node.policy_examples COMMAND flotilla policy test ${CMAKE_SOURCE_DIR}/examples/placement)
-  add_test(NAME node.policy_tutorial COMMAND ${CMAKE_SOURCE_DIR}/tests/policy_tutorial.sh)
-  set_tests_properties(node.policy_examples node.policy_tutorial PROPERTIES LABELS node TIMEOUT 300
-                       ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>")
+# With sanitizers: the specs of the module's own functions, and in the lane `long` all specs. The sanitizer's runtime
+# must be loaded before luajit.
+if(BUSTED AND CMAKE_C_COMPILER_ID STREQUAL "GNU" AND FLOTILLA_SANITIZE MATCHES "address")
+  execute_process(COMMAND ${CMAKE_C_COMPILER} -print-file-name=libasan.so
+    OUTPUT_VARIABLE asan OUTPUT_STRIP_TRAILING_WHITESPACE)
+  add_test(NAME spec.sim_module COMMAND ${BUSTED} --run=sim spec/sim/cluster_spec.lua spec/sim/methods_spec.lua)
+  add_test(NAME spec.sim COMMAND ${BUSTED} --run=sim)
+  set_tests_properties(spec.sim_module spec.sim PROPERTIES TIMEOUT 600 WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}
+    ENVIRONMENT "FLOTILLA_BUILD=${CMAKE_BINARY_DIR};LD_PRELOAD=${asan};ASAN_OPTIONS=detect_leaks=0")
+  set_tests_properties(spec.sim_module PROPERTIES LABELS spec)
+  set_tests_properties(spec.sim PROPERTIES LABELS long)
 endif()

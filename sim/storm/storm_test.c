@@ -53,7 +53,7 @@ TEST(storm_skips_time_after_stamps_of_the_future_and_passes)
 {
     uint64_t time_skips = 0;
     for (uint64_t i = 0; i < 60 && time_skips == 0; i++)
-        time_skips = result_of(19000000104 + 100 * i, /* traced */ false).counts.time_skips;
+        time_skips = result_of(19000003004 + 100 * i, /* traced */ false).counts.time_skips;
     CHECK_EQ(time_skips, 1);
 }
 

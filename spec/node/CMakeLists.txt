@@ -3,9 +3,9 @@
 if(NOT FLOTILLA_SANITIZE)
   add_library(machine SHARED machine.c)
   target_link_libraries(machine PRIVATE ${CMAKE_DL_LIBS})
-  add_test(NAME node.faults COMMAND ${CMAKE_SOURCE_DIR}/tests/node-faults.sh)
-  set(env FLOTILLA=$<TARGET_FILE:flotilla> FLOTILLA_LIBRARY=$<TARGET_FILE:libflotilla>
-          FLOTILLA_ASSERTION_LIBRARY=$<TARGET_FILE:libflotilla_assertion> MACHINE_LIBRARY=$<TARGET_FILE:machine>
-          POWER_STORE=$<TARGET_FILE:power_store> HISTORY_CHECK=$<TARGET_FILE:history_check>)
-  set_tests_properties(node.faults PROPERTIES LABELS "node;data" TIMEOUT 420 RUN_SERIAL ON ENVIRONMENT "${env}")
+  # Its load keeps all cores busy.
+  add_node_test(node.faults 70 ALONE COMMAND tests/node-faults.sh
+    ENV FAULTS_GROUPS=3 FLOTILLA_LIBRARY=$<TARGET_FILE:libflotilla>
+        FLOTILLA_ASSERTION_LIBRARY=$<TARGET_FILE:libflotilla_assertion> MACHINE_LIBRARY=$<TARGET_FILE:machine>
+        POWER_STORE=$<TARGET_FILE:power_store> HISTORY_CHECK=$<TARGET_FILE:history_check>)
 endif()

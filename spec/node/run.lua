@@ -3,9 +3,10 @@
 --   start --> load -----------------------------------------------> end of the load --> linearizable? replicas equal?
 --                  begin fault -- a few seconds -- proof that it took effect -- heal -- writes work?
 --
---   luajit run.lua DIR ROUNDS [WORDS]       called by tests/node-faults.sh
+--   luajit run.lua DIR ROUNDS WORDS GROUP GROUPS       called by tests/node-faults.sh
 --
--- With WORDS, runs only the scenarios whose names contain this text.
+-- Runs the scenarios whose names contain WORDS and that belong to GROUP (1 to GROUPS). Writes its counts to DIR/counts,
+-- from which totals.lua makes the verdict.
 local here = arg[0]:match '^(.*)/' or '.'
 package.path = here .. '/?.lua;' .. here .. '/../../client/lua/?.lua;' .. package.path
 math.randomseed(tonumber(os.getenv 'FAULTS_SEED') or 1)
@@ -14,9 +15,6 @@ local cluster, network, shell = require 'cluster', require 'network', require 's
 -- FAULT_S: how long a fault lasts if its scenario has no `lasts`. LOADS: number of processes that run load.lua.
 local FAULT_S, LOADS = 3, 3
 local ANSWERS_MIN = 500 -- a run with fewer answered operations is void
--- A campaign is void if a kind of change was tried in so many scenarios and has never succeeded. In fewer scenarios
--- that can happen by chance: about every second one has no merge.
-local VOID_AFTER = { splits = 5, merges = 30, transfers = 20, moves = 8 }
 
 -- ---- The load -------------------------------------------------------------------------------------------------
 
@@ -52,14 +50,6 @@ local function stop_churn(c)
   churned.all = churned.all + 1
   if c.count > 3 then churned.with_moves = churned.with_moves + 1 end
   return summary
-end
-
---- Returns a kind of change that has never succeeded, although it was tried in enough scenarios; nil if there is none.
-local function missing_change()
-  for kind, number in pairs(changed) do
-    local scenarios = kind == 'moves' and churned.with_moves or churned.all
-    if number == 0 and scenarios >= VOID_AFTER[kind] then return kind end
-  end
 end
 
 --- Ends the load. Returns the checker's summary and the number of answered operations. Raises an error if the history
@@ -140,7 +130,8 @@ local function shuffle(list)
   end
 end
 
-local base, rounds, words = arg[1], tonumber(arg[2]), arg[3] or ''
+local base, rounds, words = arg[1], tonumber(arg[2]), arg[3]
+local group, groups = tonumber(arg[4]), tonumber(arg[5])
 local count = { ok = 0, FAIL = 0, SKIP = 0 }
 local c -- the cluster: scenarios share it, until one fails, has `ends`, or needs another number of nodes
 
@@ -184,13 +175,13 @@ for round = 1, rounds do
   if round > 1 then shuffle(scenarios) end
   for i, s in ipairs(scenarios) do
     local nodes = s.nodes or (s.with_moves and round % 2 == 0 and 4 or 3)
-    if s.name:find(words, 1, true) then run_and_report(s, round * 100 + i, nodes) end
+    if (i - 1) % groups + 1 == group and s.name:find(words, 1, true) then run_and_report(s, round * 100 + i, nodes) end
   end
 end
 if c then finish() end
-print(('node-faults: passed %d, failed %d, skipped %d, operations %d, splits %d, merges %d, transfers %d, moves %d')
-  :format(count.ok, count.FAIL, count.SKIP, operations,
-    changed.splits, changed.merges, changed.transfers, changed.moves))
-local missing = missing_change()
-if missing then print(('FAIL void: the campaign has no %s'):format(missing)) end
-os.exit(count.FAIL == 0 and count.ok > 0 and not missing and 0 or 1)
+local lines = {}
+for _, counts in ipairs { count, changed, churned, { operations = operations } } do
+  for name, number in pairs(counts) do lines[#lines + 1] = ('%s %d\n'):format(name, number) end
+end
+shell.write(base .. '/counts', table.concat(lines))
+os.exit(0)

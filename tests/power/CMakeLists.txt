@@ -10,7 +10,6 @@ add_library(sync_fails SHARED sync_fails.c)
 target_link_libraries(sync_fails PRIVATE ${CMAKE_DL_LIBS})
 
 foreach(script powercut fsyncgate)
-  add_test(NAME power.${script} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${script}.sh)
-  set_tests_properties(power.${script} PROPERTIES LABELS "node;data" TIMEOUT 300 SKIP_RETURN_CODE 77
-                       ENVIRONMENT "POWER_STORE=$<TARGET_FILE:power_store>;SYNC_FAILS=$<TARGET_FILE:sync_fails>")
+  add_node_test(power.${script} 5 COMMAND tests/power/${script}.sh
+                ENV POWER_STORE=$<TARGET_FILE:power_store> SYNC_FAILS=$<TARGET_FILE:sync_fails>)
 endforeach()
