@@ -2,7 +2,7 @@
 add_layer(node USES base assert eventual env fields proto decode raft mvcc catalog storage net region pd script config tls uv
   LINKS PkgConfig::libmicrohttpd
   FACE command.h main.h node.h console.h
-  SOURCES ballast.c calls.c console.c handover.c init.c main.c namespaces.c node.c serve.c slow.c tso.c
+  SOURCES ballast.c calls.c console.c handover.c init.c leader_call.c main.c namespaces.c node.c serve.c slow.c tso.c
           http.c http_access.c http_assertions.c http_call.c http_conn.c http_tunnel.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/revoked.c
           access/tokens.c access/users.c access/users_copy.c
@@ -10,7 +10,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           assertions/silent_shards.c assertions/write.c
           backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
-          cluster/join.c cluster/leader_call.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
+          cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c
           commands/admin.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
@@ -26,10 +26,10 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           monitoring/region_health.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
-  TESTS ballast_test.c calls_test.c http_tunnel_test.c namespaces_test.c node_sim_test.c node_uv_test.c
+  TESTS ballast_test.c calls_test.c http_tunnel_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
         access/access_test.c access/attempts_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
-        cluster/join_test.c cluster/leader_call_test.c
+        cluster/join_test.c
         commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
         hashed/page_test.c
         kv/kv_test.c

@@ -11,6 +11,7 @@
 #include "fields/pdpb.h"
 #include "net/status.h"
 #include "net/status.h"
+#include "leader_call.h"
 #include "node_int.h"
 #include "proto/pdpb.h"
 #include "tls/own_certificate.h"
@@ -225,21 +226,22 @@ static void create_token(struct node_enroll *x, const struct node_call *call)
 /* A CreateToken request from the console's socket that was forwarded to the PD leader. */
 struct forwarded {
     struct node_enroll *owner;
-    struct net_peer_call peer;
+    struct leader_call leader;
     struct list link;
     struct node_call call;
 };
 
 /* Sends the response of the PD leader to the console. */
-static void forward_done(struct net_peer_call *peer, err_t rc, struct bytes body)
+static void forward_done(struct leader_call *call, const struct net_status *status,
+                         struct bytes body)
 {
-    struct forwarded *f = container_of(peer, struct forwarded, peer);
+    struct forwarded *f = container_of(call, struct forwarded, leader);
     list_remove(&f->link);
     struct buf response = { 0 };
-    if (rc == ERR_OK && net_status_of(body).code == ERR_OK)
+    if (status->code == ERR_OK)
         record_token(f->owner, &f->call);
-    if (rc == ERR_OK && buf_append(&response, body) == ERR_OK)
-        node_call_reply(&f->call, net_status_of(body).code, &response);
+    if (call->has_response && buf_append(&response, body) == ERR_OK)
+        node_call_reply(&f->call, status->code, &response);
     else
         node_call_fail(&f->call, ERR_UNAVAILABLE, "the PD leader has not answered: try again soon",
                        0);
@@ -267,13 +269,13 @@ static void handle_create(void *user, const struct node_call *call)
         abort(); /* no memory for a small struct */
     f->owner = x;
     f->call = *call;
-    f->peer = (struct net_peer_call){ .method = NET_CREATE_TOKEN,
-                                      .body = call->request->body,
-                                      .deadline = env_now(n->env) + TIMEOUT_NS,
-                                      .done = forward_done };
+    f->leader.peer = (struct net_peer_call){ .method = NET_CREATE_TOKEN,
+                                             .body = call->request->body,
+                                             .deadline = env_now(n->env) + TIMEOUT_NS };
+    f->leader.done = forward_done;
     list_init(&f->link);
     list_push_back(&x->forwarded, &f->link);
-    net_peers_call(n->peers, leader, &f->peer);
+    leader_call_start(n->peers, leader, &f->leader);
 }
 
 /* ---- Joining ------------------------------------------------------------------------------- */
@@ -650,13 +652,8 @@ void node_enroll_stop(struct node_enroll *x)
     if (x->renewing)
         (void)net_peers_cancel(&x->renewal);
     x->renewing = false;
-    while (!list_empty(&x->forwarded)) {
-        struct forwarded *f = container_of(x->forwarded.next, struct forwarded, link);
-        (void)net_peers_cancel(&f->peer);
-        list_remove(&f->link);
-        node_call_fail(&f->call, ERR_UNAVAILABLE, "the node is stopping", 0);
-        free(f);
-    }
+    while (!list_empty(&x->forwarded))
+        leader_call_cancel(&container_of(x->forwarded.next, struct forwarded, link)->leader);
 }
 
 void node_enroll_free(struct node_enroll *x)

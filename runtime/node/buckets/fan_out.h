@@ -15,7 +15,7 @@
 
 #include "base/list.h"
 #include "base/slots.h"
-#include "cluster/leader_call.h"
+#include "leader_call.h"
 #include "env/env.h"
 
 struct kv_route;

@@ -8,7 +8,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "cluster_commands.h"
-#include "cluster/leader_call.h"
+#include "leader_call.h"
 #include "node_int.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, SCAN_BYTES_MAX = 1 << 20 };

@@ -6,7 +6,7 @@
 #include "base/pb.h"
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
-#include "net/status.h"
+#include "leader_call.h"
 #include "node_int.h"
 
 #define MS         UINT64_C(1000000)
@@ -282,7 +282,7 @@ struct forwarded_request {
     struct value *arguments; /* kept for another attempt on this store while no leader is known */
     bool only_once;          /* NODE_MAY_RUN_ONCE */
     struct env_timer retry;
-    struct net_peer_call call;
+    struct leader_call call;
     struct buf body;
     uint64_t deadline;
     uint64_t to;    /* the store to which the command was sent last */
@@ -331,47 +331,52 @@ static void retry_fired(struct env_timer *timer)
     p->run_on_leader(p->node, p->arguments, &p->here);
 }
 
-/* Decodes the response of another store: `status` is field 1, the result field 2. Returns the error in the status,
- * if there is one. */
-static err_t read_response(struct bytes in, struct net_status *status, struct value **ret,
-                           struct err *e)
+/* Decodes the result in the response of another store, its field 2. */
+static err_t read_result(struct bytes in, struct value **ret, struct err *e)
 {
     struct pb_field f;
-    err_t rc = ERR_CORRUPTION;
     struct bytes result = { 0 };
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            rc = net_status_read(f.bytes, status);
-        else if (f.number == 2 && f.type == PB_BYTES)
+    while (pb_next(&in, &f))
+        if (f.number == 2 && f.type == PB_BYTES)
             result = f.bytes;
-    }
-    if (rc != ERR_OK || status->code != ERR_OK)
-        return err_set(e, rc != ERR_OK ? rc : status->code, "%.*s", (int)status->message.len,
-                       (const char *)status->message.data);
     return value_unpack(result, ret, e);
 }
 
+/* No response has arrived. If the command is idempotent and is for a region's leader, it is tried again. */
+static void handle_no_response(struct forwarded_request *p, err_t rc)
+{
+    struct err *e = &p->request->error;
+    unsigned long long to = p->to;
+    if (rc == ERR_UNDETERMINED && !p->only_once)
+        rc = ERR_UNAVAILABLE; /* tells the sender that it may repeat the command */
+    if (p->node->forwarding_stopped && rc == ERR_UNDETERMINED)
+        end_forwarded(p, err_set(e, rc,
+                                 "the node is stopping, and store %llu may still do it: check "
+                                 "before you try again",
+                                 to));
+    else if (p->node->forwarding_stopped)
+        end_forwarded(p, err_set(e, ERR_UNAVAILABLE, "the node is stopping"));
+    else if (p->run_on_leader != NULL && !p->only_once)
+        retry_or_fail(p);
+    else
+        end_forwarded(p,
+                      err_set(e, rc, "store %llu, which runs this command, has not answered", to));
+}
+
 /* Called when the store to which the command was sent has answered, or cannot be reached. */
-static void forward_done(struct net_peer_call *call, err_t rc, struct bytes body)
+static void forward_done(struct leader_call *call, const struct net_status *status,
+                         struct bytes body)
 {
     struct forwarded_request *p = container_of(call, struct forwarded_request, call);
-    struct net_status status = { 0 };
-    /* No response has arrived. If the command is idempotent and is for a region's leader, try it again. */
-    if (rc != ERR_OK && p->run_on_leader != NULL && !p->only_once) {
-        retry_or_fail(p);
+    err_t rc = status->code;
+    if (!call->has_response) {
+        handle_no_response(p, rc);
         return;
     }
-    if (rc != ERR_OK) {
-        /* UNAVAILABLE tells the sender that it may repeat the command. */
-        if (rc == ERR_UNDETERMINED && !p->only_once)
-            rc = ERR_UNAVAILABLE;
-        end_forwarded(p, err_set(&p->request->error, rc,
-                                 "store %llu, which runs this command, has not answered",
-                                 (unsigned long long)p->to));
-        return;
-    }
-    rc = read_response(body, &status, &p->request->result, &p->request->error);
-    p->leader = status.leader_store;
+    rc = rc == ERR_OK ? read_result(body, &p->request->result, &p->request->error)
+                      : err_set(&p->request->error, rc, "%.*s", (int)status->message.len,
+                                (const char *)status->message.data);
+    p->leader = status->leader_store;
     if (rc == ERR_UNIMPLEMENTED)
         err_set(&p->request->error, rc,
                 "store %llu, which runs this command, is of an earlier version: upgrade it first",
@@ -395,12 +400,12 @@ static void forward_to_leader(struct forwarded_request *p)
         retry_or_fail(p);
         return;
     }
-    p->call = (struct net_peer_call){ .method = NET_DRIVER_ASK,
-                                      .body = buf_bytes(&p->body),
-                                      .deadline = p->deadline,
-                                      .impatient = true,
-                                      .done = forward_done };
-    net_peers_call(n->peers, p->to, &p->call);
+    p->call.peer = (struct net_peer_call){ .method = NET_DRIVER_ASK,
+                                           .body = buf_bytes(&p->body),
+                                           .deadline = p->deadline,
+                                           .impatient = true };
+    p->call.done = forward_done;
+    leader_call_start(n->peers, p->to, &p->call);
 }
 
 /* Called when the attempt on this store has ended. If another store leads the region, the command goes there. */
@@ -478,13 +483,9 @@ void node_cluster_stop(struct node *n)
     while (!list_empty(&n->forwarded)) {
         struct forwarded_request *p =
             container_of(n->forwarded.next, struct forwarded_request, link);
-        bool sent = !env_timer_active(&p->retry) && net_peers_cancel(&p->call);
-        end_forwarded(p,
-                      sent && p->only_once
-                          ? err_set(&p->request->error, ERR_UNDETERMINED,
-                                    "the node is stopping, and store %llu may still do it: check "
-                                    "before you try again",
-                                    (unsigned long long)p->to)
-                          : err_set(&p->request->error, ERR_UNAVAILABLE, "the node is stopping"));
+        if (env_timer_active(&p->retry))
+            handle_no_response(p, ERR_UNAVAILABLE);
+        else
+            leader_call_cancel(&p->call);
     }
 }

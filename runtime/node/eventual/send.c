@@ -13,7 +13,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/pb.h"
-#include "cluster/leader_call.h"
+#include "leader_call.h"
 #include "eventual_int.h"
 #include "fields/storepb.h"
 #include "node_int.h"

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
-#include "cluster/leader_call.h"
+#include "leader_call.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
 
