@@ -122,6 +122,34 @@ local function check_names(file)
   end
 end
 
+-- Hand-written codecs take their field numbers from "fields/FILE.h" (proto/README.md). Tests may have literal ones.
+-- For each function that takes a field number, the position of that argument:
+local field_arguments = {
+  ['pb_put_[%w_]+'] = 2, ['pb_append_[%w_]+'] = 2, ['pb_[%w_]+_size'] = 1, ['client_message_u64'] = 2,
+  ['client_message_bytes'] = 2, ['node_put_status'] = 2, ['kv_put_result'] = 2, ['side_field'] = 2,
+}
+local function check_field_numbers(file)
+  local top = file.path:match('^%a+')
+  if top ~= 'runtime' and top ~= 'client' and top ~= 'cli' and top ~= 'sim' then return end
+  if file.path:match('_test%.c$') or file.path:match('fixture') then return end
+  local code = file.text:gsub('/%*.-%*/', function(comment) return (comment:gsub('[^\n]', ' ')) end)
+  local function report(at)
+    local _, before = code:sub(1, at):gsub('\n', '')
+    bad(file.path, before + 1, 'a literal field number: use its PB_ constant, or protobuf-c (proto/README.md)')
+  end
+  for name, position in pairs(field_arguments) do
+    for at, list in code:gmatch('()%f[%w_]' .. name .. '(%b())') do
+      local argument = list:sub(2, -2):gsub('%b()', ''):match(('[^,]*,'):rep(position - 1) .. '([^,]*)') or ''
+      if argument:match('^%s*%d') or argument:match('[?:]%s*%d') then report(at) end
+    end
+  end
+  if not code:match('struct pb_field') then return end
+  for at in code:gmatch('()[.>]number%s*[=!<>]=?%s*%d') do report(at) end
+  for at, cases in code:gmatch('()switch %([%w_]+[.>-]+number%) (%b{})') do
+    if cases:match('case %d') then report(at) end
+  end
+end
+
 local lines_max = 900
 local function check_size(file)
   if not (is_c(file.path) or file.path:match('%.lua$') or file.path:match('%.sh$')) then return end
@@ -351,6 +379,7 @@ for _, file in ipairs(files) do
     check_includes(file)
     check_header(file)
     check_names(file)
+    check_field_numbers(file)
   end
   check_size(file)
   check_lines(file)

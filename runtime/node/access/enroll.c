@@ -10,7 +10,6 @@
 #include "base/pb.h"
 #include "fields/pdpb.h"
 #include "net/status.h"
-#include "net/status.h"
 #include "leader_call.h"
 #include "node_int.h"
 #include "proto/pdpb.h"

@@ -3,11 +3,12 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/pb.h"
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
+#include "decode/message.h"
 #include "leader_call.h"
 #include "node_int.h"
+#include "proto/pdpb.h"
 
 #define MS         UINT64_C(1000000)
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */
@@ -331,15 +332,14 @@ static void retry_fired(struct env_timer *timer)
     p->run_on_leader(p->node, p->arguments, &p->here);
 }
 
-/* Decodes the result in the response of another store, its field 2. */
+/* Decodes the result in the response of another store. */
 static err_t read_result(struct bytes in, struct value **ret, struct err *e)
 {
-    struct pb_field f;
-    struct bytes result = { 0 };
-    while (pb_next(&in, &f))
-        if (f.number == 2 && f.type == PB_BYTES)
-            result = f.bytes;
-    return value_unpack(result, ret, e);
+    struct arena arena = { 0 };
+    const PbDriverAskResponse *m = PB_DECODE(DriverAskResponse, in, &arena, e);
+    err_t rc = m != NULL ? value_unpack(from_pb(m->result), ret, e) : e->code;
+    arena_free(&arena);
+    return rc;
 }
 
 /* No response has arrived. If the command is idempotent and is for a region's leader, it is tried again. */
@@ -451,9 +451,8 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     p->retry.fire = retry_fired;
     list_init(&p->link);
     p->deadline = env_now(n->env) + TIMEOUT_NS;
-    /* Field numbers of DriverAskRequest: name 1, arguments 2. */
-    pb_append_bytes(&p->body, 1, BYTES(name));
-    pb_append_bytes(&p->body, 2, buf_bytes(&packed));
+    PB_ENCODE(&p->body,
+              PB(DriverAskRequest, .name = PB_TEXT(name), .arguments = to_pb(buf_bytes(&packed))));
     buf_free(&packed);
     if (run_on_leader != NULL) {
         p->here.done = local_done;
