@@ -95,8 +95,8 @@ int cli_main(struct cli *cli, int argc, char **argv);
 /* Returns command number `i` of those that are written in C; NULL: there are no more. */
 const struct cli_command *cli_command_at(size_t i);
 const struct cli_option *cli_global_options(void);
-/* Handles global option number `which`. Sets `*help` if it is --help. Returns -1 to continue, or an exit code to end the
- * program with. */
+/* Handles global option number `which`. Sets `*help` if it is --help. Returns -1 to continue, or an exit code to end
+ * the program with. */
 int cli_apply_global_option(struct cli *cli, int which, const char *argument, bool *help);
 /* Parses the options of cli->command, which begin at words[*first], and checks the number of its arguments. Moves these
  * to the end of `words`, and sets `*first` to the first one. Returns like cli_apply_global_option(). */

@@ -1,4 +1,4 @@
-/* flotilla config check and config options; admin.c has the other config commands. */
+/* flotilla config check and config options; the other config commands are admin verbs. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,6 @@
-/* What the Lua part of the program can request with host.call(name, arguments). The result is { code, value }: if `code`
- * is not CLI_OK, an error was printed. Only embedded scripts run here, so the arguments are trusted. lua/cli.lua in this
- * folder wraps the primitives. */
+/* What the Lua part of the program can request with host.call(name, arguments). The result is { code, value }: if
+ * `code` is not CLI_OK, an error was printed. Only embedded scripts run here, so the arguments are trusted. lua/cli.lua
+ * in this folder wraps the primitives. */
 #include "primitives.h"
 
 #include <stdlib.h>

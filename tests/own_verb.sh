@@ -70,6 +70,27 @@ says 'ams 9 nil'
 run 0 "$f" console --eval 'help zone.move_out'
 says operate
 
+case_of 'a list of many pages, which together are more than a node lets a script return'
+mkdir "$own/admin"
+cat >"$own/admin/region.lua" <<'LUA'
+return {
+  name = 'region.list', doc = 'Lists 25,000 regions.',
+  args = { { name = 'after', type = 'integer', default = 0 }, { name = 'limit', type = 'integer', default = 1000 } },
+  run = function(a)
+    local rows = {}
+    for i = a.after + 1, math.min(a.after + a.limit, 25000) do
+      rows[#rows + 1] = { start_key = tostring(i), end_key = i < 25000 and tostring(i + 1) or '', stores = { 1, 2, 3, 4, 5, 6, 7, 8, 9 } }
+    end
+    return rows
+  end,
+}
+LUA
+run 0 "$f" policy reload
+run 0 bash -c "set -o pipefail; '$f' region list -o raw | cut -f 2 | uniq | wc -l"
+is 25000
+run 0 bash -c "'$f' region list --limit 10001 -o raw | wc -l"
+is 10001
+
 case_of 'without a node the shipped verbs still have help and completion'
 node_stop || failed 'the node did not stop cleanly'
 export FLOTILLA_ENDPOINT=$nowhere

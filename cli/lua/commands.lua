@@ -155,6 +155,7 @@ end
 ---@param is_brief boolean  waits only for a moment, and does not ask for a password
 ---@return boolean
 function commands.add_from_node(words, is_brief)
+  ---@type table<string, any>
   local options = { is_quiet = true, is_brief = is_brief }
   for i, word in ipairs(words) do
     if word == '--' then break end

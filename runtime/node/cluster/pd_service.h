@@ -1,4 +1,4 @@
-/* RPCs of the placement driver: heartbeats, ids for new stores, and forwarded commands (cluster.h). If only the PD
+/* RPCs of the placement driver: heartbeats, ids for new stores, and forwarded commands (dispatcher/). If only the PD
  * leader can answer a request, other stores refuse it with NOT_LEADER, and name the PD leader. */
 #pragma once
 

@@ -1,7 +1,7 @@
 /* What scripts can request from the node, by name. The table is in rows.inc.
  *
  *   host.call(name, arguments) --> node_script_api --> about this node: answered here
- *                                              --> about keys and the cluster: on the store that can answer (dispatcher/)
+ *                                              --> about keys and the cluster: where its row says (dispatcher/)
  *
  * Commands about this node only read, except for `config.set`, `log.level`, `net.cut` and those of `flotilla recover`
  * (recover_commands.h). Commands about assertions are requests like those of clients (script_assertions.h). */

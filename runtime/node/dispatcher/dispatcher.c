@@ -135,8 +135,8 @@ static bool begin_step(struct node_cluster_request *request)
     return rc == ERR_OK;
 }
 
-/* Drives a command of NODE_RUNS_ON_PD_UNTIL_DONE: starts its change of a region, unless it was started before, and ends the command
- * when the change is done. Until then `timer` calls this function again. */
+/* Drives a command of NODE_RUNS_ON_PD_UNTIL_DONE: starts its change of a region, unless it was started before, and ends
+ * the command when the change is done. Until then `timer` calls this function again. */
 static void poll_step(struct env_timer *timer)
 {
     struct node_cluster_request *request = container_of(timer, struct node_cluster_request, timer);
