@@ -14,7 +14,9 @@ target_include_directories(generate_options PRIVATE ${include_dirs})
 target_link_libraries(generate_options PRIVATE layer_script layer_env layer_base)
 set(generated ${CMAKE_CURRENT_BINARY_DIR}/options.h)
 get_target_property(public_headers layer_config FACES)
-add_custom_command(OUTPUT ${generated} BYPRODUCTS ${public_headers}/config/options.h COMMAND generate_options ${CMAKE_SOURCE_DIR}/config/schema.lua ${generated}
+add_custom_command(OUTPUT ${generated} BYPRODUCTS ${public_headers}/config/options.h
+  COMMAND generate_options ${CMAKE_SOURCE_DIR}/config/schema.lua ${generated}.new
+  COMMAND ${CMAKE_COMMAND} -E copy_if_different ${generated}.new ${generated} # the program changes more often than its output
   DEPENDS generate_options ${CMAKE_SOURCE_DIR}/config/schema.lua)
 target_sources(layer_config PRIVATE ${generated})
 file(CREATE_LINK ${generated} ${public_headers}/config/options.h SYMBOLIC)
