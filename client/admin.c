@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/mode.h"
 #include "console.h"
 #include "fields/adminpb.h"
 #include "fields/pdpb.h"
@@ -122,7 +123,7 @@ static void cache_namespace(struct flotilla *f, const char *name,
     if (n == NULL)
         return; /* not cached: the next call sends the request again */
     n->id = ns->id;
-    n->is_eventual = strcmp(ns->mode, "eventual") == 0 || strcmp(ns->mode, "eventual+merge") == 0;
+    n->is_eventual = mode_parse(BYTES(ns->mode)).kind == MODE_EVENTUAL;
     snprintf(n->name, sizeof n->name, "%s", name);
     if (n->is_eventual) /* first in the list: client_op_is_eventual() stops at any other mode */
         list_push_front(&f->names, &n->link);
