@@ -377,6 +377,43 @@ TEST(hash_namespace_does_a_late_batch_whole_or_not_at_all)
     sim_cluster_free(c);
 }
 
+/* A node leads one region of a batch, and cannot send anything to the leader of the other one. If it answered with the
+ * refusal of that part, the client would send the batch again, and the first part would be done twice. */
+TEST(hash_namespace_reports_a_batch_that_is_done_in_part_as_undetermined)
+{
+    enum { ROWS = 20, STORES = 3 /* so that each has a replica of every region */ };
+    struct sim_client_command commands[ROWS];
+    char keys[ROWS][8];
+    struct sim_cluster *c = start_cluster(/* seed */ 4, STORES, /* clients */ STORES, "hash:16");
+    struct region_info info;
+    struct call batch;
+    struct err e = { 0 };
+    uint8_t bucket_8[6] = { 0, 0, 0, NS, 0, 8 };
+    CHECK(split_at_bucket(c, 8));
+    sim_cluster_run(c, 3 * SECOND);
+    unsigned near = leader_of(c, bytes_from(bucket_8, sizeof bucket_8), &info),
+             far = (near + 1) % STORES;
+    CHECK_OK(region_transfer(node_regions(sim_cluster_node(c, near)), info.id, far + 1, &e), e);
+    sim_cluster_run(c, SECOND);
+    sim_cluster_cut_link(c, near, far);
+    sim_cluster_run(c, 15 * SECOND); /* until the connection is closed */
+    for (unsigned i = 0; i < ROWS; i++) {
+        snprintf(keys[i], sizeof keys[i], "%02u", i);
+        commands[i] = (struct sim_client_command){
+            .kind = SIM_CLIENT_PUT, .ns = NS, .key = BYTES(keys[i]), .value = BYTES("v")
+        };
+    }
+    send_batch(sim_cluster_client(c, near), near, &batch, commands, ROWS);
+    while (!batch.done)
+        sim_cluster_run(c, MS);
+    CHECK_EQ(batch.op.outcome, SIM_CLIENT_UNDETERMINED);
+    sim_cluster_restore_links(c);
+    for (unsigned i = 0; i < ROWS; i++)
+        check_value(c, far, keys[i],
+                    assertion_row_bucket(BYTES(keys[i]), BUCKETS) < 8 ? "v" : NULL);
+    sim_cluster_free(c);
+}
+
 /* Creates a client that knows only this node. The caller stops it before sim_cluster_free(), and frees it after. */
 static struct sim_client *new_client_of(struct sim_cluster *c, unsigned node)
 {
