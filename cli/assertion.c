@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "assert/assertion_json.h"
+#include "base/must.h"
 #include "base/utf8.h"
 #include "author.h"
 #include "input.h"
@@ -220,9 +221,8 @@ static int verify_long_document(struct cli *cli, struct verdicts *v, struct byte
     int code = verify_list(cli, v, bytes_from(text.data + len, text.len - len), &rest);
     if (code != CLI_OK)
         return code;
-    if (buf_printf(&without_elements, "%s]", head) != ERR_OK ||
-        buf_append(&without_elements, rest) != ERR_OK)
-        abort(); /* no memory for a copy of the input */
+    must_printf(&without_elements, "%s]", head);
+    must_append(&without_elements, rest);
     if (assertion_json_parse(buf_bytes(&without_elements), &parsed, &e) != ASSERTION_NONE ||
         (parsed->kind != VALUE_LIST && list_of_page(parsed) == NULL))
         code = cli_fail(cli, CLI_NO, "text follows after the end of the list");

@@ -9,6 +9,7 @@
 #include "assert/assertion_row.h"
 #include "author.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "base/units.h"
 #include "show.h"
 #include "text.h"
@@ -40,12 +41,7 @@ static bool is_among(const struct assertion_id *ids, size_t count, const struct 
 
 static void append_id(struct assertion_id **ids, size_t *count, size_t *cap, const void *id)
 {
-    if (*count == *cap) {
-        *cap = *cap == 0 ? 64 : 2 * *cap;
-        *ids = realloc(*ids, *cap * sizeof **ids);
-        if (*ids == NULL)
-            abort();
-    }
+    must_grow(*ids, *cap, *count + 1);
     memcpy((*ids)[(*count)++].bytes, id, ASSERTION_ID_SIZE);
 }
 
@@ -86,14 +82,10 @@ static int compare_replacements(const void *a, const void *b)
 static void add_replacements(void **tree, const struct assertion *a)
 {
     for (size_t at = 0; at < a->supersedes.len; at += ASSERTION_ID_SIZE) {
-        struct replacement *r = malloc(sizeof *r);
-        if (r == NULL)
-            abort();
+        struct replacement *r = must_malloc(sizeof *r);
         memcpy(r->id.bytes, a->supersedes.data + at, sizeof r->id.bytes);
         memcpy(r->author, a->author, sizeof r->author);
-        struct replacement **stored = tsearch(r, tree, compare_replacements);
-        if (stored == NULL)
-            abort();
+        struct replacement **stored = must_have(tsearch(r, tree, compare_replacements));
         if (*stored != r)
             free(r);
     }
@@ -381,10 +373,8 @@ static void count_above(struct link *links, size_t count, const struct link *fro
  * no cycles, because an id is a hash of the ids that it supersedes. */
 static void sort_chain(struct flotilla_assertion_found *items, size_t count)
 {
-    struct link *links = calloc(count + 1, sizeof *links);
+    struct link *links = must_calloc(count + 1, sizeof *links);
     struct assertion a;
-    if (links == NULL)
-        abort();
     for (size_t i = 0; i < count; i++) {
         (void)!assertion_decode(bytes_from(items[i].record.data, items[i].record.len), &a);
         links[i] = (struct link){ assertion_id_of(a.content), items[i], a.supersedes, 0 };
@@ -408,9 +398,7 @@ static void sort_chain(struct flotilla_assertion_found *items, size_t count)
 /* Appends a page to c->pages, which now owns it. The page must stay allocated, because c->items will point into it. */
 static void keep_page(struct fetched *c, const struct flotilla_assertion_page *page)
 {
-    c->pages = realloc(c->pages, (c->page_count + 1) * sizeof *c->pages);
-    if (c->pages == NULL)
-        abort();
+    c->pages = must_realloc(c->pages, (c->page_count + 1) * sizeof *c->pages);
     c->pages[c->page_count++] = *page;
 }
 
@@ -464,9 +452,8 @@ static void add_pages(struct listing *out, struct fetched *c, size_t from_page,
 {
     struct assertion a;
     for (size_t p = from_page; p < c->page_count; p++) {
-        c->items = realloc(c->items, (c->item_count + c->pages[p].count + 1) * sizeof *c->items);
-        if (c->items == NULL)
-            abort();
+        c->items =
+            must_realloc(c->items, (c->item_count + c->pages[p].count + 1) * sizeof *c->items);
         for (size_t i = 0; i < c->pages[p].count; i++) {
             if (!decode_verified(&c->pages[p].items[i], &a) || !remove_awaited(awaited, &a)) {
                 out->bad++;

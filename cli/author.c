@@ -10,6 +10,7 @@
 
 #include "assert/assertion.h"
 #include "assert/assertion_key.h"
+#include "base/must.h"
 #include "new_file.h"
 #include "show.h"
 #include "text.h"
@@ -89,9 +90,7 @@ bool cli_read_input(struct cli *cli, const char *path, size_t max, struct buf *r
     FILE *f = strcmp(path, "-") == 0 ? cli->in : fopen(path, "rb");
     bool ended = f == NULL;
     while (!ended && ret->len <= max) {
-        uint8_t *room = buf_reserve(ret, 64 << 10);
-        if (room == NULL)
-            abort(); /* no memory for a small file */
+        uint8_t *room = must_have(buf_reserve(ret, 64 << 10));
         size_t n = fread(room, 1, 64 << 10, f);
         ret->len += n;
         ended = n == 0;

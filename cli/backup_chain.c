@@ -9,6 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "progress.h"
 
 struct file {
@@ -127,10 +128,8 @@ static int check_place_in_chain(const struct backup_chain *c, int i)
 int backup_chain_open(struct cli *cli, char **names, int count, bool allow_incremental,
                       struct backup_chain **ret)
 {
-    struct backup_chain *c = calloc(1, sizeof *c + (size_t)count * sizeof c->files[0]);
+    struct backup_chain *c = must_calloc(1, sizeof *c + (size_t)count * sizeof c->files[0]);
     int code = CLI_OK;
-    if (c == NULL)
-        abort();
     c->cli = cli;
     for (int i = 0; i < count && code == CLI_OK; i++) {
         struct file *f = &c->files[i];
@@ -208,8 +207,8 @@ int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
         if (is_replaced(c, &row))
             continue;
         c->rows++;
-        if (!is_last_file && backup_row_put(&c->kept, &row) != ERR_OK)
-            abort();
+        if (!is_last_file)
+            must(backup_row_put(&c->kept, &row));
     }
     if (!is_last_file)
         *rows = buf_bytes(&c->kept);

@@ -22,6 +22,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/mode.h"
+#include "base/must.h"
 #include "client/call.h"
 #include "decode/message.h"
 #include "net/method.h"
@@ -138,13 +139,11 @@ static int target_check(struct cli *cli, const char *name)
  * code. */
 static int target_open(struct cli *cli, struct target *t)
 {
-    char *partial = NULL;
     if (strcmp(t->name, "-") == 0) {
         t->fd = fileno(cli->out);
         return CLI_OK;
     }
-    if (asprintf(&partial, "%s.partial", t->name) < 0)
-        abort();
+    char *partial = must_format("%s.partial", t->name);
     /* A killed backup may have left "FILE.partial" behind. Overwrite it only if it is empty or looks like a backup. */
     if (access(partial, F_OK) == 0 && !may_replace(partial)) {
         int code = refuse_other_file(cli, partial);
@@ -415,8 +414,8 @@ static err_t filter_rows(struct backup *b, struct bytes *rows, struct err *e)
         else if (!has_skipped && !wanted) /* the first row to skip: copy all before it */
             copied = bytes_from(rows->data, rows->len - before.len);
         has_skipped = has_skipped || !wanted;
-        if (copied.len > 0 && buf_append(&b->kept, copied) != ERR_OK)
-            abort();
+        if (copied.len > 0)
+            must_append(&b->kept, copied);
     }
     /* Bytes left over in `in` are a malformed row. In that case leave `*rows` unfiltered, so that the writer sees the
      * malformed row and reports it. */
@@ -440,8 +439,7 @@ static err_t take_rows(struct row_request *q, const PbBackupReadResponse *m, str
     struct backup *b = q->backup;
     struct bytes rows = from_pb(m->rows);
     buf_clear(&q->after);
-    if (buf_append(&q->after, from_pb(m->next)) != ERR_OK)
-        abort();
+    must_append(&q->after, from_pb(m->next));
     err_t rc = filter_rows(b, &rows, e);
     return rc == ERR_OK && rows.len > 0 && b->writer != NULL
                ? backup_writer_rows(b->writer, rows, e)
@@ -744,9 +742,7 @@ static int read_previous(struct backup *b)
 static int run_create(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
-    struct backup *b = calloc(1, sizeof *b);
-    if (b == NULL)
-        abort();
+    struct backup *b = must_calloc(1, sizeof *b);
     b->cli = cli;
     b->target = (struct target){ .name = argv[0], .fd = -1 };
     b->code = read_previous(b);

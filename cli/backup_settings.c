@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "admin.h"
+#include "base/must.h"
 #include "progress.h"
 #include "new_file.h"
 
@@ -74,8 +75,8 @@ static int append_admin_result(struct cli *cli, const char *verb, const char *wh
     if (strlen(text) > VALUE_TEXT_MAX)
         cli_fail(cli, /* warning only */ 0, "the backup has no %s: they exceed the limit of %d MiB",
                  what, VALUE_TEXT_MAX >> 20);
-    else if (buf_append(ret, BYTES(text)) != ERR_OK)
-        abort();
+    else
+        must_append(ret, BYTES(text));
     flotilla_free(text);
     return CLI_OK;
 }

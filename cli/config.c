@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
 #include "config_file.h"
 #include "config/load.h"
 #include "show.h"
@@ -43,8 +44,8 @@ int config_file_read(struct cli *cli, const char *path, struct config *ret)
     err_t rc = config_load(buf_bytes(&text), path, ret, &report, &e);
     if (rc != ERR_OK) {
         fflush(cli->out);
-        if (report.len == 0 && buf_printf(&report, "%s\n", e.msg) != ERR_OK)
-            abort(); /* no memory for a short text */
+        if (report.len == 0)
+            must_printf(&report, "%s\n", e.msg);
         text_print(cli->err, buf_bytes(&report));
     }
     buf_free(&text);

@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "base/value.h"
 #include "cli.h"
 #include "password.h"
@@ -178,12 +179,8 @@ char *cli_console_endpoint(struct cli *cli, int *code)
 {
     const char *socket = cli_given(cli, "socket");
     char *endpoint = NULL;
-    if (socket != NULL) {
-        if (asprintf(&endpoint, "%s%s", strncmp(socket, "unix:", 5) == 0 ? "" : "unix:", socket) <
-            0)
-            abort();
-        return endpoint;
-    }
+    if (socket != NULL)
+        return must_format("%s%s", strncmp(socket, "unix:", 5) == 0 ? "" : "unix:", socket);
     if (strncmp(cli->endpoint, "unix:", 5) == 0)
         return strdup(cli->endpoint);
     *code = cli_connect(cli);
@@ -199,9 +196,8 @@ char *cli_console_endpoint(struct cli *cli, int *code)
     struct value *status;
     if (value_from_json(BYTES(json), &status, &e) == ERR_OK) {
         struct bytes address = value_get_bytes(status, "console", BYTES(""));
-        if (address.len > 0 &&
-            asprintf(&endpoint, "%.*s", (int)address.len, (const char *)address.data) < 0)
-            abort();
+        if (address.len > 0)
+            endpoint = must_format("%.*s", (int)address.len, (const char *)address.data);
         value_free(status);
     }
     flotilla_free(json);

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "demo_console.h"
 
 struct demo {
@@ -169,9 +170,7 @@ static int run_demo(struct cli *cli, int argc, char **argv)
     }
     if (nodes == 0 || zones == 0 || seconds == 0)
         return cli_usage(cli, "--nodes, --zones and --seconds must be at least 1");
-    struct demo *d = calloc(1, sizeof *d);
-    if (d == NULL)
-        abort(); /* no memory for a small object */
+    struct demo *d = must_calloc(1, sizeof *d);
     d->cli = cli;
     code = cluster_make(cli, &d->cluster, (unsigned)nodes, (unsigned)zones, cli_given(cli, "dir"));
     if (code == CLI_OK)

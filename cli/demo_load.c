@@ -4,6 +4,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/must.h"
+
 enum { KEYS_MAX = 4 << 20 };
 
 uint64_t load_now_ns(void)
@@ -224,9 +226,7 @@ void load_open(struct load *l, struct flotilla *db, volatile sig_atomic_t *inter
 {
     *l = (struct load){ .db = db,
                         .interrupted = interrupted,
-                        .acknowledged = calloc(1, KEYS_MAX / 8) };
-    if (l->acknowledged == NULL)
-        abort(); /* no memory for half a megabyte */
+                        .acknowledged = must_calloc(1, KEYS_MAX / 8) };
 }
 
 void load_close(struct load *l)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
 #include "base/prng.h"
 #include "demo_load.h"
 
@@ -128,9 +129,7 @@ static void *run_traffic(void *user)
 
 struct traffic *traffic_new(void)
 {
-    struct traffic *t = calloc(1, sizeof *t);
-    if (t == NULL)
-        abort(); /* no memory for a small object */
+    struct traffic *t = must_calloc(1, sizeof *t);
     prng_seed(&t->prng, load_now_ns());
     memset(t->value, '.', sizeof t->value);
     return t;

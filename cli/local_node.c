@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "base/value.h"
 #include "base/units.h"
 #include "client/console.h"
@@ -42,12 +43,9 @@ char *local_node_console(struct cli *cli, int *code)
                              "the node has no console: console.address is 'off' in its config");
             return NULL;
         }
-        int len = config.console.address[0] != 0
-                      ? asprintf(&ret, "%s", config.console.address)
-                      : asprintf(&ret, "unix:%s/console.sock", config.data_dir);
-        if (len < 0)
-            abort();
-        return ret;
+        return config.console.address[0] != 0
+                   ? must_strdup(config.console.address)
+                   : must_format("unix:%s/console.sock", config.data_dir);
     }
     if (*code != CLI_OK)
         return NULL;
@@ -63,18 +61,14 @@ char *local_node_tls_directory(struct cli *cli, int *code)
     static const char socket_name[] = "/console.sock";
     char *ret = NULL, *console;
     *code = CLI_OK;
-    if (find_config(cli, &config, code)) {
-        if (asprintf(&ret, "%s/tls", config.data_dir) < 0)
-            abort();
-        return ret;
-    }
+    if (find_config(cli, &config, code))
+        return must_format("%s/tls", config.data_dir);
     /* by default the console's socket is in the data directory: unix:DATA_DIR/console.sock */
     console = *code == CLI_OK ? local_node_console(cli, code) : NULL;
     char *data_dir_end = console != NULL ? strstr(console, socket_name) : NULL;
     /* 5: the length of "unix:" */
-    if (data_dir_end != NULL &&
-        asprintf(&ret, "%.*s/tls", (int)(data_dir_end - console - 5), console + 5) < 0)
-        abort();
+    if (data_dir_end != NULL)
+        ret = must_format("%.*s/tls", (int)(data_dir_end - console - 5), console + 5);
     if (ret == NULL && *code == CLI_OK)
         *code = cli_usage(cli, "name the config of the node on this machine with --config FILE");
     free(console);

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/embed.h"
+#include "base/must.h"
 #include "cli.h"
 #include "new_file.h"
 
@@ -79,10 +80,8 @@ static int run_new(struct cli *cli, int argc, char **argv)
         code = find_prefix(cli, prefix);
     for (size_t i = 0; code == CLI_OK && i < policy_template_count; i++) {
         struct buf text = { 0 };
-        char *path;
-        if (asprintf(&path, "%s%s%s", dir, dir[strlen(dir) - 1] == '/' ? "" : "/",
-                     policy_template[i].name) < 0)
-            abort();
+        char *path = must_format("%s%s%s", dir, dir[strlen(dir) - 1] == '/' ? "" : "/",
+                                 policy_template[i].name);
         fill_in(policy_template[i].begin, prefix, &text);
         int error = new_file_make_folders(AT_FDCWD, path);
         if (error == 0)
@@ -133,8 +132,8 @@ static int run_test(struct cli *cli, int argc, char **argv)
     if (access("spec", F_OK) != 0 && access(".busted", F_OK) != 0)
         return cli_fail(cli, CLI_FAILED,
                         "%s has no folder spec/; `flotilla policy new` writes an example", dir);
-    char **words = calloc(FIXED + (size_t)argc + 1, sizeof *words);
-    if (words == NULL || setenv("FLOTILLA_PREFIX", prefix, /* overwrite */ 1) != 0)
+    char **words = must_calloc(FIXED + (size_t)argc + 1, sizeof *words);
+    if (setenv("FLOTILLA_PREFIX", prefix, /* overwrite */ 1) != 0)
         abort();
     memcpy(words, fixed, sizeof fixed);
     memcpy(words + FIXED, argv + has_dir, (size_t)(argc - has_dir) * sizeof *words);

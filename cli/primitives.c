@@ -9,6 +9,7 @@
 
 #include "admin.h"
 #include "author.h"
+#include "base/must.h"
 #include "base/nearest.h"
 #include "base/units.h"
 #include "local_node.h"
@@ -45,8 +46,7 @@ static const char *text_of(struct run *r, const struct value *v)
         return NULL;
     struct value *copy = value_add(&r->texts);
     value_put_copy(copy, v);
-    if (buf_append(&copy->bytes, bytes_from("", 1)) != ERR_OK)
-        abort();
+    must_append(&copy->bytes, bytes_from("", 1));
     return (const char *)copy->bytes.data;
 }
 
@@ -145,9 +145,7 @@ PRIMITIVE(parse)
 PRIMITIVE(find_nearest)
 {
     const struct value *known = value_get(in, "known");
-    const char **words = calloc(known->count + 1, sizeof *words);
-    if (words == NULL)
-        abort();
+    const char **words = must_calloc(known->count + 1, sizeof *words);
     for (size_t i = 0; i < known->count; i++)
         words[i] = text_of(r, &known->items[i]);
     const char *meant = nearest(field(r, in, "word"), words, known->count);

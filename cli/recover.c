@@ -5,6 +5,7 @@
 
 #include "base/codec.h"
 #include "base/hex.h"
+#include "base/must.h"
 #include "recover/run.h"
 #include "show.h"
 
@@ -50,9 +51,8 @@ static struct flotilla *connect_store(struct recovery *r, const struct recover_s
     cli.endpoint_from = "the list of stores";
     if (cli_connect(&cli) != CLI_OK)
         return NULL;
-    r->connections = realloc(r->connections, (r->connection_count + 1) * sizeof *r->connections);
-    if (r->connections == NULL)
-        abort(); /* no memory for a short list */
+    r->connections =
+        must_realloc(r->connections, (r->connection_count + 1) * sizeof *r->connections);
     r->connections[r->connection_count++] = (struct connection){ s->id, cli.db };
     return cli.db;
 }
@@ -72,9 +72,8 @@ static struct value *call(void *user, const struct recover_store *s, const char 
                 (unsigned long long)s->id, s->address);
         return NULL;
     }
-    if (value_to_json(arguments, /* pretty */ false, &json) != ERR_OK ||
-        buf_append(&json, bytes_from("", 1)) != ERR_OK)
-        abort(); /* no memory for arguments of limited size */
+    must(value_to_json(arguments, /* pretty */ false, &json));
+    must_append(&json, bytes_from("", 1));
     if (flotilla_admin(db, verb, (char *)json.data, &text, &r->error) != FLOTILLA_OK)
         err_set(e, ERR_IO, "%s", r->error.message);
     else if (value_from_json(BYTES(text), &answer, e) != ERR_OK)
@@ -94,9 +93,8 @@ static void put_key(struct value *row, const char *name, struct bytes hex)
     if (hex_decode(hex, &key) == ERR_OK && key.len >= 4) {
         char number[16];
         snprintf(number, sizeof number, "%u:", load_u32_be(key.data));
-        if (buf_append(&text, BYTES(number)) != ERR_OK ||
-            buf_append(&text, bytes_from(key.data + 4, key.len - 4)) != ERR_OK)
-            abort();
+        must_append(&text, BYTES(number));
+        must_append(&text, bytes_from(key.data + 4, key.len - 4));
     }
     value_put_bytes(value_set(row, name), buf_bytes(&text));
     buf_free(&key);

@@ -25,6 +25,7 @@
 #include "backup_settings.h"
 #include "base/codec.h"
 #include "base/digest.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "base/value.h"
 #include "client/call.h"
@@ -202,9 +203,7 @@ static void choose_targets(struct restore *r)
     const struct backup_head *head = backup_chain_head(r->chain);
     const char *as = cli_given(r->cli, "as");
     snprintf(r->backup_id, sizeof r->backup_id, "%016" PRIx64, head->id);
-    r->targets = calloc(head->namespace_count + 1, sizeof *r->targets);
-    if (r->targets == NULL)
-        abort();
+    r->targets = must_calloc(head->namespace_count + 1, sizeof *r->targets);
     for (size_t i = 0; i < head->namespace_count; i++) {
         const struct backup_namespace *ns = &head->namespaces[i];
         if (r->cli->namespace_given && !bytes_equal(ns->name, BYTES(r->cli->namespace_name)))
@@ -654,9 +653,7 @@ static int run_restore(struct cli *cli, int argc, char **argv)
         return cli_usage(cli, "--buckets requires --namespace, the namespace that gets them");
     if (cli_given(cli, "users") != NULL || cli_given(cli, "scripts") != NULL)
         return restore_settings(cli, argv, argc);
-    struct restore *r = calloc(1, sizeof *r);
-    if (r == NULL)
-        abort();
+    struct restore *r = must_calloc(1, sizeof *r);
     r->cli = cli;
     for (int i = 0; i < BATCHES_MAX; i++)
         r->batches[i].restore = r;

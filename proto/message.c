@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
+
 static struct arena *with_cap(struct arena *arena)
 {
     if (arena->cap == 0)
@@ -12,9 +14,7 @@ static struct arena *with_cap(struct arena *arena)
 /* Returns `size` bytes that begin with a copy of `content`. */
 static uint8_t *allocate(struct arena *arena, size_t size, struct bytes content)
 {
-    uint8_t *data = arena_alloc(with_cap(arena), size);
-    if (data == NULL)
-        abort(); /* no memory for a message of our own */
+    uint8_t *data = must_have(arena_alloc(with_cap(arena), size));
     return content.len > 0 ? memcpy(data, content.data, content.len) : data;
 }
 
@@ -34,9 +34,7 @@ void *pb_grow(struct arena *arena, void *items, size_t count, size_t item_size)
 
 void pb_encode(struct buf *out, const ProtobufCMessage *m)
 {
-    uint8_t *at = buf_reserve(out, protobuf_c_message_get_packed_size(m) + 1);
-    if (at == NULL)
-        abort(); /* no memory for a message of our own */
+    uint8_t *at = must_have(buf_reserve(out, protobuf_c_message_get_packed_size(m) + 1));
     out->len += protobuf_c_message_pack(m, at);
 }
 

@@ -7,6 +7,7 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/digest.h"
+#include "base/must.h"
 #include "decode/message.h"
 #include "proto/backuppb.h"
 
@@ -17,13 +18,6 @@ enum {
 };
 static const uint8_t magic[4] = { 'F', 'K', 'B', '1' };
 enum block_kind { BLOCK_HEAD = 1, BLOCK_ROWS = 2, BLOCK_END = 3, BLOCK_SUMS = 4 };
-
-static void *abort_if_null(void *memory)
-{
-    if (memory == NULL)
-        abort(); /* small allocations do not fail in practice */
-    return memory;
-}
 
 /* ---- Namespaces and their numbers of rows ---- */
 
@@ -54,7 +48,7 @@ static uint64_t contents_begin(struct contents *c, uint64_t id, struct bytes blo
     const PbBackupFileHead *m = PB_DECODE(BackupFileHead, block, &c->arena, NULL);
     if (m == NULL)
         return 0;
-    c->namespaces = abort_if_null(calloc(m->n_namespaces + 1, sizeof *c->namespaces));
+    c->namespaces = must_calloc(m->n_namespaces + 1, sizeof *c->namespaces);
     for (size_t i = 0; i < m->n_namespaces; i++)
         c->namespaces[i] = backup_namespace_from(m->namespaces[i]);
     c->head = (struct backup_head){ .id = id,
@@ -243,11 +237,11 @@ static err_t write_block(struct backup_writer *w, enum block_kind kind, struct b
 err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct err *e), void *user,
                         const struct backup_head *head, struct backup_writer **ret, struct err *e)
 {
-    struct backup_writer *w = abort_if_null(calloc(1, sizeof *w));
+    struct backup_writer *w = must_calloc(1, sizeof *w);
     struct buf message = { 0 };
     w->write = write;
     w->user = user;
-    w->zstd = abort_if_null(ZSTD_createCCtx());
+    w->zstd = must_have(ZSTD_createCCtx());
     put_head(&message, head);
     err_t rc = contents_begin(&w->contents, head->id, buf_bytes(&message)) != 0
                    ? write_block(w, BLOCK_HEAD, buf_bytes(&message), e)
@@ -443,10 +437,10 @@ static err_t read_head(struct backup_reader *r, struct err *e)
 err_t backup_reader_new(err_t (*read)(void *user, void *to, size_t len, size_t *got, struct err *e),
                         void *user, struct backup_reader **ret, struct err *e)
 {
-    struct backup_reader *r = abort_if_null(calloc(1, sizeof *r));
+    struct backup_reader *r = must_calloc(1, sizeof *r);
     r->read = read;
     r->user = user;
-    r->zstd = abort_if_null(ZSTD_createDCtx());
+    r->zstd = must_have(ZSTD_createDCtx());
     err_t rc = read_head(r, e);
     if (rc == ERR_OK)
         *ret = r;

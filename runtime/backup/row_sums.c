@@ -6,6 +6,7 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/digest.h"
+#include "base/must.h"
 
 /* The sum of 128-bit hashes. The two halves are added separately. */
 struct sum {
@@ -34,9 +35,7 @@ static void add(struct sum *to, const struct sum *more)
 
 struct backup_sums *backup_sums_new(struct bytes key)
 {
-    struct backup_sums *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort(); /* no memory for 16 MiB */
+    struct backup_sums *s = must_calloc(1, sizeof *s);
     assert(key.len == sizeof s->key);
     memcpy(s->key, key.data, sizeof s->key);
     return s;
@@ -59,9 +58,7 @@ void backup_sums_add(struct backup_sums *s, const struct backup_row *row, struct
 /* Merges the groups of `s` into `count` groups, a power of two. Returns their sums, which the caller frees. */
 static struct sum *merge_groups(const struct backup_sums *s, size_t count)
 {
-    struct sum *sums = calloc(count, sizeof *sums);
-    if (sums == NULL)
-        abort(); /* no memory for 16 MiB */
+    struct sum *sums = must_calloc(count, sizeof *sums);
     for (size_t i = 0; i < BACKUP_GROUPS_MAX; i++)
         add(&sums[i & (count - 1)], &s->groups[i]);
     return sums;
@@ -74,9 +71,7 @@ void backup_sums_put(const struct backup_sums *s, struct buf *ret)
     while (count < BACKUP_GROUPS_MAX && count < s->rows / 8)
         count *= 2;
     struct sum *sums = merge_groups(s, count);
-    uint8_t *at = buf_reserve(ret, count * BACKUP_SUM_SIZE);
-    if (at == NULL)
-        abort();
+    uint8_t *at = must_have(buf_reserve(ret, count * BACKUP_SUM_SIZE));
     for (size_t i = 0; i < count; i++) {
         put_u64(&at, sums[i].parts[0]);
         put_u64(&at, sums[i].parts[1]);
@@ -97,9 +92,7 @@ void backup_sums_compare(const struct backup_sums *s, struct bytes stored, struc
     assert(backup_sums_are_sound(stored));
     size_t count = stored.len / BACKUP_SUM_SIZE;
     struct sum *sums = merge_groups(s, count);
-    uint8_t *bits = buf_reserve(changed, count / 8);
-    if (bits == NULL)
-        abort();
+    uint8_t *bits = must_have(buf_reserve(changed, count / 8));
     memset(bits, 0, count / 8);
     for (size_t i = 0; i < count; i++) {
         const uint8_t *other = stored.data + i * BACKUP_SUM_SIZE;

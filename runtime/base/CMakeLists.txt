@@ -10,6 +10,7 @@ add_layer(base
     container.h
     crc32c.h
     digest.h
+    duration.h
     embed.h
     err.h
     heap.h
@@ -22,6 +23,7 @@ add_layer(base
     logger.h
     map.h
     mode.h
+    must.h
     name_list.h
     nearest.h
     password.h

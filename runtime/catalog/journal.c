@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "catalog/error.h"
 #include "catalog/hash.h"
 
@@ -25,9 +26,8 @@ struct catalog_journal {
 struct catalog_journal *catalog_journal_new(const struct catalog_journal_config *config)
 {
     assert(config->deltas_max > 0);
-    struct catalog_journal *j = calloc(1, sizeof *j);
-    if (j == NULL || (j->ring = calloc(config->deltas_max, sizeof *j->ring)) == NULL)
-        abort();
+    struct catalog_journal *j = must_calloc(1, sizeof *j);
+    j->ring = must_calloc(config->deltas_max, sizeof *j->ring);
     j->config = *config;
     return j;
 }

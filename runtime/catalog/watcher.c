@@ -3,11 +3,10 @@
 #include <inttypes.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "catalog/error.h"
 #include "catalog/hash.h"
 #include "catalog_int.h"
-
-#define MS UINT64_C(1000000)
 
 void catalog_watcher_init(struct catalog_watcher *w, struct env *env, const struct catalog *catalog,
                           struct catalog_engine *engine)

@@ -2,9 +2,8 @@
  * one. d54, d58 and d59 are the numbers of traps in docs/internals/traps.md. */
 #include "engine_fixture.h"
 
+#include "base/duration.h"
 #include "catalog/watcher.h"
-
-#define MS UINT64_C(1000000)
 
 /* A watcher with its store and its engine. */
 struct node {

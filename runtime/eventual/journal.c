@@ -7,6 +7,7 @@
 
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "base/must.h"
 
 enum {
     FILE_HEAD = 32,
@@ -234,14 +235,13 @@ err_t eventual_journal_open(struct env *env, const char *data_dir,
                             err_t (*each)(void *user, uint64_t file, struct bytes body), void *user,
                             struct eventual_journal **ret, struct err *e)
 {
-    struct eventual_journal *j = calloc(1, sizeof *j);
+    struct eventual_journal *j = must_calloc(1, sizeof *j);
     static const char name[] = "/eventual";
     size_t len = strlen(data_dir);
     bool is_dir;
     uint64_t size;
-    if (j == NULL || (j->data_dir = malloc(len + 1)) == NULL ||
-        (j->dir = malloc(len + sizeof name)) == NULL)
-        abort(); /* no memory for a small struct */
+    j->data_dir = must_malloc(len + 1);
+    j->dir = must_malloc(len + sizeof name);
     memcpy(j->data_dir, data_dir, len + 1);
     memcpy(j->dir, data_dir, len);
     memcpy(j->dir + len, name, sizeof name);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 
 /* RECENT_HEAD: the bytes before the value of an encoded struct eventual_recent (stamp, node, length). */
 enum { RECENT_HEAD = 8 + 8 + 1, RECENTS_MAX = EVENTUAL_RECENT_MAX / RECENT_HEAD };
@@ -109,9 +110,8 @@ static void append_recent(struct buf *bytes, struct eventual_row *row,
     while (first_kept < count && recent[first_kept].stamp <= row->merged_to)
         first_kept++;
     for (; first_kept < count; first_kept++) {
-        uint8_t *at = buf_reserve(bytes, RECENT_HEAD + recent[first_kept].value.len);
-        if (at == NULL)
-            abort(); /* no memory for at most EVENTUAL_RECENT_MAX bytes */
+        /* in all at most EVENTUAL_RECENT_MAX bytes */
+        uint8_t *at = must_have(buf_reserve(bytes, RECENT_HEAD + recent[first_kept].value.len));
         put_u64_be(&at, recent[first_kept].stamp);
         put_u64_be(&at, recent[first_kept].node);
         put_u8(&at, (uint8_t)recent[first_kept].value.len);

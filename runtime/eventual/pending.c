@@ -7,6 +7,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "base/prng.h"
 #include "fields/storepb.h"
@@ -29,9 +30,7 @@ struct eventual_pending {
 
 struct eventual_pending *eventual_pending_new(uint64_t seed)
 {
-    struct eventual_pending *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a small struct */
+    struct eventual_pending *p = must_calloc(1, sizeof *p);
     prng_seed(&p->prng, seed);
     list_init(&p->files);
     return p;
@@ -69,9 +68,7 @@ static struct file *find_or_add_file(struct eventual_pending *p, uint64_t id)
         previous = previous->prev;
     if (previous != &p->files && container_of(previous, struct file, link)->id == id)
         return container_of(previous, struct file, link);
-    struct file *f = calloc(1, sizeof *f);
-    if (f == NULL)
-        abort(); /* no memory for a small struct */
+    struct file *f = must_calloc(1, sizeof *f);
     f->id = id;
     list_init(&f->link);
     list_init(&f->writes);
@@ -228,9 +225,8 @@ static struct eventual_write *write_new(struct eventual_pending *p, struct bytes
         height++;
     /* one allocation: the struct with `next`, the namespace (4 bytes) and the user key, then the body */
     size_t head = sizeof(struct eventual_write) + height * sizeof(struct eventual_write *);
-    struct eventual_write *w = malloc(head + 4 + parts->key.len + body.len);
-    if (w == NULL)
-        abort(); /* no memory, although the caller limits the bytes of all pending writes */
+    /* the caller limits the bytes of all pending writes */
+    struct eventual_write *w = must_malloc(head + 4 + parts->key.len + body.len);
     uint8_t *key = (uint8_t *)w + head, *copy = key + 4 + parts->key.len;
     store_u32_be(key, parts->ns);
     memcpy(key + 4, parts->key.data, parts->key.len);

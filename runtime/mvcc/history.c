@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "mvcc_int.h"
 
 /* ---- Nodes and versions ---- */
@@ -126,9 +127,8 @@ static const struct mvcc_version *visible_version_at(const struct mvcc_node *nod
 
 struct mvcc_mem *mvcc_mem_new(void)
 {
-    struct mvcc_mem *m = calloc(1, sizeof *m);
-    if (m == NULL || (m->head = node_new((struct bytes){ 0 }, MVCC_HEIGHT_MAX)) == NULL)
-        abort();
+    struct mvcc_mem *m = must_calloc(1, sizeof *m);
+    m->head = must_have(node_new((struct bytes){ 0 }, MVCC_HEIGHT_MAX));
     prng_seed(&m->prng, 0);
     return m;
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "answer.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 
@@ -54,10 +55,8 @@ void node_calls_ask(struct node_calls *calls, const struct net_request *request,
                     void (*answer)(void *user, struct bytes response), void *user)
 {
     struct node_served *served = node_calls_find(calls, request->method);
-    struct asked *a = malloc(sizeof *a);
+    struct asked *a = must_malloc(sizeof *a);
     char why[sizeof((struct err *)0)->msg];
-    if (a == NULL)
-        abort(); /* no memory for a small struct */
     assert(served != NULL);
     *a = (struct asked){ *request, a,   *request->caller, *request->caller->peer, buf_take(body),
                          answer,   user };

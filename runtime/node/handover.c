@@ -1,8 +1,8 @@
 #include "handover.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 
-#define MS       UINT64_C(1000000)
 #define CHECK_NS (10 * MS)
 /* The wait ends after this time without progress, because the other stores may be stopping too, or be unreachable. */
 #define PATIENCE_NS (500 * MS)

@@ -6,6 +6,7 @@
 
 #include "answer.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "drop/drop.h"
 #include "pd/version.h"
 #include "proto/pdpb.h"
@@ -209,8 +210,7 @@ static void create_written(struct region_write *w)
 static void encode_body(struct node_namespaces *n, const struct node_namespace_create *c)
 {
     struct buf mode = { 0 };
-    if (mode_put_stored(&n->mode, c->function, &mode) != ERR_OK)
-        abort(); /* no memory for a short text */
+    must(mode_put_stored(&n->mode, c->function, &mode));
     buf_clear(&n->body);
     PB_ENCODE(&n->body, PB(Namespace, .id = n->id, .name = to_pb(c->name),
                            .mode = to_pb(buf_bytes(&mode)), .restoring = c->restoring));
@@ -342,9 +342,7 @@ static void read_answer(struct region_barrier *barrier)
 
 static struct op *op_new(struct node_namespaces *n, const struct node_call *call)
 {
-    struct op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct op *op = must_calloc(1, sizeof *op);
     op->call = *call;
     op->owner = n;
     op->barrier.region_id = REGION_SYSTEM;
@@ -416,9 +414,7 @@ static const struct node_method methods[] = {
 struct node_namespaces *node_namespaces_new(struct node_calls *calls, struct region_store *regions,
                                             struct storage *store)
 {
-    struct node_namespaces *n = calloc(1, sizeof *n);
-    if (n == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_namespaces *n = must_calloc(1, sizeof *n);
     n->regions = regions;
     n->store = store;
     list_init(&n->waiting);

@@ -4,6 +4,7 @@
 
 #include "answer.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "proto/pdpb.h"
 
 struct node_tso {
@@ -51,8 +52,8 @@ static void handle_get_tso(void *user, const struct node_call *call)
     if (op != NULL) {
         t->pool = op->next;
         t->pooled--;
-    } else if ((op = calloc(1, sizeof *op)) == NULL) {
-        abort(); /* no memory for a small struct */
+    } else {
+        op = must_calloc(1, sizeof *op);
     }
     op->owner = t;
     op->call = *call;
@@ -79,9 +80,7 @@ static const struct node_method methods[] = {
 
 struct node_tso *node_tso_new(struct node_calls *calls, struct pd_tso *oracle)
 {
-    struct node_tso *t = calloc(1, sizeof *t);
-    if (t == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_tso *t = must_calloc(1, sizeof *t);
     NODE_CALLS_ADD(calls, methods, t);
     t->oracle = oracle;
     return t;

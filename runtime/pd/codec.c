@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "base/pb.h"
 
 void pd_codec_put_item(struct buf *out, uint32_t number, const ProtobufCMessage *m)
@@ -24,8 +25,9 @@ bool pd_codec_select(struct bytes in, bool (*keep)(uint32_t number), struct buf 
 {
     struct pb_field f;
     for (struct bytes field = in; pb_next(&in, &f); field = in)
-        if (keep(f.number) && buf_append(out, bytes_from(field.data, field.len - in.len)) != ERR_OK)
-            abort(); /* no memory for a part of a message */
+
+        if (keep(f.number))
+            must_append(out, bytes_from(field.data, field.len - in.len));
     return in.len == 0;
 }
 

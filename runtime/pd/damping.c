@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
 #include "pd_int.h"
@@ -98,7 +100,7 @@ static void copy_reason(char to[REASON_BYTES], const char *reason)
 
 static bool is_recent(uint64_t at, uint64_t now)
 {
-    return now < at + PD_DAMPING_MEMORY_MS * PD_MS;
+    return now < at + PD_DAMPING_MEMORY_MS * MS;
 }
 
 /* Counts a return to the store of the departure `d`, and pauses the region if it has had too many. */
@@ -119,7 +121,7 @@ static void count_return(struct pd *pd, struct pd_region *r, struct history *h, 
     for (unsigned i = PD_DAMPING_RETURNS; i < h->returns && ms < PD_DAMPING_PAUSE_MAX_MS; i++)
         ms *= 2;
     ms = ms < PD_DAMPING_PAUSE_MAX_MS ? ms : PD_DAMPING_PAUSE_MAX_MS;
-    h->last_return = r->paused_until = now + ms * PD_MS;
+    h->last_return = r->paused_until = now + ms * MS;
     logger_warn(pd->log, "a region goes back and forth: policies must leave it alone for a while",
                 logger_u64("region", r->view.id), logger_u64("seconds", ms / 1000),
                 logger_text("reason", h->why));
@@ -144,9 +146,10 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
     if (from == 0)
         return;
     struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
-    if (h == NULL && ((h = calloc(1, sizeof *h)) == NULL ||
-                      map_put_u64(&pd->damping.regions, p->region_id, h, NULL) != ERR_OK))
-        abort(); /* no memory for a small struct */
+    if (h == NULL) {
+        h = must_calloc(1, sizeof *h);
+        must(map_put_u64(&pd->damping.regions, p->region_id, h, NULL));
+    }
     /* After a split or a merge, or when a store has come or gone, a step back has a new cause. Splits and merges of
      * many other regions are one too, because they change the counts of the stores. */
     uint64_t stores_up = hash_stores_up(pd);

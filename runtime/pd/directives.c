@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "codec.h"
 #include "pd/check_proposal.h"
 #include "pd_int.h"
@@ -44,9 +45,7 @@ struct pd_directive *pd_directives_find(const struct pd_directives *t, uint64_t 
 struct pd_directive *pd_directives_add(struct pd_directives *t,
                                        const struct pd_directive *directive)
 {
-    struct pd_directive *copy = malloc(sizeof *copy);
-    if (copy == NULL)
-        abort(); /* no memory for a small struct */
+    struct pd_directive *copy = must_malloc(sizeof *copy);
     *copy = *directive;
     list_init(&copy->node);
     list_push_back(&t->items, &copy->node);

@@ -10,10 +10,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/duration.h"
+#include "base/must.h"
 #include "pd/check_proposal.h"
 
 #define ID(x)          ((unsigned long long)(x))
-#define SPLIT_RETRY_NS (5000 * PD_MS) /* pause after a split at a boundary that did not happen */
+#define SPLIT_RETRY_NS (5000 * MS) /* pause after a split at a boundary that did not happen */
 
 /* ---- The table ---------------------------------------------------------------------------- */
 
@@ -195,9 +197,7 @@ static bool split_at_boundary(struct pd *pd, struct pd_region *region, struct pd
                                  .conf_ver = r.conf_ver,
                                  .version = r.version,
                                  .reason = "the scope of a rule begins or ends there" };
-    if (buf_append(&ret->split_key, t->segments[(first + pd_rules_end(t, first, &r)) / 2].from) !=
-        ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&ret->split_key, t->segments[(first + pd_rules_end(t, first, &r)) / 2].from);
     return true;
 }
 

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/pb.h"
 #include "base/prng.h"
@@ -21,7 +22,6 @@
 #include "pd/rows.h"
 #include "sim_world/world.h"
 
-#define SECOND UINT64_C(1000000000)
 enum { FIXTURE_STORES = 8, FIXTURE_REGIONS = 64 };
 
 struct fixture_region {

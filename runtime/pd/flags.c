@@ -3,7 +3,9 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "base/duration.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "base/nearest.h"
 #include "base/units.h"
 #include "base/utf8.h"
@@ -101,12 +103,12 @@ static err_t set_maintenance(const struct pd *pd, struct pd_flags *flags, const 
     uint64_t ns = 0;
     bool ends = !f->boolean && f->number == 0 && f->text[0] == '\0';
     if (!ends &&
-        (units_parse_ns(f->text, &ns, e) != ERR_OK || ns > PD_MS * 86400000 * MAINTENANCE_DAYS_MAX))
+        (units_parse_ns(f->text, &ns, e) != ERR_OK || ns > MS * 86400000 * MAINTENANCE_DAYS_MAX))
         return err_set(
             e, ERR_INVALID_ARGUMENT,
             "maintenance must be a duration such as 90m or 2h, at most %dd; false ends it",
             MAINTENANCE_DAYS_MAX);
-    flags->maintenance_end_ms = ns > 0 ? now_ms(pd) + ns / PD_MS : 0;
+    flags->maintenance_end_ms = ns > 0 ? now_ms(pd) + ns / MS : 0;
     return ERR_OK;
 }
 
@@ -222,8 +224,8 @@ void pd_flags_pack(const struct pd_flags *flags, struct buf *out)
 {
     struct value map = { 0 };
     put_map(flags->items, flags->count, &map);
-    if (flags->count > 0 && value_pack(&map, out) != ERR_OK)
-        abort(); /* no memory for a few flags */
+    if (flags->count > 0)
+        must(value_pack(&map, out));
     value_put_nil(&map);
 }
 

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "base/pb.h"
 #include "codec.h"
 #include "fields/kvrpc.h"
@@ -89,9 +90,7 @@ void pd_metadata_add_store(struct pd_metadata *m, const struct pd_store *store)
         }
         return;
     }
-    struct pd_store *more = realloc(m->stores, (m->store_count + 1) * sizeof *more);
-    if (more == NULL)
-        abort(); /* no memory for a small struct */
+    struct pd_store *more = must_realloc(m->stores, (m->store_count + 1) * sizeof *more);
     memmove(more + at + 1, more + at, (m->store_count - at) * sizeof *more);
     more[at] = *store;
     m->stores = more;
@@ -117,9 +116,7 @@ static err_t receive(struct pd_metadata *m, const struct pd_record *record, stru
         count++;
     if (count == 0)
         return ERR_OK;
-    struct bytes *items = calloc(count, sizeof *items);
-    if (items == NULL)
-        abort(); /* no memory, although records have few items */
+    struct bytes *items = must_calloc(count, sizeof *items);
     for (size_t i = 0; pd_next_item(&in, record->field, &item); i++)
         items[i] = item;
     err_t rc = record->receive(m, items, count, e);

@@ -1,6 +1,7 @@
 /* The namespaces as every node caches them. Their rows belong to runtime/storage, and pd_system reads them. */
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"
@@ -34,8 +35,7 @@ const struct storage_namespace *pd_metadata_find_namespace_by_name(const struct 
 void pd_put_namespace(struct buf *out, uint32_t number, const struct storage_namespace *ns)
 {
     struct buf mode = { 0 };
-    if (mode_put_stored(&ns->mode, ns->function, &mode) != ERR_OK)
-        abort(); /* no memory for LAYOUT_MERGE_MODE_MAX bytes */
+    must(mode_put_stored(&ns->mode, ns->function, &mode));
     const PbNamespace *m = PB(Namespace, .id = ns->id, .name = PB_TEXT(ns->name),
                               .mode = to_pb(buf_bytes(&mode)), .restoring = ns->restoring);
     pd_codec_put_item(out, number, &m->base);

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "pd/check_proposal.h"
 
 void pd_operators_init(struct pd_operators *t)
@@ -146,9 +147,8 @@ err_t pd_operators_add(struct pd_operators *t, const struct pd_proposal *p,
     }
     if (rc != ERR_OK)
         return rc;
-    struct pd_running_operator *running = calloc(1, sizeof *running);
-    if (running == NULL || buf_append(&running->key, key) != ERR_OK)
-        abort(); /* no memory for a small struct and a key */
+    struct pd_running_operator *running = must_calloc(1, sizeof *running);
+    must_append(&running->key, key);
     o.id = ++t->last_id;
     o.key = buf_bytes(&running->key);
     running->kind = p->kind;

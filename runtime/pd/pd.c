@@ -6,6 +6,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 /* limits of the journal of the catalog */
 enum { DELTAS_MAX = 1000, DELTAS_BYTES_MAX = 4 << 20 };
 
@@ -115,9 +117,7 @@ bool pd_is_leader(struct pd *pd)
 struct pd *pd_new(struct env *env, struct logger *log, const struct pd_system *system,
                   const struct pd_policy *policy, const struct pd_config *config)
 {
-    struct pd *pd = calloc(1, sizeof *pd);
-    if (pd == NULL)
-        abort(); /* no memory for a small struct */
+    struct pd *pd = must_calloc(1, sizeof *pd);
     pd->env = env;
     pd->log = log;
     pd->system = *system;
@@ -125,9 +125,7 @@ struct pd *pd_new(struct env *env, struct logger *log, const struct pd_system *s
     if (policy != NULL)
         pd_set_policy(pd, policy);
     /* + 1: for a count of 0, calloc() may return NULL */
-    pd->config_stores = calloc(config->store_count + 1, sizeof *pd->config_stores);
-    if (pd->config_stores == NULL)
-        abort();
+    pd->config_stores = must_calloc(config->store_count + 1, sizeof *pd->config_stores);
     for (size_t i = 0; i < config->store_count; i++)
         pd->config_stores[i] = config->stores[i];
     pd->journal = catalog_journal_new(&(struct catalog_journal_config){

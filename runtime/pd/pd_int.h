@@ -17,8 +17,6 @@
 #include "pd/tokens.h"
 #include "pd/version.h"
 
-#define PD_MS UINT64_C(1000000) /* one millisecond in nanoseconds */
-
 /* When the rows of a write have this many bytes, no more regions are added. The next write saves the others. A write
  * is one log entry, which must fit into a segment of the log, and that may have only 1 MiB. */
 enum { PD_REGIONS_BYTES = 512 << 10 };

@@ -11,17 +11,19 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/duration.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "base/slots.h"
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
 #include "storage/store.h"
 
-#define SOON_NS (100 * PD_MS) /* delay from a change to the next plan */
+#define SOON_NS (100 * MS) /* delay from a change to the next plan */
 /* A store without a heartbeat for this long gets a request to send one (pd_config.wake). */
-#define SILENT_NS (3000 * PD_MS)
+#define SILENT_NS (3000 * MS)
 /* A directive that has had no operator for this long is continued by the built-in policy. */
-#define DIRECTIVE_IDLE_NS (30000 * PD_MS)
+#define DIRECTIVE_IDLE_NS (30000 * MS)
 enum { BUILT_IN_MAX = 64 }; /* limit for the proposals in one plan of the built-in policy */
 
 /* Whether damping.h applies to a proposal. */
@@ -32,25 +34,12 @@ enum { WITHOUT_GATEWAYS = false, WITH_GATEWAYS = true };
 
 /* ---- Views -------------------------------------------------------------------------------- */
 
-/* Returns `items`, enlarged if it has no room for `count` elements. */
-static void *grow(void *items, size_t *cap, size_t count, size_t size)
-{
-    if (count <= *cap)
-        return items;
-    *cap = 2 * count;
-    void *more = realloc(items, *cap * size);
-    if (more == NULL)
-        abort();
-    return more;
-}
-
 /* Fills pd.store_views and returns the number of stores. Policies get them without gateways, which
  * cannot have replicas. */
 static size_t view_stores(struct pd *pd, bool with_gateways)
 {
     size_t n = 0;
-    pd->store_views =
-        grow(pd->store_views, &pd->store_cap, pd->stores.count, sizeof *pd->store_views);
+    must_grow(pd->store_views, pd->store_cap, pd->stores.count);
     for (size_t i = 0; i < pd->stores.count; i++) {
         if (pd->stores.items[i]->store.gateway && !with_gateways)
             continue;
@@ -87,7 +76,7 @@ static void view_reported(const struct pd *pd, const struct pd_region *r, uint64
     const struct pd_store_status *leader = pd_stores_find(&pd->stores, r->view.leader_store);
     *ret = pd_regions_view(r, now);
     if (leader != NULL)
-        ret->report_age_ms = (now - leader->last_heartbeat) / PD_MS;
+        ret->report_age_ms = (now - leader->last_heartbeat) / MS;
     pd_replicas_of_region(&pd->replicas, pd->config.repair.replicas, ret);
 }
 
@@ -109,7 +98,7 @@ static struct pd_region_view *view_regions(struct pd *pd)
     const struct pd_regions *t = &pd->regions;
     uint64_t now = env_now(pd->env);
     struct pd_region_views *views = pd->planning ? &pd->spare_region_views : &pd->region_views;
-    views->items = grow(views->items, &views->cap, t->count, sizeof *views->items);
+    must_grow(views->items, views->cap, t->count);
     for (size_t i = 0, segment = 0; i < t->count; i++) {
         pd_regions_prefetch(t, i);
         view_reported(pd, t->items[i], now, &views->items[i]);
@@ -139,8 +128,7 @@ static void view_namespace(void *user, const struct storage_namespace *ns)
 {
     struct pd *pd = user;
     uint32_t own = pd_replicas_get(&pd->replicas, ns->id);
-    pd->namespace_views = grow(pd->namespace_views, &pd->namespace_cap, pd->namespace_count + 1,
-                               sizeof *pd->namespace_views);
+    must_grow(pd->namespace_views, pd->namespace_cap, pd->namespace_count + 1);
     struct pd_namespace_view *v = &pd->namespace_views[pd->namespace_count++];
     *v = (struct pd_namespace_view){ .id = ns->id,
                                      .replicas = own != 0 ? own : pd->config.repair.replicas };
@@ -171,7 +159,7 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways)
                              .store_count = stores,
                              .regions = regions,
                              .region_count = pd->regions.count,
-                             .session_ms = (env_now(pd->env) - pd->session_began) / PD_MS,
+                             .session_ms = (env_now(pd->env) - pd->session_began) / MS,
                              .cluster_version = pd->version.saved,
                              .max_down_ms = pd->config.repair.down_ms,
                              .namespaces = pd->namespace_views,
@@ -200,7 +188,7 @@ bool pd_find_region(struct pd *pd, uint64_t id, struct pd_region_view *ret)
 
 bool pd_may_lack_regions(const struct pd *pd)
 {
-    return env_now(pd->env) - pd->session_began < 2 * UINT64_C(1000000000);
+    return env_now(pd->env) - pd->session_began < 2 * SECOND;
 }
 
 bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret)
@@ -325,8 +313,7 @@ bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes
     struct buf aligned = { 0 };
     if (pd->config.align_split == NULL)
         return true;
-    if (buf_append(&aligned, key) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&aligned, key);
     bool is_inside = align_split(pd, r, &aligned);
     buf_free(&aligned);
     return is_inside;
@@ -370,8 +357,7 @@ static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
     if (p->kind != PD_SPLIT || r == NULL || pd->config.align_split == NULL)
         return check_and_begin(pd, p, origin, e);
     aligned.split_key = (struct buf){ 0 };
-    if (buf_append(&aligned.split_key, buf_bytes(&p->split_key)) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&aligned.split_key, buf_bytes(&p->split_key));
     bool is_inside = align_split(pd, &r->view, &aligned.split_key);
     struct bytes proposed = buf_bytes(&p->split_key);
     bool has_moved = !bytes_equal(buf_bytes(&aligned.split_key), proposed);
@@ -444,7 +430,7 @@ static void schedule_next_plan(struct pd *pd)
     if (pd->plan_again)
         start_timer(pd, SOON_NS);
     else if (ms > 0)
-        start_timer(pd, ms * PD_MS);
+        start_timer(pd, ms * MS);
     pd->plan_again = false;
 }
 

@@ -3,6 +3,7 @@
  * all regions (report.h). */
 #include "pd_int.h"
 
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/pb.h"
 #include "fields/pdpb.h"
@@ -26,7 +27,7 @@ static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
         uint64_t left_ms = f.value - now_ms < PD_COOLDOWN_MS ? f.value - now_ms : PD_COOLDOWN_MS;
         /* now, minus the part of the cooldown that has passed */
         pd_regions_find(&pd->regions, id)->admin_moved_at =
-            env_now(pd->env) - (PD_COOLDOWN_MS - left_ms) * PD_MS;
+            env_now(pd->env) - (PD_COOLDOWN_MS - left_ms) * MS;
     }
 }
 

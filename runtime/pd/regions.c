@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "base/container.h"
-
-#define MS UINT64_C(1000000)
+#include "base/duration.h"
+#include "base/must.h"
 
 /* ---- One region --------------------------------------------------------------------------- */
 
@@ -25,9 +25,10 @@ static void change_loads(struct pd_regions *t, const struct pd_region_view *r, i
 {
     for (size_t i = 0; i < r->peer_count; i++) {
         struct pd_store_load *load = map_get_u64(&t->loads, r->peers[i].store);
-        if (load == NULL && ((load = calloc(1, sizeof *load)) == NULL ||
-                             map_put_u64(&t->loads, r->peers[i].store, load, NULL) != ERR_OK))
-            abort();
+        if (load == NULL) {
+            load = must_calloc(1, sizeof *load);
+            must(map_put_u64(&t->loads, r->peers[i].store, load, NULL));
+        }
         bool leads = r->peers[i].store == r->leader_store;
         load->regions += (size_t)by;
         load->leaders += leads ? (size_t)by : 0;
@@ -50,9 +51,7 @@ static void replace_view(struct pd_regions *t, struct pd_region *r,
     for (size_t i = 0; i < from->zone_count; i++)
         size += from->zones[i].name.len;
     /* layout: the peers, the array of samples, the zones, the bytes of all keys and names */
-    struct pd_peer_view *memory = malloc(size);
-    if (memory == NULL)
-        abort();
+    struct pd_peer_view *memory = must_malloc(size);
     struct bytes *sample_keys = (struct bytes *)(void *)((uint8_t *)memory + peers_size);
     struct pd_zone_share *zones =
         (struct pd_zone_share *)(void *)(sample_keys + from->sample_count);
@@ -82,24 +81,11 @@ static void replace_view(struct pd_regions *t, struct pd_region *r,
 /* Adds a region that has no range yet. Aborts if memory runs out: a region needs little. */
 static struct pd_region *region_new(struct pd_regions *t, uint64_t id)
 {
-    struct pd_region *r = calloc(1, sizeof *r);
-    if (r == NULL || map_put_u64(&t->by_id, id, r, NULL) != ERR_OK)
-        abort();
+    struct pd_region *r = must_calloc(1, sizeof *r);
+    must(map_put_u64(&t->by_id, id, r, NULL));
     list_init(&r->changes_node);
     r->saved = true; /* it has no epoch yet, so there is nothing to save */
     return r;
-}
-
-/* Returns `items`, enlarged if it has no room for another element. */
-static void *grow(void *items, size_t *cap, size_t count, size_t size)
-{
-    if (count < *cap)
-        return items;
-    *cap = *cap == 0 ? 16 : 2 * *cap;
-    void *more = realloc(items, *cap * size);
-    if (more == NULL)
-        abort();
-    return more;
 }
 
 /* ---- Ranges ------------------------------------------------------------------------------- */
@@ -149,8 +135,7 @@ size_t pd_regions_index(const struct pd_regions *t, const struct pd_region *r)
 
 void pd_regions_note_route_change(struct pd_regions *t, uint64_t id)
 {
-    t->changed_routes = grow(t->changed_routes, &t->changed_routes_cap, t->changed_routes_count,
-                             sizeof *t->changed_routes);
+    must_grow(t->changed_routes, t->changed_routes_cap, t->changed_routes_count + 1);
     t->changed_routes[t->changed_routes_count++] = id;
 }
 
@@ -174,7 +159,7 @@ static bool is_within(const struct pd_region_view *inner, const struct pd_region
 /* Removes a region that was merged into another one. The caller removes it from `items`. */
 static void remove_merged(struct pd_regions *t, struct pd_region *r)
 {
-    t->merged = grow(t->merged, &t->merged_cap, t->merged_count, sizeof *t->merged);
+    must_grow(t->merged, t->merged_cap, t->merged_count + 1);
     t->merged[t->merged_count++] = r->view.id;
     (void)map_remove_u64(&t->by_id, r->view.id);
     list_remove(&r->changes_node);
@@ -209,7 +194,7 @@ static void add_range(struct pd_regions *t, struct pd_region *r)
 {
     displace_others(t, &r->view);
     size_t at = first_ending_after(t, r->view.start_key);
-    t->items = grow(t->items, &t->cap, t->count, sizeof *t->items);
+    must_grow(t->items, t->cap, t->count + 1);
     memmove(t->items + at + 1, t->items + at, (t->count - at) * sizeof(struct pd_region *));
     t->items[at] = r;
     t->count++;
@@ -475,9 +460,7 @@ void pd_regions_build_index(struct pd_regions *t)
 {
     size_t count = 0;
     t->cap = t->by_id.count;
-    t->items = calloc(t->cap + 1, sizeof(struct pd_region *));
-    if (t->items == NULL)
-        abort();
+    t->items = must_calloc(t->cap + 1, sizeof(struct pd_region *));
     map_for_each(entry, &t->by_id)
         t->items[count++] = entry->value;
     qsort((void *)t->items, count, sizeof *t->items, compare_ranges);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 #include "codec.h"
 #include "pd_int.h"
 
@@ -36,12 +37,9 @@ uint32_t pd_replicas_get(const struct pd_replicas *r, uint32_t namespace_id)
 
 static void insert(struct pd_replicas *r, size_t at, struct pd_namespace_replicas one)
 {
-    struct pd_namespace_replicas *more = realloc(r->items, (r->count + 1) * sizeof *more);
-    if (more == NULL)
-        abort(); /* no memory for a short list */
-    r->items = more;
-    memmove(more + at + 1, more + at, (r->count - at) * sizeof *more);
-    more[at] = one;
+    r->items = must_realloc(r->items, (r->count + 1) * sizeof *r->items);
+    memmove(r->items + at + 1, r->items + at, (r->count - at) * sizeof *r->items);
+    r->items[at] = one;
     r->count++;
 }
 

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"
@@ -29,10 +30,7 @@ static struct pd_revocation *find(const struct pd_revoked *r, const struct pd_re
 
 static void append(struct pd_revoked *r, const struct pd_revocation *one)
 {
-    struct pd_revocation *more = realloc(r->items, (r->count + 1) * sizeof *more);
-    if (more == NULL)
-        abort(); /* no memory for a short list (PD_REVOKED_MAX) */
-    r->items = more;
+    r->items = must_realloc(r->items, (r->count + 1) * sizeof *r->items);
     r->items[r->count++] = *one;
 }
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 
 enum { PAGE = 256 }; /* rows that one scan reads */
 
@@ -29,9 +30,7 @@ static size_t make_key(const char *kind, uint64_t id, uint8_t out[PD_ROW_KEY_MAX
 
 static struct bytes copy_bytes(struct pd_rows *rows, struct bytes from)
 {
-    uint8_t *to = arena_alloc(&rows->memory, from.len);
-    if (to == NULL)
-        abort();
+    uint8_t *to = must_have(arena_alloc(&rows->memory, from.len));
     if (from.len > 0)
         memcpy(to, from.data, from.len);
     return bytes_from(to, from.len);
@@ -41,13 +40,7 @@ void pd_rows_add_borrowed(struct pd_rows *rows, const struct mvcc_mutation *item
 {
     if (count == 0)
         return;
-    if (rows->count + count > rows->cap) {
-        rows->cap = 2 * (rows->count + count);
-        struct mvcc_mutation *more = realloc(rows->items, rows->cap * sizeof *more);
-        if (more == NULL)
-            abort();
-        rows->items = more;
-    }
+    must_grow(rows->items, rows->cap, rows->count + count);
     memcpy(rows->items + rows->count, items, count * sizeof *items);
     rows->count += count;
     for (size_t i = 0; i < count; i++)

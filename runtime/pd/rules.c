@@ -4,20 +4,13 @@
 
 #include "base/codec.h"
 #include "base/digest.h"
+#include "base/must.h"
 #include "pd/replica_counts.h"
 #include "region/meta.h"
 
 enum { ISOLATED_MAX = 32 }; /* labels: the bits of pd_segment.isolated */
 #define NONE   ((struct bytes){ 0 })
 #define ABSENT SIZE_MAX /* the column of a store that is not in the table */
-
-static void *allocate(size_t count, size_t size)
-{
-    void *memory = calloc(count + 1, size);
-    if (memory == NULL)
-        abort(); /* PD_RULES_BYTES_MAX limits the table */
-    return memory;
-}
 
 size_t pd_rules_find(const struct pd_rules *t, struct bytes key)
 {
@@ -108,7 +101,7 @@ static int compare_segments(const void *a, const void *b)
 static bool make_segments(struct pd_rules *t)
 {
     size_t count = 1; /* the first segment begins at "" */
-    t->segments = allocate(2 * t->count + 1, sizeof *t->segments);
+    t->segments = must_calloc(2 * t->count + 2, sizeof *t->segments);
     for (size_t i = 0; i < 2 * t->count; i++) {
         struct bytes key = value_get_bytes(t->items[i / 2].fields, i % 2 ? "to" : "from", NONE);
         if (key.len > 0 && (key.len < 4 || key.len > REGION_KEY_MAX))
@@ -139,7 +132,7 @@ static void cover_segments(struct pd_rules *t, struct pd_rule *rule)
             s->isolated |= UINT32_C(1) << (rule->isolated - t->values->items);
         for (int duty = 0; duty < PD_DUTIES; duty++) {
             if ((rule->answers[duty].len > 0 || rule->isolated != NULL) && s->forbidden == NULL)
-                s->forbidden = allocate(t->stores->count, 1);
+                s->forbidden = must_calloc(t->stores->count, 1);
             for (size_t i = 0; i < rule->answers[duty].len; i++)
                 s->forbidden[i] |= (uint8_t)((rule->answers[duty].data[i] != 0) << duty);
         }
@@ -159,7 +152,7 @@ static bool read_tree(struct pd_rules *t)
     for (size_t i = 1; good && i < t->stores->count; i++)
         good = t->stores->items[i - 1].u64 < t->stores->items[i].u64;
     if (good)
-        t->items = allocate(rules->count, sizeof *t->items);
+        t->items = must_calloc(rules->count, sizeof *t->items);
     for (; good && t->count < rules->count; t->count++)
         good = read_rule(t, &rules->items[t->count], &t->items[t->count]);
     good = good && make_segments(t);
@@ -181,7 +174,7 @@ err_t pd_rules_read(struct bytes row, struct pd_rules **ret, struct err *e)
         *ret = NULL;
         return ERR_OK;
     }
-    struct pd_rules *t = allocate(0, sizeof *t);
+    struct pd_rules *t = must_calloc(1, sizeof *t);
     struct digest hash = digest_of(row);
     t->id = load_u64_be(hash.bytes) | 1;
     err_t rc = value_unpack(row, &t->tree, e);
@@ -191,8 +184,7 @@ err_t pd_rules_read(struct bytes row, struct pd_rules **ret, struct err *e)
         pd_rules_free(t);
         return rc;
     }
-    if (buf_append(&t->row, row) != ERR_OK)
-        abort();
+    must_append(&t->row, row);
     *ret = t;
     return ERR_OK;
 }

@@ -9,7 +9,10 @@
 
 #include <stdlib.h>
 
-#define SAVE_DELAY_NS (100 * PD_MS)
+#include "base/duration.h"
+#include "base/must.h"
+
+#define SAVE_DELAY_NS (100 * MS)
 /* A write has at most this many bytes of the catalog's routes. They are added first, and leave room for regions. */
 enum { ROUTES_BYTES = PD_REGIONS_BYTES / 2 };
 
@@ -102,9 +105,7 @@ static err_t plan_removal_of_moved_routes(struct pd *pd, struct catalog_plan *re
     err_t rc = catalog_snapshot(&pd->catalog, &stored, e);
     if (rc != ERR_OK)
         return rc;
-    uint64_t *ids = calloc(stored.routes.count + 1, sizeof *ids);
-    if (ids == NULL)
-        abort(); /* no memory for a number for each region */
+    uint64_t *ids = must_calloc(stored.routes.count + 1, sizeof *ids);
     for (size_t i = 0; i < stored.routes.count && count * RECORD_ROUTE_KEY_SIZE < ROUTES_BYTES;
          i++) {
         const struct route *route = &stored.routes.items[i];

@@ -2,7 +2,8 @@
 
 #include <stdlib.h>
 
-#define MS UINT64_C(1000000)
+#include "base/duration.h"
+#include "base/must.h"
 
 void pd_stores_free(struct pd_stores *t)
 {
@@ -46,16 +47,8 @@ struct pd_store_status *pd_stores_add(struct pd_stores *t, const struct pd_store
     size_t at = seek(t, store->id);
     if (at < t->count && t->items[at]->store.id == store->id)
         return t->items[at];
-    if (t->count == t->cap) {
-        t->cap = t->cap == 0 ? 8 : 2 * t->cap;
-        struct pd_store_status **more = realloc(t->items, t->cap * sizeof *more);
-        if (more == NULL)
-            abort();
-        t->items = more;
-    }
-    struct pd_store_status *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort();
+    must_grow(t->items, t->cap, t->count + 1);
+    struct pd_store_status *s = must_calloc(1, sizeof *s);
     copy_store(s, store);
     s->saved_state = store->desired_state;
     s->last_heartbeat = now;

@@ -10,11 +10,12 @@
  * is refused for good: it lacks the votes and log entries that the first directory has acknowledged. */
 #pragma once
 
+#include "base/duration.h"
 #include "pd/flags.h"
 #include "pd/heartbeat.h"
 
 /* A store without a heartbeat for this long is "down". Policies decide when its replicas are replaced. */
-#define PD_DOWN_NS (PD_DOWN_MS * UINT64_C(1000000))
+#define PD_DOWN_NS (PD_DOWN_MS * MS)
 
 struct pd_store_status {
     struct pd_store store;

@@ -1,9 +1,8 @@
 /* Which heartbeats the PD leader accepts, and in which state policies see a store. */
 #include "pd/stores.h"
 
+#include "base/duration.h"
 #include "base/test.h"
-
-#define SECOND UINT64_C(1000000000)
 
 static struct pd_heartbeat heartbeat(uint64_t id, uint64_t incarnation, const char *address)
 {

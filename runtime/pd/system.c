@@ -7,6 +7,7 @@
 
 #include "base/container.h"
 #include "base/crc32c.h"
+#include "base/must.h"
 #include "env/env.h"
 #include "pd/response.h"
 #include "region/region.h"
@@ -152,9 +153,7 @@ static uint64_t recoveries(void *self)
 
 struct pd_system pd_system_new(struct env *env, struct region_store *regions, struct storage *store)
 {
-    struct pd_system_region *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort(); /* no memory for a small struct */
+    struct pd_system_region *s = must_calloc(1, sizeof *s);
     s->env = env;
     s->regions = regions;
     s->store = store;

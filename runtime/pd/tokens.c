@@ -4,6 +4,7 @@
 
 #include "base/codec.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "codec.h"
 #include "pd_int.h"
 
@@ -29,10 +30,7 @@ struct pd_token *pd_tokens_find(const struct pd_tokens *t, const struct digest *
 
 static void append(struct pd_tokens *t, const struct pd_token *token)
 {
-    struct pd_token *more = realloc(t->items, (t->count + 1) * sizeof *more);
-    if (more == NULL)
-        abort(); /* no memory for a short list (PD_TOKENS_MAX) */
-    t->items = more;
+    t->items = must_realloc(t->items, (t->count + 1) * sizeof *t->items);
     t->items[t->count++] = *token;
 }
 

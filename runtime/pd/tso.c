@@ -5,13 +5,15 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "codec.h"
 #include "base/tso.h"
 
 /* time limit for saving a window, and for a proof of leadership */
 #define TIMEOUT_NS UINT64_C(5000000000)
-#define AGAIN_NS   UINT64_C(1000000) /* pause before an inconclusive proof is repeated */
+#define AGAIN_NS   MS /* pause before an inconclusive proof is repeated */
 /* A wall clock that is behind the hybrid logical clock by more than this is assumed to have been set back. */
 enum { BEHIND_MS = 1000 };
 
@@ -298,9 +300,7 @@ static void prove(struct pd_tso *t)
 struct pd_tso *pd_tso_open(struct env *env, struct logger *log, struct storage *store,
                            struct region_store *regions, const struct pd_tso_config *config)
 {
-    struct pd_tso *t = calloc(1, sizeof *t);
-    if (t == NULL)
-        abort(); /* no memory for a small struct */
+    struct pd_tso *t = must_calloc(1, sizeof *t);
     t->env = env;
     t->log = log;
     t->store = store;

@@ -2,14 +2,13 @@
 #include "pd/tso.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/test.h"
 #include "base/tso.h"
 #include "region/meta.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
-
-#define SECOND UINT64_C(1000000000)
 
 struct machine {
     struct sim_disk *disk;

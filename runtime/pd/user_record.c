@@ -4,6 +4,7 @@
 
 #include "base/codec.h"
 #include "base/digest.h"
+#include "base/must.h"
 #include "base/password.h"
 #include "base/pb.h"
 #include "codec.h"
@@ -53,10 +54,7 @@ static void *allocate(struct pd_users *u, size_t size)
 {
     if (u->memory.cap == 0)
         arena_init(&u->memory, SIZE_MAX, NULL, 0);
-    void *memory = arena_alloc(&u->memory, size);
-    if (memory == NULL)
-        abort();
-    return memory;
+    return must_have(arena_alloc(&u->memory, size));
 }
 
 static struct bytes copy(struct pd_users *u, struct bytes from)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "env/env.h"
 
 #define AGAIN_NS UINT64_C(50000000) /* pause between two tries of a change */
@@ -249,9 +250,7 @@ void pd_users_change(struct pd_user_writer *w, struct pd_change *c)
 
 struct pd_user_writer *pd_user_writer_new(struct env *env, const struct pd_system *system)
 {
-    struct pd_user_writer *w = calloc(1, sizeof *w);
-    if (w == NULL)
-        abort(); /* not even memory for a small struct */
+    struct pd_user_writer *w = must_calloc(1, sizeof *w);
     w->env = env;
     w->system = *system;
     w->again.fire = retry_timer_fired;

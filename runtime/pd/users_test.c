@@ -5,11 +5,10 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/test.h"
 #include "mvcc/history.h"
 #include "sim_world/world.h"
-
-#define SECOND UINT64_C(1000000000)
 
 /* A user writer on a fake region 1 (pd_system): the rows are in memory, and a write takes 1 ms. */
 struct fake {

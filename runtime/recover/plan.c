@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "base/must.h"
 
 /* New ids begin this far above the greatest known id. The gap skips ids that the placement driver may have allocated
  * but that no surviving store has seen. */
@@ -294,14 +295,11 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
     uint64_t next_id = first_unused_id(greatest_id, replicas, count);
     /* the start and end keys of all replicas cut the key space into fewer ranges than this */
     size_t ranges_max = 2 * count + 2;
-    struct known_region *known = calloc(count + 1, sizeof *known);
-    struct ranges covered = { .items = calloc(ranges_max, sizeof *covered.items) };
-    ret->regions = calloc(ranges_max, sizeof *ret->regions);
-    ret->missing = calloc(ranges_max, sizeof *ret->missing);
-    ret->obsolete = calloc(count + 1, sizeof *ret->obsolete);
-    if (known == NULL || covered.items == NULL || ret->regions == NULL || ret->missing == NULL ||
-        ret->obsolete == NULL)
-        abort(); /* no memory for a few numbers for each region */
+    struct known_region *known = must_calloc(count + 1, sizeof *known);
+    struct ranges covered = { .items = must_calloc(ranges_max, sizeof *covered.items) };
+    ret->regions = must_calloc(ranges_max, sizeof *ret->regions);
+    ret->missing = must_calloc(ranges_max, sizeof *ret->missing);
+    ret->obsolete = must_calloc(count + 1, sizeof *ret->obsolete);
     qsort(replicas, count, sizeof *replicas, compare_replicas);
     size_t n = find_regions(replicas, count, known, ret);
     for (size_t i = 0; i < n; i++)
@@ -345,9 +343,7 @@ static bool are_within(const struct ranges *inner, const struct ranges *outer)
 /* Returns the keys of all regions of the plan. The caller frees `items`. */
 static struct ranges keys_of(const struct recover_plan *plan)
 {
-    struct ranges ret = { .items = calloc(plan->count + 1, sizeof *ret.items) };
-    if (ret.items == NULL)
-        abort();
+    struct ranges ret = { .items = must_calloc(plan->count + 1, sizeof *ret.items) };
     for (size_t i = 0; i < plan->count; i++)
         add_range(&ret, plan->regions[i].start, plan->regions[i].end);
     return ret;

@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum {
     ROUNDS_MAX = 10,
     PAUSE_MS = 200,
@@ -124,10 +126,8 @@ static struct bytes add_page(struct recovery *r, struct value *page)
 {
     const struct value *list = value_get(page, "replicas");
     size_t count = list != NULL && list->kind == VALUE_LIST ? list->count : 0;
-    r->pages = realloc(r->pages, (r->page_count + 1) * sizeof(struct value *));
-    r->replicas = realloc(r->replicas, (r->replica_count + count + 1) * sizeof *r->replicas);
-    if (r->pages == NULL || r->replicas == NULL)
-        abort();
+    r->pages = must_realloc(r->pages, (r->page_count + 1) * sizeof(struct value *));
+    r->replicas = must_realloc(r->replicas, (r->replica_count + count + 1) * sizeof *r->replicas);
     r->pages[r->page_count++] = page;
     uint64_t id = value_get_u64(page, "greatest_id", 0);
     uint64_t epoch = value_get_u64(page, "greatest_epoch", 0);
@@ -304,16 +304,14 @@ static err_t wait_for_logs(struct recovery *r)
 
 static void add_text(struct buf *out, const char *text)
 {
-    if (buf_append(out, BYTES(text)) != ERR_OK)
-        abort();
+    must_append(out, BYTES(text));
 }
 
 /* Appends a key in hexadecimal digits, or "-" if there is none, to the line of a plan. */
 static void add_key(struct buf *out, struct bytes hex)
 {
     add_text(out, " ");
-    if (buf_append(out, hex.len > 0 ? hex : BYTES("-")) != ERR_OK)
-        abort();
+    must_append(out, hex.len > 0 ? hex : BYTES("-"));
 }
 
 /* Appends the line of a plan with which a node recovers a region (node/commands/recover_commands.h). */

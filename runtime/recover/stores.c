@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 bool recover_stores_is_lost(const struct recover_stores *s, uint64_t id)
 {
     for (size_t i = 0; i < s->lost_count; i++)
@@ -29,10 +31,8 @@ uint64_t recover_stores_lowest(const struct recover_stores *s)
 
 static void add_store(struct recover_stores *s, uint64_t id, struct bytes address)
 {
-    struct recover_store *new = calloc(1, sizeof *new);
-    s->survivors = realloc(s->survivors, (s->count + 1) * sizeof(struct recover_store *));
-    if (new == NULL || s->survivors == NULL)
-        abort(); /* no memory for a short list */
+    struct recover_store *new = must_calloc(1, sizeof *new);
+    s->survivors = must_realloc(s->survivors, (s->count + 1) * sizeof(struct recover_store *));
     new->id = id;
     snprintf(new->address, sizeof new->address, "%.*s", (int)address.len,
              (const char *)address.data);

@@ -24,10 +24,11 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 
 /* How long a store that has just started waits for the clocks of others, before it makes stamps without them. */
 #define COMPARE_NS   UINT64_C(3000000000)
-#define WATCH_MAX_NS UINT64_C(1000000000) /* longest time between two checks of the clocks */
+#define WATCH_MAX_NS SECOND /* longest time between two checks of the clocks */
 /* How long a store with stamps that are ahead waits for another store to continue from them. */
 #define FOLLOW_NS UINT64_C(3000000000)
 /* A store that has compared its clock with others in the last minute does not trust a jump of its wall clock. The clock

@@ -18,7 +18,9 @@
 
 #include <stdlib.h>
 
-#define WINDOW_NS UINT64_C(1000000000)
+#include "base/duration.h"
+
+#define WINDOW_NS SECOND
 #define RECENT_NS (10 * WINDOW_NS) /* older values of another clock are ignored */
 /* A warning is logged when two clocks have differed for WARN_AFTER_NS, and again after WARN_AGAIN_NS. */
 #define WARN_AFTER_NS (10 * WINDOW_NS)

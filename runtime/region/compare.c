@@ -6,6 +6,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/prng.h"
 #include "region_int.h"
 
@@ -17,7 +18,6 @@ enum {
     PAUSE_FACTOR = 100,
     PART_BYTES = 256 << 10, /* size of the rows that are read at once */
 };
-#define SECOND_NS UINT64_C(1000000000)
 
 /* A job that computes the digest of a region's rows at one index. */
 struct region_digest {
@@ -213,7 +213,7 @@ static void assume_last_comparison(struct region *r, uint64_t now)
     prng_seed(&prng, env_wall(r->rs->env) + r->meta.id);
     uint64_t age_s = period_s == 0 ? 0 : 1 + prng_below(&prng, period_s);
     /* This wraps around if the machine has booted since then. The difference to a later time is still right. */
-    r->compare.last_ns = now - age_s * SECOND_NS;
+    r->compare.last_ns = now - age_s * SECOND;
 }
 
 static bool comparison_is_due(struct region *r, uint64_t now)
@@ -222,7 +222,7 @@ static bool comparison_is_due(struct region *r, uint64_t now)
         return false;
     if (r->compare.last_ns == 0)
         assume_last_comparison(r, now);
-    return now - r->compare.last_ns >= r->rs->config.limits.compare_s * SECOND_NS;
+    return now - r->compare.last_ns >= r->rs->config.limits.compare_s * SECOND;
 }
 
 /* Chooses the log index at which the replicas are compared, and requests from all members the digests of their rows at
@@ -248,7 +248,7 @@ void region_compare_tick(struct region_store *rs)
 {
     struct region_comparison *c = &rs->comparison;
     uint64_t now = env_now(rs->env);
-    if (c->region != 0 && now - c->began_ns > rs->config.limits.compare_timeout_s * SECOND_NS)
+    if (c->region != 0 && now - c->began_ns > rs->config.limits.compare_timeout_s * SECOND)
         finish_comparison(rs);
     if (c->region != 0 || now < c->due_ns)
         return;

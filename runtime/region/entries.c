@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "storage/state.h"
 
 struct region_entry *region_entry_new(uint32_t len)
@@ -97,9 +98,7 @@ void region_entries_free(struct region_entries *c)
 static void grow_ring(struct region_entries *c)
 {
     uint32_t cap = c->cap == 0 ? 16 : c->cap * 2;
-    struct region_entry **ring = malloc(cap * sizeof(void *));
-    if (ring == NULL)
-        abort();
+    struct region_entry **ring = must_malloc(cap * sizeof(void *));
     for (uint32_t i = 0; i < c->count; i++)
         ring[i] = *entry_slot(c, i);
     free(c->ring);

@@ -11,6 +11,7 @@
 #include "region/region.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/list.h"
 #include "base/pb.h"
 #include "base/prng.h"
@@ -19,8 +20,6 @@
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
 
-#define SECOND UINT64_C(1000000000)
-#define MS     UINT64_C(1000000)
 /* MEMBERS: machines that begin with region 1; MACHINES: the most machines of a cluster */
 enum { MEMBERS = 3, MACHINES = 5 };
 

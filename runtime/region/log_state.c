@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
+
 void region_log_state_copy(struct region_log_state *logged,
                            const struct storage_region_state *group)
 {
@@ -15,9 +17,7 @@ void region_log_state_copy(struct region_log_state *logged,
                                          .nruns = group->nruns };
     if (group->nruns == 0)
         return;
-    logged->runs = malloc(group->nruns * sizeof logged->runs[0]);
-    if (logged->runs == NULL)
-        abort();
+    logged->runs = must_malloc(group->nruns * sizeof logged->runs[0]);
     memcpy(logged->runs, group->runs, group->nruns * sizeof logged->runs[0]);
 }
 

@@ -3,9 +3,10 @@
 #include "region_int.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 
 /* A log that stays too long is reported once. Before the next warning, its length must be normal for this time. */
-#define LENGTH_WARNING_INTERVAL_NS (60000 * UINT64_C(1000000))
+#define LENGTH_WARNING_INTERVAL_NS (60000 * MS)
 
 /* On the leader: finds the last entry that all members have. The followers get its index with the leader's messages. */
 static void find_replicated(struct region *r)

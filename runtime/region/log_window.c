@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 
 struct region_entry *region_window_get(struct region *r, raft_index index)
 {
@@ -113,9 +114,7 @@ static struct region_window *window_to_fill(struct region *r)
     for (unsigned i = 0; i < REGION_WINDOWS; i++) {
         struct region_window *w = r->log.windows[i];
         if (w == NULL) {
-            w = r->log.windows[i] = calloc(1, sizeof *w);
-            if (w == NULL)
-                abort();
+            w = r->log.windows[i] = must_calloc(1, sizeof *w);
             w->region = r;
             w->job = (struct env_job){ .run = read_run, .done = read_done };
             return w;

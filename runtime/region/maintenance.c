@@ -7,9 +7,10 @@
 #include "region_int.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "storage/rows.h"
 
-#define TICK_NS (1000 * UINT64_C(1000000))
+#define TICK_NS SECOND
 
 /* Runs in the LOG lane every second: maintains the store, and measures the free disk space. maintenance_done() uses the
  * results. */

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
+
 /* Returns true if all keys of the range are below `key`. The range's end key is not a part of it. */
 static bool ends_before(const struct storage_range *range, struct bytes key)
 {
@@ -43,13 +45,8 @@ struct region_range *region_ranges_add(struct region_ranges *t, enum region_rang
     size_t at = region_ranges_first(t, keys->start);
     if (at < t->count && region_ranges_overlap(&t->items[at]->keys, keys))
         return NULL;
-    if (t->count == t->cap) {
-        t->cap = t->cap == 0 ? 8 : t->cap * 2;
-        t->items = realloc(t->items, t->cap * sizeof(void *));
-    }
-    struct region_range *range = malloc(sizeof *range);
-    if (t->items == NULL || range == NULL)
-        abort();
+    must_grow(t->items, t->cap, t->count + 1);
+    struct region_range *range = must_malloc(sizeof *range);
     *range = (struct region_range){ state, *keys, version, region };
     memmove(t->items + at + 1, t->items + at, (t->count - at) * sizeof(void *));
     t->items[at] = range;

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 
 /* ---- Payloads ----------------------------------------------------------------------------- */
 
@@ -28,9 +29,7 @@ static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
             assert(entry->len == ents[i].len);
         } else {
             assert(ents[i].len == 0);
-            entry = region_entry_new(0);
-            if (entry == NULL)
-                abort();
+            entry = must_have(region_entry_new(0));
         }
         entry->term = ents[i].term;
         entry->index = ents[i].index;

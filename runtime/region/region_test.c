@@ -7,13 +7,12 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/test.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
-
-#define SECOND UINT64_C(1000000000)
 
 struct machine {
     struct sim_disk *disk;

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "region/lost_majority.h"
 #include "storage/rows.h"
 
@@ -44,9 +45,7 @@ static void removal_free(struct region_removal *removal)
 static struct region_removal *removal_new(struct region_store *rs,
                                           struct region_tombstone tombstone)
 {
-    struct region_removal *removal = calloc(1, sizeof *removal);
-    if (removal == NULL)
-        abort();
+    struct region_removal *removal = must_calloc(1, sizeof *removal);
     removal->rs = rs;
     removal->tombstone = tombstone;
     list_init(&removal->node);
@@ -69,9 +68,8 @@ void region_tombstone_add(struct region_store *rs, uint64_t region, struct regio
 {
     struct region_tombstone *known = map_get_u64(&rs->tombstones, region);
     if (known == NULL) {
-        known = calloc(1, sizeof *known);
-        if (known == NULL || map_put_u64(&rs->tombstones, region, known, NULL) != ERR_OK)
-            abort();
+        known = must_calloc(1, sizeof *known);
+        must(map_put_u64(&rs->tombstones, region, known, NULL));
     }
     if (gone.peer > known->peer || was_recovered(known->peer, known->version, gone.version))
         *known = gone;

@@ -20,11 +20,11 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "storage/rows.h"
 
-#define SECOND_NS       UINT64_C(1000000000)
-#define BUDGET_NS_PER_S (SECOND_NS / 5) /* time that measuring may take in each second */
-#define CHECK_NS        (15 * SECOND_NS)
+#define BUDGET_NS_PER_S (SECOND / 5) /* time that measuring may take in each second */
+#define CHECK_NS        (15 * SECOND)
 #define SHORTAGE_S      10 /* seconds without measurements after a shortage */
 /* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least GROWTH_MIN bytes */
 enum { GROWTH_MIN = 1 << 20, GROWTH_DIVISOR = 8 };

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "region_int.h"
 
 struct region_uninit {
@@ -40,9 +41,8 @@ static struct region_uninit *uninit_of(struct region_store *rs, uint64_t region)
     struct region_uninit *u = map_get_u64(&rs->uninit, region);
     if (u != NULL)
         return u;
-    u = calloc(1, sizeof *u);
-    if (u == NULL || map_put_u64(&rs->uninit, region, u, NULL) != ERR_OK)
-        abort();
+    u = must_calloc(1, sizeof *u);
+    must(map_put_u64(&rs->uninit, region, u, NULL));
     return u;
 }
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "host_int.h"
 #include "marshal.h"
 
@@ -57,8 +58,8 @@ static void verb_run(struct script_task *task)
     }
     if (work->rc == ERR_OK && value_to_json(s->value, /* pretty */ false, &work->result) != ERR_OK)
         work->rc = err_set(&e, ERR_TOO_LARGE, "the result does not fit into JSON");
-    if (work->rc != ERR_OK && buf_append(&work->result, BYTES(e.msg)) != ERR_OK)
-        abort();
+    if (work->rc != ERR_OK)
+        must_append(&work->result, BYTES(e.msg));
     script_state_close(s);
     value_free(work->arguments);
 }
@@ -78,10 +79,9 @@ void script_admin(struct script_host *host, struct bytes verb, struct bytes argu
                   const char *who, const char *trace,
                   void (*done)(void *user, err_t rc, struct bytes result_json_or_error), void *user)
 {
-    struct admin_work *work = calloc(1, sizeof *work);
-    if (work == NULL || buf_append(&work->verb, verb) != ERR_OK ||
-        buf_append(&work->arguments_json, arguments_json) != ERR_OK)
-        abort();
+    struct admin_work *work = must_calloc(1, sizeof *work);
+    must_append(&work->verb, verb);
+    must_append(&work->arguments_json, arguments_json);
     work->sources = script_sources_retain(host->active->sources);
     work->caller.host = host;
     work->caller.stop = &work->task.stop;

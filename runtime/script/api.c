@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "host_int.h"
 #include "limit.h"
 #include "marshal.h"
@@ -50,9 +51,7 @@ static void call_free(struct script_call *call)
 static struct script_call *make_call(struct script_host *host, const char *who, const char *name,
                                      struct value *arguments)
 {
-    struct script_call *call = calloc(1, sizeof *call);
-    if (call == NULL)
-        abort();
+    struct script_call *call = must_calloc(1, sizeof *call);
     if (arguments == NULL)
         arguments = value_new(VALUE_MAP);
     value_put_text(value_set(arguments, "who"), who);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
 #include "base/utf8.h"
 #include "limit.h"
 #include "lint.h"
@@ -693,9 +694,7 @@ err_t script_bundle_build(struct script_sources *sources, const struct script_li
 {
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
                                                 .instructions = limits->instructions };
-    struct script_bundle *b = calloc(1, sizeof *b);
-    if (b == NULL)
-        abort();
+    struct script_bundle *b = must_calloc(1, sizeof *b);
     b->sources = sources;
     b->generation = generation;
     b->preferred = preferred;

@@ -2,13 +2,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "bundle.h"
 #include "lint.h"
 #include "script.h"
 
 enum { PATH_BYTES = 4200 };
-
-#define SAY(report, ...) (buf_printf(report, __VA_ARGS__) == ERR_OK ? (void)0 : abort())
 
 static const struct script_policy_info *info_of(const struct script_bundle *b, const char *file)
 {
@@ -52,14 +51,14 @@ static size_t list_files(const struct script_sources *s, enum role role, const c
         if (!script_sources_is_own(s, i) || role_of(name, script_sources_text(s, i)) != role)
             continue;
         if (count++ == 0)
-            SAY(report, "  %s:", title);
+            must_printf(report, "  %s:", title);
         if (count <= shown_max)
-            SAY(report, " %s", name);
+            must_printf(report, " %s", name);
     }
     if (count > shown_max)
-        SAY(report, " and %zu more", count - shown_max);
+        must_printf(report, " and %zu more", count - shown_max);
     if (count > 0)
-        SAY(report, "\n");
+        must_printf(report, "\n");
     return count;
 }
 
@@ -113,15 +112,17 @@ static bool ignores_preferences(const struct script_sources *s, size_t i)
 static void describe_folder(const struct script_bundle *b, const char *dir, struct buf *report)
 {
     const struct script_sources *s = b->sources;
-    SAY(report, "%s: ok; dry run: %zu proposals, %llu instructions\n  digest: %s\n", dir,
-        b->check_proposals, (unsigned long long)b->check_instructions, script_sources_digest(s));
+    must_printf(report, "%s: ok; dry run: %zu proposals, %llu instructions\n  digest: %s\n", dir,
+                b->check_proposals, (unsigned long long)b->check_instructions,
+                script_sources_digest(s));
     list_files(s, RULES, "rules", report);
     list_files(s, VERBS, "verbs", report);
     list_files(s, MODULE, "other scripts (not rules or verbs)", report);
     list_files(s, REPLACES, "replace shipped files, and differ from them", report);
     list_files(s, SAME, "the same as shipped files, so delete them", report);
     if (script_sources_is_full_copy(s))
-        SAY(report,
+        must_printf(
+            report,
             "note: with pd.lua, admin.lua and console.lua this is a full copy, which gets no shipped "
             "files.\nTo get rules, own verbs and what upgrades improve, delete every copy above that "
             "you have not changed.\n");
@@ -132,17 +133,19 @@ static void describe_folder(const struct script_bundle *b, const char *dir, stru
     for (size_t i = 0; i < script_sources_count(s); i++) {
         const char *name = script_sources_name(s, i);
         if (prefers && !script_sources_is_full_copy(s) && ignores_preferences(s, i))
-            SAY(report,
+            must_printf(
+                report,
                 "note: a rule has preferences, but %s does not mention them: pd.lua must call round:preferences(), and copies from a version without rules ignore them.\n",
                 name);
         if (is_misplaced_rule(b, i))
-            SAY(report,
+            must_printf(
+                report,
                 "warning: %s looks like a rule, but has no effect there: rules belong in rules/ of the folder that is checked, which is the node's lua_dir\n",
                 name);
     }
     if (script_sources_skipped(s)[0] != '\0')
-        SAY(report, "warning: skipped, because they are not regular files: %s\n",
-            script_sources_skipped(s));
+        must_printf(report, "warning: skipped, because they are not regular files: %s\n",
+                    script_sources_skipped(s));
 }
 
 /* ---- One file ------------------------------------------------------------------------------ */
@@ -186,15 +189,16 @@ static void describe_file(const struct script_bundle *b, const char *name, struc
 {
     const struct script_policy_info *info = info_of(b, name);
     if (info != NULL)
-        SAY(report, "%s: ok: %s %s, kind %s; dry run: %zu proposals, %llu instructions\n", name,
-            info->name, info->version, info->kind, b->check_proposals,
-            (unsigned long long)b->check_instructions);
+        must_printf(report, "%s: ok: %s %s, kind %s; dry run: %zu proposals, %llu instructions\n",
+                    name, info->name, info->version, info->kind, b->check_proposals,
+                    (unsigned long long)b->check_instructions);
     else if (strchr(name, '/') == NULL)
-        SAY(report,
+        must_printf(
+            report,
             "%s: ok: a module without a policy of its own (rules belong in rules/, verbs in verbs/)\n",
             name);
     else
-        SAY(report, "%s: ok\n", name);
+        must_printf(report, "%s: ok\n", name);
 }
 
 /* Warns of ids that are compared with numbers, in `file`, or in all own files if it is NULL. */
@@ -227,7 +231,7 @@ err_t script_check(struct env *env, const char *path, const struct script_limits
     else
         describe_folder(b, path, report);
     if (b->warning[0] != '\0')
-        SAY(report, "warning: %s\n", b->warning);
+        must_printf(report, "warning: %s\n", b->warning);
     lint_ids(b->sources, file, report);
     script_bundle_free(b);
     return ERR_OK;

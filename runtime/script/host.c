@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "last_good.h"
 #include "policy.h"
 #include "session.h"
@@ -132,13 +133,10 @@ static void plan(void *self, const struct pd_view *view,
                  void (*done)(void *user, const struct pd_plan *plan), void *user)
 {
     struct script_host *host = self;
-    struct plan_task *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort();
+    struct plan_task *p = must_calloc(1, sizeof *p);
     p->view = host->spare;
     host->spare = NULL;
-    if (script_view_copy(view, &p->view) != ERR_OK)
-        abort();
+    must(script_view_copy(view, &p->view));
     p->bundle = host->active;
     p->done = done;
     p->user = user;
@@ -172,9 +170,7 @@ static void teardown_done(struct script_task *task)
 /* Frees the bundle on the policy thread, after the plans that still use it. */
 static void tear_down(struct script_host *host, struct script_bundle *bundle)
 {
-    struct teardown *t = calloc(1, sizeof *t);
-    if (t == NULL)
-        abort();
+    struct teardown *t = must_calloc(1, sizeof *t);
     t->bundle = bundle;
     t->task.run = teardown_run;
     t->task.done = teardown_done;
@@ -360,9 +356,7 @@ static void reload_done(struct script_task *task)
 /* Starts a reload. All callers in host->waiting get its result. */
 static void reload_start(struct script_host *host)
 {
-    struct script_reload *r = calloc(1, sizeof *r);
-    if (r == NULL)
-        abort();
+    struct script_reload *r = must_calloc(1, sizeof *r);
     r->old = host->active;
     r->generation = host->generation + 1;
     r->waiting = host->waiting;
@@ -380,9 +374,7 @@ void script_reload(struct script_host *host,
                    void (*done)(void *user, err_t rc, const char *message, bool changed),
                    void *user)
 {
-    struct script_reload_waiter *w = calloc(1, sizeof *w), **last = &host->waiting;
-    if (w == NULL)
-        abort();
+    struct script_reload_waiter *w = must_calloc(1, sizeof *w), **last = &host->waiting;
     w->done = done;
     w->user = user;
     while (*last != NULL)
@@ -604,9 +596,7 @@ static err_t load_first_bundle(struct script_host *host, struct err *e)
 err_t script_host_open(struct env *env, struct logger *log, const struct script_config *config,
                        struct script_host **ret, struct err *e)
 {
-    struct script_host *host = calloc(1, sizeof *host);
-    if (host == NULL)
-        abort();
+    struct script_host *host = must_calloc(1, sizeof *host);
     host->env = env;
     host->log = log;
     host->config = *config;
@@ -615,9 +605,8 @@ err_t script_host_open(struct env *env, struct logger *log, const struct script_
     list_init(&host->calls);
     list_init(&host->tasks);
     list_init(&host->sessions);
-    if (config->lua_dir != NULL && config->lua_dir[0] != '\0' &&
-        (host->lua_dir = strdup(config->lua_dir)) == NULL)
-        abort();
+    if (config->lua_dir != NULL && config->lua_dir[0] != '\0')
+        host->lua_dir = must_strdup(config->lua_dir);
     host->config.lua_dir = host->lua_dir;
     err_t rc = env_lock_new(env, &host->lock, e);
     restart_watches(host); /* before the scripts are read, so that no change is missed */

@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum { PATH_BYTES = 4200 };
 
 static const char *path_in(const char *data_dir, char ret[PATH_BYTES])
@@ -20,8 +22,7 @@ err_t script_last_good_save(struct env *env, const char *data_dir, const struct 
     script_sources_export(s, value_set(v, "files"));
     if (params != NULL)
         value_put_copy(value_set(v, "params"), params);
-    if (value_pack(v, &packed) != ERR_OK)
-        abort();
+    must(value_pack(v, &packed));
     value_free(v);
     err_t rc = env_read_file(env, path_in(data_dir, path), VALUE_PACKED_MAX, &saved, NULL);
     if (rc == ERR_OK && bytes_equal(buf_bytes(&saved), buf_bytes(&packed)))

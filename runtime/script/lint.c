@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "sandbox.h"
 
 enum { DECLARED_MAX = 1024, NESTING_MAX = 200, OPERAND_TOKENS_MAX = 64, WARNINGS_MAX = 10 };
@@ -311,11 +312,10 @@ void script_lint_ids(struct bytes text, const char *file, struct buf *report)
         struct bytes number = left.kind == LITERAL ? left.name : right.name;
         int len = number.len < 20 ? (int)number.len : 20;
         warnings++;
-        if (buf_printf(report,
-                       "%s:%u: warning: the id of a store or region never equals %.*s: write "
-                       "u64(%.*s)\n",
-                       file, left.next.line, len, (const char *)number.data, len,
-                       (const char *)number.data) != ERR_OK)
-            abort(); /* no memory for a line */
+        must_printf(report,
+                    "%s:%u: warning: the id of a store or region never equals %.*s: write "
+                    "u64(%.*s)\n",
+                    file, left.next.line, len, (const char *)number.data, len,
+                    (const char *)number.data);
     }
 }

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "marshal.h"
 #include "script.h"
 #include "sources.h"
@@ -38,8 +39,7 @@ err_t script_load_table_text(struct bytes text, const char *chunk, struct value 
     err_t rc = script_state_open(&config, &s, e);
     if (rc != ERR_OK)
         return rc;
-    if (buf_printf(&chunk_name, "@%s%c", chunk, '\0') != ERR_OK)
-        abort();
+    must_printf(&chunk_name, "@%s%c", chunk, '\0');
     struct loading loading = { text, (const char *)chunk_name.data };
     s->chunk_source = text;
     rc = script_state_run(s, NULL, load_table, &loading, e);

@@ -5,6 +5,7 @@
 
 #include "base/codec.h"
 #include "base/embed.h"
+#include "base/must.h"
 #include "namespace_function.h"
 
 extern const struct embedded_file merge_files[];
@@ -219,7 +220,7 @@ bool script_merge_find(const char *name, struct bytes *ret)
 void script_merge_names(struct buf *ret)
 {
     for (size_t i = 0; i < merge_files_count; i++)
-        if (buf_printf(ret, "%s%.*s", i > 0 ? ", " : "", name_len(&merge_files[i]),
-                       merge_files[i].name) != ERR_OK)
-            abort(); /* no memory for a few names */
+
+        must_printf(ret, "%s%.*s", i > 0 ? ", " : "", name_len(&merge_files[i]),
+                    merge_files[i].name);
 }

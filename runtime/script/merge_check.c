@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 #include "base/prng.h"
 #include "merge.h"
 
@@ -49,8 +50,8 @@ static void merge(struct script_merge *m, struct bytes a, struct bytes b, struct
     struct err e = { 0 };
     buf_clear(&ret->value);
     ret->failed = script_merge_values(m, a, b, &ret->value, &e) != ERR_OK;
-    if (ret->failed && buf_append(&ret->value, BYTES(e.msg)) != ERR_OK)
-        abort(); /* no memory for a message */
+    if (ret->failed)
+        must_append(&ret->value, BYTES(e.msg));
 }
 
 /* Sets `ret` to merge(merge(a, b), c) if `left_first`, else to merge(a, merge(b, c)). If the inner merge fails, its
@@ -92,8 +93,7 @@ static void idempotent_right(struct check *c, const struct bytes v[3], struct si
     (void)c;
     buf_clear(&ret->value);
     ret->failed = false;
-    if (buf_append(&ret->value, v[0]) != ERR_OK)
-        abort(); /* no memory for a short value */
+    must_append(&ret->value, v[0]);
 }
 
 static void commutative_right(struct check *c, const struct bytes v[3], struct side *ret)
@@ -165,8 +165,7 @@ static bool add_to_pool(struct check *c, struct bytes raw)
 
 static void append_text(struct buf *to, const char *text)
 {
-    if (buf_append(to, BYTES(text)) != ERR_OK)
-        abort(); /* no memory for a short value */
+    must_append(to, BYTES(text));
 }
 
 static void append_number(struct check *c, struct buf *to)
@@ -207,8 +206,7 @@ static void append_random_bytes(struct check *c, struct buf *to)
 {
     uint8_t random[12];
     prng_fill(&c->prng, random, sizeof random);
-    if (buf_append(to, bytes_from(random, prng_below(&c->prng, sizeof random + 1))) != ERR_OK)
-        abort(); /* no memory for a short value */
+    must_append(to, bytes_from(random, prng_below(&c->prng, sizeof random + 1)));
 }
 
 /* Appends a random value of c->pool without some of its bytes. Then may append another one in the same way. */
@@ -219,9 +217,8 @@ static void append_changed_value(struct check *c, struct buf *to)
     struct bytes original = buf_bytes(&c->pool[prng_below(&c->prng, c->count)]);
     size_t cut_begin = prng_below(&c->prng, original.len + 1),
            cut_end = prng_range(&c->prng, cut_begin, original.len);
-    if (buf_append(to, bytes_from(original.data, cut_begin)) != ERR_OK ||
-        buf_append(to, bytes_from(original.data + cut_end, original.len - cut_end)) != ERR_OK)
-        abort(); /* no memory for a short value */
+    must_append(to, bytes_from(original.data, cut_begin));
+    must_append(to, bytes_from(original.data + cut_end, original.len - cut_end));
     if (prng_chance(&c->prng, 1, 2))
         append_changed_value(c, to);
 }
@@ -356,9 +353,8 @@ static bool cut(struct check *c, struct counterexample *x, unsigned i, size_t le
     for (size_t at = 0; !better && at + len <= x->values[i].len; at += len) {
         struct bytes all = buf_bytes(&x->values[i]);
         buf_clear(&shorter);
-        if (buf_append(&shorter, bytes_from(all.data, at)) != ERR_OK ||
-            buf_append(&shorter, bytes_from(all.data + at + len, all.len - at - len)) != ERR_OK)
-            abort(); /* no memory for a short value */
+        must_append(&shorter, bytes_from(all.data, at));
+        must_append(&shorter, bytes_from(all.data + at + len, all.len - at - len));
         better = try_value(c, x, i, buf_bytes(&shorter));
     }
     buf_free(&shorter);
@@ -374,8 +370,7 @@ static bool simplify(struct check *c, struct counterexample *x, unsigned i)
     for (size_t at = 0; !better && at < x->values[i].len; at++)
         for (const char *s = simple; !better && *s != '\0'; s++) {
             buf_clear(&other);
-            if (buf_append(&other, buf_bytes(&x->values[i])) != ERR_OK)
-                abort(); /* no memory for a short value */
+            must_append(&other, buf_bytes(&x->values[i]));
             if (other.data[at] == (uint8_t)*s)
                 break; /* the remaining bytes of `simple` are not simpler */
             other.data[at] = (uint8_t)*s;
@@ -405,16 +400,12 @@ static void shrink(struct check *c, struct counterexample *x)
 
 static void show_value(struct buf *to, const char *name, struct bytes v)
 {
-    err_t rc = buf_printf(to, "\n  %s = \"", name);
-    for (size_t i = 0; i < v.len && i < VALUE_SHOWN && rc == ERR_OK; i++) {
+    must_printf(to, "\n  %s = \"", name);
+    for (size_t i = 0; i < v.len && i < VALUE_SHOWN; i++) {
         bool plain = v.data[i] >= ' ' && v.data[i] < 127 && v.data[i] != '\\' && v.data[i] != '"';
-        rc = buf_printf(to, plain ? "%c" : "\\x%02x", v.data[i]);
+        must_printf(to, plain ? "%c" : "\\x%02x", v.data[i]);
     }
-    if (rc == ERR_OK)
-        rc =
-            v.len > VALUE_SHOWN ? buf_printf(to, "\"... (%zu bytes)", v.len) : buf_printf(to, "\"");
-    if (rc != ERR_OK)
-        abort(); /* no memory for a short text */
+    must_printf(to, v.len > VALUE_SHOWN ? "\"... (%zu bytes)" : "\"", v.len);
 }
 
 /* Shows a result, or the first line of an error. */
@@ -425,9 +416,9 @@ static void show_side(struct buf *to, const char *name, const struct side *side)
     int len = (int)(newline != NULL ? (size_t)(newline - v.data) : v.len);
     if (!side->failed)
         show_value(to, name, v);
-    else if (buf_printf(to, "\n  %s fails: %.*s", name, len < ERROR_SHOWN ? len : ERROR_SHOWN,
-                        (const char *)v.data) != ERR_OK)
-        abort(); /* no memory for a short text */
+    else
+        must_printf(to, "\n  %s fails: %.*s", name, len < ERROR_SHOWN ? len : ERROR_SHOWN,
+                    (const char *)v.data);
 }
 
 /* Writes a description of the counterexample to `e`, and returns ERR_FAILED_PRECONDITION. */
@@ -462,8 +453,8 @@ static err_t shrink_and_report(struct check *c, const struct law *law, const str
 {
     struct counterexample x = { .law = law, .calls_left = SHRINK_CALLS };
     for (unsigned i = 0; i < 3; i++)
-        if (buf_append(&x.values[i], v[i]) != ERR_OK)
-            abort(); /* no memory for short values */
+
+        must_append(&x.values[i], v[i]);
     shrink(c, &x);
     err_t rc = report(c, &x, e);
     for (unsigned i = 0; i < 3; i++)

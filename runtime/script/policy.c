@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "limit.h"
 #include "view_objects.h"
 #include "params.h"
@@ -293,8 +294,7 @@ static int call_plan(lua_State *L)
 /* Ends the content of the buffer with a NUL, and returns it. */
 static const char *terminate_text(struct buf *b)
 {
-    if (buf_append(b, bytes_from("", 1)) != ERR_OK)
-        abort();
+    must_append(b, bytes_from("", 1));
     return (const char *)b->data;
 }
 
@@ -311,11 +311,13 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
     err_t rc = script_state_run(s, stop, call_plan, &planning, &e);
     s->view = NULL;
     /* the error text is the message, and the traceback if there is one */
-    if (rc != ERR_OK &&
-        (buf_append(&ret->error, BYTES(e.msg)) != ERR_OK ||
-         (s->trace.len > 0 && (buf_append(&ret->error, BYTES("\n")) != ERR_OK ||
-                               buf_append(&ret->error, buf_bytes(&s->trace)) != ERR_OK))))
-        abort();
+    if (rc != ERR_OK) {
+        must_append(&ret->error, BYTES(e.msg));
+        if (s->trace.len > 0) {
+            must_append(&ret->error, BYTES("\n"));
+            must_append(&ret->error, buf_bytes(&s->trace));
+        }
+    }
     ret->pd = (struct pd_plan){ .rc = rc,
                                 .error = rc != ERR_OK ? terminate_text(&ret->error) : NULL,
                                 .proposals = rc == ERR_OK ? ret->proposals : NULL,

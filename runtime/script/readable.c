@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 #include "base/units.h"
 
 enum { COLUMNS_MAX = 32, NAME_MAX_BYTES = 48 };
@@ -24,12 +25,6 @@ static const char *const layouts[] = {
     "name scope status",
     "id name",
 };
-
-static void must(err_t rc)
-{
-    if (rc != ERR_OK)
-        abort(); /* no memory for a cell */
-}
 
 /* ---- Aliases ------------------------------------------------------------------------------- */
 
@@ -95,8 +90,8 @@ static bool put_key(struct bytes name, const struct value *v, struct value *ret)
     if (!is_key || v->kind != VALUE_BYTES || v->bytes.len < 4 || v->bytes.data[0] != 0)
         return false;
     value_put_text(ret, "");
-    must(buf_printf(&ret->bytes, "%u:", (unsigned)load_u32_be(v->bytes.data)));
-    must(buf_append(&ret->bytes, bytes_from(v->bytes.data + 4, v->bytes.len - 4)));
+    must_printf(&ret->bytes, "%u:", (unsigned)load_u32_be(v->bytes.data));
+    must_append(&ret->bytes, bytes_from(v->bytes.data + 4, v->bytes.len - 4));
     return true;
 }
 
@@ -123,19 +118,19 @@ static void put_words(const struct value *row, const struct value *v, struct val
         const struct value *store = value_get(&v->items[i], "store");
         const struct value *item = store != NULL ? store : &v->items[i];
         struct bytes key = v->kind == VALUE_MAP ? buf_bytes(&v->keys[i]) : BYTES("");
-        must(buf_append(&ret->bytes, BYTES(i > 0 ? " " : "")));
-        must(buf_append(&ret->bytes, key));
-        must(buf_append(&ret->bytes, BYTES(key.len > 0 ? "=" : "")));
+        must_append(&ret->bytes, BYTES(i > 0 ? " " : ""));
+        must_append(&ret->bytes, key);
+        must_append(&ret->bytes, BYTES(key.len > 0 ? "=" : ""));
         if (left != NULL && bytes_equal(key, BYTES("maintenance")) &&
             print_quantity("_ms", left, text))
             must(buf_printf(&ret->bytes, "%.*s%s", (int)strcspn(text, " "), text,
                             text + strcspn(text, " ") + (strchr(text, ' ') != NULL)));
         else if (item->kind == VALUE_BYTES)
-            must(buf_append(&ret->bytes, buf_bytes(&item->bytes)));
+            must_append(&ret->bytes, buf_bytes(&item->bytes));
         else if (value_to_json(item, /* pretty */ false, &ret->bytes) != ERR_OK)
-            must(buf_append(&ret->bytes, BYTES("...")));
+            must_append(&ret->bytes, BYTES("..."));
         if (is_learner(row, v, &v->items[i]))
-            must(buf_append(&ret->bytes, BYTES("(learner)")));
+            must_append(&ret->bytes, BYTES("(learner)"));
     }
 }
 
@@ -148,7 +143,7 @@ static void put_in_one_line(struct bytes text, struct value *ret)
             first = i;
     value_put_bytes(ret, bytes_from(text.data, first));
     if (others > 0)
-        must(buf_printf(&ret->bytes, " (and %zu more)", others));
+        must_printf(&ret->bytes, " (and %zu more)", others);
 }
 
 static void put_cell(const struct value *row, const char *name, struct value *ret)
@@ -179,7 +174,7 @@ static void put_field(struct bytes name, const struct value *v, struct value *re
         (v->kind == VALUE_U64 ? (double)v->u64 : v->number) >= 10000) {
         value_put_text(ret, "");
         must(value_to_json(v, /* pretty */ false, &ret->bytes));
-        must(buf_printf(&ret->bytes, " (%s)", text));
+        must_printf(&ret->bytes, " (%s)", text);
     } else if (!put_key(name, v, ret)) {
         script_readable(v, ret);
     }

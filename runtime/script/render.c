@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "base/utf8.h"
 #include "readable.h"
 #include "script.h"
@@ -175,8 +176,7 @@ static struct buf escaped_key(struct bytes key)
     struct buf name = { 0 };
     struct out o = { .to = &name };
     put_escaped(&o, key, /* keep_line_ends */ false);
-    if (o.rc != ERR_OK)
-        abort(); /* no memory for a short name */
+    must(o.rc);
     return name;
 }
 
@@ -210,8 +210,7 @@ static struct buf cell_of(const struct value *v, size_t max)
         cell.len = utf8_cut(buf_bytes(&cell), max - 3).len;
         put_text(&o, "...");
     }
-    if (o.rc != ERR_OK)
-        abort();
+    must(o.rc);
     return cell;
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/codec.h"
 #include "base/digest.h"
+#include "base/must.h"
 #include "limit.h"
 #include "marshal.h"
 #include "pd/rules.h"
@@ -94,8 +95,7 @@ uint64_t script_rules_digest(const struct script_sources *s, const struct value 
         if (!bytes_starts_with(buf_bytes(&params->keys[i]), BYTES("rules.")))
             continue;
         buf_clear(&packed);
-        if (value_pack(&params->items[i], &packed) != ERR_OK)
-            abort(); /* no memory for a few parameters */
+        must(value_pack(&params->items[i], &packed));
         add_text(&state, buf_bytes(&params->keys[i]));
         add_text(&state, buf_bytes(&packed));
     }
@@ -133,8 +133,8 @@ void script_rules_tabulate(lua_State *L, struct script_bundle *b)
         script_marshal_read(L, lua_gettop(L) - 1, SCRIPT_MARSHAL_STRICT);
         struct value *table = script_marshal_take(b->state);
         buf_clear(&b->rules);
-        if (table->kind != VALUE_NIL && value_pack(table, &b->rules) != ERR_OK)
-            abort(); /* the limits of a value tree make it small */
+        if (table->kind != VALUE_NIL)
+            must(value_pack(table, &b->rules)); /* the limits of a value tree make it small */
         value_free(table);
         if (pd_rules_read(buf_bytes(&b->rules), &checked, &e) != ERR_OK)
             luaL_error(L, "%s", e.msg);

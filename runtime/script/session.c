@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "lint.h"
 #include "marshal.h"
 #include "readable.h"
@@ -188,12 +189,13 @@ static void append_error(struct session_work *w, const struct script_state *s, c
     if (with_traceback && w->width > 0)
         with_traceback =
             memchr(s->trace.data, '\n', s->trace.len) != memrchr(s->trace.data, '\n', s->trace.len);
-    if (buf_append(&w->output, s != NULL && s->error_text.len > 0 ? buf_bytes(&s->error_text)
-                                                                  : BYTES(e->msg)) != ERR_OK ||
-        buf_append(&w->output, BYTES(advice_for(e))) != ERR_OK ||
-        (with_traceback && (buf_append(&w->output, BYTES("\n")) != ERR_OK ||
-                            buf_append(&w->output, buf_bytes(&s->trace)) != ERR_OK)))
-        abort();
+    must_append(&w->output,
+                s != NULL && s->error_text.len > 0 ? buf_bytes(&s->error_text) : BYTES(e->msg));
+    must_append(&w->output, BYTES(advice_for(e)));
+    if (with_traceback) {
+        must_append(&w->output, BYTES("\n"));
+        must_append(&w->output, buf_bytes(&s->trace));
+    }
 }
 
 static err_t append_value(struct session_work *w, struct value *v)
@@ -229,10 +231,9 @@ static void find_warnings(struct session_work *w)
 {
     script_lint_ids(buf_bytes(&w->text), "console", &w->warnings);
     if (w->width > 0 && w->output.len == 0 &&
-        bytes_starts_with(buf_bytes(&w->text), BYTES("local ")) &&
-        buf_printf(&w->warnings, "note: a local variable ends with its statement; omit "
-                                 "\"local\" to keep it\n") != ERR_OK)
-        abort();
+        bytes_starts_with(buf_bytes(&w->text), BYTES("local ")))
+        must_printf(&w->warnings, "note: a local variable ends with its statement; omit "
+                                  "\"local\" to keep it\n");
 }
 
 /* Runs a statement on the session's thread. w->output gets what it prints, and then its values or its error. */
@@ -248,17 +249,15 @@ static void eval_run(struct script_task *task)
     struct script_state *s = session->state;
     if (w->rc == ERR_OK) {
         buf_clear(&session->text);
-        if (buf_append(&session->text, buf_bytes(&w->text)) != ERR_OK)
-            abort();
+        must_append(&session->text, buf_bytes(&w->text));
         s->chunk_source = buf_bytes(&session->text);
         s->out = &w->output;
         s->out_cut = false;
         w->rc = script_state_run(s, &task->stop, evaluate, w, &e);
         s->out = NULL;
         w->instructions = s->instructions;
-        if (s->out_cut &&
-            buf_append(&w->output, BYTES("(the rest of the output is omitted)\n")) != ERR_OK)
-            abort();
+        if (s->out_cut)
+            must_append(&w->output, BYTES("(the rest of the output is omitted)\n"));
         struct value *values = script_marshal_take(s);
         if (w->rc == ERR_OK)
             w->rc = append_values(w, values, &e);
@@ -322,9 +321,7 @@ static void complete_done(struct script_task *task)
 {
     struct session_work *w = container_of(task, struct session_work, task);
     size_t count = w->words != NULL && w->words->kind == VALUE_LIST ? w->words->count : 0;
-    struct bytes *words = calloc(count + 1, sizeof *words);
-    if (words == NULL)
-        abort();
+    struct bytes *words = must_calloc(count + 1, sizeof *words);
     size_t n = 0;
     for (size_t i = 0; i < count; i++)
         if (w->words->items[i].kind == VALUE_BYTES)
@@ -336,9 +333,8 @@ static void complete_done(struct script_task *task)
 
 static struct session_work *make_work(struct script_session *session, struct bytes text, void *user)
 {
-    struct session_work *w = calloc(1, sizeof *w);
-    if (w == NULL || buf_append(&w->text, text) != ERR_OK)
-        abort();
+    struct session_work *w = must_calloc(1, sizeof *w);
+    must_append(&w->text, text);
     w->session = session;
     w->user = user;
     return w;
@@ -399,9 +395,7 @@ static err_t open_session(struct script_host *host, const char *who, bool is_rem
             "console.sessions_max is %u, and the last session is reserved for the node's Unix "
             "socket: close another console, or raise the option",
             max);
-    struct script_session *session = calloc(1, sizeof *session);
-    if (session == NULL)
-        abort();
+    struct script_session *session = must_calloc(1, sizeof *session);
     err_t rc = env_lane_open(host->env, ENV_LANE_SCRIPT, "console", &session->lane, e);
     if (rc != ERR_OK) {
         free(session);

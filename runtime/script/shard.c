@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "base/prng.h"
 #include "namespace_function.h"
 
@@ -151,12 +152,6 @@ struct check {
     bool pairs; /* the inputs are subjects and predicates, not keys */
 };
 
-static void append(struct buf *to, const char *text, size_t len)
-{
-    if (buf_append(to, bytes_from(text, len)) != ERR_OK)
-        abort(); /* no memory for a short text */
-}
-
 /* Appends a random text to `ret` that looks like a user's key: words, numbers and separators. Some texts are almost
  * `max` bytes long. Without `text_only`, some consist of random bytes. */
 static void generate(struct prng *prng, bool text_only, size_t max, struct buf *ret)
@@ -181,22 +176,20 @@ static void generate(struct prng *prng, bool text_only, size_t max, struct buf *
         }
         if (ret->len + len > max)
             return;
-        append(ret, part, len);
+        must_append(ret, bytes_from(part, len));
     }
 }
 
 /* Appends a line with a name and its value to an error text. Only the first SHOWN bytes of the value are shown. */
 static void show_value(struct buf *to, const char *name, struct bytes value)
 {
-    err_t rc = buf_printf(to, "\n  %s = \"", name);
-    for (size_t i = 0; i < value.len && i < SHOWN && rc == ERR_OK; i++) {
+    must_printf(to, "\n  %s = \"", name);
+    for (size_t i = 0; i < value.len && i < SHOWN; i++) {
         uint8_t b = value.data[i];
         bool plain = b >= ' ' && b < 127 && b != '\\' && b != '"';
-        rc = buf_printf(to, plain ? "%c" : "\\x%02x", b);
+        must_printf(to, plain ? "%c" : "\\x%02x", b);
     }
-    if (rc != ERR_OK ||
-        buf_printf(to, value.len > SHOWN ? "...\" (%zu bytes)" : "\"", value.len) != ERR_OK)
-        abort(); /* no memory for a short text */
+    must_printf(to, value.len > SHOWN ? "...\" (%zu bytes)" : "\"", value.len);
 }
 
 /* Sets an error with the text `what` and input `i`. If `again` is not NULL, it is a second, different result for this

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/digest.h"
+#include "base/must.h"
 #include "base/utf8.h"
 #include "script.h"
 
@@ -36,9 +37,8 @@ enum { MAIN_FILES = sizeof main_files / sizeof *main_files };
 
 static struct script_sources *sources_new(const char *origin)
 {
-    struct script_sources *s = calloc(1, sizeof *s);
-    if (s == NULL || (s->origin = strdup(origin)) == NULL)
-        abort();
+    struct script_sources *s = must_calloc(1, sizeof *s);
+    s->origin = must_strdup(origin);
     atomic_init(&s->owners, 1);
     return s;
 }
@@ -46,13 +46,9 @@ static struct script_sources *sources_new(const char *origin)
 /* Adds a file with a copy of `text`. */
 static void add_file(struct script_sources *s, const char *name, struct bytes text, bool is_own)
 {
-    if (s->count == s->capacity) {
-        s->capacity = 2 * s->capacity + 32;
-        s->files = realloc(s->files, s->capacity * sizeof *s->files);
-    }
-    struct file file = { .name = strdup(name), .is_own = is_own };
-    if (s->files == NULL || file.name == NULL || buf_append(&file.text, text) != ERR_OK)
-        abort();
+    must_grow(s->files, s->capacity, s->count + 1);
+    struct file file = { .name = must_strdup(name), .is_own = is_own };
+    must_append(&file.text, text);
     s->files[s->count++] = file;
 }
 
@@ -196,8 +192,7 @@ static err_t read_file(struct reading *r, const char *name)
     struct buf path = { 0 }, text = { 0 };
     if (r->s->count == SCRIPT_FILES_MAX)
         return err_set(r->e, ERR_TOO_LARGE, "more than %d files", SCRIPT_FILES_MAX);
-    if (buf_printf(&path, "%s/%s%c", r->root, name, '\0') != ERR_OK)
-        abort();
+    must_printf(&path, "%s/%s%c", r->root, name, '\0');
     err_t rc = env_read_file(r->env, (const char *)path.data, SCRIPT_FILE_MAX, &text, r->e);
     buf_free(&path);
     if (rc == ERR_INVALID_ARGUMENT) { /* this is not a regular file */
@@ -295,8 +290,7 @@ static err_t read_entry(void *user, const char *name, bool is_dir)
 static err_t read_folder(struct reading *r)
 {
     struct buf path = { 0 };
-    if (buf_printf(&path, "%s/%s%c", r->root, r->prefix, '\0') != ERR_OK)
-        abort();
+    must_printf(&path, "%s/%s%c", r->root, r->prefix, '\0');
     err_t rc = env_dir_list(r->env, (const char *)path.data, read_entry, r, r->e);
     buf_free(&path);
     return rc;

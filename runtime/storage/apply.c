@@ -7,6 +7,7 @@
 
 #include "base/arena.h"
 #include "base/map.h"
+#include "base/must.h"
 #include "command_int.h"
 #include "eventual/row.h"
 #include "storage/state.h"
@@ -78,10 +79,8 @@ err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct nam
                  struct system *system, struct progress *progress, uint64_t seed,
                  struct apply **ret, struct err *e)
 {
-    struct apply *apply = calloc(1, sizeof *apply);
-    void *rows = malloc(ROWS_FIRST);
-    if (apply == NULL || rows == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct apply *apply = must_calloc(1, sizeof *apply);
+    void *rows = must_malloc(ROWS_FIRST);
     apply->ops = ops;
     apply->engine = engine;
     apply->namespaces = namespaces;

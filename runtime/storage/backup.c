@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "backup/row.h"
+#include "base/must.h"
 #include "layout.h"
 #include "range.h"
 #include "store_int.h"
@@ -17,9 +18,7 @@ struct storage_backup {
 
 struct storage_backup *storage_backup_open(struct storage *store)
 {
-    struct storage_backup *backup = calloc(1, sizeof *backup);
-    if (backup == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct storage_backup *backup = must_calloc(1, sizeof *backup);
     backup->store = store;
     backup->rows = store->ops->snapshot(store->engine);
     return backup;

@@ -23,6 +23,7 @@
 #include <stdlib.h>
 
 #include "base/crc32c.h"
+#include "base/must.h"
 #include "engine_int.h"
 #include "mem_rows.h"
 
@@ -78,13 +79,6 @@ struct engine {
     bool sync_on_flush_only; /* see engine_mem_hold() */
 };
 
-static void *abort_if_null(void *memory)
-{
-    if (memory == NULL)
-        abort(); /* small allocations do not fail in practice */
-    return memory;
-}
-
 /* Drops old versions of rows. Keeps those that a reader may see, and those that a crash could roll back to. */
 static void prune_versions(struct engine *engine)
 {
@@ -100,7 +94,7 @@ static void prune_versions(struct engine *engine)
 static struct engine_batch *mem_batch_new(struct engine *engine)
 {
     (void)engine;
-    return abort_if_null(calloc(1, sizeof(struct engine_batch)));
+    return must_calloc(1, sizeof(struct engine_batch));
 }
 
 static void mem_batch_free(struct engine_batch *batch)
@@ -120,7 +114,7 @@ static void add_row(struct buf *rows, enum row_kind kind, enum engine_family fam
                     struct bytes key, struct bytes value)
 {
     assert((unsigned)family < ENGINE_FAMILIES);
-    uint8_t *to = abort_if_null(buf_reserve(rows, ROW_HEADER + key.len + value.len));
+    uint8_t *to = must_have(buf_reserve(rows, ROW_HEADER + key.len + value.len));
     uint32_t key_len = (uint32_t)key.len, value_len = (uint32_t)value.len;
     to[0] = (uint8_t)kind;
     to[1] = (uint8_t)family;
@@ -391,7 +385,7 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
     err_t rc = engine_find_current(env, config, &found, e);
     if (rc != ERR_OK)
         return rc;
-    struct engine *engine = abort_if_null(calloc(1, sizeof *engine));
+    struct engine *engine = must_calloc(1, sizeof *engine);
     engine->env = env;
     engine->rows = mem_rows_new();
     engine->sync_after_bytes =
@@ -538,7 +532,7 @@ static err_t iter_open(struct engine *engine, const struct engine_snapshot *snap
                        enum engine_family family, struct bytes start, struct bytes end, bool down,
                        struct engine_iter **ret, struct err *e)
 {
-    struct engine_iter *iter = abort_if_null(calloc(1, sizeof *iter));
+    struct engine_iter *iter = must_calloc(1, sizeof *iter);
     iter->engine = engine;
     iter->family = family;
     iter->down = down;
@@ -572,7 +566,7 @@ static err_t mem_scan_at(struct engine *engine, const struct engine_snapshot *sn
 
 static struct engine_snapshot *mem_snapshot(struct engine *engine)
 {
-    struct engine_snapshot *snapshot = abort_if_null(calloc(1, sizeof *snapshot));
+    struct engine_snapshot *snapshot = must_calloc(1, sizeof *snapshot);
     env_lock_enter(engine->lock);
     reader_add(engine, &snapshot->reader, engine->last);
     env_lock_leave(engine->lock);

@@ -26,6 +26,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "engine_int.h"
 #include "engine_rocks.h"
 #include "garbage.h"
@@ -70,13 +71,6 @@ struct engine_iter {
 struct engine_snapshot {
     const rocksdb_snapshot_t *rows;
 };
-
-static void *abort_if_null(void *memory)
-{
-    if (memory == NULL)
-        abort(); /* small allocations do not fail in practice */
-    return memory;
-}
 
 /* ---- Errors ---- */
 
@@ -127,8 +121,7 @@ static err_t set_rocks_error(struct err *e, char *text, const char *what)
 
 static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
-    rocksdb_block_based_table_options_t *table =
-        abort_if_null(rocksdb_block_based_options_create());
+    rocksdb_block_based_table_options_t *table = must_have(rocksdb_block_based_options_create());
     rocksdb_block_based_options_set_block_cache(table, cache);
     rocksdb_block_based_options_set_block_size(table, BLOCK_BYTES);
     rocksdb_block_based_options_set_format_version(table, 5);
@@ -148,7 +141,7 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
 {
     uint64_t memtables = config->memtable_bytes != 0 ? config->memtable_bytes : memtables_default;
     uint32_t jobs = config->background_jobs > JOBS_MIN ? config->background_jobs : JOBS_MIN;
-    rocksdb_options_t *base = abort_if_null(rocksdb_options_create());
+    rocksdb_options_t *base = must_have(rocksdb_options_create());
     rocksdb_options_set_create_if_missing(base, config->create);
     rocksdb_options_set_create_missing_column_families(base, 1);
     rocksdb_options_set_paranoid_checks(base, 1);
@@ -179,7 +172,7 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_info_log_level(base, LOG_FATAL);
     rocksdb_options_set_keep_log_file_num(base, 2);
     set_table_options(base, cache);
-    rocksdb_options_t *options = abort_if_null(rocksdb_options_create());
+    rocksdb_options_t *options = must_have(rocksdb_options_create());
     char *text = NULL;
     rocksdb_get_options_from_string(base, more_options, options, &text);
     rocksdb_options_destroy(base);
@@ -212,14 +205,14 @@ static err_t all_options_init(struct all_options *all, const struct engine_confi
 {
     uint64_t cache_bytes =
         config->block_cache_bytes != 0 ? config->block_cache_bytes : cache_default;
-    rocksdb_cache_t *cache = abort_if_null(rocksdb_cache_create_lru(cache_bytes));
+    rocksdb_cache_t *cache = must_have(rocksdb_cache_create_lru(cache_bytes));
     *all = (struct all_options){ .plain = options_new(config, atomic, cache, e) };
     rocksdb_cache_destroy(cache); /* the options keep references to the cache */
     if (all->plain == NULL)
         return ERR_INTERNAL;
-    all->tick = abort_if_null(rocksdb_options_create_copy(all->plain));
+    all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, TICK_BYTES);
-    all->filtered = abort_if_null(rocksdb_options_create_copy(all->plain));
+    all->filtered = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
     return ERR_OK;
 }
@@ -284,9 +277,9 @@ static err_t families_init(struct families *families, const char *path, bool fou
         }
     }
     size_t capacity = ENGINE_FAMILIES + families->listed_count + 1; /* 1 for `extra_family` */
-    families->names = abort_if_null(calloc(capacity, sizeof *families->names));
-    families->options = abort_if_null(calloc(capacity, sizeof *families->options));
-    families->handles = abort_if_null(calloc(capacity, sizeof *families->handles));
+    families->names = must_calloc(capacity, sizeof *families->names);
+    families->options = must_calloc(capacity, sizeof *families->options);
+    families->handles = must_calloc(capacity, sizeof *families->handles);
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
         if (family != ENGINE_TICK || !test_options->without_tick)
             add_family(families, engine_family_name((enum engine_family)family),
@@ -345,18 +338,18 @@ static void rocks_close(struct engine *engine)
 
 static struct engine *engine_new(struct env *env, const char *path)
 {
-    struct engine *engine = abort_if_null(calloc(1, sizeof *engine));
+    struct engine *engine = must_calloc(1, sizeof *engine);
     engine->env = env;
-    engine->path = abort_if_null(strdup(path));
-    engine->writing = abort_if_null(rocksdb_writeoptions_create());
+    engine->path = must_strdup(path);
+    engine->writing = must_have(rocksdb_writeoptions_create());
     rocksdb_writeoptions_disable_WAL(engine->writing, 1);
-    engine->probing = abort_if_null(rocksdb_writeoptions_create());
+    engine->probing = must_have(rocksdb_writeoptions_create());
     rocksdb_writeoptions_disable_WAL(engine->probing, 1);
     rocksdb_writeoptions_set_no_slowdown(engine->probing, 1);
-    engine->reading = abort_if_null(rocksdb_readoptions_create());
-    engine->cached = abort_if_null(rocksdb_readoptions_create());
+    engine->reading = must_have(rocksdb_readoptions_create());
+    engine->cached = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_read_tier(engine->cached, TIER_CACHED);
-    engine->persisted = abort_if_null(rocksdb_readoptions_create());
+    engine->persisted = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_read_tier(engine->persisted, TIER_PERSISTED);
     return engine;
 }
@@ -461,9 +454,9 @@ static void disable_perf_counters(void)
 
 static struct engine_batch *rocks_batch_new(struct engine *engine)
 {
-    struct engine_batch *batch = abort_if_null(malloc(sizeof *batch));
-    *batch = (struct engine_batch){ .engine = engine,
-                                    .rows = abort_if_null(rocksdb_writebatch_create()) };
+    struct engine_batch *batch = must_malloc(sizeof *batch);
+    *batch =
+        (struct engine_batch){ .engine = engine, .rows = must_have(rocksdb_writebatch_create()) };
     return batch;
 }
 
@@ -706,7 +699,7 @@ static err_t iter_open(struct engine *engine, const struct engine_snapshot *snap
                        struct engine_iter **ret, struct err *e)
 {
     assert((unsigned)family < ENGINE_FAMILIES);
-    struct engine_iter *iter = abort_if_null(calloc(1, sizeof *iter));
+    struct engine_iter *iter = must_calloc(1, sizeof *iter);
     if (buf_append(&iter->start, start) != ERR_OK || buf_append(&iter->end, end) != ERR_OK) {
         buf_free(&iter->start);
         free(iter);
@@ -714,7 +707,7 @@ static err_t iter_open(struct engine *engine, const struct engine_snapshot *snap
     }
     iter->down = down;
     iter->empty = end.data != NULL && end.len == 0;
-    iter->reading = abort_if_null(rocksdb_readoptions_create());
+    iter->reading = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_background_purge_on_iterator_cleanup(iter->reading, 1);
     if (iter->end.len > 0)
         rocksdb_readoptions_set_iterate_upper_bound(iter->reading, (const char *)iter->end.data,
@@ -746,7 +739,7 @@ static err_t rocks_scan_at(struct engine *engine, const struct engine_snapshot *
 
 static struct engine_snapshot *rocks_snapshot(struct engine *engine)
 {
-    struct engine_snapshot *snapshot = abort_if_null(calloc(1, sizeof *snapshot));
+    struct engine_snapshot *snapshot = must_calloc(1, sizeof *snapshot);
     snapshot->rows = rocksdb_create_snapshot(engine->db);
     return snapshot;
 }

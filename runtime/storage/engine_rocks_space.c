@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "engine_rocks.h"
 #include "garbage.h"
 
@@ -165,8 +166,8 @@ static uint64_t live_bytes(struct family *f, const struct garbage_file *range, u
     struct engine *engine = f->engine;
     struct buf end = { 0 };
     char *error = NULL;
-    if (buf_append(&end, range->largest) != ERR_OK || buf_append(&end, bytes_from("", 1)) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&end, range->largest);
+    must_append(&end, bytes_from("", 1));
     rocksdb_readoptions_t *reading = rocksdb_readoptions_create();
     rocksdb_readoptions_set_fill_cache(reading, 0);
     rocksdb_readoptions_set_iterate_upper_bound(reading, (const char *)end.data, end.len);

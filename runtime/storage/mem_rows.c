@@ -4,6 +4,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum { HEIGHT_MAX = 16 };
 
 struct version {
@@ -62,14 +64,11 @@ static void node_free(struct node *node)
 
 struct mem_rows *mem_rows_new(void)
 {
-    struct mem_rows *rows = calloc(1, sizeof *rows);
-    if (rows == NULL)
-        abort();
+    struct mem_rows *rows = must_calloc(1, sizeof *rows);
     rows->height_state = 0x9e3779b97f4a7c15u;
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++) {
-        rows->heads[family] = node_new((enum engine_family)family, (struct bytes){ 0 }, HEIGHT_MAX);
-        if (rows->heads[family] == NULL)
-            abort();
+        rows->heads[family] =
+            must_have(node_new((enum engine_family)family, (struct bytes){ 0 }, HEIGHT_MAX));
     }
     return rows;
 }

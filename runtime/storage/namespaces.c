@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "layout.h"
 
 struct table {
@@ -158,9 +159,7 @@ err_t namespaces_load(struct namespaces *all, const struct engine_ops *ops, stru
 err_t namespaces_open(const struct engine_ops *ops, struct engine *engine, struct namespaces **ret,
                       struct err *e)
 {
-    struct namespaces *all = calloc(1, sizeof *all);
-    if (all == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct namespaces *all = must_calloc(1, sizeof *all);
     err_t rc = namespaces_load(all, ops, engine, e);
     if (rc != ERR_OK) {
         namespaces_close(all);

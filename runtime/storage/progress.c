@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 
 struct progress {
     const struct engine_ops *ops;
@@ -105,9 +106,7 @@ static err_t load_durable(struct progress *progress, struct err *e)
 err_t progress_open(struct env *env, const struct engine_ops *ops, struct engine *engine,
                     uint64_t seed, struct progress **ret, struct err *e)
 {
-    struct progress *progress = calloc(1, sizeof *progress);
-    if (progress == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct progress *progress = must_calloc(1, sizeof *progress);
     progress->ops = ops;
     progress->engine = engine;
     map_init(&progress->regions, seed);

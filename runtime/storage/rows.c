@@ -9,6 +9,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "range.h"
 #include "store_int.h"
 
@@ -38,9 +39,7 @@ struct storage_export {
 err_t storage_export_open(struct storage *store, const struct storage_range *range,
                           struct storage_export **ret, struct err *e)
 {
-    struct storage_export *export = calloc(1, sizeof *export);
-    if (export == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct storage_export *export = must_calloc(1, sizeof *export);
     export->ops = store->ops;
     digest_begin(&export->digest);
     err_t rc = storage_health(store, e);

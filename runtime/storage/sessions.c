@@ -8,6 +8,7 @@
 #include "base/container.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/must.h"
 
 /* The most records in memory, of all regions together. If there are more, all of them are dropped, and read again when
  * they are needed. */
@@ -385,9 +386,7 @@ bool sessions_loaded(const struct sessions *s, uint64_t region)
 
 struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engine, uint64_t seed)
 {
-    struct sessions *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct sessions *s = must_calloc(1, sizeof *s);
     s->ops = ops;
     s->engine = engine;
     s->max = SESSIONS_MAX;

@@ -6,6 +6,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "store_int.h"
 
 enum { PROBES_MAX = 64 }; /* the most versioned keys that storage_apply_is_cached() looks up */
@@ -62,9 +63,7 @@ struct storage_apply {
 
 struct storage_apply *storage_apply_new(struct storage *store)
 {
-    struct storage_apply *apply = calloc(1, sizeof *apply);
-    if (apply == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct storage_apply *apply = must_calloc(1, sizeof *apply);
     apply->store = store;
     return apply;
 }

@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "store_int.h"
 
 /* PLACES_MAX: the most records that one storage_entries() reads. READ_AHEAD: how many bytes it reads from the disk at
@@ -337,9 +338,7 @@ struct raft_run *storage_log_after(struct storage *store, uint64_t id, raft_inde
         while (region->runs[at].last <= index)
             at++;
         uint32_t n = region->run_count - at;
-        ret = malloc(n * sizeof ret[0]);
-        if (ret == NULL)
-            abort(); /* no memory for a small object */
+        ret = must_malloc(n * sizeof ret[0]);
         memcpy(ret, region->runs + at, n * sizeof ret[0]);
         *count = n;
     }

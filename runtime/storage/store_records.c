@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "store_int.h"
 
 /* What the index of the log (wal_index.h) needs of one record in the batch. */
@@ -49,9 +50,7 @@ struct storage_records {
 
 struct storage_records *storage_records_new(struct storage *store)
 {
-    struct storage_records *records = calloc(1, sizeof *records);
-    if (records == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct storage_records *records = must_calloc(1, sizeof *records);
     records->store = store;
     wal_batch_reset(&records->batch);
     return records;

@@ -12,6 +12,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "store_int.h"
 
 /* One blocking write. The struct is on the caller's stack. */
@@ -57,9 +58,7 @@ static err_t group_new(struct storage *store, struct store_write_group **ret, st
     if (group != NULL) {
         store->idle = group->next_idle;
     } else {
-        group = calloc(1, sizeof *group);
-        if (group == NULL)
-            abort(); /* small allocations do not fail in practice */
+        group = must_calloc(1, sizeof *group);
         err_t rc = env_lock_new(store->env, &group->lock, e);
         if (rc != ERR_OK) {
             free(group);

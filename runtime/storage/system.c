@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/must.h"
 #include "layout.h"
 
 /* limits of one page, which a scan copies under the lock */
@@ -225,9 +226,7 @@ err_t system_load(struct system *system, struct err *e)
 err_t system_open(struct env *env, const struct engine_ops *ops, struct engine *engine,
                   struct system **ret, struct err *e)
 {
-    struct system *system = calloc(1, sizeof *system);
-    if (system == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct system *system = must_calloc(1, sizeof *system);
     system->ops = ops;
     system->engine = engine;
     system->interface = (struct mvcc){ .get_at = read_get_at,

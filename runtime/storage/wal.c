@@ -4,13 +4,13 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 static struct wal *wal_new(struct env *env, const struct wal_config *config)
 {
     assert(config->segment_bytes % WAL_BLOCK == 0 && config->segment_bytes >= 2 * WAL_BLOCK);
-    struct wal *wal = calloc(1, sizeof *wal);
-    char *dir = strdup(config->dir);
-    if (wal == NULL || dir == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct wal *wal = must_calloc(1, sizeof *wal);
+    char *dir = must_strdup(config->dir);
     wal->env = env;
     wal->config = *config;
     if (wal->config.spares > WAL_SPARES_MAX)

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "storage/state.h"
 
 void wal_index_init(struct wal_index *wal_index, uint64_t seed)
@@ -53,13 +54,7 @@ void wal_index_begin_segment(struct wal_index *wal_index, uint64_t segment)
 {
     if (wal_index->count > 0 && newest_segment(wal_index)->segment == segment)
         return;
-    if (wal_index->count == wal_index->cap) {
-        wal_index->cap = wal_index->cap == 0 ? 8 : wal_index->cap * 2;
-        wal_index->segments =
-            realloc(wal_index->segments, wal_index->cap * sizeof wal_index->segments[0]);
-        if (wal_index->segments == NULL)
-            abort(); /* small allocations do not fail in practice */
-    }
+    must_grow(wal_index->segments, wal_index->cap, wal_index->count + 1);
     wal_index->segments[wal_index->count++] = (struct wal_index_segment){ .segment = segment };
 }
 

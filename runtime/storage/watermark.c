@@ -5,6 +5,7 @@
 
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "base/must.h"
 
 enum {
     BLOCK_BYTES = 4096, /* bytes of one of the two blocks */
@@ -100,9 +101,7 @@ err_t watermark_open(struct env *env, const char *path, uint64_t incarnation,
         env_file_close(file);
         return rc;
     }
-    struct watermark *mark = malloc(sizeof *mark);
-    if (mark == NULL)
-        abort(); /* small allocations do not fail in practice */
+    struct watermark *mark = must_malloc(sizeof *mark);
     *mark = newest;
     mark->file = file;
     *ret = mark;

@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/must.h"
+
 void tls_host_of(const char *address, char ret[TLS_HOST_MAX])
 {
     struct env_address a;
@@ -61,9 +63,7 @@ static bool add_host(GENERAL_NAMES *names, const char *text, size_t len)
 
 err_t tls_alt_names_make(const struct tls_subject *subject, GENERAL_NAMES **ret, struct err *e)
 {
-    GENERAL_NAMES *names = GENERAL_NAMES_new();
-    if (names == NULL)
-        abort(); /* no memory for a small struct */
+    GENERAL_NAMES *names = must_have(GENERAL_NAMES_new());
     for (const char *at = subject->hosts; at != NULL && *at != '\0';) {
         size_t len = strcspn(at, ",");
         if (!add_host(names, at, len)) {

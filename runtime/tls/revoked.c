@@ -16,6 +16,8 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "base/must.h"
+
 enum { LISTS_BYTES_MAX = 8 << 20 }; /* of a file with revocation lists: some 100,000 certificates */
 
 static int64_t seconds_of(const ASN1_TIME *time)
@@ -109,9 +111,7 @@ void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t coun
     if (count == tls->revocation_count &&
         (count == 0 || memcmp(items, tls->revocations, count * sizeof *items) == 0))
         return;
-    struct tls_revocation *copy = malloc((count + 1) * sizeof *copy);
-    if (copy == NULL)
-        abort(); /* no memory for at most a thousand revocations */
+    struct tls_revocation *copy = must_malloc((count + 1) * sizeof *copy);
     if (count > 0)
         memcpy(copy, items, count * sizeof *copy);
     free(tls->revocations);

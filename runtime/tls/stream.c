@@ -18,7 +18,9 @@
 #include <openssl/err.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/list.h"
+#include "base/must.h"
 
 enum {
     RECORD_MAX = 16 * 1024,    /* the most bytes of a TLS record; smaller pieces are gathered */
@@ -39,7 +41,7 @@ enum {
 #define BEGIN_NS UINT64_C(5000000)
 #define PAUSE_NS UINT64_C(500000)
 /* When HANDSHAKES_MAX is reached, a handshake of at least this age is aborted to admit a new client. */
-#define SLOW_NS UINT64_C(1000000000)
+#define SLOW_NS SECOND
 
 struct tls_stream {
     struct env_stream base;
@@ -122,19 +124,11 @@ static void written(struct env_write *under, err_t rc)
 
 static struct tls_write *write_new(struct env_write *user)
 {
-    struct tls_write *w = calloc(1, sizeof *w);
-    if (w == NULL)
-        abort();
+    struct tls_write *w = must_calloc(1, sizeof *w);
     w->under.done = written;
     w->user = user;
     list_init(&w->link);
     return w;
-}
-
-static void append(struct buf *b, const void *data, size_t len)
-{
-    if (buf_append(b, bytes_from(data, len)) != ERR_OK)
-        abort();
 }
 
 /* Writes w->bytes to the stream below. */
@@ -177,8 +171,7 @@ static void reserve_out(struct tls_stream *s, const struct bytes *iov, unsigned 
         len += iov[i].len;
     /* encrypt_pieces() does not fill every record: the factor 2 allows for records that are half full on average */
     size_t records_max = 2 * len / RECORD_MAX + 1;
-    if (buf_reserve(&s->out, len + records_max * RECORD_OVERHEAD) == NULL)
-        abort();
+    must_have(buf_reserve(&s->out, len + records_max * RECORD_OVERHEAD));
 }
 
 /* Encrypts the pieces. Small ones are put together into one TLS record, because each record costs RECORD_OVERHEAD and
@@ -223,7 +216,7 @@ void tls_stream_write(struct env_stream *base, const struct bytes *iov, unsigned
     }
     /* before the handshake is done, a copy of the bytes waits for send_waiting() */
     for (unsigned i = 0; i < n; i++)
-        append(&w->bytes, iov[i].data, iov[i].len);
+        must_append(&w->bytes, bytes_from(iov[i].data, iov[i].len));
     s->waiting_bytes += w->bytes.len;
     list_push_back(&s->waiting, &w->link);
 }
@@ -315,7 +308,7 @@ static int openssl_writes(BIO *b, const char *data, int len)
 {
     struct tls_stream *s = BIO_get_data(b);
     BIO_clear_retry_flags(b);
-    append(&s->out, data, (size_t)len);
+    must_append(&s->out, bytes_from(data, (size_t)len));
     return len;
 }
 
@@ -340,10 +333,8 @@ static void begin_tls(struct tls_stream *s, bool is_server)
 {
     struct tls *tls = s->tls;
     s->state = HANDSHAKE;
-    s->ssl = SSL_new(tls->credentials.context);
-    BIO *bio = BIO_new(tls->bio);
-    if (s->ssl == NULL || bio == NULL)
-        abort();
+    s->ssl = must_have(SSL_new(tls->credentials.context));
+    BIO *bio = must_have(BIO_new(tls->bio));
     BIO_set_data(bio, s);
     SSL_set_bio(s->ssl, bio, bio);
     SSL_set_app_data(s->ssl, tls);
@@ -645,12 +636,12 @@ static void under_read(void *user, size_t len, err_t rc)
         pause_or_resume_under(s);
         return;
     } else if (s->state == UNKNOWN || s->state == PLAIN) {
-        append(&s->held, s->tls->room, len);
+        must_append(&s->held, bytes_from(s->tls->room, len));
     } else {
         s->arrived = bytes_from(s->tls->room, len);
     }
     advance(s);
-    append(&s->held, s->arrived.data, s->arrived.len);
+    must_append(&s->held, bytes_from(s->arrived.data, s->arrived.len));
     s->arrived = (struct bytes){ 0 };
 }
 
@@ -754,9 +745,7 @@ static void under_closed(void *user)
 static struct tls_stream *stream_new(struct tls *tls, struct env_stream *under)
 {
     static const struct env_stream_ops ops = { under_room, under_read, under_closed };
-    struct tls_stream *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort();
+    struct tls_stream *s = must_calloc(1, sizeof *s);
     s->base.env = &tls->layer;
     s->tls = tls;
     s->under = under;

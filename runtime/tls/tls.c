@@ -8,6 +8,7 @@
 #include <openssl/x509v3.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "base/units.h"
 
 #define REFRESH_NS UINT64_C(30000000000)
@@ -16,14 +17,6 @@
 static bool is_unix(const char *address)
 {
     return strncmp(address, "unix:", 5) == 0;
-}
-
-static void *allocate(size_t size)
-{
-    void *memory = calloc(1, size);
-    if (memory == NULL)
-        abort();
-    return memory;
 }
 
 void tls_release(struct tls *tls)
@@ -73,7 +66,7 @@ static err_t listener_open(struct env *filter, const char *address,
                            struct env_listener **ret, struct err *e)
 {
     struct tls *tls = tls_of(filter);
-    struct tls_listener *l = allocate(sizeof *l);
+    struct tls_listener *l = must_calloc(1, sizeof *l);
     *l = (struct tls_listener){
         .base.env = filter, .tls = tls, .accept = accept, .user = user, .is_unix = is_unix(address)
     };
@@ -138,7 +131,7 @@ static err_t connect_start(struct env *filter, const char *address, struct env_c
 {
     struct tls *tls = tls_of(filter);
     size_t size = strlen(address) + 1;
-    struct tls_connect *c = allocate(sizeof *c + size);
+    struct tls_connect *c = must_calloc(1, sizeof *c + size);
     *c = (struct tls_connect){
         .under.done = connected, .user = user, .tls = tls, .is_plain = is_unix(address)
     };
@@ -324,10 +317,7 @@ static void refresh(struct env_timer *timer)
 
 static char *copy(const char *text)
 {
-    char *ret = strdup(text != NULL ? text : "");
-    if (ret == NULL)
-        abort();
-    return ret;
+    return must_strdup(text != NULL ? text : "");
 }
 
 static void copy_config(struct tls *tls, const struct tls_config *config)
@@ -341,7 +331,7 @@ static void copy_config(struct tls *tls, const struct tls_config *config)
     tls->crl_path = copy(config->crl_path);
     tls->crl_copy_path = copy(config->crl_copy_path);
     if (config->data_dir != NULL) {
-        tls->directory = allocate(sizeof *tls->directory);
+        tls->directory = must_calloc(1, sizeof *tls->directory);
         tls_directory_paths(config->data_dir, tls->directory);
     }
     tls->is_pinned = config->fingerprint != NULL;
@@ -367,7 +357,7 @@ err_t tls_open(struct env *env, struct logger *log, const struct tls_config *con
         .stream_close = tls_stream_close,
         .stream_peer = tls_stream_peer,
     };
-    struct tls *tls = allocate(sizeof *tls);
+    struct tls *tls = must_calloc(1, sizeof *tls);
     tls->layer.ops = &ops;
     tls->env = env;
     tls->log = log;
@@ -376,7 +366,7 @@ err_t tls_open(struct env *env, struct logger *log, const struct tls_config *con
     list_init(&tls->arrivals);
     list_init(&tls->handshakes);
     tls->handshake_timer.fire = tls_streams_begin;
-    tls->room = allocate(TLS_ROOM);
+    tls->room = must_calloc(1, TLS_ROOM);
     tls->bio = tls_stream_bio();
     copy_config(tls, config);
     renew(tls);

@@ -9,6 +9,7 @@
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
+#include "base/duration.h"
 #include "env_contract/env_contract.h"
 #include "tls/own_certificate.h"
 #include "uv/world.h"
@@ -204,7 +205,7 @@ TEST(a_node_warns_of_a_clients_certificate_that_expires_soon)
         if (x != NULL) {
             CHECK_STR(x->name, "test");
             CHECK_EQ(x->expires, made + 30 * day);
-            (void)sim_world_run_for(p->client.world, 60 * UINT64_C(1000000000));
+            (void)sim_world_run_for(p->client.world, 60 * SECOND);
             CHECK_CONTAINS(p->server.logged, "client test");
             /* if the clock was ahead and is set back, the warning must disappear */
             sim_world_step_wall(p->server.world, -10 * day * 1000000000);
@@ -223,7 +224,7 @@ TEST(a_node_warns_before_its_certificate_and_the_authority_expire)
     /* 5 days are left of the server's certificate, 30 of the client's and of the authority, whose life began in 1970 */
     open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env) - 25 * day);
     exchange_messages(p);
-    (void)sim_world_run_for(p->client.world, 70 * UINT64_C(1000000000));
+    (void)sim_world_run_for(p->client.world, 70 * SECOND);
     CHECK_CONTAINS(p->server.logged, "whose=\"this node\"");
     CHECK_CONTAINS(p->server.logged, "whose=\"the authority\"");
     const char *first = strstr(p->server.logged, "this node\"");
@@ -254,7 +255,7 @@ TEST(a_certificate_of_a_week_causes_no_warning_until_its_last_quarter)
     CHECK_OK(reload_certificate(&p->client, now - 5 * day, /* days */ 7, &e), e);
     CHECK_OK(reload_certificate(&p->server, now - 6 * day, /* days */ 7, &e), e);
     exchange_messages(p);
-    (void)sim_world_run_for(p->client.world, 40 * UINT64_C(1000000000));
+    (void)sim_world_run_for(p->client.world, 40 * SECOND);
     CHECK(strstr(p->client.logged, "whose=\"this node\"") == NULL);
     CHECK_CONTAINS(p->server.logged, "whose=\"this node\"");
     pair_free(p);

@@ -12,6 +12,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 struct connecting {
     uv_connect_t request;
     struct world *world;
@@ -119,7 +121,7 @@ static int look_up(struct connecting *c, const struct env_address *a)
 {
     char port[8];
     struct addrinfo hints = { .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM };
-    struct lookup *lookup = world_alloc(sizeof *lookup);
+    struct lookup *lookup = must_calloc(1, sizeof *lookup);
     lookup->world = c->world;
     lookup->owner = c;
     snprintf(port, sizeof port, "%u", (unsigned)a->port);
@@ -160,7 +162,7 @@ err_t world_connect(struct env *env, const char *address, struct env_connect *us
     err_t rc = env_address_parse(address, &parsed, e);
     if (rc != ERR_OK)
         return rc;
-    struct connecting *c = world_alloc(sizeof *c);
+    struct connecting *c = must_calloc(1, sizeof *c);
     c->world = world;
     c->user = user;
     int status = begin_connect(c, &parsed);

@@ -10,6 +10,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/must.h"
+
 err_t world_rename(struct env *env, const char *from, const char *to, struct err *e)
 {
     (void)env;
@@ -147,7 +149,7 @@ static void close_watch(struct watch *watch)
 err_t world_watch_start(struct env *env, struct env_watch *user, const char *directory,
                         struct err *e)
 {
-    struct watch *watch = world_alloc(sizeof *watch);
+    struct watch *watch = must_calloc(1, sizeof *watch);
     watch->world = world_of(env);
     watch->user = user;
     uv_fs_event_init(&watch->world->loop, &watch->handle);

@@ -10,6 +10,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "base/must.h"
+
 enum { IOV_AT_ONCE = 64 }; /* maximum number of buffers in one system call */
 
 struct file {
@@ -59,7 +61,7 @@ err_t world_file_open(struct env *env, const char *path, unsigned flags, struct 
                        "could not open \"%s\": it is a named pipe, not a file", path);
     }
     size_t len = strlen(path) + 1;
-    struct file *file = world_alloc(sizeof *file + len);
+    struct file *file = must_calloc(1, sizeof *file + len);
     file->base.env = env;
     file->fd = fd;
     memcpy(file->path, path, len);

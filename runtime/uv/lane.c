@@ -19,6 +19,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/must.h"
+
 enum {
     SPIN_SKIPS_MAX = 1023, /* a thread sleeps at most this often in a row without spinning first */
     BULK_NICE = 10,
@@ -192,7 +194,7 @@ err_t world_lane_open(struct env *env, enum env_lane_kind kind, const char *name
                       struct env_lane **ret, struct err *e)
 {
     struct world *world = world_of(env);
-    struct lane *lane = world_alloc(sizeof *lane);
+    struct lane *lane = must_calloc(1, sizeof *lane);
     lane->base.env = env;
     lane->world = world;
     lane->kind = kind;

@@ -20,6 +20,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/must.h"
+
 /* The highest 1/FILE_SHARE_DIVISOR of all descriptors is reserved for files. */
 enum { BACKLOG = 1024, ACCEPTS_PER_EVENT = 64, PAUSE_NS = 100000000, FILE_SHARE_DIVISOR = 8 };
 
@@ -255,7 +257,7 @@ err_t world_listen(struct env *env, const char *address,
                         address);
     if (rc != ERR_OK)
         return rc;
-    struct listener *l = world_alloc(sizeof *l);
+    struct listener *l = must_calloc(1, sizeof *l);
     l->base.env = env;
     l->world = world_of(env);
     l->fd = fd;

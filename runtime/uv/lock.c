@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 struct lock {
     struct env_lock base;
     pthread_mutex_t mutex;
@@ -19,7 +21,7 @@ static struct lock *lock_of(struct env_lock *base)
 err_t world_lock_new(struct env *env, struct env_lock **ret, struct err *e)
 {
     (void)e;
-    struct lock *lock = world_alloc(sizeof *lock);
+    struct lock *lock = must_calloc(1, sizeof *lock);
     lock->base.env = env;
     pthread_condattr_t attr;
     pthread_condattr_init(&attr);

@@ -13,6 +13,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/must.h"
+
 enum {
     /* with more pending bytes than this, the stream writes at once, not at the end of the turn */
     EAGER_BYTES = 128 * 1024,
@@ -204,12 +206,7 @@ void world_stream_write(struct env_stream *base, const struct bytes *iov, unsign
         world_write_done(world_of_stream(s), write, s->closing ? ERR_CLOSED : s->write_rc);
         return;
     }
-    if (s->iov_len + n > s->iov_cap) {
-        s->iov_cap = 2 * (s->iov_len + n);
-        s->iov = realloc(s->iov, s->iov_cap * sizeof s->iov[0]);
-        if (s->iov == NULL)
-            abort();
-    }
+    must_grow(s->iov, s->iov_cap, s->iov_len + n);
     for (unsigned i = 0; i < n; i++) {
         if (iov[i].len == 0)
             continue;
@@ -322,7 +319,7 @@ void world_stream_resume(struct env_stream *base)
 
 struct world_stream *world_stream_new(struct world *world, enum world_stream_kind kind)
 {
-    struct world_stream *s = world_alloc(sizeof *s);
+    struct world_stream *s = must_calloc(1, sizeof *s);
     s->base.env = &world->env;
     s->is_unix = kind == WORLD_UNIX;
     list_init(&s->dirty);

@@ -20,6 +20,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/must.h"
+
 enum { ROUNDS_MAX = 4 };
 
 struct signal_watch {
@@ -29,14 +31,6 @@ struct signal_watch {
     void (*fired)(void *user, int signum);
     void *user;
 };
-
-void *world_alloc(size_t len)
-{
-    void *p = calloc(1, len);
-    if (p == NULL)
-        abort();
-    return p;
-}
 
 /* ---- Clocks and random numbers ---- */
 
@@ -303,7 +297,7 @@ static void on_signal(uv_signal_t *handle, int signum)
 err_t world_on_signal(struct world *world, int signum, void (*fired)(void *user, int signum),
                       void *user, struct err *e)
 {
-    struct signal_watch *watch = world_alloc(sizeof *watch);
+    struct signal_watch *watch = must_calloc(1, sizeof *watch);
     watch->world = world;
     watch->fired = fired;
     watch->user = user;
@@ -376,7 +370,7 @@ static const struct env_ops ops = {
 
 err_t world_open(const struct world_config *config, struct world **ret, struct err *e)
 {
-    struct world *world = world_alloc(sizeof *world);
+    struct world *world = must_calloc(1, sizeof *world);
     if (config != NULL)
         world->config = *config;
     world->env.ops = &ops;

@@ -61,8 +61,6 @@ static inline bool world_on_loop(const struct world *world)
     return pthread_equal(world->thread, pthread_self());
 }
 
-void *world_alloc(size_t len); /* zeroed; aborts if out of memory, so only for small objects */
-
 /* world.c */
 void world_queue_add(world_queue *queue, struct env_job *job);
 struct env_job *world_queue_take(world_queue *queue); /* all jobs, the oldest first */

@@ -17,6 +17,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/must.h"
 #include "search.h"
 
 enum {
@@ -28,15 +29,9 @@ enum {
     CORE_MAX = 40,      /* operations of the core to show */
 };
 
-#define ADD(out, ...)                                                                              \
-    do {                                                                                           \
-        if (buf_printf(out, __VA_ARGS__) != ERR_OK)                                                \
-            abort();                                                                               \
-    } while (0)
-
 static struct model copy_of(const struct model *m)
 {
-    struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
+    struct model_op *ops = must_calloc(m->count, sizeof *ops);
     memcpy(ops, m->ops, m->count * sizeof *ops);
     struct model copy;
     model_with_ops(&copy, m, ops, m->count);
@@ -99,7 +94,7 @@ static int by_call(const void *one, const void *other)
  * become undetermined. */
 static struct model prefix_until(const struct model *m, uint64_t until)
 {
-    struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
+    struct model_op *ops = must_calloc(m->count, sizeof *ops);
     size_t count = 0;
     for (size_t i = 0; i < m->count; i++) {
         if (m->ops[i].call > until)
@@ -119,7 +114,7 @@ static struct model prefix_until(const struct model *m, uint64_t until)
  * such a prefix, because the whole history is not linearizable. */
 static uint64_t find_end_of_impossible_prefix(const struct model *m, struct search_limits *limits)
 {
-    uint64_t *returns = calloc_or_abort(m->count, sizeof *returns);
+    uint64_t *returns = must_calloc(m->count, sizeof *returns);
     size_t count = 0;
     for (size_t i = 0; i < m->count; i++)
         if (is_answered(&m->ops[i]))
@@ -157,7 +152,7 @@ static int by_number(const void *one, const void *other)
  * writes replaced, `*count` is 0. The caller frees the result. */
 static struct version *list_versions(const struct model *m, size_t *count)
 {
-    struct version *versions = calloc_or_abort(m->count, sizeof *versions);
+    struct version *versions = must_calloc(m->count, sizeof *versions);
     *count = 0;
     for (size_t i = 0; i < m->count; i++) {
         if (!is_answered(&m->ops[i]) || model_is_read(&m->ops[i]))
@@ -180,7 +175,7 @@ static struct version *list_versions(const struct model *m, size_t *count)
 static struct model version_range(const struct model *m, const struct model_op *first,
                                   uint64_t above, uint64_t to)
 {
-    struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
+    struct model_op *ops = must_calloc(m->count, sizeof *ops);
     size_t count = 0;
     for (size_t i = 0; i < m->count; i++) {
         struct model_op op = m->ops[i];
@@ -276,7 +271,7 @@ static void narrow_versions(struct model *m, struct search_limits *limits)
  * marked in `dropped`. The caller frees the result. */
 static uint32_t *count_readers(const struct model *m, const bool *dropped)
 {
-    uint32_t *readers = calloc_or_abort(m->values, sizeof *readers);
+    uint32_t *readers = must_calloc(m->values, sizeof *readers);
     uint64_t value;
     for (size_t i = 0; i < m->count; i++)
         if (!dropped[i] && is_answered(&m->ops[i]) && model_required_state(m, &m->ops[i], &value))
@@ -317,11 +312,11 @@ static size_t drop_writes(const struct model *m, size_t from, size_t to, bool *d
  * true. */
 static bool try_without(struct model *m, size_t from, size_t to, struct search_limits *limits)
 {
-    bool *dropped = calloc_or_abort(m->count, sizeof *dropped);
+    bool *dropped = must_calloc(m->count, sizeof *dropped);
     bool smaller = false;
     size_t count = drop_reads(m, from, to, dropped);
     if (count + drop_writes(m, from, to, dropped) > 0) {
-        struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
+        struct model_op *ops = must_calloc(m->count, sizeof *ops);
         count = 0;
         for (size_t i = 0; i < m->count; i++)
             if (!dropped[i])
@@ -367,17 +362,17 @@ static void print_row(const struct history *h, uint32_t number, bool last, struc
     history_print_answer(h, op, &answer);
     if (history_is_answered(op->outcome))
         snprintf(returned, sizeof returned, "%" PRIu64, op->ret);
-    ADD(out, "  %c %8" PRIu32 " %8" PRIu64 " %16" PRIu64 " %16s  %-32.*s %.*s\n", last ? '>' : ' ',
-        number, op->client, op->call, returned, (int)call.len, (const char *)call.data,
-        (int)answer.len, (const char *)answer.data);
+    must_printf(out, "  %c %8" PRIu32 " %8" PRIu64 " %16" PRIu64 " %16s  %-32.*s %.*s\n",
+                last ? '>' : ' ', number, op->client, op->call, returned, (int)call.len,
+                (const char *)call.data, (int)answer.len, (const char *)answer.data);
     buf_free(&call);
     buf_free(&answer);
 }
 
 static void print_head(struct buf *out)
 {
-    ADD(out, "    %8s %8s %16s %16s  %-32s %s\n", "number", "client", "called", "returned",
-        "operation", "answer");
+    must_printf(out, "    %8s %8s %16s %16s  %-32s %s\n", "number", "client", "called", "returned",
+                "operation", "answer");
 }
 
 /* Returns true if some answer in the model shows the value of this write. */
@@ -405,18 +400,18 @@ static void print_core(const struct history *h, const struct model *core, uint32
     for (size_t i = 0; i < core->count; i++)
         count += is_shown(core, &core->ops[i]);
     omitted = count > CORE_MAX ? count - CORE_MAX : 0;
-    ADD(out, "  These operations alone contradict each other:\n");
+    must_printf(out, "  These operations alone contradict each other:\n");
     print_head(out);
     if (omitted > 0)
-        ADD(out, "    %zu, and\n", omitted);
+        must_printf(out, "    %zu, and\n", omitted);
     for (size_t i = 0, index = 0; i < core->count; i++) {
         const struct model_op *op = &core->ops[i];
         if (is_shown(core, op) && index++ >= omitted)
             print_row(h, op->number, op->number == last, out);
     }
     if (count < core->count)
-        ADD(out, "  and %zu unanswered writes that none of these saw do not help.\n",
-            core->count - count);
+        must_printf(out, "  and %zu unanswered writes that none of these saw do not help.\n",
+                    core->count - count);
 }
 
 static bool has_op(const struct model *m, uint32_t number)
@@ -445,14 +440,14 @@ static void print_origin(const struct history *h, const struct model *core, uint
         if (has_op(core, i))
             continue;
         if (outside_core == 0) {
-            ADD(out, "  What number %" PRIu32 " saw is written by:\n", last);
+            must_printf(out, "  What number %" PRIu32 " saw is written by:\n", last);
             print_head(out);
         }
         if (outside_core++ < SHOWN_MAX)
             print_row(h, i, /* last */ false, out);
     }
     if (reader->saw != 0 && writers == 0)
-        ADD(out, "  No operation writes the value that number %" PRIu32 " saw.\n", last);
+        must_printf(out, "  No operation writes the value that number %" PRIu32 " saw.\n", last);
 }
 
 /* Prints the operations that were concurrent with `last` and are not in the core. The loop goes through all operations
@@ -469,14 +464,14 @@ static void print_concurrent(const struct history *h, const struct model *all,
             has_op(core, op->number))
             continue;
         if (count == 0) {
-            ADD(out, "  Also concurrent with number %" PRIu32 ":\n", last->number);
+            must_printf(out, "  Also concurrent with number %" PRIu32 ":\n", last->number);
             print_head(out);
         }
         if (count++ < SHOWN_MAX)
             print_row(h, op->number, /* last */ false, out);
     }
     if (count > SHOWN_MAX)
-        ADD(out, "    and %zu more\n", count - SHOWN_MAX);
+        must_printf(out, "    and %zu more\n", count - SHOWN_MAX);
 }
 
 /* Returns the operation that returned last. Its return is the end of the prefix. */
@@ -499,7 +494,8 @@ void explain(const struct history *h, const struct model *m, uint64_t budget, st
     if (prefix.family == MODEL_VERSIONED)
         narrow_versions(&core, &limits);
     shrink(&core, &limits);
-    ADD(out,
+    must_printf(
+        out,
         "  There is no order of the first %zu of %zu operations, those called until number %" PRIu32
         " returned.\n",
         prefix.count, m->count, last.number);

@@ -3,6 +3,8 @@
 #include <assert.h>
 #include <inttypes.h>
 
+#include "base/must.h"
+
 const char *const history_kind_names[HISTORY_KINDS] = {
     [HISTORY_PUT] = "put",
     [HISTORY_DELETE] = "delete",
@@ -21,7 +23,7 @@ const char *const history_outcome_names[HISTORY_OUTCOMES] = {
 
 struct history *history_new(void)
 {
-    struct history *h = calloc_or_abort(1, sizeof *h);
+    struct history *h = must_calloc(1, sizeof *h);
     texts_init(&h->texts);
     return h;
 }
@@ -127,10 +129,7 @@ static struct history_op *add_op(struct history *h, const struct history_call *c
     err_t rc = history_check_call(call, &e);
     assert(rc == ERR_OK);
     (void)rc;
-    if (h->count == h->cap) {
-        h->cap = h->cap == 0 ? 64 : 2 * h->cap;
-        h->ops = abort_if_null(realloc(h->ops, h->cap * sizeof *h->ops));
-    }
+    must_grow(h->ops, h->cap, h->count + 1);
     struct history_op *op = &h->ops[h->count++];
     *op = (struct history_op){ .client = call->client,
                                .call = call->at,
@@ -201,12 +200,6 @@ size_t history_add(struct history *h, const struct history_call *call,
 
 enum { SHOWN_MAX = 24 }; /* bytes of a key or value */
 
-#define ADD(out, ...)                                                                              \
-    do {                                                                                           \
-        if (buf_printf(out, __VA_ARGS__) != ERR_OK)                                                \
-            abort();                                                                               \
-    } while (0)
-
 static bool is_printable(struct bytes b)
 {
     for (size_t i = 0; i < b.len; i++)
@@ -219,15 +212,15 @@ void history_print_bytes(struct bytes b, struct buf *out)
 {
     struct bytes shown = { b.data, b.len <= SHOWN_MAX ? b.len : SHOWN_MAX };
     if (is_printable(shown)) {
-        ADD(out, "\"%.*s\"", (int)shown.len, (const char *)shown.data);
+        must_printf(out, "\"%.*s\"", (int)shown.len, (const char *)shown.data);
     } else {
-        ADD(out, "x'");
+        must_printf(out, "x'");
         for (size_t i = 0; i < shown.len; i++)
-            ADD(out, "%02x", shown.data[i]);
-        ADD(out, "'");
+            must_printf(out, "%02x", shown.data[i]);
+        must_printf(out, "'");
     }
     if (b.len > shown.len)
-        ADD(out, "... (%zu bytes)", b.len);
+        must_printf(out, "... (%zu bytes)", b.len);
 }
 
 static void print_text(const struct history *h, uint32_t id, struct buf *out)
@@ -237,25 +230,25 @@ static void print_text(const struct history *h, uint32_t id, struct buf *out)
 
 void history_print_call(const struct history *h, const struct history_op *op, struct buf *out)
 {
-    ADD(out, "%s(", history_kind_names[op->kind]);
+    must_printf(out, "%s(", history_kind_names[op->kind]);
     if (op->kind == HISTORY_CAS || (op->kind == HISTORY_CAS_DELETE && op->conditional))
-        ADD(out, "expected %" PRIu64 "%s", op->expected, op->value != 0 ? ", " : "");
+        must_printf(out, "expected %" PRIu64 "%s", op->expected, op->value != 0 ? ", " : "");
     if (op->wanted != 0) {
         print_text(h, op->wanted, out);
-        ADD(out, ", ");
+        must_printf(out, ", ");
     }
     if (op->value != 0)
         print_text(h, op->value, out);
-    ADD(out, ")");
+    must_printf(out, ")");
 }
 
 void history_print_answer(const struct history *h, const struct history_op *op, struct buf *out)
 {
-    ADD(out, "%s", history_outcome_names[op->outcome]);
+    must_printf(out, "%s", history_outcome_names[op->outcome]);
     if (op->has_version)
-        ADD(out, ", version %" PRIu64 "%s", op->version, op->absent ? " (absent)" : "");
+        must_printf(out, ", version %" PRIu64 "%s", op->version, op->absent ? " (absent)" : "");
     if (op->saw != 0) {
-        ADD(out, ", ");
+        must_printf(out, ", ");
         print_text(h, op->saw, out);
     }
 }

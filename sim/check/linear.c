@@ -3,6 +3,7 @@
 
 #include <assert.h>
 
+#include "base/must.h"
 #include "explain.h"
 #include "search.h"
 
@@ -27,8 +28,8 @@ static size_t register_of(const struct history_op *op)
 static void group_by_register(const struct history *h, struct registers *r)
 {
     r->count = 2 * ((size_t)h->texts.count + 1);
-    r->ends = calloc_or_abort(r->count + 1, sizeof *r->ends);
-    r->numbers = calloc_or_abort(h->count, sizeof *r->numbers);
+    r->ends = must_calloc(r->count + 1, sizeof *r->ends);
+    r->numbers = must_calloc(h->count, sizeof *r->numbers);
     /* a counting sort */
     for (size_t i = 0; i < h->count; i++)
         r->ends[register_of(&h->ops[i]) + 1]++;
@@ -100,7 +101,7 @@ enum linear_verdict linear_check(const struct history *h, const struct linear_op
     count_ops(h, ret);
     group_by_register(h, &r);
     model_value_map_init(&c.value_map, h);
-    ret->registers = calloc_or_abort(r.count, sizeof *ret->registers);
+    ret->registers = must_calloc(r.count, sizeof *ret->registers);
     for (size_t k = 0; k < r.count; k++) {
         size_t from = k > 0 ? r.ends[k - 1] : 0;
         if (r.ends[k] == from)

@@ -1,5 +1,6 @@
 #include "memo.h"
 
+#include "base/must.h"
 #include "texts.h"
 
 enum { CAP_MIN = 1024 };
@@ -34,7 +35,7 @@ static void grow(struct memo *m)
 {
     struct memo old = *m;
     m->cap = old.cap == 0 ? CAP_MIN : 2 * old.cap;
-    m->table = calloc_or_abort(m->cap, sizeof *m->table);
+    m->table = must_calloc(m->cap, sizeof *m->table);
     for (size_t i = 0; i < old.cap; i++)
         if ((old.table[i].a | old.table[i].b) != 0)
             m->table[slot_of(m, old.table[i])] = old.table[i];

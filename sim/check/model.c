@@ -2,14 +2,15 @@
 
 #include <assert.h>
 
+#include "base/must.h"
+
 /* ---- Values -------------------------------------------------------------------------------- */
 
 void model_value_map_init(struct model_value_map *value_map, const struct history *h)
 {
     size_t texts = h->texts.count + 1;
-    *value_map =
-        (struct model_value_map){ .local = calloc_or_abort(texts, sizeof *value_map->local),
-                                  .owner = calloc_or_abort(texts, sizeof *value_map->owner) };
+    *value_map = (struct model_value_map){ .local = must_calloc(texts, sizeof *value_map->local),
+                                           .owner = must_calloc(texts, sizeof *value_map->owner) };
 }
 
 void model_value_map_free(struct model_value_map *value_map)
@@ -114,7 +115,7 @@ static struct write_identity write_identity_of(const struct model_op *op, uint32
 static void find_identical_writes(struct model *m)
 {
     struct map seen;
-    struct write_identity *all = calloc_or_abort(m->count, sizeof *all);
+    struct write_identity *all = must_calloc(m->count, sizeof *all);
     map_init(&seen, /* seed */ 1);
     for (uint32_t i = 0; i < m->count; i++) {
         struct model_op *op = &m->ops[i];
@@ -127,8 +128,8 @@ static void find_identical_writes(struct model *m)
         const struct write_identity *before = map_get(&seen, key);
         if (before != NULL)
             op->first_identical = before->first;
-        else if (map_put(&seen, key, &all[i], NULL) != ERR_OK)
-            abort();
+        else
+            must(map_put(&seen, key, &all[i], NULL));
     }
     map_free(&seen);
     free(all);
@@ -149,7 +150,7 @@ static void infer_versions(struct model *m)
 {
     if (m->family != MODEL_VERSIONED)
         return;
-    struct origin *origins = calloc_or_abort(m->values, sizeof *origins);
+    struct origin *origins = must_calloc(m->values, sizeof *origins);
     for (size_t i = 0; i < m->count; i++) {
         struct model_op *op = &m->ops[i];
         if (!model_is_read(op))
@@ -172,7 +173,7 @@ void model_build(struct model *m, const struct history *h, const uint32_t *numbe
                  struct model_value_map *value_map)
 {
     *m = (struct model){ .family = family_of(h, numbers, count),
-                         .ops = calloc_or_abort(count, sizeof *m->ops),
+                         .ops = must_calloc(count, sizeof *m->ops),
                          .values = MODEL_UNSEEN + 1,
                          .texts = &h->texts };
     texts_init(&m->appended);
@@ -273,9 +274,8 @@ static struct bytes text_of(const struct model *m, uint32_t id)
 static uint32_t append_texts(struct model *m, uint32_t front, uint32_t back)
 {
     struct buf whole = { 0 };
-    if (buf_append(&whole, text_of(m, front)) != ERR_OK ||
-        buf_append(&whole, text_of(m, back)) != ERR_OK)
-        abort();
+    must_append(&whole, text_of(m, front));
+    must_append(&whole, text_of(m, back));
     uint32_t id = texts_find(m->texts, buf_bytes(&whole));
     if (id == 0)
         id = m->texts->count + texts_add(&m->appended, buf_bytes(&whole));

@@ -42,6 +42,7 @@
 
 #include <assert.h>
 
+#include "base/must.h"
 #include "memo.h"
 
 /* Flags of an operation in `search.trail`. */
@@ -177,7 +178,7 @@ static size_t list_events(struct search *s, struct event *events)
 /* Fills the list at the start of the search. */
 static void make_list(struct search *s)
 {
-    struct event *events = calloc_or_abort(2 * s->m->count, sizeof *events);
+    struct event *events = must_calloc(2 * s->m->count, sizeof *events);
     size_t count = list_events(s, events);
     uint32_t last = 0;
     for (size_t i = 0; i < count; i++) {
@@ -357,11 +358,7 @@ static bool take_write(struct search *s, uint32_t i)
 
 static void add_candidate(struct search *s, uint32_t i)
 {
-    if (s->candidates_len == s->candidates_cap) {
-        s->candidates_cap = 2 * s->candidates_cap + 64;
-        s->candidates =
-            abort_if_null(realloc(s->candidates, s->candidates_cap * sizeof *s->candidates));
-    }
+    must_grow(s->candidates, s->candidates_cap, s->candidates_len + 1);
     s->candidates[s->candidates_len++] = i;
 }
 
@@ -472,10 +469,7 @@ static void sort_candidates(struct search *s, size_t from)
 /* Adds a frame for the current search state. Its candidates are the writes that may come next. */
 static void push_frame(struct search *s)
 {
-    if (s->depth == s->frames_cap) {
-        s->frames_cap = 2 * s->frames_cap + 64;
-        s->frames = abort_if_null(realloc(s->frames, s->frames_cap * sizeof *s->frames));
-    }
+    must_grow(s->frames, s->frames_cap, s->depth + 1);
     size_t from = s->candidates_len;
     uint32_t first_return = collect_enabled(s);
     if (s->m->family == MODEL_PLAIN)
@@ -514,7 +508,7 @@ static void verify_order(struct search *s)
 {
     struct model *m = s->m;
     struct model_state state = m->start;
-    bool *in_order = calloc_or_abort(m->count, sizeof *in_order);
+    bool *in_order = must_calloc(m->count, sizeof *in_order);
     for (size_t at = 0; at < s->trail_len; at++) {
         uint32_t i = s->trail[at];
         if (i & WITHOUT_EFFECT)
@@ -548,20 +542,19 @@ static void search_begin(struct search *s, struct model *m)
     *s = (struct search){ .m = m, .state = m->start };
     /* n writes make at most n versions after the first one */
     s->value_count = m->family == MODEL_VERSIONED ? n + 1 : m->values;
-    s->next = calloc_or_abort(2 * n + 1, sizeof *s->next);
-    s->prev = calloc_or_abort(2 * n + 1, sizeof *s->prev);
-    s->needs = calloc_or_abort(n, sizeof *s->needs);
-    s->readers = calloc_or_abort(s->value_count, sizeof *s->readers);
-    s->writers = calloc_or_abort(s->value_count, sizeof *s->writers);
-    s->expiring_first = calloc_or_abort(s->value_count, sizeof *s->expiring_first);
-    s->expiring_next = calloc_or_abort(n, sizeof *s->expiring_next);
-    s->lifted = calloc_or_abort(n, sizeof *s->lifted);
-    s->trail = calloc_or_abort(n, sizeof *s->trail);
-    s->identical_generation = calloc_or_abort(n, sizeof *s->identical_generation);
-    s->identical_at = calloc_or_abort(n, sizeof *s->identical_at);
-    s->enabled_reads_generation =
-        calloc_or_abort(s->value_count, sizeof *s->enabled_reads_generation);
-    s->enabled_reads = calloc_or_abort(s->value_count, sizeof *s->enabled_reads);
+    s->next = must_calloc(2 * n + 1, sizeof *s->next);
+    s->prev = must_calloc(2 * n + 1, sizeof *s->prev);
+    s->needs = must_calloc(n, sizeof *s->needs);
+    s->readers = must_calloc(s->value_count, sizeof *s->readers);
+    s->writers = must_calloc(s->value_count, sizeof *s->writers);
+    s->expiring_first = must_calloc(s->value_count, sizeof *s->expiring_first);
+    s->expiring_next = must_calloc(n, sizeof *s->expiring_next);
+    s->lifted = must_calloc(n, sizeof *s->lifted);
+    s->trail = must_calloc(n, sizeof *s->trail);
+    s->identical_generation = must_calloc(n, sizeof *s->identical_generation);
+    s->identical_at = must_calloc(n, sizeof *s->identical_at);
+    s->enabled_reads_generation = must_calloc(s->value_count, sizeof *s->enabled_reads_generation);
+    s->enabled_reads = must_calloc(s->value_count, sizeof *s->enabled_reads);
     find_needs(s);
     init_versions(s);
     for (uint32_t i = 0; i < n; i++)

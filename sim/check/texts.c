@@ -2,6 +2,8 @@
 
 #include <assert.h>
 
+#include "base/must.h"
+
 struct text {
     size_t len;
     uint32_t id;
@@ -33,7 +35,7 @@ uint32_t texts_find(const struct texts *t, struct bytes text)
 
 static struct text *text_new(struct bytes from, uint32_t id)
 {
-    struct text *text = abort_if_null(malloc(sizeof *text + from.len));
+    struct text *text = must_malloc(sizeof *text + from.len);
     text->len = from.len;
     text->id = id;
     if (from.len > 0)
@@ -46,13 +48,9 @@ uint32_t texts_add(struct texts *t, struct bytes text)
     uint32_t id = texts_find(t, text);
     if (id != 0)
         return id;
-    if (t->count == t->cap) {
-        t->cap = t->cap == 0 ? 64 : 2 * t->cap;
-        t->items = abort_if_null(realloc(t->items, t->cap * sizeof(struct text *)));
-    }
+    must_grow(t->items, t->cap, t->count + 1);
     struct text *added = text_new(text, t->count + 1);
-    if (map_put(&t->map, bytes_from(added->data, added->len), added, NULL) != ERR_OK)
-        abort();
+    must(map_put(&t->map, bytes_from(added->data, added->len), added, NULL));
     t->items[t->count++] = added;
     return added->id;
 }

@@ -5,8 +5,6 @@
  * When memory runs out, the program is aborted: a checker without memory cannot give a verdict. */
 #pragma once
 
-#include <stdlib.h>
-
 #include "base/map.h"
 
 struct texts {
@@ -23,17 +21,3 @@ uint32_t texts_add(struct texts *t, struct bytes text);
 uint32_t texts_find(const struct texts *t, struct bytes text);
 /* Returns the bytes with this id, valid as long as `t`. */
 struct bytes texts_get(const struct texts *t, uint32_t id);
-
-/* Returns `memory`, or aborts if it is NULL. */
-static inline void *abort_if_null(void *memory)
-{
-    if (memory == NULL)
-        abort();
-    return memory;
-}
-
-/* Allocates `count` zeroed objects, at least one. */
-static inline void *calloc_or_abort(size_t count, size_t size)
-{
-    return abort_if_null(calloc(count > 0 ? count : 1, size));
-}

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum { CLIENTS = 16, KEYS = 64 };
 
 struct write {
@@ -33,9 +35,7 @@ struct writes {
 
 struct writes *writes_new(void)
 {
-    struct writes *w = calloc(1, sizeof *w);
-    if (w == NULL)
-        abort();
+    struct writes *w = must_calloc(1, sizeof *w);
     return w;
 }
 
@@ -62,12 +62,7 @@ static const struct write *write_by_number(const struct writes *w, uint64_t numb
 uint64_t writes_begin(struct writes *w, struct writes_key key, bool deletes, uint64_t batch)
 {
     assert(key.client < CLIENTS && key.key < KEYS);
-    if (w->count == w->cap) {
-        w->cap = 2 * w->cap + 256;
-        w->all = realloc(w->all, w->cap * sizeof *w->all);
-        if (w->all == NULL)
-            abort();
-    }
+    must_grow(w->all, w->cap, w->count + 1);
     w->all[w->count++] = (struct write){ .key = key,
                                          .deletes = deletes,
                                          .batch = batch,

@@ -3,10 +3,10 @@
 #include "sim_cluster/cluster.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/test.h"
 #include "pd/pd.h"
 
-#define SECOND UINT64_C(1000000000)
 enum { STORES = 3, FOURTH = STORES, WAIT_S = 60 };
 
 /* Starts three stores. If `fourth` is not NULL, starts a fourth node with this role, which joins them. `log` receives

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "backup/row.h"
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/pb.h"
 #include "base/test.h"
@@ -23,8 +24,6 @@
 #include "sim_world/disk.h"
 #include "storage/store.h"
 
-#define SECOND UINT64_C(1000000000)
-#define MS     UINT64_C(1000000)
 /* EVENTUAL and RESTORING are ids of namespaces. */
 enum { NODES = 4, EVENTUAL = 2, RESTORING = 3, PAIRS = 6, BACKUPS = 8 };
 

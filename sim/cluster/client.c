@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/adminpb.h"
 #include "fields/kvrpc.h"
@@ -13,7 +15,6 @@
 #include "net/method.h"
 #include "net/zone.h"
 
-#define MS UINT64_C(1000000)
 static const uint64_t connect_timeout = 1000 * MS, backoff_min = 50 * MS, backoff_max = 400 * MS;
 
 enum { READ_BYTES = 8192 }; /* bytes for each read from a connection */
@@ -222,9 +223,8 @@ static void outgoing_done(struct env_write *write, err_t rc)
 
 static void conn_send(struct conn *conn, const struct net_frame *f)
 {
-    struct outgoing *o = calloc(1, sizeof *o);
-    if (o == NULL || net_frame_append(&o->bytes, f) != ERR_OK)
-        abort();
+    struct outgoing *o = must_calloc(1, sizeof *o);
+    must(net_frame_append(&o->bytes, f));
     o->write.done = outgoing_done;
     list_push_back(&conn->writes, &o->link);
     struct bytes iov = buf_bytes(&o->bytes);
@@ -443,9 +443,7 @@ static struct env_room conn_room(void *user, size_t suggested)
 {
     struct conn *conn = user;
     (void)suggested;
-    uint8_t *room = buf_reserve(&conn->in, READ_BYTES);
-    if (room == NULL)
-        abort();
+    uint8_t *room = must_have(buf_reserve(&conn->in, READ_BYTES));
     return (struct env_room){ room, READ_BYTES };
 }
 

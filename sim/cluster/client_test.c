@@ -1,13 +1,11 @@
 /* The simulated client against fake servers whose responses the test chooses. */
 #include "sim_cluster/client.h"
 
+#include "base/duration.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "net/rpc.h"
 #include "sim_world/world.h"
-
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
 
 /* ---- A server whose answers are set by the test ---- */
 

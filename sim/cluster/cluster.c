@@ -7,12 +7,11 @@
 #include <string.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
 #include "storage/engine_mem.h"
 
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
 enum { MACHINES_MAX = SIM_CLUSTER_NODES_MAX + SIM_CLUSTER_CLIENTS_MAX, PPM = 1000000 };
 
 /* Interval of check_machine(). */

@@ -3,14 +3,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "command.h"
 #include "disaster_rows.h"
 #include "recover/run.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
-
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
 
 enum { RUNS_MAX = 5 }; /* of flotilla recover */
 

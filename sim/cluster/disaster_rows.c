@@ -7,13 +7,12 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/hex.h"
+#include "base/must.h"
 #include "region/region.h"
 #include "sim_cluster/side.h"
 #include "storage/rows.h"
-
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
 
 enum { KEYS = 16, KEY_BYTES = 4 + 4, REPLICAS_MAX = 512, WRITES_MAX = 1 << 16, WAIT_SECONDS = 60 };
 
@@ -136,9 +135,8 @@ static void add_row(struct row_reader *reader, struct bytes key, bool versioned)
     if (read_row(reader->store, key, versioned, &row.version, &value))
         row.value = digest_of(buf_bytes(&value));
     buf_free(&value);
-    rows->items = realloc(rows->items, (rows->count + 1) * sizeof row);
-    if (rows->items == NULL || buf_append(&row.key, key) != ERR_OK)
-        abort();
+    rows->items = must_realloc(rows->items, (rows->count + 1) * sizeof row);
+    must_append(&row.key, key);
     rows->items[rows->count++] = row;
 }
 
@@ -208,10 +206,9 @@ static void read_rows(const struct replicas *all, struct rows *ret)
     for (const struct replica *r = first; r != NULL;
          r = r->info.end_unbounded ? NULL : leader_of(all, r->info.end)) {
         struct storage_range range = { r->info.start, r->info.end, r->info.end_unbounded, 0 };
-        if (storage_each_key(r->store, &range, add_key,
-                             &(struct row_reader){ r->store, first->store, ret },
-                             &(struct err){ 0 }) != ERR_OK)
-            abort(); /* the disk has no faults */
+        must(storage_each_key(r->store, &range, add_key,
+                              &(struct row_reader){ r->store, first->store, ret },
+                              &(struct err){ 0 }));
     }
 }
 
@@ -377,8 +374,7 @@ static bool loses(const struct disaster_rows *d, const struct recover_plan *plan
 {
     struct buf hex = { 0 };
     bool shown = false;
-    if (hex_encode(key, &hex) != ERR_OK)
-        abort();
+    must(hex_encode(key, &hex));
     for (const struct recover_range *r = plan->missing; r < plan->missing + plan->missing_count;
          r++)
         shown = shown || (bytes_compare(r->start, buf_bytes(&hex)) <= 0 &&

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
 #include "net/method.h"
@@ -142,12 +143,6 @@ bool message_decode_status(struct bytes in, struct message_status *s)
     return in.len == 0;
 }
 
-static void append(struct buf *to, struct bytes from)
-{
-    if (buf_append(to, from) != ERR_OK)
-        abort();
-}
-
 /* Decodes a result of a batch, and stores it in the next command: results have the order of the commands. Returns false
  * if the result is invalid, or there is no command left. */
 static bool decode_result(struct sim_client_op *op, struct bytes in)
@@ -180,7 +175,7 @@ static void decode_page(struct sim_client_op *op, const struct pb_field *f)
     if (f->number == PB_RAW_SCAN_RESPONSE_MORE)
         op->more = f->value != 0;
     if (f->number == PB_RAW_SCAN_RESPONSE_NEXT_KEY)
-        append(&op->next, f->bytes);
+        must_append(&op->next, f->bytes);
     if (f->number == PB_RAW_SCAN_RESPONSE_HLC)
         op->hlc = f->value;
 }
@@ -202,7 +197,7 @@ bool message_decode_field(struct sim_client_op *op, const struct pb_field *f)
         if (f->number == PB_CAS_GET_RESPONSE_FOUND)
             op->found = f->value != 0;
         else if (f->number == (is_raw ? PB_RAW_GET_RESPONSE_VALUE : PB_CAS_GET_RESPONSE_VALUE))
-            append(&op->result, f->bytes);
+            must_append(&op->result, f->bytes);
         else if (f->number == PB_CAS_GET_RESPONSE_VERSION)
             op->version = f->value;
         if (f->number == (is_raw ? PB_RAW_GET_RESPONSE_HLC : PB_CAS_GET_RESPONSE_HLC))

@@ -1,7 +1,7 @@
 /* For tests of namespaces: starts a simulated cluster with a second namespace, finds leaders, and changes regions. */
 
-#define SECOND UINT64_C(1000000000)
-#define MS     UINT64_C(1000000)
+#include "base/duration.h"
+
 enum { NS = 2 /* id of the second namespace */, NO_NODE = SIM_CLUSTER_NODES_MAX };
 
 /* ---- Clusters ------------------------------------------------------------------------------- */

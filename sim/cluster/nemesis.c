@@ -1,14 +1,12 @@
 /* Attacks: for each kind, the functions that begin and end it. nemesis.h has an overview. */
 #include "sim_cluster/nemesis.h"
 
+#include "base/duration.h"
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
 
 #include <assert.h>
 #include <stdlib.h>
-
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
 
 /* The kinds of attacks. The table `kinds` describes them. */
 enum kind_number {

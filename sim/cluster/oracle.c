@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "workload_int.h"
 
 /* The timestamps that one call got. */
@@ -19,9 +20,7 @@ struct oracle {
 
 struct oracle *oracle_new(void)
 {
-    struct oracle *o = calloc(1, sizeof *o);
-    if (o == NULL)
-        abort();
+    struct oracle *o = must_calloc(1, sizeof *o);
     return o;
 }
 
@@ -35,12 +34,7 @@ void oracle_free(struct oracle *o)
 void oracle_record(struct oracle *o, uint64_t first, uint64_t count, uint64_t called,
                    uint64_t returned)
 {
-    if (o->count == o->cap) {
-        o->cap = 2 * o->cap + 64;
-        o->all = realloc(o->all, o->cap * sizeof *o->all);
-        if (o->all == NULL)
-            abort();
-    }
+    must_grow(o->all, o->cap, o->count + 1);
     o->all[o->count++] = (struct allocation){ first, count, called, returned };
 }
 
@@ -68,9 +62,7 @@ static int by_returned(const void *a, const void *b)
 static bool check_order(const struct oracle *o, struct buf *why)
 {
     /* the same calls, sorted by the time when they returned */
-    const struct allocation **returned = calloc(o->count + 1, sizeof *returned);
-    if (returned == NULL)
-        abort();
+    const struct allocation **returned = must_calloc(o->count + 1, sizeof *returned);
     for (size_t i = 0; i < o->count; i++)
         returned[i] = &o->all[i];
     qsort(returned, o->count, sizeof *returned, by_returned);

@@ -3,6 +3,7 @@
 #include "sim_cluster/cluster.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/pb.h"
 #include "base/prng.h"
 #include "base/test.h"
@@ -15,7 +16,6 @@
 #include "script/script.h"
 #include "storage/store.h"
 
-#define SECOND UINT64_C(1000000000)
 enum { KEYS = 12, WAIT_S = 300 };
 
 /* ---- A client ----------------------------------------------------------------------------- */

@@ -5,12 +5,12 @@
 #include <string.h>
 
 #include "backup/row.h"
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/keys.h"
+#include "base/must.h"
 #include "base/tso.h"
 #include "workload_int.h"
-
-#define MS UINT64_C(1000000)
 
 /* ---- Values ------------------------------------------------------------------------------------------------- */
 
@@ -32,9 +32,7 @@ void record_make_value(const struct workload *w, uint64_t number, struct buf *ou
 {
     size_t padding = padding_length(w, number);
     buf_clear(out);
-    uint8_t *to = buf_reserve(out, NUMBER_BYTES + padding);
-    if (to == NULL)
-        abort();
+    uint8_t *to = must_have(buf_reserve(out, NUMBER_BYTES + padding));
     memcpy(to, &number, NUMBER_BYTES);
     for (size_t i = 0; i < padding; i++)
         to[NUMBER_BYTES + i] = padding_byte(number, i);

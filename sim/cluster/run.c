@@ -1,15 +1,13 @@
 /* Executes one run. run.h has an overview. */
 #include "sim_cluster/run.h"
 
+#include "base/duration.h"
 #include "sim_cluster/replicas.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
 
 static const uint64_t step_ns = 20 * MS;
 /* How long the stages after the last fault may take. Election timeouts are 1 to 2 s, so there is time for many

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "assert/assertion_row.h"
+#include "base/must.h"
 #include "fields/assertpb.h"
 #include "sim_storm/limits.h"
 
@@ -116,9 +117,7 @@ static size_t sign_next(struct assertions *a)
                                    .payload = bytes_from(payload, len) };
     if (a->count == 0)
         sign_key_make(&a->key, (const uint8_t[SIGN_SEED_SIZE]){ 1 });
-    a->all = realloc(a->all, (a->count + 1) * sizeof *a->all);
-    if (a->all == NULL)
-        abort();
+    a->all = must_realloc(a->all, (a->count + 1) * sizeof *a->all);
     a->all[a->count] = (struct statement){ 0 };
     if (assertion_sign(&statement, &a->key, &a->all[a->count].record) != ASSERTION_NONE)
         abort();

@@ -10,6 +10,7 @@
 
 #include "base/digest.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "decode/message.h"
 #include "fields/backuppb.h"
 #include "fields/kvrpc.h"
@@ -36,12 +37,6 @@ struct backups {
 static struct backups *backups_of(struct side_load *load)
 {
     return container_of(load, struct backups, load);
-}
-
-static void append(struct buf *to, struct bytes from)
-{
-    if (buf_append(to, from) != ERR_OK)
-        abort();
 }
 
 /* ---- Backups ------------------------------------------------------------------------------------------------- */
@@ -103,7 +98,7 @@ static void was_read(struct side_load *load, size_t item, err_t rc, struct bytes
         end(b);
         return;
     }
-    append(&b->backup.rows, side_field(response, PB_BACKUP_READ_RESPONSE_ROWS).bytes);
+    must_append(&b->backup.rows, side_field(response, PB_BACKUP_READ_RESPONSE_ROWS).bytes);
     b->region += next.len == 0;
     read_on(b, next);
 }
@@ -118,7 +113,7 @@ static void begun(struct side_load *load, size_t item, err_t rc, struct bytes re
     b->backup.stamp = side_field(response, PB_BACKUP_BEGIN_RESPONSE_STAMP).value;
     buf_clear(&b->backup.rows);
     buf_clear(&b->parts);
-    append(&b->parts, response);
+    must_append(&b->parts, response);
     b->later = buf_bytes(&b->parts);
     b->region = b->regions = 0;
     read_on(b, (struct bytes){ 0 });
@@ -152,8 +147,7 @@ static void put_row(struct buf *body, const struct backup_row *row, uint64_t seq
                          .deleted = row->kind == BACKUP_DELETED,
                          .client_id = kind == COMMAND_RAW_PUT,
                          .seq = kind == COMMAND_RAW_PUT ? seq : 0 };
-    if (command_encode(&c, &command) != ERR_OK)
-        abort();
+    must(command_encode(&c, &command));
     pb_append_head(body, PB_BATCH_REQUEST_COMMANDS, pb_item_size(kind, command.len));
     pb_append_item(body, kind, buf_bytes(&command));
     buf_free(&command);

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "base/hlc.h"
+#include "base/must.h"
 #include "fields/kvrpc.h"
 
 enum { GROUPS = SIDE_REQUESTS_MAX, KEYS_STEP = 4, KEYS_MAX = GROUPS * KEYS_STEP };
@@ -120,8 +121,8 @@ static void write_groups(struct side_load *load)
         size_t number = (size_t)++b->sent, group = number % GROUPS;
         store_u64(value, number);
         while (b->refused.len <= number)
-            if (buf_append(&b->refused, bytes_from("", 1)) != ERR_OK)
-                abort();
+
+            must_append(&b->refused, bytes_from("", 1));
         for (unsigned k = 0; k < keys_of(group); k++) {
             snprintf(keys[k], sizeof keys[k], "g%u/%02u", (unsigned)group, k);
             commands[k] = (struct sim_client_command){ .kind = SIM_CLIENT_PUT,

@@ -13,6 +13,7 @@
 
 #include "base/hlc.h"
 #include "base/keys.h"
+#include "base/must.h"
 #include "fields/kvrpc.h"
 #include "region/region.h"
 
@@ -163,8 +164,7 @@ static void was_read(struct side_load *load, size_t key, err_t rc, struct bytes 
 static void set_bound(struct buf *bound, struct bytes key)
 {
     buf_clear(bound);
-    if (buf_append(bound, key) != ERR_OK)
-        abort();
+    must_append(bound, key);
 }
 
 /* Returns a bit for each key that the next page may take from another node. A reader without a replica of the page's
@@ -275,9 +275,7 @@ static void act(struct side_load *load)
     char room[8];
     /* writes of one key to several nodes at once, which may be separated from each other */
     for (uint64_t left = prng_range(&load->prng, 0, 2); left > 0; left--) {
-        v->writes = realloc(v->writes, (v->count + 1) * sizeof *v->writes);
-        if (v->writes == NULL)
-            abort();
+        v->writes = must_realloc(v->writes, (v->count + 1) * sizeof *v->writes);
         bool deletes = prng_chance(&load->prng, 1, 5);
         unsigned node = side_random_node(load);
         v->writes[v->count] =

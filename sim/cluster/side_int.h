@@ -4,14 +4,12 @@
 #include "backup/row.h"
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/pb.h"
 #include "base/slots.h"
 #include "message.h"
 #include "net/ask.h"
 #include "sim_cluster/side.h"
-
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
 
 enum { SIDE_REQUESTS_MAX = 4 }; /* of one load at a time */
 

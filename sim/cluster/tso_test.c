@@ -2,13 +2,12 @@
 #include "sim_cluster/cluster.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/test.h"
 #include "base/tso.h"
 #include "region/region.h"
 
-#define SECOND UINT64_C(1000000000)
-#define MS     UINT64_C(1000000)
-#define HOUR   (INT64_C(3600) * 1000000000)
+#define HOUR (INT64_C(3600) * 1000000000)
 
 struct request {
     struct sim_client_op op;

@@ -1,11 +1,11 @@
 /* The cluster version of a new cluster. */
 #include "sim_cluster/cluster.h"
 
+#include "base/duration.h"
 #include "base/test.h"
 #include "pd/version.h"
 #include "storage/store.h"
 
-#define SECOND UINT64_C(1000000000)
 /* nodes: LATE is an initial store that starts last; JOINER joins before it */
 enum { LATE = 2, JOINER = 3, NODES };
 

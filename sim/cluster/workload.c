@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define MS       UINT64_C(1000000)
-#define SECOND   UINT64_C(1000000000)
+#include "base/duration.h"
+
 #define PROBE_NS (15 * SECOND)
 enum { STALE_MS_MAX = 3000, STAMPS_BACK_MAX = 30 };
 

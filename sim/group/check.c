@@ -6,24 +6,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define U(x) ((unsigned long)(x))
+#include "base/must.h"
 
-static void *zeroed(size_t n, size_t size)
-{
-    void *memory = calloc(n, size);
-    if (memory == NULL)
-        abort();
-    return memory;
-}
+#define U(x) ((unsigned long)(x))
 
 void check_init(struct group *g)
 {
-    g->leader_of = zeroed(GROUP_TERM_MAX, sizeof *g->leader_of);
-    g->voted = zeroed((size_t)GROUP_TERM_MAX * GROUP_MEMBERS_MAX, sizeof *g->voted);
-    g->commit_term = zeroed(GROUP_INDEX_MAX, sizeof *g->commit_term);
-    g->commit_value = zeroed(GROUP_INDEX_MAX, sizeof *g->commit_value);
-    g->commit_leader_term = zeroed(GROUP_INDEX_MAX, sizeof *g->commit_leader_term);
-    g->state_hash_at = zeroed(GROUP_INDEX_MAX, sizeof *g->state_hash_at);
+    g->leader_of = must_calloc(GROUP_TERM_MAX, sizeof *g->leader_of);
+    g->voted = must_calloc((size_t)GROUP_TERM_MAX * GROUP_MEMBERS_MAX, sizeof *g->voted);
+    g->commit_term = must_calloc(GROUP_INDEX_MAX, sizeof *g->commit_term);
+    g->commit_value = must_calloc(GROUP_INDEX_MAX, sizeof *g->commit_value);
+    g->commit_leader_term = must_calloc(GROUP_INDEX_MAX, sizeof *g->commit_leader_term);
+    g->state_hash_at = must_calloc(GROUP_INDEX_MAX, sizeof *g->state_hash_at);
     g->commit_term[1] = 1; /* the initial snapshot */
     g->state_hash_at[1] = 1;
     g->committed = 1;
@@ -339,12 +333,7 @@ void check_applied(struct member *m, raft_index index, const struct group_ent *e
 void check_read_requested(struct member *m, uint64_t ctx)
 {
     struct group *g = m->g;
-    if (g->nreads == g->reads_cap) {
-        g->reads_cap = g->reads_cap == 0 ? 64 : 2 * g->reads_cap;
-        g->reads = realloc(g->reads, g->reads_cap * sizeof *g->reads);
-        if (g->reads == NULL)
-            abort();
-    }
+    must_grow(g->reads, g->reads_cap, g->nreads + 1);
     g->reads[g->nreads++] = (struct group_pending_read){ .member = m->id,
                                                          .crash_count = g->crash_count[m->id - 1],
                                                          .ctx = ctx,

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
+
 /* The ordinary events. The weight of an event decides how often it occurs. It is DELIVER_WEIGHT for EVENT_DELIVER; each
  * other event has a field in struct group_swarm. */
 enum { EVENT_DELIVER, EVENT_READY, EVENT_APPLY, EVENT_WRITE, EVENT_TICK, EVENT_PROPOSE };
@@ -561,10 +563,8 @@ static void run_ordinary_event(struct group *g)
 
 void group_run(const struct group_plan *plan, FILE *trace, struct group_result *ret)
 {
-    struct group *g = calloc(1, sizeof *g);
+    struct group *g = must_calloc(1, sizeof *g);
     struct raft_conf conf = { 0 };
-    if (g == NULL)
-        abort();
     *ret = (struct group_result){ .hash = 1 };
     g->seed = plan->seed;
     g->trace = trace;

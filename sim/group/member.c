@@ -6,12 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void *check_alloc(void *memory)
-{
-    if (memory == NULL)
-        abort();
-    return memory;
-}
+#include "base/must.h"
 
 /* ---- Payloads ----------------------------------------------------------------------------------------------- */
 
@@ -28,10 +23,7 @@ static uint64_t ent_bytes(const struct group_ent *ent)
 static void truncate_and_append(struct group_ent **ents, uint32_t *count, uint32_t *cap,
                                 uint32_t at, const struct group_ent *more, uint32_t n)
 {
-    if (at + n > *cap) {
-        *cap = 2 * (at + n) + 16;
-        *ents = check_alloc(realloc(*ents, *cap * sizeof **ents));
-    }
+    must_grow(*ents, *cap, at + n);
     if (n > 0)
         memcpy(*ents + at, more, n * sizeof **ents);
     *count = at + n;
@@ -104,9 +96,9 @@ void msg_free(struct group_msg *msg)
 
 struct group_msg *msg_copy(const struct group_msg *msg)
 {
-    struct group_msg *copy = check_alloc(malloc(sizeof *copy));
+    struct group_msg *copy = must_malloc(sizeof *copy);
     *copy = *msg;
-    copy->ents = check_alloc(malloc((msg->m.nents + 1u) * sizeof *copy->ents));
+    copy->ents = must_malloc((msg->m.nents + 1u) * sizeof *copy->ents);
     if (msg->m.nents > 0)
         memcpy(copy->ents, msg->ents, msg->m.nents * sizeof *copy->ents);
     return copy;
@@ -123,7 +115,7 @@ static uint64_t state_hash_of(const struct member *m, raft_index index)
 static void send(struct member *m, const struct raft_msg *out)
 {
     struct group_msg msg = { .m = *out };
-    struct group_ent *ents = check_alloc(malloc((out->nents + 1u) * sizeof *ents));
+    struct group_ent *ents = must_malloc((out->nents + 1u) * sizeof *ents);
     for (uint32_t i = 0; i < out->nents; i++) {
         if (out->ents == NULL) /* the entries are in the log */
             ents[i] = *entry_at(m, out->first + i);
@@ -153,7 +145,7 @@ static void send(struct member *m, const struct raft_msg *out)
 void member_step(struct member *m, struct group_msg *msg)
 {
     struct raft_msg in = msg->m;
-    struct raft_ent *ents = check_alloc(malloc((in.nents + 1u) * sizeof *ents));
+    struct raft_ent *ents = must_malloc((in.nents + 1u) * sizeof *ents);
     for (uint32_t i = 0; i < in.nents; i++)
         ents[i] = (struct raft_ent){ .term = msg->ents[i].term,
                                      .index = in.index + 1 + i,
@@ -217,7 +209,7 @@ static void queue_write(struct member *m, bool has_hs, struct raft_hs hs, struct
     struct group_write *w = &m->writes[m->nwrites++];
     *w = (struct group_write){ .has_hs = has_hs, .hs = hs, .first = ents.lo, .nresp = nresp };
     w->nents = (uint32_t)(ents.hi - ents.lo);
-    w->ents = check_alloc(malloc((w->nents + 1u) * sizeof *w->ents));
+    w->ents = must_malloc((w->nents + 1u) * sizeof *w->ents);
     for (uint32_t i = 0; i < w->nents; i++)
         w->ents[i] = *entry_at(m, ents.lo + i);
     if (snap != NULL) {
@@ -225,7 +217,7 @@ static void queue_write(struct member *m, bool has_hs, struct raft_hs hs, struct
         w->snap = *snap;
         w->snap_state_hash = state_hash_of(m, snap->index);
     }
-    w->resp = check_alloc(malloc((nresp + 1u) * sizeof *w->resp));
+    w->resp = must_malloc((nresp + 1u) * sizeof *w->resp);
     if (nresp > 0)
         memcpy(w->resp, resp, nresp * sizeof *w->resp);
 }
@@ -271,7 +263,7 @@ bool member_write_one(struct member *m)
 
 static struct group_ent *range_copy(const struct member *m, struct raft_range range)
 {
-    struct group_ent *ents = check_alloc(malloc((range.hi - range.lo + 1) * sizeof *ents));
+    struct group_ent *ents = must_malloc((range.hi - range.lo + 1) * sizeof *ents);
     for (raft_index i = range.lo; i < range.hi; i++)
         ents[i - range.lo] = *entry_at(m, i);
     return ents;
@@ -456,7 +448,7 @@ void member_update_clock(struct member *m)
 /* Starts the member from its durable state. */
 void member_open(struct member *m)
 {
-    struct raft_run *runs = check_alloc(malloc((m->durable_count + 1u) * sizeof *runs));
+    struct raft_run *runs = must_malloc((m->durable_count + 1u) * sizeof *runs);
     struct raft_boot boot = { .hs = m->durable_hs,
                               .snap = m->durable_snap,
                               .runs = runs,

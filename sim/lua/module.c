@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "load.h"
 #include "node/node.h"
 #include "pd/pd.h"
@@ -22,9 +23,7 @@
 #include "storage/store.h"
 #include "values.h"
 
-#define MS     UINT64_C(1000000)
-#define SECOND UINT64_C(1000000000)
-#define META   "flotilla.simcore"
+#define META "flotilla.simcore"
 enum { LOADS_MAX = 1024, TIMEOUT_S = 30 };
 static const uint64_t DISK_BYTES = UINT64_C(1) << 40;
 /* The cluster's clients: one for op(), one for load() without a zone, and one for each zone that loads name. */

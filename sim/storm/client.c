@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/hlc.h"
+#include "base/must.h"
 
 /* Returns the store that leads the region of the key. If there is no leader, and sometimes anyway, returns a random
  * store instead, or NULL if that store is down. */
@@ -30,9 +31,7 @@ static struct storm_machine *find_leader(struct storm *s, unsigned key)
 
 static struct storm_op *op_new(struct storm_client *c, enum storm_kind kind, unsigned key)
 {
-    struct storm_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort();
+    struct storm_op *op = must_calloc(1, sizeof *op);
     op->client = c;
     op->kind = kind;
     op->key = key;

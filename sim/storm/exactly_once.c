@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 
 enum {
     CLIENT_ID = 99,
@@ -122,8 +123,7 @@ static void make_command(struct attempt *attempt)
                           .client_id = CLIENT_ID,
                           .seq = attempt->seq,
                           .answered = oldest_unanswered(attempt->storm, attempt->seq) };
-    if (command_encode(&attempt->command, &attempt->bytes) != ERR_OK)
-        abort();
+    must(command_encode(&attempt->command, &attempt->bytes));
     attempt->body = buf_bytes(&attempt->bytes);
     if (command_decode(COMMAND_CAS, attempt->body, &attempt->command, &e) != ERR_OK)
         storm_fail(attempt->storm, "a command does not decode: %s", e.msg);
@@ -136,9 +136,7 @@ static void send(struct storm *s, struct storm_slot *slot)
     struct storm_machine *m = find_leader(s, slot);
     if (m == NULL || slot->attempts >= ATTEMPTS_MAX || (slot->seq == 0 && !begin_write(s, slot)))
         return;
-    struct attempt *attempt = calloc(1, sizeof *attempt);
-    if (attempt == NULL)
-        abort();
+    struct attempt *attempt = must_calloc(1, sizeof *attempt);
     attempt->storm = s;
     attempt->machine = m;
     attempt->slot = slot;

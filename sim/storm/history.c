@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "sim_check/linear.h"
 
 /* Each value begins with the number of its write, and this number decides the rest of the value. */
@@ -43,9 +44,7 @@ static uint8_t filler_byte(uint64_t number, size_t i)
 void storm_value_make(const struct storm *s, uint64_t number, struct buf *out)
 {
     size_t filler_len = filler_length(s, number);
-    uint8_t *to = buf_reserve(out, NUMBER_BYTES + filler_len);
-    if (to == NULL)
-        abort();
+    uint8_t *to = must_have(buf_reserve(out, NUMBER_BYTES + filler_len));
     memcpy(to, &number, NUMBER_BYTES);
     for (size_t i = 0; i < filler_len; i++)
         to[NUMBER_BYTES + i] = filler_byte(number, i);
@@ -120,9 +119,7 @@ static struct storm_stamps *stamps_of(struct storm *s, uint64_t number)
 {
     if (number >= s->stamp_count) {
         uint64_t count = 2 * number + 1024;
-        s->stamps = realloc(s->stamps, count * sizeof *s->stamps);
-        if (s->stamps == NULL)
-            abort();
+        s->stamps = must_realloc(s->stamps, count * sizeof *s->stamps);
         memset(s->stamps + s->stamp_count, 0, (count - s->stamp_count) * sizeof *s->stamps);
         s->stamp_count = count;
     }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/logger.h"
+#include "base/must.h"
 #include "region/meta.h"
 #include "sim_world/disk.h"
 
@@ -164,8 +165,7 @@ static void init_store(struct storm_machine *m)
     struct buf bytes = { 0 };
     struct err e = { 0 };
     region_meta_first(&meta, stores, STORM_FIRST_STORES);
-    if (region_meta_encode(&meta, &bytes) != ERR_OK)
-        abort();
+    must(region_meta_encode(&meta, &bytes));
     struct storage_first first = { .region = REGION_SYSTEM, .meta = buf_bytes(&bytes) };
     if (storage_init(m->env, &m->config, &ident, m->id <= STORM_FIRST_STORES ? &first : NULL, &e) !=
         ERR_OK)

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
+
 /* The promises of one peer, and what leaders have sent to it. */
 struct promise {
     raft_term term;               /* the latest term in a message of the peer */
@@ -42,9 +44,8 @@ static struct promise *promise_of(struct promises *p, raft_id peer)
     struct promise *promised = map_get_u64(&p->by_peer, peer);
     if (promised != NULL)
         return promised;
-    promised = calloc(1, sizeof *promised);
-    if (promised == NULL || map_put_u64(&p->by_peer, peer, promised, NULL) != ERR_OK)
-        abort();
+    promised = must_calloc(1, sizeof *promised);
+    must(map_put_u64(&p->by_peer, peer, promised, NULL));
     return promised;
 }
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/logger.h"
+#include "base/must.h"
 
 enum { ACKNOWLEDGED_MIN = 100 }; /* a run with fewer acknowledged operations proves nothing */
 
@@ -156,9 +157,7 @@ static void free_run(struct storm *s)
 
 void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
 {
-    struct storm *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort();
+    struct storm *s = must_calloc(1, sizeof *s);
     memset(ret, 0, sizeof *ret);
     s->seed = seed;
     s->trace = trace;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 
 static void begin_transfer(struct storm_machine *from, uint64_t region,
                            const struct storm_machine *to)
@@ -50,9 +51,8 @@ static void release_request(struct storm *s, struct storm_machine *from, const s
 {
     struct buf batch = { 0 };
     struct storm_filter *filter = s->filter;
-    if (region_batch_begin(&batch, from->id, v->store, region_hlc(from->regions)) != ERR_OK ||
-        region_batch_add(&batch, &v->request) != ERR_OK)
-        abort();
+    must(region_batch_begin(&batch, from->id, v->store, region_hlc(from->regions)));
+    must(region_batch_add(&batch, &v->request));
     s->filter = NULL;
     storm_wire_send(from, v->store, &batch);
     s->filter = filter;

@@ -3,6 +3,7 @@
 
 #include <setjmp.h>
 
+#include "base/duration.h"
 #include "base/list.h"
 #include "base/prng.h"
 #include "promise.h"
@@ -12,8 +13,6 @@
 #include "sim_storm/storm.h"
 #include "sim_world/world.h"
 
-#define MS      UINT64_C(1000000) /* in nanoseconds, like all times here */
-#define SECOND  UINT64_C(1000000000)
 #define PERCENT 10000 /* chances are given in parts per million (ppm) */
 
 enum {

@@ -9,6 +9,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "mvcc/mvcc.h"
 
 enum {
@@ -119,8 +120,7 @@ static void make_window(struct storm *s, struct storm_system_write *w)
 {
     uint64_t end_ms = storage_tso_window(w->machine->storage) + storm_random(s, 0, 5);
     w->command = (struct command){ .kind = COMMAND_TSO, .window_end_ms = end_ms > 0 ? end_ms : 1 };
-    if (command_encode(&w->command, &w->bytes) != ERR_OK)
-        abort();
+    must(command_encode(&w->command, &w->bytes));
 }
 
 static void namespace_name(unsigned number, char out[16])
@@ -137,17 +137,14 @@ static void make_namespace(struct storm *s, struct storm_system_write *w)
                                    .namespace_id = storage_namespace_next(w->machine->storage),
                                    .key = BYTES(name),
                                    .value = BYTES("strong") };
-    if (command_encode(&w->command, &w->bytes) != ERR_OK)
-        abort();
+    must(command_encode(&w->command, &w->bytes));
 }
 
 /* Proposes a random write on the leader of region 1. */
 static void begin_write(struct storm *s, struct storm_machine *leader)
 {
-    struct storm_system_write *w = calloc(1, sizeof *w);
+    struct storm_system_write *w = must_calloc(1, sizeof *w);
     struct err e = { 0 };
-    if (w == NULL)
-        abort();
     w->machine = leader;
     uint64_t choice = storm_random(s, 0, 5);
     if (choice == 0)

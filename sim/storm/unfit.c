@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "storage/log.h"
 
 #define SERVES_WITHIN_NS (120 * SECOND)
@@ -140,15 +141,14 @@ static void probe_done(struct region_write *write)
 
 static void probe_send(struct storm_machine *m, unsigned number)
 {
-    struct probe *p = calloc(1, sizeof *p);
+    struct probe *p = must_calloc(1, sizeof *p);
     char text[4 + 8];
     struct bytes key = probe_key(number, text);
     struct command delete = { .kind = COMMAND_RAW_DELETE,
                               .namespace_id = 1,
                               .key = bytes_from(key.data + 4, key.len - 4) };
-    if (p == NULL || command_encode(&delete, &p->bytes) != ERR_OK ||
-        command_decode(delete.kind, buf_bytes(&p->bytes), &p->command, NULL) != ERR_OK)
-        abort();
+    must(command_encode(&delete, &p->bytes));
+    must(command_decode(delete.kind, buf_bytes(&p->bytes), &p->command, NULL));
     p->body = buf_bytes(&p->bytes);
     p->machine = m;
     p->number = number;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 
 struct message {
     struct list node;
@@ -48,9 +49,7 @@ static void arrive(struct env_timer *timer)
 /* Sends a batch of messages. `body` NULL: reports to the receiver that the sender's connections have ended. */
 static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
 {
-    struct message *m = calloc(1, sizeof *m);
-    if (m == NULL)
-        abort();
+    struct message *m = must_calloc(1, sizeof *m);
     m->storm = s;
     m->from = from;
     m->to = to;

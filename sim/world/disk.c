@@ -10,15 +10,9 @@
 #include <assert.h>
 #include <stdlib.h>
 
-enum { NAME_NS = 8000, DIR_SYNC_NS = 60000 };
+#include "base/must.h"
 
-void *sim_alloc(size_t len)
-{
-    void *p = calloc(1, len);
-    if (p == NULL)
-        abort();
-    return p;
-}
+enum { NAME_NS = 8000, DIR_SYNC_NS = 60000 };
 
 bool disk_is_zeros(const void *data, size_t len)
 {
@@ -26,19 +20,11 @@ bool disk_is_zeros(const void *data, size_t len)
     return len == 0 || (at[0] == 0 && memcmp(at, at + 1, len - 1) == 0);
 }
 
-static char *copy_string(const char *text)
-{
-    char *copy = strdup(text);
-    if (copy == NULL)
-        abort();
-    return copy;
-}
-
 /* ---- Inodes ---- */
 
 struct disk_inode *disk_inode_new(struct sim_disk *disk, bool is_dir)
 {
-    struct disk_inode *inode = sim_alloc(sizeof *inode);
+    struct disk_inode *inode = must_calloc(1, sizeof *inode);
     inode->disk = disk;
     inode->id = disk->next_id++;
     inode->is_dir = is_dir;
@@ -107,15 +93,10 @@ void disk_names_set(struct disk_names *names, const char *name, struct disk_inod
         free(old.name);
         disk_inode_unref(old.inode);
     } else if (inode != NULL) {
-        if (names->len == names->cap) {
-            names->cap = names->cap == 0 ? 8 : 2 * names->cap;
-            names->entries = realloc(names->entries, names->cap * sizeof names->entries[0]);
-            if (names->entries == NULL)
-                abort();
-        }
+        must_grow(names->entries, names->cap, names->len + 1);
         memmove(&names->entries[at + 1], &names->entries[at],
                 (names->len - at) * sizeof names->entries[0]);
-        names->entries[at] = (struct disk_name){ copy_string(name), inode };
+        names->entries[at] = (struct disk_name){ must_strdup(name), inode };
         names->len++;
     }
 }
@@ -178,7 +159,7 @@ struct disk_inode *disk_find_parent(struct sim_disk *disk, const char *path, cha
 
 static struct disk_name_op *name_op_new(struct sim_disk *disk)
 {
-    struct disk_name_op *op = sim_alloc(sizeof *op);
+    struct disk_name_op *op = must_calloc(1, sizeof *op);
     op->seq = disk->seq++;
     list_push_back(&disk->name_ops, &op->link);
     return op;
@@ -192,7 +173,7 @@ static void name_op_add(struct disk_name_op *op, struct disk_inode *dir, const c
     disk_inode_ref(dir);
     if (inode != NULL)
         disk_inode_ref(inode);
-    op->changes[op->count++] = (struct disk_name_change){ dir, copy_string(name), inode };
+    op->changes[op->count++] = (struct disk_name_change){ dir, must_strdup(name), inode };
     disk_names_set(&dir->current_names, name, inode);
     if (dir->disk->host.changed != NULL)
         dir->disk->host.changed(dir->disk->host.user, dir);
@@ -333,7 +314,7 @@ err_t disk_dir_sync(struct sim_disk *disk, const char *path, struct err *e)
 
 struct sim_disk *sim_disk_new(uint64_t seed)
 {
-    struct sim_disk *disk = sim_alloc(sizeof *disk);
+    struct sim_disk *disk = must_calloc(1, sizeof *disk);
     prng_seed(&disk->prng, seed);
     list_init(&disk->inodes);
     list_init(&disk->name_ops);

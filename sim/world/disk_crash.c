@@ -9,6 +9,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 /* What survives a crash. `seq_end` is for SIM_CRASH_PREFIX and SIM_CRASH_KEEP: all unsynced operations with a lower
  * sequence number survive, and a part of the write with this number may survive. */
 struct crash_outcome {
@@ -44,7 +46,7 @@ static void crash_sectors(struct disk_inode *inode)
         struct disk_write *w = container_of(at, struct disk_write, link);
         end = w->offset + w->len > end ? w->offset + w->len : end;
     }
-    uint8_t *has_lost_write = sim_alloc((size_t)(end / SIM_SECTOR) + 1);
+    uint8_t *has_lost_write = must_calloc(1, (size_t)(end / SIM_SECTOR) + 1);
     bool truncate_lost = false;
     list_for_each(at, &inode->unsynced) {
         struct disk_write *w = container_of(at, struct disk_write, link);
@@ -137,7 +139,7 @@ static void for_all_inodes(struct sim_disk *disk, const struct crash_outcome *ou
     size_t count = 0;
     list_for_each(at, &disk->inodes)
         count++;
-    struct disk_inode **held = sim_alloc((count + 1) * sizeof *held);
+    struct disk_inode **held = must_calloc(1, (count + 1) * sizeof *held);
     count = 0;
     list_for_each(at, &disk->inodes)
         held[count++] = container_of(at, struct disk_inode, link);
@@ -236,7 +238,7 @@ struct sim_disk *sim_disk_copy(const struct sim_disk *from, uint64_t seed)
         list_for_each(w, &old->unsynced) {
             struct disk_write *old_write = container_of(w, struct disk_write, link);
             size_t size = sizeof *old_write + (old_write->is_zeros ? 0 : old_write->len);
-            struct disk_write *new_write = sim_alloc(size);
+            struct disk_write *new_write = must_calloc(1, size);
             memcpy(new_write, old_write, size);
             list_push_back(&inode->unsynced, &new_write->link);
         }
@@ -250,7 +252,7 @@ struct sim_disk *sim_disk_copy(const struct sim_disk *from, uint64_t seed)
     /* the unsynced name operations */
     list_for_each(at, &from->name_ops) {
         struct disk_name_op *old_op = container_of(at, struct disk_name_op, link);
-        struct disk_name_op *new_op = sim_alloc(sizeof *new_op);
+        struct disk_name_op *new_op = must_calloc(1, sizeof *new_op);
         new_op->seq = old_op->seq;
         new_op->count = old_op->count;
         for (unsigned i = 0; i < old_op->count; i++) {
@@ -293,9 +295,7 @@ err_t sim_disk_read_file(struct sim_disk *disk, const char *path, struct buf *re
     if (rc == ERR_OK) {
         struct buf copy = { 0 };
         size_t len = (size_t)inode->current.len;
-        uint8_t *to = buf_reserve(&copy, len + 1); /* + 1: not NULL for an empty file */
-        if (to == NULL)
-            abort();
+        uint8_t *to = must_have(buf_reserve(&copy, len + 1)); /* + 1: not NULL for an empty file */
         disk_pages_read(&inode->current, 0, to, len);
         copy.len = len;
         *ret = copy;
@@ -357,7 +357,7 @@ err_t sim_disk_flip_bit(struct sim_disk *disk, const char *path, uint64_t offset
 
 err_t sim_disk_zero_bytes(struct sim_disk *disk, const char *path, uint64_t offset, uint64_t len)
 {
-    uint8_t *zeros = sim_alloc((size_t)len + 1);
+    uint8_t *zeros = must_calloc(1, (size_t)len + 1);
     err_t rc = sim_disk_overwrite(disk, path, offset, bytes_from(zeros, (size_t)len));
     free(zeros);
     return rc;

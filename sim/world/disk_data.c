@@ -8,6 +8,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum { FILE_BYTES_MAX = 1 << 30, OP_NS = 4000, SYNC_NS = 60000, BYTES_PER_NS = 2 };
 
 void disk_set_size(struct disk_inode *inode, struct disk_pages *content, uint64_t size)
@@ -77,9 +79,7 @@ static struct disk_write *new_write(struct disk_inode *inode, uint64_t offset, s
                                     bool is_zeros)
 {
     /* not calloc(): filling the memory of a large write with zeros would take time */
-    struct disk_write *w = malloc(sizeof *w + (is_zeros ? 0 : len));
-    if (w == NULL)
-        abort();
+    struct disk_write *w = must_malloc(sizeof *w + (is_zeros ? 0 : len));
     *w = (struct disk_write){
         .offset = offset, .len = len, .is_zeros = is_zeros, .seq = inode->disk->seq++
     };

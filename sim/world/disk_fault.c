@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
+
 static const char *const names[SIM_FAULT_COUNT] = {
     [SIM_FAULT_WRITE] = "write", [SIM_FAULT_FULL] = "full",
     [SIM_FAULT_SYNC] = "sync",   [SIM_FAULT_LIE] = "lie",
@@ -19,11 +21,11 @@ const char *sim_fault_name(enum sim_fault fault)
 void sim_disk_plan_fault(struct sim_disk *disk, enum sim_fault fault, const char *path_part,
                          uint64_t nth)
 {
-    struct disk_planned_fault *plan = sim_alloc(sizeof *plan);
+    struct disk_planned_fault *plan = must_calloc(1, sizeof *plan);
     plan->fault = fault;
     plan->nth = nth;
-    if (path_part != NULL && (plan->path_part = strdup(path_part)) == NULL)
-        abort();
+    if (path_part != NULL)
+        plan->path_part = must_strdup(path_part);
     list_push_back(&disk->plans, &plan->link);
 }
 

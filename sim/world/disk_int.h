@@ -165,5 +165,4 @@ err_t disk_check_running(struct sim_disk *disk, const char *path, struct err *e)
 /* Advances virtual time by a random duration from [min_ns, 4 * min_ns], plus a stall if SIM_FAULT_STALL occurs. */
 void disk_take_time(struct sim_disk *disk, const char *path, uint64_t min_ns);
 
-void *sim_alloc(size_t len); /* zeroed; aborts when memory runs out */
 bool disk_is_zeros(const void *data, size_t len);

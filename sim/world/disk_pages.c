@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum { PAGE = 4096 };
 
 /* Returns how many of the `len` bytes from `offset` on are in the page that contains `offset`. */
@@ -15,7 +17,7 @@ static size_t part_in_page(uint64_t offset, size_t len)
 static uint8_t *page_for_write(struct disk_pages *p, size_t i)
 {
     if (p->pages[i] == NULL)
-        p->pages[i] = sim_alloc(PAGE);
+        p->pages[i] = must_calloc(1, PAGE);
     return p->pages[i];
 }
 
@@ -41,9 +43,7 @@ void disk_pages_resize(struct disk_pages *p, uint64_t len)
         disk_pages_zero(p, len, (size_t)((p->len + PAGE - 1) / PAGE * PAGE - len));
     if (page_count > p->cap) {
         size_t cap = page_count > 2 * p->cap ? page_count : 2 * p->cap;
-        p->pages = realloc(p->pages, cap * sizeof *p->pages);
-        if (p->pages == NULL)
-            abort();
+        p->pages = must_realloc(p->pages, cap * sizeof *p->pages);
         memset(p->pages + p->cap, 0, (cap - p->cap) * sizeof *p->pages);
         p->cap = cap;
     }

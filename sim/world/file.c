@@ -4,6 +4,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 struct file {
     struct env_file base;
     struct disk_inode *inode;
@@ -58,7 +60,7 @@ err_t sim_file_open(struct env *env, const char *path, unsigned flags, struct en
         (rc = disk_truncate(inode, path, 0, e)) != ERR_OK)
         return rc;
     size_t len = strlen(path) + 1;
-    struct file *file = sim_alloc(sizeof *file + len);
+    struct file *file = must_calloc(1, sizeof *file + len);
     file->base.env = env;
     file->inode = inode;
     file->flags = flags;
@@ -253,7 +255,7 @@ err_t sim_file_watch_start(struct env *env, struct env_watch *user, const char *
     struct disk_inode *dir = disk_find(world->disk, directory);
     if (dir == NULL || !dir->is_dir)
         return err_set(e, ERR_NOT_FOUND, "could not watch \"%s\": no such directory", directory);
-    struct watch *watch = sim_alloc(sizeof *watch);
+    struct watch *watch = must_calloc(1, sizeof *watch);
     watch->world = world;
     watch->user = user;
     watch->dir = dir;

@@ -8,6 +8,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 static const uint64_t connect_timeout_ns = 130000000000; /* as long as Linux sends SYNs */
 
 struct listener {
@@ -86,7 +88,7 @@ void sim_world_cut_link(struct sim_world *from, struct sim_world *to, bool cut)
     if (!cut)
         restore_link(from, to);
     else if (!sim_net_is_cut(from, to)) {
-        struct sim_blocked_link *new = sim_alloc(sizeof *new);
+        struct sim_blocked_link *new = must_calloc(1, sizeof *new);
         new->to = to;
         list_push_back(&from->blocked_links, &new->link);
     }
@@ -154,7 +156,7 @@ err_t sim_net_listen(struct env *env, const char *address,
     if (in_use(world, name, is_unix))
         return err_set(e, ERR_ADDRESS_IN_USE, "could not listen on %s: the address is in use",
                        address);
-    struct listener *l = sim_alloc(sizeof *l);
+    struct listener *l = must_calloc(1, sizeof *l);
     l->base.env = env;
     l->world = world;
     l->is_unix = is_unix;
@@ -259,7 +261,7 @@ err_t sim_net_connect(struct env *env, const char *address, struct env_connect *
     err_t rc = canonical_address(address, &a, name, e);
     if (rc != ERR_OK)
         return rc;
-    struct pending_connect *c = sim_alloc(sizeof *c);
+    struct pending_connect *c = must_calloc(1, sizeof *c);
     c->world = world;
     c->user = user;
     c->is_unix = a.kind == ENV_ADDRESS_UNIX;

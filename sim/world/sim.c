@@ -10,11 +10,13 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum { TURN_NS_MIN = 500, TURN_NS_MAX = 10000 };
 
 struct sim *sim_new(uint64_t seed)
 {
-    struct sim *sim = sim_alloc(sizeof *sim);
+    struct sim *sim = must_calloc(1, sizeof *sim);
     prng_seed(&sim->prng, seed);
     sim->net = sim_world_net_default();
     list_init(&sim->worlds);
@@ -44,8 +46,7 @@ void sim_schedule(struct sim *sim, struct sim_event *event, uint64_t at)
     leave_frozen_list(event);
     heap_remove(&sim->queue, &event->node);
     event->node.due = at > sim->now ? at : sim->now;
-    if (heap_push(&sim->queue, &event->node) != ERR_OK)
-        abort();
+    must(heap_push(&sim->queue, &event->node));
 }
 
 void sim_cancel(struct sim *sim, struct sim_event *event)

@@ -15,6 +15,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 enum { PUMP_NS_MAX = 5000 };
 
 struct connection;
@@ -151,7 +153,7 @@ static void send_segment(struct sim_stream_end *from, enum kind kind, struct byt
         sim_stream_reset(from);
         return;
     }
-    struct segment *s = sim_alloc(sizeof *s + data.len);
+    struct segment *s = must_calloc(1, sizeof *s + data.len);
     s->to = to;
     s->kind = kind;
     s->len = data.len;
@@ -194,8 +196,8 @@ static void receive_segment(struct segment *s)
     } else {
         if (s->kind == FIN)
             to->fin_received = true;
-        else if (buf_append(&to->in, bytes_from(s->data, s->len)) != ERR_OK)
-            abort();
+        else
+            must_append(&to->in, bytes_from(s->data, s->len));
         sim_hash_bytes(to->connection->sim, s->data, s->len);
         schedule_soon(to, &to->deliver);
     }
@@ -330,12 +332,7 @@ void sim_stream_write(struct env_stream *stream, const struct bytes *iov, unsign
     else
         end->last->next = write;
     end->last = write;
-    if (end->iov_len + n > end->iov_cap) {
-        end->iov_cap = 2 * (end->iov_len + n);
-        end->iov = realloc(end->iov, end->iov_cap * sizeof end->iov[0]);
-        if (end->iov == NULL)
-            abort();
-    }
+    must_grow(end->iov, end->iov_cap, end->iov_len + n);
     for (unsigned i = 0; i < n; i++) {
         end->iov[end->iov_len++] = iov[i];
         end->backlog += iov[i].len;
@@ -480,7 +477,7 @@ void sim_stream_pair(struct sim_world *client, struct sim_world *server,
                      const struct env_peer *client_sees, const struct env_peer *server_sees,
                      struct sim_stream_end *ret[2])
 {
-    struct connection *connection = sim_alloc(sizeof *connection);
+    struct connection *connection = must_calloc(1, sizeof *connection);
     connection->sim = client->sim;
     connection->id = client->sim->next_id++;
     connection->refs = 2;

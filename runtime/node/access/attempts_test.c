@@ -1,9 +1,8 @@
 /* Limits of failed logins. */
 #include "attempts.h"
 
+#include "base/duration.h"
 #include "base/test.h"
-
-#define SECOND UINT64_C(1000000000)
 
 TEST(attempts_are_limited_by_name)
 {

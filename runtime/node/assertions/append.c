@@ -5,6 +5,8 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/assertpb.h"
 #include "fields/kvrpc.h"
@@ -22,7 +24,7 @@ enum {
  * A request that another node has forwarded has the higher limit QUEUE_FORWARDED_NS, because a refusal would waste the
  * checks that this other node has done. The limit cannot be much higher: the other node waits for only three seconds
  * (fan_out.c). */
-#define QUEUE_NS           UINT64_C(1000000000)
+#define QUEUE_NS           SECOND
 #define QUEUE_FORWARDED_NS UINT64_C(2000000000)
 
 struct check_job {
@@ -396,9 +398,7 @@ static void check_records(struct append *op)
              job_records = count / (op->base.owner->cores.want * JOBS_PER_CORE) + 1;
     job_records = job_records > JOB_RECORDS_MIN ? job_records : JOB_RECORDS_MIN;
     uint32_t jobs = (count + job_records - 1) / job_records;
-    op->jobs = calloc(jobs, sizeof *op->jobs);
-    if (op->jobs == NULL)
-        abort(); /* no memory for a small array */
+    op->jobs = must_calloc(jobs, sizeof *op->jobs);
     op->running_jobs = jobs;
     op->queued = env_now(op->base.owner->node->env);
     op->base.owner->unchecked += count;
@@ -415,9 +415,7 @@ static void check_records(struct append *op)
 
 struct assertions_op *assertions_append_new(void)
 {
-    struct append *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct append *op = must_calloc(1, sizeof *op);
     return &op->base;
 }
 

@@ -18,6 +18,7 @@
 #include "assertions_int.h"
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "buckets/local_read.h"
 #include "fields/assertpb.h"
@@ -109,9 +110,7 @@ static err_t read_request(struct query *q, struct err *e)
     struct bytes in = q->base.call.request->body;
     struct pb_field f;
     err_t rc = ERR_OK;
-    q->ids = calloc(IDS_MAX, sizeof *q->ids);
-    if (q->ids == NULL)
-        abort(); /* no memory for some kilobytes */
+    q->ids = must_calloc(IDS_MAX, sizeof *q->ids);
     while (rc == ERR_OK && pb_next(&in, &f)) {
         if (f.number == PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID && f.type == PB_VARINT)
             q->base.fan_out.ns = q->reading.ns = (uint32_t)f.value;
@@ -197,8 +196,7 @@ static void put_missing(struct buf *out, struct query *q, struct buf *scratch)
             continue;
         last = shard_of(s, i);
         put_varint(&at, last);
-        if (buf_append(scratch, bytes_from(number, (size_t)(at - number))) != ERR_OK)
-            abort(); /* no memory for some bytes for each shard */
+        must_append(scratch, bytes_from(number, (size_t)(at - number)));
     }
     pb_append_bytes(out, PB_QUERY_ASSERTIONS_RESPONSE_MISSING, buf_bytes(scratch));
 }
@@ -451,9 +449,7 @@ static size_t bytes_of_part(const struct fan_out_part *part, const struct readin
 static void read_here(struct fan_out_part *part)
 {
     struct node_assertions *a = query_of(part->owner)->base.owner;
-    struct part_read *here = calloc(1, sizeof *here);
-    if (here == NULL)
-        abort(); /* no memory for a small struct */
+    struct part_read *here = must_calloc(1, sizeof *here);
     here->part = part;
     here->reading = reading_of(part);
     here->reading.bytes_max = bytes_of_part(part, &here->reading);
@@ -551,9 +547,7 @@ static void avoid_silent_shards(struct query *q)
 
 struct assertions_op *assertions_query_new(void)
 {
-    struct query *q = calloc(1, sizeof *q);
-    if (q == NULL)
-        abort(); /* no memory for a small struct */
+    struct query *q = must_calloc(1, sizeof *q);
     return &q->base;
 }
 

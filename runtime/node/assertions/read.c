@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "assertions_int.h"
+#include "base/must.h"
 #include "node_int.h"
 
 enum {
@@ -22,12 +23,7 @@ enum { CUT_FACTOR = 4 };
 /* Adds a row without a record, and returns it. The result is valid until the next call. */
 static struct found *page_add(struct found_page *page, const struct found_at *at, uint16_t slot)
 {
-    if (page->count == page->cap) {
-        page->cap = page->cap == 0 ? 64 : 2 * page->cap;
-        page->rows = realloc(page->rows, page->cap * sizeof *page->rows);
-        if (page->rows == NULL)
-            abort(); /* no memory for the rows of a page */
-    }
+    must_grow(page->rows, page->cap, page->count + 1);
     struct found *row = &page->rows[page->count++];
     *row = (struct found){ .at = *at, .slot = slot };
     return row;
@@ -37,8 +33,7 @@ static void set_record(struct found_page *page, struct found *row, struct bytes 
 {
     row->offset = page->bytes.len;
     row->len = record.len;
-    if (buf_append(&page->bytes, record) != ERR_OK)
-        abort(); /* no memory for the records of a page, whose size `bytes_max` limits */
+    must_append(&page->bytes, record);
 }
 
 void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t slot,
@@ -83,9 +78,8 @@ void assertions_found_cut(struct found_page *page, bool oldest_first, uint32_t r
     for (; count < page->count && count < rows && (count == 0 || kept.len < bytes); count++) {
         struct found *row = &page->rows[count];
         size_t from = kept.len;
-        if (row->len > 0 &&
-            buf_append(&kept, bytes_from(page->bytes.data + row->offset, row->len)) != ERR_OK)
-            abort(); /* no memory for a page, whose size `bytes` limits */
+        if (row->len > 0)
+            must_append(&kept, bytes_from(page->bytes.data + row->offset, row->len));
         row->offset = from;
     }
     if (count < page->count) {

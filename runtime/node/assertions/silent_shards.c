@@ -2,7 +2,10 @@
 
 #include <stdlib.h>
 
-#define SILENT_NS UINT64_C(1000000000)
+#include "base/duration.h"
+#include "base/must.h"
+
+#define SILENT_NS SECOND
 
 /* The period in which queries have waited for a shard without any answer, in env_now() times. {0}: no query has
  * waited. */
@@ -35,10 +38,8 @@ void silent_shards_note_waiting(struct silent_shards *s, uint32_t ns, uint32_t s
 {
     struct wait *w = find_wait(s, ns, shard);
     if (w == NULL) {
-        struct wait *waits = calloc(shards, sizeof *waits);
-        s->namespaces = realloc(s->namespaces, (s->count + 1) * sizeof *s->namespaces);
-        if (waits == NULL || s->namespaces == NULL)
-            abort(); /* no memory for a few bytes for each shard */
+        struct wait *waits = must_calloc(shards, sizeof *waits);
+        s->namespaces = must_realloc(s->namespaces, (s->count + 1) * sizeof *s->namespaces);
         s->namespaces[s->count++] = (struct silent_namespace){ ns, waits };
         w = &waits[shard];
     }

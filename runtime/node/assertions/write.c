@@ -16,6 +16,7 @@
 
 #include "assertions_int.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "node_int.h"
@@ -41,14 +42,11 @@ struct write {
 /* Makes a write with room for this many commands, whose bodies together have at most `bytes` bytes. */
 static struct write *write_new(struct node_assertions *a, uint32_t commands, size_t bytes)
 {
-    struct write *w = calloc(1, sizeof *w);
-    if (w == NULL || buf_reserve(&w->bytes, bytes) == NULL)
-        abort(); /* no memory for the commands of a part, whose size is limited */
+    struct write *w = must_calloc(1, sizeof *w);
+    must_have(buf_reserve(&w->bytes, bytes));
     w->owner = a;
-    w->commands = calloc(commands, sizeof *w->commands);
-    w->bodies = calloc(commands, sizeof *w->bodies);
-    if (w->commands == NULL || w->bodies == NULL)
-        abort();
+    w->commands = must_calloc(commands, sizeof *w->commands);
+    w->bodies = must_calloc(commands, sizeof *w->bodies);
     w->region.commands = w->commands;
     w->region.bodies = w->bodies;
     return w;
@@ -97,8 +95,8 @@ static void add_record_command(struct write *w, uint32_t ns, const struct append
     pb_append_bytes(b, PB_CAS_REQUEST_KEY, bytes_from(key.data, key.len));
     pb_append_head(b, PB_CAS_REQUEST_VALUE,
                    8 + item->record.len); /* the value: a stamp of 8 bytes, then the record */
-    if (assertion_row_value(stamp, item->record, b) != ERR_OK)
-        abort(); /* cannot happen: write_new() has reserved this memory */
+    /* cannot happen: write_new() has reserved this memory */
+    must(assertion_row_value(stamp, item->record, b));
     /* `want_current`: on a conflict the result has the stored value, which begins with the stamp */
     pb_append_u64(b, PB_CAS_REQUEST_WANT_CURRENT, 1);
     add_command(w, COMMAND_CAS, from);
@@ -231,9 +229,7 @@ static int compare_u64(const void *a, const void *b)
 static void sort_by_bucket(struct fan_out_part *part, const struct append_item *items)
 {
     unsigned bits = part->owner->slots.bits;
-    uint64_t *order = calloc(part->count, sizeof *order);
-    if (order == NULL)
-        abort(); /* no memory for a small array */
+    uint64_t *order = must_calloc(part->count, sizeof *order);
     for (uint32_t i = 0; i < part->count; i++)
         /* the bucket in the high half, the item's index in the low half */
         order[i] = (uint64_t)(items[part->items[i]].slot >> bits) << 32 | part->items[i];
@@ -257,9 +253,7 @@ void assertions_write(struct node_assertions *a, struct fan_out_part *part,
     w->part = part;
     w->items = items;
     w->began = env_now(a->node->env);
-    w->stamps = calloc(part->count, sizeof *w->stamps);
-    if (w->stamps == NULL)
-        abort();
+    w->stamps = must_calloc(part->count, sizeof *w->stamps);
     bool stamped = true;
     for (uint32_t i = 0; i < part->count && stamped; i++) {
         stamped = region_hlc_next(a->node->regions, &w->stamps[i]);

@@ -4,21 +4,23 @@
 #include "answer.h"
 #include "backup_int.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "cluster/other_stores.h"
 #include "proto/backuppb.h"
 
 enum { STEPS = BACKUP_RESUME + 1 };
 /* How long this node waits for the answers to each step. A store that gets no further message lets its writes continue
  * after about the same time. */
-static const uint64_t step_timeout_ns[STEPS] = { [BACKUP_PREPARE] = 4000 * BACKUP_NS_PER_MS,
-                                                 [BACKUP_HOLD] = 3000 * BACKUP_NS_PER_MS,
-                                                 [BACKUP_PAUSE] = 900 * BACKUP_NS_PER_MS,
-                                                 [BACKUP_RESUME] = 4000 * BACKUP_NS_PER_MS };
-#define RETRY_NS     (100 * BACKUP_NS_PER_MS) /* delay between two attempts; it doubles */
-#define RETRY_MAX_NS (2000 * BACKUP_NS_PER_MS)
-#define ATTEMPT_NS   (10000 * BACKUP_NS_PER_MS) /* time that must be left for a retry */
+static const uint64_t step_timeout_ns[STEPS] = { [BACKUP_PREPARE] = 4000 * MS,
+                                                 [BACKUP_HOLD] = 3000 * MS,
+                                                 [BACKUP_PAUSE] = 900 * MS,
+                                                 [BACKUP_RESUME] = 4000 * MS };
+#define RETRY_NS     (100 * MS) /* delay between two attempts; it doubles */
+#define RETRY_MAX_NS (2000 * MS)
+#define ATTEMPT_NS   (10000 * MS) /* time that must be left for a retry */
 /* The backup gives up when its failed attempts have blocked writes for this long in total. */
-#define WASTED_MAX_NS (1000 * BACKUP_NS_PER_MS)
+#define WASTED_MAX_NS (1000 * MS)
 
 /* A store, and its answers in the present attempt. */
 struct asked_store {
@@ -78,14 +80,12 @@ static void send_end(struct node_backups *b, uint64_t store, uint64_t id)
         backup_step_run(b, &step);
         return;
     }
-    struct net_peer_call *call = calloc(1, sizeof *call);
+    struct net_peer_call *call = must_calloc(1, sizeof *call);
     struct buf body = { 0 };
-    if (call == NULL)
-        abort(); /* no memory for a small struct */
     PB_ENCODE(&body, PB(BackupStepRequest, .id = id, .step = BACKUP_END));
     *call = (struct net_peer_call){ .method = NET_BACKUP_STEP,
                                     .body = buf_bytes(&body),
-                                    .deadline = env_now(n->env) + 1000 * BACKUP_NS_PER_MS,
+                                    .deadline = env_now(n->env) + 1000 * MS,
                                     .done = end_call_done };
     net_peers_call(n->peers, store, call);
     buf_free(&body);
@@ -362,9 +362,7 @@ static void begin_attempt(struct begin *g)
 {
     struct node *n = g->owner->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    g->stores = calloc(m->store_count + 1, sizeof *g->stores);
-    if (g->stores == NULL)
-        abort(); /* no memory for some bytes for each store */
+    g->stores = must_calloc(m->store_count + 1, sizeof *g->stores);
     if (!config_is_gateway(&n->config))
         add_store(g, n->node_id);
     for (size_t i = 0; i < m->store_count; i++)
@@ -385,10 +383,8 @@ static void retry_timer_fire(struct env_timer *timer)
 void backup_handle_begin(void *user, const struct node_call *call)
 {
     struct node_backups *b = user;
-    uint64_t deadline_max = env_now(b->node->env) + 60000 * BACKUP_NS_PER_MS;
-    struct begin *g = calloc(1, sizeof *g);
-    if (g == NULL)
-        abort(); /* no memory for a small struct */
+    uint64_t deadline_max = env_now(b->node->env) + 60000 * MS;
+    struct begin *g = must_calloc(1, sizeof *g);
     g->owner = b;
     g->deadline = call->request->deadline < deadline_max ? call->request->deadline : deadline_max;
     g->retry_ns = RETRY_NS;

@@ -5,10 +5,11 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "cluster/other_stores.h"
 #include "node_int.h"
 
-#define MS           UINT64_C(1000000)
 #define PAUSE_MAX_NS (200 * MS) /* between two rounds */
 /* Replaces PAUSE_MAX_NS if a store was busy. It is longer, because each repetition adds to the load of that store. */
 #define PAUSE_BUSY_NS (1000 * MS)
@@ -87,9 +88,7 @@ static size_t weight_max(const struct fan_out *s)
 
 static struct fan_out_part *part_new(struct fan_out *s, const struct fan_out_part *place)
 {
-    struct fan_out_part *p = malloc(sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a small struct */
+    struct fan_out_part *p = must_malloc(sizeof *p);
     *p = *place;
     p->owner = s;
     list_init(&p->link);
@@ -133,12 +132,7 @@ static struct fan_out_part *part_for_key(struct fan_out *s, uint32_t item)
 
 static void part_add(struct fan_out_part *p, uint32_t item, size_t weight)
 {
-    if (p->count == p->cap) {
-        p->cap = p->cap == 0 ? 16 : 2 * p->cap;
-        p->items = realloc(p->items, p->cap * sizeof *p->items);
-        if (p->items == NULL)
-            abort(); /* no memory for four bytes for each item of a request */
-    }
+    must_grow(p->items, p->cap, p->count + 1);
     p->items[p->count++] = item;
     p->bytes += weight;
 }
@@ -298,10 +292,8 @@ static void retry_fired(struct env_timer *timer)
 
 void fan_out_init(struct fan_out *s)
 {
-    s->outcomes = calloc(s->count > 0 ? s->count : 1, sizeof *s->outcomes);
-    s->doubtful = calloc(s->count > 0 ? s->count : 1, sizeof *s->doubtful);
-    if (s->outcomes == NULL || s->doubtful == NULL)
-        abort(); /* no memory for five bytes for each item of a request */
+    s->outcomes = must_calloc(s->count, sizeof *s->outcomes);
+    s->doubtful = must_calloc(s->count, sizeof *s->doubtful);
     for (uint32_t i = 0; i < s->count; i++)
         s->outcomes[i] = ERR_UNAVAILABLE; /* a retryable error, so round_begin() starts the item */
     list_init(&s->parts);

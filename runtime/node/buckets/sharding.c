@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "script/shard.h"
 
 struct shard_function {
@@ -21,10 +22,8 @@ struct node_sharding {
 
 err_t node_sharding_open(struct env *env, struct node_sharding **ret, struct err *e)
 {
-    struct node_sharding *all = calloc(1, sizeof *all);
-    if (all == NULL)
-        abort(); /* no memory for a small struct */
-    *ret = all;  /* also after an error */
+    struct node_sharding *all = must_calloc(1, sizeof *all);
+    *ret = all; /* also after an error */
     return env_lock_new(env, &all->lock, e);
 }
 
@@ -52,9 +51,7 @@ struct shard_function *node_sharding_find(struct node_sharding *all,
         f = f->next;
     if (f != NULL)
         return f;
-    f = calloc(1, sizeof *f + ns->function.len);
-    if (f == NULL)
-        abort(); /* no memory for a short text */
+    f = must_calloc(1, sizeof *f + ns->function.len);
     *f = (struct shard_function){ all->functions, all, ns->id, NULL, ns->function.len };
     memcpy(f->text, ns->function.data, f->len);
     all->functions = f;

@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "decode/message.h"
 #include "proto/pdpb.h"
 
-#define SECOND     UINT64_C(1000000000)
 #define SEARCH_NS  (30 * SECOND) /* for the whole search */
 #define REQUEST_NS (3 * SECOND)  /* for one address */
 #define RESOLVE_NS (10 * SECOND) /* in addition, to resolve a host name */

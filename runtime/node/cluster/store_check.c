@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "pd_client.h"
 #include "node_int.h"
 
@@ -20,9 +21,7 @@ struct node_store_check {
 
 struct node_store_check *node_store_check_new(const struct node *n)
 {
-    struct node_store_check *w = calloc(1, sizeof *w);
-    if (w == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_store_check *w = must_calloc(1, sizeof *w);
     w->node = n;
     return w;
 }
@@ -40,12 +39,9 @@ static struct known_store *get_known(struct node_store_check *w, uint64_t store)
     for (size_t i = 0; i < w->count; i++)
         if (w->known[i].store == store)
             return &w->known[i];
-    struct known_store *more = realloc(w->known, (w->count + 1) * sizeof *more);
-    if (more == NULL)
-        abort(); /* no memory for a small struct */
-    w->known = more;
-    more[w->count] = (struct known_store){ .store = store };
-    return &more[w->count++];
+    w->known = must_realloc(w->known, (w->count + 1) * sizeof *w->known);
+    w->known[w->count] = (struct known_store){ .store = store };
+    return &w->known[w->count++];
 }
 
 /* Refuses a store whose data directory is not the known one. `known_incarnation` 0: none is known. */

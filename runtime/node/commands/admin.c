@@ -5,6 +5,7 @@
 
 #include "access/access.h"
 #include "answer.h"
+#include "base/must.h"
 #include "net/trace.h"
 #include "proto/adminpb.h"
 
@@ -61,9 +62,7 @@ static void begin_verb(struct node_admin *a, const struct node_call *call, const
                        /* backoff_ms */ 100);
         return;
     }
-    struct admin_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct admin_op *op = must_calloc(1, sizeof *op);
     op->owner = a;
     op->call = *call;
     node_access_describe(call->request->caller->peer, op->who);
@@ -89,9 +88,7 @@ static const struct node_method methods[] = {
 
 struct node_admin *node_admin_new(struct node_calls *calls)
 {
-    struct node_admin *a = calloc(1, sizeof *a);
-    if (a == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_admin *a = must_calloc(1, sizeof *a);
     NODE_CALLS_ADD(calls, methods, a);
     return a;
 }

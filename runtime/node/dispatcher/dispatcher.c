@@ -3,6 +3,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/duration.h"
+#include "base/must.h"
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
 #include "decode/message.h"
@@ -10,7 +12,6 @@
 #include "node_int.h"
 #include "proto/pdpb.h"
 
-#define MS         UINT64_C(1000000)
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */
 /* The longest time for which a command waits for its change of a region. It is shorter than TIMEOUT_NS, so that a store
  * that has forwarded the command still gets the result. */
@@ -440,10 +441,9 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     }
     request->error = (struct err){ 0 };
     request->result = NULL;
-    struct forwarded_request *p = calloc(1, sizeof *p);
+    struct forwarded_request *p = must_calloc(1, sizeof *p);
     struct value nothing = { .kind = VALUE_NIL };
-    if (p == NULL || value_pack(arguments != NULL ? arguments : &nothing, &packed) != ERR_OK)
-        abort(); /* no memory for a copy of the arguments, whose size is limited */
+    must(value_pack(arguments != NULL ? arguments : &nothing, &packed));
     p->node = n;
     p->request = request;
     p->run_on_leader = run_on_leader;

@@ -5,6 +5,7 @@
 
 #include "base/container.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "node_int.h"
 #include "pd/report.h"
 
@@ -151,9 +152,7 @@ static err_t load_pending(void *user, uint64_t file, struct bytes body)
 
 err_t node_eventual_open(struct node *n, struct node_eventual **ret, struct err *e)
 {
-    struct node_eventual *v = calloc(1, sizeof *v);
-    if (v == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_eventual *v = must_calloc(1, sizeof *v);
     v->node = n;
     v->pending = eventual_pending_new(n->node_id);
     list_init(&v->waiting);

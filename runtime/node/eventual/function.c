@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "eventual_int.h"
 #include "node_int.h"
 #include "script/merge.h"
@@ -47,9 +48,8 @@ struct eventual_function *eventual_function_find(struct node_eventual *v, uint32
     const struct storage_namespace *found = node_pd_client_namespace_by_id(v->node->pd_client, ns);
     if (found == NULL || found->function.len == 0)
         return NULL;
-    f = calloc(1, sizeof *f + found->function.len);
-    if (f == NULL || map_put_u64(&v->functions->by_ns, ns, f, NULL) != ERR_OK)
-        abort(); /* no memory for a short text */
+    f = must_calloc(1, sizeof *f + found->function.len);
+    must(map_put_u64(&v->functions->by_ns, ns, f, NULL));
     f->all = v->functions;
     f->ns = ns;
     f->len = found->function.len;
@@ -59,9 +59,7 @@ struct eventual_function *eventual_function_find(struct node_eventual *v, uint32
 
 err_t eventual_functions_open(struct env *env, struct eventual_functions **ret, struct err *e)
 {
-    struct eventual_functions *all = calloc(1, sizeof *all);
-    if (all == NULL)
-        abort(); /* no memory for a small struct */
+    struct eventual_functions *all = must_calloc(1, sizeof *all);
     map_init(&all->by_ns, env_random_u64(env));
     *ret = all; /* also after an error: the caller closes it */
     return env_lock_new(env, &all->lock, e);

@@ -14,6 +14,8 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "eventual_int.h"
 #include "fields/kvrpc.h"
@@ -113,9 +115,7 @@ static err_t merge_stored(struct eventual_leader_merge *j, struct eventual_leade
     buf_clear(&bufs[1]);
     rc = eventual_function_merge(w->function, &stored, &w->row, &bufs[1], ret, &e);
     if (cannot_merge(rc)) {
-        w->lost = strdup(e.msg);
-        if (w->lost == NULL)
-            abort(); /* no memory for a short text */
+        w->lost = must_strdup(e.msg);
         /* The write may also have a delete, which is not lost with the value. */
         *ret = stored;
         rc = eventual_function_apply_delete(w->function, w->row.deleted_at, &bufs[1], ret, &e);
@@ -134,8 +134,7 @@ static void encode_cas(struct eventual_leader_merge *j, const struct command *c,
     pb_append_bytes(&j->text, PB_CAS_REQUEST_KEY, c->key);
     pb_append_u64(&j->text, PB_CAS_REQUEST_EXPECTED_VERSION, version);
     pb_append_head(&j->text, PB_CAS_REQUEST_VALUE, eventual_row_size(row));
-    if (eventual_row_encode(&j->text, row) != ERR_OK)
-        abort(); /* no memory for a row */
+    must(eventual_row_encode(&j->text, row));
     j->ends[j->changed++] = j->text.len;
 }
 
@@ -155,7 +154,7 @@ static void pass_run(struct env_job *job)
         struct eventual_row row;
         uint64_t version;
         bool changes;
-        if (j->next > j->at && env_now(env) - begun >= PASS_MS * UINT64_C(1000000))
+        if (j->next > j->at && env_now(env) - begun >= PASS_MS * MS)
             break;
         j->rc = merge_stored(j, w, bufs, &version, &row, &changes);
         if (j->rc != ERR_OK || !changes)
@@ -365,12 +364,10 @@ static err_t read_writes(struct eventual_leader_merge *j)
 void eventual_leader_merge_start(struct eventual_leader_merge *j)
 {
     assert(j->count > 0);
-    j->writes = calloc(j->count, sizeof *j->writes);
-    j->commands = calloc(j->count, sizeof *j->commands);
-    j->encoded = calloc(j->count, sizeof *j->encoded);
-    j->ends = calloc(j->count, sizeof *j->ends);
-    if (j->writes == NULL || j->commands == NULL || j->encoded == NULL || j->ends == NULL)
-        abort(); /* no memory for some hundred bytes for each write of a flight */
+    j->writes = must_calloc(j->count, sizeof *j->writes);
+    j->commands = must_calloc(j->count, sizeof *j->commands);
+    j->encoded = must_calloc(j->count, sizeof *j->encoded);
+    j->ends = must_calloc(j->count, sizeof *j->ends);
     j->owner->under_way++;
     uint64_t now = env_now(j->owner->node->env);
     /* Unless `all_required` is set, further passes begin only in the first half of the remaining time, so that a

@@ -14,6 +14,7 @@
 
 #include "base/container.h"
 #include "base/map.h"
+#include "base/must.h"
 #include "eventual_int.h"
 #include "node_int.h"
 #include "storage/log.h"
@@ -77,9 +78,7 @@ void eventual_merge_prepare(struct node_eventual *v, struct eventual_batch *batc
     struct bytes writes = buf_bytes(&batch->writes), body;
     uint8_t encoded[EVENTUAL_KEY_MAX];
     uint32_t at = 0;
-    batch->merging = calloc(batch->merges, sizeof *batch->merging);
-    if (batch->merging == NULL)
-        abort(); /* no memory for a small struct */
+    batch->merging = must_calloc(batch->merges, sizeof *batch->merging);
     while (at < batch->merges && eventual_journal_take(&writes, &body)) {
         struct command c;
         struct eventual_row row;
@@ -120,10 +119,9 @@ static void newest_free(struct merge_run *r, struct newest *n)
 /* Makes `body` the newest write of its key in the current request, and takes ownership of it. */
 static void keep_newest(struct merge_run *r, struct bytes key, struct buf body)
 {
-    struct newest *n = calloc(1, sizeof *n);
+    struct newest *n = must_calloc(1, sizeof *n);
     void *old = NULL;
-    if (n == NULL || map_put(&r->request, key, n, &old) != ERR_OK)
-        abort(); /* no memory for a small struct */
+    must(map_put(&r->request, key, n, &old));
     if (old != NULL)
         newest_free(r, old);
     n->key = key;
@@ -140,8 +138,7 @@ static void accept_request(struct merge_run *r)
     while (!list_empty(&r->of_request)) {
         struct newest *n = container_of(list_pop_front(&r->of_request), struct newest, link);
         void *old = NULL;
-        if (map_put(&r->batch, n->key, n, &old) != ERR_OK)
-            abort(); /* no memory for a small struct */
+        must(map_put(&r->batch, n->key, n, &old));
         if (old != NULL)
             newest_free(r, old);
         list_push_back(&r->of_batch, &n->link);
@@ -283,8 +280,8 @@ static void merge_request(struct merge_run *r, struct region_write *w)
             continue; /* the rest of a refused request */
         if (m != NULL)
             w->rc = merge_write(r, m, body, &c, &row, &w->error);
-        else if (eventual_journal_add(&r->out, body) != ERR_OK)
-            abort(); /* no memory for a part of the batch */
+        else
+            must(eventual_journal_add(&r->out, body));
         if (w->rc == ERR_OK && r->bytes + r->out.len > MERGED_BYTES)
             w->rc = refuse_excess(len_before == 0 && list_empty(&r->of_batch), &w->error);
     }
@@ -313,14 +310,13 @@ void eventual_merge_run(struct node_eventual *v)
         merge_request(&r, container_of(node, struct region_write, node));
     while (!list_empty(&r.of_batch)) {
         struct newest *n = container_of(r.of_batch.next, struct newest, link);
-        if (eventual_journal_add(&r.out, buf_bytes(&n->body)) != ERR_OK)
-            abort(); /* no memory for at most MERGED_BYTES */
+        must(eventual_journal_add(&r.out, buf_bytes(&n->body))); /* at most MERGED_BYTES */
         newest_free(&r, n);
     }
     /* The rest of the batch belongs to no request: write.c has copied these pending writes from the oldest journal
      * file. They are merged already, so they are appended unchanged. */
-    if (r.in.len > 0 && buf_append(&r.out, r.in) != ERR_OK)
-        abort(); /* no memory for a part of the batch */
+    if (r.in.len > 0)
+        must_append(&r.out, r.in);
     buf_free(&batch->writes);
     batch->writes = r.out;
     map_free(&r.batch);

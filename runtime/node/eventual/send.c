@@ -12,6 +12,8 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "leader_call.h"
 #include "eventual_int.h"
@@ -20,7 +22,6 @@
 #include "pd/report.h"
 #include "storage/log.h"
 
-#define MS UINT64_C(1000000)
 /* Limit of the pause between two attempts to send, which doubles until a leader acknowledges a flight. */
 #define PAUSE_MAX_NS (500 * MS)
 #define CHECK_NS     (5 * MS) /* interval of checks whether sent writes are applied */
@@ -108,8 +109,8 @@ static void set_writes_max(struct node_eventual *v, uint64_t region, uint32_t ma
 {
     if (max >= FLIGHT_WRITES)
         (void)map_remove_u64(&v->writes_max, region);
-    else if (map_put_u64(&v->writes_max, region, (void *)(uintptr_t)max, NULL) != ERR_OK)
-        abort(); /* no memory for a few bytes */
+    else
+        must(map_put_u64(&v->writes_max, region, (void *)(uintptr_t)max, NULL));
 }
 
 /* ---- The end of a flight ------------------------------------------------------------------ */
@@ -134,9 +135,7 @@ static void flight_acknowledged(struct flight *f, uint64_t hlc)
     v->repetitions = 0;
     set_writes_max(v, f->region, f->writes_max * 2);
     v->send_due = true;
-    struct sent_writes *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort(); /* no memory for a small struct */
+    struct sent_writes *s = must_calloc(1, sizeof *s);
     s->hlc = hlc;
     s->epoch = f->epoch;
     list_init(&s->link);
@@ -282,10 +281,8 @@ bool eventual_only_deletes(const struct command *commands, uint32_t count)
 static void send_here(struct flight *f)
 {
     uint64_t deadline = env_now(f->owner->node->env) + LEADER_CALL_NS;
-    f->commands = calloc(f->count, sizeof *f->commands);
-    f->bodies = calloc(f->count, sizeof *f->bodies);
-    if (f->commands == NULL || f->bodies == NULL)
-        abort(); /* no memory for an array of at most FLIGHT_WRITES elements */
+    f->commands = must_calloc(f->count, sizeof *f->commands);
+    f->bodies = must_calloc(f->count, sizeof *f->bodies);
     for (uint32_t i = 0; i < f->count; i++)
         f->bodies[i] = f->writes[i]->body;
     if (f->merges) {
@@ -360,12 +357,6 @@ static void flight_start(struct flight *f)
 
 /* ---- Grouping writes by region ------------------------------------------------------------ */
 
-static void copy_key(struct buf *to, struct bytes from)
-{
-    if (buf_append(to, from) != ERR_OK)
-        abort(); /* no memory for a key */
-}
-
 /* Finds the region of a key, and sets the flight's region, range and leader. False: no leader is known. */
 static bool find_leader(struct node *n, struct bytes key, struct flight *ret)
 {
@@ -375,8 +366,8 @@ static bool find_leader(struct node *n, struct bytes key, struct flight *ret)
         return false;
     ret->region = route.region_id;
     ret->store = route.leader_store;
-    copy_key(&ret->start, route.start);
-    copy_key(&ret->end, route.end);
+    must_append(&ret->start, route.start);
+    must_append(&ret->end, route.end);
     /* If this store's replica knows no leader, the writes wait for one. A cached leader could hold the flight up. */
     if (region_info_at(n->regions, key, &here) == ERR_OK && !here.broken)
         ret->store = here.leads ? n->node_id : here.leader_store;
@@ -415,9 +406,7 @@ static struct flight *flight_for(struct node_eventual *v, struct list *forming,
     }
     if (flights >= FLIGHTS_MAX)
         return NULL;
-    struct flight *f = calloc(1, sizeof *f);
-    if (f == NULL)
-        abort(); /* no memory for a small struct */
+    struct flight *f = must_calloc(1, sizeof *f);
     f->owner = v;
     f->merges = w->row.merges;
     list_init(&f->link);
@@ -437,9 +426,7 @@ static void flight_add(struct flight *f, struct eventual_write *w)
 {
     if (f->count == f->cap) {
         f->cap = f->cap == 0 ? 16 : 2 * f->cap;
-        f->writes = realloc(f->writes, f->cap * sizeof *f->writes);
-        if (f->writes == NULL)
-            abort(); /* no memory for an array of at most FLIGHT_WRITES elements */
+        f->writes = must_realloc(f->writes, f->cap * sizeof *f->writes);
     }
     f->writes[f->count++] = eventual_pending_hold(w);
     f->bytes += STORAGE_COMMAND_HEADER + w->body.len;
@@ -749,10 +736,8 @@ static err_t read_bodies(struct received_writes *r, struct bytes in, struct err 
 void eventual_receive(void *user, const struct node_call *call)
 {
     struct node_eventual *v = user;
-    struct received_writes *r = calloc(1, sizeof *r);
+    struct received_writes *r = must_calloc(1, sizeof *r);
     struct err e = { 0 };
-    if (r == NULL)
-        abort(); /* no memory for a small struct */
     r->owner = v;
     r->call = *call;
     err_t rc = read_bodies(r, call->request->body, &e);

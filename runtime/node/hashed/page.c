@@ -4,13 +4,8 @@
 
 #include "base/codec.h"
 #include "base/keys.h"
+#include "base/must.h"
 #include "hashed.h"
-
-static void append(struct buf *to, struct bytes from)
-{
-    if (from.len > 0 && buf_append(to, from) != ERR_OK)
-        abort(); /* no memory for the rows of a page, whose size is limited */
-}
 
 void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t version,
                      struct bytes value)
@@ -19,16 +14,14 @@ void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t versio
         return;
     if (page->count == page->cap) {
         page->cap = page->cap == 0 ? 64 : 2 * page->cap;
-        page->rows = realloc(page->rows, page->cap * sizeof *page->rows);
-        if (page->rows == NULL)
-            abort(); /* no memory for the rows of a page, whose size is limited */
+        page->rows = must_realloc(page->rows, page->cap * sizeof *page->rows);
     }
     page->rows[page->count++] = (struct hashed_row){ .key_at = page->bytes.len,
                                                      .key_len = (uint32_t)key.len,
                                                      .value_len = (uint32_t)value.len,
                                                      .version = version };
-    append(&page->bytes, key);
-    append(&page->bytes, value);
+    must_append(&page->bytes, key);
+    must_append(&page->bytes, value);
 }
 
 void hashed_page_end(struct hashed_page *page, struct bytes next)
@@ -37,7 +30,7 @@ void hashed_page_end(struct hashed_page *page, struct bytes next)
         return;
     struct buf old = page->next; /* `next` may point into it */
     page->next = (struct buf){ 0 };
-    append(&page->next, next);
+    must_append(&page->next, next);
     page->more = true;
     buf_free(&old);
 }
@@ -66,9 +59,7 @@ static int compare_keys_down(const void *a, const void *b)
 /* Returns the rows in the order of the page. The caller frees the result. */
 static struct sorted *sort_rows(const struct hashed_page *page)
 {
-    struct sorted *rows = malloc(page->count * sizeof *rows);
-    if (rows == NULL)
-        abort(); /* no memory for the rows of a page, whose size is limited */
+    struct sorted *rows = must_malloc(page->count * sizeof *rows);
     for (uint32_t i = 0; i < page->count; i++)
         rows[i] = (struct sorted){ hashed_page_key(page, i), &page->rows[i] };
     qsort(rows, page->count, sizeof *rows, page->down ? compare_keys_down : compare_keys);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "leader_call.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
@@ -120,9 +121,7 @@ bool node_forward(const struct node_call *call, const struct region_hint *to, bo
          !config->is_unreachable(config->self, call->request->caller->peer, to->leader_store));
     if (client_goes_there)
         return false;
-    struct forwarded *f = calloc(1, sizeof *f);
-    if (f == NULL)
-        abort(); /* no memory for a small struct */
+    struct forwarded *f = must_calloc(1, sizeof *f);
     f->owner = owner;
     f->call = *call;
     f->to = *to;
@@ -136,9 +135,7 @@ bool node_forward(const struct node_call *call, const struct region_hint *to, bo
 struct node_forwards *node_forwards_new(struct node_calls *calls,
                                         const struct node_forwards_config *config)
 {
-    struct node_forwards *f = calloc(1, sizeof *f);
-    if (f == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_forwards *f = must_calloc(1, sizeof *f);
     f->config = *config;
     list_init(&f->under_way);
     calls->forwards = f;

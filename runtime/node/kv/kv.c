@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "fields/kvrpc.h"
 
 enum {
@@ -20,8 +21,8 @@ struct kv_op *kv_op_begin(struct kv *kv, const struct node_call *call)
     if (op != NULL) {
         kv->pool = op->next;
         kv->pooled--;
-    } else if ((op = calloc(1, sizeof *op)) == NULL) {
-        abort(); /* no memory for a small struct */
+    } else {
+        op = must_calloc(1, sizeof *op);
     }
     kv->under_way++;
     op->kv = kv;
@@ -334,9 +335,7 @@ static const struct node_method methods[] = {
 struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
                   const struct kv_config *config)
 {
-    struct kv *kv = calloc(1, sizeof *kv);
-    if (kv == NULL)
-        abort(); /* no memory for a small struct */
+    struct kv *kv = must_calloc(1, sizeof *kv);
     kv->backend = *backend;
     kv->config = *config;
     NODE_CALLS_ADD(calls, methods, kv);

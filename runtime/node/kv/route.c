@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "fields/kvrpc.h"
 #include "forward.h"
 
@@ -39,9 +40,8 @@ static void put_current_regions(struct kv *kv, const struct command *asked, uint
             kv->backend.narrow_route(kv->backend.self, asked[i].namespace_id, &route);
         memmove(found + at + 1, found + at, (n++ - at) * sizeof *found);
         found[at] = (struct found){ .id = route.region_id };
-        if (buf_append(&found[at].start, route.start) != ERR_OK ||
-            buf_append(&found[at].region, route.region) != ERR_OK)
-            abort(); /* no memory for a few kilobytes */
+        must_append(&found[at].start, route.start);
+        must_append(&found[at].region, route.region);
     }
     for (size_t i = 0; i < n; i++) {
         pb_append_item(out, PB_EPOCH_NOT_MATCH_CURRENT, buf_bytes(&found[i].region));

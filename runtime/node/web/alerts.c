@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "base/units.h"
 #include "web_int.h"
 
@@ -323,8 +324,7 @@ static bool check_region(void *user, const struct pd_region_view *r)
     if (h.differs)
         add_to_group(&all->differs, r->id);
     buf_clear(&all->end);
-    if (buf_append(&all->end, r->end_key) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&all->end, r->end_key);
     all->unbounded = r->end_unbounded;
     return true;
 }

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "monitoring/heat.h"
 #include "web_int.h"
 
@@ -35,15 +36,6 @@ struct matrix {
     double (*loads)[HEAT_COLUMNS]; /* loads[row][column] */
 };
 
-/* Returns zeroed memory. One element more is allocated, because calloc() may return NULL for 0. */
-static void *new_array(size_t count, size_t size)
-{
-    void *a = calloc(count + 1, size);
-    if (a == NULL)
-        abort(); /* no memory: the largest array has HEAT_COLUMNS * HEAT_BANDS elements */
-    return a;
-}
-
 static int compare_keys(const void *a, const void *b)
 {
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
@@ -55,8 +47,8 @@ static void read_columns(struct matrix *m, struct bytes in)
     struct heat_band bands[HEAT_BANDS];
     size_t band_total = 0;
     uint64_t at_ms;
-    m->bands = new_array((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->bands);
-    m->starts = new_array((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->starts);
+    m->bands = must_calloc((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->bands);
+    m->starts = must_calloc((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->starts);
     while (m->column_count < HEAT_COLUMNS) {
         size_t count = heat_next_column(&in, &m->arena, &at_ms, bands);
         if (count == 0)
@@ -125,7 +117,7 @@ static void choose_rows(struct weights *w)
     double before = 0;                      /* sum of the weights of the ranges before this one */
     double sum = w->total_load > 0 ? 2 : 1; /* of all weights */
     size_t previous_group = 0;
-    m->row_of = new_array(m->start_count, sizeof *m->row_of);
+    m->row_of = must_calloc(m->start_count, sizeof *m->row_of);
     for (size_t i = 0; i < m->start_count; i++) {
         double weight =
             1.0 / (double)m->start_count + (w->total_load > 0 ? w->loads[i] / w->total_load : 0);
@@ -213,10 +205,10 @@ unsigned web_heat(const struct web_view *view, const struct value *arguments, st
         return 400;
     }
     read_columns(m, view->heat != NULL ? buf_bytes(&view->heat->bytes) : (struct bytes){ 0 });
-    w.loads = new_array(m->start_count, sizeof *w.loads);
+    w.loads = must_calloc(m->start_count, sizeof *w.loads);
     for_each_share(m, add_weight);
     choose_rows(&w);
-    m->loads = new_array(m->rows, sizeof *m->loads);
+    m->loads = must_calloc(m->rows, sizeof *m->loads);
     for_each_share(m, add_load);
     value_put_map(ret);
     value_put_bytes(value_set(ret, "of"), name);

@@ -4,6 +4,7 @@
 #include "base/codec.h"
 #include "base/hex.h"
 #include "base/mode.h"
+#include "base/must.h"
 #include "base/units.h"
 #include "base/utf8.h"
 #include "storage/command.h"
@@ -15,12 +16,6 @@ enum {
     TEXT_MAX = 120, /* after this many bytes of text a key is cut off */
     KEY_MAX = COMMAND_KEY_MAX - BUCKET_SIZE,
 };
-
-static void append(struct buf *ret, struct bytes text)
-{
-    if (buf_append(ret, text) != ERR_OK)
-        abort(); /* not even memory for a short text */
-}
 
 static struct mode mode_of(const struct value *ns)
 {
@@ -56,16 +51,16 @@ static void append_visible(struct buf *ret, struct bytes key)
     while (key.len > 0 && ret->len < end) {
         size_t len = utf8_next_visible(key);
         if (len > 0 && key.data[0] != '\\') {
-            append(ret, bytes_from(key.data, len));
+            must_append(ret, bytes_from(key.data, len));
         } else {
             len = 1;
             snprintf(code, sizeof code, "\\x%02x", key.data[0]);
-            append(ret, BYTES(code));
+            must_append(ret, BYTES(code));
         }
         key = bytes_from(key.data + len, key.len - len);
     }
     if (key.len > 0)
-        append(ret, BYTES("..."));
+        must_append(ret, BYTES("..."));
 }
 
 /* Removes the id of the namespace from `key`, and appends "NAME:". Returns the namespace; NULL: it is not known, or the
@@ -79,8 +74,8 @@ static const struct value *append_namespace(const struct value *namespaces, stru
     uint32_t id = load_u32_be(key->data);
     const struct value *ns = find_namespace_by_id(namespaces, id);
     snprintf(text, sizeof text, "%u", (unsigned)id);
-    append(ret, id == 0 ? BYTES("system") : value_get_bytes(ns, "name", BYTES(text)));
-    append(ret, BYTES(":"));
+    must_append(ret, id == 0 ? BYTES("system") : value_get_bytes(ns, "name", BYTES(text)));
+    must_append(ret, BYTES(":"));
     *key = bytes_from(key->data + NAMESPACE_SIZE, key->len - NAMESPACE_SIZE);
     return ns;
 }
@@ -98,7 +93,7 @@ static void append_shown(const struct value *ns, struct bytes key, struct buf *r
     if (key.len >= BUCKET_SIZE && slots_of(ns).buckets != 0) {
         snprintf(text, sizeof text, "#%u%s", (unsigned)load_u16_be(key.data),
                  key.len > BUCKET_SIZE ? ":" : "");
-        append(ret, BYTES(text));
+        must_append(ret, BYTES(text));
         key = bytes_from(key.data + BUCKET_SIZE, key.len - BUCKET_SIZE);
     }
     append_visible(ret, key);
@@ -114,8 +109,7 @@ void web_key_text(const struct value *namespaces, struct bytes key, struct buf *
 {
     struct buf shown = { 0 };
     const struct value *ns = append_namespace(namespaces, &key, ret);
-    if (slots_shown_key(slots_of(ns), key, &shown) != ERR_OK)
-        abort(); /* no memory for a key */
+    must(slots_shown_key(slots_of(ns), key, &shown));
     append_shown(ns, buf_bytes(&shown), ret);
     buf_free(&shown);
 }
@@ -154,7 +148,7 @@ static struct buf unescape(struct bytes text)
         size_t taken = 4; /* the length of \xNN */
         if (text.len < 4 || memcmp(text.data, "\\x", 2) != 0 ||
             hex_decode(bytes_from(text.data + 2, 2), &key) != ERR_OK) {
-            append(&key, bytes_from(text.data, 1));
+            must_append(&key, bytes_from(text.data, 1));
             taken = 1;
         }
         text = bytes_from(text.data + taken, text.len - taken);
@@ -189,18 +183,17 @@ static void append_bucketed(const struct value *ns, struct bytes key, struct buf
     uint16_t bucket;
     if (!take_bucket(&key, &bucket)) {
         store_u16_be(number, slots_find(slots, key));
-        append(ret, bytes_from(number, sizeof number));
+        must_append(ret, bytes_from(number, sizeof number));
         /* else `key` is the subject of an assertion, and the range is its whole slot */
         range->exact = mode_of(ns).kind == MODE_HASH;
         if (range->exact)
-            append(ret, key);
+            must_append(ret, key);
         return;
     }
     store_u16_be(number, bucket);
-    append(&shown, bytes_from(number, sizeof number));
-    append(&shown, key);
-    if (slots_stored_key(slots, buf_bytes(&shown), ret) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&shown, bytes_from(number, sizeof number));
+    must_append(&shown, key);
+    must(slots_stored_key(slots, buf_bytes(&shown), ret));
     if (key.len == 0)
         range->further_slots = (1u << slots.bits) - 1;
     buf_free(&shown);
@@ -216,7 +209,7 @@ void web_key_parse(const struct value *namespaces, struct bytes typed, struct we
     if (key.len > 0 && slots_of(ns).buckets != 0)
         append_bucketed(ns, buf_bytes(&key), &stored, ret);
     else
-        append(&stored, buf_bytes(&key));
+        must_append(&stored, buf_bytes(&key));
     if (stored.len > 0)
         memcpy(ret->start + ret->len, stored.data, stored.len);
     ret->len += stored.len;

@@ -4,6 +4,7 @@
 
 #include "base/pb.h"
 #include "base/codec.h"
+#include "base/must.h"
 #include "base/slots.h"
 #include "base/units.h"
 #include "pd/heartbeat.h"
@@ -49,9 +50,7 @@ struct pd_store_view *web_regions_stores(const struct web_view *view,
     const struct value *list =
         value_get(view->cluster != NULL ? view->cluster : view->node, "stores");
     size_t count = list != NULL ? list->count : 0;
-    struct pd_store_view *stores = calloc(count + 1, sizeof *stores);
-    if (stores == NULL)
-        abort(); /* no memory for a small array */
+    struct pd_store_view *stores = must_calloc(count + 1, sizeof *stores);
     for (size_t i = 0; i < count; i++)
         stores[i] = (struct pd_store_view){ .id = value_get_u64(&list->items[i], "id", 0),
                                             .state = state_of(&list->items[i]),
@@ -203,12 +202,7 @@ static bool add_if_wanted(void *user, const struct pd_region_view *r)
 {
     struct query *q = user;
     if (is_wanted(q, r)) {
-        if (q->count == q->cap) {
-            q->cap = q->cap == 0 ? 256 : 2 * q->cap;
-            q->rows = realloc(q->rows, q->cap * sizeof *q->rows);
-            if (q->rows == NULL)
-                abort(); /* no memory, although a row is only two numbers */
-        }
+        must_grow(q->rows, q->cap, q->count + 1);
         q->rows[q->count++] = (struct row){ rank_of(q, r), q->all };
     }
     q->all++;
@@ -313,9 +307,7 @@ static void put_rows(struct query *q, struct value *list)
         l.count = q->count - q->offset < q->limit ? q->count - q->offset : q->limit;
     if (l.count == 0)
         return;
-    l.in_key_order = calloc(l.count, sizeof *l.in_key_order);
-    if (l.in_key_order == NULL)
-        abort(); /* no memory for at most LIMIT_MAX pointers */
+    l.in_key_order = must_calloc(l.count, sizeof *l.in_key_order); /* at most LIMIT_MAX pointers */
     for (size_t i = 0; i < l.count; i++) {
         l.in_key_order[i] = &q->rows[q->offset + i];
         (void)value_add(list);

@@ -4,10 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/embed.h"
+#include "base/must.h"
 #include "web_int.h"
 
-#define MS UINT64_C(1000000)
 /* Values are outdated after AGE_MS, plus 1 ms for every REGIONS_PER_MS regions. */
 enum { AGE_MS = 1500, REGIONS_PER_MS = 2 };
 
@@ -31,9 +32,7 @@ extern const size_t web_files_count;
 
 err_t web_new(struct env *env, struct web **ret, struct err *e)
 {
-    struct web *w = calloc(1, sizeof *w);
-    if (w == NULL)
-        abort(); /* no memory for a small struct */
+    struct web *w = must_calloc(1, sizeof *w);
     w->env = env;
     err_t rc = env_lock_new(env, &w->lock, e);
     if (rc == ERR_OK)

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "base/must.h"
+
 /* ---- Nodes ---- */
 
 static struct node *node_of(struct script_nodes *env, unsigned long id)
@@ -156,8 +158,7 @@ static void say_indented(struct buf *out, struct buf *from)
         if (at_line_start)
             say(out, "  ");
         at_line_start = from->data[i] == '\n';
-        if (buf_append(out, bytes_from(from->data + i, 1)) != ERR_OK)
-            abort();
+        must_append(out, bytes_from(from->data + i, 1));
     }
     if (!at_line_start)
         say(out, "\n");
@@ -548,7 +549,7 @@ static const struct {
 
 struct script_nodes *nodes_new(bool no_jitter)
 {
-    struct script_nodes *env = must(calloc(1, sizeof *env));
+    struct script_nodes *env = must_calloc(1, sizeof *env);
     env->no_jitter = no_jitter;
     return env;
 }

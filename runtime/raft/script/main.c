@@ -9,6 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 /* Returns the text of a file with a NUL at its end. The caller frees it. */
 static char *read_file(const char *path)
 {
@@ -21,11 +23,10 @@ static char *read_file(const char *path)
         exit(2);
     }
     while ((n = fread(chunk, 1, sizeof chunk, file)) > 0)
-        if (buf_append(&text, bytes_from(chunk, n)) != ERR_OK)
-            abort();
+
+        must_append(&text, bytes_from(chunk, n));
     fclose(file);
-    if (buf_append(&text, bytes_from("", 1)) != ERR_OK)
-        abort();
+    must_append(&text, bytes_from("", 1));
     return (char *)text.data;
 }
 

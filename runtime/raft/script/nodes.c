@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
+
 /* ---- The log in memory, and the callbacks of raft_log_ops ---- */
 
 static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
@@ -51,12 +53,12 @@ static bool log_snapshot(void *ctx, raft_id to, struct raft_snap *ret)
 struct wire node_wire(const struct node *node, const struct raft_msg *m)
 {
     struct wire w = { .m = *m, .nresp = m->nresp };
-    w.ents = must(calloc(m->nents + 1u, sizeof *w.ents));
+    w.ents = must_calloc(m->nents + 1u, sizeof *w.ents);
     for (uint32_t i = 0; i < m->nents; i++)
         w.ents[i] = ent_copy(m->ents != NULL ? &m->ents[i] : cached(node, m->first + i));
     if (m->snap != NULL)
         w.snap = *m->snap;
-    w.resp = must(calloc(m->nresp + 1u, sizeof *w.resp));
+    w.resp = must_calloc(m->nresp + 1u, sizeof *w.resp);
     for (uint32_t i = 0; i < m->nresp; i++)
         w.resp[i] = node_wire(node, &m->resp[i]);
     return w;
@@ -92,13 +94,11 @@ static void apply(struct node *node, const struct raft_ent *ents, uint32_t n)
         struct raft_cc cc;
         if (ents[i].type == RAFT_ENT_CONF) {
             struct raft_conf conf;
-            if (raft_cc_decode(ents[i].data, ents[i].len, &cc) != ERR_OK ||
-                raft_apply_conf(node->r, &cc, &conf) != ERR_OK)
-                abort();
+            must(raft_cc_decode(ents[i].data, ents[i].len, &cc));
+            must(raft_apply_conf(node->r, &cc, &conf));
             node->applied.meta.conf = conf;
-        } else if (buf_append(&node->applied.data, bytes_from(ents[i].data, ents[i].len)) !=
-                   ERR_OK) {
-            abort();
+        } else {
+            must_append(&node->applied.data, bytes_from(ents[i].data, ents[i].len));
         }
         node->applied.meta.index = ents[i].index;
         node->applied.meta.term = ents[i].term;
@@ -121,7 +121,7 @@ void node_print_log(const struct node *node, struct buf *out)
 
 void node_open(struct node *node, bool restarted)
 {
-    struct raft_run *runs = must(calloc(node->nstable + 1, sizeof *runs));
+    struct raft_run *runs = must_calloc(node->nstable + 1, sizeof *runs);
     struct raft_boot boot = { .hs = node->hs, .snap = node->stable_snap, .runs = runs };
     /* consecutive entries of the same term and kind are one run */
     for (size_t i = 0; i < node->nstable; i++) {
@@ -149,7 +149,7 @@ void node_open(struct node *node, bool restarted)
 struct node *node_new(struct script_nodes *env, const struct raft_cfg *cfg,
                       const struct raft_snap *snap)
 {
-    struct node *node = must(calloc(1, sizeof *node));
+    struct node *node = must_calloc(1, sizeof *node);
     node->env = env;
     node->id = cfg->id;
     node->cfg = *cfg;

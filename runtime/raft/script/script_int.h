@@ -44,7 +44,6 @@ struct script_nodes {
 };
 
 /* wire.c */
-void *must(void *memory); /* ends the program if `memory` is NULL */
 /* Returns &w->m, after pointing its `ents` and `snap` at the copies in `w`. */
 struct raft_msg *wire_msg(struct wire *w);
 void queue_push(struct queue *q, struct wire w);

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "conf.h"
 #include "quorum.h"
 
@@ -25,9 +26,7 @@ struct table {
 
 struct table *table_new(void)
 {
-    struct table *t = calloc(1, sizeof *t);
-    if (t == NULL)
-        abort();
+    struct table *t = must_calloc(1, sizeof *t);
     return t;
 }
 

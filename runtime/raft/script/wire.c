@@ -4,18 +4,12 @@
 #include <assert.h>
 #include <stdlib.h>
 
-/* Returns `memory`, and ends the program if it is NULL. */
-void *must(void *memory)
-{
-    if (memory == NULL)
-        abort();
-    return memory;
-}
+#include "base/must.h"
 
 struct raft_ent ent_copy(const struct raft_ent *ent)
 {
     struct raft_ent copy = *ent;
-    copy.data = must(malloc(ent->len + 1u));
+    copy.data = must_malloc(ent->len + 1u);
     if (ent->len > 0)
         memcpy((void *)(uintptr_t)copy.data, ent->data, ent->len);
     return copy;
@@ -40,12 +34,12 @@ void wire_free(struct wire *w)
 void wire_copy(struct wire *to, const struct wire *from)
 {
     *to = *from;
-    to->ents = must(calloc(from->m.nents + 1u, sizeof *to->ents));
+    to->ents = must_calloc(from->m.nents + 1u, sizeof *to->ents);
     for (uint32_t i = 0; i < from->m.nents; i++)
         to->ents[i] = ent_copy(&from->ents[i]);
     to->m.ents = to->ents;
     to->m.snap = from->m.snap != NULL ? &to->snap : NULL;
-    to->resp = must(calloc(from->nresp + 1u, sizeof *to->resp));
+    to->resp = must_calloc(from->nresp + 1u, sizeof *to->resp);
     for (uint32_t i = 0; i < from->nresp; i++)
         wire_copy(&to->resp[i], &from->resp[i]);
 }
@@ -62,10 +56,7 @@ struct raft_msg *wire_msg(struct wire *w)
 /* Appends a message. The queue owns it from then on. */
 void queue_push(struct queue *q, struct wire w)
 {
-    if (q->n == q->cap) {
-        q->cap = q->cap == 0 ? 16 : 2 * q->cap;
-        q->items = must(realloc(q->items, q->cap * sizeof *q->items));
-    }
+    must_grow(q->items, q->cap, q->n + 1);
     q->items[q->n++] = w;
     wire_msg(&q->items[q->n - 1]);
 }
@@ -101,10 +92,7 @@ void ents_put(struct raft_ent **ents, size_t *n, size_t *cap, raft_index *first,
     while (*first + *n > more[0].index)
         free((void *)(uintptr_t)(*ents)[--*n].data);
     for (uint32_t i = 0; i < count; i++) {
-        if (*n == *cap) {
-            *cap = *cap == 0 ? 32 : 2 * *cap;
-            *ents = must(realloc(*ents, *cap * sizeof **ents));
-        }
+        must_grow(*ents, *cap, *n + 1);
         (*ents)[(*n)++] = ent_copy(&more[i]);
     }
 }

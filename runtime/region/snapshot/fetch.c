@@ -13,6 +13,8 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "region/lost_majority.h"
 
 enum {
@@ -26,7 +28,6 @@ enum {
      * keep the snapshot. */
     NO_PART = INT32_MAX,
 };
-#define SECOND_NS UINT64_C(1000000000)
 
 struct region_fetch {
     struct list node; /* rs->snapshots.fetches */
@@ -184,7 +185,7 @@ static void fetch_next(struct region_fetch *f)
     if (rs->snapshots.fetch_due < now)
         rs->snapshots.fetch_due = now;
     /* the time that the part just received takes at the allowed rate */
-    rs->snapshots.fetch_due += f->rows.len * SECOND_NS / rs->config.copy_bytes_per_s;
+    rs->snapshots.fetch_due += f->rows.len * SECOND / rs->config.copy_bytes_per_s;
     f->requested_at = rs->ticks;
     env_timer_start(rs->env, &f->pace, rs->snapshots.fetch_due - now);
 }
@@ -383,9 +384,7 @@ static void commit_offered_term(struct region_store *rs, const struct region_sna
 
 static struct region_fetch *fetch_new(struct region_store *rs)
 {
-    struct region_fetch *f = calloc(1, sizeof *f);
-    if (f == NULL)
-        abort();
+    struct region_fetch *f = must_calloc(1, sizeof *f);
     list_init(&f->node);
     f->rs = rs;
     f->first_requested_at = rs->ticks;

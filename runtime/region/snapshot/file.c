@@ -7,28 +7,20 @@
 
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "base/must.h"
 
-enum { PART_HEAD = 8, PART_MAX = 8 << 20, NAME_MAX_BYTES = 40 };
+enum { PART_HEAD = 8, PART_MAX = 8 << 20 };
 
 static char *snap_directory_new(const char *store_path)
 {
-    size_t len = strlen(store_path) + sizeof "/snap";
-    char *path = malloc(len);
-    if (path == NULL)
-        abort();
-    snprintf(path, len, "%s/snap", store_path);
-    return path;
+    return must_format("%s/snap", store_path);
 }
 
 void region_snapshot_file_init(struct region_snapshot_file *s, struct env *env,
                                const char *store_path, uint64_t region, uint64_t snapshot_id)
 {
     *s = (struct region_snapshot_file){ .env = env, .directory = snap_directory_new(store_path) };
-    size_t len = strlen(s->directory) + NAME_MAX_BYTES;
-    s->path = malloc(len);
-    if (s->path == NULL)
-        abort();
-    snprintf(s->path, len, "%s/%016" PRIx64 "-%016" PRIx64, s->directory, region, snapshot_id);
+    s->path = must_format("%s/%016" PRIx64 "-%016" PRIx64, s->directory, region, snapshot_id);
 }
 
 void region_snapshot_file_free(struct region_snapshot_file *s)

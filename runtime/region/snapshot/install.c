@@ -17,6 +17,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "region/lost_majority.h"
 
 enum stage {
@@ -68,9 +69,7 @@ struct region_install {
 
 static struct region_install *install_new(struct region_store *rs)
 {
-    struct region_install *install = calloc(1, sizeof *install);
-    if (install == NULL)
-        abort();
+    struct region_install *install = must_calloc(1, sizeof *install);
     install->rs = rs;
     install->progress_at = rs->ticks;
     install->records = storage_records_new(rs->store);
@@ -531,9 +530,7 @@ static bool reserve_keys(struct region_install *install)
 static void add_replaced(struct region_install *install, struct region_meta *meta)
 {
     install->replaced =
-        realloc(install->replaced, (install->replaced_count + 1) * sizeof *install->replaced);
-    if (install->replaced == NULL)
-        abort();
+        must_realloc(install->replaced, (install->replaced_count + 1) * sizeof *install->replaced);
     install->replaced[install->replaced_count++] = *meta;
     *meta = (struct region_meta){ .id = meta->id };
 }
@@ -578,8 +575,7 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
     while (at < rs->ranges.count && region_ranges_overlap(&rs->ranges.items[at]->keys, &keys)) {
         struct region *r = rs->ranges.items[at]->region;
         struct region_meta meta;
-        if (region_meta_copy(&r->meta, &meta) != ERR_OK)
-            abort();
+        must(region_meta_copy(&r->meta, &meta));
         add_replaced(install, &meta);
         if (r->meta.id == install->offer.meta.id)
             end_lost_right(install, r->merge.lost_right);

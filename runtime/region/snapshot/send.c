@@ -14,6 +14,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "storage/rows.h"
 
 enum {
@@ -98,9 +99,7 @@ static err_t encode_head(struct region *r, struct region_snapshot *s)
 static struct region_snapshot *snapshot_new(struct region *r)
 {
     struct region_store *rs = r->rs;
-    struct region_snapshot *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort();
+    struct region_snapshot *s = must_calloc(1, sizeof *s);
     list_init(&s->node);
     s->rs = rs;
     s->id = env_random_u64(rs->env);
