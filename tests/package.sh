@@ -35,6 +35,7 @@ run 0 cpack --config "$build/CPackConfig.cmake" -B "$tmp/packages"
 cp "$tmp"/packages/*.deb "$tmp/root/tmp/"
 run 0 dpkg-deb --field "$tmp"/packages/flotilla_*.deb Depends
 says librocksdb
+says libprotobuf-c
 
 case_of 'installation'
 run 0 inside sh -c 'dpkg -i /tmp/*.deb'
