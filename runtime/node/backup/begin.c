@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "cluster/other_stores.h"
+#include "net/frame.h"
 #include "proto/backuppb.h"
 
 enum { STEPS = BACKUP_RESUME + 1 };
@@ -369,6 +370,8 @@ static void begin_attempt(struct begin *g)
         if (m->stores[i].id != n->node_id && !m->stores[i].gateway &&
             m->stores[i].desired_state != PD_STORE_REMOVED)
             add_store(g, m->stores[i].id);
+    /* The arena has copies of the regions' keys, which may fill a frame in each answer to PREPARE and to PAUSE. */
+    g->arena.cap = PB_ARENA_BYTES_MAX + g->store_count * 2 * NET_FRAME_MAX;
     g->id = env_random_u64(n->env) | 1; /* never 0 */
     g->stamp = 0;
     g->why[0] = 0;
