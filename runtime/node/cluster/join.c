@@ -166,7 +166,7 @@ static void request_done(struct net_ask *question, err_t rc, struct bytes body)
         retry_or_fail(j, rc, question->error.msg);
     else
         handle_answer(j, body, &arena);
-    arena_free(&arena);
+    arena_wipe(&arena); /* it may have the authority's key */
 }
 
 static void put_request(const struct node_join *j, struct buf *out)
