@@ -79,12 +79,8 @@ struct script_host *node_scripts(struct node *n)
 void node_ask_assertions(struct node *n, uint16_t method, struct buf *message,
                          void (*answer)(void *user, struct bytes reply), void *user)
 {
-    const struct env_peer peer = { .address = "console", .has_credentials = true };
-    const struct net_caller caller = { .peer = &peer };
-    const struct net_request request = { .method = method,
-                                         .caller = &caller,
-                                         .deadline = UINT64_MAX };
-    node_calls_ask(&n->calls, &request, message, answer, user);
+    node_access_ask(n, /* arguments */ NULL, method, message, /* deadline */ UINT64_MAX, answer,
+                    user);
 }
 
 const char *node_console_listen_address(const struct node *n)

@@ -485,42 +485,22 @@ err_t node_access_check_first_users(const struct node *n, const struct value *ar
     return ERR_OK;
 }
 
-/* Checks whether a user may use the keys of a command. Returns ERR_OK for a command without keys. Reads the arguments
- * exactly as the command does (commands/key_commands.c, commands/script_assertions.c). */
-static err_t check_command_keys(const struct node *n, const struct pd_user *user,
-                                enum node_command_keys keys, const struct value *arguments,
-                                struct err *e)
+void node_access_ask(struct node *n, const struct value *arguments, uint16_t method,
+                     struct buf *body, uint64_t deadline,
+                     void (*answer)(void *user, struct bytes response), void *user)
 {
-    static const struct key_command {
-        enum node_need need;
-        const char *namespace_name; /* that the command uses if its arguments name none */
-    } uses[] = {
-        [NODE_READS_KEY] = { NEEDS_READ_KEY, "default" },
-        [NODE_READS_RANGE] = { NEEDS_READ_RANGE, "default" },
-        [NODE_READS_ASSERTIONS] = { NEEDS_READ_ALL, "assertions" },
-        [NODE_APPENDS_ASSERTIONS] = { NEEDS_WRITE_ALL, "assertions" },
-    };
-    const struct key_command *c = &uses[keys];
-    if (keys == NODE_USES_NO_KEYS)
-        return ERR_OK;
-    struct storage_namespace ns;
-    bool is_known = node_pd_client_namespace_by_name(
-        n->pd_client, value_get_bytes(arguments, "namespace", BYTES(c->namespace_name)), &ns);
-    struct target t = {
-        .ns = is_known ? ns.id : 0, /* 0 needs a grant for all namespaces */
-        .key = value_get_bytes(arguments, c->need == NEEDS_READ_KEY ? "key" : "from", BYTES("")),
-        .end = value_get_bytes(arguments, "to", BYTES("")),
-    };
-    t.has_end = t.end.len > 0;
-    if (may_use(user, c->need, &t))
-        return ERR_OK;
-    if (!is_known)
-        return err_set(e, ERR_NOT_FOUND, "there is no namespace of that name: see namespaces()");
-    char user_name[PD_USER_NAME_MAX + 1], why[sizeof e->msg];
-    snprintf(user_name, sizeof user_name, "%.*s", (int)user->name.len,
-             (const char *)user->name.data);
-    err_t rc = refuse_keys(&(struct refusal){ n, user_name, why, sizeof why }, user, c->need, t.ns);
-    return err_set(e, rc, "%s", why);
+    struct node_sender s = node_access_sender(arguments);
+    struct bytes address = s.address.len > 0 ? s.address : s.name;
+    struct env_peer peer = { .has_credentials = s.kind == NODE_SENDER_TRUSTED,
+                             .has_certificate = s.kind == NODE_SENDER_USER };
+    snprintf(peer.name, sizeof peer.name, "%.*s", (int)s.name.len, (const char *)s.name.data);
+    snprintf(peer.address, sizeof peer.address, "%.*s", (int)address.len,
+             (const char *)address.data);
+    const struct net_caller caller = { .peer = &peer };
+    const struct net_request request = { .method = method,
+                                         .caller = &caller,
+                                         .deadline = deadline };
+    node_calls_ask(&n->calls, &request, body, answer, user);
 }
 
 /* Checks whether the sender of a command has the rights that its row names. */
@@ -539,7 +519,7 @@ static err_t check_sender(const struct node *n, const struct node_command *row,
         return err_set(e, ERR_INVALID_ARGUMENT, "a command has at most %d arguments",
                        (int)ARGUMENTS_MAX);
     if (row->rights == 0 || (user->rights & (row->rights | PD_RIGHT_ADMIN)) != 0)
-        return check_command_keys(n, user, row->keys, arguments, e);
+        return ERR_OK;
     /* if several rights would do, the message names only one */
     uint32_t right = (row->rights & PD_RIGHT_OPERATE) != 0  ? PD_RIGHT_OPERATE
                      : (row->rights & PD_RIGHT_POLICY) != 0 ? PD_RIGHT_POLICY

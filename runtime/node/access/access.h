@@ -45,7 +45,12 @@ struct node_sender {
     struct bytes name, address;
 };
 struct node_sender node_access_sender(const struct value *arguments);
-/* Checks whether the sender of a command may run it, and may use the keys that its arguments name. */
+/* Sends a request in the name of the sender of a command, as node_calls_ask() does. `arguments` NULL: in the name of
+ * this node. */
+void node_access_ask(struct node *n, const struct value *arguments, uint16_t method,
+                     struct buf *body, uint64_t deadline,
+                     void (*answer)(void *user, struct bytes response), void *user);
+/* Checks whether the sender of a command may run it. Its rights to keys are checked in node_access_ask(). */
 err_t node_access_check_command(const struct node *n, const char *name,
                                 const struct value *arguments, struct err *e);
 /* Checks whether stores accept this command from a gateway. They refuse it if it changes who may use the cluster. */

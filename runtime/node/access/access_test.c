@@ -12,6 +12,7 @@
 #include "env/env_ops.h"
 #include "net/status.h"
 #include "commands/table.h"
+#include "node/command.h"
 #include "node_int.h"
 #include "pd/audit.h"
 #include "pd/version.h"
@@ -784,6 +785,49 @@ static const struct {
     { "assertion.show", "awr" },   { "assertion.append", "aw" },  { "rights", "awrpoyub" },
 };
 
+static uint64_t count_key_requests(struct fixture *f)
+{
+    uint64_t count = 0;
+    for (unsigned i = 0; i < f->node->calls.count; i++) {
+        const struct node_served *s = &f->node->calls.served[i];
+        count += s->method->need != NEEDS_NODE ? s->latency_us.count : 0;
+    }
+    return count;
+}
+
+static void key_command_done(void *user, err_t rc, const char *error, struct value *result)
+{
+    struct fixture *f = user;
+    (void)error;
+    value_free(result);
+    f->request.rc = rc;
+    f->done = true;
+}
+
+/* Runs a command that uses keys. Returns ERR_OK if its request reaches a handler, whatever that answers. */
+static err_t run_key_command(struct fixture *f, const char *name, const struct value *given)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    uint64_t before = count_key_requests(f);
+    if (strncmp(name, "assertion.", 10) != 0) {
+        value_put_copy(arguments, given);
+    } else { /* these refuse the arguments of other commands */
+        value_put_copy(value_set(arguments, "who"), value_get(given, "who"));
+        if (value_get(given, "namespace") != NULL)
+            value_put_copy(value_set(arguments, "namespace"), value_get(given, "namespace"));
+    }
+    if (strcmp(name, "assertion.show") == 0)
+        value_set_text(arguments, "id",
+                       "010000000000000000000000000000000000000000000000000000000000000000");
+    if (strcmp(name, "assertion.append") == 0)
+        value_set_text(arguments, "json", "[]");
+    f->done = false;
+    node_command_run(f->node, name, arguments, key_command_done, f);
+    while (!f->done)
+        CHECK(sim_world_turn(f->world));
+    return count_key_requests(f) > before ? ERR_OK : f->request.rc;
+}
+
 /* Checks whether the caller with this letter may run a command with the arguments `words`. */
 static err_t check_command_of(struct fixture *f, char letter, const char *name, const char *words)
 {
@@ -793,7 +837,10 @@ static err_t check_command_of(struct fixture *f, char letter, const char *name, 
     node_access_describe(caller_of(letter).peer, who);
     snprintf(sent_by, sizeof sent_by, "admin:%s", who);
     value_put_text(value_set(&arguments, "who"), sent_by);
-    err_t rc = node_access_check_command(f->node, name, &arguments, &e);
+    const struct node_command *row = node_command_find(node_commands, BYTES(name));
+    err_t rc = row != NULL && row->grant != NULL
+                   ? run_key_command(f, name, &arguments)
+                   : node_access_check_command(f->node, name, &arguments, &e);
     value_put_nil(&arguments);
     return rc;
 }

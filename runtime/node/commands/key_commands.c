@@ -9,9 +9,11 @@
 #include "base/container.h"
 #include "cluster_commands.h"
 #include "leader_call.h"
+#include "decode/message.h"
+#include "net/status.h"
 #include "node_int.h"
 
-enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, SCAN_BYTES_MAX = 1 << 20 };
+enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000 };
 /* Shorter than the timeout in cluster.c, so that a node that has forwarded the command still gets the response. */
 #define TIMEOUT_NS UINT64_C(4000000000)
 
@@ -19,10 +21,8 @@ enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, SCAN_BYTES_MAX = 1 << 20 };
 struct keys_op {
     struct node *node;
     struct node_cluster_request *request;
-    bool cas; /* only for reads: the keys are versioned */
+    uint16_t method; /* of a read or scan */
     union {
-        struct region_read read;
-        struct region_scan scan;
         struct node_reindex reindex;
         struct pd_tso_request tso;
         struct node_namespace_create create;
@@ -30,10 +30,7 @@ struct keys_op {
     /* check the merge or shard function before the namespace is created */
     struct node_eventual_check merge_check;
     struct node_sharding_check shard_check;
-    struct buf key;                  /* the key to read, or the start of a scan */
-    struct buf end;                  /* of a scan */
-    struct buf value;                /* that was read */
-    struct value *rows;              /* of a scan */
+    struct buf key;                  /* at which a page of reindexing begins */
     struct buf name, mode, function; /* of a new namespace; `function`: Lua text */
     uint32_t replicas;               /* of a new namespace; 0: as many as are configured */
     struct pd_wait wait;             /* until `replicas` is durable */
@@ -73,8 +70,6 @@ static void op_end(struct keys_op *op, err_t rc, const char *why, struct value *
     /* answers first and frees afterwards, because `why` may point into the operation */
     answer(op->request, rc, why, result);
     buf_free(&op->key);
-    buf_free(&op->end);
-    buf_free(&op->value);
     buf_free(&op->name);
     buf_free(&op->mode);
     buf_free(&op->function);
@@ -137,101 +132,101 @@ static uint64_t cached_leader(struct node *n, uint32_t ns, struct bytes key)
     return n->backend.find_route(n, ns, key, &route) ? route.leader_store : 0;
 }
 
-/* ---- Reads -------------------------------------------------------------------------------- */
+/* ---- Reads and scans: requests to the handlers of kv/ ------------------------------------- */
 
-static void get_done(struct region_read *q)
+/* Each of these returns the command's result for a response with the status OK; NULL: it cannot be decoded. */
+
+static struct value *raw_get_result(struct bytes response, struct arena *arena)
 {
-    struct keys_op *op = container_of(q, struct keys_op, read);
-    struct value *result = NULL;
-    if (q->rc != ERR_OK && q->rc != ERR_NOT_FOUND) {
-        op_refuse(op, q->rc, q->error.msg, &q->hint, cached_leader(op->node, q->ns, q->key));
-        return;
-    }
-    if (q->rc == ERR_OK && op->cas) {
-        result = value_new(VALUE_MAP);
-        value_put_bytes(value_set(result, "value"), buf_bytes(&op->value));
-        value_put_u64(value_set(result, "version"), q->version);
-    } else if (q->rc == ERR_OK) {
-        result = value_new(VALUE_NIL);
-        value_put_bytes(result, buf_bytes(&op->value));
-    }
-    op_end(op, ERR_OK, NULL, result);
+    const PbRawGetResponse *r = PB_DECODE(RawGetResponse, response, arena, NULL);
+    struct value *result = r != NULL ? value_new(VALUE_NIL) : NULL;
+    if (r != NULL && r->found)
+        value_put_bytes(result, from_pb(r->value));
+    return result;
 }
 
-/* Begins to read a key. `cas`: a versioned key. */
+static struct value *cas_get_result(struct bytes response, struct arena *arena)
+{
+    const PbCasGetResponse *r = PB_DECODE(CasGetResponse, response, arena, NULL);
+    struct value *result = r != NULL ? value_new(r->found ? VALUE_MAP : VALUE_NIL) : NULL;
+    if (r != NULL && r->found) {
+        value_put_bytes(value_set(result, "value"), from_pb(r->value));
+        value_put_u64(value_set(result, "version"), r->version);
+    }
+    return result;
+}
+
+/* A CasScanResponse has the same fields as a RawScanResponse. */
+static struct value *scan_result(struct bytes response, bool cas, struct arena *arena)
+{
+    const PbRawScanResponse *r = PB_DECODE(RawScanResponse, response, arena, NULL);
+    if (r == NULL)
+        return NULL;
+    struct value *result = value_new(VALUE_MAP), *rows = value_set(result, "rows");
+    value_put_list(rows);
+    for (size_t i = 0; i < r->n_rows; i++) {
+        struct value *row = value_add(rows);
+        value_put_map(row);
+        value_put_bytes(value_set(row, "key"), from_pb(r->rows[i]->key));
+        value_put_bytes(value_set(row, "value"), from_pb(r->rows[i]->value));
+        if (cas)
+            value_put_u64(value_set(row, "version"), r->rows[i]->version);
+    }
+    if (r->more)
+        value_put_bytes(value_set(result, "next"), from_pb(r->next_key));
+    return result;
+}
+
+static void read_answered(void *user, struct bytes response)
+{
+    struct keys_op *op = user;
+    struct net_status status = net_status_of(response);
+    struct arena arena = { 0 };
+    struct err e = { 0 };
+    bool scans = op->method == NET_RAW_SCAN || op->method == NET_CAS_SCAN;
+    err_t rc = status.code;
+    if (rc != ERR_OK) {
+        /* After NOT_LEADER the dispatcher runs the command again. UNAVAILABLE: a bucket has no leader. */
+        if (rc == ERR_REGION_NOT_FOUND || rc == ERR_EPOCH_NOT_MATCH ||
+            (scans && rc == ERR_UNAVAILABLE))
+            rc = ERR_NOT_LEADER;
+        err_set(&e, rc, "%.*s", (int)status.message.len, (const char *)status.message.data);
+        op_end(op, rc, e.msg, NULL);
+        return;
+    }
+    struct value *result = scans ? scan_result(response, op->method == NET_CAS_SCAN, &arena)
+                           : op->method == NET_CAS_GET ? cas_get_result(response, &arena)
+                                                       : raw_get_result(response, &arena);
+    arena_free(&arena);
+    op_end(op, result != NULL ? ERR_OK : ERR_CORRUPTION, "the response is malformed", result);
+}
+
+/* Sends a request in the name of the command's sender. The versioned methods take the same messages as the raw ones. */
+static void ask(struct node *n, const struct value *arguments, struct node_cluster_request *request,
+                uint16_t method, const ProtobufCMessage *message)
+{
+    struct keys_op *op = op_new(n, request);
+    struct buf body = { 0 };
+    op->method = method;
+    pb_encode(&body, message);
+    node_access_ask(n, arguments, method, &body, env_now(n->env) + TIMEOUT_NS, read_answered, op);
+}
+
 static void start_get(struct node *n, const struct value *arguments,
-                      struct node_cluster_request *request, bool cas)
+                      struct node_cluster_request *request, uint16_t method)
 {
     uint32_t ns;
     struct bytes key = value_get_bytes(arguments, "key", (struct bytes){ 0 });
-    if (key.len == 0 || key.len > COMMAND_KEY_MAX) {
+    if (key.len == 0 || key.len > COMMAND_KEY_MAX)
         fail(request, ERR_INVALID_ARGUMENT, "a key has 1 to 4096 bytes");
-        return;
-    }
-    if (!find_namespace(n, arguments, FOR_KEYS, &ns, request))
-        return;
-    struct keys_op *op = op_new(n, request);
-    copy_bytes(&op->key, key);
-    op->cas = cas;
-    op->read = (struct region_read){ .cas = cas,
-                                     .ns = ns,
-                                     .key = buf_bytes(&op->key),
-                                     .value = &op->value,
-                                     .deadline = env_now(n->env) + TIMEOUT_NS,
-                                     .done = get_done };
-    n->backend.get(n, &op->read);
+    else if (find_namespace(n, arguments, FOR_KEYS, &ns, request))
+        ask(n, arguments, request, method,
+            &PB(RawGetRequest, .namespace_id = ns, .key = to_pb(key))->base);
 }
 
-void node_keys_get(struct node *n, const struct value *arguments,
-                   struct node_cluster_request *request)
-{
-    start_get(n, arguments, request, /* cas */ false);
-}
-
-void node_keys_cas_get(struct node *n, const struct value *arguments,
-                       struct node_cluster_request *request)
-{
-    start_get(n, arguments, request, /* cas */ true);
-}
-
-/* ---- Scans -------------------------------------------------------------------------------- */
-
-static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes value)
-{
-    struct keys_op *op = user;
-    struct value *row = value_add(op->rows);
-    value_put_map(row);
-    value_put_bytes(value_set(row, "key"), key);
-    value_put_bytes(value_set(row, "value"), value);
-    if (op->cas)
-        value_put_u64(value_set(row, "version"), version);
-    return ERR_OK;
-}
-
-static void scan_done(struct region_scan *s)
-{
-    struct keys_op *op = container_of(s, struct keys_op, scan);
-    struct value *result = NULL;
-    if (s->rc == ERR_OK) {
-        result = value_new(VALUE_MAP);
-        value_put_copy(value_set(result, "rows"), op->rows);
-        if (s->more)
-            value_put_bytes(value_set(result, "next"), buf_bytes(&s->next));
-    }
-    buf_free(&s->next);
-    value_free(op->rows);
-    if (s->rc == ERR_OK)
-        op_end(op, ERR_OK, NULL, result);
-    else /* UNAVAILABLE: a bucket has no leader. After NOT_LEADER cluster.c retries the command. */
-        op_refuse(op, s->rc == ERR_UNAVAILABLE ? ERR_NOT_LEADER : s->rc, s->error.msg, &s->hint,
-                  cached_leader(op->node, s->args.ns, buf_bytes(&op->key)));
-}
-
-/* Runs the command kv.scan; if `cas` is set, cas.scan, which reads versioned keys. */
 static void start_scan(struct node *n, const struct value *arguments,
-                       struct node_cluster_request *request, bool cas)
+                       struct node_cluster_request *request, uint16_t method)
 {
-    uint32_t ns;
     struct bytes from = value_get_bytes(arguments, "from", (struct bytes){ 0 });
     struct bytes to = value_get_bytes(arguments, "to", (struct bytes){ 0 });
     double limit = value_get_number(arguments, "limit", ROWS_DEFAULT);
@@ -240,39 +235,38 @@ static void start_scan(struct node *n, const struct value *arguments,
              "a bound must be a key of at most 4096 bytes, and the limit at least 1");
         return;
     }
-    if (!find_namespace(n, arguments, FOR_KEYS, &ns, request))
-        return;
-    struct keys_op *op = op_new(n, request);
-    copy_bytes(&op->key, from);
-    copy_bytes(&op->end, to);
-    op->cas = cas;
-    op->rows = value_new(VALUE_LIST);
-    op->scan = (struct region_scan){
-        .args = { .cas = cas,
-                  .ns = ns,
-                  .start = from.len > 0 ? buf_bytes(&op->key) : bytes_from("", 0),
-                  .limit = limit > ROWS_MAX ? ROWS_MAX : (uint32_t)limit,
-                  .limit_bytes = SCAN_BYTES_MAX },
-        .deadline = env_now(n->env) + TIMEOUT_NS,
-        .row = scan_row,
-        .user = op,
-        .done = scan_done,
-    };
-    if (to.len > 0)
-        op->scan.args.end = buf_bytes(&op->end);
-    n->backend.scan(n, &op->scan);
+    PbRawScanRequest *q = PB(RawScanRequest, .start_key = to_pb(from),
+                             .limit = limit > ROWS_MAX ? ROWS_MAX : (uint32_t)limit);
+    if (to.len > 0) { /* a range that ends before it starts is empty */
+        q->end_case = FLOTILLA__KV__RAW_SCAN_REQUEST__END_END_KEY;
+        q->end_key = to_pb(bytes_compare(from, to) > 0 ? from : to);
+    }
+    if (find_namespace(n, arguments, FOR_KEYS, &q->namespace_id, request))
+        ask(n, arguments, request, method, &q->base);
+}
+
+void node_keys_get(struct node *n, const struct value *arguments,
+                   struct node_cluster_request *request)
+{
+    start_get(n, arguments, request, NET_RAW_GET);
+}
+
+void node_keys_cas_get(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request)
+{
+    start_get(n, arguments, request, NET_CAS_GET);
 }
 
 void node_keys_scan(struct node *n, const struct value *arguments,
                     struct node_cluster_request *request)
 {
-    start_scan(n, arguments, request, /* cas */ false);
+    start_scan(n, arguments, request, NET_RAW_SCAN);
 }
 
 void node_keys_cas_scan(struct node *n, const struct value *arguments,
                         struct node_cluster_request *request)
 {
-    start_scan(n, arguments, request, /* cas */ true);
+    start_scan(n, arguments, request, NET_CAS_SCAN);
 }
 
 /* ---- The indexes of assertions ------------------------------------------------------------ */

@@ -1,10 +1,8 @@
-/* The commands with which scripts read keys, rebuild indexes, get timestamps and create namespaces. They run on
+/* The commands with which scripts read keys, rebuild indexes, get timestamps and create namespaces.
  *
- *   the leader of the system region   for timestamps and namespaces
- *   the leader of the key's region    for keys and indexes
- *   any store with a replica          for keys of an eventual namespace
- *
- * Other stores answer NOT_LEADER and name the leader, if they know it. The dispatcher then forwards the command. */
+ * Reads and scans become requests to the handlers that clients reach, with the same rights and forwarding. The others run
+ * on the leader of the system region, or for indexes on that of the key's region. Other stores answer NOT_LEADER and name
+ * the leader, if they know it. The dispatcher then forwards the command. */
 #pragma once
 
 #include "dispatcher/dispatcher.h"

@@ -26,13 +26,13 @@ COMMAND("recover.drop",       HERE,             reply,    node_recovery_drop,   
 COMMAND("recover.restart",    HERE,             reply,    node_recovery_restart,        OPERATE,   ALWAYS,      ONCE)
 
 /* keys, assertions and timestamps */
-COMMAND("kv.get",             ON_LEADER,        start,    node_keys_get,                KEY,       NEVER,       AGAIN)
-COMMAND("kv.scan",            ON_LEADER,        start,    node_keys_scan,               RANGE,     NEVER,       AGAIN)
-COMMAND("cas.get",            ON_LEADER,        start,    node_keys_cas_get,            KEY,       NEVER,       AGAIN)
-COMMAND("cas.scan",           ON_LEADER,        start,    node_keys_cas_scan,           RANGE,     NEVER,       AGAIN)
-COMMAND("assertion.query",    HERE,             reply,    node_script_query_assertions, READ_ALL,  NEVER,       AGAIN)
-COMMAND("assertion.show",     HERE,             reply,    node_script_show_assertion,   READ_ALL,  NEVER,       AGAIN)
-COMMAND("assertion.append",   HERE,             reply,    node_script_append_assertions, WRITE_ALL, NEVER,      AGAIN)
+COMMAND("kv.get",             ON_LEADER,        start,    node_keys_get,                READ,      NEVER,       AGAIN)
+COMMAND("kv.scan",            ON_LEADER,        start,    node_keys_scan,               READ,      NEVER,       AGAIN)
+COMMAND("cas.get",            ON_LEADER,        start,    node_keys_cas_get,            READ,      NEVER,       AGAIN)
+COMMAND("cas.scan",           ON_LEADER,        start,    node_keys_cas_scan,           READ,      NEVER,       AGAIN)
+COMMAND("assertion.query",    HERE,             reply,    node_script_query_assertions, READ,      NEVER,       AGAIN)
+COMMAND("assertion.show",     HERE,             reply,    node_script_show_assertion,   READ,      NEVER,       AGAIN)
+COMMAND("assertion.append",   HERE,             reply,    node_script_append_assertions, WRITE,     NEVER,      AGAIN)
 COMMAND("assertion.reindex",  ON_LEADER,        start,    node_keys_reindex,            OPERATE,   FIRST_PAGE,  AGAIN)
 COMMAND("tso",                ON_LEADER,        start,    node_keys_tso,                USER,      NEVER,       AGAIN)
 

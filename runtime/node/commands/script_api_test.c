@@ -2,6 +2,7 @@
 #include "script_api.h"
 
 #include "base/test.h"
+#include "kv/kv_int.h"
 #include "node_int.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
@@ -77,7 +78,7 @@ TEST(scan_ends_when_its_statement_has_ended)
     struct script_session *session;
     struct err e = { 0 };
     fixture_open(&f);
-    f.node->backend.scan = hold_scan;
+    f.node->kv->backend.scan = hold_scan;
     CHECK_OK(script_session_open(node_scripts(f.node), "root", &session, &e), e);
     /* in a simulation a statement cannot wait, so it ends like a cancelled one */
     script_session_eval(session, BYTES("kv.scan{}"), NULL, 0, ignore_answer, NULL);

@@ -62,7 +62,7 @@ static void send_request(struct node *n, uint16_t method, struct buf *message,
         PB_ENCODE(message, PB(AppendAssertionRequest, .namespace_id = ns.id));
     else
         PB_ENCODE(message, PB(QueryAssertionsRequest, .namespace_id = ns.id));
-    node_ask_assertions(n, method, message, answered, pending);
+    node_access_ask(n, arguments, method, message, /* deadline */ UINT64_MAX, answered, pending);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */

@@ -7,19 +7,17 @@
 #include "pd/user_record.h"
 
 /* The column `needs`. */
-#define RIGHTS_USER      .rights = 0
-#define RIGHTS_OPERATE   .rights = PD_RIGHT_OPERATE
-#define RIGHTS_POLICY    .rights = PD_RIGHT_POLICY
-#define RIGHTS_AUDIT     .rights = PD_RIGHT_AUDIT
-#define RIGHTS_BACKUP    .rights = PD_RIGHT_BACKUP
-#define RIGHTS_ADMIN     .rights = PD_RIGHT_ADMIN
-#define RIGHTS_INSIGHT   .rights = PD_RIGHT_OPERATE | PD_RIGHT_POLICY /* the results show keys */
-#define RIGHTS_SCRIPTS   .rights = PD_RIGHT_POLICY | PD_RIGHT_BACKUP
-#define RIGHTS_KEY       .keys = NODE_READS_KEY
-#define RIGHTS_RANGE     .keys = NODE_READS_RANGE
-#define RIGHTS_READ_ALL  .keys = NODE_READS_ASSERTIONS
-#define RIGHTS_WRITE_ALL .keys = NODE_APPENDS_ASSERTIONS
-#define RIGHTS_NODE      .rights = PD_RIGHT_ADMIN, .is_for_nodes = true
+#define RIGHTS_USER    .rights = 0
+#define RIGHTS_OPERATE .rights = PD_RIGHT_OPERATE
+#define RIGHTS_POLICY  .rights = PD_RIGHT_POLICY
+#define RIGHTS_AUDIT   .rights = PD_RIGHT_AUDIT
+#define RIGHTS_BACKUP  .rights = PD_RIGHT_BACKUP
+#define RIGHTS_ADMIN   .rights = PD_RIGHT_ADMIN
+#define RIGHTS_INSIGHT .rights = PD_RIGHT_OPERATE | PD_RIGHT_POLICY /* the results show keys */
+#define RIGHTS_SCRIPTS .rights = PD_RIGHT_POLICY | PD_RIGHT_BACKUP
+#define RIGHTS_READ    .grant = "read"
+#define RIGHTS_WRITE   .grant = "write"
+#define RIGHTS_NODE    .rights = PD_RIGHT_ADMIN, .is_for_nodes = true
 
 #define COMMAND(name, runs, kind, function, needs, audit, repeat)                                  \
     CHECKED(name, runs, kind, function, needs, audit, repeat, NULL)
@@ -52,9 +50,8 @@ struct value *node_command_rights(void)
     for (const struct node_command *c = node_commands; c->name != NULL; c++) {
         struct value *rights = value_set(all, c->name);
         value_put_list(rights);
-        if (c->keys != NODE_USES_NO_KEYS)
-            value_put_text(value_add(rights),
-                           c->keys == NODE_APPENDS_ASSERTIONS ? "write" : "read");
+        if (c->grant != NULL)
+            value_put_text(value_add(rights), c->grant);
         for (uint32_t right = 1; right <= c->rights; right <<= 1)
             if ((c->rights & right) != 0)
                 value_put_text(value_add(rights), pd_right_name(right));

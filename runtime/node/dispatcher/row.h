@@ -47,14 +47,8 @@ struct node_command {
     node_command_reply *reply;
 
     uint32_t rights; /* PD_RIGHT_*: one of these is enough; 0: every user may run it */
-    /* the keys that its arguments name need the same grants as in the requests of clients */
-    enum node_command_keys {
-        NODE_USES_NO_KEYS,
-        NODE_READS_KEY,
-        NODE_READS_RANGE,
-        NODE_READS_ASSERTIONS,
-        NODE_APPENDS_ASSERTIONS,
-    } keys;
+    /* For help: "read" or "write", if it sends requests for keys, whose rows have the rule (node_access_ask()). */
+    const char *grant;
     bool is_for_nodes; /* nodes send it to each other; a script may not run it */
     /* A further check on the sender's node, after that of the rights. NULL: there is none. */
     err_t (*check)(const struct node *n, const struct value *arguments, struct err *e);
