@@ -62,7 +62,7 @@ local third_party = {
   { '^lauxlib%.h$', { '^runtime/script/', '^sim/lua/' } },
   { '^lualib%.h$', { '^runtime/script/' } },
   { '^openssl/', { '^runtime/tls/', '^client/tls[^/]*%.[ch]$' } },
-  { '^microhttpd%.h$', { '^runtime/node/http_int%.h$' } },
+  { '^microhttpd%.h$', { '^runtime/node/http/http_int%.h$' } },
   { '^histedit%.h$', { '^cli/' } },
   { '^xxhash%.h$', { '^runtime/base/' } },
 }

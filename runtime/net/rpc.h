@@ -113,8 +113,8 @@ struct net_server_config {
                        char *why, size_t size);
     void *authorize_user;
     /* Returns true if a client has no rights at all, although it may have a certificate. The client then gets the same
-     * strict limits as a stranger (net_handler). Called with `authorize_user` whenever bytes of the client have arrived.
-     * NULL: all have rights. */
+     * strict limits as a stranger (net_handler). Called with `authorize_user` whenever bytes of the client have
+     * arrived. NULL: all have rights. */
     bool (*has_no_rights)(void *user, struct net_caller *caller);
     /* Checks a store that sends a hello. `starts` is its start history (storage/start_history.h), `address` its
      * address. Both are borrowed, and empty if the hello does not have them. Any code but ERR_OK refuses the store,

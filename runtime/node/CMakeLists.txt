@@ -2,9 +2,8 @@
 add_layer(node USES base assert eventual env fields proto decode raft mvcc catalog storage net region pd script config tls uv
   LINKS PkgConfig::libmicrohttpd
   FACE command.h main.h node.h console.h
-  SOURCES ballast.c calls.c console.c handover.c init.c leader_call.c main.c namespaces.c node.c serve.c slow.c tso.c
-          http.c http_access.c http_assertions.c http_call.c http_conn.c http_tunnel.c
-          access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/revoked.c
+  SOURCES ballast.c calls.c console.c handover.c init.c leader_call.c main.c namespaces.c node.c pd_requests.c serve.c slow.c tso.c
+          access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/misuse.c access/revoked.c
           access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
           assertions/silent_shards.c assertions/write.c
@@ -21,17 +20,19 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           eventual/read.c eventual/send.c
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
+          http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
-          monitoring/heat.c monitoring/metrics.c monitoring/misuse.c monitoring/overview.c monitoring/readiness.c
-          monitoring/region_health.c
+          monitoring/heat.c monitoring/metrics.c monitoring/readiness.c
+          monitoring/region_health.c monitoring/status.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
-  TESTS ballast_test.c calls_test.c http_tunnel_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
-        access/access_test.c access/attempts_test.c access/login_test.c
+  TESTS ballast_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
+        access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c
         commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
         hashed/page_test.c
+        http/tunnel_test.c
         kv/kv_test.c
         monitoring/region_health_test.c
         web/web_test.c)
@@ -39,3 +40,7 @@ target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSIO
 set_source_files_properties(calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
 file(GLOB web_files RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/web/page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/web/page/*)
 embed_files(layer_node web_files ${CMAKE_CURRENT_SOURCE_DIR}/web/page ${web_files})
+if(PROJECT_IS_TOP_LEVEL)
+  add_test(NAME tidy.node_order COMMAND ${PROJECT_SOURCE_DIR}/tools/node_order.sh $<TARGET_OBJECTS:layer_node> COMMAND_EXPAND_LISTS)
+  set_tests_properties(tidy.node_order PROPERTIES LABELS tidy TIMEOUT 60)
+endif()

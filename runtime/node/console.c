@@ -14,10 +14,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "access/access.h"
 #include "access/audit.h"
 #include "answer.h"
 #include "base/container.h"
-#include "node_int.h"
+#include "parts.h"
 #include "proto/adminpb.h"
 #include "serve.h"
 
@@ -211,7 +212,7 @@ static void begin_eval(struct node *n, const struct node_call *call, const PbCon
         node_call_fail(call, ERR_INVALID_ARGUMENT, "the format must be table, lua or json", 0);
         return;
     }
-    struct session *s = begin_request(n->console, call);
+    struct session *s = begin_request(n->parts->console, call);
     if (s == NULL)
         return;
     snprintf(s->format, sizeof s->format, "%.*s", (int)format.len, (const char *)format.data);
@@ -255,7 +256,7 @@ static void handle_complete(void *user, const struct node_call *call)
         PB_DECODE_REQUEST(ConsoleCompleteRequest, call->request->body, &arena, NULL);
     if (q == NULL || q->text.len > TEXT_MAX)
         node_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB", 0);
-    else if ((s = begin_request(n->console, call)) != NULL)
+    else if ((s = begin_request(n->parts->console, call)) != NULL)
         script_session_complete(s->script, from_pb(q->text), complete_done, s);
     arena_free(&arena);
 }

@@ -9,6 +9,7 @@
 
 #include "base/container.h"
 #include "cluster/join.h"
+#include "init.h"
 #include "node_int.h"
 #include "pd/version.h"
 #include "region/meta.h"

@@ -69,8 +69,8 @@ struct node_method {
     const void *variant; /* for a handler that serves several methods */
 };
 
-/* Makes a row. Optional fields follow as `.name = value`. A row that lacks an argument, or has one of another enum, does
- * not compile. */
+/* Makes a row. Optional fields follow as `.name = value`. A row that lacks an argument, or has one of another enum,
+ * does not compile. */
 #define NODE_METHOD(number_, name_, handle_, need_, gateway_, repeat_, audit_, ...)                \
     {                                                                                              \
         .number = (number_), .name = (name_), .handle = (handle_), .need = (need_),                \

@@ -2,7 +2,7 @@
 #include "namespaces.h"
 
 #include "base/test.h"
-#include "node_int.h"
+#include "parts.h"
 #include "region/meta.h"
 #include "region/lost_majority.h"
 #include "sim_world/disk.h"
@@ -149,18 +149,18 @@ TEST(namespaces_of_new_modes_wait_until_a_new_leader_knows_the_versions)
     /* the only replica would accept the write even before it leads */
     CHECK_OK(region_info(node->regions, REGION_SYSTEM, &system), e);
     CHECK(!system.leads);
-    node_namespaces_create(node->namespaces, &c);
+    node_namespaces_create(node->parts->namespaces, &c);
     CHECK_EQ(c.rc, ERR_SERVER_IS_BUSY);
     while (!system.leads) {
         CHECK(sim_world_turn(world));
         CHECK_OK(region_info(node->regions, REGION_SYSTEM, &system), e);
     }
     CHECK(!region_leads(node->regions, REGION_SYSTEM, NULL)); /* no entry of its term is applied */
-    node_namespaces_create(node->namespaces, &c);
+    node_namespaces_create(node->parts->namespaces, &c);
     sim_world_run_for(world, 5 * SECOND);
     CHECK_EQ(c.rc, ERR_SERVER_IS_BUSY);
     /* by now the leader has applied an entry of its term */
-    node_namespaces_create(node->namespaces, &c);
+    node_namespaces_create(node->parts->namespaces, &c);
     sim_world_run_for(world, SECOND);
     CHECK_OK(c.rc, c.error);
     node_close(node);

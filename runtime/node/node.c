@@ -1,13 +1,31 @@
-#include "node_int.h"
-#include "commands/recover_commands.h"
+#include "node/node.h"
 #include "commands/table.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "access/access.h"
+#include "access/enroll.h"
+#include "access/login.h"
+#include "access/revoked.h"
+#include "access/users.h"
+#include "assertions/assertions.h"
+#include "backup/backup.h"
+#include "buckets/sharding.h"
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
+#include "cluster/pd_service.h"
+#include "commands/admin.h"
+#include "commands/script_api.h"
+#include "dispatcher/dispatcher.h"
+#include "drop/drop.h"
+#include "drop/purge.h"
+#include "eventual/eventual.h"
+#include "hashed/hashed.h"
+#include "http/http.h"
+#include "http/overview.h"
+#include "init.h"
 #include "kv/backend.h"
 #include "ballast.h"
 #include "base/codec.h"
@@ -16,7 +34,18 @@
 #include "config/load.h"
 #include "cluster/store_check.h"
 #include "backup/restore.h"
+#include "commands/recover_commands.h"
+#include "kv/forward.h"
+#include "monitoring/heat.h"
+#include "monitoring/metrics.h"
+#include "monitoring/status.h"
+#include "namespaces.h"
+#include "node/console.h"
+#include "parts.h"
+#include "pd/tso.h"
+#include "pd_requests.h"
 #include "serve.h"
+#include "tso.h"
 
 #define MS                UINT64_C(1000000)
 #define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
@@ -27,17 +56,6 @@ enum {
     TSO_WAITING_MAX = 65536, /* requests for timestamps that may wait */
     SLOW_READER_MS = 30000,  /* until a client that does not read its responses is disconnected */
 };
-
-uint64_t node_wall_ms(const struct node *n)
-{
-    return env_wall(n->env) / MS;
-}
-
-const char *node_state_name(enum node_state state)
-{
-    static const char *const names[] = { "opening", "serving", "draining", "drained", "failed" };
-    return names[state];
-}
 
 const char *node_address(const struct node *n)
 {
@@ -61,13 +79,13 @@ struct pd *node_pd(struct node *n)
 
 uint64_t node_pending_writes(const struct node *n)
 {
-    return node_eventual_pending(n->eventual);
+    return node_eventual_pending(n->parts->eventual);
 }
 
 uint64_t node_pending_age_ms(const struct node *n)
 {
     struct node_eventual_stats s;
-    node_eventual_stats(n->eventual, &s);
+    node_eventual_stats(n->parts->eventual, &s);
     return s.oldest_ms;
 }
 
@@ -85,12 +103,12 @@ void node_ask_assertions(struct node *n, uint16_t method, struct buf *message,
 
 const char *node_console_listen_address(const struct node *n)
 {
-    return n->console != NULL ? node_console_address(n->console) : "";
+    return n->parts->console_address;
 }
 
 const char *node_http_listen_address(const struct node *n)
 {
-    return n->http != NULL ? node_http_address(n->http) : "";
+    return n->parts->http_address;
 }
 
 /* ---- Stopping ----------------------------------------------------------------------------- */
@@ -98,23 +116,19 @@ const char *node_http_listen_address(const struct node *n)
 /* Calls the owner's `stopped`, once. */
 static void report_stopped(struct node *n, enum node_exit code)
 {
-    if (n->stop_reported)
+    if (n->parts->stop_reported)
         return;
-    n->stop_reported = true;
+    n->parts->stop_reported = true;
     if (n->options.stopped != NULL)
         n->options.stopped(n->options.user, code);
 }
 
-void node_store_failed(struct node *n, err_t rc, const char *why)
+static void store_failed(void *user, err_t rc, const char *why)
 {
+    struct node *n = user;
     n->state = NODE_FAILED;
     snprintf(n->failure, sizeof n->failure, "%s: %s", err_name(rc), why);
     report_stopped(n, NODE_EXIT_WRITE_ERROR);
-}
-
-static void store_failed(void *user, err_t rc, const char *why)
-{
-    node_store_failed(user, rc, why);
 }
 
 /* Called when all requests are answered. Sends connected clients a final error frame, and gives them a moment to read
@@ -129,14 +143,14 @@ static void drained(void *user)
     n->state = NODE_DRAINED;
     net_server_stats(n->server, &s);
     net_server_disconnect_all(n->server);
-    env_timer_start(n->env, &n->drain_timer, s.connections > 0 ? LINGER_NS : 0);
+    env_timer_start(n->env, &n->parts->drain_timer, s.connections > 0 ? LINGER_NS : 0);
 }
 
 /* Ends the node when drain_ms have passed, even if requests still run. After a complete drain the timer fires twice:
  * first the server is closed, then the node ends. */
 static void drain_timer_fired(struct env_timer *timer)
 {
-    struct node *n = container_of(timer, struct node, drain_timer);
+    struct node *n = &container_of(timer, struct node_parts, drain_timer)->node;
     if (n->state == NODE_DRAINING) {
         struct net_stats s;
         net_server_stats(n->server, &s);
@@ -147,22 +161,22 @@ static void drain_timer_fired(struct env_timer *timer)
          * that time would get no answer. */
         net_server_close(n->server);
         n->server = NULL;
-        env_timer_start(n->env, &n->drain_timer, 10 * MS);
+        env_timer_start(n->env, &n->parts->drain_timer, 10 * MS);
         return;
     }
     n->state = NODE_DRAINED;
-    report_stopped(n, n->removed ? NODE_EXIT_STORE : NODE_EXIT_CLEAN);
+    report_stopped(n, n->parts->removed ? NODE_EXIT_STORE : NODE_EXIT_CLEAN);
 }
 
-void node_rejected(struct node *n, err_t rc, const char *why)
+static void rejected(struct node *n, err_t rc, const char *why)
 {
     bool removed = rc == ERR_FAILED_PRECONDITION;
-    if (n->state == NODE_FAILED || n->stop_reported || n->removed)
+    if (n->state == NODE_FAILED || n->parts->stop_reported || n->parts->removed)
         return;
     logger_error(n->log, "the cluster refuses this store: it stops", logger_text("reason", why));
     snprintf(n->failure, sizeof n->failure, "the cluster refuses this store: %s", why);
-    n->removed = removed;
-    n->outdated = rc == ERR_DATA_LOSS;
+    n->parts->removed = removed;
+    n->parts->outdated = rc == ERR_DATA_LOSS;
     if (removed && (n->state == NODE_SERVING || n->state == NODE_DRAINING)) {
         /* The command that removed this store may be running on this node. The drain lets it send its response. */
         node_stop_gracefully(n);
@@ -172,14 +186,9 @@ void node_rejected(struct node *n, err_t rc, const char *why)
     report_stopped(n, NODE_EXIT_STORE);
 }
 
-const char *node_advertised(const struct node *n)
-{
-    return n->advertised;
-}
-
 static void handed_over(struct node_handover *handover)
 {
-    struct node *n = container_of(handover, struct node, handover);
+    struct node *n = &container_of(handover, struct node_parts, handover)->node;
     if (n->state != NODE_DRAINING)
         return;
     logger_info(n->log, "stopping: no new requests are taken");
@@ -191,20 +200,20 @@ void node_stop_gracefully(struct node *n)
     if (n->state != NODE_SERVING)
         return;
     n->state = NODE_DRAINING;
-    env_timer_start(n->env, &n->drain_timer, n->config.drain_ms * MS);
+    env_timer_start(n->env, &n->parts->drain_timer, n->config.drain_ms * MS);
     /* The transfer of leaderships gets at most half of drain_ms. The rest is for the running requests. A removed store
      * does not wait: it must take no new requests. */
-    uint64_t handover_ns = n->removed ? 0 : n->config.drain_ms * MS / 2;
-    n->handover = (struct node_handover){ .env = n->env,
-                                          .regions = n->regions,
-                                          .deadline = env_now(n->env) + handover_ns,
-                                          .done = handed_over };
-    node_handover_begin(&n->handover);
+    uint64_t handover_ns = n->parts->removed ? 0 : n->config.drain_ms * MS / 2;
+    n->parts->handover = (struct node_handover){ .env = n->env,
+                                                 .regions = n->regions,
+                                                 .deadline = env_now(n->env) + handover_ns,
+                                                 .done = handed_over };
+    node_handover_begin(&n->parts->handover);
 }
 
 bool node_starts_again(const struct node *n)
 {
-    return n->restarts_to_recover && n->state != NODE_FAILED;
+    return n->parts->restarts_to_recover && n->state != NODE_FAILED;
 }
 
 static void reloaded(void *user, err_t rc, const char *message, bool changed)
@@ -232,43 +241,44 @@ static void count_region_problems(struct node *n)
     struct err e = { 0 };
     struct pd_view view;
     uint64_t now = env_now(n->env);
-    if (now - n->problems_counted < COUNT_PROBLEMS_NS)
+    if (now - n->parts->problems_counted < COUNT_PROBLEMS_NS)
         return;
-    n->region_problems = (struct region_health_counts){ 0 };
+    n->parts->region_problems = (struct region_health_counts){ 0 };
     if (n->pd != NULL && pd_get_view(n->pd, &view, &e) == ERR_OK) {
         if (view.session_ms < PD_REPORTS_MS)
             return; /* a new PD leader still lacks reports; the next call is a second later */
-        n->region_problems = region_health_count(&view, config_replicas(&n->config));
+        n->parts->region_problems = region_health_count(&view, config_replicas(&n->config));
     }
-    n->problems_counted = now;
+    n->parts->problems_counted = now;
 }
 
 /* Fires once a second. Runs the periodic tasks, and passes the metrics and the readiness to the HTTP thread. */
 static void publish_fired(struct env_timer *timer)
 {
-    struct node *n = container_of(timer, struct node, publish_timer);
+    struct node_parts *p = container_of(timer, struct node_parts, publish_timer);
+    struct node *n = &p->node;
     logger_tick(n->log);
-    node_heat_tick(n->heat);
+    node_heat_tick(p->heat);
     count_region_problems(n);
     node_misuse_tick(n);
-    if (n->http != NULL) {
+    if (p->http != NULL) {
         char not_ready[512];
         node_why_not_ready(n, not_ready, sizeof not_ready);
-        buf_clear(&n->metrics_text);
-        node_metrics_text(n, &n->metrics_text);
-        node_http_publish(n->http, &n->metrics_text, not_ready);
+        buf_clear(&p->metrics_text);
+        node_metrics_text(n, &p->metrics_text);
+        node_http_publish(p->http, &p->metrics_text, not_ready);
     }
-    env_timer_start(n->env, &n->publish_timer, PUBLISH_NS);
+    env_timer_start(n->env, &p->publish_timer, PUBLISH_NS);
 }
 
 /* Measures the lag of the event loop: how late this timer fires. Also checks for a hung disk. */
 static void loop_delay_fired(struct env_timer *timer)
 {
-    struct node *n = container_of(timer, struct node, loop_delay_timer);
+    struct node *n = &container_of(timer, struct node_parts, loop_delay_timer)->node;
     uint64_t now = env_now(n->env);
-    histogram_add(&n->loop_delay_us, (now - n->loop_delay_due) / 1000);
-    n->loop_delay_due = now + LOOP_DELAY_NS;
-    env_timer_start(n->env, &n->loop_delay_timer, LOOP_DELAY_NS);
+    histogram_add(&n->parts->loop_delay_us, (now - n->parts->loop_delay_due) / 1000);
+    n->parts->loop_delay_due = now + LOOP_DELAY_NS;
+    env_timer_start(n->env, &n->parts->loop_delay_timer, LOOP_DELAY_NS);
     node_notice_hung_disk(n);
 }
 
@@ -286,7 +296,7 @@ static struct region_config changeable_region_config(const struct config *config
                                    .copy_bytes_per_s = config->region.copy_bytes_per_s };
 }
 
-err_t node_change_option(struct node *n, const char *name, const char *value, struct err *e)
+static err_t change_option(struct node *n, const char *name, const char *value, struct err *e)
 {
     err_t rc = config_change(&n->config, name, value, e);
     if (rc != ERR_OK)
@@ -343,9 +353,9 @@ static err_t open_store(struct node *n, struct err *e)
     struct pd_tso_config tso = { .window_ms = config->tso.window_ms,
                                  .count_max = config->tso.count_max,
                                  .waiting_max = TSO_WAITING_MAX };
-    n->oracle = pd_tso_open(n->env, n->log, n->store, n->regions, &tso);
+    n->parts->oracle = pd_tso_open(n->env, n->log, n->store, n->regions, &tso);
     n->store_check = node_store_check_new(n);
-    rc = node_eventual_open(n, &n->eventual, e);
+    rc = node_eventual_open(n, &n->parts->eventual, e);
     return rc == ERR_OK ? node_pd_client_open(n, &n->pd_client, e) : rc;
 }
 
@@ -379,44 +389,48 @@ static bool find_namespace(void *user, struct bytes name, struct storage_namespa
  * the methods in this order. */
 static void make_handlers(struct node *n)
 {
+    struct node_parts *p = n->parts;
     bool gateway = config_is_gateway(&n->config);
     n->calls.env = n->env;
     n->calls.log = n->log;
     /* clients of a gateway are not sent to other nodes, which they may be unable to reach */
     n->calls.address_of = gateway ? NULL : address_of;
-    n->forwards = node_forwards_new(
+    p->forwards = node_forwards_new(
         &n->calls, &(struct node_forwards_config){ n->peers, n, gateway, is_unreachable });
     n->calls.pd_leader = pd_leader_of;
     n->calls.cut_off = gateway ? node_stores_why_cut_off : NULL;
     n->calls.authorize = node_access_authorize;
     n->calls.self = n;
-    n->backend = node_backend(n);
-    n->backend.write_restored = node_restore_write;
-    n->backend.check_restored_row = node_check_restored_row;
-    n->kv = kv_new(&n->calls, &n->backend,
+    struct kv_backend backend = node_backend(&p->modes);
+    backend.write_restored = node_restore_write;
+    backend.check_restored_row = node_check_restored_row;
+    p->kv = kv_new(&n->calls, &backend,
                    &(struct kv_config){ .scan_rows_max = n->config.region.scan_rows_max,
                                         .scan_bytes_max = n->config.region.scan_bytes_max });
-    n->namespaces = node_namespaces_new(&n->calls, n->regions, n->store);
-    node_namespaces_use_cache(n->namespaces, find_namespace, n);
-    n->drops = node_drops_new(n);
-    n->purge = node_purge_new(n);
-    node_namespaces_use_drops(n->namespaces, n->drops);
-    n->tso = node_tso_new(&n->calls, n->oracle);
-    n->admin = node_admin_new(&n->calls);
+    p->namespaces = node_namespaces_new(&n->calls, n->regions, n->store);
+    node_namespaces_use_cache(p->namespaces, find_namespace, n);
+    p->drops = node_drops_new(n);
+    p->purge = node_purge_new(n, p->eventual);
+    node_namespaces_use_drops(p->namespaces, p->drops);
+    p->tso = node_tso_new(&n->calls, p->oracle);
+    p->admin = node_admin_new(&n->calls);
     n->routes = node_routes_new(n);
-    n->pd_service = node_pd_service_new(n);
-    n->heat = node_heat_new(n);
+    node_pd_service_open(n);
+    node_namespaces_set_version_check(p->namespaces, node_pd_service_check_version, n);
+    p->pd_requests = node_pd_requests_new(n);
+    p->heat = node_heat_new(n);
     n->users = node_users_new(n);
-    n->enroll = node_enroll_new(n);
-    n->logins = node_logins_new(n);
+    p->enroll = node_enroll_new(n);
+    p->logins = node_logins_new(n);
     n->revoked = node_revoked_new(n);
     node_revoked_apply(n);
-    n->assertions = node_assertions_new(n);
-    n->hashed = node_hashed_new(n);
-    if (node_sharding_open(n->env, &n->sharding, NULL) != ERR_OK)
+    if (node_sharding_open(n->env, &p->sharding, NULL) != ERR_OK)
         abort(); /* no memory for a lock */
-    n->backups = node_backups_new(n);
-    node_eventual_serve(n->eventual);
+    p->assertions = node_assertions_new(n, p->sharding);
+    p->hashed = node_hashed_new(n, p->sharding);
+    p->modes = node_modes(n, p->hashed, p->eventual);
+    p->backups = node_backups_new(n, p->eventual, p->drops);
+    node_eventual_serve(p->eventual);
     node_console_serve(n);
 }
 
@@ -426,7 +440,7 @@ static void make_handlers(struct node *n)
 static uint64_t hlc_for_new_client(void *user)
 {
     const struct node *n = user;
-    return config_is_gateway(&n->config) ? node_hashed_scan_hlc(n->hashed)
+    return config_is_gateway(&n->config) ? node_hashed_scan_hlc(n->parts->hashed)
                                          : region_hlc_certain(n->regions);
 }
 
@@ -545,7 +559,7 @@ static err_t open_scripts(struct node *n, struct err *e)
     err_t rc = script_host_open(n->env, n->log, &c, &n->scripts, e);
     if (rc != ERR_OK)
         return rc;
-    node_admin_set_host(n->admin, n->scripts);
+    node_admin_set_host(n->parts->admin, n->scripts);
     struct pd_policy policy;
     script_host_policy(n->scripts, &policy);
     pd_set_policy(n->pd, &policy);
@@ -566,19 +580,26 @@ static err_t open_console(struct node *n, struct err *e)
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
         .node_id = n->node_id,
     };
-    return node_console_open(n->env, n->log, n->scripts, &c, &n->console, e);
+    err_t rc = node_console_open(n->env, n->log, n->scripts, &c, &n->parts->console, e);
+    if (rc == ERR_OK)
+        n->parts->console_address = node_console_address(n->parts->console);
+    return rc;
 }
 
 static err_t open_http(struct node *n, struct err *e)
 {
+    struct node_parts *p = n->parts;
     const struct config_store *self = config_own_store(&n->config);
-    n->overview = node_overview_new(n);
+    p->overview = node_overview_new(n);
     struct node_http_pages pages = { .refresh = node_overview_refresh,
-                                     .user = n->overview,
+                                     .user = p->overview,
                                      .allow_remote = n->config.http.allow_remote_page,
                                      .names = { n->config.address, n->config.advertise_address,
                                                 self != NULL ? self->address : "" } };
-    return node_http_open(n, n->config.http.address, &pages, &n->http, e);
+    err_t rc = node_http_open(n, n->config.http.address, &pages, &p->http, e);
+    if (rc == ERR_OK)
+        p->http_address = node_http_address(p->http);
+    return rc;
 }
 
 /* Chooses the exit code for a store that could not be opened. Service managers do not restart the node after
@@ -658,9 +679,19 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
 err_t node_open(const struct node_options *options, struct node **ret, enum node_exit *exit_code,
                 struct err *e)
 {
-    struct node *n = calloc(1, sizeof *n);
-    if (n == NULL)
+    static const struct node_hooks hooks = { .rejected = rejected,
+                                             .store_failed = store_failed,
+                                             .stop_gracefully = node_stop_gracefully,
+                                             .change_option = change_option,
+                                             .revocations_changed = node_revoked_apply,
+                                             .pending_writes = node_pending_writes };
+    struct node_parts *p = calloc(1, sizeof *p);
+    if (p == NULL)
         abort(); /* no memory for a small struct */
+    struct node *n = &p->node;
+    n->parts = p;
+    n->hooks = &hooks;
+    p->console_address = p->http_address = "";
     n->options = *options;
     n->config = *options->config;
     n->options.config = &n->config;
@@ -670,9 +701,9 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     n->commands = node_commands;
     list_init(&n->forwarded);
     list_init(&n->waiting_steps);
-    n->drain_timer.fire = drain_timer_fired;
-    n->publish_timer.fire = publish_fired;
-    n->loop_delay_timer.fire = loop_delay_fired;
+    p->drain_timer.fire = drain_timer_fired;
+    p->publish_timer.fire = publish_fired;
+    p->loop_delay_timer.fire = loop_delay_fired;
     err_t rc = open_all(n, exit_code, e);
     if (rc != ERR_OK) {
         node_close(n);
@@ -680,11 +711,11 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     }
     n->state = NODE_SERVING;
     node_pd_client_start(n->pd_client);
-    node_enroll_start(n->enroll);
+    node_enroll_start(p->enroll);
     node_recovery_record(n);
-    n->loop_delay_due = env_now(n->env) + LOOP_DELAY_NS;
-    env_timer_start(n->env, &n->publish_timer, 0);
-    env_timer_start(n->env, &n->loop_delay_timer, LOOP_DELAY_NS);
+    p->loop_delay_due = env_now(n->env) + LOOP_DELAY_NS;
+    env_timer_start(n->env, &p->publish_timer, 0);
+    env_timer_start(n->env, &p->loop_delay_timer, LOOP_DELAY_NS);
     logger_info(n->log, "serving", logger_text("address", node_address(n)),
                 logger_u64("node", n->node_id),
                 logger_u64("applied", region_stats(n->regions)->applied),
@@ -697,63 +728,64 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
  * Only then the parts that they use are freed. `clean`: marks the store as cleanly closed. */
 static err_t close_all(struct node *n, bool clean)
 {
-    node_handover_cancel(&n->handover);
-    env_timer_stop(n->env, &n->drain_timer);
-    env_timer_stop(n->env, &n->publish_timer);
-    env_timer_stop(n->env, &n->loop_delay_timer);
-    node_heat_stop(n->heat);
-    node_overview_stop(n->overview);
-    node_http_close(n->http);
+    struct node_parts *p = n->parts;
+    node_handover_cancel(&p->handover);
+    env_timer_stop(n->env, &p->drain_timer);
+    env_timer_stop(n->env, &p->publish_timer);
+    env_timer_stop(n->env, &p->loop_delay_timer);
+    node_heat_stop(p->heat);
+    node_overview_stop(p->overview);
+    node_http_close(p->http);
     if (n->pd_client != NULL)
         node_pd_client_stop(n->pd_client);
     if (n->pd != NULL)
         pd_stop(n->pd);
     node_users_stop(n->users);
-    node_drops_stop(n->drops);
-    node_purge_stop(n->purge);
+    node_drops_stop(p->drops);
+    node_purge_stop(p->purge);
     node_cluster_stop(n);
-    node_enroll_stop(n->enroll);
-    node_logins_stop(n->logins);
-    node_forwards_stop(n->forwards);
-    node_backups_stop(n->backups);
-    node_assertions_stop(n->assertions);
-    node_hashed_stop(n->hashed);
-    node_eventual_stop(n->eventual);
-    if (n->oracle != NULL)
-        pd_tso_stop(n->oracle);
+    node_enroll_stop(p->enroll);
+    node_logins_stop(p->logins);
+    node_forwards_stop(p->forwards);
+    node_backups_stop(p->backups);
+    node_assertions_stop(p->assertions);
+    node_hashed_stop(p->hashed);
+    node_eventual_stop(p->eventual);
+    if (p->oracle != NULL)
+        pd_tso_stop(p->oracle);
     if (n->regions != NULL)
         region_store_stop(n->regions, clean);
-    node_console_close(n->console);
-    if (n->admin != NULL)
-        node_admin_set_host(n->admin, NULL);
+    node_console_close(p->console);
+    if (p->admin != NULL)
+        node_admin_set_host(p->admin, NULL);
     script_host_close(n->scripts);
     pd_close(n->pd);
     pd_system_free(&n->system);
     net_server_close(n->server);
     node_users_free(n->users);
-    node_assertions_free(n->assertions);
-    node_backups_free(n->backups);
-    node_hashed_free(n->hashed);
-    node_sharding_close(n->sharding);
-    node_enroll_free(n->enroll);
-    node_logins_free(n->logins);
+    node_assertions_free(p->assertions);
+    node_backups_free(p->backups);
+    node_hashed_free(p->hashed);
+    node_sharding_close(p->sharding);
+    node_enroll_free(p->enroll);
+    node_logins_free(p->logins);
     node_revoked_free(n->revoked);
-    node_pd_service_free(n->pd_service);
+    node_pd_requests_free(p->pd_requests);
     node_routes_free(n->routes);
-    node_admin_free(n->admin);
-    node_tso_free(n->tso);
-    node_drops_free(n->drops);
-    node_purge_free(n->purge);
-    node_namespaces_free(n->namespaces);
-    kv_free(n->kv);
-    node_eventual_close(n->eventual);
-    node_forwards_free(n->forwards);
-    pd_tso_close(n->oracle);
+    node_admin_free(p->admin);
+    node_tso_free(p->tso);
+    node_drops_free(p->drops);
+    node_purge_free(p->purge);
+    node_namespaces_free(p->namespaces);
+    kv_free(p->kv);
+    node_eventual_close(p->eventual);
+    node_forwards_free(p->forwards);
+    pd_tso_close(p->oracle);
     region_store_close(n->regions);
     node_pd_client_close(n->pd_client);
     net_peers_close(n->peers);
     node_store_check_free(n->store_check);
-    if (n->outdated)
+    if (p->outdated)
         storage_mark_refused(n->store, n->failure);
     err_t rc = ERR_OK;
     if (clean)
@@ -761,10 +793,10 @@ static err_t close_all(struct node *n, bool clean)
     else
         storage_abandon(n->store);
     node_recovery_write(n);
-    node_overview_free(n->overview);
-    node_heat_free(n->heat);
-    buf_free(&n->metrics_text);
-    free(n);
+    node_overview_free(p->overview);
+    node_heat_free(p->heat);
+    buf_free(&p->metrics_text);
+    free(p);
     return rc;
 }
 

@@ -618,12 +618,12 @@ TEST(node_announces_the_address_of_the_store_that_its_directory_has)
     c->cluster.stores[1] = (struct config_store){ .id = 2, .address = "10.0.0.2:7700" };
     c->init.store_id = 2;
     run_boot(r);
-    CHECK_STR(node_advertised(r->node), "10.0.0.2:7700");
+    CHECK_STR(r->node->advertised, "10.0.0.2:7700");
     node_close(r->node);
     sim_world_close(r->machine);
     c->init.store_id = 1; /* the directory is still that of store 2 */
     run_boot(r);
-    CHECK_STR(node_advertised(r->node), "10.0.0.2:7700");
+    CHECK_STR(r->node->advertised, "10.0.0.2:7700");
     node_close(r->node);
     sim_world_close(r->machine);
     run_free(r);

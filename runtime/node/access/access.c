@@ -6,6 +6,7 @@
 #include "base/codec.h"
 #include "base/pb.h"
 #include "base/utf8.h"
+#include "dispatcher/row.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
 #include "node_int.h"

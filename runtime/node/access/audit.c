@@ -6,6 +6,7 @@
 #include "access.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "dispatcher/dispatcher.h"
 #include "fields/adminpb.h"
 #include "net/status.h"
 #include "net/trace.h"

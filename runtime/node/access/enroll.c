@@ -4,15 +4,18 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "access.h"
 #include "answer.h"
 #include "audit.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "cluster/pd_service.h"
 #include "fields/pdpb.h"
 #include "net/status.h"
 #include "leader_call.h"
 #include "node_int.h"
 #include "proto/pdpb.h"
+#include "revoked.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
 #include "tls/token.h"
@@ -103,7 +106,7 @@ err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is
     if (!config_has_tls(&n->config) || n->config.allow_remote)
         return ERR_OK;
     /* A stranger uses TLS without a certificate. It can only log in, or join with a token
-     * (net_server_config.stranger_methods). */
+     * (node_method.has_secret). */
     if (peer->is_stranger && !is_node)
         return ERR_OK;
     if (is_node && !peer->is_node)
@@ -591,10 +594,9 @@ static void renew_if_due(struct env_timer *timer)
         warn_not_renewed(x, &e);
         return;
     }
-    PB_ENCODE(&body,
-              PB(RenewCertificateRequest,
-                 .certificate_request = to_pb(buf_bytes(&x->request.certificate)),
-                 .name = PB_TEXT(node_advertised(n)), .gateway = config_is_gateway(&n->config)));
+    PB_ENCODE(&body, PB(RenewCertificateRequest,
+                        .certificate_request = to_pb(buf_bytes(&x->request.certificate)),
+                        .name = PB_TEXT(n->advertised), .gateway = config_is_gateway(&n->config)));
     x->renewing = true;
     x->renewal = (struct net_peer_call){ .method = NET_RENEW_CERTIFICATE,
                                          .body = buf_bytes(&body),

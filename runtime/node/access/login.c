@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "access.h"
 #include "answer.h"
 #include "attempts.h"
 #include "audit.h"

@@ -7,6 +7,7 @@
 #include "base/password.h"
 #include "base/pb.h"
 #include "base/test.h"
+#include "dispatcher/dispatcher.h"
 #include "net/ask.h"
 #include "net/frame.h"
 #include "net/status.h"

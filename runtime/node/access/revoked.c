@@ -6,6 +6,8 @@
 
 #include "access.h"
 #include "base/units.h"
+#include "cluster/pd_service.h"
+#include "dispatcher/row.h"
 #include "pd/check_proposal.h"
 #include "node_int.h"
 #include "tls/own_certificate.h"

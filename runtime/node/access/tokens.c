@@ -2,8 +2,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "access.h"
 #include "base/hlc.h"
 #include "base/units.h"
+#include "dispatcher/row.h"
 #include "node_int.h"
 #include "pd/tokens.h"
 #include "tls/own_certificate.h"

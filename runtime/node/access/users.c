@@ -7,6 +7,7 @@
 #include "base/container.h"
 #include "base/hex.h"
 #include "base/units.h"
+#include "cluster/pd_service.h"
 #include "node_int.h"
 #include "pd/users.h"
 #include "pd/version.h"

@@ -5,6 +5,8 @@
  * Namespaces are copied by name, because their ids differ in another cluster. */
 #include "users_copy.h"
 
+#include "access.h"
+#include "dispatcher/row.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
 #include "pd/version.h"

@@ -47,7 +47,7 @@ err_t assertions_find_namespace(struct assertions_op *op, struct err *e)
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, s->ns);
     if (ns != NULL && ns->mode.kind == MODE_ASSERTION) {
         s->slots = ns->mode.slots;
-        op->function = node_sharding_find(n->sharding, ns);
+        op->function = node_sharding_find(op->owner->sharding, ns);
         return ERR_OK;
     }
     if (ns != NULL)
@@ -138,12 +138,13 @@ static const struct node_method methods[] = {
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
 
-struct node_assertions *node_assertions_new(struct node *n)
+struct node_assertions *node_assertions_new(struct node *n, struct node_sharding *sharding)
 {
     struct node_assertions *a = calloc(1, sizeof *a);
     if (a == NULL)
         abort(); /* no memory for a small struct */
     a->node = n;
+    a->sharding = sharding;
     a->check_ns = 50000; /* time per signature check: a guess, until it is measured */
     list_init(&a->under_way);
     cores_init(&a->cores, n->env, n->options.cores);

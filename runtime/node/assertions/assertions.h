@@ -15,8 +15,9 @@
 
 struct node;
 struct node_assertions;
+struct node_sharding;
 
-struct node_assertions *node_assertions_new(struct node *n);
+struct node_assertions *node_assertions_new(struct node *n, struct node_sharding *sharding);
 /* Ends calls to other stores, and the pauses before another attempt. Writes and reads that have begun in this store's
  * regions are still completed. */
 void node_assertions_stop(struct node_assertions *a); /* NULL is allowed */

@@ -16,6 +16,7 @@ struct ingested {
 
 struct node_assertions {
     struct node *node;
+    struct node_sharding *sharding;
     struct cores cores;
     struct list under_way; /* the fan_out of each struct assertions_op */
     bool stopped;

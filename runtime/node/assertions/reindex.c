@@ -11,7 +11,7 @@
 enum { PAGE_ASSERTIONS = 256, PAGE_BYTES = 1 << 20 };
 
 struct page {
-    struct node *node;
+    struct node_assertions *owner;
     struct node_reindex *request;
     struct region_scan scan;
     struct found_page found;
@@ -66,8 +66,7 @@ static void scan_done(struct region_scan *s)
     if (s->rc != ERR_OK || p->found.count == 0)
         end_page(p, s->rc, &s->error, &s->hint);
     else
-        assertions_write_index(p->node->assertions, s->args.ns, &p->found, s->deadline,
-                               index_written, p);
+        assertions_write_index(p->owner, s->args.ns, &p->found, s->deadline, index_written, p);
 }
 
 /* Returns how many assertions a page may have. Each index row counts against the limit region.uncommitted_max. A page
@@ -78,12 +77,13 @@ static uint32_t page_limit(const struct node *n)
     return fitting == 0 ? 1 : fitting < PAGE_ASSERTIONS ? fitting : PAGE_ASSERTIONS;
 }
 
-void node_reindex(struct node *n, struct node_reindex *r)
+void node_reindex(struct node_assertions *a, struct node_reindex *r)
 {
+    struct node *n = a->node;
     struct page *p = calloc(1, sizeof *p);
     if (p == NULL)
         abort(); /* no memory for a small struct */
-    p->node = n;
+    p->owner = a;
     p->request = r;
     /* With `cas`, the scan reads only versioned rows. In this namespace these are exactly the assertions. */
     p->scan = (struct region_scan){

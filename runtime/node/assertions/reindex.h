@@ -9,7 +9,7 @@
 
 #include "region/region.h"
 
-struct node;
+struct node_assertions;
 
 struct node_reindex {
     uint32_t ns;       /* a namespace for assertions */
@@ -28,4 +28,4 @@ struct node_reindex {
 };
 /* Reindexes one page of assertions, if this store leads the region of the key r->from. Calls r->done once, perhaps
  * before it returns. */
-void node_reindex(struct node *n, struct node_reindex *r);
+void node_reindex(struct node_assertions *a, struct node_reindex *r);

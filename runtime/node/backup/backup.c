@@ -54,13 +54,16 @@ static const struct node_method methods[] = {
                 REPEAT_SAFE, AUDIT_NEVER),
 };
 
-struct node_backups *node_backups_new(struct node *n)
+struct node_backups *node_backups_new(struct node *n, struct node_eventual *eventual,
+                                      struct node_drops *drops)
 {
     struct node_backups *b = calloc(1, sizeof *b);
     if (b == NULL)
         abort(); /* not even memory for a small struct */
     b->node = n;
-    node_restores_serve(n);
+    b->eventual = eventual;
+    b->drops = drops;
+    node_restores_serve(b);
     list_init(&b->cuts);
     list_init(&b->begins);
     NODE_CALLS_ADD(&n->calls, methods, b);

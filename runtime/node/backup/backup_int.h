@@ -58,6 +58,8 @@ struct backup_cut {
 
 struct node_backups {
     struct node *node;
+    struct node_eventual *eventual;
+    struct node_drops *drops;
     struct list cuts;                /* struct backup_cut */
     struct list begins;              /* requests that this node coordinates (begin.c) */
     struct backup_cut *blocking_cut; /* the backup for which this store's writes wait; NULL: none */

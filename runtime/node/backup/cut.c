@@ -6,6 +6,7 @@
 #include "backup_int.h"
 #include "base/container.h"
 #include "decode/message.h"
+#include "eventual/eventual.h"
 #include "proto/backuppb.h"
 
 #define POLL_NS BACKUP_NS_PER_MS /* interval of the checks whether a step is done */
@@ -129,7 +130,7 @@ static void continue_writes(struct backup_cut *cut)
         return;
     b->blocking_cut = NULL;
     region_store_pause(b->node->regions, /* pause */ false);
-    node_eventual_hold(b->node->eventual, /* hold */ false);
+    node_eventual_hold(b->eventual, /* hold */ false);
 }
 
 /* Ends a backup on this store. If a step is in `cut->waiting`, answers it with `rc` and `why`. */
@@ -220,7 +221,7 @@ static void answer_if_done(struct backup_cut *cut)
         cut->deadline = now + PREPARED_NS;
         answer_regions(cut, step);
     } else if (step->kind == BACKUP_HOLD &&
-               node_eventual_wait_is_over(cut->owner->node->eventual, &unsent)) {
+               node_eventual_wait_is_over(cut->owner->eventual, &unsent)) {
         cut->waiting = NULL;
         answer_hold(cut->owner->node, step, &unsent);
     } else if (step->kind == BACKUP_PAUSE && try_to_take_snapshot(cut)) {
@@ -438,7 +439,7 @@ static void stop_writes(struct backup_cut *cut, struct backup_step *step)
     if (pause)
         region_store_pause(b->node->regions, /* pause */ true);
     else
-        node_eventual_hold(b->node->eventual, /* hold */ true);
+        node_eventual_hold(b->eventual, /* hold */ true);
     start_timer(b);
 }
 

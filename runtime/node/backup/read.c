@@ -5,6 +5,7 @@
 #include "answer.h"
 #include "backup_int.h"
 #include "base/container.h"
+#include "kv/forward.h"
 #include "proto/backuppb.h"
 
 enum {

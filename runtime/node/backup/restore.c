@@ -5,8 +5,11 @@
 #include "answer.h"
 #include "assert/assertion_row.h"
 #include "base/container.h"
+#include "drop/drop.h"
 #include "eventual/row.h"
-#include "node_int.h"
+#include "backup_int.h"
+#include "hashed/hashed.h"
+#include "kv/backend.h"
 #include "pd/version.h"
 #include "proto/backuppb.h"
 
@@ -15,6 +18,7 @@ enum { VERSION_BACKOFF_MS = 100 };
 
 struct request {
     struct node *node;
+    const struct node_drops *drops;
     struct node_call call;
     struct region_barrier barrier;
     struct region_write write;
@@ -56,14 +60,15 @@ static bool is_being_restored(const struct storage_namespace *ns)
 
 void node_restore_write(void *self, struct region_write *w)
 {
-    struct node *n = self;
+    const struct node_modes *modes = self;
+    struct node *n = modes->node;
     uint32_t version = PD_VERSION_RESTORE;
     for (uint32_t i = 0; i < w->count; i++)
         version = w->commands[i].fill != COMMAND_FILL_NONE ? PD_VERSION_FILL : version;
     /* RestoreBegin tells the client the version, but a client may skip that request */
     w->rc = node_pd_client_check_version(n->pd_client, version, "restore", &w->error);
     if (w->rc == ERR_OK) {
-        node_hashed_write_rows(n->hashed, w);
+        node_hashed_write_rows(modes->self[MODE_HASH], w);
         return;
     }
     w->hint = (struct region_hint){ 0 };
@@ -106,7 +111,7 @@ err_t node_check_restored_row(void *self, struct command *c)
      * a newer value. */
     if (c->kind == COMMAND_RAW_PUT && c->client_id == 0)
         return ERR_INVALID_ARGUMENT;
-    struct node_pd_client *pd_client = ((struct node *)self)->pd_client;
+    struct node_pd_client *pd_client = ((struct node_modes *)self)->node->pd_client;
     const struct storage_namespace *ns =
         c->namespace_id != 1 ? node_pd_client_namespace_by_id(pd_client, c->namespace_id) : NULL;
     if (c->fill != COMMAND_FILL_NONE && (ns != NULL || c->namespace_id == 1))
@@ -167,7 +172,7 @@ static err_t check_and_filter_renames(struct request *q, struct err *e)
                 e, ERR_ALREADY_EXISTS,
                 "a namespace \"%s\" was created during the restore: restore to another name",
                 other.name);
-        err_t rc = node_drops_check_name(q->node->drops, c->key, e);
+        err_t rc = node_drops_check_name(q->drops, c->key, e);
         if (rc != ERR_OK)
             return rc;
         q->bodies[kept] = q->bodies[i];
@@ -212,12 +217,13 @@ static void begin_or_rename(struct region_barrier *barrier)
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
-static struct request *request_new(struct node *n, const struct node_call *call)
+static struct request *request_new(struct node_backups *b, const struct node_call *call)
 {
     struct request *q = calloc(1, sizeof *q);
     if (q == NULL)
         abort(); /* no memory for a small struct */
-    q->node = n;
+    q->node = b->node;
+    q->drops = b->drops;
     q->call = *call;
     q->barrier = (struct region_barrier){ .region_id = REGION_SYSTEM,
                                           .deadline = call->request->deadline,
@@ -267,7 +273,7 @@ static const struct node_method methods[] = {
                 REPEAT_SAFE, AUDIT_REFUSALS, .audit_name = "restore"),
 };
 
-void node_restores_serve(struct node *n)
+void node_restores_serve(struct node_backups *b)
 {
-    NODE_CALLS_ADD(&n->calls, methods, n);
+    NODE_CALLS_ADD(&b->node->calls, methods, b);
 }

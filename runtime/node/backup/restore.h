@@ -10,12 +10,12 @@
 
 #include "base/err.h"
 
-struct node;
+struct node_backups;
 
 /* Adds both methods to the node. */
-void node_restores_serve(struct node *n);
+void node_restores_serve(struct node_backups *b);
 
-/* Functions of struct kv_backend (kv.h): write_restored and check_restored_row. `self` is the node. */
+/* Functions of struct kv_backend (kv.h): write_restored and check_restored_row. `self` is a struct node_modes. */
 struct command;
 struct region_write;
 void node_restore_write(void *self, struct region_write *w);

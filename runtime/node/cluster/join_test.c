@@ -5,6 +5,7 @@
 #include "base/container.h"
 #include "base/pb.h"
 #include "base/test.h"
+#include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"
 #include "sim_world/disk.h"

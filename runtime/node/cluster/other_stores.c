@@ -61,12 +61,13 @@ static void peer_unreachable(void *user, uint64_t store)
  * those about clocks or addresses, may go away. */
 static void peer_refused_us(void *user, uint64_t store, err_t rc, struct bytes why)
 {
+    struct node *n = user;
     char text[600];
     (void)store;
     snprintf(text, sizeof text, "%.*s", (int)why.len, (const char *)why.data);
     if (rc == ERR_DATA_LOSS || rc == ERR_ALREADY_EXISTS)
-        node_rejected(user, node_store_check_says_removed(text) ? ERR_FAILED_PRECONDITION : rc,
-                      text);
+        n->hooks->rejected(n, node_store_check_says_removed(text) ? ERR_FAILED_PRECONDITION : rc,
+                           text);
 }
 
 err_t node_stores_handle_hello(void *user, uint64_t store, uint64_t incarnation,

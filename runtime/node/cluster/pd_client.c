@@ -185,7 +185,7 @@ void node_pd_client_wait_saved(struct node_pd_client *a, struct stores_file_wait
 static void metadata_changed(struct node_pd_client *a)
 {
     connect_stores(a);
-    node_revoked_apply(a->node);
+    a->node->hooks->revocations_changed(a->node);
     stores_file_save(&a->stores_file, &a->metadata);
 }
 
@@ -284,7 +284,7 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
                                       .version = STORAGE_VERSION,
                                       .min_version = a->min_version,
                                       .rules_digest = script_host_rules_digest(n->scripts),
-                                      .pending_writes = node_eventual_pending(n->eventual),
+                                      .pending_writes = n->hooks->pending_writes(n),
                                       .capacity = s->disk_total,
                                       .available = s->disk_available,
                                       .reads_per_s = s->reads_per_s,
@@ -300,7 +300,7 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
     /* A gateway sends no stamp: no store checks its clock, and the PD leader would refuse a stamp that is ahead. */
     if (heartbeat.store.gateway)
         heartbeat.hlc = 0;
-    snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "%s", node_advertised(n));
+    snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "%s", n->advertised);
     /* config_check() has accepted the labels */
     (void)!config_labels_read(n->config.cluster.labels, &heartbeat.store);
     return heartbeat;
@@ -326,7 +326,7 @@ static void heartbeat_refused(struct node_pd_client *a, err_t rc, struct bytes m
     char text[400];
     snprintf(text, sizeof text, "%.*s", (int)message.len, (const char *)message.data);
     if (rc == ERR_ALREADY_EXISTS || rc == ERR_FAILED_PRECONDITION || rc == ERR_DATA_LOSS) {
-        node_rejected(a->node, rc, text);
+        a->node->hooks->rejected(a->node, rc, text);
         return;
     }
     logger_warn(a->node->log, "the PD leader has refused a heartbeat",

@@ -1,13 +1,11 @@
 #include "pd_service.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "pd_client.h"
 #include "assert/assertion_row.h"
 #include "base/codec.h"
 #include "decode/message.h"
-#include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "pd/version.h"
 #include "proto/pdpb.h"
@@ -16,11 +14,6 @@
  * the share of its disk that must stay free. */
 enum { DOWN_MS = 300000 };
 static const double FREE_MIN = 0.1;
-
-struct node_pd_service {
-    struct node *node;
-    unsigned commands; /* number of forwarded commands that have no response yet */
-};
 
 void node_pd_reply(const struct node_call *call, const struct buf *fields)
 {
@@ -40,41 +33,6 @@ void node_pd_refuse(const struct node *n, const struct node_call *call, err_t rc
 
 /* ---- Heartbeats --------------------------------------------------------------------------- */
 
-/* If the sender has the certificate of a gateway, its heartbeat must have the sender's own id and say that it is a
- * gateway. Otherwise the heartbeat is refused. Heartbeats of stores are not checked here. */
-static err_t check_gateway_heartbeat(const struct node_call *call, struct err *e)
-{
-    struct pd_heartbeat heartbeat;
-    if (!call->request->caller->peer->is_gateway)
-        return ERR_OK;
-    err_t rc = pd_heartbeat_read(call->request->body, &heartbeat, e);
-    if (rc != ERR_OK ||
-        (heartbeat.store.gateway && heartbeat.store.id == call->request->caller->store))
-        return rc;
-    return err_set(e, ERR_PERMISSION_DENIED,
-                   "node %llu claims to be store %llu, but has a gateway certificate",
-                   (unsigned long long)call->request->caller->store,
-                   (unsigned long long)heartbeat.store.id);
-}
-
-static void handle_heartbeat(void *user, const struct node_call *call)
-{
-    struct node_pd_service *d = user;
-    struct buf answer = { 0 };
-    struct err e = { 0 };
-    err_t rc = check_gateway_heartbeat(call, &e);
-    if (rc == ERR_OK)
-        rc = pd_handle_heartbeat(d->node->pd, call->request->body, &answer, &e);
-    if (rc == ERR_OK) {
-        node_revoked_seen(d->node->revoked, call->request->caller->store,
-                          call->request->caller->peer);
-        node_pd_reply(call, &answer);
-    } else {
-        node_pd_refuse(d->node, call, rc, e.msg);
-    }
-    buf_free(&answer);
-}
-
 /* Requests a heartbeat from a store at once. The message has the address of this store, the PD leader. */
 static void request_heartbeat(void *user, uint64_t store)
 {
@@ -86,7 +44,7 @@ static void request_heartbeat(void *user, uint64_t store)
         node_pd_client_heartbeat_now(n->pd_client);
         return;
     }
-    snprintf(self.address, sizeof self.address, "%s", node_advertised(n));
+    snprintf(self.address, sizeof self.address, "%s", n->advertised);
     self.starts = storage_starts(n->store)->count;
     self.start_id = storage_starts(n->store)->last[0].id;
     pd_store_put(&body, &self);
@@ -114,111 +72,9 @@ void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
     pd_store_record.put_cached(node_pd_client_metadata(n->pd_client), out);
 }
 
-/* Gives a new store its id, and sends the list of stores. */
-static void handle_join(void *user, const struct node_call *call)
-{
-    struct node_pd_service *d = user;
-    struct node *n = d->node;
-    struct buf answer = { 0 };
-    struct err e = { 0 };
-    struct arena arena = { 0 };
-    const PbJoinRequest *m = PB_DECODE_REQUEST(JoinRequest, call->request->body, &arena, NULL);
-    uint64_t id = m != NULL ? m->store_id : 0;
-    err_t rc = m == NULL ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
-                         : node_check_peer(n, call->request->caller->peer, /* is_node */ true, &e);
-    /* A store that already has an id requests only the list of stores, which any store can send. */
-    if (rc == ERR_OK && id == 0)
-        rc = pd_allocate_store_id(n->pd, m->version != 0 ? m->version : PD_VERSION_FIRST, &id, &e);
-    arena_free(&arena);
-    if (rc == ERR_OK) {
-        node_pd_service_put_join(n, id, &answer);
-        node_pd_reply(call, &answer);
-    } else {
-        node_pd_refuse(n, call, rc, e.msg);
-    }
-    buf_free(&answer);
-}
+/* ---- Opening ------------------------------------------------------------------------------- */
 
-/* ---- Forwarded commands ------------------------------------------------------------------- */
-
-struct received_command {
-    struct node_cluster_request request;
-    struct node_pd_service *service;
-    struct node_call call;
-    struct value *arguments;
-    struct arena memory; /* of the decoded request */
-};
-
-/* A forwarded command has ended on this store: sends its result to the node that has forwarded it. */
-static void command_done(struct node_cluster_request *request)
-{
-    struct received_command *q = container_of(request, struct received_command, request);
-    struct buf answer = { 0 }, packed = { 0 };
-    if (request->rc == ERR_OK && value_pack(request->result, &packed) == ERR_OK) {
-        PB_ENCODE(&answer, PB(DriverAskResponse, .result = to_pb(buf_bytes(&packed))));
-        node_pd_reply(&q->call, &answer);
-    } else {
-        node_call_refuse(&q->call, request->rc != ERR_OK ? request->rc : ERR_RESOURCE_EXHAUSTED,
-                         request->error.msg, /* backoff_ms */ 0,
-                         &(struct region_hint){ /* region_id */ 0, request->leader });
-    }
-    value_free(request->result);
-    value_free(q->arguments);
-    arena_free(&q->memory);
-    buf_free(&answer);
-    buf_free(&packed);
-    q->service->commands--;
-    free(q);
-}
-
-/* Refuses a command that a gateway must not send. Accepts all commands of stores. In the arguments of `audit.add`, sets
- * `node` to the gateway's id, so that a gateway cannot write audit records for another node. */
-static err_t check_gateway_command(const struct node *n, const struct node_call *call,
-                                   struct bytes name, struct value *arguments, struct err *e)
-{
-    if (!call->request->caller->peer->is_gateway)
-        return ERR_OK;
-    if (arguments->kind == VALUE_MAP && bytes_equal(name, BYTES("audit.add")))
-        value_set_u64(arguments, "node", call->request->caller->store);
-    return node_access_check_gateway(n, name, e);
-}
-
-/* Runs a command that another node has forwarded. */
-static void handle_command(void *user, const struct node_call *call)
-{
-    struct node_pd_service *d = user;
-    struct err e = { 0 };
-    struct received_command *q = calloc(1, sizeof *q);
-    if (q == NULL)
-        abort(); /* no memory for a small struct */
-    q->service = d;
-    q->call = *call;
-    const PbDriverAskRequest *m =
-        PB_DECODE_REQUEST(DriverAskRequest, call->request->body, &q->memory, &e);
-    struct bytes name = m != NULL ? from_pb(m->name) : BYTES("");
-    err_t rc = m != NULL ? value_unpack(from_pb(m->arguments), &q->arguments, &e) : e.code;
-    if (rc == ERR_OK)
-        rc = check_gateway_command(d->node, call, name, q->arguments, &e);
-    if (rc != ERR_OK) {
-        node_call_fail(&q->call, rc, e.msg, /* backoff_ms */ 0);
-        value_free(q->arguments);
-        arena_free(&q->memory);
-        free(q);
-        return;
-    }
-    if (q->arguments->kind == VALUE_MAP)
-        value_put_bool(value_set(q->arguments, NODE_CLUSTER_FORWARDED), true);
-    d->commands++;
-    q->request.done = command_done;
-    node_cluster_run_here(d->node, name, q->arguments, &q->request);
-}
-
-/* ---- Opening and closing ------------------------------------------------------------------ */
-
-/* Called before a namespace is created. Returns an error while the cluster's version is below `version`: a store with
- * an older program could not read the rows of the namespace. If another store leads region 1, returns ERR_OK, because
- * the write of the namespace is then refused anyway, and that response names the leader. */
-static err_t check_version(void *user, uint32_t version, struct err *e)
+err_t node_pd_service_check_version(void *user, uint32_t version, struct err *e)
 {
     struct node *n = user;
     struct region_info system;
@@ -294,8 +150,7 @@ struct pd_repair_config node_pd_repair_config(const struct config *c)
     };
 }
 
-/* Creates the placement driver, with the stores and the parameters of the config. */
-static struct pd *new_pd(struct node *n)
+void node_pd_service_open(struct node *n)
 {
     struct pd_store known[CONFIG_STORES_MAX] = { 0 };
     const struct config *c = &n->config;
@@ -318,34 +173,6 @@ static struct pd *new_pd(struct node *n)
         .wake = request_heartbeat,
         .user = n,
     };
-    return pd_new(n->env, n->log, &n->system, /* policy */ NULL, &config);
-}
-
-static const struct node_method methods[] = {
-    NODE_METHOD(NET_STORE_HEARTBEAT, "StoreHeartbeat", handle_heartbeat, NEEDS_NODE,
-                GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER),
-    /* the handler accepts only a node's certificate */
-    NODE_METHOD(NET_JOIN, "Join", handle_join, NEEDS_NOTHING, GATEWAY_ALLOWED, REPEAT_SAFE,
-                AUDIT_NEVER),
-    NODE_METHOD(NET_DRIVER_ASK, "DriverAsk", handle_command, NEEDS_NODE, GATEWAY_ALLOWED,
-                REPEAT_UNSAFE, AUDIT_NEVER),
-};
-
-struct node_pd_service *node_pd_service_new(struct node *n)
-{
-    struct node_pd_service *d = calloc(1, sizeof *d);
-    if (d == NULL)
-        abort(); /* no memory for a small struct */
-    d->node = n;
-    NODE_CALLS_ADD(&n->calls, methods, d);
     n->system = pd_system_new(n->env, n->regions, n->store);
-    n->pd = new_pd(n);
-    node_namespaces_set_version_check(n->namespaces, check_version, n);
-    return d;
-}
-
-void node_pd_service_free(struct node_pd_service *d)
-{
-    assert(d == NULL || d->commands == 0);
-    free(d);
+    n->pd = pd_new(n->env, n->log, &n->system, /* policy */ NULL, &config);
 }

@@ -1,5 +1,4 @@
-/* RPCs of the placement driver: heartbeats, ids for new stores, and forwarded commands (dispatcher/). If only the PD
- * leader can answer a request, other stores refuse it with NOT_LEADER, and name the PD leader. */
+/* This node's placement driver, and what the handlers of requests to it share (pd_requests.h, access/). */
 #pragma once
 
 #include "calls.h"
@@ -7,17 +6,18 @@
 
 struct config;
 struct node;
-struct node_pd_service;
 
-/* Also creates the node's placement driver: n->pd and n->system. */
-struct node_pd_service *node_pd_service_new(struct node *n);
+/* Creates the placement driver, with the stores and the parameters of the config: n->pd and n->system. */
+void node_pd_service_open(struct node *n);
+/* Called before a namespace is created. Returns an error while the cluster's version is below `version`: a store with
+ * an older program could not read the rows of the namespace. If another store leads region 1, returns ERR_OK, because
+ * the write of the namespace is then refused anyway, and that response names the leader. */
+err_t node_pd_service_check_version(void *user, uint32_t version, struct err *e);
 /* Returns the parameters in the node's config for the built-in policy and for the checks of proposals. */
 struct pd_repair_config node_pd_repair_config(const struct config *c);
 /* Called on the PD leader when cluster metadata has changed: requests a heartbeat from all stores at once, because the
  * response has the new metadata. Gateways are not asked, and get the new metadata within a second. */
 void node_pd_service_wake_all(struct node *n);
-/* No forwarded command may be running. NULL is allowed. */
-void node_pd_service_free(struct node_pd_service *d);
 
 /* Sends a response with status OK. `fields`: the other fields of the response, encoded. */
 void node_pd_reply(const struct node_call *call, const struct buf *fields);

@@ -210,3 +210,28 @@ void node_reports_put(struct node_reports *r, struct region_store *regions, stru
     r->report_all = r->more = false;
     region_take_changed(regions, report_region, &builder);
 }
+
+/* Returns the number of the peer that leads the region; 0: none is known. */
+static uint64_t leading_peer(const struct pd_region_view *r)
+{
+    for (size_t i = 0; i < r->peer_count; i++)
+        if (r->peers[i].store == r->leader_store)
+            return r->peers[i].id;
+    return 0;
+}
+
+void node_reports_put_view(struct buf *out, const struct pd_region_view *region)
+{
+    uint64_t leader_peer = leading_peer(region);
+    struct pd_report report = { .region = *region,
+                                /* not the real term: 1 tells the decoder that `peer` leads */
+                                .term = leader_peer != 0,
+                                .peer = leader_peer != 0 ? leader_peer : region->peers[0].id,
+                                .changing = region->busy,
+                                .is_new = region->starting,
+                                .measured = region->measured };
+    /* the sampled keys, the zones and the middle key are left out */
+    report.region.sample_count = report.region.zone_count = 0;
+    report.region.middle_key = (struct bytes){ 0 };
+    pd_report_put(out, PD_HEARTBEAT_REPORT, &report);
+}

@@ -24,3 +24,7 @@ void node_reports_put(struct node_reports *r, struct region_store *regions, stru
 bool node_reports_is_in_joint_change(const struct region_info *info);
 /* Fills the report of one region, without sampled keys. The report borrows the other keys from `info`. */
 void node_reports_fill(const struct region_info *info, struct pd_report *ret);
+
+/* Appends a region to the field `regions` of cluster.overview, in the format of heartbeats: a pd_report as field
+ * PD_HEARTBEAT_REPORT. */
+void node_reports_put_view(struct buf *out, const struct pd_region_view *region);

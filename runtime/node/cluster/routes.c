@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "other_stores.h"
 #include "pd_client.h"
 #include "base/codec.h"
 #include "base/pb.h"

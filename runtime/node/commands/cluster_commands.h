@@ -6,10 +6,6 @@
 
 node_command_answer node_cluster_namespaces, node_cluster_decisions; /* parts of the overview */
 
-/* Appends a region to the field `regions` of cluster.overview, in the format of heartbeats: a pd_report as field
- * PD_HEARTBEAT_REPORT. */
-void node_cluster_put_region(struct buf *out, const struct pd_region_view *region);
-
 /* Returns how many replicas a namespace should have. */
 unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id);
 /* Adds node_cluster_replicas() to the result of a command as `replicas`. If this number has a drawback, adds a text

@@ -4,6 +4,7 @@
  * regions are encoded as in heartbeats (pd/report.h), and the node with the web page decodes them in another thread. */
 #include "cluster_commands.h"
 
+#include "cluster/reports.h"
 #include "node_int.h"
 #include "pd/damping.h"
 #include "pd/flags.h"
@@ -54,31 +55,6 @@ static void put_moves(struct value *list, const struct pd_view *view)
     }
 }
 
-/* Returns the number of the peer that leads the region; 0: none is known. */
-static uint64_t leading_peer(const struct pd_region_view *r)
-{
-    for (size_t i = 0; i < r->peer_count; i++)
-        if (r->peers[i].store == r->leader_store)
-            return r->peers[i].id;
-    return 0;
-}
-
-void node_cluster_put_region(struct buf *out, const struct pd_region_view *region)
-{
-    uint64_t leader_peer = leading_peer(region);
-    struct pd_report report = { .region = *region,
-                                /* not the real term: 1 tells the decoder that `peer` leads */
-                                .term = leader_peer != 0,
-                                .peer = leader_peer != 0 ? leader_peer : region->peers[0].id,
-                                .changing = region->busy,
-                                .is_new = region->starting,
-                                .measured = region->measured };
-    /* the sampled keys, the zones and the middle key are left out */
-    report.region.sample_count = report.region.zone_count = 0;
-    report.region.middle_key = (struct bytes){ 0 };
-    pd_report_put(out, PD_HEARTBEAT_REPORT, &report);
-}
-
 /* Returns the index of the first region whose start key is greater than `after`; 0 if `after` is NULL. */
 static size_t first_after(const struct pd_view *view, const struct value *after)
 {
@@ -107,7 +83,7 @@ NODE_CLUSTER_COMMAND(overview)
     size_t i = first_after(&view, after);
     for (; i < view.region_count && regions.len < REGIONS_BYTES; i++)
         if (view.regions[i].peer_count > 0)
-            node_cluster_put_region(&regions, &view.regions[i]);
+            node_reports_put_view(&regions, &view.regions[i]);
     value_put_bytes(value_set(ret, "regions"), buf_bytes(&regions));
     buf_free(&regions);
     if (i < view.region_count)

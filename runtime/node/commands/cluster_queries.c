@@ -8,6 +8,7 @@
 #include "assert/assertion_row.h"
 #include "base/codec.h"
 #include "catalog/catalog.h"
+#include "hashed/hashed.h"
 #include "monitoring/region_health.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"

@@ -2,16 +2,23 @@
 
 #include <stdlib.h>
 
+#include "access/access.h"
+#include "buckets/sharding.h"
 #include "cluster/pd_client.h"
 #include "assert/assertion_row.h"
 #include "assertions/reindex.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "cluster_commands.h"
+#include "drop/drop.h"
+#include "eventual/eventual.h"
+#include "hashed/hashed.h"
 #include "leader_call.h"
 #include "decode/message.h"
+#include "namespaces.h"
 #include "net/status.h"
-#include "node_int.h"
+#include "parts.h"
+#include "pd/tso.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000 };
 /* Shorter than the timeout in cluster.c, so that a node that has forwarded the command still gets the response. */
@@ -129,7 +136,7 @@ static bool find_namespace(struct node *n, const struct value *arguments, enum c
 static uint64_t cached_leader(struct node *n, uint32_t ns, struct bytes key)
 {
     struct kv_route route;
-    return n->backend.find_route(n, ns, key, &route) ? route.leader_store : 0;
+    return node_routes_find_row(n, ns, key, &route) ? route.leader_store : 0;
 }
 
 /* ---- Reads and scans: requests to the handlers of kv/ ------------------------------------- */
@@ -307,7 +314,7 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
                                          .from = buf_bytes(&op->key),
                                          .deadline = env_now(n->env) + TIMEOUT_NS,
                                          .done = reindex_done };
-    node_reindex(n, &op->reindex);
+    node_reindex(n->parts->assertions, &op->reindex);
 }
 
 /* ---- Timestamps and namespaces ------------------------------------------------------------ */
@@ -334,7 +341,7 @@ void node_keys_tso(struct node *n, const struct value *arguments,
     op->tso.count = count >= 1 && count <= UINT32_MAX ? (uint32_t)count : 0;
     op->tso.deadline = env_now(n->env) + TIMEOUT_NS;
     op->tso.done = tso_done;
-    pd_tso_get(n->oracle, &op->tso);
+    pd_tso_get(n->parts->oracle, &op->tso);
 }
 
 /* Ends the request with the new namespace. */
@@ -392,7 +399,7 @@ static void create_if_valid(struct keys_op *op, err_t rc, const char *why)
     if (rc != ERR_OK)
         op_end(op, rc == ERR_SCRIPT || rc == ERR_BUDGET ? ERR_INVALID_ARGUMENT : rc, why, NULL);
     else
-        node_namespaces_create(op->node->namespaces, &op->create);
+        node_namespaces_create(op->node->parts->namespaces, &op->create);
 }
 
 static void merge_checked(struct node_eventual_check *c)
@@ -455,9 +462,15 @@ void node_keys_create(struct node *n, const struct value *arguments,
         .done = shard_checked,
     };
     if (merge.len > 0)
-        node_eventual_check(n->eventual, &op->merge_check);
+        node_eventual_check(n->parts->eventual, &op->merge_check);
     else if (shard.len > 0)
-        node_hashed_check(n->hashed, &op->shard_check);
+        node_hashed_check(n->parts->hashed, &op->shard_check);
     else
-        node_namespaces_create(n->namespaces, &op->create);
+        node_namespaces_create(n->parts->namespaces, &op->create);
+}
+
+void node_keys_drop(struct node *n, const struct value *arguments,
+                    struct node_cluster_request *request)
+{
+    node_drop(n->parts->drops, arguments, request);
 }

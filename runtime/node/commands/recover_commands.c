@@ -8,7 +8,7 @@
 #include "access/audit.h"
 #include "base/container.h"
 #include "base/hex.h"
-#include "node_int.h"
+#include "parts.h"
 #include "pd/report.h"
 #include "pd/rows.h"
 #include "region/lost_majority.h"
@@ -167,7 +167,7 @@ struct value *node_recovery_inspect(struct node *n, const struct value *argument
         page.after = buf_bytes(&key);
     value_put_u64(value_set(v, "store"), n->node_id);
     value_put_number(value_set(v, "starts"), (double)storage_starts(n->store)->count);
-    value_put_bool(value_set(v, "awaits_restart"), n->awaits_restart);
+    value_put_bool(value_set(v, "awaits_restart"), n->parts->awaits_restart);
     put_greatest(n, v);
     value_put_number(value_set(v, "wait_ms"), (double)timestamp_wait_ms(n));
     stores = value_set(v, "stores");
@@ -380,7 +380,7 @@ static void count_lost(void *user, struct line *l)
  * stores, even if such a store has never existed. */
 static err_t check_part(struct node *n, struct bytes text, struct err *e)
 {
-    size_t len = n->recovery.len + text.len;
+    size_t len = n->parts->recovery.len + text.len;
     size_t stores = node_pd_client_metadata(n->pd_client)->store_count;
     /* half of PLAN_MAX leaves room for the other lines of the file */
     if (len > config_divide_memory(&n->config).requests || len > PLAN_MAX / 2)
@@ -403,16 +403,16 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
     uint64_t planned_starts = value_get_u64(arguments, "starts", 0);
     err_t rc = check_start_counter(n, planned_starts, &e);
     if (rc == ERR_OK && value_get_bool(arguments, "first", false))
-        buf_clear(&n->recovery);
+        buf_clear(&n->parts->recovery);
     if (rc == ERR_OK) /* checks all lines before any of them has an effect */
         rc = check_part(n, text, &e);
-    if (rc == ERR_OK && buf_append(&n->recovery, text) != ERR_OK)
+    if (rc == ERR_OK && buf_append(&n->parts->recovery, text) != ERR_OK)
         rc = err_set(&e, ERR_NOMEM, "no memory for the plan");
     if (rc == ERR_OK)
         rc = read_plan(text, mark_lost, n, &e);
     /* a plan without a start counter only names the lost stores, and no restart follows it */
     if (rc == ERR_OK && planned_starts != 0)
-        n->awaits_restart = true;
+        n->parts->awaits_restart = true;
     if (rc == ERR_OK)
         reply_when_saved(n, call);
     else
@@ -431,15 +431,15 @@ static void append_sender(struct buf *plan, const struct value *arguments)
 void node_recovery_restart(struct node *n, const struct value *arguments, struct script_call *call)
 {
     struct err e = { 0 };
-    if (n->recovery.len == 0) {
+    if (n->parts->recovery.len == 0) {
         reply(call, err_set(&e, ERR_FAILED_PRECONDITION, "this node has no recovery plan"), &e);
         return;
     }
     logger_warn(n->log, "this node starts again, to recover regions whose majority is lost");
-    append_sender(&n->recovery, arguments);
-    n->restarts_to_recover = true; /* after the stop, node_recovery_write() saves the plan */
+    append_sender(&n->parts->recovery, arguments);
+    n->parts->restarts_to_recover = true; /* after the stop, node_recovery_write() saves the plan */
     reply(call, ERR_OK, &e);
-    node_stop_gracefully(n);
+    n->hooks->stop_gracefully(n);
 }
 
 void node_recovery_write(struct node *n)
@@ -447,18 +447,18 @@ void node_recovery_write(struct node *n)
     char path[CONFIG_PATH_MAX + 16];
     struct buf file = { 0 };
     struct err e = { 0 };
-    if (n->restarts_to_recover) {
+    if (n->parts->restarts_to_recover) {
         recovery_path(n, path);
         err_t rc = buf_append(&file, BYTES(file_head));
         if (rc == ERR_OK)
-            rc = buf_append(&file, buf_bytes(&n->recovery));
+            rc = buf_append(&file, buf_bytes(&n->parts->recovery));
         if (rc == ERR_OK)
             rc = env_write_file(n->env, path, buf_bytes(&file), &e);
         if (rc != ERR_OK)
             logger_error(n->log, "the plan of the recovery could not be saved", logger_err(&e));
     }
     buf_free(&file);
-    buf_free(&n->recovery);
+    buf_free(&n->parts->recovery);
 }
 
 /* ---- Carrying out the plan ---------------------------------------------------------------- */
@@ -531,12 +531,12 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     struct bytes text = buf_bytes(&file);
     if (rc == ERR_OK && !bytes_starts_with(text, BYTES(file_head)))
         rc = err_set(e, ERR_CORRUPTION, "the file is not a plan written by flotilla recover");
-    if (rc == ERR_OK && /* n->recovery keeps the plan until node_recovery_record() */
-        buf_append(&n->recovery, bytes_from(text.data + strlen(file_head),
-                                            text.len - strlen(file_head))) != ERR_OK)
+    if (rc == ERR_OK && /* n->parts->recovery keeps the plan until node_recovery_record() */
+        buf_append(&n->parts->recovery, bytes_from(text.data + strlen(file_head),
+                                                   text.len - strlen(file_head))) != ERR_OK)
         rc = err_set(e, ERR_NOMEM, "no memory for the plan");
     if (rc == ERR_OK)
-        rc = read_plan(buf_bytes(&n->recovery), keep_line, &plan, e);
+        rc = read_plan(buf_bytes(&n->parts->recovery), keep_line, &plan, e);
     if (rc == ERR_OK)
         rc = recover_regions(n, &plan, e);
     if (rc == ERR_OK)
@@ -583,14 +583,14 @@ void node_recovery_record(struct node *n)
     struct summary s = { .lost.kind = VALUE_LIST, .regions.kind = VALUE_LIST };
     struct value arguments = { .kind = VALUE_MAP };
     struct err e = { 0 };
-    if (n->recovery.len == 0)
+    if (n->parts->recovery.len == 0)
         return;
-    err_t rc = read_plan(buf_bytes(&n->recovery), add_to_summary, &s, &e);
+    err_t rc = read_plan(buf_bytes(&n->parts->recovery), add_to_summary, &s, &e);
     /* `arguments` takes over the values. The lost stores come first, because a long record is cut off. */
     *value_set(&arguments, "lost") = s.lost;
     *value_set(&arguments, "regions") = s.regions;
     *value_set(&arguments, "who") = s.sender;
     node_audit_command(n->audit, "recover", &arguments, rc, e.msg, /* refused */ false);
     value_put_nil(&arguments);
-    buf_free(&n->recovery);
+    buf_free(&n->parts->recovery);
 }

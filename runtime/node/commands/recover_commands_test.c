@@ -6,7 +6,7 @@
 
 #include "base/hlc.h"
 #include "base/test.h"
-#include "node_int.h"
+#include "parts.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
@@ -215,7 +215,7 @@ TEST(recovery_takes_over_the_stamp_of_a_fence)
              " epoch 4294967296 4294967296 keys - - fence %" PRIu64 "\n",
              info.peer_id, info.last, stamp);
     CHECK_EQ(send_plan(f, line, /* starts */ 0), ERR_OK);
-    f->node->restarts_to_recover = true;
+    f->node->parts->restarts_to_recover = true;
     node_close(f->node);
     sim_world_close(f->machine);
     start(f);

@@ -40,7 +40,7 @@ COMMAND("tso",                ON_LEADER,        start,    node_keys_tso,        
 COMMAND("namespace.list",     ON_PD,            answer,   node_cluster_namespaces,      USER,      NEVER,       AGAIN)
 COMMAND("namespace.create",   ON_LEADER,        start,    node_keys_create,             OPERATE,   ALWAYS,      ONCE)
 COMMAND("namespace.alter",    ON_PD,            answer,   node_cluster_alter_namespace, OPERATE,   ALWAYS,      ONCE)
-COMMAND("namespace.drop",     ON_LEADER,        start,    node_drop,                    ADMIN,     ALWAYS,      ONCE)
+COMMAND("namespace.drop",     ON_LEADER,        start,    node_keys_drop,               ADMIN,     ALWAYS,      ONCE)
 
 /* stores */
 COMMAND("store.list",         ON_PD,            answer,   node_cluster_stores,          USER,      NEVER,       AGAIN)

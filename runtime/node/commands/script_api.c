@@ -13,8 +13,11 @@
 #include "access/access.h"
 #include "access/audit.h"
 #include "base/container.h"
+#include "cluster/pd_client.h"
 #include "config/load.h"
+#include "dispatcher/dispatcher.h"
 #include "node/command.h"
+#include "node_int.h"
 #include "script/direct_call.h"
 
 enum { LINES_MAX = 200 };
@@ -60,7 +63,7 @@ void node_set_option(struct node *n, const struct value *arguments, struct scrip
     snprintf(name, sizeof name, "%.*s", (int)given_name.len, (const char *)given_name.data);
     snprintf(text, sizeof text, "%.*s", (int)given_text.len, (const char *)given_text.data);
     struct err e = { 0 };
-    err_t rc = node_change_option(n, name, text, &e);
+    err_t rc = n->hooks->change_option(n, name, text, &e);
     if (rc != ERR_OK) {
         script_call_reply(call, rc, e.msg, NULL);
         return;

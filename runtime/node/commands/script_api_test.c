@@ -2,8 +2,10 @@
 #include "script_api.h"
 
 #include "base/test.h"
+#include "eventual/eventual.h"
+#include "hashed/hashed.h"
 #include "kv/kv_int.h"
-#include "node_int.h"
+#include "parts.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
@@ -78,7 +80,7 @@ TEST(scan_ends_when_its_statement_has_ended)
     struct script_session *session;
     struct err e = { 0 };
     fixture_open(&f);
-    f.node->kv->backend.scan = hold_scan;
+    f.node->parts->kv->backend.scan = hold_scan;
     CHECK_OK(script_session_open(node_scripts(f.node), "root", &session, &e), e);
     /* in a simulation a statement cannot wait, so it ends like a cancelled one */
     script_session_eval(session, BYTES("kv.scan{}"), NULL, 0, ignore_answer, NULL);
@@ -108,11 +110,11 @@ TEST(read_is_refused_if_its_namespace_has_lost_its_mode)
         struct region_read get = { .ns = 2, .key = BYTES("k"), .done = ignore_get };
         struct region_scan scan = { .args = { .ns = 2, .limit = 1 }, .done = ignore_scan };
         if (hashed) {
-            node_hashed_get(f.node, &get);
-            node_hashed_scan(f.node, &scan);
+            node_hashed_get(f.node->parts->hashed, &get);
+            node_hashed_scan(f.node->parts->hashed, &scan);
         } else {
-            node_eventual_get(f.node, &get);
-            node_eventual_scan(f.node, &scan);
+            node_eventual_get(f.node->parts->eventual, &get);
+            node_eventual_scan(f.node->parts->eventual, &scan);
         }
         CHECK_CONTAINS(get.error.msg, "was dropped");
         CHECK_CONTAINS(scan.error.msg, "was dropped");

@@ -2,10 +2,11 @@
 
 #include <stdlib.h>
 
+#include "access/access.h"
 #include "base/hlc.h"
 #include "base/units.h"
 #include "decode/message.h"
-#include "http_assertions.h"
+#include "http/assertions.h"
 #include "net/status.h"
 #include "node_int.h"
 

@@ -242,13 +242,15 @@ static err_t find_target(struct node *n, const struct value *arguments,
     return ERR_OK;
 }
 
-void node_drop(struct node *n, const struct value *arguments, struct node_cluster_request *request)
+void node_drop(struct node_drops *d, const struct value *arguments,
+               struct node_cluster_request *request)
 {
+    struct node *n = d->node;
     struct drop_op *op = calloc(1, sizeof *op);
     if (op == NULL)
         abort(); /* no memory for a small struct */
     list_init(&op->link);
-    op->owner = n->drops;
+    op->owner = d;
     op->request = request;
     op->until = env_now(n->env) + WAIT_NS;
     err_t rc = pd_check_version(n->pd, PD_VERSION_DROP, &request->error); /* also: ERR_NOT_LEADER */

@@ -21,7 +21,8 @@ void node_drops_free(struct node_drops *d);
 
 /* The command namespace.drop { name, id }. With `id`, it drops only the namespace that has both, and may be repeated.
  * It waits a few seconds until the name is free; if it is not, `done` is false in the result. */
-void node_drop(struct node *n, const struct value *arguments, struct node_cluster_request *request);
+void node_drop(struct node_drops *d, const struct value *arguments,
+               struct node_cluster_request *request);
 /* On the leader of region 1: ERR_SERVER_IS_BUSY if a dropped namespace still has this name, or ERR_FAILED_PRECONDITION
  * if that is because a store does not answer. */
 MUST_USE err_t node_drops_check_name(const struct node_drops *d, struct bytes name, struct err *e);

@@ -4,6 +4,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "eventual/eventual.h"
 #include "node_int.h"
 #include "storage/rows.h"
 
@@ -22,6 +23,7 @@ struct purge_range {
 
 struct node_purge {
     struct node *node;
+    struct node_eventual *eventual;
     struct env_timer timer;
     bool stopped;
     unsigned ticks; /* since the last round began */
@@ -188,7 +190,7 @@ static void begin_round(struct node_purge *p, const struct pd_metadata *m)
     struct walk walk = { p, m->namespaces, m->namespaces + m->namespace_count };
     for (const struct storage_namespace *ns = walk.at; ns < walk.end; ns++)
         if (storage_namespace_is_dropped(ns))
-            node_eventual_forget(n->eventual, ns->id);
+            node_eventual_forget(p->eventual, ns->id);
     if (p->lane == NULL &&
         env_lane_open(n->env, ENV_LANE_BULK, "node-purge", &p->lane, &p->error) != ERR_OK)
         return; /* the next round tries again */
@@ -212,12 +214,13 @@ static void tick(struct env_timer *timer)
     env_timer_start(p->node->env, &p->timer, TICK_NS);
 }
 
-struct node_purge *node_purge_new(struct node *n)
+struct node_purge *node_purge_new(struct node *n, struct node_eventual *eventual)
 {
     struct node_purge *p = calloc(1, sizeof *p);
     if (p == NULL)
         abort(); /* no memory for a batch */
     p->node = n;
+    p->eventual = eventual;
     p->timer.fire = tick;
     p->job = (struct env_job){ .run = read_keys, .done = keys_read };
     list_init(&p->ranges);

@@ -11,8 +11,9 @@
 
 struct node;
 struct node_purge;
+struct node_eventual;
 
-struct node_purge *node_purge_new(struct node *n);
+struct node_purge *node_purge_new(struct node *n, struct node_eventual *eventual);
 /* Call it before the regions stop, and node_purge_free() after that. Both allow NULL. */
 void node_purge_stop(struct node_purge *p);
 void node_purge_free(struct node_purge *p);

@@ -33,11 +33,13 @@ void node_eventual_close(struct node_eventual *v);
 /* Returns true if the namespace is known to be an eventual one. */
 bool node_is_eventual(const struct node_eventual *v, uint32_t ns);
 
+/* `self` is the struct node_eventual, here and below (kv/backend.c has these functions in a table). */
+
 /* Accepts puts and deletes of raw keys. MODE_MISMATCH: the request has versioned or exactly-once writes, or writes to a
  * namespace of another mode. SERVER_IS_BUSY: too many writes are pending. If this store has no replica of a key's
  * region, the error is NOT_LEADER, and `w->hint` names a store that has one. It is REGION_NOT_FOUND if the keys are in
  * several regions, or their region is not known here. */
-void node_eventual_write(struct node *n, struct region_write *w);
+void node_eventual_write(void *self, struct region_write *w);
 /* `hold` true: new writes wait from now on. False: this store accepts the waiting writes, in order. A backup holds back
  * new writes for some milliseconds, until the earlier ones have reached their regions (backup.h). */
 void node_eventual_hold(struct node_eventual *v, bool hold);
@@ -53,8 +55,8 @@ struct node_eventual_unsent {
  * no leader has accepted a write for two seconds. In the second case `ret` describes the writes that are left. */
 bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_eventual_unsent *ret);
 /* The next two functions read this store's replica, whatever its role, and the writes that are pending here. */
-void node_eventual_get(struct node *n, struct region_read *q);
-void node_eventual_scan(struct node *n, struct region_scan *s);
+void node_eventual_get(void *self, struct region_read *q);
+void node_eventual_scan(void *self, struct region_scan *s);
 
 /* Checks a merge function before a namespace gets it: script_merge_check(). `done` is called once, perhaps at once. */
 struct node_eventual_check {
@@ -74,7 +76,7 @@ void node_eventual_check(struct node_eventual *v, struct node_eventual_check *c)
 void node_eventual_serve(struct node_eventual *v);
 
 /* Returns a stamp at or above the stamps of all writes that clients may have read on this node, whatever the key. */
-uint64_t node_eventual_hlc(struct node *n, uint64_t region, uint32_t ns, struct bytes key);
+uint64_t node_eventual_hlc(void *self, uint64_t region, uint32_t ns, struct bytes key);
 /* Discards the pending writes of a dropped namespace. */
 void node_eventual_forget(struct node_eventual *v, uint32_t ns);
 /* Returns how many writes are pending. While accepted writes wait for the journal, the result is above 0 too. */

@@ -155,9 +155,9 @@ static void get_done(struct region_read *region)
                         : region->rc);
 }
 
-void node_eventual_get(struct node *n, struct region_read *q)
+void node_eventual_get(void *self, struct region_read *q)
 {
-    struct node_eventual *v = n->eventual;
+    struct node_eventual *v = self;
     uint8_t encoded[EVENTUAL_KEY_MAX];
     struct bytes key = eventual_encode_key(q->ns, q->key, encoded);
     q->version = 0;
@@ -446,9 +446,9 @@ static void collect_pending(struct eventual_scan *op)
     }
 }
 
-void node_eventual_scan(struct node *n, struct region_scan *s)
+void node_eventual_scan(void *self, struct region_scan *s)
 {
-    struct node_eventual *v = n->eventual;
+    struct node_eventual *v = self;
     s->more = false;
     s->backoff_ms = 0;
     s->hint = (struct region_hint){ 0 };

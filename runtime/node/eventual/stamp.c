@@ -57,11 +57,12 @@ err_t eventual_next_stamp(struct node_eventual *v, uint64_t *ret, struct err *e)
     return ERR_OK;
 }
 
-uint64_t node_eventual_hlc(struct node *n, uint64_t region, uint32_t ns, struct bytes key)
+uint64_t node_eventual_hlc(void *self, uint64_t region, uint32_t ns, struct bytes key)
 {
+    const struct node_eventual *v = self;
     (void)region, (void)ns, (void)key;
-    uint64_t now = region_hlc_certain(n->regions);
-    return now > n->eventual->last_stamp ? now : n->eventual->last_stamp;
+    uint64_t now = region_hlc_certain(v->node->regions);
+    return now > v->last_stamp ? now : v->last_stamp;
 }
 
 /* ---- New stamps --------------------------------------------------------------------------- */

@@ -215,9 +215,9 @@ static err_t accept_request(struct node_eventual *v, struct region_write *w)
     return ERR_OK;
 }
 
-void node_eventual_write(struct node *n, struct region_write *w)
+void node_eventual_write(void *self, struct region_write *w)
 {
-    struct node_eventual *v = n->eventual;
+    struct node_eventual *v = self;
     size_t bytes;
     list_init(&w->node);
     if (v->holds_writes) {
@@ -251,8 +251,7 @@ void node_eventual_hold(struct node_eventual *v, bool hold)
     if (!hold)
         list_splice(&waiting, &v->waiting);
     while (!list_empty(&waiting))
-        node_eventual_write(v->node,
-                            container_of(list_pop_front(&waiting), struct region_write, node));
+        node_eventual_write(v, container_of(list_pop_front(&waiting), struct region_write, node));
 }
 
 /* ---- The journal -------------------------------------------------------------------------- */
@@ -339,13 +338,13 @@ static void journal_job_done(struct env_job *job)
         make_batch_pending(v);
     } else if (!err_is_shortage(v->journal_rc) && !v->failed) {
         v->failed = true;
-        node_store_failed(v->node, v->journal_rc, v->journal_error.msg);
+        v->node->hooks->store_failed(v->node, v->journal_rc, v->journal_error.msg);
     }
     if (v->remove_rc != ERR_OK && v->last_stale_file != 0 && !v->failed) {
         /* The file still has the old stamps of writes that got new ones. The node exits, and replaces these stamps
          * again after its next start. */
         v->failed = true;
-        node_store_failed(v->node, v->remove_rc, v->remove_error.msg);
+        v->node->hooks->store_failed(v->node, v->remove_rc, v->remove_error.msg);
     }
     if (v->remove_rc != ERR_OK)
         record_failed_removal(v);

@@ -12,8 +12,7 @@ struct hashed_layout node_hashed_layout(const struct node_hashed *h, uint32_t ns
         ns > 1 ? node_pd_client_namespace_by_id(h->node->pd_client, ns) : NULL;
     if (found == NULL || found->mode.kind != MODE_HASH)
         return (struct hashed_layout){ 0 };
-    return (struct hashed_layout){ found->mode.slots,
-                                   node_sharding_find(h->node->sharding, found) };
+    return (struct hashed_layout){ found->mode.slots, node_sharding_find(h->sharding, found) };
 }
 
 void node_hashed_check(struct node_hashed *h, struct node_sharding_check *c)
@@ -35,20 +34,22 @@ struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
     return hashed_encode(ns, slots_find(slots, key), key, to);
 }
 
-bool node_hashed_find_route(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret)
+bool node_hashed_find_route(void *self, uint32_t ns, struct bytes key, struct kv_route *ret)
 {
+    const struct node_hashed *h = self;
     uint8_t encoded[4 + COMMAND_KEY_MAX];
-    struct hashed_layout place = node_hashed_layout(n->hashed, ns);
+    struct hashed_layout place = node_hashed_layout(h, ns);
     /* only lanes may call a shard function */
     return place.slots.buckets != 0 && place.function == NULL &&
-           node_routes_find(n->routes, node_hashed_encode(ns, place.slots.buckets, key, encoded),
-                            ret);
+           node_routes_find(h->node->routes,
+                            node_hashed_encode(ns, place.slots.buckets, key, encoded), ret);
 }
 
-uint64_t node_hashed_hlc(struct node *n, uint64_t region, uint32_t ns, struct bytes key)
+uint64_t node_hashed_hlc(void *self, uint64_t region, uint32_t ns, struct bytes key)
 {
+    const struct node_hashed *h = self;
     (void)region, (void)ns, (void)key;
-    return config_is_gateway(&n->config) ? n->hashed->scan_hlc : region_hlc_certain(n->regions);
+    return config_is_gateway(&h->node->config) ? h->scan_hlc : region_hlc_certain(h->node->regions);
 }
 
 /* ---- Reads of one key --------------------------------------------------------------------- */
@@ -129,9 +130,9 @@ static void find_bucket_done(struct env_job *job)
     region_get(op->owner->node->regions, &op->region);
 }
 
-void node_hashed_get(struct node *n, struct region_read *q)
+void node_hashed_get(void *self, struct region_read *q)
 {
-    struct node_hashed *h = n->hashed;
+    struct node_hashed *h = self;
     q->version = 0;
     q->backoff_ms = 0;
     q->hint = (struct region_hint){ 0 };
@@ -171,12 +172,13 @@ static const struct node_method methods[] = {
                 REPEAT_SAFE, AUDIT_NEVER),
 };
 
-struct node_hashed *node_hashed_new(struct node *n)
+struct node_hashed *node_hashed_new(struct node *n, struct node_sharding *sharding)
 {
     struct node_hashed *h = calloc(1, sizeof *h);
     if (h == NULL)
         abort(); /* no memory for a small struct */
     h->node = n;
+    h->sharding = sharding;
     list_init(&h->under_way);
     cores_init(&h->cores, n->env, n->options.cores);
     NODE_CALLS_ADD(&n->calls, methods, h);

@@ -25,7 +25,7 @@ struct node_hashed;
 
 enum { HASHED_KEY_MAX = COMMAND_KEY_MAX - SLOTS_NUMBER_SIZE };
 
-struct node_hashed *node_hashed_new(struct node *n);
+struct node_hashed *node_hashed_new(struct node *n, struct node_sharding *sharding);
 /* Ends all requests that wait for other stores or for their next attempt. What the regions of this store have begun is
  * still completed. NULL is allowed, here and in node_hashed_free(). */
 void node_hashed_stop(struct node_hashed *h);
@@ -38,17 +38,19 @@ void node_hashed_check(struct node_hashed *h, struct node_sharding_check *c);
 struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
                                 uint8_t to[4 + COMMAND_KEY_MAX]);
 
+/* `self` is the struct node_hashed, here and below (kv/backend.c has these functions in a table). */
+
 /* Runs commands for any namespaces except eventual ones. The commands for one region are one log entry. Each has
  * its own result, and a conflict does not undo the others. UNDETERMINED: some may be done and others not. */
-void node_hashed_write(struct node *n, struct region_write *w);
+void node_hashed_write(void *self, struct region_write *w);
 /* Like node_hashed_write(), but for rows of a backup, whose keys already begin with their buckets. */
 void node_hashed_write_rows(struct node_hashed *h, struct region_write *w);
-void node_hashed_get(struct node *n, struct region_read *q);
-void node_hashed_scan(struct node *n, struct region_scan *s);
+void node_hashed_get(void *self, struct region_read *q);
+void node_hashed_scan(void *self, struct region_scan *s);
 /* Returns the stamp for the response to a read, which may have seen the writes of all regions. */
-uint64_t node_hashed_hlc(struct node *n, uint64_t region, uint32_t ns, struct bytes key);
+uint64_t node_hashed_hlc(void *self, uint64_t region, uint32_t ns, struct bytes key);
 /* Finds the route of a key. False: it is not known here, or depends on a shard function. */
-bool node_hashed_find_route(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret);
+bool node_hashed_find_route(void *self, uint32_t ns, struct bytes key, struct kv_route *ret);
 
 /* Returns the highest stamp in the responses of other stores to scans of this node. */
 uint64_t node_hashed_scan_hlc(const struct node_hashed *h);

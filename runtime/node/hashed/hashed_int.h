@@ -9,6 +9,7 @@
 
 struct node_hashed {
     struct node *node;
+    struct node_sharding *sharding;
     struct cores cores;    /* threads that read the pages of scans, and call shard functions */
     struct list under_way; /* the fan_out of each write and scan */
     uint64_t gets;         /* number of gets under way */

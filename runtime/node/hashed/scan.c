@@ -345,9 +345,9 @@ static void scan_begin(struct hashed_scan *op)
     fan_out_begin(fan_out);
 }
 
-void node_hashed_scan(struct node *n, struct region_scan *s)
+void node_hashed_scan(void *self, struct region_scan *s)
 {
-    struct node_hashed *h = n->hashed;
+    struct node_hashed *h = self;
     s->more = false;
     s->backoff_ms = 0;
     s->hint = (struct region_hint){ 0 };

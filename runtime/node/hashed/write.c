@@ -420,9 +420,9 @@ static void write_begin(struct node_hashed *h, struct region_write *w, bool has_
     }
 }
 
-void node_hashed_write(struct node *n, struct region_write *w)
+void node_hashed_write(void *self, struct region_write *w)
 {
-    write_begin(n->hashed, w, /* has_row_keys */ false);
+    write_begin(self, w, /* has_row_keys */ false);
 }
 
 void node_hashed_write_rows(struct node_hashed *h, struct region_write *w)

@@ -5,10 +5,18 @@
  * A mode is a kind in base/mode.h, and a row of the table in backend.c. */
 #pragma once
 
+#include "base/mode.h"
 #include "kv.h"
 
 struct node;
+struct node_eventual;
+struct node_hashed;
 
-/* Returns the functions with which the handlers of kv.h read and write keys. They use the node, which must outlive
- * them. */
-struct kv_backend node_backend(struct node *n);
+struct node_modes {
+    struct node *node;
+    void *self[MODE_KINDS]; /* the part that serves each kind of mode */
+};
+struct node_modes node_modes(struct node *n, struct node_hashed *hashed,
+                             struct node_eventual *eventual);
+/* Returns the functions with which the handlers of kv.h read and write keys. `modes` must outlive them. */
+struct kv_backend node_backend(struct node_modes *modes);

@@ -7,7 +7,7 @@
 #include "base/pb.h"
 #include "commands/cluster_commands.h"
 #include "decode/message.h"
-#include "node_int.h"
+#include "parts.h"
 #include "proto/storepb.h"
 
 #define STEP_NS (HEAT_STEP_MS * UINT64_C(1000000))
@@ -22,7 +22,7 @@ struct node_heat {
         struct buf bytes;
     } columns[HEAT_COLUMNS]; /* a ring: the oldest one is replaced */
     size_t count;            /* columns that were ever added */
-    size_t shown;            /* `count` at the last node_heat_show() */
+    size_t shown;            /* `count` at the last node_heat_if_changed() */
     struct node_cluster_request request;
     struct value *arguments;
     uint64_t next_request; /* env_now() before which no columns are requested */
@@ -166,7 +166,7 @@ static struct buf columns_since(const struct node_heat *h, uint64_t since_ms)
 /* The command "cluster.heat": returns the columns after `since_ms`. */
 NODE_CLUSTER_COMMAND(heat)
 {
-    struct buf all = columns_since(n->heat, value_get_u64(arguments, "since_ms", 0));
+    struct buf all = columns_since(n->parts->heat, value_get_u64(arguments, "since_ms", 0));
     (void)durable, (void)e;
     value_put_bytes(ret, buf_bytes(&all));
     buf_free(&all);
@@ -199,7 +199,7 @@ static void column_request_done(struct node_cluster_request *request)
 static void request_columns(struct node_heat *h)
 {
     uint64_t now = env_now(h->node->env);
-    if (h->asking || now < h->next_request || h->node->http == NULL)
+    if (h->asking || now < h->next_request || h->node->config.http.address[0] == '\0')
         return;
     h->next_request =
         now + (h->count == 0 ? RETRY_NS : STEP_NS / 2 + env_random_u64(h->node->env) % STEP_NS);
@@ -221,16 +221,16 @@ void node_heat_tick(struct node_heat *h)
 
 /* ---- The web page ------------------------------------------------------------------------- */
 
-void node_heat_show(struct node_heat *h)
+struct value *node_heat_if_changed(struct node_heat *h)
 {
     if (h->count == h->shown)
-        return;
+        return NULL;
     struct buf all = columns_since(h, /* since_ms */ 0);
     struct value *v = value_new(VALUE_NIL);
     value_put_bytes(v, buf_bytes(&all));
     buf_free(&all);
     h->shown = h->count;
-    node_http_show(h->node->http, WEB_HEAT, v);
+    return v;
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */

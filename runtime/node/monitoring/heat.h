@@ -39,7 +39,7 @@ struct node;
 struct node_heat;
 struct node_heat *node_heat_new(struct node *n);
 void node_heat_tick(struct node_heat *h); /* call it every second */
-/* Shows the history on the web page, if it has changed since the last call. */
-void node_heat_show(struct node_heat *h);
+/* Returns the history for the web page, which the caller frees; NULL: it has not changed since the last call. */
+struct value *node_heat_if_changed(struct node_heat *h);
 void node_heat_stop(struct node_heat *h);
 void node_heat_free(struct node_heat *h); /* after node_cluster_stop(); NULL is allowed */

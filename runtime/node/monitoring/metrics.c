@@ -3,7 +3,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node_int.h"
+#include "assertions/assertions.h"
+#include "eventual/eventual.h"
+#include "parts.h"
+#include "pd/tso.h"
+#include "status.h"
 #include "tls/tls.h"
 
 enum { LEADERS_MAX = 1000 }; /* at most this many regions have a sample of raft_leader_id */
@@ -76,7 +80,7 @@ static void add_connections(const struct node *n, const struct metrics_sink *s)
             "connections closed because the client did not read its responses", v.slow_closed);
     counter(s, "flotilla_protocol_errors_total", "malformed frames received", v.protocol_errors);
     counter(s, "flotilla_requests_denied_total", "requests denied because the user lacks the right",
-            v.denied + node_http_denied(n->http));
+            v.denied + n->parts->http_denied);
     gauge(s, "flotilla_requests_in_flight", "requests not answered yet", (double)v.inflight);
     gauge(s, "flotilla_requests_in_flight_bytes", "size of the requests not answered yet",
           (double)v.inflight_bytes);
@@ -221,7 +225,7 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
 static void add_pd(const struct node *n, const struct metrics_sink *s)
 {
     struct pd_tso_stats t;
-    pd_tso_stats(n->oracle, &t);
+    pd_tso_stats(n->parts->oracle, &t);
     counter(s, "flotilla_tso_requests_total", "requests for timestamps", t.requests);
     counter(s, "flotilla_tso_stamps_total", "timestamps given", t.stamps);
     counter(s, "flotilla_tso_windows_total",
@@ -254,13 +258,13 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
           (double)p.stores);
     gauge(s, "flotilla_pd_regions", "regions of the cluster", (double)p.regions);
     gauge(s, "flotilla_pd_regions_without_leader", "regions that can be neither read nor written",
-          (double)n->region_problems.no_leader);
+          (double)n->parts->region_problems.no_leader);
     gauge(s, "flotilla_pd_regions_degraded",
           "regions with a leader, of which a replica is missing, down or far behind",
-          (double)n->region_problems.degraded);
+          (double)n->parts->region_problems.degraded);
     gauge(s, "flotilla_pd_regions_in_maintenance",
           "degraded regions that lack only replicas on stores in maintenance",
-          (double)n->region_problems.expected);
+          (double)n->parts->region_problems.expected);
     gauge(s, "flotilla_pd_regions_paused",
           "regions that policies send back and forth, and must leave alone now",
           (double)p.regions_paused);
@@ -352,7 +356,7 @@ static void add_process(struct node *n, const struct metrics_sink *s)
     s->sample(s->user, &memory, "part=\"entries\"", (double)m.entries);
     s->sample(s->user, &memory, "part=\"lua\"", (double)m.lua);
     histogram(s, "flotilla_loop_delay_seconds", "how late a timer of the loop fired",
-              &n->loop_delay_us);
+              &n->parts->loop_delay_us);
 }
 
 static void ingested_sample(void *user, uint32_t ns, uint32_t shard, uint64_t count)
@@ -369,7 +373,7 @@ static void ingested_sample(void *user, uint32_t ns, uint32_t shard, uint64_t co
 static void add_eventual(struct node *n, const struct metrics_sink *s)
 {
     struct node_eventual_stats e;
-    node_eventual_stats(n->eventual, &e);
+    node_eventual_stats(n->parts->eventual, &e);
     gauge(s, "flotilla_eventual_pending_writes",
           "writes of eventual namespaces that this node has accepted and the cluster may not have",
           (double)e.pending);
@@ -423,7 +427,7 @@ static void add_unprefixed(struct node *n, const struct metrics_sink *s)
     struct metrics_sink sink = *s; /* a copy: the const `s` cannot be passed as `void *user` */
     struct leaders l = { .sink = s };
     char labels[40];
-    node_assertions_each_count(n->assertions, ingested_sample, &sink);
+    node_assertions_each_count(n->parts->assertions, ingested_sample, &sink);
     for (size_t i = 0; i < sizeof percentiles / sizeof *percentiles; i++) {
         snprintf(labels, sizeof labels, "quantile=\"%g\"", percentiles[i] / 100);
         s->sample(s->user, &commit, labels, (double)histogram_percentile(h, percentiles[i]) / 1000);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node_int.h"
+#include "status.h"
 
 #define MS UINT64_C(1000000)
 /* If a sync of the log takes longer than this, the disk counts as hung (docs/troubleshooting.md). */

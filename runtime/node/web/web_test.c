@@ -6,7 +6,9 @@
 #include <unistd.h>
 
 #include "base/test.h"
+#include "cluster/reports.h"
 #include "commands/cluster_commands.h"
+#include "http/http.h"
 #include "monitoring/heat.h"
 #include "node_int.h"
 #include "pd/policy.h"
@@ -115,7 +117,7 @@ static void add_region(struct buf *out, uint64_t id, const char *start, const ch
     r.end_unbounded = end == NULL;
     r.peers = peers;
     r.peer_count = 3;
-    node_cluster_put_region(out, &r);
+    node_reports_put_view(out, &r);
 }
 
 /* Gives the page the regions 1, 7 and 9, which are divided at the keys "<b>" and "m". Region 7 has the most bytes, and
@@ -229,15 +231,14 @@ TEST(web_finds_all_regions_of_a_bucket_with_slots)
     struct buf regions = { 0 };
     struct value *cluster = parse(cluster_json);
     for (size_t i = 0; i < 4; i++)
-        node_cluster_put_region(
-            &regions,
-            &(struct pd_region_view){ .id = i + 1,
-                                      .conf_ver = 1,
-                                      .version = 1,
-                                      .start_key = bytes_from(starts[i], 6),
-                                      .end_key = bytes_from(starts[i + 1], 6),
-                                      .peers = &(struct pd_peer_view){ .id = 1, .store = 1 },
-                                      .peer_count = 1 });
+        node_reports_put_view(&regions, &(struct pd_region_view){
+                                            .id = i + 1,
+                                            .conf_ver = 1,
+                                            .version = 1,
+                                            .start_key = bytes_from(starts[i], 6),
+                                            .end_key = bytes_from(starts[i + 1], 6),
+                                            .peers = &(struct pd_peer_view){ .id = 1, .store = 1 },
+                                            .peer_count = 1 });
     value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
     buf_free(&regions);
     web_put(f.web, WEB_CLUSTER, cluster);

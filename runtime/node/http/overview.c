@@ -4,10 +4,14 @@
 
 #include "base/container.h"
 #include "base/slots.h"
-#include "commands/cluster_commands.h"
 #include "cluster/reports.h"
-#include "commands/script_api.h"
+#include "dispatcher/dispatcher.h"
+#include "http.h"
+#include "monitoring/heat.h"
+#include "monitoring/status.h"
+#include "parts.h"
 #include "tls/tls.h"
+#include "web/web.h"
 
 #define MS UINT64_C(1000000)
 /* If the PD leader has not answered for this long, the page shows an error. An election takes less. */
@@ -49,7 +53,7 @@ static void put_replica(void *user, const struct region_info *info)
         report.peers[i].behind = 0;
     }
     if (info->peer_count > 0)
-        node_cluster_put_region(user, &report.region);
+        node_reports_put_view(user, &report.region);
 }
 
 static void add_namespace(void *user, const struct storage_namespace *ns)
@@ -125,8 +129,10 @@ static void show_node(struct node_overview *o)
         value_put_bytes(value_set(v, "replicas"), buf_bytes(&regions));
         buf_free(&regions);
     }
-    node_heat_show(n->heat);
-    node_http_show(n->http, WEB_NODE, v);
+    struct value *heat = node_heat_if_changed(n->parts->heat);
+    if (heat != NULL)
+        node_http_show(n->parts->http, WEB_HEAT, heat);
+    node_http_show(n->parts->http, WEB_NODE, v);
 }
 
 /* ---- The cluster -------------------------------------------------------------------------- */
@@ -187,7 +193,7 @@ static void part_request_ended(struct node_cluster_request *request)
     }
     value_put_bytes(value_set(o->cluster, "regions"), buf_bytes(&o->regions));
     value_set_number(o->cluster, "now_ms", (double)node_wall_ms(o->node));
-    node_http_show(o->node->http, WEB_CLUSTER, o->cluster);
+    node_http_show(o->node->parts->http, WEB_CLUSTER, o->cluster);
     o->cluster = NULL;
     o->answered = true;
     o->too_old = false;

@@ -5,7 +5,7 @@
  *
  * A tunnel also closes when both sides have ended and the response is written, or when the client's connection fails.
  * It is freed when it is released, and both streams are closed. */
-#include "http_tunnel.h"
+#include "tunnel.h"
 
 #include <assert.h>
 #include <fcntl.h>

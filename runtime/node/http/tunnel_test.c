@@ -5,7 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "http_tunnel.h"
+#include "tunnel.h"
 #include "tls/own_certificate.h"
 #include "uv/world.h"
 

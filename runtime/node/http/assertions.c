@@ -1,4 +1,4 @@
-#include "http_assertions.h"
+#include "assertions.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Shared by the files of the HTTP server: http.c (requests and responses), http_conn.c (connections) and http_call.c
+/* Shared by the files of the HTTP server: http.c (requests and responses), conn.c (connections) and call.c
  * (requests that need the loop). */
 #pragma once
 
@@ -9,9 +9,9 @@
 #include "base/list.h"
 #include "config/config.h"
 #include "http.h"
-#include "http_access.h"
-#include "http_assertions.h"
-#include "http_tunnel.h"
+#include "access.h"
+#include "assertions.h"
+#include "tunnel.h"
 #include "net/trace.h"
 
 /* Limits of connections, chosen so that health probes can always connect.
@@ -34,7 +34,6 @@ enum {
 struct node_http {
     struct env *env;
     struct node *node; /* used only on the loop */
-    uint64_t denied;   /* for node_http_denied(); used only on the loop */
     struct MHD_Daemon *daemon;
     struct http_tunnel_set *tunnels; /* NULL: the node does not encrypt */
     bool requires_https;             /* plain HTTP is only for clients over loopback */
@@ -67,7 +66,7 @@ static inline const char *http_header(struct MHD_Connection *c, const char *name
     return MHD_lookup_connection_value(c, MHD_HEADER_KIND, name);
 }
 
-/* ---- http_conn.c ---- */
+/* ---- conn.c ---- */
 
 struct http_conn {
     struct list link; /* in node_http.conns; not linked: the connection is being closed */
@@ -90,7 +89,7 @@ struct http_conn *http_conn_of(struct MHD_Connection *c);
 /* Call it after each request. Marks the connection as idle, and as the most recently used one. */
 void http_conn_set_idle(struct http_conn *conn);
 
-/* ---- http_call.c ---- */
+/* ---- call.c ---- */
 
 enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE };
 

@@ -1,10 +1,11 @@
-#include "http_access.h"
+#include "access.h"
 
 #include <stdio.h>
 
+#include "access/access.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
-#include "node_int.h"
+#include "parts.h"
 
 err_t http_access_find_namespace(struct node *n, const char *name, struct storage_namespace *ret,
                                  struct err *e)
@@ -23,7 +24,7 @@ err_t http_access_find_namespace(struct node *n, const char *name, struct storag
 void http_access_log_in(struct node *n, struct http_caller *caller)
 {
     caller->login.peer = &caller->peer;
-    node_logins_check(n->logins, &caller->login);
+    node_logins_check(n->parts->logins, &caller->login);
 }
 
 bool http_access_is_anonymous(const struct http_caller *caller)

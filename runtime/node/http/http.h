@@ -5,8 +5,8 @@
  * Over plain HTTP the HTTP thread answers /metrics, /healthz and /readyz without the loop, so a slow scrape does not
  * delay the node. All three fail when the loop has not published for ten seconds.
  *
- * A node that encrypts also serves HTTPS on the same port. The loop then decrypts (http_tunnel.h), and checks the
- * rights of each request (http_access.h). Only /healthz and /readyz need no rights. */
+ * A node that encrypts also serves HTTPS on the same port. The loop then decrypts (http/tunnel.h), and checks the
+ * rights of each request (http/access.h). Only /healthz and /readyz need no rights. */
 #pragma once
 
 #include "base/buf.h"
@@ -37,9 +37,6 @@ MUST_USE err_t node_http_open(struct node *node, const char *address,
                               struct err *e);
 /* Returns the configured address ("127.0.0.1:7780"). A port of 0 is replaced by the port that the system has chosen. */
 const char *node_http_address(const struct node_http *http);
-/* Returns how many requests were refused because their sender lacks the right. Not counted: those that ask the sender
- * for a password (401). NULL is allowed. */
-uint64_t node_http_denied(const struct node_http *http);
 /* Sets what /metrics and /readyz return. Takes the text out of `metrics`, which is empty afterwards and may be filled
  * again. `not_ready`: why the node is not ready; "": it is ready. */
 void node_http_publish(struct node_http *http, struct buf *metrics, const char *not_ready);

@@ -19,7 +19,7 @@
 #include "base/pb.h"
 #include "fields/assertpb.h"
 #include "net/method.h"
-#include "node_int.h"
+#include "parts.h"
 
 #define QUEUED_MAX_NS (10 * UINT64_C(1000000000)) /* a query that has waited longer gets 503 */
 
@@ -330,7 +330,7 @@ static void admit(struct http_call *call)
         env_timer_start(call->http->env, &call->retry, RETRY_NS);
     } else if (rc != ERR_OK) {
         unsigned code = status_of_refusal(call, rc);
-        call->http->denied += code == MHD_HTTP_FORBIDDEN;
+        call->http->node->parts->http_denied += code == MHD_HTTP_FORBIDDEN;
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
         hand_back(call, /* code: not refused */ 0, ERR_OK, "");
@@ -349,11 +349,6 @@ static void admit(struct http_call *call)
 static void retry_fired(struct env_timer *timer)
 {
     admit(container_of(timer, struct http_call, retry));
-}
-
-uint64_t node_http_denied(const struct node_http *h)
-{
-    return h != NULL ? h->denied : 0;
 }
 
 static unsigned status_of_failed_login(err_t rc)

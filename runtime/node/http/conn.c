@@ -57,7 +57,7 @@ void http_conns_accept_late(int listener)
 }
 
 /* Returns true if the client begins a TLS handshake, or has sent nothing yet, which is rare
- * (http_conns_accept_late()). A wrong guess is harmless: the TLS proxy (http_tunnel.h) forwards plain HTTP too. */
+ * (http_conns_accept_late()). A wrong guess is harmless: the TLS proxy (http/tunnel.h) forwards plain HTTP too. */
 static bool may_be_tls(int fd)
 {
     enum { TLS_HANDSHAKE = 0x16 }; /* the type of the first record */

@@ -1,0 +1,254 @@
+/* Tests who may run each command, and what the audit log gets of it. */
+#include "fixture.inc"
+
+#include "commands/script_api.h"
+#include "script/direct_call.h"
+
+/* Checks whether `who` may run a command. `who` names the sender as in the arguments of a command (access.h). */
+static err_t check_command(struct fixture *f, const char *who, const char *name)
+{
+    struct value arguments = { 0 };
+    struct err e = { 0 };
+    value_put_map(&arguments);
+    value_put_text(value_set(&arguments, "who"), who);
+    err_t rc = node_access_check_command(f->node, name, &arguments, &e);
+    value_put_nil(&arguments);
+    return rc;
+}
+
+/* Without TLS no client on another machine can be a user, so creating the first user would lock out all of them. */
+TEST(access_needs_tls_before_there_are_users)
+{
+    struct fixture *f = fixture_new();
+    CHECK_EQ(check_command(f, "console:uid 0", "user.create"), ERR_FAILED_PRECONDITION);
+    CHECK_EQ(check_command(f, "console:uid 0", "user.import"), ERR_FAILED_PRECONDITION);
+    CHECK_EQ(check_command(f, "console:uid 0", "namespace.create"), ERR_OK);
+    strcpy(f->node->config.tls.cert_file, "node.crt");
+    CHECK_EQ(check_command(f, "console:uid 0", "user.create"), ERR_OK);
+    CHECK_EQ(check_command(f, "console:uid 0", "user.import"), ERR_OK);
+    fixture_free(f);
+}
+
+TEST(access_to_commands_depends_on_the_sender)
+{
+    struct fixture *f = fixture_new();
+    make_users(f);
+    CHECK_EQ(check_command(f, "console:uid 0", "user.remove"), ERR_OK);
+    CHECK_EQ(check_command(f, "admin:uid 0", "user.remove"), ERR_OK);
+    CHECK_EQ(check_command(f, "admin:127.0.0.1:5", "user.remove"), ERR_OK);
+    CHECK_EQ(check_command(f, "admin:node:store1 10.0.0.1:5", "user.remove"), ERR_OK);
+    CHECK_EQ(check_command(f, "admin:10.0.0.1:5", "status"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command(f, "admin:user: 127.0.0.1:5", "status"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command(f, "admin:user:nobody 127.0.0.1:5", "status"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command(f, "admin:user:writer 10.0.0.1:5", "status"), ERR_OK);
+    CHECK_EQ(check_command(f, "admin:user:writer 10.0.0.1:5", "region.list"),
+             ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command(f, "admin:user:operator 10.0.0.1:5", "region.split"), ERR_OK);
+    CHECK_EQ(check_command(f, "admin:user:operator 10.0.0.1:5", "user.grant"),
+             ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command(f, "admin:user:operator 10.0.0.1:5", "new.command"),
+             ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command(f, "admin:user:admin 10.0.0.1:5", "new.command"), ERR_OK);
+    CHECK_EQ(check_command(f, "console:uid 0", "audit.add"), ERR_UNIMPLEMENTED);
+    fixture_free(f);
+}
+
+/* The letters of the users in `callers` who may run each command. Commands that use keys are tested with keys that
+ * begin with "a/" in the namespace "default". */
+static const struct {
+    const char *name, *allowed;
+} commands[] = {
+    { "status", "awrpoyub" },      { "metrics", "awrpoyub" },     { "namespace.list", "awrpoyub" },
+    { "store.list", "awrpoyub" },  { "policy.list", "awrpoyub" }, { "tso", "awrpoyub" },
+    { "region.here", "aoy" },      { "region.list", "aoy" },      { "region.show", "aoy" },
+    { "region.at", "aoy" },        { "region.check", "aoy" },     { "catalog.show", "aoy" },
+    { "policy.decisions", "aoy" }, { "plan.last", "aoy" },        { "cluster.overview", "aoy" },
+    { "cluster.heat", "aoy" },     { "policy.export", "ayb" },    { "policy.reload", "ay" },
+    { "config.show", "ao" },       { "config.set", "ao" },        { "log.level", "ao" },
+    { "log.tail", "ao" },          { "net.cut", "ao" },           { "namespace.create", "ao" },
+    { "namespace.alter", "ao" },   { "assertion.reindex", "ao" }, { "store.drain", "ao" },
+    { "store.set", "ao" },         { "store.serve", "ao" },       { "store.remove", "ao" },
+    { "region.split", "ao" },      { "region.merge", "ao" },      { "region.move", "ao" },
+    { "region.release", "ao" },    { "policy.rules", "aoy" },     { "policy.adopt", "ay" },
+    { "region.cancel", "ao" },     { "region.transfer", "ao" },   { "cluster.finalize", "ao" },
+    { "recover.inspect", "ao" },   { "recover.plan", "ao" },      { "recover.commit", "ao" },
+    { "recover.drop", "ao" },      { "recover.restart", "ao" },   { "audit.list", "au" },
+    { "audit.verify", "au" },      { "store.compact", "ao" },     { "store.compaction", "ao" },
+    { "store.confirm_drop", "a" }, { "namespace.drop", "a" },     { "user.list", "a" },
+    { "user.export", "ab" },       { "token.list", "a" },         { "token.revoke", "a" },
+    { "store.known", "awrpoyub" }, { "user.import", "a" },        { "user.create", "a" },
+    { "user.remove", "a" },        { "user.grant", "a" },         { "user.revoke", "a" },
+    { "user.password", "a" },      { "cert.revoke", "a" },        { "cert.unrevoke", "a" },
+    { "cert.revoked", "a" },       { "kv.get", "awrp" },          { "kv.scan", "awrp" },
+    { "cas.get", "awrp" },         { "cas.scan", "awrp" },        { "assertion.query", "awr" },
+    { "assertion.show", "awr" },   { "assertion.append", "aw" },  { "rights", "awrpoyub" },
+};
+
+static uint64_t count_key_requests(struct fixture *f)
+{
+    uint64_t count = 0;
+    for (unsigned i = 0; i < f->node->calls.count; i++) {
+        const struct node_served *s = &f->node->calls.served[i];
+        count += s->method->need != NEEDS_NODE ? s->latency_us.count : 0;
+    }
+    return count;
+}
+
+static void key_command_done(void *user, err_t rc, const char *error, struct value *result)
+{
+    struct fixture *f = user;
+    (void)error;
+    value_free(result);
+    f->request.rc = rc;
+    f->done = true;
+}
+
+struct sent_command {
+    struct node *node;
+    const struct value *arguments;
+};
+
+/* Runs a command as the script host does, but with the test's argument `who`. */
+static void call_as_sender(void *user, const char *name, const struct value *unused,
+                           struct script_call *call)
+{
+    const struct sent_command *c = user;
+    const struct script_api api = node_script_api(c->node);
+    struct err e = { 0 };
+    (void)unused;
+    if (api.check(api.user, name, c->arguments, &e) == ERR_OK)
+        api.call(api.user, name, c->arguments, call);
+    else
+        script_call_reply(call, e.code, e.msg, NULL);
+}
+
+/* Runs a command that uses keys. Returns ERR_OK if its request reaches a handler, whatever that answers. */
+static err_t run_key_command(struct fixture *f, const char *name, const struct value *given)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    uint64_t before = count_key_requests(f);
+    if (strncmp(name, "assertion.", 10) != 0) {
+        value_put_copy(arguments, given);
+    } else { /* these refuse the arguments of other commands */
+        value_put_copy(value_set(arguments, "who"), value_get(given, "who"));
+        if (value_get(given, "namespace") != NULL)
+            value_put_copy(value_set(arguments, "namespace"), value_get(given, "namespace"));
+    }
+    if (strcmp(name, "assertion.show") == 0)
+        value_set_text(arguments, "id",
+                       "010000000000000000000000000000000000000000000000000000000000000000");
+    if (strcmp(name, "assertion.append") == 0)
+        value_set_text(arguments, "json", "[]");
+    f->done = false;
+    const struct script_api api = { .call = call_as_sender,
+                                    .user = &(struct sent_command){ f->node, arguments } };
+    script_direct_call(&api, name, /* arguments */ NULL, key_command_done, f);
+    while (!f->done)
+        CHECK(sim_world_turn(f->world));
+    value_free(arguments);
+    return count_key_requests(f) > before ? ERR_OK : f->request.rc;
+}
+
+/* Checks whether the caller with this letter may run a command with the arguments `words`. */
+static err_t check_command_of(struct fixture *f, char letter, const char *name, const char *words)
+{
+    struct value arguments = arguments_of(words);
+    struct err e = { 0 };
+    char who[NODE_WHO_MAX], sent_by[NODE_WHO_MAX + 8];
+    node_access_describe(caller_of(letter).peer, who);
+    snprintf(sent_by, sizeof sent_by, "admin:%s", who);
+    value_put_text(value_set(&arguments, "who"), sent_by);
+    const struct node_command *row = node_command_find(node_commands, BYTES(name));
+    err_t rc = row != NULL && row->grant != NULL
+                   ? run_key_command(f, name, &arguments)
+                   : node_access_check_command(f->node, name, &arguments, &e);
+    value_put_nil(&arguments);
+    return rc;
+}
+
+TEST(access_of_every_command_for_every_right)
+{
+    struct fixture *f = fixture_new();
+    const size_t count = sizeof commands / sizeof *commands;
+    const char *name;
+    size_t declared = 0;
+    make_users(f);
+    for (; (name = node_commands[declared].name) != NULL; declared++) {
+        size_t c = 0;
+        if (node_commands[declared].is_for_nodes)
+            continue;
+        while (c < count && strcmp(commands[c].name, name) != 0)
+            c++;
+        if (c == count)
+            fail_msg("the command %s is not in the table of this test", name);
+        for (const char *letter = "awrpoyub123"; *letter != '\0'; letter++) {
+            err_t rc =
+                check_command_of(f, *letter, name, "namespace=default key=a/1 from=a/ to=a0");
+            if (rc !=
+                (strchr(commands[c].allowed, *letter) != NULL ? ERR_OK : ERR_PERMISSION_DENIED))
+                fail_msg("%s of caller %c: %s", name, *letter, err_name(rc));
+        }
+    }
+    CHECK_EQ(declared, count + 1); /* and audit.add, which no script may run */
+    fixture_free(f);
+}
+
+TEST(access_to_keys_in_a_console_needs_their_grants)
+{
+    struct fixture *f = fixture_new();
+    make_users(f);
+    CHECK_EQ(run_command(f, "namespace.create", "name=other"), ERR_OK);
+    CHECK_EQ(run_command(f, "namespace.create", "name=assertions mode=assertion"), ERR_OK);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=a/1"), ERR_OK);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=b from=a/1"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=a/1 namespace=other"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=a/1 namespace=none"), ERR_NOT_FOUND);
+    /* scans that begin before the prefix, end after it, or have no end */
+    CHECK_EQ(check_command_of(f, 'p', "kv.scan", "key=a/1 to=a0"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.scan", "from=a/ to=b"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.scan", "from=a/ to="), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'w', "kv.scan", ""), ERR_OK);
+    /* Without the argument `namespace`, these commands use the namespace "assertions". The user "writer" has rights
+     * only in "default". */
+    CHECK_EQ(check_command_of(f, 'w', "assertion.query", ""), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'w', "assertion.show", ""), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'w', "assertion.append", ""), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'r', "assertion.query", ""), ERR_OK);
+    fixture_free(f);
+}
+
+/* A console can add arguments that a command ignores. They must not push the real arguments out of the audit record,
+ * whose size is limited. So a long argument is shortened, and a command with too many arguments is refused. */
+TEST(audit_log_shows_every_argument_of_a_long_command)
+{
+    struct fixture *f = fixture_new();
+    struct value arguments = { 0 };
+    struct buf line = { 0 };
+    char padding[1000];
+    memset(padding, 'x', sizeof padding);
+    value_put_map(&arguments);
+    value_put_bytes(value_set(&arguments, "a"), bytes_from(padding, sizeof padding));
+    value_put_text(value_set(&arguments, "id"), "3");
+    node_audit_print(BYTES("store.remove"), &arguments, &line);
+    CHECK(line.len <= 512 && memmem(line.data, line.len, " id=3", 5) != NULL);
+    make_users(f);
+    CHECK_EQ(check_command_of(f, 'o', "store.remove",
+                              "a= b= c= d= e= f= g= h= i= j= k= l= m= n= o= id=3"),
+             ERR_INVALID_ARGUMENT);
+    buf_free(&line);
+    value_put_nil(&arguments);
+    fixture_free(f);
+}
+
+TEST(access_records_a_rebuild_of_indexes_once)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    const struct node_command *reindex =
+        node_command_find(node_commands, BYTES("assertion.reindex"));
+    CHECK(node_command_is_audited(reindex, arguments));
+    value_put_text(value_set(arguments, "from"), "a later page");
+    CHECK(!node_command_is_audited(reindex, arguments));
+    value_free(arguments);
+}
+
+TEST_MAIN()

@@ -1,0 +1,17 @@
+/* The state of this node: for /readyz, the command `status`, and the web page. */
+#pragma once
+
+#include "base/value.h"
+
+struct node;
+
+/* readiness.c */
+/* Writes why the node is not ready; "" if it is ready. If there are several reasons, writes the most important one. */
+void node_why_not_ready(const struct node *n, char *out, size_t len);
+/* Sets n->disk_hangs while a sync of the log takes too long. */
+void node_notice_hung_disk(struct node *n);
+
+/* status.c. The caller frees the result. `arguments` is not used. */
+struct value *node_info_status(struct node *n, const struct value *arguments);
+/* The stores that this node knows, and whether it is connected to them. */
+struct value *node_info_stores(struct node *n, const struct value *arguments);
