@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/signalfd.h>
+#include <sys/stat.h>
 #include <termios.h>
 #include <unistd.h>
 
@@ -131,11 +132,15 @@ int password_to_log_in(struct cli *cli, char ret[PASSWORD_MAX + 1])
     return code;
 }
 
-bool password_needs_terminal(const struct cli *cli)
+bool password_needs_input(const struct cli *cli)
 {
-    const char *text = getenv("FLOTILLA_PASSWORD");
-    return cli->user != NULL && cli->user[0] != '\0' && cli->password_file == NULL &&
-           (text == NULL || text[0] == '\0');
+    const char *text = getenv("FLOTILLA_PASSWORD"), *file = cli->password_file;
+    struct stat st;
+    if (cli->user == NULL || cli->user[0] == '\0')
+        return false;
+    if (file != NULL)
+        return strcmp(file, "-") == 0 || stat(file, &st) != 0 || !S_ISREG(st.st_mode);
+    return text == NULL || text[0] == '\0';
 }
 
 int password_to_set(struct cli *cli, const char *file, char ret[PASSWORD_MAX + 1])

@@ -30,6 +30,7 @@ struct run {
     char **words;
     struct cli_command command; /* set by parse() */
     struct cli_option options[CLI_OPTIONS_MAX + 1];
+    struct cli guess; /* the options with which connect_early() has opened cli->db */
     struct progress progress;
     struct value texts; /* a list that owns the results of text_of() */
 };
@@ -100,6 +101,22 @@ PRIMITIVE(describe)
     return CLI_OK;
 }
 
+static bool is_same(const char *a, const char *b)
+{
+    return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
+}
+
+/* Closes the connection of connect_early() if the parsed command line asks for another one. */
+static void close_if_guessed_wrong(struct cli *cli, const struct cli *guess)
+{
+    if (is_same(cli->endpoint, guess->endpoint) && is_same(cli->certs, guess->certs) &&
+        is_same(cli->user, guess->user) && is_same(cli->password_file, guess->password_file) &&
+        cli->timeout_ms == guess->timeout_ms)
+        return;
+    flotilla_close(cli->db);
+    cli->db = NULL;
+}
+
 /* Makes `in` the running command, and parses the command line for it. The result is nil if the program ends. */
 PRIMITIVE(parse)
 {
@@ -123,6 +140,7 @@ PRIMITIVE(parse)
     int code = cli_parse(cli, r->count, r->words, &first, &help);
     if (code != -1)
         return code;
+    close_if_guessed_wrong(cli, &r->guess);
     value_put_map(ret);
     value_set_bool(ret, "help", help);
     value_set_text(ret, "endpoint", cli->endpoint);
@@ -157,23 +175,33 @@ PRIMITIVE(find_nearest)
 
 /* ---- The node ---- */
 
-/* `in` may have global options, by their long names. `is_brief`: waits only for a moment, and asks for no password. */
 PRIMITIVE(connect_to_node)
 {
+    (void)in;
+    return cli_connect(r->cli);
+}
+
+/* Connects before the command line can be parsed. `in` has the global options that it seems to have, by their long
+ * names. `is_brief`: waits only for a moment, and takes no password from the terminal or a pipe. */
+PRIMITIVE(connect_early)
+{
     enum { BRIEF_MS = 1000 };
-    struct cli *cli = r->cli;
+    struct cli *guess = &r->guess;
     bool help = false;
+    *guess = *r->cli;
     for (int i = 0; cli_global_options()[i].name != NULL; i++) {
         const struct cli_option *o = &cli_global_options()[i];
         if (o->argument != NULL && value_get(in, o->name) != NULL)
-            (void)cli_apply_global_option(cli, i, field(r, in, o->name), &help);
+            (void)cli_apply_global_option(guess, i, field(r, in, o->name), &help);
     }
     if (value_get_bool(in, "is_brief", false)) {
-        if (password_needs_terminal(cli))
+        if (password_needs_input(guess))
             return CLI_USAGE;
-        cli->timeout_ms = cli->timeout_ms != 0 ? cli->timeout_ms : BRIEF_MS;
+        guess->timeout_ms = guess->timeout_ms != 0 ? guess->timeout_ms : BRIEF_MS;
     }
-    return cli_connect(cli);
+    int code = cli_connect(guess);
+    r->cli->db = guess->db;
+    return code;
 }
 
 PRIMITIVE(call)
@@ -188,6 +216,17 @@ PRIMITIVE(call)
         value_put_copy(ret, answer);
     value_free(answer);
     return code;
+}
+
+/* The result is the id; nil if there is no such namespace. */
+PRIMITIVE(find_namespace)
+{
+    struct flotilla_error error;
+    uint32_t id;
+    int rc = flotilla_namespace_find(r->cli->db, field(r, in, "name"), &id, &error);
+    if (rc == FLOTILLA_OK)
+        value_put_u64(ret, id);
+    return rc == FLOTILLA_OK || rc == FLOTILLA_NOT_FOUND ? CLI_OK : cli_error(r->cli, &error);
 }
 
 PRIMITIVE(check_namespace)
@@ -393,7 +432,9 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "parse", parse },
         { "nearest", find_nearest },
         { "connect", connect_to_node },
+        { "connect_early", connect_early },
         { "call", call },
+        { "find_namespace", find_namespace },
         { "check_namespace", check_namespace },
         { "create_namespace", create_namespace },
         { "print", print },

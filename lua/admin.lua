@@ -20,7 +20,7 @@ local function rights_of_requests(host)
 end
 
 -- Help and the field `role` still have these earlier names of rights.
-local ROLES = { none = 'viewer', policy = 'author', ['policy or backup'] = 'author', audit = 'auditor', backup = 'backup', admin = 'admin' }
+local ROLES = { none = 'viewer', policy = 'author', ['policy or backup'] = 'author', audit = 'auditor', backup = 'admin', admin = 'admin' }
 
 local function role_of(v, rights) return rawget(v, 'role') or ROLES[admin.right(v, rights)] or 'operator' end
 
@@ -72,7 +72,7 @@ end
 function admin.help(name, host)
   local rights = rights_of_requests(host)
   local function describe(v, arguments)
-    return { verb = v.name, arguments = arguments, right = admin.right(v, rights), role = role_of(v, rights), doc = v.doc }
+    return { verb = v.name, arguments = arguments, role = role_of(v, rights), doc = v.doc }
   end
   local rows = {}
   if not name then
@@ -85,7 +85,8 @@ function admin.help(name, host)
     rows[i] = { name = option.name, type = option.type, default = option.default, doc = option.doc, required = option.required or false }
   end
   local described = describe(v, rows)
-  described.example = v.example
+  -- Scripts read the fields by position, in alphabetical order. So the name of a new one must sort last.
+  described.example, described.with_right = v.example, admin.right(v, rights)
   return described
 end
 

@@ -37,7 +37,7 @@ describe('a shipped verb', function()
     local rights = { ['store.serve'] = { 'operate' }, ['region.at'] = { 'policy', 'operate' }, status = {}, ['audit.list'] = { 'audit' } }
     local function shown(verb)
       local help = admin.call('help', { verb = verb }, { call = function(name) return name == 'rights' and rights end })
-      return { help.right, help.role }
+      return { help.with_right, help.role }
     end
     assert.same({ 'operate', 'operator' }, shown 'store.undrain')
     assert.same({ 'policy or operate', 'operator' }, shown 'region.find')

@@ -25,9 +25,11 @@ return {
     { name = 'zone', type = 'string', required = true },
     { name = 'wait_ms', type = 'integer', default = 7, doc = 'how long to wait' },
     { name = 'force', type = 'boolean' }, { name = 'user', type = 'string' }, { name = 'flags', type = 'table' },
-    { name = 'namespace', type = 'string' },
+    { name = 'namespace', type = 'string' }, { name = 'loud', type = 'boolean', default = true },
   },
-  run = function(a) return ('%s %d %s %s %s %s'):format(a.zone, a.wait_ms, a.force, a.user, a.flags and a.flags.x, a.namespace) end,
+  run = function(a)
+    return a.loud and ('%s %d %s %s %s %s'):format(a.zone, a.wait_ms, a.force, a.user, a.flags and a.flags.x, a.namespace)
+  end,
 }
 LUA
 run 0 "$f" policy reload
@@ -43,8 +45,24 @@ run 1 "$f" zone move-out fra --wait-ms soon
 errs 'wait_ms must be a whole number'
 run 2 "$f" zone move-ot fra
 errs 'did you mean "zone move-out"?'
+run 0 "$f" zone move-out fra --loud false
+is false
+
+case_of 'only the parsed command line says where a verb runs'
+run 4 "$f" zone move-out fra --endp "$nowhere"
+run 0 "$f" zone move-out fra --with-user -nshop
+is 'fra 7 nil -nshop nil nil'
+
+case_of 'mistakes and completion wait for no password'
+login="'$f' --user bob --certs '$tmp' --password-file -"
+for words in stauts 'kv gte' 'kv -n x get' 'help --complete -- st'; do
+    run 0 bash -c "echo unread | { $login $words >/dev/null; cat; }"
+    is unread
+done
 
 case_of 'help'
+run 0 "$f" --help
+[[ $out != *'zone move-out'* ]] || failed '--help has asked the node'
 run 0 "$f" help
 says 'zone move-out ZONE                  moves all leaders out of a zone'
 run 0 "$f" zone --help
@@ -54,7 +72,13 @@ says 'how long to wait (default: 7)'
 says 'flotilla zone move-out fra --wait-ms 5'
 says 'right that a user needs: operate'
 run 0 "$f" admin help recover.drop -o json
-says '"right": "operate"'
+says '"with_right": "operate"'
+
+case_of 'the columns of admin help stay in their places'
+run 0 "$f" admin help -o raw
+says $'\n\tThe identity and status of this node.\tviewer\tstatus\n'
+run 0 "$f" admin help verb=status -o raw
+is $'[]\tThe identity and status of this node.\tstatus\tviewer\tstatus\tnone'
 
 case_of 'completion'
 run 0 "$f" help --complete -- zo
@@ -90,6 +114,35 @@ run 0 bash -c "set -o pipefail; '$f' region list -o raw | cut -f 2 | uniq | wc -
 is 25000
 run 0 bash -c "'$f' region list --limit 10001 -o raw | wc -l"
 is 10001
+
+case_of 'a namespace can be dropped although the list of all is too large'
+run 0 "$f" namespace create spare
+echo "return { { name = 'namespace.list', doc = 'Fails.', run = function() error('TOO_LARGE: no', 0) end },
+  { name = 'namespace.drop', doc = 'Drops.', args = { { name = 'name', type = 'string' }, { name = 'id', type = 'u64' } } } }" \
+    >"$own/admin/namespace.lua"
+run 0 "$f" policy reload
+run 0 "$f" namespace drop spare --yes
+
+case_of 'a node that describes its verbs badly'
+cat >"$own/admin.lua" <<'LUA'
+local function call(name, given, host)
+  if name ~= 'help' then return host.call(name) end
+  if given.verb then return { arguments = { 1, { name = {} }, { name = 'x', doc = {} } }, example = {}, with_right = {} } end
+  local rows = { 1, { verb = 'zz$(id)' }, { verb = 'zz.a', doc = 'one\27[2J\nforged', arguments = '[`id`=u64] ' .. ('a'):rep(1e6) } }
+  for i = 1, 2000 do rows[#rows + 1] = { verb = 'many' .. i } end
+  return rows
+end
+return { api = 1, name = 'admin', version = '1.0.0', kind = 'admin', verbs = {}, call = call }
+LUA
+run 0 "$f" policy reload
+run 0 "$f" help zz
+says $'one\\x1b[2J\n\nsee:'
+run 0 "$f" zz a --help
+says '--x TEXT'
+run 0 "$f" help --complete -- zz
+is zz
+run 0 "$f" help --complete -- many2000
+is ''
 
 case_of 'without a node the shipped verbs still have help and completion'
 node_stop || failed 'the node did not stop cleanly'

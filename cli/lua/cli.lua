@@ -1,4 +1,4 @@
--- What the `run` of a command can do (kv.Cli in lua/types/folder.lua). The primitives behind host.call are in cli/primitives.c.
+-- What the `run` of a command can do (kv.Cli in lua/types/command.lua). The primitives behind host.call are in cli/primitives.c.
 --
 -- A function that fails prints the error, and ends the command with an exit code. cli.attempt() catches that.
 
@@ -50,6 +50,7 @@ function cli.number(what, text, max) return primitive('number', { what = what, t
 function cli.json(text) return primitive('json', { text = text }) end
 
 function cli.connect() primitive 'connect' end
+function cli.find_namespace(name) return primitive('find_namespace', { name = name }) end
 function cli.check_namespace(name) primitive('check_namespace', { name = name }) end
 function cli.create_namespace(name, mode) return primitive('create_namespace', { name = name, mode = mode }) end
 function cli.call(verb, arguments) return primitive('call', { verb = verb, arguments = arguments }) end

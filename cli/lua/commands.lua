@@ -21,6 +21,9 @@ local VERBS_FIRST = { config = true, cluster = true, policy = true } -- in other
 
 local PLACEHOLDERS = { number = 'N', integer = 'N', u64 = 'N', ids = 'N,...', table = 'JSON', boolean = 'true|false' }
 
+-- Limits for what a node says about its verbs.
+local ITEMS_MAX, NAME_BYTES_MAX, LINE_BYTES_MAX = 1000, 100, 1000
+
 ---@type kv.Command[]
 local all = built_in.commands
 local early_count = 0 -- verbs in `all` that stand before the commands in C
@@ -150,6 +153,24 @@ function commands.global_option(word)
   end
 end
 
+--- Returns the first line of a text that the node has sent; '' for any other value.
+---@param x any
+---@return string
+local function line_of(x) return type(x) == 'string' and x:sub(1, LINE_BYTES_MAX):match '^[^\n]*' or '' end
+
+--- Returns the tables in a list that the node has sent whose `field` is a name. A shell takes such a name as it is.
+---@param list any
+---@param field string
+---@return table[]
+local function named_items(list, field)
+  local items = {}
+  for i = 1, type(list) == 'table' and math.min(#list, ITEMS_MAX) or 0 do
+    local name = type(list[i]) == 'table' and list[i][field]
+    if type(name) == 'string' and #name <= NAME_BYTES_MAX and name:find '^[%w_][%w_.-]*$' then items[#items + 1] = list[i] end
+  end
+  return items
+end
+
 --- Adds the verbs that only the node has. Returns false if the node does not list them. Prints no error.
 ---@param words string[]  of the command line; their global options name the node
 ---@param is_brief boolean  waits only for a moment, and does not ask for a password
@@ -162,27 +183,34 @@ function commands.add_from_node(words, is_brief)
     local option, argument = commands.global_option(word)
     if option then options[option.name] = argument or words[i + 1] end
   end
-  local rows = host.call('connect', options).code == cli.OK and cli.ask 'help'
-  for _, row in ipairs(type(rows) == 'table' and rows or {}) do
-    if type(row.verb) == 'string' and row.verb:find '^%a[%w_.-]*$' and not admin.find(row.verb) then
+  local rows = host.call('connect_early', options).code == cli.OK and cli.ask 'help'
+  for _, row in ipairs(named_items(rows, 'verb')) do
+    if not admin.find(row.verb) then
       local args = {}
-      for bracket, name, kind in tostring(row.arguments):gmatch '(%[?)([%w_-]+)=(%w+)' do
-        args[#args + 1] = { name = name, type = kind, required = bracket == '' }
+      for word in line_of(row.arguments):gmatch '%S+' do
+        local bracket, name, kind = word:match '^(%[?)([%w_.-]+)=(%w+)'
+        args[#args + 1] = name and { name = name, type = kind, required = bracket == '' }
       end
-      commands.add(command_of({ name = row.verb, doc = tostring(row.doc), args = args }, { is_from_node = true }))
+      commands.add(command_of({ name = row.verb, doc = line_of(row.doc), args = args }, { is_from_node = true }))
     end
   end
   return type(rows) == 'table'
 end
 
---- Returns the command with the texts for its help, which the node's list of verbs lacks.
+--- Returns the command with what the node's list of verbs lacks: defaults, which decide whether an option is a flag, and texts.
 ---@param c kv.Command
 ---@return kv.Command
-function commands.with_help(c)
+function commands.in_full(c)
   local described = c.is_from_node and cli.ask('help', { verb = c.verb.name })
-  if not described then return c end
-  c = command_of({ name = c.verb.name, doc = c.verb.doc, args = described.arguments, example = described.example }, {})
-  c.right = described.right
+  if type(described) ~= 'table' then return c end
+  local args = named_items(described.arguments, 'name')
+  for _, argument in ipairs(args) do
+    argument.doc = line_of(argument.doc)
+    if type(argument.default) == 'table' then argument.default = nil end
+    if type(argument.default) == 'string' then argument.default = line_of(argument.default) end
+  end
+  c = command_of({ name = c.verb.name, doc = c.verb.doc, args = args, example = line_of(described.example) }, {})
+  c.right = line_of(described.with_right)
   return c
 end
 

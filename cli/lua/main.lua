@@ -22,7 +22,7 @@ end
 local function show_help(words)
   if not named_by(words) then commands.add_from_node({}, true) end
   local c = named_by(words)
-  if c then return cli.print(help.command(commands.with_help(c))) end
+  if c then return cli.print(help.command(commands.in_full(c))) end
   if not words[1] then return cli.print(help.all()) end
   if not words[2] and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
   cli.usage('there is no command "%s"', table.concat(words, ' ', 1, math.min(#words, 2)))
@@ -76,6 +76,14 @@ local function suggestion(noun, word)
   return meant and (word and noun .. ' ' or '') .. meant
 end
 
+--- Returns true if words that name no command are probably a mistake, and not a verb of the node.
+---@param words string[]
+---@return boolean
+local function looks_like_mistake(words)
+  if not commands.group(words[1])[1] then return suggestion(words[1]) ~= nil end
+  return not words[2] or words[2]:sub(1, 1) == '-' or suggestion(words[1], words[2]) ~= nil
+end
+
 --- Prints the error for words that name no command.
 ---@param words string[]
 ---@param has_node boolean  the node has listed its verbs
@@ -90,7 +98,7 @@ local function refuse(words, has_node)
   local meant = suggestion(noun, word)
   local text = ('there is no command "%s"'):format(word and noun .. ' ' .. word or noun)
     .. (meant and ('; did you mean "%s"?'):format(meant) or '')
-    .. (has_node and '' or '\nif it is a verb of your own: the node has not listed its verbs, and flotilla admin says why')
+    .. (has_node and '' or '\nif it is a verb of your own: the node has not listed its verbs; flotilla admin VERB runs it, or says why not')
   if meant or not is_group then cli.usage('%s', text) end
   cli.warn('%s', text)
   cli.note(help.group(noun))
@@ -127,7 +135,7 @@ local function run(c, name_words)
   })
   local parsed = result.value
   if not parsed then return result.code end
-  if parsed.help then return cli.print(help.command(commands.with_help(c))) end
+  if parsed.help then return cli.print(help.command(c)) end
   cli.command, cli.endpoint, cli.is_read_by_position = c, parsed.endpoint, parsed.is_read_by_position
   local given, rest = arguments_of(c, parsed)
   if c.run then return c.run(cli, given, rest) end
@@ -139,15 +147,16 @@ end
 ---@param wants_help boolean  the words name what --help was given for
 ---@return integer? exit_code
 local function dispatch(words, wants_help)
+  if wants_help and not words[1] then return cli.print(help.all()) end
   if wants_help then return show_help(words) end
   if not words[1] then
     cli.note(help.all())
     return cli.USAGE
   end
   local is_group_help = (words[2] == '--help' or words[2] == '-h') and not commands.find(words[1])
-  local has_node = not named_by(words) and commands.add_from_node(words, is_group_help or not words[2] and #commands.group(words[1]) > 0)
+  local has_node = not named_by(words) and commands.add_from_node(words, is_group_help or looks_like_mistake(words))
   local c, name_words = named_by(words)
-  if c then return run(c, name_words) end
+  if c then return run(commands.in_full(c), name_words) end
   if is_group_help and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
   return refuse(words, has_node)
 end

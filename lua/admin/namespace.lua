@@ -34,8 +34,8 @@ end
 ---@param cli kv.Cli
 ---@param given table
 local function drop(cli, given)
-  local id
-  for _, ns in ipairs(cli.call 'namespace.list') do id = ns.name == given.name and ns.id or id end
+  cli.connect()
+  local id = cli.find_namespace(given.name) -- not namespace.list: with many merge functions its answer is too large
   if not id then cli.fail(cli.NO, 'there is no namespace "%s": see flotilla namespace list', given.name) end
   if given.name ~= 'default' and not given.yes then -- the node refuses "default", so there is nothing to confirm
     cli.note(('All keys of the namespace "%s" at %s will be deleted for good. Type its name to drop it: '):format(given.name, cli.endpoint))

@@ -56,5 +56,6 @@ host = { call = function() end }
 ---@field read_function fun(kind: 'merge'|'shard', file: string): string
 ---@field hash_new_password fun(file: string?): string reads a password, and returns its hash
 ---@field token_id fun(token: string): string?
+---@field find_namespace fun(name: string): any returns its id, or nil; needs connect()
 ---@field check_namespace fun(name: string) fails if there is no such namespace
 ---@field create_namespace fun(name: string, mode: string): any returns its id
