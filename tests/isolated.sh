@@ -19,6 +19,7 @@ PATH=$PATH:/usr/sbin:/sbin # ip, mkfs.ext4
 # A background command would ignore SIGINT, which tests send to their programs.
 setsid env --default-signal=INT,QUIT "${network[@]}" "$@" &
 test=$!
-trap 'kill -TERM -- -$test; wait $test; exit 130' INT TERM HUP
+# Ctrl-C does not reach another session. The test gets 5 s to clean up; process 1 of a namespace ignores SIGTERM.
+trap 'kill -TERM -- -$test; timeout 5 tail --pid=$test -s 0.1 -f /dev/null; kill -KILL -- -$test 2>/dev/null; exit 130' INT TERM HUP
 TIMEFORMAT='CPU time: %1U s user, %1S s system'
 time wait $test
