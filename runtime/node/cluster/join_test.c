@@ -17,6 +17,19 @@
 
 #define HOUR_MS (UINT64_C(3600) * 1000)
 
+/* The linker sends arena_free() here. In all tests, an arena that ends with a private key must be wiped instead. */
+void __real_arena_free(struct arena *a);
+void __wrap_arena_free(struct arena *a);
+void __wrap_arena_free(struct arena *a)
+{
+    /* Only the end of the last allocation is searched: other bytes may be left over from an earlier malloc(). */
+    struct bytes mark = BYTES(" PRIVATE KEY-----\n");
+    size_t len = mark.len + /* padding */ 15;
+    if (a->chunks != NULL && (size_t)(a->at - (uint8_t *)a->chunks) >= len)
+        CHECK(memmem(a->at - len, len, mark.data, mark.len) == NULL);
+    __real_arena_free(a);
+}
+
 struct machine {
     struct sim_disk *disk;
     struct sim_world *world;
