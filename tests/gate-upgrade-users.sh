@@ -2,7 +2,7 @@
 # Tests the rolling upgrade from the second release to cluster version 3, in a cluster that makes its own certificates
 # and has users, a gateway, and namespaces of all modes:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
-#   - After each step every node applies the same rights, passwords and revocations.
+#   - After each step every node applies the same rights, passwords and revocations, and serves namespaces of all modes.
 #   - What version 3 adds is refused until the upgrade is final, and works afterwards.
 #   - Rows, the audit log, a join token and a backup of the released version stay good.
 #
@@ -56,6 +56,20 @@ other_rows() {
         "$flotilla" -n facts assert query valve -o json | grep -o '"id": *"[^"]*"'
 }
 
+# Each node passes writes and scans of these namespaces on to leaders, which may run the other version.
+check_modes() {
+    local i name
+    for i in 1 2 3 4 $gateway; do
+        for name in hashed loose; do
+            gate_until "$name is written on node $i" "$flotilla" -e "$(at "$i")" -n $name kv put "k$i" "v$i"
+        done
+        gate_until "an assertion is added on node $i" \
+            "$flotilla" -e "$(at "$i")" -n facts assert new pump is "$1 $i" --key "$gate_dir/author"
+        FLOTILLA_ENDPOINT=$(at "$i") gate_until "node $i has the rows of all modes" has_other_rows
+    done
+}
+has_other_rows() { other_rows 2>/dev/null | cmp - "$gate_dir/rows"; }
+
 # The cluster of the released version.
 cluster_new "$gate_dir" 4 "$gate_config" || die 'init failed'
 must "$flotilla" cert authority "$gate_dir/tls"
@@ -92,6 +106,7 @@ check_access
 step() {
     replace "$@"
     check_access
+    check_modes "$3"
 }
 readarray -t order < <(shuf -i 1-4)
 step "$current" "${order[0]}" upgraded1
@@ -113,7 +128,6 @@ gate_until 'the backup job works' as nightly backup create "$gate_dir/new.backup
 must "$flotilla" backup verify "$gate_dir/old.backup" "$gate_dir/new.backup"
 step "$current" "${order[0]}" restarted
 for name in upgraded{1..6} taken-back restarted; do gate_read "$name"; done
-other_rows 2>/dev/null | cmp -s - "$gate_dir/rows" || die 'the rows of other namespaces have changed'
 upgrade_compare_replicas
 must "$flotilla" audit verify
 join 6
