@@ -74,7 +74,6 @@ struct cli {
     const char *namespace_name; /* --namespace, else "default" */
     bool namespace_given;
     enum cli_format format;
-    bool format_given;
     uint32_t timeout_ms; /* of each call; 0: the default of libflotilla */
     uint32_t wait_ms;    /* how long cli_connect() waits until a node answers; 0: one attempt */
     /* Arguments of the command's options, in the order of command->options. "": given without an

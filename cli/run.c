@@ -218,7 +218,6 @@ int cli_apply_global_option(struct cli *cli, int which, const char *argument, bo
         for (unsigned i = 0; i < 4; i++)
             if (strcmp(argument, formats[i]) == 0) {
                 cli->format = (enum cli_format)i;
-                cli->format_given = true;
                 return -1;
             }
         return cli_usage(cli, "there is no output format \"%s\"; use table, json, lua or raw",

@@ -4,6 +4,7 @@ add_layer(base
   TEST_LINKS PkgConfig::jansson PkgConfig::libxxhash
   FACE
     arena.h
+    array.h
     base64.h
     buf.h
     codec.h

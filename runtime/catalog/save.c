@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "catalog/error.h"
 #include "catalog/hash.h"
@@ -320,17 +321,11 @@ err_t catalog_plan(const struct catalog *c, uint64_t expected, const struct rout
     return plan_save(&(struct save){ .c = c }, expected, routes, count, ret, e);
 }
 
-static int by_number(const void *a, const void *b)
-{
-    const uint64_t *left = a, *right = b;
-    return (*left > *right) - (*left < *right);
-}
-
 /* Sorts the ids and removes duplicates. Returns how many are left. */
 static size_t sort_unique_ids(uint64_t *ids, size_t count)
 {
     size_t n = 0;
-    qsort(ids, count, sizeof *ids, by_number);
+    qsort(ids, count, sizeof *ids, array_compare_u64);
     for (size_t i = 0; i < count; i++)
         if (n == 0 || ids[n - 1] != ids[i])
             ids[n++] = ids[i];

@@ -605,16 +605,6 @@ void net_peers_close(struct net_peers *p)
 
 /* ---- Status ---- */
 
-const char *net_peer_state_name(enum net_peer_state state)
-{
-    static const char *const names[] = { [NET_PEER_IDLE] = "idle",
-                                         [NET_PEER_CONNECTING] = "connecting",
-                                         [NET_PEER_HELLO] = "hello",
-                                         [NET_PEER_READY] = "ready",
-                                         [NET_PEER_PAUSED] = "paused" };
-    return names[state];
-}
-
 bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer_status *ret)
 {
     const struct net_peers_store *s = find(p, store);

@@ -169,8 +169,6 @@ enum net_peer_state {
     NET_PEER_READY,
     NET_PEER_PAUSED,
 };
-/* Returns the name of a state, for example "ready". */
-const char *net_peer_state_name(enum net_peer_state state);
 
 /* The strings are valid until the store's address is set or the store is removed. `why` also changes at the next
  * failure. */

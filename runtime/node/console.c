@@ -18,6 +18,7 @@
 #include "access/audit.h"
 #include "answer.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "parts.h"
 #include "proto/adminpb.h"
 #include "serve.h"
@@ -102,9 +103,7 @@ static struct session *make_session(const struct listener *l, const struct node_
                                     struct err *e)
 {
     struct node_console *c = l->console;
-    struct session *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort(); /* no memory for a small struct */
+    struct session *s = must_calloc(1, sizeof *s);
     char who[NODE_WHO_MAX];
     node_access_describe(call->request->caller->peer, who);
     err_t rc = l->is_remote ? script_session_open_remote(c->scripts, who, &s->script, e)
@@ -304,9 +303,7 @@ err_t node_console_open(struct env *env, struct logger *log, struct script_host 
                         const struct node_console_config *config, struct node_console **ret,
                         struct err *e)
 {
-    struct node_console *c = calloc(1, sizeof *c);
-    if (c == NULL)
-        abort();
+    struct node_console *c = must_calloc(1, sizeof *c);
     c->env = env;
     c->log = log;
     c->closer.fire = close_gone_sessions;

@@ -7,7 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "cluster/join.h"
 #include "init.h"
 #include "node_int.h"
@@ -39,12 +41,6 @@ struct storage_config node_storage_config(const struct node_options *o)
     };
 }
 
-static int compare_ids(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-    return x < y ? -1 : x > y;
-}
-
 /* Sets `stores` to the ids of the stores that get a replica of region 1, in ascending order. Returns their number. */
 static unsigned first_stores(const struct config *c, uint64_t stores[RAFT_MAX_PEERS])
 {
@@ -53,7 +49,7 @@ static unsigned first_stores(const struct config *c, uint64_t stores[RAFT_MAX_PE
         stores[n] = c->cluster.stores[n].id;
     if (n == 0) /* a single node */
         stores[n++] = c->init.store_id;
-    qsort(stores, n, sizeof *stores, compare_ids);
+    qsort(stores, n, sizeof *stores, array_compare_u64);
     return n;
 }
 
@@ -191,9 +187,7 @@ static void join_done(struct node_join *join, err_t rc)
 
 void node_init_join(struct node_join_init *j)
 {
-    struct node_join *join = calloc(1, sizeof *join);
-    if (join == NULL)
-        abort(); /* no memory for a small object */
+    struct node_join *join = must_calloc(1, sizeof *join);
     j->join = join;
     const struct config *c = j->options.config;
     *join = (struct node_join){ .addresses = c->cluster.join,
@@ -204,8 +198,8 @@ void node_init_join(struct node_join_init *j)
                                 .done = join_done,
                                 .user = j };
     struct err e = { 0 };
-    if (j->token != NULL && tls_make_request(&join->request, &e) != ERR_OK)
-        abort(); /* no memory for a key */
+    if (j->token != NULL)
+        must(tls_make_request(&join->request, &e));
     node_join_start(j->options.env, join);
 }
 

@@ -1,6 +1,7 @@
 /* New namespaces after a recovery, and right after an election. */
 #include "namespaces.h"
 
+#include "base/duration.h"
 #include "base/test.h"
 #include "parts.h"
 #include "region/meta.h"
@@ -8,8 +9,6 @@
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
-
-#define SECOND UINT64_C(1000000000)
 
 static struct sim_world *world;
 static struct storage *store;

@@ -30,6 +30,8 @@
 #include "ballast.h"
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "config/labels.h"
 #include "config/load.h"
 #include "cluster/store_check.h"
@@ -47,7 +49,6 @@
 #include "serve.h"
 #include "tso.h"
 
-#define MS                UINT64_C(1000000)
 #define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
 #define COUNT_PROBLEMS_NS (10000 * MS) /* interval at which the regions with problems are counted */
 #define LOOP_DELAY_NS     (100 * MS)   /* interval of the timer that measures the loop's delay */
@@ -424,8 +425,7 @@ static void make_handlers(struct node *n)
     p->logins = node_logins_new(n);
     n->revoked = node_revoked_new(n);
     node_revoked_apply(n);
-    if (node_sharding_open(n->env, &p->sharding, NULL) != ERR_OK)
-        abort(); /* no memory for a lock */
+    must(node_sharding_open(n->env, &p->sharding, NULL));
     p->assertions = node_assertions_new(n, p->sharding);
     p->hashed = node_hashed_new(n, p->sharding);
     p->modes = node_modes(n, p->hashed, p->eventual);
@@ -685,9 +685,7 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
                                              .change_option = change_option,
                                              .revocations_changed = node_revoked_apply,
                                              .pending_writes = node_pending_writes };
-    struct node_parts *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_parts *p = must_calloc(1, sizeof *p);
     struct node *n = &p->node;
     n->parts = p;
     n->hooks = &hooks;

@@ -12,6 +12,7 @@
 #include "node/node.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/prng.h"
 #include "base/test.h"
 #include "net/frame.h"
@@ -24,7 +25,6 @@
 #include "pd/version.h"
 #include "cluster/run_operators.h"
 
-#define SECOND UINT64_C(1000000000)
 enum { STAMPS = 3 }; /* timestamps that an OP_TSO requests */
 enum { KEYS = 12, OPS = 80, ROUNDS = 4, SEEDS = 10 };
 

@@ -6,6 +6,7 @@
 #include "access/access.h"
 #include "access/enroll.h"
 #include "access/revoked.h"
+#include "base/must.h"
 #include "cluster/pd_service.h"
 #include "decode/message.h"
 #include "proto/pdpb.h"
@@ -129,9 +130,7 @@ static void handle_command(void *user, const struct node_call *call)
 {
     struct node_pd_requests *d = user;
     struct err e = { 0 };
-    struct received_command *q = calloc(1, sizeof *q);
-    if (q == NULL)
-        abort(); /* no memory for a small struct */
+    struct received_command *q = must_calloc(1, sizeof *q);
     q->service = d;
     q->call = *call;
     const PbDriverAskRequest *m =
@@ -168,9 +167,7 @@ static const struct node_method methods[] = {
 
 struct node_pd_requests *node_pd_requests_new(struct node *n)
 {
-    struct node_pd_requests *d = calloc(1, sizeof *d);
-    if (d == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_pd_requests *d = must_calloc(1, sizeof *d);
     d->node = n;
     NODE_CALLS_ADD(&n->calls, methods, d);
     return d;

@@ -13,11 +13,6 @@
 #include "base/hlc.h"
 #include "region/region.h"
 
-static uint64_t now_ms(const struct pd *pd)
-{
-    return hlc_physical(pd->system.stamp(pd->system.self));
-}
-
 const struct pd_decision *pd_decision(const struct pd *pd, unsigned back)
 {
     if (back >= pd->decision_count || back >= PD_DECISIONS_KEPT)
@@ -45,7 +40,7 @@ struct pd_decision *pd_decisions_new(struct pd *pd, uint64_t id, const char *by)
     struct pd_decision *d = &pd->decisions[(pd->decision_count - 1) % PD_DECISIONS_KEPT];
     *d = nothing;
     d->id = id;
-    d->at_ms = now_ms(pd);
+    d->at_ms = pd_now_ms(pd);
     snprintf(d->by, sizeof d->by, "%s", by);
     return d;
 }
@@ -83,7 +78,7 @@ void pd_decisions_set_verdict(struct pd_decision *d, const struct pd_origin *ori
 void pd_decisions_set_result(struct pd *pd, const struct pd_origin *origin, const char *what,
                              const char *why)
 {
-    uint64_t now = now_ms(pd);
+    uint64_t now = pd_now_ms(pd);
     for (unsigned i = 0; i < PD_DECISIONS_KEPT; i++) {
         struct pd_decision *d = &pd->decisions[i];
         if (d->id != origin->decision || origin->slot >= d->count)

@@ -15,11 +15,6 @@
 #define WEIGHT_MAX 1000.0
 enum { MAINTENANCE_DAYS_MAX = 30 };
 
-static uint64_t now_ms(const struct pd *pd)
-{
-    return hlc_physical(pd->system.stamp(pd->system.self));
-}
-
 /* ---- Names and values --------------------------------------------------------------------- */
 
 static bool is_visible(struct bytes text)
@@ -108,7 +103,7 @@ static err_t set_maintenance(const struct pd *pd, struct pd_flags *flags, const 
             e, ERR_INVALID_ARGUMENT,
             "maintenance must be a duration such as 90m or 2h, at most %dd; false ends it",
             MAINTENANCE_DAYS_MAX);
-    flags->maintenance_end_ms = ns > 0 ? now_ms(pd) + ns / MS : 0;
+    flags->maintenance_end_ms = ns > 0 ? pd_now_ms(pd) + ns / MS : 0;
     return ERR_OK;
 }
 
@@ -188,7 +183,7 @@ err_t pd_flags_set(struct pd *pd, uint64_t store, const struct value *changes, s
 
 void pd_flags_view(const struct pd *pd, const struct pd_flags *flags, struct pd_store_view *view)
 {
-    uint64_t end = flags->maintenance_end_ms, now = end != 0 ? now_ms(pd) : 0;
+    uint64_t end = flags->maintenance_end_ms, now = end != 0 ? pd_now_ms(pd) : 0;
     view->maintenance_ms = end > now ? end - now : 0;
     view->flags = flags->items;
     view->flag_count = flags->count;

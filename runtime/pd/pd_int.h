@@ -1,6 +1,7 @@
 /* What the files of the placement driver share. */
 #pragma once
 
+#include "base/hlc.h"
 #include "catalog/catalog.h"
 #include "catalog/journal.h"
 #include "pd/damping.h"
@@ -112,6 +113,12 @@ struct pd {
     struct pd_decision decisions[PD_DECISIONS_KEPT];
     uint64_t decision_count;
 };
+
+/* Returns the time of the cluster in milliseconds since 1970. */
+static inline uint64_t pd_now_ms(const struct pd *pd)
+{
+    return hlc_physical(pd->system.stamp(pd->system.self));
+}
 
 /* pd.c: ends the PD session and frees its state. Waiting callers get `rc`. */
 void pd_step_down(struct pd *pd, err_t rc);

@@ -153,7 +153,7 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways)
     pd->namespace_count = 0;
     if (pd->system.each_namespace != NULL)
         pd->system.each_namespace(pd->system.self, view_namespace, pd);
-    return (struct pd_view){ .now_ms = hlc_physical(pd->system.stamp(pd->system.self)),
+    return (struct pd_view){ .now_ms = pd_now_ms(pd),
                              .decision_id = pd->plan_id,
                              .stores = pd->store_views,
                              .store_count = stores,
@@ -209,8 +209,7 @@ static void begin_directive(struct pd *pd, const struct pd_proposal *p,
                                       .from = p->from_store,
                                       .to = p->to_store,
                                       .learner = p->learner,
-                                      .created_ms =
-                                          hlc_physical(pd->system.stamp(pd->system.self)) };
+                                      .created_ms = pd_now_ms(pd) };
     directive.last_step = env_now(pd->env);
     snprintf(directive.reason, sizeof directive.reason, "%s", p->reason);
     (void)pd_directives_add(&pd->directives, &directive);

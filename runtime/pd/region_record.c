@@ -17,7 +17,7 @@ static void begin_regions(struct pd *pd)
  * logical clock; `admin_moved_at` is its beginning, as a time of env_now(). */
 static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
 {
-    uint64_t now_ms = hlc_physical(pd->system.stamp(pd->system.self));
+    uint64_t now_ms = pd_now_ms(pd);
     struct pb_field f;
     while (pb_next(&row, &f)) {
         if (f.number == PB_REGION_ROW_FORCED)
@@ -57,7 +57,7 @@ static bool are_regions_unsaved(const struct pd *pd)
 static void save_regions(struct pd *pd, struct pd_rows *rows)
 {
     struct buf value = { 0 };
-    uint64_t now_ms = hlc_physical(pd->system.stamp(pd->system.self));
+    uint64_t now_ms = pd_now_ms(pd);
     while (pd->regions.merged_count > 0 && rows->bytes < PD_REGIONS_BYTES)
         pd_rows_remove(rows, PD_ROW_REGION, pd->regions.merged[--pd->regions.merged_count]);
     /* backwards through the list of changes, because most unsaved regions have changed recently */

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "base/must.h"
 
@@ -63,12 +64,6 @@ static err_t plan_all_routes(struct pd *pd, struct catalog_plan *ret, struct err
     return rc;
 }
 
-static int compare_ids(const void *a, const void *b)
-{
-    const uint64_t *left = a, *right = b;
-    return (*left > *right) - (*left < *right);
-}
-
 /* Like plan_all_routes(), but only for the regions in t->changed_routes. Their routes need no check for overlaps:
  * the known ranges of regions never overlap. Overwrites the beginning of t->changed_routes with the ids of the routes
  * to remove. */
@@ -79,7 +74,7 @@ static err_t plan_changed_routes(struct pd *pd, struct catalog_plan *ret, struct
     struct route *routes = calloc(t->changed_routes_count + 1, sizeof *routes);
     if (routes == NULL)
         return err_set(e, ERR_NOMEM, "no memory for %zu routes", t->changed_routes_count);
-    qsort(t->changed_routes, t->changed_routes_count, sizeof *t->changed_routes, compare_ids);
+    qsort(t->changed_routes, t->changed_routes_count, sizeof *t->changed_routes, array_compare_u64);
     for (size_t i = 0; i < t->changed_routes_count; i++) {
         uint64_t id = t->changed_routes[i];
         const struct pd_region *r = pd_regions_find(t, id);

@@ -130,17 +130,12 @@ const struct pd_record pd_tokens_record = {
 
 /* ---- Requests of administrators and new nodes (pd.h) ---- */
 
-static uint64_t clock_ms(struct pd *pd)
-{
-    return hlc_physical(pd->system.stamp(pd->system.self));
-}
-
 err_t pd_token_add(struct pd *pd, const struct digest *secret, const struct digest *authority,
                    bool gateway, uint64_t ttl_ms, uint64_t *expires_ms, struct err *e)
 {
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
-    uint64_t now = clock_ms(pd);
+    uint64_t now = pd_now_ms(pd);
     struct pd_token token = { .secret_hash = *secret,
                               .expires_ms = now + ttl_ms,
                               .authority = *authority,
@@ -176,7 +171,7 @@ err_t pd_token_check(struct pd *pd, const struct digest *secret_hash,
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     const struct pd_token *token = pd_tokens_find(&pd->tokens, secret_hash);
-    uint64_t now = clock_ms(pd);
+    uint64_t now = pd_now_ms(pd);
     if (token == NULL)
         return err_set(e, ERR_PERMISSION_DENIED,
                        "this cluster does not know the join token: it was revoked, or was used or "
@@ -215,7 +210,7 @@ err_t pd_token_use(struct pd *pd, const struct digest *secret_hash,
         rc = pd_allocate_store_id(pd, version, &token->store, e);
         if (rc != ERR_OK)
             return rc;
-        uint64_t repeat_until = clock_ms(pd) + REPEAT_MS;
+        uint64_t repeat_until = pd_now_ms(pd) + REPEAT_MS;
         if (token->expires_ms > repeat_until)
             token->expires_ms = repeat_until;
         token->request_hash = *request_hash;

@@ -184,16 +184,6 @@ err_t region_meta_adopt(struct region_meta *meta, const struct raft_conf *conf,
     return ERR_OK;
 }
 
-static bool ends_before(const struct region_meta *a, const struct region_meta *b)
-{
-    return !a->end_unbounded && bytes_compare(buf_bytes(&a->end), buf_bytes(&b->start)) <= 0;
-}
-
-bool region_meta_overlaps(const struct region_meta *a, const struct region_meta *b)
-{
-    return !ends_before(a, b) && !ends_before(b, a);
-}
-
 const char *region_meta_range_text(const struct region_meta *meta, char out[BYTES_RANGE_MAX])
 {
     struct bytes end = buf_bytes(&meta->end);

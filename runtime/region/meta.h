@@ -64,8 +64,6 @@ MUST_USE err_t region_meta_decode(struct bytes in, struct region_meta *ret);
 MUST_USE err_t region_meta_adopt(struct region_meta *meta, const struct raft_conf *conf,
                                  const struct raft_cc *cc, struct bytes entry);
 
-/* Returns true if some key is in both ranges. */
-bool region_meta_overlaps(const struct region_meta *a, const struct region_meta *b);
 /* Writes the range as text into `out`, and returns it. */
 const char *region_meta_range_text(const struct region_meta *meta, char out[BYTES_RANGE_MAX]);
 /* Returns the id of the region's peer on `store`; RAFT_NONE: there is none. */

@@ -165,11 +165,7 @@ static void stop_broken_replica(struct region *r)
     region_propose_refuse(r, ERR_DATA_LOSS, why);
     region_propose_undetermined(r, why);
     region_read_end(r, ERR_DATA_LOSS);
-    if (r->role == RAFT_LEADER)
-        r->rs->stats.leaders--;
-    r->role = RAFT_FOLLOWER;
-    r->lead = RAFT_NONE;
-    r->led_term = 0;
+    region_forget_role(r);
 }
 
 void region_ready(struct region *r)

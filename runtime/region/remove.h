@@ -67,6 +67,8 @@ void region_remove_close(struct region_store *rs);
 /* Takes the region out of service. `then` is called at the end of a turn, when no job uses the region any more and no
  * crash can undo its last administrative entry. `then` must close the region. */
 void region_retire(struct region *r, void (*then)(struct region *r, void *user), void *user);
+/* From now on this store does not count as the region's leader. */
+void region_forget_role(struct region *r);
 void region_retire_turn(struct region_store *rs); /* at the end of every turn */
 void region_retire_tick(struct region_store *rs); /* every second */
 

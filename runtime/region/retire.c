@@ -70,8 +70,7 @@ static bool no_job_uses(const struct region *r)
     return true;
 }
 
-/* From now on this store does not count as the region's leader. */
-static void forget_role(struct region *r)
+void region_forget_role(struct region *r)
 {
     if (r->role == RAFT_LEADER)
         r->rs->stats.leaders--;
@@ -84,7 +83,7 @@ void region_retire(struct region *r, void (*then)(struct region *r, void *user),
 {
     struct region_store *rs = r->rs;
     assert(r->retired == NULL && then != NULL);
-    forget_role(r);
+    region_forget_role(r);
     region_unlist(r);
     r->retired = then;
     r->retired_user = user;

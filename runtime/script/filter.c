@@ -1,6 +1,7 @@
 #include "filter.h"
 
 #include "limit.h"
+#include "pd/check_proposal.h"
 #include "view_objects.h"
 #include "u64.h"
 
@@ -38,14 +39,6 @@ struct region_iterator {
 };
 
 /* ---- Matching regions ---------------------------------------------------------------------- */
-
-static bool has_replica_on(const struct pd_region_view *r, uint64_t store)
-{
-    for (size_t i = 0; i < r->peer_count; i++)
-        if (r->peers[i].store == store)
-            return true;
-    return false;
-}
 
 /* Returns true if the leader receives nothing from a replica whose store is up. `store_indexes`, here and below: for
  * each peer of `r`, the index of its store in the view, or SCRIPT_VIEW_NONE. */
@@ -88,7 +81,7 @@ static bool matches(const struct region_iterator *it, struct view *view,
         (it->smaller >= 0 && (!s->measured || (double)s->bytes > it->smaller)) ||
         (it->silent && !s->silent) || (it->mixed && !s->mixed) ||
         (it->misplaced && !s->misplaced) || (it->misled && !s->misled) ||
-        (it->on != 0 && !has_replica_on(r, it->on)))
+        (it->on != 0 && pd_check_find_peer(r, it->on) == NULL))
         return false;
     return (!it->silent || is_silent(it, r, script_view_store_indexes(view, r))) &&
            (it->label_values == NULL || is_crowded(it, r, script_view_store_indexes(view, r)));

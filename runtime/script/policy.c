@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "pd/check_proposal.h"
 #include "limit.h"
 #include "view_objects.h"
 #include "params.h"
@@ -103,14 +104,6 @@ static const struct pd_region_view *read_region(lua_State *L, int index, size_t 
     return region;
 }
 
-static bool has_replica(const struct pd_region_view *region, uint64_t store)
-{
-    for (size_t i = 0; i < region->peer_count; i++)
-        if (region->peers[i].store == store)
-            return true;
-    return false;
-}
-
 /* Returns the id of the store in `field`; 0: the proposal has no such field, and needs none. `from` may name a store
  * that is no longer in the view, if the region still has a replica there. */
 static uint64_t read_store(lua_State *L, int index, size_t number, struct view *view,
@@ -126,7 +119,7 @@ static uint64_t read_store(lua_State *L, int index, size_t number, struct view *
                          field);
     if (is_set && (!script_u64_from(L, -1, &id) ||
                    (script_view_find_store(view, id) == SCRIPT_VIEW_NONE &&
-                    (strcmp(field, "from") != 0 || !has_replica(region, id)))))
+                    (strcmp(field, "from") != 0 || pd_check_find_peer(region, id) == NULL))))
         refuse_proposal(L, number, "from and to must be ids of stores in the view");
     lua_pop(L, 1);
     return id;

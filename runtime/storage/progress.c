@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/must.h"
 
@@ -286,14 +287,6 @@ err_t progress_refresh(struct progress *progress, uint32_t max, struct err *e)
     return rc;
 }
 
-static int by_id(const void *a, const void *b)
-{
-    uint64_t x, y;
-    memcpy(&x, a, sizeof x);
-    memcpy(&y, b, sizeof y);
-    return (x > y) - (x < y);
-}
-
 err_t progress_ids(struct progress *progress, struct buf *ret)
 {
     size_t before = ret->len;
@@ -307,6 +300,7 @@ err_t progress_ids(struct progress *progress, struct buf *ret)
     if (rc != ERR_OK)
         ret->len = before;
     else if (ret->len > before)
-        qsort(ret->data + before, (ret->len - before) / sizeof(uint64_t), sizeof(uint64_t), by_id);
+        qsort(ret->data + before, (ret->len - before) / sizeof(uint64_t), sizeof(uint64_t),
+              array_compare_u64);
     return rc;
 }

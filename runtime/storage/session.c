@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 
 enum { FORMAT = 1, ABSENT = 128, RUN_BYTES = 3 * VARINT_MAX + 1 /* the largest encoded run */ };
@@ -45,15 +46,7 @@ uint64_t session_newest(const struct session *s)
 
 static err_t reserve_run(struct session *s)
 {
-    if (s->count < s->cap)
-        return ERR_OK;
-    uint32_t cap = s->cap == 0 ? 2 : s->cap * 2;
-    struct session_run *runs = realloc(s->runs, cap * sizeof *runs);
-    if (runs == NULL)
-        return ERR_NOMEM;
-    s->runs = runs;
-    s->cap = cap;
-    return ERR_OK;
+    return array_reserve(s->runs, s->cap, s->count, 1) ? ERR_OK : ERR_NOMEM;
 }
 
 /* Deletes the results in the first `n` runs, and raises the floor to the number of their last write. */

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/list.h"
@@ -82,14 +83,8 @@ static struct session *floor_record(const struct table *t)
 static struct row *add_record(struct sessions *s, struct table *t, uint64_t client)
 {
     uint32_t at = lower_bound(t, client);
-    if (t->count == t->cap) {
-        uint32_t cap = t->cap == 0 ? 4 : t->cap * 2;
-        struct row **rows = realloc(t->rows, cap * sizeof *rows);
-        if (rows == NULL)
-            return NULL;
-        t->rows = rows;
-        t->cap = cap;
-    }
+    if (!array_reserve(t->rows, t->cap, t->count, 1))
+        return NULL;
     struct row *row = calloc(1, sizeof *row);
     if (row == NULL)
         return NULL;

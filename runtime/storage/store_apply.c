@@ -6,6 +6,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "store_int.h"
 
@@ -95,30 +96,11 @@ void storage_apply_free(struct storage_apply *apply)
 
 /* ---- Adding entries, before storage_apply_run() ---- */
 
-/* Makes room for `more` elements in an array that has `count` of them, each of `size` bytes. False: there is no
- * memory. */
-static bool grow(void **array, uint32_t *cap, uint32_t count, uint32_t more, size_t size)
-{
-    if (more <= *cap - count)
-        return true;
-    if (more > UINT32_MAX / 2 - count)
-        return false;
-    uint32_t want = *cap == 0 ? 16 : *cap * 2;
-    if (want < count + more)
-        want = count + more;
-    void *grown = realloc(*array, want * size);
-    if (grown == NULL)
-        return false;
-    *array = grown;
-    *cap = want;
-    return true;
-}
-
 err_t storage_apply_entry(struct storage_apply *apply, uint64_t region, const struct raft_ent *ent,
                           uint64_t version, uint32_t *slot)
 {
     assert(!apply->ran && apply->decoded == 0);
-    if (!grow((void **)&apply->items, &apply->cap, apply->count, 1, sizeof apply->items[0]))
+    if (!array_reserve(apply->items, apply->cap, apply->count, 1))
         return ERR_NOMEM;
     apply->items[apply->count] =
         (struct item){ .region = region,
@@ -156,8 +138,7 @@ static err_t add_meta(struct storage_apply *apply, uint64_t region, enum layout_
                       struct bytes meta)
 {
     assert(!apply->ran);
-    if (!grow((void **)&apply->metas, &apply->meta_cap, apply->meta_count, 1,
-              sizeof apply->metas[0]))
+    if (!array_reserve(apply->metas, apply->meta_cap, apply->meta_count, 1))
         return ERR_NOMEM;
     struct meta *to = &apply->metas[apply->meta_count];
     *to = (struct meta){
@@ -185,8 +166,7 @@ err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t region, raft_
                              raft_term term, uint64_t hlc)
 {
     assert(!apply->ran);
-    if (!grow((void **)&apply->snaps, &apply->snap_cap, apply->snap_count, 1,
-              sizeof apply->snaps[0]))
+    if (!array_reserve(apply->snaps, apply->snap_cap, apply->snap_count, 1))
         return ERR_NOMEM;
     apply->snaps[apply->snap_count++] =
         (struct snap){ .region = region, .state = { .index = index, .term = term, .hlc = hlc } };
@@ -250,8 +230,7 @@ static err_t decode_item(struct storage_apply *apply, struct item *item, struct 
         item->hlc = 0;                       /* so the region's stamp stays as it is */
         return ERR_OK;
     }
-    if (!grow((void **)&apply->commands, &apply->command_cap, apply->command_count, count,
-              sizeof apply->commands[0]))
+    if (!array_reserve(apply->commands, apply->command_cap, apply->command_count, count))
         return err_set(e, ERR_NOMEM, "no memory to apply an entry");
     uint32_t versioned_commands = 0;
     for (uint32_t i = 0; i < count; i++) {

@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "store_int.h"
 
@@ -156,14 +157,6 @@ err_t storage_entries(struct storage *store, uint64_t region, raft_index lo, raf
 
 /* ---- Regions found at a start ---- */
 
-static int by_id(const void *a, const void *b)
-{
-    uint64_t x, y;
-    memcpy(&x, a, sizeof x);
-    memcpy(&y, b, sizeof y);
-    return (x > y) - (x < y);
-}
-
 /* Appends the ids of all regions in log and engine, in ascending order. An id may occur twice. */
 static err_t list_region_ids(struct storage *store, struct buf *ret)
 {
@@ -173,7 +166,7 @@ static err_t list_region_ids(struct storage *store, struct buf *ret)
             rc = buf_append(ret, bytes_from(&entry->id, sizeof entry->id));
     }
     if (ret->len > 0)
-        qsort(ret->data, ret->len / sizeof(uint64_t), sizeof(uint64_t), by_id);
+        qsort(ret->data, ret->len / sizeof(uint64_t), sizeof(uint64_t), array_compare_u64);
     return rc;
 }
 

@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "store_int.h"
 
@@ -124,14 +125,8 @@ static err_t pending_record_new(struct storage_records *records, enum wal_kind k
         return records->batch.rc;
     if (!has_room(records, kind, bytes))
         return ERR_TOO_LARGE;
-    if (records->count == records->cap) {
-        uint32_t cap = records->cap == 0 ? 64 : records->cap * 2;
-        struct pending_record *pending = realloc(records->pending, cap * sizeof pending[0]);
-        if (pending == NULL)
-            return ERR_NOMEM;
-        records->pending = pending;
-        records->cap = cap;
-    }
+    if (!array_reserve(records->pending, records->cap, records->count, 1))
+        return ERR_NOMEM;
     *ret = &records->pending[records->count++];
     **ret = (struct pending_record){ .kind = kind, .region = region };
     return ERR_OK;
@@ -156,14 +151,8 @@ static err_t add_runs(struct storage_records *records, struct pending_record *re
             before->last = i + 1;
             continue;
         }
-        if (records->run_count == records->run_cap) {
-            uint32_t cap = records->run_cap == 0 ? 64 : records->run_cap * 2;
-            struct raft_run *runs = realloc(records->runs, cap * sizeof runs[0]);
-            if (runs == NULL)
-                return ERR_NOMEM;
-            records->runs = runs;
-            records->run_cap = cap;
-        }
+        if (!array_reserve(records->runs, records->run_cap, records->run_count, 1))
+            return ERR_NOMEM;
         records->runs[records->run_count++] =
             (struct raft_run){ .last = i + 1, .term = ents[i].term, .conf = conf };
     }

@@ -18,6 +18,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "store_int.h"
 
 struct recovery {
@@ -37,14 +38,8 @@ static err_t add_run(struct recovery *recovery, uint32_t at, const struct raft_e
         last->last = at;
         return ERR_OK;
     }
-    if (recovery->run_count == recovery->run_cap) {
-        uint32_t cap = recovery->run_cap == 0 ? 16 : recovery->run_cap * 2;
-        struct raft_run *runs = realloc(recovery->runs, cap * sizeof runs[0]);
-        if (runs == NULL)
-            return ERR_NOMEM;
-        recovery->runs = runs;
-        recovery->run_cap = cap;
-    }
+    if (!array_reserve(recovery->runs, recovery->run_cap, recovery->run_count, 1))
+        return ERR_NOMEM;
     recovery->runs[recovery->run_count++] =
         (struct raft_run){ .last = at, .term = ent->term, .conf = conf };
     return ERR_OK;

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "storage/state.h"
 
@@ -63,24 +64,6 @@ void wal_index_begin_segment(struct wal_index *wal_index, uint64_t segment)
 struct wal_index_region *wal_index_region(const struct wal_index *wal_index, uint64_t id)
 {
     return map_get_u64(&wal_index->regions, id);
-}
-
-/* Makes room for `more` elements of `size` bytes after the first `count`. False: out of memory. */
-static bool grow(void **array, uint32_t *cap, uint32_t count, uint32_t more, size_t size)
-{
-    if (more <= *cap - count)
-        return true;
-    if (more > UINT32_MAX / 2 - count)
-        return false;
-    uint32_t want = *cap == 0 ? 2 : *cap * 2; /* small at first: many regions have few records */
-    if (want < count + more)
-        want = count + more;
-    void *grown = realloc(*array, want * size);
-    if (grown == NULL)
-        return false;
-    *array = grown;
-    *cap = want;
-    return true;
 }
 
 /* Returns the region, and creates it if necessary. Adds it to the list of the newest segment. NULL:
@@ -277,10 +260,8 @@ static err_t add_entries(struct wal_index *wal_index, struct wal_index_region *r
         return ERR_DATA_LOSS;
     if (!terms_never_decrease(region, entries))
         return ERR_CORRUPTION;
-    if (!grow((void **)&region->places, &region->place_cap, region->place_count, 1,
-              sizeof region->places[0]) ||
-        !grow((void **)&region->runs, &region->run_cap, region->run_count, entries->run_count + 1,
-              sizeof region->runs[0]))
+    if (!array_reserve(region->places, region->place_cap, region->place_count, 1) ||
+        !array_reserve(region->runs, region->run_cap, region->run_count, entries->run_count + 1))
         return ERR_NOMEM;
     truncate_log(region, first);
     region->places[region->place_count++] =

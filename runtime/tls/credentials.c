@@ -47,23 +47,12 @@ static err_t check_end_of_file(const char *path, struct err *e)
     return ERR_OK;
 }
 
-static int64_t seconds_of(const ASN1_TIME *time)
-{
-    struct tm tm;
-    return ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
-}
-
-static int64_t wall_seconds(const struct tls *tls)
-{
-    return (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
-}
-
 /* Returns the expiry of a certificate. The warning covers the last of `parts` equal parts of its life, and at most
  * `soon` seconds. So a short-lived certificate that is renewed in time causes none. */
 static struct tls_expiry expiry_of(const X509 *certificate, int parts, int64_t soon)
 {
-    int64_t at = seconds_of(X509_get0_notAfter(certificate)),
-            part = (at - seconds_of(X509_get0_notBefore(certificate))) / parts;
+    int64_t at = tls_seconds_of(X509_get0_notAfter(certificate)),
+            part = (at - tls_seconds_of(X509_get0_notBefore(certificate))) / parts;
     return (struct tls_expiry){ at, at - (part < soon ? part : soon) };
 }
 
@@ -96,7 +85,7 @@ static err_t use_certificate(struct tls_credentials *c, const char *path, struct
         rc = check_end_of_file(path, e);
     if (rc == ERR_OK) {
         c->expiry = expiry_of(own, /* parts */ 4, NODE_SOON);
-        c->valid_from = seconds_of(X509_get0_notBefore(own));
+        c->valid_from = tls_seconds_of(X509_get0_notBefore(own));
         c->is_for_servers = is_for_servers(own);
         c->is_for_clients = X509_check_purpose(own, X509_PURPOSE_SSL_CLIENT, 0) == 1;
     }
@@ -295,7 +284,7 @@ void tls_note_client(struct tls *tls, X509 *certificate)
 {
     struct tls_expiring *noted = &tls->expiring;
     struct tls_expiry x = expiry_of(certificate, /* parts */ 10, CLIENT_SOON);
-    int64_t now = wall_seconds(tls);
+    int64_t now = tls_wall_seconds(tls->env);
     /* of the certificates of users that expire soon, only the one that expires first is remembered */
     if (now < x.warn_from || tls_is_node(tls, certificate) ||
         (deserves_warning(noted, now) && noted->expires < x.at))
@@ -306,7 +295,7 @@ void tls_note_client(struct tls *tls, X509 *certificate)
 
 const struct tls_expiring *tls_expiring_client(const struct tls *tls)
 {
-    return deserves_warning(&tls->expiring, wall_seconds(tls)) ? &tls->expiring : NULL;
+    return deserves_warning(&tls->expiring, tls_wall_seconds(tls->env)) ? &tls->expiring : NULL;
 }
 
 /* ---- Checks of the other side's certificate ---- */
@@ -448,7 +437,7 @@ err_t tls_credentials_check(const struct tls *tls, const struct tls_credentials 
                        "serverAuth and clientAuth, and its authority must allow them: make one "
                        "with flotilla cert node",
                        tls->paths[0], c->is_for_servers ? "clients" : "servers");
-    if (c->expiry.at < wall_seconds(tls))
+    if (c->expiry.at < tls_wall_seconds(tls->env))
         return err_set(e, ERR_UNAVAILABLE,
                        "%s: this certificate has expired: check the clock of this machine, or make "
                        "another one with flotilla cert node",

@@ -40,11 +40,6 @@ err_t tls_directory_has_authority(struct env *env, const struct tls_directory *d
     return ERR_OK;
 }
 
-static int64_t wall_seconds(struct env *env)
-{
-    return (int64_t)(env_wall(env) / UINT64_C(1000000000));
-}
-
 /* ---- Writing ---- */
 
 static err_t make_directory(struct env *env, const struct tls_directory *d, struct err *e)
@@ -72,7 +67,7 @@ err_t tls_directory_save(struct env *env, const struct tls_directory *d, struct 
 err_t tls_directory_create(struct env *env, const struct tls_directory *d, struct err *e)
 {
     struct tls_pair pair = { 0 };
-    err_t rc = tls_make_authority("cluster", wall_seconds(env), TLS_AUTHORITY_DAYS, &pair, e);
+    err_t rc = tls_make_authority("cluster", tls_wall_seconds(env), TLS_AUTHORITY_DAYS, &pair, e);
     if (rc == ERR_OK)
         rc = tls_directory_save(env, d, buf_bytes(&pair.certificate), buf_bytes(&pair.key),
                                 (struct bytes){ 0 }, e);
@@ -113,18 +108,12 @@ static X509 *read_certificate(struct env *env, const char *path)
     return ret;
 }
 
-static int64_t seconds_of(const ASN1_TIME *time)
-{
-    struct tm tm;
-    return ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
-}
-
 /* True if less than two thirds of a certificate's life are over. False also if it is not valid yet: then it was made
  * while the clock was wrong. */
 static bool has_time_left(const X509 *certificate, int64_t now)
 {
-    int64_t from = seconds_of(X509_get0_notBefore(certificate)),
-            until = seconds_of(X509_get0_notAfter(certificate));
+    int64_t from = tls_seconds_of(X509_get0_notBefore(certificate)),
+            until = tls_seconds_of(X509_get0_notAfter(certificate));
     return now >= from && now < from + (until - from) / 3 * 2;
 }
 
@@ -136,7 +125,7 @@ bool tls_directory_can_sign(struct env *env, const struct tls_directory *d)
 bool tls_directory_needs_certificate(struct env *env, const struct tls_directory *d)
 {
     X509 *own = read_certificate(env, d->node), *authority = read_certificate(env, d->authority);
-    bool good = own != NULL && authority != NULL && has_time_left(own, wall_seconds(env)) &&
+    bool good = own != NULL && authority != NULL && has_time_left(own, tls_wall_seconds(env)) &&
                 X509_verify(own, X509_get0_pubkey(authority)) == 1;
     ERR_clear_error();
     X509_free(own);
@@ -173,7 +162,7 @@ err_t tls_directory_renew(struct env *env, const struct tls_directory *d, const 
         return ERR_OK;
     err_t rc = tls_directory_authority(env, d, &authority, e);
     if (rc == ERR_OK)
-        rc = tls_sign_subject(&authority, &subject, wall_seconds(env), TLS_NODE_DAYS, &own, e);
+        rc = tls_sign_subject(&authority, &subject, tls_wall_seconds(env), TLS_NODE_DAYS, &own, e);
     if (rc == ERR_OK) /* node.pem holds the certificate, followed by its key */
         rc = buf_append(&own.certificate, buf_bytes(&own.key));
     if (rc == ERR_OK)

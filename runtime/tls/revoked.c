@@ -253,7 +253,7 @@ err_t tls_lists_reload(struct tls *tls, struct err *e)
 void tls_lists_warn_if_expired(struct tls *tls)
 {
     struct tls_crls *l = &tls->crls;
-    int64_t now = (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
+    int64_t now = tls_wall_seconds(tls->env);
     if (l->expires != 0 && l->expires < now && !l->expiry_logged) {
         l->expiry_logged = true;
         logger_warn(tls->log,

@@ -339,8 +339,7 @@ static void begin_tls(struct tls_stream *s, bool is_server)
     SSL_set_bio(s->ssl, bio, bio);
     SSL_set_app_data(s->ssl, tls);
     /* certificates are checked against the environment's clock, which may be simulated */
-    X509_VERIFY_PARAM_set_time(SSL_get0_param(s->ssl),
-                               (time_t)(env_wall(tls->env) / UINT64_C(1000000000)));
+    X509_VERIFY_PARAM_set_time(SSL_get0_param(s->ssl), tls_wall_seconds(tls->env));
     if (is_server)
         SSL_set_accept_state(s->ssl);
     else

@@ -187,11 +187,6 @@ static void warn_of_authorities(const struct tls *tls)
                     logger_text("ca_file", tls->paths[2]));
 }
 
-static int64_t wall_seconds(const struct tls *tls)
-{
-    return (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
-}
-
 /* Checks that new files can replace the present ones. */
 static err_t check_replacement(const struct tls *tls, const struct tls_credentials *new,
                                struct err *e)
@@ -201,7 +196,7 @@ static err_t check_replacement(const struct tls *tls, const struct tls_credentia
         (present != ERR_OK && tls_credentials_check(tls, new, NULL) != ERR_INVALID_ARGUMENT))
         return ERR_OK; /* they are no worse */
     /* Where the cluster makes its certificates, the one that was just made is the best that there is. */
-    if (tls->directory == NULL && new->valid_from > wall_seconds(tls) &&
+    if (tls->directory == NULL && new->valid_from > tls_wall_seconds(tls->env) &&
         new->valid_from > tls->credentials.valid_from)
         return err_set(e, ERR_UNAVAILABLE,
                        "%s: this certificate is not valid yet, and is used when it is",
@@ -271,7 +266,7 @@ static bool warn_if_expires_soon(const struct tls *tls, struct tls_expiry expiry
                                  const char *how)
 {
     char time[UNITS_TEXT_MAX];
-    if (expiry.at == 0 || wall_seconds(tls) < expiry.warn_from)
+    if (expiry.at == 0 || tls_wall_seconds(tls->env) < expiry.warn_from)
         return false;
     units_print_time(expiry.at * 1000, time);
     logger_warn(tls->log,

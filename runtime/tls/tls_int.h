@@ -4,6 +4,7 @@
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
+#include "base/duration.h"
 #include "base/list.h"
 #include "env/env_ops.h"
 #include "tls/own_certificate.h"
@@ -90,6 +91,18 @@ void tls_credentials_free(struct tls_credentials *c);
 /* tls_check_own() for these credentials. */
 MUST_USE err_t tls_credentials_check(const struct tls *tls, const struct tls_credentials *c,
                                      struct err *e);
+/* Both return seconds since 1970: now, and of a time in a certificate (0: it is malformed). */
+static inline int64_t tls_wall_seconds(struct env *env)
+{
+    return (int64_t)(env_wall(env) / SECOND);
+}
+
+static inline int64_t tls_seconds_of(const ASN1_TIME *time)
+{
+    struct tm tm;
+    return ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
+}
+
 /* Callback that makes OpenSSL refuse PEM text with a passphrase. Without it, OpenSSL asks for the passphrase on the
  * terminal or on standard input, and the node does nothing else meanwhile. */
 int tls_no_passphrase(char *out, int size, int writes, void *user);

@@ -17,6 +17,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "search.h"
 
@@ -76,12 +77,6 @@ static bool keep_if_impossible(struct model *m, struct model *candidate,
 
 /* ---- 1. The shortest prefix ---------------------------------------------------------------- */
 
-static int by_u64(const void *one, const void *other)
-{
-    uint64_t x = *(const uint64_t *)one, y = *(const uint64_t *)other;
-    return (x > y) - (x < y);
-}
-
 static int by_call(const void *one, const void *other)
 {
     const struct model_op *x = one, *y = other;
@@ -119,7 +114,7 @@ static uint64_t find_end_of_impossible_prefix(const struct model *m, struct sear
     for (size_t i = 0; i < m->count; i++)
         if (is_answered(&m->ops[i]))
             returns[count++] = m->ops[i].ret;
-    qsort(returns, count, sizeof *returns, by_u64);
+    qsort(returns, count, sizeof *returns, array_compare_u64);
     size_t lo = 0, hi = count > 0 ? count - 1 : 0;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;

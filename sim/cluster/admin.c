@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "pd/flags.h"
 #include "pd/pd.h"
 #include "region/region.h"
@@ -200,8 +201,7 @@ const char *admin_error(const struct admin *a)
 
 struct admin *admin_new(struct sim_cluster *c)
 {
-    struct admin *a = calloc(1, sizeof *a);
-    assert(a != NULL);
+    struct admin *a = must_calloc(1, sizeof *a);
     a->c = c;
     for (unsigned i = 0; i < SIM_CLUSTER_NODES_MAX; i++)
         a->stores[i].known = true; /* a new store serves */

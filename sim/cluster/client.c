@@ -583,8 +583,8 @@ void sim_client_send(struct sim_client *c, struct sim_client_op *op)
 struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *const *addresses,
                                   unsigned count)
 {
-    struct sim_client *c = calloc(1, sizeof *c);
-    assert(c != NULL && count >= 1 && count <= SIM_CLIENT_ENDPOINTS_MAX);
+    struct sim_client *c = must_calloc(1, sizeof *c);
+    assert(count >= 1 && count <= SIM_CLIENT_ENDPOINTS_MAX);
     c->env = env;
     c->count = count;
     prng_seed(&c->prng, seed);

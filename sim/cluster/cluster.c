@@ -8,6 +8,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/must.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
 #include "storage/engine_mem.h"
@@ -710,8 +711,8 @@ static void client_machine_new(struct sim_cluster *c, unsigned i)
 
 struct sim_cluster *sim_cluster_new(const struct sim_cluster_config *config)
 {
-    struct sim_cluster *c = calloc(1, sizeof *c);
-    assert(c != NULL && config->nodes >= 1 && config->nodes <= SIM_CLUSTER_NODES_MAX &&
+    struct sim_cluster *c = must_calloc(1, sizeof *c);
+    assert(config->nodes >= 1 && config->nodes <= SIM_CLUSTER_NODES_MAX &&
            config->joiners < config->nodes && config->clients <= SIM_CLUSTER_CLIENTS_MAX);
     assert(config->nodes - config->joiners <= SIM_CLUSTER_FOUNDERS_MAX);
     c->config = *config;

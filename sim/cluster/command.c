@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "node/command.h"
 
 #define TIMEOUT_NS UINT64_C(10000000000)
@@ -37,8 +38,7 @@ static void answered(void *user, err_t rc, const char *error, struct value *resu
 
 static struct sim_command *command_new(struct sim_cluster *c, unsigned node)
 {
-    struct sim_command *command = calloc(1, sizeof *command);
-    assert(command != NULL);
+    struct sim_command *command = must_calloc(1, sizeof *command);
     command->cluster = c;
     command->node = node;
     command->deadline = sim_cluster_now(c) + TIMEOUT_NS;

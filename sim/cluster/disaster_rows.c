@@ -97,8 +97,7 @@ static void add_replica(void *user, const struct region_info *info)
 /* Returns the replicas of all nodes that are up. They are valid until the cluster runs. The caller frees them. */
 static struct replicas *list_replicas(struct sim_cluster *c)
 {
-    struct replicas *all = calloc(1, sizeof *all);
-    assert(all != NULL);
+    struct replicas *all = must_calloc(1, sizeof *all);
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
         if (sim_cluster_is_up(c, i)) {
             all->store = node_storage(sim_cluster_node(c, i));
@@ -499,9 +498,9 @@ err_t disaster_rows_check_replicas(struct disaster_rows *d, struct err *e)
 
 struct disaster_rows *disaster_rows_new(struct sim_cluster *c, struct prng prng)
 {
-    struct disaster_rows *d = calloc(1, sizeof *d);
+    struct disaster_rows *d = must_calloc(1, sizeof *d);
     struct replicas *all = wait_for_leaders(c);
-    assert(d != NULL && all != NULL);
+    assert(all != NULL);
     d->c = c;
     d->prng = prng;
     d->lost_after = UINT64_MAX;

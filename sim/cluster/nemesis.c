@@ -2,6 +2,7 @@
 #include "sim_cluster/nemesis.h"
 
 #include "base/duration.h"
+#include "base/must.h"
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
 
@@ -846,8 +847,7 @@ void nemesis_counts(const struct nemesis *n, uint64_t ret[NEMESIS_KINDS])
 struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed,
                             const struct nemesis_plan *plan)
 {
-    struct nemesis *n = calloc(1, sizeof *n);
-    assert(n != NULL);
+    struct nemesis *n = must_calloc(1, sizeof *n);
     n->c = targets->cluster;
     n->load = targets->load;
     n->side = targets->side;

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "decode/message.h"
 #include "proto/pdpb.h"
 #include "region/region.h"
@@ -196,14 +197,12 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
 {
     static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
                                                   &side_drops,   &side_settings, &side_backups };
-    struct side_loads *s = calloc(1, sizeof *s);
+    struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
-    assert(s != NULL);
     prng_seed(&prng, seed);
     s->hashes_batches = prng_chance(&prng, 1, 2);
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
-        struct side_load *load = s->loads[kind] = calloc(1, ops[kind]->size);
-        assert(load != NULL);
+        struct side_load *load = s->loads[kind] = must_calloc(1, ops[kind]->size);
         *load = (struct side_load){
             .ops = ops[kind], .kind = kind, .all = s, .cluster = c, .prng = prng_fork(&prng, kind)
         };

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/must.h"
 
 #define PROBE_NS (15 * SECOND)
 enum { STALE_MS_MAX = 3000, STAMPS_BACK_MAX = 30 };
@@ -483,9 +484,9 @@ static void slot_init(struct workload *w, struct slot *s, unsigned client, unsig
 struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
                               const struct workload_plan *plan)
 {
-    struct workload *w = calloc(1, sizeof *w);
+    struct workload *w = must_calloc(1, sizeof *w);
     unsigned clients = sim_cluster_config(c)->clients;
-    assert(w != NULL && plan->slots <= SLOTS_MAX && plan->keys < KEYS_MAX && clients >= 1);
+    assert(plan->slots <= SLOTS_MAX && plan->keys < KEYS_MAX && clients >= 1);
     w->cluster = c;
     w->plan = *plan;
     w->history = history_new();

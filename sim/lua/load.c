@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/container.h"
+#include "base/must.h"
 
 enum { SLOTS = 64, KEY_MAX = 96 };
 static const uint64_t timeout_ns = UINT64_C(30000000000);
@@ -65,8 +66,7 @@ static void send_op(struct load *l, struct slot *s, uint64_t number)
 
 static double *sum_zipf_weights(uint64_t keys, double exponent)
 {
-    double *weights = calloc(keys, sizeof *weights), sum = 0;
-    assert(weights != NULL);
+    double *weights = must_calloc(keys, sizeof *weights), sum = 0;
     for (uint64_t i = 0; i < keys; i++) {
         sum += pow((double)(i + 1), -exponent);
         weights[i] = sum;
@@ -110,8 +110,8 @@ static void send_next(struct env_timer *timer)
 
 struct load *load_new(struct env *env, struct sim_client *client, const struct load_plan *plan)
 {
-    struct load *l = calloc(1, sizeof *l);
-    assert(l != NULL && plan->keys > 0 && plan->interval_ns > 0);
+    struct load *l = must_calloc(1, sizeof *l);
+    assert(plan->keys > 0 && plan->interval_ns > 0);
     l->env = env;
     l->client = client;
     l->plan = *plan;

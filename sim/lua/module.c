@@ -14,6 +14,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/must.h"
 #include "load.h"
 #include "node/node.h"
 #include "pd/pd.h"
@@ -379,8 +380,7 @@ static int l_call(lua_State *L)
     }
     if (arguments->kind == VALUE_NIL)
         value_put_map(arguments);
-    struct pending_call *call = calloc(1, sizeof *call);
-    assert(call != NULL);
+    struct pending_call *call = must_calloc(1, sizeof *call);
     script_call_node(node_scripts(n), "spec", name, arguments, call_done, call);
     /* waits up to TIMEOUT_S of virtual time, in steps of 10 ms */
     for (unsigned i = 0; i < TIMEOUT_S * 100 && !call->done; i++)

@@ -136,7 +136,6 @@ bool sim_turn(struct sim *sim, uint64_t until)
     struct heap_node *top = heap_top(&sim->queue);
     if (top == NULL || top->due > until)
         return false;
-    sim->turns++;
     sim->now = top->due > sim->now ? top->due : sim->now;
     uint64_t due_by = sim->now;
     /* events scheduled during this turn belong to the next one */

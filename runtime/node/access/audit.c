@@ -5,6 +5,8 @@
 
 #include "access.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "dispatcher/dispatcher.h"
 #include "fields/adminpb.h"
@@ -14,7 +16,7 @@
 
 /* After FAILED_MAX records of refused or failed commands, only one more is made in each period of this length. */
 #define FAILED_NS UINT64_C(300000000000)
-#define RETRY_NS  UINT64_C(1000000000) /* pause before a record is sent again */
+#define RETRY_NS  SECOND /* pause before a record is sent again */
 enum {
     WAITING_MAX = 1000, /* records in the queue */
     FAILED_MAX = 10,    /* refused and failed commands that are recorded without a pause */
@@ -104,9 +106,7 @@ static void log_and_queue(struct node_audit *a, struct bytes who, struct bytes f
 {
     struct node *n = a->node;
     what.len = what.len < TEXT_MAX ? what.len : TEXT_MAX; /* the PD leader saves even fewer bytes */
-    struct record *r = calloc(1, sizeof *r);
-    if (r == NULL)
-        abort(); /* no memory for a small struct */
+    struct record *r = must_calloc(1, sizeof *r);
     logger_info(n->log, "an administrative command", logger_bytes("who", who),
                 logger_bytes("from", from), logger_bytes("what", what),
                 logger_text("result", result));
@@ -201,14 +201,12 @@ static void print_arguments(const struct value *arguments, size_t max, struct bu
         if (out->len - start > max)
             out->len = start + max;
     }
-    if (rc != ERR_OK)
-        abort(); /* no memory for a copy of the arguments, whose size is limited */
+    must(rc);
 }
 
 void node_audit_print(struct bytes command, const struct value *arguments, struct buf *out)
 {
-    if (buf_append(out, command) != ERR_OK)
-        abort(); /* no memory for a name */
+    must_append(out, command);
     size_t start = out->len;
     print_arguments(arguments, SIZE_MAX, out);
     if (out->len - start <= ARGUMENTS_MAX)
@@ -278,9 +276,7 @@ void node_audit_call(void *node, const struct node_call *call, struct bytes resp
 
 struct node_audit *node_audit_new(struct node *n)
 {
-    struct node_audit *a = calloc(1, sizeof *a);
-    if (a == NULL)
-        abort(); /* not even memory for a small struct */
+    struct node_audit *a = must_calloc(1, sizeof *a);
     a->node = n;
     a->retry.fire = retry_fired;
     list_init(&a->waiting);

@@ -8,6 +8,8 @@
 #include "answer.h"
 #include "audit.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "cluster/pd_service.h"
 #include "fields/pdpb.h"
@@ -20,7 +22,6 @@
 #include "tls/tls.h"
 #include "tls/token.h"
 
-#define SECOND     UINT64_C(1000000000)
 #define TIMEOUT_NS (5 * SECOND)
 /* Interval of the checks whether a certificate must be renewed. The node uses the new certificate within half a
  * minute after the renewal. This delay and the interval together must be less than a minute: an administrator who
@@ -208,9 +209,7 @@ static err_t make_token(struct node_enroll *x, const struct create_request *q,
 static void create_token(struct node_enroll *x, const struct node_call *call)
 {
     struct err e = { 0 };
-    struct creation *c = calloc(1, sizeof *c);
-    if (c == NULL)
-        abort(); /* no memory for a small struct */
+    struct creation *c = must_calloc(1, sizeof *c);
     c->owner = x;
     c->wait.done = token_save_done;
     c->call = *call;
@@ -266,9 +265,7 @@ static void handle_create(void *user, const struct node_call *call)
         node_call_fail(call, ERR_UNAVAILABLE, "the PD leader is not known: try again soon", 0);
         return;
     }
-    struct forwarded *f = calloc(1, sizeof *f);
-    if (f == NULL)
-        abort(); /* no memory for a small struct */
+    struct forwarded *f = must_calloc(1, sizeof *f);
     f->owner = x;
     f->call = *call;
     f->leader.peer = (struct net_peer_call){ .method = NET_CREATE_TOKEN,
@@ -409,9 +406,7 @@ static void handle_join(void *user, const struct node_call *call)
     struct node *n = x->node;
     struct arena arena = { 0 };
     struct err e = { 0 };
-    struct joining *j = calloc(1, sizeof *j);
-    if (j == NULL)
-        abort(); /* no memory for a small struct */
+    struct joining *j = must_calloc(1, sizeof *j);
     j->owner = x;
     j->wait.done = token_use_done;
     j->call = *call;
@@ -502,9 +497,7 @@ static void answer_renewal(struct region_barrier *b)
 static void handle_renew(void *user, const struct node_call *call)
 {
     struct node_enroll *x = user;
-    struct renewing *r = calloc(1, sizeof *r);
-    if (r == NULL)
-        abort(); /* no memory for a small struct */
+    struct renewing *r = must_calloc(1, sizeof *r);
     r->owner = x;
     r->call = *call;
     if (!call->request->caller->peer->is_node) {
@@ -620,9 +613,7 @@ static const struct node_method methods[] = {
 
 struct node_enroll *node_enroll_new(struct node *n)
 {
-    struct node_enroll *x = calloc(1, sizeof *x);
-    if (x == NULL)
-        abort(); /* not even memory for a small struct */
+    struct node_enroll *x = must_calloc(1, sizeof *x);
     x->node = n;
     x->timer.fire = renew_if_due;
     list_init(&x->forwarded);

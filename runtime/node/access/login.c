@@ -12,11 +12,12 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/digest.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/password.h"
 #include "node_int.h"
 #include "proto/adminpb.h"
 
-#define SECOND UINT64_C(1000000000)
 enum {
     WAITING_MAX = 64,       /* logins that may wait for the check of their password */
     DIGESTS = 4096,         /* size of the tables `right` and `wrong` */
@@ -200,10 +201,9 @@ static void password_checked(struct env_job *job)
 static void make_digest(struct login *x)
 {
     struct buf input = { 0 };
-    if (buf_append(&input, bytes_from(x->name, sizeof x->name)) != ERR_OK ||
-        buf_append(&input, BYTES(x->hash)) != ERR_OK ||
-        buf_append(&input, x->request->password) != ERR_OK)
-        abort(); /* no memory for some hundred bytes */
+    must_append(&input, bytes_from(x->name, sizeof x->name));
+    must_append(&input, BYTES(x->hash));
+    must_append(&input, x->request->password);
     digest_make(x->digest.bytes, sizeof x->digest.bytes, buf_bytes(&input),
                 bytes_from(x->owner->key, sizeof x->owner->key));
     explicit_bzero(input.data, input.len);
@@ -333,10 +333,8 @@ static void make_keys_once(struct node_logins *l)
 
 void node_logins_check(struct node_logins *l, struct node_login *request)
 {
-    struct login *x = calloc(1, sizeof *x);
+    struct login *x = must_calloc(1, sizeof *x);
     char why[300];
-    if (x == NULL)
-        abort(); /* no memory for a small struct */
     x->owner = l;
     x->request = request;
     make_keys_once(l);
@@ -384,9 +382,7 @@ static void answer_login(struct node_login *login, err_t rc, const char *why)
 static void handle_login(void *user, const struct node_call *call)
 {
     struct node_logins *l = user;
-    struct login_call *c = calloc(1, sizeof *c);
-    if (c == NULL)
-        abort(); /* no memory for a small struct */
+    struct login_call *c = must_calloc(1, sizeof *c);
     c->call = *call;
     c->login = (struct node_login){ .peer = call->request->caller->peer, .done = answer_login };
     const PbLoginRequest *q = PB_DECODE_REQUEST(LoginRequest, call->request->body, &c->arena, NULL);
@@ -410,9 +406,7 @@ static const struct node_method methods[] = {
 
 struct node_logins *node_logins_new(struct node *n)
 {
-    struct node_logins *l = calloc(1, sizeof *l);
-    if (l == NULL)
-        abort(); /* not even memory for a small struct */
+    struct node_logins *l = must_calloc(1, sizeof *l);
     l->node = n;
     NODE_CALLS_ADD(&n->calls, methods, l);
     /* after `failures_max` failures a user or an address has to wait; every `forget_interval_ns` one failure is

@@ -4,6 +4,7 @@
 
 #include "audit.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/password.h"
 #include "base/pb.h"
 #include "base/test.h"
@@ -18,7 +19,6 @@
 #include "tls/certificate.h"
 #include "tls/tls.h"
 
-#define SECOND UINT64_C(1000000000)
 enum { MACHINES = 3, CONNECTIONS = 20 /* limits.connections_max */ };
 
 /* The machine of a client. */

@@ -2,10 +2,10 @@
 
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "node_int.h"
 #include "tls/tls.h"
 
-#define SECOND     UINT64_C(1000000000)
 #define LASTING_NS (5 * SECOND)  /* a shorter run of connections is somebody's single mistake */
 #define QUIET_NS   (30 * SECOND) /* a pause of this length ends a run */
 #define HOUR_NS    (3600 * SECOND)

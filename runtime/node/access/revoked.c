@@ -5,6 +5,8 @@
 #include <stdlib.h>
 
 #include "access.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/units.h"
 #include "cluster/pd_service.h"
 #include "dispatcher/row.h"
@@ -14,7 +16,7 @@
 #include "tls/tls.h"
 
 /* After this time without a heartbeat a gateway counts as stopped. */
-#define GATEWAY_TIMEOUT_NS (10 * UINT64_C(1000000000))
+#define GATEWAY_TIMEOUT_NS (10 * SECOND)
 
 /* A store or gateway. `peer`: address and certificate with which it has sent its last heartbeat. */
 struct member {
@@ -30,9 +32,7 @@ struct node_revoked {
 
 struct node_revoked *node_revoked_new(struct node *n)
 {
-    struct node_revoked *r = calloc(1, sizeof *r);
-    if (r == NULL)
-        abort(); /* not even memory for a small struct */
+    struct node_revoked *r = must_calloc(1, sizeof *r);
     r->node = n;
     if (n->options.tls != NULL) /* the store is open, so this process owns the data directory */
         tls_save_revoked(n->options.tls);
@@ -59,9 +59,7 @@ void node_revoked_apply(const struct node *n)
     const struct pd_revoked *all = &node_pd_client_metadata(n->pd_client)->revoked;
     if (n->options.tls == NULL)
         return;
-    struct tls_revocation *items = calloc(all->count + 1, sizeof *items);
-    if (items == NULL)
-        abort(); /* no memory for at most PD_REVOKED_MAX items */
+    struct tls_revocation *items = must_calloc(all->count + 1, sizeof *items);
     for (size_t i = 0; i < all->count; i++)
         items[i] = to_tls_revocation(&all->items[i]);
     tls_revoke(n->options.tls, items, all->count);
@@ -90,10 +88,7 @@ void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_
         for (size_t i = 0; i < r->count; i++)
             if (is_member(r, &r->members[i]))
                 r->members[kept++] = r->members[i];
-        struct member *more = realloc(r->members, (kept + 1) * sizeof *more);
-        if (more == NULL)
-            abort(); /* no memory for a small struct */
-        r->members = more;
+        r->members = must_realloc(r->members, (kept + 1) * sizeof *r->members);
         r->count = kept + 1;
         at = kept;
     }

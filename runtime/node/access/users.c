@@ -6,6 +6,7 @@
 #include "audit.h"
 #include "base/container.h"
 #include "base/hex.h"
+#include "base/must.h"
 #include "base/units.h"
 #include "cluster/pd_service.h"
 #include "node_int.h"
@@ -39,12 +40,6 @@ static const char *namespace_name(const struct node *n, uint32_t id)
     return ns != NULL ? ns->name : id == 0 ? "*" : "?";
 }
 
-static void append(struct buf *out, struct bytes text)
-{
-    if (buf_append(out, text) != ERR_OK)
-        abort(); /* no memory for a line */
-}
-
 /* Writes { name, rights = "operate, write default, read orders a*", password = "yes" }. The password's hash is never
  * shown. */
 static void describe_user(const struct node *n, const struct pd_user *user, struct value *ret)
@@ -52,19 +47,19 @@ static void describe_user(const struct node *n, const struct pd_user *user, stru
     struct buf text = { 0 };
     for (uint32_t right = PD_RIGHT_HIGHEST; right != 0; right >>= 1)
         if ((user->rights & right) != 0) {
-            append(&text, BYTES(text.len > 0 ? ", " : ""));
-            append(&text, BYTES(pd_right_name(right)));
+            must_append(&text, BYTES(text.len > 0 ? ", " : ""));
+            must_append(&text, BYTES(pd_right_name(right)));
         }
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++) {
         if (node_pd_client_is_dropped(n->pd_client, g->ns))
             continue;
-        append(&text, BYTES(text.len > 0 ? ", " : ""));
-        append(&text, BYTES(g->write ? "write " : "read "));
-        append(&text, BYTES(namespace_name(n, g->ns)));
+        must_append(&text, BYTES(text.len > 0 ? ", " : ""));
+        must_append(&text, BYTES(g->write ? "write " : "read "));
+        must_append(&text, BYTES(namespace_name(n, g->ns)));
         if (g->prefix.len > 0) {
-            append(&text, BYTES(" "));
-            append(&text, g->prefix);
-            append(&text, BYTES("*"));
+            must_append(&text, BYTES(" "));
+            must_append(&text, g->prefix);
+            must_append(&text, BYTES("*"));
         }
     }
     value_put_map(ret);
@@ -212,9 +207,7 @@ void node_users_change(struct node *n, const struct value *arguments,
 {
     struct bytes command = BYTES(request->command->name);
     struct node_sender sender = node_access_sender(arguments);
-    struct change_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct change_op *op = must_calloc(1, sizeof *op);
     op->node = n;
     op->request = request;
     op->change =
@@ -279,8 +272,7 @@ NODE_CLUSTER_COMMAND(users)
 static void put_hash(struct value *v, const struct digest *hash)
 {
     struct buf text = { 0 };
-    if (hex_encode(bytes_from(hash->bytes, sizeof hash->bytes), &text) != ERR_OK)
-        abort(); /* no memory for 64 characters */
+    must(hex_encode(bytes_from(hash->bytes, sizeof hash->bytes), &text));
     value_put_bytes(v, buf_bytes(&text));
     buf_free(&text);
 }
@@ -337,9 +329,7 @@ NODE_CLUSTER_COMMAND(audit_verify)
 
 struct node_users *node_users_new(struct node *n)
 {
-    struct node_users *u = calloc(1, sizeof *u);
-    if (u == NULL)
-        abort(); /* not even memory for a small struct */
+    struct node_users *u = must_calloc(1, sizeof *u);
     u->node = n;
     n->audit = node_audit_new(n);
     n->calls.record = node_audit_call;

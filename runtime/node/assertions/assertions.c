@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "node_int.h"
@@ -69,14 +70,10 @@ void assertions_count_accepted(struct node_assertions *a, const struct fan_out *
     while (entry < a->ingested + a->ingested_count && entry->ns != s->ns)
         entry++;
     if (entry == a->ingested + a->ingested_count) { /* the namespace has no entry yet */
-        a->ingested = realloc(a->ingested, (a->ingested_count + 1) * sizeof *entry);
-        if (a->ingested == NULL)
-            abort(); /* no memory for a few bytes for each namespace */
+        a->ingested = must_realloc(a->ingested, (a->ingested_count + 1) * sizeof *entry);
         entry = &a->ingested[a->ingested_count++];
         *entry = (struct ingested){ s->ns, s->slots.buckets,
-                                    calloc(s->slots.buckets, sizeof *entry->counts) };
-        if (entry->counts == NULL)
-            abort(); /* no memory for eight bytes for each shard */
+                                    must_calloc(s->slots.buckets, sizeof *entry->counts) };
     }
     entry->counts[bucket]++;
 }
@@ -140,9 +137,7 @@ static const struct node_method methods[] = {
 
 struct node_assertions *node_assertions_new(struct node *n, struct node_sharding *sharding)
 {
-    struct node_assertions *a = calloc(1, sizeof *a);
-    if (a == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_assertions *a = must_calloc(1, sizeof *a);
     a->node = n;
     a->sharding = sharding;
     a->check_ns = 50000; /* time per signature check: a guess, until it is measured */

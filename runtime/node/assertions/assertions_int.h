@@ -22,7 +22,6 @@ struct node_assertions {
     bool stopped;
     struct ingested *ingested;
     size_t ingested_count;
-    uint64_t orphans; /* number of duplicates whose index rows were written, and then deleted */
     /* For the limit on unchecked records (append.c). `unchecked`: how many there are now. `check_ns`: mean
      * elapsed time per signature check, with all cores working together. `last_check`: env_now() when the last job with
      * checks has ended. */

@@ -4,6 +4,7 @@
 
 #include "assertions_int.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "node_int.h"
 
 /* Limits of a page: the assertions that one scan reads. Their index rows go into one log entry, which has about 400 KiB
@@ -80,9 +81,7 @@ static uint32_t page_limit(const struct node *n)
 void node_reindex(struct node_assertions *a, struct node_reindex *r)
 {
     struct node *n = a->node;
-    struct page *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a small struct */
+    struct page *p = must_calloc(1, sizeof *p);
     p->owner = a;
     p->request = r;
     /* With `cas`, the scan reads only versioned rows. In this namespace these are exactly the assertions. */

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include "assertions_int.h"
+#include "base/array.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
@@ -121,7 +122,6 @@ static void remove_orphans(struct node_assertions *a, uint32_t ns, const struct 
         add_index_command(w, COMMAND_RAW_DELETE, ns, item, stamp, (enum assertion_index)i);
     w->region.deadline = UINT64_MAX;
     w->region.done = orphan_removal_done;
-    a->orphans++;
     region_propose(a->node->regions, &w->region);
 }
 
@@ -218,12 +218,6 @@ static void write_done(struct region_write *region)
     fan_out_part_end(part);
 }
 
-static int compare_u64(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-    return x < y ? -1 : x > y;
-}
-
 /* Sorts the items of a part by bucket. Items of the same bucket keep the order of the request, so their stamps ascend
  * in this order. */
 static void sort_by_bucket(struct fan_out_part *part, const struct append_item *items)
@@ -233,7 +227,7 @@ static void sort_by_bucket(struct fan_out_part *part, const struct append_item *
     for (uint32_t i = 0; i < part->count; i++)
         /* the bucket in the high half, the item's index in the low half */
         order[i] = (uint64_t)(items[part->items[i]].slot >> bits) << 32 | part->items[i];
-    qsort(order, part->count, sizeof *order, compare_u64);
+    qsort(order, part->count, sizeof *order, array_compare_u64);
     for (uint32_t i = 0; i < part->count; i++)
         part->items[i] = (uint32_t)order[i];
     free(order);

@@ -5,6 +5,7 @@
 
 #include "backup_int.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "decode/message.h"
 #include "proto/backuppb.h"
 
@@ -27,9 +28,7 @@ static void handle_step(void *user, const struct node_call *call)
 {
     struct node_backups *b = user;
     struct arena arena = { 0 };
-    struct asked_step *s = calloc(1, sizeof *s);
-    if (s == NULL)
-        abort(); /* no memory for a small struct */
+    struct asked_step *s = must_calloc(1, sizeof *s);
     s->call = *call;
     const PbBackupStepRequest *q = PB_DECODE(BackupStepRequest, call->request->body, &arena, NULL);
     if (q != NULL && q->id != 0) {
@@ -57,9 +56,7 @@ static const struct node_method methods[] = {
 struct node_backups *node_backups_new(struct node *n, struct node_eventual *eventual,
                                       struct node_drops *drops)
 {
-    struct node_backups *b = calloc(1, sizeof *b);
-    if (b == NULL)
-        abort(); /* not even memory for a small struct */
+    struct node_backups *b = must_calloc(1, sizeof *b);
     b->node = n;
     b->eventual = eventual;
     b->drops = drops;

@@ -7,8 +7,6 @@
 #include "restore.h"
 #include "storage/backup.h"
 
-#define BACKUP_NS_PER_MS UINT64_C(1000000) /* a millisecond, in ns */
-
 /* backup.h says what a store does in each step. */
 enum backup_step_kind {
     BACKUP_PREPARE = 1,

@@ -5,23 +5,23 @@
 
 #include "backup_int.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "decode/message.h"
 #include "eventual/eventual.h"
 #include "proto/backuppb.h"
 
-#define POLL_NS BACKUP_NS_PER_MS /* interval of the checks whether a step is done */
+#define POLL_NS MS /* interval of the checks whether a step is done */
 /* Time limits between the steps. When one is reached, the backup ends, and the writes that wait for it continue. */
-#define PREPARED_NS (10000 * BACKUP_NS_PER_MS) /* from PREPARE to HOLD */
-#define HOLD_NS                                                                                    \
-    (4000 * BACKUP_NS_PER_MS) /* from HOLD to PAUSE: writes to eventual namespaces wait */
-#define PAUSE_NS (1000 * BACKUP_NS_PER_MS) /* from PAUSE to RESUME: all writes wait */
+#define PREPARED_NS (10000 * MS) /* from PREPARE to HOLD */
+#define HOLD_NS     (4000 * MS)  /* from HOLD to PAUSE: writes to eventual namespaces wait */
+#define PAUSE_NS    (1000 * MS)  /* from PAUSE to RESUME: all writes wait */
 /* At PREPARE a store must apply the entries in its logs within this time. A slower store would also block writes for
  * long in PAUSE, so it refuses the backup. */
-#define APPLY_NS (400 * BACKUP_NS_PER_MS)
-#define KEEP_NS  (120000 * BACKUP_NS_PER_MS) /* rows are kept for this long after their last use */
-#define PROOF_NS                                                                                   \
-    (3000 * BACKUP_NS_PER_MS) /* time limit of the proof that this store leads a region */
-enum { CUTS_MAX = 8 };        /* backups in which this store takes part at a time */
+#define APPLY_NS (400 * MS)
+#define KEEP_NS  (120000 * MS) /* rows are kept for this long after their last use */
+#define PROOF_NS (3000 * MS)   /* time limit of the proof that this store leads a region */
+enum { CUTS_MAX = 8 };         /* backups in which this store takes part at a time */
 
 /* ---- Answers ------------------------------------------------------------------------------ */
 
@@ -168,16 +168,15 @@ static void add_led_region(void *user, const struct region_info *info)
     struct backup_cut *cut = user;
     if (!info->leads)
         return;
-    struct backup_region *r = realloc(cut->regions, (cut->region_count + 1) * sizeof *cut->regions);
-    if (r == NULL)
-        abort(); /* no memory for a few bytes for each region */
+    struct backup_region *r =
+        must_realloc(cut->regions, (cut->region_count + 1) * sizeof *cut->regions);
     cut->regions = r;
     r += cut->region_count++;
     *r = (struct backup_region){
         .id = info->id, .term = info->term, .last = info->last, .end_unbounded = info->end_unbounded
     };
-    if (buf_append(&r->start, info->start) != ERR_OK || buf_append(&r->end, info->end) != ERR_OK)
-        abort();
+    must_append(&r->start, info->start);
+    must_append(&r->end, info->end);
 }
 
 /* Takes the snapshot for the backup if this store has applied everything that it has proposed. Otherwise returns
@@ -284,7 +283,7 @@ static void timer_fire(struct env_timer *timer)
     list_for_each(node, &b->cuts)
         is_urgent = is_urgent || container_of(node, struct backup_cut, link)->waiting != NULL;
     if (!list_empty(&b->cuts))
-        env_timer_start(env, &b->timer, is_urgent ? POLL_NS : 100 * BACKUP_NS_PER_MS);
+        env_timer_start(env, &b->timer, is_urgent ? POLL_NS : 100 * MS);
 }
 
 /* Makes timer_fire() run at once. It then restarts the timer as long as there are backups. */
@@ -351,9 +350,7 @@ static void region_barrier_done(struct region_barrier *barrier)
 static void prove_leaderships(struct backup_cut *cut, struct backup_step *step)
 {
     struct node *n = cut->owner->node;
-    struct proof *p = calloc(1, sizeof *p + cut->region_count * sizeof p->regions[0]);
-    if (p == NULL)
-        abort(); /* no memory for some bytes for each region */
+    struct proof *p = must_calloc(1, sizeof *p + cut->region_count * sizeof p->regions[0]);
     p->cut = cut;
     p->step = step;
     p->began = env_now(n->env);
@@ -405,9 +402,7 @@ static void prepare(struct node_backups *b, struct backup_step *step)
         answer(step, ERR_SERVER_IS_BUSY, "too many backups are in progress on the store");
         return;
     }
-    struct backup_cut *cut = calloc(1, sizeof *cut);
-    if (cut == NULL)
-        abort(); /* no memory for a small struct */
+    struct backup_cut *cut = must_calloc(1, sizeof *cut);
     cut->owner = b;
     cut->id = step->id;
     cut->deadline = env_now(b->node->env) + PREPARED_NS;

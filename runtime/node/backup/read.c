@@ -5,6 +5,7 @@
 #include "answer.h"
 #include "backup_int.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "kv/forward.h"
 #include "proto/backuppb.h"
 
@@ -97,9 +98,8 @@ static void read_begin(struct node_backups *b, const struct node_call *call,
         node_call_fail(call, ERR_SERVER_IS_BUSY, e.msg, /* backoff_ms */ 100);
         return;
     }
-    struct read *q = calloc(1, sizeof *q);
-    if (q == NULL || buf_append(&q->after, from_pb(asked->after)) != ERR_OK)
-        abort(); /* no memory for a small struct and a key */
+    struct read *q = must_calloc(1, sizeof *q);
+    must_append(&q->after, from_pb(asked->after));
     q->call = *call;
     q->cut = cut;
     q->region = asked->region;

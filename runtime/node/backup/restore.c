@@ -5,6 +5,7 @@
 #include "answer.h"
 #include "assert/assertion_row.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "drop/drop.h"
 #include "eventual/row.h"
 #include "backup_int.h"
@@ -219,9 +220,7 @@ static void begin_or_rename(struct region_barrier *barrier)
 
 static struct request *request_new(struct node_backups *b, const struct node_call *call)
 {
-    struct request *q = calloc(1, sizeof *q);
-    if (q == NULL)
-        abort(); /* no memory for a small struct */
+    struct request *q = must_calloc(1, sizeof *q);
     q->node = b->node;
     q->drops = b->drops;
     q->call = *call;
@@ -248,10 +247,8 @@ static void handle_end(void *user, const struct node_call *call)
         end_request(q, ERR_INVALID_ARGUMENT, "the request is malformed");
         return;
     }
-    q->commands = arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->commands);
-    q->bodies = arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->bodies);
-    if (q->commands == NULL || q->bodies == NULL)
-        abort(); /* no memory for some bytes for each namespace */
+    q->commands = must_have(arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->commands));
+    q->bodies = must_have(arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->bodies));
     for (; q->count < m->n_namespaces; q->count++) {
         struct buf body = { 0 };
         PB_ENCODE(&body, m->namespaces[q->count]);

@@ -7,6 +7,8 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/digest.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/utf8.h"
 #include "config/labels.h"
 #include "net/status.h"
@@ -16,7 +18,6 @@
 #include "pd/version.h"
 #include "reports.h"
 
-#define MS           UINT64_C(1000000)
 #define POLL_NS      (100 * MS)  /* interval of checks for changes */
 #define HEARTBEAT_NS (1000 * MS) /* interval of heartbeats without changes */
 #define TIMEOUT_NS   (3000 * MS)
@@ -839,9 +840,7 @@ err_t node_pd_client_check_store(const struct node_pd_client *a, uint64_t store,
 
 err_t node_pd_client_open(struct node *n, struct node_pd_client **ret, struct err *e)
 {
-    struct node_pd_client *a = calloc(1, sizeof *a);
-    if (a == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_pd_client *a = must_calloc(1, sizeof *a);
     a->node = n;
     a->timer.fire = heartbeat_if_due;
     a->min_version = storage_ident(n->store)->min_version;

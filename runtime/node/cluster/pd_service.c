@@ -5,6 +5,7 @@
 #include "pd_client.h"
 #include "assert/assertion_row.h"
 #include "base/codec.h"
+#include "base/must.h"
 #include "decode/message.h"
 #include "node_int.h"
 #include "pd/version.h"
@@ -19,8 +20,7 @@ void node_pd_reply(const struct node_call *call, const struct buf *fields)
 {
     struct buf body = { 0 };
     PB_ENCODE(&body, PB(Response, .status = PB(Status)));
-    if (buf_append(&body, buf_bytes(fields)) != ERR_OK)
-        abort(); /* no memory for a small response */
+    must_append(&body, buf_bytes(fields));
     node_call_reply(call, ERR_OK, &body);
     buf_free(&body);
 }

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "pd/check_proposal.h"
 #include "pd/report.h"
 #include "storage/state.h"
@@ -149,9 +150,10 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
 static struct reported *reported_of(struct node_reports *r, uint64_t region)
 {
     struct reported *t = map_get_u64(&r->reported, region);
-    if (t == NULL && ((t = calloc(1, sizeof *t)) == NULL ||
-                      map_put_u64(&r->reported, region, t, NULL) != ERR_OK))
-        abort(); /* no memory for some numbers for each region */
+    if (t == NULL) {
+        t = must_calloc(1, sizeof *t);
+        must(map_put_u64(&r->reported, region, t, NULL));
+    }
     return t;
 }
 

@@ -5,6 +5,7 @@
 #include "other_stores.h"
 #include "pd_client.h"
 #include "base/codec.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/pdpb.h"
 #include "node_int.h"
@@ -36,12 +37,12 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
         *ret = (struct kv_route){ .region_id = info.id, .leader_store = info.leader_store };
     } else if (!is_cached || pd_report_read_region(cached.region, &report, NULL) != ERR_OK) {
         return false;
-    } else if (buf_append(&p->region, cached.region) != ERR_OK) {
-        abort(); /* no memory for less than a kilobyte */
+    } else {
+        must_append(&p->region, cached.region);
     }
-    if (buf_append(&p->start, report.region.start_key) != ERR_OK ||
-        (!report.region.end_unbounded && buf_append(&p->end, report.region.end_key) != ERR_OK))
-        abort(); /* no memory for a key */
+    must_append(&p->start, report.region.start_key);
+    if (!report.region.end_unbounded)
+        must_append(&p->end, report.region.end_key);
     /* If the replica on this store knows no leader, the cache may know one. */
     if (ret->leader_store == 0 && ret->region_id == cached.id)
         ret->leader_store = cached.leader_store;
@@ -111,8 +112,7 @@ void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *rou
     }
     pd_report_put_region(&region, r);
     buf_clear(&p->start);
-    if (buf_append(&p->start, r->start_key) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&p->start, r->start_key);
     buf_free(&p->region);
     p->region = region;
     route->region = buf_bytes(&p->region);
@@ -174,9 +174,7 @@ static const struct node_method methods[] = {
 
 struct node_routes *node_routes_new(struct node *n)
 {
-    struct node_routes *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_routes *p = must_calloc(1, sizeof *p);
     p->node = n;
     NODE_CALLS_ADD(&n->calls, methods, p);
     return p;

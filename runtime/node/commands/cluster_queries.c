@@ -7,6 +7,7 @@
 
 #include "assert/assertion_row.h"
 #include "base/codec.h"
+#include "base/must.h"
 #include "catalog/catalog.h"
 #include "hashed/hashed.h"
 #include "monitoring/region_health.h"
@@ -59,9 +60,8 @@ static struct buf convert_key(struct node *n, struct bytes key,
         take_bytes(&key, 4, &id)
             ? node_pd_client_namespace_by_id(n->pd_client, load_u32_be(id.data))
             : NULL;
-    if (buf_append(&result, id) != ERR_OK ||
-        convert(ns != NULL ? ns->mode.slots : (struct slots){ 0 }, key, &result) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(&result, id);
+    must(convert(ns != NULL ? ns->mode.slots : (struct slots){ 0 }, key, &result));
     return result;
 }
 

@@ -9,6 +9,7 @@
 #include "assertions/reindex.h"
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "cluster_commands.h"
 #include "drop/drop.h"
 #include "eventual/eventual.h"
@@ -63,9 +64,7 @@ static void fail(struct node_cluster_request *request, err_t rc, const char *why
 
 static struct keys_op *op_new(struct node *n, struct node_cluster_request *request)
 {
-    struct keys_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct keys_op *op = must_calloc(1, sizeof *op);
     op->node = n;
     op->request = request;
     return op;
@@ -94,12 +93,6 @@ static void op_refuse(struct keys_op *op, err_t rc, const char *why, const struc
     if (rc == ERR_NOT_LEADER && leader != op->node->node_id)
         op->request->leader = leader;
     op_end(op, rc, why, NULL);
-}
-
-static void copy_bytes(struct buf *to, struct bytes from)
-{
-    if (buf_append(to, from) != ERR_OK)
-        abort(); /* no memory for a key */
 }
 
 enum contents { FOR_KEYS, FOR_ASSERTIONS };
@@ -309,7 +302,7 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
     if (!find_namespace(n, arguments, FOR_ASSERTIONS, &ns, request))
         return;
     struct keys_op *op = op_new(n, request);
-    copy_bytes(&op->key, from);
+    must_append(&op->key, from);
     op->reindex = (struct node_reindex){ .ns = ns,
                                          .from = buf_bytes(&op->key),
                                          .deadline = env_now(n->env) + TIMEOUT_NS,
@@ -416,8 +409,8 @@ void node_keys_create(struct node *n, const struct value *arguments,
                       struct node_cluster_request *request)
 {
     struct keys_op *op = op_new(n, request);
-    copy_bytes(&op->name, value_get_bytes(arguments, "name", (struct bytes){ 0 }));
-    copy_bytes(&op->mode, value_get_bytes(arguments, "mode", (struct bytes){ 0 }));
+    must_append(&op->name, value_get_bytes(arguments, "name", (struct bytes){ 0 }));
+    must_append(&op->mode, value_get_bytes(arguments, "mode", (struct bytes){ 0 }));
     struct bytes merge = value_get_bytes(arguments, "merge", (struct bytes){ 0 }),
                  shard = value_get_bytes(arguments, "shard", (struct bytes){ 0 });
     double replicas = value_get_number(arguments, "replicas", 0);
@@ -442,7 +435,7 @@ void node_keys_create(struct node *n, const struct value *arguments,
                NULL);
         return;
     }
-    copy_bytes(&op->function, merge.len > 0 ? merge : shard);
+    must_append(&op->function, merge.len > 0 ? merge : shard);
     bool restoring = value_get_bool(arguments, "restoring", false);
     op->create = (struct node_namespace_create){ .name = buf_bytes(&op->name),
                                                  .mode = buf_bytes(&op->mode),

@@ -8,6 +8,7 @@
 #include "access/audit.h"
 #include "base/container.h"
 #include "base/hex.h"
+#include "base/must.h"
 #include "parts.h"
 #include "pd/report.h"
 #include "pd/rows.h"
@@ -32,8 +33,7 @@ static void recovery_path(const struct node *n, char path[CONFIG_PATH_MAX + 16])
 static void put_key(struct value *map, const char *name, struct bytes key)
 {
     struct buf text = { 0 };
-    if (hex_encode(key, &text) != ERR_OK)
-        abort(); /* no memory for a key */
+    must(hex_encode(key, &text));
     value_put_bytes(value_set(map, name), buf_bytes(&text));
     buf_free(&text);
 }
@@ -268,12 +268,10 @@ static bool read_key(const char *text, struct buf *ret, bool *none)
  * "fence STAMP" may follow. SENDER is in hex digits, like the keys. */
 static bool read_line(const char *text, struct line *ret)
 {
-    char *start = malloc(strlen(text) + 1), *end = malloc(strlen(text) + 1);
+    char *start = must_malloc(strlen(text) + 1), *end = must_malloc(strlen(text) + 1);
     struct region_sole *s = &ret->sole;
     bool unused; /* for the start key: "-" is just the empty key */
     *ret = (struct line){ 0 };
-    if (start == NULL || end == NULL)
-        abort(); /* no memory for a line of text */
     bool good = sscanf(text, "lost %" SCNu64, &ret->lost) == 1 && ret->lost != 0;
     if (!good) /* `start` also serves as the buffer for SENDER */
         good =
@@ -303,10 +301,8 @@ static err_t read_plan(struct bytes plan, void (*each)(void *user, struct line *
     while (rc == ERR_OK && plan.len > 0) {
         const uint8_t *newline = memchr(plan.data, '\n', plan.len);
         size_t len = newline != NULL ? (size_t)(newline - plan.data) : plan.len;
-        char *text = malloc(len + 1);
+        char *text = must_malloc(len + 1);
         struct line line;
-        if (text == NULL)
-            abort(); /* no memory for a line of text */
         memcpy(text, plan.data, len);
         text[len] = '\0';
         if (newline == NULL || !read_line(text, &line)) {
@@ -349,9 +345,7 @@ static void save_ended(struct stores_file_wait *w, err_t rc, const struct err *e
  * this node forgot these stores in a crash, they could come back and vote. */
 static void reply_when_saved(struct node *n, struct script_call *call)
 {
-    struct plan_call *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a small struct */
+    struct plan_call *p = must_calloc(1, sizeof *p);
     *p = (struct plan_call){ .wait.done = save_ended, .call = call };
     node_pd_client_wait_saved(n->pd_client, &p->wait);
 }
@@ -422,10 +416,9 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
 /* Appends the line "by SENDER" to the plan. After the restart, node_recovery_record() puts it into the audit log. */
 static void append_sender(struct buf *plan, const struct value *arguments)
 {
-    if (buf_append(plan, BYTES("by ")) != ERR_OK ||
-        hex_encode(value_get_bytes(arguments, "who", BYTES("console")), plan) != ERR_OK ||
-        buf_append(plan, BYTES("\n")) != ERR_OK)
-        abort(); /* no memory for a line of text */
+    must_append(plan, BYTES("by "));
+    must(hex_encode(value_get_bytes(arguments, "who", BYTES("console")), plan));
+    must_append(plan, BYTES("\n"));
 }
 
 void node_recovery_restart(struct node *n, const struct value *arguments, struct script_call *call)
@@ -473,9 +466,7 @@ struct plan {
 static void keep_line(void *user, struct line *l)
 {
     struct plan *p = user;
-    p->lines = realloc(p->lines, (p->count + 1) * sizeof *p->lines);
-    if (p->lines == NULL)
-        abort(); /* no memory for some numbers for each region */
+    p->lines = must_realloc(p->lines, (p->count + 1) * sizeof *p->lines);
     p->lines[p->count++] = *l;
     *l = (struct line){ 0 };
 }
@@ -490,10 +481,8 @@ static void plan_free(struct plan *p)
 /* Gives each region of the plan a single replica: the one on this store, or a new one. */
 static err_t recover_regions(struct node *n, const struct plan *p, struct err *e)
 {
-    struct region_sole *wanted = calloc(p->count + 1, sizeof *wanted);
+    struct region_sole *wanted = must_calloc(p->count + 1, sizeof *wanted);
     size_t count = 0;
-    if (wanted == NULL)
-        abort();
     for (size_t i = 0; i < p->count; i++)
         if (p->lines[i].sole.region != 0)
             wanted[count++] = p->lines[i].sole;

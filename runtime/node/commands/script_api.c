@@ -13,6 +13,7 @@
 #include "access/access.h"
 #include "access/audit.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "cluster/pd_client.h"
 #include "config/load.h"
 #include "dispatcher/dispatcher.h"
@@ -157,9 +158,7 @@ static void run_command(void *user, const char *name, const struct value *argume
                           NULL);
         return;
     }
-    struct cluster_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct cluster_op *op = must_calloc(1, sizeof *op);
     op->request.done = cluster_answered;
     op->call = call;
     node_cluster_run(n, name, arguments, &op->request);

@@ -1,6 +1,7 @@
 /* Commands of scripts on a node in virtual time. */
 #include "script_api.h"
 
+#include "base/duration.h"
 #include "base/test.h"
 #include "eventual/eventual.h"
 #include "hashed/hashed.h"
@@ -9,8 +10,6 @@
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
-
-#define SECOND UINT64_C(1000000000)
 
 static struct region_scan *held; /* the scan of a region that waits for answer_scan(); NULL: none */
 

@@ -4,6 +4,7 @@
 
 #include "access/access.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "base/units.h"
 #include "decode/message.h"
 #include "http/assertions.h"
@@ -55,9 +56,7 @@ static void send_request(struct node *n, uint16_t method, struct buf *message,
         buf_free(message);
         return;
     }
-    struct pending *pending = malloc(sizeof *pending);
-    if (pending == NULL)
-        abort(); /* no memory for a small struct */
+    struct pending *pending = must_malloc(sizeof *pending);
     *pending = (struct pending){ call, convert };
     if (method == NET_APPEND_ASSERTION)
         PB_ENCODE(message, PB(AppendAssertionRequest, .namespace_id = ns.id));

@@ -3,10 +3,11 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "node_int.h"
 #include "pd/version.h"
 
-#define MS      UINT64_C(1000000)
 #define POLL_NS (50 * MS)   /* while a name is not free */
 #define IDLE_NS (1000 * MS) /* otherwise: a new leader of region 1 continues after this time */
 #define WAIT_NS                                                                                    \
@@ -54,8 +55,7 @@ static void propose(struct node *n, struct drop_write *w, uint32_t ns, bool free
     w->command =
         (struct command){ .kind = COMMAND_DROP, .namespace_id = ns, .deleted = frees_name };
     buf_clear(&w->body);
-    if (command_encode(&w->command, &w->body) != ERR_OK)
-        abort(); /* no memory for a few bytes */
+    must(command_encode(&w->command, &w->body));
     w->body_bytes = buf_bytes(&w->body);
     w->write = (struct region_write){ .commands = &w->command,
                                       .bodies = &w->body_bytes,
@@ -246,9 +246,7 @@ void node_drop(struct node_drops *d, const struct value *arguments,
                struct node_cluster_request *request)
 {
     struct node *n = d->node;
-    struct drop_op *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct drop_op *op = must_calloc(1, sizeof *op);
     list_init(&op->link);
     op->owner = d;
     op->request = request;
@@ -285,9 +283,7 @@ static void poll(struct env_timer *timer)
 
 struct node_drops *node_drops_new(struct node *n)
 {
-    struct node_drops *d = calloc(1, sizeof *d);
-    if (d == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_drops *d = must_calloc(1, sizeof *d);
     d->node = n;
     d->timer.fire = poll;
     list_init(&d->waiting);

@@ -4,11 +4,13 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "eventual/eventual.h"
 #include "node_int.h"
 #include "storage/rows.h"
 
-#define TICK_NS    UINT64_C(1000000000)
+#define TICK_NS    SECOND
 #define TIMEOUT_NS (10 * TICK_NS) /* of a batch */
 enum {
     ROUND_TICKS = 10, /* between two rounds, unless another namespace was dropped */
@@ -46,8 +48,7 @@ struct node_purge {
 static void set_key(struct buf *to, struct bytes key)
 {
     buf_clear(to);
-    if (buf_append(to, key) != ERR_OK)
-        abort(); /* no memory for a key */
+    must_append(to, key);
 }
 
 static struct purge_range *first_range(struct node_purge *p)
@@ -72,8 +73,7 @@ static void add_command(struct node_purge *p, enum command_kind kind, struct byt
     *c = (struct command){ .kind = kind,
                            .namespace_id = load_u32_be(key.data),
                            .key = bytes_from(key.data + 4, key.len - 4) };
-    if (command_encode(c, &p->bytes) != ERR_OK)
-        abort(); /* no memory for a small batch */
+    must(command_encode(c, &p->bytes));
     p->bodies[p->count++].len = p->bytes.len - before;
 }
 
@@ -173,8 +173,7 @@ static void add_ranges(void *user, const struct region_info *region)
             continue;
         /* Ids that `flotilla recover` has skipped may have rows, which stay. */
         if (r == NULL || !bytes_equal(buf_bytes(&r->end), start)) {
-            if ((r = calloc(1, sizeof *r)) == NULL)
-                abort(); /* no memory for a small struct */
+            r = must_calloc(1, sizeof *r);
             list_init(&r->link);
             list_push_back(&w->purge->ranges, &r->link);
             set_key(&r->start, bytes_compare(start, region->start) > 0 ? start : region->start);
@@ -216,9 +215,7 @@ static void tick(struct env_timer *timer)
 
 struct node_purge *node_purge_new(struct node *n, struct node_eventual *eventual)
 {
-    struct node_purge *p = calloc(1, sizeof *p);
-    if (p == NULL)
-        abort(); /* no memory for a batch */
+    struct node_purge *p = must_calloc(1, sizeof *p);
     p->node = n;
     p->eventual = eventual;
     p->timer.fire = tick;

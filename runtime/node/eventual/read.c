@@ -7,6 +7,8 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "drop/drop.h"
 #include "eventual_int.h"
 #include "node_int.h"
@@ -170,9 +172,7 @@ void node_eventual_get(void *self, struct region_read *q)
         q->done(q);
         return;
     }
-    struct eventual_get *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct eventual_get *op = must_calloc(1, sizeof *op);
     op->asked = q;
     op->owner = v;
     op->function = function;
@@ -268,7 +268,7 @@ static bool merge_time_is_up(struct eventual_scan *op)
     uint64_t now = env_now(op->owner->node->env);
     if (op->merging_since == 0)
         op->merging_since = now;
-    return now - op->merging_since >= MERGING_MS * UINT64_C(1000000);
+    return now - op->merging_since >= MERGING_MS * MS;
 }
 
 /* Called for each row of the replica, in the READ lane. Passes the earlier pending writes to the reader, then
@@ -432,16 +432,10 @@ static void collect_pending(struct eventual_scan *op)
         if (end.data != NULL && !keys_passed(args->down, key, end))
             return;
         if (op->count == max) {
-            if (set_position(op, &op->cut, key) != ERR_OK)
-                abort(); /* no memory for a key */
+            must(set_position(op, &op->cut, key));
             return;
         }
-        if (op->count == cap) {
-            cap = cap == 0 ? 16 : 2 * cap;
-            op->pending = realloc(op->pending, cap * sizeof(struct eventual_write *));
-            if (op->pending == NULL)
-                abort(); /* no memory for an array with an element for each row of a page */
-        }
+        must_grow(op->pending, cap, op->count + 1);
         op->pending[op->count++] = eventual_pending_hold(w);
     }
 }
@@ -459,9 +453,7 @@ void node_eventual_scan(void *self, struct region_scan *s)
         s->done(s);
         return;
     }
-    struct eventual_scan *op = calloc(1, sizeof *op);
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
+    struct eventual_scan *op = must_calloc(1, sizeof *op);
     op->asked = s;
     op->owner = v;
     op->function = function;

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "base/hlc.h"
+#include "base/must.h"
 #include "eventual_int.h"
 #include "node_int.h"
 
@@ -100,8 +101,7 @@ static void renew(struct node_eventual *v, struct eventual_write *w, uint64_t st
     assert(rc == ERR_OK && renewed != NULL);
     (void)rc;
     list_push_back(&v->unsent, &renewed->link);
-    if (eventual_journal_add(&v->next_batch.writes, buf_bytes(&body)) != ERR_OK)
-        abort(); /* no memory for at most RENEWED_BYTES */
+    must(eventual_journal_add(&v->next_batch.writes, buf_bytes(&body))); /* at most RENEWED_BYTES */
     buf_free(&body);
 }
 

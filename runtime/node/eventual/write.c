@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "eventual_int.h"
 #include "fields/storepb.h"
@@ -173,18 +174,15 @@ void eventual_put_body(struct buf *to, uint32_t ns, struct bytes key,
     pb_append_u64(to, PB_EVENTUAL_WRITE_NAMESPACE_ID, ns);
     pb_append_bytes(to, PB_EVENTUAL_WRITE_KEY, key);
     pb_append_head(to, PB_EVENTUAL_WRITE_ROW, eventual_row_size(row));
-    if (eventual_row_encode(to, row) != ERR_OK)
-        abort(); /* no memory for a row */
+    must(eventual_row_encode(to, row));
 }
 
 /* Appends a write in the format of the journal. */
 static void add_row(struct buf *writes, const struct command *c, const struct eventual_row *row)
 {
     size_t from = writes->len;
-    uint8_t *at = buf_reserve(writes, 4);
-    if (at == NULL)
-        abort();      /* no memory for at most BATCH_BYTES */
-    writes->len += 4; /* the length, which is set below */
+    must_have(buf_reserve(writes, 4)); /* at most BATCH_BYTES */
+    writes->len += 4;                  /* the length, which is set below */
     eventual_put_body(writes, c->namespace_id, c->key, row);
     store_u32(writes->data + from, (uint32_t)(writes->len - from - 4));
 }
@@ -323,8 +321,7 @@ static void record_failed_removal(struct node_eventual *v)
 {
     uint8_t number[8];
     store_u64(number, v->file_to_remove);
-    if (buf_append(&v->unremoved_files, bytes_from(number, sizeof number)) != ERR_OK)
-        abort(); /* no memory for a few bytes */
+    must_append(&v->unremoved_files, bytes_from(number, sizeof number));
     logger_warn(v->node->log, "a journal of eventual namespaces could not be removed",
                 logger_err(&v->remove_error));
 }
@@ -371,8 +368,8 @@ struct rewriting {
 static void rewrite(void *user, const struct eventual_write *w)
 {
     const struct rewriting *r = user;
-    if (r->writes->len < r->max && eventual_journal_add(r->writes, w->body) != ERR_OK)
-        abort(); /* no memory for at most REWRITE_BYTES */
+    if (r->writes->len < r->max)
+        must(eventual_journal_add(r->writes, w->body)); /* at most REWRITE_BYTES */
 }
 
 /* Returns how many journal files there may be before the pending writes of the oldest one are copied to the current

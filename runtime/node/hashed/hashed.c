@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "drop/drop.h"
 #include "hashed_int.h"
 
@@ -148,9 +149,7 @@ void node_hashed_get(void *self, struct region_read *q)
         q->done(q);
         return;
     }
-    struct hashed_get *op = malloc(sizeof *op);
-    if (op == NULL)
-        abort(); /* too small to fail in practice */
+    struct hashed_get *op = must_malloc(sizeof *op);
     op->request = q;
     op->owner = h;
     op->place = place;
@@ -174,9 +173,7 @@ static const struct node_method methods[] = {
 
 struct node_hashed *node_hashed_new(struct node *n, struct node_sharding *sharding)
 {
-    struct node_hashed *h = calloc(1, sizeof *h);
-    if (h == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_hashed *h = must_calloc(1, sizeof *h);
     h->node = n;
     h->sharding = sharding;
     list_init(&h->under_way);

@@ -14,6 +14,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/keys.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "fields/storepb.h"
@@ -195,9 +196,7 @@ static void end_page_with_region(struct part_read *r, const struct region_info *
 static void read_here(struct fan_out_part *part)
 {
     struct node_hashed *h = scan_of(part->owner)->owner;
-    struct part_read *r = calloc(1, sizeof *r);
-    if (r == NULL)
-        abort(); /* no memory for a small struct */
+    struct part_read *r = must_calloc(1, sizeof *r);
     r->part = part;
     r->range = range_of(part);
     struct region_info region;
@@ -316,10 +315,8 @@ static const struct fan_out_ops scan_ops = { .method = NET_HASHED_SCAN,
 /* Makes a scan without a range, which the caller must set before scan_begin(). */
 static struct hashed_scan *scan_new(struct node_hashed *h, uint64_t deadline)
 {
-    struct hashed_scan *op = calloc(1, sizeof *op);
+    struct hashed_scan *op = must_calloc(1, sizeof *op);
     uint64_t latest_deadline = env_now(h->node->env) + TIMEOUT_NS;
-    if (op == NULL)
-        abort(); /* no memory for a small struct */
     op->owner = h;
     list_init(&op->fan_out.link);
     list_push_back(&h->under_way, &op->fan_out.link);

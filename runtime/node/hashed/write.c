@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "hashed_int.h"
@@ -34,15 +35,6 @@ struct hashed_write {
 static struct hashed_write *write_of(struct fan_out *s)
 {
     return container_of(s, struct hashed_write, fan_out);
-}
-
-/* Returns a zeroed array, also for a count of 0. Aborts if memory runs out. */
-static void *allocate(size_t count, size_t size)
-{
-    void *memory = calloc(count > 0 ? count : 1, size);
-    if (memory == NULL)
-        abort(); /* the array is small: a few bytes per command */
-    return memory;
 }
 
 /* ---- From the client's keys to the keys of the rows --------------------------------------- */
@@ -88,8 +80,7 @@ static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
         row.key = bytes_from(encoded.data + 4, encoded.len - 4);
         row.client_id = region_client_id(c);
     }
-    if (command_encode(&row, &op->bytes) != ERR_OK)
-        abort(); /* no memory for a copy of the request */
+    must(command_encode(&row, &op->bytes));
     return ERR_OK;
 }
 
@@ -99,7 +90,7 @@ static void make_commands(struct env_job *job)
     struct hashed_write *op = container_of(job, struct hashed_write, job);
     const struct region_write *w = op->request;
     struct err *e = &op->request->error;
-    size_t *ends = allocate(w->count, sizeof *ends), from = 0;
+    size_t *ends = must_calloc(w->count, sizeof *ends), from = 0;
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
         rc = encode_command(op, i, e);
@@ -250,8 +241,7 @@ static void write_here_done(struct region_write *w)
         storage_result_free(to); /* of a response that could not be read to its end */
         *to = *from;
         to->value = (struct buf){ 0 };
-        if (buf_append(&to->value, buf_bytes(&from->value)) != ERR_OK)
-            abort(); /* no memory for the current value of a key */
+        must_append(&to->value, buf_bytes(&from->value));
         record_result(p->owner, p->items[i]);
     }
     if (w->rc == ERR_OK && w->hlc > op->hlc)
@@ -266,10 +256,10 @@ static void write_here_done(struct region_write *w)
 static void write_here(struct fan_out_part *p)
 {
     struct fan_out *s = p->owner;
-    struct part_write *here = allocate(1, sizeof *here);
+    struct part_write *here = must_calloc(1, sizeof *here);
     here->part = p;
-    here->commands = allocate(p->count, sizeof *here->commands);
-    here->bodies = allocate(p->count, sizeof *here->bodies);
+    here->commands = must_calloc(p->count, sizeof *here->commands);
+    here->bodies = must_calloc(p->count, sizeof *here->bodies);
     for (uint32_t i = 0; i < p->count; i++) {
         here->commands[i] = write_of(s)->commands[p->items[i]];
         here->bodies[i] = write_of(s)->bodies[p->items[i]];
@@ -303,8 +293,7 @@ static bool read_result(struct bytes in, struct storage_result *ret)
         ret->version = status.current_version;
         ret->absent = status.absent;
         ret->has_value = status.has_value;
-        if (buf_append(&ret->value, status.current_value) != ERR_OK)
-            abort(); /* no memory for the current value of a key */
+        must_append(&ret->value, status.current_value);
     }
     return in.len == 0;
 }
@@ -381,16 +370,16 @@ static void make_commands_done(struct env_job *job)
 static void write_begin(struct node_hashed *h, struct region_write *w, bool has_row_keys)
 {
     bool has_function = false; /* a shard function, which may only run in a lane */
-    struct hashed_write *op = allocate(1, sizeof *op);
+    struct hashed_write *op = must_calloc(1, sizeof *op);
     uint64_t latest_deadline = env_now(h->node->env) + TIMEOUT_NS;
     w->hint = (struct region_hint){ 0 };
     w->error = (struct err){ 0 };
     op->owner = h;
     op->request = w;
-    op->places = allocate(w->count, sizeof *op->places);
-    op->commands = allocate(w->count, sizeof *op->commands);
-    op->bodies = allocate(w->count, sizeof *op->bodies);
-    op->results = allocate(w->count, sizeof *op->results);
+    op->places = must_calloc(w->count, sizeof *op->places);
+    op->commands = must_calloc(w->count, sizeof *op->commands);
+    op->bodies = must_calloc(w->count, sizeof *op->bodies);
+    op->results = must_calloc(w->count, sizeof *op->results);
     op->fan_out = (struct fan_out){
         .ops = &write_ops,
         .node = h->node,

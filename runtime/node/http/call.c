@@ -16,15 +16,17 @@
 
 #include "base/base64.h"
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "fields/assertpb.h"
 #include "net/method.h"
 #include "parts.h"
 
-#define QUEUED_MAX_NS (10 * UINT64_C(1000000000)) /* a query that has waited longer gets 503 */
+#define QUEUED_MAX_NS (10 * SECOND) /* a query that has waited longer gets 503 */
 
 /* While the node does not know yet whether a namespace exists, a call is tried again at this interval. */
-#define RETRY_NS (20 * UINT64_C(1000000))
+#define RETRY_NS (20 * MS)
 
 enum { RETRIES_MAX = 50 };   /* then the call gets 503 */
 enum { BODY_MAX = 2 << 20 }; /* bytes of the body of a POST request */
@@ -458,9 +460,7 @@ void node_http_show(struct node_http *h, enum web_part part, struct value *value
 void http_calls_init(struct node_http *h)
 {
     list_init(&h->suspended);
-    h->shared = calloc(1, sizeof *h->shared);
-    if (h->shared == NULL)
-        abort(); /* no memory for a small struct */
+    h->shared = must_calloc(1, sizeof *h->shared);
     atomic_store(&h->shared->references, 1);
 }
 

@@ -10,6 +10,7 @@
 #include <sys/socket.h>
 
 #include "base/container.h"
+#include "base/must.h"
 
 /* ---- The client's address ----------------------------------------------------------------- */
 
@@ -96,9 +97,7 @@ static void close_another(struct node_http *h)
 
 static struct http_conn *conn_new(struct node_http *h, struct MHD_Connection *c)
 {
-    struct http_conn *conn = calloc(1, sizeof *conn);
-    if (conn == NULL)
-        abort(); /* no memory for a small struct */
+    struct http_conn *conn = must_calloc(1, sizeof *conn);
     conn->http = h;
     conn->fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     conn->is_local = is_from_this_machine(

@@ -10,12 +10,14 @@
 #include <netdb.h>
 #include <sys/socket.h>
 
+#include "base/duration.h"
+#include "base/must.h"
 #include "node_int.h"
 
 /* If the loop has published nothing for STALE_NS, /metrics, /healthz and /readyz fail. */
-#define STALE_NS (10 * UINT64_C(1000000000))
+#define STALE_NS (10 * SECOND)
 /* If the loop has published nothing for SILENT_NS, the web page shows old values, and does not wait for new ones. */
-#define SILENT_NS (3 * UINT64_C(1000000000))
+#define SILENT_NS (3 * SECOND)
 enum {
     /* The memory that a query for assertions reserves, in pages of results (scan_bytes_max each). The query holds up to
      * this many pages while it merges the results of its shards (assertions/query.c). The same memory covers the later
@@ -428,9 +430,7 @@ static void remember_address(struct node_http *h, const char *configured)
 static struct node_http *server_new(struct node *n, const char *address,
                                     const struct node_http_pages *pages)
 {
-    struct node_http *h = calloc(1, sizeof *h);
-    if (h == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_http *h = must_calloc(1, sizeof *h);
     h->env = n->env;
     h->node = n;
     h->pages = *pages;

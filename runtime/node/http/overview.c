@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
 #include "base/slots.h"
 #include "cluster/reports.h"
 #include "dispatcher/dispatcher.h"
@@ -13,7 +15,6 @@
 #include "tls/tls.h"
 #include "web/web.h"
 
-#define MS UINT64_C(1000000)
 /* If the PD leader has not answered for this long, the page shows an error. An election takes less. */
 #define SILENT_NS (10000 * MS)
 /* After this time the page is shown without the PD leader's answer. */
@@ -231,9 +232,7 @@ void node_overview_refresh(void *user)
 
 struct node_overview *node_overview_new(struct node *n)
 {
-    struct node_overview *o = calloc(1, sizeof *o);
-    if (o == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_overview *o = must_calloc(1, sizeof *o);
     o->node = n;
     o->arguments = value_new(VALUE_MAP);
     o->request.done = part_request_ended;

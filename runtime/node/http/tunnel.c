@@ -16,11 +16,13 @@
 #include <unistd.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/list.h"
+#include "base/must.h"
 #include "tls/adopt.h"
 #include "uv/adopt.h"
 
-#define DRAIN_NS (10 * UINT64_C(1000000000)) /* time for a client to read the rest of a response */
+#define DRAIN_NS (10 * SECOND) /* time for a client to read the rest of a response */
 enum {
     BUFFER_BYTES = 32 << 10,
     /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response.
@@ -280,9 +282,7 @@ static void free_tunnels(struct env_job *job)
 
 struct http_tunnel_set *http_tunnel_set_new(struct env *env, struct tls *tls)
 {
-    struct http_tunnel_set *all = calloc(1, sizeof *all);
-    if (all == NULL)
-        abort(); /* no memory for a small struct */
+    struct http_tunnel_set *all = must_calloc(1, sizeof *all);
     all->env = env;
     all->tls = tls;
     all->free_job.done = free_tunnels;

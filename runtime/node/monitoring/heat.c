@@ -3,16 +3,18 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "commands/cluster_commands.h"
 #include "decode/message.h"
 #include "parts.h"
 #include "proto/storepb.h"
 
-#define STEP_NS (HEAT_STEP_MS * UINT64_C(1000000))
+#define STEP_NS (HEAT_STEP_MS * MS)
 /* interval between a node's requests while it has no column */
-#define RETRY_NS (2 * UINT64_C(1000000000))
+#define RETRY_NS (2 * SECOND)
 static const double rate_scale = 1000; /* rates are sent as operations per 1000 seconds */
 
 struct node_heat {
@@ -237,9 +239,7 @@ struct value *node_heat_if_changed(struct node_heat *h)
 
 struct node_heat *node_heat_new(struct node *n)
 {
-    struct node_heat *h = calloc(1, sizeof *h);
-    if (h == NULL)
-        abort(); /* no memory for a small struct */
+    struct node_heat *h = must_calloc(1, sizeof *h);
     h->node = n;
     h->arguments = value_new(VALUE_MAP);
     h->request.done = column_request_done;

@@ -2,10 +2,10 @@
  * status`. */
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "node_int.h"
 #include "status.h"
 
-#define MS UINT64_C(1000000)
 /* If a sync of the log takes longer than this, the disk counts as hung (docs/troubleshooting.md). */
 #define HUNG_NS (5000 * MS)
 /* The node is not ready if the PD leader has answered no heartbeat for this long. An election takes less. */

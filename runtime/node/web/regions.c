@@ -7,6 +7,7 @@
 #include "base/must.h"
 #include "base/slots.h"
 #include "base/units.h"
+#include "pd/check_proposal.h"
 #include "pd/heartbeat.h"
 #include "web_int.h"
 
@@ -163,18 +164,10 @@ static bool overlaps(const struct pd_region_view *r, const struct web_key_range 
     return begins_before_end && (r->end_unbounded || bytes_compare(r->end_key, prefix) > 0);
 }
 
-static bool has_replica_on(const struct pd_region_view *r, uint64_t store)
-{
-    for (size_t i = 0; i < r->peer_count; i++)
-        if (r->peers[i].store == store)
-            return true;
-    return false;
-}
-
 static bool is_wanted(const struct query *q, const struct pd_region_view *r)
 {
     struct region_health h;
-    if (q->store != 0 && !has_replica_on(r, q->store))
+    if (q->store != 0 && pd_check_find_peer(r, q->store) == NULL)
         return false;
     if (q->has_search && r->id != q->id && !overlaps(r, &q->range))
         return false;

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/duration.h"
 #include "base/test.h"
 #include "cluster/reports.h"
 #include "commands/cluster_commands.h"
@@ -614,7 +615,7 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
     for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
         node_http_publish(http, &metrics, /* not_ready */ "");
         CHECK_EQ(status_of(http, paths[i]), 200);
-        sim_world_run_for(f.world, 11 * UINT64_C(1000000000)); /* 11 s without new metrics */
+        sim_world_run_for(f.world, 11 * SECOND); /* 11 s without new metrics */
         CHECK_EQ(status_of(http, paths[i]), 503);
     }
     node_http_close(http);
