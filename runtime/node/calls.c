@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "answer.h"
+#include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
@@ -30,8 +31,7 @@ void node_calls_add(struct node_calls *calls, const struct node_method *rows, si
 /* ---- Requests from this process -------------------------------------------------------------- */
 
 struct asked {
-    struct net_request request; /* first, so that reply_to_asker() finds the rest */
-    struct asked *self;
+    struct net_request request;
     struct net_caller caller;
     struct env_peer peer;
     struct buf body;
@@ -48,7 +48,7 @@ static void end_asked(struct asked *a, const struct buf *response)
 
 static void reply_to_asker(const struct node_call *call, struct buf *response)
 {
-    end_asked(((const struct asked *)call->request)->self, response);
+    end_asked(container_of((uintptr_t)call->request, struct asked, request), response);
 }
 
 void node_calls_ask(struct node_calls *calls, const struct net_request *request, struct buf *body,
@@ -58,8 +58,12 @@ void node_calls_ask(struct node_calls *calls, const struct net_request *request,
     struct asked *a = must_malloc(sizeof *a);
     char why[sizeof((struct err *)0)->msg];
     assert(served != NULL);
-    *a = (struct asked){ *request, a,   *request->caller, *request->caller->peer, buf_take(body),
-                         answer,   user };
+    *a = (struct asked){ .request = *request,
+                         .caller = *request->caller,
+                         .peer = *request->caller->peer,
+                         .body = buf_take(body),
+                         .answer = answer,
+                         .user = user };
     a->request.caller = &a->caller;
     a->request.body = buf_bytes(&a->body);
     a->caller.peer = &a->peer;

@@ -154,7 +154,7 @@ static void check_scripts(struct alerts *a)
     add_alert(a, WARNING, text, "Correct them, and load them:", "policy reload");
 }
 
-/* Adds the alerts of monitoring/misuse.h. */
+/* Adds the alerts of access/misuse.h. */
 static void check_misuse(struct alerts *a)
 {
     struct bytes user = value_get_bytes(a->view->node, "user_as_node", BYTES(""));
