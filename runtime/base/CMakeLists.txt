@@ -69,6 +69,7 @@ add_layer(base
     value_json.c value_pack.c
   TESTS
     arena_test.c
+    array_test.c
     base64_test.c
     buf_test.c
     codec_test.c
@@ -86,6 +87,7 @@ add_layer(base
     map_hash_test.c
     map_test.c
     mode_test.c
+    must_test.c
     name_list_test.c
     nearest_test.c
     password_test.c
