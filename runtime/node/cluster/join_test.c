@@ -3,6 +3,7 @@
 #include "join.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "dispatcher/dispatcher.h"
@@ -256,8 +257,6 @@ TEST(join_that_is_under_way_gets_no_key_of_a_new_authority)
 }
 
 /* ---- A gateway ---- */
-
-#define SECOND UINT64_C(1000000000)
 
 struct cluster {
     struct sim_world *home;
