@@ -244,6 +244,60 @@ TEST(eventual_store_shows_its_write_after_a_split_that_it_gets_as_snapshots)
         get_split_as_snapshots(seed);
 }
 
+/* A store with a pending write installs a snapshot. The third store is down, so the leader cannot commit the write
+ * before that has ended, and a read that was forwarded to it would show the old value. */
+TEST(eventual_store_shows_its_write_while_it_installs_a_snapshot)
+{
+    const struct bytes key = bytes_from("\0\0\0\0027", 5); /* key "7" of namespace NS */
+    struct sim_cluster_config config = { .seed = 100, .nodes = NODES, .clients = NODES };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    struct region_info info;
+    for (unsigned i = 0; i < NODES; i++)
+        sim_cluster_node_config(c, i)->region.behind_max = 10;
+    start_nodes(c, "eventual");
+    unsigned leader = wait_for_leader(c), third = (leader + 1) % NODES;
+    unsigned store = (leader + 2) % NODES;
+    char *large = calloc(1, 150000);
+    memset(large, 'v', 150000 - 1);
+    CHECK_EQ(put(c, store, "7", "old"), ERR_OK);
+    sim_cluster_run(c, 2 * SECOND);
+    cut_both_ways(c, store, leader);
+    cut_both_ways(c, store, third);
+    CHECK_EQ(put(c, store, "7", "new"), ERR_OK);
+    sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
+    for (unsigned i = 0; i < 100; i++) { /* until the log no longer has what the store lacks */
+        CHECK_EQ(put(c, leader, "1", large), ERR_OK);
+        sim_cluster_run(c, 100 * MS);
+    }
+    sim_world_set_lane_time(sim_cluster_world(c, store), ENV_LANE_BULK, SECOND / 4, SECOND / 4);
+    sim_cluster_restore_links(c);
+    sim_cluster_crash(c, third, SIM_CRASH_KILL, 100 * SECOND);
+    struct region_store *regions = node_regions(sim_cluster_node(c, store));
+    for (unsigned i = 0; i < 60000 && region_info_at(regions, key, &info) != ERR_UNAVAILABLE; i++)
+        sim_cluster_run(c, MS);
+    CHECK_EQ(region_info_at(regions, key, &info), ERR_UNAVAILABLE);
+    struct call scan = { .op = { .kind = SIM_CLIENT_SCAN,
+                                 .ns = NS,
+                                 .key = BYTES("7"),
+                                 .end = BYTES("8"),
+                                 .count = 1,
+                                 .timeout_ns = 10 * SECOND,
+                                 .done = call_done } };
+    sim_client_set_leader(sim_cluster_client(c, store), store);
+    sim_client_send(sim_cluster_client(c, store), &scan.op);
+    check_value(c, store, "7", "new");
+    while (!scan.done)
+        sim_cluster_run(c, MS);
+    struct bytes rows = buf_bytes(&scan.op.result);
+    struct sim_client_row row;
+    CHECK(sim_client_row(&rows, &row));
+    CHECK_BYTES(row.value, BYTES("new"));
+    buf_free(&scan.op.result);
+    buf_free(&scan.op.next);
+    free(large);
+    sim_cluster_free(c);
+}
+
 static const struct region_peer_info *peer_on(const struct region_info *info, unsigned node)
 {
     for (size_t i = 0; i < info->peer_count; i++)

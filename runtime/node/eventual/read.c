@@ -36,6 +36,20 @@ static err_t check_read(const struct node_eventual *v, uint32_t ns, bool version
     return versioned ? refuse_versioned(ns, e) : ERR_OK;
 }
 
+/* Answers a read for which this store has no replica: another store serves it. But that one may lack our pending
+ * writes, so a read that has some waits for a replica that is just being installed. */
+static err_t redirect_read(struct node_eventual *v, uint32_t ns, struct bytes key, bool has_pending,
+                           struct region_hint *hint, struct err *e)
+{
+    uint8_t encoded[EVENTUAL_KEY_MAX];
+    struct region_info info;
+    if (has_pending && region_info_at(v->node->regions, eventual_encode_key(ns, key, encoded),
+                                      &info) != ERR_REGION_NOT_FOUND)
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "this store is installing a snapshot of the key's region: try again soon");
+    return eventual_redirect(v, ns, key, hint, e);
+}
+
 /* Decodes a row of the replica. In a namespace with a merge function, the stamp is in `value`, and `version` only
  * counts changes. Otherwise `version` is the stamp. */
 static bool take_row(const struct eventual_function *function, uint64_t version, struct bytes value,
@@ -153,7 +167,8 @@ static void get_done(struct region_read *region)
         add_pending_to_get(op);
     else
         get_end(op, region->rc == ERR_REGION_NOT_FOUND
-                        ? eventual_redirect(op->owner, q->ns, q->key, &q->hint, &q->error)
+                        ? redirect_read(op->owner, q->ns, q->key, op->pending != NULL, &q->hint,
+                                        &q->error)
                         : region->rc);
 }
 
@@ -387,8 +402,8 @@ static void scan_done(struct region_scan *region)
     s->rc = region->rc == ERR_OK ? finish_page(op) : region->rc;
     uint8_t key[KEYS_LEN_MAX];
     if (s->rc == ERR_REGION_NOT_FOUND)
-        s->rc = eventual_redirect(op->owner, s->args.ns, region_scan_key(&s->args, key), &s->hint,
-                                  &s->error);
+        s->rc = redirect_read(op->owner, s->args.ns, region_scan_key(&s->args, key), op->count > 0,
+                              &s->hint, &s->error);
     op->owner->under_way--;
     for (uint32_t i = 0; i < op->count; i++)
         eventual_pending_release(op->pending[i]);
