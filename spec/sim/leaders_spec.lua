@@ -9,6 +9,22 @@ return { api = 1, name = 'pd', version = '1.0.0', kind = 'placement',
 ]]
 
 describe('region.transfer_leader', function()
+  it('is not repeated when the leadership returns at once', function()
+    local c = small { stores = 3 }
+    c:put('k', 'v')
+    c:script('pd.lua', idle)
+    local id = c:admin('region.split', { key = 'm' }).new_region
+    c:run(3)
+    local home = c:leaders('m')[1]
+    for _ = 1, 12 do
+      c:admin('region.transfer_leader', { id = id, store = home % 3 + 1 })
+      c:admin('region.transfer_leader', { id = id, store = home })
+      c:run(2.03) -- so that the transfers begin at other times between two ticks
+      assert.same({ home }, c:leaders 'm')
+    end
+    c:close()
+  end)
+
   it('works at once after another store has become the PD leader', function()
     local c = small { stores = 3 }
     c:put('k', 'v')

@@ -94,6 +94,7 @@ static void watch_region(struct node_operators *o, const struct pd_operator *op,
                                        .conf_ver = info->conf_ver,
                                        .version = info->version,
                                        .leader = info->leader_store,
+                                       .term = info->term,
                                        .until = now + (transfer ? TRANSFER_NS : WATCH_NS),
                                        .transfer = transfer ? op->id : 0,
                                        .to = op->store,
@@ -165,7 +166,7 @@ bool node_operators_changed(struct node_operators *o, uint64_t now)
         /* without a replica here `info` stays 0, which counts as a change */
         (void)!region_info(o->regions, w->region, &info);
         bool region_changed = info.conf_ver != w->conf_ver || info.version != w->version ||
-                              info.leader_store != w->leader;
+                              info.leader_store != w->leader || info.term != w->term;
         changed = changed || region_changed;
         /* The region has entered joint consensus, and leaves it without another operator. Keep watching it until it has
          * left. */
@@ -173,6 +174,7 @@ bool node_operators_changed(struct node_operators *o, uint64_t now)
             w->conf_ver = info.conf_ver;
             w->version = info.version;
             w->leader = info.leader_store;
+            w->term = info.term;
             continue;
         }
         if (!region_changed && now < w->until) {

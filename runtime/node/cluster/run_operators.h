@@ -22,6 +22,7 @@ struct node_operators {
         /* `conf_ver`, `version` and `leader`: as last seen. `until`: env_now() after which the region is no longer
          * watched */
         uint64_t region, conf_ver, version, leader, until;
+        uint64_t term;     /* as last seen: the leadership may leave and return between two looks */
         uint64_t transfer; /* the operator's id if it transfers the leader; else 0 */
         /* a transfer's target store, and env_now() at which it is repeated if the target has declined; 0: never */
         uint64_t to, repeat_at;
