@@ -332,6 +332,7 @@ describe('a learner that stays', function()
     c:load { prefix = 'eu/a', keys = 50 }
     local small, holders = c:split 'eu/m', table.concat(c:holders 'eu/')
     local kept, spare = c:holders('eu/')[1], tonumber(('1235'):match('[^' .. holders .. ']'))
+    c:run(1) -- the policies may be transferring the leadership of the new region
     c:admin('region.move', { id = small.id, from = kept, to = spare })
     c:run(20)
     c:admin('region.release', { id = small.id })
