@@ -70,14 +70,13 @@ struct net_conn {
     bool reading_off; /* env_stream_pause() is in effect */
     /* net_conn_resume() is running; guards against re-entering it from the handlers that it calls */
     bool in_resume;
-    bool stream_closed; /* ops->closed was called */
-    bool ended;         /* env_stream_end() was called: nothing more is written */
-    bool peer_ended;    /* the peer has ended its side */
-    bool no_memory;     /* no memory for input, so the next read closes the connection */
-    uint8_t spare_byte; /* the buffer for that read */
-    bool have_peer;     /* `peer` is set */
-    bool in_shared;     /* `in` is the server's shared slab */
-    uint32_t inflight;
+    bool stream_closed;          /* ops->closed was called */
+    bool ended;                  /* env_stream_end() was called: nothing more is written */
+    bool peer_ended;             /* the peer has ended its side */
+    bool no_memory;              /* no memory for input, so the next read closes the connection */
+    uint8_t spare_byte;          /* the buffer for that read */
+    bool have_peer;              /* `peer` is set */
+    bool in_shared;              /* `in` is the server's shared slab */
     uint64_t store, incarnation; /* of the peer, if it is a store or gateway; 0: a client */
     /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
     bool must_replace_older;
@@ -85,7 +84,8 @@ struct net_conn {
      * - it uses TLS, but has neither shown a certificate nor logged in; it may only call handlers `for_strangers`;
      * - the callback server->has_no_rights returns true for it. */
     bool stranger;
-    bool gateway;                   /* the peer has a gateway's certificate: pushes are refused */
+    bool gateway; /* the peer has a gateway's certificate: pushes are refused */
+    uint32_t inflight;
     struct list link;               /* server->conns */
     struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
     struct list among_strangers;    /* server->strangers */
