@@ -19,7 +19,7 @@ rounds=${1:-2} released=${2:-}
     exit 2
 }
 # shellcheck source=lib-upgrade.sh
-. "$(dirname "$0")/lib-upgrade.sh"
+. "$(dirname "$0")/../tests/lib-upgrade.sh"
 machine_library=${MACHINE_LIBRARY:-$root/build/release/lib/libmachine.so}
 [ -r "$machine_library" ] || die "there is no $machine_library: run make build-all first"
 [ -n "$released" ] || build_released

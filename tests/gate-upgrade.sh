@@ -12,7 +12,7 @@
 # FLOTILLA_SHARED (../shared): its folder `released` has data of released versions. With CI=true it must be there.
 released=${1:-}
 # shellcheck source=lib-upgrade.sh
-. "$(dirname "$0")/lib-upgrade.sh"
+. "$(dirname "$0")/../tests/lib-upgrade.sh"
 
 check=${FLOTILLA_SHARED:-$root/../shared}/released/check.sh
 if [ -f "$check" ]; then

@@ -47,13 +47,13 @@ gate_read() { # "0" follows "/" in ASCII, so this range has all keys that begin 
 }
 
 gate_until() {
-    local what=$1 tries
+    local what=$1 tries began=$SECONDS
     shift
-    for ((tries = 0; tries < 150; tries++)); do
+    for ((tries = 0; tries < 150 && SECONDS - began < 180; tries++)); do
         "$@" >"$gate_dir/said" 2>&1 && return
         sleep 0.2
     done
-    die "after half a minute still not: $what; $(cat "$gate_dir/said")"
+    die "after $((SECONDS - began)) s still not: $what; $(cat "$gate_dir/said")"
 }
 
 gate_is_healthy() { "$flotilla" region check -o json | grep -q '"ok": true'; }

@@ -2,7 +2,7 @@
 
 #include "base/container.h"
 
-#define PAUSE_MIN_NS UINT64_C(10000000)
+#define PAUSE_MIN_NS (10 * MS)
 
 static void end_without_response(struct leader_call *call, err_t rc, const char *why)
 {

@@ -8,11 +8,12 @@
  * The caller decides whether to try again, because only it knows whether doing a request twice is harmless. */
 #pragma once
 
+#include "base/duration.h"
 #include "net/peers.h"
 #include "net/status.h"
 
 /* Time limit of a call that is repeated if it gets no response: the leader's store may hang. */
-#define LEADER_CALL_NS UINT64_C(3000000000)
+#define LEADER_CALL_NS (3 * SECOND)
 
 struct leader_call {
     struct net_peer_call peer; /* the caller sets what net_peers_call() needs, except `done` */

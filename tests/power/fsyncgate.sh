@@ -12,7 +12,7 @@
 #
 # Exits with 77 if nothing can be tested. Without root only `sync` runs, and a message says so.
 set -uo pipefail
-cd "$(dirname "$0")/../.." || exit 2
+cd "$(dirname "$(realpath "$0")")/../.." || exit 2
 for preset in release dev; do
     program=${POWER_STORE:-$PWD/build/$preset/bin/power_store}
     shim=${SYNC_FAILS:-$PWD/build/$preset/lib/libsync_fails.so}

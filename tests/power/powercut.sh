@@ -9,7 +9,7 @@
 # it still recovers from the previous cut. POWER_STORE: path of the program power_store. TMPDIR: folder of the disk
 # image. Exits with 77 if this machine cannot run the test.
 set -uo pipefail
-cd "$(dirname "$0")/../.." || exit 2
+cd "$(dirname "$(realpath "$0")")/../.." || exit 2
 rounds=${1:-2}
 RANDOM=${2:-1}
 for preset in release dev; do

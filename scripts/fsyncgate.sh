@@ -1,0 +1,1 @@
+../tests/power/fsyncgate.sh
