@@ -4,6 +4,7 @@
 #include "base/duration.h"
 #include "base/test.h"
 #include "pd/version.h"
+#include "command.h"
 #include "storage/store.h"
 
 /* nodes: LATE is an initial store that starts last; JOINER joins before it */
@@ -39,6 +40,27 @@ TEST(versions_of_a_new_cluster_do_not_depend_on_the_order_of_starts)
     for (int s = 0; s < 60 && cluster_version(c) != STORAGE_VERSION; s++)
         sim_cluster_run(c, SECOND);
     CHECK_EQ(cluster_version(c), STORAGE_VERSION);
+    sim_cluster_free(c);
+}
+
+/* The first PD leader of a cluster saves its version. A command that needs this version must wait for that. */
+TEST(versions_being_saved_refuse_no_command)
+{
+    struct err e = { 0 };
+    struct sim_cluster *c =
+        sim_cluster_new(&(struct sim_cluster_config){ .seed = 1, .nodes = 1, .clients = 1 });
+    CHECK_OK(sim_cluster_start(c, 0, &e), e);
+    struct pd *pd = node_pd(sim_cluster_node(c, 0));
+    for (int i = 0; i < 500000 && !pd_version_is_unsaved(pd); i++)
+        sim_cluster_run(c, MS / 100);
+    CHECK(pd_version_is_unsaved(pd));
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "name", "anna");
+    struct sim_command *command = sim_command_start(c, 0, "user.create", arguments);
+    while (!sim_command_has_ended(command))
+        sim_cluster_run(c, MS);
+    CHECK_EQ(command->rc, ERR_OK);
+    sim_command_free(command);
     sim_cluster_free(c);
 }
 

@@ -11,6 +11,7 @@
 #include "leader_call.h"
 #include "node_int.h"
 #include "proto/pdpb.h"
+#include "pd/version.h"
 
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */
 /* The longest time for which a command waits for its change of a region. It is shorter than TIMEOUT_NS, so that a store
@@ -237,6 +238,20 @@ static void poll_change(struct env_timer *timer)
     end_when_durable(n, request, rc, durable);
 }
 
+/* Runs a command that has waited until the cluster's version was saved. */
+static void version_wait_done(struct pd_wait *w)
+{
+    struct node_cluster_request *request = container_of(w, struct node_cluster_request, wait);
+    if (w->rc != ERR_OK) {
+        node_cluster_end(request, err_set(&request->error, ERR_UNAVAILABLE,
+                                          "the PD leader has changed: try again soon"));
+        return;
+    }
+    value_free(request->result);
+    node_cluster_run_here(request->node, BYTES(request->command->name), request->arguments,
+                          request);
+}
+
 void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,
                            struct node_cluster_request *request)
 {
@@ -257,6 +272,11 @@ void node_cluster_run_here(struct node *n, struct bytes name, const struct value
         request->leader = node_pd_client_leader(n->pd_client);
         node_cluster_end(
             request, err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
+    } else if (pd_version_is_unsaved(n->pd)) { /* many commands would be refused meanwhile */
+        request->node = n;
+        request->arguments = arguments;
+        request->wait.done = version_wait_done;
+        pd_wait(n->pd, &request->wait);
     } else if (c->place != NODE_RUNS_ON_PD) {
         run_waiting(n, arguments, c->place == NODE_RUNS_ON_PD_UNTIL_DONE ? poll_step : poll_change,
                     request);
