@@ -41,11 +41,14 @@ void storm_clock_remember(struct storm_machine *m)
 }
 
 /* A start begins above the bound that the last run has saved, which was `hlc_window_ms` ahead of the clock. More
- * restarts must not add to that, or the other stores would refuse the stamps. */
+ * restarts must not add to that, or the other stores would refuse the stamps. A clock that is behind counts as the true
+ * time, because a start may finish a snapshot with the stamps of other stores. */
 void storm_clock_check(struct storm_machine *m)
 {
     enum { ROUNDING_MS = 20 }; /* each start may add two milliseconds */
-    uint64_t stamp_ms = hlc_physical(region_hlc(m->regions)), now_ms = env_wall(m->env) / MS;
+    uint64_t behind_ns = m->clock_error_ns < 0 ? (uint64_t)-m->clock_error_ns : 0;
+    uint64_t stamp_ms = hlc_physical(region_hlc(m->regions));
+    uint64_t now_ms = (env_wall(m->env) + behind_ns) / MS;
     uint64_t clock_ms = now_ms > m->reached_ms ? now_ms : m->reached_ms;
     if (stamp_ms > clock_ms + m->storm->draw.region.hlc_window_ms + ROUNDING_MS)
         storm_fail(m->storm, "store %u starts with stamps that are %llu ms ahead of all clocks",

@@ -397,7 +397,7 @@ void storm_restart_check(struct storm_machine *m);
 
 /* ---- clock.c ---- */
 
-/* Called when a store has started. Fails the run if its stamps are too far ahead, although no clock was ever wrong. */
+/* Called when a store has started. Fails the run if its stamps are further ahead than any clock explains. */
 void storm_clock_check(struct storm_machine *m);
 /* Called before a store stops: records for that check how far its stamps have come. */
 void storm_clock_remember(struct storm_machine *m);
