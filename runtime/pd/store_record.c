@@ -160,12 +160,16 @@ static void put_item(struct buf *out, const struct pd_store *store)
     arena_free(&arena);
 }
 
-/* Leaves out the gateways. Stores send nothing to a gateway: only clients connect to it. */
+/* Leaves out the gateways. Stores send nothing to a gateway: only clients connect to it. A desired state is sent
+ * only when it is durable, because stores refuse a removed one for good. */
 static uint64_t send_stores(struct pd *pd, uint64_t known, struct buf *out)
 {
-    for (size_t i = 0; known != pd->stores.version && i < pd->stores.count; i++)
-        if (!pd->stores.items[i]->store.gateway)
-            put_item(out, &pd->stores.items[i]->store);
+    for (size_t i = 0; known != pd->stores.version && i < pd->stores.count; i++) {
+        struct pd_store store = pd->stores.items[i]->store;
+        store.desired_state = pd->stores.items[i]->saved_state;
+        if (!store.gateway)
+            put_item(out, &store);
+    }
     return pd->stores.version;
 }
 

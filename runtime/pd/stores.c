@@ -162,7 +162,6 @@ err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id, enum pd_desi
                        (unsigned long long)id);
     s->store.desired_state = state;
     s->saved = false;
-    t->version++;
     return ERR_OK;
 }
 
@@ -173,6 +172,7 @@ bool pd_stores_mark_durable(struct pd_stores *t)
         struct pd_store_status *s = t->items[i];
         if (!s->saved || (s->saved_state == s->store.desired_state && !s->has_new_flags))
             continue;
+        t->version += s->saved_state != s->store.desired_state;
         s->saved_state = s->store.desired_state;
         s->saved_flags = s->flags;
         s->has_new_flags = false;

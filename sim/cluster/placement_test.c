@@ -7,6 +7,7 @@
 #include "base/pb.h"
 #include "base/prng.h"
 #include "base/test.h"
+#include "command.h"
 #include "message.h"
 #include "net/ask.h"
 #include "net/status.h"
@@ -824,8 +825,6 @@ TEST(placement_deposed_leader_does_not_report_a_new_namespace_as_missing)
     sim_cluster_free(c);
 }
 
-TEST_MAIN()
-
 /* A store has forwarded a request, as it would the command that removes it. Before the response arrives, a third store
  * refuses its hello. */
 TEST(placement_removed_store_answers_its_running_requests)
@@ -861,3 +860,28 @@ TEST(placement_removed_store_answers_its_running_requests)
     buf_free(&body);
     sim_cluster_free(c);
 }
+
+/* A store forwards the command that removes it, and the save is slow. Stores that knew of the removal before the save
+ * would close their connections with it at its next comparison of clocks, which is due every three seconds. */
+TEST(placement_store_gets_the_result_of_its_own_removal)
+{
+    const unsigned removed = 3;
+    for (unsigned phase = 0; phase < 3; phase++) {
+        struct sim_cluster *c = start(1, /* nodes */ 4, /* joiners */ 1);
+        struct value *arguments = value_new(VALUE_MAP);
+        wait_until_up(c, removed);
+        sim_cluster_run(c, (5 + phase) * SECOND);
+        for (unsigned i = 0; i < removed; i++)
+            sim_world_stall_lane(sim_cluster_world(c, i), ENV_LANE_LOG, 2 * SECOND);
+        value_set_u64(arguments, "id", removed + 1);
+        struct sim_command *removal = sim_command_start(c, removed, "store.remove", arguments);
+        while (!sim_command_has_ended(removal))
+            sim_cluster_run(c, SECOND / 100);
+        assert_string_equal(removal->error, "");
+        CHECK(is_removed(c, removed + 1));
+        sim_command_free(removal);
+        sim_cluster_free(c);
+    }
+}
+
+TEST_MAIN()
