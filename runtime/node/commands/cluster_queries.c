@@ -28,21 +28,6 @@ enum {
     ROW_VALUES_MAX = REGION_VALUES + PEER_VALUES * RAFT_MAX_PEERS,
 };
 
-static void set_number(struct value *map, const char *key, double x)
-{
-    value_put_number(value_set(map, key), x);
-}
-
-static void set_u64(struct value *map, const char *key, uint64_t x)
-{
-    value_put_u64(value_set(map, key), x);
-}
-
-static void set_text(struct value *map, const char *key, const char *x)
-{
-    value_put_text(value_set(map, key), x);
-}
-
 /* Returns the argument `limit`, kept within 1 and ROWS_MAX. */
 static size_t limit_of(const struct value *arguments)
 {
@@ -125,34 +110,34 @@ static uint64_t count_regions(const struct pd_store_view *s)
 static void put_store(struct value *v, const struct pd_store_view *s)
 {
     value_put_map(v);
-    set_u64(v, "id", s->id);
-    set_text(v, "address", s->address);
-    set_text(v, "state", s->state);
-    set_number(v, "heard_ms", (double)s->heartbeat_age_ms);
-    set_number(v, "regions", (double)count_regions(s));
-    set_number(v, "leaders", (double)s->leader_count);
-    set_number(v, "held", (double)s->replica_count);
-    set_number(v, "starts", (double)s->starts);
-    set_number(v, "coming", s->incoming);
-    set_number(v, "going", s->outgoing);
-    set_number(v, "capacity_bytes", (double)s->capacity_bytes);
-    set_number(v, "available_bytes", (double)s->available_bytes);
-    set_number(v, "reads_per_s", s->reads_per_s);
-    set_number(v, "writes_per_s", s->writes_per_s);
+    value_set_u64(v, "id", s->id);
+    value_set_text(v, "address", s->address);
+    value_set_text(v, "state", s->state);
+    value_set_number(v, "heard_ms", (double)s->heartbeat_age_ms);
+    value_set_number(v, "regions", (double)count_regions(s));
+    value_set_number(v, "leaders", (double)s->leader_count);
+    value_set_number(v, "held", (double)s->replica_count);
+    value_set_number(v, "starts", (double)s->starts);
+    value_set_number(v, "coming", s->incoming);
+    value_set_number(v, "going", s->outgoing);
+    value_set_number(v, "capacity_bytes", (double)s->capacity_bytes);
+    value_set_number(v, "available_bytes", (double)s->available_bytes);
+    value_set_number(v, "reads_per_s", s->reads_per_s);
+    value_set_number(v, "writes_per_s", s->writes_per_s);
     struct value *labels = value_set(v, "labels");
     value_put_map(labels);
     for (size_t i = 0; i < s->label_count; i++)
-        set_text(labels, s->labels[i].key, s->labels[i].value);
+        value_set_text(labels, s->labels[i].key, s->labels[i].value);
     if (s->version != 0)
-        set_number(v, "version", s->version);
-    set_number(v, "last_heartbeat_ms", (double)s->heartbeat_age_ms);
-    set_number(v, "incoming", s->incoming);
-    set_number(v, "outgoing", s->outgoing);
+        value_set_number(v, "version", s->version);
+    value_set_number(v, "last_heartbeat_ms", (double)s->heartbeat_age_ms);
+    value_set_number(v, "incoming", s->incoming);
+    value_set_number(v, "outgoing", s->outgoing);
     pd_flags_describe(s, v);
-    set_number(v, "read_bytes_per_s", s->read_bytes_per_s);
-    set_number(v, "write_bytes_per_s", s->write_bytes_per_s);
-    set_number(v, "cpu", s->cpu);
-    set_number(v, "sync_ms", s->sync_ms);
+    value_set_number(v, "read_bytes_per_s", s->read_bytes_per_s);
+    value_set_number(v, "write_bytes_per_s", s->write_bytes_per_s);
+    value_set_number(v, "cpu", s->cpu);
+    value_set_number(v, "sync_ms", s->sync_ms);
 }
 
 NODE_CLUSTER_COMMAND(stores)
@@ -180,16 +165,16 @@ static void list_namespace(void *user, const struct storage_namespace *ns)
     const struct namespace_list *list = user;
     struct value *v = value_add(list->rows);
     value_put_map(v);
-    set_number(v, "id", ns->id);
-    set_text(v, "name", ns->name);
+    value_set_number(v, "id", ns->id);
+    value_set_text(v, "name", ns->name);
     value_put_bytes(value_set(v, "mode"), mode_shown(&ns->mode));
-    set_number(v, "replicas", node_cluster_replicas(list->node, ns->id));
+    value_set_number(v, "replicas", node_cluster_replicas(list->node, ns->id));
     if (ns->restoring)
         value_put_bool(value_set(v, "restoring"), true);
     if (ns->function.len > 0)
         value_put_bytes(value_set(v, ns->mode.merges ? "merge" : "shard"), ns->function);
     if (ns->mode.slots.bits > 0)
-        set_number(v, "slots", 1u << ns->mode.slots.bits);
+        value_set_number(v, "slots", 1u << ns->mode.slots.bits);
 }
 
 NODE_CLUSTER_COMMAND(namespaces)
@@ -210,41 +195,41 @@ static void put_peers(struct value *v, const struct pd_region_view *r)
         const struct pd_peer_view *p = &r->peers[i];
         struct value *peer = value_add(list);
         value_put_map(peer);
-        set_u64(peer, "id", p->id);
-        set_u64(peer, "store", p->store);
-        set_text(peer, "role", p->learner ? "learner" : "voter");
+        value_set_u64(peer, "id", p->id);
+        value_set_u64(peer, "store", p->store);
+        value_set_text(peer, "role", p->learner ? "learner" : "voter");
         value_put_bool(value_set(peer, "alive"), p->alive || p->leader);
-        set_number(peer, "behind", (double)p->behind);
+        value_set_number(peer, "behind", (double)p->behind);
     }
 }
 
 static void put_region(struct node *n, struct value *v, const struct pd_region_view *r)
 {
     value_put_map(v);
-    set_u64(v, "id", r->id);
-    set_u64(v, "conf_ver", r->conf_ver);
-    set_u64(v, "version", r->version);
+    value_set_u64(v, "id", r->id);
+    value_set_u64(v, "conf_ver", r->conf_ver);
+    value_set_u64(v, "version", r->version);
     node_cluster_put_key(n, r->start_key, value_set(v, "start_key"));
     if (!r->end_unbounded) /* end_key stays nil if the region has no end */
         node_cluster_put_key(n, r->end_key, value_set(v, "end_key"));
-    set_u64(v, "leader", r->leader_store);
-    set_number(v, "replicas", r->replicas);
+    value_set_u64(v, "leader", r->leader_store);
+    value_set_number(v, "replicas", r->replicas);
     put_peers(v, r);
-    set_number(v, "bytes", (double)r->approx_bytes);
-    set_number(v, "keys", (double)r->approx_keys);
+    value_set_number(v, "bytes", (double)r->approx_bytes);
+    value_set_number(v, "keys", (double)r->approx_keys);
     value_put_bool(value_set(v, "measured"), r->measured); /* false: bytes and keys are estimates */
-    set_number(v, "reads", (double)r->reads);
-    set_number(v, "writes", (double)r->writes);
-    set_number(v, "reads_per_s", r->reads_per_s);
-    set_number(v, "writes_per_s", r->writes_per_s);
-    set_number(v, "reported_ms", (double)r->report_age_ms);
+    value_set_number(v, "reads", (double)r->reads);
+    value_set_number(v, "writes", (double)r->writes);
+    value_set_number(v, "reads_per_s", r->reads_per_s);
+    value_set_number(v, "writes_per_s", r->writes_per_s);
+    value_set_number(v, "reported_ms", (double)r->report_age_ms);
     value_put_bool(value_set(v, "busy"), r->busy);
     if (r->from != 0)
-        set_u64(v, "from", r->from);
+        value_set_u64(v, "from", r->from);
     if (r->to != 0)
-        set_u64(v, "to", r->to);
+        value_set_u64(v, "to", r->to);
     if (r->learners != 0)
-        set_number(v, "learners", r->learners);
+        value_set_number(v, "learners", r->learners);
     if (r->forced)
         value_set_bool(v, "forced", true);
 }
@@ -273,15 +258,15 @@ NODE_CLUSTER_COMMAND(regions)
 static void put_one_region(struct node *n, struct value *v, const struct pd_region_view *r)
 {
     put_region(n, v, r);
-    set_number(v, "read_bytes_per_s", r->read_bytes_per_s);
-    set_number(v, "write_bytes_per_s", r->write_bytes_per_s);
+    value_set_number(v, "read_bytes_per_s", r->read_bytes_per_s);
+    value_set_number(v, "write_bytes_per_s", r->write_bytes_per_s);
     struct value *zones = value_set(v, "request_zones");
     value_put_map(zones);
     for (size_t i = 0; i < r->zone_count; i++) {
         char name[PD_LABEL_MAX];
         snprintf(name, sizeof name, "%.*s", (int)r->zones[i].name.len,
                  (const char *)r->zones[i].name.data);
-        set_number(zones, name, r->zones[i].share);
+        value_set_number(zones, name, r->zones[i].share);
     }
 }
 
@@ -378,8 +363,8 @@ static void add_problem(struct problems *p, uint64_t region, const char *text)
     struct value *v = value_add(p->list);
     value_put_map(v);
     if (region != 0)
-        set_u64(v, "region", region);
-    set_text(v, "problem", text);
+        value_set_u64(v, "region", region);
+    value_set_text(v, "problem", text);
 }
 
 static void check_replicas(struct problems *p, const struct pd_region_view *r,
@@ -404,7 +389,8 @@ static void check_replicas(struct problems *p, const struct pd_region_view *r,
     }
 }
 
-/* Checks that every key has one region, and that every region has a leader, and enough replicas with the same data. */
+/* Checks that every key has one region, and that every region has a leader, and enough replicas with the same data.
+ * It is not Lua: it needs all regions at one moment, and nodes of cluster version 2 ask for the finished report. */
 NODE_CLUSTER_COMMAND(check)
 {
     struct pd_view view;
@@ -413,7 +399,7 @@ NODE_CLUSTER_COMMAND(check)
     if (rc != ERR_OK)
         return rc;
     value_put_map(ret);
-    set_number(ret, "regions", (double)view.region_count);
+    value_set_number(ret, "regions", (double)view.region_count);
     struct value *list = value_new(VALUE_LIST);
     struct problems p = { list, 0 };
     struct region_health_cluster cluster =
@@ -433,7 +419,7 @@ NODE_CLUSTER_COMMAND(check)
     if (view.region_count == 0 || !view.regions[view.region_count - 1].end_unbounded)
         add_problem(&p, /* no region */ 0, "the last keys belong to no region");
     value_put_bool(value_set(ret, "ok"), p.count == 0);
-    set_number(ret, "problem_count", (double)p.count);
+    value_set_number(ret, "problem_count", (double)p.count);
     value_put_copy(value_set(ret, "problems"), list);
     value_free(list);
     return ERR_OK;
@@ -454,8 +440,8 @@ NODE_CLUSTER_COMMAND(catalog)
     if (rc != ERR_OK)
         return rc;
     value_put_map(ret);
-    set_u64(ret, "version", s.identity.version);
-    set_number(ret, "route_count", (double)s.routes.count);
+    value_set_u64(ret, "version", s.identity.version);
+    value_set_number(ret, "route_count", (double)s.routes.count);
     struct page page = page_of(n, arguments);
     struct value *list = value_set(ret, "routes");
     value_put_list(list);
@@ -466,9 +452,9 @@ NODE_CLUSTER_COMMAND(catalog)
         take_room(&page, r->start, r->end, ROUTE_VALUES);
         struct value *v = value_add(list);
         value_put_map(v);
-        set_u64(v, "id", r->id);
-        set_u64(v, "region", r->group_id);
-        set_text(v, "state", route_state_name(r->state));
+        value_set_u64(v, "id", r->id);
+        value_set_u64(v, "region", r->group_id);
+        value_set_text(v, "state", route_state_name(r->state));
         node_cluster_put_key(n, r->start, value_set(v, "start_key"));
         if (!r->end_unbounded)
             node_cluster_put_key(n, r->end, value_set(v, "end_key"));
@@ -483,36 +469,36 @@ NODE_CLUSTER_COMMAND(catalog)
 static void put_proposal(struct node *n, struct value *v, const struct pd_proposal_record *proposal)
 {
     value_put_map(v);
-    set_text(v, "kind", pd_kind_name(proposal->kind));
-    set_u64(v, "region", proposal->region_id);
+    value_set_text(v, "kind", pd_kind_name(proposal->kind));
+    value_set_u64(v, "region", proposal->region_id);
     if (proposal->kind == PD_SPLIT)
         node_cluster_put_key(n, bytes_from(proposal->split_key, proposal->split_key_len),
                              value_set(v, "key"));
     if (proposal->from_store != 0)
-        set_u64(v, "from", proposal->from_store);
+        value_set_u64(v, "from", proposal->from_store);
     if (proposal->to_store != 0)
-        set_u64(v, "to", proposal->to_store);
-    set_text(v, "reason", proposal->reason);
+        value_set_u64(v, "to", proposal->to_store);
+    value_set_text(v, "reason", proposal->reason);
     value_put_bool(value_set(v, "accepted"), proposal->rc == ERR_OK);
-    set_text(v, "code", err_name(proposal->rc));
-    set_text(v, "verdict", proposal->verdict);
-    set_text(v, "outcome", proposal->result);
+    value_set_text(v, "code", err_name(proposal->rc));
+    value_set_text(v, "verdict", proposal->verdict);
+    value_set_text(v, "outcome", proposal->result);
 }
 
 static void put_decision(struct node *n, struct value *v, const struct pd_decision *d)
 {
     value_put_map(v);
-    set_number(v, "at_ms", (double)d->at_ms);
-    set_u64(v, "id", d->id);
-    set_text(v, "by", d->by);
+    value_set_number(v, "at_ms", (double)d->at_ms);
+    value_set_u64(v, "id", d->id);
+    value_set_text(v, "by", d->by);
     value_put_bool(value_set(v, "ok"), d->rc == ERR_OK);
-    set_text(v, "code", err_name(d->rc));
-    set_text(v, "error", d->error);
-    set_text(v, "notes", d->notes);
-    set_number(v, "instructions", (double)d->instructions);
-    set_number(v, "elapsed_us", (double)d->elapsed_ns / 1000);
+    value_set_text(v, "code", err_name(d->rc));
+    value_set_text(v, "error", d->error);
+    value_set_text(v, "notes", d->notes);
+    value_set_number(v, "instructions", (double)d->instructions);
+    value_set_number(v, "elapsed_us", (double)d->elapsed_ns / 1000);
     if (d->left_out > 0)
-        set_number(v, "left_out", d->left_out);
+        value_set_number(v, "left_out", d->left_out);
     struct value *list = value_set(v, "proposals");
     value_put_list(list);
     for (unsigned i = 0; i < d->count; i++)
@@ -541,7 +527,7 @@ NODE_CLUSTER_COMMAND(plan)
     }
     value_put_map(ret);
     value_put_bool(value_set(ret, "ok"), false);
-    set_text(ret, "notes", "the policies have not been asked yet");
+    value_set_text(ret, "notes", "the policies have not been asked yet");
     value_put_list(value_set(ret, "proposals"));
     return ERR_OK;
 }
