@@ -51,6 +51,10 @@ for i in 1 2 3 4 5; do
     is '5k1998k2002'
     run 0 "$f" console --eval 'tso().first > tso(3).first'
     is false
+    run 0 "$f" console --eval 'tso(3).count'
+    is 3
+    run 1 "$f" console --eval 'tso(-1)'
+    errs INVALID_ARGUMENT
     run 0 "$f" admin namespace.create name=from_$i
     run 1 "$f" console --eval "admin.namespace.create{ name = 'from_$i' }"
     errs 'exists'

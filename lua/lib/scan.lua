@@ -1,5 +1,6 @@
 -- The requests kv.scan and cas.scan. A node answers them for one region at a time, with `rows` and the key `next` at which
 -- the range continues. This file makes one list of that. Every host.call has it, also with a full copy of other scripts.
+-- Its time limit is that of the statement or verb: policy.session_deadline_ms.
 
 local scan = {}
 

@@ -19,20 +19,19 @@
 #include "namespaces.h"
 #include "net/status.h"
 #include "parts.h"
-#include "pd/tso.h"
+#include "proto/pdpb.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000 };
-/* Shorter than the timeout in cluster.c, so that a node that has forwarded the command still gets the response. */
+/* Shorter than the timeout in dispatcher.c, so that a node that has forwarded the command gets the response. */
 #define TIMEOUT_NS UINT64_C(4000000000)
 
 /* One command, from its arguments to its result. */
 struct keys_op {
     struct node *node;
     struct node_cluster_request *request;
-    uint16_t method; /* of a read or scan */
+    uint16_t method; /* of a request to a handler */
     union {
         struct node_reindex reindex;
-        struct pd_tso_request tso;
         struct node_namespace_create create;
     };
     /* check the merge or shard function before the namespace is created */
@@ -132,7 +131,7 @@ static uint64_t cached_leader(struct node *n, uint32_t ns, struct bytes key)
     return node_routes_find_row(n, ns, key, &route) ? route.leader_store : 0;
 }
 
-/* ---- Reads and scans: requests to the handlers of kv/ ------------------------------------- */
+/* ---- Reads, scans and timestamps: requests to the handlers of clients ----------------------- */
 
 /* Each of these returns the command's result for a response with the status OK; NULL: it cannot be decoded. */
 
@@ -177,6 +176,17 @@ static struct value *scan_result(struct bytes response, bool cas, struct arena *
     return result;
 }
 
+static struct value *tso_result(struct bytes response, struct arena *arena)
+{
+    const PbGetTsoResponse *r = PB_DECODE(GetTsoResponse, response, arena, NULL);
+    if (r == NULL)
+        return NULL;
+    struct value *result = value_new(VALUE_MAP);
+    value_set_u64(result, "first", r->first);
+    value_set_number(result, "count", r->count);
+    return result;
+}
+
 static void read_answered(void *user, struct bytes response)
 {
     struct keys_op *op = user;
@@ -195,6 +205,7 @@ static void read_answered(void *user, struct bytes response)
         return;
     }
     struct value *result = scans ? scan_result(response, op->method == NET_CAS_SCAN, &arena)
+                           : op->method == NET_GET_TSO ? tso_result(response, &arena)
                            : op->method == NET_CAS_GET ? cas_get_result(response, &arena)
                                                        : raw_get_result(response, &arena);
     arena_free(&arena);
@@ -269,14 +280,23 @@ void node_keys_cas_scan(struct node *n, const struct value *arguments,
     start_scan(n, arguments, request, NET_CAS_SCAN);
 }
 
+void node_keys_tso(struct node *n, const struct value *arguments,
+                   struct node_cluster_request *request)
+{
+    double given = value_get_number(arguments, "count", 1);
+    /* an invalid count becomes 0, which the timestamp oracle refuses */
+    uint32_t count = given >= 1 && given <= UINT32_MAX ? (uint32_t)given : 0;
+    ask(n, arguments, request, NET_GET_TSO, &PB(GetTsoRequest, .count = count)->base);
+}
+
 /* ---- The indexes of assertions ------------------------------------------------------------ */
 
 static void reindex_done(struct node_reindex *r)
 {
     struct keys_op *op = container_of(r, struct keys_op, reindex);
     if (r->rc != ERR_OK) {
-        /* Temporary errors become NOT_LEADER, so that cluster.c retries the command. This is safe: reindexing a page is
-         * idempotent. */
+        /* Temporary errors become NOT_LEADER, so that the dispatcher retries the command. This is safe: reindexing a
+         * page is idempotent. */
         op_refuse(op, leader_call_may_repeat(r->rc) ? ERR_NOT_LEADER : r->rc, r->error.msg,
                   &r->hint, cached_leader(op->node, r->ns, r->from));
         return;
@@ -310,32 +330,7 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
     node_reindex(n->parts->assertions, &op->reindex);
 }
 
-/* ---- Timestamps and namespaces ------------------------------------------------------------ */
-
-static void tso_done(struct pd_tso_request *q)
-{
-    struct keys_op *op = container_of(q, struct keys_op, tso);
-    if (q->rc != ERR_OK) {
-        op_refuse(op, q->rc, q->error.msg, &q->hint, node_pd_client_leader(op->node->pd_client));
-        return;
-    }
-    struct value *result = value_new(VALUE_MAP);
-    value_put_u64(value_set(result, "first"), q->first);
-    value_put_number(value_set(result, "count"), q->count);
-    op_end(op, ERR_OK, NULL, result);
-}
-
-void node_keys_tso(struct node *n, const struct value *arguments,
-                   struct node_cluster_request *request)
-{
-    double count = value_get_number(arguments, "count", 1);
-    struct keys_op *op = op_new(n, request);
-    /* an invalid count becomes 0, which the timestamp oracle refuses */
-    op->tso.count = count >= 1 && count <= UINT32_MAX ? (uint32_t)count : 0;
-    op->tso.deadline = env_now(n->env) + TIMEOUT_NS;
-    op->tso.done = tso_done;
-    pd_tso_get(n->parts->oracle, &op->tso);
-}
+/* ---- Namespaces ----------------------------------------------------------------------------- */
 
 /* Ends the request with the new namespace. */
 static void create_succeeded(struct keys_op *op)

@@ -1,8 +1,8 @@
 /* The commands with which scripts read keys, rebuild indexes, get timestamps and create namespaces.
  *
- * Reads and scans become requests to the handlers that clients reach, with the same rights and forwarding. The others
- * run on the leader of the system region, or for indexes on that of the key's region. Other stores answer NOT_LEADER
- * and name the leader, if they know it. The dispatcher then forwards the command. */
+ * Reads, scans and timestamps become requests to the handlers that clients reach, with the same rights and forwarding.
+ * The others run on the leader of the system region, or for indexes on that of the key's region. Other stores answer
+ * NOT_LEADER and name the leader, if they know it. The dispatcher then forwards the command. */
 #pragma once
 
 #include "dispatcher/dispatcher.h"
@@ -28,7 +28,8 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
 /* Gets timestamps. The result has the `first` of them, and their `count`. */
 void node_keys_tso(struct node *n, const struct value *arguments,
                    struct node_cluster_request *request);
-/* Creates a namespace, after its merge or shard function was checked. */
+/* Creates a namespace, after its merge or shard function was checked. The method CreateNamespace takes only a name and
+ * a mode, so this calls what its handler calls: node_namespaces_create(). */
 void node_keys_create(struct node *n, const struct value *arguments,
                       struct node_cluster_request *request);
 /* Drops a namespace (drop/drop.h). */
