@@ -34,11 +34,22 @@ struct bytes slots_encode_key(uint32_t ns, uint32_t slot, struct bytes rest, uin
     return bytes_from(to, (size_t)(at - to));
 }
 
+/* Takes the bucket or slot from the front of a key. The key "\1" is the same boundary as "\1\0", and must move with it.
+ * False: the key is before all rows. */
+static bool take_number(struct bytes *key, uint16_t *ret)
+{
+    if (key->len != 1 || key->data[0] == 0)
+        return take_u16_be(key, ret);
+    *ret = (uint16_t)(key->data[0] << 8);
+    key->len = 0;
+    return true;
+}
+
 err_t slots_shown_key(struct slots s, struct bytes stored, struct buf *ret)
 {
     uint8_t head[3], *at = head;
     uint16_t slot;
-    if (s.bits > 0 && take_u16_be(&stored, &slot)) {
+    if (s.bits > 0 && take_number(&stored, &slot)) {
         unsigned in_bucket = slot % (1u << s.bits);
         put_u16_be(&at, (uint16_t)(slot >> s.bits));
         if (in_bucket > 0 || stored.len > 0)
@@ -52,7 +63,7 @@ err_t slots_stored_key(struct slots s, struct bytes shown, struct buf *ret)
 {
     uint8_t head[SLOTS_NUMBER_SIZE], *at = head, named = MARK;
     uint16_t bucket;
-    if (s.bits > 0 && take_u16_be(&shown, &bucket)) {
+    if (s.bits > 0 && take_number(&shown, &bucket)) {
         if (shown.len > 0 && shown.data[0] >> s.bits == MARK >> s.bits)
             (void)!take_u8(&shown, &named);
         uint32_t slot = ((uint32_t)bucket << s.bits) + named - MARK;

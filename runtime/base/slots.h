@@ -35,12 +35,12 @@ uint16_t slots_find(struct slots s, struct bytes shard_key);
 /* Encodes a key as regions have it: namespace u32 | slot u16 | rest. `to` must have room for that. */
 struct bytes slots_encode_key(uint32_t ns, uint32_t slot, struct bytes rest, uint8_t *to);
 
-/* Commands show and take keys that begin with the bucket, whether it has slots or not:
+/* Commands and policies get and give keys that begin with the bucket, whether it has slots or not:
  *
  *   stored    slot u16 | rest
  *   shown     bucket u16 | 0x80 + slot in bucket u8 | rest      only the bucket, if the key is where that begins
  *
- * These two append the other form of a key. Without slots both forms are equal. */
+ * These two append the other form of a key. Both forms sort alike, and without slots they are equal. */
 MUST_USE err_t slots_shown_key(struct slots s, struct bytes stored, struct buf *ret);
 /* A key whose third byte names no slot is in the first one of its bucket. */
 MUST_USE err_t slots_stored_key(struct slots s, struct bytes shown, struct buf *ret);

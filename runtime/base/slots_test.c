@@ -28,11 +28,22 @@ static void check_forms(unsigned bits, struct bytes stored, struct bytes shown)
 TEST(shown_keys_begin_with_their_bucket)
 {
     check_forms(0, KEY("\1\2\x80k"), KEY("\1\2\x80k"));
-    check_forms(4, KEY("\1"), KEY("\1"));
+    check_forms(4, KEY("\0"), KEY("\0"));
     check_forms(4, KEY("\0\x40"), KEY("\0\4"));
     check_forms(4, KEY("\0\x40\x81"), KEY("\0\4\x80\x81"));
     check_forms(4, KEY("\0\x4f"), KEY("\0\4\x8f"));
     check_forms(7, KEY("\x81\x7fk"), KEY("\1\2\xffk"));
+}
+
+TEST(a_key_of_one_byte_keeps_its_place_among_the_others)
+{
+    struct buf key = { 0 };
+    CHECK_EQ(slots_stored_key((struct slots){ 300, 4 }, KEY("\1"), &key), ERR_OK);
+    CHECK_BYTES(buf_bytes(&key), KEY("\x10\0"));
+    buf_clear(&key);
+    CHECK_EQ(slots_shown_key((struct slots){ 300, 4 }, KEY("\1"), &key), ERR_OK);
+    CHECK_BYTES(buf_bytes(&key), KEY("\0\x10"));
+    buf_free(&key);
 }
 
 TEST(a_shown_key_without_a_slot_stays_in_its_bucket)

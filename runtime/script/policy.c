@@ -141,8 +141,8 @@ static void read_stores(lua_State *L, int index, size_t number, struct view *vie
 }
 
 /* Reads the key at which a region is to be split. It must lie inside the region. */
-static void read_key(lua_State *L, int index, size_t number, const struct pd_region_view *region,
-                     struct buf *ret)
+static void read_key(lua_State *L, int index, size_t number, const struct view *view,
+                     const struct pd_region_view *region, struct buf *ret)
 {
     size_t len = 0;
     lua_getfield(L, index, "key");
@@ -155,7 +155,7 @@ static void read_key(lua_State *L, int index, size_t number, const struct pd_reg
     if (!inside)
         refuse_proposal(L, number,
                         "the key is not strictly inside the region: one half would be empty");
-    if (buf_append(ret, key) != ERR_OK)
+    if (script_view_stored_key(view, key, ret) != ERR_OK)
         refuse_proposal(L, number, "no memory for the key");
     lua_pop(L, 1);
 }
@@ -198,7 +198,7 @@ static void read_proposal(lua_State *L, struct planning *p, size_t number)
     p->plan->count = number; /* from here on script_policy_free() frees this proposal */
     read_stores(L, index, number, p->view, kind, region, proposal);
     if (kinds[kind].key == MUST)
-        read_key(L, index, number, region, &proposal->split_key);
+        read_key(L, index, number, p->view, region, &proposal->split_key);
     else
         refuse_key(L, index, number);
     read_reason(L, index, number, proposal->reason, sizeof proposal->reason);

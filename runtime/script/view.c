@@ -8,6 +8,10 @@
 
 #include <stdlib.h>
 
+#include "base/codec.h"
+#include "base/must.h"
+#include "base/slots.h"
+
 enum { PREFETCH_AHEAD = 8 }; /* regions */
 
 /* A hash table from ids to indexes, with open addressing. A slot has an index plus 1; 0: the slot is free. */
@@ -28,6 +32,32 @@ struct view {
     struct ids store_ids, region_ids;
     _Alignas(16) char block[]; /* memory of all arrays */
 };
+
+/* ---- Keys ---------------------------------------------------------------------------------- */
+
+static int compare_namespace(const void *key, const void *item)
+{
+    uint32_t id = load_u32_be(key), other = ((const struct pd_namespace_view *)item)->id;
+    return (id > other) - (id < other);
+}
+
+/* Returns the slots of an encoded key's namespace; {0}: it has none, or is unknown. */
+static struct slots slots_at(const struct pd_view *v, struct bytes key)
+{
+    if (key.len < 4 || v->namespace_count == 0)
+        return (struct slots){ 0 };
+    const struct pd_namespace_view *ns =
+        bsearch(key.data, v->namespaces, v->namespace_count, sizeof *ns, compare_namespace);
+    return ns != NULL ? ns->mode.slots : (struct slots){ 0 };
+}
+
+err_t script_view_stored_key(const struct view *view, struct bytes key, struct buf *ret)
+{
+    struct slots slots = slots_at(&view->pd, key);
+    struct bytes id;
+    err_t rc = take_bytes(&key, 4, &id) ? buf_append(ret, id) : ERR_OK;
+    return rc == ERR_OK ? slots_stored_key(slots, key, ret) : rc;
+}
 
 /* ---- Copying ------------------------------------------------------------------------------- */
 
@@ -57,6 +87,7 @@ static struct sizes measure(const struct pd_view *v)
         s.peers += r->peer_count;
         s.samples += r->sample_count;
         s.bytes += r->start_key.len + r->end_key.len + r->middle_key.len;
+        s.bytes += 3 + r->sample_count; /* the shown form of each key may have one byte more */
         for (size_t k = 0; k < r->sample_count; k++)
             s.bytes += r->samples[k].len;
         s.zones += r->zone_count;
@@ -77,6 +108,8 @@ struct parts {
     struct pd_flag *flags;
     struct pd_namespace_view *namespaces;
     char *bytes;
+    const struct pd_view *with_slots; /* the view; NULL: none of its namespaces has slots */
+    struct buf shown;                 /* scratch of copy_key() */
 };
 
 /* Reserves the next `size` bytes of the block and returns their address. `view` NULL: only counts the bytes. */
@@ -142,6 +175,17 @@ static struct bytes copy_bytes(struct parts *p, struct bytes b)
     return bytes_from(to, b.len);
 }
 
+static struct bytes copy_key(struct parts *p, struct bytes key)
+{
+    struct slots slots = p->with_slots != NULL ? slots_at(p->with_slots, key) : (struct slots){ 0 };
+    if (slots.bits == 0)
+        return copy_bytes(p, key);
+    buf_clear(&p->shown);
+    must_append(&p->shown, bytes_from(key.data, 4));
+    must(slots_shown_key(slots, bytes_from(key.data + 4, key.len - 4), &p->shown));
+    return copy_bytes(p, buf_bytes(&p->shown));
+}
+
 static void copy_store(struct parts *p, const struct pd_store_view *from)
 {
     struct pd_store_view *to = p->stores++;
@@ -164,14 +208,14 @@ static void copy_region(struct parts *p, const struct pd_region_view *from)
     struct pd_region_view *to = p->regions++;
     if (to != from)
         *to = *from;
-    to->start_key = copy_bytes(p, from->start_key);
-    to->end_key = copy_bytes(p, from->end_key);
-    to->middle_key = copy_bytes(p, from->middle_key);
+    to->start_key = copy_key(p, from->start_key);
+    to->end_key = copy_key(p, from->end_key);
+    to->middle_key = copy_key(p, from->middle_key);
     for (size_t i = 0; i < from->peer_count; i++)
         *p->peers++ = from->peers[i];
     to->peers = p->peers - from->peer_count;
     for (size_t i = 0; i < from->sample_count; i++)
-        *p->samples++ = copy_bytes(p, from->samples[i]);
+        *p->samples++ = copy_key(p, from->samples[i]);
     to->samples = p->samples - from->sample_count;
     for (size_t i = 0; i < from->zone_count; i++)
         *p->zones++ =
@@ -194,7 +238,7 @@ static struct view *make_room(struct view *view, size_t size)
 
 err_t script_view_copy(const struct pd_view *from, struct view **ret)
 {
-    struct parts parts;
+    struct parts parts = { 0 };
     const struct sizes sizes = measure(from);
     /* the first lay_out() only computes the size of the block, the second one sets the pointers into it */
     struct view *view = *ret = make_room(*ret, lay_out(NULL, from, &sizes, &parts));
@@ -208,8 +252,11 @@ err_t script_view_copy(const struct pd_view *from, struct view **ret)
     view->pd.namespaces = parts.namespaces;
     view->pd.rules = NULL; /* it belongs to the loop thread */
     view->pd.rules_row = copy_bytes(&parts, from->rules_row);
-    for (size_t i = 0; i < from->namespace_count; i++)
+    for (size_t i = 0; i < from->namespace_count; i++) {
         parts.namespaces[i] = from->namespaces[i];
+        if (from->namespaces[i].mode.slots.bits > 0)
+            parts.with_slots = from;
+    }
     view->peers = parts.peers;
     view->summarized = false;
     for (size_t i = 0; i < from->store_count; i++)
@@ -221,6 +268,7 @@ err_t script_view_copy(const struct pd_view *from, struct view **ret)
         }
         copy_region(&parts, &from->regions[i]);
     }
+    buf_free(&parts.shown);
     return ERR_OK;
 }
 

@@ -397,4 +397,35 @@ TEST(policy_refuses_proposals_with_wrong_fields)
     }
 }
 
+#define KEY(text) bytes_from("\0\0\0" text, 3 + sizeof text - 1)
+
+TEST(keys_of_a_view_begin_with_their_bucket)
+{
+    const struct pd_namespace_view spread[] = { { .id = 2, .mode = mode_parse(BYTES("hash:64")) },
+                                                { .id = 3, .mode = mode_parse(BYTES("hash:64+4")) },
+                                                { .id = 4,
+                                                  .mode = mode_parse(BYTES("assertion:8+1")) } };
+    struct bytes sampled[] = { KEY("\3\0\x43k") };
+    const struct pd_region_view region = { .start_key = KEY("\2\0\x21"),
+                                           .middle_key = KEY("\3\0\x50m"),
+                                           .end_key = KEY("\4\0\6"),
+                                           .samples = sampled,
+                                           .sample_count = 1 };
+    const struct pd_view from = {
+        .regions = &region, .region_count = 1, .namespaces = spread, .namespace_count = 3
+    };
+    struct view *view = NULL;
+    struct buf stored = { 0 };
+    CHECK_EQ(script_view_copy(&from, &view), ERR_OK);
+    const struct pd_region_view *r = script_view_pd(view)->regions;
+    CHECK_BYTES(r->start_key, region.start_key);
+    CHECK_BYTES(r->samples[0], KEY("\3\0\4\x83k"));
+    CHECK_BYTES(r->middle_key, KEY("\3\0\5\x80m"));
+    CHECK_BYTES(r->end_key, KEY("\4\0\3"));
+    CHECK_EQ(script_view_stored_key(view, r->samples[0], &stored), ERR_OK);
+    CHECK_BYTES(buf_bytes(&stored), sampled[0]);
+    buf_free(&stored);
+    script_view_free(view);
+}
+
 TEST_MAIN()
