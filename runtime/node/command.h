@@ -6,8 +6,8 @@
 
 struct node;
 
-/* Runs a command with the rights of the console. `arguments` (a map, or NULL) is taken over. `done` is called once,
- * perhaps before this function returns, and then owns `result`. */
+/* Runs a command with the rights of the console, or of the sender in the argument `who`. `arguments` (a map, or NULL)
+ * is taken over. `done` is called once, perhaps before this function returns, and then owns `result`. */
 void node_command_run(struct node *n, const char *name, struct value *arguments,
                       void (*done)(void *user, err_t rc, const char *error, struct value *result),
                       void *user);

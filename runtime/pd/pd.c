@@ -138,8 +138,9 @@ struct pd *pd_new(struct env *env, struct logger *log, const struct pd_system *s
 
 void pd_set_policy(struct pd *pd, const struct pd_policy *policy)
 {
-    pd->policy = *policy;
-    pd->has_policy = true;
+    pd->has_policy = policy != NULL;
+    if (policy != NULL)
+        pd->policy = *policy;
 }
 
 void pd_stop(struct pd *pd)

@@ -53,7 +53,7 @@ struct pd_config {
  * else that they point to must outlive the result, and so must `env` and `log`. */
 struct pd *pd_new(struct env *env, struct logger *log, const struct pd_system *system,
                   const struct pd_policy *policy, const struct pd_config *config);
-/* Replaces the policy, from the next plan on. */
+/* Replaces the policy, from the next plan on. NULL: the built-in one. */
 void pd_set_policy(struct pd *pd, const struct pd_policy *policy);
 /* Ends the PD session, and prevents new ones. Callers of pd_wait() get ERR_UNAVAILABLE. If a write with their changes
  * is under way, they get its result instead. That write must have ended before pd_close(). */

@@ -133,10 +133,17 @@ void script_direct_call(const struct script_api *api, const char *name, struct v
                         void (*done)(void *user, err_t rc, const char *error, struct value *result),
                         void *user)
 {
-    struct script_call *call = make_call(/* host */ NULL, "console", name, arguments);
+    struct bytes sender = value_get_bytes(arguments, "who", BYTES("console"));
+    struct err e = { 0 };
+    char who[160];
+    snprintf(who, sizeof who, "%.*s", (int)sender.len, (const char *)sender.data);
+    struct script_call *call = make_call(/* host */ NULL, who, name, arguments);
     call->done = done;
     call->user = user;
-    api->call(api->user, call->name, call->arguments, call);
+    if (strcmp(who, "console") != 0 && api->check(api->user, name, call->arguments, &e) != ERR_OK)
+        script_call_reply(call, e.code, e.msg, NULL);
+    else
+        api->call(api->user, call->name, call->arguments, call);
 }
 
 void script_call_reply(struct script_call *call, err_t rc, const char *error, struct value *result)

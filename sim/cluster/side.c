@@ -7,6 +7,7 @@
 
 #include "base/must.h"
 #include "decode/message.h"
+#include "pd/pd.h"
 #include "proto/pdpb.h"
 #include "region/region.h"
 #include "fields/kvrpc.h"
@@ -14,8 +15,8 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = { "batches", "eventual", "assertions",
-                                         "drops",   "settings", "backups" };
+    static const char *const names[] = { "batches",  "eventual", "assertions", "drops",
+                                         "settings", "users",    "rules",      "backups" };
     return names[kind];
 }
 
@@ -50,6 +51,14 @@ bool side_is_refusal(err_t rc)
 unsigned side_random_node(struct side_load *load)
 {
     return (unsigned)prng_below(&load->prng, sim_cluster_config(load->cluster)->nodes);
+}
+
+struct pd *side_find_pd(struct sim_cluster *c, unsigned *node)
+{
+    if (!replicas_find_system_leader(c, node) || sim_world_frozen(sim_cluster_world(c, *node)))
+        return NULL;
+    struct pd *pd = node_pd(sim_cluster_node(c, *node));
+    return pd_is_leader(pd) ? pd : NULL;
 }
 
 static void request_ended(struct net_ask *ask, err_t rc, struct bytes response)
@@ -196,7 +205,8 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
 {
     static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
-                                                  &side_drops,   &side_settings, &side_backups };
+                                                  &side_drops,   &side_settings, &side_users,
+                                                  &side_rules,   &side_backups };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);

@@ -5,6 +5,8 @@
  *   assertions   an assertion is stored once, with one stamp, and queries find it              side_assertions.c
  *   drops        a dropped namespace is served no more, and loses its rows                     side_drops.c
  *   settings     flags of stores, join tokens and revocations are durable                      side_settings.c
+ *   users        every node allows a user what was granted, and nothing else                side_users.c
+ *   rules        hard rules are durable, and no replica moves to a store that they forbid   side_rules.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
@@ -21,6 +23,8 @@ enum side_kind {
     SIDE_ASSERTIONS,
     SIDE_DROPS,
     SIDE_SETTINGS,
+    SIDE_USERS,
+    SIDE_RULES,
     SIDE_BACKUPS,
     SIDE_KINDS
 };

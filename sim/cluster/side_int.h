@@ -44,7 +44,7 @@ struct side_ops {
     void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
-    side_settings, side_backups;
+    side_settings, side_users, side_rules, side_backups;
 
 struct side_load {
     const struct side_ops *ops;
@@ -71,6 +71,8 @@ void side_fail(struct side_load *load, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Returns true if a write with this result was certainly not done. */
 bool side_is_refusal(err_t rc);
 unsigned side_random_node(struct side_load *load);
+/* Returns the placement driver of the PD leader, and sets `node`. NULL: none runs. */
+struct pd *side_find_pd(struct sim_cluster *c, unsigned *node);
 /* Sends a request to a node. Takes ownership of `body`. `done` is called later, and may send further requests. */
 void side_send(struct side_load *load, unsigned node, uint16_t method, struct buf *body,
                size_t item,

@@ -13,7 +13,6 @@
 #include "pd/pd.h"
 #include "pd/revoked.h"
 #include "pd/tokens.h"
-#include "sim_cluster/replicas.h"
 
 enum { SETTINGS_MAX = 200, FLAGS_MAX = 8 };
 
@@ -43,15 +42,6 @@ static struct pd_revocation revocation_of(const struct setting *x)
     struct pd_revocation r = { .time_ms = 1 };
     snprintf(r.name, sizeof r.name, "%s", x->name);
     return r;
-}
-
-/* Returns the placement driver of the PD leader, and sets `node`. NULL: none runs. */
-static struct pd *find_pd(struct sim_cluster *c, unsigned *node)
-{
-    if (!replicas_find_system_leader(c, node) || sim_world_frozen(sim_cluster_world(c, *node)))
-        return NULL;
-    struct pd *pd = node_pd(sim_cluster_node(c, *node));
-    return pd_is_leader(pd) ? pd : NULL;
 }
 
 /* Adds or removes a token or a revocation. Their commands need TLS, so this calls the placement driver as they do. */
@@ -115,7 +105,7 @@ static void act(struct side_load *load)
         x->kind = (enum kind)prng_below(&load->prng, s->flags < FLAGS_MAX ? KINDS : FLAG);
         snprintf(x->name, sizeof x->name, "setting%u", s->count++);
     }
-    struct pd *pd = find_pd(load->cluster, &node);
+    struct pd *pd = side_find_pd(load->cluster, &node);
     if (x->kind == FLAG) {
         start_store_command(s, x);
     } else if (pd != NULL && change(pd, x, s->wanted) == ERR_OK) {
@@ -143,7 +133,8 @@ static void finish(struct side_load *load)
     struct pd *pd;
     unsigned node;
     poll_command(s);
-    for (unsigned tries = 0; (pd = find_pd(load->cluster, &node)) == NULL && tries < 60; tries++)
+    for (unsigned tries = 0; (pd = side_find_pd(load->cluster, &node)) == NULL && tries < 60;
+         tries++)
         sim_cluster_run(load->cluster, SECOND);
     if (pd == NULL)
         side_fail(load, "after all faults ended, there is no PD leader");
