@@ -227,6 +227,16 @@ static bool find_right_neighbour(const struct pd *pd, const struct pd_region_vie
     return r != NULL && bytes_equal(r->view.start_key, left->end_key);
 }
 
+/* A new leader knows nothing of its followers at first. If all are healthy now, that is not to be shown as a fault. */
+static void expect_new_leader(struct pd *pd, const struct pd_region_view *r)
+{
+    bool is_healthy = true;
+    for (size_t i = 0; i < r->peer_count; i++)
+        is_healthy = is_healthy && pd_check_is_caught_up(&r->peers[i]);
+    pd_regions_find(&pd->regions, r->id)->transfer_until =
+        is_healthy ? env_now(pd->env) + PD_REPORTS_MS * MS : 0;
+}
+
 /* Turns a checked proposal into an operator. The store that leads the region gets it in the response to its next
  * heartbeat. */
 static err_t begin_operator(struct pd *pd, const struct pd_proposal *p,
@@ -248,6 +258,8 @@ static err_t begin_operator(struct pd *pd, const struct pd_proposal *p,
         return rc;
     running->origin = *origin;
     pd->stats.operators++;
+    if (p->kind == PD_TRANSFER_LEADER)
+        expect_new_leader(pd, r);
     struct pd_directive *directive = pd_directives_find(&pd->directives, r->id);
     if (directive != NULL)
         directive->last_step = env_now(pd->env);

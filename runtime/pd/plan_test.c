@@ -70,6 +70,31 @@ TEST(pd_reports_a_failed_plan_also_after_a_proposal_of_an_administrator)
     fixture_free(f);
 }
 
+static bool is_starting(struct fixture *f)
+{
+    struct pd_region_view r;
+    CHECK(pd_find_region(f->pd, FIRST_REGION, &r));
+    return r.starting;
+}
+
+TEST(pd_excuses_a_leader_transfer_for_a_moment_if_all_replicas_were_healthy)
+{
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
+    struct err e = { 0 };
+    fixture_run(f, 10 * SECOND);
+    struct pd_proposal to_2 = proposal(f, FIRST_REGION, PD_TRANSFER_LEADER, NO_STORE, 2);
+    CHECK_OK(pd_propose(f->pd, &to_2, "test", &e), e);
+    fixture_run(f, SECOND);
+    CHECK(is_starting(f));
+    f->stores[2].up = false;
+    fixture_run(f, PD_REPORTS_MS * MS);
+    CHECK(!is_starting(f));
+    struct pd_proposal to_1 = proposal(f, FIRST_REGION, PD_TRANSFER_LEADER, NO_STORE, 1);
+    CHECK_OK(pd_propose(f->pd, &to_1, "test", &e), e);
+    CHECK(!is_starting(f));
+    fixture_free(f);
+}
+
 /* A policy whose plan ends when the test calls `done`. */
 struct slow_policy {
     void (*done)(void *user, const struct pd_plan *plan);

@@ -65,7 +65,8 @@ struct pd_region_view {
      * leader */
     uint64_t cooldown_ms;
     bool busy; /* a change is under way, so every proposal but PD_CANCEL is refused */
-    /* A split has made it a moment ago, so it may still elect its first leader, or greet its replicas. */
+    /* A moment ago a split has made it, or its leader was told to hand over while all replicas were healthy. So it may
+     * still elect a leader, or greet its replicas. */
     bool starting;
     bool fenced; /* it is about to be merged into its left neighbour, and accepts no writes */
     /* number of replicas whose rows differed from the leader's at the last comparison */

@@ -549,7 +549,7 @@ struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now)
     uint64_t cooldown_ms = pd_regions_cooldown_ms(r, now), pause_ms = pd_regions_pause_ms(r, now);
     view.cooldown_ms = cooldown_ms > pause_ms ? cooldown_ms : pause_ms;
     view.age_ms = (now - r->created) / MS;
-    view.starting = r->is_split_off && view.age_ms < PD_STARTING_MS;
+    view.starting = (r->is_split_off && view.age_ms < PD_STARTING_MS) || now < r->transfer_until;
     view.report_age_ms = (now - r->last_report) / MS;
     return view;
 }

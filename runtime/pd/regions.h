@@ -36,6 +36,7 @@ struct pd_region {
     uint64_t split_version, split_at;
     /* env_now() from which pd_region_view.age_ms counts */
     uint64_t created;
+    uint64_t transfer_until; /* env_now() until which it is `starting` for a leader transfer */
     bool
         is_split_off; /* a report has added it, not its row, and it has not been split itself since then */
     bool measured; /* its sizes were counted, not estimated */

@@ -20,7 +20,8 @@ unsigned region_health_wanted(const struct pd_region_view *region,
                               const struct region_health_cluster *cluster);
 
 /* Returns true if the replica has not answered yet only because its region is `starting`. It then counts as healthy.
- * That hides no fault: the left half of the split has replicas on the same stores, and knows their state. */
+ * That hides no fault: the left half of a split has replicas on the same stores, and knows their state. Before a leader
+ * transfer all replicas were healthy. */
 bool region_health_is_awaited(const struct pd_region_view *region, const struct pd_peer_view *peer,
                               const struct region_health_cluster *cluster);
 /* Returns true if the region has a replica on `store`, and too few other stores are up to drain that one. */
