@@ -6,6 +6,7 @@
 #include "command_int.h"
 #include "layout.h"
 #pragma GCC diagnostic ignored "-Wmissing-braces"
+#include "proto/backuppb.pb-c.h"
 #include "proto/kvrpc.pb-c.h"
 #include "proto/pdpb.pb-c.h"
 
@@ -22,9 +23,16 @@ static const ProtobufCMessageDescriptor *descriptor_of(enum command_kind kind)
         return &flotilla__kv__cas_delete_request__descriptor;
     case COMMAND_TSO:
         return &flotilla__pd__tso_window__descriptor;
+    case COMMAND_ROW:
+        return &flotilla__backup__restored_row__descriptor;
     default:
         return &flotilla__pd__namespace__descriptor;
     }
+}
+
+static bool has_context(enum command_kind kind)
+{
+    return kind != COMMAND_NAMESPACE && kind != COMMAND_TSO;
 }
 
 static struct bytes as_bytes(ProtobufCBinaryData data)
@@ -53,6 +61,11 @@ static struct command command_of(enum command_kind kind, const ProtobufCMessage 
         const Flotilla__Kv__CasDeleteRequest *m = (const void *)message;
         c.namespace_id = m->namespace_id, c.key = as_bytes(m->key), context = m->context;
         c.expected_version = m->expected_version, c.conditional = m->conditional;
+    } else if (kind == COMMAND_ROW) {
+        const Flotilla__Backup__RestoredRow *m = (const void *)message;
+        c.namespace_id = m->namespace_id, c.key = as_bytes(m->key), c.value = as_bytes(m->value),
+        context = m->context;
+        c.expected_version = m->version, c.deleted = m->deleted, c.fill = m->fill;
     } else if (kind == COMMAND_TSO) {
         c.window_end_ms = ((const Flotilla__Pd__TsoWindow *)(const void *)message)->window_ms;
     } else {
@@ -80,7 +93,8 @@ static bool equal(const struct command *a, const struct command *b)
            a->conf_ver == b->conf_ver && a->epoch_version == b->epoch_version &&
            a->peer_id == b->peer_id && a->client_hlc == b->client_hlc &&
            a->client_id == b->client_id && a->seq == b->seq && a->answered == b->answered &&
-           a->stale_ms == b->stale_ms && a->read_at == b->read_at;
+           a->stale_ms == b->stale_ms && a->read_at == b->read_at && a->deleted == b->deleted &&
+           a->fill == b->fill;
 }
 
 /* Reads a varint of any length, and drops the bits above the 64th. */
@@ -99,7 +113,7 @@ static uint64_t take_any_varint(struct bytes *in)
 static bool is_refused_on_purpose(enum command_kind kind, struct bytes in)
 {
     unsigned contexts = 0, bool_field = 0; /* `bool_field`: number of the field that is a bool */
-    if (kind == COMMAND_CAS)
+    if (kind == COMMAND_CAS || kind == COMMAND_ROW)
         bool_field = 6;
     else if (kind == COMMAND_CAS_DELETE || kind == COMMAND_NAMESPACE)
         bool_field = 4;
@@ -113,8 +127,7 @@ static bool is_refused_on_purpose(enum command_kind kind, struct bytes in)
         }
         in.data += len;
         in.len -= len;
-        /* only requests, the kinds before NAMESPACE, have a context: field 1 */
-        contexts += tag >> 3 == 1 && kind < COMMAND_NAMESPACE; /* tag >> 3 is the field number */
+        contexts += tag >> 3 == 1 && has_context(kind); /* tag >> 3 is the field number */
         if (contexts > 1 || (bool_field != 0 && tag >> 3 == bool_field && wire != 0))
             return true;
     }
@@ -126,7 +139,7 @@ static bool has_unknown(const ProtobufCMessage *message, enum command_kind kind)
 {
     if (message->n_unknown_fields > 0)
         return true;
-    if (kind >= COMMAND_NAMESPACE) /* these kinds have no context */
+    if (!has_context(kind))
         return false;
     /* the struct of every request begins with its context, so any request type can be used here */
     const Flotilla__Kv__RawDeleteRequest *m = (const void *)message;
@@ -195,7 +208,7 @@ static void draw_message(struct prng *prng, struct buf *b, bool in_context)
 {
     for (uint64_t n = prng_below(prng, 8); n > 0; n--) {
         uint64_t id = prng_chance(prng, 1, 12) ? prng_below(prng, 1ull << 33)
-                                               : 1 + prng_below(prng, in_context ? 10 : 6);
+                                               : 1 + prng_below(prng, in_context ? 10 : 7);
         unsigned wire = prng_chance(prng, 1, 10) ? (unsigned)prng_below(prng, 8)
                                                  : draw_usual_wire(prng, id, in_context);
         put_loose_varint(b, prng, id << 3 | wire);
@@ -226,8 +239,9 @@ TEST(agrees_with_protobuf_c_on_drawn_messages)
     struct prng prng;
     prng_seed(&prng, 1);
     unsigned accepted = 0, accepted_by_protobuf_c = 0;
-    for (unsigned i = 0; i < 60000; i++) {
-        enum command_kind kind = (enum command_kind)(1 + i % 5); /* RAW_PUT to NAMESPACE */
+    for (unsigned i = 0; i < 120000; i++) {
+        /* 1 to 5: RAW_PUT to NAMESPACE */
+        enum command_kind kind = i % 6 == 0 ? COMMAND_ROW : (enum command_kind)(i % 6);
         struct buf drawn = { 0 };
         draw_message(&prng, &drawn, /* in_context */ false);
         /* some messages get a damaged byte, and some are cut off */
@@ -247,7 +261,7 @@ TEST(agrees_with_protobuf_c_on_drawn_messages)
         buf_free(&drawn);
     }
     /* the drawn messages include enough valid ones and enough malformed ones */
-    CHECK(accepted > 1000 && accepted_by_protobuf_c > 10000 && accepted_by_protobuf_c < 59000);
+    CHECK(accepted > 1000 && accepted_by_protobuf_c > 20000 && accepted_by_protobuf_c < 118000);
 }
 
 TEST(agrees_with_protobuf_c_on_random_bytes)
