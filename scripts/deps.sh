@@ -14,7 +14,7 @@ build=(
 )
 # For the tests: clang, the linters, busted for the Lua specs, and programs that the tests call.
 test=(
-    expect
+    expect tzdata
     clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem shellcheck
     git curl openssl strace e2fsprogs mount util-linux procps
     dpkg-dev file # for make package
