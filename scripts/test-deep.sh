@@ -3,9 +3,10 @@
 #
 #   scripts/test-deep.sh MINUTES [KIND]...      default: 60 minutes, all kinds
 #
-# KIND is one of `all_kinds`, such as storms. Runs one kind after the other, and again, until the time is over. At the
-# end prints one line with the number of rounds of each kind, and appends it to build/deep-runs.md. After a failure it
-# prints the command that repeats the test, finishes the current pass of the loop, and exits with 1.
+# KIND is one of `all_kinds`, such as storms. Runs one kind after the other, and again, until the time is over; it begins
+# after the builds. At the end prints one line with the number of rounds of each kind, and appends it to
+# build/deep-runs.md. After a failure it prints the command that repeats the test, finishes the current pass of the
+# loop, and exits with 1. It also exits with 1 if no test has run.
 #
 # A void seed of `flotilla sim` proves nothing, because too little happened. It is neither a round nor a failure. But if
 # all storms or all sim-seeds of a pass are void, that kind has failed.
@@ -26,7 +27,6 @@ for kind in $kinds; do
     echo "deep: unknown kind \"$kind\"; the kinds are: ${all_kinds[*]}" >&2
     exit 2
 done
-ends=$((SECONDS + minutes * 60))
 jobs=${JOBS:-$(nproc)}
 logs=build/deep
 mkdir -p $logs
@@ -51,6 +51,7 @@ run_kind() {
     [ $SECONDS -lt $ends ] || return 0
     [[ " $kinds " == *" $kind "* ]] || return 0
     [ -z "${skipped[$kind]:-}" ] || return 0
+    has_work=true
     "$@" >"$logs/$kind.log" 2>&1
     code=$?
     # `flotilla sim` exits with 3 if some seeds are void and none has failed. Its last line has the numbers.
@@ -99,9 +100,12 @@ sums() {
     ' "$logs/$1.all.log"
 }
 
+ends=$((SECONDS + minutes * 60))
 seed=$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')
 echo "deep: $minutes minutes, first seed $seed"
-while [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
+has_work=true # false after a pass that has started nothing: its kinds are skipped, or run only once
+while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
+    has_work=false
     run_kind raft-seeds 200 build/release/bin/raft_sim --seed "$seed" --seeds 200
     run_kind node-seeds 100 build/release/bin/node_node_sim_test --seeds "$seed" 100
     run_kind region-seeds 500 env CHANGE_SEED="$seed" CHANGE_SEEDS=500 build/release/bin/region_region_chaos_test
@@ -145,4 +149,5 @@ done
     printf '| %s | %s | %s | %s | %s |\n' "$(date -u +%F)" "$(git rev-parse --short HEAD)" $((SECONDS / 60)) "${counts%, }" $failed
 } >>build/deep-runs.md
 tail -1 build/deep-runs.md
+((${#rounds[@]} + failed > 0)) || { echo "deep: no test has run" >&2 && exit 1; }
 [ $failed -eq 0 ]

@@ -124,6 +124,17 @@ simulate() {
 by_storm() { simulate --storm "$@"; }
 by_cluster() { simulate --no-shrink "$@"; }
 
+# check_detector DETECTOR ARGUMENT...: exits if it fails without a mutation, because it would then detect every one.
+# search() does the same for each seed of a simulator.
+declare -A checked=()
+check_detector() {
+    local key="$layer $*" result
+    [[ ! $1 =~ storm|cluster && -z ${checked[$key]:-} ]] || return 0
+    result=$("by_$1" "${@:2}")
+    [ $? -eq 1 ] || { echo "mutations: ${result:-the build} fails without a mutation; see $log" >&2 && exit 1; }
+    checked[$key]=yes
+}
+
 # ---- The run --------------------------------------------------------------------------------------------------
 
 tries=()
@@ -155,6 +166,7 @@ for try in "${tries[@]}"; do
     mutation=${words[0]} by=${words[1]} layer=${words[0]%/mutations/*}
     why=$(sed -n '1s/^# //p' "$mutation")
     mapfile -t changed < <(sed -n 's/^file: //p' "$mutation")
+    check_detector "${words[@]:1}"
     luajit tools/mutate.lua "$mutation" "$layer" "$copy/$layer" || exit 1
     result=$("by_$by" "${words[@]:2}")
     status=$?

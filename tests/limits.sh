@@ -146,7 +146,7 @@ node_stop || failed 'the node did not stop cleanly'
 
 case_of 'idle clients'
 if [ "$(ulimit -Hn)" != unlimited ] && [ "$(ulimit -Hn)" -lt 5200 ]; then
-    echo "skipped: 5,000 idle clients need ulimit -n 5200"
+    echo "SKIP: 5,000 idle clients need ulimit -n 5200"
 else
     ulimit -n 5200
     with_files 1024

@@ -244,7 +244,7 @@ TEST(five_thousand_idle_connections_use_little_memory)
     enum { IDLE = 5000 };
     static const char *const options[] = { "limits.connections_max=6000", NULL };
     if (sysconf(_SC_OPEN_MAX) < IDLE + 100) {
-        print_message("skipped: this process may open %ld files alone; raise ulimit -n\n",
+        print_message("SKIP: this process may open %ld files alone; raise ulimit -n\n",
                       sysconf(_SC_OPEN_MAX));
         skip();
     }
