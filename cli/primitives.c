@@ -146,6 +146,7 @@ PRIMITIVE(parse)
     value_set_text(ret, "endpoint", cli->endpoint);
     if (cli->namespace_given)
         value_set_text(ret, "namespace", cli->namespace_name);
+    value_set_text(ret, "format", (const char *[]){ "table", "json", "lua", "raw" }[cli->format]);
     /* scripts read tables in pipes, and raw output, by position */
     value_set_bool(ret, "is_read_by_position",
                    cli->format == CLI_RAW ||

@@ -12,6 +12,8 @@
 -- The counts of replicas and leaders are a second goal (balance.lua). They are balanced only with regions whose load
 -- does not matter, or becomes more even too. So the two goals never undo each other.
 
+local reason = require 'lib.reason'
+
 local load = {
   api = 1,
   name = 'load',
@@ -193,6 +195,22 @@ function load.overloaded(stores, state, now)
   return list
 end
 
+--- Says in words whether a store of a busy region is overloaded; nil if there is nothing of interest.
+---@param stores kv.Stores
+---@param region kv.Region
+---@param store? kv.Standing
+---@return string?
+function load.describe(stores, region, store)
+  local all = stores.load
+  if not all or not store then return nil end
+  local id, leads, reads, writes = tostring(store.id), store.id == region.leader, load.of(stores, region)
+  if writes + (leads and reads or 0) < all.cold then return nil end
+  local known, figures = all.state.over[id], ('it has %.0f operations/s, and the limit is %.0f'):format(store.load, all.limit)
+  if not known then return leads and ('load: store %s is not overloaded: %s'):format(id, figures) or nil end
+  return ('load: store %s has been overloaded for %.0f s: %s; %s'):format(id, (all.now - known.since) / 1000, figures,
+    known.tried and 'no step was found that helps clearly' or 'steps follow if that lasts (load.lasting_ms)')
+end
+
 --- Returns true if the counts of two stores under load differ too little for a step. Once balancing has ended, they may
 --- differ more, so that a region that grows or becomes idle does not start it again.
 ---@param all kv.Load
@@ -219,16 +237,25 @@ function load.why_stays(stores, region, kind, giver, taker)
   local reads, writes = load.of(stores, region)
   local amount = kind == 'move' and writes or reads
   local cold = all.is_active and all.cold or all.cold / 5 -- so that a region near the limit does not move long afterwards
-  if reads + writes > all.hot or all.heirs[region.id] then return 'it is a hot spot' end
+  if reads + writes > all.hot or all.heirs[region.id] then
+    return reason(stores, 'it is a hot spot', 'the region is a hot spot, which moves only to relieve an overloaded store')
+  end
   -- another PD leader would have to learn the load anew
   if region.id == u64(1) and region.leader == giver.id then return 'its leader is the PD leader' end
   if math.max(giver.load, taker and taker.load + amount or 0) < all.least / 2 then return nil end
-  if kind == 'move' and region.leader == giver.id and reads >= cold then return 'its reads would go to any store' end
+  if kind == 'move' and region.leader == giver.id and reads >= cold then
+    return reason(stores, 'its reads would go to any store', 'store %s leads it, and a move would send its reads to any store', giver.id)
+  end
   local margin = all.mean * (all.is_active and all.gain or FAR * all.params.tolerance)
-  local evens_load = not taker or giver.load - amount / giver.share >= taker.load + amount / taker.share + margin
+  if not taker then return nil end
+  local evens_load = giver.load - amount / giver.share >= taker.load + amount / taker.share + margin
   if evens_load then return nil end
-  if amount >= (kind == 'move' and all.small or cold) then return 'its load is needed where it is' end
-  if taker and is_even_enough(all, kind, giver, taker) then return 'the counts are even enough under load' end
+  if amount >= (kind == 'move' and all.small or cold) then
+    return reason(stores, 'its load is needed where it is',
+      'load would be no more even: store %s has %.0f, store %s has %.0f, and %.0f would move',
+      giver.id, giver.load, taker.id, taker.load, amount)
+  end
+  if is_even_enough(all, kind, giver, taker) then return 'the counts are even enough under load' end
 end
 
 --- Returns true if two neighbours have so much load that their merge would disturb its balance.

@@ -137,6 +137,7 @@ local function run(c, name_words)
   if not parsed then return result.code end
   if parsed.help then return cli.print(help.command(c)) end
   cli.command, cli.endpoint, cli.is_read_by_position = c, parsed.endpoint, parsed.is_read_by_position
+  cli.format = parsed.format
   local given, rest = arguments_of(c, parsed)
   if c.run then return c.run(cli, given, rest) end
   return cli.run(c.verb.alias or c.verb.name, given) -- an alias is the older name, which earlier versions know too

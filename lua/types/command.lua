@@ -33,6 +33,8 @@ host = { call = function() end }
 ---@field USAGE integer
 ---@field INTERRUPTED integer
 ---@field endpoint string
+---@field format 'table'|'json'|'lua'|'raw' as -o says
+---@field print fun(text: string)
 ---@field attempt fun(f: function, ...): integer calls `f`, and returns its exit code, also if it has failed
 ---@field connect fun()
 ---@field call fun(verb: string, arguments: table?): any runs a verb on the node

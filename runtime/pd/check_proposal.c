@@ -80,9 +80,12 @@ static err_t check_transfer(const struct pd_view *view, const struct pd_region_v
             "the leader of the region has not received anything from the replica on store %llu "
             "yet: try again soon",
             ID(to));
+    if (!pd_check_is_caught_up(peer) && (!peer->alive || peer->behind >= PD_BEHIND_ALL))
+        return err_set(e, ERR_FAILED_PRECONDITION, "the replica on store %llu is not alive",
+                       ID(to));
     if (!pd_check_is_caught_up(peer))
         return err_set(e, ERR_FAILED_PRECONDITION,
-                       "the replica on store %llu is not alive, or %llu entries behind", ID(to),
+                       "the replica on store %llu is %llu entries behind", ID(to),
                        ID(peer->behind));
     return check_store_is_up(view, to, e);
 }

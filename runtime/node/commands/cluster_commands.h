@@ -18,6 +18,8 @@ MUST_USE err_t node_cluster_key(struct node *n, const struct value *arguments, s
                                 struct err *e);
 /* Sets `ret` to an encoded key in the form that commands show (base/slots.h). */
 void node_cluster_put_key(struct node *n, struct bytes key, struct value *ret);
+/* Sets `v` to the result of region.show. */
+void node_cluster_put_region(struct node *n, struct value *v, const struct pd_region_view *r);
 /* Finds the region that holds an encoded key. ERR_UNAVAILABLE: the PD has no report of it yet. */
 MUST_USE err_t node_cluster_find(struct node *n, struct bytes key, struct pd_region_view *ret,
                                  struct err *e);

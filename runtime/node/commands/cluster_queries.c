@@ -255,7 +255,7 @@ NODE_CLUSTER_COMMAND(regions)
 }
 
 /* Like put_region(), with the fields that only the answer for a single region has. */
-static void put_one_region(struct node *n, struct value *v, const struct pd_region_view *r)
+void node_cluster_put_region(struct node *n, struct value *v, const struct pd_region_view *r)
 {
     put_region(n, v, r);
     value_set_number(v, "read_bytes_per_s", r->read_bytes_per_s);
@@ -288,7 +288,7 @@ NODE_CLUSTER_COMMAND(region)
     (void)durable;
     err_t rc = node_cluster_find_by_id(n, value_get_u64(arguments, "id", REGION_SYSTEM), &r, e);
     if (rc == ERR_OK)
-        put_one_region(n, ret, &r);
+        node_cluster_put_region(n, ret, &r);
     return rc;
 }
 
@@ -344,7 +344,7 @@ NODE_CLUSTER_COMMAND(at)
     if (rc == ERR_OK)
         rc = node_cluster_find(n, buf_bytes(&key), &r, e);
     if (rc == ERR_OK)
-        put_one_region(n, ret, &r);
+        node_cluster_put_region(n, ret, &r);
     buf_free(&key);
     return rc;
 }

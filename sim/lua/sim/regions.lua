@@ -130,6 +130,15 @@ function cluster:split(key, namespace)
   return self:_fail(("a region begins at '%s': not within %d attempts"):format(key, cluster.WAIT_SECONDS))
 end
 
+--- Says why a region is where it is: the result of the verb region.why. print() shows it as `flotilla region why` does.
+---@param region integer|Sim.Region
+---@return table
+function cluster:why(region)
+  local id = type(region) == 'table' and region.id or region
+  local text = self:admin('region.why', { id = id, text = true })
+  return setmetatable(self:admin('region.why', { id = id }), { __tostring = function() return text end })
+end
+
 -- Fails if the placement driver has paused a region because policies send it back and forth.
 function cluster:_raise_pause()
   local paused = self:ask('cluster.overview').paused[1]
