@@ -70,6 +70,17 @@ for name in one two three; do
     [ "$code" = 201 ] || failed "namespace $name: HTTP status $code"
 done
 
+case_of 'it passes on the question why a region is where it is'
+until_says 'policy   the leader of region 1 is the PD leader' "$f" region why 1 --decisions 20
+says 'split 1 at 1:k5'
+run 0 "$f" region why 1 -o json
+out=$(grep -c '"obstacles"' <<<"$out")
+is 3
+run 0 "$f" console --eval 'why(1)'
+says 'votes, and does not lead'
+run 1 "$f" region why 999
+errs 'there is no region 999'
+
 case_of 'nothing is placed on it'
 id=$(gateway_row | cut -f1)
 run 1 "$f" region move 1 1 "$id"

@@ -43,6 +43,11 @@ function night.plan(view, params, state)
   return round:answer()
 end
 
+-- Adds a note to `flotilla region why`.
+function night.why(view, params, _, _, store)
+  if not store and not night.is_now(view.now, params) then return 'replicas are balanced only at night' end
+end
+
 function night.save(state) return state end
 
 function night.init(_, saved) return rounds.state(saved) end

@@ -256,7 +256,7 @@ end
 ---@return table  `changes` and `says` are in the order of `changes` and `rules` of the facts
 return function(policy, view, params, state, facts)
   local region = view:region(facts.region.id) or error('the region has not reported its keys yet', 0)
-  local plan = not facts.plan_error and rounds.last_plan(view)
+  local plan = not facts.plan_error and rounds.last_plan(view, state)
   local trial = plan and try_passes(view, region, plan)
   if plan and trial then add_notes(trial, plan.params) end
   local answer = { notes = trial and trial.notes or {}, changes = {}, says = describe_rules(view, facts.rules),

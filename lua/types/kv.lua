@@ -193,5 +193,6 @@ function view:region(id) end
 ---@field params? table<string, kv.Param>
 --- Returns proposals, and notes for people.
 ---@field plan fun(view: kv.View, params: table, state: table): kv.Proposal[]?, string|string[]|nil
+---@field why? fun(view: kv.View, params: table, state: table, region: kv.Region, store: kv.Store?): string? for `region why`
 ---@field save? fun(state: table): table returns what `init` gets after a reload of the scripts
 ---@field init? fun(params: table, saved: table?, from_version: string?): table returns the state for the first plan

@@ -3,7 +3,7 @@
 local sim = require 'flotilla.sim'
 
 -- scripts/test-deep.sh runs 10 clusters, so 1,000 cases.
-local CLUSTERS, CASES = tonumber(os.getenv 'WHY_CLUSTERS' or 1), 100
+local CLUSTERS, CASES = tonumber(os.getenv 'SEEDS' or 1), 100
 
 local RULES = {
   audit = "return { may_hold = function(store) return not store.flags.audit, 'flag audit' end }",
@@ -121,7 +121,7 @@ describe('region why', function()
   it('names obstacles whose removal ends, without a repeat, in a change that is accepted', function()
     local removed = {}
     for number = 1, CLUSTERS do
-      local seed = (tonumber(os.getenv 'SEED' or '') or 1) * 10 + number
+      local seed = (tonumber(os.getenv 'SEED' or '') or 1) + number - 1
       math.randomseed(seed)
       local count = math.random(4, 7)
       local c = sim.cluster { seed = seed, stores = count, zones = math.random(3, 4), rules = RULES }

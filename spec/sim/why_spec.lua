@@ -64,6 +64,17 @@ describe('region why', function()
     says('flotilla region release', c:why(id).notes)
   end)
 
+  it('names a shared zone, also before new scripts have made a plan', function()
+    start { stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' }, { zone = 'd' }, { zone = 'a' } },
+      rules = { eu = "return { scope = { prefix = 'eu/' }, learners = 1 }" } }
+    c:script('lib/unused.lua', 'return {}')
+    c:ask 'policy.reload'
+    local why = c:why(id)
+    local spare, learner = first_with(why, 'none'), first_with(why, 'learner')
+    assert.equal(learner.id, spare.as_learner.from)
+    says(learner.labels.zone == 'a' and 'no more even' or 'shares zone=a with 1 of the other', spare.as_learner.reasons)
+  end)
+
   it('names slow stores, maintenance, and stores that are down', function()
     start { stores = 3 }
     c:load { prefix = 'eu/', rate = 20, seconds = 30, background = true }
