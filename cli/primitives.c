@@ -3,6 +3,8 @@
  * in this folder wraps the primitives. */
 #include "primitives.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -13,6 +15,7 @@
 #include "base/nearest.h"
 #include "base/units.h"
 #include "local_node.h"
+#include "new_file.h"
 #include "node/command.h"
 #include "password.h"
 #include "progress.h"
@@ -20,6 +23,7 @@
 #include "script/program.h"
 #include "script/shard.h"
 #include "show.h"
+#include "sim_replay/replay.h"
 
 extern const struct embedded_file cli_scripts[];
 extern const size_t cli_scripts_count;
@@ -32,7 +36,8 @@ struct run {
     struct cli_option options[CLI_OPTIONS_MAX + 1];
     struct cli guess; /* the options with which connect_early() has opened cli->db */
     struct progress progress;
-    struct value texts; /* a list that owns the results of text_of() */
+    struct sim_replay *replay; /* NULL: none is open */
+    struct value texts;        /* a list that owns the results of text_of() */
 };
 
 /* Begins the definition of a primitive, which returns an exit code and may fill `ret`. */
@@ -420,6 +425,50 @@ PRIMITIVE(parse_json)
     return CLI_OK;
 }
 
+/* ---- Captures ---- */
+
+PRIMITIVE(read_capture)
+{
+    int code = CLI_OK;
+    value_put_text(ret, "");
+    (void)cli_read_input(r->cli, field(r, in, "file"), /* max */ 1 << 30, &ret->bytes, &code);
+    return code;
+}
+
+/* Only its owner can read the file, because it has keys. */
+PRIMITIVE(write_capture)
+{
+    const char *file = field(r, in, "file");
+    struct bytes text = value_get_bytes(in, "text", BYTES(""));
+    int error = strcmp(file, "-") != 0 ? new_file_write(AT_FDCWD, file, 0600, text)
+                : fwrite(text.data, text.len, 1, r->cli->out) == 1 ? 0
+                                                                   : errno;
+    return error == 0 ? CLI_OK
+                      : cli_fail(r->cli, CLI_FAILED, "could not write %s: %s", file,
+                                 error == EEXIST ? "it exists; remove it, or choose another name"
+                                                 : strerror(error));
+}
+
+PRIMITIVE(open_replay)
+{
+    struct err e = { 0 };
+    sim_replay_close(r->replay);
+    r->replay = NULL;
+    return sim_replay_open(in, &r->replay, &e) == ERR_OK ? CLI_OK
+                                                         : cli_fail(r->cli, CLI_NO, "%s", e.msg);
+}
+
+/* With `status`, a terminal first shows this line instead of the last one. */
+PRIMITIVE(call_replay)
+{
+    struct err e = { 0 };
+    if (value_get(in, "status") != NULL && isatty(fileno(r->cli->err)) == 1)
+        fprintf(r->cli->err, "\r\x1b[K%s", field(r, in, "status"));
+    err_t rc =
+        sim_replay_call(r->replay, field(r, in, "name"), value_get(in, "arguments"), ret, &e);
+    return rc == ERR_OK ? CLI_OK : cli_fail(r->cli, CLI_NO, "%s", e.msg);
+}
+
 /* ---- Running Lua ---- */
 
 /* With the argument `is_quiet`, a primitive prints no error. */
@@ -438,6 +487,10 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "find_namespace", find_namespace },
         { "check_namespace", check_namespace },
         { "create_namespace", create_namespace },
+        { "read_capture", read_capture },
+        { "write_capture", write_capture },
+        { "open_replay", open_replay },
+        { "call_replay", call_replay },
         { "print", print },
         { "fail", fail },
         { "show", show_value },
@@ -481,6 +534,7 @@ int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
                    ? (int)result->number
                    : cli_fail(cli, CLI_FAILED, "%s", e.msg);
     cli->command = NULL;
+    sim_replay_close(r.replay);
     value_free(result);
     value_put_nil(&line);
     value_put_nil(&r.texts);

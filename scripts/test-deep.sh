@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards
-    fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-specs)
+    fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -123,6 +123,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/released_specs.sh all # its seeds are fixed
     run_kind rule-seeds 10 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/combinations_spec.lua
     run_kind why-cases 1000 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/why_random_spec.lua
+    [ -n "${rounds[previews]:-}" ] || run_kind previews 50 env SEEDS=50 busted --run=sim spec/sim/forecast_spec.lua
     run_kind flush-cuts 500 env HUNT_CUTS=500 build/release/bin/storage_engine_rocks_test never_split
     run_kind fuzz-seconds 10 env FUZZ_SEED="$seed" scripts/fuzz.sh 10
     run_kind fuzz-mutants 1 env FUZZ_SEED="$seed" FUZZ_MUTANTS_FACTOR=5 ctest --test-dir build/dev -R '^fuzz\.' -j"$jobs" --output-on-failure

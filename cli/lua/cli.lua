@@ -18,6 +18,8 @@ local function primitive(name, arguments)
   return result.value
 end
 
+cli.primitive = primitive
+
 --- Like string.format, with every argument but numbers as text.
 ---@param format string
 ---@return string

@@ -105,15 +105,29 @@ local function refuse(words, has_node)
   return cli.USAGE
 end
 
+--- Returns all values of an option that may be repeated. The parser has accepted the words, but keeps only the last one.
+---@param name string
+---@param words string[]
+---@return string[]
+local function values_of(name, words)
+  local values = {}
+  for i, word in ipairs(words) do
+    local written, equals, value = word:match '^%-%-([^=]+)(=?)(.*)'
+    if written and name:sub(1, #written) == written then values[#values + 1] = equals == '' and words[i + 1] or value end
+  end
+  return values
+end
+
 --- Returns the arguments and options of a command line by the names of the verb's arguments, and the remaining words.
 ---@param c kv.Command
 ---@param parsed table  the result of the primitive `parse`
+---@param words string[]
 ---@return table, string[]
-local function arguments_of(c, parsed)
+local function arguments_of(c, parsed, words)
   local given = { namespace = c.has_namespace and parsed.namespace or nil }
   for _, field in ipairs(c.fields) do given[field] = table.remove(parsed.words, 1) end
   for _, option in ipairs(c.options) do
-    local text = parsed.options[option.name]
+    local text = option.repeats and values_of(option.name, words) or parsed.options[option.name]
     given[option.field or option.name:gsub('-', '_')] = text and (not option.argument or text)
   end
   for _, argument in ipairs(c.verb and c.verb.args or {}) do
@@ -127,8 +141,9 @@ end
 --- Parses the command line for a command, and runs it.
 ---@param c kv.Command
 ---@param name_words integer
+---@param words string[]
 ---@return integer? exit_code
-local function run(c, name_words)
+local function run(c, name_words, words)
   local result = host.call('parse', {
     name_words = name_words, name = c.name, arguments = c.arguments, options = c.options, least = c.least, most = c.most,
     formats = c.formats, has_namespace = c.has_namespace,
@@ -138,7 +153,7 @@ local function run(c, name_words)
   if parsed.help then return cli.print(help.command(c)) end
   cli.command, cli.endpoint, cli.is_read_by_position = c, parsed.endpoint, parsed.is_read_by_position
   cli.format = parsed.format
-  local given, rest = arguments_of(c, parsed)
+  local given, rest = arguments_of(c, parsed, words)
   if c.run then return c.run(cli, given, rest) end
   return cli.run(c.verb.alias or c.verb.name, given) -- an alias is the older name, which earlier versions know too
 end
@@ -157,7 +172,7 @@ local function dispatch(words, wants_help)
   local is_group_help = (words[2] == '--help' or words[2] == '-h') and not commands.find(words[1])
   local has_node = not named_by(words) and commands.add_from_node(words, is_group_help or looks_like_mistake(words))
   local c, name_words = named_by(words)
-  if c then return run(commands.in_full(c), name_words) end
+  if c then return run(commands.in_full(c), name_words, words) end
   if is_group_help and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
   return refuse(words, has_node)
 end

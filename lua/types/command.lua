@@ -9,6 +9,7 @@ host = { call = function() end }
 ---@field doc string
 ---@field argument? string its placeholder in the help; nil: the option is a flag
 ---@field letter? string
+---@field repeats? boolean it may be given several times; `run` gets a list
 ---@field field? string the argument of the verb that it sets; default: the name, with _ for -
 
 ---@class kv.Command how a shipped verb appears in the command line. What is left out is derived from the verb

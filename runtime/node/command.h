@@ -5,6 +5,8 @@
 #include "base/value.h"
 
 struct node;
+struct pd;
+struct script_host;
 
 /* Runs a command with the rights of the console, or of the sender in the argument `who`. `arguments` (a map, or NULL)
  * is taken over. `done` is called once, perhaps before this function returns, and then owns `result`. */
@@ -14,3 +16,8 @@ void node_command_run(struct node *n, const char *name, struct value *arguments,
 /* Returns a map from the name of each command to a list of rights, one of which it needs. An empty list: every user may
  * run it. The caller frees the result. */
 struct value *node_command_rights(void);
+/* Runs a command that needs only a PD leader and its scripts, for the replay of a capture. Fills `ret`, and does not
+ * wait for the change. ERR_UNIMPLEMENTED: the command needs more. */
+MUST_USE err_t node_command_without_node(struct pd *pd, struct script_host *scripts,
+                                         const char *name, const struct value *arguments,
+                                         struct value *ret, struct err *e);

@@ -235,7 +235,7 @@ static err_t check_move(const struct pd_view *view, const struct pd_region_view 
                        : check_majority(r, from, /* to */ 0, e);
     if (rc == ERR_OK && to == 0 && !p->forced)
         rc = check_voter_count(view, r, from, config, e);
-    return rc == ERR_OK ? check_quota(view, from, to, e) : rc;
+    return rc == ERR_OK && !config->has_no_quota ? check_quota(view, from, to, e) : rc;
 }
 
 /* ---- Steps of a directive ------------------------------------------------------------------ */

@@ -145,7 +145,7 @@ static void handle_report(struct pd *pd, const struct pd_report *report, struct 
 /* Removes from a report the middle key and the sampled keys at which the region cannot be split, so that policies do
  * not propose them again and again. For example, a shard of assertions must stay in one region, so a region that
  * has only one shard cannot be split at any key. */
-static void drop_invalid_split_keys(struct pd *pd, struct pd_report *report)
+void pd_drop_invalid_split_keys(struct pd *pd, struct pd_report *report)
 {
     struct pd_region_view *r = &report->region;
     size_t count = 0;
@@ -172,7 +172,7 @@ static void handle_reports(struct pd *pd, uint64_t store, struct bytes heartbeat
                          "store %llu claims to lead region %llu, but has no replica of it",
                          ID(store), ID(report.region.id));
         if (rc == ERR_OK) {
-            drop_invalid_split_keys(pd, &report);
+            pd_drop_invalid_split_keys(pd, &report);
             handle_report(pd, &report, response);
         } else {
             logger_warn(pd->log, "a malformed region report was skipped",

@@ -155,6 +155,8 @@ uint32_t pd_version_to_require(const struct pd *pd, uint64_t store);
 /* handle_heartbeat.c: ends the region's operator if it is done, stale or has timed out, and the region's directive if
  * it is done. Call this when the region, its operator or its directive has changed. */
 void pd_update_progress(struct pd *pd, const struct pd_region *r);
+/* Removes from a report the middle key and the samples at which its region cannot be split. */
+void pd_drop_invalid_split_keys(struct pd *pd, struct pd_report *report);
 
 /* fill_response.c: appends the response to a heartbeat of `store`. `cursor`: the metadata that this store has received
  * already. */

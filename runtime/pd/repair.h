@@ -21,6 +21,7 @@ struct pd_repair_config {
     double free_min;
     /* true: the built-in policy runs only because the scripts have failed, and must not remove surplus voters */
     bool fallback;
+    bool has_no_quota; /* any number of replicas may move at a time; only in a replay (replay.h) */
 };
 
 /* Returns how many voters the region should have. */

@@ -722,7 +722,7 @@ static struct value *describe_bundle(const struct script_host *host)
 
 /* Returns the result of the request policy.export: a list of { name, text } for the files in lua_dir. The list is empty
  * if the embedded scripts run. */
-static struct value *export_files(const struct script_host *host)
+struct value *script_host_files(const struct script_host *host)
 {
     struct value *list = value_new(VALUE_LIST);
     script_sources_export(host->active->sources, list);
@@ -747,7 +747,7 @@ bool script_host_handle_call(struct script_host *host, const char *name,
     if (strcmp(name, "policy.list") == 0)
         script_call_reply(call, ERR_OK, NULL, describe_bundle(host));
     else if (strcmp(name, "policy.export") == 0)
-        script_call_reply(call, ERR_OK, NULL, export_files(host));
+        script_call_reply(call, ERR_OK, NULL, script_host_files(host));
     else if (strcmp(name, "policy.reload") == 0)
         script_reload(host, reply_to_reload, call);
     else

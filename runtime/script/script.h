@@ -170,6 +170,8 @@ struct script_stats {
  * no rules. SCRIPT_RULES_UNKNOWN: the user's scripts cannot be loaded, or `host` is NULL. */
 enum { SCRIPT_RULES_UNKNOWN = 1 };
 uint64_t script_host_rules_digest(const struct script_host *host);
+/* Returns the result of the request policy.export. The caller frees it. */
+struct value *script_host_files(const struct script_host *host);
 void script_host_stats(const struct script_host *host, struct script_stats *ret);
 /* Returns true if the text can be a field name in a Lua table without quotes. */
 bool script_is_name(struct bytes text);

@@ -18,6 +18,7 @@
 #include "load.h"
 #include "node/node.h"
 #include "pd/pd.h"
+#include "replay.h"
 #include "script/script.h"
 #include "net/zone.h"
 #include "sim_cluster/cluster.h"
@@ -61,14 +62,6 @@ static uint64_t duration_argument(lua_State *L, int at)
     double seconds = luaL_checknumber(L, at);
     luaL_argcheck(L, seconds >= 0 && seconds <= 1e7, at, "expected seconds from 0 to 1e7");
     return (uint64_t)(seconds * (double)SECOND);
-}
-
-static int push_error(lua_State *L, err_t rc, const char *why)
-{
-    lua_pushnil(L);
-    lua_pushstring(L, err_name(rc));
-    lua_pushstring(L, why);
-    return 3;
 }
 
 /* ---- Time ----------------------------------------------------------------------------------- */
@@ -226,7 +219,7 @@ static int l_write(lua_State *L)
     err_t rc =
         sim_cluster_write_file(self->c, node_argument(L, 2), path, bytes_from(text, len), &e);
     lua_pushboolean(L, 1);
-    return rc == ERR_OK ? 1 : push_error(L, rc, e.msg);
+    return rc == ERR_OK ? 1 : values_push_error(L, rc, e.msg);
 }
 
 /* remove(node, path) -> true: removes a file from the node's disk, if it is there. */
@@ -236,7 +229,7 @@ static int l_remove(lua_State *L)
     struct err e = { 0 };
     err_t rc = sim_cluster_remove_file(self->c, node_argument(L, 2), luaL_checkstring(L, 3), &e);
     lua_pushboolean(L, 1);
-    return rc == ERR_OK || rc == ERR_NOT_FOUND ? 1 : push_error(L, rc, e.msg);
+    return rc == ERR_OK || rc == ERR_NOT_FOUND ? 1 : values_push_error(L, rc, e.msg);
 }
 
 /* slow(node, seconds): every sync of the node's disk takes so much longer. */
@@ -265,7 +258,7 @@ static int l_start(lua_State *L)
     sim_cluster_allow_restart(self->c, node);
     err_t rc = sim_cluster_start(self->c, node, &e);
     lua_pushboolean(L, 1);
-    return rc == ERR_OK ? 1 : push_error(L, rc, e.msg);
+    return rc == ERR_OK ? 1 : values_push_error(L, rc, e.msg);
 }
 
 /* kill(node): power cut; the node stays down. */
@@ -302,7 +295,7 @@ static int l_store(lua_State *L)
     struct lua_cluster *self = check_cluster(L);
     unsigned node = node_argument(L, 2);
     if (!sim_cluster_is_up(self->c, node))
-        return push_error(L, ERR_UNAVAILABLE, sim_cluster_start_error(self->c, node));
+        return values_push_error(L, ERR_UNAVAILABLE, sim_cluster_start_error(self->c, node));
     lua_pushnumber(L,
                    (double)storage_ident(node_storage(sim_cluster_node(self->c, node)))->store_id);
     return 1;
@@ -371,7 +364,7 @@ static int l_call(lua_State *L)
     const char *name = luaL_checkstring(L, 3);
     struct node *n = sim_cluster_node(self->c, node);
     if (n == NULL || node_scripts(n) == NULL)
-        return push_error(L, ERR_UNAVAILABLE, "the node is down");
+        return values_push_error(L, ERR_UNAVAILABLE, "the node is down");
     lua_settop(L, 4);
     struct value *arguments = values_read(L, 4);
     if (arguments == NULL || (arguments->kind != VALUE_MAP && arguments->kind != VALUE_NIL)) {
@@ -387,12 +380,12 @@ static int l_call(lua_State *L)
         sim_cluster_run(self->c, 10 * MS);
     call->abandoned = !call->done;
     if (call->abandoned)
-        return push_error(L, ERR_DEADLINE_EXCEEDED, "there was no response within 30 s");
+        return values_push_error(L, ERR_DEADLINE_EXCEEDED, "there was no response within 30 s");
     int results = 1;
     if (call->rc == ERR_OK)
         values_push(L, call->result);
     else
-        results = push_error(L, call->rc, call->error);
+        results = values_push_error(L, call->rc, call->error);
     pending_call_free(call);
     return results;
 }
@@ -431,7 +424,7 @@ static int l_op(lua_State *L)
     while (!request.done) /* the operation ends at its timeout at the latest */
         sim_cluster_run(self->c, MS);
     if (request.op.outcome != SIM_CLIENT_DONE)
-        return push_error(
+        return values_push_error(
             L, request.op.outcome == SIM_CLIENT_NOT_DONE ? ERR_UNAVAILABLE : ERR_UNDETERMINED,
             err_name((err_t)request.op.code));
     if (kind_of[kind] == SIM_CLIENT_GET && request.op.found)
@@ -629,6 +622,8 @@ int luaopen_flotilla_simcore(lua_State *L)
     lua_newtable(L);
     lua_pushcfunction(L, l_new);
     lua_setfield(L, -2, "new");
+    lua_pushcfunction(L, replay_new);
+    lua_setfield(L, -2, "replay");
     lua_pushcfunction(L, l_scripts);
     lua_setfield(L, -2, "scripts");
     lua_pushinteger(L, SIM_CLUSTER_NODES_MAX);

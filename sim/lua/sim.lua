@@ -24,6 +24,7 @@ local core = require 'flotilla.simcore'
 local cluster = require 'flotilla.sim.cluster'
 local describe_on_failure = require 'flotilla.sim.busted'
 local folder = require 'flotilla.sim.folder'
+local open_capture = require 'flotilla.sim.captured'
 local tables = require 'flotilla.sim.tables'
 
 for _, subject in ipairs { 'time', 'stores', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe' } do
@@ -39,6 +40,7 @@ local sim = {}
 ---@field seed? integer                 default: $SEED, else 1; the same seed and calls give the same cluster, to the last event
 ---@field stores? integer|Sim.Store[]   default: 3
 ---@field zones? integer                default: 3; if `stores` is a number, they are distributed over the zones a, b, ...
+---@field capture? string               a file of `flotilla policy capture`: its stores, regions, load, scripts and parameters
 ---@field policies? string              a folder like a node's lua_dir; what it lacks comes from the shipped scripts
 ---@field policy? string                a file that replaces pd.lua
 ---@field rules? table                  files for rules/: a list of paths, or name -> Lua text
@@ -48,7 +50,7 @@ local sim = {}
 ---@field log? string                   'info', 'warn', ...: writes the nodes' logs to standard error
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
-  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string' }
+  rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
 local function default_seed()
@@ -108,6 +110,11 @@ function sim.cluster(options)
     clock_offset = seconds_of_day(o.time_of_day or '00:00'),
     nodes = {}, count = 0, sync_ms = {}, recorded = {}, by_id = {}, fresh = 0, failures = {}, seen = {},
   }, cluster)
+  if o.capture then
+    open_capture(self, o)
+    describe_on_failure(self)
+    return self
+  end
   -- all nodes exist from the start, and are down; those after the founders join when c:add() starts them
   self.core = core.new(self.seed, core.nodes_max, core.nodes_max - math.min(#stores, FOUNDERS), o.log)
   local now, wall = self.core:now()

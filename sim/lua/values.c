@@ -56,6 +56,14 @@ void values_push(lua_State *L, const struct value *v)
     }
 }
 
+int values_push_error(lua_State *L, err_t rc, const char *why)
+{
+    lua_pushnil(L);
+    lua_pushstring(L, err_name(rc));
+    lua_pushstring(L, why);
+    return 3;
+}
+
 /* ---- From Lua ------------------------------------------------------------------------------- */
 
 static bool read_value(lua_State *L, int at, unsigned depth, struct value *ret);

@@ -12,3 +12,5 @@ void values_push(lua_State *L, const struct value *v);
  * a map. Returns NULL if the value contains anything else, such as a function, or is nested too deeply. The caller
  * frees the result. */
 struct value *values_read(lua_State *L, int at);
+/* Pushes the results of a function that has failed: nil, code and text. Returns their number. */
+int values_push_error(lua_State *L, err_t rc, const char *why);

@@ -8,6 +8,7 @@
 #include "base/must.h"
 #include "decode/message.h"
 #include "node_int.h"
+#include "pd/align.h"
 #include "pd/version.h"
 #include "proto/pdpb.h"
 
@@ -94,41 +95,20 @@ err_t node_pd_service_check_version(void *user, uint32_t version, struct err *e)
                    "the others yet: try again soon");
 }
 
-enum { SLOT_PREFIX = 4 + SLOTS_NUMBER_SIZE }; /* bytes of a key's namespace and slot */
-
-static struct bytes start_of_slot(uint32_t ns, uint32_t slot, uint8_t room[SLOT_PREFIX])
+static bool region_has_key(void *user, struct bytes region_start, struct bytes key)
 {
-    return slots_encode_key(ns, slot, BYTES(""), room);
+    struct node *n = user;
+    struct kv_route route;
+    return node_routes_find(n->routes, key, &route) && bytes_equal(route.start, region_start);
 }
 
-/* Moves a split key to the start of a bucket, if its namespace has buckets. A region that has only one bucket is split
- * inside it. The rows of an assertion, and keys for which a shard function returns the same text, must stay in one
- * region, and they lie anywhere in their slot. Other hash namespaces have no such rows, and are split at the key. */
 static void align_split(void *user, struct bytes region_start, struct buf *key)
 {
     struct node *n = user;
-    uint8_t room[SLOT_PREFIX];
-    struct kv_route route;
     const struct storage_namespace *ns =
-        key->len > SLOT_PREFIX ? storage_namespace_by_id(n->store, load_u32_be(key->data)) : NULL;
-    if (ns == NULL || !mode_kind_has_buckets(ns->mode.kind))
-        return;
-    struct slots slots = ns->mode.slots;
-    /* the key's slot, and the slots [first, next) of its bucket */
-    uint32_t slot = load_u16_be(key->data + 4), first = slot >> slots.bits << slots.bits,
-             next = first + (1u << slots.bits);
-    if (bytes_compare(start_of_slot(ns->id, first, room), region_start) > 0)
-        slot = first;
-    else if (next < slots_count(slots) &&
-             node_routes_find(n->routes, start_of_slot(ns->id, next, room), &route) &&
-             bytes_equal(route.start, region_start))
-        slot = next; /* the region begins in this bucket, and has the next one too */
-    else if (ns->mode.kind == MODE_HASH && ns->function.len == 0 &&
-             pd_version_with_gateways(n->pd) >= PD_VERSION_DIVIDED_BUCKETS)
-        return;
-    else if (slot + 1 < next && bytes_compare(start_of_slot(ns->id, slot, room), region_start) <= 0)
-        slot++; /* the region has no slot before this one */
-    key->len = start_of_slot(ns->id, slot, key->data).len;
+        key->len >= 4 ? storage_namespace_by_id(n->store, load_u32_be(key->data)) : NULL;
+    if (ns != NULL)
+        pd_align_split(n->pd, ns, region_start, key, region_has_key, n);
 }
 
 /* Calls `add` for each store that was removed from the cluster, as far as this node knows. */

@@ -42,7 +42,7 @@ static struct buf convert_key(struct node *n, struct bytes key,
     struct buf result = { 0 };
     struct bytes id = { 0 };
     const struct storage_namespace *ns =
-        take_bytes(&key, 4, &id)
+        take_bytes(&key, 4, &id) && n->pd_client != NULL /* a replay has none */
             ? node_pd_client_namespace_by_id(n->pd_client, load_u32_be(id.data))
             : NULL;
     must_append(&result, id);

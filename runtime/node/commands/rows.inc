@@ -67,6 +67,7 @@ COMMAND("region.transfer",    ON_PD_UNTIL_DONE, answer,   node_cluster_transfer,
 COMMAND("region.move",        ON_PD,            answer,   node_cluster_move,            OPERATE,   ALWAYS,      ONCE)
 COMMAND("region.cancel",      ON_PD,            answer,   node_cluster_cancel,          OPERATE,   ALWAYS,      ONCE)
 COMMAND("region.release",     ON_PD,            answer,   node_cluster_release,         OPERATE,   ALWAYS,      AGAIN)
+COMMAND("policy.capture",     ON_PD,            answer,   node_cluster_capture,         POLICY,    NEVER,       AGAIN)
 COMMAND("catalog.show",       ON_PD,            answer,   node_cluster_catalog,         INSIGHT,   NEVER,       AGAIN)
 
 /* policies */

@@ -12,6 +12,8 @@ local function read(path)
   return text or error('cannot read ' .. (why or path .. ': it is not a file'), 0)
 end
 
+folder.read = read
+
 -- Adds the .lua files of `dir` and its subfolders to `files`, with `prefix` before their names. Like a node, it skips
 -- names that begin with a dot, and the folder spec/.
 local function read_all(dir, prefix, files)

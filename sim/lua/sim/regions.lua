@@ -61,10 +61,15 @@ function cluster:regions(prefix, namespace)
   local wanted = (prefix or namespace) and encode(self, prefix, namespace) or ''
   local zones, some = {}, {}
   for _, store in ipairs(self:ask 'store.list') do zones[store.id] = store.labels.zone end
-  for _, region in ipairs(self:ask('region.list', { limit = 10000 })) do
-    if overlaps(region, wanted) then some[#some + 1] = region end
-    for _, peer in ipairs(region.peers) do peer.zone = zones[peer.store] end
-  end
+  local after
+  repeat
+    local page = self:ask('region.list', { limit = 10000, after = after })
+    for _, region in ipairs(page) do
+      if overlaps(region, wanted) then some[#some + 1] = region end
+      for _, peer in ipairs(region.peers) do peer.zone = zones[peer.store] end
+    end
+    after = page[1] and page[#page].end_key and page[#page].start_key
+  until not after
   return some
 end
 
@@ -124,7 +129,7 @@ function cluster:split(key, namespace)
     local ok, result = pcall(self.ask, self, 'region.split', { key = key, namespace = namespace })
     self:copy_decisions(--[[ limit ]] 8)
     if ok and result.new_region then return self:ask('region.show', { id = result.new_region }) end
-    if not ok and result:find 'INVALID_ARGUMENT' then error(result, 2) end
+    if not ok and (result:find 'INVALID_ARGUMENT' or result:find 'UNIMPLEMENTED') then error(result, 2) end
     self:run(1)
   end
   return self:_fail(("a region begins at '%s': not within %d attempts"):format(key, cluster.WAIT_SECONDS))
@@ -139,9 +144,11 @@ function cluster:why(region)
   return setmetatable(self:admin('region.why', { id = id }), { __tostring = function() return text end })
 end
 
+function cluster:_paused() return self:ask('cluster.overview').paused end
+
 -- Fails if the placement driver has paused a region because policies send it back and forth.
 function cluster:_raise_pause()
-  local paused = self:ask('cluster.overview').paused[1]
+  local paused = self:_paused()[1]
   if paused then self:_fail(('region %d goes back and forth: %s'):format(paused.id, paused.why)) end
 end
 

@@ -11,7 +11,7 @@ local cluster = require 'flotilla.sim.cluster'
 ---@field labels? table<string, string>   any labels: { area = 'eu' }
 ---@field capacity? number                of its disk, in bytes; default: 1 TiB
 
-local STORE = { zone = 'string or number', host = 'string or number', labels = 'table', capacity = 'number' }
+cluster.STORE_OPTIONS = { zone = 'string or number', host = 'string or number', labels = 'table', capacity = 'number' }
 
 local function node_of(self, store)
   return self.nodes[store] or error(('there is no store %s'):format(tostring(store)), 3)
@@ -56,7 +56,7 @@ end
 
 -- Configures and starts the next node, and returns its number. `join`: addresses of stores; nil for a founder.
 function cluster:_start_new_node(store, join)
-  tables.check_options('a store', store, STORE)
+  tables.check_options('a store', store, cluster.STORE_OPTIONS)
   if self.count == core.nodes_max then error(('a cluster has at most %d stores'):format(core.nodes_max), 0) end
   local node = self.count + 1
   self.count = node

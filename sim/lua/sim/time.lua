@@ -3,10 +3,10 @@
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
 
-local STEP = 1           -- seconds after which c:wait() checks its condition again, and c:run() copies new decisions
-local QUIET_MIN = 30     -- seconds without a proposal that c:settle() needs at least
-local QUIET_MARGIN = 10  -- two plans
-local SETTLE_LIMIT = 600 -- seconds
+local replay = assert(loadstring(require('flotilla.simcore').scripts()['lib/replay.lua'], '@lib/replay.lua'))()
+
+local STEP = 1             -- seconds after which c:wait() checks its condition again, and c:run() copies new decisions
+cluster.settle_limit = 600 -- seconds
 
 ---@return number seconds  since the cluster started
 function cluster:now() return (self.core:now()) end
@@ -41,17 +41,13 @@ function cluster:wait(condition, seconds, what)
   end
 end
 
--- Returns after how many seconds without a proposal the running policies have nothing left to do. They hold a proposal
--- back while its region cools down and then until its cause has lasted, while a new region settles, and until a slow
--- store has been well for a while. The hour before a merge is not waited for.
-local function quiet_seconds(self)
-  local cooldown_ms, lasting_ms, other_ms = 0, 0, 0
-  for _, policy in ipairs(self:_request('policy.list').policies) do
-    local function ms(name) return tonumber(policy.params[name]) or 0 end
-    if policy.kind == 'placement' then cooldown_ms = math.max(ms 'cooldown_ms', ms 'rest_ms') end
-    lasting_ms, other_ms = math.max(lasting_ms, ms 'lasting_ms'), math.max(other_ms, ms 'settle_ms', ms 'well_ms')
-  end
-  return math.max(QUIET_MIN, math.max(cooldown_ms + lasting_ms, other_ms) / 1000 + QUIET_MARGIN)
+--- Writes what `flotilla policy capture` would write for this cluster.
+---@param path string
+function cluster:capture(path)
+  local text = replay.capture(function(...) return self:_request(...) end, function(ms) self:run(ms / 1000) end)
+  local file = assert(io.open(path, 'wb'))
+  assert(file:write(text))
+  assert(file:close())
 end
 
 -- Returns what keeps the cluster from being settled, or nil.
@@ -69,8 +65,8 @@ end
 ---@param seconds? number  it raises an error unless the quiet begins within this time; default: 600
 function cluster:settle(quiet, seconds)
   self:assert_policy_works()
-  quiet = quiet or quiet_seconds(self)
-  seconds = (seconds or SETTLE_LIMIT) + quiet
+  quiet = quiet or replay.delays(self:_request('policy.list').policies) / 1000
+  seconds = (seconds or self.settle_limit) + quiet
   local began = self:now()
   local missing = unsettled(self, began, quiet)
   while missing do

@@ -1,0 +1,254 @@
+-- Runs a captured cluster until it comes to rest, and reports what has happened. `call` sends the requests of
+-- sim/replay/README.md.
+
+local replay = require 'lib.replay'
+
+local forecast = {}
+
+local STEP_MS = 1000
+local LIMIT_MS = 24 * 3600000
+local STALLED_MS = 3600000 -- for so long proposals may be accepted without a change that is completed
+local REPEATS_MAX = 10     -- of the very same change
+local CHANGES_IN_FULL = 100 -- after so many, a large cluster hurries
+local REGIONS_PER_PACE, PACE_MAX = 200, 50
+-- The parameters that only limit how much happens at a time, and by which part of the pace they grow.
+local RATES = { proposals_max = 1, moves_max = 1, traffic_max = 1, merges_max = 1, regions_per_pass = 1 / 8 }
+local RATE_MAX = 1000
+local STEPS = { add = true, swap = true, remove = true }
+local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits', merge = 'merges' }
+
+---@alias kv.ReplayCall fun(name: string, arguments: table?, moves: integer?): any  `moves`: so far, to show the progress
+
+---@class kv.WhatIf
+---@field lose? any[] ids of stores
+---@field drain? any[]
+---@field add? table<string, string>[] the labels of each new store
+
+---@class kv.Forecast
+---@field ok boolean there are no problems
+---@field at_rest boolean false: the counts are those until the first problem
+---@field moves integer replicas that are moved, added or removed
+---@field bytes number to copy
+---@field transfers integer
+---@field splits integer
+---@field merges integer
+---@field reasons { moves: integer, example: string }[] the most frequent first
+---@field stores { id: any, labels: table, state: string, before: table?, after: table }[]
+---@field problems { kind: string, text: string }[]
+---@field warnings string[]
+
+---@param n number
+---@return string
+local function regions(n) return n == 1 and '1 region' or ('%d regions'):format(n) end
+
+---@param report kv.Forecast
+---@param kind string
+---@param format string
+local function add_problem(report, kind, format, ...) table.insert(report.problems, { kind = kind, text = format:format(...) }) end
+
+--- Returns the rows of store.list, with `up` and `bytes`.
+---@param call kv.ReplayCall
+---@return table[]
+local function list_stores(call)
+  local stores = call 'store.list'
+  for i, ideal in ipairs(call('replay.describe').stores) do stores[i].up, stores[i].bytes = ideal.up, ideal.bytes end
+  return stores
+end
+
+--- Loses, drains and adds stores. Those that are down count as lost. A new one gets the median of the capacities.
+---@param call kv.ReplayCall
+---@param what_if kv.WhatIf
+---@param stores table[]
+---@param down_ms number
+local function assume(call, what_if, stores, down_ms)
+  local function lose(id) call('replay.change_store', { id = id, up = false, silent_ms = math.ceil(math.max(down_ms, 60000)) }) end
+  local capacities = {}
+  for _, store in ipairs(stores) do
+    if store.up then capacities[#capacities + 1] = store.capacity_bytes else lose(store.id) end
+  end
+  table.sort(capacities)
+  local capacity = capacities[math.ceil(#capacities / 2)]
+  for _, labels in ipairs(what_if.add or {}) do
+    call('replay.add_store', { labels = labels, capacity_bytes = capacity, available_bytes = capacity })
+  end
+  for _, id in ipairs(what_if.lose or {}) do lose(id) end
+  for _, id in ipairs(what_if.drain or {}) do call('store.drain', { id = id }) end
+end
+
+--- Counts a change, and returns how often the very same one was made. Reasons that differ only in numbers count as one.
+---@param report kv.Forecast
+---@param seen { reasons: table, changes: table }
+---@param change table
+---@return integer
+local function count(report, seen, change)
+  report[COUNTS[change.kind]] = report[COUNTS[change.kind]] + 1
+  if change.kind == 'move' then
+    local shape = change.reason:match('^[^;]*'):gsub('%d[%d.]*', '0')
+    if not seen.reasons[shape] then
+      seen.reasons[shape] = { moves = 0, example = change.reason }
+      table.insert(report.reasons, seen.reasons[shape])
+    end
+    seen.reasons[shape].moves = seen.reasons[shape].moves + 1
+    report.bytes = report.bytes + (change.to and change.bytes or 0)
+  end
+  local key = table.concat({ change.kind, tostring(change.region), tostring(change.from), tostring(change.to), change.end_key }, ' ')
+  seen.changes[key] = (seen.changes[key] or 0) + 1
+  return seen.changes[key]
+end
+
+--- Names the last two changes of a region, with their reasons.
+---@param call kv.ReplayCall
+---@param region any  nil: the one that has changed last
+---@return string
+local function last_changes(call, region)
+  local texts = {}
+  for _, decision in ipairs(call 'policy.decisions') do
+    for _, p in ipairs(decision.proposals) do
+      if p.accepted and not STEPS[p.kind] and p.region == (region or p.region) and #texts < 2 then
+        region = p.region
+        table.insert(texts, 1, ('%s (%s)'):format(p.kind, p.reason))
+      end
+    end
+  end
+  return ('region %s: %s'):format(tostring(region), table.concat(texts, ', and then '))
+end
+
+--- Returns the first line of the error of the newest plan that has failed.
+---@param call kv.ReplayCall
+---@return string?
+local function plan_error(call)
+  for _, decision in ipairs(call 'policy.decisions') do
+    if not decision.ok then return (decision.error:match '^[^\n]*') end
+  end
+end
+
+--- Lets each plan do as much as several, in proportion to the size of the cluster. At four moves a plan, a large
+--- cluster would need thousands of them.
+---@param call kv.ReplayCall
+local function hurry(call)
+  local pace, params = math.min(call('replay.describe').regions / REGIONS_PER_PACE, PACE_MAX), {}
+  if pace < 2 then return end
+  for _, policy in ipairs(call('policy.list').policies) do
+    local raised = {}
+    for name, part in pairs(RATES) do
+      local value = tonumber(policy.params[name])
+      raised[name] = value and math.max(value, math.min(math.floor(value * pace * part), RATE_MAX))
+    end
+    params[policy.file:gsub('%.lua$', '')] = next(raised) and raised
+  end
+  call('replay.hurry', { pace = pace, params = params })
+end
+
+--- Advances time until nothing was accepted for `quiet_ms`, or until a problem shows that this will not happen.
+---@param call kv.ReplayCall
+---@param report kv.Forecast
+---@param quiet_ms number
+---@param busy_ms number  the quiet cannot begin earlier
+local function run_to_rest(call, report, quiet_ms, busy_ms)
+  local seen, last, changed_ms, ms = { reasons = {}, changes = {}, all = 0 }, { accepted = 0 }, 0, 0
+  while ms <= busy_ms + math.min(quiet_ms, LIMIT_MS) do
+    local now, repeating = call('replay.run', { ms = STEP_MS }, report.moves), nil
+    ms = ms + STEP_MS
+    for _, change in ipairs(now.changes) do
+      changed_ms, repeating = ms, count(report, seen, change) > REPEATS_MAX and change.region or repeating
+      seen.all = seen.all + 1
+      if seen.all == CHANGES_IN_FULL then hurry(call) end
+    end
+    local paused, is_busy = now.paused[1], now.accepted > last.accepted
+    if now.failed > 0 then return add_problem(report, 'plan_fails', 'a plan fails: %s', tostring(plan_error(call))) end
+    if paused or repeating or is_busy and (ms > LIMIT_MS or ms > changed_ms + quiet_ms + STALLED_MS) then
+      local fight = paused and ('region %s: %s'):format(tostring(paused.id), paused.why) or last_changes(call, repeating)
+      return add_problem(report, 'never_rests', 'never comes to rest: %s', fight)
+    end
+    last, busy_ms = now, math.max(busy_ms, is_busy and ms or 0)
+  end
+  report.at_rest = true
+end
+
+---@param call kv.ReplayCall
+---@param report kv.Forecast
+local function check_rules(call, report)
+  local answer = call 'policy.rules'
+  if answer.held then add_problem(report, 'rule', 'the rules do not come into force: %s', answer.held) end
+  for _, rule in ipairs(answer.rules) do
+    if rule.problem or rule.regions > rule.forced then
+      local why = rule.problem or ('it stays broken for %s, such as region %s'):format(regions(rule.regions), tostring(rule.example))
+      add_problem(report, 'rule', 'rule %s cannot be met: %s', rule.name, why)
+    elseif rule.forced > 0 then
+      table.insert(report.warnings, ('rule %s is overridden for %s: `region release` ends that'):format(rule.name, regions(rule.forced)))
+    elseif rule.prefers_none then
+      table.insert(report.warnings, ('rule %s: %s gives no allowed store a score above 0'):format(rule.name, rule.prefers_none))
+    end
+  end
+end
+
+--- Adds what is wrong with a cluster at rest.
+---@param call kv.ReplayCall
+---@param report kv.Forecast
+---@param leaderless integer  regions that were reported already
+local function check_rest(call, report, leaderless)
+  check_rules(call, report)
+  local check = call 'region.check'
+  if check.problem_count > leaderless then
+    local first = check.problems[1]
+    add_problem(report, 'replicas', '%s cannot get all replicas%s', regions(check.problem_count - leaderless),
+      leaderless == 0 and ('; region %s: %s'):format(tostring(first.region), first.problem) or '')
+  end
+  for _, store in ipairs(call 'store.list') do
+    if store.state == 'draining' and store.regions > 0 then
+      add_problem(report, 'drain', 'the drain of store %s does not end: no other store can take %s', tostring(store.id),
+        regions(store.regions))
+    end
+  end
+  local p = call('plan.last').proposals[1]
+  if p and not p.accepted then
+    table.insert(report.warnings, ('the checks keep refusing the %s of region %s (%s): %s'):format(
+      p.kind, tostring(p.region), p.reason, p.verdict))
+  end
+end
+
+---@param store table
+---@return table
+local function figures_of(store)
+  return { regions = store.regions, leaders = store.leaders, bytes = store.bytes, available_bytes = store.available_bytes,
+    ops_per_s = math.floor(store.reads_per_s + store.writes_per_s + 0.5) }
+end
+
+---@param before table[]
+---@param after table[]  the same stores, and then the new ones
+---@return table[]
+local function compare_stores(before, after)
+  local rows = {}
+  for i, store in ipairs(after) do
+    if not store.up then store.reads_per_s, store.writes_per_s = 0, 0 end
+    if store.state ~= 'removed' or before[i].regions > 0 then
+      rows[#rows + 1] = { id = store.id, labels = store.labels, state = not before[i] and 'new' or not store.up and 'lost' or store.state,
+        before = before[i] and figures_of(before[i]), after = figures_of(store) }
+    end
+  end
+  return rows
+end
+
+---@param call kv.ReplayCall
+---@param what_if kv.WhatIf
+---@return kv.Forecast
+function forecast.run(call, what_if)
+  local scripts, before = call 'policy.list', list_stores(call)
+  ---@type kv.Forecast
+  local report = { ok = false, at_rest = false, moves = 0, bytes = 0, transfers = 0, splits = 0, merges = 0, reasons = {}, stores = {},
+    problems = {}, warnings = { scripts.warning } }
+  local quiet_ms, down_ms = replay.delays(scripts.policies)
+  assume(call, what_if, before, down_ms)
+  local start = call 'replay.describe'
+  if start.leaderless > 0 then
+    add_problem(report, 'majority', 'no majority is left for %d of %s%s: only `flotilla recover` would make them serve again',
+      start.leaderless, regions(start.regions), start.has_pd_leader and '' or ', and without region 1 no other is repaired')
+  end
+  if start.has_pd_leader then run_to_rest(call, report, quiet_ms, start.cooldown_ms) end
+  if report.at_rest then check_rest(call, report, start.leaderless) end
+  table.sort(report.reasons, function(a, b) return a.moves > b.moves or a.moves == b.moves and a.example < b.example end)
+  report.stores, report.ok = compare_stores(before, list_stores(call)), #report.problems == 0
+  return report
+end
+
+return forecast

@@ -1,0 +1,92 @@
+-- The report of a preview, for people.
+
+local cli = require 'cli'
+
+local WIDTH, REASONS_MAX = 80, 5
+
+---@param n number
+---@param noun string
+---@return string
+local function counted(n, noun) return ('%d %s%s'):format(n, noun, n == 1 and '' or 's') end
+
+---@param text string
+---@return integer
+local function width_of(text) return #text:gsub('[\128-\191]', '') end
+
+--- Returns `text` in lines that fit, the first after `head`, and the others indented as far.
+---@param head string
+---@param text string
+---@return string
+local function wrap(head, text)
+  local lines = {}
+  for word in text:gmatch '%S+' do
+    if lines[1] and width_of(head .. lines[#lines] .. word) < WIDTH then
+      lines[#lines] = lines[#lines] .. ' ' .. word
+    else
+      lines[#lines + 1] = word
+    end
+  end
+  return head .. table.concat(lines, '\n' .. (' '):rep(#head)) .. '\n'
+end
+
+---@param report kv.Forecast
+---@return string
+local function summary(report)
+  local parts = { report.moves > 0 and ('%s (%s to copy)'):format(counted(report.moves, 'move'), cli.size(report.bytes)) or nil }
+  for _, kind in ipairs { { report.transfers, 'leader transfer' }, { report.splits, 'split' }, { report.merges, 'merge' } } do
+    parts[#parts + 1] = kind[1] > 0 and counted(kind[1], kind[2]) or nil
+  end
+  if not parts[1] then return 'Nothing would move.\n' end
+  local text = wrap('', (report.at_rest and 'Comes to rest after ' or 'The preview stops after ') .. table.concat(parts, ', ') .. '.')
+  local left = report.moves
+  for i = 1, math.min(#report.reasons, REASONS_MAX) do
+    text, left = text .. wrap(('%6d like: '):format(report.reasons[i].moves), report.reasons[i].example), left - report.reasons[i].moves
+  end
+  return text .. (left > 0 and ('%6d for other reasons\n'):format(left) or '')
+end
+
+--- Returns '12 -> 9', or '12' if the figure stays.
+---@param store table
+---@param field string
+---@param show fun(x: number): string
+---@return string
+local function change(store, field, show)
+  local before, after = show(store.before and store.before[field] or 0), show(store.after[field])
+  if before == after then return after end
+  local number, unit = before:match '^([%d.]+)(.*)'
+  return (unit == after:match '^[%d.]+(.*)' and number or before) .. ' -> ' .. after
+end
+
+--- Returns the cells of a store, and its labels without the host. A new store does not have its id yet.
+---@param store table
+---@return string[]
+local function row_of(store)
+  local labels = {}
+  for name, value in pairs(store.labels) do labels[#labels + 1] = name ~= 'host' and (name .. '=' .. value):gsub('%c', '?') or nil end
+  return { store.before and tostring(store.id) or '-', store.state, change(store, 'regions', tostring), change(store, 'leaders', tostring),
+    change(store, 'bytes', cli.size), table.concat(labels, ',') }
+end
+
+---@param stores table[]
+---@return string
+local function table_of(stores)
+  local rows, widths, lines = { { 'store', 'state', 'regions', 'leaders', 'data', 'labels' } }, {}, {}
+  for i, store in ipairs(stores) do rows[i + 1] = row_of(store) end
+  for _, row in ipairs(rows) do
+    for i, cell in ipairs(row) do widths[i] = math.max(widths[i] or 0, #cell) end
+  end
+  for n, row in ipairs(rows) do
+    for i, cell in ipairs(row) do row[i] = cell .. (' '):rep(widths[i] - #cell) end
+    lines[n] = table.concat(row, '  '):gsub(' +$', '') .. '\n'
+  end
+  return table.concat(lines)
+end
+
+---@param report kv.Forecast
+---@return string
+return function(report)
+  local notes = {}
+  for _, warning in ipairs(report.warnings) do notes[#notes + 1] = wrap('warning: ', warning) end
+  for _, problem in ipairs(report.problems) do notes[#notes + 1] = wrap('problem: ', problem.text) end
+  return table.concat({ summary(report), table_of(report.stores), notes[1] and table.concat(notes) }, '\n')
+end

@@ -1,0 +1,39 @@
+-- What `flotilla policy preview` and flotilla.sim both need to capture a cluster, and to run it until it is at rest.
+
+local replay = {}
+
+local QUIET_MIN_MS = 30000
+local QUIET_MARGIN_MS = 10000 -- two plans
+
+--- Returns the text of a capture, which the PD leader sends in pages.
+---@param call fun(name: string, arguments: table): table
+---@param sleep fun(ms: integer)
+---@return string
+function replay.capture(call, sleep)
+  local texts, cursor = {}, nil
+  repeat
+    local page = call('policy.capture', { cursor = cursor })
+    texts[#texts + 1], cursor = page.text, page.cursor
+    if page.wait_ms then sleep(page.wait_ms) end
+  until not cursor
+  return table.concat(texts)
+end
+
+--- Returns after how long without a proposal the policies have nothing left to do. They hold a proposal back while its
+--- region cools down and then until its cause has lasted, while a new region settles, and until a slow store has been
+--- well for a while. The hour before a merge is not waited for.
+---@param policies table[]  as in the result of policy.list
+---@return number quiet_ms
+---@return number max_down_ms  after so long a store that is down loses its replicas
+function replay.delays(policies)
+  local cooldown_ms, lasting_ms, other_ms, down_ms = 0, 0, 0, 0
+  for _, policy in ipairs(policies) do
+    local function ms(name) return tonumber(policy.params[name]) or 0 end
+    if policy.kind == 'placement' then cooldown_ms = math.max(ms 'cooldown_ms', ms 'rest_ms') end
+    lasting_ms, other_ms = math.max(lasting_ms, ms 'lasting_ms'), math.max(other_ms, ms 'settle_ms', ms 'well_ms')
+    down_ms = math.max(down_ms, ms 'max_down_ms')
+  end
+  return math.max(QUIET_MIN_MS, math.max(cooldown_ms + lasting_ms, other_ms) + QUIET_MARGIN_MS), down_ms
+end
+
+return replay

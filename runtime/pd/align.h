@@ -1,0 +1,15 @@
+/* Where the regions of a namespace with buckets may be split. */
+#pragma once
+
+#include "storage/store.h"
+
+struct pd;
+
+/* Moves a split key to the start of a bucket, if its namespace `ns` has buckets. A region that has only one bucket is
+ * split inside it. The rows of an assertion, and keys for which a shard function returns the same text, must stay in
+ * one region, and they lie anywhere in their slot. Other hash namespaces have no such rows, and are split at the key.
+ * `has_key` says whether a key is in the region that begins at `region_start`. */
+void pd_align_split(struct pd *pd, const struct storage_namespace *ns, struct bytes region_start,
+                    struct buf *key,
+                    bool (*has_key)(void *user, struct bytes region_start, struct bytes key),
+                    void *user);

@@ -1,0 +1,317 @@
+#include "sim_replay/replay.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/duration.h"
+#include "base/must.h"
+#include "node/command.h"
+#include "pd/damping.h"
+#include "pd/flags.h"
+#include "pd/replay.h"
+#include "pd/replica_counts.h"
+#include "script/script.h"
+#include "sim_world/world.h"
+
+#define LUA_DIR "/policy"
+
+struct sim_replay {
+    struct sim_world *world;
+    struct env *env;
+    struct pd_replay *cluster;
+    struct pd *pd;
+    struct script_host *scripts;
+    struct script_limits limits;
+    struct value params;
+};
+
+/* Returns a number of a map, kept within its limits. */
+static double number_within(const struct value *map, const char *name, double otherwise, double min,
+                            double max)
+{
+    return fmin(fmax(value_get_number(map, name, otherwise), min), max);
+}
+
+/* ---- Scripts ------------------------------------------------------------------------------ */
+
+static size_t size_of(const struct value *v, enum value_kind kind)
+{
+    return v != NULL && v->kind == kind ? v->count : 0;
+}
+
+/* Returns true if `files` or the shipped scripts have the script or rule of this name. */
+static bool has_script(const struct value *files, struct bytes script)
+{
+    char rule[256];
+    const char *file = rule + strlen("rules/"), *shipped;
+    struct bytes text;
+    snprintf(rule, sizeof rule, "rules/%.*s.lua", (int)script.len,
+             script.len > 0 ? (const char *)script.data : "");
+    for (size_t i = 0; i < size_of(files, VALUE_LIST); i++) {
+        struct bytes name = value_get_bytes(&files->items[i], "name", BYTES(""));
+        if (bytes_equal(name, BYTES(file)) || bytes_equal(name, BYTES(rule)))
+            return true;
+    }
+    for (size_t i = 0; script_embedded(i, &shipped, &text); i++)
+        if (strcmp(shipped, file) == 0)
+            return true;
+    return false;
+}
+
+/* Lays the parameters `over` over `params`. With `files`, leaves out those of scripts that are gone, as a push does. */
+static void add_params(struct value *params, const struct value *over, const struct value *files)
+{
+    for (size_t i = 0; i < size_of(over, VALUE_MAP); i++) {
+        const struct value *given = &over->items[i];
+        struct bytes script = buf_bytes(&over->keys[i]);
+        size_t at = 0;
+        if (files != NULL && !has_script(files, script))
+            continue;
+        while (at < params->count && !bytes_equal(buf_bytes(&params->keys[at]), script))
+            at++;
+        if (at == params->count)
+            value_put_map(value_set_bytes(params, script));
+        for (size_t k = 0; k < size_of(given, VALUE_MAP); k++)
+            value_put_copy(value_set_bytes(&params->items[at], buf_bytes(&given->keys[k])),
+                           &given->items[k]);
+    }
+}
+
+/* Loads the scripts with `r->params` and `r->limits`, in place of those that run. After an error these stay. */
+static err_t load_scripts(struct sim_replay *r, struct err *e)
+{
+    const struct script_config config = {
+        .lua_dir = LUA_DIR, .watch = true, .policy = r->limits, .params = value_new(VALUE_NIL)
+    };
+    struct script_host *host;
+    struct script_bundle_info info;
+    struct pd_policy policy;
+    value_put_copy(config.params, &r->params);
+    err_t rc = script_host_open(r->env, /* log */ NULL, &config, &host, e);
+    if (rc != ERR_OK)
+        return rc;
+    script_get_bundle_info(host, &info);
+    if (info.last_error[0] != '\0') {
+        script_host_close(host);
+        return err_set(e, ERR_SCRIPT, "%s", info.last_error);
+    }
+    while (pd_replay_is_planning(r->cluster))
+        (void)sim_world_turn(r->world);
+    script_host_close(r->scripts);
+    script_host_policy(r->scripts = host, &policy);
+    pd_set_policy(r->pd, &policy);
+    pd_replay_set_rules(r->cluster, script_host_rules_digest(host));
+    return ERR_OK;
+}
+
+/* ---- Requests ----------------------------------------------------------------------------- */
+
+#define REQUEST(name)                                                                              \
+    static err_t name(struct sim_replay *r, const struct value *in __attribute__((unused)),        \
+                      struct value *ret __attribute__((unused)),                                   \
+                      struct err *e __attribute__((unused)))
+
+REQUEST(run)
+{
+    struct pd_stats stats;
+    pd_replay_set_rules(r->cluster, script_host_rules_digest(r->scripts));
+    sim_world_run_for(r->world, (uint64_t)(number_within(in, "ms", 0, 0, 1e10) * (double)MS));
+    pd_stats(r->pd, &stats);
+    value_put_map(ret);
+    value_set_number(ret, "now_ms", (double)env_wall(r->env) / (double)MS);
+    value_set_number(ret, "plans", (double)stats.plans);
+    value_set_number(ret, "failed", (double)stats.failed);
+    value_set_number(ret, "accepted", (double)stats.accepted);
+    pd_damping_describe(r->pd, /* max */ 1, value_set(ret, "paused"));
+    pd_replay_take_changes(r->cluster, value_set(ret, "changes"));
+    return ERR_OK;
+}
+
+REQUEST(hurry)
+{
+    uint64_t pace = (uint64_t)number_within(in, "pace", 1, 1, 1000);
+    add_params(&r->params, value_get(in, "params"), NULL);
+    r->limits.instructions *= pace;
+    r->limits.memory_bytes *= pace;
+    pd_replay_hurry(r->cluster);
+    value_put_bool(ret, load_scripts(r, e) == ERR_OK);
+    return ERR_OK;
+}
+
+REQUEST(describe)
+{
+    pd_replay_describe(r->cluster, ret);
+    return ERR_OK;
+}
+
+REQUEST(add_store)
+{
+    value_put_u64(ret, 0);
+    return pd_replay_add_store(r->cluster, in, &ret->u64, e);
+}
+
+REQUEST(change_store)
+{
+    return pd_replay_change_store(r->cluster, value_get_u64(in, "id", 0), in, e);
+}
+
+REQUEST(save_script)
+{
+    char path[1024];
+    struct bytes name = value_get_bytes(in, "name", BYTES(""));
+    if (name.len == 0 || name.len >= sizeof path - sizeof LUA_DIR)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the name of a script is empty or too long");
+    snprintf(path, sizeof path, LUA_DIR "/%.*s", (int)name.len, (const char *)name.data);
+    for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL; *slash = '/') {
+        *slash = '\0';
+        err_t rc = env_mkdir(r->env, path, e);
+        if (rc != ERR_OK && rc != ERR_ALREADY_EXISTS)
+            return rc;
+    }
+    return value_get(in, "text") != NULL
+               ? env_write_file(r->env, path, value_get_bytes(in, "text", BYTES("")), e)
+               : env_remove(r->env, path, e);
+}
+
+REQUEST(set_flags)
+{
+    value_put_map(ret);
+    value_set_u64(ret, "id", value_get_u64(in, "id", 0));
+    return pd_flags_set(r->pd, value_get_u64(in, "id", 0), value_get(in, "flags"), ret, e);
+}
+
+REQUEST(list_namespaces)
+{
+    struct pd_view view = { 0 };
+    err_t rc = pd_get_view(r->pd, &view, e);
+    value_put_list(ret);
+    for (size_t i = 0; i < view.namespace_count; i++) {
+        struct value *row = value_add(ret);
+        value_put_map(row);
+        value_set_number(row, "id", view.namespaces[i].id);
+        value_set_text(row, "name", view.namespaces[i].name);
+        value_put_bytes(value_set(row, "mode"), mode_shown(&view.namespaces[i].mode));
+        value_set_number(row, "replicas", view.namespaces[i].replicas);
+    }
+    return rc;
+}
+
+static void copy_result(void *ret, err_t rc, const char *error, struct value *result)
+{
+    (void)error;
+    must(rc);
+    value_put_copy(ret, result);
+    value_free(result);
+}
+
+REQUEST(list_scripts)
+{
+    script_call_node(r->scripts, "replay", "policy.list", NULL, copy_result, ret);
+    while (ret->kind == VALUE_NIL && sim_world_turn(r->world))
+        continue;
+    return ERR_OK;
+}
+
+err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value *arguments,
+                      struct value *ret, struct err *e)
+{
+    static const struct {
+        const char *name;
+        err_t (*answer)(struct sim_replay *r, const struct value *in, struct value *ret,
+                        struct err *e);
+    } requests[] = {
+        { "replay.run", run },
+        { "replay.hurry", hurry },
+        { "replay.describe", describe },
+        { "replay.add_store", add_store },
+        { "replay.change_store", change_store },
+        { "replay.save_script", save_script },
+        { "store.set", set_flags },
+        { "namespace.list", list_namespaces },
+        { "policy.list", list_scripts },
+    };
+    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++)
+        if (strcmp(name, requests[i].name) == 0)
+            return requests[i].answer(r, arguments, ret, e);
+    return node_command_without_node(r->pd, r->scripts, name, arguments, ret, e);
+}
+
+/* ---- Opening and closing ------------------------------------------------------------------ */
+
+static void open_cluster(struct sim_replay *r, const struct value *head, const struct value *params)
+{
+    const struct value *repair = value_get(params, "repair"),
+                       *placement = value_get(params, "placement");
+    const struct pd_config config = {
+        .interval_ms = (uint32_t)number_within(head, "interval_ms", 5000, 1000, 10000),
+        .repair = { .replicas = (unsigned)number_within(repair, "replicas", 3, 1, PD_REPLICAS_MAX),
+                    .down_ms = (uint64_t)number_within(placement, "max_down_ms", 300000, 0, 1e15),
+                    .free_min = number_within(placement, "free_min", 0.1, 0, 1) }
+    };
+    int64_t now_ms = (int64_t)(env_wall(r->env) / MS);
+    int64_t at_ms = (int64_t)number_within(head, "at_ms", (double)now_ms, 1e12, 4e12);
+    sim_world_step_wall(r->world, (at_ms - now_ms) * (int64_t)MS);
+    r->cluster = pd_replay_new(r->env, &config);
+    r->pd = pd_replay_pd(r->cluster);
+}
+
+static uint64_t limit_of(const struct value *options, const struct value *head, const char *name,
+                         double otherwise)
+{
+    return (uint64_t)number_within(options, name, value_get_number(head, name, otherwise), 1e4,
+                                   4e9);
+}
+
+static err_t open_scripts(struct sim_replay *r, const struct value *files, struct err *e)
+{
+    err_t rc = env_mkdir(r->env, LUA_DIR, e);
+    if (rc == ERR_OK && size_of(files, VALUE_LIST) == 0) /* an empty folder would be refused */
+        rc = env_write_file(r->env, LUA_DIR "/empty.lua", BYTES("return {}"), e);
+    for (size_t i = 0; rc == ERR_OK && i < size_of(files, VALUE_LIST); i++)
+        rc = save_script(r, &files->items[i], NULL, e);
+    return rc == ERR_OK ? load_scripts(r, e) : rc;
+}
+
+err_t sim_replay_open(const struct value *options, struct sim_replay **ret, struct err *e)
+{
+    struct bytes capture = value_get_bytes(options, "capture", BYTES(""));
+    const struct value *files = value_get(options, "files");
+    struct value *head;
+    if (pd_replay_read_head(capture, &head, e) != ERR_OK)
+        return err_wrap(e, ERR_INVALID_ARGUMENT, "the capture cannot be read");
+    struct sim_replay *r = must_calloc(1, sizeof *r);
+    struct value *params = &r->params, *captured = value_new(VALUE_LIST);
+    value_put_map(params);
+    r->limits.instructions = limit_of(options, head, "instructions", 5e7);
+    r->limits.memory_bytes = limit_of(options, head, "memory_bytes", 64 << 20);
+    r->world = sim_world_new(value_get_u64(options, "seed", 1), /* disk */ NULL);
+    r->env = sim_world_env(r->world);
+    add_params(params, value_get(head, "params"), files);
+    add_params(params, value_get(options, "params"), NULL);
+    open_cluster(r, head, params);
+    err_t rc = pd_replay_load(r->cluster, capture, captured, e);
+    if (rc != ERR_OK)
+        rc = err_wrap(e, rc, "the capture is damaged");
+    else if (open_scripts(r, files != NULL ? files : captured, e) != ERR_OK)
+        rc = err_wrap(e, ERR_SCRIPT, "the policy is refused");
+    if (rc == ERR_OK)
+        *ret = r;
+    else
+        sim_replay_close(r);
+    value_free(head);
+    value_free(captured);
+    return rc;
+}
+
+void sim_replay_close(struct sim_replay *r)
+{
+    if (r == NULL)
+        return;
+    pd_stop(r->pd);
+    script_host_close(r->scripts);
+    pd_replay_free(r->cluster);
+    sim_world_close(r->world);
+    value_put_nil(&r->params);
+    free(r);
+}

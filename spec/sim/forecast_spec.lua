@@ -1,0 +1,80 @@
+-- The moves that `flotilla policy preview` predicts, against those that a cluster of real nodes then makes. Each seed
+-- gives another cluster, steady load, and change. SEEDS=50 runs more of them; VERBOSE=1 prints the numbers.
+
+local core = require 'flotilla.simcore'
+local folder = require 'flotilla.sim.folder'
+local sim = require 'flotilla.sim'
+
+package.loaded['lib.replay'] = dofile 'lua/lib/replay.lua'
+local forecast = dofile 'cli/lua/forecast.lua'
+
+local FIRST, SEEDS = tonumber(os.getenv 'SEED') or 1, tonumber(os.getenv 'SEEDS') or 5
+
+local function random_cluster(seed)
+  local c = sim.cluster {
+    seed = seed, stores = math.random(5, 9), zones = math.random(3, 4),
+    params = { pd = { cooldown_ms = 10000 }, placement = { max_down_ms = 30000, weigh_bytes = 20000 } },
+  }
+  local keys = 0
+  for _ = 1, math.random(12, 40) do
+    keys = keys + math.random(5, 40)
+    c:split(('user%06d'):format(keys))
+  end
+  c:load { keys = keys, bytes = 200 }
+  c:load { keys = keys, bytes = 200, rate = math.random(5, 20), reads = 0.8, zipf = math.random(), seconds = math.huge, background = true }
+  c:settle()
+  return c
+end
+
+local function rule_change(c, text)
+  return { files = { { name = 'rules/new.lua', text = text } } }, function() c:script('rules/new.lua', text) end
+end
+
+-- Each returns what the preview is asked, and the function that then does it.
+local changes = {
+  { 'a store is lost', function(c, store) return { lose = { store.id } }, function() c:kill(store.id) end end },
+  { 'a store drains', function(c, store) return { drain = { store.id } }, function() c:admin('store.drain', { id = store.id }) end end },
+  { 'a store joins', function(c)
+    local labels = { zone = string.char(96 + math.random(5)), host = 'new' }
+    return { add = { labels } }, function() c:add { labels = labels } end
+  end },
+  { 'a rule forbids a zone', function(c, store)
+    return rule_change(c, ("return { scope = { prefix = 'user000%d' }, may_hold = function(s) return s.labels.zone ~= %q end }")
+      :format(math.random(0, 1), store.zone))
+  end },
+  { 'a rule wants five voters', function(c) return rule_change(c, "return { scope = { prefix = 'user' }, voters = 5 }") end },
+}
+
+local function predict(c, asked)
+  local path = os.tmpname()
+  c:capture(path)
+  local replay = assert(core.replay { capture = folder.read(path), files = asked.files })
+  os.remove(path)
+  local report = forecast.run(function(name, arguments)
+    local answer, code, why = replay:call(name, arguments)
+    assert(not code, why)
+    return answer
+  end, asked)
+  replay:close()
+  return report
+end
+
+describe('a preview is within 20 %, or two moves, of what happens:', function()
+  for seed = FIRST, FIRST + SEEDS - 1 do
+    local what, make = unpack(changes[seed % #changes + 1])
+    it(('%s, seed %d'):format(what, seed), function()
+      math.randomseed(seed)
+      local c = random_cluster(seed)
+      local asked, change = make(c, c:stores()[math.random(#c:stores())])
+      local report, since = predict(c, asked), c:now()
+      change()
+      c:settle()
+      local moves = c:moves(since)
+      local numbers = ('seed %d, %s: %d moves predicted, %d made'):format(seed, what, report.moves, moves)
+      if os.getenv 'VERBOSE' then print(numbers) end
+      assert.same({}, report.problems)
+      assert(math.abs(report.moves - moves) <= math.max(2, 0.2 * moves), numbers)
+      c:close()
+    end)
+  end
+end)

@@ -1,0 +1,70 @@
+#!/usr/bin/env bash
+# `flotilla policy capture` and `policy preview`: on a node, and on the made-up capture of a larger cluster.
+# shellcheck disable=SC2119 # node_start needs no arguments
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit 2
+# shellcheck source=../scripts/lib.sh
+. scripts/lib.sh
+# shellcheck source=expect.sh
+. tests/expect.sh
+need_program
+trap 'node_kill; rm -rf "$tmp"' EXIT
+f=$flotilla
+
+node_new "$tmp/node" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { params = { placement = { free_min = 0 } } }," ||
+    die 'init failed'
+node_start || die 'the node did not start'
+
+made_up() { luajit -e "io.write(require 'spec.sim.made_up_capture' { stores = 6, regions = $1 })" >"$tmp/six"; }
+preview() { run "$1" "$f" policy preview --from "$tmp/six" "${@:2}"; }
+
+case_of 'what if'
+made_up 60
+preview 0
+says 'Nothing would move.'
+preview 0 --drain 3
+says '30 moves (1.4 GiB to copy)'
+says '3      draining  30 -> 0'
+preview 0 --lose zone=b --add zone=d --add=zone=d -o json
+says '"moves": 60,'
+says '"id": 8,'
+preview 0 --set repair.replicas=5
+says ' like: 3 of 5 replicas'
+preview 1 --lose zone=b --lose 1,4
+says 'problem: no majority is left for 60 of 60 regions, and without region 1'
+preview 1 --drain 1,2,3,4
+says 'problem: the drain of store'
+
+case_of 'many moves are counted like few'
+made_up 1200
+preview 0 --drain 3
+says '600 moves'
+made_up 60
+
+case_of 'bad input'
+preview 2 --lose zone=x
+errs 'no store matches "zone=x"'
+preview 2 --lose 9
+preview 2 --add d
+errs '"d" is not a label'
+preview 2 --set replicas
+preview 1 --set repair.replica=5
+errs 'the policy is refused'
+head -c 3000 "$tmp/six" >"$tmp/cut"
+run 1 "$f" policy preview --from "$tmp/cut"
+errs 'the capture is damaged: line'
+
+case_of 'a node'
+run 0 "$f" policy preview --add zone=b --add zone=c
+says '2 moves'
+run 0 bash -c "'$f' store list -o raw | wc -l"
+is 1
+run 0 "$f" policy capture "$tmp/one"
+run 0 stat -c %a "$tmp/one"
+is 600
+run 3 "$f" policy capture "$tmp/one"
+errs 'it exists'
+run 0 bash -c "'$f' policy capture - | '$f' policy preview --from - --add zone=b --add zone=c"
+says '2 moves'
+
+finish
