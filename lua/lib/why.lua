@@ -25,7 +25,7 @@ local values_of = require 'lib.values'
 ---@field round table  a plan that has only measured the stores and counted the directives
 ---@field runs table<string, boolean>  the passes of the policy
 ---@field notes string[]
----@field wish? table  their proposal
+---@field wanted? table  their proposal
 
 -- These passes count or compare all regions.
 local SEES_ALL = { measure = true, steps = true, load = true }
@@ -79,6 +79,7 @@ local function try_passes(view, region, plan)
   local function begin() return rounds.begin(view, plan.params, deep_copy(plan.state, {}), --[[ is_trial ]] true) end
   local trial, round, narrow = { region = region, round = begin(), runs = {}, notes = {} }, begin(), only_region(view, region)
   local pass
+  ---@diagnostic disable-next-line: duplicate-set-field
   function round.result.note(_, about, text)
     if about and about.id == region.id then table.insert(trial.notes, ('%s: %s'):format(pass, text)) end
   end
@@ -88,7 +89,7 @@ local function try_passes(view, region, plan)
     if name == 'measure' or name == 'steps' then trial.round[name](trial.round) end
   end
   for _, proposal in ipairs(round.result.proposals) do
-    if proposal.region.id == region.id then trial.wish = proposal end
+    if proposal.region.id == region.id then trial.wanted = proposal end
   end
   trial.round.stores.explains = true
   return trial
@@ -98,10 +99,10 @@ end
 ---@param trial kv.Trial
 ---@param params table  of the plan
 local function add_notes(trial, params)
-  local region, round, wish, notes = trial.region, trial.round, trial.wish, trial.notes
-  if wish then
-    local from, to = wish.from and ' from ' .. tostring(wish.from) or '', wish.to and ' to ' .. tostring(wish.to) or ''
-    table.insert(notes, 1, ('the policy wants: %s%s%s (%s)'):format(wish.kind, from, to, wish.reason))
+  local region, round, wanted, notes = trial.region, trial.round, trial.wanted, trial.notes
+  if wanted then
+    local from, to = wanted.from and ' from ' .. tostring(wanted.from) or '', wanted.to and ' to ' .. tostring(wanted.to) or ''
+    table.insert(notes, 1, ('the policy wants: %s%s%s (%s)'):format(wanted.kind, from, to, wanted.reason))
   end
   if region.from or region.to then return end
   notes[#notes + 1] = round:why_waits(region, params)
@@ -137,7 +138,7 @@ local DECIDES, MEASURE = { replicas = 'replica', leaders = 'leader' }, { replica
 ---@return string
 local function why_not_proposed(trial, pass, giver, narrow)
   local region, stores, decide = trial.region, trial.round.stores, balance[DECIDES[pass]]
-  local first = trial.wish and 'the policy wants another change first'
+  local first = trial.wanted and 'the policy wants another change first'
   local preferred = trial.runs.preferences and prefer[DECIDES[pass]](region, narrow)
   if preferred then return ('%s, but %s'):format(preferred.reason, first or 'that must last (prefer.lasting_ms), and get its turn') end
   if not trial.runs[pass] then return ('the policy does not balance %s: its last plan did not call round:%s()'):format(pass, pass) end
@@ -214,13 +215,13 @@ end
 ---@param change kv.Change
 ---@return { from: kv.U64?, reasons: string[] }
 local function explain_change(trial, change)
-  local store, wish = trial.round.stores.by_id[change.to], trial.wish
+  local store, wanted = trial.round.stores.by_id[change.to], trial.wanted
   local giver = choose_source(trial, change, store)
   local answer = { from = giver and giver.id, reasons = {} }
   if change.obstacles[1] then return answer end
-  if wish and wish.kind == change.kind and wish.to == change.to and (wish.learner or false) == change.learner then
-    for _, id in ipairs(change.sources) do answer.from = id == wish.from and id or answer.from end
-    answer.reasons = { 'the policy wants this: ' .. wish.reason }
+  if wanted and wanted.kind == change.kind and wanted.to == change.to and (wanted.learner or false) == change.learner then
+    for _, id in ipairs(change.sources) do answer.from = id == wanted.from and id or answer.from end
+    answer.reasons = { 'the policy wants this: ' .. wanted.reason }
   else
     answer.reasons = change.kind == 'move' and why_no_replica(trial, change, store, giver) or why_no_leader(trial, store)
   end
