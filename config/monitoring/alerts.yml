@@ -98,6 +98,20 @@ groups:
         annotations:
           summary: "{{ $value }} placement rules cannot hold."
           help: "flotilla policy rules says which, and why."
+      - alert: FlotillaPoliciesPaused
+        expr: max(max_over_time(flotilla_pd_pause_seconds[2m])) > 0
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "The policies have been paused for 6 hours: no region is split or balanced."
+          help: "flotilla policy list says by whom, and why. flotilla policy resume ends the pause."
+      - alert: FlotillaRepairsPaused
+        expr: max(flotilla_pd_repairs_paused) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Repairs are paused: lost replicas are not replaced."
+          help: "flotilla policy list says by whom, and why. flotilla policy resume ends the pause."
       - alert: FlotillaRegionsGoBackAndForth
         expr: max_over_time(flotilla_pd_regions_paused[5m]) > 0
         labels: { severity: warning }

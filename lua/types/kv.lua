@@ -126,6 +126,7 @@ keys = {}
 ---@field store_count number
 ---@field region_count number
 ---@field session_ms number since this store became the PD leader
+---@field pause_ms number time left of `flotilla policy pause`; 0: there is no pause
 ---@field cluster_version number decides which features the stores may use; it grows when an upgrade is finalized
 ---@field max_down_ms number a store without a heartbeat for this long is lost
 ---@field namespaces table<string, kv.Namespace> by name

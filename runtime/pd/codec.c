@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "base/utf8.h"
 #include "base/pb.h"
 
 void pd_codec_put_item(struct buf *out, uint32_t number, const ProtobufCMessage *m)
@@ -58,4 +59,11 @@ bool pd_codec_exact(ProtobufCBinaryData in, void *ret, size_t size)
     if (in.len == size)
         memcpy(ret, in.data, size);
     return in.len == size;
+}
+
+bool pd_codec_is_printable(struct bytes text)
+{
+    for (size_t len; (len = utf8_next_visible(text)) > 0;)
+        text = bytes_from(text.data + len, text.len - len);
+    return text.len == 0;
 }

@@ -35,6 +35,8 @@ MUST_USE bool pd_cursor_from_message(const PbFollowCursor *m, struct pd_cursor *
 MUST_USE bool pd_codec_text(ProtobufCBinaryData in, char *ret, size_t size);
 /* Copies as much of a text to `ret` as fits, and ends it with a NUL. */
 void pd_codec_cut_text(ProtobufCBinaryData in, char *ret, size_t size);
+/* Returns true for UTF-8 without characters that control a terminal. */
+bool pd_codec_is_printable(struct bytes text);
 /* Copies exactly `size` bytes. False: `in` has another length, and `ret` is unchanged. */
 bool pd_codec_exact(ProtobufCBinaryData in, void *ret, size_t size);
 /* The field for an array of bytes, such as a digest's. */

@@ -59,7 +59,7 @@ static uint64_t store_left(const struct pd *pd, const struct pd_region *r,
                : 0;
 }
 
-static bool is_urgent(const struct pd *pd, const struct pd_region *r, uint64_t from)
+bool pd_is_urgent(const struct pd *pd, const struct pd_region *r, uint64_t from)
 {
     const struct pd_store_status *status = pd_stores_find(&pd->stores, from);
     const struct pd_peer_view *peer = pd_check_find_peer(&r->view, from);
@@ -85,7 +85,7 @@ err_t pd_damping_check(const struct pd *pd, const struct pd_proposal *p, struct 
     const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     const struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
     uint64_t left_ms = pause_ms(pd, p->region_id), from = store_left(pd, r, p);
-    if (h == NULL || left_ms == 0 || from == 0 || is_urgent(pd, r, from))
+    if (h == NULL || left_ms == 0 || from == 0 || pd_is_urgent(pd, r, from))
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION,
                    "the region goes back and forth, and waits %llu s: %s",

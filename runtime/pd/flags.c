@@ -8,7 +8,7 @@
 #include "base/must.h"
 #include "base/nearest.h"
 #include "base/units.h"
-#include "base/utf8.h"
+#include "codec.h"
 #include "pd_int.h"
 
 #define WEIGHT_MIN 0.001
@@ -16,13 +16,6 @@
 enum { MAINTENANCE_DAYS_MAX = 30 };
 
 /* ---- Names and values --------------------------------------------------------------------- */
-
-static bool is_visible(struct bytes text)
-{
-    for (size_t len; (len = utf8_next_visible(text)) > 0;)
-        text = bytes_from(text.data + len, text.len - len);
-    return text.len == 0;
-}
 
 /* Converts an entry of a map to a flag. Its name must be usable as `store.flags.NAME` in Lua. */
 static err_t make_flag(struct bytes name, const struct value *v, struct pd_flag *ret, struct err *e)
@@ -34,7 +27,8 @@ static err_t make_flag(struct bytes name, const struct value *v, struct pd_flag 
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "\"%s\" is not a name for a flag: use at most %zu small letters, digits and "
                        "underscores, and begin with a letter",
-                       f.name[0] != '\0' && is_visible(name) ? f.name : "...", sizeof f.name - 1);
+                       f.name[0] != '\0' && pd_codec_is_printable(name) ? f.name : "...",
+                       sizeof f.name - 1);
     if (v->kind == VALUE_BOOL) {
         f.kind = PD_FLAG_BOOLEAN;
         f.boolean = v->boolean;
@@ -43,7 +37,7 @@ static err_t make_flag(struct bytes name, const struct value *v, struct pd_flag 
         f.kind = PD_FLAG_NUMBER;
         f.number = v->kind == VALUE_U64 ? (double)v->u64 : v->number;
     } else if (v->kind == VALUE_BYTES && v->bytes.len < sizeof f.text &&
-               is_visible(buf_bytes(&v->bytes))) {
+               pd_codec_is_printable(buf_bytes(&v->bytes))) {
         f.kind = PD_FLAG_TEXT;
         if (v->bytes.len > 0)
             memcpy(f.text, v->bytes.data, v->bytes.len);

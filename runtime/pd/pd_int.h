@@ -8,6 +8,7 @@
 #include "pd/directives.h"
 #include "pd/ids.h"
 #include "pd/operators.h"
+#include "pd/pause.h"
 #include "pd/pd.h"
 #include "pd/records.h"
 #include "pd/replica_counts.h"
@@ -77,6 +78,8 @@ struct pd {
     struct pd_directives directives;
     struct pd_operators operators;
     struct pd_damping damping;
+    struct pd_pause pause;
+    bool pause_unsaved;
     struct pd_tokens tokens;
     struct pd_revoked revoked;
     struct pd_replicas replicas;
@@ -173,7 +176,15 @@ MUST_USE err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
  * the boundaries of scopes. The caller frees their `split_key`. */
 size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
 
+/* damping.c: returns true if the replica or the leader on store `from` cannot stay there. */
+bool pd_is_urgent(const struct pd *pd, const struct pd_region *r, uint64_t from);
+/* pause.c: returns true if a pause drops this proposal of a policy. */
+bool pd_pause_drops(const struct pd *pd, const struct pd_proposal *p);
+
 /* plan.c */
+/* Changes the view of a region as a dry run assumes (dry_run.h). NULL changes nothing. */
+struct pd_assumed;
+void pd_assume(struct pd_region_view *r, const struct pd_assumed *assumed);
 /* Timer callback: runs the policy and handles its proposals. */
 void pd_run_policy(struct env_timer *timer);
 /* Makes the next plan begin within 100 ms, or, if a plan is under way, 100 ms after its end. */

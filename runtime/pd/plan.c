@@ -17,6 +17,7 @@
 #include "base/slots.h"
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
+#include "pd/dry_run.h"
 #include "storage/store.h"
 
 #define SOON_NS (100 * MS) /* delay from a change to the next plan */
@@ -24,6 +25,8 @@
 #define SILENT_NS (3000 * MS)
 /* A directive that has had no operator for this long is continued by the built-in policy. */
 #define DIRECTIVE_IDLE_NS (30000 * MS)
+/* After an administrator has removed a replica, the region gets no learner for this long: it merges only without. */
+#define NO_LEARNER_NS (20000 * MS)
 enum { BUILT_IN_MAX = 64 }; /* limit for the proposals in one plan of the built-in policy */
 
 /* Whether damping.h applies to a proposal. */
@@ -162,6 +165,7 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways)
                              .session_ms = (env_now(pd->env) - pd->session_began) / MS,
                              .cluster_version = pd->version.saved,
                              .max_down_ms = pd->config.repair.down_ms,
+                             .pause_ms = pd_pause_left_ms(pd),
                              .namespaces = pd->namespace_views,
                              .namespace_count = pd->namespace_count,
                              .rules = rules,
@@ -245,14 +249,10 @@ static err_t begin_operator(struct pd *pd, const struct pd_proposal *p,
 {
     struct pd_region_view right = { 0 };
     struct pd_running_operator *running;
-    err_t rc = ERR_OK;
     if (p->kind == PD_MERGE)
-        rc = pd_check_merge(r, find_right_neighbour(pd, r, &right) ? &right : NULL, e);
-    if (rc == ERR_OK && p->kind == PD_MERGE)
-        rc = pd_check_version(pd, PD_VERSION_MERGE, e);
-    if (rc == ERR_OK)
-        rc =
-            pd_operators_add(&pd->operators, p, r, &right, &pd->ids, env_now(pd->env), &running, e);
+        (void)find_right_neighbour(pd, r, &right);
+    err_t rc =
+        pd_operators_add(&pd->operators, p, r, &right, &pd->ids, env_now(pd->env), &running, e);
     pd_schedule_save(pd); /* saves a higher bound for ids if few or none are left */
     if (rc != ERR_OK)
         return rc;
@@ -276,22 +276,53 @@ static void cancel_directive(struct pd *pd, const struct pd_proposal *p)
     pd_schedule_save(pd);
 }
 
-/* Checks a proposal against the present state of the region and the rules, and begins it. */
-static err_t check_and_begin(struct pd *pd, const struct pd_proposal *p,
-                             const struct pd_origin *origin, struct err *e)
+void pd_assume(struct pd_region_view *r, const struct pd_assumed *assumed)
 {
-    struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
-    struct pd_region_view region;
+    if (assumed == NULL)
+        return;
+    r->peers = assumed->peers;
+    r->peer_count = assumed->peer_count;
+    r->leader_store = assumed->leader_store;
+    r->from = r->to = 0;
+    r->busy = false;
+}
+
+/* Runs all checks of a proposal whose split key is aligned. Arguments and result: as for pd_dry_run(). */
+static err_t check_aligned(struct pd *pd, const struct pd_proposal *p,
+                           const struct pd_assumed *assumed, struct err *e)
+{
+    const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    struct pd_region_view region = { 0 }, right = { 0 };
     struct pd_view view = make_view_of_stores(pd, WITH_GATEWAYS);
+    e->msg[0] = '\0';
     if (r != NULL)
         region = pd_view_region(pd, r);
+    pd_assume(&region, assumed);
     err_t rc = pd_check(&view, r != NULL ? &region : NULL, p, &pd->config.repair, e);
     if (rc != ERR_OK)
         return rc;
     rc = pd_enforce_check(pd, &view, &region, p, e);
     if (rc != ERR_OK && !p->forced)
         return rc;
-    r->forced = r->forced || rc != ERR_OK; /* pd_propose() has the region's row saved */
+    if (p->kind != PD_MERGE)
+        return ERR_OK;
+    bool has_right = find_right_neighbour(pd, &region, &right);
+    pd_assume(&right, assumed);
+    rc = pd_check_merge(&region, has_right ? &right : NULL, e);
+    return rc == ERR_OK ? pd_check_version(pd, PD_VERSION_MERGE, e) : rc;
+}
+
+/* Checks a proposal against the present state of the region and the rules, and begins it. */
+static err_t check_and_begin(struct pd *pd, const struct pd_proposal *p,
+                             const struct pd_origin *origin, struct err *e)
+{
+    err_t rc = check_aligned(pd, p, /* assumed */ NULL, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    struct pd_region_view region = pd_view_region(pd, r);
+    bool overrides = p->forced && e->msg[0] != '\0';
+    r->forced = r->forced || overrides; /* pd_propose() has the region's row saved */
     switch (p->kind) {
     case PD_MOVE:
         begin_directive(pd, p, origin);
@@ -359,24 +390,47 @@ static err_t refuse_split(struct pd *pd, struct bytes key, struct err *e)
     return err_set(e, ERR_INVALID_ARGUMENT, "the region cannot be split at this key: %s", r.why);
 }
 
-/* Checks and begins a proposal. First moves the key of a split to a near key where the region may be split. */
+/* Copies a proposal, and moves the key of a split to a near key where the region may be split. The caller frees
+ * ret->split_key, also after an error. */
+static err_t align_proposal(struct pd *pd, const struct pd_proposal *p, struct pd_proposal *ret,
+                            struct err *e)
+{
+    const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    struct bytes proposed = buf_bytes(&p->split_key);
+    *ret = *p;
+    ret->split_key = (struct buf){ 0 };
+    must_append(&ret->split_key, proposed);
+    if (p->kind != PD_SPLIT || r == NULL || pd->config.align_split == NULL)
+        return ERR_OK;
+    bool is_inside = align_split(pd, &r->view, &ret->split_key);
+    bool has_moved = !bytes_equal(buf_bytes(&ret->split_key), proposed);
+    /* The proposed key was in the region, but aligning has moved it to the region's start or out of the region. Say so:
+     * the general check would complain about a key that nobody has proposed. */
+    return has_moved && !is_inside && contains_key(&r->view, proposed)
+               ? refuse_split(pd, proposed, e)
+               : ERR_OK;
+}
+
 static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
                             const struct pd_origin *origin, struct err *e)
 {
-    const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
-    struct pd_proposal aligned = *p;
-    if (p->kind != PD_SPLIT || r == NULL || pd->config.align_split == NULL)
-        return check_and_begin(pd, p, origin, e);
-    aligned.split_key = (struct buf){ 0 };
-    must_append(&aligned.split_key, buf_bytes(&p->split_key));
-    bool is_inside = align_split(pd, &r->view, &aligned.split_key);
-    struct bytes proposed = buf_bytes(&p->split_key);
-    bool has_moved = !bytes_equal(buf_bytes(&aligned.split_key), proposed);
-    /* The proposed key was in the region, but aligning has moved it to the region's start or out of the region. Say so:
-     * the general check would complain about a key that nobody has proposed. */
-    err_t rc = has_moved && !is_inside && contains_key(&r->view, proposed)
-                   ? refuse_split(pd, proposed, e)
-                   : check_and_begin(pd, &aligned, origin, e);
+    struct pd_proposal aligned;
+    err_t rc = align_proposal(pd, p, &aligned, e);
+    if (rc == ERR_OK)
+        rc = check_and_begin(pd, &aligned, origin, e);
+    buf_free(&aligned.split_key);
+    return rc;
+}
+
+err_t pd_dry_run(struct pd *pd, const struct pd_proposal *p, const struct pd_assumed *assumed,
+                 struct err *e)
+{
+    struct pd_proposal aligned;
+    if (!pd_is_leader(pd))
+        return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
+    err_t rc = align_proposal(pd, p, &aligned, e);
+    if (rc == ERR_OK)
+        rc = check_aligned(pd, &aligned, assumed, e);
     buf_free(&aligned.split_key);
     return rc;
 }
@@ -416,6 +470,8 @@ err_t pd_propose(struct pd *pd, const struct pd_proposal *p, const char *by, str
     struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     if (rc == ERR_OK && r != NULL && (p->kind == PD_TRANSFER_LEADER || p->kind == PD_MOVE))
         pd_regions_note_admin_move(&pd->regions, r, env_now(pd->env));
+    if (rc == ERR_OK && r != NULL && p->kind == PD_MOVE && p->to_store == 0)
+        r->no_learner_until = env_now(pd->env) + NO_LEARNER_NS;
     pd_schedule_save(pd);
     return rc == ERR_OK ? rc : err_set(e, rc, "%s", why.msg);
 }
@@ -454,7 +510,17 @@ void pd_schedule_plan(struct pd *pd)
         start_timer(pd, SOON_NS);
 }
 
-/* Runs the built-in policy and carries out its proposals. `fallback`: the policies have failed, so the built-in one
+/* Handles a proposal that no person has made, unless an administrator holds it back. Such a one is not recorded: every
+ * plan repeats it. Returns the result of the checks, or ERR_OK. */
+static err_t handle_automatic(struct pd *pd, struct pd_decision *d, const struct pd_proposal *p,
+                              bool is_damped, struct err *e)
+{
+    const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    bool waits = p->learner && r != NULL && env_now(pd->env) < r->no_learner_until;
+    return waits || pd_pause_drops(pd, p) ? ERR_OK : handle_proposal(pd, d, p, is_damped, e);
+}
+
+/* Runs the built-in policy and carries out its proposals. `fallback`: it stands in for the policies, so it
  * does only what is urgent: it does not remove surplus replicas. */
 static void run_built_in_policy(struct pd *pd, struct pd_decision *d, bool fallback)
 {
@@ -465,9 +531,10 @@ static void run_built_in_policy(struct pd *pd, struct pd_decision *d, bool fallb
     config.fallback = fallback;
     size_t n = pd_repair(&view, pd->store_views, &config, proposals, BUILT_IN_MAX);
     if (n > 0 && fallback)
-        snprintf(d->by, sizeof d->by, "built-in, since the policies failed");
+        snprintf(d->by, sizeof d->by, "built-in, since the policies %s",
+                 d->rc != ERR_OK ? "failed" : "are paused");
     for (size_t i = 0; i < n; i++)
-        (void)handle_proposal(pd, d, &proposals[i], NOT_DAMPED, &e);
+        (void)handle_automatic(pd, d, &proposals[i], NOT_DAMPED, &e);
 }
 
 /* Continues directives that have had no operator for DIRECTIVE_IDLE_NS: perhaps the policies do not handle directives
@@ -501,7 +568,7 @@ static void enforce_rules(struct pd *pd)
     struct pd_decision *d =
         n > 0 ? pd_decisions_new(pd, pd->system.stamp(pd->system.self), "rules") : NULL;
     for (size_t i = 0; i < n; i++) {
-        (void)handle_proposal(pd, d, &proposals[i], NOT_DAMPED, &e);
+        (void)handle_automatic(pd, d, &proposals[i], NOT_DAMPED, &e);
         buf_free(&proposals[i].split_key);
     }
 }
@@ -523,7 +590,7 @@ static void repair_instead(struct pd *pd, struct pd_decision *d, const struct pd
     config.fallback = true;
     if (pd_enforce_check(pd, &view, &region, refused, &e) != ERR_OK &&
         pd_repair(&view, pd->store_views, &config, &repair, 1) > 0)
-        (void)handle_proposal(pd, d, &repair, NOT_DAMPED, &e);
+        (void)handle_automatic(pd, d, &repair, NOT_DAMPED, &e);
 }
 
 /* Called by the policy with its proposals. */
@@ -557,8 +624,11 @@ static void plan_done(void *user, const struct pd_plan *plan)
         run_built_in_policy(pd, d, /* fallback */ true);
     }
     for (size_t i = 0; plan->rc == ERR_OK && !is_outdated && i < plan->count; i++)
-        if (handle_proposal(pd, d, &plan->proposals[i], DAMPED, &e) != ERR_OK)
+        if (handle_automatic(pd, d, &plan->proposals[i], DAMPED, &e) != ERR_OK)
             repair_instead(pd, d, &plan->proposals[i]);
+    /* A policy that knows nothing of the pause may fill every plan with the same dropped proposals, and never repair. */
+    if (plan->count > 0 && d->count == 0 && !pd->pause.repairs && pd_pause_left_ms(pd) > 0)
+        run_built_in_policy(pd, d, /* fallback */ true);
     continue_idle_directives(pd, d);
     pd->plan_again = pd->plan_again || is_outdated;
     schedule_next_plan(pd);
@@ -642,8 +712,8 @@ err_t pd_check_removal(struct pd *pd, uint64_t store_id, struct err *e)
     return ERR_OK;
 }
 
-err_t pd_set_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_state state,
-                           struct err *e)
+err_t pd_check_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_state state,
+                             struct err *e)
 {
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
@@ -683,7 +753,15 @@ err_t pd_set_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_sta
             "does not have yet: remove it when they have a quorum again; or stop it, and "
             "they are lost",
             (unsigned long long)store_id, (unsigned long long)store->pending_writes);
-    err_t rc = pd_stores_set_desired_state(&pd->stores, store_id, state, e);
+    return pd_stores_check_desired_state(&pd->stores, store_id, state, e);
+}
+
+err_t pd_set_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_state state,
+                           struct err *e)
+{
+    err_t rc = pd_check_desired_state(pd, store_id, state, e);
+    if (rc == ERR_OK)
+        rc = pd_stores_set_desired_state(&pd->stores, store_id, state, e);
     if (rc == ERR_OK) {
         logger_info(pd->log, "the desired state of a store has changed",
                     logger_u64("store", store_id),

@@ -152,6 +152,7 @@ struct pd_view {
     /* `regions` again, if the policy may keep and change this array until it calls `done`; else NULL. What the regions
      * point to is not lent. */
     struct pd_region_view *lent_regions;
+    uint64_t pause_ms; /* time left of a pause of the policies (pause.h); 0: none */
 };
 
 enum pd_kind {

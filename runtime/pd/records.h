@@ -17,6 +17,7 @@
     X(PD_RECORD_VERSION, pd_version_record)                                                        \
     X(PD_RECORD_STORES, pd_store_record)                                                           \
     X(PD_RECORD_DIRECTIVES, pd_directives_record)                                                  \
+    X(PD_RECORD_PAUSE, pd_pause_record)                                                            \
     X(PD_RECORD_TOKENS, pd_tokens_record)                                                          \
     X(PD_RECORD_NAMESPACES, pd_namespace_record)                                                   \
     X(PD_RECORD_USERS, pd_user_record)                                                             \

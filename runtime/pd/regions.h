@@ -31,7 +31,8 @@ struct pd_region {
     uint64_t admin_moved_at;
     uint64_t
         paused_until; /* env_now() until which policies must not move it (damping.h); 0: never paused */
-    bool forced;      /* as in pd_region_view */
+    uint64_t no_learner_until; /* env_now() before which policies may add no learner that stays */
+    bool forced;               /* as in pd_region_view */
     /* its version and env_now() when the PD leader last tried to split it at the boundary of a scope */
     uint64_t split_version, split_at;
     /* env_now() from which pd_region_view.age_ms counts */

@@ -144,8 +144,8 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
 
 /* ---- Desired state, views ----------------------------------------------------------------- */
 
-err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id, enum pd_desired_state state,
-                                  struct err *e)
+err_t pd_stores_check_desired_state(const struct pd_stores *t, uint64_t id,
+                                    enum pd_desired_state state, struct err *e)
 {
     struct pd_store_status *s = pd_stores_find(t, id);
     if (s == NULL)
@@ -160,6 +160,16 @@ err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id, enum pd_desi
     if (s->store.desired_state == PD_STORE_REMOVED)
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu was removed, which cannot be undone",
                        (unsigned long long)id);
+    return ERR_OK;
+}
+
+err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id, enum pd_desired_state state,
+                                  struct err *e)
+{
+    struct pd_store_status *s = pd_stores_find(t, id);
+    err_t rc = pd_stores_check_desired_state(t, id, state, e);
+    if (rc != ERR_OK || s->store.desired_state == state)
+        return rc;
     s->store.desired_state = state;
     s->saved = false;
     return ERR_OK;

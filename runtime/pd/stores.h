@@ -65,6 +65,9 @@ MUST_USE err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_h
  * is a gateway, or was removed, which is final. */
 MUST_USE err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id,
                                            enum pd_desired_state state, struct err *e);
+/* Returns what pd_stores_set_desired_state() would return. */
+MUST_USE err_t pd_stores_check_desired_state(const struct pd_stores *t, uint64_t id,
+                                             enum pd_desired_state state, struct err *e);
 /* Call this after a successful write: the rows of all stores whose `saved` is set are durable. Returns true if the
  * desired state or the flags in one of these rows have changed. */
 bool pd_stores_mark_durable(struct pd_stores *t);

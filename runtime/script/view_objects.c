@@ -435,6 +435,7 @@ static const struct field view_fields[] = {
     { "region_count", COUNT, AT(region_count) },
     { "session_ms", COUNT, AT(session_ms) },
     { "cluster_version", COUNT, AT(cluster_version) },
+    { "pause_ms", COUNT, AT(pause_ms) },
     { "max_down_ms", COUNT, AT(max_down_ms) },
     { "namespaces", COMPUTED, 0, push_namespaces },
     { "rules", COMPUTED, 0, push_rules },

@@ -4,7 +4,7 @@
  *   eventual     the replicas of an eventual namespace agree on the write that wins            side_eventual.c
  *   assertions   an assertion is stored once, with one stamp, and queries find it              side_assertions.c
  *   drops        a dropped namespace is served no more, and loses its rows                     side_drops.c
- *   settings     flags of stores, join tokens and revocations are durable                      side_settings.c
+ *   settings     flags of stores, join tokens, revocations and pauses are durable              side_settings.c
  *   users        every node allows a user what was granted, and nothing else                side_users.c
  *   rules        hard rules are durable, and no replica moves to a store that they forbid   side_rules.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c

@@ -4,12 +4,14 @@
  *   unknown --added--> present --its removal is requested--> unknown --removed--> absent
  *
  * Each setting has a name of its own, and is added and removed only once, so a late request undoes no later one.
+ * Pauses of the policies are numbered: it must have the last acknowledged one, or a later one.
  * Now and then the administrator also compacts a store, which must change no row that the other loads check. */
 #include "side_int.h"
 
 #include <string.h>
 
 #include "command.h"
+#include "pd/pause.h"
 #include "pd/pd.h"
 #include "pd/revoked.h"
 #include "pd/tokens.h"
@@ -30,6 +32,9 @@ struct settings {
     struct sim_command *command; /* NULL: none runs */
     struct setting *changed;     /* by the command; NULL: none */
     enum state wanted;
+    struct setting pause;     /* the last one; its name is its reason */
+    struct setting confirmed; /* the last pause that was acknowledged */
+    unsigned pauses;
 };
 
 static struct settings *settings_of(struct side_load *load)
@@ -87,6 +92,33 @@ static void poll_command(struct settings *s)
     s->command = NULL;
 }
 
+static void check_pause(struct settings *s, struct pd *pd)
+{
+    if (s->pause.state == PRESENT)
+        s->confirmed = s->pause;
+    if (strcmp(pd_pause_get(pd)->reason, s->confirmed.name) < 0)
+        side_fail(&s->load, "the pause \"%s\" was acknowledged, and is lost", s->confirmed.name);
+    s->load.checked += s->confirmed.state == PRESENT;
+}
+
+/* Pauses the policies for some seconds, and perhaps the repairs. */
+static void start_pause(struct settings *s)
+{
+    unsigned node;
+    struct pd *pd = find_pd(s->load.cluster, &node);
+    uint64_t ms = 1000 + prng_below(&s->load.prng, 10000);
+    if (s->pause.state == PRESENT)
+        s->confirmed = s->pause;
+    s->pause.state = UNKNOWN;
+    snprintf(s->pause.name, sizeof s->pause.name, "%010u", ++s->pauses);
+    if (pd == NULL || pd_pause_set(pd, ms, /* repairs */ ms % 2 == 0, BYTES(s->pause.name),
+                                   BYTES("sim"), &(struct err){ 0 }) != ERR_OK)
+        return;
+    s->changed = &s->pause;
+    s->wanted = PRESENT;
+    s->command = sim_command_wait_for_pd(s->load.cluster, node);
+}
+
 static void act(struct side_load *load)
 {
     struct settings *s = settings_of(load);
@@ -97,6 +129,10 @@ static void act(struct side_load *load)
         return;
     if (prng_chance(&load->prng, 1, 10)) {
         start_store_command(s, NULL);
+        return;
+    }
+    if (prng_chance(&load->prng, 1, 6)) {
+        start_pause(s);
         return;
     }
     s->wanted = x->state == PRESENT && x->kind != FLAG ? ABSENT : PRESENT;
@@ -138,6 +174,8 @@ static void finish(struct side_load *load)
         sim_cluster_run(load->cluster, SECOND);
     if (pd == NULL)
         side_fail(load, "after all faults ended, there is no PD leader");
+    else
+        check_pause(s, pd);
     for (const struct setting *x = s->all; pd != NULL && x < s->all + s->count; x++) {
         if (x->state == UNKNOWN)
             continue;

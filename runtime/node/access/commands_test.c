@@ -69,6 +69,8 @@ static const struct {
     { "namespace.alter", "ao" },   { "assertion.reindex", "ao" }, { "store.drain", "ao" },
     { "store.set", "ao" },         { "store.serve", "ao" },       { "store.remove", "ao" },
     { "region.split", "ao" },      { "region.merge", "ao" },      { "region.move", "ao" },
+    { "region.try", "aoy" },       { "store.try", "aoy" },        { "namespace.try", "aoy" },
+    { "policy.pause", "ao" },      { "policy.resume", "ao" },     { "policy.paused", "awrpoyub" },
     { "region.release", "ao" },    { "policy.rules", "aoy" },     { "policy.adopt", "ay" },
     { "region.cancel", "ao" },     { "region.transfer", "ao" },   { "cluster.finalize", "ao" },
     { "recover.inspect", "ao" },   { "recover.plan", "ao" },      { "recover.commit", "ao" },

@@ -30,9 +30,9 @@ static unsigned count_usable_stores(struct node *n)
         .usable;
 }
 
-void node_cluster_put_replicas(struct node *n, uint32_t namespace_id, struct value *ret)
+static void put_replicas(struct node *n, unsigned replicas, struct value *ret)
 {
-    unsigned replicas = node_cluster_replicas(n, namespace_id), stores = count_usable_stores(n);
+    unsigned stores = count_usable_stores(n);
     char note[160] = "";
     value_put_number(value_set(ret, "replicas"), replicas);
     if (stores < replicas)
@@ -47,8 +47,14 @@ void node_cluster_put_replicas(struct node *n, uint32_t namespace_id, struct val
         value_put_text(value_set(ret, "note"), note);
 }
 
+void node_cluster_put_replicas(struct node *n, uint32_t namespace_id, struct value *ret)
+{
+    put_replicas(n, node_cluster_replicas(n, namespace_id), ret);
+}
+
 /* Sets how many replicas a namespace has. 0: as many as repair.replicas says. */
-NODE_CLUSTER_COMMAND(alter_namespace)
+static err_t alter_namespace(struct node *n, const struct value *arguments, bool is_dry_run,
+                             struct value *ret, struct err *e)
 {
     struct storage_namespace ns;
     struct bytes name = value_get_bytes(arguments, "name", BYTES(""));
@@ -58,14 +64,26 @@ NODE_CLUSTER_COMMAND(alter_namespace)
                        (int)(name.len < 64 ? name.len : 64), (const char *)name.data);
     if (!(replicas >= 0 && replicas <= UINT32_MAX))
         return err_set(e, ERR_INVALID_ARGUMENT, "the number of replicas is missing");
-    err_t rc = pd_set_replicas(n->pd, ns.id, (uint32_t)replicas, e);
+    err_t rc = is_dry_run ? pd_check_replicas(n->pd, (uint32_t)replicas, e)
+                          : pd_set_replicas(n->pd, ns.id, (uint32_t)replicas, e);
     if (rc != ERR_OK)
         return rc;
-    *durable = true;
     value_put_map(ret);
     value_put_text(value_set(ret, "name"), ns.name);
-    node_cluster_put_replicas(n, ns.id, ret);
+    put_replicas(n, replicas >= 1 ? (unsigned)replicas : config_replicas(&n->config), ret);
     return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(alter_namespace)
+{
+    *durable = true;
+    return alter_namespace(n, arguments, /* is_dry_run */ false, ret, e);
+}
+
+NODE_CLUSTER_COMMAND(try_namespace)
+{
+    (void)durable;
+    return alter_namespace(n, arguments, /* is_dry_run */ true, ret, e);
 }
 
 /* ---- Stores ------------------------------------------------------------------------------- */
@@ -205,10 +223,15 @@ NODE_CLUSTER_COMMAND(move)
     return propose(n, arguments, &p, ret, durable, e);
 }
 
-/* Merges a region with its right neighbour, whose keys it takes over. */
+/* Merges a region with its right neighbour, whose keys it takes over. With `right`, only if that is the neighbour. */
 NODE_CLUSTER_COMMAND(merge)
 {
     struct pd_proposal p = { .kind = PD_MERGE, .region_id = value_get_u64(arguments, "id", 0) };
+    struct pd_region_view left, right;
+    if (pd_find_region(n->pd, p.region_id, &left) && !left.end_unbounded &&
+        pd_find_region_by_key(n->pd, left.end_key, &right) &&
+        right.id != value_get_u64(arguments, "right", right.id))
+        return err_set(e, ERR_EPOCH_NOT_MATCH, "the region has another neighbour by now");
     return propose(n, arguments, &p, ret, durable, e);
 }
 

@@ -39,12 +39,14 @@ COMMAND("tso",                ON_LEADER,        start,    node_keys_tso,        
 /* namespaces */
 COMMAND("namespace.list",     ON_PD,            answer,   node_cluster_namespaces,      USER,      NEVER,       AGAIN)
 COMMAND("namespace.create",   ON_LEADER,        start,    node_keys_create,             OPERATE,   ALWAYS,      ONCE)
+COMMAND("namespace.try",      ON_PD,            answer,   node_cluster_try_namespace,   INSIGHT,   NEVER,       AGAIN)
 COMMAND("namespace.alter",    ON_PD,            answer,   node_cluster_alter_namespace, OPERATE,   ALWAYS,      ONCE)
 COMMAND("namespace.drop",     ON_LEADER,        start,    node_keys_drop,               ADMIN,     ALWAYS,      ONCE)
 
 /* stores */
 COMMAND("store.list",         ON_PD,            answer,   node_cluster_stores,          USER,      NEVER,       AGAIN)
 COMMAND("store.set",          ON_LEADER,        start,    node_store_set_flags,         OPERATE,   ALWAYS,      AGAIN)
+COMMAND("store.try",          ON_PD_UNTIL_FREE, answer,   node_cluster_try_stores,      INSIGHT,   NEVER,       AGAIN)
 COMMAND("store.drain",        ON_PD,            answer,   node_cluster_drain,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("store.serve",        ON_PD,            answer,   node_cluster_serve,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("store.remove",       ON_PD_UNTIL_FREE, answer,   node_cluster_remove,          OPERATE,   ALWAYS,      ONCE)
@@ -61,6 +63,7 @@ COMMAND("region.show",        ON_PD,            answer,   node_cluster_region,  
 COMMAND("region.at",          ON_PD,            answer,   node_cluster_at,              INSIGHT,   NEVER,       AGAIN)
 COMMAND("region.why",         ON_PD,            start,    node_region_why,              INSIGHT,   NEVER,       AGAIN)
 COMMAND("region.check",       ON_PD,            answer,   node_cluster_check,           INSIGHT,   NEVER,       AGAIN)
+COMMAND("region.try",         ON_PD,            answer,   node_cluster_try_region,      INSIGHT,   NEVER,       AGAIN)
 COMMAND("region.split",       ON_PD_UNTIL_DONE, answer,   node_cluster_split,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("region.merge",       ON_PD_UNTIL_DONE, answer,   node_cluster_merge,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("region.transfer",    ON_PD_UNTIL_DONE, answer,   node_cluster_transfer,        OPERATE,   ALWAYS,      ONCE)
@@ -73,6 +76,9 @@ COMMAND("catalog.show",       ON_PD,            answer,   node_cluster_catalog, 
 /* policies */
 COMMAND("policy.decisions",   ON_PD,            answer,   node_cluster_decisions,       INSIGHT,   NEVER,       AGAIN)
 COMMAND("policy.rules",       ON_PD,            answer,   node_cluster_rules,           INSIGHT,   NEVER,       AGAIN)
+COMMAND("policy.pause",       ON_PD,            answer,   node_cluster_pause,           OPERATE,   ALWAYS,      ONCE)
+COMMAND("policy.resume",      ON_PD,            answer,   node_cluster_resume,          OPERATE,   ALWAYS,      ONCE)
+COMMAND("policy.paused",      ON_PD,            answer,   node_cluster_paused,          USER,      NEVER,       AGAIN)
 COMMAND("policy.adopt",       ON_PD,            answer,   node_cluster_adopt,           POLICY,    ALWAYS,      AGAIN)
 COMMAND("plan.last",          ON_PD,            answer,   node_cluster_plan,            INSIGHT,   NEVER,       AGAIN)
 

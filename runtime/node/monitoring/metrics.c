@@ -6,6 +6,7 @@
 #include "assertions/assertions.h"
 #include "eventual/eventual.h"
 #include "parts.h"
+#include "pd/pause.h"
 #include "pd/tso.h"
 #include "status.h"
 #include "tls/tls.h"
@@ -265,6 +266,11 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_regions_in_maintenance",
           "degraded regions that lack only replicas on stores in maintenance",
           (double)n->parts->region_problems.expected);
+    uint64_t pause_ms = pd_pause_left_ms(n->pd);
+    gauge(s, "flotilla_pd_pause_seconds", "time left of a pause of the policies",
+          (double)pause_ms / 1000);
+    gauge(s, "flotilla_pd_repairs_paused", "1 while repairs are paused too",
+          pause_ms > 0 && pd_pause_get(n->pd)->repairs);
     gauge(s, "flotilla_pd_regions_paused",
           "regions that policies send back and forth, and must leave alone now",
           (double)p.regions_paused);
