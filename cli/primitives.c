@@ -36,8 +36,9 @@ struct run {
     struct cli_option options[CLI_OPTIONS_MAX + 1];
     struct cli guess; /* the options with which connect_early() has opened cli->db */
     struct progress progress;
-    struct sim_replay *replay; /* NULL: none is open */
-    struct value texts;        /* a list that owns the results of text_of() */
+    struct sim_replay *replay;          /* NULL: none is open */
+    volatile sig_atomic_t *interrupted; /* NULL: Ctrl-C ends the process */
+    struct value texts;                 /* a list that owns the results of text_of() */
 };
 
 /* Begins the definition of a primitive, which returns an exit code and may fill `ret`. */
@@ -292,6 +293,15 @@ PRIMITIVE(show_value)
     return CLI_OK;
 }
 
+/* From now on, Ctrl-C makes sleep_for() fail. */
+PRIMITIVE(catch_interrupts)
+{
+    (void)in;
+    if (r->cli->catch_interrupts != NULL)
+        r->interrupted = r->cli->catch_interrupts(/* and_sigterm */ false);
+    return CLI_OK;
+}
+
 /* Meanwhile a terminal shows the line `status`. */
 PRIMITIVE(sleep_for)
 {
@@ -302,7 +312,7 @@ PRIMITIVE(sleep_for)
     nanosleep(&(struct timespec){ ms / 1000, ms % 1000 * 1000000 }, NULL);
     if (status != NULL)
         fputs("\r\x1b[K", r->cli->err);
-    return CLI_OK;
+    return r->interrupted != NULL && *r->interrupted ? CLI_INTERRUPTED : CLI_OK;
 }
 
 /* Without `rows`, removes the line. */
@@ -495,6 +505,7 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "fail", fail },
         { "show", show_value },
         { "sleep", sleep_for },
+        { "catch_interrupts", catch_interrupts },
         { "progress", show_progress },
         { "size", print_size },
         { "read_line", read_line },

@@ -151,7 +151,7 @@ describe('admin', function()
 
   it('lists the arguments of a verb that got an unknown one', function()
     assert.has_error(function() admin.call('store.remove', { di = 2 }, recorder()) end,
-      "store.remove: there is no argument 'di'; use: id, force")
+      "store.remove: there is no argument 'di'; use: id, force, dry_run")
   end)
 
   it('suggests force only if that helps', function()
@@ -230,7 +230,7 @@ describe('console', function()
     assert.same({ id = u64(2) }, store.drain(2))
     assert.same({ id = u64(2), force = true }, store.remove { 2, force = true })
     assert.same({ id = u64(2), flags = { weight = 2 } }, store.set(2, { weight = 2 }))
-    assert.has_error(function() store.remove(2, true, 3) end, 'too many arguments: admin.store.remove(id [, force])')
+    assert.has_error(function() store.remove(2, true, false, 3) end, 'too many arguments: admin.store.remove(id [, force] [, dry_run])')
   end)
 
   it('expands shorthands, but never runs a verb for one', function()
@@ -241,7 +241,7 @@ describe('console', function()
     assert.equal('help "store.drain"', expand 'help store drain')
     assert.equal('help "admin.cluster.finalize"', expand 'admin.cluster.finalize')
     assert.equal('admin.cluster.finalize()', globals.help 'admin.cluster.finalize'.call)
-    assert.has_error(function() expand 'flotilla store drain 2' end, 'the console takes Lua: admin.store.drain(id)')
+    assert.has_error(function() expand 'flotilla store drain 2' end, 'the console takes Lua: admin.store.drain([id] [, label] [, dry_run])')
     assert.has_error(function() expand 'kv.put(1)' end, 'kv has no put, only: get, scan')
     globals.plan = 5
     for _, text in ipairs { 'plan', 'stores()', 'help "kv"', 'x = help', 'region and 1', '' } do

@@ -9,14 +9,7 @@ for key in before/01000 before/02000 during/00100 during/01500; do
     gate_until "a region begins at $key" "$flotilla" region split "$key"
 done
 [ "$("$flotilla" region list -o raw | wc -l)" -ge 5 ] || die 'four splits did not give five regions'
-# Merges the first two regions. One store must lead both, so the leadership of the second one is transferred first.
-merge_first() {
-    local id leader # id of the second region, leader of the first one
-    read -r id leader < <("$flotilla" region list --limit 2 -o raw | awk -F'\t' 'NR == 1 { leader = $5 } NR == 2 { print $3, leader }')
-    "$flotilla" region transfer-leader "$id" "$leader"
-    "$flotilla" region merge 1
-}
-gate_until 'the first two regions are merged' merge_first
+gate_until 'the first two regions are merged' "$flotilla" region merge 1
 wait $writer || exit 1
 gate_until 'all regions are healthy' gate_is_healthy
 gate_read before

@@ -40,6 +40,7 @@ function cli.usage(...) cli.fail(cli.USAGE, ...) end
 function cli.warn(...) cli.fail(cli.OK, ...) end
 function cli.note(text) primitive('print', { text = text, is_note = true }) end
 function cli.print(text) primitive('print', { text = text }) end
+function cli.catch_interrupts() primitive 'catch_interrupts' end
 function cli.sleep(ms, status) primitive('sleep', { ms = ms, status = status }) end
 function cli.progress(rows, bytes) primitive('progress', { rows = rows, bytes = bytes }) end
 function cli.size(bytes) return primitive('size', { bytes = bytes }) end

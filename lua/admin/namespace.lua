@@ -1,5 +1,7 @@
 -- Verbs about namespaces.
 
+local dry_run = require 'lib.dry_run'
+
 local name = { name = 'name', type = 'string', required = true, doc = 'the namespace' }
 
 -- What --slots adds to a mode.
@@ -130,13 +132,16 @@ The command exits with 1 if the name is taken.
     name = 'namespace.alter', doc = 'Sets how many replicas a namespace has.', example = 'namespace.alter name=orders replicas=5',
     args = {
       name, { name = 'replicas', type = 'integer', required = true, min = 0, max = 9, doc = 'number of replicas; 0: use repair.replicas' },
+      dry_run.argument,
     },
+    run = dry_run.either('namespace.alter', function(arguments, host) return host.call('namespace.try', arguments) end),
     command = {
       arguments = 'NAME', summary = 'change how many replicas a namespace has',
       detail = 'Replicas are added and removed in the background: `region check` names the regions that still lack some.\n',
       options = {
         { name = 'replicas', argument = 'N',
           doc = 'how many stores have a copy of each key: 1 to 9, or 0 for repair.replicas of the config' },
+        dry_run.option,
       },
     },
   },

@@ -18,6 +18,19 @@ local function status_of(rule)
   return ('does not hold yet for %s%s'):format(regions, example)
 end
 
+--- Runs policy.list. It works without a PD leader too, but then cannot show a pause.
+---@param host kv.Host
+---@return table
+local function list_scripts(_, host)
+  local ok, pause = pcall(host.call, 'policy.paused')
+  local answer = host.call('policy.list')
+  if ok and pause.paused then
+    answer.paused = ('until %s, %s, by %s%s'):format(pause.ends, pause.repairs_paused and 'repairs too' or 'except repairs', pause.by,
+      pause.reason ~= '' and ': ' .. pause.reason or '')
+  end
+  return answer
+end
+
 --- Runs policy.rules.
 ---@param host kv.Host
 ---@return table[]
@@ -64,6 +77,7 @@ end
 return {
   {
     name = 'policy.list', doc = 'The running scripts: source, digest, policies, last reload error.',
+    run = list_scripts,
     command = {
       summary = 'show the scripts that run, and their digest',
       by_position = function(answer) answer.last_error = answer.last_error and answer.last_error:match '^[^\n]*' end,

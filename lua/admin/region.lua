@@ -1,5 +1,7 @@
 -- Verbs about regions and their routes.
 
+local align = require 'lib.align'
+local dry_run = require 'lib.dry_run'
 local readable_key = require 'lib.readable_key'
 local region_pages = require 'lib.region_pages'
 
@@ -29,10 +31,12 @@ end
 
 --- Returns a `run` for a request with the argument `force`. If only a rule or a flag is in the way, the error names `force`.
 ---@param name string
+---@param kind string  of the proposal, for a dry run
 ---@return fun(arguments: table, host: kv.Host): any
-local function ask_forcible(name)
+local function ask_forcible(name, kind)
+  local run = dry_run.either(name, dry_run.proposal(kind))
   return function(arguments, host)
-    local ok, result = pcall(host.call, name, arguments)
+    local ok, result = pcall(run, arguments, host)
     if ok then return result end
     if type(result) == 'string' and (result:find 'rule .* forbids ' or result:find 'is set to leaders=false') then
       result = result .. '; --force (force=true) overrides that until `region release`'
@@ -130,7 +134,10 @@ return {
   { name = 'region.here', doc = 'The replicas on this node.', command = { summary = 'list the replicas on the node' } },
   {
     name = 'region.split', doc = 'Splits a region at a key.', example = 'region.split key=k5',
-    args = { { name = 'key', type = 'bytes', required = true, doc = 'the start key of the new region' }, namespace, wait },
+    args = {
+      { name = 'key', type = 'bytes', required = true, doc = 'the start key of the new region' }, namespace, wait, dry_run.argument,
+    },
+    run = dry_run.either('region.split', dry_run.proposal 'split'),
     command = {
       summary = 'split a region; the key begins the new one', run = with_key 'region.split',
       detail = 'Waits until the split is done, for 4 seconds at most, and names the new region.\n',
@@ -145,19 +152,34 @@ return {
       { name = 'to', type = 'u64', doc = 'the target store; omit it to remove a replica' },
       { name = 'force', type = 'boolean', default = false,
         doc = 'allow fewer replicas than repair.replicas, and a store that a rule forbids; noted in policy.decisions' },
+      dry_run.argument,
     },
-    run = ask_forcible 'region.move',
+    run = ask_forcible('region.move', 'move'),
     command = {
-      arguments = 'ID FROM TO', options = { force_option }, summary = 'move a replica from one store to another',
+      arguments = 'ID FROM TO', options = { force_option, dry_run.option }, summary = 'move a replica from one store to another',
       detail = 'The move continues in the background; `policy decisions` shows its result.\n',
     },
   },
   {
-    name = 'region.merge', doc = 'Merges a region with the one after it.', example = 'region.merge id=7', args = { region, wait },
-    command = { summary = 'merge a region with its right neighbour' },
+    name = 'region.merge', doc = 'Merges a region with the one after it.', example = 'region.merge id=7',
+    args = { region, wait, dry_run.argument }, run = dry_run.either('region.merge', align.check),
+    command = {
+      summary = 'merge a region with its right neighbour', run = align.command,
+      detail = [[
+First brings both regions to the same stores and the same leader, and waits for
+that. After Ctrl-C, the same command continues.
+]],
+      examples = { 'flotilla region merge 7 --dry-run', 'flotilla region merge 7' },
+    },
   },
   {
-    name = 'region.cancel', doc = 'Cancels a replica move in progress.', example = 'region.cancel id=7', args = { region },
+    name = 'region.merge_step', request = 'region.merge', example = 'region.merge_step id=7 right=12', command = false,
+    doc = 'Aligns two regions by one step, or merges them. Call it until the result has `merged`.', run = align.step,
+    args = { region, { name = 'right', type = 'u64', doc = 'its neighbour, from the previous result' }, wait },
+  },
+  {
+    name = 'region.cancel', doc = 'Cancels a replica move in progress.', example = 'region.cancel id=7',
+    args = { region, dry_run.argument }, run = dry_run.either('region.cancel', dry_run.proposal 'cancel'),
     command = { summary = 'cancel the move of a replica' },
   },
   {
@@ -166,9 +188,10 @@ return {
     args = {
       region, { name = 'store', type = 'u64', required = true, doc = 'the store of the new leader' }, wait,
       { name = 'force', type = 'boolean', doc = 'allow a store that a rule or leaders=false forbids' },
+      dry_run.argument,
     },
-    run = ask_forcible 'region.transfer',
-    command = { options = { force_option }, summary = 'make the replica on another store the leader' },
+    run = ask_forcible('region.transfer', 'transfer_leader'),
+    command = { options = { force_option, dry_run.option }, summary = 'make the replica on another store the leader' },
   },
   {
     name = 'region.release', doc = 'Lets the policies move a region again that was placed by hand.', example = 'region.release id=7',

@@ -1,6 +1,13 @@
 -- Verbs about the stores of the cluster.
 
+local drain = require 'lib.drain'
+local dry_run = require 'lib.dry_run'
+
 local store = { name = 'id', type = 'u64', required = true, doc = 'the store' }
+local store_or_label = {
+  { name = 'id', type = 'u64', doc = 'the store' },
+  { name = 'label', type = 'string', doc = 'instead of id: all stores with this label, such as zone=b' }, dry_run.argument,
+}
 
 --- Returns a store as store.list has it. Raises an error if there is none with this id.
 ---@param host kv.Host
@@ -141,21 +148,34 @@ Any other name is a flag of your own, which rules see as store.flags.NAME. Flags
   },
   {
     name = 'store.drain', doc = 'Moves all replicas off a store, so that it can be removed.', example = 'store.drain id=3',
-    args = { store },
+    args = store_or_label, run = dry_run.either(drain.begin, drain.check),
     command = {
-      summary = 'move all replicas of a store to other stores',
-      detail = 'The store keeps serving until its last replica has moved. `store undrain` ends the drain.\n',
-      examples = { 'flotilla store drain 3', 'flotilla store show 3   # until it has no regions' },
+      arguments = 'STORE', summary = 'move all replicas of a store to other stores', run = drain.command,
+      options = { { name = 'wait', doc = 'show the progress until the stores are empty' }, dry_run.option },
+      detail = [[
+STORE is an id, or a label for all stores that have it now. A store keeps serving
+until its last replica has moved. `store undrain` ends the drain; Ctrl-C ends only
+the wait. --wait and --dry-run exit with 1 if the drain cannot end.
+]],
+      examples = { 'flotilla store drain 3 --wait', 'flotilla store drain zone=b --dry-run' },
     },
   },
   {
     name = 'store.undrain', alias = 'store.serve', request = 'store.serve', doc = 'Ends the drain of a store: it gets replicas again.',
-    example = 'store.undrain id=3', args = { store },
-    command = { aliases = { 'store serve' }, summary = 'end the drain of a store' },
+    example = 'store.undrain id=3', args = store_or_label, run = dry_run.either(drain.undo, drain.check_undo),
+    command = {
+      aliases = { 'store serve' }, arguments = 'STORE', options = { dry_run.option }, summary = 'end the drain of a store',
+      examples = { 'flotilla store undrain 3', 'flotilla store undrain zone=b' },
+      run = function(cli, given, words) return cli.run('store.serve', drain.arguments(cli, words[1], given.dry_run)) end,
+    },
   },
   {
     name = 'store.remove', doc = 'Permanently removes an empty or lost store.', example = 'store.remove id=3',
-    args = { store, { name = 'force', type = 'boolean', default = false, doc = 'even if a region loses its majority permanently' } },
+    args = {
+      store, { name = 'force', type = 'boolean', default = false, doc = 'even if a region loses its majority permanently' },
+      dry_run.argument,
+    },
+    run = dry_run.either('store.remove', drain.check_removal),
     command = {
       summary = 'remove a store from the cluster for ever',
       detail = [[

@@ -49,6 +49,7 @@ host = { call = function() end }
 ---@field usage fun(format: string, ...) fails because of a mistake in the command line
 ---@field warn fun(format: string, ...)
 ---@field note fun(text: string) writes to standard error
+---@field catch_interrupts fun() from now on, Ctrl-C makes sleep() fail with INTERRUPTED
 ---@field sleep fun(ms: integer, status: string?) meanwhile a terminal shows `status`
 ---@field progress fun(rows: integer?, bytes: integer?) without arguments, removes the progress line
 ---@field size fun(bytes: number): string such as '1.4 GiB'

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "base/utf8.h"
 #include "base/pb.h"
+#include "base/utf8.h"
 
 void pd_codec_put_item(struct buf *out, uint32_t number, const ProtobufCMessage *m)
 {

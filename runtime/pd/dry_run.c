@@ -3,7 +3,7 @@
  *   each replica on a leaving store --> the emptiest store that the checks accept, which then has less room
  *                                   \-> none: the replica is stuck
  *
- * The policy may choose other targets. pd_dry_run() and pd_check_desired_state() are in plan.c, with the real changes. */
+ * The policy may choose other targets. pd_dry_run() and pd_check_desired_state() are in plan.c. */
 #include "pd/dry_run.h"
 
 #include "pd/check_proposal.h"

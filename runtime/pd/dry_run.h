@@ -13,8 +13,8 @@ struct pd_assumed {
     uint64_t leader_store;
 };
 
-/* Returns what pd_propose() would return. `assumed` applies to the region, and in a merge to both; NULL: they are checked
- * as they are. With ERR_OK, `e` names the rule that `forced` would override, or has an empty text. */
+/* Returns what pd_propose() would return. `assumed` applies to the region, and in a merge to both; NULL: they are
+ * taken as they are. With ERR_OK, `e` names the rule that `forced` would override, or is empty. */
 MUST_USE err_t pd_dry_run(struct pd *pd, const struct pd_proposal *proposal,
                           const struct pd_assumed *assumed, struct err *e);
 
@@ -28,7 +28,7 @@ struct pd_drain {
     uint64_t example;                  /* the region of the first of these */
     struct err why;                    /* and its obstacle */
 };
-/* Checks a move for every replica on these stores, as if all of them were draining. Each move uses up room on its target.
+/* Checks a move for every replica on these stores, as if all were draining. Each move uses up room on its target.
  * The limits for concurrent moves do not apply. ERR_NOT_LEADER. */
 MUST_USE err_t pd_dry_run_drain(struct pd *pd, const uint64_t *stores, size_t count,
                                 struct pd_drain *ret, struct err *e);

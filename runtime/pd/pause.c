@@ -33,9 +33,8 @@ err_t pd_pause_set(struct pd *pd, uint64_t ms, bool repairs, struct bytes reason
     pause.until_ms = ms > 0 ? pd_now_ms(pd) + ms : 0;
     pd->pause = pause;
     pd->pause_unsaved = true;
-    logger_info(pd->log, ms > 0 ? "the policies are paused" : "the policies are resumed",
-                logger_text("by", pause.by), logger_u64("seconds", ms / 1000),
-                logger_text("reason", pause.reason));
+    logger_info(pd->log, "the pause of the policies has changed", logger_text("by", pause.by),
+                logger_u64("seconds", ms / 1000), logger_text("reason", pause.reason));
     pd_schedule_save(pd);
     pd_schedule_plan(pd);
     return ERR_OK;

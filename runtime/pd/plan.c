@@ -626,7 +626,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
     for (size_t i = 0; plan->rc == ERR_OK && !is_outdated && i < plan->count; i++)
         if (handle_automatic(pd, d, &plan->proposals[i], DAMPED, &e) != ERR_OK)
             repair_instead(pd, d, &plan->proposals[i]);
-    /* A policy that knows nothing of the pause may fill every plan with the same dropped proposals, and never repair. */
+    /* A policy that ignores the pause may fill every plan with the same dropped proposals, and never repair. */
     if (plan->count > 0 && d->count == 0 && !pd->pause.repairs && pd_pause_left_ms(pd) > 0)
         run_built_in_policy(pd, d, /* fallback */ true);
     continue_idle_directives(pd, d);

@@ -105,7 +105,7 @@ static void check_pause(struct settings *s, struct pd *pd)
 static void start_pause(struct settings *s)
 {
     unsigned node;
-    struct pd *pd = find_pd(s->load.cluster, &node);
+    struct pd *pd = side_find_pd(s->load.cluster, &node);
     uint64_t ms = 1000 + prng_below(&s->load.prng, 10000);
     if (s->pause.state == PRESENT)
         s->confirmed = s->pause;

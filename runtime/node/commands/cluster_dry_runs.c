@@ -1,4 +1,4 @@
-/* Commands that check a change without making it (pd/dry_run.h). They have names of their own, because a PD leader of an
+/* Commands that check a change without making it (pd/dry_run.h). They have their own names, because a PD leader of an
  * earlier version would ignore an argument such as `dry_run`, and act. */
 #include "cluster_commands.h"
 

@@ -102,6 +102,8 @@ NODE_CLUSTER_COMMAND(overview)
     pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), value_set(ret, "rules"));
     pd_damping_describe(n->pd, PAUSED_MAX, value_set(ret, "paused"));
     rc = node_cluster_namespaces(n, NULL, value_set(ret, "namespaces"), durable, e);
+    if (rc == ERR_OK)
+        rc = node_cluster_paused(n, NULL, value_set(ret, "pause"), durable, e);
     struct value *limit = value_new(VALUE_MAP);
     value_set_number(limit, "limit", DECISIONS);
     if (rc == ERR_OK)

@@ -443,6 +443,24 @@ static void check_rules(struct alerts *a)
     }
 }
 
+static void check_pause(struct alerts *a)
+{
+    const struct value *pause = value_get(a->view->cluster, "pause");
+    if (pause == NULL || !value_get_bool(pause, "paused", false))
+        return;
+    struct bytes reason = value_get_bytes(pause, "reason", BYTES(""));
+    bool repairs = value_get_bool(pause, "repairs_paused", false);
+    char text[400], left[UNITS_TEXT_MAX];
+    print_duration(value_get_number(pause, "left_ms", 0), left);
+    snprintf(text, sizeof text, "The policies are paused for another %s%s%.*s.", left,
+             reason.len > 0 ? ": " : "", (int)reason.len,
+             reason.len > 0 ? (const char *)reason.data : "");
+    add_alert(a, repairs ? WARNING : NOTE, text,
+              repairs ? "Lost replicas are not replaced either. To end the pause:"
+                      : "Repairs go on. To end the pause:",
+              "policy resume");
+}
+
 static void check_paused_regions(struct alerts *a)
 {
     const struct value *paused = value_get(a->view->cluster, "paused");
@@ -474,6 +492,7 @@ void web_alerts(const struct web_view *view, struct value *ret)
     check_versions(&a, stores);
     check_regions(&a);
     check_policies(&a);
+    check_pause(&a);
     check_paused_regions(&a);
     check_rules(&a);
 }
