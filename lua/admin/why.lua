@@ -24,6 +24,9 @@ local function list_notes(facts, host)
   local function add(text, prefix)
     if text and not seen[text] then notes[#notes + 1], seen[text] = (prefix or '') .. text, true end
   end
+  local pause = host.call 'policy.paused'
+  add(pause.paused and ('the policies are paused until %s, %s, by %s%s; `flotilla policy resume` ends that'):format(pause.ends,
+    pause.repairs_paused and 'repairs too' or 'except repairs', pause.by, pause.reason ~= '' and (' (%s)'):format(pause.reason) or ''))
   add(facts.plan_error, 'the policy fails, so only urgent repairs are made: ')
   add(facts.policy_error, 'the policy could not give its reasons: ')
   add(facts.held, 'newer rules are not in force: ')

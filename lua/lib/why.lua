@@ -137,6 +137,7 @@ local DECIDES, MEASURE = { replicas = 'replica', leaders = 'leader' }, { replica
 ---@param narrow kv.Stores  in which they find only the taker
 ---@return string
 local function why_not_proposed(trial, pass, giver, narrow)
+  if trial.round:is_paused() then return 'the policies are paused' end
   local region, stores, decide = trial.region, trial.round.stores, balance[DECIDES[pass]]
   local first = trial.wanted and 'the policy wants another change first'
   local preferred = trial.runs.preferences and prefer[DECIDES[pass]](region, narrow)

@@ -89,6 +89,20 @@ describe('region why', function()
     says('is down.*replaced after its maintenance', c:why(id).notes)
   end)
 
+  it('names a pause, and the repair that waits for its end', function()
+    start { stores = 4 }
+    c:admin('policy.pause', { reason = 'benchmark', repairs = true })
+    c:run(2)
+    local why = c:why(id)
+    says('^the policies are paused until .*repairs too.*%(benchmark%)', why.notes)
+    says('the policies are paused', first_with(why, 'voter').reasons)
+    local leaving = first_with(why, 'voter').id
+    c:admin('store.drain', { id = leaving })
+    local spare = first_with(c:why(id), 'none')
+    assert.equal(leaving, spare.from)
+    says('the policy wants this: 2 of 3 replicas: store %d is draining', spare.reasons)
+  end)
+
   it('names the load', function()
     start { stores = 3, params = { placement = { weigh_ops = 20 } } }
     c:load { prefix = 'eu/', keys = 1, reads = 1, rate = 100, seconds = 60 }
