@@ -84,7 +84,7 @@ static const struct {
     { "cert.revoked", "a" },       { "kv.get", "awrp" },          { "kv.scan", "awrp" },
     { "cas.get", "awrp" },         { "cas.scan", "awrp" },        { "assertion.query", "awr" },
     { "assertion.show", "awr" },   { "assertion.append", "aw" },  { "rights", "awrpoyub" },
-    { "region.why", "aoy" },
+    { "region.why", "aoy" },       { "policy.capture", "ay" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)
