@@ -652,6 +652,7 @@ static void attempt(struct backup *b)
     b->head.sums_key = bytes_from(b->sums_key, sizeof b->sums_key);
     b->head.users = buf_bytes(&b->settings.users);
     b->head.scripts = buf_bytes(&b->settings.scripts);
+    b->head.policy = buf_bytes(&b->settings.policy);
     /* An incremental backup reads all rows twice: first to find the changes, then to write them. */
     bool has_all_rows = (b->since == NULL || find_changes(b)) && begin_file(b) && read_rows(b);
     end_backup_on_stores(b);
@@ -803,7 +804,7 @@ const struct cli_command cli_backup_commands[] = {
       .summary = "write all keys of the cluster, as they are at one moment, into a file",
       .detail =
           "All namespaces are read, with the versions of versioned keys, while the cluster is online: writes pause for a few\n"
-          "milliseconds once. Users with their password hashes and the scripts of lua_dir are included, if you may read them.\n"
+          "milliseconds once. Users with their password hashes and the policy are included, if you may read them.\n"
           "The file gets its final name when it is complete; an older backup of that name is replaced.\n"
           "With --since keep the previous backups: a restore needs all of them, from the last full one.\n",
       .examples = "flotilla backup create monday.backup\n"

@@ -1,19 +1,15 @@
-/* Users and scripts in backups: what the admin commands user.export and policy.export return, as JSON. */
+/* Users and the policy in backups: what user.export, policy.export and policy.revision return, as JSON. */
 #include "backup_settings.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "admin.h"
 #include "base/must.h"
 #include "progress.h"
-#include "new_file.h"
+#include "policy_files.h"
 
 enum {
     RETRY_MS = 30000, /* for how long a command with a temporary error is repeated */
@@ -59,6 +55,12 @@ static int run_with_retries(const struct cli *cli, const char *verb, char **text
     return FLOTILLA_OK;
 }
 
+static bool is_unknown(const struct flotilla_error *error)
+{
+    return bytes_starts_with(BYTES(error->message), BYTES("there is no verb")) ||
+           bytes_starts_with(BYTES(error->message), BYTES("UNIMPLEMENTED"));
+}
+
 /* Runs an admin command, and appends its result to `ret`. The result is optional for a backup. So if the user lacks the
  * permission, the node does not know the command, or the result is too large, this function only prints a warning and
  * returns CLI_OK. `what` names the result in the warning. */
@@ -69,6 +71,8 @@ static int append_admin_result(struct cli *cli, const char *verb, const char *wh
     if (run_with_retries(cli, verb, &text, &error) != FLOTILLA_OK) {
         if (error.code != FLOTILLA_PERMISSION_DENIED && error.code != FLOTILLA_INVALID_ARGUMENT)
             return cli_error(cli, &error);
+        if (strcmp(verb, "policy.revision") == 0 && is_unknown(&error))
+            return CLI_OK; /* earlier versions have no revisions */
         cli_fail(cli, /* warning only */ 0, "the backup has no %s: %s", what, error.message);
         return CLI_OK;
     }
@@ -84,6 +88,8 @@ static int append_admin_result(struct cli *cli, const char *verb, const char *wh
 int backup_settings_read(struct cli *cli, struct backup_settings *ret)
 {
     int code = append_admin_result(cli, "user.export", "users", &ret->users);
+    if (code == CLI_OK)
+        code = append_admin_result(cli, "policy.revision", "pushed policy", &ret->policy);
     return code == CLI_OK ? append_admin_result(cli, "policy.export", "scripts", &ret->scripts)
                           : code;
 }
@@ -92,6 +98,7 @@ void backup_settings_free(struct backup_settings *s)
 {
     buf_free(&s->users);
     buf_free(&s->scripts);
+    buf_free(&s->policy);
 }
 
 /* ---- Counting ---- */
@@ -127,6 +134,20 @@ size_t backup_script_count(const struct backup_head *head)
     return list_length(head->scripts);
 }
 
+/* Parses backup_head.policy. NULL: nothing was pushed or set. The caller frees the revision. */
+static struct value *parse_policy(const struct backup_head *head)
+{
+    struct value *policy = NULL;
+    if (head->policy.len == 0 || value_from_json(head->policy, &policy, NULL) != ERR_OK)
+        return NULL;
+    const struct value *params = value_get(policy, "params");
+    if (params != NULL &&
+        (value_get(policy, "files") != NULL || (params->kind == VALUE_MAP && params->count > 0)))
+        return policy;
+    value_free(policy);
+    return NULL;
+}
+
 void backup_mention_settings(const struct cli *cli, const struct backup_head *head)
 {
     size_t users = backup_user_count(head), scripts = backup_script_count(head);
@@ -134,7 +155,13 @@ void backup_mention_settings(const struct cli *cli, const struct backup_head *he
         fprintf(cli->err,
                 "flotilla restore: the backup also has %zu users: run it again with --users\n",
                 users);
-    if (scripts > 0)
+    struct value *policy = parse_policy(head);
+    bool is_pushed = value_get(policy, "files") != NULL;
+    if (policy != NULL)
+        fprintf(cli->err,
+                "flotilla restore: the backup also has a policy, which --policy restores\n");
+    value_free(policy);
+    if (scripts > 0 && !is_pushed)
         fprintf(
             cli->err,
             "flotilla restore: the backup also has %zu scripts: run it again with --scripts FOLDER\n",
@@ -164,59 +191,39 @@ int backup_restore_users(struct cli *cli, const struct backup_head *head)
     return CLI_OK;
 }
 
-/* Guards against path traversal. Returns true if a script's name is a relative path, like "lib/args.lua", in which no
- * component is empty or begins with a dot. */
-static bool is_safe_path(struct bytes name)
+int backup_restore_policy(struct cli *cli, const struct backup_head *head)
 {
-    bool at_part_start = true; /* the next byte is the first one of a part of the path */
-    for (size_t i = 0; i < name.len; i++) {
-        uint8_t c = name.data[i];
-        if (c == '\0' || (at_part_start && (c == '.' || c == '/')))
-            return false;
-        at_part_start = c == '/';
-    }
-    return name.len > 0 && name.len < 256 && !at_part_start;
-}
-
-/* Writes one script. Returns 0, or an errno value: for example EEXIST if the file exists already. */
-static int write_script(int folder, struct bytes name, struct bytes text)
-{
-    char path[256];
-    if (!is_safe_path(name))
-        return EINVAL;
-    memcpy(path, name.data, name.len);
-    path[name.len] = '\0';
-    int error = new_file_make_folders(folder, path);
-    return error == 0 ? new_file_write(folder, path, 0644, text) : error;
+    struct value *policy = parse_policy(head), *answer = NULL;
+    if (policy == NULL)
+        return cli_fail(cli, CLI_NO,
+                        "the backup has no pushed policy, and no parameters that were set");
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "message", "restored from a backup");
+    value_put_copy(value_set(arguments, "params"), value_get(policy, "params"));
+    if (value_get(policy, "files") != NULL)
+        value_put_copy(value_set(arguments, "files"), value_get(policy, "files"));
+    int code = cli_connect(cli);
+    if (code == CLI_OK)
+        code = admin_call(cli, "policy.push", arguments, &answer);
+    if (code == CLI_OK)
+        fprintf(cli->err, "flotilla restore: the policy is in force as revision %" PRIu64 "\n",
+                value_get_u64(answer, "revision", 0));
+    value_free(answer);
+    value_free(arguments);
+    value_free(policy);
+    return code;
 }
 
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder)
 {
     struct value *list = parse_list(head->scripts);
-    int code = CLI_OK;
     if (list == NULL || list->count == 0) {
         value_free(list);
         return cli_fail(cli, CLI_NO, "the backup has no scripts: the node ran the embedded ones");
     }
-    int fd = mkdir(folder, 0755) == 0 || errno == EEXIST
-                 ? open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-                 : -1;
-    if (fd < 0)
-        code =
-            cli_fail(cli, CLI_USAGE, "could not make the folder %s: %s", folder, strerror(errno));
-    for (size_t i = 0; i < list->count && code == CLI_OK; i++) {
-        struct bytes name = value_get_bytes(&list->items[i], "name", BYTES("")),
-                     text = value_get_bytes(&list->items[i], "text", BYTES(""));
-        int error = write_script(fd, name, text);
-        if (error != 0)
-            code = cli_fail(cli, CLI_USAGE, "could not write %s/%.*s: %s", folder,
-                            (int)(name.len < 255 ? name.len : 255), (const char *)name.data,
-                            strerror(error));
-    }
+    int code = policy_files_write(cli, list, folder);
     if (code == CLI_OK)
         fprintf(cli->err, "flotilla restore: %zu scripts in %s\n", list->count, folder);
-    if (fd >= 0)
-        close(fd);
     value_free(list);
     return code;
 }

@@ -4,9 +4,9 @@
 #include "backup/file.h"
 #include "cli.h"
 
-/* JSON texts for backup_head.users and .scripts. */
+/* JSON texts for backup_head.users, .scripts and .policy. */
 struct backup_settings {
-    struct buf users, scripts;
+    struct buf users, scripts, policy;
 };
 /* Reads the users of the cluster, and the scripts of the connected node. Leaves out users or scripts, with a
  * warning, if the caller has no permission to read them or they are too large. Returns CLI_OK, or prints an error and
@@ -21,6 +21,8 @@ size_t backup_script_count(const struct backup_head *head);
 void backup_mention_settings(const struct cli *cli, const struct backup_head *head);
 /* Creates the users of the backup in the cluster, which must have no users yet. Returns the exit code. */
 int backup_restore_users(struct cli *cli, const struct backup_head *head);
+/* Pushes the policy of the backup, with its parameters. Returns the exit code. */
+int backup_restore_policy(struct cli *cli, const struct backup_head *head);
 /* Writes the scripts into `folder`, and creates it if necessary. Fails if one of the files exists already. Returns the
  * exit code. */
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder);

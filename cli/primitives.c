@@ -18,6 +18,7 @@
 #include "new_file.h"
 #include "node/command.h"
 #include "password.h"
+#include "policy_files.h"
 #include "progress.h"
 #include "script/merge.h"
 #include "script/program.h"
@@ -128,9 +129,12 @@ PRIMITIVE(parse)
 {
     struct cli *cli = r->cli;
     const struct value *options = value_get(in, "options");
-    for (size_t i = 0; i < options->count && i < CLI_OPTIONS_MAX; i++)
+    for (size_t i = 0; i < options->count && i < CLI_OPTIONS_MAX; i++) {
+        const char *letter = field(r, &options->items[i], "letter");
         r->options[i] = (struct cli_option){ .name = field(r, &options->items[i], "name"),
+                                             .letter = *(letter != NULL ? letter : ""),
                                              .argument = field(r, &options->items[i], "argument") };
+    }
     r->command =
         (struct cli_command){ .name = field(r, in, "name"),
                               .arguments = field(r, in, "arguments"),
@@ -347,6 +351,23 @@ PRIMITIVE(read_line)
     return CLI_OK;
 }
 
+PRIMITIVE(is_interactive)
+{
+    (void)in;
+    value_put_bool(ret, isatty(fileno(r->cli->in)) == 1);
+    return CLI_OK;
+}
+
+PRIMITIVE(read_policy)
+{
+    return policy_files_read(r->cli, field(r, in, "dir"), ret);
+}
+
+PRIMITIVE(write_policy)
+{
+    return policy_files_write(r->cli, value_get(in, "files"), field(r, in, "dir"));
+}
+
 /* Returns the Lua text of a merge or shard function. `file` may also be the name of a built-in merge function. */
 PRIMITIVE(read_function)
 {
@@ -509,6 +530,9 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "progress", show_progress },
         { "size", print_size },
         { "read_line", read_line },
+        { "is_interactive", is_interactive },
+        { "read_policy", read_policy },
+        { "write_policy", write_policy },
         { "read_function", read_function },
         { "hash_new_password", hash_new_password },
         { "token_id", token_id },

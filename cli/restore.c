@@ -623,17 +623,20 @@ static void restore(struct restore *r)
             r->marked->stay_deleted);
 }
 
-/* Runs `flotilla restore` with --users or --scripts, which restores no namespaces. */
+/* Runs `flotilla restore` with --users, --policy or --scripts, which restores no namespaces. */
 static int restore_settings(struct cli *cli, char **names, int count)
 {
     struct backup_chain *chain = NULL;
     const char *folder = cli_given(cli, "scripts");
-    if (cli->namespace_given || (folder != NULL && cli_given(cli, "users") != NULL))
-        return cli_usage(cli, "--users, --scripts and --namespace cannot be used together: run a "
-                              "separate restore for each");
+    bool users = cli_given(cli, "users") != NULL, policy = cli_given(cli, "policy") != NULL;
+    if (cli->namespace_given + (folder != NULL) + users + policy > 1)
+        return cli_usage(
+            cli, "--policy, --users, --scripts and --namespace cannot be used together: run a "
+                 "separate restore for each");
     int code = backup_chain_open_checked(cli, names, count, &chain);
     if (code == CLI_OK)
         code = folder != NULL ? backup_restore_scripts(cli, backup_chain_head(chain), folder)
+               : policy       ? backup_restore_policy(cli, backup_chain_head(chain))
                               : backup_restore_users(cli, backup_chain_head(chain));
     backup_chain_close(chain);
     return code;
@@ -651,7 +654,8 @@ static int run_restore(struct cli *cli, int argc, char **argv)
         return cli_usage(cli, "\"%s\" cannot be the name of a new namespace", as);
     if (cli_given(cli, "buckets") != NULL && !cli->namespace_given)
         return cli_usage(cli, "--buckets requires --namespace, the namespace that gets them");
-    if (cli_given(cli, "users") != NULL || cli_given(cli, "scripts") != NULL)
+    if (cli_given(cli, "users") != NULL || cli_given(cli, "scripts") != NULL ||
+        cli_given(cli, "policy") != NULL)
         return restore_settings(cli, argv, argc);
     struct restore *r = must_calloc(1, sizeof *r);
     r->cli = cli;
@@ -679,7 +683,8 @@ static const struct cli_option options[] = {
     { "buckets", 0, "N",
       "give a hash or assertion namespace this many buckets, and slots, with --namespace" },
     { "users", 0, NULL, "restore the users instead, into a cluster without any" },
-    { "scripts", 0, "FOLDER", "write the scripts of lua_dir into a new folder instead" },
+    { "policy", 0, NULL, "restore the pushed policy and its parameters instead; do that first" },
+    { "scripts", 0, "FOLDER", "write the policy's scripts into a new folder instead" },
     { 0 },
 };
 

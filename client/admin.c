@@ -257,13 +257,14 @@ int flotilla_namespace_list(struct flotilla *f, struct flotilla_namespace **ret,
 static bool is_read_only_command(const char *verb)
 {
     static const char *const verbs[] = {
-        "help",         "status",           "metrics",      "namespace.list",
-        "store.list",   "store.show",       "region.list",  "region.show",
-        "region.find",  "region.at",        "region.here",  "region.check",
-        "catalog.show", "policy.decisions", "policy.list",  "plan.last",
-        "config.show",  "policy.export",    "log.tail",     "user.list",
-        "user.show",    "user.export",      "cert.revoked", "audit.list",
-        "audit.verify", "recover.inspect",  "token.list",   "store.known",
+        "help",           "status",           "metrics",      "namespace.list",
+        "store.list",     "store.show",       "region.list",  "region.show",
+        "region.find",    "region.at",        "region.here",  "region.check",
+        "catalog.show",   "policy.decisions", "policy.list",  "plan.last",
+        "config.show",    "policy.export",    "log.tail",     "user.list",
+        "user.show",      "user.export",      "cert.revoked", "audit.list",
+        "audit.verify",   "recover.inspect",  "token.list",   "store.known",
+        "policy.history", "policy.revision",
     };
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
         if (strcmp(verbs[i], verb) == 0)

@@ -45,6 +45,9 @@ function cli.sleep(ms, status) primitive('sleep', { ms = ms, status = status }) 
 function cli.progress(rows, bytes) primitive('progress', { rows = rows, bytes = bytes }) end
 function cli.size(bytes) return primitive('size', { bytes = bytes }) end
 function cli.read_line() return primitive 'read_line' end
+function cli.is_interactive() return primitive 'is_interactive' end
+function cli.read_policy(dir) return primitive('read_policy', { dir = dir }) end
+function cli.write_policy(dir, files) primitive('write_policy', { dir = dir, files = files }) end
 function cli.read_function(kind, file) return primitive('read_function', { kind = kind, file = file }) end
 function cli.hash_new_password(file) return primitive('hash_new_password', { file = file }) end
 function cli.token_id(text) return primitive('token_id', { text = text }) end

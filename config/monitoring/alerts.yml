@@ -91,6 +91,12 @@ groups:
         annotations:
           summary: "The placement policy fails on {{ $labels.instance }}."
           help: "flotilla policy decisions says why."
+      - alert: FlotillaPolicyRolledBack
+        expr: max(flotilla_pd_policy_rolled_back) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A pushed policy kept failing, and was rolled back."
+          help: "flotilla policy history says why. Push a corrected policy, or confirm with flotilla policy rollback."
       - alert: FlotillaRuleCannotHold
         expr: max(flotilla_pd_rules_cannot_hold) > 0
         for: 5m

@@ -83,7 +83,7 @@ return {
       by_position = function(answer) answer.last_error = answer.last_error and answer.last_error:match '^[^\n]*' end,
     },
   },
-  { name = 'policy.export', doc = "The files of the node's lua_dir; none if the embedded scripts run.", command = false },
+  { name = 'policy.export', doc = "The pushed files, or those of the node's lua_dir; none if the embedded scripts run.", command = false },
   {
     name = 'policy.reload', doc = 'Reloads the scripts; if one is invalid, the old scripts keep running.',
     run = function(_, host)

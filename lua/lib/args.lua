@@ -2,7 +2,7 @@
 --
 --   { { name = 'limit', type = 'integer', default = 100, min = 1, max = 1000, doc = '...' }, ... }
 --
--- `type` is string, bytes, boolean, number, integer, table, u64 (a whole number, a u64, or decimal text), or ids (a text
+-- `type` is any, string, bytes, boolean, number, integer, table, u64 (a whole number, a u64, or decimal text), or ids (a text
 -- with several u64, separated by commas or spaces). An option with `required = true` must be given.
 
 local args = {}
@@ -29,6 +29,7 @@ local described = {
 
 -- Functions that convert a value to a type. They return nil if the value does not fit the type.
 local convert = {
+  any = function(x) return x end,
   string = to_text,
   bytes = to_text,
   boolean = function(x)

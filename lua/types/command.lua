@@ -57,6 +57,9 @@ host = { call = function() end }
 ---@field named fun(words: string[]): table parses words such as 'weight=2'
 ---@field decode fun(what: string, text: string): string decodes as --hex or --base64 says
 ---@field read_line fun(): string
+---@field is_interactive fun(): boolean standard input is a terminal
+---@field read_policy fun(dir: string): { name: string, text: string }[] the scripts that a node would read there
+---@field write_policy fun(dir: string, files: table[]) overwrites no file
 ---@field read_function fun(kind: 'merge'|'shard', file: string): string
 ---@field hash_new_password fun(file: string?): string reads a password, and returns its hash
 ---@field token_id fun(token: string): string?

@@ -11,7 +11,7 @@ function modules(folder) end
 
 ---@class kv.VerbArgument
 ---@field name string
----@field type 'string'|'bytes'|'boolean'|'number'|'integer'|'table'|'u64'|'ids'
+---@field type 'string'|'bytes'|'boolean'|'number'|'integer'|'table'|'u64'|'ids'|'any'
 ---@field doc? string
 ---@field required? boolean
 ---@field default? any

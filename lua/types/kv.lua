@@ -178,7 +178,7 @@ function view:region(id) end
 ---@field reason string 1 to 239 bytes
 
 ---@class kv.Param
----@field type 'number'|'integer'|'boolean'|'string'
+---@field type 'number'|'integer'|'boolean'|'string'|'list'|'map'
 ---@field default any
 ---@field value? any the value in the node's config, which replaces the default (lib/values.lua)
 ---@field min? number

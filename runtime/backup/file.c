@@ -62,6 +62,7 @@ static uint64_t contents_begin(struct contents *c, uint64_t id, struct bytes blo
                                     .changed = from_pb(m->changed),
                                     .users = from_pb(m->users),
                                     .scripts = from_pb(m->scripts),
+                                    .policy = from_pb(m->policy),
                                     .namespaces = c->namespaces,
                                     .namespace_count = m->n_namespaces };
     digest_begin(&c->digest);
@@ -113,12 +114,12 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
 static void put_head(struct buf *b, const struct backup_head *head)
 {
     struct arena arena = { 0 };
-    PbBackupFileHead *m =
-        PB(BackupFileHead, .format = BACKUP_FORMAT, .stamp = head->stamp,
-           .created_ms = head->created_ms, .cluster = to_pb(head->cluster),
-           .program = to_pb(head->program), .sums_key = to_pb(head->sums_key), .since = head->since,
-           .since_stamp = head->since_stamp, .changed = to_pb(head->changed),
-           .users = to_pb(head->users), .scripts = to_pb(head->scripts));
+    PbBackupFileHead *m = PB(BackupFileHead, .format = BACKUP_FORMAT, .stamp = head->stamp,
+                             .created_ms = head->created_ms, .cluster = to_pb(head->cluster),
+                             .program = to_pb(head->program), .sums_key = to_pb(head->sums_key),
+                             .since = head->since, .since_stamp = head->since_stamp,
+                             .changed = to_pb(head->changed), .users = to_pb(head->users),
+                             .scripts = to_pb(head->scripts), .policy = to_pb(head->policy));
     for (size_t i = 0; i < head->namespace_count; i++) {
         const struct backup_namespace *ns = &head->namespaces[i];
         PB_ADD(&arena, m, namespaces,

@@ -51,8 +51,8 @@ struct backup_head {
     struct bytes sums_key;
     uint64_t since, since_stamp; /* id and stamp of the previous backup; 0: this is a full backup */
     struct bytes changed; /* incremental: a bit for each group; 1: its rows are in this file */
-    /* JSON: what the commands user.export and policy.export have returned; empty: they are not in the backup */
-    struct bytes users, scripts;
+    /* JSON: what the commands user.export, policy.export and policy.revision have returned; empty: left out */
+    struct bytes users, scripts, policy;
     const struct backup_namespace *namespaces; /* by ascending id */
     size_t namespace_count;
 };

@@ -515,7 +515,8 @@ static bool check_user_chosen_name(struct checker *c, const char *path, struct b
 {
     bool good = name.len > 0 && name.len <= VALUES_NAME_MAX;
     for (size_t i = 0; good && i < name.len; i++)
-        good = isalnum(name.data[i]) || name.data[i] == '_' || name.data[i] == '-';
+        good = isalnum(name.data[i]) || name.data[i] == '_' || name.data[i] == '-' ||
+               (name.data[i] == '.' && bytes_starts_with(name, BYTES("rules.")));
     if (!good)
         config_report_add(
             c->report, path, "\"%.*s\" is not a valid name; use 1 to %d letters, digits, _ and -",

@@ -248,7 +248,7 @@ static void count_region_problems(struct node *n)
     if (n->pd != NULL && pd_get_view(n->pd, &view, &e) == ERR_OK) {
         if (view.session_ms < PD_REPORTS_MS)
             return; /* a new PD leader still lacks reports; the next call is a second later */
-        n->parts->region_problems = region_health_count(&view, config_replicas(&n->config));
+        n->parts->region_problems = region_health_count(&view, pd_default_replicas(n->pd));
     }
     n->parts->problems_counted = now;
 }
@@ -555,6 +555,7 @@ static err_t open_scripts(struct node *n, struct err *e)
         .watch = config->policy.watch,
         .params = config_load_params(config),
         .checks = node_pd_repair_config(config),
+        .revision = node_pd_client_metadata(n->pd_client)->revision,
     };
     err_t rc = script_host_open(n->env, n->log, &c, &n->scripts, e);
     if (rc != ERR_OK)

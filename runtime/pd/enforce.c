@@ -4,7 +4,8 @@
  *
  * 1. The table changes before the proposals of a plan are checked, and is saved no later than their directives.
  * 2. If a hook fails, the plan brings no table, so nothing is loosened.
- * 3. Only an administrator's `force` overrides a rule. The region then stays where it is until it is released. */
+ * 3. Only an administrator's `force` overrides a rule. The region then stays where it is until it is released.
+ * 4. Pushed rules come into force at once. An automatic rollback replaces no table that has a hard rule. */
 #include "pd_int.h"
 
 #include <stdio.h>
@@ -31,12 +32,27 @@ static bool has_other_rules(const struct pd *pd, const struct pd_store_status *s
            pd_stores_is_up(s, env_now(pd->env)) && (!s->has_reported || s->rules_digest != digest);
 }
 
+static bool has_hard_rule(const struct pd_rules *table)
+{
+    for (size_t i = 0; table != NULL && i < table->count; i++) {
+        const struct pd_rule *rule = &table->items[i];
+        for (int duty = 0; duty < PD_DUTIES; duty++)
+            if (rule->answers[duty].len > 0 || rule->voters >= 0 || rule->learners >= 0)
+                return true;
+    }
+    return false;
+}
+
 /* Checks whether a table with this digest may replace the one in force. */
 static err_t check_replacement(struct pd *pd, uint64_t digest, struct err *e)
 {
     err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
     if (rc != ERR_OK || pd->rules.adopt || digest == digest_of_table(pd->rules.table))
         return rc;
+    if (pd_revisions_was_rolled_back(pd) && has_hard_rule(pd->rules.table))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "an automatic rollback keeps the hard rules: push a corrected policy, or "
+                       "run `flotilla policy rollback` to restore the earlier rules too");
     for (size_t i = 0; i < pd->stores.count; i++)
         if (has_other_rules(pd, pd->stores.items[i], digest))
             return err_set(e, ERR_FAILED_PRECONDITION,
@@ -273,7 +289,7 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     value_put_map(ret);
     value_set_bool(ret, "in_force",
                    digest == in_force && s->held[0] == '\0' && !s->unsaved &&
-                       (s->offered || s->table == NULL));
+                       !pd->revisions.awaits_plan && (s->offered || s->table == NULL));
     /* The table covers all namespaces if it was made for the newest one. */
     double newest = view->namespace_count > 0 ? view->namespaces[view->namespace_count - 1].id : 0;
     value_set_number(ret, "namespaces",
@@ -281,6 +297,9 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     value_set_number(ret, "namespaces_now", newest);
     if (s->held[0] != '\0')
         value_set_text(ret, "held", s->held);
+    if (pd_revisions_was_rolled_back(pd))
+        value_put_bytes(value_set(ret, "rolled_back"),
+                        value_get_bytes(pd_revisions_in_force(pd), "message", BYTES("")));
     if (pd->plan_error[0] != '\0')
         value_set_text(ret, "error", pd->plan_error);
     /* A store that has the rules of the PD leader is not the reason why they are not in force. */

@@ -73,7 +73,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .write_rate = (uint64_t)(b->writes_per_s * thousand),
         .read_bytes = (uint64_t)b->read_bytes_per_s, .write_bytes = (uint64_t)b->write_bytes_per_s,
         .cpu = (uint64_t)(b->cpu * thousand), .sync_us = (uint64_t)(b->sync_ms * thousand),
-        .rules_digest = b->rules_digest);
+        .rules_digest = b->rules_digest, .policy_revision = b->policy_revision);
     PB_ENCODE(out, m);
     arena_free(&arena);
 }
@@ -101,7 +101,8 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
                               .write_bytes_per_s = (double)m->write_bytes,
                               .cpu = (double)m->cpu / thousand,
                               .sync_ms = (double)m->sync_us / thousand,
-                              .rules_digest = m->rules_digest };
+                              .rules_digest = m->rules_digest,
+                              .policy_revision = m->policy_revision };
     if (b.version == 0) /* the first release does not report its version */
         b.version = b.min_version = PD_VERSION_FIRST;
     if (!pd_cursor_from_message(m->cursor, &b.cursor))

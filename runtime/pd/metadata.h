@@ -5,6 +5,7 @@
  *   namespaces    id -> name, mode. Only region 1 has their rows, and not every store has a replica of it
  *   users         name -> password, rights
  *   revoked       certificates that this node refuses
+ *   revision      the pushed scripts, and the parameters that were set (revisions.h)
  *   catalog       key -> region, versioned (catalog/engine.h)
  *   locations     region -> epoch, peers, leader
  *
@@ -34,7 +35,8 @@ struct pd_metadata {
     /* Grows whenever `users` is replaced. Pointers to the former users are invalid then. */
     uint64_t users_changes;
     struct pd_revoked revoked;
-    struct map locations; /* by region id */
+    struct value *revision; /* NULL: none has arrived */
+    struct map locations;   /* by region id */
     struct catalog_engine *catalog;
     struct catalog_reader *reader; /* the event loop's handle for reading `catalog` */
     struct buf parts;              /* parts of a long catalog snapshot received so far */

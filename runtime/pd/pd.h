@@ -123,6 +123,8 @@ MUST_USE err_t pd_check_replicas(struct pd *pd, uint32_t replicas, struct err *e
 /* Returns how many replicas pd_set_replicas() has set for a namespace; 0: no number was set, or another store is the PD
  * leader. */
 uint32_t pd_get_replicas(struct pd *pd, uint32_t namespace_id);
+/* Returns the number of replicas of a namespace that has no number of its own. */
+unsigned pd_default_replicas(const struct pd *pd);
 
 /* ---- Hard rules (rules.h) ------------------------------------------------------------------ */
 
@@ -215,5 +217,7 @@ struct pd_stats {
     /* at present; 0 if this store is not the PD leader. `regions_paused`: they go back and forth (damping.h) */
     uint64_t stores, regions, directives, regions_paused;
     uint64_t rules_cannot_hold; /* likewise: the rules in force that have a problem */
+    uint64_t policy_revision;   /* likewise: the number of the revision in force */
+    bool policy_rolled_back;    /* an automatic rollback has made it */
 };
 void pd_stats(const struct pd *pd, struct pd_stats *ret);

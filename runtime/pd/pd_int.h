@@ -12,6 +12,7 @@
 #include "pd/pd.h"
 #include "pd/records.h"
 #include "pd/replica_counts.h"
+#include "pd/revisions.h"
 #include "pd/revoked.h"
 #include "pd/rows.h"
 #include "pd/rules.h"
@@ -57,6 +58,18 @@ struct pd_rules_state {
     char held[256]; /* why the last one that a plan has brought is not in force; "": it is */
 };
 
+/* The history of the policy (revisions.h). */
+struct pd_revisions {
+    struct value *items[PD_REVISIONS_KEPT]; /* durable, without files; the last one is in force */
+    size_t count;
+    struct value *next; /* not durable yet; NULL: there is none */
+    struct buf next_files;
+    bool is_writing;  /* `next` is in the write that is under way */
+    bool awaits_plan; /* this session has had no plan of the revision in force yet */
+    uint64_t failures, failing_since;   /* its failed plans in a row; env_now() of the first */
+    struct pd_repair_config configured; /* pd_config.repair without the revision's parameters */
+};
+
 struct pd {
     struct env *env;
     struct logger *log;
@@ -84,6 +97,7 @@ struct pd {
     struct pd_revoked revoked;
     struct pd_replicas replicas;
     struct pd_rules_state rules;
+    struct pd_revisions revisions;
     struct catalog catalog;
     struct catalog_identity head; /* identifies the last saved version of the catalog */
     /* To find the routes that need an update, the catalog is compared with all regions once in a session. True: that is
@@ -165,6 +179,12 @@ void pd_drop_invalid_split_keys(struct pd *pd, struct pd_report *report);
  * already. */
 void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cursor,
                       struct buf *out);
+
+/* revisions.c: returns false if a plan is of another revision than the one in force. Otherwise counts it, and may begin
+ * an automatic rollback. */
+bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan);
+/* Returns true if an automatic rollback has made the revision in force. */
+bool pd_revisions_was_rolled_back(const struct pd *pd);
 
 /* enforce.c: puts the table in `row` in force, if it is new and may replace the present one. Returns true if it did. */
 bool pd_enforce_offer(struct pd *pd, struct bytes row);

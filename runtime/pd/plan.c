@@ -603,6 +603,10 @@ static void plan_done(void *user, const struct pd_plan *plan)
      * tables. That must not happen later, inside the checks of the proposals, which hold pointers into these tables. */
     if (!pd_is_leader(pd))
         return;
+    if (!pd_revisions_accept_plan(pd, plan)) {
+        start_timer(pd, SOON_NS); /* this node is about to load the revision in force */
+        return;
+    }
     /* If other rules come into force, the proposals are outdated. The next plan follows at once. */
     bool is_outdated = plan->rules != NULL && pd_enforce_offer(pd, buf_bytes(plan->rules));
     if (plan->rules == NULL)

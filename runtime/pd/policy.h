@@ -190,6 +190,7 @@ struct pd_plan {
     uint64_t instructions, elapsed_ns;
     /* The row of the table of this node's hard rules (rules.h); empty: it has none. NULL: it could not be made. */
     const struct buf *rules;
+    uint64_t revision; /* the stamp of the revision with which it was made (revisions.h) */
 };
 
 struct pd_policy {

@@ -24,6 +24,7 @@
     X(PD_RECORD_REVOKED, pd_revoked_record)                                                        \
     X(PD_RECORD_REPLICAS, pd_replicas_record)                                                      \
     X(PD_RECORD_RULES, pd_enforce_record)                                                          \
+    X(PD_RECORD_REVISIONS, pd_revision_record)                                                     \
     X(PD_RECORD_REGIONS, pd_region_record)
 
 struct pd;

@@ -128,6 +128,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->pending_writes = heartbeat->pending_writes;
     s->uncertainty_ms = heartbeat->uncertainty_ms;
     s->rules_digest = heartbeat->rules_digest;
+    s->policy_revision = heartbeat->policy_revision;
     s->synced = heartbeat->synced > s->synced ? heartbeat->synced : s->synced;
     s->capacity = heartbeat->capacity;
     s->available = heartbeat->available;

@@ -47,6 +47,8 @@ static void verb_run(struct script_task *task)
                                                 .instructions = limits->instructions };
     struct script_state *s = NULL;
     struct err e = { 0 };
+    if (work->sources == NULL)
+        work->sources = script_sources_embedded(NULL, (struct bytes){ 0 });
     if (work->arguments_json.len > 0)
         work->rc = value_from_json(buf_bytes(&work->arguments_json), &work->arguments, &e);
     if (work->rc == ERR_OK)
@@ -75,6 +77,18 @@ static void verb_done(struct script_task *task)
     free(work);
 }
 
+/* Returns true for the verbs that replace a pushed policy. They run on the shipped scripts, so it cannot break them. */
+static bool replaces_policy(struct bytes verb)
+{
+    static const char *const verbs[] = { "policy.history", "policy.nodes",    "policy.revision",
+                                         "policy.push",    "policy.rollback", "policy.set",
+                                         "policy.unset" };
+    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
+        if (bytes_equal(verb, BYTES(verbs[i])))
+            return true;
+    return false;
+}
+
 void script_admin(struct script_host *host, struct bytes verb, struct bytes arguments_json,
                   const char *who, const char *trace,
                   void (*done)(void *user, err_t rc, struct bytes result_json_or_error), void *user)
@@ -82,7 +96,7 @@ void script_admin(struct script_host *host, struct bytes verb, struct bytes argu
     struct admin_work *work = must_calloc(1, sizeof *work);
     must_append(&work->verb, verb);
     must_append(&work->arguments_json, arguments_json);
-    work->sources = script_sources_retain(host->active->sources);
+    work->sources = replaces_policy(verb) ? NULL : script_sources_retain(host->active->sources);
     work->caller.host = host;
     work->caller.stop = &work->task.stop;
     snprintf(work->caller.who, sizeof work->caller.who, "admin:%s", who);

@@ -216,18 +216,20 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
         !read_text(L, loading, "doc", doc, sizeof doc))
         return false;
     bool integer = strcmp(type, "integer") == 0, number = integer || strcmp(type, "number") == 0;
-    bool known = number || strcmp(type, "boolean") == 0 || strcmp(type, "string") == 0;
+    bool table = strcmp(type, "list") == 0 || strcmp(type, "map") == 0;
+    bool known = number || table || strcmp(type, "boolean") == 0 || strcmp(type, "string") == 0;
     if (!known)
         return schema_error(
-            loading, name, "params.%s: type must be number, integer, boolean or string, not \"%s\"",
+            loading, name,
+            "params.%s: type must be number, integer, boolean, string, list or map, not \"%s\"",
             name, type);
     lua_getfield(L, -1, "default");
     lua_getfield(L, -2, "value");
     bool has_value = !lua_isnil(L, -1);
     lua_pop(L, 1);
     /* stack: schema, default */
-    bool default_has_type =
-        number ? lua_type(L, -1) == LUA_TNUMBER : strcmp(luaL_typename(L, -1), type) == 0;
+    bool default_has_type = number ? lua_type(L, -1) == LUA_TNUMBER
+                                   : strcmp(luaL_typename(L, -1), table ? "table" : type) == 0;
     lua_Number default_number = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
     lua_getfield(L, -2, "min");
     lua_getfield(L, -3, "max");
@@ -449,6 +451,14 @@ static err_t check_script_names(const struct script_bundle *b, const struct valu
     return ERR_OK;
 }
 
+static bool has_key(const struct value *map, struct bytes key)
+{
+    for (size_t i = 0; i < map->count; i++)
+        if (bytes_equal(buf_bytes(&map->keys[i]), key))
+            return true;
+    return false;
+}
+
 /* Sets the parameters of the rules, which the config has under "rules.NAME". False: c->why says what is wrong. */
 static bool configure_rules(lua_State *L, struct configuring *c)
 {
@@ -462,6 +472,8 @@ static bool configure_rules(lua_State *L, struct configuring *c)
         lua_pushlstring(L, (const char *)key.data, key.len);
         lua_rawget(L, 1);
         snprintf(why, sizeof why, ": there is no such rule");
+        if (lua_isnil(L, -1) && !has_key(c->b->required, key))
+            continue;
         if (lua_isnil(L, -1) || !script_params_set(L, &c->params->items[i], why)) {
             snprintf(c->why, sizeof c->why, "%.*s%s", (int)key.len, (const char *)key.data, why);
             return false;
@@ -506,7 +518,7 @@ static err_t configure(struct script_bundle *b, const struct script_stop *stop,
                        const struct value *params, struct err *e)
 {
     struct configuring c = { .b = b, .params = params };
-    err_t rc = params != NULL ? check_script_names(b, params, e) : ERR_OK;
+    err_t rc = params != NULL ? check_script_names(b, b->required, e) : ERR_OK;
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, configure_all, &c, e);
     if (rc == ERR_OK && c.why[0] != '\0')
@@ -692,19 +704,28 @@ err_t script_bundle_build(struct script_sources *sources, const struct script_li
                           const char *preferred, const struct value *params,
                           struct script_bundle *old, struct script_bundle **ret, struct err *e)
 {
+    const struct script_bundle given = {
+        .sources = sources, .generation = generation, .preferred = preferred, .required = params
+    };
+    return script_bundle_complete(&given, limits, stop, params, old, ret, e);
+}
+
+err_t script_bundle_complete(const struct script_bundle *given, const struct script_limits *limits,
+                             const struct script_stop *stop, const struct value *params,
+                             struct script_bundle *old, struct script_bundle **ret, struct err *e)
+{
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
                                                 .instructions = limits->instructions };
     struct script_bundle *b = must_calloc(1, sizeof *b);
-    b->sources = sources;
-    b->generation = generation;
-    b->preferred = preferred;
-    b->rules_digest = script_rules_digest(sources, params);
+    *b = *given;
+    b->rules_digest = script_rules_digest(b->sources, params);
     err_t rc = script_state_open(&config, &b->state, e);
     if (rc == ERR_OK) {
-        b->state->sources = sources;
+        b->state->sources = b->sources;
         rc = check_bundle(b, stop, params, old, e);
     }
-    b->preferred = NULL; /* it belongs to the caller */
+    b->preferred = NULL; /* these belong to the caller */
+    b->required = NULL;
     if (rc != ERR_OK) {
         script_bundle_free(b);
         return rc;
@@ -720,6 +741,7 @@ void script_bundle_free(struct script_bundle *b)
     script_state_close(b->state);
     script_sources_release(b->sources);
     value_free(b->params);
+    value_free(b->given);
     buf_free(&b->rules);
     free(b);
 }

@@ -18,6 +18,8 @@ struct script_bundle {
     struct script_state *state;
     uint64_t generation;   /* 1: loaded at the start of the node; each successful reload adds 1 */
     const char *preferred; /* argument of script_bundle_build(), while that runs; then NULL */
+    /* Likewise a map whose keys are the scripts and rules that must exist. Parameters of other missing ones are ignored. */
+    const struct value *required;
     /* Lua instructions that the dry run has used, and number of its proposals; `policy check` shows both */
     uint64_t check_instructions;
     size_t check_proposals;
@@ -32,6 +34,9 @@ struct script_bundle {
     /* one item for each of `policies`: a map from the names of its parameters to their values; an empty list if it has
      * none */
     struct value *params;
+    /* Set by script_revision_build(): the parameters with which it was built; number and stamp of the revision. */
+    struct value *given;
+    uint64_t revision, revision_stamp;
 };
 
 /* Builds and checks a bundle. Takes over one reference to `sources`, also on failure. These may be NULL:
@@ -48,6 +53,12 @@ MUST_USE err_t script_bundle_build(struct script_sources *sources,
                                    const char *preferred, const struct value *params,
                                    struct script_bundle *old, struct script_bundle **ret,
                                    struct err *e);
+/* The same for a bundle whose fields up to `required` are given. */
+MUST_USE err_t script_bundle_complete(const struct script_bundle *given,
+                                      const struct script_limits *limits,
+                                      const struct script_stop *stop, const struct value *params,
+                                      struct script_bundle *old, struct script_bundle **ret,
+                                      struct err *e);
 void script_bundle_free(struct script_bundle *b); /* NULL is allowed */
 
 /* Returns the number of the first line that sets `field`, such as "kind = ..."; 1 if no line does. */

@@ -13,6 +13,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "last_good.h"
+#include "pd/revisions.h"
 #include "policy.h"
 #include "session.h"
 
@@ -93,6 +94,8 @@ struct plan_task {
     struct view *view;
     struct script_plan plan;
     uint64_t memory_bytes;
+    uint64_t revision;  /* its stamp */
+    struct err refusal; /* why the bundle must not plan; ERR_OK: it may */
     void (*done)(void *user, const struct pd_plan *plan);
     void *user;
 };
@@ -101,10 +104,12 @@ static void plan_run(struct script_task *task)
 {
     struct plan_task *p = container_of(task, struct plan_task, task);
     uint64_t begin = env_now(task->host->env);
-    if (p->bundle->is_stand_in)
-        p->plan.pd = (struct pd_plan){ .rc = ERR_SCRIPT, .error = p->bundle->warning, .notes = "" };
+    if (p->refusal.code != ERR_OK)
+        p->plan.pd =
+            (struct pd_plan){ .rc = p->refusal.code, .error = p->refusal.msg, .notes = "" };
     else
         script_policy_plan(p->bundle, &task->stop, p->view, &p->plan);
+    p->plan.pd.revision = p->revision;
     p->plan.pd.elapsed_ns = env_now(task->host->env) - begin;
     /* copied, because the bundle may be freed before done() runs */
     p->memory_bytes = p->bundle->state->memory;
@@ -138,6 +143,12 @@ static void plan(void *self, const struct pd_view *view,
     host->spare = NULL;
     must(script_view_copy(view, &p->view));
     p->bundle = host->active;
+    p->revision = host->tried_stamp;
+    if (host->active->revision_stamp != host->tried_stamp)
+        err_set(&p->refusal, host->tried_rc, "the policy does not load on the PD leader: %s",
+                host->last_error);
+    else if (host->active->is_stand_in)
+        err_set(&p->refusal, ERR_SCRIPT, "%s", host->active->warning);
     p->done = done;
     p->user = user;
     p->task.run = plan_run;
@@ -181,12 +192,12 @@ static void tear_down(struct script_host *host, struct script_bundle *bundle)
 
 struct script_reload {
     struct script_task task;
-    struct script_bundle *old; /* the active bundle when the reload began */
-    /* the new bundle; NULL: `rc` is an error, or the scripts have not changed */
+    struct value revision;   /* a copy of the host's */
+    struct script_build how; /* `old`: the active bundle when the reload began */
+    /* the new bundle; NULL: the active one stays. After an error it can be one of the last good scripts */
     struct script_bundle *built;
     struct script_reload_waiter *waiting; /* callers that get the result */
-    uint64_t generation;
-    char skipped[256]; /* names that were left out (script_sources_skipped) */
+    char skipped[256];                    /* names that were left out (script_sources_skipped) */
     err_t rc, save_rc; /* `save_rc`: of saving the scripts as the last good ones */
     struct err e;
 };
@@ -208,12 +219,13 @@ static void schedule_retry(struct script_host *host, bool is_needed)
 }
 
 /* Saves the scripts of `b`, which the host has just accepted, as the last good ones. Without a lua_dir there are none
- * to keep. Blocks. */
-static err_t save_last_good(const struct script_host *host, const struct script_bundle *b,
+ * to keep. Pushed scripts do not replace them. Blocks. */
+static err_t save_last_good(const struct script_build *how, const struct script_bundle *b,
                             struct err *e)
 {
+    const struct script_host *host = how->host;
     const char *dir = host->config.data_dir;
-    if (dir == NULL)
+    if (dir == NULL || script_revision_is_pushed(how->revision))
         return ERR_OK;
     return host->lua_dir != NULL
                ? script_last_good_save(host->env, dir, b->sources, host->config.params, e)
@@ -227,31 +239,31 @@ static void log_failed_save(const struct script_host *host, const struct err *e)
                  logger_err(e));
 }
 
-/* Reads the scripts on the policy thread, and builds a new bundle if they have changed. */
+static bool are_same(const struct script_sources *a, const struct script_sources *b)
+{
+    return strcmp(script_sources_digest(a), script_sources_digest(b)) == 0 &&
+           strcmp(script_sources_origin(a), script_sources_origin(b)) == 0;
+}
+
+/* Reads the scripts on the policy thread, and builds a new bundle if they or the revision have changed. */
 static void reload_run(struct script_task *task)
 {
     struct script_reload *r = container_of(task, struct script_reload, task);
-    struct script_host *host = task->host;
+    const struct script_bundle *old = r->how.old;
     struct script_sources *sources = NULL;
-    r->rc = ERR_OK;
-    if (host->lua_dir != NULL)
-        r->rc = script_sources_read(host->env, host->lua_dir, &sources, &r->e);
-    else
-        sources = script_sources_embedded(NULL, (struct bytes){ 0 });
-    if (r->rc != ERR_OK)
-        return;
-    snprintf(r->skipped, sizeof r->skipped, "%s", script_sources_skipped(sources));
-    if (strcmp(script_sources_digest(sources), script_sources_digest(r->old->sources)) == 0 &&
-        strcmp(script_sources_origin(sources), script_sources_origin(r->old->sources)) == 0) {
-        script_sources_release(
-            sources); /* the same scripts from the same place: nothing to build */
-    } else {
-        r->rc = script_bundle_build(sources, &host->config.policy, &task->stop, r->generation,
-                                    /* preferred */ NULL, host->config.params, r->old, &r->built,
-                                    &r->e);
+    bool is_new_revision = old->revision_stamp != pd_revision_stamp(&r->revision);
+    r->rc = script_revision_sources(&r->how, &sources, &r->e);
+    if (r->rc == ERR_OK) {
+        snprintf(r->skipped, sizeof r->skipped, "%s", script_sources_skipped(sources));
+        if (is_new_revision || old->is_stand_in || !are_same(sources, old->sources))
+            r->rc = script_revision_build(&r->how, sources, &r->built, &r->e);
+        else
+            script_sources_release(sources);
     }
     if (r->rc == ERR_OK)
-        r->save_rc = save_last_good(host, r->built != NULL ? r->built : r->old, &r->e);
+        r->save_rc = save_last_good(&r->how, r->built != NULL ? r->built : old, &r->e);
+    else if (is_new_revision)
+        (void)!script_revision_build_last_good(&r->how, &r->built, &(struct err){ 0 });
 }
 
 static void reload_start(struct script_host *host);
@@ -277,25 +289,26 @@ static void log_skipped_files(const struct script_host *host, const char *names)
 
 /* Logs that the scripts are active. Also warns of each parameter whose value in the scripts differs from the value with
  * which the placement driver checks proposals. That happens if somebody edits a default in a script: the placement
- * driver reads only the node's config. */
+ * driver reads only the node's config and the revision. */
 static void log_active_scripts(const struct script_host *host)
 {
     const struct script_bundle *b = host->active;
-    const struct pd_repair_config *checks = &host->config.checks;
+    struct pd_repair_config checks = host->config.checks;
+    pd_revision_checks(&host->revision, &checks);
     const struct {
         const char *file, *name;
         double checked;
-    } params[] = { { "repair.lua", "replicas", checks->replicas },
-                   { "placement.lua", "free_min", checks->free_min },
-                   { "placement.lua", "max_down_ms", (double)checks->down_ms } };
+    } params[] = { { "repair.lua", "replicas", checks.replicas },
+                   { "placement.lua", "free_min", checks.free_min },
+                   { "placement.lua", "max_down_ms", (double)checks.down_ms } };
     logger_info(host->log, "scripts loaded",
                 logger_text("digest", script_sources_digest(b->sources)),
                 logger_text("source", script_sources_origin(b->sources)),
                 logger_u64("generation", b->generation));
     if (b->warning[0] != '\0')
         logger_warn(host->log, "scripts need attention", logger_text("warning", b->warning));
-    /* checks->replicas 0 turns the warnings off */
-    for (size_t i = 0; checks->replicas != 0 && i < b->policy_count; i++)
+    /* checks.replicas 0 turns the warnings off */
+    for (size_t i = 0; checks.replicas != 0 && i < b->policy_count; i++)
         for (size_t k = 0; k < sizeof params / sizeof *params; k++) {
             double checked = params[k].checked,
                    value = value_get_number(&b->params->items[i], params[k].name, checked);
@@ -318,6 +331,8 @@ static void reload_done(struct script_task *task)
     bool changed = r->built != NULL;
     /* after a deadline the scripts may be correct, and the machine was just too busy */
     bool retry = r->rc == ERR_DEADLINE_EXCEEDED || r->save_rc != ERR_OK;
+    host->tried_stamp = pd_revision_stamp(&r->revision);
+    host->tried_rc = r->rc;
     if (r->save_rc != ERR_OK)
         log_failed_save(host, &r->e);
     if (r->rc != ERR_OK) {
@@ -345,6 +360,7 @@ static void reload_done(struct script_task *task)
     host->reload = NULL;
     log_skipped_files(host, r->skipped);
     notify_waiters(r->waiting, r->rc, r->e.msg, changed);
+    value_put_nil(&r->revision);
     free(r);
     if (host->closing)
         return;
@@ -357,8 +373,13 @@ static void reload_done(struct script_task *task)
 static void reload_start(struct script_host *host)
 {
     struct script_reload *r = must_calloc(1, sizeof *r);
-    r->old = host->active;
-    r->generation = host->generation + 1;
+    value_put_copy(&r->revision, &host->revision);
+    r->how = (struct script_build){ host,
+                                    &r->revision,
+                                    host->config.params,
+                                    .generation = host->generation + 1,
+                                    .stop = &r->task.stop,
+                                    .old = host->active };
     r->waiting = host->waiting;
     host->waiting = NULL;
     host->reload = r;
@@ -382,6 +403,14 @@ void script_reload(struct script_host *host,
     *last = w;
     if (host->reload == NULL)
         reload_start(host);
+}
+
+void script_host_use_revision(struct script_host *host, const struct value *revision)
+{
+    if (host == NULL || pd_revision_stamp(revision) == pd_revision_stamp(&host->revision))
+        return;
+    value_put_copy(&host->revision, revision != NULL ? revision : &(struct value){ 0 });
+    script_reload(host, NULL, NULL);
 }
 
 /* ---- Watching files ------------------------------------------------------------------------ */
@@ -498,64 +527,30 @@ static void restart_watches(struct script_host *host)
 
 static err_t load_embedded(struct script_host *host, const struct value *params, struct err *e)
 {
-    return script_bundle_build(script_sources_embedded(NULL, (struct bytes){ 0 }),
-                               &host->config.policy, /* stop */ NULL, /* generation */ 1,
-                               /* preferred */ NULL, params, /* old */ NULL, &host->active, e);
+    return script_revision_build(&(struct script_build){ host, .params = params, .generation = 1 },
+                                 script_sources_embedded(NULL, (struct bytes){ 0 }), &host->active,
+                                 e);
 }
 
-static err_t load_dir(struct script_host *host, struct err *e)
-{
-    struct script_sources *sources = NULL;
-    err_t rc = script_sources_read(host->env, host->lua_dir, &sources, e);
-    if (rc == ERR_OK)
-        log_skipped_files(host, script_sources_skipped(sources));
-    if (rc == ERR_OK)
-        rc = script_bundle_build(sources, &host->config.policy, /* stop */ NULL, /* generation */ 1,
-                                 /* preferred */ NULL, host->config.params, /* old */ NULL,
-                                 &host->active, e);
-    return rc;
-}
-
-/* Loads the files of `saved`, the last good scripts. */
-static err_t load_saved(struct script_host *host, const struct value *saved,
-                        const struct value *params, struct err *e)
-{
-    struct script_sources *sources = NULL;
-    err_t rc = script_sources_import("last good", value_get(saved, "files"), &sources, e);
-    if (rc == ERR_OK)
-        rc = script_bundle_build(sources, &host->config.policy, /* stop */ NULL, /* generation */ 1,
-                                 /* preferred */ NULL, params, /* old */ NULL, &host->active, e);
-    return rc;
-}
-
-/* Loads the last good scripts: with the parameters of the config or, if these do not fit, with those that they had.
- * ERR_NOT_FOUND: there are none. */
-static err_t load_last_good(struct script_host *host, struct err *e)
-{
-    struct value *saved = NULL;
-    err_t rc = host->config.data_dir != NULL
-                   ? script_last_good_read(host->env, host->config.data_dir, &saved, e)
-                   : ERR_NOT_FOUND;
-    if (rc == ERR_OK && load_saved(host, saved, host->config.params, e) != ERR_OK &&
-        (rc = load_saved(host, saved, value_get(saved, "params"), &(struct err){ 0 })) == ERR_OK)
-        snprintf(host->active->warning, sizeof host->active->warning,
-                 "the last good scripts run with their last parameters: %.300s", e->msg);
-    value_free(saved);
-    return rc;
-}
-
-/* Called when the scripts in lua_dir have failed to load with the error `e`. Loads the last good ones instead, or else
+/* Called when the scripts have failed to load with the error `e`. Loads the last good ones instead, or else
  * the embedded ones, so that the node can still serve its data. These make no plans if there were others. */
-static err_t fall_back(struct script_host *host, struct err *e)
+static err_t fall_back(struct script_host *host, const struct script_build *how, struct err *e)
 {
     struct err why = { 0 }, unfit = { 0 };
     host->failures++;
     snprintf(host->last_error, sizeof host->last_error, "%s", e->msg);
-    err_t last_good = load_last_good(host, &why), rc = ERR_OK;
+    err_t last_good = script_revision_build_last_good(how, &host->active, &why), rc = ERR_OK;
     if (last_good == ERR_OK) {
         logger_error(host->log, "scripts of lua_dir refused, the last good ones run",
                      logger_text("dir", host->lua_dir), logger_text("error", e->msg));
         return ERR_OK;
+    }
+    if (host->tried_stamp != 0) {
+        logger_error(host->log, "the cluster's policy does not load, so this node makes no plans",
+                     logger_text("error", e->msg));
+        if ((rc = load_embedded(host, /* params */ NULL, e)) == ERR_OK)
+            host->active->is_stand_in = true;
+        return rc;
     }
     logger_error(host->log, "scripts of lua_dir refused, the embedded ones run",
                  logger_text("dir", host->lua_dir), logger_text("error", e->msg));
@@ -575,19 +570,26 @@ static err_t fall_back(struct script_host *host, struct err *e)
     return rc;
 }
 
-/* Loads the scripts of lua_dir when the node starts. If there is no lua_dir, loads the embedded ones. */
+/* Loads the scripts when the node starts. */
 static err_t load_first_bundle(struct script_host *host, struct err *e)
 {
+    const struct script_build how = { host, &host->revision, host->config.params, .generation = 1 };
+    struct script_sources *sources = NULL;
+    err_t rc = script_revision_sources(&how, &sources, e);
+    if (rc == ERR_OK) {
+        log_skipped_files(host, script_sources_skipped(sources));
+        rc = script_revision_build(&how, sources, &host->active, e);
+    }
     host->generation = 1;
-    err_t rc =
-        host->lua_dir != NULL ? load_dir(host, e) : load_embedded(host, host->config.params, e);
+    host->tried_stamp = pd_revision_stamp(&host->revision);
+    host->tried_rc = rc;
     struct err why = { 0 };
-    if (rc == ERR_OK && save_last_good(host, host->active, &why) != ERR_OK) {
+    if (rc == ERR_OK && save_last_good(&how, host->active, &why) != ERR_OK) {
         log_failed_save(host, &why);
         schedule_retry(host, true);
     }
-    if (rc != ERR_OK && host->lua_dir != NULL)
-        rc = fall_back(host, e);
+    if (rc != ERR_OK && (host->lua_dir != NULL || host->tried_stamp != 0))
+        rc = fall_back(host, &how, e);
     if (rc == ERR_OK || rc == ERR_INVALID_ARGUMENT)
         return rc; /* INVALID_ARGUMENT: policy.params are wrong, as `e` says already */
     return err_wrap(e, rc, "the embedded scripts do not load (is policy.memory_bytes too small?)");
@@ -608,6 +610,8 @@ err_t script_host_open(struct env *env, struct logger *log, const struct script_
     if (config->lua_dir != NULL && config->lua_dir[0] != '\0')
         host->lua_dir = must_strdup(config->lua_dir);
     host->config.lua_dir = host->lua_dir;
+    if (config->revision != NULL)
+        value_put_copy(&host->revision, config->revision);
     err_t rc = env_lock_new(env, &host->lock, e);
     restart_watches(host); /* before the scripts are read, so that no change is missed */
     if (rc == ERR_OK)
@@ -649,6 +653,7 @@ void script_host_close(struct script_host *host)
         script_api_close(host);
     env_lock_free(host->lock);
     value_free(host->config.params);
+    value_put_nil(&host->revision);
     free(host->lua_dir);
     free(host);
 }
@@ -678,6 +683,16 @@ uint64_t script_host_rules_digest(const struct script_host *host)
                                                      : host->active->rules_digest;
 }
 
+uint64_t script_host_revision(const struct script_host *host)
+{
+    return host != NULL ? host->active->revision : 0;
+}
+
+const struct value *script_host_params(const struct script_host *host)
+{
+    return host->active->given;
+}
+
 void script_host_stats(const struct script_host *host, struct script_stats *ret)
 {
     *ret = host->stats;
@@ -701,6 +716,12 @@ static struct value *describe_bundle(const struct script_host *host)
         value_put_text(value_set(v, "last_error"), host->last_error);
     if (b->warning[0] != '\0')
         value_put_text(value_set(v, "warning"), b->warning);
+    if (b->revision != 0)
+        value_set_number(v, "with_revision", (double)b->revision);
+    if (host->lua_dir != NULL && script_revision_is_pushed(&host->revision))
+        value_set_text(
+            v, "unused_folder",
+            "lua_dir is not in force; `flotilla policy rollback --folders` returns to it");
     struct value *list = value_set(v, "policies");
     value_put_list(list);
     for (size_t i = 0; i < b->policy_count; i++) {
@@ -720,7 +741,7 @@ static struct value *describe_bundle(const struct script_host *host)
     return v;
 }
 
-/* Returns the result of the request policy.export: a list of { name, text } for the files in lua_dir. The list is empty
+/* Returns the result of the request policy.export: a list of { name, text } for the user's files. The list is empty
  * if the embedded scripts run. */
 struct value *script_host_files(const struct script_host *host)
 {

@@ -61,6 +61,9 @@ struct script_host {
     struct list calls, tasks, sessions;
     const void *loop_mark; /* what script_host_thread() returns on the loop thread */
     bool closing;
+    struct value revision; /* the newest one that the node knows; nil: revision 0 */
+    uint64_t tried_stamp;  /* of the revision of the last reload, also if that has failed */
+    err_t tried_rc;
     /* reloading */
     struct script_reload *reload;         /* the reload that is under way; NULL: none */
     struct script_reload_waiter *waiting; /* callers that get the result of the next reload */
@@ -75,6 +78,29 @@ struct script_host {
     char last_error[512];
     struct script_stats stats;
 };
+
+/* revision.c. These functions block, and read only what never changes in the host. */
+struct script_build {
+    const struct script_host *host;
+    const struct value *revision;
+    const struct value *params; /* of the config */
+    /* as for script_bundle_build() */
+    uint64_t generation;
+    const struct script_stop *stop;
+    struct script_bundle *old;
+    const struct value
+        *new_param; /* the name of a parameter whose script must exist; may be NULL */
+};
+bool script_revision_is_pushed(const struct value *revision);
+MUST_USE err_t script_revision_sources(const struct script_build *how, struct script_sources **ret,
+                                       struct err *e);
+/* Takes over `sources`, also on failure. */
+MUST_USE err_t script_revision_build(const struct script_build *how, struct script_sources *sources,
+                                     struct script_bundle **ret, struct err *e);
+/* Builds the last good scripts of lua_dir: with the parameters of the config or, if these do not fit, with those that
+ * they had. ERR_NOT_FOUND: there are none, or lua_dir is not in force. */
+MUST_USE err_t script_revision_build_last_good(const struct script_build *how,
+                                               struct script_bundle **ret, struct err *e);
 
 /* Returns the admin thread with the least work. Call it on the loop thread. */
 struct env_lane *script_host_admin_lane(struct script_host *host);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/nearest.h"
+#include "marshal.h"
 
 /* NAMES_MAX: parameters that an error text can list; WORD_MAX: size of a name, with the NUL */
 enum { NAMES_MAX = 32, WORD_MAX = 64 };
@@ -30,9 +31,14 @@ static double schema_bound(lua_State *L, const char *field, double fallback)
     return x;
 }
 
-/* Returns true if the schema allows the value. `type` is from the schema: number, integer, string or boolean. */
+/* Returns true if the schema allows the value. Lua has only one empty table, for lists and for maps. */
 static bool fits(lua_State *L, const char *type, const struct value *v)
 {
+    bool is_empty = (v->kind == VALUE_LIST || v->kind == VALUE_MAP) && v->count == 0;
+    if (strcmp(type, "list") == 0)
+        return v->kind == VALUE_LIST || is_empty;
+    if (strcmp(type, "map") == 0)
+        return v->kind == VALUE_MAP || is_empty;
     if (strcmp(type, "boolean") == 0)
         return v->kind == VALUE_BOOL;
     if (strcmp(type, "string") == 0)
@@ -76,19 +82,9 @@ static const char *describe_value(const struct value *v, char *out, size_t size)
                  v->bytes.len > 0 ? (const char *)v->bytes.data : "");
         break;
     default:
-        snprintf(out, size, "a table");
+        snprintf(out, size, v->kind == VALUE_LIST ? "a list" : "a table");
     }
     return out;
-}
-
-static void push_value(lua_State *L, const struct value *v)
-{
-    if (v->kind == VALUE_NUMBER)
-        lua_pushnumber(L, v->number);
-    else if (v->kind == VALUE_BOOL)
-        lua_pushboolean(L, v->boolean);
-    else
-        lua_pushlstring(L, v->bytes.len > 0 ? (const char *)v->bytes.data : "", v->bytes.len);
 }
 
 /* Sets the parameter to the value. False: the schema does not allow the value, and `why` says what it allows. */
@@ -104,7 +100,7 @@ static bool set_one(lua_State *L, const char *name, const struct value *v,
                  schema_text(L, "doc", doc, sizeof doc));
         return false;
     }
-    push_value(L, v);
+    script_marshal_push(L, v);
     lua_setfield(L, -2, "value");
     return true;
 }

@@ -67,6 +67,7 @@ struct script_config {
     /* The values with which the placement driver checks proposals. If the active scripts have others, a warning is
      * logged. `replicas` 0: no warnings. */
     struct pd_repair_config checks;
+    const struct value *revision; /* as for script_host_use_revision() */
 };
 
 /* Loads the first bundle. If the scripts in lua_dir are wrong, logs the error and loads the last good ones; if there
@@ -84,6 +85,19 @@ void script_host_policy(struct script_host *host, struct pd_policy *ret);
 void script_reload(struct script_host *host,
                    void (*done)(void *user, err_t rc, const char *message, bool changed),
                    void *user);
+/* Loads a revision of the cluster's policy (pd/revisions.h) like a reload, unless the host has it already. If it does
+ * not load, plans fail. `revision` is copied; NULL: revision 0. `host` may be NULL. */
+void script_host_use_revision(struct script_host *host, const struct value *revision);
+/* Finds out whether a revision would load, and changes nothing. `revision` must live until `done` is called. */
+void script_host_try_revision(struct script_host *host, const struct value *revision,
+                              void (*done)(void *user, err_t rc, const char *why), void *user);
+/* Returns the number of the revision that runs; 0 if `host` is NULL. */
+uint64_t script_host_revision(const struct script_host *host);
+/* Returns the parameters in force, of the config and the revision: script -> name -> value. */
+const struct value *script_host_params(const struct script_host *host);
+/* Sets `ret` to the scripts that a node would read from a folder: a list of { name, text }. Blocks. */
+MUST_USE err_t script_read_files(struct env *env, const char *dir, struct value *ret,
+                                 struct err *e);
 /* Returns name ("lib/args.lua") and text of embedded file number `i`. False: there is no such file. */
 bool script_embedded(size_t i, const char **name, struct bytes *text);
 /* Checks a folder or one file as a node would, without a node (`flotilla policy check`). `params` may be NULL. Blocks.
@@ -93,7 +107,7 @@ MUST_USE err_t script_check(struct env *env, const char *path, const struct scri
 
 struct script_bundle_info {
     char digest[65];    /* BLAKE2b-256 of the bundle, hex */
-    const char *source; /* "embedded", "last good" or the directory */
+    const char *source; /* "embedded", "pushed", "last good" or the directory */
     /* `generation`: number of the active bundle, from 1; `reloads`: how many times a new bundle has replaced the active
      * one; `failures`: how many times one was refused */
     uint64_t generation, reloads, failures, loaded_at_ms;

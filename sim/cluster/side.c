@@ -15,8 +15,8 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = { "batches",  "eventual", "assertions", "drops",
-                                         "settings", "users",    "rules",      "backups" };
+    static const char *const names[] = { "batches", "eventual", "assertions", "drops",  "settings",
+                                         "users",   "rules",    "policy",     "backups" };
     return names[kind];
 }
 
@@ -206,7 +206,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
 {
     static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
                                                   &side_drops,   &side_settings, &side_users,
-                                                  &side_rules,   &side_backups };
+                                                  &side_rules,   &side_policy,   &side_backups };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);

@@ -7,6 +7,7 @@
  *   settings     flags of stores, join tokens, revocations and pauses are durable              side_settings.c
  *   users        every node allows a user what was granted, and nothing else                side_users.c
  *   rules        hard rules are durable, and no replica moves to a store that they forbid   side_rules.c
+ *   policy       pushes and rollbacks are durable, and reach every node                        side_policy.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
@@ -25,6 +26,7 @@ enum side_kind {
     SIDE_SETTINGS,
     SIDE_USERS,
     SIDE_RULES,
+    SIDE_POLICY,
     SIDE_BACKUPS,
     SIDE_KINDS
 };

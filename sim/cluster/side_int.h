@@ -44,7 +44,7 @@ struct side_ops {
     void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
-    side_settings, side_users, side_rules, side_backups;
+    side_settings, side_users, side_rules, side_policy, side_backups;
 
 struct side_load {
     const struct side_ops *ops;

@@ -11,6 +11,7 @@
 
 #include "base/must.h"
 #include "command.h"
+#include "pd/revisions.h"
 #include "pd/rules.h"
 #include "region/region.h"
 
@@ -126,16 +127,18 @@ static void plan(void *self, const struct pd_view *view,
                  void (*done)(void *user, const struct pd_plan *plan), void *user)
 {
     struct rules *s = self;
+    struct pd *pd = node_pd(sim_cluster_node(s->load.cluster, s->planner));
+    uint64_t revision = pd_revision_stamp(pd_revisions_in_force(pd));
     restore_built_in_policy(s);
     if (view->region_count == 0 || view->store_count == 0 || s->saving != NULL) {
-        done(user, &(struct pd_plan){ 0 });
+        done(user, &(struct pd_plan){ .revision = revision });
     } else if (!s->ending && prng_chance(&s->load.prng, 3, 4)) {
         struct pd_proposal move = draw_move(&s->load.prng, view);
-        done(user, &(struct pd_plan){ .proposals = &move, .count = 1 });
+        done(user, &(struct pd_plan){ .proposals = &move, .count = 1, .revision = revision });
     } else {
         struct buf row = { 0 };
         uint64_t digest = draw_table(s, view, &row);
-        done(user, &(struct pd_plan){ .rules = &row });
+        done(user, &(struct pd_plan){ .rules = &row, .revision = revision });
         buf_free(&row);
         struct sighting now = look_at(s, s->planner);
         s->offered = (struct sighting){ s->newest, now.term };

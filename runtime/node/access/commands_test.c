@@ -84,7 +84,9 @@ static const struct {
     { "cert.revoked", "a" },       { "kv.get", "awrp" },          { "kv.scan", "awrp" },
     { "cas.get", "awrp" },         { "cas.scan", "awrp" },        { "assertion.query", "awr" },
     { "assertion.show", "awr" },   { "assertion.append", "aw" },  { "rights", "awrpoyub" },
-    { "region.why", "aoy" },       { "policy.capture", "ay" },
+    { "region.why", "aoy" },       { "policy.capture", "ay" },    { "policy.history", "aoy" },
+    { "policy.revision", "ayb" },  { "policy.push", "a" },        { "policy.rollback", "a" },
+    { "policy.set", "ay" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)

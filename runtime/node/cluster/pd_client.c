@@ -187,6 +187,7 @@ static void metadata_changed(struct node_pd_client *a)
 {
     connect_stores(a);
     a->node->hooks->revocations_changed(a->node);
+    script_host_use_revision(a->node->scripts, a->metadata.revision);
     stores_file_save(&a->stores_file, &a->metadata);
 }
 
@@ -285,6 +286,7 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
                                       .version = STORAGE_VERSION,
                                       .min_version = a->min_version,
                                       .rules_digest = script_host_rules_digest(n->scripts),
+                                      .policy_revision = script_host_revision(n->scripts),
                                       .pending_writes = n->hooks->pending_writes(n),
                                       .capacity = s->disk_total,
                                       .available = s->disk_available,

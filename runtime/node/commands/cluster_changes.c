@@ -16,7 +16,7 @@
 unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id)
 {
     unsigned of_namespace = pd_get_replicas(n->pd, namespace_id);
-    return of_namespace != 0 ? of_namespace : config_replicas(&n->config);
+    return of_namespace != 0 ? of_namespace : pd_default_replicas(n->pd);
 }
 
 /* Returns the number of stores that can have replicas. */
@@ -26,7 +26,7 @@ static unsigned count_usable_stores(struct node *n)
     struct err e = { 0 };
     if (pd_get_view(n->pd, &view, &e) != ERR_OK)
         return 0;
-    return region_health_cluster_of(view.stores, view.store_count, config_replicas(&n->config))
+    return region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd))
         .usable;
 }
 
@@ -70,7 +70,7 @@ static err_t alter_namespace(struct node *n, const struct value *arguments, bool
         return rc;
     value_put_map(ret);
     value_put_text(value_set(ret, "name"), ns.name);
-    put_replicas(n, replicas >= 1 ? (unsigned)replicas : config_replicas(&n->config), ret);
+    put_replicas(n, replicas >= 1 ? (unsigned)replicas : pd_default_replicas(n->pd), ret);
     return ERR_OK;
 }
 
@@ -113,7 +113,7 @@ NODE_CLUSTER_COMMAND(drain)
     if (rc != ERR_OK || pd_get_view(n->pd, &view, e) != ERR_OK)
         return rc;
     struct region_health_cluster cluster =
-        region_health_cluster_of(view.stores, view.store_count, config_replicas(&n->config));
+        region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd));
     for (size_t i = 0; i < view.region_count; i++)
         stuck += region_health_cannot_leave(&view.regions[i], &cluster,
                                             value_get_u64(arguments, "id", 0));

@@ -93,7 +93,7 @@ NODE_CLUSTER_COMMAND(overview)
     value_set_u64(ret, "pd_leader", n->node_id);
     value_set_number(ret, "session_ms", (double)view.session_ms);
     value_set_number(ret, "region_count", (double)view.region_count);
-    value_set_number(ret, "configured_replicas", config_replicas(&n->config));
+    value_set_number(ret, "configured_replicas", pd_default_replicas(n->pd));
     struct value *stores = value_set(ret, "stores");
     value_put_list(stores);
     for (size_t s = 0; s < view.store_count; s++)

@@ -403,7 +403,7 @@ NODE_CLUSTER_COMMAND(check)
     struct value *list = value_new(VALUE_LIST);
     struct problems p = { list, 0 };
     struct region_health_cluster cluster =
-        region_health_cluster_of(view.stores, view.store_count, config_replicas(&n->config));
+        region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd));
     struct bytes covered_to = bytes_from("", 0); /* end key of the previous region */
     for (size_t i = 0; i < view.region_count; i++) {
         const struct pd_region_view *r = &view.regions[i];

@@ -79,6 +79,11 @@ COMMAND("policy.rules",       ON_PD,            answer,   node_cluster_rules,   
 COMMAND("policy.pause",       ON_PD,            answer,   node_cluster_pause,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("policy.resume",      ON_PD,            answer,   node_cluster_resume,          OPERATE,   ALWAYS,      ONCE)
 COMMAND("policy.paused",      ON_PD,            answer,   node_cluster_paused,          USER,      NEVER,       AGAIN)
+COMMAND("policy.history",     ON_PD,            answer,   node_cluster_history,         INSIGHT,   NEVER,       AGAIN)
+COMMAND("policy.revision",    ON_PD,            answer,   node_cluster_revision,        SCRIPTS,   NEVER,       AGAIN)
+COMMAND("policy.push",        ON_PD,            start,    node_policy_change,           ADMIN,     ALWAYS,      ONCE)
+COMMAND("policy.rollback",    ON_PD,            start,    node_policy_change,           ADMIN,     ALWAYS,      ONCE)
+COMMAND("policy.set",         ON_PD,            start,    node_policy_change,           POLICY,    ALWAYS,      ONCE)
 COMMAND("policy.adopt",       ON_PD,            answer,   node_cluster_adopt,           POLICY,    ALWAYS,      AGAIN)
 COMMAND("plan.last",          ON_PD,            answer,   node_cluster_plan,            INSIGHT,   NEVER,       AGAIN)
 

@@ -276,6 +276,10 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
           (double)p.regions_paused);
     gauge(s, "flotilla_pd_rules_cannot_hold", "rules in force that cannot hold",
           (double)p.rules_cannot_hold);
+    gauge(s, "flotilla_pd_policy_revision", "number of the revision of the policy in force",
+          (double)p.policy_revision);
+    gauge(s, "flotilla_pd_policy_rolled_back", "1 if an automatic rollback has made that revision",
+          p.policy_rolled_back);
     gauge(s, "flotilla_pd_directives", "replicas that are being moved", (double)p.directives);
     gauge(s, "flotilla_pd_moves", "old name of flotilla_pd_directives", (double)p.directives);
 }

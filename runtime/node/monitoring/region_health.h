@@ -10,7 +10,7 @@ struct region_health_cluster {
     unsigned usable;     /* number of stores, without gateways and removed ones */
     unsigned configured; /* replicas of a region, unless its namespace sets another number */
 };
-/* `configured`: the result of config_replicas(). */
+/* `configured`: the result of pd_default_replicas(). */
 struct region_health_cluster region_health_cluster_of(const struct pd_store_view *stores,
                                                       size_t store_count, unsigned configured);
 
@@ -44,5 +44,5 @@ bool region_health_is_bad(const struct region_health *h);
 struct region_health_counts {
     size_t no_leader, degraded, expected; /* numbers of regions, as in struct region_health */
 };
-/* Counts the regions of the cluster that have problems. `configured`: the result of config_replicas(). */
+/* Counts the regions of the cluster that have problems. `configured`: the result of pd_default_replicas(). */
 struct region_health_counts region_health_count(const struct pd_view *view, unsigned configured);

@@ -60,6 +60,13 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     }
     if (n->pd_client != NULL && node_pd_client_policy_error(n->pd_client)[0] != '\0')
         value_set_text(v, "policy_fails", node_pd_client_policy_error(n->pd_client));
+    const struct value *revision =
+        n->pd_client != NULL ? node_pd_client_metadata(n->pd_client)->revision : NULL;
+    if (revision != NULL)
+        value_set_number(v, "policy_revision", value_get_number(revision, "revision", 0));
+    if (value_get_bool(revision, "is_automatic", false))
+        value_put_bytes(value_set(v, "policy_rolled_back"),
+                        value_get_bytes(revision, "message", BYTES("")));
     return v;
 }
 

@@ -409,6 +409,19 @@ static void check_policies(struct alerts *a)
               "policy decisions");
 }
 
+static void check_rollback(struct alerts *a)
+{
+    struct bytes why =
+        value_get_bytes(value_get(a->view->cluster, "rules"), "rolled_back", BYTES(""));
+    char text[700];
+    if (why.len == 0)
+        return;
+    snprintf(text, sizeof text, "The policy was rolled back, because %.*s.", (int)why.len,
+             (const char *)why.data);
+    add_alert(a, ERROR, text,
+              "Push a corrected policy, or confirm the rollback:", "policy rollback");
+}
+
 /* Adds alerts for rules that cannot hold, and for nodes whose rules are not those in force. */
 static void check_rules(struct alerts *a)
 {
@@ -493,6 +506,7 @@ void web_alerts(const struct web_view *view, struct value *ret)
     check_regions(&a);
     check_policies(&a);
     check_pause(&a);
+    check_rollback(&a);
     check_paused_regions(&a);
     check_rules(&a);
 }

@@ -1,0 +1,167 @@
+-- The commands of the verbs in lua/admin/revisions.lua.
+
+local cli = require 'cli'
+local revisions = require 'lib.revisions'
+
+local changes = {}
+
+local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
+local POLL_MS, POLLS = 200, 75
+local UNITS = {
+  ms = { ms = 1, s = 1000, m = 60000, h = 3600000, d = 86400000 },
+  bytes = { B = 1, KiB = 2 ^ 10, MiB = 2 ^ 20, GiB = 2 ^ 30, TiB = 2 ^ 40 },
+}
+
+--- Returns the revision in force. While nothing is pushed, it gets the files of the node's lua_dir.
+---@return kv.Revision
+local function in_force()
+  local revision = cli.call 'policy.revision'
+  revision.files = revision.files or cli.ask 'policy.export'
+  return revision
+end
+
+--- Waits until all running nodes have a revision.
+---@param number integer
+---@return { loaded: any[], behind: any[], down: any[] }  ids of nodes
+local function wait_for_nodes(number)
+  local nodes
+  for _ = 1, POLLS do
+    nodes = { loaded = {}, behind = {}, down = {} }
+    for _, node in ipairs(cli.ask 'policy.nodes' or {}) do
+      table.insert(node.revision >= number and nodes.loaded or node.is_up and nodes.behind or nodes.down, node.id)
+    end
+    if nodes.loaded[1] and not nodes.behind[1] then break end
+    cli.sleep(POLL_MS, ('Revision %d is saved; %d nodes have loaded it'):format(number, #nodes.loaded))
+  end
+  return nodes
+end
+
+--- Makes a new revision, and reports which nodes run it.
+---@param verb string
+---@param arguments table
+local function commit(verb, arguments)
+  local number = cli.call(verb, arguments).revision
+  local result, change = wait_for_nodes(number), ''
+  for _, row in ipairs(cli.ask 'policy.history' or {}) do change = row.revision == number and ': ' .. row.change or change end
+  if cli.format == 'table' then
+    cli.print(('Revision %d is in force on %d node%s%s\n'):format(number, #result.loaded, #result.loaded == 1 and '' or 's', change))
+  else
+    cli.show { revision = number, loaded = result.loaded, behind = result.behind, down = result.down }
+  end
+  for _, id in ipairs(result.down) do cli.warn('node %s is down, and loads it when it is back', id) end
+  for _, id in ipairs(result.behind) do
+    cli.warn('node %s has not loaded it yet: if that node refuses it, its `flotilla policy list` says why', id)
+  end
+end
+
+---@param dir string
+---@return table[]
+local function read_pushable(dir)
+  local files, bytes = cli.read_policy(dir), 0
+  for _, file in ipairs(files) do bytes = bytes + #file.name + #file.text end
+  if bytes > BYTES_MAX then
+    cli.fail(cli.NO, '%s has %s of scripts, and a pushed policy may have %d KiB: leave out unchanged copies of the shipped scripts',
+      dir, cli.size(bytes), BYTES_MAX / 1024)
+  end
+  return files
+end
+
+--- Shows what a push will do, and ends the command unless the user wants that.
+---@param new kv.Revision
+---@param given table
+local function confirm(new, given)
+  local is_sound = true
+  if not given.no_preview then
+    local preview = require 'preview'
+    local report = preview.run { files = new.files }
+    cli.note('\n' .. preview.text(report) .. '\n')
+    is_sound = report.ok
+  end
+  if given.yes then return end
+  if cli.is_interactive() then
+    cli.note(('Push this to %s? [y/N] '):format(cli.endpoint))
+    local answer = cli.read_line():lower()
+    if answer ~= 'y' and answer ~= 'yes' then cli.fail(cli.NO, 'nothing was pushed') end
+  elseif not is_sound then
+    cli.fail(cli.NO, 'the preview has found a problem, so nothing was pushed; --yes pushes all the same')
+  end
+end
+
+---@param given table
+---@param words string[]
+function changes.push(given, words)
+  local files, old = read_pushable(words[1]), in_force()
+  local new = { files = files, params = old.params }
+  local differences = revisions.compare(old, new)
+  if old.digest and not old.is_automatic and not differences[1] then
+    if cli.format ~= 'table' then return cli.show { revision = old.revision, is_unchanged = true } end
+    return cli.print(('Nothing to push: revision %d has these files\n'):format(old.revision))
+  end
+  for _, d in ipairs(differences) do cli.note(('%-8s %s\n'):format(d.change, d.file)) end
+  confirm(new, given)
+  commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message })
+end
+
+---@param name string
+---@param text string
+---@return any
+local function parse_value(name, text)
+  local units, number, unit = UNITS[name:match '_(%a+)$'] or {}, text:match '^([%d.]+) ?(%a+)$'
+  if tonumber(number) and units[unit] then return tonumber(number) * units[unit] end
+  local value = text:find '^[-%d.e]+$' and tonumber(text) or cli.json(text)
+  if value == text and text:find '^[[{]' then cli.usage([[%s is not JSON, such as '["a","b"]' or '{"a":1}']], text) end
+  return value
+end
+
+---@param given table
+function changes.set(given)
+  commit('policy.set', { name = given.name, value = parse_value(given.name, given.value), message = given.message })
+end
+
+---@param given table
+function changes.unset(given) commit('policy.unset', given) end
+
+---@param given table
+function changes.rollback(given)
+  if given.to and given.folders then cli.usage('give --to or --folders, not both') end
+  local old = cli.call 'policy.revision'
+  if not given.folders then return commit('policy.rollback', { to = given.to, base = old.revision, message = given.message }) end
+  if not old.files then cli.fail(cli.NO, "nothing is pushed: the nodes' folders are in force") end
+  commit('policy.push', { params = old.params, base = old.revision, message = given.message })
+end
+
+---@param words string[]
+---@return integer exit_code
+function changes.diff(_, words)
+  local now = cli.call 'policy.revision'
+  local function is_number(word) return word:find '^%d+$' end
+  local function read(word)
+    return is_number(word) and cli.call('policy.revision', { revision = word }) or { files = cli.read_policy(word), params = now.params }
+  end
+  local first = words[1] or tostring(math.max(now.revision - 1, 0))
+  local old, new = read(first), words[2] and read(words[2]) or now
+  if not words[2] and not is_number(first) then old, new = in_force(), old end
+  if (old.files == nil) ~= (new.files == nil) then
+    cli.note(("Revision %d runs the nodes' own folders, which are not compared.\n"):format((old.files and new or old).revision))
+  end
+  local differences = revisions.compare(old, new)
+  if cli.format ~= 'table' then cli.show(differences) end
+  for _, difference in ipairs(cli.format == 'table' and differences or {}) do cli.print(difference.text) end
+  return differences[1] and cli.NO or cli.OK
+end
+
+---@param given table
+---@param words string[]
+function changes.pull(given, words)
+  local revision = given.revision and cli.call('policy.revision', given) or in_force()
+  if not revision.files or not revision.files[1] then
+    cli.fail(cli.NO, 'revision %d has no scripts of its own: flotilla policy new writes some', revision.revision)
+  end
+  cli.write_policy(words[1], revision.files)
+  for _, file in ipairs(revision.files) do cli.print(('%s/%s\n'):format(words[1], file.name)) end
+  for _, difference in ipairs(revisions.compare({ params = {} }, { params = revision.params })) do
+    cli.note('set for the cluster, and not in these files: ' .. difference.param .. '\n')
+  end
+end
+
+return changes

@@ -1,0 +1,127 @@
+-- Verbs that change the policy of the whole cluster, and show its history. All but policy.diff run on the shipped
+-- scripts, whatever was pushed. Their commands are in cli/lua/policy_changes.lua.
+
+local MESSAGE = { name = 'message', type = 'string', doc = 'why, for the history' }
+local BASE = { name = 'base', type = 'integer', min = 0, doc = 'only if this revision is in force' }
+local NAME = { name = 'name', type = 'string', required = true, doc = 'the script or rule, a dot, and the parameter' }
+local MESSAGE_OPTION = { name = 'message', letter = 'm', argument = 'TEXT', doc = MESSAGE.doc }
+
+--- Returns the `run` of a command. Only the program has its module.
+---@param name string
+---@return fun(cli: kv.Cli, given: table, rest: string[]): integer?
+local function in_program(name)
+  return function(_, given, rest) return require('policy_changes')[name](given, rest) end
+end
+
+--- Runs policy.set and policy.unset.
+---@param arguments table
+---@param host kv.Host
+local function set(arguments, host)
+  local name = arguments.name
+  if not name:find '.%.[^.]+$' then
+    error(('"%s" is not a name such as repair.replicas or rules.eu.zones: see flotilla policy list'):format(name), 0)
+  end
+  if arguments.value == nil and host.call('policy.revision').params[name] == nil then
+    error(('%s is not set for the cluster: see flotilla policy history'):format(name), 0)
+  end
+  return host.call('policy.set', arguments)
+end
+
+---@type kv.Verb[]
+return {
+  {
+    name = 'policy.push', doc = "Makes scripts and parameters the cluster's policy.",
+    args = {
+      { name = 'files', type = 'table', doc = "a list of { name, text }; none: the nodes' own folders" },
+      { name = 'params', type = 'table', required = true, doc = 'all parameters that are set, by their names' }, BASE, MESSAGE,
+    },
+    command = {
+      summary = "make a folder the cluster's policy", arguments = 'DIR', run = in_program 'push',
+      options = {
+        MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask, and push even if the preview finds a problem' },
+        { name = 'no-preview', doc = 'do not work out what will move' },
+      },
+      detail = [[
+Shows what differs and what will move, and asks on a terminal. Then every node loads the folder's scripts instead of
+those in its lua_dir. Parameters that were set stay. A refused push changes nothing.
+]],
+      examples = { "flotilla policy push policy -m 'keep EU data in the EU'" },
+    },
+  },
+  {
+    name = 'policy.set', doc = 'Sets a parameter of the policy for the whole cluster.', run = set,
+    example = 'policy.set name=repair.replicas value=5',
+    args = { NAME, { name = 'value', type = 'any', required = true, doc = 'its value' }, MESSAGE },
+    command = {
+      summary = 'set a parameter for the whole cluster', options = { MESSAGE_OPTION }, run = in_program 'set',
+      detail = [[
+The value replaces that in the nodes' configs. It is a number, true, false, a text, or a list or map in JSON. A name that
+ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o json` show the values in force.
+]],
+      examples = {
+        'flotilla policy set repair.replicas 5', 'flotilla policy set placement.max_down_ms 10m',
+        [[flotilla policy set rules.eu.zones '["fra","ams"]' -m 'Amsterdam is open']],
+      },
+    },
+  },
+  {
+    name = 'policy.unset', request = 'policy.set', doc = "Returns a parameter to its value in the nodes' configs, or its default.",
+    example = 'policy.unset name=repair.replicas', args = { NAME, MESSAGE }, run = set,
+    command = { summary = 'return a parameter to its configured value', options = { MESSAGE_OPTION }, run = in_program 'unset' },
+  },
+  {
+    name = 'policy.rollback', doc = 'Undoes the last change of the policy, or restores a revision.',
+    args = { { name = 'to', type = 'integer', min = 0, doc = 'the revision to restore' }, BASE, MESSAGE },
+    command = {
+      summary = 'undo the last change of the policy', run = in_program 'rollback',
+      options = {
+        { name = 'to', argument = 'N', doc = 'restore this revision; 0: as before the first one' },
+        { name = 'folders', doc = "return to the scripts in the nodes' lua_dir" }, MESSAGE_OPTION,
+      },
+      detail = 'Restores scripts and parameters, as a new revision. Each further rollback goes one more change back.\n',
+      examples = { 'flotilla policy rollback', 'flotilla policy rollback --to 7', 'flotilla policy rollback --folders' },
+    },
+  },
+  {
+    name = 'policy.history', doc = 'The revisions of the policy, the newest first.',
+    run = function(_, host) return require('lib.revisions').rows(host.call('policy.history').revisions) end,
+    command = {
+      summary = 'show who has changed the policy, when and why', columns = 'revision time who change message', columns_on_terminal = true,
+      detail = 'The first row is in force. Times are in UTC.\n',
+    },
+  },
+  {
+    name = 'policy.nodes', request = 'policy.history', doc = 'The revision of the policy that each node runs.',
+    run = function(_, host) return host.call('policy.history').nodes end,
+    command = { summary = 'show which revision of the policy each node runs' },
+  },
+  {
+    name = 'policy.diff', request = 'policy.revision', doc = 'The files and parameters that differ between two revisions.',
+    args = {
+      { name = 'from', type = 'integer', required = true, min = 0, doc = 'the older revision' },
+      { name = 'to', type = 'integer', min = 0, doc = 'the newer one; default: the one in force' },
+    },
+    run = function(arguments, host)
+      local function get(number) return host.call('policy.revision', { revision = number }) end
+      return require('lib.revisions').compare(get(arguments.from), get(arguments.to))
+    end,
+    command = {
+      summary = 'compare revisions of the policy, or a folder', arguments = '[OLD] [NEW]', options = {}, run = in_program 'diff',
+      detail = 'Each is the number of a revision, or a folder. Exits with 1 if they differ.\n',
+      examples = {
+        'flotilla policy diff          # the last change', 'flotilla policy diff policy   # what a push would change',
+        'flotilla policy diff 3        # all changes since revision 3', 'flotilla policy diff 3 4',
+      },
+    },
+  },
+  {
+    name = 'policy.revision', doc = 'A revision of the policy, with its files and parameters.',
+    args = { { name = 'revision', type = 'integer', min = 0, doc = 'an earlier revision' } },
+    command = {
+      name = 'policy pull', summary = "write the cluster's policy into a folder", arguments = 'DIR', formats = false,
+      run = in_program 'pull',
+      detail = "Overwrites no file. While nothing is pushed, the scripts are those of the node's lua_dir.\n",
+      examples = { 'flotilla policy pull policy', 'flotilla policy pull old --revision 3' },
+    },
+  },
+}

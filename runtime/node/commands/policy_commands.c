@@ -1,0 +1,83 @@
+/* Commands for the revisions of the policy (pd/revisions.h). The PD leader loads a change once before it saves it. */
+#include <stdlib.h>
+
+#include "base/must.h"
+#include "dispatcher/dispatcher.h"
+#include "node_int.h"
+#include "pd/revisions.h"
+
+node_command_start node_policy_change;
+
+struct change {
+    struct node *node;
+    struct node_cluster_request *request;
+    struct value *draft;
+    struct pd_wait wait;
+};
+
+static void end_change(struct change *c, err_t rc)
+{
+    value_put_map(c->request->result);
+    value_set_number(c->request->result, "revision", (double)pd_revision_number(c->draft));
+    node_cluster_end(c->request, rc);
+    value_free(c->draft);
+    free(c);
+}
+
+static void write_ended(struct pd_wait *w)
+{
+    struct change *c = container_of(w, struct change, wait);
+    uint64_t number = pd_revision_number(c->draft);
+    struct value saved = { 0 };
+    if (w->rc == ERR_OK && pd_revisions_is_saving(c->node->pd, c->draft))
+        pd_wait(c->node->pd, w);
+    else if (pd_revisions_get(c->node->pd, number, &saved, &(struct err){ 0 }) == ERR_OK &&
+             pd_revision_stamp(&saved) == pd_revision_stamp(c->draft))
+        end_change(c, ERR_OK);
+    else
+        end_change(c, err_set(&c->request->error, ERR_UNDETERMINED,
+                              "the PD leader has changed: `flotilla policy history` shows whether "
+                              "the change was made"));
+    value_put_nil(&saved);
+}
+
+static void check_ended(void *user, err_t rc, const char *why)
+{
+    struct change *c = user;
+    struct err *e = &c->request->error;
+    rc = rc == ERR_OK ? pd_revisions_add(c->node->pd, c->draft, e) : err_set(e, rc, "%s", why);
+    if (rc == ERR_OK)
+        pd_wait(c->node->pd, &c->wait);
+    else
+        end_change(c, rc);
+}
+
+/* Runs policy.push, policy.set and policy.rollback. */
+void node_policy_change(struct node *n, const struct value *arguments,
+                        struct node_cluster_request *request)
+{
+    struct change *c = must_calloc(1, sizeof *c);
+    *c = (struct change){ .node = n, .request = request, .wait.done = write_ended };
+    err_t rc = pd_revisions_draft(n->pd, request->command->name + strlen("policy."), arguments,
+                                  &c->draft, &request->error);
+    if (rc != ERR_OK)
+        end_change(c, rc);
+    else if (n->scripts != NULL)
+        script_host_try_revision(n->scripts, c->draft, check_ended, c);
+    else
+        check_ended(c, ERR_OK, "");
+}
+
+NODE_CLUSTER_COMMAND(history)
+{
+    (void)arguments, (void)durable, (void)e;
+    pd_revisions_describe(n->pd, ret);
+    return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(revision)
+{
+    uint64_t in_force = pd_revision_number(pd_revisions_in_force(n->pd));
+    (void)durable;
+    return pd_revisions_get(n->pd, value_get_u64(arguments, "revision", in_force), ret, e);
+}

@@ -1,0 +1,295 @@
+#include "pd/revisions.h"
+
+#include <stdio.h>
+
+#include "base/codec.h"
+#include "base/duration.h"
+#include "base/must.h"
+#include "base/utf8.h"
+#include "pd_int.h"
+
+uint64_t pd_revision_number(const struct value *revision)
+{
+    return value_get_u64(revision, "revision", 0);
+}
+
+uint64_t pd_revision_stamp(const struct value *revision)
+{
+    return value_get_u64(revision, "stamp", 0);
+}
+
+const struct value *pd_revisions_in_force(const struct pd *pd)
+{
+    return pd->revisions.count > 0 ? pd->revisions.items[pd->revisions.count - 1] : NULL;
+}
+
+/* The schemas of the shipped scripts keep these limits too, but a user's scripts may replace them. */
+static double param_within(const struct value *revision, const char *name, double min, double max,
+                           double otherwise)
+{
+    double x = value_get_number(value_get(revision, "params"), name, otherwise);
+    return x >= min && x <= max ? x : otherwise;
+}
+
+void pd_revision_checks(const struct value *r, struct pd_repair_config *c)
+{
+    c->replicas = (unsigned)param_within(r, "repair.replicas", 1, PD_REPLICAS_MAX, c->replicas);
+    c->down_ms = (uint64_t)param_within(r, "placement.max_down_ms", 0, 0x1p63, (double)c->down_ms);
+    c->free_min = param_within(r, "placement.free_min", 0, 1, c->free_min);
+}
+
+unsigned pd_default_replicas(const struct pd *pd)
+{
+    return pd->config.repair.replicas;
+}
+
+/* ---- Drafts ---- */
+
+static void copy_field(struct value *to, const struct value *from, const char *name)
+{
+    if (value_get(from, name) != NULL)
+        value_put_copy(value_set(to, name), value_get(from, name));
+}
+
+/* Sets `ret` to a copy of a map without one key. Anything but a map counts as an empty one, as Lua's {} does. */
+static void copy_without(struct value *ret, const struct value *map, struct bytes key)
+{
+    value_put_map(ret);
+    for (size_t i = 0; map != NULL && map->kind == VALUE_MAP && i < map->count; i++)
+        if (!bytes_equal(buf_bytes(&map->keys[i]), key))
+            value_put_copy(value_set_bytes(ret, buf_bytes(&map->keys[i])), &map->items[i]);
+}
+
+/* Gives the draft the files and parameters of `from`, and sets or removes the parameter that `change` names. */
+static void put_content(struct value *draft, const struct value *from, const struct value *change)
+{
+    struct bytes name = value_get_bytes(change, "name", BYTES(""));
+    struct value *params = value_set(draft, "params");
+    copy_without(params, value_get(from, "params"), name);
+    if (value_get(change, "value") != NULL) {
+        value_put_copy(value_set_bytes(params, name), value_get(change, "value"));
+        value_put_bytes(value_set(draft, "sets"), name); /* its script must exist */
+    }
+    copy_field(draft, from, "files");
+}
+
+/* Measures a value as a node will read it. SIZE_MAX: a node would refuse it. */
+static size_t packed_size(const struct value *v)
+{
+    struct buf packed = { 0 };
+    struct value *read = NULL;
+    bool is_readable = value_pack(v, &packed) == ERR_OK &&
+                       value_unpack(buf_bytes(&packed), &read, &(struct err){ 0 }) == ERR_OK;
+    size_t size = is_readable ? packed.len : SIZE_MAX;
+    value_free(read);
+    buf_free(&packed);
+    return size;
+}
+
+static bool is_deeper_than(const struct value *v, int levels)
+{
+    for (size_t i = 0; (v->kind == VALUE_LIST || v->kind == VALUE_MAP) && i < v->count; i++)
+        if (levels == 0 || is_deeper_than(&v->items[i], levels - 1))
+            return true;
+    return false;
+}
+
+static err_t check_size(const struct pd *pd, const struct value *draft, struct err *e)
+{
+    enum { LEVELS_MAX = 8 };
+    const struct value *params = value_get(draft, "params");
+    size_t room = pd->system.batch_bytes_max / 2; /* the write has other rows too */
+    room = room > 0 && room < PD_REVISION_BYTES_MAX ? room : PD_REVISION_BYTES_MAX;
+    if (value_get_bytes(draft, "message", BYTES("")).len > PD_REVISION_MESSAGE_MAX)
+        return err_set(e, ERR_TOO_LARGE, "the message may have at most %d bytes",
+                       PD_REVISION_MESSAGE_MAX);
+    if (packed_size(params) > PD_REVISION_PARAMS_BYTES_MAX ||
+        is_deeper_than(params, LEVELS_MAX + 1))
+        return err_set(e, ERR_TOO_LARGE,
+                       "parameters may have %d KiB together, and %d levels: put large tables into "
+                       "a script",
+                       PD_REVISION_PARAMS_BYTES_MAX >> 10, LEVELS_MAX);
+    if (packed_size(draft) > room)
+        return err_set(e, ERR_TOO_LARGE,
+                       "a pushed policy may have at most %zu KiB: leave out unchanged copies of "
+                       "the shipped scripts",
+                       room >> 10);
+    return ERR_OK;
+}
+
+static err_t check_base(const struct pd *pd, uint64_t base, struct err *e)
+{
+    const struct value *newest = pd->revisions.next;
+    if (newest == NULL && base == pd_revision_number(newest = pd_revisions_in_force(pd)))
+        return ERR_OK;
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "the policy was changed meanwhile, to revision %llu, so this change was not "
+                   "made: see `flotilla policy history`, and try again",
+                   (unsigned long long)pd_revision_number(newest));
+}
+
+static struct value *new_draft(struct pd *pd, const char *action, const struct value *arguments)
+{
+    struct value *draft = value_new(VALUE_MAP);
+    double in_force = (double)pd_revision_number(pd_revisions_in_force(pd));
+    value_set_number(draft, "revision", in_force + 1);
+    value_set_number(draft, "back", in_force);
+    value_set_u64(draft, "stamp", pd->system.stamp(pd->system.self));
+    value_set_number(draft, "at_ms", (double)pd_now_ms(pd));
+    value_set_text(draft, "action", action);
+    value_put_bytes(value_set(draft, "who"), value_get_bytes(arguments, "who", BYTES("")));
+    value_put_bytes(value_set(draft, "message"), value_get_bytes(arguments, "message", BYTES("")));
+    return draft;
+}
+
+/* Gives the draft the content of an earlier revision, with a `change` as for put_content(). */
+static err_t restore(const struct pd *pd, struct value *draft, uint64_t number,
+                     const struct value *change, struct err *e)
+{
+    struct value old = { 0 };
+    err_t rc = pd_revisions_get(pd, number, &old, e);
+    put_content(draft, &old, change);
+    if (change == NULL) {
+        value_set_number(draft, "restores", (double)number);
+        copy_field(draft, &old, "back");
+    }
+    value_put_nil(&old);
+    return rc;
+}
+
+err_t pd_revisions_draft(struct pd *pd, const char *action, const struct value *arguments,
+                         struct value **ret, struct err *e)
+{
+    err_t rc = pd_check_version(pd, PD_VERSION_REVISIONS, e);
+    const struct value *in_force = pd_revisions_in_force(pd);
+    uint64_t number = pd_revision_number(in_force),
+             to = value_get_u64(arguments, "to", value_get_u64(in_force, "back", UINT64_MAX));
+    if (rc == ERR_OK)
+        rc = check_base(pd, value_get_u64(arguments, "base", number), e);
+    if (rc != ERR_OK)
+        return rc;
+    struct value *draft = new_draft(pd, action, arguments);
+    if (strcmp(action, "push") == 0) {
+        put_content(draft, arguments, /* change */ NULL);
+    } else if (strcmp(action, "set") == 0) {
+        /* a parameter must not be what loosens the hard rules */
+        rc = pd_revisions_was_rolled_back(pd)
+                 ? err_set(e, ERR_FAILED_PRECONDITION,
+                           "the policy was rolled back automatically: first push a corrected "
+                           "one, or confirm that with `flotilla policy rollback`")
+                 : restore(pd, draft, number, arguments, e);
+    } else if (to == UINT64_MAX) {
+        rc = err_set(e, ERR_FAILED_PRECONDITION,
+                     "there is no change to undo: the nodes run their own folders and parameters");
+    } else {
+        value_put_nil(value_set(draft, "back"));
+        rc = restore(pd, draft, to, /* change */ NULL, e);
+    }
+    if (rc == ERR_OK)
+        rc = check_size(pd, draft, e);
+    if (rc == ERR_OK)
+        *ret = draft;
+    else
+        value_free(draft);
+    return rc;
+}
+
+err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e)
+{
+    struct pd_revisions *s = &pd->revisions;
+    err_t rc = pd_check_version(pd, PD_VERSION_REVISIONS, e);
+    if (rc == ERR_OK)
+        rc = check_base(pd, pd_revision_number(draft) - 1, e);
+    if (rc != ERR_OK)
+        return rc;
+    s->next = value_new(VALUE_NIL);
+    copy_without(s->next, draft, BYTES("files"));
+    if (value_get(draft, "files") != NULL) {
+        must(value_pack(value_get(draft, "files"), &s->next_files));
+        struct digest hash = digest_of(buf_bytes(&s->next_files));
+        value_set_u64(s->next, "digest", load_u64_be(hash.bytes) | 1);
+    }
+    pd_schedule_save(pd);
+    return ERR_OK;
+}
+
+bool pd_revisions_is_saving(const struct pd *pd, const struct value *draft)
+{
+    return pd_revision_stamp(pd->revisions.next) == pd_revision_stamp(draft);
+}
+
+/* ---- Plans, and the automatic rollback ---- */
+
+bool pd_revisions_was_rolled_back(const struct pd *pd)
+{
+    return value_get_bool(pd_revisions_in_force(pd), "is_automatic", false);
+}
+
+/* Restores the revision before the one in force, but not its number of replicas: that could remove some. */
+static void roll_back(struct pd *pd, const char *error)
+{
+    char text[PD_REVISION_MESSAGE_MAX];
+    const struct value *failed = pd_revisions_in_force(pd);
+    const struct value *replicas = value_get(value_get(failed, "params"), "repair.replicas");
+    uint64_t back = value_get_u64(failed, "back", 0);
+    struct value *draft = new_draft(pd, "rollback", NULL), *change = value_new(VALUE_MAP);
+    struct err e = { 0 };
+    snprintf(text, sizeof text, "the plans of revision %llu kept failing: %.*s",
+             (unsigned long long)pd_revision_number(failed),
+             (int)utf8_cut(bytes_from(error, strcspn(error, "\n")), 400).len, error);
+    value_set_text(change, "name", "repair.replicas");
+    if (replicas != NULL)
+        value_put_copy(value_set(change, "value"), replicas);
+    value_set_text(draft, "who", "automatic");
+    value_set_text(draft, "message", text);
+    value_set_bool(draft, "is_automatic", true);
+    value_set_number(draft, "restores", (double)back);
+    /* A person's rollback then completes this one, and does not undo a second change. */
+    value_set_number(draft, "back", (double)back);
+    if (restore(pd, draft, back, change, &e) == ERR_OK && pd_revisions_add(pd, draft, &e) == ERR_OK)
+        logger_error(pd->log, "the pushed policy is rolled back", logger_text("reason", text));
+    value_free(change);
+    value_free(draft);
+}
+
+bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
+{
+    struct pd_revisions *s = &pd->revisions;
+    const struct value *r = pd_revisions_in_force(pd);
+    if (plan->revision != pd_revision_stamp(r))
+        return false;
+    s->awaits_plan = false;
+    if (plan->rc == ERR_DEADLINE_EXCEEDED || plan->rc == ERR_CANCELLED)
+        return true; /* a busy machine is no fault of the scripts */
+    s->failures = plan->rc != ERR_OK ? s->failures + 1 : 0;
+    if (s->failures == 1)
+        s->failing_since = env_now(pd->env);
+    if (s->failures >= PD_ROLLBACK_AFTER_PLANS &&
+        env_now(pd->env) - s->failing_since >= PD_ROLLBACK_AFTER_MS * MS &&
+        value_get(r, "digest") != NULL && value_get(r, "restores") == NULL)
+        roll_back(pd, plan->error != NULL ? plan->error : "");
+    return true;
+}
+
+/* ---- For people ---- */
+
+void pd_revisions_describe(const struct pd *pd, struct value *ret)
+{
+    value_put_map(ret);
+    struct value *list = value_set(ret, "revisions");
+    value_put_list(list);
+    for (size_t i = pd->revisions.count; i > 0; i--)
+        value_put_copy(value_add(list), pd->revisions.items[i - 1]);
+    list = value_set(ret, "nodes");
+    value_put_list(list);
+    for (size_t i = 0; i < pd->stores.count; i++) {
+        const struct pd_store_status *s = pd->stores.items[i];
+        if (s->saved_state == PD_STORE_REMOVED)
+            continue;
+        struct value *node = value_add(list);
+        value_put_map(node);
+        value_set_u64(node, "id", s->store.id);
+        value_set_bool(node, "is_up", pd_stores_is_up(s, env_now(pd->env)));
+        value_set_number(node, "revision", (double)s->policy_revision);
+    }
+}

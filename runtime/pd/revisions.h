@@ -1,0 +1,57 @@
+/* Revisions of the cluster's policy: the pushed scripts, and the parameters that were set for all nodes.
+ *
+ *   draft --checked by the caller--> next --one write--> in force --heartbeat responses--> every node, and its STORES
+ *
+ * A revision is a map (base/value.h) in the row !pd|revision|NUMBER:
+ *
+ *   revision      its number, from 1. Revision 0 has no row: the nodes' own folders and parameters
+ *   stamp         identifies it, also if a recovery has lost revisions and their numbers are used again
+ *   at_ms, who, message, action ("push", "set" or "rollback"), is_automatic, restores (a number)
+ *   back          the revision that a rollback from this one restores
+ *   params        "script.name" -> value
+ *   digest        names the row !pd|scripts|DIGEST with its files; none: the nodes' folders are in force
+ *   files         that list of { name, text }: in drafts and on nodes, not in the row of the revision
+ *
+ * 1. No node learns of a revision before it is durable, so a crash leaves all with the old one or all with the new one.
+ * 2. A draft is added only if no other revision was added since it was made.
+ * 3. A plan counts only if it was made with the revision in force.
+ * 4. After an automatic rollback the hard rules stay in force, and no other one follows. */
+#pragma once
+
+#include "base/value.h"
+#include "pd/repair.h"
+
+enum {
+    PD_REVISIONS_KEPT = 50,
+    PD_REVISION_BYTES_MAX = 512 << 10, /* with its files; it must fit into a log entry */
+    PD_REVISION_PARAMS_BYTES_MAX = 32 << 10,
+    PD_REVISION_MESSAGE_MAX = 500,
+    /* A pushed policy is rolled back when all its plans have failed for this long, and at least so many. */
+    PD_ROLLBACK_AFTER_MS = 15000,
+    PD_ROLLBACK_AFTER_PLANS = 3,
+};
+
+struct pd;
+
+/* Makes the next revision, which the caller frees. `action` and `arguments`: those of the request policy.ACTION
+ * (script/README.md). ERR_FAILED_PRECONDITION: `base` is not in force; ERR_NOT_FOUND, ERR_TOO_LARGE,
+ * ERR_INVALID_ARGUMENT, and the errors of pd_check_version(). */
+MUST_USE err_t pd_revisions_draft(struct pd *pd, const char *action, const struct value *arguments,
+                                  struct value **ret, struct err *e);
+/* Adds a copy of a draft. ERR_FAILED_PRECONDITION: another revision came first. ERR_NOT_LEADER. */
+MUST_USE err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e);
+/* Returns true while an added draft waits for its write, which may take more than one pd_wait(). */
+bool pd_revisions_is_saving(const struct pd *pd, const struct value *draft);
+/* Returns the revision in force, without its files; NULL: revision 0. */
+const struct value *pd_revisions_in_force(const struct pd *pd);
+/* Sets `ret` to a revision with its files. ERR_NOT_FOUND: it is not in the history. */
+MUST_USE err_t pd_revisions_get(const struct pd *pd, uint64_t number, struct value *ret,
+                                struct err *e);
+/* Sets `ret` to the result of the request policy.history. */
+void pd_revisions_describe(const struct pd *pd, struct value *ret);
+
+/* These functions accept NULL for revision 0. */
+uint64_t pd_revision_number(const struct value *revision);
+uint64_t pd_revision_stamp(const struct value *revision);
+/* Replaces the values in `checks` for which the revision has parameters. */
+void pd_revision_checks(const struct value *revision, struct pd_repair_config *checks);

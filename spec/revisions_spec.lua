@@ -1,0 +1,32 @@
+local diff = require 'lib.diff'
+local revisions = require 'lib.revisions'
+
+local function lines(letters) return (letters:gsub('.', '%0\n')) end
+
+describe('a diff', function()
+  it('has three lines of context, and a hunk for each distant change', function()
+    assert.equal('@@ -1,4 +1,4 @@\n-a\n+A\n b\n c\n d\n@@ -8,4 +8,5 @@\n h\n i\n j\n+X\n k\n',
+      diff(lines 'abcdefghijk', lines 'AbcdefghijXk'))
+    assert.equal('@@ -1,3 +1,3 @@\n a\n-b\n+X\n c\n', diff(lines 'abc', lines 'aXc'))
+    assert.equal('', diff(lines 'abc', lines 'abc'))
+  end)
+
+  it('shows a new file, and a missing line end', function()
+    assert.equal('@@ -0,0 +1,1 @@\n+a\n\\ No newline at end of file\n', diff('', 'a'))
+  end)
+end)
+
+describe('revisions', function()
+  it('differ in parameters that are false, lists or maps', function()
+    local found = revisions.compare({ params = { ['a.on'] = false, ['a.same'] = { 1 } } },
+      { params = { ['a.same'] = { 1 }, ['a.map'] = { x = { 'y' } } } })
+    assert.same({ 'a.map: not set -> {"x":["y"]}\n', 'a.on: false -> not set\n' }, { found[1].text, found[2].text, found[3] })
+  end)
+
+  it('have their dates in UTC', function()
+    for seconds = 1.7e9, 4.2e9, 86400 * 17 + 3661 do
+      local row = revisions.rows({ { at_ms = seconds * 1000, who = '', action = 'push' } })[1]
+      assert.equal(os.date('!%Y-%m-%d %H:%M', seconds), row.time)
+    end
+  end)
+end)

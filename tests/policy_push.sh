@@ -1,0 +1,91 @@
+#!/usr/bin/env bash
+# The commands that change the cluster's policy, on one node with a lua_dir.
+# shellcheck disable=SC2119 # node_start needs no arguments
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit 2
+# shellcheck source=../scripts/lib.sh
+. scripts/lib.sh
+# shellcheck source=expect.sh
+. tests/expect.sh
+need_program
+trap 'node_kill; rm -rf "$tmp"' EXIT
+f=$flotilla own=$tmp/own new=$tmp/new storage="storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
+
+start() {
+    node_start || die 'the node did not start'
+    run 0 "$f" namespace create ready --mode hash # waits until the PD leader knows the cluster's version
+}
+rule() { echo "return { scope = { prefix = 'a' }, voters = 1, params = { x = { type = '$1', default = $2, doc = 'x' } } }"; }
+mkdir -p "$own/rules" "$new/rules" "$new/verbs"
+rule number 1 >"$own/rules/own.lua"
+rule list '{}' >"$new/rules/new.lua"
+echo "return { doc = 'Greets.', run = function() return 'hello' end }" >"$new/verbs/greet.lua"
+node_new "$tmp/node" "$storage policy = { lua_dir = '$own', params = { ['rules.own'] = { x = 2 }, split = { max_bytes = 7654321 } } }," ||
+    die 'init failed'
+start
+
+case_of 'parameters, while nothing is pushed'
+run 0 "$f" policy set placement.max_down_ms 11m
+says 'placement.max_down_ms = 660000'
+run 0 "$f" policy set rules.own.x 0.50
+run 1 "$f" policy set repair.replicas 77
+errs '77 is not an integer from 1 to'
+run 1 "$f" policy set replicas 5
+errs 'is not a name such as'
+run 1 "$f" policy unset repair.replicas
+errs 'is not set'
+
+case_of 'a push replaces lua_dir, and keeps the parameters of the remaining scripts'
+run 1 "$f" policy diff "$new"
+says '+++ b/rules/new.lua'
+says '--- a/rules/own.lua'
+run 0 "$f" policy push "$new" -m first
+errs 'removed  rules/own.lua'
+says 'Revision 3 is in force on 1 node'
+run 0 "$f" policy push "$new"
+says 'Nothing to push'
+run 0 "$f" policy list -o json
+says 'rollback --folders'
+says 7654321
+says 660000
+run 2 "$f" policy set rules.new.x '[a'
+run 1 "$f" policy set rules.own.x 3
+errs 'there is no such rule'
+run 1 "$f" policy set rules.new.x '{"a":1}'
+errs 'is not a list'
+run 0 "$f" policy set rules.new.x '["a"]'
+run 0 "$f" policy pull "$tmp/pulled"
+run 0 diff -r "$new" "$tmp/pulled"
+run 2 "$f" policy pull "$tmp/pulled"
+run 0 "$f" backup create "$tmp/backup"
+
+case_of 'wrong folders'
+echo 'return {' >"$new/wrong.lua"
+run 1 "$f" policy push "$new" --no-preview
+errs 'wrong.lua:2:'
+printf 'return {} %300000s' '' | tee "$new/wrong2.lua" >"$new/wrong.lua"
+run 1 "$f" policy push "$new"
+errs 'a pushed policy may have 512 KiB'
+rm "$new/wrong2.lua"
+
+case_of 'rollback works if the pushed verbs do not'
+echo "return { api = 1, name = 'admin', version = '1', kind = 'admin', verbs = {}, call = function() error 'broken' end }" >"$new/admin.lua"
+run 0 "$f" policy push "$new" --no-preview
+run 1 "$f" admin greet
+run 0 "$f" policy rollback
+run 0 "$f" greet
+run 0 "$f" policy rollback --folders
+run 0 "$f" policy diff "$own"
+run 0 "$f" policy history
+says 'rollback to 4'
+
+case_of 'a backup has the policy'
+node_kill
+node_new "$tmp/second" "$storage" || die 'init failed'
+start
+run 0 "$f" restore "$tmp/backup" --policy
+run 1 "$f" policy diff
+says 'rules.new.x: not set -> ["a"]'
+run 0 "$f" policy diff "$tmp/pulled"
+
+finish
