@@ -96,7 +96,7 @@ static int run_new(struct cli *cli, int argc, char **argv)
     fflush(cli->out);
     if (code == CLI_OK)
         fputs("\nEdit the rule and its spec, and run `flotilla policy test` in the folder.\n"
-              "To use the rule, set policy.lua_dir to the folder in the config of every node.\n",
+              "To use the rule, give the folder to `flotilla policy push`.\n",
               cli->err);
     return code;
 }

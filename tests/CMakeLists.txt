@@ -62,6 +62,7 @@ add_script_test(limits 45 ALONE)
 add_node_test(node.failover 8 ALONE COMMAND $<TARGET_FILE:flotilla> demo --seconds 1)
 
 if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries with them
+  add_script_test(policy_changes 30)
   add_script_test(policy_tutorial 20)
   add_node_test(node.check_install 40 COMMAND tests/check-install.sh ${PROJECT_BINARY_DIR})
 endif()

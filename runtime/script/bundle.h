@@ -18,7 +18,7 @@ struct script_bundle {
     struct script_state *state;
     uint64_t generation;   /* 1: loaded at the start of the node; each successful reload adds 1 */
     const char *preferred; /* argument of script_bundle_build(), while that runs; then NULL */
-    /* Likewise a map whose keys are the scripts and rules that must exist. Parameters of other missing ones are ignored. */
+    /* Likewise. Its keys are the scripts and rules that must exist; parameters of other missing ones are ignored. */
     const struct value *required;
     /* Lua instructions that the dry run has used, and number of its proposals; `policy check` shows both */
     uint64_t check_instructions;

@@ -1,4 +1,4 @@
-/* Revisions of the policy (pd/revisions.h) on nodes that run Lua: three stores, a gateway, and a store that may join. */
+/* Revisions of the policy (pd/revisions.h) on nodes that run Lua: three stores, a gateway, and a late joiner. */
 #include "sim_cluster/cluster.h"
 
 #include "base/duration.h"
