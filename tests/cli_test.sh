@@ -535,7 +535,9 @@ _flotilla "$f"
 [ "${COMPREPLY[*]}" = scan ] || failed "kv sc completes to \"${COMPREPLY[*]}\""
 COMP_WORDS=("$f" policy '') COMP_CWORD=2
 _flotilla "$f"
-[ "${COMPREPLY[*]}" = 'list reload rules adopt decisions new test check' ] || failed "policy completes to \"${COMPREPLY[*]}\""
+[ "$(printf '%s\n' "${COMPREPLY[@]}" | sort | xargs)" = \
+    'adopt capture check decisions diff history list new nodes pause preview pull push reload resume rollback rules set test unset' ] ||
+    failed "policy completes to \"${COMPREPLY[*]}\""
 COMP_WORDS=("$f" -e "${endpoint%:*}" : "${endpoint##*:}" kv sc) COMP_CWORD=6 # bash divides words at colons
 _flotilla "$f"
 [ "${COMPREPLY[*]}" = scan ] || failed "kv sc completes to \"${COMPREPLY[*]}\" after an endpoint"
