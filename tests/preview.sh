@@ -67,4 +67,44 @@ errs 'it exists'
 run 0 bash -c "'$f' policy capture - | '$f' policy preview --from - --add zone=b --add zone=c"
 says '2 moves'
 
+run 0 "$f" policy set repair.replicas 2
+until_says '1 move ' "$f" policy preview --add zone=b --add zone=c
+
+case_of 'candidates'
+mkdir -p "$tmp/new/rules"
+rule() { echo "return { scope = { prefix = 'user00001' }, may_hold = function(s) return $1 end }" >"$tmp/new/rules/eu.lua"; }
+rule "s.labels.zone ~= 'a'"
+preview 0 "$tmp/new"
+says '2 splits'
+says 'rule eu'
+rule "s.labels.zone == 'a'"
+preview 1 "$tmp/new"
+says 'problem: rule eu cannot be met'
+rule "s.labels.host ~= 'h6' or error 'oops'"
+preview 1 "$tmp/new"
+says 'problem: a plan fails: rules/eu.lua:1:'
+rule '('
+preview 1 "$tmp/new"
+errs 'rules/eu.lua:1:'
+
+case_of 'never at rest'
+rm "$tmp/new/rules/eu.lua"
+policy() {
+    echo "return { api = 1, name = 'pd', version = '1', kind = 'placement', plan = function(view)
+      local r = view:region(4); if not r or r.busy or view.region_count < 60 then return {} end
+      local p = $1; p.region = r; return { p } end }" >"$tmp/new/pd.lua"
+}
+policy "r.leader == u64(1) and { kind = 'transfer_leader', to = 2, reason = 'west' } or { kind = 'transfer_leader', to = 1, reason = 'east' }"
+preview 1 "$tmp/new"
+says 'problem: never comes to rest: region 4'
+says '(west)'
+says '(east)'
+policy "view.region_count == 60 and { kind = 'split', key = r.middle_key, reason = 'large' } or { kind = 'merge', reason = 'small' }"
+preview 1 "$tmp/new"
+says '(large)'
+says '(small)'
+policy "{ kind = 'transfer_leader', to = 6, reason = 'nice' }"
+preview 0 "$tmp/new"
+says 'warning: the checks keep refusing the transfer_leader of region 4 (nice)'
+
 finish

@@ -10,7 +10,7 @@
 #include "pd/damping.h"
 #include "pd/flags.h"
 #include "pd/replay.h"
-#include "pd/replica_counts.h"
+#include "pd/revisions.h"
 #include "script/script.h"
 #include "sim_world/world.h"
 
@@ -23,7 +23,7 @@ struct sim_replay {
     struct pd *pd;
     struct script_host *scripts;
     struct script_limits limits;
-    struct value params;
+    struct value revision, *params; /* a revision that only has these parameters */
 };
 
 /* Returns a number of a map, kept within its limits. */
@@ -40,54 +40,36 @@ static size_t size_of(const struct value *v, enum value_kind kind)
     return v != NULL && v->kind == kind ? v->count : 0;
 }
 
-/* Returns true if `files` or the shipped scripts have the script or rule of this name. */
-static bool has_script(const struct value *files, struct bytes script)
+/* Sets parameters, given as script -> name -> value, as `flotilla policy set` does. */
+static void add_params(struct sim_replay *r, const struct value *params)
 {
-    char rule[256];
-    const char *file = rule + strlen("rules/"), *shipped;
-    struct bytes text;
-    snprintf(rule, sizeof rule, "rules/%.*s.lua", (int)script.len,
-             script.len > 0 ? (const char *)script.data : "");
-    for (size_t i = 0; i < size_of(files, VALUE_LIST); i++) {
-        struct bytes name = value_get_bytes(&files->items[i], "name", BYTES(""));
-        if (bytes_equal(name, BYTES(file)) || bytes_equal(name, BYTES(rule)))
-            return true;
-    }
-    for (size_t i = 0; script_embedded(i, &shipped, &text); i++)
-        if (strcmp(shipped, file) == 0)
-            return true;
-    return false;
+    struct buf name = { 0 };
+    for (size_t i = 0; i < size_of(params, VALUE_MAP); i++)
+        for (size_t k = 0; k < size_of(&params->items[i], VALUE_MAP); k++) {
+            buf_clear(&name);
+            must_append(&name, buf_bytes(&params->keys[i]));
+            must_append(&name, BYTES("."));
+            must_append(&name, buf_bytes(&params->items[i].keys[k]));
+            value_put_copy(value_set_bytes(r->params, buf_bytes(&name)),
+                           &params->items[i].items[k]);
+        }
+    buf_free(&name);
 }
 
-/* Lays the parameters `over` over `params`. With `files`, leaves out those of scripts that are gone, as a push does. */
-static void add_params(struct value *params, const struct value *over, const struct value *files)
+/* Loads the scripts with `r->params` and `r->limits`, in place of those that run. After an error these stay.
+ * Parameters of missing scripts are ignored, as after a push, unless they are in `required`. */
+static err_t load_scripts(struct sim_replay *r, const struct value *required, struct err *e)
 {
-    for (size_t i = 0; i < size_of(over, VALUE_MAP); i++) {
-        const struct value *given = &over->items[i];
-        struct bytes script = buf_bytes(&over->keys[i]);
-        size_t at = 0;
-        if (files != NULL && !has_script(files, script))
-            continue;
-        while (at < params->count && !bytes_equal(buf_bytes(&params->keys[at]), script))
-            at++;
-        if (at == params->count)
-            value_put_map(value_set_bytes(params, script));
-        for (size_t k = 0; k < size_of(given, VALUE_MAP); k++)
-            value_put_copy(value_set_bytes(&params->items[at], buf_bytes(&given->keys[k])),
-                           &given->items[k]);
-    }
-}
-
-/* Loads the scripts with `r->params` and `r->limits`, in place of those that run. After an error these stay. */
-static err_t load_scripts(struct sim_replay *r, struct err *e)
-{
-    const struct script_config config = {
-        .lua_dir = LUA_DIR, .watch = true, .policy = r->limits, .params = value_new(VALUE_NIL)
-    };
+    const struct script_config config = { .lua_dir = LUA_DIR,
+                                          .watch = true,
+                                          .policy = r->limits,
+                                          .params = value_new(VALUE_MAP),
+                                          .revision = &r->revision };
     struct script_host *host;
     struct script_bundle_info info;
     struct pd_policy policy;
-    value_put_copy(config.params, &r->params);
+    for (size_t i = 0; i < size_of(required, VALUE_MAP); i++)
+        value_put_map(value_set_bytes(config.params, buf_bytes(&required->keys[i])));
     err_t rc = script_host_open(r->env, /* log */ NULL, &config, &host, e);
     if (rc != ERR_OK)
         return rc;
@@ -131,11 +113,11 @@ REQUEST(run)
 REQUEST(hurry)
 {
     uint64_t pace = (uint64_t)number_within(in, "pace", 1, 1, 1000);
-    add_params(&r->params, value_get(in, "params"), NULL);
+    add_params(r, value_get(in, "params"));
     r->limits.instructions *= pace;
     r->limits.memory_bytes *= pace;
     pd_replay_hurry(r->cluster);
-    value_put_bool(ret, load_scripts(r, e) == ERR_OK);
+    value_put_bool(ret, load_scripts(r, /* required */ NULL, e) == ERR_OK);
     return ERR_OK;
 }
 
@@ -239,16 +221,12 @@ err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
 
-static void open_cluster(struct sim_replay *r, const struct value *head, const struct value *params)
+static void open_cluster(struct sim_replay *r, const struct value *head)
 {
-    const struct value *repair = value_get(params, "repair"),
-                       *placement = value_get(params, "placement");
-    const struct pd_config config = {
-        .interval_ms = (uint32_t)number_within(head, "interval_ms", 5000, 1000, 10000),
-        .repair = { .replicas = (unsigned)number_within(repair, "replicas", 3, 1, PD_REPLICAS_MAX),
-                    .down_ms = (uint64_t)number_within(placement, "max_down_ms", 300000, 0, 1e15),
-                    .free_min = number_within(placement, "free_min", 0.1, 0, 1) }
-    };
+    struct pd_config config = { .interval_ms =
+                                    (uint32_t)number_within(head, "interval_ms", 5000, 1000, 10000),
+                                .repair = { .replicas = 3, .down_ms = 300000, .free_min = 0.1 } };
+    pd_revision_checks(&r->revision, &config.repair);
     int64_t now_ms = (int64_t)(env_wall(r->env) / MS);
     int64_t at_ms = (int64_t)number_within(head, "at_ms", (double)now_ms, 1e12, 4e12);
     sim_world_step_wall(r->world, (at_ms - now_ms) * (int64_t)MS);
@@ -263,14 +241,15 @@ static uint64_t limit_of(const struct value *options, const struct value *head, 
                                    4e9);
 }
 
-static err_t open_scripts(struct sim_replay *r, const struct value *files, struct err *e)
+static err_t open_scripts(struct sim_replay *r, const struct value *files,
+                          const struct value *params, struct err *e)
 {
     err_t rc = env_mkdir(r->env, LUA_DIR, e);
     if (rc == ERR_OK && size_of(files, VALUE_LIST) == 0) /* an empty folder would be refused */
         rc = env_write_file(r->env, LUA_DIR "/empty.lua", BYTES("return {}"), e);
     for (size_t i = 0; rc == ERR_OK && i < size_of(files, VALUE_LIST); i++)
         rc = save_script(r, &files->items[i], NULL, e);
-    return rc == ERR_OK ? load_scripts(r, e) : rc;
+    return rc == ERR_OK ? load_scripts(r, params, e) : rc;
 }
 
 err_t sim_replay_open(const struct value *options, struct sim_replay **ret, struct err *e)
@@ -281,19 +260,21 @@ err_t sim_replay_open(const struct value *options, struct sim_replay **ret, stru
     if (pd_replay_read_head(capture, &head, e) != ERR_OK)
         return err_wrap(e, ERR_INVALID_ARGUMENT, "the capture cannot be read");
     struct sim_replay *r = must_calloc(1, sizeof *r);
-    struct value *params = &r->params, *captured = value_new(VALUE_LIST);
-    value_put_map(params);
+    struct value *captured = value_new(VALUE_LIST);
+    value_put_map(&r->revision);
+    value_put_map(r->params = value_set(&r->revision, "params"));
     r->limits.instructions = limit_of(options, head, "instructions", 5e7);
     r->limits.memory_bytes = limit_of(options, head, "memory_bytes", 64 << 20);
     r->world = sim_world_new(value_get_u64(options, "seed", 1), /* disk */ NULL);
     r->env = sim_world_env(r->world);
-    add_params(params, value_get(head, "params"), files);
-    add_params(params, value_get(options, "params"), NULL);
-    open_cluster(r, head, params);
+    add_params(r, value_get(head, "params"));
+    add_params(r, value_get(options, "params"));
+    open_cluster(r, head);
     err_t rc = pd_replay_load(r->cluster, capture, captured, e);
     if (rc != ERR_OK)
         rc = err_wrap(e, rc, "the capture is damaged");
-    else if (open_scripts(r, files != NULL ? files : captured, e) != ERR_OK)
+    else if (open_scripts(r, files != NULL ? files : captured, value_get(options, "params"), e) !=
+             ERR_OK)
         rc = err_wrap(e, ERR_SCRIPT, "the policy is refused");
     if (rc == ERR_OK)
         *ret = r;
@@ -312,6 +293,6 @@ void sim_replay_close(struct sim_replay *r)
     script_host_close(r->scripts);
     pd_replay_free(r->cluster);
     sim_world_close(r->world);
-    value_put_nil(&r->params);
+    value_put_nil(&r->revision);
     free(r);
 }

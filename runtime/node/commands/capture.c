@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "config/load.h"
 #include "node/command.h"
 #include "node_int.h"
 #include "pd/capture.h"
@@ -13,11 +12,11 @@ enum { FILES_PAGE_BYTES = 128 << 10, RETRY_MS = 500 };
 
 static struct value *head_of(struct node *n)
 {
-    struct value *head = pd_capture_line("capture"), *params = config_load_params(&n->config);
+    struct value *head = pd_capture_line("capture");
+    const struct value *params = n->scripts != NULL ? script_host_params(n->scripts) : NULL;
     value_set_u64(head, "version", PD_CAPTURE_VERSION);
     if (params != NULL)
         value_put_copy(value_set(head, "params"), params);
-    value_free(params);
     value_set_u64(head, "instructions", n->config.policy.instructions);
     value_set_u64(head, "memory_bytes", n->config.policy.memory_bytes);
     return head;
