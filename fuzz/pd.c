@@ -176,6 +176,7 @@ static void fuzz_records(struct bytes in)
         FUZZ_CHECK(pd_store_same_registration(&store, &same));
     }
     (void)!pd_directives_read(in, &directive, &e);
+    (void)!pd_decision_read(in, &(struct pd_decision){ 0 });
     (void)!pd_report_read_region(in, &report, &e);
     buf_free(&again);
 }

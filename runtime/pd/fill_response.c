@@ -170,7 +170,7 @@ static void put_operators(struct pd *pd, uint64_t store, struct buf *out)
         const struct pd_running_operator *running =
             container_of(node, struct pd_running_operator, node);
         const struct pd_region *r = pd_regions_find(&pd->regions, running->op.region);
-        if (r->view.leader_store != store)
+        if (r->view.leader_store != store || pd_decisions_delay(pd, running))
             continue;
         pd_operator_put(out, PD_RESPONSE_OPERATOR, &running->op);
         if (++count == PD_OPERATORS_MAX)

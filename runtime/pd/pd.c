@@ -157,6 +157,7 @@ void pd_close(struct pd *pd)
     catalog_journal_free(pd->journal);
     catalog_plan_free(&pd->save.plan);
     buf_free(&pd->save.bytes);
+    pd_decisions_free(pd);
     free(pd->config_stores);
     free(pd->store_views);
     free(pd->region_views.items);

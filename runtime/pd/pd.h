@@ -178,10 +178,13 @@ bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_vie
  * the former PD leader has not saved is unknown until its leader's first heartbeat. */
 bool pd_may_lack_regions(const struct pd *pd);
 
-enum { PD_PROPOSALS_KEPT = 16, PD_DECISIONS_KEPT = 64, PD_TEXT_MAX = 512 };
+enum { PD_PROPOSALS_KEPT = 16, PD_DECISIONS_KEPT = 256, PD_TEXT_MAX = 512 };
 
 struct pd_decision {
     uint64_t id, at_ms;
+    /* how often the same refusals or the same error came again, and when last; without repeats `last_ms` is `at_ms` */
+    uint64_t repeats, last_ms;
+    bool has_row, unsaved;             /* private */
     char by[48];                       /* "policies", "built-in", "admin:uid 0" */
     err_t rc;                          /* result of the plan */
     char error[PD_TEXT_MAX];           /* why the plan failed; "": it did not */
@@ -203,9 +206,14 @@ struct pd_decision {
     } proposals[PD_PROPOSALS_KEPT];
 };
 /* Returns the newest decision for `back` 0, the one before it for 1, and so on; NULL if there is none. A decision
- * without proposals is overwritten by the next one. Exception: of a series of plans that fail with the same error, the
- * first decision is kept. */
+ * that has neither proposals nor an error is replaced by the next one, and so is a repeat. */
 const struct pd_decision *pd_decision(const struct pd *pd, unsigned back);
+/* Returns true if `d` is the newest decision, and only repeats the refusals or the error of an earlier one. */
+bool pd_decision_is_repeat(const struct pd *pd, const struct pd_decision *d);
+
+#define PD_ROW_DECISION "!pd|decision|"
+/* Decodes the row of a decision, which lacks the id. False: it is malformed. */
+MUST_USE bool pd_decision_read(struct bytes row, struct pd_decision *ret);
 
 struct pd_stats {
     uint64_t plans, failed;     /* `failed`: plans in which the policies failed */

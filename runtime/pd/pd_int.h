@@ -70,6 +70,15 @@ struct pd_revisions {
     struct pd_repair_config configured; /* pd_config.repair without the revision's parameters */
 };
 
+/* The latest decisions (decisions.c) and their rows (decision_record.c). They outlast a PD session. */
+struct pd_decisions {
+    struct pd_decision *items[PD_DECISIONS_KEPT + 1]; /* owned, the oldest first */
+    unsigned count;
+    uint64_t *dropped; /* ids of the rows that the next write of decisions removes */
+    size_t dropped_count, dropped_cap;
+    uint64_t paid_at; /* env_now() at which the rate limit has made up for all writes */
+};
+
 struct pd {
     struct env *env;
     struct logger *log;
@@ -127,8 +136,7 @@ struct pd {
     size_t store_cap, namespace_cap, namespace_count;
 
     struct pd_stats stats;
-    struct pd_decision decisions[PD_DECISIONS_KEPT];
-    uint64_t decision_count;
+    struct pd_decisions decisions;
 };
 
 /* Returns the time of the cluster in milliseconds since 1970. */
@@ -214,8 +222,7 @@ bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes
 /* Returns a region as policies see it, with its directive and operator. */
 struct pd_region_view pd_view_region(const struct pd *pd, const struct pd_region *r);
 
-/* decisions.c: adds an empty decision. It replaces the previous one if that has no proposals and no new error. The
- * result is valid until the next call. */
+/* decisions.c: adds an empty decision. The result is valid until the next call. */
 struct pd_decision *pd_decisions_new(struct pd *pd, uint64_t id, const char *by);
 /* Adds a proposal to a decision. Returns a reference to its record, for pd_decisions_set_verdict() and
  * pd_decisions_set_result(). If the decision is full, only increments `left_out`. */
@@ -226,7 +233,22 @@ void pd_decisions_set_verdict(struct pd_decision *d, const struct pd_origin *ori
  * nothing if the decision was dropped meanwhile. */
 void pd_decisions_set_result(struct pd *pd, const struct pd_origin *origin, const char *what,
                              const char *why);
-/* At the start of a PD session: records the directives of the former PD leader as decisions. */
+/* Returns the decision with this id; NULL: it is not kept. */
+struct pd_decision *pd_decisions_find(const struct pd *pd, uint64_t id);
+/* Takes ownership of `d`, and puts it at `index`. Drops the oldest decision if there are too many. */
+void pd_decisions_insert(struct pd *pd, unsigned index, struct pd_decision *d);
+/* Returns true if the decision will be replaced by the next one. */
+bool pd_decisions_is_redundant(const struct pd *pd, const struct pd_decision *d);
+/* Call it before decisions are added: drops the newest one if it is redundant. */
+void pd_decisions_settle(struct pd *pd);
+/* Has the row of a decision removed. */
+void pd_decisions_drop_row(struct pd *pd, uint64_t id);
+void pd_decisions_free(struct pd *pd);
+/* At the start of a PD session: connects the directives of the former PD leader with their decisions. */
 void pd_decisions_adopt_directives(struct pd *pd);
-/* At the end of a PD session: marks the proposals whose result is not known. */
+/* Between two PD sessions: marks the proposals whose result is not known. */
 void pd_decisions_mark_unknown(struct pd *pd);
+
+/* decision_record.c: returns true while an operator that hands over the PD leadership waits until its decision is in a
+ * write, for at most a second. Otherwise the next PD leader would not know why it leads. */
+bool pd_decisions_delay(const struct pd *pd, const struct pd_running_operator *running);

@@ -272,6 +272,7 @@ TEST(pd_records_that_it_has_handed_over_the_leadership)
 TEST(pd_records_the_directives_of_the_former_pd_leader)
 {
     struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 4);
+    f->version = f->min_version = 2; /* decisions are not saved */
     fixture_run(f, 2 * SECOND);
     propose_move(f, FIRST_REGION, /* from */ 1, /* to */ 4);
     sim_world_run_for(f->world, 150000000); /* long enough to save the directive's row */

@@ -32,6 +32,7 @@ enum {
     PD_VERSION_FLAGS = 3,        /* earlier PD leaders drop the flags of stores */
     PD_VERSION_PAUSE = 3,        /* earlier PD leaders ignore a pause of the policies */
     PD_VERSION_REVISIONS = 3,    /* earlier nodes do not load a pushed policy */
+    PD_VERSION_DECISIONS = 3,    /* earlier PD leaders leave gaps in the saved decisions */
     PD_VERSION_DROP = 3,         /* log entries that drop a namespace and purge its rows */
     PD_VERSION_FILL = 3,         /* log entries that restore rows into a namespace in use */
     PD_VERSION_BACKUP_RIGHT = 3, /* earlier stores would leave this right out of backups */

@@ -1,5 +1,5 @@
-/* An administrator changes what the placement driver stores: flags of stores, join tokens, revoked certificates. The
- * PD leader at the end must have every change that was acknowledged.
+/* An administrator changes what the placement driver stores: flags of stores, join tokens, revoked certificates,
+ * decisions. The PD leader at the end must have every change that was acknowledged.
  *
  *   unknown --added--> present --its removal is requested--> unknown --removed--> absent
  *
@@ -15,14 +15,16 @@
 #include "pd/pd.h"
 #include "pd/revoked.h"
 #include "pd/tokens.h"
+#include "pd/version.h"
 
 enum { SETTINGS_MAX = 200, FLAGS_MAX = 8 };
 
 struct setting {
-    enum kind { TOKEN, REVOCATION, FLAG, KINDS } kind;
+    enum kind { TOKEN, REVOCATION, DECISION, FLAG, KINDS } kind;
     enum state { UNKNOWN, PRESENT, ABSENT } state;
     char name[16];
     uint64_t store; /* of a flag */
+    uint64_t id;    /* of a decision */
 };
 
 struct settings {
@@ -62,6 +64,29 @@ static err_t change(struct pd *pd, const struct setting *x, enum state wanted)
     return wanted == PRESENT ? pd_token_add(pd, &hash, &hash, /* gateway */ false,
                                             /* ttl_ms */ UINT32_MAX, &expires_ms, &e)
                              : pd_token_revoke(pd, pd_token_id(&hash), &token, &e);
+}
+
+/* Makes a decision that changes nothing: its proposal names no region, and is refused. */
+static err_t decide(struct pd *pd, struct setting *x)
+{
+    struct err e = { 0 };
+    if (pd_propose(pd, &(struct pd_proposal){ .kind = PD_MERGE }, x->name, &e) == ERR_NOT_LEADER)
+        return ERR_NOT_LEADER;
+    x->id = pd_decision(pd, 0)->id;
+    return pd_check_version(pd, PD_VERSION_DECISIONS, &e);
+}
+
+/* Also returns true if there are so many newer decisions that this one may have made room for them. */
+static bool has_decision(const struct pd *pd, const struct setting *x)
+{
+    const struct pd_decision *d;
+    unsigned newer = 0;
+    for (unsigned back = 0; (d = pd_decision(pd, back)) != NULL; back++) {
+        if (d->id == x->id)
+            return strcmp(d->by, x->name) == 0 && d->proposals[0].rc != ERR_OK;
+        newer += d->id > x->id;
+    }
+    return newer >= PD_DECISIONS_KEPT / 4;
 }
 
 /* Starts store.set for the flag `x`, or store.compact if `x` is NULL. */
@@ -135,7 +160,7 @@ static void act(struct side_load *load)
         start_pause(s);
         return;
     }
-    s->wanted = x->state == PRESENT && x->kind != FLAG ? ABSENT : PRESENT;
+    s->wanted = x->state == PRESENT && x->kind < DECISION ? ABSENT : PRESENT;
     if (s->wanted == PRESENT) {
         x = &s->all[s->count];
         x->kind = (enum kind)prng_below(&load->prng, s->flags < FLAGS_MAX ? KINDS : FLAG);
@@ -144,7 +169,8 @@ static void act(struct side_load *load)
     struct pd *pd = side_find_pd(load->cluster, &node);
     if (x->kind == FLAG) {
         start_store_command(s, x);
-    } else if (pd != NULL && change(pd, x, s->wanted) == ERR_OK) {
+    } else if (pd != NULL &&
+               (x->kind == DECISION ? decide(pd, x) : change(pd, x, s->wanted)) == ERR_OK) {
         x->state = UNKNOWN;
         s->changed = x;
         s->command = sim_command_wait_for_pd(load->cluster, node);
@@ -164,7 +190,7 @@ static bool has_flag(struct pd *pd, const struct setting *x)
 
 static void finish(struct side_load *load)
 {
-    static const char *const kinds[] = { "join token", "revocation", "flag" };
+    static const char *const kinds[] = { "join token", "revocation", "decision", "flag" };
     struct settings *s = settings_of(load);
     struct pd *pd;
     unsigned node;
@@ -180,7 +206,9 @@ static void finish(struct side_load *load)
         if (x->state == UNKNOWN)
             continue;
         /* the removal fails if there is nothing to remove */
-        bool present = x->kind == FLAG ? has_flag(pd, x) : change(pd, x, ABSENT) == ERR_OK;
+        bool present = x->kind == FLAG       ? has_flag(pd, x)
+                       : x->kind == DECISION ? has_decision(pd, x)
+                                             : change(pd, x, ABSENT) == ERR_OK;
         if (present != (x->state == PRESENT))
             side_fail(load, "the %s \"%s\" %s", kinds[x->kind], x->name,
                       present ? "was removed, and is back" : "was acknowledged, and is lost");

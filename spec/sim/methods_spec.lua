@@ -140,7 +140,7 @@ describe('a simulated cluster', function()
     c:admin('store.drain', { id = c:regions()[1].leader })
     c:settle()
     assert.equal(1, #c:proposals { kind = 'move', by = 'policies' })
-    assert.equal(1, #c:proposals { kind = 'move', by = 'former PD leader' })
+    assert.matches('^done after', c:proposals { kind = 'move' }[1].outcome)
     assert.equal(1, c:moves())
   end)
 

@@ -24,7 +24,7 @@ local cluster = require 'flotilla.sim.cluster'
 ---@field proposals Sim.Proposal[]
 ---@field left_out integer? further proposals, which the PD leader has carried out but not recorded
 
-local KEPT = 64 -- decisions that a PD leader keeps
+local KEPT = 64 -- decisions that a PD leader keeps at least
 local NOT_RECORDED = 0
 
 -- ---- Failures -------------------------------------------------------------------------------------------------
@@ -52,7 +52,7 @@ end
 -- ---- Decisions ------------------------------------------------------------------------------------------------
 
 --- Copies new decisions from the PD leader. c:run() does that at least every second, because the PD leader keeps only its newest
---- decisions, and the next PD leader does not have them.
+--- decisions, and folds repeats.
 ---@param limit? integer  requests only so many, unless older ones may be new too
 function cluster:copy_decisions(limit)
   -- the outcomes of older decisions change, so all are copied again before the PD leader forgets them
@@ -103,7 +103,7 @@ end
 function cluster:moves(since)
   local count, begun = 0, {}
   for _, move in ipairs(self:proposals { kind = 'move', accepted = true }) do
-    -- a new PD leader records the moves again that it continues
+    -- a new PD leader records a move again if its decision was not saved
     local what = ('%d %s %s'):format(move.region, move.from, move.to)
     local is_continued = move.by == 'former PD leader' and begun[what] and math.abs(move.at - begun[what]) < 1
     if move.at >= (since or 0) and not is_continued then count = count + 1 end
