@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a checker on the files that were added after commit 48b6aeb3. Older files were not written for these checkers.
 #
-#   tools/check_new_files.sh shellcheck | luacheck | types
+#   tools/check_new_files.sh shellcheck | luacheck | types | eslint
 #
 # `types` is lua-language-server, on Lua source but not on tests. Debian has no package of it. If it is not on the PATH
 # and micromamba is, it is installed from conda-forge into build/luals. Without its checker this script is skipped
@@ -10,6 +10,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 base=48b6aeb3
 luals_version=3.17.1
+eslint_version=9.39.1
 
 missing() {
     if [ "${CI:-}" = true ]; then
@@ -67,13 +68,26 @@ check_types() {
     echo "lua-language-server: no findings in $(wc -l <"$work/checked") files"
 }
 
+# Checks old files too. Debian's ESLint is too old for `?.`, so it is installed with npm into build/eslint.
+check_javascript() {
+    local modules=$PWD/build/eslint/node_modules
+    if [ ! -x "$modules/.bin/eslint" ]; then
+        command -v npm >/dev/null || missing 'there is no npm that could install ESLint'
+        npm install --silent --ignore-scripts --no-audit --prefix build/eslint "eslint@$eslint_version" globals@14.0.0 ||
+            missing 'npm could not install ESLint'
+    fi
+    all_files '\.js$' | NODE_PATH=$modules xargs "$modules/.bin/eslint" --config tools/eslint.config.cjs
+    echo 'eslint: no findings'
+}
+
 git cat-file -e $base 2>/dev/null || missing "commit $base is not in this clone's history, so the new files are not known"
 case ${1:-} in
 shellcheck) check '\.(sh|bash)$' shellcheck --external-sources --source-path=SCRIPTDIR --source-path=. ;;
 luacheck) check '\.lua$' luacheck --quiet --no-color ;;
 types) check_types ;;
+eslint) check_javascript ;;
 *)
-    echo 'usage: tools/check_new_files.sh shellcheck|luacheck|types' >&2
+    echo 'usage: tools/check_new_files.sh shellcheck|luacheck|types|eslint' >&2
     exit 2
     ;;
 esac
