@@ -311,6 +311,8 @@ PRIMITIVE(sleep_for)
 {
     long ms = (long)value_get_number(in, "ms", 0);
     const char *status = isatty(fileno(r->cli->err)) == 1 ? field(r, in, "status") : NULL;
+    if (fflush(r->cli->out) != 0) /* the reader of a pipe is to get the output now */
+        return CLI_FAILED;
     if (status != NULL)
         fputs(status, r->cli->err);
     nanosleep(&(struct timespec){ ms / 1000, ms % 1000 * 1000000 }, NULL);

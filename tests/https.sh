@@ -97,6 +97,10 @@ row reader:wrong     200    200   401     401  401 401   401   401
 row writer           200    200   200     403  403 200   403   200
 row operator         200    200   200     200  200 403   403   403
 row admin            200    200   200     200  200 200   200   200
+for expected in 'nobody 401' 'reader 403' 'operator 200'; do
+    run 0 code_of "${expected% *}" "$url/api/verbs/policy.decisions"
+    is "${expected#* }"
+done
 run 0 code_of admin "$url/" --user reader:pass:word # a password overrides a certificate
 is 403
 run 0 code_of admin "$url/" -H 'Authorization: Basic ???'

@@ -13,7 +13,11 @@ fi
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=browser.sh
 . tests/browser.sh
-clean_up() { browser_end; }
+follower=''
+clean_up() {
+    [ -z "$follower" ] || kill "$follower"
+    browser_end
+}
 
 # http I PATH [CURL_OPTION...]: sends a request to node I, and prints the response.
 http() {
@@ -29,9 +33,14 @@ code_of() { http "$1" "$2" -o /dev/null -w '%{http_code}' "${@:3}"; }
 case_of 'three nodes'
 run 0 "$f" cert authority "$tmp/ca"
 run 0 "$f" cert node "$tmp/ca" "$tmp/own"
+mkdir -p "$tmp/policy/rules"
+echo "return { isolate = 'zone' }" >"$tmp/policy/rules/apart.lua"
 cluster_new "$tmp" 3 "tls = { cert_file = '$tmp/own/node.crt', key_file = '$tmp/own/node.key', ca_file = '$tmp/own/ca.crt' },
-  policy = { interval_ms = 500 }, storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," || die 'init failed'
-for i in 1 2 3; do cluster_start $i || die "node $i did not start"; done
+  policy = { interval_ms = 500, lua_dir = '$tmp/policy' }, storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," || die 'init failed'
+for i in 1 2 3; do
+    sed -i "s/cluster = { /&labels = 'zone=z$i,hall=h$((i / 2))', /" "$tmp/$i.lua"
+    cluster_start $i || die "node $i did not start"
+done
 markup="<img src=x onerror=document.title='run'>"
 until_does splits "$f" region split "$markup"
 run 0 "$f" kv put "$markup" v
@@ -47,6 +56,35 @@ run 0 http 1 '/api/regions?search=zebra'
 says '"found":1'
 run 0 http 1 /api/decisions
 says "split region 1 at default:$markup"
+
+case_of 'decisions are followed and filtered, and outlive the PD leader'
+timeout 300 "$f" policy decisions --follow --by admin >"$tmp/followed" 2>&1 &
+follower=$!
+until_says "split 1 at 1:$markup: done after" cat "$tmp/followed"
+for i in 2 1; do "$f" region transfer-leader 1 $i >/dev/null 2>&1; done # one of them may lead already
+refused_move() { "$f" region move 1 2 77 2>/dev/null || cat "$tmp/followed"; }
+until_says 'move 1 from 2 to 77: ' refused_move
+kill $follower
+follower=''
+run 0 grep -c 'split 1 .*done after' "$tmp/followed"
+is 1
+until_says "split 1 at 1:$markup" "$f" policy decisions --kind split --region 1 --since 1h
+
+case_of 'verbs that only read'
+until_says '"status":"holds"' http 2 /api/verbs/policy.rules
+until_says '"writes":[0' http 2 '/api/verbs/store.latency?id=3'
+for path in 'store.drain?id=1' policy.reload policy.list/x ''; do
+    run 0 code_of 1 "/api/verbs/$path"
+    is 404
+done
+for query in limit=x 'limit=1&limit=2' who=console since=yesterday; do
+    run 0 code_of 1 "/api/verbs/policy.decisions?$query"
+    is 400
+done
+for header in 'Host: stranger.example' 'Sec-Fetch-Site: cross-site'; do
+    run 0 code_of 1 /api/verbs/policy.list -H "$header"
+    is 403
+done
 
 case_of 'who may read it'
 # DNS rebinding: the name of a foreign site resolves to this machine. The node must refuse requests for the web page and
@@ -139,6 +177,40 @@ run 0 browser_js "return import('/heat.js').then((heat) => {
     return [opacity(0.98, 0.25), opacity(0.98, 0.75), opacity(0.5, 0.25), document.querySelector('#heat-cell').innerText].join()
 })"
 is '"100,50,0,Hottest now: 400 writes/s, 00:10 UTC, keys from the first key to m"'
+
+case_of 'policy, rules, zones and namespaces in a browser'
+until_says "The scripts in $tmp/policy" text_of '#policy'
+until_says '\tholds' text_of '#rules tbody'
+says apart
+until_does "$f" policy pause --for 1h --reason 'new disks'
+until_says 'new disks' text_of '#policy'
+until_says 'z3 2 replicas' text_of '#zones'
+run 0 browser_js 'const by = document.querySelector("#zones-by"); by.value = "hall"; by.dispatchEvent(new Event("change"))'
+until_says 'h1 4 replicas' text_of '#zones'
+until_says 'default\tstrong\t3\t2\t' text_of '#namespaces tbody'
+
+case_of 'a click on a region says why it is where it is'
+run 0 browser_js 'document.querySelector("#regions td.key").click()'
+until_says 'votes, but does not lead' text_of '#why[open]'
+says apart
+run 0 browser_js "return document.querySelector('#why').innerText.includes(\"$markup\") + ' ' + document.images.length"
+is '"true 0"'
+run 0 browser_js 'location.hash = "region=1"'
+until_says 'transfer_leader 1 to ' text_of '#why[open]'
+run 0 browser_js 'document.querySelector("#why-close").click()'
+until_says '[false,""]' browser_js 'return [document.querySelector("#why").open, location.hash]'
+until_says 'there is no region 99999' http 1 '/api/verbs/region.why?id=99999'
+
+case_of 'charts in a browser'
+is_drawn() { browser_js "return Boolean(document.querySelector('$1')?.getAttribute('d'))"; }
+until_says true is_drawn '#throughput path.writes'
+until_says true is_drawn '#latency-writes path.writes'
+# Two made-up stores: together 100 reads took 2 to 4 us, and 100 took 8 to 16 us.
+run 0 browser_js "return import('/history.js').then((charts) => {
+    charts.drawLatency([{ at_ms: 600000, reads: [0, 0, 100], writes: [0] }, { at_ms: 600000, reads: [0, 0, 0, 0, 100], writes: [0] }]);
+    return [...document.querySelectorAll('#latency-reads .legend b')].map((b) => parseFloat(b.innerText))
+})"
+is '[4,15.8]'
 
 case_of 'light and dark'
 for scheme in light dark; do

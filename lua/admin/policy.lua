@@ -1,7 +1,5 @@
 -- Verbs about the scripts, their rules and their decisions.
 
-local decisions = require 'lib.decisions'
-
 -- Says in words whether a rule holds.
 ---@param rule table  an item of `rules` in the result of the request policy.rules
 ---@return string
@@ -122,18 +120,6 @@ line, and the command exits with 1.
       if not tostring(answer):find('no command of that name', 1, true) then error(answer, 0) end
       return { regions = 0 } -- the PD leader is too old for rules
     end,
-  },
-  {
-    name = 'policy.decisions', doc = 'Recent proposals, with their source, reason and result.', example = 'policy.decisions limit=5',
-    args = { { name = 'limit', type = 'integer', default = 20, min = 1, max = 10000, doc = 'how many' } },
-    run = function(arguments, host) return decisions(host.call('policy.decisions', arguments)) end,
-    command = {
-      summary = 'show recent proposals with their reasons and results', columns = 'time by what reason result',
-      detail = 'The newest comes first. Refused proposals have the code and the message of the check.\n',
-      examples = {
-        'flotilla policy decisions --limit 5', 'flotilla policy decisions -o json   # stores, regions and codes as separate fields',
-      },
-    },
   },
   {
     name = 'plan.last', doc = 'The newest decision, of the policies or a user: proposals, notes.',

@@ -198,6 +198,10 @@ that a running backup needs stay.
     },
   },
   {
+    name = 'store.latency', doc = "Histograms of a store's latency in the last hour.",
+    example = 'store.latency id=3', args = { store }, run = ask_store 'store.latency', command = false,
+  },
+  {
     name = 'store.compaction', doc = "The size of a store's database, and whether store.compact has ended.",
     example = 'store.compaction id=3', args = { store }, run = ask_store 'store.compaction', command = false,
   },

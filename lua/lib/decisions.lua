@@ -33,8 +33,10 @@ local function result(p)
 end
 
 local function row(decision, what, reason, result_text)
+  local repeats = decision.repeats ~= 0 and decision.repeats or nil
+  if repeats then result_text = ('%s (%d times, until %s)'):format(result_text, repeats + 1, clock(decision.last_ms)) end
   return { id = decision.id, at_ms = decision.at_ms, time = clock(decision.at_ms), by = decision.by, what = what, reason = reason,
-    result = result_text }
+    result = result_text, repeats = repeats, is_repeat = decision.is_repeat or nil }
 end
 
 -- Adds a row for each proposal, with texts for people, and with the fields of the proposal for scripts.

@@ -11,7 +11,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c
-          commands/cluster_dry_runs.c commands/cluster_pause.c
+          commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_pause.c
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
           commands/script_api.c commands/script_assertions.c commands/store_commands.c commands/table.c commands/region_why.c
@@ -22,9 +22,9 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           eventual/read.c eventual/send.c
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
-          http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c
+          http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
-          monitoring/heat.c monitoring/metrics.c monitoring/readiness.c
+          monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
@@ -36,7 +36,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
         hashed/page_test.c
         http/tunnel_test.c
         kv/kv_test.c
-        monitoring/region_health_test.c
+        monitoring/latency_test.c monitoring/region_health_test.c
         web/web_test.c)
 target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSION}")
 set_source_files_properties(calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)

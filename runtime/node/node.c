@@ -260,6 +260,7 @@ static void publish_fired(struct env_timer *timer)
     struct node *n = &p->node;
     logger_tick(n->log);
     node_heat_tick(p->heat);
+    node_latency_tick(&p->latency, &p->node.calls, node_wall_ms(&p->node));
     count_region_problems(n);
     node_misuse_tick(n);
     if (p->http != NULL) {

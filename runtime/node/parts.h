@@ -4,6 +4,7 @@
 
 #include "handover.h"
 #include "kv/backend.h"
+#include "monitoring/latency.h"
 #include "monitoring/region_health.h"
 #include "node_int.h"
 
@@ -40,6 +41,7 @@ struct node_parts {
     uint64_t problems_counted;                   /* env_now() when they were counted */
     uint64_t loop_delay_due;                     /* env_now() when loop_delay_timer should fire */
     struct histogram loop_delay_us;
+    struct node_latency latency;
 
     struct node_handover handover;
     struct env_timer drain_timer, publish_timer, loop_delay_timer;

@@ -1,4 +1,4 @@
-/* Commands that only read: they return stores, regions, the catalog or decisions. */
+/* Commands that only read: they return stores, regions, the catalog or rules. */
 #include "cluster_commands.h"
 
 #include <stdio.h>
@@ -464,73 +464,7 @@ NODE_CLUSTER_COMMAND(catalog)
     return ERR_OK;
 }
 
-/* ---- Decisions ---------------------------------------------------------------------------- */
-
-static void put_proposal(struct node *n, struct value *v, const struct pd_proposal_record *proposal)
-{
-    value_put_map(v);
-    value_set_text(v, "kind", pd_kind_name(proposal->kind));
-    value_set_u64(v, "region", proposal->region_id);
-    if (proposal->kind == PD_SPLIT)
-        node_cluster_put_key(n, bytes_from(proposal->split_key, proposal->split_key_len),
-                             value_set(v, "key"));
-    if (proposal->from_store != 0)
-        value_set_u64(v, "from", proposal->from_store);
-    if (proposal->to_store != 0)
-        value_set_u64(v, "to", proposal->to_store);
-    value_set_text(v, "reason", proposal->reason);
-    value_put_bool(value_set(v, "accepted"), proposal->rc == ERR_OK);
-    value_set_text(v, "code", err_name(proposal->rc));
-    value_set_text(v, "verdict", proposal->verdict);
-    value_set_text(v, "outcome", proposal->result);
-}
-
-static void put_decision(struct node *n, struct value *v, const struct pd_decision *d)
-{
-    value_put_map(v);
-    value_set_number(v, "at_ms", (double)d->at_ms);
-    value_set_u64(v, "id", d->id);
-    value_set_text(v, "by", d->by);
-    value_put_bool(value_set(v, "ok"), d->rc == ERR_OK);
-    value_set_text(v, "code", err_name(d->rc));
-    value_set_text(v, "error", d->error);
-    value_set_text(v, "notes", d->notes);
-    value_set_number(v, "instructions", (double)d->instructions);
-    value_set_number(v, "elapsed_us", (double)d->elapsed_ns / 1000);
-    if (d->left_out > 0)
-        value_set_number(v, "left_out", d->left_out);
-    struct value *list = value_set(v, "proposals");
-    value_put_list(list);
-    for (unsigned i = 0; i < d->count; i++)
-        put_proposal(n, value_add(list), &d->proposals[i]);
-}
-
-/* Lists decisions, the newest first. */
-NODE_CLUSTER_COMMAND(decisions)
-{
-    size_t limit = limit_of(arguments);
-    (void)durable, (void)e;
-    value_put_list(ret);
-    for (unsigned back = 0; back < limit && pd_decision(n->pd, back) != NULL; back++)
-        put_decision(n, value_add(ret), pd_decision(n->pd, back));
-    return ERR_OK;
-}
-
-/* Returns the newest decision: a plan of the policies, or a change that a user has asked for. */
-NODE_CLUSTER_COMMAND(plan)
-{
-    const struct pd_decision *d = pd_decision(n->pd, 0);
-    (void)arguments, (void)durable, (void)e;
-    if (d != NULL) {
-        put_decision(n, ret, d);
-        return ERR_OK;
-    }
-    value_put_map(ret);
-    value_put_bool(value_set(ret, "ok"), false);
-    value_set_text(ret, "notes", "the policies have not been asked yet");
-    value_put_list(value_set(ret, "proposals"));
-    return ERR_OK;
-}
+/* ---- Rules -------------------------------------------------------------------------------- */
 
 NODE_CLUSTER_COMMAND(rules)
 {

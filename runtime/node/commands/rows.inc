@@ -52,6 +52,7 @@ COMMAND("store.serve",        ON_PD,            answer,   node_cluster_serve,   
 COMMAND("store.remove",       ON_PD_UNTIL_FREE, answer,   node_cluster_remove,          OPERATE,   ALWAYS,      ONCE)
 COMMAND("store.compact",      ON_LEADER,        start,    node_store_compact,           OPERATE,   ALWAYS,      AGAIN)
 COMMAND("store.compaction",   ON_LEADER,        start,    node_store_compaction,        OPERATE,   NEVER,       AGAIN)
+COMMAND("store.latency",      ON_LEADER,        start,    node_store_latency,           OPERATE,   NEVER,       AGAIN)
 COMMAND("store.confirm_drop", ON_LEADER,        start,    node_store_confirm_drop,      ADMIN,     NEVER,       AGAIN)
 COMMAND("cluster.finalize",   ON_PD,            answer,   node_cluster_finalize,        OPERATE,   ALWAYS,      AGAIN)
 COMMAND("cluster.overview",   ON_PD,            answer,   node_cluster_overview,        INSIGHT,   NEVER,       AGAIN)

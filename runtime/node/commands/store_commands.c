@@ -1,6 +1,6 @@
 #include "store_commands.h"
 
-#include "node_int.h"
+#include "parts.h"
 #include "pd/flags.h"
 #include "storage/rows.h"
 
@@ -51,6 +51,16 @@ void node_store_compact(struct node *n, const struct value *arguments,
         return;
     storage_compact(n->store);
     node_store_compaction(n, arguments, request);
+}
+
+void node_store_latency(struct node *n, const struct value *arguments,
+                        struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    struct value *result = value_new(VALUE_NIL);
+    node_latency_describe(&n->parts->latency, node_wall_ms(n), result);
+    answer(request, ERR_OK, result);
 }
 
 void node_store_confirm_drop(struct node *n, const struct value *arguments,

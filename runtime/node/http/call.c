@@ -304,7 +304,7 @@ static err_t check_access(const struct http_call *call, struct storage_namespace
                    ? http_access_check(n, &call->caller, need_of(call), call->namespace_name, e)
                : needs_rights(call) ? node_access_check_remote_http(n, e)
                                     : ERR_OK;
-    if (rc == ERR_OK && call->state == ASKED)
+    if (rc == ERR_OK && call->state == ASKED && call->endpoint == HTTP_ASSERTIONS)
         rc = http_access_find_namespace(n, call->namespace_name, ns, e);
     return rc;
 }
@@ -315,6 +315,13 @@ static void answered(void *user, struct bytes response)
     if (buf_append(&call->reply, response) != ERR_OK)
         buf_clear(&call->reply); /* an empty reply becomes an INTERNAL error */
     hand_back(call, /* code: not refused */ 0, ERR_OK, "");
+}
+
+static void ask(struct http_call *call, uint16_t method)
+{
+    http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL, method,
+                    bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0), &call->message,
+                    answered, call);
 }
 
 /* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the handler of its
@@ -336,15 +343,14 @@ static void admit(struct http_call *call)
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
         hand_back(call, /* code: not refused */ 0, ERR_OK, "");
+    } else if (call->endpoint == HTTP_VERB) {
+        ask(call, NET_ADMIN);
     } else {
         pb_append_u64(&call->message,
                       call->request.post ? PB_APPEND_ASSERTION_REQUEST_NAMESPACE_ID
                                          : PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID,
                       ns.id);
-        http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL,
-                        call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
-                        bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),
-                        &call->message, answered, call);
+        ask(call, call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS);
     }
 }
 

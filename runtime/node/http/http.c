@@ -13,6 +13,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "node_int.h"
+#include "verbs.h"
 
 /* If the loop has published nothing for STALE_NS, /metrics, /healthz and /readyz fail. */
 #define STALE_NS (10 * SECOND)
@@ -131,7 +132,7 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
                                        .mode = http_header(c, "Sec-Fetch-Mode"),
                                        .origin = http_header(c, "Origin"),
                                        .post = head->post };
-    bool is_page = head->endpoint == HTTP_PAGE;
+    bool is_page = head->endpoint == HTTP_PAGE || head->endpoint == HTTP_VERB;
     if (is_page && !head->is_encrypted && !head->is_local && !h->pages.allow_remote)
         return "The page shows keys, so other machines see it only over https://, if this node "
                "encrypts, or if http.allow_remote_page is set.\nOr use a tunnel: ssh -L "
@@ -260,6 +261,27 @@ static enum MHD_Result handle_page(struct node_http *h, struct http_call *call)
     return ok;
 }
 
+/* The first call passes the verb to the loop, and a second one sends its result. */
+static enum MHD_Result handle_verb(struct node_http *h, struct http_call *call)
+{
+    struct MHD_Connection *c = call->connection;
+    if (call->state == ANSWERED) {
+        struct web_response result = { .type = "application/json" };
+        result.code = http_verbs_answer(buf_bytes(&call->reply), &result.json);
+        enum MHD_Result ok = answer_page(c, &result);
+        buf_free(&result.json);
+        return ok;
+    }
+    if (is_loop_silent(h))
+        return refuse(c, MHD_HTTP_SERVICE_UNAVAILABLE, "UNAVAILABLE",
+                      "the event loop of this node hangs: try another node");
+    if (!http_verbs_make_request(http_verbs_find(call->request.path), call->arguments,
+                                 &call->message))
+        return refuse(c, MHD_HTTP_BAD_REQUEST, "INVALID_ARGUMENT",
+                      "an argument is repeated: give it once");
+    return http_call_ask(call) ? MHD_YES : answer_refusal(call);
+}
+
 /* ---- Requests ----------------------------------------------------------------------------- */
 
 /* Returns the path of a request's target. If the target is a whole URL, as clients send it to a proxy, copies its host
@@ -292,6 +314,8 @@ static struct http_head read_head(const struct http_conn *conn, const char *targ
     } else if (strncmp(url, assertions, len) == 0 && (url[len] == 0 || url[len] == '/')) {
         head.endpoint = HTTP_ASSERTIONS;
         head.path += len;
+    } else if (http_verbs_find(url) != NULL) {
+        head.endpoint = HTTP_VERB;
     }
     return head;
 }
@@ -346,6 +370,8 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
         return answer_refusal(call);
     if (call->endpoint == HTTP_METRICS)
         return answer_monitor(h, c, call->request.path);
+    if (call->endpoint == HTTP_VERB)
+        return handle_verb(h, call);
     return call->endpoint == HTTP_ASSERTIONS ? handle_assertions(call) : handle_page(h, call);
 }
 

@@ -91,7 +91,7 @@ void http_conn_set_idle(struct http_conn *conn);
 
 /* ---- call.c ---- */
 
-enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE };
+enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE, HTTP_VERB };
 
 /* What is known about a request when its headers have arrived. */
 struct http_head {

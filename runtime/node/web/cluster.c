@@ -1,33 +1,80 @@
 /* Answers /api/cluster with a summary: this node, the stores, totals, alerts, slow requests. */
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/codec.h"
+#include "base/must.h"
 #include "web_int.h"
 
 struct totals {
     double regions, bytes, keys, reads_per_s, writes_per_s;
 };
 
-static bool add_region(void *user, const struct pd_region_view *r)
+static void add_region(struct totals *t, const struct pd_region_view *r)
 {
-    struct totals *t = user;
     t->regions++;
     t->bytes += (double)r->approx_bytes;
     t->keys += (double)r->approx_keys;
     t->reads_per_s += r->reads_per_s;
     t->writes_per_s += r->writes_per_s;
+}
+
+static void put_totals(struct value *v, const struct totals *t)
+{
+    value_put_map(v);
+    value_set_number(v, "regions", t->regions);
+    value_set_number(v, "bytes", t->bytes);
+    value_set_number(v, "keys", t->keys);
+    value_set_number(v, "reads_per_s", t->reads_per_s);
+    value_set_number(v, "writes_per_s", t->writes_per_s);
+}
+
+/* Sizes are known only by region. So a namespace has two sums: of the regions that hold no other namespace, and of
+ * those that do. */
+struct sums {
+    struct totals all, *own, *shared;
+    const struct value *namespaces; /* by ascending id */
+    size_t first; /* the first namespace that does not end before the last region */
+};
+
+/* Compares the first key of namespace `i`, or with `after` 1 the first key after it, with `key`. */
+static int compare_namespace(const struct sums *s, size_t i, uint32_t after, struct bytes key)
+{
+    uint8_t start[4];
+    store_u32_be(start, (uint32_t)value_get_u64(&s->namespaces->items[i], "id", 0) + after);
+    return bytes_compare(bytes_from(start, sizeof start), key);
+}
+
+static bool add_to_sums(void *user, const struct pd_region_view *r)
+{
+    struct sums *s = user;
+    while (s->first < s->namespaces->count && compare_namespace(s, s->first, 1, r->start_key) <= 0)
+        s->first++;
+    size_t end = s->first;
+    while (end < s->namespaces->count &&
+           (r->end_unbounded || compare_namespace(s, end, 0, r->end_key) < 0))
+        end++;
+    for (size_t i = s->first; i < end; i++)
+        add_region(end - s->first == 1 ? &s->own[i] : &s->shared[i], r);
+    add_region(&s->all, r);
     return true;
 }
 
-static void put_totals(struct value *v, const struct web_view *view)
+/* Sets the fields `totals` and `namespaces`. */
+static void put_sums(struct value *ret, const struct web_view *view)
 {
-    struct totals t = { 0 };
-    web_regions_each(view, add_region, &t);
-    value_put_map(v);
-    value_set_number(v, "regions", t.regions);
-    value_set_number(v, "bytes", t.bytes);
-    value_set_number(v, "keys", t.keys);
-    value_set_number(v, "reads_per_s", t.reads_per_s);
-    value_set_number(v, "writes_per_s", t.writes_per_s);
+    struct sums s = { .namespaces = web_namespaces(view) };
+    s.own = must_calloc(2 * s.namespaces->count + 1, sizeof *s.own);
+    s.shared = s.own + s.namespaces->count;
+    web_regions_each(view, add_to_sums, &s);
+    put_totals(value_set(ret, "totals"), &s.all);
+    struct value *list = value_set(ret, "namespaces");
+    value_put_copy(list, s.namespaces);
+    for (size_t i = 0; i < list->count; i++) {
+        put_totals(value_set(&list->items[i], "own"), &s.own[i]);
+        put_totals(value_set(&list->items[i], "shared"), &s.shared[i]);
+    }
+    free(s.own);
 }
 
 static void copy_field(struct value *to, const struct value *from, const char *key)
@@ -101,8 +148,7 @@ void web_cluster(const struct web_view *view, struct value *ret)
     copy_field(ret, view->node, "pd_leader");
     web_alerts(view, value_set(ret, "alerts"));
     put_stores(value_set(ret, "stores"), view);
-    put_totals(value_set(ret, "totals"), view);
+    put_sums(ret, view);
     copy_field(ret, view->cluster, "moves");
     put_slow_requests(value_set(ret, "slow"), view);
-    value_put_copy(value_set(ret, "namespaces"), web_namespaces(view));
 }

@@ -26,6 +26,7 @@ static struct value *add_row(struct value *list, const struct value *decision, c
     value_set_number(row, "at_ms", value_get_number(decision, "at_ms", 0));
     copy_text(row, "by", decision, "by");
     value_set_text(row, "state", state);
+    value_set_number(row, "repeats", value_get_number(decision, "repeats", 0));
     return row;
 }
 
@@ -62,6 +63,7 @@ static void add_proposal(struct value *list, const struct value *namespaces,
                         : bytes_starts_with(outcome, BYTES("done")) ? "done"
                                                                     : "failed";
     struct value *row = add_row(list, decision, state);
+    value_set_u64(row, "region", value_get_u64(proposal, "region", 0));
     put_action(row, namespaces, proposal);
     copy_text(row, "reason", proposal, "reason");
     copy_text(row, "result", proposal, accepted ? "outcome" : "verdict");

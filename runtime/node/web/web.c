@@ -146,8 +146,9 @@ static unsigned answer_api(struct web *w, const char *path, const struct value *
         code = web_heat(&view, arguments, ret, &e);
     else {
         code = 404;
-        err_set(&e, ERR_NOT_FOUND,
-                "unknown path: use /api/cluster, /api/regions, /api/decisions or /api/heat");
+        err_set(
+            &e, ERR_NOT_FOUND,
+            "unknown path: use /api/cluster, /api/regions, /api/decisions or /api/heat, or a verb below /api/verbs/ that docs/monitoring.md lists");
     }
     if (code != 200)
         put_error(ret, err_name(e.code), e.msg);

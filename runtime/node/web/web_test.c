@@ -311,6 +311,22 @@ TEST(web_keys_that_were_copied_from_the_page_are_found)
     value_free(cluster);
 }
 
+TEST(web_sizes_of_namespaces_tell_own_regions_from_shared_ones)
+{
+    struct fixture f = fixture_new();
+    publish_regions(&f, /* leader_of_9 */ 3, /* differing_in_9 */ 0);
+    ask(&f, "/api/cluster");
+    const struct value *namespaces = value_get(f.answer, "namespaces");
+    CHECK_EQ(namespaces->count, 4);
+    for (size_t i = 0; i < namespaces->count;
+         i++) { /* region 9 has the end of "default", and all others */
+        CHECK_EQ(value_get_u64(value_get(&namespaces->items[i], "own"), "bytes", 1),
+                 i == 0 ? 5010 : 0);
+        CHECK_EQ(value_get_u64(value_get(&namespaces->items[i], "shared"), "regions", 0), 1);
+    }
+    fixture_free(&f);
+}
+
 /* ---- Alerts ------------------------------------------------------------------------------- */
 
 static const struct value *alert(struct fixture *f, size_t i)

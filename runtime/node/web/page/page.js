@@ -1,54 +1,15 @@
-// The page of a node. Keys are data of users: they reach the document only as text (textContent), never as markup.
+// The page of a node: alerts, stores, regions and decisions, and the timers that keep all parts current.
+import { answered, ask } from './api.js'
+import { $, element, fillTable, largest, number, offer, pairs, setText } from './dom.js'
 import { showHeat } from './heat.js'
+import { showLatency, showThroughput } from './history.js'
+import { showNamespaces, showZones } from './placement.js'
+import { showPolicy, showRules } from './policy.js'
 import { age, bytes, clock, count, duration, rate } from './units.js'
-
-const $ = (id) => document.getElementById(id)
-
-function element(tag, text, className) {
-  const e = document.createElement(tag)
-  if (text !== undefined) e.textContent = text
-  if (className) e.className = className
-  return e
-}
-
-// Writes only what has changed, so that a selection, the focus and the position of the reader stay.
-function setText(node, text) {
-  if (node.textContent !== text) node.textContent = text
-}
-
-// Shows a row for each item. A cell is { text, className, title, part }: `part` is the length of the bar behind it, 0 to 1.
-function fillTable(table, items, cellsOf) {
-  const body = table.tBodies[0]
-  while (body.rows.length > items.length) body.deleteRow(-1)
-  items.forEach((item, i) => {
-    const row = body.rows[i] ?? body.insertRow()
-    cellsOf(item).forEach((cell, k) => {
-      const td = row.cells[k] ?? row.insertCell()
-      setText(td, cell.text)
-      td.className = cell.className ?? ''
-      td.title = cell.title ?? ''
-      td.style.setProperty('--part', cell.part ?? 0)
-    })
-  })
-}
-
-const number = (text, part) => ({ text, className: 'number', part })
-// Returns the value that gets a full bar. It is at least 1, because the other values are divided by it.
-const largest = (items, key) => Math.max(1, ...items.map((item) => item[key]))
-
-// ---- Asking the node ----
+import { showWhy, whyLink } from './why.js'
 
 const REFRESH_MS = 2000
-let answered = 0 // when the node has answered last
 let oldCluster = '' // while the PD leader does not answer: how old its data is
-
-async function ask(path) {
-  const response = await fetch(path, { cache: 'no-store' })
-  const answer = await response.json()
-  if (!response.ok) throw new Error(answer.message)
-  answered = Date.now()
-  return answer
-}
 
 // ---- Alerts and totals ----
 
@@ -98,8 +59,6 @@ function storeState(store, cluster) {
   return words.join(' ')
 }
 
-const pairs = (map) => Object.entries(map ?? {}).map(([k, v]) => `${k}=${v}`).join(' ')
-
 function showStores(cluster) {
   const stores = cluster.stores.filter((s) => s.state !== 'removed')
   const most = Object.fromEntries(['replicas', 'leaders', 'reads_per_s', 'writes_per_s'].map((key) => [key, largest(stores, key)]))
@@ -122,14 +81,7 @@ function showStores(cluster) {
       { text: pairs(s.flags), className: 'wide' },
     ]
   })
-  // offer these stores in the filter of the regions, and keep the user's choice
-  const choice = $('filter').elements.store
-  const ids = stores.filter((s) => s.state !== 'gateway').map((s) => String(s.id))
-  if ([...choice.options].slice(1).map((o) => o.value).join() !== ids.join()) {
-    const chosen = choice.value
-    choice.replaceChildren(choice.options[0], ...ids.map((id) => new Option(id, id)))
-    choice.value = ids.includes(chosen) ? chosen : ''
-  }
+  offer($('filter').elements.store, 1, stores.filter((s) => s.state !== 'gateway').map((s) => String(s.id)))
 }
 
 function showSlow(slow) {
@@ -152,6 +104,8 @@ async function showCluster() {
   showAlerts(cluster.alerts)
   showTotals(cluster)
   showStores(cluster)
+  showZones(cluster)
+  showNamespaces(cluster)
   showSlow(cluster.slow)
   setText($('node'), `cluster ${node.cluster_id.slice(0, 8)}, seen from node ${node.node_id}, version ${node.version}`)
   const errors = cluster.alerts.filter((a) => a.severity !== 'note').length
@@ -178,7 +132,7 @@ async function showRegions() {
   }
   const most = Object.fromEntries(['bytes', 'keys', 'reads_per_s', 'writes_per_s'].map((key) => [key, largest(list.regions, key)]))
   fillTable($('regions'), list.regions, (r) => [
-    { text: String(r.id), className: 'number' },
+    { text: String(r.id), className: 'number', link: whyLink(r.id), title: 'Why is it here?' },
     { text: r.start || 'the first key', className: 'key', title: r.start },
     { text: r.end ?? 'the end', className: 'key wide', title: r.end },
     { text: r.leader === 0 ? 'none' : String(r.leader), className: r.leader === 0 ? 'number bad' : 'number' },
@@ -222,9 +176,9 @@ async function showDecisions() {
   const resultOf = (d) => d.state === 'running' ? 'under way' : d.state === 'refused' ? `refused: ${d.result}` : d.result ?? ''
   fillTable($('decisions'), decisions, (d) => [
     { text: clock(d.at_ms) },
-    { text: d.what, className: 'prose' },
+    { text: d.what, className: 'prose', link: whyLink(d.region) },
     { text: d.reason, className: 'prose' },
-    { text: resultOf(d), className: d.state === 'failed' ? 'prose bad' : 'prose' },
+    { text: resultOf(d) + (d.repeats ? ` (${count(d.repeats + 1)} times)` : ''), className: d.state === 'failed' ? 'prose bad' : 'prose' },
     { text: d.by, className: 'wide' },
   ])
 }
@@ -263,10 +217,15 @@ $('filter').addEventListener('input', () => {
   order.offset = 0
   typingTimer = setTimeout(() => run(showRegions), 150)
 })
+$('latency-of').addEventListener('change', () => run(showLatency))
+$('zones-by').addEventListener('change', () => run(showCluster))
 $('heat-of').addEventListener('change', () => run(loadHeat))
 $('filter').addEventListener('submit', (event) => event.preventDefault())
 $('regions').tHead.addEventListener('click', (event) => {
   if (event.target.dataset.sort) sortBy(event.target)
+})
+$('regions').tBodies[0].addEventListener('click', (event) => {
+  if (!event.target.href && getSelection().isCollapsed) event.target.closest('tr')?.querySelector('a').click()
 })
 $('previous').addEventListener('click', () => { order.offset = Math.max(0, order.offset - LIMIT); run(showRegions) })
 $('next').addEventListener('click', () => { order.offset += LIMIT; run(showRegions) })
@@ -277,4 +236,9 @@ setInterval(showAge, 1000)
 repeat(showCluster, REFRESH_MS)
 repeat(showRegions, 2 * REFRESH_MS)
 repeat(showDecisions, 2 * REFRESH_MS)
+repeat(showPolicy, 2 * REFRESH_MS)
+repeat(showRules, 2 * REFRESH_MS)
+repeat(showWhy, 5 * REFRESH_MS)
+repeat(showThroughput, 5 * REFRESH_MS)
+repeat(showLatency, 5 * REFRESH_MS)
 repeat(loadHeat, 5 * REFRESH_MS)

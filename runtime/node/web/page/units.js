@@ -25,3 +25,6 @@ export function age(ms) {
 export const clock = (ms) => new Date(ms).toISOString().slice(11, 19)
 export const minute = (ms) => new Date(ms).toISOString().slice(11, 16)
 export const duration = (ms) => ms < 1000 ? `${Math.round(ms)} ms` : `${short(ms / 1000)} s`
+export const latency = (us) => us < 1e3 ? `${short(us)} \u00b5s` : us < 1e6 ? `${short(us / 1e3)} ms` : `${short(us / 1e6)} s`
+export const date = (ms) => new Date(ms).toISOString().slice(0, 16).replace('T', ' ')
+export const counted = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`

@@ -1,0 +1,47 @@
+#include "verbs.h"
+
+#include <string.h>
+
+#include "assertions.h"
+#include "base/must.h"
+#include "decode/message.h"
+#include "proto/adminpb.h"
+
+/* Any link can make a browser send a GET. So no arguments of these verbs may change anything. */
+static const char *const verbs[] = { "policy.decisions", "policy.history", "policy.list",
+                                     "policy.rules",     "region.why",     "store.latency" };
+
+const char *http_verbs_find(const char *path)
+{
+    static const char prefix[] = "/api/verbs/";
+    if (strncmp(path, prefix, strlen(prefix)) != 0)
+        return NULL;
+    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
+        if (strcmp(path + strlen(prefix), verbs[i]) == 0)
+            return verbs[i];
+    return NULL;
+}
+
+bool http_verbs_make_request(const char *verb, const struct value *arguments, struct buf *out)
+{
+    struct buf json = { 0 };
+    for (size_t i = 0; i < arguments->count; i++)
+        if (arguments->items[i].kind == VALUE_NIL)
+            return false;
+    must(value_to_json(arguments, /* pretty */ false, &json));
+    PB_ENCODE(out, PB(AdminRequest, .verb = PB_TEXT(verb), .arguments = to_pb(buf_bytes(&json))));
+    buf_free(&json);
+    return true;
+}
+
+unsigned http_verbs_answer(struct bytes response, struct buf *out)
+{
+    struct arena arena = { 0 };
+    struct err e = { 0 };
+    const PbAdminResponse *m = PB_DECODE(AdminResponse, response, &arena, &e);
+    bool ok = m != NULL && pb_status(m->status, &e) == ERR_OK;
+    if (ok)
+        must_append(out, from_pb(m->result));
+    arena_free(&arena);
+    return ok ? 200 : http_assertions_error(e.code, err_name(e.code), e.msg, out);
+}

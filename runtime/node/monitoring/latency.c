@@ -1,0 +1,58 @@
+#include "latency.h"
+
+#include "calls.h"
+
+/* Returns LATENCY_KINDS for a method that neither reads nor writes rows for a client. */
+static unsigned kind_of(const struct node_method *method)
+{
+    enum node_need need = method->need;
+    if (need == NEEDS_READ_KEY || need == NEEDS_READ_RANGE || need == NEEDS_READ_ALL)
+        return LATENCY_READS;
+    if (need == NEEDS_WRITE_KEY || need == NEEDS_WRITE_BATCH || need == NEEDS_WRITE_ALL)
+        return LATENCY_WRITES;
+    return LATENCY_KINDS;
+}
+
+void node_latency_tick(struct node_latency *l, const struct node_calls *calls, uint64_t now_ms)
+{
+    uint64_t all[LATENCY_KINDS][HISTOGRAM_BUCKETS] = { 0 }, number = now_ms / LATENCY_STEP_MS;
+    struct latency_step *step = &l->steps[number % LATENCY_STEPS];
+    if (step->number != number)
+        *step = (struct latency_step){ .number = number };
+    for (const struct node_served *m = calls->served; m < calls->served + calls->count; m++)
+        for (unsigned kind = kind_of(m->method), b = 0;
+             kind < LATENCY_KINDS && b < HISTOGRAM_BUCKETS; b++)
+            all[kind][b] += m->latency_us.buckets[b];
+    for (unsigned kind = 0; kind < LATENCY_KINDS; kind++)
+        for (unsigned b = 0; b < HISTOGRAM_BUCKETS; b++) {
+            step->buckets[kind][b] += (uint32_t)(all[kind][b] - l->counted[kind][b]);
+            l->counted[kind][b] = all[kind][b];
+        }
+}
+
+/* Leaves out the empty buckets at the end, but not the first one. */
+static void put_buckets(struct value *list, const uint32_t buckets[HISTOGRAM_BUCKETS])
+{
+    unsigned end = HISTOGRAM_BUCKETS;
+    while (end > 1 && buckets[end - 1] == 0)
+        end--;
+    value_put_list(list);
+    for (unsigned b = 0; b < end; b++)
+        value_put_number(value_add(list), buckets[b]);
+}
+
+void node_latency_describe(const struct node_latency *l, uint64_t now_ms, struct value *ret)
+{
+    value_put_list(ret);
+    for (unsigned back = LATENCY_STEPS; back-- > 0;) {
+        uint64_t number = now_ms / LATENCY_STEP_MS - back;
+        const struct latency_step *step = &l->steps[number % LATENCY_STEPS];
+        if (step->number != number)
+            continue;
+        struct value *v = value_add(ret);
+        value_put_map(v);
+        value_set_number(v, "at_ms", (double)(number * LATENCY_STEP_MS));
+        put_buckets(value_set(v, "reads"), step->buckets[LATENCY_READS]);
+        put_buckets(value_set(v, "writes"), step->buckets[LATENCY_WRITES]);
+    }
+}

@@ -1,0 +1,54 @@
+// Where the data is: replicas by zone and store, and the sizes of namespaces.
+import { $, element, fill, fillTable, largest, number, offer, parent } from './dom.js'
+import { bytes, count, counted, rate } from './units.js'
+
+const total = (stores, key) => stores.reduce((sum, store) => sum + (store[key] ?? 0), 0)
+
+function storeRow(store, most) {
+  const bar = element('span', '', 'bar'), notes = []
+  bar.style.setProperty('--replicas', store.replicas / most)
+  bar.style.setProperty('--leaders', store.leaders / most)
+  if (!['up', 'connected'].includes(store.state)) notes.push(store.state)
+  if (store.incoming > 0) notes.push(`${count(store.incoming)} coming`)
+  if (store.outgoing > 0) notes.push(`${count(store.outgoing)} going`)
+  return parent('li', [
+    element('span', `store ${store.id}`), bar, element('span', `${count(store.replicas)}, leads ${count(store.leaders)}`),
+    element('small', notes.join(', '), store.state === 'down' ? 'bad' : 'weak'),
+  ])
+}
+
+export function showZones(cluster) {
+  const stores = cluster.stores.filter((s) => s.replicas !== undefined && !['removed', 'gateway'].includes(s.state))
+  const labels = new Set(stores.flatMap((s) => Object.keys(s.labels ?? {})))
+  offer($('zones-by'), 1, [...labels].filter((label) => label !== 'zone').sort())
+  const label = $('zones-by').value, most = largest(stores, 'replicas')
+  const groupOf = (store) => store.labels?.[label]
+  fill($('zones'), [...new Set(stores.map(groupOf))].sort().map((group) => {
+    const members = stores.filter((store) => groupOf(store) === group)
+    const sums = `${counted(total(members, 'replicas'), 'replica')}, ${counted(total(members, 'leaders'), 'leader')}`
+    return parent('div', [
+      parent('h3', [group ?? `no ${label}`, ' ', element('small', sums)]), parent('ul', members.map((store) => storeRow(store, most))),
+    ])
+  }))
+}
+
+// Of a region with several namespaces nobody knows how much belongs to each, so their numbers are ranges.
+function range({ own, shared }, key, format) {
+  const least = format(own[key]), most = format(own[key] + shared[key])
+  return least === most ? most : own[key] === 0 ? `up to ${most}` : `${least} to ${most}`
+}
+
+export function showNamespaces({ namespaces }) {
+  const most = largest(namespaces.map((ns) => ns.own), 'bytes')
+  fillTable($('namespaces'), [...namespaces].sort((a, b) => b.own.bytes - a.own.bytes), (ns) => [
+    { text: ns.name },
+    { text: ns.mode, className: 'wide' },
+    { text: String(ns.replicas ?? ''), className: 'number wide' },
+    number(count(ns.own.regions + ns.shared.regions) + (ns.shared.regions > 0 ? ` (${ns.shared.regions} shared)` : '')),
+    number(range(ns, 'bytes', bytes), ns.own.bytes / most),
+    number(range(ns, 'keys', count)),
+    number(range(ns, 'reads_per_s', rate)),
+    number(range(ns, 'writes_per_s', rate)),
+  ])
+  $('namespaces-shared').hidden = namespaces.every((ns) => ns.shared.regions === 0)
+}

@@ -1,0 +1,62 @@
+// The dialog that says why a region is where it is. The address of the page names the region, so it can be passed on.
+import { verb } from './api.js'
+import { $, element, fill, fillTable, pairs, parent, setText } from './dom.js'
+import { bytes, rate } from './units.js'
+
+export const whyLink = (region) => region ? `#region=${region}` : undefined
+const chosenRegion = () => location.hash.match(/^#region=(\d+)$/)?.[1]
+
+// Lists what stands against one change: refusals of the placement driver, then the reasons of the policy.
+function against(change, prefix) {
+  const line = (word, className) => (text) => parent('p', [element('span', word, 'tag ' + className), element('span', prefix + text)])
+  return [...(change?.obstacles ?? []).map(line('refused', 'bad')), ...(change?.reasons ?? []).map(line('policy', ''))]
+}
+
+function storeItem(store) {
+  const role = { leader: 'leads', voter: 'votes, but does not lead', learner: 'has a learner', none: 'has no replica' }[store.role]
+  return parent('li', [
+    parent('div', [element('b', `store ${store.id}`), ' ' + role, element('small', pairs(store.labels))]),
+    parent('div', [...against(store, ''), ...against(store.as_learner, 'as a learner: ')]),
+  ], store.role)
+}
+
+function draw({ region, rules, notes, stores, decisions }) {
+  setText($('why-summary'), `From ${region.start_key || 'the first key'} to ${region.end_key || 'the end'}: ` +
+    `${bytes(region.bytes)}, ${rate(region.reads_per_s)} reads/s, ${rate(region.writes_per_s)} writes/s`)
+  fill($('why-notes'), notes.map((note) => element('p', note, 'remark')))
+  fill($('why-stores'), stores.map(storeItem))
+  fillTable($('why-rules'), rules, (rule) => [
+    { text: rule.name },
+    { text: rule.scope, className: 'key', title: rule.scope },
+    { text: rule.says ?? '', className: 'prose wide' },
+    { text: rule.problem ? `cannot hold: ${rule.problem}` : rule.holds ? 'holds' : 'does not hold yet',
+      className: 'prose ' + (rule.problem ? 'bad' : rule.holds ? 'good' : 'weak') },
+  ])
+  fillTable($('why-decisions'), decisions, (d) => [
+    { text: d.time }, { text: d.what }, { text: d.reason, className: 'prose' }, { text: d.result, className: 'prose' },
+  ])
+}
+
+export async function showWhy() {
+  const id = chosenRegion()
+  if (!id) return
+  const why = await verb('region.why', { id }).catch((error) => error)
+  if (id !== chosenRegion()) return
+  $('why-body').hidden = why instanceof Error
+  if (why instanceof Error) setText($('why-summary'), why.message)
+  else draw(why)
+}
+
+function openOrClose() {
+  const id = chosenRegion()
+  if (!id) return $('why').close()
+  setText($('why-title'), `Why region ${id} is where it is`)
+  setText($('why-summary'), 'asking the PD leader')
+  $('why-body').hidden = true
+  if (!$('why').open) $('why').showModal()
+}
+
+addEventListener('hashchange', () => { openOrClose(); showWhy() })
+$('why').addEventListener('close', () => { if (!$('why').open) history.replaceState(null, '', location.pathname) })
+$('why').addEventListener('click', (event) => { if (event.target === $('why') || event.target === $('why-close')) $('why').close() })
+openOrClose()
