@@ -38,7 +38,7 @@ static bool take_content(struct bytes *in, struct pb_field *f)
     return false; /* an unknown wire type, or a group, which only proto2 has */
 }
 
-bool pb_next(struct bytes *in, struct pb_field *ret)
+static bool take_field(struct bytes *in, struct pb_field *ret)
 {
     struct bytes rest = *in;
     uint64_t tag;
@@ -49,6 +49,28 @@ bool pb_next(struct bytes *in, struct pb_field *ret)
         return false;
     *in = rest;
     *ret = f;
+    return true;
+}
+
+/* Most fields have a tag of one byte, and a number or length of one or two. These are read here, in registers. */
+bool pb_next(struct bytes *in, struct pb_field *ret)
+{
+    const uint8_t *at = in->data;
+    size_t left = in->len;
+    if (left < 3 || at[0] < 1 << 3 || at[0] >= 0x80 || (at[1] & at[2]) >= 0x80)
+        return take_field(in, ret);
+    size_t used = at[1] < 0x80 ? 2 : 3;
+    size_t n = at[1] < 0x80 ? at[1] : (at[1] & 0x7fu) | (size_t)at[2] << 7;
+    uint32_t number = at[0] >> 3, type = at[0] & 7;
+    if (type == PB_VARINT) {
+        *ret = (struct pb_field){ number, PB_VARINT, .value = n };
+    } else if (type == PB_BYTES && n <= left - used) {
+        *ret = (struct pb_field){ number, PB_BYTES, .bytes = { at + used, n } };
+        used += n;
+    } else {
+        return take_field(in, ret);
+    }
+    *in = bytes_from(at + used, left - used);
     return true;
 }
 
@@ -77,8 +99,10 @@ void pb_put_fixed64(uint8_t **at, uint32_t number, uint64_t v)
 
 void pb_put_head(uint8_t **at, uint32_t number, size_t len)
 {
-    put_tag(at, number, PB_BYTES);
-    put_varint(at, len);
+    uint8_t *to = *at; /* a copy stays in a register */
+    put_tag(&to, number, PB_BYTES);
+    put_varint(&to, len);
+    *at = to;
 }
 
 void pb_put_item(uint8_t **at, uint32_t number, struct bytes v)
