@@ -124,6 +124,9 @@ struct engine_ops {
      * no more rows, and the caller must call iter_error, because a corrupt block also ends the iteration. */
     bool (*iter_next)(struct engine_iter *iter, struct bytes *key, struct bytes *value);
     err_t (*iter_error)(struct engine_iter *iter, struct err *e);
+    /* Begins anew with another range of the same rows, which costs less than a new iterator. All bounds, also those
+     * with which the iterator was opened, must have at least one byte. */
+    void (*iter_move)(struct engine_iter *iter, struct bytes start, struct bytes end);
     /* Asserts that iter_error was called if iter_next has returned false. NULL is allowed. */
     void (*iter_close)(struct engine_iter *iter);
 
@@ -131,15 +134,15 @@ struct engine_ops {
      * freed. Free it before the engine is closed. snapshot_free allows NULL. */
     struct engine_snapshot *(*snapshot)(struct engine *engine);
     void (*snapshot_free)(struct engine *engine, struct engine_snapshot *snapshot);
-    /* Like scan, over the rows of the snapshot. Does not fill the block cache, so that it evicts no blocks that other
-     * reads need. */
+    /* Like scan, over the rows of the snapshot; NULL: the newest rows. Does not fill the block cache, so that it evicts
+     * no blocks that other reads need. */
     err_t (*scan_at)(struct engine *engine, const struct engine_snapshot *snapshot,
                      enum engine_family family, struct bytes start, struct bytes end,
                      struct engine_iter **ret, struct err *e);
 
     void (*stats)(struct engine *engine, struct engine_stats *ret);
-    /* Starts background work that frees the disk space of deleted and replaced rows, and does not wait for it. Call it
-     * and `durable` about once a second; one thread at a time. */
+    /* Starts background work that frees the disk space of deleted and replaced rows, or makes much-read rows faster to
+     * read, and does not wait for it. Call it and `durable` about once a second; one thread at a time. */
     void (*reclaim)(struct engine *engine, struct engine_reclaim *r);
 };
 

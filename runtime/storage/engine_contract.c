@@ -507,6 +507,53 @@ void engine_contract_snapshot_keeps_its_rows(subject_t t)
     t->ops->close(engine);
 }
 
+/* Checks that the iterator has the keys from `first` to before `end`. Leaves it in the middle of a long range. */
+static void check_moved(subject_t t, struct engine_iter *iter, bool down, int first, int end)
+{
+    enum { READ_MAX = 30 };
+    char start_key[16], end_key[16], want[16];
+    struct bytes key, value;
+    snprintf(start_key, sizeof start_key, "%04d", first);
+    snprintf(end_key, sizeof end_key, "%04d", end);
+    t->ops->iter_move(iter, BYTES(start_key), BYTES(end_key));
+    for (int i = 0; i < end - first; i++) {
+        if (i == READ_MAX)
+            return;
+        snprintf(want, sizeof want, "%04d", down ? end - 1 - i : first + i);
+        CHECK(t->ops->iter_next(iter, &key, &value));
+        CHECK_BYTES(key, BYTES(want));
+    }
+    CHECK(!t->ops->iter_next(iter, &key, &value));
+    CHECK_EQ(t->ops->iter_error(iter, NULL), ERR_OK);
+}
+
+void engine_contract_iterator_moves_to_other_ranges(subject_t t)
+{
+    enum { KEYS = 600, PER_FLUSH = 110, RANGE_MAX = 40 };
+    struct engine *engine = engine_contract_create(t);
+    struct engine_iter *up, *down;
+    char key[16], value[300];
+    for (int i = 1; i <= KEYS; i++) { /* in many blocks of overlapping files, and in the memtable */
+        snprintf(key, sizeof key, "%04d", i * 7 % KEYS);
+        snprintf(value, sizeof value, "%299d", i);
+        put_one(t, engine, ENGINE_DEFAULT, key, value);
+        if (i % PER_FLUSH == 0)
+            flush_all(t, engine);
+    }
+    up = scan(t, engine, ENGINE_DEFAULT, "x", "y");
+    CHECK_EQ(t->ops->scan_down(engine, ENGINE_DEFAULT, BYTES("x"), BYTES("y"), &down, NULL),
+             ERR_OK);
+    put_one(t, engine, ENGINE_DEFAULT, "0300", NULL); /* they do not see this */
+    for (int i = 0; i < 1000; i++) {
+        int first = i * i / 7 % (KEYS - RANGE_MAX), end = first + 1 + i * 13 % RANGE_MAX;
+        check_moved(t, up, /* down */ false, first, end);
+        check_moved(t, down, /* down */ true, first, end);
+    }
+    t->ops->iter_close(up);
+    t->ops->iter_close(down);
+    t->ops->close(engine);
+}
+
 void engine_contract_missing_current_is_refused_every_time(subject_t t)
 {
     struct engine *engine = engine_contract_create(t);

@@ -29,6 +29,7 @@ struct engine_subject {
     X(cached_get_is_right_or_unavailable)                                                          \
     X(scan_bounds)                                                                                 \
     X(scan_is_consistent)                                                                          \
+    X(iterator_moves_to_other_ranges)                                                              \
     X(snapshot_keeps_its_rows)                                                                     \
     X(missing_current_is_refused_every_time)                                                       \
     X(agrees_with_a_model)                                                                         \

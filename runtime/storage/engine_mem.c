@@ -642,6 +642,17 @@ static err_t mem_iter_error(struct engine_iter *iter, struct err *e)
     return iter->rc == ERR_OK ? ERR_OK : err_set(e, iter->rc, "a scan ended early");
 }
 
+static void mem_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end)
+{
+    assert(iter->from.len > 0 && iter->end.len > 0 && start.len > 0 && end.len > 0);
+    assert(!iter->ended || iter->error_checked);
+    buf_clear(&iter->from);
+    buf_clear(&iter->end);
+    must_append(&iter->from, start);
+    must_append(&iter->end, end);
+    iter->begun = iter->ended = iter->error_checked = false;
+}
+
 static void mem_iter_close(struct engine_iter *iter)
 {
     if (iter == NULL)
@@ -687,6 +698,7 @@ const struct engine_ops engine_mem = {
     .scan_down = mem_scan_down,
     .iter_next = mem_iter_next,
     .iter_error = mem_iter_error,
+    .iter_move = mem_iter_move,
     .iter_close = mem_iter_close,
     .snapshot = mem_snapshot,
     .snapshot_free = mem_snapshot_free,

@@ -37,7 +37,8 @@ enum {
     TICK_BYTES = 1 << 20, /* write buffer of family `tick`: see struct all_options */
     /* size of the value with which rocks_flush() fills that buffer */
     FILL_BYTES = TICK_BYTES + TICK_BYTES / 4,
-    BLOCK_BYTES = 16 << 10,
+    BLOCK_BYTES = 8 << 10, /* a get reads a whole block; smaller ones make scans slower */
+    GET_BYTES = 1 << 10,   /* a get takes about as long as a scan of this many bytes */
     BLOOM_BITS = 10,
     JOBS_MIN = 3,  /* with fewer threads, a long compaction can delay a flush */
     LOG_FATAL = 4, /* rocksdb::InfoLogLevel: see options_new() */
@@ -64,6 +65,8 @@ struct engine_iter {
     struct buf start, end; /* `reading` points to them, as its bounds */
     bool down;             /* from the last row to the first */
     bool empty;            /* the end key is "": no key is before it */
+    uint64_t bytes; /* of the rows so far; added to `read_bytes` at the end, unless that is NULL */
+    _Atomic uint64_t *read_bytes;
     bool begun, ended;
     bool error_checked; /* the caller has called iter_error(), as it must after the end */
 };
@@ -119,6 +122,22 @@ static err_t set_rocks_error(struct err *e, char *text, const char *what)
 
 /* ---- Options ---- */
 
+/* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
+ * Few threads read, so few shards are enough. */
+static rocksdb_cache_t *cache_new(uint64_t bytes)
+{
+    enum { SHARD_BYTES_MIN = 32 << 20, SHARD_BITS_MAX = 6 };
+    int bits = 0;
+    while (bits < SHARD_BITS_MAX && bytes >> (bits + 1) >= SHARD_BYTES_MIN)
+        bits++;
+    rocksdb_lru_cache_options_t *options = must_have(rocksdb_lru_cache_options_create());
+    rocksdb_lru_cache_options_set_capacity(options, bytes);
+    rocksdb_lru_cache_options_set_num_shard_bits(options, bits);
+    rocksdb_cache_t *cache = must_have(rocksdb_cache_create_lru_opts(options));
+    rocksdb_lru_cache_options_destroy(options);
+    return cache;
+}
+
 static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *table = must_have(rocksdb_block_based_options_create());
@@ -127,12 +146,30 @@ static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache
     rocksdb_block_based_options_set_format_version(table, 5);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS));
+    /* If a file's filter or index is not in the cache, a get reads only a block of it. */
+    rocksdb_block_based_options_set_index_type(
+        table, rocksdb_block_based_table_index_type_two_level_index_search);
+    rocksdb_block_based_options_set_partition_filters(table, 1);
     /* so that the limit of the block cache includes indexes and filters */
     rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1);
     rocksdb_block_based_options_set_cache_index_and_filter_blocks_with_high_priority(table, 1);
     rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1);
     rocksdb_options_set_block_based_table_factory(options, table);
     rocksdb_block_based_options_destroy(table);
+}
+
+/* Returns a copy of `base` with the options in the text `more`. NULL: an error. */
+static rocksdb_options_t *options_with(const rocksdb_options_t *base, const char *more,
+                                       struct err *e)
+{
+    rocksdb_options_t *options = must_have(rocksdb_options_create());
+    char *text = NULL;
+    rocksdb_get_options_from_string(base, more, options, &text);
+    if (text == NULL)
+        return options;
+    rocksdb_options_destroy(options);
+    (void)set_rocks_error(e, text, "options");
+    return NULL;
 }
 
 /* Returns the options that all families have in common. NULL: an error. `atomic`: see all_options_init(). */
@@ -162,7 +199,6 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
     rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
     rocksdb_options_set_compression(base, rocksdb_lz4_compression);
-    rocksdb_options_set_bottommost_compression(base, rocksdb_zstd_compression);
     /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
     rocksdb_options_set_bytes_per_sync(base, 1 << 20);
     rocksdb_options_set_stats_dump_period_sec(base, 0);
@@ -172,15 +208,9 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_info_log_level(base, LOG_FATAL);
     rocksdb_options_set_keep_log_file_num(base, 2);
     set_table_options(base, cache);
-    rocksdb_options_t *options = must_have(rocksdb_options_create());
-    char *text = NULL;
-    rocksdb_get_options_from_string(base, more_options, options, &text);
+    rocksdb_options_t *options = options_with(base, more_options, e);
     rocksdb_options_destroy(base);
-    if (text == NULL)
-        return options;
-    rocksdb_options_destroy(options);
-    (void)set_rocks_error(e, text, "options");
-    return NULL;
+    return options;
 }
 
 /* The size of a memtable's bloom filter as a share of the memtable. 64 MiB of memtables have filters of about
@@ -190,6 +220,8 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
 /* The options of the families. */
 struct all_options {
     rocksdb_options_t *plain;
+    /* `raft_state`: the same few keys of 9 bytes are written again and again. The memtable remembers their places. */
+    rocksdb_options_t *hinted;
     /* `tick`: each batch writes about 40 bytes to this family. When its write buffer is full, RocksDB flushes all
      * families. rocks_flush() fills the buffer to start a flush, so it is small: 1 MiB. With only 64 KiB, two thousand
      * small batches would fill it, and each flush would write seven tiny files. */
@@ -205,11 +237,17 @@ static err_t all_options_init(struct all_options *all, const struct engine_confi
 {
     uint64_t cache_bytes =
         config->block_cache_bytes != 0 ? config->block_cache_bytes : cache_default;
-    rocksdb_cache_t *cache = must_have(rocksdb_cache_create_lru(cache_bytes));
+    rocksdb_cache_t *cache = cache_new(cache_bytes);
     *all = (struct all_options){ .plain = options_new(config, atomic, cache, e) };
     rocksdb_cache_destroy(cache); /* the options keep references to the cache */
     if (all->plain == NULL)
         return ERR_INTERNAL;
+    all->hinted =
+        options_with(all->plain, "memtable_insert_with_hint_prefix_extractor=capped:9", e);
+    if (all->hinted == NULL) {
+        rocksdb_options_destroy(all->plain);
+        return ERR_INTERNAL;
+    }
     all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, TICK_BYTES);
     all->filtered = must_have(rocksdb_options_create_copy(all->plain));
@@ -220,6 +258,7 @@ static err_t all_options_init(struct all_options *all, const struct engine_confi
 static void all_options_free(struct all_options *all)
 {
     rocksdb_options_destroy(all->plain);
+    rocksdb_options_destroy(all->hinted);
     rocksdb_options_destroy(all->tick);
     rocksdb_options_destroy(all->filtered);
 }
@@ -228,6 +267,8 @@ static const rocksdb_options_t *options_of(const struct all_options *all, enum e
 {
     if (family == ENGINE_TICK)
         return all->tick;
+    if (family == ENGINE_RAFT_STATE)
+        return all->hinted;
     bool has_filter = family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META;
     return has_filter ? all->filtered : all->plain;
 }
@@ -681,6 +722,7 @@ static err_t rocks_get(struct engine *engine, enum engine_family family, struct 
                        bool cached_only, struct buf *ret, struct err *e)
 {
     size_t len_before = ret->len;
+    atomic_fetch_add_explicit(&engine->read_bytes[family], GET_BYTES, memory_order_relaxed);
     err_t rc = get_at(engine, cached_only ? engine->cached : engine->reading, family, key, ret, e);
     if (rc == ERR_OK && cached_only && ret->len == len_before)
         return err_set(e, ERR_UNAVAILABLE, "the key may be in a file that is not open");
@@ -691,6 +733,17 @@ static err_t rocks_get_durable(struct engine *engine, enum engine_family family,
                                struct buf *ret, struct err *e)
 {
     return get_at(engine, engine->persisted, family, key, ret, e);
+}
+
+/* RocksDB's iterator points to the bounds in `reading`, and reads them anew at each seek. */
+static void set_bounds(struct engine_iter *iter)
+{
+    if (iter->end.len > 0)
+        rocksdb_readoptions_set_iterate_upper_bound(iter->reading, (const char *)iter->end.data,
+                                                    iter->end.len);
+    if (iter->down && iter->start.len > 0)
+        rocksdb_readoptions_set_iterate_lower_bound(iter->reading, (const char *)iter->start.data,
+                                                    iter->start.len);
 }
 
 /* Opens a scan of the snapshot's rows; `snapshot` NULL: of the newest rows. `down`: from the last row to the first. */
@@ -709,15 +762,12 @@ static err_t iter_open(struct engine *engine, const struct engine_snapshot *snap
     iter->empty = end.data != NULL && end.len == 0;
     iter->reading = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_background_purge_on_iterator_cleanup(iter->reading, 1);
-    if (iter->end.len > 0)
-        rocksdb_readoptions_set_iterate_upper_bound(iter->reading, (const char *)iter->end.data,
-                                                    iter->end.len);
-    if (down && iter->start.len > 0)
-        rocksdb_readoptions_set_iterate_lower_bound(iter->reading, (const char *)iter->start.data,
-                                                    iter->start.len);
+    set_bounds(iter);
     if (snapshot != NULL) {
         rocksdb_readoptions_set_snapshot(iter->reading, snapshot->rows);
         rocksdb_readoptions_set_fill_cache(iter->reading, 0);
+    } else {
+        iter->read_bytes = &engine->read_bytes[family];
     }
     iter->rows = rocksdb_create_iterator_cf(engine->db, iter->reading, engine->handles[family]);
     *ret = iter;
@@ -734,7 +784,9 @@ static err_t rocks_scan_at(struct engine *engine, const struct engine_snapshot *
                            enum engine_family family, struct bytes start, struct bytes end,
                            struct engine_iter **ret, struct err *e)
 {
-    return iter_open(engine, snapshot, family, start, end, /* down */ false, ret, e);
+    static const struct engine_snapshot newest = { NULL };
+    return iter_open(engine, snapshot != NULL ? snapshot : &newest, family, start, end,
+                     /* down */ false, ret, e);
 }
 
 static struct engine_snapshot *rocks_snapshot(struct engine *engine)
@@ -788,6 +840,7 @@ static bool rocks_iter_next(struct engine_iter *iter, struct bytes *key, struct 
     *key = bytes_from(data, len);
     data = rocksdb_iter_value(iter->rows, &len);
     *value = bytes_from(data, len);
+    iter->bytes += key->len + len;
     return true;
 }
 
@@ -799,12 +852,26 @@ static err_t rocks_iter_error(struct engine_iter *iter, struct err *e)
     return text == NULL ? ERR_OK : set_rocks_error(e, text, "a scan ended early");
 }
 
+static void rocks_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end)
+{
+    assert(iter->start.len > 0 && iter->end.len > 0 && start.len > 0 && end.len > 0);
+    assert(!iter->ended || iter->error_checked);
+    buf_clear(&iter->start);
+    buf_clear(&iter->end);
+    must_append(&iter->start, start);
+    must_append(&iter->end, end);
+    set_bounds(iter);
+    iter->begun = iter->ended = iter->error_checked = false;
+}
+
 static void rocks_iter_close(struct engine_iter *iter)
 {
     if (iter == NULL)
         return;
     /* after the end, the caller must call iter_error(): otherwise it would mistake a corrupt block for the end */
     assert(!iter->ended || iter->error_checked);
+    if (iter->read_bytes != NULL)
+        atomic_fetch_add_explicit(iter->read_bytes, iter->bytes, memory_order_relaxed);
     rocksdb_iter_destroy(iter->rows);
     rocksdb_readoptions_destroy(iter->reading);
     buf_free(&iter->start);
@@ -832,6 +899,7 @@ const struct engine_ops engine_rocks = {
     .scan_down = rocks_scan_down,
     .iter_next = rocks_iter_next,
     .iter_error = rocks_iter_error,
+    .iter_move = rocks_iter_move,
     .iter_close = rocks_iter_close,
     .snapshot = rocks_snapshot,
     .snapshot_free = rocks_snapshot_free,

@@ -13,6 +13,7 @@ struct rocks_space {
     unsigned pause; /* calls until the files are examined again */
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
     unsigned hiding_for[ENGINE_FAMILIES];
+    bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
     /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
     enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
     /* A scan has found too many rows for the free space. None follows for `calls` calls, unless the files change. */
@@ -42,6 +43,8 @@ struct engine {
     rocksdb_readoptions_t *reading, *cached, *persisted;
     _Atomic uint64_t last;    /* the number of the last written batch */
     _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
+    /* how much was read of each family since its files were merged for that reason: merge_for_reads() */
+    _Atomic uint64_t read_bytes[ENGINE_FAMILIES];
     char *path;
     struct rocks_space space;
 };

@@ -346,6 +346,39 @@ static bool compact_family(struct family *f)
     return waits;
 }
 
+/* A read looks into the memtable and each file of level 0, and a scan steps over all replaced rows. If these hold much
+ * of a family, it is read several times as fast after a flush and a compaction. They begin when reads have cost more
+ * than they will, so they add only a share to the work of any load. Returns true if it needs the flush. */
+static bool merge_for_reads(struct family *f)
+{
+    enum { TIMES_READ = 4, UPPER_SHARE = 8, UPPER_MIN = 2 << 20 };
+    struct engine *engine = f->engine;
+    bool *merging = &engine->space.merging[f->id];
+    uint64_t upper = family_property(engine, f->id, "rocksdb.cur-size-active-mem-table"),
+             all = upper;
+    const struct garbage_file *largest = NULL; /* of level 0 */
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
+        all += g->bytes;
+        upper += g->level == 0 ? g->bytes : 0;
+        if (g->level == 0 && (largest == NULL || g->bytes > largest->bytes))
+            largest = g;
+    }
+    if (upper < UPPER_MIN || upper < all / UPPER_SHARE || f->request->disk_full ||
+        lacking(engine, ANY_COMPACTION_BYTES + all) > 0) {
+        atomic_store(&engine->read_bytes[f->id], 0);
+        *merging = false;
+    } else if (*merging) {
+        *merging = family_property(engine, f->id, "rocksdb.num-immutable-mem-table") > 0;
+        if (!*merging && largest != NULL)
+            (void)compact(f, largest);
+    } else if (atomic_load(&engine->read_bytes[f->id]) >= TIMES_READ * all) {
+        atomic_store(&engine->read_bytes[f->id], 0);
+        *merging = true;
+        return true;
+    }
+    return false;
+}
+
 /* ---- Starting flushes ---- */
 
 /* `calls`: how many have passed since the last time. */
@@ -405,6 +438,7 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
                             .version = all->versions[families[i]],
                             .promised = &all->promised };
         list_files(&f, all->files);
+        *flush = merge_for_reads(&f) || *flush;
         waits = compact_family(&f) || waits;
         *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
         free(f.tree.files);

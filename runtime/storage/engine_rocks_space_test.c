@@ -279,4 +279,55 @@ TEST(rows_that_a_snapshot_or_a_later_flush_keeps_need_room)
     db_free(&db);
 }
 
+static void scan_all(struct db *db, unsigned times, bool in_background)
+{
+    struct engine_iter *iter;
+    struct bytes all = { 0 }, key, value;
+    for (unsigned i = 0; i < times; i++) {
+        CHECK_EQ(in_background
+                     ? engine_rocks.scan_at(db->engine, NULL, ENGINE_DEFAULT, all, all, &iter, NULL)
+                     : engine_rocks.scan(db->engine, ENGINE_DEFAULT, all, all, &iter, NULL),
+                 ERR_OK);
+        while (engine_rocks.iter_next(iter, &key, &value))
+            continue;
+        CHECK_EQ(engine_rocks.iter_error(iter, NULL), ERR_OK);
+        engine_rocks.iter_close(iter);
+    }
+}
+
+TEST(rows_that_are_read_often_are_merged)
+{
+    struct db db = db_new();
+    fill(&db, 1);
+    fill(&db, 1);
+    write_keys(&db, 0, 16, 1, LARGE); /* the same keys in two files and the memtable */
+    scan_all(&db, 5, /* in_background */ false);
+    scan_all(&db, 20, /* in_background */ true);
+    run_seconds(&db, 3);
+    CHECK_EQ(file_bytes(&db) / MIB, 2);
+    scan_all(&db, 15, /* in_background */ false);
+    run_seconds(&db, 3);
+    CHECK_EQ(file_bytes(&db) / MIB, 1);
+    CHECK_EQ(engine_rocks_property(db.engine, "rocksdb.num-entries-active-mem-table"), 0);
+    db_free(&db);
+}
+
+TEST(get_reads_only_blocks_of_a_large_filter_and_index)
+{
+    struct db db = db_new();
+    struct buf value = { 0 };
+    write_keys(&db, 0, 100000, 1, 8); /* a filter of 125 KB */
+    flush(&db);
+    db.reclaim.full = ENGINE_FULL_BEGIN; /* filters of level 0 are always in memory */
+    run_seconds(&db, 3);
+    engine_rocks.close(db.engine);
+    db_open(&db);
+    CHECK_EQ(engine_rocks.get(db.engine, ENGINE_DEFAULT, BYTES("000012345"), ENGINE_READ_DISK,
+                              &value, NULL),
+             ERR_OK);
+    CHECK(engine_rocks_property(db.engine, "rocksdb.block-cache-usage") < 60000);
+    buf_free(&value);
+    db_free(&db);
+}
+
 TEST_MAIN()

@@ -47,8 +47,8 @@ err_t storage_export_open(struct storage *store, const struct storage_range *ran
         rc = range_init(&export->range, range, e);
     for (unsigned i = 0; i < export->range.count && rc == ERR_OK; i++) {
         const struct range_part *part = &export->range.parts[i];
-        rc = store->ops->scan(store->engine, part->family, part->start, part->end,
-                              &export->iters[i], e);
+        rc = store->ops->scan_at(store->engine, /* snapshot */ NULL, part->family, part->start,
+                                 part->end, &export->iters[i], e);
     }
     if (rc != ERR_OK) {
         storage_export_close(export);

@@ -143,7 +143,8 @@ struct storage_scan {
     uint32_t limit;          /* rows, at least 1 */
     size_t limit_bytes;      /* bytes of keys and values; at least one row is always returned */
     bool keys_only;
-    bool down; /* in descending order */
+    bool down;                     /* in descending order */
+    struct storage_cursor *cursor; /* NULL: none */
 };
 /* Calls `row` for each row, without tombstones, in the order of the keys. If the limits leave out rows, sets `*more` to
  * true, and appends the key of the first such row to `next`. To continue, begin the next scan at this key; with `down`,
@@ -153,6 +154,13 @@ MUST_USE err_t storage_scan(struct storage *store, const struct storage_scan *sc
                             err_t (*row)(void *user, struct bytes key, uint64_t version,
                                          struct bytes value),
                             void *user, bool *more, struct buf *next, struct err *e);
+
+/* Makes many short scans cheaper. All scans with one cursor see the rows as the first one did. They must have an end
+ * key, and agree in `cas` and `down`. Begin with {0}. */
+struct storage_cursor {
+    struct engine_iter *iter;
+};
+void storage_cursor_close(struct storage *store, struct storage_cursor *cursor);
 
 /* Computes a digest of rows and apply states. It is equal on stores that have replicas of the same regions and have
  * applied the same entries. Call it while nothing is applied; otherwise it mixes several states. Reads all data: for

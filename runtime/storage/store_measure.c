@@ -45,8 +45,8 @@ static err_t reader_open(struct storage *store, const struct range *range, struc
     for (unsigned side = 0; side < SIDES && rc == ERR_OK; side++) {
         const struct range_part *part =
             &range->parts[side == TOMBSTONES ? range->tombstones : side];
-        rc = store->ops->scan(store->engine, part->family, part->start, part->end,
-                              &reader->iters[side], e);
+        rc = store->ops->scan_at(store->engine, /* snapshot */ NULL, part->family, part->start,
+                                 part->end, &reader->iters[side], e);
         if (rc == ERR_OK)
             rc = read_next_row(reader, side, e);
     }

@@ -89,19 +89,36 @@ static err_t pass_row(struct scanning *scanning, struct bytes encoded_key, struc
     return scanning->row(scanning->user, key, version, value);
 }
 
+static err_t move_cursor(struct storage *store, const struct storage_scan *scan,
+                         struct storage_cursor *cursor, struct bytes start, struct bytes end,
+                         struct err *e)
+{
+    if (cursor->iter == NULL)
+        return (scan->down ? store->ops->scan_down : store->ops->scan)(
+            store->engine, scan->cas ? ENGINE_CAS : ENGINE_DEFAULT, start, end, &cursor->iter, e);
+    store->ops->iter_move(cursor->iter, start, end);
+    return ERR_OK;
+}
+
+void storage_cursor_close(struct storage *store, struct storage_cursor *cursor)
+{
+    store->ops->iter_close(cursor->iter);
+    cursor->iter = NULL;
+}
+
 /* Passes the rows in [start, end) to the caller, until the limits leave no room for a row. Then sets `*more` to true,
  * and appends the key of that row to `next`. */
 static err_t scan_rows(struct storage *store, struct scanning *scanning, struct bytes start,
                        struct bytes end, bool *more, struct buf *next, struct err *e)
 {
-    struct engine_iter *iter;
+    const struct storage_scan *scan = scanning->scan;
+    struct storage_cursor own = { 0 }, *cursor = scan->cursor != NULL ? scan->cursor : &own;
     struct bytes encoded_key, record;
-    enum engine_family family = scanning->scan->cas ? ENGINE_CAS : ENGINE_DEFAULT;
     bool full = false, has_row = false;
-    err_t rc = (scanning->scan->down ? store->ops->scan_down : store->ops->scan)(
-        store->engine, family, start, end, &iter, e);
+    err_t rc = move_cursor(store, scan, cursor, start, end, e);
     if (rc != ERR_OK)
         return rc;
+    struct engine_iter *iter = cursor->iter;
     while (rc == ERR_OK && !full && (has_row = store->ops->iter_next(iter, &encoded_key, &record)))
         rc = pass_row(scanning, encoded_key, record, &full, e);
     if (rc == ERR_OK && full)
@@ -109,7 +126,7 @@ static err_t scan_rows(struct storage *store, struct scanning *scanning, struct 
                                          encoded_key.len - LAYOUT_KEY_HEAD));
     if (rc == ERR_OK && !has_row)
         rc = store->ops->iter_error(iter, e); /* a damaged block also ends the iteration */
-    store->ops->iter_close(iter);
+    storage_cursor_close(store, &own);
     *more = full;
     return rc;
 }
