@@ -1,5 +1,6 @@
 /* Reads that wait in a lane, because of other reads or a disk that hangs. */
 #include "fixture_change.inc"
+#include "readers.h"
 
 struct scan {
     struct region_scan scan;
@@ -41,11 +42,13 @@ TEST(read_scan_that_waited_returns_all_rows_or_an_error)
     for (uint64_t seed = 1100; seed < 1104; seed++) {
         struct cluster *c = cluster_of(seed, /* stores */ 4, /* behind_max */ 0);
         struct machine *m = leader(c);
-        struct scan slow, late;
+        struct scan slow[REGION_READERS], late;
         put_many(m, 10);
         run_for(c, SECOND);
-        sim_world_stall_lane(m->world, ENV_LANE_READ, 15 * SECOND);
-        scan_start(m, &slow);
+        for (unsigned i = 0; i < REGION_READERS; i++) {
+            sim_world_stall_lane(m->world, ENV_LANE_READ, 15 * SECOND);
+            scan_start(m, &slow[i]);
+        }
         scan_start(m, &late);
         CHECK(!late.done);
         /* the right half moves from `m` to store 4 */
@@ -61,7 +64,9 @@ TEST(read_scan_that_waited_returns_all_rows_or_an_error)
             run_for(c, 100 * MS);
         CHECK(late.done);
         CHECK(late.scan.rc != ERR_OK || late.scan.more || late.rows == 10);
-        buf_free(&slow.scan.next);
+        run_for(c, SECOND);
+        for (unsigned i = 0; i < REGION_READERS; i++)
+            buf_free(&slow[i].scan.next);
         buf_free(&late.scan.next);
         cluster_free(c);
     }

@@ -2,7 +2,10 @@
 #include "kv_int.h"
 
 #include "base/container.h"
+#include "base/must.h"
 #include "fields/kvrpc.h"
+
+enum { PAGE_BYTES = 16 << 10 };
 
 /* Appends a row to the response. Called on a thread of the READ lane, or on the loop thread. */
 static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes value)
@@ -13,11 +16,17 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
         pb_bytes_size(PB_KEY_VALUE_KEY, key.len) + pb_u64_size(PB_KEY_VALUE_VERSION, version);
     if (with_value)
         len += pb_item_size(PB_KEY_VALUE_VALUE, value.len);
-    pb_append_head(&op->reply, PB_RAW_SCAN_RESPONSE_ROWS, len);
-    pb_append_bytes(&op->reply, PB_KEY_VALUE_KEY, key);
+    size_t size = pb_item_size(PB_RAW_SCAN_RESPONSE_ROWS, len);
+    /* The first row makes room for a page of such rows, so that the buffer is not copied while it grows. */
+    size_t page = size * op->scan.args.limit < PAGE_BYTES ? size * op->scan.args.limit : PAGE_BYTES;
+    uint8_t *at = must_have(
+        buf_reserve(&op->reply, op->reply.len + size < page ? page - op->reply.len : size));
+    op->reply.len += size;
+    pb_put_head(&at, PB_RAW_SCAN_RESPONSE_ROWS, len);
+    pb_put_bytes(&at, PB_KEY_VALUE_KEY, key);
     if (with_value)
-        pb_append_item(&op->reply, PB_KEY_VALUE_VALUE, value);
-    pb_append_u64(&op->reply, PB_KEY_VALUE_VERSION, version);
+        pb_put_item(&at, PB_KEY_VALUE_VALUE, value);
+    pb_put_u64(&at, PB_KEY_VALUE_VERSION, version);
     return ERR_OK;
 }
 
