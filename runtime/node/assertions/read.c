@@ -195,8 +195,9 @@ static void index_range(const struct reading *r, uint16_t slot, const struct fou
 }
 
 /* Adds the first index rows of one slot to the page, without their records. `until`: as for index_range(). */
-static err_t scan_slot(struct storage *store, const struct reading *r, uint16_t slot,
-                       const struct found_at *until, struct found_page *page, struct err *e)
+static err_t scan_slot(struct storage *store, struct storage_cursor *cursor,
+                       const struct reading *r, uint16_t slot, const struct found_at *until,
+                       struct found_page *page, struct err *e)
 {
     struct assertion_row_key start, end;
     struct index_scan c = { page, r->index, slot };
@@ -210,7 +211,8 @@ static err_t scan_slot(struct storage *store, const struct reading *r, uint16_t 
                                  .limit = r->limit + 1,
                                  .limit_bytes = SIZE_MAX,
                                  .keys_only = true,
-                                 .down = r->oldest_first };
+                                 .down = r->oldest_first,
+                                 .cursor = cursor };
     err_t rc = storage_scan(store, &scan, add_index_row, &c, &more, &next, e);
     page->more = page->more || more;
     buf_free(&next);
@@ -261,9 +263,10 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
 {
     bool oldest_first = r->oldest_first, is_cut = false;
     struct found_at last; /* the last row of the page when it was cut: no row after it is needed */
+    struct storage_cursor cursor = { 0 };
     err_t rc = ERR_OK;
     for (uint32_t slot = r->first; slot < r->end && rc == ERR_OK; slot++) {
-        rc = scan_slot(store, r, (uint16_t)slot, is_cut ? &last : NULL, page, e);
+        rc = scan_slot(store, &cursor, r, (uint16_t)slot, is_cut ? &last : NULL, page, e);
         if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row at `after`, dropped below */
             continue;
         /* also sets page->more if it drops rows */
@@ -271,6 +274,7 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
         last = page->rows[page->count - 1].at;
         is_cut = true;
     }
+    storage_cursor_close(store, &cursor);
     if (rc != ERR_OK)
         return rc;
     assertions_found_sort(page, oldest_first);

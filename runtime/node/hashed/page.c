@@ -7,10 +7,15 @@
 #include "base/must.h"
 #include "hashed.h"
 
+static bool ends_before(const struct hashed_page *page, struct bytes key)
+{
+    return page->more && !keys_passed(page->down, key, buf_bytes(&page->next));
+}
+
 void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t version,
                      struct bytes value)
 {
-    if (page->more && !keys_passed(page->down, key, buf_bytes(&page->next)))
+    if (ends_before(page, key))
         return;
     if (page->count == page->cap) {
         page->cap = page->cap == 0 ? 64 : 2 * page->cap;
@@ -26,7 +31,7 @@ void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t versio
 
 void hashed_page_end(struct hashed_page *page, struct bytes next)
 {
-    if (page->more && !keys_passed(page->down, next, buf_bytes(&page->next)))
+    if (ends_before(page, next))
         return;
     struct buf old = page->next; /* `next` may point into it */
     page->next = (struct buf){ 0 };
@@ -121,36 +126,80 @@ static struct bytes in_slot(uint32_t slot, struct bytes key,
     return bytes_from(to, (size_t)(at - to));
 }
 
-/* Adds the first rows of a slot to the page. If the slot has further rows, the page ends before them. `scan` has plain
- * keys, and the limits for one slot. */
-static err_t read_slot(struct storage *store, struct storage_scan scan, uint32_t slot,
-                       struct hashed_page *page, struct err *e)
+/* The work of hashed_page_read(). */
+struct reading {
+    struct storage *store;
+    struct storage_scan scan; /* with plain keys, and the limits for all its slots together */
+    struct hashed_page *page;
+    /* A row for each slot whose first rows were not all: the key of its next row, and the slot as the version. */
+    struct hashed_page rest;
+    struct buf
+        next; /* after read_slot(): the stored key of the slot's next row; empty: the page needs none */
+};
+
+/* Adds rows of a slot to the page, up to its end. `scan` has plain keys. */
+static err_t read_slot(struct reading *r, struct storage_scan scan, uint32_t slot, struct err *e)
 {
     uint8_t start[SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX], end[SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX];
+    struct hashed_page *page = r->page;
     struct bytes from = page->more && scan.down ? buf_bytes(&page->next) : scan.start;
     struct bytes until = page->more && !scan.down ? buf_bytes(&page->next) : scan.end;
-    struct buf next = { 0 };
-    bool more = false; /* the slot has further rows, from `next` on */
+    bool more;
     scan.start = in_slot(slot, from, start);
     /* without an end key, the scan ends where the next slot begins */
     scan.end = until.data != NULL ? in_slot(slot, until, end)
                                   : in_slot(slot + 1, (struct bytes){ 0 }, end);
-    err_t rc = storage_scan(store, &scan, add_row, page, &more, &next, e);
-    if (rc == ERR_OK && more)
-        end_before_key(page, plain_key(buf_bytes(&next)));
-    buf_free(&next);
+    buf_clear(&r->next);
+    err_t rc = storage_scan(r->store, &scan, add_row, page, &more, &r->next, e);
+    /* limits the memory: cuts the page whenever it has more than twice the wanted size */
+    if (page->count > 2 * r->scan.limit || page->bytes.len / 2 > r->scan.limit_bytes)
+        hashed_page_cut(page, r->scan.limit, r->scan.limit_bytes);
     return rc;
 }
 
-/* Returns the scan with the limits for `count` slots. These supply their share of a page on average. They get about
- * twice that share of rows, and four times that share of bytes, which is usually enough. A shard function puts runs of
- * keys into one slot, and a page ends with the first run that is cut off. So slots get at least the rows of one of the
- * default buckets: pages do not become ever shorter as a namespace is split. */
-static struct storage_scan share_of(const struct hashed_range *range, uint32_t count)
+/* Reads a little more than an equal share of the page from each slot. */
+static err_t read_first_rows(struct reading *r, uint32_t first, uint32_t end, struct err *e)
+{
+    struct storage_scan scan = r->scan;
+    scan.limit = scan.limit / (end - first) + 1;
+    scan.limit_bytes /= (end - first + 1) / 2;
+    err_t rc = ERR_OK;
+    for (uint32_t slot = first; slot < end && rc == ERR_OK; slot++) {
+        rc = read_slot(r, scan, slot, e);
+        if (r->next.len > 0)
+            hashed_page_add(&r->rest, plain_key(buf_bytes(&r->next)), slot, (struct bytes){ 0 });
+    }
+    return rc;
+}
+
+/* Continues the slots that have further rows before the end of the page, the one with the nearest row first. */
+static err_t read_rest(struct reading *r, struct err *e)
+{
+    uint8_t position[KEYS_LEN_MAX];
+    struct storage_scan scan = r->scan;
+    struct sorted *rest = sort_rows(&r->rest);
+    err_t rc = ERR_OK;
+    hashed_page_cut(r->page, scan.limit, scan.limit_bytes);
+    for (uint32_t i = 0; i < r->rest.count && rc == ERR_OK && !ends_before(r->page, rest[i].key);
+         i++) {
+        *(scan.down ? &scan.end : &scan.start) = keys_position(scan.down, rest[i].key, position);
+        rc = read_slot(r, scan, (uint32_t)rest[i].row->version, e);
+        if (r->next.len > 0)
+            end_before_key(r->page, plain_key(buf_bytes(&r->next)));
+    }
+    free(rest);
+    return rc;
+}
+
+/* Returns the scan with the limits for the slots of `range`. These supply their share of a page on average. They get
+ * about twice that share of rows, and four times that share of bytes, which is usually enough. A shard function puts
+ * runs of keys into one slot, and a page ends with the first run that is cut off. So slots get at least the rows of one
+ * of the default buckets: pages do not become ever shorter as a namespace is split. */
+static struct storage_scan share_of(const struct hashed_range *range)
 {
     enum { EXTRA_ROWS = 4, SHARES_OF_BYTES = 4 };
     struct storage_scan scan = range->scan;
-    uint32_t slots = slots_count(range->slots);
+    uint32_t slots = slots_count(range->slots), count = range->end - range->first;
     uint64_t share = (uint64_t)scan.limit * count / slots;
     uint64_t least = range->slots.bits > 0 ? scan.limit / MODE_BUCKETS_DEFAULT : 0;
     uint64_t rows = 2 * (share > least ? share : least) + EXTRA_ROWS;
@@ -163,18 +212,22 @@ static struct storage_scan share_of(const struct hashed_range *range, uint32_t c
 err_t hashed_page_read(struct storage *store, const struct hashed_range *range,
                        struct hashed_page *page, struct err *e)
 {
-    /* A shard function keeps adjacent keys together, so any of the many slots may have the share of them all. */
-    bool has_slots = range->slots.bits > 0;
-    struct storage_scan scan = share_of(range, has_slots ? range->end - range->first : 1);
-    const struct storage_scan *all = has_slots ? &scan : &range->scan;
-    err_t rc = ERR_OK;
-    page->down = range->scan.down;
-    for (uint32_t slot = range->first; slot < range->end && rc == ERR_OK; slot++) {
-        rc = read_slot(store, scan, slot, page, e);
-        /* limits the memory: cuts the page whenever it has more than twice the wanted size */
-        if (page->count > 2 * all->limit || page->bytes.len / 2 > all->limit_bytes)
-            hashed_page_cut(page, all->limit, all->limit_bytes);
+    struct storage_cursor cursor = { 0 };
+    struct reading r = { .store = store, .scan = share_of(range), .page = page };
+    r.scan.cursor = &cursor;
+    page->down = r.rest.down = range->scan.down;
+    err_t rc = read_first_rows(&r, range->first, range->end, e);
+    /* If only one of several slots has further rows, they are probably those of one shard key, and other regions have
+     * nothing for this page. */
+    if (r.rest.count == 1 && range->end - range->first > 1) {
+        r.scan.limit = range->scan.limit;
+        r.scan.limit_bytes = range->scan.limit_bytes;
     }
-    hashed_page_cut(page, all->limit, all->limit_bytes);
+    if (rc == ERR_OK && r.rest.count > 0)
+        rc = read_rest(&r, e);
+    hashed_page_cut(page, r.scan.limit, r.scan.limit_bytes);
+    storage_cursor_close(store, &cursor);
+    hashed_page_free(&r.rest);
+    buf_free(&r.next);
     return rc;
 }

@@ -4,9 +4,10 @@
  *   bucket 1   b  c |more  (e  f)
  *   page       a  b  c  d               it ends at the lowest `next`, here e: from there on, rows may be missing
  *
- * So no row before the end of a page is missing. While a page is being read, it has at most about twice its final
- * number of rows. A scan down is the same in the other direction; `next` is a position (base/keys.h). If buckets have
- * slots (base/slots.h), each slot is read like a bucket. */
+ * So no row before the end of a page is missing. A store continues such buckets of a region until they have given the
+ * region's share of the page. While a page is being read, it has about twice its final number of rows. A scan down is
+ * the same in the other direction; `next` is a position (base/keys.h). If buckets have slots (base/slots.h), each slot
+ * is read like a bucket. */
 #pragma once
 
 #include "base/slots.h"

@@ -2,7 +2,7 @@
  *
  *   buckets --fan_out.h--> leaders of their regions: barrier, read --> pages --> merged
  *
- * The merged page ends at the lowest key at which the page of a bucket was cut off.
+ * The merged page ends at the lowest key at which the page of a region was cut off.
  *
  * A bucket may be divided among regions. A page reads it only in the region where the scan is now, and ends where that
  * region ends.
