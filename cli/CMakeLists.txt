@@ -20,6 +20,9 @@ add_executable(flotilla main.c)
 get_target_property(sight layer_cli INCLUDE_DIRECTORIES)
 target_include_directories(flotilla PRIVATE ${sight})
 target_link_libraries(flotilla PRIVATE layer_cli)
+if(NOT FLOTILLA_SANITIZE) # sanitizers bring their own allocator
+  target_link_libraries(flotilla PRIVATE PkgConfig::jemalloc)
+endif()
 install(TARGETS flotilla RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT server)
 install(FILES flotilla.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME flotilla COMPONENT server)
 

@@ -6,6 +6,10 @@
 
 #include "cli.h"
 
+/* The options of jemalloc; the environment variable MALLOC_CONF overrides them. Huge pages make a large cache faster.
+ * There are few arenas, because each keeps freed memory. */
+__attribute__((visibility("default"))) const char *malloc_conf = "thp:always,narenas:4";
+
 static volatile sig_atomic_t interrupted;
 
 static void on_interrupt(int signal_number)

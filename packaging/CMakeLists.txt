@@ -10,6 +10,8 @@ install(FILES ${here}/node.lua DESTINATION /etc/flotilla COMPONENT server EXCLUD
 install(FILES ${here}/flotilla.service DESTINATION /usr/lib/systemd/system COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/sysusers.conf DESTINATION /usr/lib/sysusers.d RENAME flotilla.conf COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ../LICENSE DESTINATION share/doc/flotilla RENAME copyright COMPONENT server EXCLUDE_FROM_ALL)
+install(FILES /usr/share/doc/librocksdb-dev/copyright DESTINATION share/doc/flotilla RENAME copyright.rocksdb
+  COMPONENT server EXCLUDE_FROM_ALL OPTIONAL) # the program contains RocksDB
 install(FILES ../LICENSE DESTINATION share/doc/libflotilla0 RENAME copyright COMPONENT client EXCLUDE_FROM_ALL)
 install(FILES ../LICENSE DESTINATION share/doc/libflotilla-dev RENAME copyright COMPONENT dev EXCLUDE_FROM_ALL)
 

@@ -34,7 +34,7 @@ case_of 'packages'
 run 0 cpack --config "$build/CPackConfig.cmake" -B "$tmp/packages"
 cp "$tmp"/packages/*.deb "$tmp/root/tmp/"
 run 0 dpkg-deb --field "$tmp"/packages/flotilla_*.deb Depends
-says librocksdb
+says libjemalloc
 says libprotobuf-c
 
 case_of 'installation'

@@ -97,6 +97,7 @@ local function stage_of(sample)
   if inner.dso:find 'kernel' then return kernel_stage(sample) end
   local source = source_of[inner.address]
   if not source then return library_stage(sample) end
+  if not source:find '/' then return 'engine' end -- RocksDB's static library has no source lines
   if source:find 'crc32c' then return sample.thread == 'log' and 'log' or 'network' end
   for _, layer in ipairs(layers) do
     if source:find(layer[1], 1, true) then return layer[2] end

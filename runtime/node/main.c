@@ -5,9 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#if defined(__GLIBC__)
-#include <malloc.h>
-#endif
+#include <jemalloc/jemalloc.h>
 #include <pwd.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -197,9 +195,11 @@ static int fail(enum node_exit code, const struct err *e)
 
 #define IDLE_CHECK_NS (UINT64_C(10) * 1000000000)
 
-/* Timer callback. When the node has become idle, returns the freed memory to the system, which glibc does not do by
- * itself. A busy node keeps this memory, because getting the pages from the system again would be the slowest part of a
- * request with a large value. */
+#pragma weak mallctl /* NULL in tests, and with sanitizers */
+
+/* Timer callback. When the node has become idle, returns the freed memory to the system, which jemalloc does only
+ * while it is called. A busy node keeps this memory, because getting the pages from the system again would be the
+ * slowest part of a request with a large value. */
 static void return_memory(struct env_timer *timer)
 {
     struct process *p = container_of(timer, struct process, idle_timer);
@@ -207,20 +207,11 @@ static void return_memory(struct env_timer *timer)
     world_stats(p->world, &s);
     bool busy = s.busy_ns - p->busy_ns > IDLE_CHECK_NS / 20; /* more than 5 % of the time */
     p->busy_ns = s.busy_ns;
-#if defined(__GLIBC__)
-    if (p->was_busy && !busy)
-        malloc_trim(0);
-#endif
+    _Static_assert(MALLCTL_ARENAS_ALL == 4096, "as in the name");
+    if (p->was_busy && !busy && mallctl != NULL)
+        (void)mallctl("arena.4096.purge", NULL, NULL, NULL, 0);
     p->was_busy = busy;
     env_timer_start(p->env, &p->idle_timer, IDLE_CHECK_NS);
-}
-
-static void limit_malloc_arenas(void)
-{
-#if defined(__GLIBC__)
-    enum { ARENAS = 4 }; /* only a few, because each arena keeps freed memory */
-    mallopt(M_ARENA_MAX, ARENAS);
-#endif
 }
 
 /* Raises the soft limit of open files to the hard limit, or to ENOUGH if that is less. Returns the new limit; 0: not
@@ -668,7 +659,6 @@ static bool gateway_directory_is_missing(const struct config *config)
 int node_main(const struct config *config, FILE *ready)
 {
     node_main_signals();
-    limit_malloc_arenas();
     int code = config_is_gateway(config) && gateway_directory_is_missing(config)
                    ? node_init_main(config, stderr)
                    : NODE_EXIT_CLEAN;
