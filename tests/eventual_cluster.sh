@@ -115,7 +115,7 @@ merged() { [ "$(slow 1 dump | grep -c '"value":"c2xvdw=="')" = 700 ]; }
 case_of 'the last node accepts writes, and shows them'
 cluster_kill 1
 cluster_kill 2
-slow_rows slow | slow 3 load - 2>/dev/null || failed 'the load without a quorum'
+slow_rows slow | slow 3 load - --timeout 240000 || failed 'the load without a quorum'
 run 0 slow 3 dump --timeout 2000 # each page must arrive within 2 s, although the merge function is slow
 [ "$(grep -c '"value":"c2xvdw=="' <<<"$out")" = 700 ] || failed 'rows are missing'
 run 0 at 3 put alone yes

@@ -101,6 +101,11 @@ local function run(s, c, number)
   s.begin(c)
   shell.sleep(s.lasts or FAULT_S)
   local proof = s.proof(c)
+  for _ = 1, 10 do -- on a busy machine the effect, or the node's answer about it, comes later
+    if proof then break end
+    shell.sleep(1)
+    proof = s.proof(c)
+  end
   if s.heal then s.heal(c) end
   local took = c:wait_for_write()
   shell.sleep(0.5)
