@@ -17,7 +17,7 @@ target_link_libraries(env_echo PRIVATE layer_uv PkgConfig::libuv Threads::Thread
 add_executable(loadgen loadgen.c latencies.c)
 get_target_property(face layer_client FACES)
 target_include_directories(loadgen PRIVATE ${face})
-target_link_libraries(loadgen PRIVATE layer_client)
+target_link_libraries(loadgen PRIVATE layer_client m)
 
 # Opens TLS connections at a fixed rate, for bench/tls.sh.
 add_executable(handshakes handshakes.c latencies.c)

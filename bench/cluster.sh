@@ -2,9 +2,9 @@
 # Compares clusters of Flotilla, etcd and Tarantool. Each has three nodes on this machine. The clusters run at the same
 # time, but only one has load. `bench/run.sh cluster` calls this script.
 #
-#   REPS=2 SECONDS_EACH=1 SUSTAINED=60 VALUES="128 1024" bench/cluster.sh
+#   REPS=1 SECONDS_EACH=10 SUSTAINED=60 VALUES="128 1024" LOADS="put:256 scan:16" bench/cluster.sh
 #
-# Measures put, get and scan (100 rows) on 100,000 keys of 16 bytes with values of VALUES bytes, for 1 to 256 callers
+# Measures LOADS, each an operation of loadgen and its callers, on 100,000 keys of 16 bytes with values of VALUES bytes,
 # on at most 4 connections. Then measures puts of new keys for SUSTAINED seconds (0 skips this). Flotilla and etcd
 # acknowledge a put when a majority has synced it, Tarantool when its master has. Progress is printed to stderr; the
 # results stay in build/release/bench-cluster.rows. The other systems are optional (make deps-bench).
@@ -14,10 +14,11 @@ set -uo pipefail
 need_program
 bin=$(dirname "$flotilla")
 [ -x "$bin/loadgen" ] || die "there is no $bin/loadgen: run make build-all first"
-reps=${REPS:-2}
-each=${SECONDS_EACH:-1}
+reps=${REPS:-1}
+each=${SECONDS_EACH:-10}
 sustained=${SUSTAINED:-60}
 read -ra values <<<"${VALUES:-128 1024}"
+read -ra loads <<<"${LOADS:-put:1 put:256 get:1 get:256 scan:16 ycsb-a:64 ycsb-b:64 ycsb-c:64 ycsb-e:64}"
 rows=$bin/../bench-cluster.rows
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 systems=(flotilla)
@@ -34,8 +35,8 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 flotilla_start() {
-    local i
-    cluster_run "$dir/flotilla" 3 "policy = { interval_ms = 0 },"
+    # The policies run, but split no region for its load: on one machine there is no other CPU to move it to.
+    cluster_run "$dir/flotilla" 3 "policy = { params = { split = { max_ops = 1e9 } } },"
     pids[flotilla]=$(IFS=,; echo "${cluster_pids[*]}")
 }
 
@@ -82,7 +83,7 @@ tarantool_start() {
     tarantool_port=$master
 }
 
-# load SYSTEM OP BYTES CALLERS SECONDS: prints the result of the system's load generator. OP is put, get, scan, new
+# load SYSTEM OP BYTES CALLERS SECONDS: prints the result of the system's load generator. OP is one of loadgen's, new
 # (puts, each with a new key) or fill (writes all keys once).
 load() {
     local connections=$(($4 < 4 ? $4 : 4)) op=(--op "$2")
@@ -136,10 +137,8 @@ for size in "${values[@]}"; do
         echo "bench: 100,000 keys with values of $size bytes are written to $system" >&2
         load "$system" fill "$size" 128 1 >/dev/null || die "$system could not be filled"
     done
-    for op in put get scan; do
-        for callers in 1 16 64 256; do
-            for ((rep = 0; rep < reps; rep++)); do measure $op $size $callers "$each"; done
-        done
+    for one in "${loads[@]}"; do
+        for ((rep = 0; rep < reps; rep++)); do measure "${one%:*}" "$size" "${one#*:}" "$each"; done
     done
 done >"$rows"
 [ "$sustained" -eq 0 ] || measure new 128 256 "$sustained" >>"$rows"

@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <getopt.h>
 #include <inttypes.h>
+#include <math.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,19 +46,21 @@ struct caller {
     struct flotilla *db;
     uint64_t start_ns; /* actual start, or with --rate the planned one */
     enum kind kind;
-    uint32_t key;
+    uint32_t key, rows; /* `rows`: of a scan */
     struct flotilla_scan *scan;
 };
 
 struct load {
     const char *endpoint;
     const char *certs; /* directory of certificates (flotilla --certs); NULL: not encrypted */
-    unsigned callers, connections, seconds, value_size, keys;
+    unsigned callers, connections, value_size, keys;
     uint32_t ns;             /* namespace id */
     unsigned percent[KINDS]; /* share of each kind, in percent */
-    double warm_seconds;
+    double seconds, warm_seconds;
+    double *weights;               /* zipf_weights(), if `ycsb` is set */
     double rate;                   /* operations per second; 0: closed loop */
     pid_t pids[PIDS_MAX];          /* servers whose CPU time is measured; a 0 ends the list */
+    bool ycsb;                     /* keys are zipfian, and scans have random lengths */
     bool brief, fill, once, fresh; /* options, see the usage text */
     struct flotilla *db[CONNECTIONS_MAX]; /* the connections */
     struct caller *all;                   /* the callers */
@@ -90,6 +93,32 @@ static uint64_t random_u64(struct load *l) /* xorshift64* */
     return l->random * 2685821657736338717u;
 }
 
+/* Returns the cumulative weights of `count` ranks in Zipf's distribution with the exponent 0.99. */
+static double *zipf_weights(unsigned count)
+{
+    double *weights = malloc(count * sizeof *weights), sum = 0;
+    for (unsigned i = 0; weights != NULL && i < count; i++)
+        weights[i] = sum += pow(i + 1, -0.99);
+    return weights;
+}
+
+/* Returns the number of a key below `count`. The multiplication scatters the popular ones. */
+static uint32_t random_key(struct load *l, uint32_t count)
+{
+    uint32_t random = (uint32_t)(random_u64(l) >> 32), low = 0, high = count - 1;
+    if (!l->ycsb)
+        return random % count;
+    double weight = random / 0x1p32 * l->weights[high];
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (l->weights[middle] < weight)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return (uint32_t)(low * UINT64_C(2654435761) % count);
+}
+
 static void key_text(char out[KEY_SIZE + 1], enum kind kind, uint32_t key)
 {
     snprintf(out, KEY_SIZE + 1, kind == CAS ? "version:%010u" : "k%015u", (unsigned)key);
@@ -109,7 +138,7 @@ static struct flotilla_bytes random_value(struct load *l)
 
 static void start_op(struct caller *c, uint64_t start_ns);
 
-/* Counts the rows that a scan has received, and closes it. Returns false if there are fewer than SCAN_ROWS. */
+/* Counts the rows that a scan has received, and closes it. Returns false if some are missing. */
 static bool finish_scan(struct caller *c)
 {
     struct flotilla_row row;
@@ -119,7 +148,7 @@ static bool finish_scan(struct caller *c)
         n++;
     flotilla_scan_close(c->scan);
     c->scan = NULL;
-    return n == SCAN_ROWS;
+    return n == c->rows;
 }
 
 /* Called when an operation has ended: counts it. In a closed loop the caller starts its next operation; in an open loop
@@ -150,7 +179,7 @@ static void op_done(void *user, const struct flotilla_result *r)
 
 static int submit_scan(struct caller *c, struct flotilla_bytes start, struct flotilla_error *e)
 {
-    struct flotilla_range range = { .start = start, .limit = SCAN_ROWS, .page = SCAN_ROWS };
+    struct flotilla_range range = { .start = start, .limit = c->rows, .page = c->rows };
     int rc = flotilla_scan(c->db, c->load->ns, &range, &c->scan, e);
     return rc != FLOTILLA_OK ? rc : flotilla_scan_submit(c->scan, op_done, c, e);
 }
@@ -185,8 +214,8 @@ static void start_op(struct caller *c, uint64_t start_ns)
     for (c->kind = PUT; roll >= l->percent[c->kind]; c->kind++)
         roll -= l->percent[c->kind];
     /* a scan begins early enough to find SCAN_ROWS rows */
-    c->key =
-        (uint32_t)((random_u64(l) >> 32) % (c->kind == SCAN ? l->keys - SCAN_ROWS + 1 : l->keys));
+    c->key = random_key(l, c->kind == SCAN ? l->keys - SCAN_ROWS + 1 : l->keys);
+    c->rows = l->ycsb ? 1 + (uint32_t)(random_u64(l) >> 32) % SCAN_ROWS : SCAN_ROWS;
     /* To avoid CAS conflicts, caller i uses only the keys with key % l->callers == i. */
     if (c->kind == CAS)
         c->key = c->key / l->callers * l->callers + (unsigned)(c - l->all);
@@ -270,7 +299,9 @@ static bool open_all(struct load *l)
     l->versions = calloc(l->keys + l->callers, sizeof *l->versions);
     size_t values_size = VALUES_SIZE + l->value_size;
     l->values = malloc(values_size);
-    if (l->all == NULL || l->free_callers == NULL || l->versions == NULL || l->values == NULL)
+    l->weights = zipf_weights(l->ycsb ? l->keys : 1);
+    if (l->weights == NULL || l->all == NULL || l->free_callers == NULL || l->versions == NULL ||
+        l->values == NULL)
         return false;
     for (size_t i = 0; i < values_size; i++)
         l->values[i] = (uint8_t)(random_u64(l) >> 56);
@@ -450,7 +481,7 @@ static int run(struct load *l)
     l->measuring = true;
     uint64_t measure_start = now_ns();
     double server_cpu = servers_cpu_seconds(l), own_cpu = own_cpu_seconds();
-    run_until(l, measure_start + (uint64_t)l->seconds * 1000000000u);
+    run_until(l, measure_start + (uint64_t)(l->seconds * 1e9));
     double seconds = (double)(now_ns() - measure_start) / 1e9;
     server_cpu = servers_cpu_seconds(l) - server_cpu;
     own_cpu = own_cpu_seconds() - own_cpu;
@@ -470,6 +501,7 @@ static int run(struct load *l)
     free(l->free_callers);
     free(l->versions);
     free(l->values);
+    free(l->weights);
     return l->errors > 0 || lost;
 }
 
@@ -483,12 +515,14 @@ static void parse_pids(struct load *l, const char *text)
 }
 
 static const char usage[] =
-    "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|mix] [--callers N] [--connections N]\n"
+    "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|mix|ycsb-X] [--callers N] [--connections N]\n"
     "               [--seconds N] [--warm SECONDS] [--rate PER_SECOND] [--value BYTES] [--keys N]\n"
     "               [--pid SERVER,...] [--no-fill] [--brief] [--once] [--fresh] [--namespace ID] [--certs DIR]\n"
     "mix is 50 % get, 40 % put, 10 % cas; a scan reads 100 rows. --rate: open loop. --once: exactly-once writes, so that\n"
     "the library can retry them. --fresh: every put has a new key (on a new cluster). --brief prints: operations per second, p50 ms,\n"
-    "p99 ms, p99.9 ms, server CPU us per operation.\n";
+    "p99 ms, p99.9 ms, server CPU us per operation.\n"
+    "ycsb-a, -b and -c are 50, 95 and 100 % gets, else puts; ycsb-e is 95 % scans of 1 to 100 rows, else puts of new keys.\n"
+    "Their keys are zipfian.\n";
 
 /* Sets the share of each kind of operation. Returns false if `op` is unknown. */
 static bool set_op(struct load *l, const char *op)
@@ -496,11 +530,13 @@ static bool set_op(struct load *l, const char *op)
     static const struct {
         const char *name;
         unsigned percent[KINDS]; /* put, get, cas, scan */
-    } ops[] = { { "put", { 100 } },
-                { "get", { 0, 100 } },
-                { "cas", { 0, 0, 100 } },
-                { "scan", { 0, 0, 0, 100 } },
-                { "mix", { 40, 50, 10 } } };
+    } ops[] = { { "put", { 100 } },           { "get", { 0, 100 } },
+                { "cas", { 0, 0, 100 } },     { "scan", { 0, 0, 0, 100 } },
+                { "mix", { 40, 50, 10 } },    { "ycsb-a", { 50, 50 } },
+                { "ycsb-b", { 5, 95 } },      { "ycsb-c", { 0, 100 } },
+                { "ycsb-e", { 5, 0, 0, 95 } } };
+    l->ycsb = strncmp(op, "ycsb", 4) == 0;
+    l->fresh = l->fresh || strcmp(op, "ycsb-e") == 0;
     for (size_t i = 0; i < sizeof ops / sizeof *ops; i++)
         if (strcmp(op, ops[i].name) == 0) {
             memcpy(l->percent, ops[i].percent, sizeof l->percent);
@@ -559,7 +595,7 @@ int main(int argc, char **argv)
             l.connections = number;
             break;
         case 's':
-            l.seconds = number;
+            l.seconds = strtod(optarg, NULL);
             break;
         case 'w':
             l.warm_seconds = strtod(optarg, NULL);
@@ -599,7 +635,7 @@ int main(int argc, char **argv)
         }
     }
     if (!ok || optind != argc || l.callers == 0 || l.connections == 0 ||
-        l.connections > CONNECTIONS_MAX || l.seconds == 0 || l.keys < l.callers ||
+        l.connections > CONNECTIONS_MAX || !(l.seconds > 0) || l.keys < l.callers ||
         l.keys < SCAN_ROWS || l.value_size > 1 << 20) {
         fputs(usage, stderr);
         return 2;

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures Flotilla and comparable systems alternately. Prints tables; docs/benchmarks.md explains them.
 #
-#   bench/run.sh [storage|rows|node|assertions|cluster|regions|script|load|raft|route|pd]...      default: all
+#   bench/run.sh [storage|rows|node|assertions|cluster|scale|regions|script|load|raft|route|pd]...      default: all
 #
 # REPS (3): repetitions. SECONDS_EACH (3): duration of each measurement. REGIONS (10000): regions in the part "regions".
 #
@@ -14,7 +14,7 @@ bin=$(dirname "$flotilla")
 reps=${REPS:-3}
 each=${SECONDS_EACH:-3}
 parts=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster regions script load raft route pd)
+[ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster scale regions script load raft route pd)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 redis_pid='' redis_port=''
 clean_up() {
@@ -213,6 +213,10 @@ for part in "${parts[@]}"; do
         printf '\n== clusters of three nodes: Flotilla, etcd and Tarantool\n'
         bench/cluster.sh || die "bench-cluster failed"
         ;;
+    scale)
+        printf '\n== many regions, much data and tail latency, beside the last release\n'
+        bench/scale.sh || [ $? = 77 ] || die "bench/scale.sh failed"
+        ;;
     regions)
         printf '\n== a cluster with many regions: splits, idle, restart\n'
         regions_part
@@ -244,6 +248,6 @@ for part in "${parts[@]}"; do
         printf '\n== placement driver of 100,000 regions on 100 stores, and passes with 100 rules, in memory; CPU time\n'
         "$bin/pd_bench" 100000 100 || die "pd_bench failed"
         ;;
-    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, regions, script, load, raft, route, pd)" ;;
+    *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, scale, regions, script, load, raft, route, pd)" ;;
     esac
 done

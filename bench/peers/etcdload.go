@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"io/ioutil"
+	"math"
 	"math/rand"
 	"os"
 	"sort"
@@ -23,7 +24,7 @@ import (
 
 var (
 	endpoints   = flag.String("endpoints", "", "comma separated; only the leader's is used")
-	op          = flag.String("op", "put", "put, new (puts of new keys), get, scan (100 rows; both linearizable) or fill")
+	op          = flag.String("op", "put", "put, new (puts of new keys), get, scan (100 rows; both linearizable), ycsb-a, -b, -c, -e or fill")
 	callers     = flag.Int("callers", 64, "requests in flight")
 	connections = flag.Int("connections", 4, "gRPC connections")
 	seconds     = flag.Float64("seconds", 3, "measured seconds, after half a second of warm-up")
@@ -68,12 +69,34 @@ func value(r *rand.Rand) string {
 	return string(pool[from : from+*size])
 }
 
+// The mixes of loadgen: `percent` of the operations are `write`, the others `read`.
+var ycsb = map[string]struct {
+	percent     int
+	write, read string
+}{"ycsb-a": {50, "put", "get"}, "ycsb-b": {5, "put", "get"}, "ycsb-c": {0, "put", "get"}, "ycsb-e": {5, "new", "scan"}}
+
+var weights []float64 // like zipf_weights() of loadgen; nil: all keys are equally likely
+
+func randomKey(r *rand.Rand, count int) int {
+	if weights == nil {
+		return r.Intn(count)
+	}
+	return sort.SearchFloat64s(weights, r.Float64()*weights[count-1]) * 2654435761 % count
+}
+
 // runOne runs one operation of a caller. It returns true if there is nothing left to fill.
 func runOne(c *clientv3.Client, r *rand.Rand, next *int64) (done bool) {
 	ctx := context.Background()
 	var err error
 	var got *clientv3.GetResponse
-	switch *op {
+	kind, length := *op, rows
+	if mix, ok := ycsb[kind]; ok {
+		kind, length = mix.read, 1+r.Intn(rows)
+		if r.Intn(100) < mix.percent {
+			kind = mix.write
+		}
+	}
+	switch kind {
 	case "fill":
 		i := int(atomic.AddInt64(next, 1))
 		if i >= *keys {
@@ -83,16 +106,16 @@ func runOne(c *clientv3.Client, r *rand.Rand, next *int64) (done bool) {
 	case "new":
 		_, err = c.Put(ctx, freshKey(uint64(atomic.AddInt64(next, 1))+1), value(r))
 	case "put":
-		_, err = c.Put(ctx, key(r.Intn(*keys)), value(r))
+		_, err = c.Put(ctx, key(randomKey(r, *keys)), value(r))
 	case "get":
-		got, err = c.Get(ctx, key(r.Intn(*keys)))
+		got, err = c.Get(ctx, key(randomKey(r, *keys)))
 		if err == nil && len(got.Kvs) != 1 {
 			err = fmt.Errorf("the key has no value")
 		}
 	case "scan": // with an end key: this version of etcd reads everything up to the end, whatever the limit
-		i := r.Intn(*keys - rows + 1)
-		got, err = c.Get(ctx, key(i), clientv3.WithRange(key(i+rows)), clientv3.WithLimit(rows))
-		if err == nil && len(got.Kvs) != rows {
+		i := randomKey(r, *keys-rows+1)
+		got, err = c.Get(ctx, key(i), clientv3.WithRange(key(i+length)), clientv3.WithLimit(int64(length)))
+		if err == nil && len(got.Kvs) != length {
 			err = fmt.Errorf("rows are missing")
 		}
 	default:
@@ -129,6 +152,12 @@ func main() {
 	}
 	pool = make([]byte, 1<<20+*size)
 	rand.Read(pool)
+	if _, ok := ycsb[*op]; ok {
+		for i, sum := 1, 0.0; i <= *keys; i++ {
+			sum += math.Pow(float64(i), -0.99)
+			weights = append(weights, sum)
+		}
+	}
 	var next int64 = -1
 	var stop, measuring int32
 	took := make([][]float64, *callers)

@@ -34,7 +34,7 @@ function compare(text, what, column, peer, least, most,    ours, theirs, ratio) 
     for (i = 5; i <= 10; i++) run[key, runs[key], i - 4] = $i
 }
 END {
-    printf "\n%-4s %5s %7s  %-9s %9s %8s %8s %8s %9s %8s\n", "op", "bytes", "callers", "system", "ops/s", "p50 ms", "p99 ms",
+    printf "\n%-6s %5s %7s  %-9s %9s %8s %8s %8s %9s %8s\n", "op", "bytes", "callers", "system", "ops/s", "p50 ms", "p99 ms",
         "p99.9 ms", "cpu s/1k", "peak MiB"
     for (i = 1; i <= count; i++) {
         split(order[i], w, " ")
@@ -42,19 +42,20 @@ END {
             key = systems[s] " " order[i]
             if (!(key in runs)) continue
             m = median_run(key)
-            printf "%-4s %5s %7s  %-9s %9d %8.2f %8.2f %8.2f %9.4f %8d\n", w[1], w[2], w[3], systems[s], run[key, m, 1],
+            printf "%-6s %5s %7s  %-9s %9d %8.2f %8.2f %8.2f %9.4f %8d\n", w[1], w[2], w[3], systems[s], run[key, m, 1],
                 run[key, m, 2], run[key, m, 3], run[key, m, 4], run[key, m, 5] / 1000, run[key, m, 6]
         }
     }
     print ""
     for (i = 1; i <= 2; i++) {
         size = i == 1 ? "128" : "1024"
-        compare("puts per second of 256 callers, " size " bytes, over etcd's", "put " size " 256", 1, "etcd", 4)
+        compare("puts per second of 256 callers, " size " bytes, over etcd's", "put " size " 256", 1, "etcd", i == 1 ? 10 : 4)
         compare("... over Tarantool's", "put " size " 256", 1, "tarantool", 0.5)
         compare("gets per second of 256 callers, " size " bytes, over etcd's", "get " size " 256", 1, "etcd", 6)
-        compare("p50 of puts of one caller, " size " bytes, over etcd's", "put " size " 1", 2, "etcd", 0, 1)
+        compare("p50 of puts of one caller, " size " bytes, over etcd's", "put " size " 1", 2, "etcd", 0, i == 1 ? 0.35 : 1)
         compare("CPU of a put, 256 callers, " size " bytes, over etcd's", "put " size " 256", 5, "etcd", 0, 1 / 3)
     }
+    compare("scans per second of 16 callers, 128 bytes, over Tarantool's", "scan 128 16", 1, "tarantool", 1)
     compare("puts per second of new keys, over etcd's", "new 128 256", 1, "etcd", 4)
     compare("... over Tarantool's", "new 128 256", 1, "tarantool", 0.5)
 }

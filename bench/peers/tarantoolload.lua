@@ -1,5 +1,5 @@
 -- tarantoolload PORT OP CALLERS CONNECTIONS SECONDS VALUE_BYTES PID,...: closed-loop load on the Tarantool master, for
--- `bench/run.sh cluster`. OP: put, new (puts of new keys), get, scan (100 rows) or fill (writes every key once, and
+-- `bench/run.sh cluster`. OP: put, new (puts of new keys), get, scan (100 rows), ycsb-a, -b, -c, -e or fill (writes every key once, and
 -- prints nothing). Prints the same as `loadgen --brief`: operations per second, p50 ms, p99 ms, p99.9 ms, CPU
 -- microseconds of all servers per operation.
 local port, op, pids = arg[1], arg[2], arg[7] or ''
@@ -38,20 +38,41 @@ local function value()
   return pool:sub(from, from + size - 1)
 end
 
+-- The mixes of loadgen: the share of writes, the write, and the read.
+local mix = ({
+  ['ycsb-a'] = { 0.5, 'put', 'get' }, ['ycsb-b'] = { 0.05, 'put', 'get' }, ['ycsb-c'] = { 0, 'put', 'get' },
+  ['ycsb-e'] = { 0.05, 'new', 'scan' },
+})[op]
+
+-- Like random_key() of loadgen.
+local weights = { [0] = 1 }
+for i = 1, keys - 1 do weights[i] = weights[i - 1] + (i + 1) ^ -0.99 end
+local function random_key(count)
+  if not mix then return key(math.random(0, count - 1)) end
+  local weight, low, high = math.random() * weights[count - 1], 0, count - 1
+  while low < high do
+    local middle = math.floor((low + high) / 2)
+    if weights[middle] < weight then low = middle + 1 else high = middle end
+  end
+  return key(low * 2654435761 % count)
+end
+
 local filled = 0 -- number of keys that `fill` has written
 local ops = {
-  put = function(space) space:replace { key(math.random(0, keys - 1)), value() } end,
+  put = function(space) space:replace { random_key(keys), value() } end,
   new = function(space) space:replace { fresh_key(), value() } end,
-  get = function(space) assert(space:get(key(math.random(0, keys - 1))), 'the key has no value') end,
+  get = function(space) assert(space:get(random_key(keys)), 'the key has no value') end,
   scan = function(space)
-    local found = space:select({ key(math.random(0, keys - rows)) }, { iterator = 'GE', limit = rows })
-    assert(#found == rows, 'rows are missing')
+    local length = mix and math.random(rows) or rows
+    local found = space:select({ random_key(keys - rows + 1) }, { iterator = 'GE', limit = length })
+    assert(#found == length, 'rows are missing')
   end,
   fill = function(space)
     filled = filled + 1
     space:replace { key(filled - 1), value() }
   end,
 }
+if mix then ops[op] = function(space) ops[mix[math.random() < mix[1] and 2 or 3]](space) end end
 
 -- Histogram of latencies: bucket i counts those from 2^(i/64) to 2^((i+1)/64) microseconds.
 local buckets, count, measuring, stopping = {}, 0, false, false
