@@ -61,4 +61,18 @@ says '"replicas":3'
 run 0 "$f" policy resume
 run 0 "$f" kv get n
 is kept
+
+case_of 'the dry runs of flags and of a release are previews'
+run 0 "$f" region show 1
+leader=$(awk '$1 == "leader" { print $2 }' <<<"$out")
+run 0 "$f" store set "$leader" leaders=false --dry-run -o json
+says '"transfers": 1'
+run 0 "$f" store unset "$leader" weight --dry-run
+says 'Nothing would move'
+run 0 "$f" region release 1 --dry-run
+says 'Nothing would move'
+run 0 "$f" region show 1 -o json
+says "\"leader\": $leader,"
+run 1 "$f" region release 99 --dry-run
+errs 'there is no region 99'
 finish

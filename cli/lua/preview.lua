@@ -13,6 +13,7 @@ local preview = { text = require 'forecast_text' }
 ---@field drain? string[]
 ---@field add? string[]
 ---@field from? string
+---@field request? { name: string, arguments: table } as if an administrator had sent it
 
 ---@type kv.ReplayCall
 local function call(name, arguments, moves)
@@ -69,6 +70,7 @@ end
 function preview.run(candidate)
   local capture = candidate.from and cli.primitive('read_capture', { file = candidate.from }) or replay.capture(cli.call, cli.sleep)
   cli.primitive('open_replay', { capture = capture, files = candidate.files, params = candidate.params })
+  if candidate.request then call(candidate.request.name, candidate.request.arguments) end
   return forecast.run(call, what_if_of(candidate))
 end
 

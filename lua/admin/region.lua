@@ -1,6 +1,6 @@
 -- Verbs about regions and their routes.
 
-local align = require 'lib.align'
+local align = require 'lib.lazy' 'lib.align'
 local dry_run = require 'lib.dry_run'
 local readable_key = require 'lib.readable_key'
 local region_pages = require 'lib.region_pages'
@@ -162,7 +162,7 @@ return {
   },
   {
     name = 'region.merge', doc = 'Merges a region with the one after it.', example = 'region.merge id=7',
-    args = { region, wait, dry_run.argument }, run = dry_run.either('region.merge', align.check),
+    args = { region, wait, dry_run.argument }, run = dry_run.either(align.merge_aligned, align.check),
     command = {
       summary = 'merge a region with its right neighbour', run = align.command,
       detail = [[
@@ -173,9 +173,9 @@ that. After Ctrl-C, the same command continues.
     },
   },
   {
-    name = 'region.merge_step', request = 'region.merge', example = 'region.merge_step id=7 right=12', command = false,
+    name = 'region.merge_step', request = 'region.merge', example = 'region.merge_step id=7', command = false,
     doc = 'Aligns two regions by one step, or merges them. Call it until the result has `merged`.', run = align.step,
-    args = { region, { name = 'right', type = 'u64', doc = 'its neighbour, from the previous result' }, wait },
+    args = { region, { name = 'boundary', type = 'string', doc = 'from the previous result, so that only one neighbour is merged' }, wait },
   },
   {
     name = 'region.cancel', doc = 'Cancels a replica move in progress.', example = 'region.cancel id=7',
@@ -195,7 +195,11 @@ that. After Ctrl-C, the same command continues.
   },
   {
     name = 'region.release', doc = 'Lets the policies move a region again that was placed by hand.', example = 'region.release id=7',
-    args = { region }, command = { summary = 'let the policies move a region again that was placed by hand' },
+    args = { region },
+    command = {
+      summary = 'let the policies move a region again that was placed by hand', options = { dry_run.option },
+      run = function(cli, given) return dry_run.run_or_preview(cli, 'region.release', { id = given.id }, given.dry_run) end,
+    },
   },
   {
     name = 'region.check', doc = 'Checks that each key is in exactly one region, and that each region has its replicas.',

@@ -1,6 +1,6 @@
 -- Verbs about the stores of the cluster.
 
-local drain = require 'lib.drain'
+local drain = require 'lib.lazy' 'lib.drain'
 local dry_run = require 'lib.dry_run'
 
 local store = { name = 'id', type = 'u64', required = true, doc = 'the store' }
@@ -125,7 +125,7 @@ Without a PD leader the command fails, but still shows which stores the node is 
     args = { store, { name = 'flags', type = 'table', required = true, doc = 'values by name; an empty text unsets a flag' } },
     command = {
       {
-        arguments = 'ID NAME=VALUE...', options = {}, summary = 'set flags of a store, which placement obeys',
+        arguments = 'ID NAME=VALUE...', options = { dry_run.option }, summary = 'set flags of a store, which placement obeys',
         detail = [[
 leaders=false   the store leads no region that another store can lead
 weight=2        it gets twice the replicas and leaders of a store with the default, 1
@@ -133,15 +133,17 @@ maintenance=2h  for that time it gets no leaders and no new replicas, and may be
 Any other name is a flag of your own, which rules see as store.flags.NAME. Flags last until they are unset.
 ]],
         examples = { 'flotilla store set 3 maintenance=2h', 'flotilla store set 4 weight=2 tier=ssd' },
-        run = function(cli, arguments, rest) return cli.run('store.set', { id = arguments.id, flags = cli.named(rest) }) end,
+        run = function(cli, arguments, rest)
+          return dry_run.run_or_preview(cli, 'store.set', { id = arguments.id, flags = cli.named(rest) }, arguments.dry_run)
+        end,
       },
       {
-        name = 'store unset', arguments = 'ID NAME...', options = {}, summary = 'remove flags of a store',
+        name = 'store unset', arguments = 'ID NAME...', options = { dry_run.option }, summary = 'remove flags of a store',
         examples = { 'flotilla store unset 3 maintenance' },
         run = function(cli, arguments, rest)
           local flags = {}
           for _, name in ipairs(rest) do flags[name] = '' end
-          return cli.run('store.set', { id = arguments.id, flags = flags })
+          return dry_run.run_or_preview(cli, 'store.set', { id = arguments.id, flags = flags }, arguments.dry_run)
         end,
       },
     },

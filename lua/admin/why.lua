@@ -1,83 +1,4 @@
--- The verb region.why: joins what the checks (runtime/pd/why.h), the policy (lib/why.lua) and the decisions say.
-
-local decision_rows = require 'lib.decisions'
-local readable_key = require 'lib.readable_key'
-
-local ORDER = { 'leader', 'voter', 'learner', 'none' }
-local STEPS = { add = true, swap = true, remove = true }
-
----@param host kv.Host
----@param id kv.U64
----@return table  the result of the request region.why
-local function ask_facts(host, id)
-  local ok, facts = pcall(host.call, 'region.why', { id = id })
-  if ok then return facts end
-  local is_old = tostring(facts):find 'UNIMPLEMENTED'
-  error(is_old and 'UPGRADE_REQUIRED: the PD leader runs an earlier version, which gives no reasons: upgrade all stores' or facts, 0)
-end
-
----@param facts table
----@param host kv.Host
----@return string[]
-local function list_notes(facts, host)
-  local notes, seen, policy = {}, {}, facts.policy or { notes = {} }
-  local function add(text, prefix)
-    if text and not seen[text] then notes[#notes + 1], seen[text] = (prefix or '') .. text, true end
-  end
-  local pause = host.call 'policy.paused'
-  add(pause.paused and ('the policies are paused until %s, %s, by %s%s; `flotilla policy resume` ends that'):format(pause.ends,
-    pause.repairs_paused and 'repairs too' or 'except repairs', pause.by, pause.reason ~= '' and (' (%s)'):format(pause.reason) or ''))
-  add(facts.plan_error, 'the policy fails, so only urgent repairs are made: ')
-  add(facts.policy_error, 'the policy could not give its reasons: ')
-  add(facts.held, 'newer rules are not in force: ')
-  for _, text in ipairs(facts.notes) do add(text) end
-  for _, text in ipairs(policy.notes) do add(text) end
-  if policy.has_reasons == false and not facts.plan_error then
-    add 'the policy gives no reasons: it has no function why(), and does not use lib/round.lua (docs/why.md)'
-    for line in ((host.call 'plan.last' or {}).notes or ''):gmatch '[^\n]+' do
-      local about = line:match '^region (%d+)'
-      if not about or about == tostring(facts.region.id) then add(line, 'its last plan noted: ') end
-    end
-  end
-  return notes
-end
-
---- Returns the stores with their obstacles and reasons: the leader, the other replicas, then the rest.
----@param facts table
----@param host kv.Host
----@return table[]
-local function list_stores(facts, host)
-  local region, known, by_id, rows = facts.region, host.call 'store.list', {}, {}
-  for _, store in ipairs(known) do
-    by_id[store.id] = { id = store.id, state = store.state, labels = store.labels, obstacles = {}, reasons = {} }
-  end
-  for i, change in ipairs(facts.changes) do
-    local row, said = by_id[change.to] or {}, facts.policy and facts.policy.changes[i] or {}
-    row.role, row.as_learner = row.state ~= 'removed' and 'none' or nil, change.learner and {} or nil
-    local part = row.as_learner or row
-    part.kind, part.from, part.obstacles, part.reasons = change.kind, said.from or change.sources[1], change.obstacles, said.reasons or {}
-  end
-  for _, peer in ipairs(region.peers) do
-    if by_id[peer.store] then by_id[peer.store].role = peer.store == region.leader and 'leader' or peer.role end
-  end
-  for _, role in ipairs(ORDER) do
-    for _, store in ipairs(known) do rows[#rows + 1] = by_id[store.id].role == role and by_id[store.id] or nil end
-  end
-  return rows
-end
-
----@param host kv.Host
----@param id kv.U64
----@param limit integer
----@return table[]  the newest first, without the steps of a move that have succeeded
-local function list_decisions(host, id, limit)
-  local rows = {}
-  for _, row in ipairs(decision_rows(host.call('policy.decisions', { region = id, limit = 200 }))) do
-    local is_routine = STEPS[row.kind] and row.result:find '^done'
-    rows[#rows + 1] = row.region == id and not is_routine and #rows < limit and row or nil
-  end
-  return rows
-end
+-- The verb that explains the placement of a region.
 
 ---@type kv.Verb
 return {
@@ -88,15 +9,7 @@ return {
     { name = 'decisions', type = 'integer', default = 5, min = 0, max = 100, doc = 'how many of its last decisions' },
     { name = 'text', type = 'boolean', default = false, doc = 'return a text for people instead of a table' },
   },
-  run = function(arguments, host)
-    local facts = ask_facts(host, arguments.id)
-    local region = facts.region
-    region.start_key, region.end_key = readable_key(region.start_key), readable_key(region.end_key)
-    for i, says in ipairs(facts.policy and facts.policy.says or {}) do facts.rules[i].says = says ~= '' and says or nil end
-    local why = { region = region, rules = facts.rules, notes = list_notes(facts, host), stores = list_stores(facts, host),
-      decisions = list_decisions(host, region.id, arguments.decisions) }
-    return arguments.text and require 'lib.why_text'(why) or why
-  end,
+  run = function(arguments, host) return require 'lib.why_report'(arguments, host) end,
   command = {
     summary = 'explain why a region is where it is',
     detail = 'Shows its rules, its last decisions, and for each store why it has no replica\nor does not lead. Changes nothing.\n'

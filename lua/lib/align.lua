@@ -110,18 +110,16 @@ local function plan(host, left, right)
   return steps
 end
 
---- Returns a region and its right neighbour.
 ---@param host kv.Host
----@param id any
----@return table, table
-local function find_pair(host, id)
-  local left = host.call('region.show', { id = id })
+---@param left table
+---@return table right
+local function find_neighbour(host, left)
   if not left.end_key then
-    error(('FAILED_PRECONDITION: region %s has no right neighbour: name the region before it'):format(tostring(id)), 0)
+    error(('FAILED_PRECONDITION: region %s has no right neighbour: name the region before it'):format(tostring(left.id)), 0)
   end
   local right = host.call('region.list', { after = left.start_key, limit = 1 })[1]
   if not right or right.start_key ~= left.end_key then error('UNAVAILABLE: its right neighbour is not known yet', 0) end
-  return left, right
+  return right
 end
 
 --- The dry run of region.merge.
@@ -130,20 +128,31 @@ end
 ---@return table
 function align.check(arguments, host)
   local result = { region = arguments.id, would = {}, copy_bytes = 0 }
-  for i, step in ipairs(plan(host, find_pair(host, arguments.id))) do
+  local left = host.call('region.show', { id = arguments.id })
+  for i, step in ipairs(plan(host, left, find_neighbour(host, left))) do
     result.would[i], result.copy_bytes = { step = i, what = dry_run.describe(step) }, result.copy_bytes + (step.bytes or 0)
   end
   return result
 end
 
---- Returns true if the neighbour has become a part of the region.
----@param host kv.Host
+--- Runs the verb region.merge, which cannot wait for replicas to move. If that would help, the error says so.
 ---@param arguments table
----@return boolean
-local function has_merged(host, arguments)
-  local exists, why = pcall(host.call, 'region.show', { id = arguments.right })
-  if not exists and code_of(why) ~= 'REGION_NOT_FOUND' then error(why, 0) end
-  return not exists
+---@param host kv.Host
+---@return table
+function align.merge_aligned(arguments, host)
+  local ok, result = pcall(host.call, 'region.merge', arguments)
+  if ok then return result end
+  if code_of(result) == 'FAILED_PRECONDITION' and pcall(align.check, arguments, host) then
+    result = ('%s; `flotilla region merge %s` aligns and merges them'):format(result, tostring(arguments.id))
+  end
+  error(result, 0)
+end
+
+--- Returns where a region ends, as a text that sorts like the keys, and is safe in JSON and on a command line.
+---@param region table
+---@return string
+local function boundary_of(region)
+  return region.end_key and 'at-' .. region.end_key:gsub('.', function(c) return ('%02x'):format(c:byte()) end) or 'end'
 end
 
 --- Begins the next step, unless one is under way. Fills `state`, as align.step() describes it.
@@ -151,15 +160,14 @@ end
 ---@param arguments table
 ---@param state table
 local function advance(host, arguments, state)
-  if arguments.right and has_merged(host, arguments) then
+  local left = host.call('region.show', { id = arguments.id })
+  state.boundary = state.boundary or boundary_of(left)
+  if boundary_of(left) < state.boundary then error('FAILED_PRECONDITION: the region was split meanwhile: see region list', 0) end
+  if boundary_of(left) > state.boundary then
     state.merged = { region = arguments.id, accepted = true, outcome = 'done' }
     return
   end
-  local left, right = find_pair(host, arguments.id)
-  state.right = state.right or right.id
-  if tostring(right.id) ~= tostring(state.right) then
-    error(('FAILED_PRECONDITION: the region was split meanwhile: its neighbour is now region %s'):format(tostring(right.id)), 0)
-  end
+  local right = find_neighbour(host, left)
   for _, r in ipairs { left, right } do
     state.moving = (r.from or r.to) and dry_run.describe { kind = 'move', id = r.id, from = r.from, to = r.to }
     if state.moving then return end
@@ -180,12 +188,12 @@ local function advance(host, arguments, state)
   state.began = dry_run.describe(step)
 end
 
---- Runs region.merge_step. The result has `right`, for the next call, and one of the other fields.
+--- Runs region.merge_step. The result has `boundary`, for the next call, and one of the other fields.
 ---@param arguments table
 ---@param host kv.Host
----@return { right: any, began: string?, moving: string?, obstacle: string?, merged: table? }
+---@return { boundary: string?, began: string?, moving: string?, obstacle: string?, merged: table? }
 function align.step(arguments, host)
-  local state = { right = arguments.right }
+  local state = { boundary = arguments.boundary }
   local ok, why = pcall(advance, host, arguments, state)
   if not ok and not PASSING[code_of(why)] then error(why, 0) end
   state.obstacle = not ok and tostring(why):match '%u[%u_]+: (.*)' or nil
@@ -200,7 +208,7 @@ local function finish(cli, arguments)
   while true do
     local state = cli.call('region.merge_step', arguments)
     if state.merged then return cli.show_answer('region.merge', cli.record('region accepted outcome', state.merged)) end
-    arguments.right, waited_ms = state.right, state.obstacle and waited_ms + POLL_MS or 0
+    arguments.boundary, waited_ms = state.boundary, state.obstacle and waited_ms + POLL_MS or 0
     if waited_ms > PATIENCE_MS then cli.fail(cli.NO, 'no progress for a minute: %s', state.obstacle) end
     if state.began then
       cli.note(('to align the regions: %s\n'):format(state.began))
@@ -223,7 +231,9 @@ function align.command(cli, arguments)
   if arguments.dry_run or not cli.ask('help', { verb = 'region.merge_step' }) then return cli.run('region.merge', arguments) end
   cli.catch_interrupts()
   local code = cli.attempt(finish, cli, arguments)
-  if code == cli.INTERRUPTED then cli.warn 'interrupted: a step under way goes on. The same command continues the merge' end
+  if code == cli.INTERRUPTED then
+    cli.warn 'interrupted: a step under way goes on. If `region list` still shows both regions, the same command continues'
+  end
   return code
 end
 

@@ -49,4 +49,17 @@ function dry_run.proposal(kind)
   end
 end
 
+--- Runs a command after which the policies decide what moves. Its dry run is a preview.
+---@param cli kv.Cli
+---@param verb string  also the name of its request
+---@param arguments table  with `id`
+---@param is_dry_run boolean?
+---@return integer exit_code
+function dry_run.run_or_preview(cli, verb, arguments, is_dry_run)
+  if not is_dry_run then return cli.run(verb, arguments) end
+  local preview = require 'preview'
+  arguments.id = cli.number('ID', arguments.id)
+  return preview.show(preview.run { request = { name = verb, arguments = arguments } })
+end
+
 return dry_run

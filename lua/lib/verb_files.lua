@@ -112,7 +112,7 @@ end
 local function verb_modules()
   if not modules then
     return { 'admin.audit', 'admin.cert', 'admin.namespace', 'admin.node', 'admin.policy', 'admin.recover', 'admin.region', 'admin.store',
-      'admin.pause', 'admin.user' }
+      'admin.user' }
   end
   local names = modules 'admin'
   for _, name in ipairs(modules 'verbs') do names[#names + 1] = name end

@@ -28,7 +28,13 @@ describe('six stores in three zones', function()
   end
 
   local function merge()
-    c:wait(function() return c:admin('region.merge_step', { id = left, right = right }).merged end, 120)
+    local state = {}
+    local function step()
+      state = c:admin('region.merge_step', { id = left, boundary = state.boundary })
+      return state.merged
+    end
+    c:wait(step, 120)
+    assert.truthy(step()) -- as after a lost answer
     assert.same({ 2, 'kept' }, { #c:regions(), c:get 'n' })
   end
 
@@ -68,6 +74,7 @@ describe('six stores in three zones', function()
     separate()
     local moves = c:moves()
     assert.matches('^move region', c:admin('region.merge', { id = left, dry_run = true }).would[3].what)
+    assert.error_matches(function() c:admin('region.merge', { id = left }) end, '`flotilla region merge %d+` aligns')
     merge()
     assert.equal(moves + 3, c:moves())
     c:assert_rules_hold()
@@ -85,6 +92,17 @@ describe('six stores in three zones', function()
     assert.error_matches(function() c:admin('region.merge_step', { id = right }) end, 'the scope of a rule')
     assert.error_matches(function() c:ask('region.merge', { id = 1, right = right }) end, 'another neighbour')
     assert.equal(moves, c:moves())
+  end)
+
+  it('report no merge if another region has taken the neighbour', function()
+    start()
+    c:admin('policy.pause')
+    separate()
+    local boundary = c:admin('region.merge_step', { id = left }).boundary
+    calm()
+    local between = c:split('i').id
+    c:wait(function() return c:admin('region.merge_step', { id = between }).merged end, 120)
+    assert.error_matches(function() c:admin('region.merge_step', { id = left, boundary = boundary }) end, 'split meanwhile')
   end)
 
   it('drain a zone', function()
