@@ -23,6 +23,16 @@ describe('revisions', function()
     assert.same({ 'a.map: not set -> {"x":["y"]}\n', 'a.on: false -> not set\n' }, { found[1].text, found[2].text, found[3] })
   end)
 
+  it('say what was set, also if the one before is no longer kept', function()
+    local function change(r)
+      r.at_ms, r.who, r.action = 0, '', 'set'
+      return revisions.rows({ r })[1].change
+    end
+    assert.equal('a.on = false', change { sets = 'a.on', value = false })
+    assert.equal('a.long = ...', change { sets = 'a.long' })
+    assert.equal('unset a.on', change { unsets = 'a.on' })
+  end)
+
   it('have their dates in UTC', function()
     for seconds = 1.7e9, 4.2e9, 86400 * 17 + 3661 do
       local row = revisions.rows({ { at_ms = seconds * 1000, who = '', action = 'push' } })[1]

@@ -22,13 +22,14 @@ end
 
 --- Waits until all running nodes have a revision.
 ---@param number integer
----@return { loaded: any[], behind: any[], down: any[] }  ids of nodes
+---@return { loaded: any[], behind: any[], down: any[], too_old: any[] }  ids of nodes
 local function wait_for_nodes(number)
   local nodes
   for _ = 1, POLLS do
-    nodes = { loaded = {}, behind = {}, down = {} }
+    nodes = { loaded = {}, behind = {}, down = {}, too_old = {} }
     for _, node in ipairs(cli.ask 'policy.nodes' or {}) do
-      table.insert(node.revision >= number and nodes.loaded or node.is_up and nodes.behind or nodes.down, node.id)
+      local state = node.revision >= number and 'loaded' or node.is_too_old and 'too_old' or node.is_up and 'behind' or 'down'
+      table.insert(nodes[state], node.id)
     end
     if nodes.loaded[1] and not nodes.behind[1] then break end
     cli.sleep(POLL_MS, ('Revision %d is saved; %d nodes have loaded it'):format(number, #nodes.loaded))
@@ -46,9 +47,10 @@ local function commit(verb, arguments)
   if cli.format == 'table' then
     cli.print(('Revision %d is in force on %d node%s%s\n'):format(number, #result.loaded, #result.loaded == 1 and '' or 's', change))
   else
-    cli.show { revision = number, loaded = result.loaded, behind = result.behind, down = result.down }
+    cli.show { revision = number, loaded = result.loaded, behind = result.behind, down = result.down, too_old = result.too_old }
   end
   for _, id in ipairs(result.down) do cli.warn('node %s is down, and loads it when it is back', id) end
+  for _, id in ipairs(result.too_old) do cli.warn('gateway %s runs an earlier version, and loads it when you upgrade it', id) end
   for _, id in ipairs(result.behind) do
     cli.warn('node %s has not loaded it yet: if that node refuses it, its `flotilla policy list` says why', id)
   end

@@ -83,28 +83,23 @@ local function time_of(at_ms)
 end
 
 ---@param r kv.Revision
----@param before kv.Revision
 ---@return string
-local function summary_of(r, before)
+local function summary_of(r)
   if r.restores then return ('rollback to %d'):format(r.restores) end
   if r.action == 'push' then return r.digest and 'push' or "back to the nodes' folders" end
-  local parts = {}
-  for i, difference in ipairs(revisions.compare(before, r)) do
-    local name = difference.param
-    parts[i] = r.params[name] == nil and 'unset ' .. name or ('%s = %s'):format(name, text_of(r.params[name]))
-  end
-  return parts[1] and table.concat(parts, ', ') or 'nothing'
+  if r.unsets then return 'unset ' .. r.unsets end
+  return ('%s = %s'):format(r.sets, r.value == nil and '...' or text_of(r.value))
 end
 
 --- Returns the rows of `policy history`.
----@param list kv.Revision[]  without files, the newest first
+---@param list kv.Revision[]  without files and parameters, the newest first
 ---@return table[]
 function revisions.rows(list)
   local rows = {}
   for i, r in ipairs(list) do
     rows[i] = {
       revision = r.revision, at_ms = r.at_ms, time = time_of(r.at_ms), who = r.who:gsub('^admin:', ''):gsub('([%d%]]):%d+$', '%1'),
-      message = r.message, action = r.action, change = summary_of(r, list[i + 1] or { params = {} }),
+      message = r.message, action = r.action, change = summary_of(r),
       is_pushed = r.digest ~= nil, is_automatic = r.is_automatic or false,
     }
   end

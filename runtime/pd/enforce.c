@@ -96,6 +96,8 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
 err_t pd_adopt_rules(struct pd *pd, struct err *e)
 {
     err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
+    if (rc == ERR_OK)
+        rc = pd_revisions_check_confirmed(pd, e);
     pd->rules.adopt = rc == ERR_OK;
     pd_schedule_plan(pd);
     return rc;

@@ -234,6 +234,10 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
     /* Results from another PD session are ignored: each session numbers its operators anew. */
     if (heartbeat.cursor.session == pd->session && !heartbeat.store.gateway)
         end_failed_operators(pd, in);
+    /* An old gateway never reports a revision, and would get all scripts with every response. */
+    if (heartbeat.version < PD_VERSION_REVISIONS)
+        heartbeat.cursor.records[PD_RECORD_REVISIONS] =
+            pd_revision_stamp(pd_revisions_in_force(pd));
     pd_fill_response(pd, heartbeat.store.id, &heartbeat.cursor, response);
     pd_schedule_save(pd);
     return ERR_OK;

@@ -193,6 +193,8 @@ void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cur
 bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan);
 /* Returns true if an automatic rollback has made the revision in force. */
 bool pd_revisions_was_rolled_back(const struct pd *pd);
+/* Returns an error in that case, for commands that could loosen the hard rules which it has kept. */
+MUST_USE err_t pd_revisions_check_confirmed(const struct pd *pd, struct err *e);
 
 /* enforce.c: puts the table in `row` in force, if it is new and may replace the present one. Returns true if it did. */
 bool pd_enforce_offer(struct pd *pd, struct bytes row);

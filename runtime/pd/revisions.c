@@ -60,19 +60,6 @@ static void copy_without(struct value *ret, const struct value *map, struct byte
             value_put_copy(value_set_bytes(ret, buf_bytes(&map->keys[i])), &map->items[i]);
 }
 
-/* Gives the draft the files and parameters of `from`, and sets or removes the parameter that `change` names. */
-static void put_content(struct value *draft, const struct value *from, const struct value *change)
-{
-    struct bytes name = value_get_bytes(change, "name", BYTES(""));
-    struct value *params = value_set(draft, "params");
-    copy_without(params, value_get(from, "params"), name);
-    if (value_get(change, "value") != NULL) {
-        value_put_copy(value_set_bytes(params, name), value_get(change, "value"));
-        value_put_bytes(value_set(draft, "sets"), name); /* its script must exist */
-    }
-    copy_field(draft, from, "files");
-}
-
 /* Measures a value as a node will read it. SIZE_MAX: a node would refuse it. */
 static size_t packed_size(const struct value *v)
 {
@@ -84,6 +71,25 @@ static size_t packed_size(const struct value *v)
     value_free(read);
     buf_free(&packed);
     return size;
+}
+
+/* Gives the draft the files and parameters of `from`, and sets or removes the parameter that `change` names. */
+static void put_content(struct value *draft, const struct value *from, const struct value *change)
+{
+    enum { SHORT_BYTES = 100 };
+    struct bytes name = value_get_bytes(change, "name", BYTES(""));
+    const struct value *value = value_get(change, "value");
+    struct value *params = value_set(draft, "params");
+    copy_without(params, value_get(from, "params"), name);
+    if (value != NULL) {
+        value_put_copy(value_set_bytes(params, name), value);
+        value_put_bytes(value_set(draft, "sets"), name); /* its script must exist */
+        if (packed_size(value) <= SHORT_BYTES)
+            copy_field(draft, change, "value");
+    } else if (change != NULL) {
+        value_put_bytes(value_set(draft, "unsets"), utf8_cut(name, SHORT_BYTES));
+    }
+    copy_field(draft, from, "files");
 }
 
 static bool is_deeper_than(const struct value *v, int levels)
@@ -119,13 +125,14 @@ static err_t check_size(const struct pd *pd, const struct value *draft, struct e
 
 static err_t check_base(const struct pd *pd, uint64_t base, struct err *e)
 {
-    const struct value *newest = pd->revisions.next;
-    if (newest == NULL && base == pd_revision_number(newest = pd_revisions_in_force(pd)))
+    const struct value *next = pd->revisions.next;
+    uint64_t newest = pd_revision_number(next != NULL ? next : pd_revisions_in_force(pd));
+    if (next == NULL && base == newest)
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION,
                    "the policy was changed meanwhile, to revision %llu, so this change was not "
                    "made: see `flotilla policy history`, and try again",
-                   (unsigned long long)pd_revision_number(newest));
+                   (unsigned long long)newest);
 }
 
 static struct value *new_draft(struct pd *pd, const char *action, const struct value *arguments)
@@ -172,12 +179,9 @@ err_t pd_revisions_draft(struct pd *pd, const char *action, const struct value *
     if (strcmp(action, "push") == 0) {
         put_content(draft, arguments, /* change */ NULL);
     } else if (strcmp(action, "set") == 0) {
-        /* a parameter must not be what loosens the hard rules */
-        rc = pd_revisions_was_rolled_back(pd)
-                 ? err_set(e, ERR_FAILED_PRECONDITION,
-                           "the policy was rolled back automatically: first push a corrected "
-                           "one, or confirm that with `flotilla policy rollback`")
-                 : restore(pd, draft, number, arguments, e);
+        rc = pd_revisions_check_confirmed(pd, e);
+        if (rc == ERR_OK)
+            rc = restore(pd, draft, number, arguments, e);
     } else if (to == UINT64_MAX) {
         rc = err_set(e, ERR_FAILED_PRECONDITION,
                      "there is no change to undo: the nodes run their own folders and parameters");
@@ -225,6 +229,15 @@ bool pd_revisions_was_rolled_back(const struct pd *pd)
     return value_get_bool(pd_revisions_in_force(pd), "is_automatic", false);
 }
 
+err_t pd_revisions_check_confirmed(const struct pd *pd, struct err *e)
+{
+    if (!pd_revisions_was_rolled_back(pd))
+        return ERR_OK;
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "the policy was rolled back automatically: first push a corrected one, or "
+                   "confirm that with `flotilla policy rollback`");
+}
+
 /* Restores the revision before the one in force, but not its number of replicas: that could remove some. */
 static void roll_back(struct pd *pd, const char *error)
 {
@@ -259,8 +272,9 @@ bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
     if (plan->revision != pd_revision_stamp(r))
         return false;
     s->awaits_plan = false;
-    if (plan->rc == ERR_DEADLINE_EXCEEDED || plan->rc == ERR_CANCELLED)
-        return true; /* a busy machine is no fault of the scripts */
+    if (plan->rc == ERR_DEADLINE_EXCEEDED || plan->rc == ERR_CANCELLED ||
+        plan->rc == ERR_FAILED_PRECONDITION)
+        return true; /* this node is busy, or cannot load what another PD leader has loaded */
     s->failures = plan->rc != ERR_OK ? s->failures + 1 : 0;
     if (s->failures == 1)
         s->failing_since = env_now(pd->env);
@@ -279,7 +293,7 @@ void pd_revisions_describe(const struct pd *pd, struct value *ret)
     struct value *list = value_set(ret, "revisions");
     value_put_list(list);
     for (size_t i = pd->revisions.count; i > 0; i--)
-        value_put_copy(value_add(list), pd->revisions.items[i - 1]);
+        copy_without(value_add(list), pd->revisions.items[i - 1], BYTES("params"));
     list = value_set(ret, "nodes");
     value_put_list(list);
     for (size_t i = 0; i < pd->stores.count; i++) {
@@ -291,5 +305,7 @@ void pd_revisions_describe(const struct pd *pd, struct value *ret)
         value_set_u64(node, "id", s->store.id);
         value_set_bool(node, "is_up", pd_stores_is_up(s, env_now(pd->env)));
         value_set_number(node, "revision", (double)s->policy_revision);
+        if (s->has_reported && s->version < PD_VERSION_REVISIONS)
+            value_set_bool(node, "is_too_old", true);
     }
 }

@@ -9,6 +9,7 @@
  *   at_ms, who, message, action ("push", "set" or "rollback"), is_automatic, restores (a number)
  *   back          the revision that a rollback from this one restores
  *   params        "script.name" -> value
+ *   sets, unsets  the name of the parameter that it has changed; value: the new one, if that is short
  *   digest        names the row !pd|scripts|DIGEST with its files; none: the nodes' folders are in force
  *   files         that list of { name, text }: in drafts and on nodes, not in the row of the revision
  *

@@ -145,8 +145,8 @@ static void plan(void *self, const struct pd_view *view,
     p->bundle = host->active;
     p->revision = host->tried_stamp;
     if (host->active->revision_stamp != host->tried_stamp)
-        err_set(&p->refusal, host->tried_rc, "the policy does not load on the PD leader: %s",
-                host->last_error);
+        err_set(&p->refusal, ERR_FAILED_PRECONDITION,
+                "the policy does not load on the PD leader: %s", host->last_error);
     else if (host->active->is_stand_in)
         err_set(&p->refusal, ERR_SCRIPT, "%s", host->active->warning);
     p->done = done;
@@ -332,7 +332,6 @@ static void reload_done(struct script_task *task)
     /* after a deadline the scripts may be correct, and the machine was just too busy */
     bool retry = r->rc == ERR_DEADLINE_EXCEEDED || r->save_rc != ERR_OK;
     host->tried_stamp = pd_revision_stamp(&r->revision);
-    host->tried_rc = r->rc;
     if (r->save_rc != ERR_OK)
         log_failed_save(host, &r->e);
     if (r->rc != ERR_OK) {
@@ -582,7 +581,6 @@ static err_t load_first_bundle(struct script_host *host, struct err *e)
     }
     host->generation = 1;
     host->tried_stamp = pd_revision_stamp(&host->revision);
-    host->tried_rc = rc;
     struct err why = { 0 };
     if (rc == ERR_OK && save_last_good(&how, host->active, &why) != ERR_OK) {
         log_failed_save(host, &why);

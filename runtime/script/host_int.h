@@ -63,7 +63,6 @@ struct script_host {
     bool closing;
     struct value revision; /* the newest one that the node knows; nil: revision 0 */
     uint64_t tried_stamp;  /* of the revision of the last reload, also if that has failed */
-    err_t tried_rc;
     /* reloading */
     struct script_reload *reload;         /* the reload that is under way; NULL: none */
     struct script_reload_waiter *waiting; /* callers that get the result of the next reload */

@@ -255,6 +255,7 @@ TEST(an_automatic_rollback_keeps_the_hard_rules_and_the_replicas_until_a_person_
     pd_stats(pd_of(c), &stats);
     CHECK(stats.policy_rolled_back && pd_default_replicas(pd_of(c)) == 5);
     run(c, "policy.set", "{\"name\":\"repair.replicas\"}", "rolled back automatically");
+    run(c, "policy.adopt", "{}", "rolled back automatically");
     change(c, "policy.rollback", "{}");
     check_all(c, 3, "embedded", /* rules */ 0);
     pd_stats(pd_of(c), &stats);
@@ -270,6 +271,26 @@ TEST(an_automatic_rollback_happens_once)
     change(c, "store.set", "{\"id\":1,\"flags\":{\"bad\":true}}");
     sim_cluster_run(c, 90 * SECOND);
     check_all(c, 3, "pushed", /* rules */ 2);
+    sim_cluster_free(c);
+}
+
+TEST(the_wrong_config_of_a_pd_leader_does_not_roll_back_the_policy_of_all)
+{
+    struct sim_cluster *c = start(new_cluster(8));
+    struct pd_stats stats;
+    char transfer[40];
+    change(c, "policy.push", FILES(""));
+    unsigned wrong = (leader(c) + 1) % STORES;
+    sim_cluster_node_config(c, wrong)->policy.params =
+        (struct config_params){ 1, { { .script = "repair", .name = "misspelt" } } };
+    sim_cluster_crash(c, wrong, SIM_CRASH_RANDOM, SECOND);
+    sim_cluster_run(c, 15 * SECOND);
+    snprintf(transfer, sizeof transfer, "{\"id\":1,\"store\":%u}", wrong + 1);
+    change(c, "region.transfer", transfer);
+    sim_cluster_run(c, 60 * SECOND);
+    pd_stats(pd_of(c), &stats);
+    CHECK(leader(c) == wrong && stats.failed >= PD_ROLLBACK_AFTER_PLANS);
+    check_node(c, GATEWAY, 1, "pushed");
     sim_cluster_free(c);
 }
 
