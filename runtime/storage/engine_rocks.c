@@ -15,7 +15,7 @@
  * 4. RocksDB must not retry a failed flush or compaction (max_bgerror_resume_count=0): durable() reports the error,
  *    and the process must exit. If the disk was full, RocksDB retries in spite of this option. With atomic flushes
  *    version 7.8 may then wait forever for a flush, also in close and at exit: see rocks_close().
- * 5. RocksDB writes nothing but a heading to its text log: see options_new().
+ * 5. RocksDB writes nothing but a heading to its text log: see engine_rocks_options.c.
  * 6. Handles of families are destroyed before close, because Debian's build has RocksDB's assertions on. */
 #include "storage/engine.h"
 
@@ -29,30 +29,14 @@
 #include "base/must.h"
 #include "engine_int.h"
 #include "engine_rocks.h"
-#include "garbage.h"
 
 enum {
-    /* size of one family's memtable; a larger one does not fit into the CPU's cache */
-    MEMTABLE_BYTES = 16 << 20,
-    TICK_BYTES = 1 << 20, /* write buffer of family `tick`: see struct all_options */
     /* size of the value with which rocks_flush() fills that buffer */
-    FILL_BYTES = TICK_BYTES + TICK_BYTES / 4,
-    BLOCK_BYTES = 8 << 10, /* a get reads a whole block; smaller ones make scans slower */
-    GET_BYTES = 1 << 10,   /* a get takes about as long as a scan of this many bytes */
-    BLOOM_BITS = 10,
-    JOBS_MIN = 3,  /* with fewer threads, a long compaction can delay a flush */
-    LOG_FATAL = 4, /* rocksdb::InfoLogLevel: see options_new() */
+    FILL_BYTES = ROCKS_TICK_BYTES + ROCKS_TICK_BYTES / 4,
+    GET_BYTES = 1 << 10, /* a get takes about as long as a scan of this many bytes */
 };
-static const uint64_t memtables_default = 64 << 20, cache_default = 64 << 20; /* bytes */
 static const uint64_t flush_limit_ns = 60000000000u, flush_poll_ns = 1000000u;
 enum read_tier { TIER_ALL = 0, TIER_CACHED = 1, TIER_PERSISTED = 2 }; /* rocksdb::ReadTier */
-
-/* Options without a setter in the C API. */
-static const char more_options[] = "avoid_flush_during_shutdown=true;"
-                                   "max_bgerror_resume_count=0;"
-                                   "verify_sst_unique_id_in_manifest=true;"
-                                   "force_consistency_checks=true;"
-                                   "memtable_whole_key_filtering=true";
 
 struct engine_batch {
     struct engine *engine;
@@ -112,165 +96,11 @@ static err_t error_kind(const char *text)
     return ERR_INTERNAL;
 }
 
-/* Sets the error to "<what>: RocksDB: <text>", frees `text`, and returns the kind of the error. */
-static err_t set_rocks_error(struct err *e, char *text, const char *what)
+err_t engine_rocks_error(struct err *e, char *text, const char *what)
 {
     err_t rc = err_set(e, error_kind(text), "%s: RocksDB: %s", what, text);
     rocksdb_free(text);
     return rc;
-}
-
-/* ---- Options ---- */
-
-/* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
- * Few threads read, so few shards are enough. */
-static rocksdb_cache_t *cache_new(uint64_t bytes)
-{
-    enum { SHARD_BYTES_MIN = 32 << 20, SHARD_BITS_MAX = 6 };
-    int bits = 0;
-    while (bits < SHARD_BITS_MAX && bytes >> (bits + 1) >= SHARD_BYTES_MIN)
-        bits++;
-    rocksdb_lru_cache_options_t *options = must_have(rocksdb_lru_cache_options_create());
-    rocksdb_lru_cache_options_set_capacity(options, bytes);
-    rocksdb_lru_cache_options_set_num_shard_bits(options, bits);
-    rocksdb_cache_t *cache = must_have(rocksdb_cache_create_lru_opts(options));
-    rocksdb_lru_cache_options_destroy(options);
-    return cache;
-}
-
-static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
-{
-    rocksdb_block_based_table_options_t *table = must_have(rocksdb_block_based_options_create());
-    rocksdb_block_based_options_set_block_cache(table, cache);
-    rocksdb_block_based_options_set_block_size(table, BLOCK_BYTES);
-    rocksdb_block_based_options_set_format_version(table, 5);
-    rocksdb_block_based_options_set_filter_policy(
-        table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS));
-    /* If a file's filter or index is not in the cache, a get reads only a block of it. */
-    rocksdb_block_based_options_set_index_type(
-        table, rocksdb_block_based_table_index_type_two_level_index_search);
-    rocksdb_block_based_options_set_partition_filters(table, 1);
-    /* so that the limit of the block cache includes indexes and filters */
-    rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1);
-    rocksdb_block_based_options_set_cache_index_and_filter_blocks_with_high_priority(table, 1);
-    rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1);
-    rocksdb_options_set_block_based_table_factory(options, table);
-    rocksdb_block_based_options_destroy(table);
-}
-
-/* Returns a copy of `base` with the options in the text `more`. NULL: an error. */
-static rocksdb_options_t *options_with(const rocksdb_options_t *base, const char *more,
-                                       struct err *e)
-{
-    rocksdb_options_t *options = must_have(rocksdb_options_create());
-    char *text = NULL;
-    rocksdb_get_options_from_string(base, more, options, &text);
-    if (text == NULL)
-        return options;
-    rocksdb_options_destroy(options);
-    (void)set_rocks_error(e, text, "options");
-    return NULL;
-}
-
-/* Returns the options that all families have in common. NULL: an error. `atomic`: see all_options_init(). */
-static rocksdb_options_t *options_new(const struct engine_config *config, bool atomic,
-                                      rocksdb_cache_t *cache, struct err *e)
-{
-    uint64_t memtables = config->memtable_bytes != 0 ? config->memtable_bytes : memtables_default;
-    uint32_t jobs = config->background_jobs > JOBS_MIN ? config->background_jobs : JOBS_MIN;
-    rocksdb_options_t *base = must_have(rocksdb_options_create());
-    rocksdb_options_set_create_if_missing(base, config->create);
-    rocksdb_options_set_create_missing_column_families(base, 1);
-    rocksdb_options_set_paranoid_checks(base, 1);
-    /* -1: all files are opened and checked at the start */
-    rocksdb_options_set_max_open_files(
-        base, config->open_files_max != 0 ? (int)config->open_files_max : -1);
-    rocksdb_options_set_atomic_flush(base, atomic);
-    rocksdb_options_set_allow_concurrent_memtable_write(base, 0); /* there is only one writer */
-    rocksdb_options_set_max_background_jobs(base, (int)jobs);
-    rocksdb_options_set_db_write_buffer_size(base, memtables);
-    rocksdb_options_set_write_buffer_size(base,
-                                          memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
-    rocksdb_options_set_max_write_buffer_number(base, 4);
-    rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
-    /* level 1 may grow as large as level 0 is when RocksDB compacts it: four files, each of one memtable */
-    rocksdb_options_set_max_bytes_for_level_base(base, ROCKS_LEVEL0_FILES * MEMTABLE_BYTES);
-    rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
-    /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
-    rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
-    rocksdb_options_set_compression(base, rocksdb_lz4_compression);
-    /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
-    rocksdb_options_set_bytes_per_sync(base, 1 << 20);
-    rocksdb_options_set_stats_dump_period_sec(base, 0);
-    /* On a full or failing disk, writes to RocksDB's text log fail too. In Debian's build an assertion aborts the
-     * process at the next write to that log, before the store has recorded the failure in its file PANIC. So the text
-     * log gets nothing but its heading. */
-    rocksdb_options_set_info_log_level(base, LOG_FATAL);
-    rocksdb_options_set_keep_log_file_num(base, 2);
-    set_table_options(base, cache);
-    rocksdb_options_t *options = options_with(base, more_options, e);
-    rocksdb_options_destroy(base);
-    return options;
-}
-
-/* The size of a memtable's bloom filter as a share of the memtable. 64 MiB of memtables have filters of about
- * 256 KiB, which fit into a core's cache. With filters of five times this size, puts cost 15 % more CPU time. */
-#define FILTER_SHARE 0.004
-
-/* The options of the families. */
-struct all_options {
-    rocksdb_options_t *plain;
-    /* `raft_state`: the same few keys of 9 bytes are written again and again. The memtable remembers their places. */
-    rocksdb_options_t *hinted;
-    /* `tick`: each batch writes about 40 bytes to this family. When its write buffer is full, RocksDB flushes all
-     * families. rocks_flush() fills the buffer to start a flush, so it is small: 1 MiB. With only 64 KiB, two thousand
-     * small batches would fill it, and each flush would write seven tiny files. */
-    rocksdb_options_t *tick;
-    /* `default`, `cas` and `meta`: these get most reads of single keys, and most of the keys are in no memtable. Bloom
-     * filters save the search in each memtable, which is a third of the CPU time of a get. */
-    rocksdb_options_t *filtered;
-};
-
-/* Sets the options of all families. `atomic`: a flush writes the memtables of all families together. */
-static err_t all_options_init(struct all_options *all, const struct engine_config *config,
-                              bool atomic, struct err *e)
-{
-    uint64_t cache_bytes =
-        config->block_cache_bytes != 0 ? config->block_cache_bytes : cache_default;
-    rocksdb_cache_t *cache = cache_new(cache_bytes);
-    *all = (struct all_options){ .plain = options_new(config, atomic, cache, e) };
-    rocksdb_cache_destroy(cache); /* the options keep references to the cache */
-    if (all->plain == NULL)
-        return ERR_INTERNAL;
-    all->hinted =
-        options_with(all->plain, "memtable_insert_with_hint_prefix_extractor=capped:9", e);
-    if (all->hinted == NULL) {
-        rocksdb_options_destroy(all->plain);
-        return ERR_INTERNAL;
-    }
-    all->tick = must_have(rocksdb_options_create_copy(all->plain));
-    rocksdb_options_set_write_buffer_size(all->tick, TICK_BYTES);
-    all->filtered = must_have(rocksdb_options_create_copy(all->plain));
-    rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
-    return ERR_OK;
-}
-
-static void all_options_free(struct all_options *all)
-{
-    rocksdb_options_destroy(all->plain);
-    rocksdb_options_destroy(all->hinted);
-    rocksdb_options_destroy(all->tick);
-    rocksdb_options_destroy(all->filtered);
-}
-
-static const rocksdb_options_t *options_of(const struct all_options *all, enum engine_family family)
-{
-    if (family == ENGINE_TICK)
-        return all->tick;
-    if (family == ENGINE_RAFT_STATE)
-        return all->hinted;
-    bool has_filter = family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META;
-    return has_filter ? all->filtered : all->plain;
 }
 
 /* ---- Column families ---- */
@@ -304,7 +134,7 @@ static void add_family(struct families *families, const char *name,
 
 /* Finds the families to open, and their options. `found`: there is a database. */
 static err_t families_init(struct families *families, const char *path, bool found,
-                           const struct all_options *all,
+                           const struct rocks_options *all,
                            const struct engine_rocks_test_options *test_options, struct err *e)
 {
     *families = (struct families){ 0 };
@@ -314,7 +144,7 @@ static err_t families_init(struct families *families, const char *path, bool fou
             rocksdb_list_column_families(all->plain, path, &families->listed_count, &text);
         if (text != NULL) {
             families->listed = NULL;
-            return set_rocks_error(e, text, "could not list the families");
+            return engine_rocks_error(e, text, "could not list the families");
         }
     }
     size_t capacity = ENGINE_FAMILIES + families->listed_count + 1; /* 1 for `extra_family` */
@@ -324,7 +154,7 @@ static err_t families_init(struct families *families, const char *path, bool fou
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
         if (family != ENGINE_TICK || !test_options->without_tick)
             add_family(families, engine_family_name((enum engine_family)family),
-                       options_of(all, (enum engine_family)family));
+                       engine_rocks_options_of(all, (enum engine_family)family));
     for (size_t i = 0; i < families->listed_count; i++)
         if (!is_known_family(families->listed[i]))
             add_family(families, families->listed[i], all->plain);
@@ -399,8 +229,8 @@ static struct engine *engine_new(struct env *env, const char *path)
 static err_t open_db(struct engine *engine, const struct engine_config *config, bool found,
                      const struct engine_rocks_test_options *test_options, struct err *e)
 {
-    struct all_options all;
-    err_t rc = all_options_init(&all, config, !test_options->without_atomic_flush, e);
+    struct rocks_options all;
+    err_t rc = engine_rocks_options_init(&all, config, !test_options->without_atomic_flush, e);
     if (rc != ERR_OK)
         return rc;
     engine_rocks_space_open(engine, all.filtered);
@@ -413,7 +243,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
                                          families.names, families.options, families.handles, &text);
         if (text != NULL) {
             engine->db = NULL;
-            rc = set_rocks_error(e, text, "could not open the database");
+            rc = engine_rocks_error(e, text, "could not open the database");
         } else {
             engine->handles = families.handles;
             engine->handle_count = families.count;
@@ -421,7 +251,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
         }
     }
     families_free(&families);
-    all_options_free(&all);
+    engine_rocks_options_free(&all);
     return rc;
 }
 
@@ -434,7 +264,7 @@ static err_t tick_get(struct engine *engine, const rocksdb_readoptions_t *readin
     rocksdb_pinnableslice_t *slice = rocksdb_get_pinned_cf(
         engine->db, reading, engine->handles[ENGINE_TICK], (const char *)key.data, key.len, &text);
     if (text != NULL)
-        return set_rocks_error(e, text, "could not read the number of the last batch");
+        return engine_rocks_error(e, text, "could not read the number of the last batch");
     *n = 0;
     if (slice == NULL)
         return ERR_OK;
@@ -546,7 +376,7 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
     disable_perf_counters();
     rocksdb_write(engine->db, engine->writing, batch->rows, &text);
     if (text != NULL)
-        return set_rocks_error(e, text, "could not apply a batch");
+        return engine_rocks_error(e, text, "could not apply a batch");
     atomic_store_explicit(&engine->last, n, memory_order_release);
     return ERR_OK;
 }
@@ -568,7 +398,7 @@ static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struc
                    (const char *)key.data, key.len, (const char *)value.data, value.len, &text);
     if (text == NULL)
         return ERR_OK;
-    err_t rc = set_rocks_error(e, text, "the database takes no writes");
+    err_t rc = engine_rocks_error(e, text, "the database takes no writes");
     return rc == ERR_UNAVAILABLE ? ERR_OK : rc;
 }
 
@@ -705,7 +535,7 @@ static err_t get_at(struct engine *engine, const rocksdb_readoptions_t *reading,
     rocksdb_pinnableslice_t *slice = rocksdb_get_pinned_cf(
         engine->db, reading, engine->handles[family], (const char *)key.data, key.len, &text);
     if (text != NULL)
-        return set_rocks_error(e, text, "could not read a key");
+        return engine_rocks_error(e, text, "could not read a key");
     if (slice == NULL)
         return ERR_NOT_FOUND;
     size_t len;
@@ -849,7 +679,7 @@ static err_t rocks_iter_error(struct engine_iter *iter, struct err *e)
     char *text = NULL;
     iter->error_checked = true;
     rocksdb_iter_get_error(iter->rows, &text);
-    return text == NULL ? ERR_OK : set_rocks_error(e, text, "a scan ended early");
+    return text == NULL ? ERR_OK : engine_rocks_error(e, text, "a scan ended early");
 }
 
 static void rocks_iter_move(struct engine_iter *iter, struct bytes start, struct bytes end)

@@ -1,4 +1,4 @@
-/* Shared by engine_rocks.c and engine_rocks_space.c. Include <rocksdb/c.h> first. */
+/* Shared by the files engine_rocks*.c. Include <rocksdb/c.h> first. */
 #pragma once
 
 #include <stdatomic.h>
@@ -54,6 +54,35 @@ struct engine {
 /* Begins a flush of all families, and does not wait for it. Does nothing while writes are stalled. Any thread.
  * ERR_DISK_FULL, ERR_NOMEM: nothing was done. */
 MUST_USE err_t engine_rocks_request_flush(struct engine *engine, struct err *e);
+
+/* Sets the error to "<what>: RocksDB: <text>", frees `text`, and returns the kind of the error. */
+err_t engine_rocks_error(struct err *e, char *text, const char *what);
+
+/* ---- engine_rocks_options.c ---- */
+
+enum { ROCKS_TICK_BYTES = 1 << 20 }; /* write buffer of family `tick` */
+
+/* The options of the families. */
+struct rocks_options {
+    rocksdb_options_t *plain;
+    /* `raft_state`: the same few keys of 9 bytes are written again and again. The memtable remembers their places. */
+    rocksdb_options_t *hinted;
+    /* `tick`: each batch writes about 40 bytes to this family. When its write buffer is full, RocksDB flushes all
+     * families. rocks_flush() fills the buffer to start a flush, so it is small: 1 MiB. With only 64 KiB, two thousand
+     * small batches would fill it, and each flush would write seven tiny files. */
+    rocksdb_options_t *tick;
+    /* `default`, `cas` and `meta`: these get most reads of single keys, and most of the keys are in no memtable. Bloom
+     * filters save the search in each memtable, which is a third of the CPU time of a get. */
+    rocksdb_options_t *filtered;
+};
+
+/* Sets the options of all families. `atomic`: a flush writes the memtables of all families together. */
+MUST_USE err_t engine_rocks_options_init(struct rocks_options *all,
+                                         const struct engine_config *config, bool atomic,
+                                         struct err *e);
+void engine_rocks_options_free(struct rocks_options *all);
+const rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
+                                                 enum engine_family family);
 
 /* ---- engine_rocks_space.c ---- */
 

@@ -1,0 +1,160 @@
+/* The options of RocksDB. engine_rocks.c explains those on which durability depends. */
+#include <rocksdb/c.h>
+
+#include "base/must.h"
+#include "engine_rocks.h"
+#include "garbage.h"
+
+enum {
+    /* size of one family's memtable; a larger one does not fit into the CPU's cache */
+    MEMTABLE_BYTES = 16 << 20,
+    BLOCK_BYTES = 8 << 10, /* a get reads a whole block; smaller ones make scans slower */
+    BLOOM_BITS = 10,
+    JOBS_MIN = 3,  /* with fewer threads, a long compaction can delay a flush */
+    LOG_FATAL = 4, /* rocksdb::InfoLogLevel: see options_new() */
+};
+static const uint64_t memtables_default = 64 << 20, cache_default = 64 << 20; /* bytes */
+
+/* Options without a setter in the C API. */
+static const char more_options[] = "avoid_flush_during_shutdown=true;"
+                                   "max_bgerror_resume_count=0;"
+                                   "verify_sst_unique_id_in_manifest=true;"
+                                   "force_consistency_checks=true;"
+                                   "memtable_whole_key_filtering=true";
+
+/* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
+ * Few threads read, so few shards are enough. */
+static rocksdb_cache_t *cache_new(uint64_t bytes)
+{
+    enum { SHARD_BYTES_MIN = 32 << 20, SHARD_BITS_MAX = 6 };
+    int bits = 0;
+    while (bits < SHARD_BITS_MAX && bytes >> (bits + 1) >= SHARD_BYTES_MIN)
+        bits++;
+    rocksdb_lru_cache_options_t *options = must_have(rocksdb_lru_cache_options_create());
+    rocksdb_lru_cache_options_set_capacity(options, bytes);
+    rocksdb_lru_cache_options_set_num_shard_bits(options, bits);
+    rocksdb_cache_t *cache = must_have(rocksdb_cache_create_lru_opts(options));
+    rocksdb_lru_cache_options_destroy(options);
+    return cache;
+}
+
+static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
+{
+    rocksdb_block_based_table_options_t *table = must_have(rocksdb_block_based_options_create());
+    rocksdb_block_based_options_set_block_cache(table, cache);
+    rocksdb_block_based_options_set_block_size(table, BLOCK_BYTES);
+    rocksdb_block_based_options_set_format_version(table, 5);
+    rocksdb_block_based_options_set_filter_policy(
+        table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS));
+    /* If a file's filter or index is not in the cache, a get reads only a block of it. */
+    rocksdb_block_based_options_set_index_type(
+        table, rocksdb_block_based_table_index_type_two_level_index_search);
+    rocksdb_block_based_options_set_partition_filters(table, 1);
+    /* so that the limit of the block cache includes indexes and filters */
+    rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1);
+    rocksdb_block_based_options_set_cache_index_and_filter_blocks_with_high_priority(table, 1);
+    rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1);
+    rocksdb_options_set_block_based_table_factory(options, table);
+    rocksdb_block_based_options_destroy(table);
+}
+
+/* Returns a copy of `base` with the options in the text `more`. NULL: an error. */
+static rocksdb_options_t *options_with(const rocksdb_options_t *base, const char *more,
+                                       struct err *e)
+{
+    rocksdb_options_t *options = must_have(rocksdb_options_create());
+    char *text = NULL;
+    rocksdb_get_options_from_string(base, more, options, &text);
+    if (text == NULL)
+        return options;
+    rocksdb_options_destroy(options);
+    (void)engine_rocks_error(e, text, "options");
+    return NULL;
+}
+
+/* Returns the options that all families have in common. NULL: an error. `atomic`: see engine_rocks_options_init(). */
+static rocksdb_options_t *options_new(const struct engine_config *config, bool atomic,
+                                      rocksdb_cache_t *cache, struct err *e)
+{
+    uint64_t memtables = config->memtable_bytes != 0 ? config->memtable_bytes : memtables_default;
+    uint32_t jobs = config->background_jobs > JOBS_MIN ? config->background_jobs : JOBS_MIN;
+    rocksdb_options_t *base = must_have(rocksdb_options_create());
+    rocksdb_options_set_create_if_missing(base, config->create);
+    rocksdb_options_set_create_missing_column_families(base, 1);
+    rocksdb_options_set_paranoid_checks(base, 1);
+    /* -1: all files are opened and checked at the start */
+    rocksdb_options_set_max_open_files(
+        base, config->open_files_max != 0 ? (int)config->open_files_max : -1);
+    rocksdb_options_set_atomic_flush(base, atomic);
+    rocksdb_options_set_allow_concurrent_memtable_write(base, 0); /* there is only one writer */
+    rocksdb_options_set_max_background_jobs(base, (int)jobs);
+    rocksdb_options_set_db_write_buffer_size(base, memtables);
+    rocksdb_options_set_write_buffer_size(base,
+                                          memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
+    rocksdb_options_set_max_write_buffer_number(base, 4);
+    rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
+    /* level 1 may grow as large as level 0 is when RocksDB compacts it: four files, each of one memtable */
+    rocksdb_options_set_max_bytes_for_level_base(base, ROCKS_LEVEL0_FILES * MEMTABLE_BYTES);
+    rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
+    /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
+    rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
+    rocksdb_options_set_compression(base, rocksdb_lz4_compression);
+    /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
+    rocksdb_options_set_bytes_per_sync(base, 1 << 20);
+    rocksdb_options_set_stats_dump_period_sec(base, 0);
+    /* On a full or failing disk, writes to RocksDB's text log fail too. In Debian's build an assertion aborts the
+     * process at the next write to that log, before the store has recorded the failure in its file PANIC. So the text
+     * log gets nothing but its heading. */
+    rocksdb_options_set_info_log_level(base, LOG_FATAL);
+    rocksdb_options_set_keep_log_file_num(base, 2);
+    set_table_options(base, cache);
+    rocksdb_options_t *options = options_with(base, more_options, e);
+    rocksdb_options_destroy(base);
+    return options;
+}
+
+/* The size of a memtable's bloom filter as a share of the memtable. 64 MiB of memtables have filters of about
+ * 256 KiB, which fit into a core's cache. With filters of five times this size, puts cost 15 % more CPU time. */
+#define FILTER_SHARE 0.004
+
+err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_config *config,
+                                bool atomic, struct err *e)
+{
+    uint64_t cache_bytes =
+        config->block_cache_bytes != 0 ? config->block_cache_bytes : cache_default;
+    rocksdb_cache_t *cache = cache_new(cache_bytes);
+    *all = (struct rocks_options){ .plain = options_new(config, atomic, cache, e) };
+    rocksdb_cache_destroy(cache); /* the options keep references to the cache */
+    if (all->plain == NULL)
+        return ERR_INTERNAL;
+    all->hinted =
+        options_with(all->plain, "memtable_insert_with_hint_prefix_extractor=capped:9", e);
+    if (all->hinted == NULL) {
+        rocksdb_options_destroy(all->plain);
+        return ERR_INTERNAL;
+    }
+    all->tick = must_have(rocksdb_options_create_copy(all->plain));
+    rocksdb_options_set_write_buffer_size(all->tick, ROCKS_TICK_BYTES);
+    all->filtered = must_have(rocksdb_options_create_copy(all->plain));
+    rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
+    return ERR_OK;
+}
+
+void engine_rocks_options_free(struct rocks_options *all)
+{
+    rocksdb_options_destroy(all->plain);
+    rocksdb_options_destroy(all->hinted);
+    rocksdb_options_destroy(all->tick);
+    rocksdb_options_destroy(all->filtered);
+}
+
+const rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
+                                                 enum engine_family family)
+{
+    if (family == ENGINE_TICK)
+        return all->tick;
+    if (family == ENGINE_RAFT_STATE)
+        return all->hinted;
+    bool has_filter = family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META;
+    return has_filter ? all->filtered : all->plain;
+}
