@@ -108,6 +108,8 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_info_log_level(base, LOG_FATAL);
     rocksdb_options_set_keep_log_file_num(base, 2);
     set_table_options(base, cache);
+    /* Rows that gets have found share the cache with blocks. The next get needs no filter, index or block. */
+    rocksdb_options_set_row_cache(base, cache);
     rocksdb_options_t *options = options_with(base, more_options, e);
     rocksdb_options_destroy(base);
     return options;
