@@ -148,6 +148,9 @@ static err_t check_room(const struct pd_view *view, const struct pd_region_view 
     const struct pd_store_view *s = pd_check_find_store(view, to);
     if (pd_repair_has_room(s, r, free_min))
         return ERR_OK;
+    if (s->capacity_bytes == 0) /* the store or the PD leader is new */
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "store %llu has not reported its free space yet: try again soon", ID(to));
     return err_set(
         e, ERR_FAILED_PRECONDITION,
         "store %llu has %llu bytes free of %llu: this region would leave less than %g %% "

@@ -122,6 +122,15 @@ TEST(check_moves_need_a_replica_and_a_suitable_store)
     expect(&r, proposal(PD_MOVE, 1, 6), ERR_FAILED_PRECONDITION, "less than 10 %");
 }
 
+TEST(a_store_of_unknown_size_is_not_called_full)
+{
+    struct pd_region_view r = fresh_region();
+    const struct pd_store_view reported = stores[3];
+    stores[3].capacity_bytes = stores[3].available_bytes = 0;
+    expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "has not reported its free space");
+    stores[3] = reported;
+}
+
 /* While a region has a directive, another move is refused: the directive must be done or cancelled first. */
 TEST(check_d76_a_region_has_one_directive)
 {
