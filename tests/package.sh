@@ -63,6 +63,8 @@ is v
 case_of 'a program of a user'
 cp examples/c/quickstart.c "$tmp/root/tmp/"
 run 0 inside sh -c 'cc -D_GNU_SOURCE -o /tmp/quickstart /tmp/quickstart.c $(pkg-config --cflags --libs flotilla) && /tmp/quickstart'
+run 0 inside dpkg --purge libflotilla-dev # Lua programs do not need it
+run 0 inside luajit -e "require 'flotilla_assertion'"
 run 0 inside luajit -e "print(assert(require 'flotilla'.open()):get 'k')"
 is v
 
@@ -74,7 +76,7 @@ run 0 inside sh -c 'flotilla policy new /tmp/policy && flotilla policy test /tmp
 case_of 'removal'
 kill -TERM $node
 wait $node
-run 0 inside dpkg --purge flotilla libflotilla-dev libflotilla0
+run 0 inside dpkg --purge flotilla libflotilla0
 says 'the data stays'
 run 1 inside test -e /etc/flotilla/node.lua
 run 0 inside test -f /var/lib/flotilla/data/IDENT

@@ -118,7 +118,7 @@ size_t flotilla_queue_pending(const flotilla_queue_t *queue);
 ]]
 
 -- $FLOTILLA_LIBRARY is the path of another library file, for tests of a build tree.
-local lib = ffi.load(os.getenv 'FLOTILLA_LIBRARY' or 'flotilla')
+local lib = ffi.load(os.getenv 'FLOTILLA_LIBRARY' or 'libflotilla.so.0')
 
 local OK, CANCELLED, RESOURCE_EXHAUSTED, CONFLICT, TOO_LARGE = 0, 1, 8, 18, 19
 local CLASSES = { [0] = 'ok', 'retry_same', 'retry_route', 'final', 'undetermined' }

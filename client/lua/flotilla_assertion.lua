@@ -27,7 +27,7 @@ void free(void *memory);
 ]]
 
 -- $FLOTILLA_ASSERTION_LIBRARY is the path of another library file, for tests of a build tree.
-local lib = ffi.load(os.getenv 'FLOTILLA_ASSERTION_LIBRARY' or 'flotilla_assertion')
+local lib = ffi.load(os.getenv 'FLOTILLA_ASSERTION_LIBRARY' or 'libflotilla_assertion.so.0')
 local bytes_t = ffi.typeof 'flotilla_bytes_t'
 
 local function bytes_of(s) return bytes_t(s or '', #(s or '')) end
