@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the product, and executes the tutorial of docs/policy-changes.md with it.
+# Unpacks the Debian package, and executes the tutorial of docs/policy-changes.md with it.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -7,8 +7,10 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 # shellcheck source=tutorial-lib.sh
 . tests/tutorial-lib.sh
-cmake --install "$(dirname "$flotilla")/.." --prefix "$work/usr" --component server >install.log 2>&1 ||
-    die "the installation failed: $(tail -3 install.log)"
+# The search for dependencies is slow, and tests/package.sh checks it.
+cpack --config "$(dirname "$flotilla")/../CPackConfig.cmake" -B "$work/packages" -D CPACK_COMPONENTS_ALL=server \
+    -D CPACK_DEBIAN_PACKAGE_SHLIBDEPS=OFF >cpack.log 2>&1 || die "cpack failed: $(tail -3 cpack.log)"
+dpkg -x packages/flotilla_*.deb . || die 'the package cannot be unpacked'
 PATH=$work/usr/bin:$PATH
 run_tutorial docs/policy-changes.md 8
 reads=$(grep -c customer client.log)
