@@ -86,6 +86,15 @@ for header in 'Host: stranger.example' 'Sec-Fetch-Site: cross-site'; do
     is 403
 done
 
+case_of 'pages that wait for a hanging store do not take all threads for verbs'
+crowd() {
+    kill -STOP "${cluster_pids[3]}"
+    http 1 '/api/verbs/store.latency?id={3,3,3,3,3,3,3,3,3}' --parallel --parallel-immediate --max-time 0.5
+    kill -CONT "${cluster_pids[3]}"
+}
+until_says 'too many requests are running' crowd
+until_says '"writes":[0' http 1 '/api/verbs/store.latency?id=3'
+
 case_of 'who may read it'
 # DNS rebinding: the name of a foreign site resolves to this machine. The node must refuse requests for the web page and
 # for assertions with such a name in their Host header.
@@ -211,6 +220,18 @@ run 0 browser_js "return import('/history.js').then((charts) => {
     return [...document.querySelectorAll('#latency-reads .legend b')].map((b) => parseFloat(b.innerText))
 })"
 is '[4,15.8]'
+
+case_of 'a pushed policy, its automatic rollback and the history in a browser'
+cp -r "$tmp/policy" "$tmp/failing"
+cat >"$tmp/failing/rules/city.lua" <<'END'
+-- The error has a name in UTF-8 and in Latin-1.
+return { may_hold = function(store) return store.labels.zone ~= 'z3' or error 'K\195\182ln K\246ln' end }
+END
+until_does "$f" policy push "$tmp/failing" --yes -m "$markup"
+until_says 'Pushed scripts' text_of '#policy'
+until_says 'The policy was rolled back' text_of '#alerts'
+says $'K\xc3\xb6ln K\\\\xf6ln'
+until_says true browser_js "return document.querySelector('#history:not([hidden]) tbody').textContent.includes(\"push$markup\")"
 
 case_of 'light and dark'
 for scheme in light dark; do

@@ -30,6 +30,8 @@
 
 enum { RETRIES_MAX = 50 };   /* then the call gets 503 */
 enum { BODY_MAX = 2 << 20 }; /* bytes of the body of a POST request */
+/* Half of the threads for admin verbs. Pages that wait for a hanging store leave the others to the command line. */
+enum { VERBS_MAX = 8 };
 
 /* Shared by the loop and the HTTP thread. A request that was posted to the loop may arrive there after the HTTP server
  * was closed, so this struct may outlive the server. */
@@ -203,6 +205,17 @@ void http_call_set_reserved(struct http_call *call, uint64_t bytes)
     env_lock_leave(h->lock);
 }
 
+/* Counts the admin verbs that run for HTTP. The caller holds the lock. */
+static unsigned count_verbs(struct node_http *h)
+{
+    unsigned count = 0;
+    list_for_each(link, &h->suspended) {
+        const struct http_call *call = container_of(link, struct http_call, link);
+        count += call->endpoint == HTTP_VERB && call->state == ASKED;
+    }
+    return count;
+}
+
 /* Suspends the connection in `state`, and lets the loop call `run_on_loop`. If the node is stopping, or the
  * loop has too many requests, refuses the call instead, and returns false. */
 static bool suspend(struct http_call *call, enum http_call_state state,
@@ -213,7 +226,8 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     env_lock_enter(h->lock);
     if (h->closing)
         why = "the node is stopping";
-    else if (h->suspended_count == SUSPENDED_MAX)
+    else if (h->suspended_count == SUSPENDED_MAX ||
+             (call->endpoint == HTTP_VERB && state == ASKED && count_verbs(h) == VERBS_MAX))
         why = "too many requests are running: try again soon";
     if (why == NULL) {
         call->state = state;
