@@ -267,7 +267,7 @@ struct flotilla {
     struct client_conn *pd_leader;
     struct client_region **regions; /* sorted by start key; no two overlap */
     size_t region_count, region_cap;
-    struct client_op *lookup;   /* the running GetRegion request; NULL: none */
+    unsigned lookups;           /* number of running GetRegion requests */
     struct list lookup_waiters; /* batches that wait for the response to `lookup` */
     bool lookup_paused;         /* GetRegion has failed, and is not sent before `lookup_retry_at` */
     uint64_t lookup_retry_at;

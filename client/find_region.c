@@ -1,4 +1,4 @@
-/* Requests the region of a key from a server (GetRegion), one request at a time.
+/* Requests the region of a key from a server (GetRegion).
  *
  * What happens meanwhile to the operation that has the key:
  *   one key, or a scan       sent at once, to the current server. The response to GetRegion is for later operations
@@ -10,6 +10,9 @@
 
 #include "fields/pdpb.h"
 #include "net/method.h"
+
+/* With few regions, concurrent requests would ask for the same one. So their number grows with the cache. */
+enum { REGIONS_PER_LOOKUP = 8, LOOKUPS_MAX = 32 };
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
 
@@ -37,7 +40,7 @@ static bool cache_region(struct flotilla *f, struct client_op *op, struct bytes 
 static void finish_ask(struct client_op *op, const struct client_reply *reply)
 {
     struct flotilla *f = op->user;
-    f->lookup = NULL;
+    f->lookups--;
     if (reply->code == FLOTILLA_UNIMPLEMENTED)
         pause_asking(f, CLIENT_ASK_UNSUPPORTED_MS);
     else if (reply->code != FLOTILLA_OK || !cache_region(f, op, reply->body))
@@ -51,7 +54,7 @@ static void finish_ask(struct client_op *op, const struct client_reply *reply)
 
 bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
 {
-    if (f->lookup != NULL)
+    if (f->lookups > f->region_count / REGIONS_PER_LOOKUP || f->lookups == LOOKUPS_MAX)
         return true;
     if (f->lookup_paused || f->closing)
         return false;
@@ -70,7 +73,7 @@ bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
     op->key_len = (uint32_t)key.len;
     op->user = f;
     op->finish = finish_ask;
-    f->lookup = op;
+    f->lookups++;
     client_op_start(f, op, client_now() + f->timeout_ms * ms);
     return true;
 }

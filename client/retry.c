@@ -2,7 +2,7 @@
  *
  *   NOT_LEADER with an address      sent to that server, at once
  *   NOT_LEADER without an address   sent to the next server, after a pause
- *   EPOCH_NOT_MATCH                 the cache is updated; sent again, at once if the response had something new
+ *   EPOCH_NOT_MATCH                 the cache is updated; sent again, at once if it has another route now
  *   REGION_NOT_FOUND                the region is dropped from the cache; sent again, at once if it was cached
  *   UNAVAILABLE                     sent to the next server, after a pause
  *   UNDETERMINED                    the same, but only for assertions, which may be submitted any number of times
@@ -70,6 +70,14 @@ static void forget_leader(struct flotilla *f, struct client_op *op)
         f->pd_leader = NULL;
 }
 
+/* Returns true if the cache has dropped or replaced the region since the operation was sent to it. After a split, only
+ * the first of many refusals brings something new. */
+static bool has_outdated_route(struct flotilla *f, struct client_op *op)
+{
+    const struct client_region *r = region_of(f, op);
+    return op->region.id != 0 && (r == NULL || r->epoch.version != op->region.version);
+}
+
 /* Caches the regions that an EPOCH_NOT_MATCH response names. Returns true if the cache has changed. */
 static bool learn_regions(struct flotilla *f, struct client_op *op, const struct net_status *status)
 {
@@ -93,7 +101,7 @@ static bool learn_route(struct flotilla *f, struct client_op *op, const struct c
     case FLOTILLA_NOT_LEADER:
         return follow_leader(f, op, &reply->status);
     case FLOTILLA_EPOCH_NOT_MATCH:
-        return learn_regions(f, op, &reply->status);
+        return learn_regions(f, op, &reply->status) || has_outdated_route(f, op);
     case FLOTILLA_REGION_NOT_FOUND:
         return forget_region(f, op);
     case FLOTILLA_UNAVAILABLE:

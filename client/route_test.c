@@ -113,6 +113,37 @@ TEST(routing_learns_a_split_from_one_refusal)
     fake_cluster_stop(t);
 }
 
+static void count_success(void *count, const struct flotilla_result *result)
+{
+    *(unsigned *)count += result->code == FLOTILLA_OK;
+}
+
+TEST(routing_repeats_all_writes_that_a_split_has_refused_without_a_pause)
+{
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
+    struct flotilla *db = fake_cluster_connect(t);
+    struct flotilla_op put = { .kind = FLOTILLA_OP_RAW_PUT,
+                               .ns = 1,
+                               .key = FLOTILLA_TEXT("k50"),
+                               .value = FLOTILLA_TEXT("v") };
+    struct flotilla_error e;
+    unsigned done = 0;
+    put_key(db, "1:k01", "a");
+    while (db->region_count == 0) /* waits for the response to GetRegion */
+        flotilla_wait(db, 1);
+    fake_cluster_split(t, "1:k30");
+    for (int i = 0; i < 5; i++)
+        CHECK_EQ(flotilla_submit(db, &put, count_success, &done, &e), FLOTILLA_OK);
+    while (flotilla_pending(db) > 0) {
+        flotilla_wait(db, 1);
+        CHECK(list_empty(&db->delayed));
+    }
+    CHECK_EQ(done, 5);
+    CHECK_EQ(t->epoch_not_match, 5);
+    flotilla_close(db);
+    fake_cluster_stop(t);
+}
+
 TEST(routing_batch_goes_to_each_region_and_keeps_its_order)
 {
     struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
