@@ -9,8 +9,8 @@
  * There are two engines: engine_rocks.c (RocksDB without its own log), and engine_mem.c for tests and the simulator.
  * They pass the same tests (engine_contract.c).
  *
- * Threads: only one thread at a time may call write, flush or close. Any thread may call the other functions, but only
- * one at a time may use the same batch or iterator. */
+ * Threads: only one thread at a time may call write, flush or close (but see flushes_beside_writes). Any thread may
+ * call the other functions, but only one at a time may use the same batch or iterator. */
 #pragma once
 
 #include <stdbool.h>
@@ -72,7 +72,8 @@ struct engine_reclaim {
 };
 
 struct engine_ops {
-    const char *name; /* "rocks", "mem" */
+    const char *name;           /* "rocks", "mem" */
+    bool flushes_beside_writes; /* another thread may call write while flush runs */
     /* Opens the database. With `create`, creates it if there is none; then the caller must sync the parent directory.
      * Adds missing families, and keeps unknown ones. ERR_NOT_FOUND: no directory; ERR_DATA_LOSS: the file CURRENT is
      * missing, and there are data files or `create` is not set; ERR_CORRUPTION; ERR_LOCKED. */

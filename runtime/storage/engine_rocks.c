@@ -711,6 +711,7 @@ static void rocks_iter_close(struct engine_iter *iter)
 
 const struct engine_ops engine_rocks = {
     .name = "rocks",
+    .flushes_beside_writes = true,
     .open = rocks_open,
     .close = rocks_close,
     .batch_new = rocks_batch_new,

@@ -93,7 +93,7 @@ uint64_t storage_batch(const struct storage *store);
  * the disk. */
 MUST_USE err_t storage_durable_batch(struct storage *store, uint64_t *ret, struct err *e);
 
-/* BULK lane. Flushes the engine, so that all applied entries become durable; storage_apply_run() waits meanwhile. If
+/* BULK lane. Flushes the engine, so that all entries that were applied before this call become durable. If
  * the disk is full or very slow, or memory is short, the flush gives up, and the function still returns ERR_OK: after
  * the next storage_maintain(), storage_durable_index() shows what is durable. On any error the store has failed. */
 MUST_USE err_t storage_flush(struct storage *store, struct err *e);

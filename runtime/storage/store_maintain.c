@@ -162,9 +162,12 @@ static err_t flush_if_log_is_long(struct storage *store, struct err *e)
 
 err_t storage_flush(struct storage *store, struct err *e)
 {
-    store_stage_enter(&store->applying);
+    bool stops_writes = !store->ops->flushes_beside_writes;
+    if (stops_writes)
+        store_stage_enter(&store->applying);
     err_t rc = store->ops->flush(store->engine, e);
-    store_stage_leave(&store->applying);
+    if (stops_writes)
+        store_stage_leave(&store->applying);
     /* This is no failure: the log has all entries, and a later flush makes their rows durable. Not every shortage is
      * harmless: ERR_RESOURCE_EXHAUSTED means that the engine has stopped. */
     if (rc == ERR_DISK_FULL || rc == ERR_NOMEM || rc == ERR_DEADLINE_EXCEEDED)

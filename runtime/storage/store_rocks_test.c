@@ -12,10 +12,19 @@ enum { KEYS = 50 };
 /* The statvfs() below replaces that of the system. It reports that a file system has this many blocks, and that all are
  * free. A tmpfs that was mounted with size=0 reports 0. */
 static fsblkcnt_t blocks = 1 << 30;
+/* The next statvfs() writes a key to this store. A flush calls it to check for room. */
+static _Thread_local struct storage *write_in_statvfs;
 
 int statvfs(const char *path, struct statvfs *ret)
 {
+    struct storage *store = write_in_statvfs;
+    struct err e = { 0 };
     (void)path;
+    write_in_statvfs = NULL;
+    if (store != NULL) {
+        CHECK(!store->applying.busy); /* or the write would wait for ever */
+        CHECK_OK(storage_put_raw(store, 1, BYTES("beside"), BYTES("v"), &e), e);
+    }
     *ret = (struct statvfs){ .f_frsize = 4096, .f_blocks = blocks, .f_bavail = blocks };
     return 0;
 }
@@ -92,6 +101,18 @@ static void check_round(struct machine *machine, uint64_t round, size_t len)
         CHECK_EQ(version, round + 1);
         buf_free(&value);
     }
+}
+
+TEST(writes_go_on_during_a_flush)
+{
+    struct machine machine = machine_new();
+    struct err e = { 0 };
+    CHECK_OK(storage_put_raw(machine.store, 1, BYTES("before"), BYTES("v"), &e), e);
+    uint64_t before = storage_batch(machine.store);
+    write_in_statvfs = machine.store;
+    CHECK_OK(storage_make_durable(machine.store, &e), e);
+    CHECK_EQ(storage_batch(machine.store), before + 1);
+    machine_free(&machine);
 }
 
 TEST(the_log_restores_what_rocksdb_loses)

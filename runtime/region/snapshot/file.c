@@ -10,6 +10,8 @@
 #include "base/must.h"
 
 enum { PART_HEAD = 8, PART_MAX = 8 << 20 };
+/* A part of this size is synced at once, because one long sync at the end would delay those of the log. */
+enum { SYNC_BYTES = 512 << 10 };
 
 static char *snap_directory_new(const char *store_path)
 {
@@ -85,8 +87,10 @@ err_t region_snapshot_file_append(struct region_snapshot_file *s, struct bytes r
         rc = env_file_write(s->file, s->size, iov, 2, e);
     if (rc == ERR_OK)
         s->size += sizeof head + rows.len;
-    if (rc != ERR_OK || !last)
+    if (rc != ERR_OK)
         return rc;
+    if (!last)
+        return rows.len >= SYNC_BYTES ? env_file_sync(s->file, e) : ERR_OK;
     rc = make_durable(s, e);
     close_file(s);
     return rc;
