@@ -29,6 +29,7 @@ add_layer(base
     nearest.h
     password.h
     pb.h
+    prefetch.h
     prng.h
     sign.h
     slab.h

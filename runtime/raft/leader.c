@@ -6,6 +6,12 @@
 
 /* ---- Sending ---- */
 
+/* Returns the commit index that the members are told. */
+static raft_index announced(const struct raft *r)
+{
+    return r->log.commit < r->announce_max ? r->log.commit : r->announce_max;
+}
+
 bool raft_leader_send_snapshot(struct raft *r, unsigned place)
 {
     struct raft_peer *p = &r->peers[place];
@@ -45,9 +51,9 @@ bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty)
                                     .log_term = previous_term,
                                     .first = p->next,
                                     .nents = n,
-                                    .commit = r->log.commit });
+                                    .commit = announced(r) });
     raft_peer_sent(p, &r->window, n, bytes);
-    p->sent_commit = r->log.commit;
+    p->sent_commit = announced(r);
     return true;
 }
 
@@ -79,7 +85,7 @@ void raft_leader_send_heartbeats(struct raft *r)
         if (r->conf.id[i] == r->cfg.id)
             continue;
         /* The commit index is capped at the member's match index: its later entries may differ from ours. */
-        raft_index commit = p->match < r->log.commit ? p->match : r->log.commit;
+        raft_index commit = p->match < announced(r) ? p->match : announced(r);
         raft_send(r, (struct raft_msg){ .type = RAFT_MSG_HEARTBEAT,
                                         .to = r->conf.id[i],
                                         .commit = commit,
@@ -104,6 +110,7 @@ void raft_leader_append_own(struct raft *r, struct raft_ent *ents, uint32_t n)
         raft_log_push(&r->log, r->term, ents[i].type == RAFT_ENT_CONF);
     }
     r->cfg.log.append(r->cfg.log.ctx, ents, n);
+    r->announce_max = UINT64_MAX;
     /* The leader's own copy counts only when it is durable, like those of the followers (thesis 10.2.1). So the leader
      * acknowledges it by a message to itself, which waits for the sync. */
     raft_send(r, (struct raft_msg){
@@ -200,7 +207,13 @@ bool raft_leader_commit(struct raft *r)
 void raft_leader_announce_commit(struct raft *r)
 {
     raft_read_committed(r);
-    broadcast_soon(r);
+    if (r->log.commit <= r->announce_max) {
+        broadcast_soon(r);
+        return;
+    }
+    for (unsigned i = 0; i < r->conf.n; i++)
+        if (r->conf.id[i] != r->cfg.id && raft_peer_wants_commit(&r->peers[i], announced(r)))
+            raft_leader_send(r, i, /* even_if_empty */ true);
 }
 
 bool raft_leader_has_committed(const struct raft *r)
@@ -267,7 +280,7 @@ static void append_acked(struct raft *r, unsigned place, const struct raft_msg *
     }
     if (raft_leader_commit(r))
         raft_leader_announce_commit(r);
-    else if (m->from != r->cfg.id && raft_peer_wants_commit(p, r->log.commit))
+    else if (m->from != r->cfg.id && raft_peer_wants_commit(p, announced(r)))
         raft_leader_send(r, place, /* even_if_empty */ true);
     if (m->from == r->cfg.id)
         return;

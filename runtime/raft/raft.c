@@ -8,6 +8,15 @@
 
 #include <string.h>
 
+#include "base/prefetch.h"
+
+void raft_prefetch(const struct raft *r)
+{
+    prefetch(r, sizeof *r);
+    prefetch(r->peers, r->conf.n * sizeof *r->peers);
+    prefetch(r->log.runs, sizeof *r->log.runs);
+}
+
 void raft_break(struct raft *r, const char *why)
 {
     if (r->why_broken == NULL)
@@ -217,6 +226,7 @@ err_t raft_step(struct raft *r, const struct raft_msg *m)
         raft_sleep_interrupt(r, m);
         rc = step(r, m);
     }
+    raft_turn_release(r);
     raft_check(r);
     return rc;
 }

@@ -221,6 +221,13 @@ enum raft_flags {
     RAFT_GATHER = 1 << 9, /* appends are sent once per Ready, not once per proposal */
 };
 
+/* Message queues that the groups of one thread share. A group has them only while it has messages, so the few that are
+ * in use stay in the CPU's cache. {0} is empty. */
+struct raft_pool {
+    struct raft_turn *first;
+    uint32_t count;
+};
+
 struct raft_cfg {
     raft_id id;
     uint64_t seed;           /* the same for all members; the node's id is mixed in */
@@ -245,6 +252,8 @@ struct raft_cfg {
     /* like realloc, but size 0 frees; NULL: realloc */
     void *(*mem)(void *ctx, void *old, size_t size);
     void *mem_ctx;
+    /* only with RAFT_ASYNC, for groups with the same `mem`; raft_close() empties it; NULL: none */
+    struct raft_pool *pool;
 };
 
 /* Consecutive log entries with the same term and kind. They begin after the previous run. */
@@ -318,6 +327,11 @@ MUST_USE err_t raft_step(struct raft *r, const struct raft_msg *m);
  * in; a follower forwards the entries. ERR_UNAVAILABLE: dropped, because there is no leader, a transfer is pending,
  * this node was removed, or it is a follower with RAFT_NO_FORWARD. ERR_SERVER_IS_BUSY: max_unapplied is reached. */
 MUST_USE err_t raft_propose(struct raft *r, struct raft_ent *ents, uint32_t n);
+/* Like raft_propose(), but the other members are not told when these entries are committed, until raft_announce()
+ * allows it, or until an entry is appended in another way. */
+MUST_USE err_t raft_propose_unannounced(struct raft *r, struct raft_ent *ents, uint32_t n);
+/* Lets a leader tell the members about commits up to `index`, from the next Ready on. */
+void raft_announce(struct raft *r, raft_index index);
 /* Proposes a change of configuration. `context`: data of the driver, which is appended to the entry. It must be empty
  * for the change that leaves the joint state. ERR_OK does not mean that the change will happen: if the leader does not
  * allow it now, for example because an earlier change is not applied yet, an empty entry takes its place. */
@@ -379,6 +393,8 @@ const struct raft_ready *raft_ready(struct raft *r);
 /* Ends the Ready. In synchronous mode, call this when everything in the Ready is durable, sent and applied; in
  * asynchronous mode, when the driver has taken the messages. */
 void raft_advance(struct raft *r);
+/* Loads the group into the CPU's cache. For a driver with many groups, before it works on one. */
+void raft_prefetch(const struct raft *r);
 /* Frees memory that an idle group does not need. */
 void raft_trim(struct raft *r);
 
@@ -429,6 +445,8 @@ raft_term raft_term_now(const struct raft *r);
 raft_index raft_commit(const struct raft *r);
 raft_index raft_applied(const struct raft *r);
 raft_index raft_last(const struct raft *r);
+/* On a leader: the last entry that all other members have. UINT64_MAX: there are none. */
+raft_index raft_replicated(const struct raft *r);
 /* Gets the term of the log entry at `index`. False: the entry was compacted away, or is beyond the
  * end. */
 bool raft_term_of(const struct raft *r, raft_index index, raft_term *ret);

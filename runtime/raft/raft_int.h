@@ -35,6 +35,7 @@ struct raft_answers {
 /* Messages and reads for the driver. The struct exists only while something happens, so that an idle group is
  * small: raft_reserve() allocates it on demand, and raft_trim() frees it. */
 struct raft_turn {
+    struct raft_turn *next;  /* in a raft_pool */
     struct raft_queue out;   /* may be sent at once */
     struct raft_queue after; /* may be sent when the current log and hard state are durable */
     /* synchronous mode: messages to this node itself, which raft_advance() passes to raft_step() */
@@ -66,17 +67,27 @@ struct raft {
 
     raft_term term;
     raft_id vote, lead, transferee;
-    enum raft_role role;
+    enum raft_role role : 8, role_given : 8; /* now, and as in the last Ready */
+    bool appends_due;                        /* appends must be sent with the next Ready */
+    bool asleep;                             /* the group needs no ticks (sleep.c) */
+    /* A leader transfers its leadership to this node, which must apply a configuration change before it campaigns
+     * (vote.c). */
+    bool takeover_pending;
+    /* The driver has a Ready, and raft_advance() has not been called yet. */
+    bool ready_out;
     uint16_t granted, rejected; /* masks of the members that have answered the running vote */
-    uint32_t election_elapsed, heartbeat_elapsed, election_timeout;
+    uint16_t nwaiting_reads, waiting_reads_cap; /* of `waiting_reads`; here they need no padding */
+    uint16_t heartbeat_elapsed;
+    uint32_t election_elapsed, election_timeout;
     raft_index pending_conf; /* no configuration change is proposed before this index is applied */
     uint64_t unapplied; /* payload that this leader has proposed and not applied yet, in bytes */
     struct raft_range held; /* raft_hold_commit() */
+    /* a leader sends no commit index above this one; UINT64_MAX except after raft_propose_unannounced() */
+    raft_index announce_max;
 
     uint64_t read_seq;                       /* number of the last round of heartbeats (read.c) */
     struct raft_waiting_read *waiting_reads; /* oldest first */
-    uint32_t nwaiting_reads, waiting_reads_cap;
-    uint64_t ticks;                 /* since the group was opened */
+    uint64_t ticks;                          /* since the group was opened */
     uint64_t lease_seq, lease_sent; /* the heartbeat round that renews the lease; its send tick */
     uint64_t lease_until;           /* ticks; 0: no lease */
     /* On a leader: the sequence number of its last leadership transfer, counted per term. On a node with
@@ -87,16 +98,8 @@ struct raft {
     uint64_t wait_until;
 
     struct raft_turn *turn; /* NULL: not needed since raft_trim() */
-    bool appends_due;       /* appends must be sent with the next Ready */
-    bool asleep;            /* the group needs no ticks (sleep.c) */
-    /* A leader transfers its leadership to this node, which must apply a configuration change before it campaigns
-     * (vote.c). */
-    bool takeover_pending;
-    /* The driver has a Ready, and raft_advance() has not been called yet. */
-    bool ready_out;
 
-    enum raft_role role_given; /* this and the next two: as in the last Ready */
-    struct raft_hs hs_given;
+    struct raft_hs hs_given; /* this and the next: as in the last Ready */
     raft_id lead_given;
 
     struct prng prng;
@@ -134,7 +137,9 @@ bool raft_reserve_message(struct raft *r); /* Makes room for one more message. F
 void raft_send(struct raft *r, struct raft_msg m);
 /* Returns NULL if there is no memory. */
 struct raft_snap *raft_snap_copy(struct raft *r, const struct raft_snap *snap);
-/* Frees r->turn with all messages in it. */
+/* Gives r->turn to the pool, if the turn is empty and the pool has room. */
+void raft_turn_release(struct raft *r);
+/* Frees r->turn with all messages in it, and all turns of the pool. */
 void raft_turn_free(struct raft *r);
 size_t raft_turn_bytes(const struct raft *r);
 /* True if an append that waits to be sent refers to entries in [from, to]. */

@@ -12,6 +12,8 @@
 #include <assert.h>
 #include <string.h>
 
+enum { POOL_MAX = 128 }; /* turns, each of about 8 KiB */
+
 /* ---- Message queues ---- */
 
 static err_t queue_grow(struct raft *r, struct raft_queue *queue, uint32_t room)
@@ -45,7 +47,7 @@ static void queue_clear(struct raft *r, struct raft_queue *queue)
     queue->n = 0;
 }
 
-void raft_turn_free(struct raft *r)
+static void turn_free(struct raft *r)
 {
     struct raft_turn *t = r->turn;
     if (t == NULL)
@@ -61,6 +63,41 @@ void raft_turn_free(struct raft *r)
     r->turn = NULL;
 }
 
+static bool turn_empty(const struct raft_turn *t)
+{
+    return t->out.n == 0 && t->after.n == 0 && t->self.n == 0 && t->reads.n == 0;
+}
+
+static bool take_from_pool(struct raft *r)
+{
+    struct raft_pool *pool = r->cfg.pool;
+    if (pool == NULL || pool->count == 0)
+        return false;
+    r->turn = pool->first;
+    pool->first = r->turn->next;
+    pool->count--;
+    return true;
+}
+
+void raft_turn_release(struct raft *r)
+{
+    struct raft_pool *pool = r->cfg.pool;
+    if (pool == NULL || pool->count == POOL_MAX || r->turn == NULL || r->ready_out ||
+        !turn_empty(r->turn))
+        return;
+    r->turn->next = pool->first;
+    pool->first = r->turn;
+    pool->count++;
+    r->turn = NULL;
+}
+
+void raft_turn_free(struct raft *r)
+{
+    do
+        turn_free(r);
+    while (take_from_pool(r));
+}
+
 size_t raft_turn_bytes(const struct raft *r)
 {
     const struct raft_turn *t = r->turn;
@@ -74,7 +111,7 @@ size_t raft_turn_bytes(const struct raft *r)
 /* Allocates r->turn if there is none. */
 static err_t turn_reserve(struct raft *r)
 {
-    if (r->turn != NULL)
+    if (r->turn != NULL || take_from_pool(r))
         return ERR_OK;
     r->turn = r->cfg.mem(r->cfg.mem_ctx, NULL, sizeof *r->turn);
     if (r->turn == NULL)
@@ -424,11 +461,7 @@ void raft_advance(struct raft *r)
     for (uint32_t i = 0; i < t->self.n; i++)
         (void)!raft_step(r, &t->self.msgs[i]);
     t->self.n = 0;
-}
-
-static bool turn_empty(const struct raft_turn *t)
-{
-    return t->out.n == 0 && t->after.n == 0 && t->self.n == 0 && t->reads.n == 0;
+    raft_turn_release(r);
 }
 
 void raft_trim(struct raft *r)
@@ -436,7 +469,7 @@ void raft_trim(struct raft *r)
     if (r->ready_out)
         return;
     if (r->turn != NULL && turn_empty(r->turn))
-        raft_turn_free(r);
+        turn_free(r);
     raft_log_trim(&r->log);
     for (unsigned i = 0; i < r->conf.n; i++)
         if (r->peers[i].flight.count == 0) {

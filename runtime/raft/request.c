@@ -47,6 +47,23 @@ err_t raft_propose(struct raft *r, struct raft_ent *ents, uint32_t n)
     return rc;
 }
 
+err_t raft_propose_unannounced(struct raft *r, struct raft_ent *ents, uint32_t n)
+{
+    raft_index last = raft_log_last(&r->log), max = r->announce_max < last ? r->announce_max : last;
+    err_t rc = raft_propose(r, ents, n);
+    if (rc == ERR_OK)
+        r->announce_max = max;
+    return rc;
+}
+
+void raft_announce(struct raft *r, raft_index index)
+{
+    if (r->role != RAFT_LEADER || index <= r->announce_max)
+        return;
+    r->appends_due = r->appends_due || r->log.commit > r->announce_max;
+    r->announce_max = index;
+}
+
 err_t raft_propose_conf(struct raft *r, const struct raft_cc *cc, struct bytes context)
 {
     uint8_t head[RAFT_CC_BYTES_MAX];

@@ -64,6 +64,15 @@ raft_index raft_applied(const struct raft *r)
     return r->log.applied;
 }
 
+raft_index raft_replicated(const struct raft *r)
+{
+    raft_index lowest = UINT64_MAX;
+    for (unsigned i = 0; i < r->conf.n; i++)
+        if (r->conf.id[i] != r->cfg.id && r->peers[i].match < lowest)
+            lowest = r->peers[i].match;
+    return lowest;
+}
+
 raft_index raft_last(const struct raft *r)
 {
     return raft_log_last(&r->log);

@@ -11,14 +11,9 @@
 /* On the leader: finds the last entry that all members have. The followers get its index with the leader's messages. */
 static void find_replicated(struct region *r)
 {
-    struct raft_status s;
-    raft_index lowest_match = UINT64_MAX;
     if (r->role != RAFT_LEADER)
         return;
-    raft_status(r->raft, &s);
-    for (unsigned i = 0; i < s.conf.n; i++)
-        if (s.conf.id[i] != r->peer && s.peers[i].match < lowest_match)
-            lowest_match = s.peers[i].match;
+    raft_index lowest_match = raft_replicated(r->raft);
     if (lowest_match == UINT64_MAX)
         /* there is no other member, and a new one would get a snapshot */
         lowest_match = r->applied;

@@ -67,6 +67,32 @@ TEST(propose_write_that_waited_for_a_split_is_refused_by_a_stopped_replica)
     cluster_free(c);
 }
 
+/* Returns the result of a write to the right half of a split that has no leader yet. */
+static err_t put_during_first_election(bool isolated)
+{
+    static const uint64_t peers[] = { 30, 31, 32 };
+    struct cluster *c = cluster_new(1305);
+    struct machine *m = leader(c);
+    struct err e = { 0 };
+    run_for(c, 3 * SECOND);
+    struct region_info info = info_of(m, 1);
+    CHECK_OK(region_split(m->regions, 1, epoch_of(&info), encoded("k5"), 20, peers, 3, &e), e);
+    env_timer_start(m->env, &m->kick, 0);
+    for (int i = 0; i < 100000 && region_find(m->regions, 20) == NULL; i++)
+        run_for(c, MS / 100);
+    CHECK(!info_of(m, 20).leads);
+    m->isolated = isolated;
+    err_t rc = put_now(c, m, "k7", "v");
+    cluster_free(c);
+    return rc;
+}
+
+TEST(propose_write_waits_for_the_election_after_a_split_but_not_for_long)
+{
+    CHECK_EQ(put_during_first_election(/* isolated */ false), ERR_OK);
+    CHECK_EQ(put_during_first_election(/* isolated */ true), ERR_NOT_LEADER);
+}
+
 /* While the log hangs, nothing is proposed. Queued writes must still end at their deadline, even if their region was
  * hibernating. */
 TEST(propose_write_to_a_hibernating_region_ends_at_its_deadline)

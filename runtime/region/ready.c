@@ -27,6 +27,8 @@ static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
         if (ents[i].data != NULL) {
             entry = region_entry_ref(region_entry_of(ents[i].data));
             assert(entry->len == ents[i].len);
+            if (entry->len > 0)
+                r->ticks.last_entry = r->rs->ticks;
         } else {
             assert(ents[i].len == 0);
             entry = must_have(region_entry_new(0));
@@ -168,6 +170,13 @@ static void stop_broken_replica(struct region *r)
     region_forget_role(r);
 }
 
+/* A follower gets no requests, so its entries show that the region is in use. */
+static bool is_being_written(const struct region *r)
+{
+    return r->ticks.last_entry != 0 &&
+           r->rs->ticks - r->ticks.last_entry < r->rs->config.heartbeat_ticks;
+}
+
 void region_ready(struct region *r)
 {
     region_mark_changed(r);
@@ -183,6 +192,6 @@ void region_ready(struct region *r)
         env_timer_start(r->rs->env, &r->rs->again, 0);
     if (r->log.wanted != 0)
         region_window_read(r);
-    if (region_is_unused(r))
+    if (region_is_unused(r) && !is_being_written(r))
         raft_trim(r->raft); /* frees memory now: thousands of regions may be awake at once */
 }

@@ -183,11 +183,15 @@ TEST(shortage_of_memory_for_a_ready_keeps_the_hard_state)
     put_many(m, 10);
     run_for(c, 100 * MS);
     struct raft_hs before = r->hs;
+    /* without the store's pool, the group has to allocate its queues */
+    struct raft_pool pool = m->regions->raft_pool;
+    m->regions->raft_pool = (struct raft_pool){ 0 };
     raft_trim(r->raft);
     raft_tick(r->raft, m->regions->config.heartbeat_ticks);
     realloc_fails = true;
     region_ready(r);
     realloc_fails = false;
+    m->regions->raft_pool = pool;
     CHECK(raft_has_ready(r->raft));
     CHECK(r->hs.term == before.term && r->hs.vote == before.vote && r->hs.commit == before.commit);
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);

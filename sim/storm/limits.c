@@ -30,4 +30,6 @@ void limits_draw(struct prng *prng, struct region_limits *ret)
     ret->quiet_ticks = (uint32_t)limits_random(prng, 5, 50);
     /* not drawn: another random number would change all later choices of every seed */
     ret->asleep_ticks = 20 * ret->quiet_ticks;
+    ret->busy_entries = ret->ready_max;
+    ret->announce_bytes = ret->append_bytes;
 }

@@ -218,6 +218,7 @@ static void propose_changes(struct eventual_leader_merge *j)
                                       .count = j->changed,
                                       .deadline = j->deadline,
                                       .when_full = eventual_only_deletes(j->commands, j->changed),
+                                      .announce_at_once = true,
                                       .done = proposal_done };
     region_propose(j->owner->node->regions, &j->write);
 }

@@ -1,0 +1,109 @@
+/* When the followers of a busy store learn of commits. */
+#include "fixture.inc"
+
+#include "region_int.h"
+
+static raft_index applied(struct machine *m)
+{
+    return region_find(m->regions, REGION_SYSTEM)->applied;
+}
+
+static struct machine *follower_of(struct machine *m)
+{
+    return machine(m->cluster, m->id % MEMBERS + 1);
+}
+
+/* Returns by how many entries a follower lags when all messages have arrived. */
+static raft_index lag(struct machine *m)
+{
+    run_for(m->cluster, 20 * MS);
+    return applied(m) - applied(follower_of(m));
+}
+
+/* Returns the leader of a new cluster. It has just acknowledged a write of the key "last" that is not announced. */
+static struct machine *busy_leader(void)
+{
+    struct cluster *c = cluster_new(1);
+    c->in_order = true;
+    struct machine *m = leader(c);
+    m->regions->config.limits.busy_entries = 2;
+    put_many(m, 300);
+    CHECK_EQ(put_now(c, m, "last", "v"), ERR_OK);
+    CHECK(lag(m) > 0);
+    return m;
+}
+
+TEST(a_store_with_few_writes_announces_each_commit)
+{
+    struct cluster *c = cluster_new(1);
+    struct machine *m = leader(c);
+    for (int i = 0; i < 20; i++) {
+        put_many(m, 1);
+        CHECK_EQ(lag(m), 0);
+    }
+    cluster_free(c);
+}
+
+TEST(an_entry_of_a_busy_store_costs_a_follower_one_message_and_a_part_of_a_batch)
+{
+    struct machine *m = busy_leader();
+    const struct region_stats *now = region_stats(follower_of(m)->regions), before = *now;
+    put_many(m, 500);
+    CHECK(now->messages_in - before.messages_in < 550);
+    CHECK(now->engine_batches - before.engine_batches < 100);
+    CHECK(now->applied - before.applied > 400);
+    cluster_free(m->cluster);
+}
+
+TEST(the_last_commit_is_announced_within_three_ticks)
+{
+    struct machine *m = busy_leader();
+    run_for(m->cluster, 300 * MS);
+    CHECK_EQ(lag(m), 0);
+    cluster_free(m->cluster);
+}
+
+TEST(a_step_is_limited_in_bytes)
+{
+    struct machine *m = busy_leader();
+    m->regions->config.limits.announce_bytes = 1;
+    for (int i = 0; i < 3; i++) {
+        put_many(m, 3);
+        CHECK_EQ(lag(m), 1);
+    }
+    cluster_free(m->cluster);
+}
+
+TEST(a_write_that_must_not_wait_is_announced_with_all_before_it)
+{
+    struct machine *m = busy_leader();
+    struct put p;
+    put_start(m, &p, "a", "b", SECOND);
+    p.write.announce_at_once = true;
+    wait_for(m->cluster, &p);
+    CHECK_EQ(lag(m), 0);
+    cluster_free(m->cluster);
+}
+
+TEST(a_read_on_a_follower_does_not_wait_for_the_next_step)
+{
+    struct machine *m = busy_leader();
+    struct region_context context = { .at = region_find(m->regions, REGION_SYSTEM)->applied_hlc };
+    uint64_t began = env_now(m->env);
+    CHECK_STR(get_in(m->cluster, follower_of(m), "last", context), "v");
+    CHECK(env_now(m->env) - began <= 20 * MS);
+    put_many(m, 100);
+    CHECK_EQ(lag(m), 0);
+    cluster_free(m->cluster);
+}
+
+TEST(a_write_that_was_not_announced_survives_its_leader)
+{
+    struct machine *m = busy_leader();
+    struct cluster *c = m->cluster;
+    machine_crash(m, SIM_CRASH_KILL);
+    CHECK_STR(get_now(c, leader(c), "last"), "v");
+    cluster_free(c);
+}
+
+TEST_MAIN()
