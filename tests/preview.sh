@@ -34,6 +34,11 @@ preview 1 --lose zone=b --lose 1,4
 says 'problem: no majority is left for 60 of 60 regions, and without region 1'
 preview 1 --drain 1,2,3,4
 says 'problem: the drain of store'
+preview 0 --set split.max_bytes=32MiB
+says '60 splits'
+sed -i '3s/"id"/"maintenance_ms":3600000,"id"/' "$tmp/six"
+preview 0 --lose 1
+says '30 moves'
 
 case_of 'many moves are counted like few'
 made_up 1200
@@ -69,6 +74,9 @@ says '2 moves'
 
 run 0 "$f" policy set repair.replicas 2
 until_says '1 move ' "$f" policy preview --add zone=b --add zone=c
+run 0 "$f" policy pause --for 1h
+run 0 "$f" policy preview --add zone=b
+says 'warning: this ignores that the policies are paused until'
 
 case_of 'candidates'
 mkdir -p "$tmp/new/rules"

@@ -61,9 +61,13 @@ end
 ---@param stores table[]
 ---@param down_ms number
 local function assume(call, what_if, stores, down_ms)
-  local function lose(id) call('replay.change_store', { id = id, up = false, silent_ms = math.ceil(math.max(down_ms, 60000)) }) end
-  local capacities = {}
+  local capacities, in_maintenance = {}, {}
+  local function lose(id)
+    if in_maintenance[tostring(id)] then call('store.set', { id = id, flags = { maintenance = '' } }) end -- it delays the repairs
+    call('replay.change_store', { id = id, up = false, silent_ms = math.ceil(math.max(down_ms, 60000)) })
+  end
   for _, store in ipairs(stores) do
+    in_maintenance[tostring(store.id)] = store.state ~= 'removed' and store.flags.maintenance
     if store.up then capacities[#capacities + 1] = store.capacity_bytes else lose(store.id) end
   end
   table.sort(capacities)

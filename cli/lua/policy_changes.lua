@@ -1,16 +1,13 @@
 -- The commands of the verbs in lua/admin/revisions.lua.
 
 local cli = require 'cli'
+local parse_value = require 'param_value'
 local revisions = require 'lib.revisions'
 
 local changes = {}
 
 local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
 local POLL_MS, POLLS = 200, 75
-local UNITS = {
-  ms = { ms = 1, s = 1000, m = 60000, h = 3600000, d = 86400000 },
-  bytes = { B = 1, KiB = 2 ^ 10, MiB = 2 ^ 20, GiB = 2 ^ 30, TiB = 2 ^ 40 },
-}
 
 --- Returns the revision in force. While nothing is pushed, it gets the files of the node's lua_dir.
 ---@return kv.Revision
@@ -102,17 +99,6 @@ function changes.push(given, words)
   for _, d in ipairs(differences) do cli.note(('%-8s %s\n'):format(d.change, d.file)) end
   confirm(new, given)
   commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message })
-end
-
----@param name string
----@param text string
----@return any
-local function parse_value(name, text)
-  local units, number, unit = UNITS[name:match '_(%a+)$'] or {}, text:match '^([%d.]+) ?(%a+)$'
-  if tonumber(number) and units[unit] then return tonumber(number) * units[unit] end
-  local value = text:find '^[-%d.e]+$' and tonumber(text) or cli.json(text)
-  if value == text and text:find '^[[{]' then cli.usage([[%s is not JSON, such as '["a","b"]' or '{"a":1}']], text) end
-  return value
 end
 
 ---@param given table

@@ -2,6 +2,7 @@
 
 local cli = require 'cli'
 local forecast = require 'forecast'
+local parse_value = require 'param_value'
 local replay = require 'lib.replay'
 
 local preview = { text = require 'forecast_text' }
@@ -71,7 +72,10 @@ function preview.run(candidate)
   local capture = candidate.from and cli.primitive('read_capture', { file = candidate.from }) or replay.capture(cli.call, cli.sleep)
   cli.primitive('open_replay', { capture = capture, files = candidate.files, params = candidate.params })
   if candidate.request then call(candidate.request.name, candidate.request.arguments) end
-  return forecast.run(call, what_if_of(candidate))
+  local report = forecast.run(call, what_if_of(candidate))
+  local paused = not candidate.from and (cli.ask 'policy.list' or {}).paused
+  if paused then table.insert(report.warnings, 'this ignores that the policies are paused ' .. paused) end
+  return report
 end
 
 --- Prints a report in the format of -o.
@@ -96,7 +100,7 @@ function preview.command(given, dir)
     local script, name, value = text:match '^([^=]+)%.([^.=]+)=(.*)'
     if not script then cli.usage('--set: "%s" is not like repair.replicas=5', text) end
     given.params[script] = given.params[script] or {}
-    given.params[script][name] = tonumber(value) or cli.json(value)
+    given.params[script][name] = parse_value(name, value)
   end
   return preview.show(preview.run(given))
 end

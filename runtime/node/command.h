@@ -16,8 +16,16 @@ void node_command_run(struct node *n, const char *name, struct value *arguments,
 /* Returns a map from the name of each command to a list of rights, one of which it needs. An empty list: every user may
  * run it. The caller frees the result. */
 struct value *node_command_rights(void);
+
+/* What the replay of a capture has instead of a node. */
+struct node_stand_in {
+    struct pd *pd;
+    struct script_host *scripts;
+    void (*turn)(void *user); /* runs their loop once */
+    void *user;
+};
 /* Runs a command that needs only a PD leader and its scripts, for the replay of a capture. Fills `ret`, and does not
  * wait for the change. ERR_UNIMPLEMENTED: the command needs more. */
-MUST_USE err_t node_command_without_node(struct pd *pd, struct script_host *scripts,
-                                         const char *name, const struct value *arguments,
-                                         struct value *ret, struct err *e);
+MUST_USE err_t node_command_without_node(const struct node_stand_in *parts, const char *name,
+                                         const struct value *arguments, struct value *ret,
+                                         struct err *e);

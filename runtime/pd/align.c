@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "pd/version.h"
+#include "pd_int.h"
 
 enum { SLOT_PREFIX = 4 + SLOTS_NUMBER_SIZE }; /* bytes of a key's namespace and slot */
 
@@ -33,4 +34,18 @@ void pd_align_split(struct pd *pd, const struct storage_namespace *ns, struct by
     else if (slot + 1 < next && bytes_compare(start_of_slot(ns->id, slot, room), region_start) <= 0)
         slot++; /* the region has no slot before this one */
     key->len = start_of_slot(ns->id, slot, key->data).len;
+}
+
+static void copy_mode(void *user, const struct storage_namespace *ns)
+{
+    struct storage_namespace *wanted = user;
+    if (ns->id == wanted->id)
+        wanted->mode = ns->mode;
+}
+
+struct slots pd_namespace_slots(struct pd *pd, uint32_t id)
+{
+    struct storage_namespace wanted = { .id = id };
+    pd->system.each_namespace(pd->system.self, copy_mode, &wanted);
+    return wanted.mode.slots;
 }

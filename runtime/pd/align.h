@@ -13,3 +13,5 @@ void pd_align_split(struct pd *pd, const struct storage_namespace *ns, struct by
                     struct buf *key,
                     bool (*has_key)(void *user, struct bytes region_start, struct bytes key),
                     void *user);
+/* Returns the slots of a namespace; none if it is not known. Looks at all namespaces. */
+struct slots pd_namespace_slots(struct pd *pd, uint32_t id);

@@ -41,7 +41,7 @@ void pd_replay_set_rules(struct pd_replay *r, uint64_t digest);
 void pd_replay_hurry(struct pd_replay *r);
 
 /* Sets `ret` to a map: `stores`, a list of { id, up, bytes }; `leaderless`, the number of regions without a majority;
- * `has_pd_leader`, false if region 1 is one of them; `cooldown_ms`, the longest that an administrator's move has left. */
+ * `has_pd_leader`, false if region 1 is one of them; `cooldown_ms`, the longest left of an administrator's move. */
 void pd_replay_describe(struct pd_replay *r, struct value *ret);
 /* Sets `ret` to the list of the changes that were completed since the last call: { kind, region, from, to, bytes,
  * end_key }. A move is one change, and also has `reason`. */

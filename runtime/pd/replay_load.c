@@ -1,7 +1,8 @@
 /* Reads a capture (capture.h) into the tables of a replay. People edit captures, so a field that is left out is 0, and
- * one of a wrong type is an error. */
+ * one of a wrong type or with an unknown name is an error. */
 #include "replay_int.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -12,6 +13,22 @@
 enum { STORES_MAX = 10000 };
 
 /* ---- Fields ------------------------------------------------------------------------------- */
+
+static const char field_names[] =
+    "type version at_ms params interval_ms instructions memory_bytes id name mode replicas "
+    "has_function address state labels flags maintenance_ms last_heartbeat_ms capacity_bytes "
+    "available_bytes cpu sync_ms text start_key leader voters learners bytes keys middle_key age_ms "
+    "cooldown_ms forced from to to_learner reads_per_s writes_per_s read_bytes_per_s "
+    "write_bytes_per_s request_zones samples regions ";
+
+/* `words`: each is followed by a space. */
+static bool is_one_of(struct bytes word, const char *words)
+{
+    for (const char *end; (end = strchr(words, ' ')) != NULL; words = end + 1)
+        if (bytes_equal(word, bytes_from(words, (size_t)(end - words))))
+            return true;
+    return false;
+}
 
 struct line {
     const struct value *fields;
@@ -140,6 +157,8 @@ err_t pd_replay_add_store(struct pd_replay *r, const struct value *fields, uint6
     struct pd_heartbeat h = read_heartbeat(&l);
     uint64_t silent_ms = (uint64_t)number(&l, "last_heartbeat_ms");
     struct bytes state = text(&l, "state");
+    (void)check(&l, "state",
+                state.len == 0 || is_one_of(state, "up down suspect draining removed "));
     if (h.store.id == 0 && pd->stores.count > 0)
         h.store.id = pd->stores.items[pd->stores.count - 1]->store.id + 1;
     (void)check(&l, "id",
@@ -268,8 +287,9 @@ static err_t take_line(struct bytes *in, size_t *line_number, struct value **ret
         *in = bytes_from(in->data + line.len, in->len - line.len);
         if (++*line_number == 1 && bytes_starts_with(line, BYTES("\xef\xbb\xbf")))
             line = bytes_from(line.data + 3, line.len - 3);
-        if (line.len > 0 && line.data[0] != '\r' && line.data[0] != '\n')
-            return value_from_json(line, ret, e);
+        for (size_t i = 0; i < line.len; i++)
+            if (!isspace(line.data[i]))
+                return value_from_json(line, ret, e);
     }
     return ERR_OK;
 }
@@ -302,6 +322,12 @@ static err_t add_line(struct pd_replay *r, const struct value *fields, const str
     struct bytes type = text(&l, "type");
     size_t regions = r->pd->regions.count;
     uint64_t id;
+    for (size_t i = 0; fields->kind == VALUE_MAP && i < fields->count; i++) {
+        struct bytes name = buf_bytes(&fields->keys[i]);
+        if (!is_one_of(name, field_names))
+            return err_set(e, ERR_INVALID_ARGUMENT, "there is no field \"%.*s\"", (int)name.len,
+                           name.len > 0 ? (const char *)name.data : "");
+    }
     if (bytes_equal(type, BYTES("end")))
         return next == NULL && regions > 0 && number(&l, "regions") == (double)regions
                    ? ERR_OK

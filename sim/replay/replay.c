@@ -140,11 +140,14 @@ REQUEST(change_store)
 
 REQUEST(save_script)
 {
-    char path[1024];
+    char path[256]; /* the simulated disk takes no longer name, and no ".." */
     struct bytes name = value_get_bytes(in, "name", BYTES(""));
     if (name.len == 0 || name.len >= sizeof path - sizeof LUA_DIR)
         return err_set(e, ERR_INVALID_ARGUMENT, "the name of a script is empty or too long");
     snprintf(path, sizeof path, LUA_DIR "/%.*s", (int)name.len, (const char *)name.data);
+    if (strstr(path, "/..") != NULL)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "the name of a script or its folder begins with two dots");
     for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL; *slash = '/') {
         *slash = '\0';
         err_t rc = env_mkdir(r->env, path, e);
@@ -195,6 +198,11 @@ REQUEST(list_scripts)
     return ERR_OK;
 }
 
+static void turn(void *world)
+{
+    (void)sim_world_turn(world);
+}
+
 err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value *arguments,
                       struct value *ret, struct err *e)
 {
@@ -216,7 +224,8 @@ err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value
     for (size_t i = 0; i < sizeof requests / sizeof *requests; i++)
         if (strcmp(name, requests[i].name) == 0)
             return requests[i].answer(r, arguments, ret, e);
-    return node_command_without_node(r->pd, r->scripts, name, arguments, ret, e);
+    const struct node_stand_in parts = { r->pd, r->scripts, turn, r->world };
+    return node_command_without_node(&parts, name, arguments, ret, e);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */

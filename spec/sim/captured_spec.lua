@@ -79,6 +79,22 @@ describe('a cluster from a capture', function()
     c:close()
   end)
 
+  it('says why a region is where it is', function()
+    local c = open(made_up { stores = 6, regions = 12 },
+      { rules = { eu = "return { scope = { prefix = 'user' }, may_hold = function(s) return s.labels.host ~= 'h6' end }" } })
+    c:settle()
+    assert.matches('rule eu', tostring(c:why(4)))
+    assert.is_string(c:why(4).stores[2].reasons[1])
+    assert.error_matches(function() c:why(999) end, 'REGION_NOT_FOUND')
+    c:close()
+  end)
+
+  it('shows the keys of a namespace with slots as a node does', function()
+    local c = open((made_up { stores = 3, regions = 2 }:gsub('strong', 'hash:4+4'):gsub('user000002', '\\u0000\\u0021')))
+    assert.equal('\0\0\0\1\0\2\129', c:regions()[2].start_key) -- slot 1 of bucket 2
+    c:close()
+  end)
+
   it('keeps bytes and load through splits and merges', function()
     local function sums(params)
       local c, bytes, reads = open(made_up { stores = 6, regions = 12, busy_each = 2 }, { params = params }), 0, 0
@@ -106,13 +122,16 @@ describe('a cluster from a capture', function()
 
   it('names the line that is damaged', function()
     local text = made_up { stores = 3, regions = 3 }
-    open('\239\187\191' .. text:gsub('\n', '\r\n') .. '\r\n'):close()
+    open('\239\187\191' .. text:gsub('\n', '\r\n') .. ' \r\n'):close()
     for _, case in ipairs {
       { '^.*', '', 'its first line is not' }, { '^', '\255\254', 'UTF-16' }, { '"version":1', '"version":2', 'unknown version' },
       { '{"type":"end".*', '', 'line 8: the lines after it are missing' }, { '"regions":3', '"regions":4', 'line 9: this must be' },
       { '"keys":1e5', '"keys":-1', 'line 6: "keys"' }, { '%[1,2,3%]', '[1,2,9]', 'line 6: "voters"' }, { '"h2"', '"h2', 'line 4: ' },
       { '%[1,2,3%]', '[1,2,2]', 'line 6: region 1 is malformed' }, { 'user000003', 'a', 'line 7: the next line must' },
       { '"region","id":2', '"region","id":1', 'line 7: "id"' }, { '"store","id":2', '"store","id":1', 'line 4: "id"' },
+      { '"bytes"', '"byts"', 'line 6: there is no field "byts"' }, { '"store",', '%0"state":"drained",', 'line 3: "state"' },
+      { '\n', '\n{"type":"file","name":"../a.lua","text":""}\n', 'begins with two dots' },
+      { '\n', '\n{"type":"file","name":"' .. ('a'):rep(300) .. '","text":""}\n', 'too long' },
     } do
       assert.error_matches(function() open((text:gsub(case[1], case[2], 1))) end, case[3], 1, true)
     end

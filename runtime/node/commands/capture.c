@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "dispatcher/dispatcher.h"
 #include "node/command.h"
 #include "node_int.h"
 #include "pd/capture.h"
@@ -67,27 +68,48 @@ NODE_CLUSTER_COMMAND(capture)
     return ERR_OK;
 }
 
-err_t node_command_without_node(struct pd *pd, struct script_host *scripts, const char *name,
-                                const struct value *arguments, struct value *ret, struct err *e)
+/* Returns true for a command that uses only `pd` and `scripts` of its node. */
+static bool needs_no_node(const char *name)
 {
-    /* these use no other part of a node */
     static const char *const names[] = { "store.list",       "store.drain",     "store.serve",
                                          "store.remove",     "region.list",     "region.show",
                                          "region.check",     "region.move",     "region.cancel",
                                          "region.release",   "region.transfer", "policy.rules",
-                                         "policy.decisions", "plan.last" };
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        if (strcmp(names[i], name) != 0)
-            continue;
-        struct node *n = must_calloc(1, sizeof *n);
-        bool durable = false;
-        n->pd = pd;
-        n->scripts = scripts;
-        err_t rc =
-            node_command_find(node_commands, BYTES(name))->answer(n, arguments, ret, &durable, e);
-        free(n);
-        return rc;
+                                         "policy.decisions", "plan.last",       "region.why",
+                                         "policy.paused" };
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strcmp(names[i], name) == 0)
+            return true;
+    return false;
+}
+
+static void mark_ended(struct node_cluster_request *request)
+{
+    request->done = NULL;
+}
+
+err_t node_command_without_node(const struct node_stand_in *parts, const char *name,
+                                const struct value *arguments, struct value *ret, struct err *e)
+{
+    if (!needs_no_node(name))
+        return err_set(e, ERR_UNIMPLEMENTED,
+                       "it needs real nodes, and this cluster is made from a capture");
+    const struct node_command *command = node_command_find(node_commands, BYTES(name));
+    struct node *n = must_calloc(1, sizeof *n);
+    struct node_cluster_request request = { .done = mark_ended };
+    n->pd = parts->pd;
+    n->scripts = parts->scripts;
+    if (command->answer != NULL) {
+        request.rc = command->answer(n, arguments, ret, &(bool){ false }, &request.error);
+    } else {
+        request.result = value_new(VALUE_MAP);
+        command->start(n, arguments, &request);
+        while (request.done != NULL)
+            parts->turn(parts->user);
+        if (request.result != NULL)
+            value_put_copy(ret, request.result);
+        value_free(request.result);
     }
-    return err_set(e, ERR_UNIMPLEMENTED,
-                   "it needs real nodes, and this cluster is made from a capture");
+    free(n);
+    return request.rc == ERR_OK ? ERR_OK : err_set(e, request.rc, "%s", request.error.msg);
 }

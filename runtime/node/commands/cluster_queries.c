@@ -12,6 +12,7 @@
 #include "hashed/hashed.h"
 #include "monitoring/region_health.h"
 #include "node_int.h"
+#include "pd/align.h"
 #include "pd/check_proposal.h"
 #include "pd/flags.h"
 
@@ -35,18 +36,23 @@ static size_t limit_of(const struct value *arguments)
     return limit >= 1 ? limit < ROWS_MAX ? (size_t)limit : ROWS_MAX : 1;
 }
 
+static struct slots slots_of(struct node *n, uint32_t id)
+{
+    if (n->pd_client == NULL) /* a replay */
+        return pd_namespace_slots(n->pd, id);
+    const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, id);
+    return ns != NULL ? ns->mode.slots : (struct slots){ 0 };
+}
+
 /* Converts an encoded key with slots_shown_key() or slots_stored_key(). The caller frees the result. */
 static struct buf convert_key(struct node *n, struct bytes key,
                               err_t (*convert)(struct slots, struct bytes, struct buf *))
 {
     struct buf result = { 0 };
     struct bytes id = { 0 };
-    const struct storage_namespace *ns =
-        take_bytes(&key, 4, &id) && n->pd_client != NULL /* a replay has none */
-            ? node_pd_client_namespace_by_id(n->pd_client, load_u32_be(id.data))
-            : NULL;
+    uint32_t namespace_id = take_bytes(&key, 4, &id) ? load_u32_be(id.data) : 0;
     must_append(&result, id);
-    must(convert(ns != NULL ? ns->mode.slots : (struct slots){ 0 }, key, &result));
+    must(convert(slots_of(n, namespace_id), key, &result));
     return result;
 }
 
