@@ -61,7 +61,7 @@ local function what_if_of(candidate)
   end
   for i, text in ipairs(candidate.add or {}) do
     what_if.add[i] = labels_of('add', text)
-    what_if.add[i].host = what_if.add[i].host or 'new' .. i
+    what_if.add[i].host = what_if.add[i].host or ('new' .. i)
   end
   return what_if
 end
