@@ -473,6 +473,7 @@ static int run(struct load *l)
     if (l->percent[CAS] > 0 && !read_versions(l))
         return 1;
     uint64_t start = now_ns();
+    l->random = start | 1; /* the keys of the last run would be in the caches */
     l->next_start_ns = start;
     /* closed loop: all callers start now; in an open loop run_until() starts them */
     while (l->rate <= 0 && l->free_count > 0 && !l->stopping)

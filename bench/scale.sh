@@ -33,7 +33,18 @@ load() {
         --pid "$(IFS=, && echo "${cluster_pids[*]}")" "$@" || die "requests have failed: loadgen $*"
 }
 
-fill() { load --op get --seconds 0.1 --warm 0 >/dev/null; } # loadgen writes all keys before it reads
+cpu_ticks() { for id in "${cluster_pids[@]}"; do cat "/proc/$id/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'; }
+
+# Writes all keys. Then waits up to a minute for the compactions and splits that follow: until the nodes are nearly idle.
+fill() {
+    local tries before
+    load --op get --seconds 0.1 --warm 0 >/dev/null # loadgen writes all keys before it reads
+    for ((tries = 0; tries < 20; tries++)); do
+        before=$(cpu_ticks)
+        sleep 3
+        (($(cpu_ticks) - before > 15)) || break
+    done
+}
 
 print_row() { printf '%-9s %-32s %8s %8s %8s %9s %7s\n' "$@"; }
 
