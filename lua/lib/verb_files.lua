@@ -111,8 +111,8 @@ end
 ---@return string[]
 local function verb_modules()
   if not modules then
-    return { 'admin.audit', 'admin.cert', 'admin.namespace', 'admin.node', 'admin.policy', 'admin.recover', 'admin.region', 'admin.store',
-      'admin.user' }
+    return { 'admin.audit', 'admin.cert', 'admin.namespace', 'admin.node', 'admin.policy', 'admin.policy_decisions', 'admin.recover',
+      'admin.region', 'admin.store', 'admin.user' }
   end
   local names = modules 'admin'
   for _, name in ipairs(modules 'verbs') do names[#names + 1] = name end
