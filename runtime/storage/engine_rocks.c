@@ -85,7 +85,7 @@ static err_t error_kind(const char *text)
         strstr(text, "Too many open files") != NULL ||
         strstr(text, "Cannot allocate memory") != NULL)
         return ERR_RESOURCE_EXHAUSTED;
-    if (begins_with(text, "Result incomplete"))
+    if (begins_with(text, "Result incomplete") || begins_with(text, "Operation timed out"))
         return ERR_UNAVAILABLE;
     if (begins_with(text, "IO error: lock") || strstr(text, "/LOCK: Resource temporarily") != NULL)
         return ERR_LOCKED;
@@ -220,6 +220,8 @@ static struct engine *engine_new(struct env *env, const char *path)
     engine->reading = must_have(rocksdb_readoptions_create());
     engine->cached = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_read_tier(engine->cached, TIER_CACHED);
+    /* RocksDB 7.8 reads the blocks of a partitioned index in spite of the tier, but no file after a deadline. */
+    rocksdb_readoptions_set_deadline(engine->cached, /* microseconds since 1970 */ 1);
     engine->persisted = must_have(rocksdb_readoptions_create());
     rocksdb_readoptions_set_read_tier(engine->persisted, TIER_PERSISTED);
     return engine;

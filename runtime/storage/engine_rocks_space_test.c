@@ -312,6 +312,30 @@ TEST(rows_that_are_read_often_are_merged)
     db_free(&db);
 }
 
+TEST(cached_get_reads_no_block_of_an_index)
+{
+    struct db db = db_new();
+    struct buf value = { 0 };
+    struct bytes first = BYTES("000000000"), last = BYTES("000000999");
+    write_keys(&db, 0, 1000, 1, 8 << 10); /* an index of several blocks */
+    flush(&db);
+    db.reclaim.full = ENGINE_FULL_BEGIN; /* indexes of level 0 are always in memory */
+    run_seconds(&db, 3);
+    engine_rocks.close(db.engine);
+    db_open(&db);
+    struct engine *engine = db.engine;
+    CHECK_EQ(engine_rocks.get(engine, ENGINE_DEFAULT, first, ENGINE_READ_DISK, &value, NULL),
+             ERR_OK);
+    uint64_t cached = engine_rocks_property(engine, "rocksdb.block-cache-usage");
+    CHECK_EQ(engine_rocks.get(engine, ENGINE_DEFAULT, first, ENGINE_CACHED_ONLY, &value, NULL),
+             ERR_OK);
+    CHECK_EQ(engine_rocks.get(engine, ENGINE_DEFAULT, last, ENGINE_CACHED_ONLY, &value, NULL),
+             ERR_UNAVAILABLE);
+    CHECK_EQ(engine_rocks_property(engine, "rocksdb.block-cache-usage"), cached);
+    buf_free(&value);
+    db_free(&db);
+}
+
 TEST(get_reads_only_blocks_of_a_large_filter_and_index)
 {
     struct db db = db_new();
