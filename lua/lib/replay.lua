@@ -5,7 +5,8 @@ local replay = {}
 local QUIET_MIN_MS = 30000
 local QUIET_MARGIN_MS = 10000 -- two plans
 
---- Returns the text of a capture, which the PD leader sends in pages.
+--- Returns the text of a capture, which the PD leader sends in pages. It begins anew if the stores, the policy or the
+--- PD leader change meanwhile.
 ---@param call fun(name: string, arguments: table): table
 ---@param sleep fun(ms: integer)
 ---@return string
@@ -13,6 +14,7 @@ function replay.capture(call, sleep)
   local texts, cursor = {}, nil
   repeat
     local page = call('policy.capture', { cursor = cursor })
+    if page.is_first then texts = {} end
     texts[#texts + 1], cursor = page.text, page.cursor
     if page.wait_ms then sleep(page.wait_ms) end
   until not cursor

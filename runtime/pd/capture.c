@@ -81,6 +81,14 @@ static void put_store(struct pd *pd, const struct pd_store_status *status, struc
     pd_capture_put(line, out);
 }
 
+void pd_capture_basis(const struct pd *pd, struct buf *out)
+{
+    must_append(out, bytes_from(&pd->session_began, sizeof pd->session_began));
+    for (size_t i = 0; i < pd->stores.count; i++)
+        if (!pd->stores.items[i]->store.gateway)
+            must_append(out, bytes_from(&pd->stores.items[i]->store.id, sizeof(uint64_t)));
+}
+
 bool pd_capture_begin(struct pd *pd, struct value *head, struct buf *out)
 {
     if (env_now(pd->env) - pd->session_began < PD_REPORTS_MS * MS) {

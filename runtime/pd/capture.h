@@ -17,6 +17,8 @@ struct value *pd_capture_line(const char *type);
 /* Appends a line to `out`, and frees it. */
 void pd_capture_put(struct value *line, struct buf *out);
 
+/* Appends bytes that change when a store joins, or another session of a PD leader begins. */
+void pd_capture_basis(const struct pd *pd, struct buf *out);
 /* Only for the PD leader. Completes `head`, the first line, appends it, frees it, and appends the namespaces and
  * stores. False: the PD leader is too new to know the cluster, and nothing is appended. */
 bool pd_capture_begin(struct pd *pd, struct value *head, struct buf *out);

@@ -1,6 +1,7 @@
 -- Clusters that start from a capture.
 
 local made_up = require 'spec.sim.made_up_capture'
+local replay = require 'lib.replay'
 local sim = require 'flotilla.sim'
 
 describe('a cluster from a capture', function()
@@ -48,6 +49,32 @@ describe('a cluster from a capture', function()
     assert.same({ 1, 2, 3, 4, 5 }, c:holders('', nil, 'five'))
     c:close()
   end)
+
+  for what, change in pairs {
+    ['a store joins'] = function(c) c:admin('region.move', { id = 1, from = 2, to = c:add {} }) end,
+    ['a policy is pushed'] = function(c)
+      c:admin('policy.push', { files = { { name = 'rules/new.lua', text = 'return { voters = 3 }' } }, params = {} })
+    end,
+    ['a parameter is set'] = function(c) c:admin('policy.set', { name = 'balance.tolerance', value = 0.5 }) end,
+  } do
+    it(('is whole although %s between two pages'):format(what), function()
+      local real, pages = sim.cluster { stores = 3, rules = { old = 'return { voters = 3 }' } }, 0
+      real:settle(20)
+      local c = open(replay.capture(function(...)
+        pages = pages + 1
+        if pages == 3 then
+          change(real)
+          real:settle(20)
+        end
+        return real:ask(...)
+      end, error))
+      assert.same({ outline(real), real:policy().policies }, { outline(c), c:policy().policies })
+      c:settle()
+      assert.equal(real:ask('policy.rules').rules[1].name, c:ask('policy.rules').rules[1].name)
+      real:close()
+      c:close()
+    end)
+  end
 
   it('loses, gains and drains stores', function()
     local c = open(made_up { stores = 6, regions = 60 })

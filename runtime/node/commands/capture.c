@@ -1,6 +1,8 @@
 /* The request policy.capture, and the requests that a replay of a capture can answer. */
 #include <stdlib.h>
 
+#include "base/codec.h"
+#include "base/digest.h"
 #include "base/must.h"
 #include "dispatcher/dispatcher.h"
 #include "node/command.h"
@@ -21,6 +23,19 @@ static struct value *head_of(struct node *n)
     value_set_u64(head, "instructions", n->config.policy.instructions);
     value_set_u64(head, "memory_bytes", n->config.policy.memory_bytes);
     return head;
+}
+
+/* Returns a hash of what must stay the same from the first page to the last. */
+static uint32_t basis_of(struct node *n)
+{
+    struct buf all = { 0 };
+    pd_capture_basis(n->pd, &all);
+    pd_capture_put(head_of(n), &all);
+    if (n->scripts != NULL)
+        pd_capture_put(script_host_files(n->scripts), &all);
+    struct digest hash = digest_of(buf_bytes(&all));
+    buf_free(&all);
+    return load_u32_be(hash.bytes);
 }
 
 /* Appends a page of the scripts in force, and advances the cursor. False: none were left. */
@@ -51,12 +66,14 @@ NODE_CLUSTER_COMMAND(capture)
     if (rc != ERR_OK)
         return rc;
     struct value *cursor = value_new(VALUE_MAP);
+    uint32_t basis = basis_of(n);
     value_put_map(ret);
-    if (value_get(given, "files") != NULL) {
+    if (value_get_u64(given, "basis", UINT64_MAX) == basis) {
         value_put_copy(cursor, given);
         is_complete = !put_files(n, cursor, &text) && pd_capture_regions(n->pd, cursor, &text);
     } else if (pd_capture_begin(n->pd, head_of(n), &text)) {
-        value_set_u64(cursor, "files", 0);
+        value_set_u64(cursor, "basis", basis);
+        value_set_bool(ret, "is_first", true);
     } else {
         value_set_number(ret, "wait_ms", RETRY_MS);
     }
