@@ -180,10 +180,11 @@ local function advance(host, arguments, state)
     state.merged = host.call('region.merge', { id = left.id, right = right.id, wait_ms = arguments.wait_ms })
     return
   end
+  local partner = step.id == left.id and right.id or left.id -- balance must not move it away meanwhile
   if step.kind == 'move' then
-    host.call('region.move', { id = step.id, from = step.from, to = step.to })
+    host.call('region.move', { id = step.id, from = step.from, to = step.to, partner = partner })
   else
-    host.call('region.transfer', { id = step.id, store = step.to })
+    host.call('region.transfer', { id = step.id, store = step.to, partner = partner })
   end
   state.began = dry_run.describe(step)
 end

@@ -49,3 +49,10 @@ struct slots pd_namespace_slots(struct pd *pd, uint32_t id)
     pd->system.each_namespace(pd->system.self, copy_mode, &wanted);
     return wanted.mode.slots;
 }
+
+void pd_align_hold(struct pd *pd, uint64_t region_id)
+{
+    struct pd_region *r = pd_regions_find(&pd->regions, region_id);
+    if (r != NULL)
+        pd_regions_note_admin_move(&pd->regions, r, env_now(pd->env));
+}

@@ -1,4 +1,4 @@
-/* Where the regions of a namespace with buckets may be split. */
+/* Where the regions of a namespace with buckets may be split, and how one stays in place for a merge. */
 #pragma once
 
 #include "storage/store.h"
@@ -15,3 +15,5 @@ void pd_align_split(struct pd *pd, const struct storage_namespace *ns, struct by
                     void *user);
 /* Returns the slots of a namespace; none if it is not known. Looks at all namespaces. */
 struct slots pd_namespace_slots(struct pd *pd, uint32_t id);
+/* Gives a region the cooldown of an administrator's move, so that it stays while its neighbour is aligned with it. */
+void pd_align_hold(struct pd *pd, uint64_t region_id);

@@ -80,6 +80,18 @@ describe('six stores in three zones', function()
     c:assert_rules_hold()
   end)
 
+  it('keep balance from both regions of a merge', function()
+    start()
+    c:admin('policy.pause')
+    separate()
+    c:admin('region.release', { id = right })
+    c:admin('policy.resume')
+    c:admin('region.merge_step', { id = left })
+    local text = require('lib.replay').capture(function(...) return c:ask(...) end, error)
+    for _, id in ipairs { left, right } do assert.matches('"region","id":' .. id .. ',[^\n]*"cooldown_ms"', text) end
+    merge()
+  end)
+
   it('merge regions with learners, which return', function()
     start 'return { learners = 1 }'
     merge()

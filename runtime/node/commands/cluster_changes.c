@@ -8,6 +8,7 @@
 
 #include "monitoring/region_health.h"
 #include "node_int.h"
+#include "pd/align.h"
 #include "pd/check_proposal.h"
 #include "pd/version.h"
 
@@ -188,6 +189,8 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
             ? ", with force: fewer replicas than are configured are accepted, and rules are overridden"
             : "");
     rc = pd_propose(n->pd, p, by, e);
+    if (rc == ERR_OK)
+        pd_align_hold(n->pd, value_get_u64(arguments, "partner", 0));
     /* A move takes long, so it is answered as soon as the PD's decision is durable. The same holds for the cancellation
      * of a move. A split, merge or leader transfer is a single operator, and the dispatcher waits for its result. */
     *durable = p->kind == PD_MOVE || p->kind == PD_CANCEL;
