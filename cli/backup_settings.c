@@ -206,7 +206,9 @@ int backup_restore_policy(struct cli *cli, const struct backup_head *head)
     if (code == CLI_OK)
         code = admin_call(cli, "policy.push", arguments, &answer);
     if (code == CLI_OK)
-        fprintf(cli->err, "flotilla restore: the policy is in force as revision %" PRIu64 "\n",
+        fprintf(cli->err,
+                "flotilla restore: the policy is saved as revision %" PRIu64
+                ". See that `flotilla policy rules` shows no problem before you restore rows\n",
                 value_get_u64(answer, "revision", 0));
     value_free(answer);
     value_free(arguments);

@@ -39,6 +39,9 @@ void restore_wait_for_rules(struct restore *r)
         uint64_t regions = value_get_u64(answer, "regions", UINT64_MAX);
         char text[sizeof shown];
         snprintf(text, sizeof text, "%.*s", (int)what.len, (const char *)what.data);
+        struct bytes warning = value_get_bytes(answer, "warning", BYTES(""));
+        if (what.len == 0 && warning.len > 0)
+            (void)cli_fail(r->cli, CLI_OK, "%.*s", (int)warning.len, (const char *)warning.data);
         value_free(answer);
         if (text[0] == '\0')
             return;

@@ -17,15 +17,21 @@ describe('policy.pending', function()
     assert.matches('new namespaces', pending(in_force({}, 4)).waits_for)
   end)
 
-  it('waits only for regions that will move', function()
+  it('waits only for regions that will move, and warns of the others', function()
     local rules = { { name = 'forced', regions = 2, forced = 2 }, { name = 'stuck', regions = 1, forced = 0, problem = 'x' } }
-    assert.same({ regions = 0 }, pending(in_force(rules)))
+    local warning = 'rows may reach stores that a rule forbids. Rule forced: overridden for 2 regions: `region release` ends that'
+    assert.same({ regions = 0, warning = warning }, pending(in_force(rules)))
     rules[3] = { name = 'eu', regions = 3, forced = 1 }
-    assert.same({ regions = 2, waits_for = 'rule eu to hold (regions to move: 2)' }, pending(in_force(rules)))
+    assert.same({ regions = 2, warning = warning, waits_for = 'rule eu to hold (regions to move: 2)' }, pending(in_force(rules)))
   end)
 
   it('does not wait for a PD leader without rules, and hides no other error', function()
     assert.same({ regions = 0 }, pending 'there is no command of that name')
     assert.has_error(function() pending 'there is no leader' end)
   end)
+end)
+
+it('policy.rules says that the rules of a new revision are still to come', function()
+  local rows = admin.call('policy.rules', {}, { call = function() return { awaits_plan = true, rules = {}, other_rules_on = {} } end })
+  assert.matches('not in force: the newest revision', rows[1].status)
 end)

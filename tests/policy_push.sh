@@ -88,4 +88,19 @@ run 1 "$f" policy diff
 says 'rules.new.x: not set -> ["a"]'
 run 0 "$f" policy diff "$tmp/pulled"
 
+case_of 'warnings of a rule that cannot hold'
+echo "return { params = { open = { type = 'boolean', default = true, doc = 'x' } },
+  may_hold = function(_, params) return params.open end }" >"$tmp/pulled/rules/all.lua"
+run 0 "$f" policy push "$tmp/pulled" --no-preview
+run 0 "$f" policy set rules.all.open false
+errs 'rule all cannot hold'
+run 0 "$f" restore "$tmp/backup"
+errs 'rows may reach stores that a rule forbids'
+
+case_of 'a warning of a plan that fails'
+echo "return { api = 1, name = 'pd', version = '1', kind = 'placement',
+  plan = function(view) return view:store(1) and not view:store(2) and error 'alone' or {} end }" >"$tmp/pulled/pd.lua"
+run 0 "$f" policy push "$tmp/pulled" --no-preview
+errs 'only urgent repairs go on: pd.lua:2: alone'
+
 finish

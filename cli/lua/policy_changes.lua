@@ -34,6 +34,24 @@ local function wait_for_nodes(number)
   return nodes
 end
 
+--- Waits until the rules of the newest revision are in force. Warns of those that cannot hold, and of a failed plan.
+---@param polls integer
+local function check_rules(polls)
+  local rules, waiting
+  for _ = 1, polls do
+    rules, waiting = cli.ask 'policy.rules' or {}, nil
+    for _, rule in ipairs(rules) do waiting = rule.name == '(other rules)' and rule or waiting end
+    if not waiting then break end
+    cli.sleep(POLL_MS, 'waiting for the rules to come into force')
+  end
+  if waiting then return cli.warn('its rules are %s', waiting.status) end
+  for _, rule in ipairs(rules) do
+    if rule.problem then cli.warn('rule %s cannot hold: %s', rule.name, rule.problem) end
+    local failure = rule.status:match '^every plan fails[^\n]*'
+    if failure then cli.warn('%s', failure) end
+  end
+end
+
 --- Makes a new revision, and reports which nodes run it.
 ---@param verb string
 ---@param arguments table
@@ -51,6 +69,7 @@ local function commit(verb, arguments)
   for _, id in ipairs(result.behind) do
     cli.warn('node %s has not loaded it yet: if that node refuses it, its `flotilla policy list` says why', id)
   end
+  check_rules(result.behind[1] and 1 or POLLS)
 end
 
 ---@param dir string

@@ -75,6 +75,11 @@ function preview.run(candidate)
   local report = forecast.run(call, what_if_of(candidate))
   local paused = not candidate.from and (cli.ask 'policy.list' or {}).paused
   if paused then table.insert(report.warnings, 'this ignores that the policies are paused ' .. paused) end
+  for _, rule in ipairs(not candidate.from and not candidate.files and cli.ask 'policy.rules' or {}) do
+    if rule.name == '(other rules)' then
+      table.insert(report.warnings, "this assumes the rules in the PD leader's scripts, but some rules are " .. rule.status)
+    end
+  end
   return report
 end
 

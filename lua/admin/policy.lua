@@ -37,7 +37,7 @@ local function list_rules(_, host)
   local rows, stores = answer.rules, {}
   for _, rule in ipairs(rows) do rule.status = status_of(rule) end
   for i, id in ipairs(answer.other_rules_on) do stores[i] = tostring(id) end
-  local why = answer.held
+  local why = answer.awaits_plan and 'the newest revision waits for its first plan' or answer.held
     or stores[1] and ('store %s: they come into force when all running stores have them'):format(table.concat(stores, ', '))
   if why then rows[#rows + 1] = { name = '(other rules)', scope = '', holds = false, status = 'not in force: ' .. why } end
   if answer.error then
@@ -55,20 +55,22 @@ end
 --- Says what must happen before rows are written. A rule that cannot hold, or was overridden by hand, is not waited for.
 ---@param answer table  the result of the request policy.rules
 ---@param namespace integer  the id of the newest namespace that gets rows
----@return { waits_for: string?, regions: integer? }
+---@return { waits_for: string?, regions: integer?, warning: string? }
 local function pending(answer, namespace)
   if not answer.in_force then
     return { waits_for = 'the rules to come into force' .. (answer.held and ': ' .. answer.held or '') }
   elseif answer.namespaces and answer.namespaces < math.max(answer.namespaces_now, namespace) then
     return { waits_for = 'the rules to cover the new namespaces' }
   end
-  local regions, first = 0, nil
+  local regions, first, warning = 0, nil, nil
   for _, rule in ipairs(answer.rules) do
     if not rule.problem and rule.regions > rule.forced then
       regions, first = regions + rule.regions - rule.forced, first or rule.name
+    elseif rule.regions > 0 then
+      warning = warning or ('rows may reach stores that a rule forbids. Rule %s: %s'):format(rule.name, status_of(rule))
     end
   end
-  return { regions = regions, waits_for = first and ('rule %s to hold (regions to move: %d)'):format(first, regions) }
+  return { regions = regions, warning = warning, waits_for = first and ('rule %s to hold (regions to move: %d)'):format(first, regions) }
 end
 
 ---@type kv.Verb[]

@@ -297,6 +297,8 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     value_set_number(ret, "namespaces",
                      s->table != NULL ? value_get_number(s->table->tree, "namespaces", 0) : newest);
     value_set_number(ret, "namespaces_now", newest);
+    if (pd->revisions.awaits_plan)
+        value_set_bool(ret, "awaits_plan", true);
     if (s->held[0] != '\0')
         value_set_text(ret, "held", s->held);
     if (pd_revisions_was_rolled_back(pd))
