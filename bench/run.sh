@@ -247,6 +247,7 @@ for part in "${parts[@]}"; do
     pd)
         printf '\n== placement driver of 100,000 regions on 100 stores, and passes with 100 rules, in memory; CPU time\n'
         "$bin/pd_bench" 100000 100 || die "pd_bench failed"
+        bench/preview.sh || die "bench/preview.sh failed"
         ;;
     *) die "unknown part \"$part\" (storage, rows, node, assertions, cluster, scale, regions, script, load, raft, route, pd)" ;;
     esac
