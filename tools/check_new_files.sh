@@ -73,7 +73,8 @@ check_javascript() {
     local modules=$PWD/build/eslint/node_modules
     if [ ! -x "$modules/.bin/eslint" ]; then
         command -v npm >/dev/null || missing 'there is no npm that could install ESLint'
-        npm install --silent --ignore-scripts --no-audit --prefix build/eslint "eslint@$eslint_version" globals@14.0.0 ||
+        timeout -s KILL 120 npm install --silent --ignore-scripts --no-audit --fetch-retries 2 --fetch-retry-maxtimeout 2000 --fetch-retry-mintimeout 1000 \
+            --prefix build/eslint "eslint@$eslint_version" globals@14.0.0 ||
             missing 'npm could not install ESLint'
     fi
     all_files '\.js$' | NODE_PATH=$modules xargs "$modules/.bin/eslint" --config tools/eslint.config.cjs
