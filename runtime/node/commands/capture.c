@@ -31,8 +31,11 @@ static uint32_t basis_of(struct node *n)
     struct buf all = { 0 };
     pd_capture_basis(n->pd, &all);
     pd_capture_put(head_of(n), &all);
-    if (n->scripts != NULL)
-        pd_capture_put(script_host_files(n->scripts), &all);
+    if (n->scripts != NULL) {
+        struct script_bundle_info scripts;
+        script_get_bundle_info(n->scripts, &scripts);
+        must_append(&all, BYTES(scripts.digest));
+    }
     struct digest hash = digest_of(buf_bytes(&all));
     buf_free(&all);
     return load_u32_be(hash.bytes);
