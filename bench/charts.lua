@@ -16,7 +16,7 @@ end
 
 ---@param cell string
 ---@return number
-local function number_of(cell) return assert(tonumber((cell:gsub(',', ''))), 'not a number: ' .. cell) end
+local function number_of(cell) return tonumber((cell:gsub(',', ''))) or error('not a number: ' .. cell) end
 
 ---@param title string
 ---@param rows string[][]  the headings first
