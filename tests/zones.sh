@@ -91,7 +91,8 @@ for i in 1 2 3 4 5; do in_zone $i && cluster_start $i || die "node $i did not st
 cluster_leader >/dev/null || die 'there is no leader'
 rows a/ 10000 1000 1 >"$tmp/rows"
 run 0 "$f" kv load "$tmp/rows"
-until_true 'the data is split and distributed over the zones' is_calm
+is_split() { [ "$(regions | wc -l)" -gt 1 ] && is_calm; } # it is also calm until the new size is reported
+until_true 'the data is split and distributed over the zones' is_split
 all=$(regions | wc -l)
 check 'regions' "$all" -ge 8
 
