@@ -10,12 +10,12 @@ function(add_thread_tests)
   add_dependencies(thread_tests ${programs})
 endfunction()
 
-# Makes `target` depend on all programs and libraries in and below `directory`, except unit tests.
+# Makes `target` depend on all programs and libraries in and below `directory`, except unit tests and fuzz targets.
 function(depend_on_all_but_unit_tests target directory)
   get_directory_property(candidates DIRECTORY ${directory} BUILDSYSTEM_TARGETS)
   foreach(candidate IN LISTS candidates)
     get_target_property(type ${candidate} TYPE)
-    if(NOT type STREQUAL "UTILITY" AND NOT candidate MATCHES "_test$")
+    if(NOT type STREQUAL "UTILITY" AND NOT candidate MATCHES "_test$|^fuzz_")
       add_dependencies(${target} ${candidate})
     endif()
   endforeach()

@@ -2,13 +2,14 @@
 set(FLOTILLA_SANITIZE "" CACHE STRING "sanitizers to compile in, comma separated")
 option(FLOTILLA_COVERAGE "compile with gcov counters" OFF)
 option(FLOTILLA_FUZZ "build the libFuzzer targets (clang only)" OFF)
+# lld links test programs several times faster. The product is linked the same way whether lld is installed or not.
+find_program(LLD ld.lld)
+if(LLD)
+  set(FAST_LINKER -fuse-ld=lld)
+endif()
 if(FLOTILLA_SANITIZE)
   add_compile_options(-fsanitize=${FLOTILLA_SANITIZE} -fno-sanitize-recover=all)
-  add_link_options(-fsanitize=${FLOTILLA_SANITIZE})
-  find_program(LLD ld.lld) # links the test programs several times faster
-  if(LLD)
-    add_link_options(-fuse-ld=lld)
-  endif()
+  add_link_options(-fsanitize=${FLOTILLA_SANITIZE} ${FAST_LINKER})
   # clang's check of pointer arithmetic also reports NULL + 0, which an empty `struct bytes` does everywhere and which
   # C2y (N3322) defines; gcc's, in the preset dev, checks the rest.
   if(CMAKE_C_COMPILER_ID STREQUAL "Clang" AND FLOTILLA_SANITIZE MATCHES "undefined")
