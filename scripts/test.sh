@@ -6,7 +6,7 @@
 #   node    release build: tests with real processes, each in a network of its own (tests/README.md)
 #   sim     release build: seeds of the simulators, and specs of policies on simulated clusters
 #   dev     ASan and UBSan: unit tests, fuzz targets, Lua specs, checks of the source
-#   check   the same without the tests in tests/slow.txt: make check
+#   check   the same without the tests in tests/slow.txt, and those that no change can affect: make check
 #   tsan    thread sanitizer: the tests of threads
 #   long    ASan and UBSan: all specs on simulated clusters; part of make test-deep
 #
@@ -43,14 +43,16 @@ build() {
     return 1
 }
 
-# Tests with real processes wait most of the time. Meanwhile the builds of later lanes run at the lowest priority, in a
-# session of their own (see tests/isolated.sh). Each lane then finishes its build, and reports any error.
+# Tests often wait, most of all those with real processes. Meanwhile the builds of later lanes run at the lowest priority,
+# in a session of their own (see tests/isolated.sh). Each lane then finishes its build, and reports any error.
 ahead=''
-start_building_ahead() {
-    local work='echo 19 >/proc/self/autogroup;'
-    [[ ! ${lanes[*]} =~ dev|check ]] || work+="cmake --preset dev && cmake --build build/dev -j$jobs && scripts/lint.sh;"
-    [[ ! ${lanes[*]} =~ tsan ]] || work+="cmake --preset tsan && cmake --build build/tsan -j$jobs -t thread_tests"
-    setsid chrt --idle 0 bash -c "$work" >/dev/null 2>&1 &
+start_building_ahead() { # PRESET: that of the running tests, which is left alone
+    local work=''
+    [[ $1 = dev || ! ${lanes[*]} =~ dev|check ]] ||
+        work+="cmake --preset dev && cmake --build build/dev -j$jobs && scripts/lint.sh;"
+    [[ $1 = tsan || ! ${lanes[*]} =~ tsan ]] || work+="cmake --preset tsan && cmake --build build/tsan -j$jobs -t thread_tests"
+    [ -n "$work" ] || return 0
+    setsid chrt --idle 0 bash -c "echo 19 >/proc/self/autogroup; $work" >/dev/null 2>&1 &
     ahead=$!
 }
 stop_building_ahead() {
@@ -91,6 +93,38 @@ run_tests() {
     failed=$((failed + fails))
 }
 
+# Prints "TEST CHECKSUM" for the tests of the dev build that no .c file can affect, except through their own program.
+# The checksum covers this program, all other files of the tree, the installed packages and the environment.
+test_inputs() {
+    local common name program
+    common=$({
+        git ls-files -z --cached --others --exclude-standard -- ':!*.c' | xargs -0 cksum /var/lib/dpkg/status
+        env -u _ -u OLDPWD -u SHLVL | sort
+    } 2>&1 | cksum)
+    ctest --test-dir build/dev -N | sed -n 's/^ *Test *#[0-9]*: //p' | while read -r name; do
+        program=build/dev/bin/${name/./_}
+        case $name in
+        spec.busted | tidy.eslint | tidy.runners | tidy.types) echo "$name $common" ;;
+        *_test | fuzz.*) [ ! -f "$program" ] || echo "$name $common $(cksum <"$program")" ;;
+        esac
+    done
+}
+
+# run_affected_tests CTEST_OPTION...: leaves out the slow tests, and those that have passed with the same inputs.
+run_affected_tests() {
+    local record=build/dev/check.passed inputs='' same left_out
+    # Without git the files are not known, and a random seed is a new input.
+    [[ ! -e .git || ${FUZZ_SEED:-} = random ]] || inputs=$(test_inputs)
+    mapfile -t same < <(grep -sxFf $record <<<"$inputs" | grep .)
+    left_out=$(printf '%s\n' "${same[@]%% *}" | sed 's/ *#.*//; /^$/d' tests/slow.txt - | paste -sd'|')
+    run_tests check dev -E "^($left_out)\$" "$@"
+    [ ${#same[@]} -eq 0 ] || skips+=("not repeated: ${#same[@]} tests that have passed with the same inputs ($record)")
+    {
+        printf '%s\n' "${same[@]}"
+        sed -n 's/.*<testcase name="\([^"]*\)".*status="run".*/^\1 /p' build/dev/check.xml | grep -f - <(echo "$inputs")
+    } >$record
+}
+
 # Sets `cpu` to the CPU seconds of all child processes that have ended.
 read_cpu() {
     local stat
@@ -110,20 +144,20 @@ lane() {
         return
     fi
     built=$SECONDS
-    [ "$1" != node ] || start_building_ahead
-    run_tests "$1" "$2" "${@:4}"
+    start_building_ahead "$2"
+    if [ "$1" = check ]; then run_affected_tests "${@:4}"; else run_tests "$1" "$2" "${@:4}"; fi
     stop_building_ahead
     read_cpu
     times+=("$(printf '%-6s %6d %6d %6d' "$1" $((built - began)) $((SECONDS - built)) $((cpu - cpu_before)))")
 }
 
-slow="^($(sed 's/ *#.*//; /^$/d' tests/slow.txt | paste -sd'|'))\$"
 for name in "${lanes[@]}"; do
+    lanes=("${lanes[@]:1}") # the later ones
     case $name in
     node) lane node release node_tests -L node -j$((3 * jobs)) ;;
     sim) lane sim release node_tests -L sim -j"$jobs" ;;
     dev) lane dev dev all -L 'unit|spec|tidy' -j"$jobs" ;;
-    check) lane check dev all -L 'unit|spec|tidy' -E "$slow" -j"$jobs" ;;
+    check) lane check dev all -L 'unit|spec|tidy' -j"$jobs" ;;
     tsan) lane tsan tsan thread_tests -L threads -j1 ;;
     long) lane long dev all -L long -j"$jobs" ;;
     esac

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.." || exit 2
 trap 'rm -rf "$tmp"' EXIT
 unset "${!GIT_@}" # in a git hook they name the real repository
 mkdir -p "$tmp"/project/{runtime/sum/mutations,sim/storm,sim/cluster,docs/internals}
-cp --parents scripts/test{,-deep,-mutations}.sh tests/{isolated.sh,slow.txt} tools/mutate.lua CMakePresets.json "$tmp/project"
+cp --parents scripts/test{,-deep,-mutations}.sh tests/{isolated.sh,slow.txt} tools/{mutate.lua,check_changed.sh} CMakePresets.json "$tmp/project"
 cd "$tmp/project" || exit 2
 cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.24)
@@ -18,6 +18,8 @@ foreach(name fuzz_programs sum_sum_test script_reload_soak)
 endforeach()
 add_test(good true)
 add_test(program ${CMAKE_SOURCE_DIR}/tests/isolated.sh ${CMAKE_SOURCE_DIR}/program)
+add_test(sum.sum_test bin/sum_sum_test)
+set_tests_properties(sum.sum_test PROPERTIES LABELS "$ENV{SUM_LABEL}")
 set_tests_properties(good program PROPERTIES LABELS "unit;long" SKIP_RETURN_CODE 77)
 END
 touch sim/{storm,cluster}/mutations.txt docs/internals/traps.md runtime/sum/sum_test.c
@@ -42,6 +44,26 @@ run 0 scripts/test.sh dev
 says 'skipped in program: no disk'
 says '1 passed, 0 failed, 1 skipped'
 
+case_of 'make check repeats a test unless it has passed with the same inputs'
+quick_check() { SUM_LABEL=unit scripts/test.sh check; }
+echo program >>.gitignore # like a .c file, it now counts only through the program that is built from it
+program_is true
+for passed in 3 2 2; do
+    run 0 quick_check
+    says "$passed passed"
+done
+says 'not repeated: 1 tests'
+touch data
+run 0 quick_check
+says '3 passed'
+program_is false
+for _ in 1 2; do
+    run 1 quick_check
+    says 'FAILED: sum.sum_test'
+done
+echo build >.gitignore
+program_is 'exit 77'
+
 case_of 'a deep run without a test fails'
 run 1 timeout 60 scripts/test-deep.sh 60 reloads
 errs 'no test has run'
@@ -60,5 +82,19 @@ errs 'fails without a mutation'
 program_is 'grep right build/mutations/tree/runtime/sum/sum.c'
 run 0 scripts/test-mutations.sh
 says '0 of 1 survive'
+
+case_of 'a checker is left out only for files that have passed as they are'
+check_changed() { printf '%s\n' one 'two words' | tools/check_changed.sh pattern -- grep -H -f pattern; }
+echo right | tee pattern one >'two words'
+run 0 check_changed
+is $'one:right\ntwo words:right'
+run 0 check_changed
+is ''
+echo wrong >one
+run 1 check_changed
+run 1 check_changed
+echo right >one
+echo other >pattern
+run 1 check_changed
 
 finish

@@ -36,13 +36,15 @@ only_new() {
 }
 without_tests() { grep -vE '(^|/)(spec|tests|hostile|fuzz)/'; }
 
-# check PATTERN COMMAND...: runs the command on the new files that match.
+# check PATTERN SHARED_PATTERN COMMAND...: runs the command on the new files that match PATTERN, unless they have passed
+# before. Their results also depend on the files that match SHARED_PATTERN.
 check() {
-    local files
-    command -v "$2" >/dev/null || missing "there is no $2 (scripts/deps.sh test)"
+    local files shared
+    command -v "$3" >/dev/null || missing "there is no $3 (scripts/deps.sh test)"
     mapfile -t files < <(all_files "$1" | only_new)
-    [ ${#files[@]} = 0 ] || "${@:2}" "${files[@]}"
-    echo "$2: no findings in ${#files[@]} files"
+    mapfile -t shared < <(all_files "$2")
+    [ ${#files[@]} = 0 ] || printf '%s\n' "${files[@]}" | tools/check_changed.sh "${shared[@]}" -- "${@:3}"
+    echo "$3: no findings in ${#files[@]} files"
 }
 
 need_luals() {
@@ -83,8 +85,8 @@ check_javascript() {
 
 git cat-file -e $base 2>/dev/null || missing "commit $base is not in this clone's history, so the new files are not known"
 case ${1:-} in
-shellcheck) check '\.(sh|bash)$' shellcheck --external-sources --source-path=SCRIPTDIR --source-path=. ;;
-luacheck) check '\.lua$' luacheck --quiet --no-color ;;
+shellcheck) check '\.(sh|bash)$' '\.(sh|bash|shellcheckrc)$' shellcheck --external-sources --source-path=SCRIPTDIR --source-path=. ;;
+luacheck) check '\.lua$' '^\.luacheckrc$' luacheck --quiet --no-color ;;
 types) check_types ;;
 eslint) check_javascript ;;
 *)

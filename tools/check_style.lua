@@ -138,7 +138,8 @@ local function check_field_numbers(file)
     bad(file.path, before + 1, 'a literal field number: use its PB_ constant, or protobuf-c (proto/README.md)')
   end
   for name, position in pairs(field_arguments) do
-    for at, list in code:gmatch('()%f[%w_]' .. name .. '(%b())') do
+    local searched = code:find(name:match('^[%w_]+'), 1, true) and code or ''
+    for at, list in searched:gmatch('()%f[%w_]' .. name .. '(%b())') do
       local argument = list:sub(2, -2):gsub('%b()', ''):match(('[^,]*,'):rep(position - 1) .. '([^,]*)') or ''
       if argument:match('^%s*%d') or argument:match('[?:]%s*%d') then report(at) end
     end
@@ -202,24 +203,42 @@ local function is_exception(word, path)
   return false
 end
 
+local function has_word(text, word)
+  local at = 0
+  repeat at = text:find(word, at + 1, true) until not at or text:match('^%f[%a]%a+', at) == word
+  return at ~= nil
+end
+
+local function check_private_words(file, n, line)
+  -- a field of a message keeps its released name
+  local prose = line:gsub('PB_[%u_]+', ''):gsub('[.>]wi' .. 'sh%f[%W]', ''):gsub('[.>]boo' .. 'ts%f[%W]', '')
+  for word in prose:lower():gmatch('%a+') do
+    if private_words[word] and not is_exception(word, file.path) then
+      bad(file.path, n, ('"%s": write %s'):format(word, private_words[word]))
+    end
+  end
+end
+
 -- Checks each line for the words above, for its length, and for white space at its end.
 local function check_lines(file)
   if file.text:find('\0', 1, true) or file.path:match('^fuzz/corpus/') then return end
+  -- Few files have any such word, and a plain search of a whole file is much faster than patterns on its lines.
+  local lower, suspects, has_private = file.text:lower(), {}, false
+  for _, word in ipairs(forbidden) do
+    if file.text:find(word:match('^[^%%]*'), 1, true) then suspects[#suspects + 1] = word end
+  end
+  for word in pairs(private_words) do has_private = has_private or has_word(lower, word) end
   for n, line in lines(file.text) do
-    for _, word in ipairs(forbidden) do
+    for _, word in ipairs(suspects) do
       if line:match(word) then bad(file.path, n, ('"%s" must not be in the tree'):format(word)) end
     end
-    -- a field of a message keeps its released name
-    local prose = line:gsub('PB_[%u_]+', ''):gsub('[.>]wi' .. 'sh%f[%W]', ''):gsub('[.>]boo' .. 'ts%f[%W]', '')
-    for word in prose:lower():gmatch('%a+') do
-      if private_words[word] and not is_exception(word, file.path) then
-        bad(file.path, n, ('"%s": write %s'):format(word, private_words[word]))
-      end
+    if has_private then check_private_words(file, n, line) end
+    if #line > 120 and is_c(file.path) then
+      local columns = #line:gsub('[\128-\191]', '') -- without the continuation bytes of UTF-8
+      local text_row = line:match('^%s*{?%s*"') -- a line that begins with a string may be longer
+      if columns > 120 and not text_row then bad(file.path, n, ('%d columns'):format(columns)) end
     end
-    local columns = #line:gsub('[\128-\191]', '') -- without the continuation bytes of UTF-8
-    local text_row = line:match('^%s*{?%s*"') -- a line that begins with a string may be longer
-    if is_c(file.path) and columns > 120 and not text_row then bad(file.path, n, ('%d columns'):format(columns)) end
-    if line:match('[ \t]$') and (is_c(file.path) or file.path:match('%.lua$')) then
+    if line:match('[ \t]', -1) and (is_c(file.path) or file.path:match('%.lua$')) then
       bad(file.path, n, 'white space at the end of the line')
     end
   end
@@ -259,8 +278,19 @@ local function check_links(file)
   end
 end
 
+-- Runs a checker on those of `paths` that have changed since they passed it. Returns its output if it fails.
+local function check_changed(paths, config, checker)
+  local list = os.tmpname()
+  local file = assert(io.open(list, 'w'))
+  file:write(table.concat(paths, '\n'))
+  file:close()
+  local out = run(('cd %q && tools/check_changed.sh %s -- %s <%q 2>&1 && echo passed'):format(root, config, checker, list))
+  os.remove(list)
+  if out:sub(-7) ~= 'passed\n' then return out end
+end
+
 local function check_format(files)
-  local list = {}
+  local list, seen = {}, {}
   for _, file in ipairs(files) do
     if is_c(file.path) then list[#list + 1] = file.path end
   end
@@ -268,24 +298,27 @@ local function check_format(files)
     print('SKIP: clang-format is not installed')
     return
   end
-  for at = 1, #list, 40 do
-    local some = table.concat(list, ' ', at, math.min(at + 39, #list))
-    local out = run(('cd %q && clang-format --dry-run %s 2>&1'):format(root, some))
-    if out:match('Error reading') then bad('.clang-format', 1, out:match('[^\n]+')) end
-    local seen = {}
-    for path, n in out:gmatch('([^\n:]+):(%d+):%d+: warning: code should be clang%-formatted') do
-      if not seen[path] then bad(path, tonumber(n), 'is not formatted (make format)') end
-      seen[path] = true
-    end
+  local out = check_changed(list, '.clang-format', 'clang-format --dry-run -Werror')
+  if not out then return end
+  for path, n in out:gmatch('([^\n:]+):(%d+):%d+: error: code should be clang%-formatted') do
+    if not seen[path] then bad(path, tonumber(n), 'is not formatted (make format)') end
+    seen[path] = true
   end
+  if not next(seen) then bad('.clang-format', 1, out) end
 end
 
 local function check_luacheck(files)
-  local any = false
-  for _, file in ipairs(files) do any = any or file.path == '.luacheckrc' end
-  if not any then return end
-  local out = run(('cd %q && luacheck -q --no-color lua client/lua spec config examples tools 2>&1'):format(root))
+  local list = {}
+  for _, folder in ipairs { 'lua', 'client/lua', 'spec', 'config', 'examples', 'tools' } do
+    for _, file in ipairs(files) do
+      if file.path:match('^' .. folder .. '/.*%.lua$') then list[#list + 1] = file.path end
+    end
+  end
+  local out = check_changed(list, '.luacheckrc', 'luacheck --quiet --no-color')
+  if not out then return end
+  local before = findings
   for path, n, text in out:gmatch('%s*([^\n:%s]+%.lua):(%d+):%d+: ([^\n]+)') do bad(path, tonumber(n), text) end
+  if findings == before then bad('.luacheckrc', 1, out) end
 end
 
 -- A mutation (tools/mutate.lua) replaces some lines of a source file. These lines must still occur there exactly once.
