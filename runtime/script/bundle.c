@@ -129,11 +129,14 @@ static void explain_pasted_text(struct err *e)
 
 /* ---- Compile and lint ---------------------------------------------------------------------- */
 
-/* Compiles all files, so that syntax errors are found before any file runs. */
-static int compile_all(lua_State *L)
+/* Compiles the user's files, so that syntax errors are found before any file runs. The shipped files are part of the
+ * program: lint_test.c compiles and lints them. */
+static int compile_own(lua_State *L)
 {
     struct script_bundle *b = lua_touserdata(L, 1);
     for (size_t i = 0; i < script_sources_count(b->sources); i++) {
+        if (!script_sources_is_own(b->sources, i))
+            continue;
         char chunk[520]; /* a path has at most 511 bytes */
         snprintf(chunk, sizeof chunk, "@%s", script_sources_name(b->sources, i));
         /* compiling 64 bytes counts as one instruction */
@@ -145,14 +148,16 @@ static int compile_all(lua_State *L)
     return 0;
 }
 
-/* Refuses the bundle if a file uses an unknown global variable (lint.h). */
-static err_t lint_all(struct script_bundle *b, struct err *e)
+/* Refuses the bundle if a user's file uses an unknown global variable (lint.h). */
+static err_t lint_own(struct script_bundle *b, struct err *e)
 {
     struct script_finding f;
     for (size_t i = 0; i < script_sources_count(b->sources); i++) {
+        if (!script_sources_is_own(b->sources, i))
+            continue;
         struct bytes text = script_sources_text(b->sources, i);
         size_t len;
-        /* Called only to skip a byte order mark. It cannot fail: compile_all() has checked the same text. */
+        /* Called only to skip a byte order mark. It cannot fail: compile_own() has checked the same text. */
         (void)!utf8_check_text(&text, e);
         if (!script_lint(text, &f))
             continue;
@@ -669,9 +674,9 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
                           const struct value *params, struct script_bundle *old, struct err *e)
 {
     struct loading loading = { .b = b };
-    err_t rc = script_state_run(b->state, stop, compile_all, b, e);
+    err_t rc = script_state_run(b->state, stop, compile_own, b, e);
     if (rc == ERR_OK)
-        rc = lint_all(b, e);
+        rc = lint_own(b, e);
     if (rc != ERR_OK) {
         explain_pasted_text(e);
         return rc;

@@ -1,6 +1,9 @@
 #include "lint.h"
 
 #include "base/test.h"
+#include "script.h"
+#include "sources.h"
+#include "state.h"
 
 static size_t count_warnings(const char *text)
 {
@@ -46,6 +49,24 @@ TEST(lint_finds_ids_that_are_compared_with_numbers)
         CHECK_STR(count_warnings(found[i]) == 1 ? "" : found[i], "");
     for (size_t i = 0; i < sizeof correct / sizeof *correct; i++)
         CHECK_STR(count_warnings(correct[i]) == 0 ? "" : correct[i], "");
+}
+
+TEST(shipped_scripts_compile_and_use_only_known_globals)
+{
+    lua_State *L = luaL_newstate();
+    const char *name;
+    struct bytes text;
+    struct script_finding finding;
+    size_t i = 0;
+    for (; script_embedded(i, &name, &text); i++) {
+        if (script_sources_compile(L, text, lua_pushfstring(L, "@%s", name)) != 0)
+            fail_msg("%s", lua_tostring(L, -1));
+        if (script_lint(text, &finding))
+            fail_msg("%s:%u: unknown global %s", name, finding.line, finding.name);
+        lua_settop(L, 0);
+    }
+    CHECK(i > 0);
+    lua_close(L);
 }
 
 TEST_MAIN()
