@@ -27,6 +27,8 @@ mount -t tmpfs none "$tmp" || skip "no tmpfs may be mounted"
 mkdir "$tmp/new" "$tmp/work" "$tmp/root" "$tmp/packages"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$tmp/new,workdir=$tmp/work" "$tmp/root" || skip "no overlayfs"
 mount --bind /dev "$tmp/root/dev" && mount -t proc proc "$tmp/root/proc" && mount -t tmpfs none "$tmp/root/tmp" || exit 2
+man_index=var/lib/man-db/auto-update # with this file, each call of dpkg would index all man pages of this machine
+rm -f "$tmp/root/$man_index"
 inside() { chroot "$tmp/root" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"; }
 as_flotilla() { inside runuser -u flotilla -- "$@"; }
 
@@ -122,6 +124,7 @@ host_new() { # N: makes a host with the address 10.0.0.N, and installs the packa
         mount --bind /dev "$tmp/host$1/dev" && mount -t proc proc "$tmp/host$1/proc" && mount -t tmpfs none "$tmp/host$1/tmp" || exit 2
     # Hides the lists of Debian's packages: apt would read them for seconds, and all dependencies are installed.
     mount -t tmpfs none "$tmp/host$1/var/lib/apt/lists" || exit 2
+    rm -f "$tmp/host$1/$man_index"
     cp "$tmp"/packages/*.deb "$tmp/host$1/tmp/"
     run 0 on "$1" sh -c "cd /tmp && $install"
     sed -i "s/address = '127.0.0.1:7700'/address = '10.0.0.$1:7700'/" "$tmp/host$1/etc/flotilla/node.lua"

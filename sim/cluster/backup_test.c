@@ -379,6 +379,17 @@ static void back_up(struct run *r)
     buf_free(&begin);
 }
 
+/* Lets time pass with few writes, which is faster to simulate. In the last 100 ms the writers are busy again. */
+static void run_with_few_writes(struct run *r, unsigned ms)
+{
+    for (; ms > 100; ms -= 50) {
+        run_1ms(r);
+        sim_cluster_run(r->c, 49 * MS);
+    }
+    for (; ms > 0; ms--)
+        run_1ms(r);
+}
+
 TEST(backup_is_one_moment_in_a_cluster_without_faults)
 {
     struct run r = start(/* seed */ 1);
@@ -386,8 +397,7 @@ TEST(backup_is_one_moment_in_a_cluster_without_faults)
     for (unsigned i = 0; i < 2 * PAIRS; i += 3) {
         uint8_t key[5] = { 0, 0, 0, 1, (uint8_t)('b' + 4 * i / 3) };
         CHECK(replicas_split_at(r.c, bytes_from(key, sizeof key)));
-        for (int ms = 0; ms < 2000; ms++)
-            run_1ms(&r);
+        run_with_few_writes(&r, /* ms */ 2000);
     }
     /* the leaders change between the backups, and with them the clocks that stamp the writes */
     for (unsigned i = 0; i < BACKUPS; i++) {
@@ -433,8 +443,7 @@ TEST(backup_is_made_while_the_clock_of_a_store_is_wrong)
         /* the last node starts again, with a clock that is an hour ahead or behind */
         sim_cluster_crash(r.c, NODES - 1, SIM_CRASH_KILL, SECOND);
         sim_cluster_set_wall_offset(r.c, NODES - 1, hours[i] * 3600 * (int64_t)SECOND);
-        for (int ms = 0; ms < 15000; ms++)
-            run_1ms(&r);
+        run_with_few_writes(&r, /* ms */ 15000);
         back_up(&r);
         CHECK_EQ(r.succeeded, 1);
         sim_cluster_free(r.c);

@@ -38,6 +38,8 @@ struct machine { /* machine of a node */
     unsigned index;
     char name[8];
     enum machine_state state;
+    bool stopped;   /* the node has exited by itself, with exit_code */
+    bool keep_down; /* the node does not restart by itself */
     struct sim_disk *disk;
     struct sim_disk *saved_disk;    /* an earlier copy of the disk; NULL: none */
     struct sim_disk *replaced_disk; /* the newer disk while the node runs on the copy; else NULL */
@@ -48,8 +50,6 @@ struct machine { /* machine of a node */
     uint64_t memtable_bytes;
     struct logger *log;
     bool initialised; /* the disk has a store */
-    bool stopped;     /* the node has exited by itself, with exit_code */
-    bool keep_down;   /* the node does not restart by itself */
     enum node_exit exit_code;
     struct node_options options; /* of the current start */
     struct node_join_init join;

@@ -20,7 +20,11 @@ install(DIRECTORY sim DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMP
 # Specs of policies on simulated clusters (spec/sim).
 find_program(BUSTED busted)
 if(BUSTED)
-  add_sim_test(spec.sim 60 ${BUSTED} --run=sim)
+  file(GLOB_RECURSE specs RELATIVE ${CMAKE_SOURCE_DIR} CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/spec/sim/*_spec.lua)
+  foreach(spec IN LISTS specs) # one test for each file, so that they use all cores
+    string(REGEX REPLACE "^spec/sim/(.*)_spec.lua$" "\\1" name ${spec})
+    add_sim_test(spec.sim.${name} 5 ${BUSTED} --run=sim ${spec})
+  endforeach()
 endif()
 
 # With sanitizers: the specs of the module's own functions, and in the lane `long` all specs. The sanitizer's runtime
