@@ -195,8 +195,9 @@ void node_call_refuse(const struct node_call *c, err_t rc, const char *message, 
                       const struct region_hint *hint)
 {
     const struct node_calls *calls = c->served->calls;
+    char room[400];
     const char *address = NULL, *why_cut_off = rc == ERR_NOT_LEADER && calls->cut_off != NULL
-                                                   ? calls->cut_off(calls->self)
+                                                   ? calls->cut_off(calls->self, room, sizeof room)
                                                    : NULL;
     if (why_cut_off != NULL)
         message = why_cut_off;

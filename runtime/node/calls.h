@@ -46,9 +46,9 @@ struct node_calls {
     struct node_forwards *forwards;
     /* Returns the store id of the PD leader; 0: not known. The function pointer may be NULL. */
     uint64_t (*pd_leader)(void *self);
-    /* On a gateway that has no connection to any store, returns the reason; otherwise NULL. The function pointer may be
-     * NULL. */
-    const char *(*cut_off)(void *self);
+    /* On a gateway that has no connection to any store, returns the reason; otherwise NULL. It may write the text
+     * into `room`. The function pointer may be NULL. */
+    const char *(*cut_off)(void *self, char *room, size_t size);
     /* Checks the rights for a request of node_calls_ask(), as in net_server_config. NULL: all is allowed. */
     err_t (*authorize)(void *self, struct net_caller *caller, uint16_t method, struct bytes body,
                        char *why, size_t size);

@@ -111,9 +111,9 @@ TEST(an_unknown_leader_comes_with_a_pause)
     buf_free(&net.reply);
 }
 
-static const char *why_cut_off(void *self)
+static const char *why_cut_off(void *self, char *room, size_t size)
 {
-    return self;
+    return self != NULL && snprintf(room, size, "%s", (char *)self) > 0 ? room : NULL;
 }
 
 /* All stores refuse the connections of a gateway. Its NOT_LEADER responses must then give the reason for this, instead

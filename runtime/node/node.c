@@ -7,6 +7,7 @@
 #include "access/access.h"
 #include "access/enroll.h"
 #include "access/login.h"
+#include "access/misuse.h"
 #include "access/revoked.h"
 #include "access/users.h"
 #include "assertions/assertions.h"
@@ -699,8 +700,8 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     n->log = options->log;
     n->opened = env_now(n->env);
     n->commands = node_commands;
-    list_init(&n->forwarded);
-    list_init(&n->waiting_steps);
+    n->dispatcher = node_dispatcher_new();
+    n->misuse = node_misuse_new();
     p->drain_timer.fire = drain_timer_fired;
     p->publish_timer.fire = publish_fired;
     p->loop_delay_timer.fire = loop_delay_fired;
@@ -796,6 +797,8 @@ static err_t close_all(struct node *n, bool clean)
     node_overview_free(p->overview);
     node_heat_free(p->heat);
     buf_free(&p->metrics_text);
+    free(n->misuse);
+    free(n->dispatcher);
     free(p);
     return rc;
 }

@@ -2,7 +2,6 @@
  * ARCHITECTURE.md has the order of the parts. */
 #pragma once
 
-#include "access/misuse.h"
 #include "calls.h"
 #include "cluster/pd_client.h"
 #include "cluster/routes.h"
@@ -60,26 +59,17 @@ struct node {
 
     struct node_calls calls;
 
-    /* cluster/ */
+    /* The lowest parts, which most others use. Each struct is private to its part. */
     struct node_pd_client *pd_client;
     struct node_routes *routes;
     struct node_store_check *store_check;
-    /* the last result of calls.cut_off(): why a gateway reaches no store */
-    char cut_off_reason[400];
-
-    /* dispatcher/ */
-    const struct node_command *commands; /* the table of all commands */
-    struct list forwarded;               /* commands that were forwarded to another store */
-    bool forwarding_stopped;             /* nothing is forwarded any more */
-    /* commands that wait until their change of a region is done */
-    struct list waiting_steps;
-
-    /* access/ */
+    struct node_dispatcher *dispatcher;
     struct node_users *users; /* commands that change users, on the PD leader */
     struct node_revoked *revoked;
     struct node_audit *audit;
-    struct node_misuse misuse;
+    struct node_misuse *misuse;
 
+    const struct node_command *commands; /* the table of all commands */
     const struct node_hooks *hooks;
     struct node_parts *parts; /* all other parts; only for those that may include parts.h */
 };

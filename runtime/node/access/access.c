@@ -9,6 +9,7 @@
 #include "dispatcher/row.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
+#include "misuse.h"
 #include "node_int.h"
 
 #define NOT_RECEIVED "this node has not received the list of users yet: nothing was done, try again"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "base/must.h"
 #include "node_int.h"
 #include "tls/tls.h"
 
@@ -10,18 +11,32 @@
 #define QUIET_NS   (30 * SECOND) /* a pause of this length ends a run */
 #define HOUR_NS    (3600 * SECOND)
 
+/* All times are those of env_now(). */
+struct node_misuse {
+    uint64_t foreign_calls; /* refused connections from other clusters so far */
+    /* the first and the last of the latest run of such connections; 0: there was none */
+    uint64_t foreign_since, foreign_at;
+    char user[65]; /* the last user who has shown a node's certificate; "": none */
+    uint64_t user_at, user_logged_at;
+};
+
+struct node_misuse *node_misuse_new(void)
+{
+    return must_calloc(1, sizeof(struct node_misuse));
+}
+
 /* ---- Another cluster ---- */
 
 bool node_misuse_is_called_by_other_cluster(const struct node *n)
 {
-    const struct node_misuse *m = &n->misuse;
+    const struct node_misuse *m = n->misuse;
     return m->foreign_at - m->foreign_since >= LASTING_NS &&
            env_now(n->env) - m->foreign_at < QUIET_NS;
 }
 
 void node_misuse_tick(struct node *n)
 {
-    struct node_misuse *m = &n->misuse;
+    struct node_misuse *m = n->misuse;
     struct net_stats net = { 0 };
     if (n->server != NULL)
         net_server_stats(n->server, &net);
@@ -51,7 +66,7 @@ static bool is_user(const struct node *n, const char *name)
 
 void node_misuse_check_peer(struct node *n, const struct env_peer *peer)
 {
-    struct node_misuse *m = &n->misuse;
+    struct node_misuse *m = n->misuse;
     if (!peer->is_node || !is_user(n, peer->name))
         return;
     m->user_at = env_now(n->env);
@@ -67,6 +82,6 @@ void node_misuse_check_peer(struct node *n, const struct env_peer *peer)
 
 const char *node_misuse_user_as_node(const struct node *n)
 {
-    const struct node_misuse *m = &n->misuse;
+    const struct node_misuse *m = n->misuse;
     return is_user(n, m->user) && env_now(n->env) - m->user_at < 24 * HOUR_NS ? m->user : NULL;
 }

@@ -2,24 +2,15 @@
  * for as long as it lasts.
  *
  *   another cluster keeps calling    this node has probably founded a cluster of its own under the address of a store
- *   a user has a node's certificate  this user may do everything, whatever rights the user has
- *
- * {0} has seen nothing. All times are those of env_now(). */
+ *   a user has a node's certificate  this user may do everything, whatever rights the user has */
 #pragma once
 
 #include "env/env.h"
 
 struct node;
 
-struct node_misuse {
-    uint64_t foreign_calls; /* refused connections from other clusters so far */
-    /* the first and the last of the latest run of such connections; 0: there was none */
-    uint64_t foreign_since, foreign_at;
-    char user[65]; /* the last user who has shown a node's certificate; "": none */
-    uint64_t user_at, user_logged_at;
-};
-
-void node_misuse_tick(struct node *n); /* call it once a second */
+struct node_misuse *node_misuse_new(void); /* the caller frees it with free() */
+void node_misuse_tick(struct node *n);     /* call it once a second */
 /* Returns true if connections from another cluster have been refused for some seconds, and still are. */
 bool node_misuse_is_called_by_other_cluster(const struct node *n);
 /* Records the peer if its certificate is a node's, and has the name of a user. */

@@ -99,12 +99,12 @@ bool node_stores_may_be_cut_off(const struct node *n)
     return node_pd_client_heartbeat_age(n->pd_client) > UINT64_C(3000000000);
 }
 
-const char *node_stores_why_cut_off(void *self)
+const char *node_stores_why_cut_off(void *self, char *room, size_t size)
 {
     struct node *n = self;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     struct net_peer_status peer;
-    n->cut_off_reason[0] = '\0';
+    room[0] = '\0';
     for (size_t i = 0; i < m->store_count; i++) {
         const struct pd_store *s = &m->stores[i];
         if (s->gateway || s->desired_state == PD_STORE_REMOVED ||
@@ -113,11 +113,11 @@ const char *node_stores_why_cut_off(void *self)
         if (peer.state == NET_PEER_READY)
             return NULL;
         if (peer.why[0] != '\0')
-            snprintf(n->cut_off_reason, sizeof n->cut_off_reason,
+            snprintf(room, size,
                      "this gateway is connected to no store. Its last error, with store %llu: %s",
                      (unsigned long long)s->id, peer.why);
     }
-    return n->cut_off_reason[0] != '\0' ? n->cut_off_reason : NULL;
+    return room[0] != '\0' ? room : NULL;
 }
 
 static const char *last_tls_refusal(void *self)

@@ -19,8 +19,8 @@ err_t node_stores_handle_hello(void *user, uint64_t store, uint64_t incarnation,
 err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
                               struct bytes body);
 /* Returns why this gateway is connected to no store, for the errors of its clients; NULL: it is connected, or has not
- * tried yet. The text is valid until the next call. */
-const char *node_stores_why_cut_off(void *self);
+ * tried yet. The text is in `room`. */
+const char *node_stores_why_cut_off(void *self, char *room, size_t size);
 /* Returns true if no heartbeat of this node was answered for some seconds. A request that finds no leader should then
  * fail instead of waiting, so that its client tries another node. */
 bool node_stores_may_be_cut_off(const struct node *n);

@@ -21,6 +21,20 @@
 #define RETRY_NS (100 * MS) /* pause before another attempt */
 enum { TRIES_MAX = 4 };     /* to how many stores a command is sent before a pause */
 
+struct node_dispatcher {
+    struct list forwarded;     /* commands that were forwarded to another store */
+    struct list waiting_steps; /* commands that wait until their change of a region is done */
+    bool stopped;              /* nothing is forwarded any more */
+};
+
+struct node_dispatcher *node_dispatcher_new(void)
+{
+    struct node_dispatcher *d = must_calloc(1, sizeof *d);
+    list_init(&d->forwarded);
+    list_init(&d->waiting_steps);
+    return d;
+}
+
 void node_cluster_end(struct node_cluster_request *request, err_t rc)
 {
     request->rc = rc;
@@ -188,7 +202,7 @@ static void run_waiting(struct node *n, const struct value *arguments,
         env_now(n->env) + (wait_ns >= 0 && wait_ns < WAIT_NS ? (uint64_t)wait_ns : WAIT_NS);
     request->timer = (struct env_timer){ .fire = poll };
     list_init(&request->link);
-    list_push_back(&n->waiting_steps, &request->link);
+    list_push_back(&n->dispatcher->waiting_steps, &request->link);
     poll(&request->timer);
 }
 
@@ -292,7 +306,7 @@ void node_cluster_run_here(struct node *n, struct bytes name, const struct value
 
 /* A command that this store forwards if it cannot run the command itself. */
 struct forwarded_request {
-    /* in node.forwarded, except while this store runs the command */
+    /* in `forwarded`, except while this store runs the command */
     struct list link;
     struct node *node;
     struct node_cluster_request *request;
@@ -329,7 +343,7 @@ static void end_forwarded(struct forwarded_request *p, err_t rc)
 static void retry_or_fail(struct forwarded_request *p)
 {
     struct node *n = p->node;
-    if (p->run_on_leader == NULL || n->forwarding_stopped || node_stores_may_be_cut_off(n) ||
+    if (p->run_on_leader == NULL || n->dispatcher->stopped || node_stores_may_be_cut_off(n) ||
         env_now(n->env) + RETRY_NS >= p->deadline) {
         end_forwarded(p, err_set(&p->request->error, ERR_UNAVAILABLE,
                                  "the %s is not known: try again soon",
@@ -337,14 +351,14 @@ static void retry_or_fail(struct forwarded_request *p)
         return;
     }
     if (!list_linked(&p->link))
-        list_push_back(&n->forwarded, &p->link);
+        list_push_back(&n->dispatcher->forwarded, &p->link);
     env_timer_start(n->env, &p->retry, RETRY_NS);
 }
 
 static void retry_fired(struct env_timer *timer)
 {
     struct forwarded_request *p = container_of(timer, struct forwarded_request, retry);
-    /* Take the command out of node.forwarded while it runs on this store. If the node stops meanwhile, the region layer
+    /* Take the command out of `forwarded` while it runs on this store. If the node stops meanwhile, the region layer
      * ends the command, so node_cluster_stop() must not. */
     list_remove(&p->link);
     p->tries = 0;
@@ -370,12 +384,12 @@ static void handle_no_response(struct forwarded_request *p, err_t rc)
     unsigned long long to = p->to;
     if (rc == ERR_UNDETERMINED && !p->only_once)
         rc = ERR_UNAVAILABLE; /* tells the sender that it may repeat the command */
-    if (p->node->forwarding_stopped && rc == ERR_UNDETERMINED)
+    if (p->node->dispatcher->stopped && rc == ERR_UNDETERMINED)
         end_forwarded(p, err_set(e, rc,
                                  "the node is stopping, and store %llu may still do it: check "
                                  "before you try again",
                                  to));
-    else if (p->node->forwarding_stopped)
+    else if (p->node->dispatcher->stopped)
         end_forwarded(p, err_set(e, ERR_UNAVAILABLE, "the node is stopping"));
     else if (p->run_on_leader != NULL && !p->only_once)
         retry_or_fail(p);
@@ -433,9 +447,9 @@ static void forward_to_leader(struct forwarded_request *p)
 static void local_done(struct node_cluster_request *here)
 {
     struct forwarded_request *p = container_of(here, struct forwarded_request, here);
-    if (here->rc == ERR_NOT_LEADER && here->leader != 0 && !p->node->forwarding_stopped) {
+    if (here->rc == ERR_NOT_LEADER && here->leader != 0 && !p->node->dispatcher->stopped) {
         p->leader = here->leader;
-        list_push_back(&p->node->forwarded, &p->link);
+        list_push_back(&p->node->dispatcher->forwarded, &p->link);
         forward_to_leader(p);
         return;
     }
@@ -481,17 +495,17 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
         value_put_copy(p->arguments, arguments != NULL ? arguments : &nothing);
         run_on_leader(n, p->arguments, &p->here);
     } else {
-        list_push_back(&n->forwarded, &p->link);
+        list_push_back(&n->dispatcher->forwarded, &p->link);
         forward_to_leader(p);
     }
 }
 
 void node_cluster_stop(struct node *n)
 {
-    n->forwarding_stopped = true;
-    while (!list_empty(&n->waiting_steps)) {
+    n->dispatcher->stopped = true;
+    while (!list_empty(&n->dispatcher->waiting_steps)) {
         struct node_cluster_request *request =
-            container_of(n->waiting_steps.next, struct node_cluster_request, link);
+            container_of(n->dispatcher->waiting_steps.next, struct node_cluster_request, link);
         end_step(request,
                  request->decision == 0
                      ? err_set(&request->error, ERR_UNAVAILABLE, "the node is stopping")
@@ -499,9 +513,9 @@ void node_cluster_stop(struct node *n)
                                "the node is stopping, and the command may still be done: check "
                                "before you try again"));
     }
-    while (!list_empty(&n->forwarded)) {
+    while (!list_empty(&n->dispatcher->forwarded)) {
         struct forwarded_request *p =
-            container_of(n->forwarded.next, struct forwarded_request, link);
+            container_of(n->dispatcher->forwarded.next, struct forwarded_request, link);
         if (env_timer_active(&p->retry))
             handle_no_response(p, ERR_UNAVAILABLE);
         else

@@ -31,6 +31,7 @@ struct node_cluster_request {
     bool transfer_has_failed; /* an earlier attempt of this leader transfer has failed */
 };
 
+struct node_dispatcher *node_dispatcher_new(void); /* free() it after node_cluster_stop() */
 /* Runs the command on this store, and never forwards it. `arguments` must live until `done`. ERR_NOT_LEADER: `leader`
  * is the store that can run it. */
 void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,

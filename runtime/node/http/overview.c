@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "access/misuse.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "access/misuse.h"
 #include "assertions/assertions.h"
 #include "eventual/eventual.h"
 #include "parts.h"
