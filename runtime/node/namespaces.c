@@ -7,7 +7,10 @@
 #include "answer.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "cluster/pd_service.h"
 #include "drop/drop.h"
+#include "hashed/hashed.h"
+#include "node_int.h"
 #include "pd/version.h"
 #include "proto/pdpb.h"
 #include "region/lost_majority.h"
@@ -15,8 +18,10 @@
 enum { NAME_MAX_LEN = 64, MODE_MAX_LEN = 15, WAITING_MAX = 1024, DROP_BACKOFF_MS = 100 };
 
 struct node_namespaces {
-    struct region_store *regions;
-    struct storage *store;
+    struct node *node;
+    struct node_eventual *eventual;
+    struct node_hashed *hashed;
+    const struct node_drops *drops;
     /* of struct node_namespace_create. If `busy`, the first one is being created */
     struct list waiting;
     unsigned waiting_count;
@@ -28,26 +33,12 @@ struct node_namespaces {
     /* the namespace that is being created: its id, and its mode as it is stored */
     uint32_t id;
     struct mode mode;
-    /* returns an error while some stores have an earlier version than `version`; NULL: no check */
-    err_t (*check_version)(void *user, uint32_t version, struct err *e);
-    void *check_version_user;
-    /* looks for a namespace in this node's copy of the list; NULL: only the leader of the system region answers */
-    bool (*find_cached)(void *user, struct bytes name, struct storage_namespace *ret);
-    void *find_cached_user;
-    const struct node_drops *drops; /* NULL: no namespace is dropped */
 };
 
 /* ---- Creating ----------------------------------------------------------------------------- */
 
-/* Checks that all stores support the cluster version `version`. */
-static err_t check_cluster_version(struct node_namespaces *n, uint32_t version,
-                                   struct node_namespace_create *c)
-{
-    return n->check_version != NULL ? n->check_version(n->check_version_user, version, &c->error)
-                                    : ERR_OK;
-}
-
-struct mode node_namespaces_parse_mode(struct bytes text)
+/* Parses the mode of a request, in which "hash" and "assertion" stand for the default number of buckets. */
+static struct mode parse_mode(struct bytes text)
 {
     enum mode_kind named = text.len > 0 ? mode_kind_named(text) : MODE_STRONG;
     struct slots slots = { .buckets = mode_kind_has_buckets(named) ? MODE_BUCKETS_DEFAULT : 0 };
@@ -66,12 +57,12 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
     bool names_slots = mode_shown(requested).len < strlen(requested->text);
     struct slots slots = requested->slots;
     if (!names_slots && needs_slots && !c->restoring &&
-        check_cluster_version(n, PD_VERSION_DIVIDED_BUCKETS, c) == ERR_OK)
+        node_pd_service_check_version(n->node, PD_VERSION_DIVIDED_BUCKETS, &c->error) == ERR_OK)
         slots.bits = slots_default_bits(slots.buckets);
     c->error = (struct err){ 0 };
     n->mode = mode_make(requested->kind, slots, /* merges */ false);
     if (slots.bits == 0)
-        return check_cluster_version(n, PD_VERSION_MODES, c);
+        return node_pd_service_check_version(n->node, PD_VERSION_MODES, &c->error);
     if (!needs_slots)
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
@@ -79,7 +70,7 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
     if (strlen(n->mode.text) > MODE_MAX_LEN)
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a namespace with slots has at most 999 buckets: leave the slots out");
-    return check_cluster_version(n, PD_VERSION_DIVIDED_BUCKETS, c);
+    return node_pd_service_check_version(n->node, PD_VERSION_DIVIDED_BUCKETS, &c->error);
 }
 
 /* Says why the requested mode is not valid. */
@@ -103,7 +94,7 @@ static err_t refuse_mode(struct node_namespace_create *c)
 /* Checks the requested mode, and sets n->mode. */
 static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create *c)
 {
-    struct mode m = node_namespaces_parse_mode(c->mode);
+    struct mode m = parse_mode(c->mode);
     if (m.kind == MODE_UNKNOWN)
         return refuse_mode(c);
     if (mode_kind_has_buckets(m.kind))
@@ -113,7 +104,9 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
                        "a strong namespace has no function: \"eventual\" has a merge function, "
                        "\"hash\" and \"assertion\" have a shard function");
     n->mode = mode_make(m.kind, m.slots, /* merges */ c->function.len > 0);
-    return m.kind == MODE_STRONG ? ERR_OK : check_cluster_version(n, PD_VERSION_MODES, c);
+    return m.kind == MODE_STRONG
+               ? ERR_OK
+               : node_pd_service_check_version(n->node, PD_VERSION_MODES, &c->error);
 }
 
 /* Checks whether the namespace can be created, and sets n->mode. */
@@ -130,11 +123,11 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
                        NAME_MAX_LEN);
     err_t rc = choose_mode(n, c);
     if (rc == ERR_OK && c->restoring)
-        rc = check_cluster_version(n, PD_VERSION_RESTORE, c);
+        rc = node_pd_service_check_version(n->node, PD_VERSION_RESTORE, &c->error);
     if (rc != ERR_OK)
         return rc;
     struct storage_namespace existing;
-    if (storage_namespace_find(n->store, c->name, &existing) == ERR_OK)
+    if (storage_namespace_find(n->node->store, c->name, &existing) == ERR_OK)
         return err_set(&c->error, ERR_ALREADY_EXISTS, "namespace \"%s\" exists, with id %u",
                        existing.name, existing.id);
     rc = n->drops != NULL ? node_drops_check_name(n->drops, c->name, &c->error) : ERR_OK;
@@ -142,13 +135,38 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
     return rc;
 }
 
-/* Ends a request to create a namespace. */
+static void finish(struct node_namespace_create *c, err_t rc)
+{
+    c->rc = rc;
+    c->done(c);
+}
+
+static void replicas_saved(struct pd_wait *w)
+{
+    struct node_namespace_create *c = container_of(w, struct node_namespace_create, wait);
+    if (w->rc != ERR_OK)
+        err_set(
+            &c->error, ERR_UNDETERMINED,
+            "the namespace was created, but perhaps without its number of replicas: set it with "
+            "flotilla namespace alter");
+    finish(c, w->rc == ERR_OK ? ERR_OK : ERR_UNDETERMINED);
+}
+
+/* Takes a request out of the queue. It ends at once, or when its number of replicas is durable. */
 static void create_end(struct node_namespaces *n, struct node_namespace_create *c, err_t rc)
 {
     list_remove(&c->node);
     n->waiting_count--;
-    c->rc = rc;
-    c->done(c);
+    if (rc != ERR_OK || c->replicas == 0) {
+        finish(c, rc);
+        return;
+    }
+    c->wait.done = replicas_saved;
+    c->wait.rc = pd_set_replicas(n->node->pd, c->created.id, c->replicas, &(struct err){ 0 });
+    if (c->wait.rc == ERR_OK)
+        pd_wait(n->node->pd, &c->wait);
+    else
+        replicas_saved(&c->wait);
 }
 
 static void create_next(struct node_namespaces *n);
@@ -171,7 +189,7 @@ static void create_written(struct region_write *w)
     err_t rc = w->rc;
     /* ALREADY_EXISTS although no namespace has the name: so the id is in use */
     if (rc == ERR_OK && region_write_result(w, 0)->rc == ERR_ALREADY_EXISTS &&
-        storage_namespace_find(n->store, c->name, &other) != ERR_OK) {
+        storage_namespace_find(n->node->store, c->name, &other) != ERR_OK) {
         /* The previous leader has used this id for another namespace, so the next id is tried. */
         create_next(n);
         return;
@@ -188,8 +206,8 @@ static void create_written(struct region_write *w)
         err_set(&c->error, rc, "%s", w->error.msg);
     } else if ((rc = region_write_result(w, 0)->rc) == ERR_RESOURCE_EXHAUSTED) {
         unsigned count = 0, dropped = 0;
-        storage_namespaces(n->store, count_one, &count);
-        storage_namespaces_dropped(n->store, count_one, &dropped);
+        storage_namespaces(n->node->store, count_one, &count);
+        storage_namespaces_dropped(n->node->store, count_one, &dropped);
         err_set(&c->error, rc,
                 "there are %u namespaces, the most that a cluster can have after %u drops", count,
                 dropped);
@@ -224,8 +242,8 @@ static void encode_body(struct node_namespaces *n, const struct node_namespace_c
 static uint32_t next_id(const struct node_namespaces *n)
 {
     struct region_info system;
-    uint32_t next = storage_namespace_next(n->store), lowest_allowed = 0;
-    if (region_info(n->regions, REGION_SYSTEM, &system) == ERR_OK)
+    uint32_t next = storage_namespace_next(n->node->store), lowest_allowed = 0;
+    if (region_info(n->node->regions, REGION_SYSTEM, &system) == ERR_OK)
         lowest_allowed = (uint32_t)region_recoveries(system.conf_ver) << 16;
     return next > lowest_allowed ? next : lowest_allowed;
 }
@@ -255,25 +273,81 @@ static void create_next(struct node_namespaces *n)
         n->write.count = 1;
         n->write.deadline = c->deadline;
         n->write.done = create_written;
-        region_propose(n->regions, &n->write);
+        region_propose(n->node->regions, &n->write);
     }
+}
+
+/* Queues a request unless the check of its function has failed with `rc`. A function that fails or exceeds its budget
+ * is the caller's mistake. */
+static void enqueue(struct node_namespace_create *c, err_t rc, const char *why)
+{
+    struct node_namespaces *n = c->owner;
+    if (rc != ERR_OK) {
+        rc = rc == ERR_SCRIPT || rc == ERR_BUDGET ? ERR_INVALID_ARGUMENT : rc;
+        finish(c, err_set(&c->error, rc, "%s", why));
+    } else if (n->waiting_count >= WAITING_MAX) {
+        finish(c, err_set(&c->error, ERR_SERVER_IS_BUSY, "%d namespaces are already being created",
+                          WAITING_MAX));
+    } else {
+        n->waiting_count++;
+        list_init(&c->node);
+        list_push_back(&n->waiting, &c->node);
+        create_next(n);
+    }
+}
+
+static void merge_checked(struct node_eventual_check *c)
+{
+    enqueue(container_of(c, struct node_namespace_create, merge_check), c->rc, c->error.msg);
+}
+
+static void shard_checked(struct node_sharding_check *c)
+{
+    enqueue(container_of(c, struct node_namespace_create, shard_check), c->rc, c->error.msg);
+}
+
+static err_t check_options(struct node *n, struct node_namespace_create *c, enum mode_kind kind)
+{
+    err_t rc = c->replicas != 0 ? pd_check_replicas(n->pd, c->replicas, &c->error) : ERR_OK;
+    if (rc == ERR_NOT_LEADER && node_pd_client_leader_is_old(n->pd_client))
+        return err_set(
+            &c->error, ERR_UPGRADE_REQUIRED,
+            "the PD leader runs an earlier version, which ignores the number of replicas: "
+            "upgrade all stores, then run flotilla cluster finalize");
+    if (rc == ERR_OK && (kind == MODE_EVENTUAL ? c->shard : c->merge).len > 0)
+        return err_set(
+            &c->error, ERR_INVALID_ARGUMENT,
+            "a merge function goes with mode \"eventual\", a shard function with \"hash\" and "
+            "\"assertion\"");
+    return rc;
 }
 
 void node_namespaces_create(struct node_namespaces *n, struct node_namespace_create *c)
 {
+    enum mode_kind kind = parse_mode(c->mode).kind;
     c->error = (struct err){ 0 };
     c->backoff_ms = 0;
     c->hint = (struct region_hint){ 0 };
-    list_init(&c->node);
-    if (n->waiting_count >= WAITING_MAX) {
-        c->rc = err_set(&c->error, ERR_SERVER_IS_BUSY, "%d namespaces are already being created",
-                        WAITING_MAX);
-        c->done(c);
-        return;
-    }
-    n->waiting_count++;
-    list_push_back(&n->waiting, &c->node);
-    create_next(n);
+    c->owner = n;
+    c->function = c->merge.len > 0 ? c->merge : c->shard;
+    /* If a merge or shard function comes from a backup (`restoring`), only its limits are checked. The full check calls
+     * the function with random values, so it could refuse a function that it once accepted, and stop the restore. */
+    c->merge_check = (struct node_eventual_check){ .text = c->merge,
+                                                   .restored = c->restoring,
+                                                   .done = merge_checked };
+    c->shard_check = (struct node_sharding_check){ .text = c->shard,
+                                                   .restored = c->restoring,
+                                                   .for_assertions = kind == MODE_ASSERTION,
+                                                   .done = shard_checked };
+    err_t rc = check_options(n->node, c, kind);
+    if (rc != ERR_OK)
+        finish(c, rc);
+    else if (c->merge.len > 0)
+        node_eventual_check(n->eventual, &c->merge_check);
+    else if (c->shard.len > 0)
+        node_hashed_check(n->hashed, &c->shard_check);
+    else
+        enqueue(c, ERR_OK, NULL);
 }
 
 /* ---- Requests ----------------------------------------------------------------------------- */
@@ -330,10 +404,11 @@ static void read_answer(struct region_barrier *barrier)
         op_free(op);
     } else if (op->get == NULL) {
         op->list = PB_NEW(&op->arena, ListNamespacesResponse, .status = PB(Status));
-        storage_namespaces(op->owner->store, list_one, op);
+        storage_namespaces(op->owner->node->store, list_one, op);
         node_answer(&op->call, ERR_OK, &op->list->base);
         op_free(op);
-    } else if (storage_namespace_find(op->owner->store, from_pb(op->get->name), &ns) == ERR_OK) {
+    } else if (storage_namespace_find(op->owner->node->store, from_pb(op->get->name), &ns) ==
+               ERR_OK) {
         answer_get(op, &ns);
     } else {
         op_fail(op, ERR_NOT_FOUND, "there is no namespace of that name: create it");
@@ -351,6 +426,8 @@ static struct op *op_new(struct node_namespaces *n, const struct node_call *call
     return op;
 }
 
+/* An old copy of the list does no harm: no other namespace gets a name while a store may still have its old id
+ * (drop/drop.h). A name that the copy lacks may be new, and only the leader of the system region knows. */
 static void handle_get(void *user, const struct node_call *call)
 {
     struct op *op = op_new(user, call);
@@ -359,11 +436,10 @@ static void handle_get(void *user, const struct node_call *call)
     op->get = PB_DECODE_REQUEST(GetNamespaceRequest, call->request->body, &op->arena, NULL);
     if (op->get == NULL)
         op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
-    else if (n->find_cached != NULL &&
-             n->find_cached(n->find_cached_user, from_pb(op->get->name), &cached))
+    else if (node_pd_client_namespace_by_name(n->node->pd_client, from_pb(op->get->name), &cached))
         answer_get(op, &cached); /* without the proof that this store leads region 1 */
     else
-        region_barrier(n->regions, &op->barrier);
+        region_barrier(n->node->regions, &op->barrier);
 }
 
 static void handle_list(void *user, const struct node_call *call)
@@ -372,7 +448,7 @@ static void handle_list(void *user, const struct node_call *call)
     if (PB_DECODE_REQUEST(ListNamespacesRequest, call->request->body, &op->arena, NULL) == NULL)
         op_fail(op, ERR_INVALID_ARGUMENT, "the request is malformed");
     else
-        region_barrier(op->owner->regions, &op->barrier);
+        region_barrier(op->owner->node->regions, &op->barrier);
 }
 
 static void create_done(struct node_namespace_create *c)
@@ -411,38 +487,17 @@ static const struct node_method methods[] = {
                 .audit_fields = { "name", "mode" }),
 };
 
-struct node_namespaces *node_namespaces_new(struct node_calls *calls, struct region_store *regions,
-                                            struct storage *store)
+struct node_namespaces *node_namespaces_new(struct node *node, struct node_eventual *eventual,
+                                            struct node_hashed *hashed,
+                                            const struct node_drops *drops)
 {
-    struct node_namespaces *n = must_calloc(1, sizeof *n);
-    n->regions = regions;
-    n->store = store;
+    struct node_namespaces *n = must_malloc(sizeof *n);
+    *n = (struct node_namespaces){
+        .node = node, .eventual = eventual, .hashed = hashed, .drops = drops
+    };
     list_init(&n->waiting);
-    NODE_CALLS_ADD(calls, methods, n);
+    NODE_CALLS_ADD(&node->calls, methods, n);
     return n;
-}
-
-void node_namespaces_set_version_check(struct node_namespaces *n,
-                                       err_t (*check_version)(void *user, uint32_t version,
-                                                              struct err *e),
-                                       void *user)
-{
-    n->check_version = check_version;
-    n->check_version_user = user;
-}
-
-void node_namespaces_use_cache(struct node_namespaces *n,
-                               bool (*find)(void *user, struct bytes name,
-                                            struct storage_namespace *ret),
-                               void *user)
-{
-    n->find_cached = find;
-    n->find_cached_user = user;
-}
-
-void node_namespaces_use_drops(struct node_namespaces *n, const struct node_drops *drops)
-{
-    n->drops = drops;
 }
 
 void node_namespaces_free(struct node_namespaces *n)

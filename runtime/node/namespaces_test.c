@@ -96,12 +96,12 @@ static uint32_t create(struct node_namespaces *n, const char *name)
 TEST(namespaces_after_a_recovery_do_not_get_the_ids_of_lost_ones)
 {
     struct sim_disk *disk = sim_disk_new(1);
-    struct node_calls calls = { 0 };
     world = sim_world_new(1, disk);
     store_init_recovered();
     store_open();
     sim_world_run_for(world, 5 * SECOND);
-    struct node_namespaces *n = node_namespaces_new(&calls, regions, store);
+    struct node node = { .regions = regions, .store = store };
+    struct node_namespaces *n = node_namespaces_new(&node, NULL, NULL, NULL);
     uint32_t id = create(n, "first");
     CHECK(id > 1000); /* a cluster has at most 1000 namespaces */
     CHECK_EQ(create(n, "second"), id + 1);

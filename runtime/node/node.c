@@ -383,11 +383,6 @@ static bool is_unreachable(void *self, const struct env_peer *client, uint64_t s
            (address != NULL && env_address_has_name(address));
 }
 
-static bool find_namespace(void *user, struct bytes name, struct storage_namespace *ret)
-{
-    return node_pd_client_namespace_by_name(((struct node *)user)->pd_client, name, ret);
-}
-
 /* Creates the parts that handle requests, each of which adds its methods to n->calls. The server searches
  * the methods in this order. */
 static void make_handlers(struct node *n)
@@ -410,16 +405,12 @@ static void make_handlers(struct node *n)
     p->kv = kv_new(&n->calls, &backend,
                    &(struct kv_config){ .scan_rows_max = n->config.region.scan_rows_max,
                                         .scan_bytes_max = n->config.region.scan_bytes_max });
-    p->namespaces = node_namespaces_new(&n->calls, n->regions, n->store);
-    node_namespaces_use_cache(p->namespaces, find_namespace, n);
     p->drops = node_drops_new(n);
     p->purge = node_purge_new(n, p->eventual);
-    node_namespaces_use_drops(p->namespaces, p->drops);
     p->tso = node_tso_new(&n->calls, p->oracle);
     p->admin = node_admin_new(&n->calls);
     n->routes = node_routes_new(n);
     node_pd_service_open(n);
-    node_namespaces_set_version_check(p->namespaces, node_pd_service_check_version, n);
     p->pd_requests = node_pd_requests_new(n);
     p->heat = node_heat_new(n);
     n->users = node_users_new(n);
@@ -430,6 +421,7 @@ static void make_handlers(struct node *n)
     must(node_sharding_open(n->env, &p->sharding, NULL));
     p->assertions = node_assertions_new(n, p->sharding);
     p->hashed = node_hashed_new(n, p->sharding);
+    p->namespaces = node_namespaces_new(n, p->eventual, p->hashed, p->drops);
     p->modes = node_modes(n, p->hashed, p->eventual);
     p->backups = node_backups_new(n, p->eventual, p->drops);
     node_eventual_serve(p->eventual);

@@ -75,9 +75,8 @@ void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
 
 /* ---- Opening ------------------------------------------------------------------------------- */
 
-err_t node_pd_service_check_version(void *user, uint32_t version, struct err *e)
+err_t node_pd_service_check_version(struct node *n, uint32_t version, struct err *e)
 {
-    struct node *n = user;
     struct region_info system;
     err_t rc = pd_check_version(n->pd, version, e);
     if (rc == ERR_OK && version >= PD_VERSION_DIVIDED_BUCKETS &&

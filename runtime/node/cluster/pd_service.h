@@ -12,7 +12,7 @@ void node_pd_service_open(struct node *n);
 /* Called before a namespace is created. Returns an error while the cluster's version is below `version`: a store with
  * an older program could not read the rows of the namespace. If another store leads region 1, returns ERR_OK, because
  * the write of the namespace is then refused anyway, and that response names the leader. */
-err_t node_pd_service_check_version(void *user, uint32_t version, struct err *e);
+err_t node_pd_service_check_version(struct node *n, uint32_t version, struct err *e);
 /* Returns the parameters in the node's config for the built-in policy and for the checks of proposals. */
 struct pd_repair_config node_pd_repair_config(const struct config *c);
 /* Called on the PD leader when cluster metadata has changed: requests a heartbeat from all stores at once, because the

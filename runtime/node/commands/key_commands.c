@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "access/access.h"
-#include "buckets/sharding.h"
 #include "cluster/pd_client.h"
 #include "assert/assertion_row.h"
 #include "assertions/reindex.h"
@@ -12,8 +11,6 @@
 #include "base/must.h"
 #include "cluster_commands.h"
 #include "drop/drop.h"
-#include "eventual/eventual.h"
-#include "hashed/hashed.h"
 #include "leader_call.h"
 #include "decode/message.h"
 #include "namespaces.h"
@@ -34,13 +31,7 @@ struct keys_op {
         struct node_reindex reindex;
         struct node_namespace_create create;
     };
-    /* check the merge or shard function before the namespace is created */
-    struct node_eventual_check merge_check;
-    struct node_sharding_check shard_check;
-    struct buf key;                  /* at which a page of reindexing begins */
-    struct buf name, mode, function; /* of a new namespace; `function`: Lua text */
-    uint32_t replicas;               /* of a new namespace; 0: as many as are configured */
-    struct pd_wait wait;             /* until `replicas` is durable */
+    struct buf key; /* at which a page of reindexing begins */
 };
 
 /* Ends a request, and takes ownership of `result`. NULL: the result is nil. */
@@ -75,9 +66,6 @@ static void op_end(struct keys_op *op, err_t rc, const char *why, struct value *
     /* answers first and frees afterwards, because `why` may point into the operation */
     answer(op->request, rc, why, result);
     buf_free(&op->key);
-    buf_free(&op->name);
-    buf_free(&op->mode);
-    buf_free(&op->function);
     free(op);
 }
 
@@ -332,34 +320,6 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
 
 /* ---- Namespaces ----------------------------------------------------------------------------- */
 
-/* Ends the request with the new namespace. */
-static void create_succeeded(struct keys_op *op)
-{
-    const struct storage_namespace *ns = &op->create.created;
-    struct value *result = value_new(VALUE_MAP);
-    value_put_number(value_set(result, "id"), ns->id);
-    value_put_text(value_set(result, "name"), ns->name);
-    value_put_bytes(value_set(result, "mode"), mode_shown(&ns->mode));
-    if (op->replicas != 0)
-        node_cluster_put_replicas(op->node, ns->id, result);
-    op_end(op, ERR_OK, NULL, result);
-}
-
-/* Ends the request. Called after the namespace was created, when its number of replicas is durable or could not be
- * saved. */
-static void replicas_saved(struct pd_wait *w)
-{
-    struct keys_op *op = container_of(w, struct keys_op, wait);
-    if (w->rc == ERR_OK)
-        create_succeeded(op);
-    else
-        op_end(op, ERR_UNDETERMINED,
-               "the namespace was created, but perhaps without its number of replicas: set it with "
-               "flotilla namespace alter",
-               NULL);
-}
-
-/* Called when the namespace was created, or could not be. Saves its number of replicas if the command sets one. */
 static void create_done(struct node_namespace_create *c)
 {
     struct keys_op *op = container_of(c, struct keys_op, create);
@@ -367,94 +327,32 @@ static void create_done(struct node_namespace_create *c)
         op_refuse(op, c->rc, c->error.msg, &c->hint, node_pd_client_leader(op->node->pd_client));
         return;
     }
-    if (op->replicas == 0) {
-        create_succeeded(op);
-        return;
-    }
-    struct err e = { 0 };
-    op->wait.done = replicas_saved;
-    op->wait.rc = pd_set_replicas(op->node->pd, c->created.id, op->replicas, &e);
-    if (op->wait.rc == ERR_OK)
-        pd_wait(op->node->pd, &op->wait);
-    else
-        replicas_saved(&op->wait);
-}
-
-/* Called with the result of the check of the namespace's merge or shard function. Creates the namespace if `rc` is
- * ERR_OK. A function that fails or exceeds its budget is the caller's mistake: INVALID_ARGUMENT. */
-static void create_if_valid(struct keys_op *op, err_t rc, const char *why)
-{
-    if (rc != ERR_OK)
-        op_end(op, rc == ERR_SCRIPT || rc == ERR_BUDGET ? ERR_INVALID_ARGUMENT : rc, why, NULL);
-    else
-        node_namespaces_create(op->node->parts->namespaces, &op->create);
-}
-
-static void merge_checked(struct node_eventual_check *c)
-{
-    create_if_valid(container_of(c, struct keys_op, merge_check), c->rc, c->error.msg);
-}
-
-static void shard_checked(struct node_sharding_check *c)
-{
-    create_if_valid(container_of(c, struct keys_op, shard_check), c->rc, c->error.msg);
+    struct value *result = value_new(VALUE_MAP);
+    value_set_number(result, "id", c->created.id);
+    value_set_text(result, "name", c->created.name);
+    value_put_bytes(value_set(result, "mode"), mode_shown(&c->created.mode));
+    if (c->replicas != 0)
+        node_cluster_put_replicas(op->node, c->created.id, result);
+    op_end(op, ERR_OK, NULL, result);
 }
 
 void node_keys_create(struct node *n, const struct value *arguments,
                       struct node_cluster_request *request)
 {
     struct keys_op *op = op_new(n, request);
-    must_append(&op->name, value_get_bytes(arguments, "name", (struct bytes){ 0 }));
-    must_append(&op->mode, value_get_bytes(arguments, "mode", (struct bytes){ 0 }));
-    struct bytes merge = value_get_bytes(arguments, "merge", (struct bytes){ 0 }),
-                 shard = value_get_bytes(arguments, "shard", (struct bytes){ 0 });
     double replicas = value_get_number(arguments, "replicas", 0);
-    /* an invalid number becomes UINT32_MAX, which pd_check_replicas() refuses */
-    op->replicas = replicas >= 0 && replicas <= UINT32_MAX ? (uint32_t)replicas : UINT32_MAX;
-    struct err e = { 0 };
-    err_t rc = op->replicas != 0 ? pd_check_replicas(n->pd, op->replicas, &e) : ERR_OK;
-    if (rc == ERR_NOT_LEADER && node_pd_client_leader_is_old(n->pd_client))
-        rc = err_set(&e, ERR_UPGRADE_REQUIRED,
-                     "the PD leader runs an earlier version, which ignores the number of replicas: "
-                     "upgrade all stores, then run flotilla cluster finalize");
-    if (rc != ERR_OK) {
-        op_refuse(op, rc, e.msg, &(struct region_hint){ 0 }, node_pd_client_leader(n->pd_client));
-        return;
-    }
-    enum mode_kind kind = node_namespaces_parse_mode(buf_bytes(&op->mode)).kind;
-    bool eventual = kind == MODE_EVENTUAL;
-    if ((merge.len > 0 && !eventual) || (shard.len > 0 && eventual)) {
-        op_end(op, ERR_INVALID_ARGUMENT,
-               "a merge function goes with mode \"eventual\", a shard function with \"hash\" and "
-               "\"assertion\"",
-               NULL);
-        return;
-    }
-    must_append(&op->function, merge.len > 0 ? merge : shard);
-    bool restoring = value_get_bool(arguments, "restoring", false);
-    op->create = (struct node_namespace_create){ .name = buf_bytes(&op->name),
-                                                 .mode = buf_bytes(&op->mode),
-                                                 .function = buf_bytes(&op->function),
-                                                 .restoring = restoring,
-                                                 .deadline = env_now(n->env) + TIMEOUT_NS,
-                                                 .done = create_done };
-    /* If a merge or shard function comes from a backup (`restoring`), only its limits are checked. The full check calls
-     * the function with random values, so it could refuse a function that it once accepted, and stop the restore. */
-    op->merge_check = (struct node_eventual_check){ .text = op->create.function,
-                                                    .restored = restoring,
-                                                    .done = merge_checked };
-    op->shard_check = (struct node_sharding_check){
-        .text = op->create.function,
-        .restored = restoring,
-        .for_assertions = kind == MODE_ASSERTION,
-        .done = shard_checked,
+    op->create = (struct node_namespace_create){
+        .name = value_get_bytes(arguments, "name", BYTES("")),
+        .mode = value_get_bytes(arguments, "mode", BYTES("")),
+        .merge = value_get_bytes(arguments, "merge", BYTES("")),
+        .shard = value_get_bytes(arguments, "shard", BYTES("")),
+        /* an invalid number becomes UINT32_MAX, which is refused */
+        .replicas = replicas >= 0 && replicas <= UINT32_MAX ? (uint32_t)replicas : UINT32_MAX,
+        .restoring = value_get_bool(arguments, "restoring", false),
+        .deadline = env_now(n->env) + TIMEOUT_NS,
+        .done = create_done,
     };
-    if (merge.len > 0)
-        node_eventual_check(n->parts->eventual, &op->merge_check);
-    else if (shard.len > 0)
-        node_hashed_check(n->parts->hashed, &op->shard_check);
-    else
-        node_namespaces_create(n->parts->namespaces, &op->create);
+    node_namespaces_create(n->parts->namespaces, &op->create);
 }
 
 void node_keys_drop(struct node *n, const struct value *arguments,

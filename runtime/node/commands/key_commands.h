@@ -28,8 +28,7 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
 /* Gets timestamps. The result has the `first` of them, and their `count`. */
 void node_keys_tso(struct node *n, const struct value *arguments,
                    struct node_cluster_request *request);
-/* Creates a namespace, after its merge or shard function was checked. The method CreateNamespace takes only a name and
- * a mode, so this calls what its handler calls: node_namespaces_create(). */
+/* Passes its arguments to node_namespaces_create(), as the method CreateNamespace does. */
 void node_keys_create(struct node *n, const struct value *arguments,
                       struct node_cluster_request *request);
 /* Drops a namespace (drop/drop.h). */
