@@ -15,7 +15,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
           commands/script_api.c commands/script_assertions.c commands/store_commands.c commands/table.c commands/region_why.c
-          commands/policy_commands.c
+          commands/policy_commands.c commands/region_check.c
           dispatcher/dispatcher.c
           drop/drop.c drop/purge.c
           eventual/eventual.c eventual/function.c eventual/leader_merge.c eventual/merge.c

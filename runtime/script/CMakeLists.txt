@@ -5,9 +5,9 @@ file(GLOB merge_functions RELATIVE ${CMAKE_SOURCE_DIR}/lua/eventual CONFIGURE_DE
 add_layer(script USES base env pd LINKS PkgConfig::luajit m
   TEST_LINKS PkgConfig::luajit
   TEST_USES sim_world uv
-  FACE direct_call.h program.h render.h script.h merge.h shard.h why.h
+  FACE direct_call.h program.h render.h report.h script.h merge.h shard.h why.h
   SOURCES admin.c bundle.c check.c api.c namespace_function.c host.c last_good.c limit.c lint.c view_objects.c marshal.c merge.c merge_check.c pairs_order.c params.c pattern.c policy.c program.c readable.c render.c rules.c sample_view.c
-          revision.c sandbox.c session.c shard.c sources.c state.c strings.c load_table.c tables.c u64.c view.c filter.c why.c
+          report.c revision.c sandbox.c session.c shard.c sources.c state.c strings.c load_table.c tables.c u64.c view.c filter.c why.c
   TESTS state_test.c host_test.c sandbox_test.c host_threads_test.c host_reload_test.c host_folder_test.c policy_test.c params_test.c
         lint_test.c render_test.c view_test.c filter_test.c merge_test.c merge_check_test.c shard_test.c)
 add_thread_tests(script.host_threads_test)

@@ -642,6 +642,7 @@ void script_host_close(struct script_host *host)
     for (size_t i = 0; i < SCRIPT_ADMIN_LANES; i++)
         env_lane_close(host->admin_lanes[i]);
     env_lane_close(host->policy_lane);
+    env_lane_close(host->report_lane);
     assert(list_empty(&host->tasks));
     notify_waiters(host->waiting, ERR_CANCELLED, "the node is stopping", /* changed */ false);
     script_bundle_free(host->retired);

@@ -238,6 +238,16 @@ static void push_map(lua_State *L, const struct value *v)
     lua_pop(L, 2);
 }
 
+int script_marshal_record(lua_State *L)
+{
+    lua_getfield(L, LUA_REGISTRYINDEX, ORDERS);
+    lua_pushvalue(L, 2);
+    lua_pushvalue(L, 1);
+    lua_rawset(L, -3);
+    lua_settop(L, 2);
+    return 1;
+}
+
 void script_marshal_push(lua_State *L, const struct value *v)
 {
     luaL_checkstack(L, 8, "a value");

@@ -20,5 +20,7 @@ struct value *script_marshal_take(struct script_state *s);
 /* Converts `v` to a Lua value and pushes it. `v` stays with its owner, who must free it even if a Lua error ends the
  * conversion. */
 void script_marshal_push(lua_State *L, const struct value *v);
+/* In Lua, record(keys, map) returns `map`, which is read in the order of the list `keys` if it has them all. */
+int script_marshal_record(lua_State *L);
 /* Prepares a state for conversions. May raise a Lua error. */
 void script_marshal_open(lua_State *L);

@@ -10,7 +10,6 @@
 #include "base/must.h"
 #include "catalog/catalog.h"
 #include "hashed/hashed.h"
-#include "monitoring/region_health.h"
 #include "node_int.h"
 #include "pd/align.h"
 #include "pd/check_proposal.h"
@@ -18,7 +17,7 @@
 
 /* ROWS_MAX is so large because scripts of the first release request up to that many regions at once, and never a second
  * page. With three peers each, that many regions fit into a script's memory. */
-enum { ROWS_DEFAULT = 1000, ROWS_MAX = 10000, PROBLEMS_MAX = 100 };
+enum { ROWS_DEFAULT = 1000, ROWS_MAX = 10000 };
 enum { PAGE_BYTES = 2 << 20 }; /* limit of the total size of the keys in a page */
 /* Upper bounds for the number of `struct value` in one row of a result, including its maps and lists. They are counted
  * because a page that is sent to another node may have at most VALUE_ITEMS_MAX values. */
@@ -353,82 +352,6 @@ NODE_CLUSTER_COMMAND(at)
         node_cluster_put_region(n, ret, &r);
     buf_free(&key);
     return rc;
-}
-
-/* ---- Checking the cluster ----------------------------------------------------------------- */
-
-struct problems {
-    struct value *list; /* the first PROBLEMS_MAX */
-    uint64_t count;     /* of all problems */
-};
-
-static void add_problem(struct problems *p, uint64_t region, const char *text)
-{
-    if (p->count++ >= PROBLEMS_MAX)
-        return;
-    struct value *v = value_add(p->list);
-    value_put_map(v);
-    if (region != 0)
-        value_set_u64(v, "region", region);
-    value_set_text(v, "problem", text);
-}
-
-static void check_replicas(struct problems *p, const struct pd_region_view *r,
-                           const struct region_health_cluster *cluster)
-{
-    struct region_health h = region_health_of(r, cluster);
-    char text[160];
-    if (h.no_leader) {
-        add_problem(p, r->id, "no leader is known");
-    } else if (h.degraded) {
-        snprintf(text, sizeof text,
-                 "%u replicas are voters, %u of them are alive and caught up; %u are configured",
-                 h.voters, h.caught_up, r->replicas);
-        add_problem(p, r->id, text);
-    }
-    if (h.differs) {
-        snprintf(text, sizeof text,
-                 "%llu of its replicas have other data than the leader: back it up, then replace "
-                 "them (docs/operations.md)",
-                 (unsigned long long)r->differing);
-        add_problem(p, r->id, text);
-    }
-}
-
-/* Checks that every key has one region, and that every region has a leader, and enough replicas with the same data.
- * It is not Lua: it needs all regions at one moment, and nodes of cluster version 2 ask for the finished report. */
-NODE_CLUSTER_COMMAND(check)
-{
-    struct pd_view view;
-    (void)arguments, (void)durable;
-    err_t rc = pd_get_view(n->pd, &view, e);
-    if (rc != ERR_OK)
-        return rc;
-    value_put_map(ret);
-    value_set_number(ret, "regions", (double)view.region_count);
-    struct value *list = value_new(VALUE_LIST);
-    struct problems p = { list, 0 };
-    struct region_health_cluster cluster =
-        region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd));
-    struct bytes covered_to = bytes_from("", 0); /* end key of the previous region */
-    for (size_t i = 0; i < view.region_count; i++) {
-        const struct pd_region_view *r = &view.regions[i];
-        int order = bytes_compare(r->start_key, covered_to);
-        /* the right half of a split may be reported before the left one */
-        if (order < 0 || (order > 0 && !r->starting))
-            add_problem(&p, r->id,
-                        order > 0 ? "the keys before it belong to no region"
-                                  : "it begins within the region before it");
-        check_replicas(&p, r, &cluster);
-        covered_to = r->end_key;
-    }
-    if (view.region_count == 0 || !view.regions[view.region_count - 1].end_unbounded)
-        add_problem(&p, /* no region */ 0, "the last keys belong to no region");
-    value_put_bool(value_set(ret, "ok"), p.count == 0);
-    value_set_number(ret, "problem_count", (double)p.count);
-    value_put_copy(value_set(ret, "problems"), list);
-    value_free(list);
-    return ERR_OK;
 }
 
 /* ---- The catalog -------------------------------------------------------------------------- */

@@ -119,6 +119,22 @@ TEST(cluster_lists_10000_regions_at_once)
     fixture_free(f);
 }
 
+TEST(cluster_checks_10000_regions_and_keeps_the_order_of_fields)
+{
+    struct fixture *f = fixture_new();
+    struct node_cluster_request request = { .done = command_done };
+    struct buf json = { 0 };
+    node_cluster_run_here(f->node, BYTES("region.check"), NULL, &request);
+    CHECK_EQ(value_get(request.result, "problems")->count, 100);
+    CHECK_EQ(value_to_json(request.result, /* pretty */ false, &json), ERR_OK);
+    CHECK(bytes_starts_with(buf_bytes(&json),
+                            BYTES("{\"regions\":10000,\"ok\":false,\"problem_count\":10000,"
+                                  "\"problems\":[{\"region\":")));
+    buf_free(&json);
+    value_free(request.result);
+    fixture_free(f);
+}
+
 TEST(cluster_lists_as_many_regions_for_another_node_as_fit_into_a_response)
 {
     struct fixture *f = fixture_new();

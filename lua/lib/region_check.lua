@@ -1,0 +1,41 @@
+-- The report of region.check: does each key have one region, and each region a leader and enough replicas with the same data?
+-- The PD leader always runs the shipped file (runtime/script/report.h). A user's copy has no effect.
+
+local LISTED_MAX = 100 -- further problems are only counted
+
+---@param count integer  of regions
+---@param facts_of fun(i: integer): ...  in the order of the regions' keys (runtime/node/commands/region_check.c)
+---@param record fun(keys: string[], map: table): table  gives the fields of a map their order
+---@return { regions: integer, ok: boolean, problem_count: integer, problems: { region: kv.U64?, problem: string }[] }
+return function(count, facts_of, record)
+  local problems, found = {}, 0
+  ---@param region kv.U64?
+  ---@param text string
+  ---@param ... number
+  local function add(region, text, ...)
+    found = found + 1
+    if found <= LISTED_MAX then problems[found] = record({ 'region', 'problem' }, { region = region, problem = text:format(...) }) end
+  end
+
+  local covers_last_keys = false
+  for i = 1, count do
+    local id, gap, is_unbounded, is_starting, no_leader, is_degraded, voters, caught_up, replicas, differing = facts_of(i)
+    if gap < 0 then
+      add(id, 'it begins within the region before it')
+    elseif gap > 0 and not is_starting then -- the right half of a split may be reported before the left one
+      add(id, 'the keys before it belong to no region')
+    end
+    if no_leader then
+      add(id, 'no leader is known')
+    elseif is_degraded then
+      add(id, '%d replicas are voters, %d of them are alive and caught up; %d are configured', voters, caught_up, replicas)
+    end
+    if differing > 0 then
+      add(id, '%d of its replicas have other data than the leader: back it up, then replace them (docs/operations.md)', differing)
+    end
+    covers_last_keys = is_unbounded
+  end
+  if not covers_last_keys then add(nil, 'the last keys belong to no region') end
+  return record({ 'regions', 'ok', 'problem_count', 'problems' },
+    { regions = count, ok = found == 0, problem_count = found, problems = problems })
+end

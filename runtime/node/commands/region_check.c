@@ -1,0 +1,75 @@
+/* The command region.check: copies the facts of all regions at one moment for lua/lib/region_check.lua. */
+#include <stdlib.h>
+
+#include "base/must.h"
+#include "dispatcher/dispatcher.h"
+#include "monitoring/region_health.h"
+#include "node_int.h"
+#include "script/report.h"
+
+node_command_start node_region_check;
+
+struct check {
+    struct node_cluster_request *request;
+    struct facts {
+        uint64_t id, differing;
+        unsigned replicas;
+        int gap; /* its start key, compared with the end key of the region before it */
+        bool end_unbounded, starting;
+        struct region_health health; /* as for alerts and metrics */
+    } regions[];
+};
+
+static void put_facts(void *user, size_t i, struct value *ret)
+{
+    const struct facts *r = &((struct check *)user)->regions[i];
+    value_put_u64(value_add(ret), r->id);
+    value_put_number(value_add(ret), r->gap);
+    value_put_bool(value_add(ret), r->end_unbounded);
+    value_put_bool(value_add(ret), r->starting);
+    value_put_bool(value_add(ret), r->health.no_leader);
+    value_put_bool(value_add(ret), r->health.degraded);
+    value_put_number(value_add(ret), r->health.voters);
+    value_put_number(value_add(ret), r->health.caught_up);
+    value_put_number(value_add(ret), r->replicas);
+    value_put_number(value_add(ret), (double)r->differing);
+}
+
+static void reported(void *user, const struct err *e, struct value *result)
+{
+    struct node_cluster_request *request = ((struct check *)user)->request;
+    free(user);
+    value_free(request->result);
+    request->result = result;
+    request->error = *e;
+    node_cluster_end(request, e->code);
+}
+
+void node_region_check(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request)
+{
+    struct pd_view view;
+    (void)arguments;
+    err_t rc = pd_get_view(n->pd, &view, &request->error);
+    if (rc != ERR_OK) {
+        node_cluster_end(request, rc);
+        return;
+    }
+    struct region_health_cluster cluster =
+        region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd));
+    struct check *c = must_malloc(sizeof *c + view.region_count * sizeof *c->regions);
+    c->request = request;
+    for (size_t i = 0; i < view.region_count; i++) {
+        const struct pd_region_view *r = &view.regions[i];
+        int gap = bytes_compare(r->start_key, i > 0 ? r[-1].end_key : BYTES(""));
+        c->regions[i] = (struct facts){ r->id,
+                                        r->differing,
+                                        r->replicas,
+                                        gap,
+                                        r->end_unbounded,
+                                        r->starting,
+                                        region_health_of(r, &cluster) };
+    }
+    script_report(n->scripts, (struct script_report){ "lib/region_check.lua", view.region_count,
+                                                      put_facts, reported, c });
+}
