@@ -206,11 +206,6 @@ void catalog_table_reset_load(const struct catalog_table *t, const struct route 
     atomic_store_explicit(load_of(t, r), 0, memory_order_relaxed);
 }
 
-size_t catalog_table_bytes(const struct catalog_table *t)
-{
-    return t->bytes;
-}
-
 void catalog_table_ref(struct catalog_table *t)
 {
     atomic_fetch_add_explicit(&t->refs, 1, memory_order_relaxed);

@@ -26,8 +26,6 @@ const struct route *catalog_table_at(const struct catalog_table *t, size_t index
 const struct catalog_identity *catalog_table_identity(const struct catalog_table *t);
 /* Returns the number of accesses to a route of this table. */
 uint64_t catalog_table_accesses(const struct catalog_table *t, const struct route *r);
-/* Returns the size of the table in bytes. */
-size_t catalog_table_bytes(const struct catalog_table *t);
 
 /* Adds a reference, so that the table stays valid after catalog_reader_leave(). This is for requests that need the same
  * version over several iterations of the event loop. The caller must already have the table from a reader, or have

@@ -8,7 +8,7 @@
 #include "sources.h"
 #include "state.h"
 
-enum { TABLE_MEMORY = 16 << 20, TABLE_INSTRUCTIONS = 5000000, TABLE_FILE_MAX = 256 << 10 };
+enum { TABLE_MEMORY = 16 << 20, TABLE_INSTRUCTIONS = 5000000 };
 
 struct loading {
     struct bytes text;
@@ -47,15 +47,5 @@ err_t script_load_table_text(struct bytes text, const char *chunk, struct value 
         *ret = script_marshal_take(s);
     script_state_close(s);
     buf_free(&chunk_name);
-    return rc;
-}
-
-err_t script_load_table(struct env *env, const char *path, struct value **ret, struct err *e)
-{
-    struct buf text = { 0 };
-    err_t rc = env_read_file(env, path, TABLE_FILE_MAX, &text, e);
-    if (rc == ERR_OK)
-        rc = script_load_table_text(buf_bytes(&text), path, ret, e);
-    buf_free(&text);
     return rc;
 }

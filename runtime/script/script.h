@@ -163,11 +163,8 @@ void script_session_complete(struct script_session *session, struct bytes line,
                              void *user);
 void script_session_close(struct script_session *session);
 
-/* Runs a Lua file that returns a table, such as a config, in the sandbox and with limits. Error messages name the file
+/* Runs a Lua text that returns a table, such as a config, in the sandbox and with limits. Error messages name `chunk`
  * and the line. Blocks. */
-MUST_USE err_t script_load_table(struct env *env, const char *path, struct value **ret,
-                                 struct err *e);
-/* The same for a text; error messages name it `chunk`. */
 MUST_USE err_t script_load_table_text(struct bytes text, const char *chunk, struct value **ret,
                                       struct err *e);
 

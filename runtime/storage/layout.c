@@ -54,12 +54,6 @@ err_t layout_take_tombstone(struct bytes record, uint64_t *version)
     return ERR_OK;
 }
 
-void layout_raft_log_key(uint64_t region, raft_index index, uint8_t out[16])
-{
-    store_u64_be(out, region);
-    store_u64_be(out + 8, index);
-}
-
 void layout_raft_state_key(uint64_t region, enum layout_state kind, uint8_t out[9])
 {
     store_u64_be(out, region);

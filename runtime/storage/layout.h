@@ -67,7 +67,6 @@ MUST_USE err_t layout_take_cas_value(struct bytes record, uint64_t *version, str
 /* Reads the version of a deleted versioned key. ERR_CORRUPTION. */
 MUST_USE err_t layout_take_tombstone(struct bytes record, uint64_t *version);
 
-void layout_raft_log_key(uint64_t region, raft_index index, uint8_t out[16]);
 void layout_raft_state_key(uint64_t region, enum layout_state kind, uint8_t out[9]);
 /* Decodes a key of family `raft_state`. ERR_CORRUPTION: its length is wrong. An unknown `*kind` is no error, because
  * newer programs may write other rows. */

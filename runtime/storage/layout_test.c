@@ -36,9 +36,7 @@ TEST(golden_bytes)
     CHECK_EQ(layout_namespace(BYTES("a"), BYTES("strong"), /* restoring */ true, &b), ERR_OK);
     check_hex(buf_bytes(&b), "810161067374726f6e67");
     buf_free(&b);
-    uint8_t log[16], state_key[9], applied[25], ns[5];
-    layout_raft_log_key(256, 7, log);
-    check_hex(bytes_from(log, sizeof log), "00000000000001000000000000000007");
+    uint8_t state_key[9], applied[25], ns[5];
     layout_raft_state_key(1ull << 63, LAYOUT_APPLY_STATE, state_key);
     check_hex(bytes_from(state_key, sizeof state_key), "800000000000000002");
     layout_apply_state(&(struct layout_apply_state){ .index = 9, .term = 1, .hlc = 0x10000 },
@@ -116,22 +114,6 @@ TEST(system_rows_sort_by_key_and_age)
     buf_free(&last);
     buf_free(&key);
     buf_free(&encoded);
-}
-
-/* Keys of family `raft_log` are sorted by region, then by index. */
-TEST(keys_of_one_region_are_contiguous)
-{
-    static const uint64_t regions[] = {
-        1, 2, 255, 256, 257, 1ull << 32, (1ull << 63) - 1, 1ull << 63, UINT64_MAX
-    };
-    static const raft_index indexes[] = { 0, 1, 255, 256, UINT64_MAX };
-    uint8_t last[16] = { 0 }, key[16];
-    for (size_t r = 0; r < sizeof regions / sizeof regions[0]; r++)
-        for (size_t i = 0; i < sizeof indexes / sizeof indexes[0]; i++) {
-            layout_raft_log_key(regions[r], indexes[i], key);
-            CHECK(bytes_compare(bytes_from(last, 16), bytes_from(key, 16)) < 0);
-            memcpy(last, key, sizeof key);
-        }
 }
 
 TEST(malformed_records_are_corruption)

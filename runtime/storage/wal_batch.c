@@ -12,16 +12,6 @@
 enum { BORROW_MIN = 32 << 10, PIECES_MAX = 1000 };
 static const uint8_t zeros[WAL_BLOCK];
 
-void wal_batch_reset(struct wal_batch *batch)
-{
-    batch->scratch.len = 0;
-    batch->piece_count = 0;
-    batch->length = 0;
-    batch->records = 0;
-    batch->rc = ERR_OK;
-    wal_batch_reserve(batch, WAL_BATCH_HEADER);
-}
-
 void wal_batch_free(struct wal_batch *batch)
 {
     if (batch == NULL)
@@ -71,7 +61,8 @@ static bool has_room(struct wal_batch *batch, size_t more)
     return batch->rc == ERR_OK;
 }
 
-uint8_t *wal_batch_reserve(struct wal_batch *batch, size_t n)
+/* Returns room for `n` bytes. NULL: the batch is too large, there is no memory, or an earlier call has failed. */
+static uint8_t *wal_batch_reserve(struct wal_batch *batch, size_t n)
 {
     if (!has_room(batch, n))
         return NULL;
@@ -96,7 +87,17 @@ uint8_t *wal_batch_reserve(struct wal_batch *batch, size_t n)
     return at;
 }
 
-void wal_batch_part(struct wal_batch *batch, struct bytes part)
+void wal_batch_reset(struct wal_batch *batch)
+{
+    batch->scratch.len = 0;
+    batch->piece_count = 0;
+    batch->length = 0;
+    batch->records = 0;
+    batch->rc = ERR_OK;
+    wal_batch_reserve(batch, WAL_BATCH_HEADER);
+}
+
+static void wal_batch_part(struct wal_batch *batch, struct bytes part)
 {
     if (part.len == 0 || !has_room(batch, part.len))
         return;
@@ -147,11 +148,9 @@ static void append_begin(struct wal_batch *batch, uint64_t region, struct raft_h
 
 static void put_entry_header(struct wal_batch *batch, raft_term term, uint8_t type, uint32_t length)
 {
-    batch->entry_at = batch->scratch.len;
     uint8_t *at = wal_batch_reserve(batch, WAL_ENTRY_HEADER);
     if (at != NULL)
         wal_format_put_entry(&at, term, type, length);
-    batch->entry_data_start = batch->length;
 }
 
 void wal_batch_append(struct wal_batch *batch, uint64_t region, struct raft_hs hs, raft_index first,
@@ -165,31 +164,22 @@ void wal_batch_append(struct wal_batch *batch, uint64_t region, struct raft_hs h
     record_end(batch);
 }
 
-void wal_batch_entry_begin(struct wal_batch *batch, uint64_t region, struct raft_hs hs,
-                           raft_term term, raft_index index, uint8_t type)
+/* Begins a record that names a position in the log of a region. */
+static void position_begin(struct wal_batch *batch, enum wal_kind kind, uint64_t region,
+                           raft_index index, raft_term term)
 {
-    append_begin(batch, region, hs, index, 1);
-    put_entry_header(batch, term, type, /* length */ 0);
-}
-
-void wal_batch_entry_end(struct wal_batch *batch)
-{
-    /* Sets the entry's length, at offset 8 of its header. The length was not known when the header was written. */
-    if (batch->rc == ERR_OK)
-        store_u32(batch->scratch.data + batch->entry_at + 8,
-                  (uint32_t)(batch->length - batch->entry_data_start));
-    record_end(batch);
-}
-
-void wal_batch_compact(struct wal_batch *batch, uint64_t region, raft_index index, raft_term term)
-{
-    record_begin(batch, WAL_COMPACT);
+    record_begin(batch, kind);
     uint8_t *at = wal_batch_reserve(batch, 24);
     if (at != NULL) {
         put_u64(&at, region);
         put_u64(&at, index);
         put_u64(&at, term);
     }
+}
+
+void wal_batch_compact(struct wal_batch *batch, uint64_t region, raft_index index, raft_term term)
+{
+    position_begin(batch, WAL_COMPACT, region, index, term);
     record_end(batch);
 }
 
@@ -205,13 +195,7 @@ static void put_sized(struct wal_batch *batch, struct bytes bytes)
 static void put_snap(struct wal_batch *batch, enum wal_kind kind, uint64_t region, raft_index index,
                      raft_term term, struct bytes conf, struct bytes files)
 {
-    record_begin(batch, kind);
-    uint8_t *at = wal_batch_reserve(batch, 24);
-    if (at != NULL) {
-        put_u64(&at, region);
-        put_u64(&at, index);
-        put_u64(&at, term);
-    }
+    position_begin(batch, kind, region, index, term);
     put_sized(batch, conf);
     put_sized(batch, files);
     record_end(batch);

@@ -27,8 +27,6 @@ struct wal_batch {
     uint32_t records;
     /* the record that is being built: its offset in `scratch`, and the value of `length` where its payload begins */
     size_t record_at, payload_start;
-    /* the entry that is being built: its offset in `scratch`, and the value of `length` where its data begins */
-    size_t entry_at, entry_data_start;
     bool large; /* the limit is WAL_BATCH_LARGEST instead of WAL_BATCH_MAX; kept by a reset */
     err_t rc;   /* the first error */
 };
@@ -40,15 +38,6 @@ void wal_batch_free(struct wal_batch *batch);
  * ents[i].index is ignored. */
 void wal_batch_append(struct wal_batch *batch, uint64_t region, struct raft_hs hs, raft_index first,
                       const struct raft_ent *ents, uint32_t n);
-/* These four functions add a single entry whose data comes in parts. Between wal_batch_entry_begin() and
- * wal_batch_entry_end(), call wal_batch_part() or wal_batch_reserve() for each part. wal_batch_reserve() returns a
- * buffer for `n` bytes, which the caller fills. It returns NULL if the batch is too large, there is no memory, or an
- * earlier call has failed. */
-void wal_batch_entry_begin(struct wal_batch *batch, uint64_t region, struct raft_hs hs,
-                           raft_term term, raft_index index, uint8_t type);
-uint8_t *wal_batch_reserve(struct wal_batch *batch, size_t n);
-void wal_batch_part(struct wal_batch *batch, struct bytes part);
-void wal_batch_entry_end(struct wal_batch *batch);
 
 /* Add records of the other kinds (wal_format.h). */
 void wal_batch_compact(struct wal_batch *batch, uint64_t region, raft_index index, raft_term term);

@@ -391,37 +391,20 @@ TEST(decoding_random_bytes_reads_only_the_input)
     buf_free(&golden);
 }
 
-/* Large parts are borrowed and small ones copied; the resulting bytes are the same. */
-TEST(entry_in_parts_equals_entry_in_one)
+TEST(a_large_entry_is_borrowed_and_a_small_one_copied)
 {
-    enum { BIG = 100000 };
-    uint8_t *big = malloc(BIG);
-    memset(big, 'x', BIG);
-    struct buf one = { 0 };
-    CHECK_EQ(buf_append(&one, BYTES("head")), ERR_OK);
-    CHECK_EQ(buf_append(&one, bytes_from(big, BIG)), ERR_OK);
-    CHECK_EQ(buf_append(&one, BYTES("tail")), ERR_OK);
-    struct raft_ent ent = { .term = 1, .len = (uint32_t)one.len, .data = one.data };
-    struct wal_batch whole = { 0 }, parts = { 0 };
-    wal_batch_reset(&whole);
-    wal_batch_append(&whole, 1, hs, 5, &ent, 1);
-    wal_batch_reset(&parts);
-    wal_batch_entry_begin(&parts, /* region */ 1, hs, /* term */ 1, /* index */ 5, RAFT_ENT_NORMAL);
-    uint8_t *room = wal_batch_reserve(&parts, 2);
-    memcpy(room, "he", 2);
-    wal_batch_part(&parts, BYTES("ad"));
-    wal_batch_part(&parts, bytes_from(big, BIG));
-    wal_batch_part(&parts, BYTES("tail"));
-    wal_batch_entry_end(&parts);
-    struct buf a = bytes_of(&whole, 9, 1), b = bytes_of(&parts, 9, 1);
-    CHECK(parts.piece_count == 3); /* copied bytes, the borrowed `big`, copied bytes */
-    CHECK(bytes_equal(buf_bytes(&a), buf_bytes(&b)));
-    buf_free(&a);
-    buf_free(&b);
-    buf_free(&one);
-    free(big);
-    wal_batch_free(&whole);
-    wal_batch_free(&parts);
+    static uint8_t big[100000];
+    memset(big, 'x', sizeof big);
+    struct raft_ent ents[] = { { .term = 1, .len = sizeof big, .data = big },
+                               { .term = 1, .len = 4, .data = big } };
+    struct wal_batch batch = { 0 };
+    wal_batch_reset(&batch);
+    wal_batch_append(&batch, 1, hs, 5, ents, 2);
+    struct buf all = bytes_of(&batch, 9, 1);
+    CHECK(batch.piece_count == 3); /* copied bytes, the borrowed `big`, copied bytes */
+    CHECK(memmem(all.data, all.len, big, sizeof big) != NULL);
+    buf_free(&all);
+    wal_batch_free(&batch);
 }
 
 TEST(a_batch_has_a_limit)

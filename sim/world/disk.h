@@ -104,8 +104,6 @@ void sim_disk_spare(struct sim_disk *disk, const char *path_part);
 uint64_t sim_disk_fault_count(const struct sim_disk *disk, enum sim_fault fault);
 /* Returns how many times the disk crashed in this way. SIM_CRASH_RANDOM counts as the kind that it has chosen. */
 uint64_t sim_disk_crash_count(const struct sim_disk *disk, enum sim_crash how);
-/* Prints one line: the number of effects, then each fault and each kind of crash that occurred with its count. */
-void sim_disk_report(const struct sim_disk *disk, FILE *to);
 /* Sets the capacity of the disk. A write that would exceed it returns ERR_DISK_FULL. 0 (the default): 1 TiB. */
 void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes);
 /* Leaves so many bytes of the capacity out of the size that the disk reports, as if their files were on another
