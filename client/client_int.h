@@ -268,7 +268,7 @@ struct flotilla {
     struct client_region **regions; /* sorted by start key; no two overlap */
     size_t region_count, region_cap;
     unsigned lookups;           /* number of running GetRegion requests */
-    struct list lookup_waiters; /* batches that wait for the response to `lookup` */
+    struct list lookup_waiters; /* batches that wait for one of the `lookups` */
     bool lookup_paused;         /* GetRegion has failed, and is not sent before `lookup_retry_at` */
     uint64_t lookup_retry_at;
     int epoll;         /* epoll of all sockets; -1: not needed yet (loop.c) */

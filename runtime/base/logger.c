@@ -331,8 +331,7 @@ static void ring_put(struct logger *l, const char *text, size_t len)
          * there. So this line is not kept in memory. */
         return;
     atomic_thread_fence(memory_order_release);
-    if (len > LOGGER_RING_LINE_MAX)
-        len = LOGGER_RING_LINE_MAX;
+    len = utf8_cut(bytes_from(text, len), LOGGER_RING_LINE_MAX).len;
     atomic_store_explicit(&at->words[0], len, memory_order_relaxed);
     for (size_t i = 0; i < len; i += 8) {
         uint64_t word = 0;

@@ -1,5 +1,6 @@
 #include "base/logger.h"
 #include "base/test.h"
+#include "base/utf8.h"
 
 #include <jansson.h>
 #include <pthread.h>
@@ -300,6 +301,27 @@ TEST(logger_ring_keeps_the_last_lines)
     (void)take_output(&w);
     logger_recent(l, 10, collect_number, &w);
     CHECK_STR(take_output(&w), "7 8 9 10 ");
+    close_logger(l, &w);
+}
+
+static void check_cut_line(void *user, struct bytes line)
+{
+    CHECK(line.len >= LOGGER_RING_LINE_MAX - 1 && utf8_is_valid(line));
+    ++*(int *)user;
+}
+
+TEST(logger_ring_cuts_between_characters)
+{
+    struct fixture w;
+    struct logger *l = new_logger(&w, LOGGER_LOGFMT, 0, /* ring */ 4);
+    char text[LOGGER_RING_LINE_MAX + 2] = "x";
+    int seen = 0;
+    for (size_t i = 1; i < LOGGER_RING_LINE_MAX; i += 2)
+        strcpy(text + i, "\xc3\xa9");
+    logger_info(l, "m", logger_text("t", text));
+    logger_info(l, "m", logger_text("t", text + 1));
+    logger_recent(l, 2, check_cut_line, &seen);
+    CHECK_EQ(seen, 2);
     close_logger(l, &w);
 }
 
