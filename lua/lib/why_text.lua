@@ -48,9 +48,10 @@ local function add_store(lines, store)
   for name, value in pairs(store.labels) do facts[#facts + 1] = ('%s=%s'):format(name, value) end
   table.sort(facts)
   facts[#facts + 1] = store.state ~= 'up' and store.state or nil
+  local role = store.state == 'down' and store.role == 'leader' and 'was the last known leader' or ROLES[store.role]
   local source = store.from and not store.obstacles[1] and ('; it could replace store %s'):format(tostring(store.from)) or ''
   add_wrapped(lines, ('  %s '):format(tostring(store.id)), (facts[1] and ('(%s) '):format(table.concat(facts, ', ')) or '')
-    .. ROLES[store.role] .. source)
+    .. role .. source)
   if store.kind then add_change(lines, store, '') end
   if store.as_learner then add_change(lines, store.as_learner, 'as a learner: ') end
 end

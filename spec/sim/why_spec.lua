@@ -89,6 +89,13 @@ describe('region why', function()
     says('is down.*replaced after its maintenance', c:why(id).notes)
   end)
 
+  it('does not say that a store leads while it is down', function()
+    start()
+    local why = c:why(id)
+    first_with(why, 'leader').state = 'down'
+    assert.matches('down%) was the last known leader', require 'lib.why_text'(why))
+  end)
+
   it('names a pause, and the repair that waits for its end', function()
     start { stores = 4 }
     c:admin('policy.pause', { reason = 'benchmark', repairs = true })
