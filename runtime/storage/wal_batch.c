@@ -137,28 +137,17 @@ static void record_end(struct wal_batch *batch)
     batch->records++;
 }
 
-static void append_begin(struct wal_batch *batch, uint64_t region, struct raft_hs hs,
-                         raft_index first, uint32_t count)
+void wal_batch_append(struct wal_batch *batch, uint64_t region, struct raft_hs hs, raft_index first,
+                      const struct raft_ent *ents, uint32_t n)
 {
     record_begin(batch, WAL_APPEND);
     uint8_t *at = wal_batch_reserve(batch, WAL_APPEND_HEADER);
     if (at != NULL)
-        wal_format_put_append(&at, region, hs, first, count);
-}
-
-static void put_entry_header(struct wal_batch *batch, raft_term term, uint8_t type, uint32_t length)
-{
-    uint8_t *at = wal_batch_reserve(batch, WAL_ENTRY_HEADER);
-    if (at != NULL)
-        wal_format_put_entry(&at, term, type, length);
-}
-
-void wal_batch_append(struct wal_batch *batch, uint64_t region, struct raft_hs hs, raft_index first,
-                      const struct raft_ent *ents, uint32_t n)
-{
-    append_begin(batch, region, hs, first, n);
+        wal_format_put_append(&at, region, hs, first, n);
     for (uint32_t i = 0; i < n; i++) {
-        put_entry_header(batch, ents[i].term, ents[i].type, ents[i].len);
+        at = wal_batch_reserve(batch, WAL_ENTRY_HEADER);
+        if (at != NULL)
+            wal_format_put_entry(&at, ents[i].term, ents[i].type, ents[i].len);
         wal_batch_part(batch, bytes_from(ents[i].data, ents[i].len));
     }
     record_end(batch);
