@@ -245,10 +245,12 @@ static void silent_connected(struct env_connect *connect, err_t rc, struct env_s
  * called. */
 TEST(clients_that_say_nothing_after_their_handshake_are_limited)
 {
-    enum { LIMIT = 1024, SILENT = LIMIT + 3 };
-    static struct stalled clients[SILENT], servers[SILENT];
+    enum { LIMIT = 1024, ALL = LIMIT + 3, SILENT = 10 };
+    static struct stalled clients[ALL], servers[ALL];
     struct stalled *next = servers;
     struct pair *p = pair_new();
+    /* Full handshakes are slow, so a machine without TLS fills the remaining places. */
+    struct sim_world *plain = sim_world_add(p->client.world, /* disk */ NULL);
     struct env_listener *listener;
     struct env_peer peer;
     struct err e = { 0 };
@@ -256,22 +258,25 @@ TEST(clients_that_say_nothing_after_their_handshake_are_limited)
     open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
     CHECK_OK(env_listen(p->server.env, "127.0.0.1:7701", stalled_accepted, &next, &listener, &e),
              e);
-    for (unsigned i = 0; i < SILENT; i++) {
-        clients[i].connect.done = silent_connected;
-        CHECK_OK(
-            env_connect(p->client.env, env_listener_address(listener), &clients[i].connect, &e), e);
-        if (i == 0) { /* env_stream_peer() exempts the oldest client from the limit */
+    for (unsigned i = 0; i < ALL; i++) {
+        struct env *env = i < SILENT ? p->client.env : sim_world_env(plain);
+        clients[i].connect.done = i < SILENT ? silent_connected : stalled_connected;
+        CHECK_OK(env_connect(env, env_listener_address(listener), &clients[i].connect, &e), e);
+        if (i == 0 || i == SILENT - 1)
             (void)sim_world_run_for(p->client.world, SECOND);
+        if (i == 0) /* env_stream_peer() exempts the oldest client from the limit */
             env_stream_peer(servers[0].stream, &peer);
-        }
     }
     (void)sim_world_run_for(p->client.world, 3 * (uint64_t)SECOND);
-    CHECK_EQ(count_open(servers, SILENT), LIMIT + 1);
+    CHECK_EQ(count_open(servers, ALL), LIMIT + 1);
+    CHECK_EQ(count_open(servers, SILENT), SILENT - 2);
     CHECK(servers[0].stream != NULL);
-    for (unsigned i = 0; i < SILENT; i++)
+    for (unsigned i = 0; i < ALL; i++)
         if (clients[i].stream != NULL)
             env_stream_close(clients[i].stream);
     env_listener_close(listener);
+    (void)sim_world_run_for(plain, SECOND);
+    sim_world_close(plain);
     pair_free(p);
 }
 
