@@ -129,13 +129,23 @@ static void explain_pasted_text(struct err *e)
 
 /* ---- Compile and lint ---------------------------------------------------------------------- */
 
-/* Compiles the user's files, so that syntax errors are found before any file runs. The shipped files are part of the
- * program: lint_test.c compiles and lints them. */
+/* Returns true if file number `i` has the text of a shipped file. lint_test.c compiles and lints those. */
+static bool has_shipped_text(const struct script_sources *sources, size_t i)
+{
+    const char *name;
+    struct bytes text;
+    for (size_t k = 0; script_embedded(k, &name, &text); k++)
+        if (bytes_equal(text, script_sources_text(sources, i)))
+            return true;
+    return false;
+}
+
+/* Compiles the user's files, so that syntax errors are found before any file runs. */
 static int compile_own(lua_State *L)
 {
     struct script_bundle *b = lua_touserdata(L, 1);
     for (size_t i = 0; i < script_sources_count(b->sources); i++) {
-        if (!script_sources_is_own(b->sources, i))
+        if (has_shipped_text(b->sources, i))
             continue;
         char chunk[520]; /* a path has at most 511 bytes */
         snprintf(chunk, sizeof chunk, "@%s", script_sources_name(b->sources, i));
@@ -153,7 +163,7 @@ static err_t lint_own(struct script_bundle *b, struct err *e)
 {
     struct script_finding f;
     for (size_t i = 0; i < script_sources_count(b->sources); i++) {
-        if (!script_sources_is_own(b->sources, i))
+        if (has_shipped_text(b->sources, i))
             continue;
         struct bytes text = script_sources_text(b->sources, i);
         size_t len;

@@ -38,8 +38,6 @@ struct machine { /* machine of a node */
     unsigned index;
     char name[8];
     enum machine_state state;
-    bool stopped;   /* the node has exited by itself, with exit_code */
-    bool keep_down; /* the node does not restart by itself */
     struct sim_disk *disk;
     struct sim_disk *saved_disk;    /* an earlier copy of the disk; NULL: none */
     struct sim_disk *replaced_disk; /* the newer disk while the node runs on the copy; else NULL */
@@ -50,6 +48,8 @@ struct machine { /* machine of a node */
     uint64_t memtable_bytes;
     struct logger *log;
     bool initialised; /* the disk has a store */
+    bool stopped;     /* the node has exited by itself, with exit_code */
+    bool keep_down;   /* the node does not restart by itself */
     enum node_exit exit_code;
     struct node_options options; /* of the current start */
     struct node_join_init join;
@@ -525,7 +525,6 @@ void sim_cluster_stop_gracefully(struct sim_cluster *c, unsigned node)
 static void check_machine(struct machine *m)
 {
     struct sim_cluster *c = m->cluster;
-    struct err e = { 0 };
     if (m->state == MACHINE_JOINING) {
         if (sim_world_crashed(m->world))
             stop_joining(m);
@@ -539,7 +538,7 @@ static void check_machine(struct machine *m)
     else if (m->state == MACHINE_UP && m->stopped && !sim_world_frozen(m->world))
         handle_exit(m);
     if (m->state != MACHINE_UP && !m->keep_down && sim_cluster_now(c) >= m->start_at)
-        (void)!sim_cluster_start(c, m->index, &e);
+        (void)!sim_cluster_start(c, m->index, &(struct err){ 0 });
 }
 
 void sim_cluster_run(struct sim_cluster *c, uint64_t ns)
