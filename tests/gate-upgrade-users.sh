@@ -4,6 +4,7 @@
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - After each step every node applies the same rights, passwords and revocations, and serves namespaces of all modes.
 #   - What version 3 adds is refused until the upgrade is final, and works afterwards.
+#   - Its namespaces, which have no slots, are split inside their buckets.
 #   - Rows, the audit log, a join token and a backup of the released version stay good.
 #
 #   tests/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds commit 48b6aeb3 from the project's history, once
@@ -91,6 +92,11 @@ must "$flotilla" cert revoke eve
 must "$flotilla" namespace create hashed --mode hash --buckets 4
 must "$flotilla" namespace create loose --mode eventual
 must "$flotilla" namespace create facts --mode assertion --buckets 2
+must "$flotilla" namespace create customers --mode hash --buckets 1 \
+    --shard-by <(echo "return function(key) return key:match('^[^/]*') end")
+for key in {alice,bob,carol,dave}/{1,2,3}; do
+    gate_until 'a customer is written' "$flotilla" -n customers kv put "$key" "$(printf %0500d 0)"
+done
 must "$flotilla" assert keygen "$gate_dir/author"
 for i in {1..10}; do
     for name in hashed loose; do gate_until "$name is written" "$flotilla" -n $name kv put "k$i" "v$i"; done
@@ -122,6 +128,20 @@ step "$current" $gateway upgraded6
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
 has_version_3() { "$flotilla" -e "$(at "$1")" status -o json | grep -q '"cluster_version": 3'; }
 for i in 1 2 3 4; do gate_until "store $i has version 3" has_version_3 $i; done
+
+# cuts NAMESPACE SHARD_KEY PATTERN: succeeds if the region of the shard key begins with the pattern, after its bucket.
+cuts() { "$flotilla" region find -n "$1" "shard=$2" | grep -E ":.x00.x0[01]$3" | grep -q start; }
+cut_facts() { "$flotilla" region split -n facts "shard=$1" && cuts facts "$1" .x; }
+for subject in valve pump; do gate_until "the shard of $subject is divided" cut_facts $subject; done
+must "$flotilla" -n facts assert new valve is 'open 1' --key "$gate_dir/author" # a duplicate
+check_modes divided
+[ "$("$flotilla" -n facts assert query pump -o json | grep -c '"stamp"')" -eq 40 ] || die 'assertions are missing'
+mkdir -p "$gate_dir/divide/rules"
+echo "return { scope = { namespace = 'customers' }, split = { max_bytes = 2000 },
+  split_key = function(key) return key:match('^[^/]*') end }" >"$gate_dir/divide/rules/customers.lua"
+must "$flotilla" policy push "$gate_dir/divide" --no-preview
+gate_until 'the rule divides the bucket' cuts customers dave '(bob|carol|dave)$'
+[ "$("$flotilla" -n customers kv dump 2>/dev/null | grep -c '"key')" -eq 12 ] || die 'customers are missing'
 
 must "$flotilla" user grant nightly backup
 gate_until 'the backup job works' as nightly backup create "$gate_dir/new.backup" --since "$gate_dir/old.backup"

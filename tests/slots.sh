@@ -50,7 +50,7 @@ until_does begins_at AASC "$id:\\x00\\x04"
 run 0 "$f" admin region.list limit=1 "after={\"base64\":\"$(printf '%s:\0\4' "$id" | base64)\"}"
 says "$id:\\x00\\x04\\x83"
 
-case_of 'a namespace without slots is split only between buckets'
+case_of 'a namespace without slots grows too'
 run 0 "$f" namespace create customers --mode hash --buckets 1 --slots 1 --shard-by "$tmp/head.lua"
 run 0 "$f" namespace create facts --mode assertion --buckets 1 --slots 1
 for name in alice bob carol dave; do
@@ -63,8 +63,16 @@ run 0 "$f" -n customers kv put "$longest" long
 rows customers facts >"$tmp/rows" 2>/dev/null
 [ "$(wc -l <"$tmp/rows")" = 14 ] || die "void: rows are missing: $(cat "$tmp/rows")"
 until_does "$f" admin region.split namespace=facts 'key={"base64":"AAA="}'
-run 1 "$f" admin region.split namespace=facts 'key={"base64":"AACQ"}'
-errs 'restore --buckets'
+for _ in 1 2; do until_does "$f" region split -n facts shard=alice; done
+run 0 "$f" -n facts assert new --key "$tmp/key" alice is here -o raw
+says true # a duplicate
+until_does "$f" -n facts assert new --key "$tmp/key" alice is late
+run 0 "$f" -n facts assert reindex
+rows customers facts >"$tmp/rows" 2>/dev/null
+[ "$(wc -l <"$tmp/rows")" = 16 ] || failed "the new assertion is not listed once in each index: $(cat "$tmp/rows")"
+until_does "$f" region split -n customers shard=bob # at its bucket
+run 1 "$f" region split -n customers shard=bob
+errs 'a rule with split_key'
 
 case_of 'a restore gives it slots'
 run 0 "$f" backup create "$tmp/1.backup"
@@ -77,6 +85,10 @@ run 0 "$f" -n customers2 kv get bob/city
 run 0 "$f" -n facts2 assert new --key "$tmp/key" bob is here -o raw
 says true # a duplicate
 run 2 "$f" restore "$tmp/1.backup" --namespace default --as other --buckets 4
+
+case_of 'a restore keeps the assertions of late slots'
+run 0 "$f" restore "$tmp/1.backup" --namespace facts --as late
+until_does same_rows customers late
 
 case_of 'with slots, too, a key has up to 4,094 bytes'
 run 0 "$f" -n customers2 kv put "$longest" long

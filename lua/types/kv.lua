@@ -138,6 +138,7 @@ local view = {}
 ---@field id integer the first four bytes of its encoded keys
 ---@field mode string
 ---@field replicas integer
+---@field slots integer of each bucket; 1: it has none
 ---@field hashed boolean its keys are spread over buckets, so its regions are no ranges of the keys that clients write
 
 ---@class kv.Counts

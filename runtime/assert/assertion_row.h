@@ -8,6 +8,7 @@
  * subject or, if the namespace has a shard function, on the text that the function returns. All rows of an assertion
  * are in one slot, so one region has them, and one log entry writes them. A 0 byte ends the subject or predicate,
  * which cannot contain one. So a search for "a" does not find "a:b". The id distinguishes rows with equal stamps.
+ * A `place` is the number of a slot, or the result of late_slots_place().
  *
  * An assertion exists if it has a versioned row, which is never replaced. The raw rows are indexes. An index row is
  * valid only if it has the same stamp as the versioned row: if an assertion is submitted twice at the same time, both
@@ -22,7 +23,7 @@ enum assertion_index { ASSERTION_BY_SUBJECT, ASSERTION_BY_PREDICATE, ASSERTION_I
 /* bytes of the longest row key */
 enum {
     ASSERTION_ROW_KEY_MAX =
-        SLOTS_NUMBER_SIZE + 1 + ASSERTION_SUBJECT_MAX + 1 + 8 + ASSERTION_ID_SIZE
+        SLOTS_NUMBER_SIZE + 2 + ASSERTION_SUBJECT_MAX + 1 + 8 + ASSERTION_ID_SIZE
 };
 
 /* Returns the bucket of a subject. `buckets` must be at least 1. */
@@ -33,15 +34,16 @@ struct assertion_row_key {
     size_t len;
 };
 /* Makes the key of the assertion's versioned row. */
-void assertion_row_key(uint16_t slot, const struct assertion_id *id, struct assertion_row_key *ret);
-/* Reads the slot and the id from the key of an assertion's versioned row. False: it is not such a key. */
-bool assertion_row_take_key(struct bytes key, uint16_t *slot, struct assertion_id *id);
+void assertion_row_key(uint32_t place, const struct assertion_id *id,
+                       struct assertion_row_key *ret);
+/* Reads the place and the id from the key of an assertion's versioned row. False: it is not such a key. */
+bool assertion_row_take_key(struct bytes key, uint32_t *place, struct assertion_id *id);
 /* Makes the key of an index row. `a` must be a valid assertion. */
-void assertion_row_index(enum assertion_index index, uint16_t slot, const struct assertion *a,
+void assertion_row_index(enum assertion_index index, uint32_t place, const struct assertion *a,
                          uint64_t stamp, const struct assertion_id *id,
                          struct assertion_row_key *ret);
 /* Makes the prefix of all index rows of a subject or predicate. */
-void assertion_row_prefix(enum assertion_index index, uint16_t slot, struct bytes text,
+void assertion_row_prefix(enum assertion_index index, uint32_t place, struct bytes text,
                           struct assertion_row_key *ret);
 /* Reads the stamp and the id from the end of an index row's key. False: it is not such a key. */
 bool assertion_row_take_index_key(enum assertion_index index, struct bytes key, uint64_t *stamp,

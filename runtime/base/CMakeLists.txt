@@ -33,7 +33,7 @@ add_layer(base
     prng.h
     sign.h
     slab.h
-    slots.h
+    slots.h late_slots.h
     test.h
     tso.h
     units.h
@@ -62,7 +62,7 @@ add_layer(base
     prng.c
     sign.c
     slab.c
-    slots.c
+    slots.c late_slots.c
     tso_allocator.c
     units.c
     utf8.c

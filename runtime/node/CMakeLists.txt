@@ -6,7 +6,7 @@ add_layer(node USES base assert eventual env fields proto decode raft mvcc catal
           access/access.c access/attempts.c access/audit.c access/enroll.c access/login.c access/misuse.c access/revoked.c
           access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
-          assertions/silent_shards.c assertions/write.c
+          assertions/place.c assertions/silent_shards.c assertions/write.c
           backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c

@@ -363,6 +363,7 @@ bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes
 
 struct split_refusal {
     uint32_t ns;
+    bool is_upgraded;
     const char *why;
 };
 
@@ -371,9 +372,9 @@ static void explain_refusal(void *user, const struct storage_namespace *ns)
     struct split_refusal *r = user;
     if (ns->id != r->ns)
         return;
-    if (ns->mode.slots.bits > 0)
+    if (ns->mode.slots.bits > 0 || (r->is_upgraded && ns->mode.kind == MODE_ASSERTION))
         r->why = "a slot cannot be divided; choose a key in another slot";
-    else if (ns->function.len == 0 && ns->mode.kind == MODE_HASH)
+    else if (!r->is_upgraded)
         r->why =
             "a bucket cannot be divided before the upgrade is complete; upgrade all stores and gateways, and run flotilla cluster finalize";
 }
@@ -383,7 +384,8 @@ static err_t refuse_split(struct pd *pd, struct bytes key, struct err *e)
 {
     struct split_refusal r = {
         key.len >= 4 ? load_u32_be(key.data) : 0,
-        "a bucket or shard without slots cannot be divided; choose a key in another one, or give the namespace slots with flotilla restore --buckets"
+        pd_version_with_gateways(pd) >= PD_VERSION_DIVIDED_BUCKETS,
+        "a bucket with a shard function cannot be divided until a rule with split_key names its namespace; add one, or give the namespace slots with flotilla restore --buckets"
     };
     if (pd->system.each_namespace != NULL)
         pd->system.each_namespace(pd->system.self, explain_refusal, &r);

@@ -409,6 +409,8 @@ static void push_namespaces(lua_State *L, struct view *view, size_t unused)
         lua_setfield(L, -2, "mode");
         lua_pushboolean(L, is_hashed(ns));
         lua_setfield(L, -2, "hashed");
+        lua_pushnumber(L, 1u << ns->mode.slots.bits);
+        lua_setfield(L, -2, "slots");
         lua_setfield(L, -2, ns->name);
     }
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "assert/assertion_row.h"
+#include "base/late_slots.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "net/method.h"
@@ -197,12 +198,17 @@ static bool search(struct load *l, unsigned node)
 }
 
 /* Splits, merges or moves a random region, or transfers its leadership. Sometimes crashes a node or blocks a link. */
-static void disturb(struct load *l, unsigned node)
+static void disturb(struct load *l, unsigned node, bool divides)
 {
     static region_change *const changes[] = { replicas_merge, replicas_merge, replicas_step_move,
                                               replicas_transfer_leader };
     uint64_t which = prng_below(&l->prng, 8);
-    if (which >= 4)
+    uint8_t room[LATE_SLOTS_KEY_SIZE];
+    if (which >= 4 && divides)
+        l->splits += replicas_split_at(
+            l->c, late_slots_start(NS, SLOTS_BITS_MAX,
+                                   which < 6 ? (uint32_t)prng_range(&l->prng, 1, 127) : 1, room));
+    else if (which >= 4)
         l->splits += split_at_bucket(l->c, (uint16_t)prng_below(&l->prng, BUCKETS));
     else if (change_any_region(l->c, changes[which], &l->prng))
         l->moves += changes[which] == replicas_step_move;
@@ -215,16 +221,27 @@ static void disturb(struct load *l, unsigned node)
         sim_cluster_restore_links(l->c);
 }
 
+static void load_free(struct load *l)
+{
+    sim_cluster_free(l->c);
+    while (l->submissions != NULL) {
+        struct submission *s = l->submissions;
+        l->submissions = s->next;
+        free(s);
+    }
+    free(l);
+}
+
 /* Submits and searches assertions while regions change and nodes fail. Then ends the faults, and searches again. */
-static void append_under_changes(uint64_t seed)
+static void append_under_changes(uint64_t seed, bool divides)
 {
     struct load *l = calloc(1, sizeof *l);
     CHECK(l != NULL);
-    l->c = start_cluster(seed, STORES, /* clients */ 1, "assertion:8");
+    l->c = start_cluster(seed, STORES, /* clients */ 1, divides ? "assertion:1" : "assertion:8");
     prng_seed(&l->prng, seed);
     while (l->sent < ASSERTIONS) {
         unsigned node = (unsigned)prng_below(&l->prng, STORES);
-        disturb(l, node);
+        disturb(l, node, divides);
         submit_some(l, node);
         sim_cluster_run(l->c, prng_below(&l->prng, 300) * MS);
         if (prng_chance(&l->prng, 1, 6))
@@ -239,13 +256,7 @@ static void append_under_changes(uint64_t seed)
         CHECK(search(l, i % STORES));
     /* enough has happened in this run */
     CHECK(l->splits > 3 && l->moves > 0 && l->duplicates > 0 && l->searches > 2 * STORES);
-    sim_cluster_free(l->c);
-    while (l->submissions != NULL) {
-        struct submission *s = l->submissions;
-        l->submissions = s->next;
-        free(s);
-    }
-    free(l);
+    load_free(l);
 }
 
 /* Assertions are submitted to several nodes at once while regions change and nodes fail. Each has one stamp, and
@@ -253,7 +264,37 @@ static void append_under_changes(uint64_t seed)
 TEST(assertions_are_found_once_while_regions_change)
 {
     for (uint64_t seed = 30; seed < 33; seed++)
-        append_under_changes(seed);
+        append_under_changes(seed, /* divides */ false);
+}
+
+TEST(assertions_are_found_once_while_a_shard_without_slots_is_divided_and_merged)
+{
+    for (uint64_t seed = 40; seed < 41; seed++)
+        append_under_changes(seed, /* divides */ true);
+}
+
+/* Some requests choose their place before the change, and are proposed after it. */
+TEST(assertions_that_race_with_a_change_of_their_place_are_stored_once)
+{
+    uint8_t room[LATE_SLOTS_KEY_SIZE];
+    struct load *l = calloc(1, sizeof *l);
+    CHECK(l != NULL);
+    l->c = start_cluster(50, STORES, /* clients */ 1, "assertion:1");
+    prng_seed(&l->prng, 50);
+    while (l->sent < ASSERTIONS) {
+        if (replicas_split_at(l->c, late_slots_start(NS, SLOTS_BITS_MAX, 1, room)))
+            l->splits++;
+        else
+            (void)change_any_region(l->c, replicas_merge, &l->prng);
+        for (unsigned i = 0; i < 15; i++, l->sent += PER_REQUEST)
+            for (unsigned copy = 0; copy < 3; copy++) {
+                submit(l, (unsigned)prng_below(&l->prng, STORES), l->sent);
+                sim_cluster_run(l->c, prng_below(&l->prng, MS));
+            }
+        sim_cluster_run(l->c, 3 * SECOND);
+    }
+    CHECK(l->splits > 3 && search(l, 0));
+    load_free(l);
 }
 
 TEST_MAIN()

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "base/late_slots.h"
 #include "base/must.h"
 #include "decode/message.h"
 #include "pd/pd.h"
@@ -192,7 +193,12 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
         return bytes_from(room, 4 + (size_t)sprintf(text, "g%u", number % 4));
     if (ns != SIDE_NS_HASH) {
         store_u16_be(room + 4, (uint16_t)prng_below(prng, slots_count(s->slots)));
-        return bytes_from(room, 4 + SLOTS_NUMBER_SIZE);
+        if (s->slots.bits > 0 || number == 0)
+            return bytes_from(room, 4 + SLOTS_NUMBER_SIZE);
+        if (ns == SIDE_NS_BATCHES) /* as a rule would: between the groups of keys */
+            return bytes_from(room, 4 + 2 + (size_t)sprintf(text + 2, "g%u", number % 4));
+        room[4 + SLOTS_NUMBER_SIZE] = (uint8_t)(LATE_SLOTS_MARK + (1u << (number - 1)));
+        return bytes_from(room, LATE_SLOTS_KEY_SIZE);
     }
     store_u16_be(room + 4, (uint16_t)prng_below(prng, SIDE_BUCKETS));
     if (number % 4 != 0) /* inside the bucket, at a key of the workload */

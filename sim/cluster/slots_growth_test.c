@@ -6,6 +6,7 @@
 
 #include "assert/assertion_row.h"
 #include "base/codec.h"
+#include "base/late_slots.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "net/method.h"
@@ -179,25 +180,102 @@ static struct appended submit(struct growth *g, unsigned round, uint64_t seen)
     return result;
 }
 
-TEST(assertion_namespace_outgrows_its_only_shard)
+static void fill_with_assertions(struct growth *g)
 {
-    struct growth g = start(1, "assertion:1+7");
     uint64_t stamps[ROUNDS], newest;
     char subject[8];
     for (unsigned round = 0; round < ROUNDS; round++) {
-        stamps[round] = submit(&g, round, round > 0 ? stamps[round - 1] : 0).stamp;
-        struct appended again = submit(&g, round / 2, /* seen */ 0);
+        stamps[round] = submit(g, round, round > 0 ? stamps[round - 1] : 0).stamp;
+        struct appended again = submit(g, round / 2, /* seen */ 0);
         CHECK(again.duplicate && again.stamp == stamps[round / 2]);
-        disturb(&g, round);
+        disturb(g, round);
         if (round % 5 == 4)
-            check_queries(&g, stamps, round + 1);
+            check_queries(g, stamps, round + 1);
     }
-    sim_cluster_run(g.c, 90 * SECOND);
-    check_queries(&g, stamps, ROUNDS);
+    sim_cluster_run(g->c, 90 * SECOND);
+    check_queries(g, stamps, ROUNDS);
     for (unsigned i = 0; i < SHARD_KEYS; i++)
-        CHECK_EQ(count_by_subject(g.c, i % STORES, subject_of(i, subject), &newest),
+        CHECK_EQ(count_by_subject(g->c, i % STORES, subject_of(i, subject), &newest),
                  ROUNDS / SHARD_KEYS);
+}
+
+TEST(assertion_namespace_outgrows_its_only_shard)
+{
+    struct growth g = start(1, "assertion:1+7");
+    fill_with_assertions(&g);
     finish(&g, ROUNDS);
+}
+
+static void count_region(void *user, const struct region_info *info)
+{
+    *(unsigned *)user += without_namespace(info->start).len > SLOTS_NUMBER_SIZE;
+}
+
+/* Returns how many regions begin inside a bucket. */
+static unsigned count_cuts(struct growth *g)
+{
+    unsigned count = 0;
+    region_each(node_regions(sim_cluster_node(g->c, 0)), count_region, &count);
+    return count;
+}
+
+static void merge_all(struct growth *g)
+{
+    for (unsigned tries = 0; count_cuts(g) > 0; tries++) {
+        CHECK(tries < 100);
+        (void)change_any_region(g->c, replicas_merge, &g->prng);
+        sim_cluster_run(g->c, SECOND);
+    }
+}
+
+static void cut_at(struct growth *g, struct bytes key)
+{
+    for (unsigned tries = 0; !replicas_split_at(g->c, key); tries++) {
+        CHECK(tries < 100);
+        sim_cluster_run(g->c, SECOND);
+    }
+    sim_cluster_run(g->c, 3 * SECOND);
+}
+
+TEST(assertion_namespace_without_slots_outgrows_its_only_shard)
+{
+    struct growth g = start(4, "assertion:1");
+    fill_with_assertions(&g);
+    CHECK(count_cuts(&g) >= 4 && g.merges > 2);
+    sim_cluster_free(g.c);
+}
+
+/* Every second record is new, so that only the leader's search finds the duplicates. */
+TEST(an_assertion_is_stored_once_although_its_place_changes)
+{
+    enum { RECORDS = 600 }; /* more than one query for ids takes */
+    struct growth g = { .c = start_cluster(5, STORES, /* clients */ 1, "assertion:1") };
+    uint8_t room[LATE_SLOTS_KEY_SIZE];
+    uint64_t newest;
+    prng_seed(&g.prng, 5);
+    for (unsigned round = 0, step = 8; step > 0; round++, step /= 2) {
+        struct buf message = { 0 }, reply = { 0 };
+        if (round % 2 == 1)
+            cut_at(&g, late_slots_start(NS, SLOTS_BITS_MAX, 1, room));
+        else
+            merge_all(&g);
+        pb_append_u64(&message, APPEND_NAMESPACE, NS);
+        for (unsigned i = 0; i < RECORDS; i += step) {
+            char subject[8], object[16];
+            snprintf(object, sizeof object, "%u", i);
+            struct buf record = sign(subject_of(i / 40, subject), object);
+            pb_append_item(&message, APPEND_RECORD, buf_bytes(&record));
+            buf_free(&record);
+        }
+        CHECK(
+            send_request(g.c, round % STORES, NET_APPEND_ASSERTION, &message, 20 * SECOND, &reply));
+        buf_free(&reply);
+        for (unsigned i = 0; i < RECORDS / 40; i++) {
+            char subject[8];
+            CHECK_EQ(count_by_subject(g.c, i % STORES, subject_of(i, subject), &newest), 40 / step);
+        }
+    }
+    sim_cluster_free(g.c);
 }
 
 /* ---- Keys with a shard function ----------------------------------------------------------- */
@@ -280,6 +358,39 @@ TEST(hash_namespace_with_a_shard_function_outgrows_its_buckets)
     sim_cluster_run(g.c, 90 * SECOND);
     check_scan(&g, ROUNDS * BATCH, /* reverse */ false);
     finish(&g, ROUNDS * BATCH);
+}
+
+TEST(a_batch_of_one_shard_key_is_never_torn_by_a_cut_in_its_bucket)
+{
+    struct growth g = { .c = start_cluster(6, STORES, /* clients */ 1,
+                                           "hash:1\nreturn function(key) return key:sub(-2) end") };
+    struct sim_client_command commands[2 * BATCH];
+    char keys[2 * BATCH][16];
+    uint8_t room[32];
+    prng_seed(&g.prng, 6);
+    for (unsigned i = 0; i < 2 * BATCH; i++)
+        commands[i] = (struct sim_client_command){ .kind = SIM_CLIENT_PUT,
+                                                   .ns = NS,
+                                                   .key = key_of(i, keys[i]) };
+    struct sim_client_op op = { .kind = SIM_CLIENT_BATCH,
+                                .ns = NS,
+                                .commands = commands,
+                                .count = 2 * BATCH,
+                                .timeout_ns = 20 * SECOND,
+                                .done = op_done };
+    cut_at(&g, slots_encode_key(NS, 0, commands[1].key, room));
+    sim_client_send(sim_cluster_client(g.c, 0), &op);
+    while (op.done != NULL)
+        sim_cluster_run(g.c, MS);
+    CHECK_EQ(op.code, ERR_FAILED_PRECONDITION);
+    check_scan(&g, 0, /* reverse */ false);
+
+    merge_all(&g);
+    cut_at(&g, slots_encode_key(NS, 0, commands[BATCH].key, room)); /* between the shard keys */
+    ask(&g, &op);
+    check_scan(&g, 2 * BATCH, /* reverse */ false);
+    buf_free(&op.result);
+    sim_cluster_free(g.c);
 }
 
 /* A page ends with the first run of keys that a region cuts off. */

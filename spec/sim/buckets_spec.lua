@@ -41,4 +41,19 @@ describe('the shipped policies', function()
     c:load { namespace = 'spread', keys = 1000, seconds = 10 }
     c:wait(function() return #c:regions('\0\0', 'spread') >= 4 end, 120, 'the bucket has four regions')
   end)
+
+  it('split a bucket without slots only where a rule for its namespace allows it', function()
+    local c = small { stores = 3 }
+    finally(function() c:close() end)
+    local head = "function(key) return key:match '^[^/]*' end"
+    c:script('rules/everywhere.lua', ('return { split_key = %s }'):format(head))
+    c:namespace('old', { mode = 'hash:1+0', shard = 'return ' .. head })
+    for i = 1, 100 do c:put(('c%d/%d'):format(i % 10, i), ('x'):rep(1000), 'old') end
+    c:run(30)
+    assert.equal(1, #c:regions('\0\0', 'old'))
+    c:script('rules/old.lua', ("return { scope = { namespace = 'old' }, split_key = %s }"):format(head))
+    c:wait(function() return #c:regions('\0\0', 'old') >= 4 end, 120, 'the bucket has four regions')
+    for i, region in ipairs(c:regions('\0\0', 'old')) do assert.matches(i == 1 and '^$' or '^c%d$', region.start_key:sub(7)) end
+    for i = 1, 100 do assert.equal(1000, #c:get(('c%d/%d'):format(i % 10, i), 'old')) end
+  end)
 end)

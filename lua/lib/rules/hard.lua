@@ -29,6 +29,7 @@ local ENOUGH = 255      -- in `places`
 ---@field problem? string    why the rule cannot hold
 ---@field prefers_none? string  file, line and name of a preference that gives no allowed store a score above 0
 ---@field params? table
+---@field divides? true      its split_key says where the buckets of its namespace may be divided
 
 ---@class kv.RuleTable
 ---@field digest kv.U64
@@ -140,6 +141,7 @@ local function make_row(rule, stores, range)
   local given, params = rule.given, values_of(rule.given.params)
   local row = { name = rule.name, scope = rule.scope.text, from = range and range.from, to = range and range.to, reasons = {},
     voters = given.voters, learners = given.learners, isolate = given.isolate, params = given.params and params }
+  row.divides = range and given.split_key and soft.has_plain_buckets(range.namespace) or nil
   row.voter = (given.may_hold or given.isolate) and ask(row, stores, function(store)
     if given.isolate and not store.labels[given.isolate] then return false, 'it has no label ' .. given.isolate end
     if not given.may_hold then return true end

@@ -7,6 +7,7 @@ local values_of = require 'lib.values'
 local soft = {}
 
 local SPLIT_KEYS_MAX = 1000 -- of one rule
+local BUCKET_BYTES = 2
 
 ---@class kv.PlacedRule: kv.Range a rule whose scope exists
 ---@field checked kv.CheckedRule
@@ -131,17 +132,19 @@ function soft.prefers_none(hook, params, stores)
   return true
 end
 
--- Turns an encoded key into one at which all rules allow a split; nil if they allow none.
----@param prefs kv.Prefs
----@param encoded string
+-- Returns true if each key of a namespace's regions is a bucket, and then a key as clients write it.
+---@param namespace kv.Namespace
+---@return boolean
+function soft.has_plain_buckets(namespace) return namespace.slots == 1 and namespace.mode:find '^hash:' ~= nil end
+
+-- Returns the key on which the split_key hooks of all rules agree; nil if there is none.
+---@param rules kv.PlacedRule[]
+---@param key string  as clients write it
 ---@return string?
-function placed:split_key(prefs, encoded)
-  if prefs.split == false then return nil end
-  local namespace, key = scopes.decode(encoded)
-  if not prefs.split_key[1] or not self.ordered[namespace] then return encoded end
-  for _ = 0, #prefs.split_key do -- until no rule changes the key that another one has chosen
+local function agreed_key(rules, key)
+  for _ = 0, #rules do -- until no rule changes the key that another one has chosen
     local before = key
-    for _, rule in ipairs(prefs.split_key) do
+    for _, rule in ipairs(rules) do
       local allowed = rule.given.split_key(key, rule.params)
       if not allowed then return nil end
       if type(allowed) ~= 'string' then
@@ -149,8 +152,26 @@ function placed:split_key(prefs, encoded)
       end
       key = allowed
     end
-    if key == before or not prefs.split_key[2] then return scopes.encode(namespace, key) end
+    if key == before or not rules[2] then return key end
   end
+end
+
+-- Turns an encoded key into one at which all rules allow a split; nil if they allow none.
+---@param prefs kv.Prefs
+---@param encoded string
+---@return string?
+function placed:split_key(prefs, encoded)
+  if prefs.split == false then return nil end
+  local namespace, key = scopes.decode(encoded)
+  if not prefs.split_key[1] then return encoded end
+  if self.ordered[namespace] then
+    local allowed = agreed_key(prefs.split_key, key)
+    return allowed and scopes.encode(namespace, allowed)
+  end
+  local own = {} -- inside a bucket only rules that name its namespace count
+  for _, rule in ipairs(prefs.split_key) do own[#own + 1] = soft.has_plain_buckets(rule.namespace) and rule or nil end
+  if not own[1] or #key <= BUCKET_BYTES then return encoded end
+  return scopes.encode(namespace, key:sub(1, BUCKET_BYTES) .. (agreed_key(own, key:sub(BUCKET_BYTES + 1)) or ''))
 end
 
 -- Returns the encoded keys that must be boundaries now, each with the name of its rule.

@@ -213,7 +213,10 @@ static void write_here(struct fan_out_part *part)
      * assertions_append() is not enough: it raises the clock only if other stores have confirmed this store's clock. */
     if (op->hlc != 0 && accepts_writes(regions, part->region))
         (void)!region_hlc_observe(regions, op->hlc, NULL);
-    assertions_write(op->base.owner, part, op->items);
+    if (part->owner->late_bits > 0)
+        assertions_place(&op->base, part, op->items);
+    else
+        assertions_write(op->base.owner, part, op->items, /* seen */ NULL);
 }
 
 static void encode_request(const struct fan_out_part *part, struct buf *body)
@@ -296,18 +299,24 @@ static const struct fan_out_ops append_ops = { .method = NET_APPEND_ASSERTION,
  * Duplicates need no log entry. */
 static bool find_duplicate(const struct append *op, struct append_item *item)
 {
-    struct assertion_row_key key;
-    struct buf value = { 0 };
-    struct bytes record;
-    uint64_t version;
-    assertion_row_key(item->slot, &item->id, &key);
-    err_t rc = storage_read(op->base.owner->node->store, /* cas */ true, op->base.fan_out.ns,
-                            bytes_from(key.data, key.len), /* cached_only */ false, &version,
-                            &value, NULL);
-    item->duplicate =
-        rc == ERR_OK && assertion_row_take_value(buf_bytes(&value), &item->stamp, &record);
-    buf_free(&value);
-    return item->duplicate;
+    const struct fan_out *s = &op->base.fan_out;
+    uint32_t base = late_slots_base(s->late_bits, item->slot);
+    return assertions_find_stored(s, base, /* cached_only */ false, item) == ERR_OK ||
+           (base != item->slot &&
+            assertions_find_stored(s, item->slot, /* cached_only */ false, item) == ERR_OK);
+}
+
+/* False: the shard function fails. */
+static bool find_slot(const struct append *op, struct append_item *item)
+{
+    struct buf room = { 0 };
+    struct bytes shard_key;
+    err_t rc = node_sharding_key(op->base.function, item->assertion.subject,
+                                 item->assertion.predicate, &room, &shard_key, NULL);
+    if (rc == ERR_OK)
+        item->place = item->slot = assertions_find_slot(&op->base.fan_out, shard_key);
+    buf_free(&room);
+    return rc == ERR_OK;
 }
 
 /* Decodes and checks the records of a job, on another thread. Usually all records of a request are new, or all are
@@ -332,10 +341,7 @@ static void check_records_of_job(struct env_job *job)
         item->id = assertion_id_of(item->assertion.content);
         item->has_id = true;
         item->fault = assertion_verify(&item->assertion);
-        if (item->fault == ASSERTION_NONE &&
-            node_sharding_slot(op->base.function, item->assertion.subject,
-                               item->assertion.predicate, op->base.fan_out.slots, &item->slot,
-                               NULL) != ERR_OK)
+        if (item->fault == ASSERTION_NONE && !find_slot(op, item))
             item->fault = ASSERTION_NO_SHARD;
         if (item->fault == ASSERTION_NONE && only_duplicates)
             only_duplicates = find_duplicate(op, item);

@@ -48,6 +48,8 @@ err_t assertions_find_namespace(struct assertions_op *op, struct err *e)
     const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, s->ns);
     if (ns != NULL && ns->mode.kind == MODE_ASSERTION) {
         s->slots = ns->mode.slots;
+        s->late_bits = late_slots_bits(&ns->mode);
+        s->slots.bits += s->late_bits;
         op->function = node_sharding_find(op->owner->sharding, ns);
         return ERR_OK;
     }
@@ -60,6 +62,11 @@ err_t assertions_find_namespace(struct assertions_op *op, struct err *e)
     if (rc == ERR_SERVER_IS_BUSY)
         return err_set(e, rc, "namespace %u is not known here yet: try again soon", s->ns);
     return err_set(e, ERR_NOT_FOUND, "namespace %u does not exist", s->ns);
+}
+
+uint16_t assertions_find_slot(const struct fan_out *s, struct bytes shard_key)
+{
+    return (s->late_bits > 0 ? late_slots_find : slots_find)(s->slots, shard_key);
 }
 
 /* ---- Counts ------------------------------------------------------------------------------- */

@@ -3,10 +3,14 @@
 
 #include "assert/assertion_row.h"
 #include "assertions.h"
+#include "base/late_slots.h"
 #include "buckets/cores.h"
 #include "buckets/sharding.h"
 #include "buckets/fan_out.h"
+#include "region/region.h"
 #include "silent_shards.h"
+
+enum { QUERY_IDS_MAX = 256 };
 
 /* How many assertions of a namespace this store has accepted as leader, by shard. */
 struct ingested {
@@ -46,6 +50,9 @@ void assertions_op_end(struct assertions_op *op);
 /* Looks up the namespace op->fan_out.ns, and sets its slots and its shard function in `op`.
  * ERR_MODE_MISMATCH: it is not for assertions; ERR_SERVER_IS_BUSY: it is not known here yet; ERR_NOT_FOUND. */
 MUST_USE err_t assertions_find_namespace(struct assertions_op *op, struct err *e);
+uint16_t assertions_find_slot(const struct fan_out *s, struct bytes shard_key);
+bool assertions_region_has(const struct region_info *region, const struct fan_out *s,
+                           uint32_t slot);
 /* Reads the stamp from a request's Context. `*hlc` is unchanged if it has none. */
 MUST_USE err_t assertions_read_context(struct bytes in, uint64_t *hlc, struct err *e);
 
@@ -63,6 +70,7 @@ struct append_item {
     struct assertion assertion;
     struct assertion_id id;
     uint16_t slot;
+    uint32_t place; /* where its rows are written (assertion_row.h) */
     bool has_id;    /* the record was decoded, so its id is known */
     bool duplicate; /* the assertion was stored before */
     uint32_t fault; /* enum assertion_fault, or a number that a later version has added */
@@ -70,9 +78,16 @@ struct append_item {
 };
 
 /* Writes the assertions of a part to a region that this store leads. Calls fan_out_settle() or fan_out_refuse() for
- * each, and then fan_out_part_end(). `items` is the array of the whole request; part->items has indexes into it. */
+ * each, and then fan_out_part_end(). `items` is the array of the whole request; part->items has indexes into it.
+ * The region must still have the version and the peer of `seen`, unless that is NULL. */
 void assertions_write(struct node_assertions *a, struct fan_out_part *part,
+                      struct append_item *items, const struct region_context *seen);
+/* The same with late slots: first chooses the place of each item, and looks for it in its other place. */
+void assertions_place(struct assertions_op *op, struct fan_out_part *part,
                       struct append_item *items);
+/* Looks for an item in a slot on this store, and sets its `duplicate` and `stamp`. Errors: as storage_read(). */
+MUST_USE err_t assertions_find_stored(const struct fan_out *s, uint32_t slot, bool cached_only,
+                                      struct append_item *item);
 
 /* Counts an assertion that this store has accepted. */
 void assertions_count_accepted(struct node_assertions *a, const struct fan_out *s, uint16_t bucket);
@@ -86,7 +101,7 @@ struct found_at {
 };
 struct found {
     struct found_at at;
-    uint16_t slot;
+    uint32_t slot;      /* for assertions_write_index(): the place */
     size_t offset, len; /* position and length of the record in found_page.bytes */
 };
 /* Assertions that were found. They are in any order until assertions_found_sort(). */
@@ -99,7 +114,7 @@ struct found_page {
     struct found_at last;
 };
 /* Adds a row with a copy of its record. */
-void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t slot,
+void assertions_found_add(struct found_page *page, const struct found_at *at, uint32_t slot,
                           struct bytes record);
 /* Compares two positions in the order of a query: negative, 0 or positive. */
 int assertions_found_compare(bool oldest_first, const struct found_at *a, const struct found_at *b);
@@ -117,10 +132,18 @@ void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct
                             uint64_t deadline,
                             void (*done)(void *user, const struct region_write *w), void *user);
 
+/* Runs a query for `op` in the base of a late slot, on the store that leads it. Takes `conditions`, which are fields of
+ * a request. Calls `done` once, perhaps before it returns. */
+void assertions_query_base(const struct assertions_op *op, uint32_t slot, struct buf *conditions,
+                           void (*done)(void *user, err_t rc, const struct found_page *page),
+                           void *user);
+
 /* What to search in the slots [first, end). All pointers are borrowed. */
 struct reading {
     uint32_t ns, first, end;
-    struct slots slots;             /* of the namespace */
+    struct slots slots; /* of the namespace */
+    unsigned late_bits; /* as in struct fan_out */
+    bool with_base;     /* also search the base of `first`, the late slot of a subject */
     const struct assertion_id *ids; /* NULL: the index is searched */
     uint32_t id_count;
     enum assertion_index index;

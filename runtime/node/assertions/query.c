@@ -11,7 +11,9 @@
  * requests. Queries beyond this limit do not wait:
  * they count these shards as missing at once.
  *
- * If shards have slots (base/slots.h), each slot is asked like a shard. Only the response names whole shards. */
+ * If shards have slots (base/slots.h), each slot is asked like a shard. Only the response names whole shards. The same
+ * holds for late slots and their bases (place.c). But for a subject only the leader of its slot is asked. It reads the
+ * base too, within one epoch of its region, so that it never shows an assertion without the earlier ones. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -25,7 +27,6 @@
 #include "node_int.h"
 
 enum {
-    IDS_MAX = 256,      /* ids in a query */
     LIMIT_MAX = 1000,   /* assertions in a page */
     LIMIT_DEFAULT = 100 /* assertions in a page if the query has no limit */
 };
@@ -36,11 +37,17 @@ enum { CURSOR = 8 + ASSERTION_ID_SIZE }; /* bytes of a cursor: a stamp and an id
 struct query {
     struct assertions_op base;
     struct reading reading; /* what to read from all shards; its texts point into the request */
+    struct bytes request;
+    uint32_t first_late, end_late; /* of the request */
     struct assertion_id *ids;
     uint64_t hlc;           /* the client's stamp; not used */
     struct found_page page; /* what was found so far */
     struct env_timer tick;  /* runs while a client's query waits */
     bool is_patient;        /* it may wait for silent shards, and is counted in `patient_queries` */
+    /* only for assertions_query_base(), which has no call */
+    struct buf own_request;
+    void (*done)(void *user, err_t rc, const struct found_page *page);
+    void *user;
 };
 
 static struct query *query_of(struct fan_out *s)
@@ -54,6 +61,7 @@ static void query_free(struct query *q)
     q->base.owner->patient_queries -= q->is_patient;
     assertions_op_end(&q->base);
     assertions_found_free(&q->page);
+    buf_free(&q->own_request);
     free(q->ids);
     free(q);
 }
@@ -78,10 +86,10 @@ static err_t read_field(struct query *q, const struct pb_field *f, struct err *e
     if (f->number == PB_QUERY_ASSERTIONS_REQUEST_CONTEXT && f->type == PB_BYTES)
         return assertions_read_context(f->bytes, &q->hlc, e);
     if (f->number == PB_QUERY_ASSERTIONS_REQUEST_IDS && f->type == PB_BYTES) {
-        if (r->id_count == IDS_MAX || !assertion_id_read(f->bytes, &q->ids[r->id_count++]))
+        if (r->id_count == QUERY_IDS_MAX || !assertion_id_read(f->bytes, &q->ids[r->id_count++]))
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "ids have 33 bytes and begin with 01, and a query can have at most %d",
-                           IDS_MAX);
+                           QUERY_IDS_MAX);
         r->ids = q->ids;
     }
     if (f->number == PB_QUERY_ASSERTIONS_REQUEST_SUBJECT && f->type == PB_BYTES)
@@ -102,15 +110,19 @@ static err_t read_field(struct query *q, const struct pb_field *f, struct err *e
         r->first = (uint32_t)f->value;
     if (f->number == PB_QUERY_ASSERTIONS_REQUEST_END_SHARD)
         r->end = (uint32_t)f->value;
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_FIRST_LATE_SLOT)
+        q->first_late = (uint32_t)f->value;
+    if (f->number == PB_QUERY_ASSERTIONS_REQUEST_END_LATE_SLOT)
+        q->end_late = (uint32_t)f->value;
     return ERR_OK;
 }
 
 static err_t read_request(struct query *q, struct err *e)
 {
-    struct bytes in = q->base.call.request->body;
+    struct bytes in = q->request;
     struct pb_field f;
     err_t rc = ERR_OK;
-    q->ids = must_calloc(IDS_MAX, sizeof *q->ids);
+    q->ids = must_calloc(QUERY_IDS_MAX, sizeof *q->ids);
     while (rc == ERR_OK && pb_next(&in, &f)) {
         if (f.number == PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID && f.type == PB_VARINT)
             q->base.fan_out.ns = q->reading.ns = (uint32_t)f.value;
@@ -125,6 +137,21 @@ static err_t read_request(struct query *q, struct err *e)
 static bool has_nul(struct bytes text)
 {
     return text.len > 0 && memchr(text.data, 0, text.len) != NULL;
+}
+
+/* Turns the requested range into numbers of slots. */
+static void choose_slots(struct query *q)
+{
+    struct reading *r = &q->reading;
+    r->slots = q->base.fan_out.slots;
+    r->late_bits = q->base.fan_out.late_bits;
+    uint32_t count = slots_count(r->slots) >> r->late_bits;
+    r->first = (r->first < count ? r->first : count) << r->late_bits;
+    r->end = (r->end != 0 && r->end < count ? r->end : count) << r->late_bits;
+    if (r->late_bits > 0 && q->end_late != 0) {
+        r->first = q->first_late;
+        r->end = q->end_late < r->end ? q->end_late : r->end;
+    }
 }
 
 /* Chooses the index to search, and the shards that may have results. All assertions about a subject are in one shard,
@@ -144,12 +171,14 @@ static err_t choose_index_and_shards(struct query *q, struct err *e)
         return err_set(e, ERR_INVALID_ARGUMENT, "the query needs ids, a subject or a predicate");
     if (r->limit == 0)
         r->limit = LIMIT_DEFAULT;
-    r->slots = s->slots;
-    if (r->end == 0 || r->end > slots_count(s->slots))
-        r->end = slots_count(s->slots);
+    choose_slots(q);
     if (r->ids == NULL && r->text.len > 0 && q->base.function == NULL) {
         /* by subject: only its shard */
-        r->first = slots_find(s->slots, r->text);
+        uint32_t slot = assertions_find_slot(s, r->text),
+                 base = late_slots_base(r->late_bits, slot);
+        bool only_base = q->end_late == base + 1;
+        r->first = only_base ? base : slot;
+        r->with_base = r->first != base;
         r->end = r->first + 1;
     } else if (r->text.len == 0 && r->ids == NULL) {
         /* only by predicate: the other index */
@@ -225,7 +254,7 @@ static void put_rows(struct buf *out, struct query *q)
             more = true;
             break;
         }
-        uint32_t shard = (uint32_t)row->slot >> q->reading.slots.bits;
+        uint32_t shard = row->slot >> q->reading.slots.bits;
         pb_append_head(out, PB_QUERY_ASSERTIONS_RESPONSE_ASSERTIONS,
                        pb_item_size(PB_STORED_ASSERTION_RECORD, record.len) +
                            pb_u64_size(PB_STORED_ASSERTION_HLC, row->at.stamp) +
@@ -258,7 +287,9 @@ static void send_response(struct fan_out *s)
     }
     /* A client gets a page if at least one shard has answered. Another store gets an error if any shard has failed, and
      * repeats the request. */
-    if (error != ERR_OK && (answered == 0 || s->local_only)) {
+    if (q->done != NULL) {
+        q->done(q->user, leader_call_may_repeat(error) ? ERR_UNAVAILABLE : error, &q->page);
+    } else if (error != ERR_OK && (answered == 0 || s->local_only)) {
         /* Every temporary error is reported as UNAVAILABLE. A lost call ends with UNDETERMINED, which would wrongly
          * tell the client that something may have been written. */
         bool may_repeat = leader_call_may_repeat(error) || error == NOT_ASKED;
@@ -290,13 +321,11 @@ static struct reading reading_of(const struct fan_out_part *part)
     return r;
 }
 
-/* Copies the client's request without its context, and adds the range of shards of this part. */
-static void encode_request(const struct fan_out_part *part, struct buf *body)
+/* Copies the request without its context and its range of shards. */
+static void put_conditions(const struct query *q, struct buf *body)
 {
-    struct query *q = query_of(part->owner);
-    struct reading r = reading_of(part);
     struct pb_field f;
-    for (struct bytes in = q->base.call.request->body; pb_next(&in, &f);) {
+    for (struct bytes in = q->request; pb_next(&in, &f);) {
         if (f.number >= PB_QUERY_ASSERTIONS_REQUEST_FIRST_SHARD ||
             f.number == PB_QUERY_ASSERTIONS_REQUEST_CONTEXT)
             continue;
@@ -305,8 +334,23 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
         else
             pb_append_u64(body, f.number, f.value);
     }
-    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_FIRST_SHARD, r.first);
-    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_END_SHARD, r.end);
+}
+
+static void put_range(unsigned late_bits, uint32_t first, uint32_t end, struct buf *body)
+{
+    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_FIRST_SHARD, first >> late_bits);
+    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_END_SHARD, ((end - 1) >> late_bits) + 1);
+    if (late_bits == 0)
+        return;
+    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_FIRST_LATE_SLOT, first);
+    pb_append_u64(body, PB_QUERY_ASSERTIONS_REQUEST_END_LATE_SLOT, end);
+}
+
+static void encode_request(const struct fan_out_part *part, struct buf *body)
+{
+    struct reading r = reading_of(part);
+    put_conditions(query_of(part->owner), body);
+    put_range(r.late_bits, r.first, r.end, body);
 }
 
 /* Called when a part has more assertions than it has returned. `last` is the position where its search has ended. The
@@ -397,6 +441,7 @@ struct part_read {
     struct fan_out_part *part;
     struct reading reading;
     struct found_page page;
+    uint64_t version; /* of the region, before another region was asked for the base */
 };
 
 static err_t read_rows(struct local_read *local)
@@ -407,24 +452,29 @@ static err_t read_rows(struct local_read *local)
                            &here->page, &e);
 }
 
+static void add_page(struct query *q, const struct found_page *page)
+{
+    for (uint32_t i = 0; i < page->count; i++) {
+        const struct found *row = &page->rows[i];
+        assertions_found_add(&q->page, &row->at, row->slot,
+                             bytes_from(page->bytes.data + row->offset, row->len));
+    }
+    if (page->more)
+        lower_page_end(q, &page->last);
+    cut_page(q);
+}
+
 /* Adds the rows that read_rows() has found to the page of the query, and ends the part. */
 static void read_done(struct local_read *local, err_t rc)
 {
     struct part_read *here = container_of(local, struct part_read, local);
     struct fan_out_part *part = here->part;
-    struct query *q = query_of(part->owner);
-    for (uint32_t i = 0; rc == ERR_OK && i < here->page.count; i++) {
-        const struct found *row = &here->page.rows[i];
-        assertions_found_add(&q->page, &row->at, row->slot,
-                             bytes_from(here->page.bytes.data + row->offset, row->len));
-    }
-    if (rc == ERR_OK && here->page.more)
-        lower_page_end(q, &here->page.last);
-    cut_page(q);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK) {
+        add_page(query_of(part->owner), &here->page);
         settle_part(part);
-    else
+    } else {
         fan_out_record(part, rc);
+    }
     assertions_found_free(&here->page);
     free(here);
     fan_out_part_end(part);
@@ -445,6 +495,22 @@ static size_t bytes_of_part(const struct fan_out_part *part, const struct readin
     return bytes < r->bytes_max ? bytes : r->bytes_max;
 }
 
+/* The region with the base of a subject has answered. Reads the subject's slot. */
+static void base_read(void *user, err_t rc, const struct found_page *page)
+{
+    struct part_read *here = user;
+    struct region_info region;
+    if (rc == ERR_OK && (region_info(here->local.regions, here->local.region, &region) != ERR_OK ||
+                         region.version != here->version))
+        rc = ERR_EPOCH_NOT_MATCH;
+    if (rc != ERR_OK) {
+        read_done(&here->local, rc);
+        return;
+    }
+    add_page(query_of(here->part->owner), page);
+    local_read_begin(&here->local);
+}
+
 /* Reads a part whose region this store leads. */
 static void read_here(struct fan_out_part *part)
 {
@@ -460,7 +526,19 @@ static void read_here(struct fan_out_part *part)
                                        .deadline = part->owner->deadline,
                                        .read = read_rows,
                                        .done = read_done };
-    local_read_begin(&here->local);
+    struct region_info region;
+    uint32_t base = late_slots_base(here->reading.late_bits, here->reading.first);
+    if (!here->reading.with_base ||
+        region_info(a->node->regions, part->region, &region) != ERR_OK ||
+        assertions_region_has(&region, part->owner, base)) {
+        local_read_begin(&here->local);
+        return;
+    }
+    struct buf conditions = { 0 };
+    here->reading.with_base = false;
+    here->version = region.version;
+    put_conditions(query_of(part->owner), &conditions);
+    assertions_query_base(&query_of(part->owner)->base, base, &conditions, base_read, here);
 }
 
 /* Returns true if the query is for ids, and all of them were found. Then it does not matter which shards fail. */
@@ -556,13 +634,17 @@ void assertions_query(struct assertions_op *base)
     struct query *q = container_of(base, struct query, base);
     struct err e = { 0 };
     base->fan_out.ops = &query_ops;
+    q->request = q->done != NULL ? buf_bytes(&q->own_request) : base->call.request->body;
     err_t rc = read_request(q, &e);
     if (rc == ERR_OK)
         rc = assertions_find_namespace(base, &e);
     if (rc == ERR_OK)
         rc = choose_index_and_shards(q, &e);
     if (rc != ERR_OK) {
-        assertions_fail(base, rc, e.msg);
+        if (q->done != NULL)
+            q->done(q->user, rc, &q->page);
+        else
+            assertions_fail(base, rc, e.msg);
         query_free(q);
         return;
     }
@@ -571,4 +653,26 @@ void assertions_query(struct assertions_op *base)
     if (base->call.net != NULL && !base->fan_out.local_only)
         avoid_silent_shards(q);
     fan_out_begin(&base->fan_out);
+}
+
+void assertions_query_base(const struct assertions_op *op, uint32_t slot, struct buf *conditions,
+                           void (*done)(void *user, err_t rc, const struct found_page *page),
+                           void *user)
+{
+    const struct fan_out *s = &op->fan_out;
+    uint32_t base = late_slots_base(s->late_bits, slot);
+    struct query *q = must_malloc(sizeof *q);
+    pb_append_u64(conditions, PB_QUERY_ASSERTIONS_REQUEST_NAMESPACE_ID, s->ns);
+    put_range(s->late_bits, base, base + 1, conditions);
+    *q = (struct query){
+        .base.owner = op->owner, .own_request = buf_take(conditions), .done = done, .user = user
+    };
+    q->base.fan_out = (struct fan_out){ .node = s->node,
+                                        .deadline = s->deadline,
+                                        .trace = s->trace,
+                                        .client_retries = true,
+                                        .stopped = op->owner->stopped };
+    list_init(&q->base.fan_out.link);
+    list_push_back(&op->owner->under_way, &q->base.fan_out.link);
+    assertions_query(&q->base);
 }

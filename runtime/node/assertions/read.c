@@ -21,7 +21,7 @@ enum { CUT_FACTOR = 4 };
 /* ---- Pages -------------------------------------------------------------------------------- */
 
 /* Adds a row without a record, and returns it. The result is valid until the next call. */
-static struct found *page_add(struct found_page *page, const struct found_at *at, uint16_t slot)
+static struct found *page_add(struct found_page *page, const struct found_at *at, uint32_t slot)
 {
     must_grow(page->rows, page->cap, page->count + 1);
     struct found *row = &page->rows[page->count++];
@@ -36,7 +36,7 @@ static void set_record(struct found_page *page, struct found *row, struct bytes 
     must_append(&page->bytes, record);
 }
 
-void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t slot,
+void assertions_found_add(struct found_page *page, const struct found_at *at, uint32_t slot,
                           struct bytes record)
 {
     set_record(page, page_add(page, at, slot), record);
@@ -100,19 +100,71 @@ void assertions_found_free(struct found_page *page)
     *page = (struct found_page){ 0 };
 }
 
+/* ---- Slots -------------------------------------------------------------------------------- */
+
+struct slot_list {
+    uint32_t *slots, count;
+};
+
+static err_t note_row(void *user, struct bytes key, uint64_t version, struct bytes value)
+{
+    (void)key, (void)version, (void)value;
+    *(bool *)user = true;
+    return ERR_OK;
+}
+
+/* Returns false if the late slots after `base` are certainly empty, as in a bucket that was never divided. */
+static bool has_late_rows(struct storage *store, struct storage_cursor *cursor,
+                          const struct reading *r, uint32_t base)
+{
+    uint8_t start[LATE_SLOTS_KEY_SIZE], end[LATE_SLOTS_KEY_SIZE];
+    struct bytes from = late_slots_start(r->ns, r->late_bits, base + 1, start);
+    struct bytes to = late_slots_start(r->ns, r->late_bits, base + (1u << r->late_bits), end);
+    struct storage_scan scan = { .cas = true,
+                                 .ns = r->ns,
+                                 .start = bytes_from(from.data + 4, from.len - 4),
+                                 .end = bytes_from(to.data + 4, to.len - 4),
+                                 .limit = 1,
+                                 .limit_bytes = SIZE_MAX,
+                                 .keys_only = true,
+                                 .cursor = cursor };
+    struct buf next = { 0 };
+    bool found = false, more = false;
+    err_t rc = storage_scan(store, &scan, note_row, &found, &more, &next, NULL);
+    buf_free(&next);
+    return rc != ERR_OK || found || more;
+}
+
+/* Returns the slots to search. The caller frees them. */
+static struct slot_list list_slots(struct storage *store, const struct reading *r)
+{
+    struct slot_list list = { .slots = must_calloc(r->end - r->first + 1, sizeof *list.slots) };
+    struct storage_cursor cursor = { 0 };
+    if (r->with_base)
+        list.slots[list.count++] = late_slots_base(r->late_bits, r->first);
+    for (uint32_t slot = r->first; slot < r->end; slot++) {
+        list.slots[list.count++] = slot;
+        if (r->late_bits > 0 && slot == late_slots_base(r->late_bits, slot) && slot + 1 < r->end &&
+            !has_late_rows(store, &cursor, r, slot))
+            slot += (1u << r->late_bits) - 1;
+    }
+    storage_cursor_close(store, &cursor);
+    return list;
+}
+
 /* ---- Records ------------------------------------------------------------------------------ */
 
 /* Reads an assertion's row into `value`; `record` then points into it. ERR_NOT_FOUND: the assertion is not in this
  * slot. */
-static err_t read_record(struct storage *store, uint32_t ns, uint16_t slot,
+static err_t read_record(struct storage *store, const struct reading *r, uint32_t slot,
                          const struct assertion_id *id, struct buf *value, uint64_t *stamp,
                          struct bytes *record, struct err *e)
 {
     struct assertion_row_key key;
     uint64_t version;
-    assertion_row_key(slot, id, &key);
+    assertion_row_key(late_slots_place(r->late_bits, slot), id, &key);
     buf_clear(value);
-    err_t rc = storage_read(store, /* cas */ true, ns, bytes_from(key.data, key.len),
+    err_t rc = storage_read(store, /* cas */ true, r->ns, bytes_from(key.data, key.len),
                             /* cached_only */ false, &version, value, e);
     if (rc == ERR_OK && !assertion_row_take_value(buf_bytes(value), stamp, record))
         rc = err_set(e, ERR_CORRUPTION, "the stored record of an assertion is too short");
@@ -125,6 +177,7 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
 {
     struct buf value = { 0 };
     struct bytes record;
+    struct slot_list list = list_slots(store, r);
     err_t rc = ERR_NOT_FOUND;
     for (uint32_t i = 0; i < r->id_count && (rc == ERR_OK || rc == ERR_NOT_FOUND); i++) {
         struct found_at at = { .id = r->ids[i] };
@@ -133,12 +186,14 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
             break;
         }
         rc = ERR_NOT_FOUND;
-        for (uint32_t slot = r->first; slot < r->end && rc == ERR_NOT_FOUND; slot++) {
-            rc = read_record(store, r->ns, (uint16_t)slot, &at.id, &value, &at.stamp, &record, e);
+        for (uint32_t k = 0; k < list.count && rc == ERR_NOT_FOUND; k++) {
+            uint32_t slot = list.slots[k];
+            rc = read_record(store, r, slot, &at.id, &value, &at.stamp, &record, e);
             if (rc == ERR_OK)
-                assertions_found_add(page, &at, (uint16_t)slot, record);
+                assertions_found_add(page, &at, slot, record);
         }
     }
+    free(list.slots);
     buf_free(&value);
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
@@ -148,7 +203,7 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
 struct index_scan {
     struct found_page *page;
     enum assertion_index index;
-    uint16_t slot;
+    uint32_t slot;
 };
 
 static err_t add_index_row(void *user, struct bytes key, uint64_t version, struct bytes value)
@@ -172,14 +227,14 @@ static void add_position(struct assertion_row_key *prefix, const struct found_at
 
 /* Sets `start` and `end` to the range of index keys to search in a slot. `until`: where the search ends; NULL: with
  * the last row. */
-static void index_range(const struct reading *r, uint16_t slot, const struct found_at *until,
+static void index_range(const struct reading *r, uint32_t slot, const struct found_at *until,
                         struct assertion_row_key *start, struct assertion_row_key *end)
 {
     /* `first` and `last` are the bounds in the order of the search. The index has the newest rows first, so with
      * `oldest_first` the search runs backwards, from `end` to `start`. */
     struct assertion_row_key *first = r->oldest_first ? end : start,
                              *last = r->oldest_first ? start : end;
-    assertion_row_prefix(r->index, slot, r->text, start);
+    assertion_row_prefix(r->index, late_slots_place(r->late_bits, slot), r->text, start);
     size_t prefix_len = start->len;
     *end = *start;
     if (r->has_after)
@@ -196,7 +251,7 @@ static void index_range(const struct reading *r, uint16_t slot, const struct fou
 
 /* Adds the first index rows of one slot to the page, without their records. `until`: as for index_range(). */
 static err_t scan_slot(struct storage *store, struct storage_cursor *cursor,
-                       const struct reading *r, uint16_t slot, const struct found_at *until,
+                       const struct reading *r, uint32_t slot, const struct found_at *until,
                        struct found_page *page, struct err *e)
 {
     struct assertion_row_key start, end;
@@ -243,7 +298,7 @@ static err_t read_rows(struct storage *store, const struct reading *r, struct fo
             break;
         }
         page->last = row.at;
-        rc = read_record(store, r->ns, row.slot, &row.at.id, &value, &stamp, &record, e);
+        rc = read_record(store, r, row.slot, &row.at.id, &value, &stamp, &record, e);
         if (rc != ERR_OK && rc != ERR_NOT_FOUND)
             break;
         if (rc == ERR_NOT_FOUND || stamp != row.at.stamp || !has_wanted_predicate(r, record))
@@ -265,8 +320,9 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
     struct found_at last; /* the last row of the page when it was cut: no row after it is needed */
     struct storage_cursor cursor = { 0 };
     err_t rc = ERR_OK;
-    for (uint32_t slot = r->first; slot < r->end && rc == ERR_OK; slot++) {
-        rc = scan_slot(store, &cursor, r, (uint16_t)slot, is_cut ? &last : NULL, page, e);
+    struct slot_list list = list_slots(store, r);
+    for (uint32_t i = 0; i < list.count && rc == ERR_OK; i++) {
+        rc = scan_slot(store, &cursor, r, list.slots[i], is_cut ? &last : NULL, page, e);
         if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row at `after`, dropped below */
             continue;
         /* also sets page->more if it drops rows */
@@ -274,6 +330,7 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
         last = page->rows[page->count - 1].at;
         is_cut = true;
     }
+    free(list.slots);
     storage_cursor_close(store, &cursor);
     if (rc != ERR_OK)
         return rc;

@@ -42,13 +42,13 @@ static err_t add_row(void *user, struct bytes key, uint64_t version, struct byte
     struct found_at at;
     struct assertion decoded;
     struct bytes record;
-    uint16_t slot;
+    uint32_t place;
     (void)version;
-    if (!assertion_row_take_key(key, &slot, &at.id) ||
+    if (!assertion_row_take_key(key, &place, &at.id) ||
         !assertion_row_take_value(value, &at.stamp, &record) ||
         assertion_decode(record, &decoded) != ASSERTION_NONE)
         return ERR_CORRUPTION;
-    assertions_found_add(&p->found, &at, slot, record);
+    assertions_found_add(&p->found, &at, place, record);
     return ERR_OK;
 }
 

@@ -78,7 +78,7 @@ static void add_index_command(struct write *w, enum command_kind kind, uint32_t 
 {
     struct assertion_row_key key;
     size_t from = w->bytes.len;
-    assertion_row_index(index, item->slot, &item->assertion, stamp, &item->id, &key);
+    assertion_row_index(index, item->place, &item->assertion, stamp, &item->id, &key);
     pb_append_u64(&w->bytes, PB_KEY_REQUEST_NAMESPACE_ID, ns);
     pb_append_bytes(&w->bytes, PB_KEY_REQUEST_KEY, bytes_from(key.data, key.len));
     add_command(w, kind, from);
@@ -91,7 +91,7 @@ static void add_record_command(struct write *w, uint32_t ns, const struct append
     struct assertion_row_key key;
     struct buf *b = &w->bytes;
     size_t from = b->len;
-    assertion_row_key(item->slot, &item->id, &key);
+    assertion_row_key(item->place, &item->id, &key);
     pb_append_u64(b, PB_CAS_REQUEST_NAMESPACE_ID, ns);
     pb_append_bytes(b, PB_CAS_REQUEST_KEY, bytes_from(key.data, key.len));
     pb_append_head(b, PB_CAS_REQUEST_VALUE,
@@ -142,7 +142,7 @@ void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct
     struct write *w =
         write_new(a, commands, (size_t)commands * (ASSERTION_ROW_KEY_MAX + COMMAND_ROOM));
     for (const struct found *row = page->rows; row < page->rows + page->count; row++) {
-        struct append_item item = { .id = row->at.id, .slot = row->slot };
+        struct append_item item = { .id = row->at.id, .place = row->slot };
         enum assertion_fault fault =
             assertion_decode(bytes_from(page->bytes.data + row->offset, row->len), &item.assertion);
         assert(fault == ASSERTION_NONE);
@@ -234,7 +234,7 @@ static void sort_by_bucket(struct fan_out_part *part, const struct append_item *
 }
 
 void assertions_write(struct node_assertions *a, struct fan_out_part *part,
-                      struct append_item *items)
+                      struct append_item *items, const struct region_context *seen)
 {
     struct fan_out *s = part->owner;
     size_t bytes = 0;
@@ -259,6 +259,11 @@ void assertions_write(struct node_assertions *a, struct fan_out_part *part,
             add_index_command(w, COMMAND_RAW_PUT, s->ns, &items[part->items[i]], w->stamps[i],
                               (enum assertion_index)index);
     assert(w->bytes.data == reserved); /* the buffer has not grown: the commands point into it */
+    if (seen != NULL) {
+        w->commands[0].region_id = part->region;
+        w->commands[0].peer_id = seen->peer_id;
+        w->commands[0].epoch_version = seen->version;
+    }
     w->region.deadline = s->deadline;
     w->region.done = write_done;
     if (stamped) {

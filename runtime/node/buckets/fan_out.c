@@ -6,6 +6,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/late_slots.h"
 #include "base/must.h"
 #include "cluster/other_stores.h"
 #include "node_int.h"
@@ -21,7 +22,8 @@ enum { KEY_ROOM = 4 + SLOTS_NUMBER_SIZE + COMMAND_KEY_MAX }; /* namespace, slot,
 /* Returns the encoded key that decides in which region an item of this slot runs. */
 static struct bytes key_of(const struct fan_out *s, uint32_t slot, uint8_t room[KEY_ROOM])
 {
-    return slots_encode_key(s->ns, slot, s->at, room);
+    return s->late_bits > 0 ? late_slots_start(s->ns, s->late_bits, slot, room)
+                            : slots_encode_key(s->ns, slot, s->at, room);
 }
 
 /* Returns the first slot whose key is not before the encoded key `key`, or the number of slots. */
@@ -44,8 +46,9 @@ static uint32_t end_slot_at(const struct fan_out *s, struct bytes key)
 {
     uint8_t room[KEY_ROOM];
     uint32_t from = first_slot_from(s, key);
-    bool divides_item =
-        from > 0 && s->at.data == NULL && bytes_starts_with(key, key_of(s, from - 1, room));
+    bool divides_item = from > 0 && s->at.data == NULL &&
+                        bytes_starts_with(key, key_of(s, from - 1, room)) &&
+                        !bytes_equal(key, key_of(s, from, room));
     return divides_item ? from - 1 : from;
 }
 

@@ -66,6 +66,7 @@ struct fan_out {
     struct node *node;
     uint32_t ns;
     struct slots slots; /* of the namespace */
+    unsigned late_bits; /* slots.bits if these are late slots (base/late_slots.h), else 0 */
     /* For slots that may be divided among regions: an item runs in the region that has this key of its slot.
      * Borrowed. Data NULL: an item needs its whole slot. */
     struct bytes at;

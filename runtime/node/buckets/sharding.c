@@ -72,17 +72,26 @@ static err_t call_function(struct shard_function *f, struct bytes first, struct 
     return rc;
 }
 
+err_t node_sharding_key(struct shard_function *f, struct bytes first, struct bytes second,
+                        struct buf *room, struct bytes *ret, struct err *e)
+{
+    struct err why = { 0 };
+    if (f != NULL && call_function(f, first, second, room, &why) != ERR_OK)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the namespace's shard function fails: %s",
+                       why.msg);
+    *ret = f != NULL ? buf_bytes(room) : first;
+    return ERR_OK;
+}
+
 err_t node_sharding_slot(struct shard_function *f, struct bytes first, struct bytes second,
                          struct slots slots, uint16_t *ret, struct err *e)
 {
-    struct buf function_result = { 0 };
-    struct err why = { 0 };
-    err_t rc = f != NULL ? call_function(f, first, second, &function_result, &why) : ERR_OK;
+    struct buf room = { 0 };
+    struct bytes shard_key = { 0 };
+    err_t rc = node_sharding_key(f, first, second, &room, &shard_key, e);
     if (rc == ERR_OK)
-        *ret = slots_find(slots, f != NULL ? buf_bytes(&function_result) : first);
-    else
-        rc = err_set(e, ERR_INVALID_ARGUMENT, "the namespace's shard function fails: %s", why.msg);
-    buf_free(&function_result);
+        *ret = slots_find(slots, shard_key);
+    buf_free(&room);
     return rc;
 }
 

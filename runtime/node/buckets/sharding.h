@@ -27,6 +27,9 @@ struct shard_function *node_sharding_find(struct node_sharding *all,
  * ERR_INVALID_ARGUMENT: the shard function fails for this input. */
 MUST_USE err_t node_sharding_slot(struct shard_function *f, struct bytes first, struct bytes second,
                                   struct slots slots, uint16_t *ret, struct err *e);
+/* The same, but returns the shard key: `first`, or the function's result in the empty buffer `room`. */
+MUST_USE err_t node_sharding_key(struct shard_function *f, struct bytes first, struct bytes second,
+                                 struct buf *room, struct bytes *ret, struct err *e);
 
 /* Checks a shard function before a namespace gets it: script_shard_check() on another thread. `done` is called once,
  * perhaps before node_sharding_check() returns. */

@@ -7,6 +7,7 @@
 
 #include "assert/assertion_row.h"
 #include "base/codec.h"
+#include "base/late_slots.h"
 #include "base/must.h"
 #include "catalog/catalog.h"
 #include "hashed/hashed.h"
@@ -297,6 +298,19 @@ NODE_CLUSTER_COMMAND(region)
     return rc;
 }
 
+/* Appends an encoded key in the region that gets the writes of a shard key. */
+static err_t put_shard_key(const struct storage_namespace *ns, struct bytes text, struct buf *ret)
+{
+    uint8_t room[LATE_SLOTS_KEY_SIZE];
+    struct slots slots = ns->mode.slots, late = { slots.buckets, late_slots_bits(&ns->mode) };
+    uint16_t slot = late.bits > 0 ? late_slots_find(late, text) : slots_find(slots, text);
+    /* Without slots, keys are assumed to begin with their shard key. Otherwise one more byte: inside the slot, like a
+     * row, so that a split may also be after it. */
+    struct bytes rest = ns->mode.kind == MODE_HASH && slots.bits == 0 ? text : bytes_from("\0", 1);
+    err_t rc = buf_append(ret, late_slots_start(ns->id, late.bits, slot, room));
+    return rc == ERR_OK ? buf_append(ret, rest) : rc;
+}
+
 err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf *ret,
                        struct err *e)
 {
@@ -314,11 +328,8 @@ err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf
     /* in the other namespaces with buckets, `key` must name a shard key, or begin with a valid bucket */
     struct slots slots = ns.mode.slots;
     struct bytes label = BYTES("shard=");
-    if (slots.buckets != 0 && bytes_starts_with(key, label)) {
-        uint16_t slot = slots_find(slots, bytes_from(key.data + label.len, key.len - label.len));
-        /* one more byte: inside the slot, like a row, so that a split may also be after it */
-        return buf_append(ret, slots_encode_key(ns.id, slot, bytes_from("\0", 1), row));
-    }
+    if (slots.buckets != 0 && bytes_starts_with(key, label))
+        return put_shard_key(&ns, bytes_from(key.data + label.len, key.len - label.len), ret);
     if (slots.buckets != 0 && key.len > 0 &&
         (key.len < 2 || load_u16_be(key.data) >= slots.buckets))
         return err_set(

@@ -6,16 +6,27 @@
  *
  * Each part is a log entry of its own. If only some parts were done, or it is not known whether one was, the request
  * ends as UNDETERMINED. A part that may have been done is repeated only if all writes of the request are exactly-once
- * writes. */
+ * writes.
+ *
+ * A rule may divide a bucket that has a shard function and no slots (pd/align.h). The commands of a shard key still go
+ * into one part, so a region takes all or none of them, wherever the rule cuts. */
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/digest.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "hashed_int.h"
 
 #define TIMEOUT_NS UINT64_C(10000000000) /* no write takes longer, even if its deadline is later */
+
+/* A command, and what identifies its shard key. */
+struct member {
+    uint32_t ns;
+    struct digest shard_key;
+    uint32_t command;
+};
 
 struct hashed_write {
     struct fan_out
@@ -28,6 +39,9 @@ struct hashed_write {
     struct command *commands;     /* those of the request, with the keys of the rows */
     struct bytes *bodies;         /* the encoded commands, in `bytes` */
     struct buf bytes;
+    struct member *members; /* the commands of a batch that have a shard function and no slots */
+    uint32_t member_count, member_cap;
+    uint32_t *routed_as; /* for each command: the one whose key chooses its part. NULL: itself */
     struct storage_result *results;
     uint64_t hlc; /* the greatest stamp of the parts' log entries */
 };
@@ -57,6 +71,43 @@ static uint64_t region_client_id(const struct command *c)
     return c->client_id == 0 || id == 0 ? c->client_id : id;
 }
 
+static err_t find_slot(struct hashed_write *op, uint32_t i, uint16_t *ret, struct err *e)
+{
+    const struct command *c = &op->request->commands[i];
+    const struct hashed_layout *place = &op->places[i];
+    struct buf room = { 0 };
+    struct bytes shard_key = { 0 };
+    err_t rc =
+        node_sharding_key(place->function, c->key, (struct bytes){ 0 }, &room, &shard_key, e);
+    if (rc == ERR_OK)
+        *ret = slots_find(place->slots, shard_key);
+    if (rc == ERR_OK && place->function != NULL && place->slots.bits == 0 &&
+        op->request->count > 1) {
+        must_grow(op->members, op->member_cap, op->member_count + 1);
+        op->members[op->member_count++] =
+            (struct member){ c->namespace_id, digest_of(shard_key), i };
+    }
+    buf_free(&room);
+    return rc;
+}
+
+static int compare_members(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct member));
+}
+
+/* Routes all commands of a shard key like one of them. */
+static void group_members(struct hashed_write *op)
+{
+    op->routed_as = must_calloc(op->request->count, sizeof *op->routed_as);
+    for (uint32_t i = 0; i < op->request->count; i++)
+        op->routed_as[i] = i;
+    qsort(op->members, op->member_count, sizeof *op->members, compare_members);
+    for (const struct member *m = op->members + 1; m < op->members + op->member_count; m++)
+        if (m->ns == m[-1].ns && digest_equal(&m->shard_key, &m[-1].shard_key))
+            op->routed_as[m->command] = op->routed_as[m[-1].command];
+}
+
 /* Appends command `i` of the request to `op->bytes`, with the key of its row: in a hash namespace that is the bucket
  * and the client's key. */
 static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
@@ -65,14 +116,13 @@ static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
     const struct hashed_layout *place = &op->places[i];
     struct command row = *c;
     uint8_t key[4 + COMMAND_KEY_MAX];
-    uint16_t slot;
+    uint16_t slot = 0;
     if (place->slots.buckets != 0) {
         if (c->key.len > HASHED_KEY_MAX)
             return err_set(e, ERR_TOO_LARGE,
                            "the key has %zu bytes: in a hash namespace the most is %d", c->key.len,
                            HASHED_KEY_MAX);
-        err_t rc = node_sharding_slot(place->function, c->key, (struct bytes){ 0 }, place->slots,
-                                      &slot, e);
+        err_t rc = find_slot(op, i, &slot, e);
         if (rc != ERR_OK)
             return rc;
         struct bytes encoded = hashed_encode(c->namespace_id, slot, c->key, key);
@@ -103,6 +153,8 @@ static void make_commands(struct env_job *job)
         rc = command_decode(w->commands[i].kind, op->bodies[i], &op->commands[i], e);
         op->commands[i].client_hlc = w->commands[i].client_hlc;
     }
+    if (op->member_count > 1)
+        group_members(op);
     free(ends);
     op->rc = rc;
 }
@@ -122,6 +174,8 @@ static void answer(struct hashed_write *op, err_t rc)
     for (uint32_t i = 0; i < op->fan_out.count; i++)
         storage_result_free(&op->results[i]);
     fan_out_free(&op->fan_out);
+    free(op->members);
+    free(op->routed_as);
     free(op->places);
     free(op->commands);
     free(op->bodies);
@@ -192,7 +246,8 @@ static void write_ended(struct fan_out *s)
 
 static bool find_route(struct fan_out *s, uint32_t item, struct kv_route *ret)
 {
-    const struct command *c = &write_of(s)->commands[item];
+    const struct hashed_write *op = write_of(s);
+    const struct command *c = &op->commands[op->routed_as != NULL ? op->routed_as[item] : item];
     return node_routes_find_row(s->node, c->namespace_id, c->key, ret);
 }
 
@@ -355,9 +410,30 @@ static const struct fan_out_ops write_ops = {
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
+/* Refuses a batch if the routes show that no region would take all its commands for one shard key. */
+static err_t check_members(struct hashed_write *op)
+{
+    for (uint32_t i = 0; i < op->member_count; i++) {
+        const struct command *c = &op->commands[op->members[i].command];
+        struct kv_route own, shared;
+        if (node_routes_find_row(op->owner->node, c->namespace_id, c->key, &own) &&
+            find_route(&op->fan_out, op->members[i].command, &shared) &&
+            own.region_id != shared.region_id)
+            return err_set(
+                &op->request->error, ERR_FAILED_PRECONDITION,
+                "regions %llu and %llu divide the keys of one shard key, so the batch cannot be one "
+                "log entry: correct the split_key of the namespace's rule, and merge them "
+                "(flotilla region merge)",
+                (unsigned long long)shared.region_id, (unsigned long long)own.region_id);
+    }
+    return ERR_OK;
+}
+
 static void make_commands_done(struct env_job *job)
 {
     struct hashed_write *op = container_of(job, struct hashed_write, job);
+    if (op->rc == ERR_OK)
+        op->rc = check_members(op);
     if (op->rc != ERR_OK) {
         answer(op, op->rc);
         return;
