@@ -269,32 +269,7 @@ TEST(assertions_are_found_once_while_regions_change)
 
 TEST(assertions_are_found_once_while_a_shard_without_slots_is_divided_and_merged)
 {
-    for (uint64_t seed = 40; seed < 41; seed++)
-        append_under_changes(seed, /* divides */ true);
-}
-
-/* Some requests choose their place before the change, and are proposed after it. */
-TEST(assertions_that_race_with_a_change_of_their_place_are_stored_once)
-{
-    uint8_t room[LATE_SLOTS_KEY_SIZE];
-    struct load *l = calloc(1, sizeof *l);
-    CHECK(l != NULL);
-    l->c = start_cluster(50, STORES, /* clients */ 1, "assertion:1");
-    prng_seed(&l->prng, 50);
-    while (l->sent < ASSERTIONS) {
-        if (replicas_split_at(l->c, late_slots_start(NS, SLOTS_BITS_MAX, 1, room)))
-            l->splits++;
-        else
-            (void)change_any_region(l->c, replicas_merge, &l->prng);
-        for (unsigned i = 0; i < 15; i++, l->sent += PER_REQUEST)
-            for (unsigned copy = 0; copy < 3; copy++) {
-                submit(l, (unsigned)prng_below(&l->prng, STORES), l->sent);
-                sim_cluster_run(l->c, prng_below(&l->prng, MS));
-            }
-        sim_cluster_run(l->c, 3 * SECOND);
-    }
-    CHECK(l->splits > 3 && search(l, 0));
-    load_free(l);
+    append_under_changes(/* seed */ 40, /* divides */ true);
 }
 
 TEST_MAIN()

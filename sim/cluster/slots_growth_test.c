@@ -278,6 +278,57 @@ TEST(an_assertion_is_stored_once_although_its_place_changes)
     sim_cluster_free(g.c);
 }
 
+/* Makes a node the leader of a key's region, and returns that region. */
+static struct region_info lead_on(struct growth *g, struct bytes key, unsigned node)
+{
+    struct region_info info;
+    for (unsigned tries = 0, leader;; tries++) {
+        CHECK(tries < 100);
+        sim_cluster_run(g->c, 30 * MS);
+        if (!replicas_find_leader(g->c, key, &leader))
+            continue;
+        struct region_store *regions = node_regions(sim_cluster_node(g->c, leader));
+        CHECK_EQ(region_info_at(regions, key, &info), ERR_OK);
+        if (leader == node)
+            return info;
+        (void)!region_transfer(regions, info.id, node + 1, NULL);
+    }
+}
+
+/* The answer "not in the base" is held back until the regions have merged, and the base has got the assertion. */
+TEST(a_late_answer_of_the_base_does_not_store_an_assertion_twice)
+{
+    struct growth g = { .c = start_cluster(7, STORES, /* clients */ 1, "assertion:1") };
+    uint8_t rooms[2][LATE_SLOTS_KEY_SIZE];
+    struct bytes base = late_slots_start(NS, SLOTS_BITS_MAX, 0, rooms[0]);
+    struct bytes slots = late_slots_start(NS, SLOTS_BITS_MAX, 1, rooms[1]);
+    struct buf record = record_of(0), message = append_request(&record, /* seen */ 0);
+    struct request first = { 0 };
+    cut_at(&g, base);
+    cut_at(&g, slots);
+    lead_on(&g, base, 1);
+    lead_on(&g, slots, 0);
+    submit(&g, 1, /* seen */ 0); /* connects the two */
+    sim_cluster_cut_link(g.c, 1, 0);
+    node_ask_assertions(sim_cluster_node(g.c, 0), NET_APPEND_ASSERTION, &message, on_response,
+                        &first);
+    struct region_info left = lead_on(&g, base, 2), right = lead_on(&g, slots, 2);
+    CHECK_EQ(region_merge(node_regions(sim_cluster_node(g.c, 2)), left.id,
+                          (struct region_epoch){ left.conf_ver, left.version },
+                          (struct region_epoch){ right.conf_ver, right.version }, NULL),
+             ERR_OK);
+    struct appended second = append(g.c, 2, &record, /* seen */ 0, SECOND);
+    lead_on(&g, base, 0);
+    CHECK(second.rc == ERR_OK && count_cuts(&g) == 0);
+    CHECK(!first.done);
+    sim_cluster_restore_links(g.c);
+    sim_cluster_run(g.c, 10 * SECOND);
+    CHECK_EQ(read_appended(buf_bytes(&first.reply)).stamp, second.stamp);
+    buf_free(&first.reply);
+    buf_free(&record);
+    sim_cluster_free(g.c);
+}
+
 /* ---- Keys with a shard function ----------------------------------------------------------- */
 
 enum { BATCH = 4 }; /* rows of a round */
