@@ -2,7 +2,7 @@
 --
 --   luajit tests/compare-replicas.lua ENDPOINT_OF_STORE_1,ENDPOINT_OF_STORE_2,...
 --
--- No client may write meanwhile, and regions must begin at keys of plain text. Exit code: 0 if all replicas are equal;
+-- No client may write meanwhile, and its regions must begin at keys of plain text. Exit code: 0 if all replicas are equal;
 -- 1 if two differ; 3 if one could not be read, for example because it is being moved. Then the caller may try again.
 package.path = arg[0]:gsub('tests/compare%-replicas%.lua$', '') .. 'client/lua/?.lua;' .. package.path
 local flotilla = require 'flotilla'
@@ -40,8 +40,8 @@ end
 -- Returns the range of a region in the default namespace, whose id is 1; nil if the region begins after it.
 local function range_of(region)
   local from, to = region:match '"start_key": *"(.-)"', region:match '"end_key": *"(.-)"'
-  if from ~= '' and not from:find '^1:' then return nil end
-  return { from = from:match '^1:(.+)', to = to:match '^1:(.+)', limit = 0 }
+  if not from or from ~= '' and not from:find '^1:' then return nil end -- a key inside a bucket may be in base64
+  return { from = from:match '^1:(.+)', to = to and to:match '^1:(.+)', limit = 0 }
 end
 
 -- Compares the replicas of a region, which is an object of `region list` as JSON. Returns their number.
