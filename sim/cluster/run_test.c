@@ -113,7 +113,7 @@ TEST(run_without_faults_passes_and_is_not_void)
 TEST(run_detects_lost_acknowledged_writes)
 {
     unsigned failed = 0;
-    for (uint64_t seed = 1; seed <= 6; seed++) {
+    for (uint64_t seed = 1; seed <= 6 && failed < 2; seed++) {
         struct run_plan plan =
             make_plan(seed, /* nodes */ 1, /* seconds */ 600, "power,blackout,effect,lie");
         struct run_result r;
