@@ -3,11 +3,26 @@
 
 #include "base/container.h"
 
+enum { STEP_TICKS = 4 };
+
 static bool may_wait(const struct region *r)
 {
     const struct region_store *rs = r->rs;
     return rs->announcer.entries_before >= rs->config.limits.busy_entries &&
            rs->ticks >= r->announce.prompt_until;
+}
+
+/* Regions take their steps at different times: a follower that got all at once would delay the writes that it leads.
+ * Together they leave it at most about a quarter of its cache in entries that it cannot apply. */
+static bool is_step_due(const struct region *r, uint64_t now)
+{
+    const struct region_store *rs = r->rs;
+    const struct region_announce *a = &r->announce;
+    uint64_t period = STEP_TICKS * rs->ticker.period_ns;
+    uint64_t phase = r->meta.id * UINT32_C(2654435761) % period;
+    return (now + phase) / period != (a->since + phase) / period ||
+           a->bytes >= rs->config.limits.announce_bytes ||
+           a->bytes * rs->stats.regions >= rs->config.cache_bytes / 4;
 }
 
 err_t region_announce_propose(struct region *r, struct raft_ent *ent, uint64_t now)
@@ -17,8 +32,7 @@ err_t region_announce_propose(struct region *r, struct raft_ent *ent, uint64_t n
     rs->announcer.entries++;
     if (!may_wait(r))
         return raft_propose(r->raft, ent, 1);
-    if (!list_linked(&a->node) || now - a->since >= rs->ticker.period_ns ||
-        a->bytes >= rs->config.limits.announce_bytes) {
+    if (!list_linked(&a->node) || is_step_due(r, now)) {
         raft_announce(r->raft, raft_commit(r->raft));
         a->since = now;
         a->bytes = 0;
@@ -46,7 +60,7 @@ void region_announce_turn(struct region_store *rs)
 {
     while (!list_empty(&rs->announcer.waiting)) {
         struct region *r = container_of(rs->announcer.waiting.next, struct region, announce.node);
-        if (env_now(rs->env) - r->announce.since < 2 * rs->ticker.period_ns)
+        if (env_now(rs->env) - r->announce.since < (STEP_TICKS + 1) * rs->ticker.period_ns)
             return;
         announce_all(r);
     }

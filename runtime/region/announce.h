@@ -5,7 +5,7 @@
  *                    announced ^             ^ committed, applied here, acknowledged
  *
  * 1. Only the commit index waits. Entries are sent, synced and counted as always.
- * 2. The next step leaves with an entry, after one tick or limits.announce_bytes. After two ticks it leaves alone.
+ * 2. The next step leaves with an entry, within four ticks or limits.announce_bytes. After five ticks it leaves alone.
  * 3. Only plain writes of keys wait. Any other entry is announced when it is committed, with all before it.
  * 4. Nothing waits in a region whose followers request read indexes. */
 #pragma once

@@ -55,10 +55,10 @@ TEST(an_entry_of_a_busy_store_costs_a_follower_one_message_and_a_part_of_a_batch
     cluster_free(m->cluster);
 }
 
-TEST(the_last_commit_is_announced_within_three_ticks)
+TEST(the_last_commit_is_announced_within_six_ticks)
 {
     struct machine *m = busy_leader();
-    run_for(m->cluster, 300 * MS);
+    run_for(m->cluster, 600 * MS);
     CHECK_EQ(lag(m), 0);
     cluster_free(m->cluster);
 }
@@ -70,6 +70,17 @@ TEST(a_step_is_limited_in_bytes)
     for (int i = 0; i < 3; i++) {
         put_many(m, 3);
         CHECK_EQ(lag(m), 1);
+    }
+    cluster_free(m->cluster);
+}
+
+TEST(a_step_is_limited_by_the_cache)
+{
+    struct machine *m = busy_leader();
+    m->regions->config.cache_bytes = 4096;
+    for (int i = 0; i < 3; i++) {
+        put_many(m, 100);
+        CHECK(lag(m) <= 1024 / STORAGE_ENTRY_HEADER);
     }
     cluster_free(m->cluster);
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/arena.h"
+#include "base/array.h"
 #include "base/map.h"
 #include "base/must.h"
 #include "command_int.h"
@@ -34,6 +35,16 @@ struct next_states {
     uint32_t count, cap;
 };
 
+/* The writes of raw keys in the current batch. They go to the engine in the order of their keys, because a memtable
+ * finds the place of a key much sooner if it is near the one before. */
+struct raw_writes {
+    struct raw_write {
+        const struct command *command;
+        uint32_t order; /* of two writes of a key, the later one must stay the later one */
+    } * items;
+    uint32_t count, cap;
+};
+
 struct apply {
     const struct engine_ops *ops;
     struct engine *engine;
@@ -45,6 +56,7 @@ struct apply {
     _Atomic uint64_t number; /* number of the last engine batch */
     uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
     struct next_states next;
+    struct raw_writes raw;
     _Atomic uint64_t tso; /* the end of the TSO window, for readers on any thread */
     uint64_t tso_staged;  /* the end of the TSO window after the current batch */
 
@@ -134,15 +146,11 @@ void apply_close(struct apply *apply)
     apply->ops->batch_free(apply->batch);
     free(apply->next.regions);
     free(apply->next.states);
+    free(apply->raw.items);
     buf_free(&apply->key);
     buf_free(&apply->value);
     buf_free(&apply->read);
     free(apply);
-}
-
-size_t apply_bytes(const struct apply *apply)
-{
-    return apply->ops->batch_bytes(apply->batch);
 }
 
 uint64_t apply_number(const struct apply *apply)
@@ -164,7 +172,7 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills)
     apply->single_versioned = versioned <= 1;
     apply->batch_id++;
     apply->conflict_bytes = 0;
-    apply->next.count = 0;
+    apply->next.count = apply->raw.count = 0;
     apply->ops->batch_clear(apply->batch);
     clear_overlay(apply);
     apply->fills = fills;
@@ -270,13 +278,42 @@ static void put_state(struct apply *apply, uint64_t id, const struct layout_appl
         apply->ops->del(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key));
 }
 
+static int compare_raw_writes(const void *left, const void *right)
+{
+    const struct raw_write *a = left, *b = right;
+    if (a->command->namespace_id != b->command->namespace_id)
+        return a->command->namespace_id < b->command->namespace_id ? -1 : 1;
+    int by_key = bytes_compare(a->command->key, b->command->key);
+    return by_key != 0 ? by_key : (a->order > b->order) - (a->order < b->order);
+}
+
+static err_t put_raw_writes(struct apply *apply, struct err *e)
+{
+    struct raw_writes *raw = &apply->raw;
+    if (raw->count > 1)
+        qsort(raw->items, raw->count, sizeof *raw->items, compare_raw_writes);
+    for (uint32_t i = 0; i < raw->count; i++) {
+        const struct command *command = raw->items[i].command;
+        buf_clear(&apply->key);
+        if (layout_key(command->namespace_id, command->key, &apply->key) != ERR_OK)
+            return err_set(e, ERR_NOMEM, "no memory for a key");
+        if (command->kind == COMMAND_RAW_DELETE)
+            apply->ops->del(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key));
+        else
+            apply->ops->put(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key), command->value);
+    }
+    return ERR_OK;
+}
+
 err_t apply_commit(struct apply *apply, struct err *e)
 {
     struct next_states *next = &apply->next;
     assert(apply->begun && next->count > 0);
     for (uint32_t i = 0; i < next->count; i++)
         put_state(apply, next->regions[i]->id, &next->states[i]);
-    err_t rc = sessions_flush(apply->sessions, apply->batch, e);
+    err_t rc = put_raw_writes(apply, e);
+    if (rc == ERR_OK)
+        rc = sessions_flush(apply->sessions, apply->batch, e);
     if (rc == ERR_OK)
         rc = apply->ops->write(apply->engine, apply->batch, apply->number + 1, e);
     if (rc != ERR_OK)
@@ -592,18 +629,18 @@ static err_t apply_purge(struct apply *apply, const struct command *command, str
 
 static err_t apply_raw(struct apply *apply, const struct command *command, struct err *e)
 {
+    struct raw_writes *raw = &apply->raw;
+    if (!array_reserve(raw->items, raw->cap, raw->count, 1))
+        return err_set(e, ERR_NOMEM, "no memory to apply a command");
+    raw->items[raw->count] = (struct raw_write){ command, raw->count };
+    raw->count++;
+    if (!apply->fills)
+        return ERR_OK;
     buf_clear(&apply->key);
-    err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
-    if (rc != ERR_OK)
-        return err_set(e, rc, "no memory to apply a command");
+    if (layout_key(command->namespace_id, command->key, &apply->key) != ERR_OK)
+        return err_set(e, ERR_NOMEM, "no memory for a key");
     bool live = command->kind != COMMAND_RAW_DELETE;
-    if (live)
-        apply->ops->put(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key), command->value);
-    else
-        apply->ops->del(apply->batch, ENGINE_DEFAULT, buf_bytes(&apply->key));
-    return apply->fills
-               ? add_to_overlay(apply, &apply->raw_overlay, command, live, /* version */ 0, e)
-               : ERR_OK;
+    return add_to_overlay(apply, &apply->raw_overlay, command, live, /* version */ 0, e);
 }
 
 static err_t fill_raw(struct apply *apply, const struct command *command, struct err *e)

@@ -3,6 +3,7 @@
  *   apply_begin     begins with an empty engine batch and an empty overlay
  *   apply_command   reads through   overlay (writes of this batch)  ->  engine (earlier batches)
  *                   writes to       engine batch, and the overlay, where later commands of the batch see it
+ *                   raw keys join the engine batch only at the commit, sorted
  *   apply_advance   sets the region's applied index
  *   apply_commit    writes the batch and the applied indexes, atomically
  *
@@ -37,7 +38,7 @@ void apply_close(struct apply *apply);                          /* NULL is allow
 /* Begins a batch. `versioned`: how many of its commands write versioned keys or rows of eventual namespaces. With at
  * most one, the overlay is skipped. `fills`: one of them has a `fill`, so raw keys need an overlay too. */
 void apply_begin(struct apply *apply, uint32_t versioned, bool fills);
-/* Applies one command. Key and value are borrowed until apply_commit(). `hlc`: stamp of the log entry. `result` gets
+/* Applies one command. It and its bytes are borrowed until apply_commit(). `hlc`: stamp of the log entry. `result` gets
  * the outcome for the client. The function itself fails only on a local error, and then the store has failed. */
 MUST_USE err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,
                              struct storage_result *result, struct err *e);
@@ -73,7 +74,6 @@ MUST_USE err_t apply_meta(struct apply *apply, uint64_t region, struct bytes met
 void apply_region_row(struct apply *apply, uint64_t region, enum layout_state kind,
                       struct bytes value);
 MUST_USE err_t apply_commit(struct apply *apply, struct err *e);
-size_t apply_bytes(const struct apply *apply); /* size of the batch so far */
 /* Writes `batch`, which imports or deletes rows of `region` (rows.h), as the next engine batch. Call it between two
  * batches of commands. */
 MUST_USE err_t apply_rows(struct apply *apply, uint64_t region, struct engine_batch *batch,

@@ -21,6 +21,8 @@ static const char more_options[] = "avoid_flush_during_shutdown=true;"
                                    "verify_sst_unique_id_in_manifest=true;"
                                    "force_consistency_checks=true;"
                                    "memtable_whole_key_filtering=true";
+/* A memtable searches the place of a key from that of the last key that has the same first bytes. */
+#define INSERT_HINTS(bytes) "memtable_insert_with_hint_prefix_extractor=capped:" #bytes
 
 /* A shard of the cache must have room for the whole filter of a file of an earlier release, which may have several MiB.
  * Few threads read, so few shards are enough. */
@@ -129,15 +131,14 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
     rocksdb_cache_destroy(cache); /* the options keep references to the cache */
     if (all->plain == NULL)
         return ERR_INTERNAL;
-    all->hinted =
-        options_with(all->plain, "memtable_insert_with_hint_prefix_extractor=capped:9", e);
-    if (all->hinted == NULL) {
-        rocksdb_options_destroy(all->plain);
+    all->hinted = options_with(all->plain, INSERT_HINTS(9), e);
+    all->filtered = options_with(all->plain, INSERT_HINTS(1), e); /* for sorted batches */
+    if (all->hinted == NULL || all->filtered == NULL) {
+        engine_rocks_options_free(all);
         return ERR_INTERNAL;
     }
     all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, ROCKS_TICK_BYTES);
-    all->filtered = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
     return ERR_OK;
 }

@@ -443,6 +443,33 @@ TEST(one_entry_is_one_batch_and_one_sync)
     fixture_free(&fixture);
 }
 
+TEST(the_last_raw_write_of_a_key_in_a_batch_wins)
+{
+    static const char *const writes[][2] = { { "c", "1" },  { "b", "2" }, { "a", NULL },
+                                             { "b", NULL }, { "c", "3" }, { "a", "4" } };
+    struct fixture fixture = fixture_ready(7);
+    struct storage_apply *apply = storage_apply_new(fixture.store);
+    struct buf entry = { 0 };
+    uint32_t slot;
+    CHECK_EQ(storage_entry_begin(&entry, 0, 1), ERR_OK);
+    for (unsigned i = 0; i < 6; i++) {
+        const char *value = writes[i][1];
+        struct command c = { .kind = value != NULL ? COMMAND_RAW_PUT : COMMAND_RAW_DELETE,
+                             .namespace_id = 1,
+                             .key = BYTES(writes[i][0]),
+                             .value = bytes_from(value, value != NULL ? 1 : 0) };
+        fixture_add(&entry, &c);
+    }
+    storage_entry_end(&entry, 6);
+    fixture_entry(&fixture, 1, 1, buf_bytes(&entry), apply, &slot);
+    fixture_expect(&fixture, "a", "4");
+    CHECK_EQ(storage_get_raw(fixture.store, 1, BYTES("b"), &entry, NULL), ERR_NOT_FOUND);
+    fixture_expect(&fixture, "c", "3");
+    storage_apply_free(apply);
+    buf_free(&entry);
+    fixture_free(&fixture);
+}
+
 /* ---- Namespaces ---- */
 
 static void print_namespace(void *user, const struct storage_namespace *ns)
