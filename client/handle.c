@@ -251,7 +251,7 @@ static void replace_epoll(struct flotilla *f)
 
 void client_check_fork(struct flotilla *f)
 {
-    if (f->pid == getpid() || f->busy)
+    if (f->busy || f->pid == getpid())
         return;
     f->pid = getpid();
     /* Without a new seed, the child would choose the same client id and random pauses as its parent. */
