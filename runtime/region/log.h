@@ -94,7 +94,7 @@ struct region_log_writer {
     /* Bytes in memory that are not durable yet. `unwritten`: appends that were given to the log; `received`: entries
      * that have arrived from leaders in this turn. */
     uint64_t unwritten, received;
-    struct env_timer retry; /* runs while the disk is full */
+    struct env_timer retry; /* a batch waits for disk space, or for the next turn */
 };
 
 void region_log_open(struct region_store *rs);
@@ -107,6 +107,8 @@ void region_log_save_commit(struct region *r);
 uint64_t region_log_room(const struct region *r);
 /* Starts to write the queued appends, unless a batch is being written. */
 void region_log_start_write(struct region_store *rs);
+/* Called before the lanes close: starts a batch that waits for the next turn, but not one that waits for disk space. */
+void region_log_stop(struct region_store *rs);
 /* Called when the store stops, after the LOG lane was closed. If `clean` is true, writes the remaining appends and the
  * last stamp of the hybrid logical clock. */
 void region_log_finish(struct region_store *rs, bool clean);

@@ -2,6 +2,7 @@
 #include "fixture.inc"
 
 #include "region/message.h"
+#include "region_int.h"
 
 /* The steps of a write on one store. */
 enum step { APPEND_SENT, SYNCED, ACKNOWLEDGED, COMMITTED, APPLIED, STEPS };
@@ -170,6 +171,23 @@ TEST(queued_writes_take_at_most_one_append_for_each_mib)
     check_appends(1000);
     check_appends(3000);
     check_appends(10000);
+}
+
+TEST(a_single_write_is_sent_before_its_sync_begins_and_a_stop_still_saves_it)
+{
+    struct cluster *c = cluster_new(1);
+    struct trace t;
+    struct machine *m = trace_begin(&t, c);
+    struct put p;
+    const struct region_stats *now = region_stats(m->regions), before = *now;
+    put_start(m, &p, "a", "b", SECOND);
+    region_store_work(m->regions);
+    CHECK_EQ(now->batches_out - before.batches_out, MEMBERS - 1);
+    CHECK_EQ(now->sync_began, 0);
+    region_log_stop(m->regions);
+    wait_for(c, &p);
+    CHECK(now->sync_us.count > before.sync_us.count);
+    cluster_free(c);
 }
 
 TEST_MAIN()
