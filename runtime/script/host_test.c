@@ -1,6 +1,7 @@
 /* The script host in a simulated world: reloads, plans, admin verbs and sessions. host_threads_test.c tests it with
  * real threads. */
 #include "host_fixture.inc"
+#include "report.h"
 
 TEST(host_runs_the_embedded_policies)
 {
@@ -27,6 +28,29 @@ TEST(host_runs_the_embedded_policies)
     CHECK_EQ(stats.plans, 2);
     CHECK_EQ(stats.plan_errors, 0);
     close_host(&f);
+}
+
+static void put_region(void *user, size_t i, struct value *ret)
+{
+    (void)user, (void)i;
+    for (int fact = 0; fact < 10; fact++)
+        value_put_number(value_add(ret), 0);
+}
+
+static void reported(void *user, const struct err *e, struct value *result)
+{
+    *(err_t *)user = e->code;
+    value_free(result);
+}
+
+TEST(host_that_closes_lets_the_caller_of_a_report_retry)
+{
+    struct fixture f = open_host(NULL, UNWATCHED);
+    err_t rc = ERR_OK;
+    script_report(f.host, (struct script_report){ "lib/region_check.lua", 100000, put_region,
+                                                  reported, &rc });
+    close_host(&f);
+    CHECK_EQ(rc, ERR_UNAVAILABLE);
 }
 
 TEST(host_same_view_takes_the_same_instructions)

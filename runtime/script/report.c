@@ -66,6 +66,8 @@ static void report_run(struct script_task *task)
 static void report_done(struct script_task *task)
 {
     struct run *r = container_of(task, struct run, task);
+    if (r->error.code == ERR_CANCELLED) /* so that the caller asks another node */
+        err_set(&r->error, ERR_UNAVAILABLE, "the node is stopping");
     r->report.done(r->report.user, &r->error, r->result);
     free(r);
 }
