@@ -25,6 +25,7 @@
 #include "backup_settings.h"
 #include "base/codec.h"
 #include "base/digest.h"
+#include "base/late_slots.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "base/value.h"
@@ -174,6 +175,8 @@ static void set_temporary_name(struct target *t, uint64_t backup)
     if (!bytes_equal(BYTES(t->mode.text),
                      t->source->mode)) /* no attempt continues one with other buckets */
         len += snprintf(text + len, sizeof text - (size_t)len, " %s", t->mode.text);
+    if (t->late_bits > 0)
+        len += snprintf(text + len, sizeof text - (size_t)len, " late");
     if (t->fills != 0)
         snprintf(text + len, sizeof text - (size_t)len, " into %u", t->fills);
     else if (t->generation > 0)
@@ -214,7 +217,6 @@ static void choose_targets(struct restore *r)
         snprintf(t->name, sizeof t->name, "%.*s", as != NULL ? (int)strlen(as) : (int)ns->name.len,
                  as != NULL ? as : (const char *)ns->name.data);
         restore_choose_mode(r, t);
-        set_temporary_name(t, head->id);
         t->id = is_default(t) ? FLOTILLA_NAMESPACE : 0;
         r->has_default = r->has_default || is_default(t);
     }
@@ -460,8 +462,12 @@ static void prepare_namespaces(struct restore *r)
         r->code = cli_error(r->cli, &error);
         return;
     }
-    for (size_t i = 0; i < r->target_count; i++)
-        find_generation(r, &r->targets[i], all, count);
+    for (struct target *t = r->targets; t < r->targets + r->target_count; t++) {
+        if (r->cluster_version >= LATE_SLOTS_CLUSTER_VERSION)
+            t->late_bits = late_slots_bits(&t->mode);
+        set_temporary_name(t, backup_chain_head(r->chain)->id);
+        find_generation(r, t, all, count);
+    }
     choose_marked(r);
     bool continues_default = r->has_default && read_mark(r);
     r->all_written = continues_default && find_written(r, all, count);

@@ -1,10 +1,11 @@
-/* Restores a hash or assertion namespace into one with other buckets or slots (base/slots.h).
+/* Restores a hash or assertion namespace into one with other buckets or slots (base/slots.h), or into late slots.
  *
  *   a row of a hash namespace  -->  the same row in another slot
  *   an assertion               -->  the same, and its index rows
  *   an index row               -->  nothing: it lacks the subject or the predicate, which choose its slot */
 #include "assert/assertion_row.h"
 #include "base/codec.h"
+#include "base/late_slots.h"
 #include "restore_int.h"
 
 static bool is_for_assertions(const struct target *t)
@@ -41,8 +42,10 @@ static err_t find_slot(struct target *t, struct bytes first, struct bytes second
         rc = script_shard_open(t->source->function, &t->function, e);
     if (t->function != NULL)
         rc = script_shard_call(t->function, first, second, &result, e);
+    struct bytes shard_key = t->function != NULL ? buf_bytes(&result) : first;
+    struct slots late = { t->slots.buckets, t->late_bits };
     if (rc == ERR_OK)
-        *ret = slots_find(t->slots, t->function != NULL ? buf_bytes(&result) : first);
+        *ret = late.bits > 0 ? late_slots_find(late, shard_key) : slots_find(t->slots, shard_key);
     buf_free(&result);
     return rc;
 }
@@ -80,11 +83,12 @@ static err_t move_assertion(struct restore *r, struct target *t, struct backup_r
     if (rc != ERR_OK)
         return rc;
     struct assertion_id id = assertion_id_of(a.content);
-    assertion_row_key(slot, &id, &key);
+    uint32_t place = late_slots_place(t->late_bits, slot);
+    assertion_row_key(place, &id, &key);
     row.key = bytes_from(key.data, key.len);
     restore_write_row(r, t, &row);
     for (int i = 0; i < ASSERTION_INDEXES; i++) {
-        assertion_row_index((enum assertion_index)i, slot, &a, stamp, &id, &key);
+        assertion_row_index((enum assertion_index)i, place, &a, stamp, &id, &key);
         restore_write_row(
             r, t, &(struct backup_row){ .kind = BACKUP_RAW, .key = bytes_from(key.data, key.len) });
     }
@@ -94,7 +98,8 @@ static err_t move_assertion(struct restore *r, struct target *t, struct backup_r
 void restore_place_row(struct restore *r, struct target *t, const struct backup_row *row)
 {
     struct err e = { 0 };
-    if (t->slots.buckets == t->source_slots.buckets && t->slots.bits == t->source_slots.bits)
+    if (t->late_bits == 0 && t->slots.buckets == t->source_slots.buckets &&
+        t->slots.bits == t->source_slots.bits)
         restore_write_row(r, t, row);
     else if ((is_for_assertions(t) ? move_assertion : move_key)(r, t, *row, &e) != ERR_OK)
         r->code = cli_fail(r->cli, CLI_FAILED, "a row of \"%s\" cannot get another bucket: %s",

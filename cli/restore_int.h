@@ -15,6 +15,7 @@ enum {
     /* time limit of a request. A batch with an unknown result is sent again until this time has passed */
     WRITE_MS = 60000,
     MARK_MAX = 200,
+    LATE_SLOTS_CLUSTER_VERSION = 3,
 };
 
 /* A namespace that is being restored. */
@@ -30,6 +31,8 @@ struct target {
     /* The mode with which it is created, and the slots of the namespace that gets its rows. */
     struct mode mode;
     struct slots slots, source_slots;
+    unsigned
+        late_bits; /* not 0: its assertions go to late slots, so that regions can divide them */
     struct script_shard *function; /* owned; NULL until a row needs it */
     /* The existing namespace that has its final name, and gets the rows; 0: none. Then `id` has only the mark. */
     uint32_t fills;

@@ -4,7 +4,7 @@
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - After each step every node applies the same rights, passwords and revocations, and serves namespaces of all modes.
 #   - What version 3 adds is refused until the upgrade is final, and works afterwards.
-#   - Its namespaces, which have no slots, are split inside their buckets.
+#   - Its namespaces, which have no slots, are split inside their buckets. It can still restore them.
 #   - Rows, the audit log, a join token and a backup of the released version stay good.
 #
 #   tests/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds commit 48b6aeb3 from the project's history, once
@@ -156,4 +156,12 @@ cluster_kill 1
 refused 'needs storage version 3' "$released" start --config "$gate_dir/1.lua"
 cluster_start 1 || die 'node 1 did not start again'
 upgrade_check_logs "$gate_dir"/?.log
+
+cluster_stop || die 'a node did not exit cleanly'
+unset FLOTILLA_CERTS
+flotilla=$released
+cluster_run "$gate_dir/released" 1 'storage = { ballast_bytes = 0 },'
+must "$released" restore "$gate_dir"/{old,new}.backup --namespace facts
+has_all_facts() { [ "$("$released" -n facts assert query pump -o json | grep -c '"stamp"')" -eq 40 ]; }
+gate_until 'the released version finds the assertions of late slots' has_all_facts
 gate_end

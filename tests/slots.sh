@@ -89,6 +89,11 @@ run 2 "$f" restore "$tmp/1.backup" --namespace default --as other --buckets 4
 case_of 'a restore keeps the assertions of late slots'
 run 0 "$f" restore "$tmp/1.backup" --namespace facts --as late
 until_does same_rows customers late
+until_does "$f" admin region.split namespace=late 'key={"base64":"AAA="}'
+for _ in 1 2; do until_does "$f" region split -n late shard=alice; done
+run 0 "$f" -n late assert new --key "$tmp/key" alice is here -o raw
+says true # a duplicate
+until_does same_rows customers late
 
 case_of 'with slots, too, a key has up to 4,094 bytes'
 run 0 "$f" -n customers2 kv put "$longest" long

@@ -50,9 +50,12 @@ struct backup_cut {
         bool end_unbounded;
     } * regions;
     uint32_t region_count;
-    unsigned uses; /* reads and proofs of leadership that have not ended */
-    bool ended;    /* the backup has ended; it is freed when `uses` is 0 */
+    unsigned uses;                        /* reads and proofs of leadership that have not ended */
+    bool ended;                           /* the backup has ended; it is freed when `uses` is 0 */
+    uint32_t *late, late_count, late_cap; /* ids of the namespaces with late slots */
 };
+/* Adds to cut->late what this store knows now. A namespace that is dropped during the backup loses its mode. */
+void backup_cut_note_late(struct backup_cut *cut);
 
 struct node_backups {
     struct node *node;

@@ -78,6 +78,7 @@ static void answer_regions(struct backup_cut *cut, struct backup_step *step)
 {
     struct node *n = cut->owner->node;
     struct regions_answer a = { .node = n };
+    backup_cut_note_late(cut);
     a.m = PB(BackupStepResponse, .status = PB(Status), .stamp = region_hlc_certain(n->regions),
              .disk_reserve_percent = n->config.storage.disk_reserve_percent);
     for (uint32_t i = 0; i < cut->region_count; i++) {
@@ -112,6 +113,7 @@ static void cut_free(struct backup_cut *cut)
     list_remove(&cut->link);
     storage_backup_close(cut->snapshot);
     free_regions(cut);
+    free(cut->late);
     free(cut);
 }
 

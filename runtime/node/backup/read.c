@@ -3,9 +3,12 @@
 #include <stdlib.h>
 
 #include "answer.h"
+#include "backup/row.h"
 #include "backup_int.h"
 #include "base/container.h"
+#include "base/late_slots.h"
 #include "base/must.h"
+#include "cluster/pd_client.h"
 #include "kv/forward.h"
 #include "proto/backuppb.h"
 
@@ -46,9 +49,65 @@ static void read_free(struct read *q)
     free(q);
 }
 
+static bool is_late(const struct backup_cut *cut, uint32_t ns)
+{
+    for (uint32_t i = 0; i < cut->late_count; i++)
+        if (cut->late[i] == ns)
+            return true;
+    return false;
+}
+
+static void note_late(void *user, const struct storage_namespace *ns)
+{
+    struct backup_cut *cut = user;
+    if (late_slots_bits(&ns->mode) == 0 || is_late(cut, ns->id))
+        return;
+    must_grow(cut->late, cut->late_cap, cut->late_count + 1);
+    cut->late[cut->late_count++] = ns->id;
+}
+
+void backup_cut_note_late(struct backup_cut *cut)
+{
+    node_pd_client_namespaces(cut->owner->node->pd_client, note_late, cut);
+}
+
+/* Gives the rows of late slots the keys of their base, where every version looks for them after a restore. */
+static err_t remove_late_slots(struct read *q)
+{
+    struct node_pd_client *pd_client = q->cut->owner->node->pd_client;
+    struct buf rows = { 0 };
+    struct backup_row row;
+    uint8_t key[BACKUP_KEY_MAX];
+    err_t rc = ERR_OK;
+    backup_cut_note_late(q->cut);
+    for (struct bytes in = buf_bytes(&q->rows); rc == ERR_OK && in.len > 0;) {
+        if (!backup_row_take(&in, &row)) {
+            must_append(&rows, in); /* the client reports it */
+            break;
+        }
+        bool marked =
+            row.key.len > SLOTS_NUMBER_SIZE && row.key.data[SLOTS_NUMBER_SIZE] > LATE_SLOTS_MARK;
+        if (marked && is_late(q->cut, row.ns)) {
+            memcpy(key, row.key.data + 1, row.key.len - 1);
+            memcpy(key, row.key.data, SLOTS_NUMBER_SIZE);
+            row.key = bytes_from(key, row.key.len - 1);
+        } else if (marked &&
+                   node_pd_client_check_namespace(pd_client, row.ns) == ERR_SERVER_IS_BUSY) {
+            rc = err_set(&q->error, ERR_SERVER_IS_BUSY,
+                         "this store does not know namespace %u yet: try again", row.ns);
+        }
+        must(backup_row_put(&rows, &row));
+    }
+    buf_free(&q->rows);
+    q->rows = rows;
+    return rc;
+}
+
 static void read_done(struct env_job *job)
 {
     struct read *q = container_of(job, struct read, job);
+    if (q->rc == ERR_OK)
+        q->rc = remove_late_slots(q);
     if (q->rc != ERR_OK)
         node_call_fail(&q->call, q->rc, q->error.msg, 0);
     else
