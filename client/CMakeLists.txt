@@ -17,7 +17,10 @@ if(PROJECT_IS_TOP_LEVEL)
 endif()
 get_target_property(faces layer_client FACES)
 file(MAKE_DIRECTORY ${faces}/flotilla)
-file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/include/flotilla/client.h ${faces}/flotilla/client.h SYMBOLIC)
+file(GLOB headers RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/include CONFIGURE_DEPENDS include/flotilla/*.h)
+foreach(header ${headers})
+  file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/include/${header} ${faces}/${header} SYMBOLIC)
+endforeach()
 
 # Nothing but flotilla_* is visible, and nothing is needed that it does not use (client/symbols_test.sh).
 add_library(libflotilla SHARED ${sources})
@@ -39,7 +42,7 @@ configure_package_config_file(flotilla-config.cmake.in flotilla-config.cmake
 write_basic_package_version_file(flotilla-config-version.cmake COMPATIBILITY SameMinorVersion)
 install(TARGETS libflotilla EXPORT flotilla LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}
   COMPONENT client NAMELINK_COMPONENT dev)
-install(FILES include/flotilla/client.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/flotilla COMPONENT dev)
+install(DIRECTORY include/flotilla DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT dev)
 install(FILES lua/flotilla.lua lua/flotilla_assertion.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1 COMPONENT client)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/flotilla.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT dev)
 install(EXPORT flotilla NAMESPACE flotilla:: FILE flotilla-targets.cmake
