@@ -165,6 +165,14 @@ return {
     copy_bytes_per_s = '64MiB',
   },
 
+  -- Watches of keys in namespaces of the mode txn.
+  watch = {
+    -- Memory for the latest changes, in addition to memory_bytes. A watcher that is further behind catches up.
+    buffer_bytes = '32MiB',
+    -- Requests of watchers on this node, one for each watch and region. Further ones get RESOURCE_EXHAUSTED.
+    polls_max = 10000,
+  },
+
   -- The hybrid logical clock, which stamps every write.
   hlc = {
     -- A stamp is refused if it is ahead of this machine's clock by more than this.

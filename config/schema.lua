@@ -163,6 +163,13 @@ return {
       doc = 'Limit on the total rate at which this store receives snapshots.' },
   } },
 
+  { name = 'watch', type = 'table', doc = 'Watches of keys in namespaces of the mode txn.', options = {
+    { name = 'buffer_bytes', type = 'size', default = '32MiB', min = 512, max = '16GiB',
+      doc = 'Memory for the latest changes, in addition to memory_bytes. A watcher that is further behind catches up.' },
+    { name = 'polls_max', type = 'integer', default = 10000, min = 1, max = 1000000,
+      doc = 'Requests of watchers on this node, one for each watch and region; above that: RESOURCE_EXHAUSTED.' },
+  } },
+
   { name = 'hlc', type = 'table', doc = 'The hybrid logical clock, which stamps every write.', options = {
     { name = 'max_offset_ms', type = 'duration', default = '500ms', min = 1, max = '10s',
       doc = "Maximum clock offset: a stamp further ahead of this machine's clock is refused. "

@@ -296,6 +296,23 @@ static void end_call(struct net_call *call)
         net_conn_resume_soon(c);
 }
 
+bool net_call_park(struct net_call *call)
+{
+    enum { OF_STORE_MAX = 512 }; /* half of the calls that a store sends at a time (peers.c) */
+    struct net_conn *c = call->conn;
+    struct net_server *s = c->server;
+    if (call->expected > 0) {
+        s->expected -= call->expected;
+        c->expected -= call->expected;
+        call->expected = 0;
+        net_server_memory_freed(s);
+        if (c->state != NET_CONN_CLOSED)
+            net_conn_resume_soon(c);
+    }
+    return c->inflight <= s->limits.inflight_max / 2 &&
+           (c->store == 0 || c->inflight <= OF_STORE_MAX);
+}
+
 /* Updates the method's mean response size, a moving average. */
 static void update_mean_size(struct net_call *call, size_t len)
 {

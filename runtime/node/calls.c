@@ -125,10 +125,27 @@ static void report_slow_or_failed(const struct node_call *c, err_t rc, uint64_t 
                     logger_text("client", r.client));
 }
 
+/* Replaces the response by a refusal if the caller no longer has the right to its request. Returns the status. */
+static err_t authorize_again(const struct node_call *c, struct buf *response)
+{
+    const struct node_calls *calls = c->served->calls;
+    struct net_caller caller = *c->request->caller;
+    char why[sizeof((struct err *)0)->msg];
+    err_t rc = calls->authorize(calls->self, &caller, c->request->method, c->request->body, why,
+                                sizeof why);
+    if (rc != ERR_OK) {
+        buf_clear(response);
+        node_put_status(response, PB_RESPONSE_STATUS, rc, BYTES(why), /* backoff_ms */ 0);
+    }
+    return rc;
+}
+
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
 {
     struct node_served *served = c->served;
     struct node_calls *calls = served->calls;
+    if (served->method->is_long_poll && rc == ERR_OK && calls->authorize != NULL)
+        rc = authorize_again(c, body);
     unsigned code = (unsigned)err_to_wire(rc);
     uint64_t us = (env_now(calls->env) - c->began) / 1000;
     served->outcomes[code < NODE_CODES ? code : ERR_INTERNAL]++;

@@ -66,6 +66,8 @@ struct node_method {
     bool returns_page; /* a response may have up to region.scan_bytes_max bytes */
     bool fans_out;     /* as in struct net_handler */
     bool may_wait;     /* requests take long on purpose, so the list of slow ones leaves them out */
+    /* Requests wait for data that does not exist yet, so the caller's rights are checked again before the response. */
+    bool is_long_poll;
     const void *variant; /* for a handler that serves several methods */
 };
 

@@ -339,6 +339,7 @@ static err_t open_store(struct node *n, struct err *e)
     regions_config.path = config->data_dir;
     regions_config.failed = store_failed;
     regions_config.user = n;
+    regions_config.observer = n->options.observer;
     if (n->options.limits != NULL)
         regions_config.limits = *n->options.limits;
     rc = region_store_open(n->env, n->log, n->store, &regions_config, &n->regions, e);

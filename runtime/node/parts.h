@@ -24,6 +24,7 @@ struct node_parts {
     struct node_purge *purge;
     struct node_assertions *assertions;
     struct node_backups *backups;
+    struct node_watches *watches;
     struct node_tso *tso; /* handles requests for timestamps */
     struct node_admin *admin;
     struct node_enroll *enroll;

@@ -34,6 +34,7 @@ struct region_apply_state {
     raft_index recover_to; /* entries up to here are applied before the store serves (startup.h) */
     /* number of the engine batch with the last administrative entry that has changed this region */
     uint64_t admin_batch;
+    uint64_t changes_since, merged_hlc; /* `since` and `merged` of changes.h */
 };
 
 /* One batch of the engine: tasks of many regions. */
@@ -74,3 +75,5 @@ void region_apply_continue(struct region *r);
 /* Starts the next batch, if none is being applied. Returns true if the batch was applied during this call. */
 bool region_apply_pump(struct region_store *rs);
 void region_apply_close(struct region_store *rs);
+/* Passes the changes of an entry of the applied batch to the observers (changes.c). */
+void region_changes_report(struct region *r, uint32_t slot);

@@ -339,6 +339,8 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     struct region *right = region_find(rs, admin->right.id);
     right->ticks.split_off = rs->ticks > 0 ? rs->ticks : 1; /* 0 would mean: no split */
     right->ticks.last_request = left->ticks.last_request;
+    right->apply.changes_since = left->apply.changes_since;
+    right->apply.merged_hlc = left->apply.merged_hlc;
     region_load_split(left, right);
     if (left->role == RAFT_LEADER && !region_is_alone(right))
         /* the leader of the left half campaigns at once for the right half */
@@ -351,6 +353,9 @@ static void merge_applied(struct region_store *rs, struct region_admin *admin)
 {
     struct region *left = admin->region, *right = admin->merged;
     region_load_merged(left, right);
+    if (left->apply.changes_since < right->apply.changes_since)
+        left->apply.changes_since = right->apply.changes_since;
+    left->apply.merged_hlc = admin->hlc;
     region_ranges_remove(&rs->ranges, right->range);
     right->range = NULL;
     right->meta.ended = true;

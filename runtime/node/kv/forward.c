@@ -121,6 +121,8 @@ bool node_forward(const struct node_call *call, const struct region_hint *to, bo
          !config->is_unreachable(config->self, call->request->caller->peer, to->leader_store));
     if (client_goes_there)
         return false;
+    if (call->served->method->is_long_poll && call->net != NULL)
+        net_call_park(call->net); /* the leader decides whether it waits */
     struct forwarded *f = must_calloc(1, sizeof *f);
     f->owner = owner;
     f->call = *call;
