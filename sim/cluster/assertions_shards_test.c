@@ -44,12 +44,12 @@ static struct placement placement_of(struct sim_cluster *c)
     return ret;
 }
 
-/* Runs until no replica has moved for a minute. Returns how many replicas were added to stores meanwhile. */
+/* Runs until no replica has moved for longer than pd.cooldown_ms. Returns how many replicas stores have gained. */
 static unsigned wait_until_calm(struct sim_cluster *c)
 {
     struct placement before = placement_of(c);
     unsigned moved = 0;
-    for (unsigned ms = 0, calm_ms = 0; calm_ms < 60000; ms += 100, calm_ms += 100) {
+    for (unsigned ms = 0, calm_ms = 0; calm_ms < 70000; ms += 100, calm_ms += 100) {
         CHECK(ms < 600000);
         sim_cluster_run(c, 100 * MS);
         struct placement now = placement_of(c);
