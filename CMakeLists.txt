@@ -68,6 +68,5 @@ add_subdirectory(packaging)
 # What a user builds: the program, the library, the manual. Tests and benchmarks are in the default target.
 add_custom_target(product DEPENDS flotilla libflotilla libflotilla_uv libflotilla_assertion simcore man)
 
-# What the tests with real processes need.
-add_custom_target(node_tests DEPENDS product)
+add_dependencies(node_tests product)
 depend_on_all_but_unit_tests(node_tests ${PROJECT_SOURCE_DIR})

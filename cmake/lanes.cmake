@@ -10,6 +10,21 @@ function(add_thread_tests)
   add_dependencies(thread_tests ${programs})
 endfunction()
 
+# node_tests: what the lanes `node` and `sim` run.
+add_custom_target(node_tests)
+
+# For unit tests that simulate for long, which sanitizers make five times slower. The lane `sim` runs them in the release
+# build, and the lane `long` with sanitizers.
+function(add_long_tests)
+  if(FLOTILLA_SANITIZE)
+    set_tests_properties(${ARGN} PROPERTIES LABELS long TIMEOUT 300)
+  else()
+    set_tests_properties(${ARGN} PROPERTIES LABELS sim)
+    string(REPLACE "." "_" programs "${ARGN}")
+    add_dependencies(node_tests ${programs})
+  endif()
+endfunction()
+
 # Makes `target` depend on all programs and libraries in and below `directory`, except unit tests and fuzz targets.
 function(depend_on_all_but_unit_tests target directory)
   get_directory_property(candidates DIRECTORY ${directory} BUILDSYSTEM_TARGETS)

@@ -4,11 +4,11 @@
 #   scripts/test.sh [LANE]...      default: node sim dev tsan, which is make test
 #
 #   node    release build: tests with real processes, each in a network of its own (tests/README.md)
-#   sim     release build: seeds of the simulators, and specs of policies on simulated clusters
+#   sim     release build: seeds and long tests of the simulators, and specs of policies on simulated clusters
 #   dev     ASan and UBSan: unit tests, fuzz targets, Lua specs, checks of the source
 #   check   the same without the tests in tests/slow.txt, and those that no change can affect: make check
 #   tsan    thread sanitizer: the tests of threads
-#   long    ASan and UBSan: all specs on simulated clusters; part of make test-deep
+#   long    ASan and UBSan: those long tests and specs; part of make test-deep
 #
 # JOBS is the number of cores to use. Seeds are fixed and runs are limited by counts, not by time, so a commit always
 # gets the same result (docs/internals/decisions/0003).
@@ -156,8 +156,8 @@ for name in "${lanes[@]}"; do
     case $name in
     node) lane node release node_tests -L node -j$((3 * jobs)) ;;
     sim) lane sim release node_tests -L sim -j"$jobs" ;;
-    dev) lane dev dev all -L 'unit|spec|tidy' -j"$jobs" ;;
-    check) lane check dev all -L 'unit|spec|tidy' -j"$jobs" ;;
+    dev) lane dev dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
+    check) lane check dev all -L 'unit|spec|tidy' -j$((jobs + 1)) ;;
     tsan) lane tsan tsan thread_tests -L threads -j1 ;;
     long) lane long dev all -L long -j"$jobs" ;;
     esac

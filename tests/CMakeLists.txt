@@ -57,8 +57,10 @@ foreach(gate static split move)
   add_node_test(node.gate_${gate} 8 COMMAND tests/gate-${gate}.sh)
 endforeach()
 
+add_script_test(limits 30)
+
 # These measure how long clients wait.
-add_script_test(limits 45 ALONE)
+add_script_test(idle_clients 12 ALONE)
 add_node_test(node.failover 8 ALONE COMMAND $<TARGET_FILE:flotilla> demo --seconds 1)
 
 if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries with them

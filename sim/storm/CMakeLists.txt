@@ -3,4 +3,4 @@ add_layer(sim_storm USES base env fields raft mvcc storage region sim_world sim_
   FACE storm.h limits.h promise.h
   SOURCES limits.c draw.c machine.c restart.c clock.c wire.c client.c op.c exactly_once.c system.c history.c promise.c change.c scene_parts.c scene.c scene_election.c scene_idle.c scene_member.c scene_snapshot.c fault.c damage.c service.c lose.c unfit.c check.c run.c seeds.c
   TESTS storm_test.c)
-set_tests_properties(sim_storm.storm_test PROPERTIES TIMEOUT 300)
+add_long_tests(sim_storm.storm_test)
