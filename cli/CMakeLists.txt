@@ -1,6 +1,7 @@
 # The program `flotilla`: commands over libflotilla, and a node.
 include(GNUInstallDirs)
-add_layer(cli USES base assert backup recover env uv fields proto decode client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
+add_subdirectory(import)
+add_layer(cli USES base import assert backup recover env uv fields proto decode client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
   LINKS PkgConfig::libedit
   FACE cli.h
   SOURCES run.c primitives.c connect.c password.c text.c show.c input.c jsonl.c new_file.c policy_files.c progress.c editor.c

@@ -13,9 +13,7 @@
 
 enum { READ_BYTES = 64 << 10 };
 
-/* Reads more input into the buffer. Returns INPUT_LINE if bytes were read or the input has ended: the caller must then
- * search the buffer again. Otherwise returns INPUT_WAIT or INPUT_FAILED. */
-static enum input_state read_more(struct input *in, struct err *e)
+enum input_state input_read(struct input *in, struct err *e)
 {
     struct pollfd ready = { .fd = in->fd, .events = POLLIN };
     if (poll(&ready, 1, 0) <= 0)
@@ -83,7 +81,7 @@ enum input_state input_line(struct input *in, struct bytes *ret, struct err *e)
         if (in->ended)
             return INPUT_END;
         in->searched = len;
-        enum input_state state = read_more(in, e);
+        enum input_state state = input_read(in, e);
         if (state != INPUT_LINE)
             return state;
     }

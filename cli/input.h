@@ -26,6 +26,9 @@ enum input_state {
  * ERR_TOO_LARGE or ERR_INVALID_ARGUMENT: the line is too long or no UTF-8 text, and the next call gets the line after
  * it. INPUT_FAILED with another error: reading failed. */
 enum input_state input_line(struct input *in, struct bytes *ret, struct err *e);
+/* For input that is not read by lines: appends what has arrived to in->data, which the caller may empty. Returns
+ * INPUT_LINE if bytes were read or in->ended was set; else INPUT_WAIT or INPUT_FAILED. */
+enum input_state input_read(struct input *in, struct err *e);
 /* Returns true if the line is empty, or has only spaces and tabs. */
 bool input_is_blank(struct bytes line);
 void input_free(struct input *in); /* {0} is allowed */

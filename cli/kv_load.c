@@ -1,4 +1,5 @@
-/* flotilla kv load: writes the rows of a dump into a namespace (format: jsonl.h).
+/* flotilla kv load: writes the rows of a dump (jsonl.h) or of another program's file (import/import.h) into a
+ * namespace. For the latter, "line" means a row of the table or an item of the array.
  *
  *      file --lines--> the batch that is being filled --if it is full, or no line comes for a moment--> the cluster
  *
@@ -20,6 +21,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "import/import.h"
 #include "input.h"
 #include "jsonl.h"
 #include "progress.h"
@@ -56,6 +58,7 @@ struct loader {
     struct load_batch batches[BATCHES];
     struct load_batch *filling; /* the batch that gets the next rows; NULL: none is chosen yet */
     struct input input;
+    const char *unit;    /* what messages call a line: "line", "row" or "item" */
     bool cas;            /* --cas: write all rows as versioned keys */
     bool text;           /* "key" and "value" are text, not base64 */
     bool base64;         /* --base64 was given, or the command that resumes the load needs it */
@@ -77,7 +80,8 @@ struct loader {
     uint64_t refused;     /* number of rows that the node has refused */
     bool eventual;        /* the namespace is eventual: no exactly-once writes */
     bool closing;         /* the handle is being closed: nothing is sent again */
-    bool is_ambiguous;    /* an unsure guess has ended the load: it needs --text or --base64 */
+    bool is_bad_file;     /* the error is about the whole file: resuming does not help */
+    bool is_bad_syntax;   /* the input cannot be read beyond `bad_line` */
     int code;             /* CLI_OK, or the exit code */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
@@ -87,11 +91,11 @@ struct loader {
 
 /* Returns the hash of a row's key, which is never 0. The hash is FNV-1a, then mixed. Raw and versioned (`cas`) keys
  * have different seeds, because they are separate key spaces. */
-static uint64_t key_hash(const struct jsonl_row *row, bool cas)
+static uint64_t key_hash(struct bytes key, bool cas)
 {
     uint64_t h = cas ? 0x9ae16a3b2f90404full : 0xcbf29ce484222325ull; /* seed */
-    for (size_t i = 0; i < row->key.len; i++)
-        h = (h ^ row->key.data[i]) * 0x100000001b3ull;
+    for (size_t i = 0; i < key.len; i++)
+        h = (h ^ key.data[i]) * 0x100000001b3ull;
     h ^= h >> 32;
     return h == 0 ? 1 : h;
 }
@@ -135,11 +139,11 @@ static void count_results(struct loader *l, struct load_batch *b)
         l->done_rows += rc == FLOTILLA_OK;
         if (rc == FLOTILLA_CONFLICT && l->conflicts++ < 5)
             cli_warn(l->cli,
-                     "line %" PRIu64 ": the versioned key is there already, at version %" PRIu64
+                     "%s %" PRIu64 ": the versioned key is there already, at version %" PRIu64
                      "; it was left as it is",
-                     b->lines[i], version);
+                     l->unit, b->lines[i], version);
         else if (rc != FLOTILLA_OK && rc != FLOTILLA_CONFLICT && l->refused++ < 5)
-            cli_warn(l->cli, "line %" PRIu64 ": %s", b->lines[i], flotilla_code_name(rc));
+            cli_warn(l->cli, "%s %" PRIu64 ": %s", l->unit, b->lines[i], flotilla_code_name(rc));
     }
 }
 
@@ -197,7 +201,7 @@ static void batch_done(void *user, const struct flotilla_result *result)
         /* The batch has failed. Report that only if no batch with earlier lines has failed already. */
         l->failed_line = b->lines[0];
         struct flotilla_error error = { .code = result->code };
-        snprintf(error.message, sizeof error.message, "lines %" PRIu64 " to %" PRIu64 ": %s",
+        snprintf(error.message, sizeof error.message, "%ss %" PRIu64 " to %" PRIu64 ": %s", l->unit,
                  b->lines[0], b->last_line, result->message);
         l->code = cli_error(l->cli, &error);
     }
@@ -253,7 +257,12 @@ static struct load_batch *batch_to_fill(struct loader *l)
 
 /* ---- Rows ---- */
 
-static int add_to_batch(struct loader *l, const struct jsonl_row *row, bool cas)
+struct load_row {
+    struct bytes key, value;
+    bool versioned;
+};
+
+static int add_to_batch(struct loader *l, const struct load_row *row, bool cas)
 {
     struct flotilla_bytes key = flotilla_bytes(row->key.data, row->key.len);
     struct flotilla_bytes value = flotilla_bytes(row->value.data, row->value.len);
@@ -264,10 +273,10 @@ static int add_to_batch(struct loader *l, const struct jsonl_row *row, bool cas)
 
 /* Adds a row to the batch that is being filled, and sends the batch when it is full. If a batch in flight
  * has the same key, first waits for all batches, so that this row cannot overtake the older one. */
-static void add_row(struct loader *l, const struct jsonl_row *row)
+static void add_row(struct loader *l, const struct load_row *row)
 {
     bool cas = l->cas || row->versioned;
-    uint64_t hash = key_hash(row, cas);
+    uint64_t hash = key_hash(row->key, cas);
     for (int i = 0; i < BATCHES; i++)
         if (l->batches[i].in_flight && has_key(&l->batches[i], hash)) {
             wait_for_batches(l);
@@ -284,7 +293,7 @@ static void add_row(struct loader *l, const struct jsonl_row *row)
         rc = add_to_batch(l, row, cas);
     }
     if (rc != FLOTILLA_OK) {
-        l->code = cli_fail(l->cli, CLI_FAILED, "line %" PRIu64 ": %s", l->line,
+        l->code = cli_fail(l->cli, CLI_FAILED, "%s %" PRIu64 ": %s", l->unit, l->line,
                            rc == FLOTILLA_TOO_LARGE ? "key and value are larger than a batch may be"
                                                     : flotilla_code_name(rc));
         return;
@@ -297,7 +306,7 @@ static void add_row(struct loader *l, const struct jsonl_row *row)
 }
 
 /* Checks the size of a row: if one row is too large, the node refuses the whole batch. */
-static err_t check_sizes(struct jsonl_row *row, struct err *e)
+static err_t check_sizes(const struct load_row *row, struct err *e)
 {
     if (row->key.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "the key has %zu bytes, the limit is %d", row->key.len,
@@ -308,14 +317,24 @@ static err_t check_sizes(struct jsonl_row *row, struct err *e)
     return ERR_OK;
 }
 
+static void fail_at(struct loader *l, uint64_t line, const struct err *e)
+{
+    l->bad_line = line;
+    l->code =
+        cli_fail(l->cli, CLI_FAILED, "%s %" PRIu64 " cannot be loaded: %s", l->unit, line, e->msg);
+}
+
+/* ---- Dumps ---- */
+
 /* Parses a line and adds its row to a batch. If the line is not a valid row, sets l->bad_line and `e`. */
 static void load_row(struct loader *l, struct bytes text, struct err *e)
 {
     struct jsonl_row row = { 0 };
     err_t rc = jsonl_read(text, l->text, &row, e);
     l->first_line_is_no_row = rc != ERR_OK && l->line == 1;
+    const struct load_row parsed = { buf_bytes(&row.key), buf_bytes(&row.value), row.versioned };
     if (rc == ERR_OK)
-        rc = check_sizes(&row, e);
+        rc = check_sizes(&parsed, e);
     if (rc != ERR_OK) {
         jsonl_row_free(&row);
         if (memchr(text.data, '\r', text.len) != NULL)
@@ -323,7 +342,7 @@ static void load_row(struct loader *l, struct bytes text, struct err *e)
         l->bad_line = l->line;
         return;
     }
-    add_row(l, &row);
+    add_row(l, &parsed);
     jsonl_row_free(&row);
 }
 
@@ -336,8 +355,7 @@ static void load_line(struct loader *l, struct bytes text, struct err *e)
     else if (!input_is_blank(text))
         load_row(l, text, e);
     if (l->bad_line != 0)
-        l->code =
-            cli_fail(l->cli, CLI_FAILED, "line %" PRIu64 " cannot be loaded: %s", l->line, e->msg);
+        fail_at(l, l->line, e);
 }
 
 /* Decides whether "key" and "value" are text or base64, and then loads the lines in `kept`. Does nothing if that is
@@ -353,7 +371,7 @@ static void decide_coding(struct loader *l)
                            "\"key\" and \"value\" look like text, and could be base64 too; nothing "
                            "was stored\n"
                            "say which: --text if they are text, --base64 if they are base64");
-        l->is_ambiguous = true;
+        l->is_bad_file = true;
         return;
     }
     l->text = coding == JSONL_TEXT;
@@ -443,6 +461,99 @@ static void read_dump(struct loader *l, uint64_t skip)
     }
 }
 
+/* ---- Files of other programs ---- */
+
+/* The options that do not apply to dumps. */
+static const char *const import_option_names[] = { "key",       "value",     "encoding",
+                                                   "separator", "no-header", NULL };
+
+static void row_imported(void *user, uint64_t number, struct bytes key, struct bytes value)
+{
+    struct loader *l = user;
+    const struct load_row row = { .key = key, .value = value };
+    struct err e = { 0 };
+    if (l->code != CLI_OK || *l->interrupted)
+        return;
+    l->line = number;
+    if (check_sizes(&row, &e) == ERR_OK)
+        add_row(l, &row);
+    else
+        fail_at(l, number, &e);
+}
+
+static void print_note(void *user, const char *text)
+{
+    const struct loader *l = user;
+    cli_warn(l->cli, "%s", text);
+}
+
+/* Waits until l->input has more bytes, or has ended. False: the load has to end. */
+static bool read_bytes(struct loader *l)
+{
+    while (l->code == CLI_OK && !*l->interrupted) {
+        struct err e = { 0 };
+        enum input_state state = input_read(&l->input, &e);
+        if (state == INPUT_LINE)
+            return true;
+        if (state == INPUT_WAIT)
+            wait_for_input(l);
+        else
+            l->code = cli_fail(l->cli, CLI_FAILED, "could not read %s %" PRIu64 ": %s", l->unit,
+                               l->line + 1, e.msg);
+    }
+    return false;
+}
+
+static void read_import(struct loader *l, struct import_options options)
+{
+    l->unit = options.format == IMPORT_CSV ? "row" : "item";
+    options.row = row_imported;
+    options.note = print_note;
+    options.user = l;
+    struct import *im = import_new(&options);
+    const struct import_error *error;
+    do {
+        l->bytes += l->input.data.len;
+        error = import_feed(im, buf_bytes(&l->input.data), l->input.ended);
+        buf_clear(&l->input.data);
+    } while (error == NULL && !l->input.ended && read_bytes(l));
+    if (error != NULL && l->code == CLI_OK && !*l->interrupted) {
+        l->is_bad_file = error->number == 0;
+        l->is_bad_syntax = !error->can_skip;
+        if (l->is_bad_file)
+            l->code = cli_fail(l->cli, CLI_FAILED, "%s", error->err.msg);
+        else
+            fail_at(l, error->number, &error->err);
+    }
+    import_free(im);
+}
+
+static void read_input(struct loader *l, struct import_options options)
+{
+    while (options.format == IMPORT_UNKNOWN) {
+        if (!read_bytes(l))
+            return;
+        options.format = import_detect(buf_bytes(&l->input.data), l->input.ended);
+    }
+    if (options.format != IMPORT_DUMP) {
+        read_import(l, options);
+        return;
+    }
+    for (const char *const *name = import_option_names; *name != NULL; name++)
+        if (cli_given(l->cli, *name) != NULL) {
+            l->is_bad_file = true;
+            l->code =
+                l->input.ended && l->input.data.len == 0
+                    ? cli_fail(l->cli, CLI_FAILED, "the file is empty")
+                    : cli_fail(
+                          l->cli, CLI_USAGE,
+                          "--%s does not apply to a dump, which has a JSON object on each line; jq -s . makes an array of such lines",
+                          *name);
+            return;
+        }
+    read_dump(l, options.skip);
+}
+
 /* ---- flotilla kv load ---- */
 
 /* Prints a word of a command line, quoted for the shell if necessary. */
@@ -463,6 +574,17 @@ static void print_word(FILE *out, const char *word)
         }
     }
     fputc('\'', out);
+}
+
+/* Prints an option of this command as it was given, if it was. */
+static void print_option(struct cli *cli, const char *name)
+{
+    const char *argument = cli_given(cli, name);
+    if (argument == NULL)
+        return;
+    fprintf(cli->err, " --%s", name);
+    if (strcmp(name, "no-header") != 0)
+        print_word(cli->err, argument);
 }
 
 /* Prints the command line that continues the load after the first `skip` lines. */
@@ -496,6 +618,9 @@ static void print_resume_command(struct loader *l, uint64_t skip, const char *na
             l->text     ? " --text"
             : l->base64 ? " --base64"
                         : "");
+    print_option(cli, "format");
+    for (const char *const *option = import_option_names; *option != NULL; option++)
+        print_option(cli, *option);
     print_word(cli->err, name);
     fputc('\n', cli->err);
 }
@@ -512,18 +637,19 @@ static void print_summary(struct loader *l, const char *name, uint64_t ms)
                 l->conflicts);
     if (l->refused > 0)
         fprintf(cli->err, "flotilla kv load: %" PRIu64 " rows were refused\n", l->refused);
-    if (l->code == CLI_OK || l->is_ambiguous)
+    if (l->code == CLI_OK || l->is_bad_file)
         return;
     if (l->first_line_is_no_row)
         fputs("flotilla kv load: each line must be a JSON object with a key and a value, such as "
               "{\"key_text\":\"k\",\"value_text\":\"v\"}: see flotilla kv load --help\n",
               cli->err);
     bool at_bad_line = l->bad_line != 0 && l->bad_line == l->done_line + 1;
-    fprintf(cli->err, "flotilla kv load: everything up to line %" PRIu64 " is stored; to go on%s: ",
-            l->done_line, at_bad_line ? " after fixing the next line" : "");
+    fprintf(cli->err,
+            "flotilla kv load: everything up to %s %" PRIu64 " is stored; to go on%s%s: ", l->unit,
+            l->done_line, at_bad_line ? " after fixing the next " : "", at_bad_line ? l->unit : "");
     print_resume_command(l, l->done_line, name);
-    if (at_bad_line) {
-        fputs("flotilla kv load: to go on without that line: ", cli->err);
+    if (at_bad_line && !l->is_bad_syntax) {
+        fprintf(cli->err, "flotilla kv load: to go on without that %s: ", l->unit);
         print_resume_command(l, l->bad_line, name);
     }
 }
@@ -539,9 +665,9 @@ static bool allocate_batches(struct loader *l)
     return true;
 }
 
-/* Loads a dump from `fd`, except its first `skip` lines. `name`: the FILE argument, for messages. Returns the exit
- * code. */
-static int load_dump(struct cli *cli, const char *name, int fd, uint64_t skip)
+/* Loads the file `fd`. `name`: the FILE argument, for messages. Returns the exit code. */
+static int load_file(struct cli *cli, const char *name, int fd,
+                     const struct import_options *options)
 {
     struct stat st;
     struct loader *l = calloc(1, sizeof *l);
@@ -555,16 +681,17 @@ static int load_dump(struct cli *cli, const char *name, int fd, uint64_t skip)
     *l = (struct loader){ .cli = cli,
                           .input = { .fd = fd, .line_max = JSONL_LINE_MAX },
                           .cas = cli_given(cli, "cas") != NULL,
-                          .text = cli_given(cli, "text") != NULL,
-                          .base64 = cli_given(cli, "base64") != NULL,
-                          .done_line = skip };
+                          .unit = "line",
+                          .text = options->text,
+                          .base64 = options->base64,
+                          .done_line = options->skip };
     l->coding_unknown = !l->text && !l->base64;
     flotilla_set_exactly_once(cli->db, true);
     l->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
     bool has_size = fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
     progress_begin(&l->progress, cli->err, has_size ? (uint64_t)st.st_size : 0);
     if (allocate_batches(l))
-        read_dump(l, skip);
+        read_input(l, *options);
     else
         l->code = cli_fail(cli, CLI_FAILED, "out of memory");
     /* the last batch is sent even after an invalid line, so that all rows before that line are stored */
@@ -604,22 +731,54 @@ static int load_dump(struct cli *cli, const char *name, int fd, uint64_t skip)
     return code;
 }
 
+/* Returns CLI_OK, or prints the mistake and returns the exit code. */
+static int read_options(struct cli *cli, struct import_options *o)
+{
+    static const char *const formats[] = {
+        [IMPORT_DUMP] = "dump", [IMPORT_CSV] = "csv", [IMPORT_JSON] = "json"
+    };
+    const char *format = cli_given(cli, "format"), *separator = cli_given(cli, "separator");
+    *o = (struct import_options){ .key = cli_given(cli, "key"),
+                                  .value = cli_given(cli, "value"),
+                                  .encoding = cli_given(cli, "encoding"),
+                                  .no_header = cli_given(cli, "no-header") != NULL,
+                                  .text = cli_given(cli, "text") != NULL,
+                                  .base64 = cli_given(cli, "base64") != NULL };
+    for (enum import_format f = IMPORT_DUMP; format != NULL && f <= IMPORT_JSON; f++)
+        if (strcmp(format, formats[f]) == 0)
+            o->format = f;
+    if (format != NULL && o->format == IMPORT_UNKNOWN)
+        return cli_usage(
+            cli, "--format is dump, csv (also for TSV), or json (also for etcd and Consul)");
+    if (separator != NULL) {
+        if (strcmp(separator, "tab") == 0 || strcmp(separator, "\\t") == 0)
+            separator = "\t";
+        if (strlen(separator) != 1 || strchr("\"\r\n", separator[0]) != NULL)
+            return cli_usage(cli, "--separator is one character, such as ';', or the word tab");
+        o->separator = separator[0];
+    }
+    int code;
+    const char *skip_text = cli_given(cli, "skip");
+    if (o->text && o->base64)
+        return cli_usage(cli, "--text and --base64 cannot be used together");
+    if (skip_text != NULL && !cli_number(cli, "--skip", skip_text, UINT64_MAX, &o->skip, &code))
+        return code;
+    return CLI_OK;
+}
+
 static int run_load(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
-    uint64_t skip = 0;
-    int code;
-    const char *skip_text = cli_given(cli, "skip");
-    if (cli_given(cli, "text") != NULL && cli_given(cli, "base64") != NULL)
-        return cli_usage(cli, "--text and --base64 cannot be used together");
-    if (skip_text != NULL && !cli_number(cli, "--skip", skip_text, UINT64_MAX, &skip, &code))
+    struct import_options options;
+    int code = read_options(cli, &options);
+    if (code != CLI_OK)
         return code;
     if (strcmp(argv[0], "-") == 0)
-        return load_dump(cli, "-", fileno(cli->in), skip);
+        return load_file(cli, "-", fileno(cli->in), &options);
     int fd = open(argv[0], O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return cli_fail(cli, CLI_USAGE, "could not open %s: %s", argv[0], strerror(errno));
-    code = load_dump(cli, argv[0], fd, skip);
+    code = load_file(cli, argv[0], fd, &options);
     close(fd);
     return code;
 }
@@ -627,25 +786,37 @@ static int run_load(struct cli *cli, int argc, char **argv)
 /* ---- Table of commands ---- */
 
 static const struct cli_option load_options[] = {
-    { "skip", 0, "N", "skip the first N lines, to resume an interrupted load" },
+    { "skip", 0, "N", "skip the first N lines, rows or items, to resume an interrupted load" },
     { "cas", 0, NULL, "write all rows as versioned keys, also those without a version" },
     { "text", 0, NULL, "\"key\" and \"value\" are text, not base64" },
     { "base64", 0, NULL, "\"key\" and \"value\" are base64, also where they look like text" },
+    { "key", 0, "NAME", "the column or field with the keys; default: key" },
+    { "value", 0, "NAME", "the column or field with the values; default: value" },
+    { "no-header", 0, NULL,
+      "the table has no header: --key and --value are numbers, by default 1 and 2" },
+    { "separator", 0, "CHAR", "the table's separator, or the word tab; default: as in the header" },
+    { "encoding", 0, "NAME",
+      "of a table or array that is not UTF-8 or UTF-16, such as windows-1252" },
+    { "format", 0, "NAME", "dump, csv or json; default: told from the first bytes" },
     { 0 },
 };
 
 const struct cli_command cli_kv_load_commands[] = {
     { .name = "kv load",
       .arguments = "FILE|-",
-      .summary = "write the rows of a dump into the namespace",
+      .summary = "write the rows of a dump, CSV or JSON file into the namespace",
       .detail =
-          "Each line is a JSON object: \"key\" and \"value\" in base64, or \"key_text\" and \"value_text\" for rows written by hand.\n"
+          "Reads dumps, CSV and TSV, JSON arrays of objects, and the exports of etcd and Consul.\n"
+          "\n"
+          "A dump has a JSON object per line: \"key\" and \"value\" in base64, or \"key_text\" and \"value_text\" for rows written by hand.\n"
           "Lines with a version create versioned keys, whose versions begin at 1 again; a key that exists is left as it is, and\n"
           "counted. Of several lines with the same raw key the last one wins.\n"
           "\n"
           "While no node answers, or the leader changes, the load retries for a minute (or --timeout). Ctrl-C ends it after the\n"
           "batches that are under way, and prints the command that resumes it.\n",
       .examples = "flotilla kv load all.jsonl\n"
+                  "flotilla kv load --key sku --value price prices.csv\n"
+                  "etcdctl get --prefix '' -w json | flotilla kv load -\n"
                   "flotilla kv dump | flotilla -e 127.0.0.1:7701 kv load -\n"
                   "echo '{\"key_text\":\"k1\",\"value_text\":\"v1\"}' | flotilla kv load -\n",
       .options = load_options,

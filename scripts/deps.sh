@@ -9,7 +9,7 @@ set -euo pipefail
 build=(
     gcc libc6-dev make cmake ninja-build pkg-config
     libluajit-5.1-dev librocksdb-dev libuv1-dev libprotobuf-c-dev protobuf-c-compiler libsodium-dev libssl-dev
-    libmicrohttpd-dev libjansson-dev libedit-dev libxxhash-dev liblz4-dev libzstd-dev libjemalloc-dev libcmocka-dev
+    libmicrohttpd-dev libjansson-dev libedit-dev libcsv-dev libxxhash-dev liblz4-dev libzstd-dev libjemalloc-dev libcmocka-dev
     luajit # for the tour, make demo
 )
 # For the tests: clang, the linters, busted for the Lua specs, and programs that the tests call.

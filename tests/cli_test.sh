@@ -245,7 +245,7 @@ printf '{"key_text":"a","value_text":"1"}\r{"key_text":"b","value_text":"2"}\r' 
 run 3 "$f" kv load "$tmp/cr.jsonl"
 errs 'the lines end with CR alone'
 printf 'key,value\na,1\n' >"$tmp/table.csv"
-run 3 "$f" kv load "$tmp/table.csv"
+run 3 "$f" kv load --format dump "$tmp/table.csv"
 errs 'each line must be a JSON object'
 gzip -c "$tmp/table.csv" >"$tmp/table.gz"
 run 3 "$f" kv load "$tmp/table.gz"

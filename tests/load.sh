@@ -18,6 +18,20 @@ run 0 "$f" kv get early
 is 1
 leader=$(cluster_leader) || die 'there is no leader'
 
+case_of 'a table with a bad row, and the command that resumes it'
+printf 'Prices\r\nItem no;Price\r\nt1;1,50 \x80\r\nt2;2;3\r\nt3;4\r\n' >"$tmp/table"
+run 3 "$f" kv load "$tmp/table"
+run 3 "$f" kv load --key 'item no' --value price --encoding windows-1252 "$tmp/table"
+errs 'row 4 cannot be loaded: it has 3 cells'
+run 0 sh -c "'$f' $(sed -n 's/.*without that row: flotilla//p' "$tmp/err")"
+errs '1 rows in'
+run 0 "$f" kv get t1
+is '1,50 €'
+run 0 "$f" kv get t3
+is 4
+run 2 "$f" kv load --key id "$tmp/early"
+errs 'does not apply to a dump'
+
 case_of 'versioned rows while the leader is killed'
 for ((i = 0; i < 3000; i++)); do printf '{"key_text":"k%04d","value_text":"%d","version":1}\n' $i $i; done >"$tmp/rows"
 mkfifo "$tmp/fifo"

@@ -1,0 +1,288 @@
+/* Tables, parsed by libcsv.
+ *
+ *      Prices 2024;;          rows above the header are left out
+ *      Key;Note;Value         the header: the first row that has both names, with some separator
+ *      a;;"1;5"               data
+ *      ;;                     empty rows are left out
+ *
+ * Cells are stored as they are. Only if the header has a space after each separator are unquoted cells trimmed. */
+#include "import_int.h"
+
+#include <csv.h>
+#include <inttypes.h>
+
+#include "base/must.h"
+#include "base/units.h"
+#include "base/utf8.h"
+
+enum { TITLE_ROWS_MAX = 100, COLUMNS_MAX = 16384, SHOWN_BYTES = 80 };
+
+struct cells {
+    struct buf *items;
+    size_t count, cap;
+};
+
+struct import_csv {
+    struct import *im;
+    bool after_cr; /* the last row has ended with CR, so an LF ends no further one */
+    struct {
+        struct buf row;
+        bool in_quotes;
+        struct buf likely; /* the first of the rows with the most filled cells, for the error */
+        size_t likely_cells;
+    } search;
+    size_t columns; /* 0: the header is not found yet */
+    size_t key_column, value_column;
+    struct csv_parser parser;
+    struct {
+        size_t cells, filled; /* `filled`: the cells up to the last one that is not blank */
+        struct buf key, value;
+    } row;
+};
+
+static int no_spaces(unsigned char c)
+{
+    (void)c;
+    return 0;
+}
+
+/* ---- Data ---- */
+
+static void cell_read(void *data, size_t len, void *user)
+{
+    struct import_csv *c = user;
+    struct bytes cell = bytes_from(data, len);
+    if (c->row.cells == c->key_column)
+        must_append(&c->row.key, cell);
+    if (c->row.cells == c->value_column)
+        must_append(&c->row.value, cell);
+    c->row.cells++;
+    if (import_trim(cell).len > 0)
+        c->row.filled = c->row.cells;
+}
+
+static void deliver(struct import_csv *c)
+{
+    struct import *im = c->im;
+    struct bytes key = buf_bytes(&c->row.key);
+    if (c->row.filled > c->columns)
+        import_fail(
+            im, BAD_ROW,
+            "it has %zu cells, but the table has %zu columns: put a cell that contains the separator in double quotes",
+            c->row.filled, c->columns);
+    else if (c->row.cells <= c->key_column || c->row.cells <= c->value_column)
+        import_fail(im, BAD_ROW, "it ends before the column \"%s\"",
+                    c->row.cells <= c->key_column ? im->options.key : im->options.value);
+    else if (import_trim(key).len != key.len)
+        import_note(im, NOTE_SPACES,
+                    "row %" PRIu64
+                    ": the key begins or ends with a space; keys are stored as they are",
+                    im->number);
+    import_row(im, (struct import_field){ key, im->options.base64 },
+               (struct import_field){ buf_bytes(&c->row.value), im->options.base64 });
+}
+
+static void row_read(int terminator, void *user)
+{
+    struct import_csv *c = user;
+    if (c->row.filled > 0)
+        deliver(c);
+    c->im->number += c->row.cells > 0 || terminator != '\n' || !c->after_cr;
+    c->after_cr = terminator == '\r';
+    c->row.cells = c->row.filled = 0;
+    buf_clear(&c->row.key);
+    buf_clear(&c->row.value);
+}
+
+static void read_data(struct import_csv *c, struct bytes text)
+{
+    struct csv_parser *p = &c->parser;
+    for (size_t at = 0; at < text.len && !import_failed(c->im); at++) {
+        csv_set_opts(p, CSV_REPALL_NL | CSV_STRICT);
+        at += csv_parse(p, text.data + at, text.len - at, cell_read, row_read, c);
+        /* A quote inside an unquoted cell, as in 5" or {"a":1}, has only one meaning. Let it pass. */
+        csv_set_opts(p, CSV_REPALL_NL);
+        if (at < text.len &&
+            (p->quoted || csv_parse(p, text.data + at, 1, cell_read, row_read, c) != 1))
+            import_fail(
+                c->im, BAD_SYNTAX,
+                "a cell goes on after its closing quote: write a quote inside quotes as \"\"");
+    }
+    if (csv_get_buffer_size(p) > IMPORT_ROW_BYTES_MAX)
+        import_fail(c->im, BAD_SYNTAX, "a cell has more than %d bytes: is a closing quote missing?",
+                    IMPORT_ROW_BYTES_MAX);
+}
+
+/* ---- The header ---- */
+
+static void keep_cell(void *data, size_t len, void *user)
+{
+    struct cells *cells = user;
+    if (cells->count == COLUMNS_MAX)
+        return;
+    must_grow(cells->items, cells->cap, cells->count + 1);
+    cells->items[cells->count] = (struct buf){ 0 };
+    must_append(&cells->items[cells->count++], bytes_from(data, len));
+}
+
+static struct cells split(struct bytes row, char separator)
+{
+    struct cells cells = { 0 };
+    struct csv_parser p;
+    csv_init(&p, 0);
+    csv_set_delim(&p, (unsigned char)separator);
+    csv_set_blk_size(&p, row.len + 1);
+    csv_parse(&p, row.data, row.len, keep_cell, NULL, &cells);
+    csv_fini(&p, keep_cell, NULL, &cells);
+    csv_free(&p);
+    return cells;
+}
+
+static int find_column(struct import *im, const struct cells *cells, const char *name)
+{
+    uint64_t number = 0;
+    if (!im->options.no_header)
+        return import_find(cells->items, cells->count, name);
+    if (!units_decimal(BYTES(name), &number) || number == 0)
+        import_fail(im, BAD_FILE, "with --no-header, columns have numbers from 1, not \"%s\"",
+                    name);
+    return number >= 1 && number <= cells->count ? (int)number - 1 : IMPORT_MISSING;
+}
+
+static bool has_space_after_each(struct bytes row, char separator)
+{
+    for (size_t i = 0; i + 1 < row.len; i++)
+        if (row.data[i] == separator && row.data[i + 1] != ' ')
+            return false;
+    return true;
+}
+
+/* Sets the columns and the separator, if `row` has both columns with this separator. */
+static void try_separator(struct import_csv *c, struct bytes row, char separator)
+{
+    struct import *im = c->im;
+    struct cells cells = split(row, separator);
+    int key = find_column(im, &cells, im->options.key),
+        value = find_column(im, &cells, im->options.value);
+    size_t filled = 0;
+    for (size_t i = 0; i < cells.count; i++) {
+        filled += cells.items[i].len > 0;
+        buf_free(&cells.items[i]);
+    }
+    free(cells.items);
+    if (filled > c->search.likely_cells) {
+        c->search.likely_cells = filled;
+        buf_clear(&c->search.likely);
+        must_append(&c->search.likely, utf8_cut(row, SHOWN_BYTES));
+    }
+    if (key == IMPORT_MISSING || value == IMPORT_MISSING)
+        return;
+    if (key == IMPORT_AMBIGUOUS || value == IMPORT_AMBIGUOUS)
+        import_fail(im, BAD_FILE, "several columns are named \"%s\": rename all but one",
+                    key == IMPORT_AMBIGUOUS ? im->options.key : im->options.value);
+    if (c->columns != 0)
+        import_fail(im, BAD_FILE, "the separator could be \"%c\" or \"%c\": give --separator",
+                    csv_get_delim(&c->parser), separator);
+    c->columns = cells.count;
+    c->key_column = (size_t)key;
+    c->value_column = (size_t)value;
+    csv_set_delim(&c->parser, (unsigned char)separator);
+    if (im->options.no_header || !has_space_after_each(row, separator))
+        csv_set_space_func(&c->parser, no_spaces);
+}
+
+static void fail_without_header(struct import_csv *c)
+{
+    const struct import_options *o = &c->im->options;
+    struct bytes likely = c->search.likely.len > 0 ? buf_bytes(&c->search.likely) : BYTES("");
+    import_fail(c->im, BAD_FILE,
+                "read as a table, the file lacks the column \"%s\" or \"%s\"; it has: %.*s\n%s",
+                o->key, o->value, (int)likely.len, (const char *)likely.data,
+                o->no_header ? "check --key, --value and --separator"
+                             : "name the columns with --key and --value, or give --no-header");
+}
+
+/* Looks at c->search.row, which is complete. Its line end is still to be read. */
+static void try_row(struct import_csv *c)
+{
+    struct import *im = c->im;
+    struct bytes row = buf_bytes(&c->search.row);
+    const char given[] = { im->options.separator, '\0' };
+    if (import_trim(row).len == 0)
+        return;
+    if (row.len == strlen("sep=;") && bytes_starts_with(row, BYTES("sep="))) { /* for Excel */
+        if (given[0] == '\0')
+            im->options.separator = (char)row.data[row.len - 1];
+        return;
+    }
+    bool has_title = c->search.likely_cells > 0;
+    for (const char *s = given[0] != '\0' ? given : ",;\t|"; *s != '\0'; s++)
+        try_separator(c, row, *s);
+    if (c->columns == 0 && (im->options.no_header || im->number > TITLE_ROWS_MAX))
+        fail_without_header(c);
+    else if (im->options.no_header)
+        read_data(c, row);
+    else if (c->columns != 0 && has_title)
+        import_note(im, NOTE_TITLE, "row %" PRIu64 " is the header; the rows above it are left out",
+                    im->number);
+}
+
+/* Reads the next byte of the header, or of a row above it. */
+static void search(struct import_csv *c, uint8_t byte)
+{
+    struct buf *row = &c->search.row;
+    /* a quote opens a cell only at its beginning; the second one of "" opens it again */
+    if (byte == '"')
+        c->search.in_quotes = !c->search.in_quotes &&
+                              (row->len == 0 || strchr(",;\t|\"", row->data[row->len - 1]) != NULL);
+    if (c->search.in_quotes || (byte != '\r' && byte != '\n')) {
+        c->after_cr = false;
+        must_append(row, bytes_from(&byte, 1));
+        if (row->len > IMPORT_ROW_BYTES_MAX)
+            import_fail(c->im, BAD_SYNTAX, "it has more than %d bytes", IMPORT_ROW_BYTES_MAX);
+        return;
+    }
+    try_row(c);
+    buf_clear(row);
+    read_data(c, bytes_from(&byte, 1)); /* counts the row */
+}
+
+/* ---- A file ---- */
+
+struct import_csv *import_csv_new(struct import *im)
+{
+    struct import_csv *c = must_calloc(1, sizeof *c);
+    c->im = im;
+    csv_init(&c->parser, 0);
+    csv_set_blk_size(&c->parser, 64 << 10);
+    return c;
+}
+
+void import_csv_feed(struct import_csv *c, struct bytes text)
+{
+    size_t at = 0;
+    while (at < text.len && c->columns == 0 && !import_failed(c->im))
+        search(c, text.data[at++]);
+    read_data(c, bytes_from(text.data + at, text.len - at));
+}
+
+void import_csv_end(struct import_csv *c)
+{
+    if (c->columns == 0)
+        try_row(c);
+    if (c->columns == 0)
+        fail_without_header(c);
+    csv_set_opts(&c->parser, CSV_STRICT | CSV_STRICT_FINI);
+    if (csv_fini(&c->parser, cell_read, row_read, c) != 0)
+        import_fail(c->im, BAD_SYNTAX, "a quote is not closed before the end of the file");
+}
+
+void import_csv_free(struct import_csv *c)
+{
+    csv_free(&c->parser);
+    buf_free(&c->search.row);
+    buf_free(&c->search.likely);
+    buf_free(&c->row.key);
+    buf_free(&c->row.value);
+    free(c);
+}

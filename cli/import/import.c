@@ -1,0 +1,237 @@
+/* What all formats share: telling them apart, encodings, names of columns, errors. */
+#include "import_int.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <strings.h>
+
+#include "base/base64.h"
+#include "base/must.h"
+#include "base/utf8.h"
+
+enum { DETECT_BYTES_MAX = 64 << 10, MAGIC_BYTES = 4 };
+
+enum import_format import_detect(struct bytes head, bool is_all)
+{
+    /* The first characters other than spaces. Without NUL and byte order marks they are the same in all encodings. */
+    char first[sizeof "{\"header\""] = "";
+    size_t len = 0;
+    for (size_t i = 0; i < head.len && len < sizeof first - 1; i++)
+        if (strchr(" \t\r\n\xef\xbb\xbf\xfe\xff", head.data[i]) == NULL)
+            first[len++] = (char)head.data[i];
+    if (len < sizeof first - 1 && !is_all && head.len < DETECT_BYTES_MAX)
+        return IMPORT_UNKNOWN;
+    static const char *const json[] = { "[{",          "[[",       "[]",        "[\"",
+                                        "{\"header\"", "{\"kvs\"", "{\"count\"" };
+    for (size_t i = 0; i < sizeof json / sizeof *json; i++)
+        if (bytes_starts_with(BYTES(first), BYTES(json[i])))
+            return IMPORT_JSON;
+    /* an array after a comment or a Markdown fence: json.c has the better error */
+    if ((strncmp(first, "//", 2) == 0 || first[0] == '`') &&
+        memmem(head.data, head.len, "\n[", 2) != NULL)
+        return IMPORT_JSON;
+    const struct bytes later_row = BYTES("\n{\"key"); /* of a dump whose first line is damaged */
+    bool is_dump = len == 0 || first[0] == '{' ||
+                   memmem(head.data, head.len, later_row.data, later_row.len) != NULL;
+    return is_dump ? IMPORT_DUMP : IMPORT_CSV;
+}
+
+/* ---- For the readers ---- */
+
+void import_fail(struct import *im, enum import_fault fault, const char *fmt, ...)
+{
+    if (import_failed(im) || (fault == BAD_ROW && im->number <= im->options.skip))
+        return;
+    im->error = (struct import_error){ .err.code = ERR_INVALID_ARGUMENT,
+                                       .number = fault == BAD_FILE ? 0 : im->number,
+                                       .can_skip = fault == BAD_ROW };
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(im->error.err.msg, sizeof im->error.err.msg, fmt, args);
+    va_end(args);
+}
+
+void import_note(struct import *im, enum import_note kind, const char *fmt, ...)
+{
+    if (import_failed(im) || (im->noted & 1u << kind) != 0)
+        return;
+    im->noted |= 1u << kind;
+    char text[200];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
+    im->options.note(im->options.user, text);
+}
+
+static struct bytes decode(struct import *im, const char *what, struct import_field field,
+                           struct buf *room)
+{
+    if (!field.is_base64)
+        return field.bytes;
+    if (base64_decode(field.bytes, room) != ERR_OK)
+        import_fail(im, BAD_ROW, "the %s is not base64; if the file has plain text, give --text",
+                    what);
+    return buf_bytes(room);
+}
+
+void import_row(struct import *im, struct import_field key, struct import_field value)
+{
+    struct buf key_room = { 0 }, value_room = { 0 };
+    key.bytes = decode(im, "key", key, &key_room);
+    value.bytes = decode(im, "value", value, &value_room);
+    if (key.bytes.len == 0)
+        import_fail(im, BAD_ROW, "the key is empty");
+    if (!import_failed(im) && im->number > im->options.skip)
+        im->options.row(im->options.user, im->number, key.bytes, value.bytes);
+    buf_free(&key_room);
+    buf_free(&value_room);
+}
+
+struct bytes import_trim(struct bytes text)
+{
+    while (text.len > 0 && isspace(text.data[0]))
+        text = bytes_from(text.data + 1, text.len - 1);
+    while (text.len > 0 && isspace(text.data[text.len - 1]))
+        text.len--;
+    return text;
+}
+
+int import_find(const struct buf *names, size_t count, const char *name)
+{
+    int exact = IMPORT_MISSING, similar = IMPORT_MISSING;
+    for (size_t i = 0; i < count; i++) {
+        struct bytes bare = import_trim(buf_bytes(&names[i]));
+        if (bytes_equal(buf_bytes(&names[i]), BYTES(name)))
+            exact = exact == IMPORT_MISSING ? (int)i : IMPORT_AMBIGUOUS;
+        else if (bare.len > 0 && bare.len == strlen(name) &&
+                 strncasecmp((const char *)bare.data, name, bare.len) == 0)
+            similar = similar == IMPORT_MISSING ? (int)i : IMPORT_AMBIGUOUS;
+    }
+    return exact != IMPORT_MISSING ? exact : similar;
+}
+
+/* ---- Encodings ---- */
+
+static void drop_raw(struct import *im, size_t len)
+{
+    im->raw.len -= len;
+    if (len > 0)
+        memmove(im->raw.data, im->raw.data + len, im->raw.len);
+}
+
+/* Returns the encoding of the file, and removes its byte order mark. */
+static const char *take_encoding(struct import *im)
+{
+    static const struct {
+        const char *mark;
+        size_t len;
+        const char *encoding;
+    } marks[] = { { "\xef\xbb\xbf", 3, "UTF-8" },
+                  { "\xff\xfe\0\0", 4, "UTF-32LE" },
+                  { "\0\0\xfe\xff", 4, "UTF-32BE" },
+                  { "\xff\xfe", 2, "UTF-16LE" },
+                  { "\xfe\xff", 2, "UTF-16BE" } };
+    struct bytes head = buf_bytes(&im->raw);
+    for (size_t i = 0; i < sizeof marks / sizeof *marks; i++)
+        if (bytes_starts_with(head, bytes_from(marks[i].mark, marks[i].len))) {
+            drop_raw(im, marks[i].len);
+            return marks[i].encoding;
+        }
+    if (im->options.encoding != NULL)
+        return im->options.encoding;
+    if (head.len >= 2 && (head.data[0] == 0) != (head.data[1] == 0))
+        return head.data[0] == 0 ? "UTF-16BE" : "UTF-16LE";
+    struct err e = { 0 };
+    head = utf8_cut(head, MAGIC_BYTES);
+    if (bytes_starts_with(head, BYTES("PK\3\4")) || bytes_starts_with(head, BYTES("\xd0\xcf\x11")))
+        import_fail(im, BAD_FILE, "the file is a workbook or a ZIP archive: save the sheet as CSV");
+    else if (utf8_check_text(&head, &e) != ERR_OK)
+        import_fail(im, BAD_FILE, "%s", e.msg);
+    return "UTF-8";
+}
+
+static void open_converter(struct import *im)
+{
+    const char *encoding = take_encoding(im);
+    im->converter = iconv_open("UTF-8", encoding);
+    if ((intptr_t)im->converter == -1)
+        import_fail(im, BAD_FILE, "the encoding \"%s\" is unknown: iconv --list shows the names",
+                    encoding);
+    else
+        im->encoding = encoding;
+}
+
+/* Passes im->raw to the reader, except for an incomplete character at its end. */
+static void convert(struct import *im, bool is_last)
+{
+    char *from = (char *)im->raw.data, text[16 << 10];
+    size_t left = im->raw.len;
+    int why = E2BIG;
+    while (why == E2BIG && !import_failed(im) && (left > 0 || is_last)) {
+        char *to = text;
+        size_t room = sizeof text;
+        why = left > 0 && iconv(im->converter, &from, &left, &to, &room) == (size_t)-1 ? errno : 0;
+        /* some converters hold back a letter, in case an accent follows */
+        if (why == 0 && is_last && iconv(im->converter, NULL, NULL, &to, &room) == (size_t)-1)
+            why = errno;
+        if (im->csv != NULL)
+            import_csv_feed(im->csv, bytes_from(text, sizeof text - room));
+        else
+            import_json_feed(im->json, bytes_from(text, sizeof text - room));
+    }
+    if (why == EILSEQ || (why == EINVAL && is_last))
+        import_fail(
+            im, BAD_SYNTAX,
+            "the text is not %s: save the file as UTF-8, or name its encoding, such as --encoding windows-1252",
+            im->encoding);
+    drop_raw(im, im->raw.len - left);
+}
+
+/* ---- A file ---- */
+
+struct import *import_new(const struct import_options *options)
+{
+    struct import *im = must_calloc(1, sizeof *im);
+    im->options = *options;
+    im->number = 1;
+    if (options->key == NULL)
+        im->options.key = options->no_header ? "1" : "key";
+    if (options->value == NULL)
+        im->options.value = options->no_header ? "2" : "value";
+    if (options->format == IMPORT_CSV)
+        im->csv = import_csv_new(im);
+    else
+        im->json = import_json_new(im);
+    return im;
+}
+
+const struct import_error *import_feed(struct import *im, struct bytes bytes, bool is_last)
+{
+    if (import_failed(im))
+        return &im->error;
+    must_append(&im->raw, bytes);
+    if (im->encoding == NULL && (im->raw.len > MAGIC_BYTES || is_last))
+        open_converter(im);
+    if (im->encoding != NULL)
+        convert(im, is_last);
+    if (is_last && !import_failed(im)) {
+        if (im->csv != NULL)
+            import_csv_end(im->csv);
+        else
+            import_json_end(im->json);
+    }
+    return import_failed(im) ? &im->error : NULL;
+}
+
+void import_free(struct import *im)
+{
+    if (im->csv != NULL)
+        import_csv_free(im->csv);
+    else
+        import_json_free(im->json);
+    if (im->encoding != NULL)
+        iconv_close(im->converter);
+    buf_free(&im->raw);
+    free(im);
+}

@@ -1,0 +1,55 @@
+/* Shared by import.c and the readers of the formats. */
+#pragma once
+
+#include <iconv.h>
+
+#include "import.h"
+
+enum { IMPORT_ROW_BYTES_MAX = 4 << 20 }; /* of a cell, or of an item's JSON */
+enum import_note { NOTE_TITLE, NOTE_SPACES, NOTE_CONSUL, NOTE_FLAGS, NOTE_LEASE };
+
+struct import {
+    struct import_options options; /* `key` and `value` are never NULL */
+    uint64_t number;               /* of the row that is being read */
+    struct import_error error;
+    unsigned noted;       /* a bit for each enum import_note */
+    const char *encoding; /* NULL: not known yet, and `converter` is not open */
+    iconv_t converter;
+    struct buf raw; /* bytes that are not converted yet */
+    struct import_csv *csv;
+    struct import_json *json;
+};
+
+static inline bool import_failed(const struct import *im)
+{
+    return im->error.err.code != ERR_OK;
+}
+
+/* What is wrong: the file as a whole, the syntax from this row on, or only this row. */
+enum import_fault { BAD_FILE, BAD_SYNTAX, BAD_ROW };
+/* Sets the error, unless there is one already, or it is about a row that is skipped. */
+void import_fail(struct import *im, enum import_fault fault, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);
+void import_note(struct import *im, enum import_note kind, const char *fmt, ...) PRINTF_LIKE(3, 4);
+
+struct import_field {
+    struct bytes bytes;
+    bool is_base64;
+};
+/* Decodes, checks and delivers the current row. */
+void import_row(struct import *im, struct import_field key, struct import_field value);
+
+struct bytes import_trim(struct bytes text);
+enum { IMPORT_MISSING = -1, IMPORT_AMBIGUOUS = -2 };
+/* Returns the index of `name` among `names`. Letter case and surrounding spaces matter only to break a tie. */
+int import_find(const struct buf *names, size_t count, const char *name);
+
+struct import_csv *import_csv_new(struct import *im);
+void import_csv_feed(struct import_csv *c, struct bytes text);
+void import_csv_end(struct import_csv *c);
+void import_csv_free(struct import_csv *c);
+
+struct import_json *import_json_new(struct import *im);
+void import_json_feed(struct import_json *j, struct bytes text);
+void import_json_end(struct import_json *j);
+void import_json_free(struct import_json *j);

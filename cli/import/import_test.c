@@ -1,0 +1,139 @@
+#include "import.h"
+
+#include "base/must.h"
+#include "base/test.h"
+
+static void print_row(void *out, uint64_t number, struct bytes key, struct bytes value)
+{
+    must_printf(out, "%d:", (int)number);
+    must_append(out, key);
+    must_printf(out, "=");
+    must_append(out, value);
+    must_printf(out, "|");
+}
+
+static void print_note(void *out, const char *text)
+{
+    must_printf(out, "(%.12s)", text);
+}
+
+/* Reads the file whole, and byte by byte. `want`: its rows and notes, then "!", the number and the first words of an
+ * error. */
+static void check_file(struct bytes file, const char *want, struct import_options options)
+{
+    for (int whole = 0; whole < 2; whole++) {
+        struct buf out = { 0 };
+        options.format = import_detect(file, true);
+        options.user = &out;
+        struct import *im = import_new(&options);
+        for (size_t at = 0; !whole && at < file.len; at++)
+            import_feed(im, bytes_from(file.data + at, 1), false);
+        const struct import_error *error = import_feed(im, whole ? file : BYTES(""), true);
+        if (error != NULL)
+            must_printf(&out, "!%d %s", (int)error->number, error->err.msg);
+        if (strchr(want, '!') != NULL && out.len > strlen(want))
+            out.len = strlen(want);
+        CHECK_BYTES(buf_bytes(&out), BYTES(want));
+        import_free(im);
+        buf_free(&out);
+    }
+}
+#define OPTIONS(...) ((struct import_options){ .row = print_row, .note = print_note, __VA_ARGS__ })
+#define READS(file, want, ...)                                                                     \
+    check_file(bytes_from(file, sizeof(file) - 1), want, OPTIONS(__VA_ARGS__))
+
+TEST(import_detects_formats)
+{
+    CHECK_EQ(import_detect(BYTES("{\n  \"hea"), false), IMPORT_UNKNOWN);
+    CHECK_EQ(import_detect(BYTES("{\n  \"header\""), false), IMPORT_JSON);
+    CHECK_EQ(import_detect(BYTES("{\"key\":\"azE=\""), false), IMPORT_DUMP);
+    CHECK_EQ(import_detect(BYTES("damaged\n{\"key\":"), false), IMPORT_DUMP);
+    CHECK_EQ(import_detect(BYTES("[draft] prices\n"), false), IMPORT_CSV);
+    CHECK_EQ(import_detect(BYTES(""), true), IMPORT_DUMP);
+}
+
+TEST(import_reads_tables_as_spreadsheets_save_them)
+{
+    READS("key,value\na, 007 \nb,\"x,\r\n\"\"y\"\"\"\nc,", "2:a= 007 |3:b=x,\r\n\"y\"|4:c=|");
+    READS("\xef\xbb\xbfTitle;\r\n\r\nVALUE ;Key\r\n1,5;a\r\n;\r\n2;b\r\n",
+          "(row 3 is the)4:a=1,5|6:b=2|");
+    READS("key\tvalue\ra\t{\"n\":1}\r", "2:a={\"n\":1}|");
+    READS("key, value\na, \"1, 2\"\n", "2:a=1, 2|");
+    READS("sep=:\nkey:value\na:1\n", "3:a=1|");
+    READS("id,\"two\nlines\",name\n1,,x\n", "2:1=x|", .key = "ID", .value = "name");
+    READS("a;5\"\nb;2", "1:a=5\"|2:b=2|", .no_header = true);
+    READS("key,value\nazE=,djE=\n", "2:k1=v1|", .base64 = true);
+}
+
+TEST(import_converts_encodings)
+{
+    READS("\xff\xfek\0\t\0\xfc\0", "1:k=\xc3\xbc|", .no_header = true);
+    READS("\0k\0\t\0\xfc", "1:k=\xc3\xbc|", .no_header = true);
+    READS("key,value\na,\x80", "2:a=\xe2\x82\xac|", .encoding = "windows-1252");
+    READS("key,value\na,x", "2:a=x|", .encoding = "windows-1258");
+    READS("key,value\na,1\nb,\x80\n", "2:a=1|!3 the text is not UTF-8");
+    READS("key,value\na,\xc3", "!2 the text is not UTF-8");
+    READS("key,value\n", "!0 the encoding", .encoding = "none");
+    READS("PK\3\4....", "!0 the file is a workbook");
+}
+
+TEST(import_refuses_ambiguous_tables)
+{
+    READS("id,name\n1,x\n", "!0 read as a table, the file lacks");
+    READS("key,value,value\n", "!0 several columns");
+    READS("a;1,5\n", "!0 the separator could be", .no_header = true);
+    READS("key,value\na,1,5\nb,2\n", "!2 it has 3 cells");
+    READS("key,value\na,1,5\nb,2\n", "3:b=2|", .skip = 2);
+    READS("key,value\na\n", "!2 it ends before");
+    READS("key,value\n,1\n", "!2 the key is empty");
+    READS("key,value\na,\"1\nb,2\n", "!2 a quote is not closed");
+    READS("key,value\na,\"1\nb,\"2\"\n", "!2 a cell goes on");
+}
+
+TEST(import_reads_arrays)
+{
+    READS("[{\"Key\":\"a\",\"value\":\"],\\\"\"}, {\"value\": 1.10 ,\"key\":7}]",
+          "1:a=],\"|2:7=1.10|");
+    READS("[{\"id\":\"a\",\"v\":{\"x\": [1,2]}}]", "1:a={\"x\": [1,2]}|", .key = "id",
+          .value = "v");
+    READS("[]", "");
+    READS("// note\n[]", "!0 the file is neither");
+    READS("[{\"key\":\"user\",\"value\":\"name\"}]", "!0 the first key and value could be");
+    READS("[{\"key\":\"user\",\"value\":\"name\"}]", "1:user=name|", .text = true);
+    READS("[{\"key\":\"a\",\"value\":null}]", "!1 \"value\" is null");
+    READS("[{\"key\":\"a\"}]", "!1 it has no field \"value\"");
+    READS("[{\"key\":\"a\",\"value\":1},", "1:a=1|!2 the file ends inside");
+    READS("[][{\"key\":\"a\",\"value\":1}]", "!0 the text around");
+}
+
+TEST(import_reads_exports_of_etcd_and_consul)
+{
+    READS(
+        "{\"header\":{},\"kvs\": [{\"key\":\"azE=\",\"value\":\"djE=\"},{\"key\":\"azI=\",\"lease\":7}]}",
+        "1:k1=v1|(item 2 has a)2:k2=|");
+    READS("{\"header\":{\"revision\":1}}", "");
+    READS("{\"header\":{},\"kvs\":[],\"more\":true}", "!0 etcd has more keys");
+    READS("[{\"key\":\"user\",\"flags\":0,\"value\":\"djE=\"}]", "(this is an e)1:user=v1|");
+    READS("[{\"Key\":\"a/\",\"Value\":null,\"ModifyIndex\":1}]", "(this is an e)1:a/=|");
+}
+
+TEST(import_limits_the_size_of_a_row)
+{
+    const char *const cases[][2] = { { "key,value\na,\"", "!2 a cell has more" },
+                                     { "[{\"", "!1 it has more" },
+                                     { "x", "!1 it has more" } };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct buf file = { 0 }, out = { 0 };
+        must_printf(&file, "%s%*s", cases[i][0], 5 << 20, "");
+        struct import *im = import_new(&OPTIONS(.format = import_detect(BYTES(cases[i][0]), true)));
+        const struct import_error *error = import_feed(im, buf_bytes(&file), false);
+        CHECK(error != NULL);
+        must_printf(&out, "!%d %s", (int)error->number, error->err.msg);
+        CHECK(bytes_starts_with(buf_bytes(&out), BYTES(cases[i][1])));
+        import_free(im);
+        buf_free(&file);
+        buf_free(&out);
+    }
+}
+
+TEST_MAIN()
