@@ -70,7 +70,7 @@ static int write_config(struct cli *cli, const struct cluster *c, unsigned i, co
     fprintf(
         f,
         "return {\n  data_dir = '%s/%u',\n  address = '127.0.0.1:%u',\n"
-        "  http = { address = '127.0.0.1:%u' },\n  log = { file = '%s/%u.log' },\n"
+        "  http = { address = '127.0.0.1:%u', data_api = true },\n  log = { file = '%s/%u.log' },\n"
         "  memory_bytes = '256MiB',\n  storage = { segment_bytes = '16MiB' },\n  allow_faults = true,\n",
         c->dir, i + 1, c->nodes[i].port, c->nodes[i].http_port, c->dir, i + 1);
     if (join != NULL)

@@ -2,6 +2,6 @@
 return {
   data_dir = 'data/dev',
   address = '127.0.0.1:7700',
-  http = { address = '127.0.0.1:7780' },
+  http = { address = '127.0.0.1:7780', data_api = true },
   policy = { lua_dir = 'lua' }, -- edit the scripts while the node runs
 }

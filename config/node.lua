@@ -96,6 +96,8 @@ return {
     allow_remote = false,
     -- true lets other machines read the web page over plain HTTP too. It shows keys of the stored data.
     allow_remote_page = false,
+    -- true serves keys, transactions and watches as JSON under /v1. If the cluster has users, they need HTTPS.
+    data_api = false,
   },
 
   -- The log of the node.

@@ -97,6 +97,8 @@ return {
         .. 'The top-level allow_remote does that too.' },
     { name = 'allow_remote_page', type = 'boolean', default = false,
       doc = 'Lets other machines also open the web page over plain HTTP. The page shows keys of the stored data.' },
+    { name = 'data_api', type = 'boolean', default = false,
+      doc = 'Serves keys, transactions and watches as JSON under /v1. If the cluster has users, they need HTTPS.' },
   } },
 
   { name = 'log', type = 'table', doc = 'The log of the node.', options = {
