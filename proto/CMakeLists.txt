@@ -1,5 +1,5 @@
 # Generated into the build tree alone (README.md). The client library needs only the numbers of the fields.
-set(protos kvrpc.proto pdpb.proto adminpb.proto raftpb.proto assertpb.proto backuppb.proto storepb.proto)
+set(protos kvrpc.proto pdpb.proto adminpb.proto raftpb.proto assertpb.proto backuppb.proto storepb.proto txnpb.proto)
 add_fields(fields ${protos})
 if(NOT PROJECT_IS_TOP_LEVEL)
   return()

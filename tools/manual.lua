@@ -81,7 +81,7 @@ end
 -- The proto files, each as { name, marker }. The marker is optional: a line in the file after which all messages are
 -- used only between stores. Those messages are left out of the page.
 local files = { { 'kvrpc' }, { 'pdpb', '// ---- Between stores' }, { 'adminpb' }, { 'assertpb' },
-  { 'backuppb', '// ---- Between stores' } }
+  { 'backuppb', '// ---- Between stores' }, { 'txnpb', '// ---- Between stores' } }
 
 -- Returns the fields of a message as text: number, name and type of each.
 local function fields_of(body)

@@ -36,6 +36,7 @@ add_layer(base
     slots.h late_slots.h
     test.h
     tso.h
+    txn_wire.h
     units.h
     utf8.h
     value.h

@@ -47,7 +47,13 @@
     X(29, CORRUPTION)      /* stored or received data is malformed */                              \
     X(30, HLC_REFUSED)     /* a remote timestamp is too far ahead */                               \
     X(31, OVERFLOW)        /* a counter or version has its highest value; nothing changed */       \
-    X(64, SHORT)           /* a decoder needs more bytes; not a fault */                           \
+    X(32, KEY_LOCKED)      /* by a transaction; only stores get this code */                       \
+    X(33, MARK_TOO_OLD)    /* of a watch: older than the retention */                              \
+    X(34, MARK_IN_FUTURE)                                                                          \
+    X(35, CHANGES_MISSED) /* a watch that wants every change cannot get them */                    \
+    X(36, LEASE_EXPIRED)                                                                           \
+    X(37, NOT_A_NUMBER) /* the value that is to be incremented */                                  \
+    X(64, SHORT)        /* a decoder needs more bytes; not a fault */                              \
     X(65, NOMEM)                                                                                   \
     X(66, IO)                                                                                      \
     X(67, CLOSED) /* this process or the remote one has closed the stream */                       \

@@ -43,8 +43,13 @@ enum net_method {
     NET_RESTORE_ROWS = 0x0805, /* a BatchRequest with the rows of a backup */
     NET_RESTORE_BEGIN = 0x0806,
     NET_RESTORE_END = 0x0807,
-    NET_RAFT = 0x0501, /* push: RaftBatch */
-    NET_WAKE = 0x0502, /* push: the PD leader requests a heartbeat from the store */
+    NET_TXN = 0x0901,
+    NET_TXN_READ = 0x0902,
+    NET_WATCH = 0x0903,
+    NET_TXN_STEP = 0x0904,  /* only nodes may call this */
+    NET_TXN_RANGE = 0x0905, /* only nodes may call this */
+    NET_RAFT = 0x0501,      /* push: RaftBatch */
+    NET_WAKE = 0x0502,      /* push: the PD leader requests a heartbeat from the store */
 };
 
 /* Bits of HelloRequest.features and HelloResponse.features. */

@@ -29,6 +29,8 @@ enum node_need {
     NEEDS_WRITE_KEY,
     NEEDS_READ_RANGE, /* to read all keys from field 3 to field 4, or to the end of the namespace */
     NEEDS_WRITE_BATCH, /* to write the key of each command */
+    NEEDS_READ_KEYS,   /* NEEDS_READ_RANGE if it has field 4 or 5, else NEEDS_READ_KEY */
+    NEEDS_TXN,         /* to write its written keys, and to read its checked keys and its leases */
     NEEDS_SOME_KEY, /* to read at least one key of the namespace whose id is at the start of field 1 */
     NEEDS_READ_ALL,  /* to read the whole namespace */
     NEEDS_WRITE_ALL, /* to write to the whole namespace */

@@ -31,7 +31,8 @@ struct node_options {
     const char *version;         /* "0.1.0"; must outlive the node */
     /* 0: a share of memory_bytes. Simulations set a small size, so that the log is truncated often. */
     uint64_t memtable_bytes;
-    uint32_t sessions_max; /* storage_config.sessions_max. Simulations set a small one */
+    uint32_t sessions_max;    /* storage_config.sessions_max. Simulations set a small one */
+    uint32_t txn_deadline_ms; /* how long locks last; 0: the default. For simulations */
     const struct region_limits *limits; /* NULL: the defaults. Simulations choose random limits */
     /* how many files the process may open (RLIMIT_NOFILE); 0: no limit */
     uint64_t descriptors;

@@ -18,6 +18,7 @@ struct node_parts {
     struct kv *kv;
     struct node_eventual *eventual;
     struct node_hashed *hashed;
+    struct node_txn *txn;
     struct node_sharding *sharding; /* shard functions of namespaces */
     struct node_namespaces *namespaces;
     struct node_drops *drops;

@@ -38,6 +38,7 @@ enum {
     PD_VERSION_BACKUP_RIGHT = 3, /* earlier stores would leave this right out of backups */
     PD_VERSION_DIVIDED_BUCKETS =
         3,                   /* earlier stores cannot scan a bucket that lies in several regions */
+    PD_VERSION_TXN = 3,      /* namespaces of the mode "txn" */
     PD_VERSION_REQUESTS = 3, /* log entries say which of their commands are one request */
 };
 

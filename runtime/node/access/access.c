@@ -5,12 +5,15 @@
 #include "audit.h"
 #include "base/codec.h"
 #include "base/pb.h"
+#include "base/txn_wire.h"
 #include "base/utf8.h"
+#include "decode/message.h"
 #include "dispatcher/row.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
 #include "misuse.h"
 #include "node_int.h"
+#include "proto/txnpb.h"
 
 #define NOT_RECEIVED "this node has not received the list of users yet: nothing was done, try again"
 
@@ -35,7 +38,7 @@ static bool has_no_users(const struct node *n, const struct pd_metadata *m)
 struct target {
     uint32_t ns;
     struct bytes key, end;
-    bool has_end;
+    bool has_end, is_range;
 };
 
 /* Reads the fields that say which keys a request is about: namespace and key; of a scan also the end or
@@ -62,6 +65,7 @@ static bool read_target(struct bytes in, uint32_t last_field, struct target *t)
         } else if (f.number != PB_RAW_SCAN_REQUEST_UNBOUNDED || f.type != PB_VARINT)
             return false;
     }
+    t->is_range = seen >= 1u << PB_RAW_SCAN_REQUEST_END_KEY;
     bool has_two_ends = (seen & 1u << PB_RAW_SCAN_REQUEST_END_KEY) != 0 &&
                         (seen & 1u << PB_RAW_SCAN_REQUEST_UNBOUNDED) != 0;
     return in.len == 0 && !has_two_ends;
@@ -191,6 +195,41 @@ static bool may_use(const struct pd_user *user, enum node_need need, const struc
     }
 }
 
+static err_t check_target(const struct refusal *r, const struct pd_user *user, enum node_need need,
+                          const struct target *t)
+{
+    return may_use(user, need, t) ? ERR_OK : refuse_keys(r, user, need, t->ns);
+}
+
+/* Checks all keys of a transaction. It is decoded as its handler does it, so both see the same keys. */
+static err_t check_txn(const struct refusal *r, const struct pd_user *user, struct bytes in)
+{
+    struct arena arena = { 0 };
+    struct err e;
+    const PbTxnRequest *q = PB_DECODE_REQUEST(TxnRequest, in, &arena, &e);
+    err_t rc = q != NULL ? ERR_OK : e.code;
+    if (q == NULL)
+        snprintf(r->why, r->size, "%s", e.msg);
+    for (size_t i = 0; q != NULL && rc == ERR_OK && i < q->n_checks; i++) {
+        const PbTxnCheck *c = q->checks[i];
+        struct target t = { .ns = q->namespace_id,
+                            .key = from_pb(c->key),
+                            .end = from_pb(c->end_key),
+                            .has_end = c->end_key.len > 0 };
+        rc = check_target(r, user, c->kind == TXN_CHECK_RANGE ? NEEDS_READ_RANGE : NEEDS_READ_KEY,
+                          &t);
+    }
+    for (size_t i = 0; q != NULL && rc == ERR_OK && i < q->n_writes; i++) {
+        struct target t = { .ns = q->namespace_id, .key = from_pb(q->writes[i]->key) };
+        rc = check_target(r, user, NEEDS_WRITE_KEY, &t);
+        t.key = from_pb(q->writes[i]->lease_key);
+        if (rc == ERR_OK && t.key.len > 0)
+            rc = check_target(r, user, NEEDS_READ_KEY, &t);
+    }
+    arena_free(&arena);
+    return rc;
+}
+
 /* Checks each command of a batch. If one is not allowed, the whole batch is refused. */
 static err_t check_batch(const struct refusal *r, const struct pd_user *user, struct bytes in)
 {
@@ -238,10 +277,10 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
 {
     struct target t;
     /* the highest field that read_target() reads */
-    uint32_t last_field = need == NEEDS_READ_RANGE ? PB_RAW_SCAN_REQUEST_UNBOUNDED
-                          : need == NEEDS_READ_KEY || need == NEEDS_WRITE_KEY
-                              ? PB_KEY_REQUEST_KEY
-                              : PB_KEY_REQUEST_NAMESPACE_ID;
+    uint32_t last_field =
+        need == NEEDS_READ_RANGE || need == NEEDS_READ_KEYS ? PB_RAW_SCAN_REQUEST_UNBOUNDED
+        : need == NEEDS_READ_KEY || need == NEEDS_WRITE_KEY ? PB_KEY_REQUEST_KEY
+                                                            : PB_KEY_REQUEST_NAMESPACE_ID;
     switch (need) {
     case NEEDS_NOTHING:
     case NEEDS_USER:
@@ -268,6 +307,9 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
         return check_batch(r, user, body);
     case NEEDS_SOME_KEY:
         return check_route(r, user, body);
+    case NEEDS_TXN:
+        return check_txn(r, user, body);
+    case NEEDS_READ_KEYS:
     case NEEDS_READ_KEY:
     case NEEDS_WRITE_KEY:
     case NEEDS_READ_RANGE:
@@ -277,7 +319,9 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
     }
     if (!read_target(body, last_field, &t))
         return refuse_malformed(r);
-    return may_use(user, need, &t) ? ERR_OK : refuse_keys(r, user, need, t.ns);
+    if (need == NEEDS_READ_KEYS)
+        need = t.is_range ? NEEDS_READ_RANGE : NEEDS_READ_KEY;
+    return check_target(r, user, need, &t);
 }
 
 /* ---- Callers ------------------------------------------------------------------------------ */

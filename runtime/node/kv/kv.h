@@ -62,5 +62,13 @@ struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
                   const struct kv_config *config);
 void kv_free(struct kv *kv); /* No operation may be running. NULL is allowed. */
 
+/* Answers a request that a region has refused: forwards it to the leader (forward.h), or sends the error. If this node
+ * knows which store or regions have the keys now, the error names them. `asked`: the `count` commands of the request;
+ * only their `region_id`, `namespace_id` and `key` are read. */
+typedef void kv_refuse_fn(struct kv *kv, const struct node_call *call, err_t rc,
+                          const char *message, uint32_t backoff_ms, const struct region_hint *hint,
+                          const struct command *asked, uint32_t count);
+kv_refuse_fn kv_refuse;
+
 /* Returns the number of operations that have no response yet. */
 uint64_t kv_under_way(const struct kv *kv);

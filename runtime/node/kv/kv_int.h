@@ -49,9 +49,7 @@ struct kv_op *kv_op_begin(struct kv *kv, const struct node_call *call);
 void kv_op_end(struct kv_op *op);
 /* Sends a response that has only a Status, and ends the operation. */
 void kv_op_fail(struct kv_op *op, err_t rc, const char *message, uint32_t backoff_ms);
-/* Ends an operation that a region has refused: forwards the request to the leader (forward.h), or sends the error. If
- * this node knows which store or regions have the keys now, the error names them. `asked`: the `count` commands of the
- * request. */
+/* Calls kv_refuse(), and ends the operation. */
 void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t backoff_ms,
                   const struct region_hint *hint, const struct command *asked, uint32_t count);
 /* Checks whether a conflict lacks the current value that the client has requested (storage_result.no_room). If so,

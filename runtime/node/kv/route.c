@@ -66,10 +66,10 @@ static bool are_in_several_regions(struct kv *kv, const struct command *asked, u
     return false;
 }
 
-void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t backoff_ms,
-                  const struct region_hint *hint, const struct command *asked, uint32_t count)
+void kv_refuse(struct kv *kv, const struct node_call *call, err_t rc, const char *message,
+               uint32_t backoff_ms, const struct region_hint *hint, const struct command *asked,
+               uint32_t count)
 {
-    struct kv *kv = op->kv;
     struct kv_route route;
     struct region_hint leader = *hint;
     bool hides_regions = kv->backend.hides_regions != NULL &&
@@ -86,18 +86,21 @@ void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t back
         rc = ERR_NOT_LEADER;
         leader = (struct region_hint){ route.region_id, route.leader_store };
     }
-    if (rc == ERR_NOT_LEADER &&
-        node_forward(&op->call, &leader, /* client_follows */ named_region != 0)) {
-        kv_op_end(op);
+    if (rc == ERR_NOT_LEADER && node_forward(call, &leader, /* client_follows */ named_region != 0))
         return;
-    }
     if (rc == ERR_EPOCH_NOT_MATCH && kv->backend.find_route != NULL) {
         struct buf current = { 0 };
         put_current_regions(kv, asked, count, &current);
-        node_call_epoch_not_match(&op->call, message, buf_bytes(&current));
+        node_call_epoch_not_match(call, message, buf_bytes(&current));
         buf_free(&current);
     } else {
-        node_call_refuse(&op->call, rc, message, backoff_ms, &leader);
+        node_call_refuse(call, rc, message, backoff_ms, &leader);
     }
+}
+
+void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t backoff_ms,
+                  const struct region_hint *hint, const struct command *asked, uint32_t count)
+{
+    kv_refuse(op->kv, &op->call, rc, message, backoff_ms, hint, asked, count);
     kv_op_end(op);
 }

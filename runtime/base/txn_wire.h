@@ -1,0 +1,32 @@
+/* The kinds and limits of the messages in proto/txnpb.proto, for nodes and for the client library. */
+#pragma once
+
+#include <stdint.h>
+
+/* The numbers are on the wire and in logs: never change or reuse them. */
+enum txn_check_kind {
+    TXN_CHECK_VERSION = 1,
+    TXN_CHECK_ABSENT = 2,
+    TXN_CHECK_EXISTS = 3,
+    TXN_CHECK_VALUE = 4,
+    TXN_CHECK_RANGE = 5,
+    TXN_CHECK_UNCHANGED = 6,
+};
+enum txn_write_kind {
+    TXN_WRITE_PUT = 1,
+    TXN_WRITE_DELETE = 2,
+    TXN_WRITE_ADD = 3,
+    TXN_WRITE_TOUCH = 4,
+};
+enum watch_event_kind { WATCH_EVENT_PUT = 1, WATCH_EVENT_DELETE = 2, WATCH_EVENT_EXPIRE = 3 };
+
+enum {
+    TXN_CHECKS_MAX = 1024,
+    TXN_WRITES_MAX = 1024,
+    TXN_LEASES_MAX = 16,     /* different leases that one transaction names */
+    TXN_BYTES_MAX = 2 << 20, /* of a TxnRequest */
+    /* A row with both of these must fit COMMAND_VALUE_MAX, or it could not be restored. */
+    TXN_VALUE_MAX = 960 << 10,
+    TXN_KEY_BYTES_MAX = 32 << 10, /* all written keys together */
+};
+#define TXN_TTL_MS_MAX (UINT64_C(3650) * 24 * 3600 * 1000)

@@ -1,0 +1,49 @@
+/* Requests for namespaces of the mode `txn`. docs/internals/transactions.md has the protocol.
+ *
+ *   kv handlers --> write.c ----------------------------> region    both wait while a key is locked
+ *   kv handlers, TxnRead (page.c) --> read.c -----------> region
+ *   Txn --> request.c --> commit.c --one region---------> region
+ *                            '--> attempt.c --> send.c, range.c --> the leaders of the keys
+ *                  sweeper --> finish.c <--'
+ *
+ * Each `done` is called exactly once, perhaps before the function that starts the operation returns. */
+#pragma once
+
+#include "kv/kv.h"
+
+struct node;
+struct node_txn;
+struct txn_lock;
+
+/* `refuse` is kv_refuse(), of a part above this one. */
+struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refuse);
+/* Ends all that waits for other stores or for a lock. What the regions of this store have begun is still completed.
+ * NULL is allowed, here and in node_txn_free(). */
+void node_txn_stop(struct node_txn *t);
+void node_txn_free(struct node_txn *t); /* no operation may be running */
+
+/* Checks that a namespace has this mode, and returns its retention. ERR_NOT_FOUND; ERR_MODE_MISMATCH;
+ * ERR_SERVER_IS_BUSY: it is not known here yet, or is being restored. */
+MUST_USE err_t node_txn_check_namespace(const struct node_txn *t, uint32_t ns,
+                                        uint32_t *retention_s, struct err *e);
+
+/* The operations of region/region.h, for kv/backend.c. `self` is the struct node_txn. */
+void node_txn_write(void *self, struct region_write *w);
+void node_txn_get(void *self, struct region_read *q);
+void node_txn_scan(void *self, struct region_scan *s);
+
+/* Makes the region of `key`, wherever it is led, log a stamp above `above`. That is 0, or a stamp of the cluster: check
+ * a client's with region_hlc_check(). `key` may be empty, and is copied. */
+void node_txn_tick(struct node_txn *t, uint32_t ns, struct bytes key, uint64_t above,
+                   uint64_t deadline, void (*done)(void *user, err_t rc), void *user);
+/* Finishes or releases the lock of `key`, whose deadline has passed. Copies its arguments. This may fail silently, so
+ * call it again while the lock exists. */
+void node_txn_resolve(struct node_txn *t, uint32_t ns, struct bytes key,
+                      const struct txn_lock *lock);
+
+struct node_txn_stats {
+    uint64_t attempts; /* at transactions that need more than one log entry */
+    uint64_t waits;    /* pauses of requests, mostly because of a lock */
+    uint64_t resolved; /* attempts that node_txn_resolve() has ended */
+};
+const struct node_txn_stats *node_txn_stats(const struct node_txn *t);
