@@ -13,6 +13,7 @@ static const struct {
     [MODE_EVENTUAL] = { "eventual", 0 },
     [MODE_HASH] = { "hash", MODE_HASH_SLOTS_MAX },
     [MODE_ASSERTION] = { "assertion", MODE_ASSERTION_SLOTS_MAX },
+    [MODE_TXN] = { "txn", 0 },
     [MODE_DROPPED] = { "dropped", 0 },
 };
 
@@ -40,6 +41,13 @@ struct mode mode_make(enum mode_kind kind, struct slots slots, bool merges)
     return m;
 }
 
+struct mode mode_make_txn(uint32_t retention_s)
+{
+    struct mode m = { .kind = MODE_TXN, .retention_s = retention_s };
+    snprintf(m.text, sizeof m.text, "%s:%u", kinds[MODE_TXN].name, retention_s);
+    return m;
+}
+
 /* Cuts `text` before the first `separator`, and sets `rest` to what follows that. False: there is none. */
 static bool cut_at(struct bytes *text, char separator, struct bytes *rest)
 {
@@ -56,7 +64,7 @@ struct mode mode_parse(struct bytes text)
 {
     struct mode m = { 0 };
     struct bytes number = { 0 }, suffix = { 0 };
-    uint64_t buckets = 0, bits = 0;
+    uint64_t buckets = 0, bits = 0, retention_s = 0;
     if (text.len > 0)
         memcpy(m.text, text.data, text.len < sizeof m.text ? text.len : sizeof m.text - 1);
     bool is_valid = text.len < sizeof m.text;
@@ -67,12 +75,16 @@ struct mode mode_parse(struct bytes text)
         is_valid = is_valid && units_decimal(number, &buckets) &&
                    (!has_suffix || units_decimal(suffix, &bits)) && bits <= SLOTS_BITS_MAX &&
                    buckets >= 1 && buckets <= kinds[kind].slots_max >> bits;
+    else if (kind == MODE_TXN)
+        is_valid = is_valid && !has_suffix && units_decimal(number, &retention_s) &&
+                   retention_s >= 1 && retention_s <= MODE_RETENTION_MAX_S;
     else
         is_valid = !has_number && has_suffix == merges;
     if (is_valid) {
         m.kind = kind;
         m.slots = (struct slots){ (uint32_t)buckets, (unsigned)bits };
         m.merges = merges;
+        m.retention_s = (uint32_t)retention_s;
     }
     return m;
 }

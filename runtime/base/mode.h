@@ -1,9 +1,9 @@
 /* The mode of a namespace. Disk and wire have it as text; programs parse that once, and use the fields.
  *
- *   "strong"   "eventual"   "eventual+merge"   "hash:64"   "hash:64+4"   "assertion:64"   "assertion:64+4"
+ *   "strong"   "eventual"   "eventual+merge"   "hash:64"   "hash:64+4"   "assertion:64"   "assertion:64+4"   "txn:600"
  *
- * The numbers are the buckets, and the bits of their slots (slots.h). Where a mode is stored, a newline and the Lua
- * source of the namespace's merge or shard function may follow it. */
+ * The numbers are the buckets, and the bits of their slots (slots.h), or the retention. Where a mode is stored, a
+ * newline and the Lua source of the namespace's merge or shard function may follow it. */
 #pragma once
 
 #include "base/slots.h"
@@ -14,6 +14,7 @@ enum mode_kind {
     MODE_EVENTUAL,
     MODE_HASH,
     MODE_ASSERTION,
+    MODE_TXN,
     MODE_DROPPED, /* no request can choose it */
     MODE_KINDS
 };
@@ -23,13 +24,16 @@ enum {
     /* Limits of buckets times slots. A hash namespace may have fewer, because each page of a scan reads them all. */
     MODE_HASH_SLOTS_MAX = 4096,
     MODE_ASSERTION_SLOTS_MAX = 65535,
+    MODE_RETENTION_DEFAULT_S = 600,
+    MODE_RETENTION_MAX_S = 30 * 24 * 3600,
 };
 
 struct mode {
     enum mode_kind kind;
-    struct slots slots; /* {0}: the kind has no buckets */
-    bool merges;        /* eventual, with a merge function */
-    char text[24];      /* as it was parsed, perhaps cut off; only for output */
+    struct slots slots;   /* {0}: the kind has no buckets */
+    bool merges;          /* eventual, with a merge function */
+    uint32_t retention_s; /* txn: for how long tombstones stay */
+    char text[24];        /* as it was parsed, perhaps cut off; only for output */
 };
 
 /* Returns the kind that has exactly this name, such as "hash". */
@@ -38,6 +42,7 @@ bool mode_kind_has_buckets(enum mode_kind kind);
 
 /* Returns a mode with its text. Limits are not checked. */
 struct mode mode_make(enum mode_kind kind, struct slots slots, bool merges);
+struct mode mode_make_txn(uint32_t retention_s);
 /* Parses the text of a mode. If the kind is MODE_UNKNOWN, only `text` is set. */
 struct mode mode_parse(struct bytes text);
 /* Returns a mode as programs know it: "hash:64" for "hash:64+4". The result points into `mode`. */

@@ -1,5 +1,5 @@
 # A node: handlers over the region, metrics, HTTP, console, and the process around them.
-add_layer(node USES base backup assert eventual env fields proto decode raft mvcc catalog storage net region pd script config tls uv
+add_layer(node USES base backup assert eventual txn env fields proto decode raft mvcc catalog storage net region pd script config tls uv
   LINKS PkgConfig::libmicrohttpd
   FACE command.h main.h node.h console.h
   SOURCES ballast.c calls.c console.c handover.c init.c leader_call.c main.c namespaces.c node.c pd_requests.c serve.c slow.c tso.c

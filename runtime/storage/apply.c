@@ -1,17 +1,16 @@
 /* Applies commands; the diagram in apply.h shows how. */
-#include "apply.h"
+#include "apply_int.h"
 
 #include <assert.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "base/arena.h"
 #include "base/array.h"
-#include "base/map.h"
 #include "base/must.h"
 #include "command_int.h"
 #include "eventual/row.h"
 #include "storage/state.h"
+#include "txn/batch.h"
 
 /* A key that the current batch has written. */
 struct overlay_row {
@@ -19,56 +18,6 @@ struct overlay_row {
     bool live;          /* the key has a value; false: a tombstone */
     struct bytes value; /* borrowed from the command */
     struct bytes key;   /* namespace and user key; in memory right after this struct */
-};
-
-enum {
-    ROWS_FIRST = 64 << 10, /* bytes of `rows_first`: enough for the overlay of most batches */
-    OVERLAY_MAX = 4096,    /* an overlay with more slots than this is freed, not reused */
-    /* A failed compare-and-swap may return the key's value. This limits the total size of such values in one batch. */
-    CONFLICT_BYTES_MAX = 16 << 20,
-};
-
-/* The regions of the current batch, and their apply states after it. */
-struct next_states {
-    struct progress_region **regions;
-    struct layout_apply_state *states;
-    uint32_t count, cap;
-};
-
-/* The writes of raw keys in the current batch. They go to the engine in the order of their keys, because a memtable
- * finds the place of a key much sooner if it is near the one before. */
-struct raw_writes {
-    struct raw_write {
-        const struct command *command;
-        uint32_t order; /* of two writes of a key, the later one must stay the later one */
-    } * items;
-    uint32_t count, cap;
-};
-
-struct apply {
-    const struct engine_ops *ops;
-    struct engine *engine;
-    struct engine_batch *batch;
-    struct namespaces *namespaces;
-    struct system *system;
-    struct progress *progress;
-    struct sessions *sessions;
-    _Atomic uint64_t number; /* number of the last engine batch */
-    uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
-    struct next_states next;
-    struct raw_writes raw;
-    _Atomic uint64_t tso; /* the end of the TSO window, for readers on any thread */
-    uint64_t tso_staged;  /* the end of the TSO window after the current batch */
-
-    struct map overlay; /* versioned keys that this batch has written: namespace and key -> row */
-    struct map raw_overlay; /* the same for raw keys; used only if `fills` */
-    bool fills;             /* the batch has a command with a `fill` */
-    struct arena rows;      /* memory of the overlay's rows */
-    void *rows_first;       /* first block of `rows`, kept for all batches */
-    bool single_versioned;  /* the batch has at most one versioned command: no overlay is needed */
-    bool begun;             /* between apply_begin() and apply_commit() */
-    size_t conflict_bytes;  /* size of the current values that this batch's conflicts return */
-    struct buf key, value, read; /* reused: an encoded key, an encoded value, and what was read */
 };
 
 /* Reads the end of the TSO window from the engine; 0 if there is none yet. */
@@ -124,7 +73,7 @@ void apply_set_sessions_max(struct apply *apply, uint32_t max)
 
 static void clear_overlay(struct apply *apply)
 {
-    if (apply->overlay.count == 0 && !apply->fills)
+    if (apply->overlay.count == 0 && !apply->reads_raw)
         return;
     map_free(&apply->raw_overlay);
     if (apply->overlay.cap > OVERLAY_MAX)
@@ -165,7 +114,7 @@ uint64_t apply_tso_window_end(const struct apply *apply)
 
 /* ---- Building the engine batch ---- */
 
-void apply_begin(struct apply *apply, uint32_t versioned, bool fills)
+void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn_batch *steps)
 {
     assert(!apply->begun);
     apply->begun = true;
@@ -175,7 +124,8 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills)
     apply->next.count = apply->raw.count = 0;
     apply->ops->batch_clear(apply->batch);
     clear_overlay(apply);
-    apply->fills = fills;
+    apply->reads_raw = fills || steps != NULL;
+    apply->steps = steps;
 }
 
 /* Returns the apply state that the region will have after this batch; the caller may change it. NULL: out of memory. */
@@ -312,6 +262,9 @@ err_t apply_commit(struct apply *apply, struct err *e)
     for (uint32_t i = 0; i < next->count; i++)
         put_state(apply, next->regions[i]->id, &next->states[i]);
     err_t rc = put_raw_writes(apply, e);
+    apply->begun = false;
+    if (rc == ERR_OK && apply->steps != NULL)
+        rc = txn_batch_flush(apply->steps, e);
     if (rc == ERR_OK)
         rc = sessions_flush(apply->sessions, apply->batch, e);
     if (rc == ERR_OK)
@@ -321,7 +274,6 @@ err_t apply_commit(struct apply *apply, struct err *e)
                         (unsigned long long)next->states[0].index,
                         (unsigned long long)next->regions[0]->id);
     apply->number++;
-    apply->begun = false;
     /* the batch is in the engine, so readers may now see its changes in memory too */
     namespaces_publish(apply->namespaces);
     system_publish(apply->system);
@@ -397,18 +349,11 @@ err_t apply_read(const struct engine_ops *ops, struct engine *engine, uint32_t n
     return ERR_OK;
 }
 
-/* The newest state of a versioned key. */
-struct current {
-    bool live;          /* the key has a value */
-    uint64_t version;   /* of the value or tombstone; 0: the key was never written */
-    struct bytes value; /* valid until the next read */
-};
-
 /* Reads the newest state of the command's key: what an earlier command of this batch has written (the overlay), else
  * the row in the engine. ERR_CORRUPTION: the row is malformed on every replica, so the caller makes this the result of
  * the command. All other errors are failures of this machine, such as ERR_IO for a damaged block of the engine. */
-static err_t read_current(struct apply *apply, const struct command *command, struct current *ret,
-                          struct err *e)
+err_t apply_read_current(struct apply *apply, const struct command *command, struct current *ret,
+                         struct err *e)
 {
     buf_clear(&apply->key);
     err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
@@ -431,6 +376,8 @@ static err_t read_current(struct apply *apply, const struct command *command, st
     if (rc != ERR_NOT_FOUND)
         /* ERR_CORRUPTION would become the command's result, but a damaged block is a failure of this machine only */
         return rc == ERR_CORRUPTION ? ERR_IO : rc;
+    if (command->kind == COMMAND_TXN)
+        return ERR_OK; /* its tombstones are ordinary rows */
     /* the key has no value, but may have a tombstone */
     buf_clear(&apply->key);
     rc = layout_tombstone_key(command->namespace_id, command->key, &apply->key);
@@ -450,7 +397,7 @@ static err_t read_current(struct apply *apply, const struct command *command, st
 static err_t add_to_overlay(struct apply *apply, struct map *overlay, const struct command *command,
                             bool live, uint64_t version, struct err *e)
 {
-    if (apply->single_versioned && !apply->fills)
+    if (apply->single_versioned && !apply->reads_raw)
         return ERR_OK;
     size_t len = LAYOUT_KEY_HEAD + command->key.len;
     struct overlay_row *row = map_get(overlay, buf_bytes(&apply->key));
@@ -471,8 +418,8 @@ static err_t add_to_overlay(struct apply *apply, struct map *overlay, const stru
 }
 
 /* Writes a new version of the key: a value if `live`, else a tombstone. */
-static err_t write_version(struct apply *apply, const struct command *command, bool live,
-                           uint64_t version, struct err *e)
+err_t apply_write_version(struct apply *apply, const struct command *command, bool live,
+                          uint64_t version, struct err *e)
 {
     buf_clear(&apply->key);
     err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
@@ -499,8 +446,8 @@ static err_t write_version(struct apply *apply, const struct command *command, b
 /* Sets a conflict as the result, with the current value if the command requests it. One batch returns at most
  * CONFLICT_BYTES_MAX bytes of such values, because thousands of commands may request the same large value. Without the
  * limit every replica could run out of memory, and would do so again when it replays the log after a restart. */
-static void set_conflict(struct apply *apply, const struct command *command,
-                         const struct current *current, struct storage_result *result)
+void apply_set_conflict(struct apply *apply, const struct command *command,
+                        const struct current *current, struct storage_result *result)
 {
     result->rc = ERR_CONFLICT;
     result->version = current->version;
@@ -520,7 +467,7 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
                              struct storage_result *result, struct err *e)
 {
     struct current current;
-    err_t rc = read_current(apply, command, &current, e);
+    err_t rc = apply_read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION) {
         result->rc = rc;
         return ERR_OK;
@@ -540,7 +487,7 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
     if (erase && !command->conditional)
         match = true;
     if (!match) {
-        set_conflict(apply, command, &current, result);
+        apply_set_conflict(apply, command, &current, result);
         return ERR_OK;
     }
     if (current.version == UINT64_MAX) {
@@ -548,7 +495,7 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
         return ERR_OK;
     }
     result->version = current.version + 1;
-    return write_version(apply, command, !erase, result->version, e);
+    return apply_write_version(apply, command, !erase, result->version, e);
 }
 
 /* Stores a row of an eventual namespace. If the key already has a row, only the winner of the two is kept
@@ -559,7 +506,7 @@ static err_t apply_eventual(struct apply *apply, const struct command *command,
 {
     struct current current;
     struct eventual_row stored, incoming;
-    err_t rc = read_current(apply, command, &current, e);
+    err_t rc = apply_read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION) {
         result->rc = rc;
         return ERR_OK;
@@ -580,7 +527,7 @@ static err_t apply_eventual(struct apply *apply, const struct command *command,
     struct command row = *command;
     row.value = eventual_row_after_stamp(command->value);
     result->version = incoming.stamp;
-    return write_version(apply, &row, /* live */ true, incoming.stamp, e);
+    return apply_write_version(apply, &row, /* live */ true, incoming.stamp, e);
 }
 
 /* Stores a versioned row of a backup, unless the key already has this version or a newer one. So rows may come in any
@@ -592,7 +539,7 @@ static err_t apply_backup_row(struct apply *apply, const struct command *command
                               struct storage_result *result, struct err *e)
 {
     struct current current;
-    err_t rc = read_current(apply, command, &current, e);
+    err_t rc = apply_read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION) {
         result->rc = rc;
         return ERR_OK;
@@ -605,11 +552,11 @@ static err_t apply_backup_row(struct apply *apply, const struct command *command
     if (current.version >= command->expected_version)
         return ERR_OK;
     result->version = command->expected_version;
-    return write_version(apply, command, !command->deleted, command->expected_version, e);
+    return apply_write_version(apply, command, !command->deleted, command->expected_version, e);
 }
 
 /* Deletes a versioned key as if it had never been written. */
-static err_t apply_purge(struct apply *apply, const struct command *command, struct err *e)
+err_t apply_purge(struct apply *apply, const struct command *command, struct err *e)
 {
     buf_clear(&apply->key);
     buf_clear(&apply->value);
@@ -627,14 +574,14 @@ static err_t apply_purge(struct apply *apply, const struct command *command, str
 
 /* ---- Other commands ---- */
 
-static err_t apply_raw(struct apply *apply, const struct command *command, struct err *e)
+err_t apply_raw(struct apply *apply, const struct command *command, struct err *e)
 {
     struct raw_writes *raw = &apply->raw;
     if (!array_reserve(raw->items, raw->cap, raw->count, 1))
         return err_set(e, ERR_NOMEM, "no memory to apply a command");
     raw->items[raw->count] = (struct raw_write){ command, raw->count };
     raw->count++;
-    if (!apply->fills)
+    if (!apply->reads_raw)
         return ERR_OK;
     buf_clear(&apply->key);
     if (layout_key(command->namespace_id, command->key, &apply->key) != ERR_OK)
@@ -643,7 +590,9 @@ static err_t apply_raw(struct apply *apply, const struct command *command, struc
     return add_to_overlay(apply, &apply->raw_overlay, command, live, /* version */ 0, e);
 }
 
-static err_t fill_raw(struct apply *apply, const struct command *command, struct err *e)
+/* Like apply_read_current(), for a raw key. Needs `reads_raw`. */
+err_t apply_read_raw(struct apply *apply, const struct command *command, struct current *ret,
+                     struct err *e)
 {
     buf_clear(&apply->key);
     buf_clear(&apply->read);
@@ -651,11 +600,23 @@ static err_t fill_raw(struct apply *apply, const struct command *command, struct
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for a key");
     const struct overlay_row *row = map_get(&apply->raw_overlay, buf_bytes(&apply->key));
-    if (row != NULL)
-        return row->live ? ERR_OK : apply_raw(apply, command, e);
+    if (row != NULL) {
+        *ret = (struct current){ .live = row->live, .value = row->value };
+        return ERR_OK;
+    }
     rc = apply->ops->get(apply->engine, ENGINE_DEFAULT, buf_bytes(&apply->key), ENGINE_READ_DISK,
                          &apply->read, e);
-    return rc == ERR_NOT_FOUND ? apply_raw(apply, command, e) : rc;
+    *ret = (struct current){ .live = rc == ERR_OK, .value = buf_bytes(&apply->read) };
+    if (rc == ERR_NOT_FOUND)
+        return ERR_OK;
+    return rc == ERR_CORRUPTION ? ERR_IO : rc;
+}
+
+static err_t fill_raw(struct apply *apply, const struct command *command, struct err *e)
+{
+    struct current current = { 0 };
+    err_t rc = apply_read_raw(apply, command, &current, e);
+    return rc == ERR_OK && !current.live ? apply_raw(apply, command, e) : rc;
 }
 
 /* With a merge function the value is the whole row, and the version counts the writes. Otherwise it is the stamp. */
@@ -691,8 +652,8 @@ static err_t fill_eventual(struct apply *apply, const struct command *command,
     struct command filled = *command;
     struct bytes encoded = bytes_from(copy, apply->read.len);
     filled.value = merges ? encoded : eventual_row_after_stamp(encoded);
-    return write_version(apply, &filled, /* live */ true, merges ? current->version + 1 : row.stamp,
-                         e);
+    return apply_write_version(apply, &filled, /* live */ true,
+                               merges ? current->version + 1 : row.stamp, e);
 }
 
 /* Stores a row of a backup unless its key has a value (enum command_fill). The result does not say which it was: equal
@@ -703,7 +664,7 @@ static err_t apply_fill(struct apply *apply, const struct command *command,
     struct current current;
     if (command->fill == COMMAND_FILL_RAW)
         return fill_raw(apply, command, e);
-    err_t rc = read_current(apply, command, &current, e);
+    err_t rc = apply_read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION || (rc == ERR_OK && current.version == UINT64_MAX)) {
         result->rc = rc == ERR_OK ? ERR_OVERFLOW : rc;
         return ERR_OK;
@@ -715,9 +676,9 @@ static err_t apply_fill(struct apply *apply, const struct command *command,
     if (current.live)
         return ERR_OK;
     uint64_t lowest = current.version + !command->deleted;
-    return write_version(apply, command, !command->deleted,
-                         command->expected_version > lowest ? command->expected_version : lowest,
-                         e);
+    return apply_write_version(
+        apply, command, !command->deleted,
+        command->expected_version > lowest ? command->expected_version : lowest, e);
 }
 
 /* Creates a namespace. The command's key is the name of the namespace, and its value the mode. */
@@ -788,11 +749,17 @@ static void apply_tso_window(struct apply *apply, const struct command *command,
     apply->tso_staged = result->version = command->window_end_ms;
 }
 
+/* ---- Any command ---- */
+
 err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,
                     struct storage_result *result, struct err *e)
 {
     assert(apply->begun);
     *result = (struct storage_result){ 0 };
+    if (command->kind == COMMAND_TXN)
+        return apply_step(apply, command, hlc, result, e);
+    if (apply->steps != NULL)
+        txn_batch_evict(apply->steps, command->namespace_id, command->key);
     if (command->kind == COMMAND_NAMESPACE)
         return apply_namespace(apply, command, result, e);
     if (command->kind == COMMAND_RENAME || command->kind == COMMAND_DROP)
@@ -825,11 +792,11 @@ static err_t add_current_value(struct apply *apply, const struct command *comman
                                struct storage_result *result, struct err *e)
 {
     struct current current;
-    err_t rc = read_current(apply, command, &current, e);
+    err_t rc = apply_read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION)
         return ERR_OK; /* the recorded conflict is still the result, only without a value */
     if (rc == ERR_OK && current.live && current.version == result->version)
-        set_conflict(apply, command, &current, result);
+        apply_set_conflict(apply, command, &current, result);
     return rc;
 }
 
@@ -841,8 +808,15 @@ static err_t recall(struct apply *apply, uint64_t region, struct command_with_re
     if (c->is_new)
         return ERR_OK;
     err_t rc = sessions_check(apply->sessions, region, &c->command, &c->is_new, &c->result, e);
-    if (rc == ERR_OK && !c->is_new && c->result.rc == ERR_CONFLICT && c->command.want_current)
+    if (rc != ERR_OK || c->is_new)
+        return rc;
+    if (c->command.kind == COMMAND_TXN) {
+        c->result.committed =
+            txn_batch_is_committed(apply->steps, c->command.namespace_id, c->command.value);
+        apply_step_add_value(apply, &c->command, &c->result);
+    } else if (c->result.rc == ERR_CONFLICT && c->command.want_current) {
         rc = add_current_value(apply, &c->command, &c->result, e);
+    }
     return rc;
 }
 
@@ -855,7 +829,8 @@ static err_t apply_new(struct apply *apply, uint64_t region, struct command_with
     if (rc != ERR_OK || (!c->is_new && c->result.rc != ERR_SESSION_EXPIRED))
         return rc;
     rc = apply_command(apply, &c->command, hlc, &c->result, e);
-    if (rc != ERR_OK || c->command.client_id == 0)
+    bool is_final = c->result.rc != ERR_KEY_LOCKED && c->result.rc != ERR_ABORTED;
+    if (rc != ERR_OK || c->command.client_id == 0 || !is_final)
         return rc;
     return sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
 }
@@ -863,15 +838,20 @@ static err_t apply_new(struct apply *apply, uint64_t region, struct command_with
 err_t apply_request(struct apply *apply, uint64_t region, struct command_with_result *commands,
                     uint32_t count, uint64_t hlc, struct err *e)
 {
-    bool expired = false;
+    bool expired = false, blocked = false;
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
         rc = recall(apply, region, &commands[i], e);
         expired = expired || (!commands[i].is_new && commands[i].result.rc == ERR_SESSION_EXPIRED);
+        const struct command *command = &commands[i].command;
+        if (command->kind == COMMAND_TXN && count > 1 && commands[i].is_new && !blocked)
+            blocked = txn_batch_is_blocked(apply->steps, command->namespace_id, command->value);
     }
     for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
         if (commands[i].is_new && expired)
             commands[i].result = (struct storage_result){ .rc = ERR_SESSION_EXPIRED };
+        else if (commands[i].is_new && blocked)
+            commands[i].result = (struct storage_result){ .rc = ERR_KEY_LOCKED };
         else if (commands[i].is_new)
             rc = apply_new(apply, region, &commands[i], hlc, e);
     }

@@ -26,6 +26,7 @@
 #include "system.h"
 
 struct apply;
+struct txn_batch;
 
 /* `seed`: for the hash tables. */
 MUST_USE err_t apply_open(const struct engine_ops *ops, struct engine *engine,
@@ -35,9 +36,12 @@ MUST_USE err_t apply_open(const struct engine_ops *ops, struct engine *engine,
 void apply_set_sessions_max(struct apply *apply, uint32_t max); /* sessions_set_max() */
 void apply_close(struct apply *apply);                          /* NULL is allowed */
 
+/* Returns a batch of steps that uses these rows. The caller resets and frees it. */
+struct txn_batch *apply_new_steps(struct apply *apply);
 /* Begins a batch. `versioned`: how many of its commands write versioned keys or rows of eventual namespaces. With at
- * most one, the overlay is skipped. `fills`: one of them has a `fill`, so raw keys need an overlay too. */
-void apply_begin(struct apply *apply, uint32_t versioned, bool fills);
+ * most one, the overlay is skipped. `fills`: one of them has a `fill`, so raw keys need an overlay too. `steps`: empty,
+ * for its COMMAND_TXNs; NULL: it has none. */
+void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn_batch *steps);
 /* Applies one command. It and its bytes are borrowed until apply_commit(). `hlc`: stamp of the log entry. `result` gets
  * the outcome for the client. The function itself fails only on a local error, and then the store has failed. */
 MUST_USE err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,
@@ -52,7 +56,8 @@ struct command_with_result {
 /* Like apply_command(), for the `count` commands of one request to `region`. An exactly-once write that the region has
  * applied before changes no row, and gets its recorded result. A recorded conflict includes the key's value only if the
  * key has not changed since. If the region no longer knows whether it has applied one of the writes, the request
- * changes no row, and all of its commands without a recorded result get ERR_SESSION_EXPIRED. */
+ * changes no row, and all of its commands without a recorded result get ERR_SESSION_EXPIRED. Likewise with
+ * ERR_KEY_LOCKED, if one of them meets a lock. */
 MUST_USE err_t apply_request(struct apply *apply, uint64_t region,
                              struct command_with_result *commands, uint32_t count, uint64_t hlc,
                              struct err *e);

@@ -92,6 +92,11 @@ static const struct field fields[][FIELDS_MAX] = {
                        [PB_DROP_NAMESPACE_FREES_NAME] = FIELD(FIELD_BOOL, deleted) },
     [COMMAND_PURGE] = { [PB_KEY_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                         [PB_KEY_REQUEST_KEY] = FIELD(FIELD_BYTES, key) },
+    [COMMAND_TXN] = { [PB_TXN_COMMAND_CONTEXT] = { FIELD_CONTEXT, 0 },
+                      [PB_TXN_COMMAND_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
+                      [PB_TXN_COMMAND_KEY] = FIELD(FIELD_BYTES, key),
+                      [PB_TXN_COMMAND_STEP] = FIELD(FIELD_BYTES, value),
+                      [PB_TXN_COMMAND_WANT_CURRENT] = FIELD(FIELD_BOOL, want_current) },
 };
 static const struct field context_fields[FIELDS_MAX] = {
     [PB_CONTEXT_REGION_ID] = FIELD(FIELD_U64, region_id),
@@ -311,13 +316,15 @@ err_t command_check(const struct command *command, struct err *e)
                    : err_set(e, ERR_INVALID_ARGUMENT, "the end of a TSO window must be above 0");
     if (command->kind == COMMAND_EVENTUAL)
         return check_eventual(command, e);
-    if (command->key.len == 0)
+    if (command->key.len == 0 && command->kind != COMMAND_TXN)
         return err_set(e, ERR_INVALID_ARGUMENT, "the key is empty");
     if ((command->client_id == 0) != (command->seq == 0) || command->answered > command->seq)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
             "an exactly-once write needs client_id and seq above 0, and `answered` must be at most "
             "seq");
+    if (command->kind == COMMAND_TXN)
+        return ERR_OK; /* its step has limits of its own */
     err_t rc = check_size("key", command->key.len, COMMAND_KEY_MAX, e);
     return rc == ERR_OK ? check_size("value", command->value.len, COMMAND_VALUE_MAX, e) : rc;
 }
@@ -333,15 +340,17 @@ err_t command_decode(enum command_kind kind, struct bytes body, struct command *
         *ret = (struct command){ .kind = kind, .value = body };
         return ERR_OK;
     }
-    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to PURGE */
+    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to TXN */
     if ((int)kind < COMMAND_RAW_PUT || (kind > COMMAND_TSO && kind < COMMAND_EVENTUAL) ||
-        kind > COMMAND_PURGE)
+        kind > COMMAND_TXN)
         return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d needs a later version of Flotilla",
                        (int)kind);
     struct command command = { .kind = kind };
     err_t rc = take_fields(body, fields[kind], &command, e);
     if (rc == ERR_OK)
         rc = command_check(&command, e);
+    if (rc == ERR_OK && kind == COMMAND_TXN)
+        rc = command_check_step(&command, e);
     if (rc == ERR_OK)
         *ret = command;
     return rc;

@@ -42,6 +42,7 @@ enum command_kind {
     /* KeyRequest without a context: deletes a versioned key of a dropped namespace, and its tombstone. Cluster
      * version 3. */
     COMMAND_PURGE = 15,
+    COMMAND_TXN = 16, /* TxnCommand: `value` is a step (txn/step.h). Cluster version 3 */
 };
 
 /* A COMMAND_ROW that fills a namespace in use is stored unless the key has a value. So it replaces tombstones, and
@@ -68,6 +69,7 @@ struct command {
     /* Borrowed from the body. NAMESPACE: name and mode. RENAME: new and old name. SPLIT, MERGE, FENCE and SYSTEM have
      * no key, and `value` is the whole body. */
     struct bytes key, value;
+    struct bytes last_key;     /* TXN: the highest key, while `key` is the lowest */
     uint64_t expected_version; /* CAS, CAS_DELETE; ROW: the version of the row */
     uint32_t fill;             /* ROW: enum command_fill */
     bool conditional;          /* CAS_DELETE: only if the key has `expected_version` */
@@ -97,6 +99,15 @@ MUST_USE err_t command_decode(enum command_kind kind, struct bytes body, struct 
  * out, except for `client_id`, `seq` and `answered`. ERR_NOMEM. */
 MUST_USE err_t command_encode(const struct command *command, struct buf *ret);
 
+/* Makes `command` a COMMAND_TXN with this step; its namespace and context stay. Replaces the content of `body` with the
+ * encoded command, into which `command` then points. ERR_INVALID_ARGUMENT; ERR_TOO_LARGE. */
+struct txn_step;
+MUST_USE err_t command_make_txn(struct command *command, const struct txn_step *step,
+                                struct buf *body, struct err *e);
+/* The same for a raw or versioned put or delete: the step has its effect and its results, or ERR_KEY_LOCKED. */
+MUST_USE err_t command_to_txn(struct command *command, uint32_t retention_s, struct buf *body,
+                              struct err *e);
+
 /* The result of a command. Free it with storage_result_free(), because it owns `value`. */
 struct storage_result {
     err_t rc; /* OK, CONFLICT, NOT_FOUND, CORRUPTION, OVERFLOW, ... */
@@ -108,6 +119,7 @@ struct storage_result {
     bool has_value; /* `value` is set; it may be empty */
     /* CONFLICT with want_current: `value` was left out, because of the limit on such values per batch (apply.c) */
     bool no_room;
+    bool committed;   /* TXN; txn/step.h also says what the other fields mean for it */
     struct buf value; /* CONFLICT with want_current: the key's current value */
 };
 void storage_result_free(struct storage_result *result);

@@ -18,6 +18,9 @@ static inline bool command_is_admin(enum command_kind kind)
 /* Checks a command that is about to be encoded, as command_decode() checks a decoded one. */
 MUST_USE err_t command_check(const struct command *command, struct err *e);
 
+/* Checks the step of a COMMAND_TXN, and sets `last_key`. */
+MUST_USE err_t command_check_step(struct command *command, struct err *e);
+
 /* Writes the header of a log entry to `out`: COMMAND_ENTRY_HEADER bytes. */
 void command_put_entry_header(uint8_t *out, uint16_t count, uint64_t hlc, uint64_t version);
 /* Writes the header of a command to `out`: COMMAND_HEADER bytes. `len`: size of the command's body. */

@@ -111,6 +111,10 @@ uint64_t storage_apply_hlc(const struct storage_apply *apply, uint32_t slot);
  * (may be NULL) gets the decoded command. */
 const struct storage_result *storage_apply_result(const struct storage_apply *apply, uint32_t slot,
                                                   uint32_t i, const struct command **command);
+/* What the entry has done to keys of transactional namespaces, in order; valid until the reset. */
+struct txn_change;
+const struct txn_change *storage_apply_changes(const struct storage_apply *apply, uint32_t slot,
+                                               uint32_t *count);
 
 /* The end of the TSO window that this store has applied, in milliseconds: the timestamp oracle gives no timestamp above
  * it. COMMAND_TSO raises it. A store of the first on-disk format keeps this value in a local record of its log

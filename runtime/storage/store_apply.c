@@ -9,6 +9,7 @@
 #include "base/array.h"
 #include "base/must.h"
 #include "store_int.h"
+#include "txn/batch.h"
 
 enum { PROBES_MAX = 64 }; /* the most versioned keys that storage_apply_is_cached() looks up */
 
@@ -26,6 +27,7 @@ struct item {
     struct storage_range range; /* commands with a key outside of it are counted as misplaced */
     err_t outcome;              /* ERR_OK, or ERR_EPOCH_NOT_MATCH: the entry is skipped */
     uint32_t first, count;      /* its commands in apply->commands */
+    uint32_t changes_end;       /* how many changes apply->steps had after it */
 };
 
 /* New metadata of a region. */
@@ -53,13 +55,15 @@ struct storage_apply {
     struct buf meta_bytes, probe; /* probe: for the reads of storage_apply_is_cached() */
     struct snap *snaps;
     uint32_t snap_count, snap_cap;
-    size_t bytes;       /* size of the entries' payloads */
-    uint32_t decoded;   /* how many items are decoded */
-    uint32_t versioned; /* commands on versioned keys in the decoded items */
-    uint32_t misplaced; /* commands whose key is outside of their region's range */
-    bool ran;           /* storage_apply_run() has applied the items */
-    bool fills;         /* a command of the decoded items has a `fill` */
-    bool any_values;    /* at least one result owns a value, which must be freed */
+    size_t bytes;            /* size of the entries' payloads */
+    uint32_t decoded;        /* how many items are decoded */
+    uint32_t versioned;      /* commands on versioned keys in the decoded items */
+    uint32_t misplaced;      /* commands whose key is outside of their region's range */
+    bool ran;                /* storage_apply_run() has applied the items */
+    bool fills;              /* a command of the decoded items has a `fill` */
+    bool any_values;         /* at least one result owns a value, which must be freed */
+    bool has_steps;          /* a command of the decoded items is a COMMAND_TXN */
+    struct txn_batch *steps; /* NULL until one was */
 };
 
 struct storage_apply *storage_apply_new(struct storage *store)
@@ -73,11 +77,13 @@ void storage_apply_reset(struct storage_apply *apply)
 {
     for (uint32_t i = 0; apply->any_values && i < apply->command_count; i++)
         storage_result_free(&apply->commands[i].result);
+    if (apply->has_steps)
+        txn_batch_reset(apply->steps);
     buf_clear(&apply->meta_bytes);
     apply->count = apply->command_count = apply->meta_count = apply->snap_count = 0;
     apply->bytes = 0;
     apply->decoded = apply->versioned = apply->misplaced = 0;
-    apply->ran = apply->fills = apply->any_values = false;
+    apply->ran = apply->fills = apply->any_values = apply->has_steps = false;
 }
 
 void storage_apply_free(struct storage_apply *apply)
@@ -87,6 +93,7 @@ void storage_apply_free(struct storage_apply *apply)
     storage_apply_reset(apply);
     buf_free(&apply->meta_bytes);
     buf_free(&apply->probe);
+    txn_batch_free(apply->steps);
     free(apply->items);
     free(apply->commands);
     free(apply->metas);
@@ -209,8 +216,18 @@ static bool has_user_key(const struct command *command)
 /* Returns false if the item has a range and the command has a key outside of it. */
 static bool is_in_range(const struct item *item, const struct command *command)
 {
+    if (item->has_range && command->kind == COMMAND_TXN)
+        return storage_range_has(&item->range, command->namespace_id, command->key) &&
+               storage_range_has(&item->range, command->namespace_id, command->last_key);
     return !item->has_range || !has_user_key(command) ||
            storage_range_has(&item->range, command->namespace_id, command->key);
+}
+
+static void expect_steps(struct storage_apply *apply)
+{
+    apply->has_steps = true;
+    if (apply->steps == NULL)
+        apply->steps = apply_new_steps(apply->store->apply);
 }
 
 /* Decodes the commands of an entry. Skips the entry if it was proposed for another epoch version. */
@@ -241,6 +258,8 @@ static err_t decode_item(struct storage_apply *apply, struct item *item, struct 
         c->result = (struct storage_result){ 0 };
         versioned_commands += is_versioned(&c->command);
         apply->fills = apply->fills || c->command.fill != COMMAND_FILL_NONE;
+        if (c->command.kind == COMMAND_TXN)
+            expect_steps(apply);
         apply->misplaced += !is_in_range(item, &c->command);
         item->exactly_once = item->exactly_once || c->command.client_id != 0;
     }
@@ -273,8 +292,8 @@ bool storage_apply_is_cached(struct storage_apply *apply)
     const struct storage *store = apply->store;
     unsigned probes = 0;
     if (decode_items(apply, NULL) != ERR_OK)
-        return true;  /* storage_apply_run() will return the error */
-    if (apply->fills) /* they may read raw keys, which are not probed */
+        return true;                      /* storage_apply_run() will return the error */
+    if (apply->fills || apply->has_steps) /* they may read raw keys, which are not probed */
         return false;
     /* an exactly-once write needs the deduplication records of its region in memory */
     for (uint32_t i = 0; i < apply->count; i++)
@@ -321,6 +340,8 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
         for (uint32_t i = 0; i < count; i++)
             apply->any_values = apply->any_values || request[i].result.value.data != NULL;
     }
+    if (apply->has_steps)
+        txn_batch_changes(apply->steps, &item->changes_end);
     if (rc == ERR_OK && item->right != 0 && item->outcome == ERR_OK)
         rc = copy_or_merge_sessions(store->apply, item, e);
     if (rc == ERR_OK)
@@ -340,7 +361,8 @@ static void count_commands(struct storage *store, const struct storage_apply *ap
 /* Applies the entries of `apply`, and writes its apply states and its metadata, all in one engine batch. */
 static err_t apply_batch(struct storage *store, struct storage_apply *apply, struct err *e)
 {
-    apply_begin(store->apply, apply->versioned, apply->fills);
+    apply_begin(store->apply, apply->versioned, apply->fills,
+                apply->has_steps ? apply->steps : NULL);
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < apply->count && rc == ERR_OK; i++)
         rc = apply_item(store, apply, &apply->items[i], e);
@@ -427,6 +449,14 @@ const struct storage_result *storage_apply_result(const struct storage_apply *ap
     if (command != NULL)
         *command = &apply->commands[item->first + i].command;
     return &apply->commands[item->first + i].result;
+}
+
+const struct txn_change *storage_apply_changes(const struct storage_apply *apply, uint32_t slot,
+                                               uint32_t *count)
+{
+    uint32_t first = slot > 0 ? item_of(apply, slot - 1)->changes_end : 0, all;
+    *count = item_of(apply, slot)->changes_end - first;
+    return *count > 0 ? txn_batch_changes(apply->steps, &all) + first : NULL;
 }
 
 struct storage_result store_apply_take_result(struct storage_apply *apply, uint32_t i)

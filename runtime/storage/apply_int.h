@@ -1,0 +1,83 @@
+/* What apply.c and apply_steps.c share. */
+#pragma once
+
+#include "apply.h"
+#include "base/arena.h"
+#include "base/map.h"
+
+enum {
+    ROWS_FIRST = 64 << 10, /* bytes of `rows_first`: enough for the overlay of most batches */
+    OVERLAY_MAX = 4096,    /* an overlay with more slots than this is freed, not reused */
+    /* A failed compare-and-swap may return the key's value. This limits the total size of such values in one batch. */
+    CONFLICT_BYTES_MAX = 16 << 20,
+    PREVIOUS_BYTES_MAX = 16 << 20, /* the same for the previous values that watchers get */
+};
+
+/* The regions of the current batch, and their apply states after it. */
+struct next_states {
+    struct progress_region **regions;
+    struct layout_apply_state *states;
+    uint32_t count, cap;
+};
+
+/* The writes of raw keys in the current batch. They go to the engine in the order of their keys, because a memtable
+ * finds the place of a key much sooner if it is near the one before. */
+struct raw_writes {
+    struct raw_write {
+        const struct command *command;
+        uint32_t order; /* of two writes of a key, the later one must stay the later one */
+    } * items;
+    uint32_t count, cap;
+};
+
+struct apply {
+    const struct engine_ops *ops;
+    struct engine *engine;
+    struct engine_batch *batch;
+    struct namespaces *namespaces;
+    struct system *system;
+    struct progress *progress;
+    struct sessions *sessions;
+    _Atomic uint64_t number; /* number of the last engine batch */
+    uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
+    struct next_states next;
+    struct raw_writes raw;
+    _Atomic uint64_t tso; /* the end of the TSO window, for readers on any thread */
+    uint64_t tso_staged;  /* the end of the TSO window after the current batch */
+
+    struct map overlay; /* versioned keys that this batch has written: namespace and key -> row */
+    struct map raw_overlay;  /* the same for raw keys; used only if `reads_raw` */
+    bool reads_raw;          /* the batch has a step, or a command with a `fill` */
+    struct txn_batch *steps; /* the keys of its steps, above the overlays; NULL: it has none */
+    struct arena rows;       /* memory of the overlay's rows */
+    void *rows_first;        /* first block of `rows`, kept for all batches */
+    bool single_versioned;   /* the batch has at most one versioned command: no overlay is needed */
+    bool begun;              /* between apply_begin() and apply_commit() */
+    size_t conflict_bytes;   /* size of the current values that this batch's conflicts return */
+    struct buf key, value, read; /* reused: an encoded key, an encoded value, and what was read */
+};
+
+/* The newest state of a versioned key. */
+struct current {
+    bool live;          /* the key has a value */
+    uint64_t version;   /* of the value or tombstone; 0: the key was never written */
+    struct bytes value; /* valid until the next read */
+};
+
+/* apply.c */
+err_t apply_read_current(struct apply *apply, const struct command *command, struct current *ret,
+                         struct err *e);
+err_t apply_read_raw(struct apply *apply, const struct command *command, struct current *ret,
+                     struct err *e);
+err_t apply_write_version(struct apply *apply, const struct command *command, bool live,
+                          uint64_t version, struct err *e);
+void apply_set_conflict(struct apply *apply, const struct command *command,
+                        const struct current *current, struct storage_result *result);
+err_t apply_raw(struct apply *apply, const struct command *command, struct err *e);
+err_t apply_purge(struct apply *apply, const struct command *command, struct err *e);
+
+/* apply_steps.c */
+err_t apply_step(struct apply *apply, const struct command *command, uint64_t hlc,
+                 struct storage_result *result, struct err *e);
+void apply_step_add_value(struct apply *apply, const struct command *command,
+                          struct storage_result *result);

@@ -1,0 +1,393 @@
+/* What each step does to a key.
+ *
+ *              put                 delete, expiry                  SWEEP after the retention
+ *   no row  -------->  value  <------------------->  tombstone  ----------------------------->  no row
+ *                                      put
+ *   any of them  -- LOCK -->  locked  -- FINISH -->  the pending write is done
+ *                                     -- RELEASE, RESOLVE -->  as before
+ *
+ * Nothing else changes a locked key, so a write that was possible at LOCK is possible at FINISH. */
+#include "batch_int.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/codec.h"
+#include "base/hlc.h"
+#include "base/units.h"
+
+enum { DECIMAL_MAX = 20 }; /* characters of the longest int64_t */
+
+/* A step that is being applied. */
+struct run {
+    struct txn_batch *batch;
+    uint32_t ns;
+    uint64_t stamp;
+    struct txn_step step;
+};
+
+/* Goes through the ops of a step: for (struct cursor c = ops_of(r); next_op(r, &c);) */
+struct cursor {
+    struct bytes rest;
+    struct txn_op op;
+    struct txn_slot *slot;
+};
+
+static struct cursor ops_of(const struct run *r)
+{
+    return (struct cursor){ .rest = r->step.ops };
+}
+
+static bool next_op(const struct run *r, struct cursor *c)
+{
+    if (c->rest.len == 0 || !txn_take_op(&c->rest, &c->op))
+        return false;
+    c->slot = txn_slot_of(r->batch, r->ns, c->op.key);
+    return true;
+}
+
+static struct cursor first_op(const struct run *r)
+{
+    struct cursor c = ops_of(r);
+    bool has_op = next_op(r, &c);
+    assert(has_op);
+    return c;
+}
+
+static uint64_t greater(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* ---- Changing one key ---- */
+
+static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kind kind,
+                    struct txn_row row)
+{
+    struct txn_change change = { .kind = kind,
+                                 .ns = r->ns,
+                                 .key = s->key,
+                                 .version = row.version,
+                                 .stamp = r->stamp,
+                                 .lock = row.lock,
+                                 .due = txn_row_due(&row, r->step.retention_s),
+
+                                 .lease = row.lease };
+    if (kind != TXN_CHANGE_SILENT) {
+        row.changed = r->stamp;
+        change.value = row.value;
+        change.existed = s->row.live;
+        change.previous_lost = txn_slot_lacks_value(s);
+        change.previous = change.previous_lost ? BYTES("") : s->row.value;
+    }
+    txn_batch_add_change(r->batch, &change);
+    s->row = row;
+    s->pending = s->keys = (struct bytes){ 0 };
+    s->row_changed = s->side_changed = true;
+}
+
+static void expire(const struct run *r, struct txn_slot *s)
+{
+    uint64_t version = greater(s->row.version + 1, r->stamp);
+    set_row(r, s, TXN_CHANGE_EXPIRE, (struct txn_row){ .version = version, .expired = true });
+}
+
+static void unlock(const struct run *r, struct txn_slot *s)
+{
+    struct txn_row row = s->row.changed != 0 ? s->row : (struct txn_row){ 0 };
+    row.lock = (struct txn_lock){ 0 };
+    set_row(r, s, TXN_CHANGE_SILENT, row);
+}
+
+static err_t sum_of(const struct run *r, struct txn_slot *s, int64_t delta, int64_t *ret)
+{
+    uint64_t magnitude;
+    int64_t old;
+    if (s->row.value.len > DECIMAL_MAX)
+        return ERR_NOT_A_NUMBER;
+    txn_slot_load_value(r->batch, s);
+    struct bytes text = s->row.live ? s->row.value : BYTES("0");
+    bool negative = bytes_starts_with(text, BYTES("-"));
+    if (!units_decimal(negative ? bytes_from(text.data + 1, text.len - 1) : text, &magnitude) ||
+        magnitude > (uint64_t)INT64_MAX + negative)
+        return ERR_NOT_A_NUMBER;
+    old = (int64_t)(negative ? 0 - magnitude : magnitude);
+    return __builtin_add_overflow(old, delta, ret) ? ERR_OVERFLOW : ERR_OK;
+}
+
+/* Carries out a write that test_writes() has accepted. The key has no lock. */
+static void write_key(const struct run *r, struct txn_slot *s, const struct txn_op *op,
+                      uint64_t version)
+{
+    uint64_t expires = op->ttl_ms != 0 ? r->stamp + hlc_pack(op->ttl_ms, 0) : 0;
+    struct txn_row row = {
+        .version = version, .live = true, .expires = expires, .lease = op->lease, .value = op->value
+    };
+    int64_t sum;
+    if (op->write == TXN_WRITE_PUT) {
+        set_row(r, s, TXN_CHANGE_PUT, row);
+    } else if (op->write == TXN_WRITE_DELETE && s->row.live) {
+        set_row(r, s, TXN_CHANGE_DELETE, (struct txn_row){ .version = version });
+    } else if (op->write == TXN_WRITE_TOUCH) {
+        row = s->row;
+        row.expires = greater(row.expires, expires);
+        set_row(r, s, TXN_CHANGE_SILENT, row);
+    } else if (op->write == TXN_WRITE_ADD && sum_of(r, s, op->delta, &sum) == ERR_OK) {
+        char text[DECIMAL_MAX + 1];
+        snprintf(text, sizeof text, "%" PRId64, sum);
+        row.value = txn_batch_copy(r->batch, BYTES(text));
+        if (expires == 0 && op->lease.key.len == 0) {
+            row.expires = s->row.expires;
+            row.lease = s->row.lease;
+        }
+        set_row(r, s, TXN_CHANGE_PUT, row);
+    }
+}
+
+/* ---- Testing a step ---- */
+
+static err_t test_locks(const struct run *r)
+{
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        if (c.slot->damaged)
+            return ERR_CORRUPTION;
+        if (c.slot->row.lock.attempt != 0)
+            return ERR_KEY_LOCKED;
+    }
+    return ERR_OK;
+}
+
+static bool check_holds(const struct run *r, const struct cursor *c)
+{
+    if (c->op.check == TXN_CHECK_VALUE) {
+        if (c->op.expected.len != c->slot->row.value.len)
+            return false;
+        txn_slot_load_value(r->batch, c->slot);
+    }
+    return txn_check_holds(&c->op, &c->slot->row, txn_floor(r->stamp, r->step.retention_s));
+}
+
+/* Whether the writes of a step may be done. */
+struct verdict {
+    err_t rc;
+    uint32_t index;   /* of the op that has failed */
+    uint64_t version; /* above those of all written keys */
+    bool adds;
+    int64_t sum;
+};
+
+static struct verdict test_writes(const struct run *r)
+{
+    struct verdict v = { .version = r->stamp };
+    size_t rewritten = 0;
+    for (struct cursor c = ops_of(r); v.rc == ERR_OK && next_op(r, &c);) {
+        const struct txn_row *row = &c.slot->row;
+        if (c.op.write == 0)
+            continue;
+        v.index = c.op.index;
+        v.version = greater(v.version, row->version + 1);
+        v.adds = v.adds || c.op.write == TXN_WRITE_ADD;
+        if (c.op.write == TXN_WRITE_TOUCH || r->step.kind == TXN_LOCK)
+            rewritten += row->value.len;
+        if (row->version == UINT64_MAX)
+            v.rc = ERR_OVERFLOW;
+        else if (rewritten > TXN_REWRITE_BYTES_MAX)
+            v.rc = ERR_TOO_LARGE;
+        else if (c.op.write == TXN_WRITE_TOUCH && !row->live)
+            v.rc = ERR_NOT_FOUND;
+        else if (c.op.write == TXN_WRITE_ADD)
+            v.rc = sum_of(r, c.slot, c.op.delta, &v.sum);
+    }
+    return v;
+}
+
+/* Changes nothing, except that overdue values expire. */
+static struct verdict test_step(const struct run *r)
+{
+    struct verdict v = { .rc = test_locks(r) };
+    if (v.rc != ERR_OK)
+        return v;
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        if (txn_row_is_overdue(&c.slot->row, r->stamp))
+            expire(r, c.slot);
+        if (!check_holds(r, &c) && (v.rc == ERR_OK || c.op.index < v.index))
+            v = (struct verdict){ .rc = ERR_CONFLICT, .index = c.op.index };
+    }
+    return v.rc == ERR_OK ? test_writes(r) : v;
+}
+
+/* ---- Steps without locks ---- */
+
+static struct txn_result apply_plain(const struct run *r)
+{
+    struct verdict v = test_step(r);
+    struct cursor c = first_op(r);
+    bool is_cas = r->step.kind == TXN_CAS, absent = !c.slot->row.live;
+    if (v.rc != ERR_OK && v.rc != ERR_CONFLICT)
+        return (struct txn_result){ .rc = v.rc };
+    if (is_cas && absent && c.op.write == TXN_WRITE_DELETE)
+        v.rc = ERR_NOT_FOUND;
+    if (v.rc == ERR_OK)
+        write_key(r, c.slot, &c.op, v.version);
+    return (struct txn_result){ .rc = v.rc,
+                                .number = is_cas ? c.slot->row.version : 0,
+                                .absent = v.rc != ERR_OK && absent };
+}
+
+static struct txn_result apply_commit(const struct run *r)
+{
+    struct verdict v = test_step(r);
+    uint64_t version = 0;
+    if (v.rc != ERR_OK)
+        return (struct txn_result){ .rc = v.rc, .number = v.index };
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        write_key(r, c.slot, &c.op, v.version);
+        if (c.op.write != 0)
+            version =
+                greater(version, c.op.write == TXN_WRITE_TOUCH ? c.slot->row.version : v.version);
+    }
+    return (struct txn_result){ .number = v.adds ? (uint64_t)v.sum : version };
+}
+
+static struct txn_result apply_sweep(const struct run *r)
+{
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        struct txn_slot *s = c.slot;
+        bool is_due = txn_row_due(&s->row, r->step.retention_s) <= r->stamp;
+        if (s->damaged || s->row.lock.attempt != 0)
+            continue;
+        if (s->row.live && (is_due || (c.op.check != 0 && check_holds(r, &c))))
+            expire(r, s);
+        else if (is_due)
+            set_row(r, s, TXN_CHANGE_SILENT, (struct txn_row){ 0 });
+    }
+    return (struct txn_result){ 0 };
+}
+
+/* ---- Steps with locks ---- */
+
+static bool is_held(const struct run *r, const struct txn_slot *s)
+{
+    return s->row.lock.attempt != 0 && s->row.lock.attempt == r->step.lock.attempt;
+}
+
+static bool is_committed(const struct run *r, const struct txn_slot *s)
+{
+    return is_held(r, s) && s->row.lock.commit != 0;
+}
+
+static struct txn_result apply_lock(const struct run *r)
+{
+    if (r->stamp > r->step.lock.deadline)
+        return (struct txn_result){ .rc = ERR_ABORTED };
+    struct verdict v = test_step(r);
+    if (v.rc != ERR_OK)
+        return (struct txn_result){ .rc = v.rc, .number = v.index };
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        struct txn_row row = c.slot->row;
+        if (c.op.write == 0)
+            continue;
+        row.version = greater(row.version, 1); /* a stored row needs one */
+        row.lock = r->step.lock;
+        set_row(r, c.slot, TXN_CHANGE_SILENT, row);
+        c.slot->pending = txn_batch_copy_write(r->batch, &c.op);
+        if (bytes_equal(c.op.key, row.lock.primary))
+            c.slot->keys = r->step.keys;
+    }
+    uint8_t sum[8];
+    store_u64(sum, (uint64_t)v.sum);
+    struct bytes value = txn_batch_copy(r->batch, bytes_from(sum, v.adds ? sizeof sum : 0));
+    return (struct txn_result){ .number = v.version, .value = value };
+}
+
+static struct txn_result apply_decide(const struct run *r)
+{
+    struct txn_slot *s = first_op(r).slot;
+    if (r->step.outcome == ERR_OK && !is_committed(r, s)) {
+        if (!is_held(r, s) || r->stamp > s->row.lock.deadline)
+            return (struct txn_result){ .rc = ERR_ABORTED };
+        s->row.lock.commit = r->step.lock.commit;
+        s->row_changed = true;
+    }
+    return (struct txn_result){ .rc = r->step.outcome,
+                                .number = r->step.number,
+                                .committed = is_committed(r, s) };
+}
+
+static struct txn_result apply_finish(const struct run *r)
+{
+    struct txn_op write;
+    /* The primary may be among the keys, and must keep its lock if another key cannot be finished. */
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        if (!is_held(r, c.slot))
+            continue;
+        txn_slot_load_side(r->batch, c.slot);
+        struct bytes pending = c.slot->pending;
+        if (!txn_take_op(&pending, &write))
+            return (struct txn_result){ .rc = ERR_CORRUPTION };
+    }
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        if (!is_held(r, c.slot) || !txn_take_op(&c.slot->pending, &write))
+            continue;
+        unlock(r, c.slot);
+        write_key(r, c.slot, &write, r->step.lock.commit);
+    }
+    return (struct txn_result){ 0 };
+}
+
+static struct txn_result apply_release(const struct run *r)
+{
+    for (struct cursor c = ops_of(r); next_op(r, &c);)
+        if (is_held(r, c.slot) && !is_committed(r, c.slot))
+            unlock(r, c.slot);
+    return (struct txn_result){ 0 };
+}
+
+static struct txn_result apply_resolve(const struct run *r)
+{
+    struct txn_slot *s = first_op(r).slot;
+    if (s->damaged)
+        return (struct txn_result){ .rc = ERR_CORRUPTION };
+    if (!is_committed(r, s))
+        return r->stamp > r->step.lock.deadline ? apply_release(r)
+                                                : (struct txn_result){ .rc = ERR_KEY_LOCKED };
+    txn_slot_load_side(r->batch, s);
+    if (s->pending.len == 0)
+        return (struct txn_result){ .rc = ERR_CORRUPTION };
+    return (struct txn_result){ .number = s->row.lock.commit, .committed = true, .value = s->keys };
+}
+
+/* ---- Any step ---- */
+
+static struct run run_of(struct txn_batch *b, uint32_t ns, struct bytes step, uint64_t stamp)
+{
+    struct run r = { .batch = b, .ns = ns, .stamp = stamp };
+    bool is_well_formed = txn_step_decode(step, &r.step);
+    assert(is_well_formed);
+    return r;
+}
+
+struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes step,
+                                  uint64_t stamp)
+{
+    static struct txn_result (*const steps[])(const struct run *) = {
+        [TXN_RAW] = apply_plain,       [TXN_CAS] = apply_plain,       [TXN_COMMIT] = apply_commit,
+        [TXN_LOCK] = apply_lock,       [TXN_DECIDE] = apply_decide,   [TXN_FINISH] = apply_finish,
+        [TXN_RELEASE] = apply_release, [TXN_RESOLVE] = apply_resolve, [TXN_SWEEP] = apply_sweep,
+    };
+    struct run r = run_of(b, ns, step, stamp);
+    return r.step.kind == TXN_TICK ? (struct txn_result){ 0 } : steps[r.step.kind](&r);
+}
+
+bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step)
+{
+    struct run r = run_of(b, ns, step, 0);
+    return r.step.kind <= TXN_LOCK && test_locks(&r) == ERR_KEY_LOCKED;
+}
+
+bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, struct bytes step)
+{
+    struct run r = run_of(b, ns, step, 0);
+    return r.step.kind == TXN_DECIDE && is_committed(&r, first_op(&r).slot);
+}

@@ -1,0 +1,224 @@
+#include "batch_int.h"
+
+#include "base/arena.h"
+#include "base/codec.h"
+#include "base/keys.h"
+#include "base/map.h"
+#include "base/must.h"
+
+enum {
+    NS_BYTES = 4,
+    KEPT_SLOTS_MAX = 4096, /* a reset frees larger tables */
+};
+
+struct txn_batch {
+    struct txn_rows rows;
+    struct map slots;               /* by namespace and key */
+    struct txn_slot *first, **last; /* the same, in the order in which they were read */
+    struct arena memory;
+    size_t keep_bytes, kept_bytes;
+    struct txn_change *changes;
+    uint32_t change_count, change_cap;
+    struct buf encoded;
+    err_t rc; /* the first error of `rows` */
+    struct err error;
+};
+
+struct txn_batch *txn_batch_new(struct txn_rows rows, uint64_t seed, size_t keep_bytes)
+{
+    struct txn_batch *b = must_calloc(1, sizeof *b);
+    b->rows = rows;
+    b->keep_bytes = keep_bytes;
+    b->last = &b->first;
+    map_init(&b->slots, seed);
+    arena_init(&b->memory, SIZE_MAX, NULL, 0);
+    return b;
+}
+
+static void free_tables(struct txn_batch *b)
+{
+    map_free(&b->slots);
+    free(b->changes);
+    b->changes = NULL;
+    b->change_cap = 0;
+}
+
+void txn_batch_free(struct txn_batch *b)
+{
+    if (b == NULL)
+        return;
+    free_tables(b);
+    arena_free(&b->memory);
+    buf_free(&b->encoded);
+    free(b);
+}
+
+void txn_batch_reset(struct txn_batch *b)
+{
+    if (b->slots.cap > KEPT_SLOTS_MAX || b->change_cap > KEPT_SLOTS_MAX)
+        free_tables(b);
+    else
+        map_clear(&b->slots);
+    arena_reset(&b->memory);
+    b->first = NULL;
+    b->last = &b->first;
+    b->kept_bytes = b->change_count = 0;
+}
+
+struct bytes txn_batch_copy(struct txn_batch *b, struct bytes bytes)
+{
+    if (bytes.len == 0)
+        return BYTES("");
+    void *copy = must_have(arena_alloc(&b->memory, bytes.len));
+    return bytes_from(memcpy(copy, bytes.data, bytes.len), bytes.len);
+}
+
+struct bytes txn_batch_copy_write(struct txn_batch *b, const struct txn_op *op)
+{
+    struct txn_op write = *op;
+    write.key = BYTES("");
+    write.check = 0;
+    txn_put_op(&b->encoded, &write);
+    struct bytes copy = txn_batch_copy(b, buf_bytes(&b->encoded));
+    buf_clear(&b->encoded);
+    return copy;
+}
+
+void txn_batch_add_change(struct txn_batch *b, const struct txn_change *change)
+{
+    must_grow(b->changes, b->change_cap, b->change_count + 1);
+    b->changes[b->change_count++] = *change;
+}
+
+const struct txn_change *txn_batch_changes(const struct txn_batch *b, uint32_t *count)
+{
+    *count = b->change_count;
+    return b->changes;
+}
+
+/* ---- Reading ---- */
+
+static struct txn_stored read_stored(struct txn_batch *b, struct txn_slot *s, bool is_side)
+{
+    struct txn_stored stored = { .ns = s->ns, .key = s->key, .is_side = is_side };
+    err_t rc = b->rc == ERR_OK ? b->rows.read(b->rows.self, &stored, &b->error) : b->rc;
+    if (rc == ERR_OK)
+        return stored;
+    s->damaged = true;
+    if (rc != ERR_CORRUPTION)
+        b->rc = rc;
+    return (struct txn_stored){ 0 };
+}
+
+/* The result is valid until the next read. */
+static struct txn_row read_row(struct txn_batch *b, struct txn_slot *s)
+{
+    struct txn_row row;
+    struct txn_stored stored = read_stored(b, s, /* is_side */ false);
+    if (txn_row_decode(stored.version, stored.bytes, &row))
+        return row;
+    s->damaged = s->damaged || stored.bytes.len > 0;
+    return (struct txn_row){ 0 };
+}
+
+static struct bytes name_of(uint32_t ns, struct bytes key, uint8_t out[NS_BYTES + KEYS_LEN_MAX])
+{
+    uint8_t *at = out;
+    put_u32_be(&at, ns);
+    put_bytes(&at, key);
+    return bytes_from(out, NS_BYTES + key.len);
+}
+
+struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key)
+{
+    uint8_t room[NS_BYTES + KEYS_LEN_MAX];
+    struct bytes name = name_of(ns, key, room);
+    struct txn_slot *s = map_get(&b->slots, name);
+    if (s != NULL)
+        return s;
+    name = txn_batch_copy(b, name);
+    s = must_have(arena_zalloc(&b->memory, 1, sizeof *s));
+    s->ns = ns;
+    s->key = bytes_from(name.data + NS_BYTES, key.len);
+    must(map_put(&b->slots, name, s, NULL));
+    *b->last = s;
+    b->last = &s->next;
+
+    s->row = read_row(b, s);
+    s->had_side = txn_row_has_side(&s->row);
+    s->row.lease.key = txn_batch_copy(b, s->row.lease.key);
+    s->row.lock.primary = txn_batch_copy(b, s->row.lock.primary);
+    /* a small entry can name thousands of large values */
+    b->kept_bytes += s->row.value.len;
+    s->row.value.data =
+        b->kept_bytes <= b->keep_bytes ? txn_batch_copy(b, s->row.value).data : NULL;
+    return s;
+}
+
+void txn_slot_load_value(struct txn_batch *b, struct txn_slot *s)
+{
+    if (txn_slot_lacks_value(s))
+        s->row.value = txn_batch_copy(b, read_row(b, s).value);
+}
+
+void txn_slot_load_side(struct txn_batch *b, struct txn_slot *s)
+{
+    struct txn_side side;
+    if (s->pending.len > 0 || !txn_side_decode(read_stored(b, s, /* is_side */ true).bytes, &side))
+        return;
+    s->pending = txn_batch_copy(b, side.pending);
+    s->keys = txn_batch_copy(b, side.keys);
+}
+
+const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct bytes key,
+                                    size_t len_max)
+{
+    struct txn_slot *s = txn_slot_of(b, ns, key);
+    if (s->row.value.len <= len_max)
+        txn_slot_load_value(b, s);
+    return &s->row;
+}
+
+/* ---- Writing ---- */
+
+static void write_encoded(struct txn_batch *b, const struct txn_slot *s, bool is_side)
+{
+    struct txn_stored stored = { s->ns, s->key, is_side, s->row.version, buf_bytes(&b->encoded) };
+    if (b->rc == ERR_OK)
+        b->rc = b->rows.write(b->rows.self, &stored, &b->error);
+    buf_clear(&b->encoded);
+}
+
+static void write_slot(struct txn_batch *b, struct txn_slot *s)
+{
+    bool has_side = txn_row_has_side(&s->row);
+    if (s->row_changed) {
+        txn_slot_load_value(b, s);
+        if (s->row.version != 0)
+            txn_row_encode(&s->row, &b->encoded);
+        write_encoded(b, s, /* is_side */ false);
+    }
+    if (s->side_changed && (has_side || s->had_side)) {
+        struct txn_side side = { s->row, s->pending, s->keys };
+        side.row.lock.commit = 0; /* TXN_DECIDE leaves the side row as it is */
+        if (has_side)
+            txn_side_encode(&side, &b->encoded);
+        write_encoded(b, s, /* is_side */ true);
+    }
+    s->row_changed = s->side_changed = false;
+}
+
+void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key)
+{
+    uint8_t room[NS_BYTES + KEYS_LEN_MAX];
+    struct txn_slot *s = map_remove(&b->slots, name_of(ns, key, room));
+    if (s != NULL)
+        write_slot(b, s);
+}
+
+err_t txn_batch_flush(struct txn_batch *b, struct err *e)
+{
+    for (struct txn_slot *s = b->first; s != NULL; s = s->next)
+        write_slot(b, s);
+    return b->rc == ERR_OK ? ERR_OK : err_set(e, b->rc, "%s", b->error.msg);
+}

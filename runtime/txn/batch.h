@@ -1,0 +1,62 @@
+/* Applies the steps of one engine batch.
+ *
+ *   txn_batch_apply ...  -->  keys in memory, each read once  -- txn_batch_flush -->  rows, each written once
+ *                        '->  changes
+ *
+ * Rows and results depend only on the steps and their stamps, not on where a batch ends. So no step iterates over
+ * rows. Steps are borrowed, and changes and results are valid, until txn_batch_reset(). */
+#pragma once
+
+#include "txn/change.h"
+#include "txn/step.h"
+
+/* One of the two rows of a key, as it is stored. */
+struct txn_stored {
+    uint32_t ns;
+    struct bytes key;
+    bool is_side;
+    uint64_t version;   /* not of a side row */
+    struct bytes bytes; /* empty: there is no such row */
+};
+
+/* Where the rows are. An error is a failure of this machine, except ERR_CORRUPTION from `read`: the row is malformed on
+ * every replica. */
+struct txn_rows {
+    /* Sets `version` and `bytes`, which are valid until the next call. */
+    err_t (*read)(void *self, struct txn_stored *row, struct err *e);
+    err_t (*write)(void *self, const struct txn_stored *row, struct err *e);
+    void *self;
+};
+
+/* step.h says what the fields mean for each kind of step. */
+struct txn_result {
+    err_t rc;
+    uint64_t number;
+    bool absent; /* TXN_CAS: the key has no value */
+    bool committed;
+    struct bytes value;
+};
+
+struct txn_batch;
+/* `keep_bytes`: how many bytes of values are kept in memory only as the `previous` of changes. */
+struct txn_batch *txn_batch_new(struct txn_rows rows, uint64_t seed, size_t keep_bytes);
+void txn_batch_free(struct txn_batch *b); /* NULL is allowed */
+void txn_batch_reset(struct txn_batch *b);
+
+/* These take a step that has passed txn_step_check(). After an error of `rows` their results mean nothing, and
+ * txn_batch_flush() returns that error. */
+struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes step,
+                                  uint64_t stamp);
+/* True if applying the step would give ERR_KEY_LOCKED because of a lock. */
+bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step);
+/* True if the step is a TXN_DECIDE whose attempt has a committed lock. */
+bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, struct bytes step);
+
+/* Writes the rows of one key, and forgets it. Call it before anything else uses these rows. */
+void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key);
+/* Returns the key's row. Its value is only read if it has at most `len_max` bytes; otherwise `data` may be NULL. */
+const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct bytes key,
+                                    size_t len_max);
+MUST_USE err_t txn_batch_flush(struct txn_batch *b, struct err *e);
+/* All changes so far, in their order. The array moves when a step is applied. */
+const struct txn_change *txn_batch_changes(const struct txn_batch *b, uint32_t *count);

@@ -1,0 +1,29 @@
+/* The keys that a batch has in memory (batch.c), for the steps (apply.c). */
+#pragma once
+
+#include "txn/batch.h"
+
+struct txn_slot {
+    uint32_t ns;
+    struct bytes key;
+    /* The key's newest state. Until txn_slot_load_value(), the value may have only its length. */
+    struct txn_row row;
+    struct bytes pending, keys; /* of the side row, after txn_slot_load_side() */
+    bool damaged;               /* a row is malformed: no step changes the key */
+    bool had_side;              /* the stored rows include a side row */
+    bool row_changed, side_changed;
+    struct txn_slot *next;
+};
+
+struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key);
+void txn_slot_load_value(struct txn_batch *b, struct txn_slot *s);
+void txn_slot_load_side(struct txn_batch *b, struct txn_slot *s); /* of a locked key */
+static inline bool txn_slot_lacks_value(const struct txn_slot *s)
+{
+    return s->row.value.len > 0 && s->row.value.data == NULL;
+}
+
+struct bytes txn_batch_copy(struct txn_batch *b, struct bytes bytes); /* valid until the reset */
+void txn_batch_add_change(struct txn_batch *b, const struct txn_change *change);
+/* Like txn_batch_copy(), for the encoded op without its key and its check. */
+struct bytes txn_batch_copy_write(struct txn_batch *b, const struct txn_op *op);

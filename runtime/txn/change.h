@@ -1,0 +1,26 @@
+/* What an applied step has done to one key (storage_apply_changes()). */
+#pragma once
+
+#include "txn/row.h"
+
+enum txn_change_kind {
+    TXN_CHANGE_SILENT, /* no event: a lock came or went, or the expiry was extended */
+    TXN_CHANGE_PUT,
+    TXN_CHANGE_DELETE,
+    TXN_CHANGE_EXPIRE, /* also at the end of a lease */
+};
+
+struct txn_change {
+    enum txn_change_kind kind;
+    uint32_t ns;
+    struct bytes key, value, previous;
+    uint64_t version;
+    uint64_t stamp; /* of the log entry */
+    bool existed;   /* the key had a value before: `previous` */
+    /* `previous` is empty, because the batch has read too many bytes to keep them all. Replicas differ in this. */
+    bool previous_lost;
+    /* the key's state after the change */
+    struct txn_lock lock;
+    uint64_t due; /* txn_row_due() */
+    struct txn_lease lease;
+};

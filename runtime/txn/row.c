@@ -1,0 +1,104 @@
+#include "txn/row.h"
+
+#include "base/hlc.h"
+#include "sized.h"
+
+enum { FORMAT = 1 };
+enum { STATE_DELETED = 0, STATE_LIVE = 1, STATE_EXPIRED = 2 };
+
+static void append_head(struct buf *out, const struct txn_row *row)
+{
+    txn_put_number(out, FORMAT);
+    txn_put_number(out, row->live ? STATE_LIVE : row->expired ? STATE_EXPIRED : STATE_DELETED);
+    txn_put_number(out, row->changed);
+    txn_put_number(out, row->expires);
+    txn_put_lease(out, &row->lease);
+    txn_put_lock(out, &row->lock);
+}
+
+static bool take_head(struct bytes *in, uint64_t version, struct txn_row *ret)
+{
+    uint8_t format, state;
+    if (version == 0 || !take_u8(in, &format) || format != FORMAT || !take_u8(in, &state) ||
+        state > STATE_EXPIRED)
+        return false;
+    *ret = (struct txn_row){ .version = version,
+                             .live = state == STATE_LIVE,
+                             .expired = state == STATE_EXPIRED };
+    return take_varint(in, &ret->changed) && take_varint(in, &ret->expires) &&
+           txn_take_lease(in, &ret->lease) && txn_take_lock(in, &ret->lock) &&
+           (ret->lock.attempt == 0 || ret->lock.primary.len > 0);
+}
+
+void txn_row_encode(const struct txn_row *row, struct buf *out)
+{
+    append_head(out, row);
+    must_append(out, row->value);
+}
+
+bool txn_row_decode(uint64_t version, struct bytes stored, struct txn_row *ret)
+{
+    if (!take_head(&stored, version, ret))
+        return false;
+    ret->value = stored;
+    return ret->live || stored.len == 0;
+}
+
+void txn_side_encode(const struct txn_side *side, struct buf *out)
+{
+    txn_put_number(out, side->row.version);
+    append_head(out, &side->row);
+    txn_put_sized(out, side->pending);
+    txn_put_sized(out, side->keys);
+}
+
+bool txn_side_decode(struct bytes stored, struct txn_side *ret)
+{
+    uint64_t version;
+    return take_varint(&stored, &version) && take_head(&stored, version, &ret->row) &&
+           txn_take_sized(&stored, SIZE_MAX, &ret->pending) &&
+           txn_take_sized(&stored, SIZE_MAX, &ret->keys) && stored.len == 0;
+}
+
+bool txn_row_has_side(const struct txn_row *row)
+{
+    return row->version != 0 &&
+           (!row->live || row->expires != 0 || row->lease.key.len > 0 || row->lock.attempt != 0);
+}
+
+bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp)
+{
+    return row->live && row->expires != 0 && row->expires <= stamp;
+}
+
+static uint64_t retention_in_stamps(uint32_t retention_s)
+{
+    return hlc_pack((uint64_t)retention_s * 1000, 0);
+}
+
+/* A tombstone also outlasts its version, so that the key's next version is greater. */
+uint64_t txn_row_due(const struct txn_row *row, uint32_t retention_s)
+{
+    if (row->lock.attempt != 0)
+        return row->lock.deadline;
+    if (row->live || row->version == 0)
+        return row->expires != 0 ? row->expires : UINT64_MAX;
+    uint64_t since = row->version > row->changed ? row->version : row->changed, due;
+    return __builtin_add_overflow(since, retention_in_stamps(retention_s), &due) ? UINT64_MAX : due;
+}
+
+uint64_t txn_floor(uint64_t stamp, uint32_t retention_s)
+{
+    uint64_t retention = retention_in_stamps(retention_s);
+    return stamp > retention ? stamp - retention : 0;
+}
+
+void txn_put_key(struct buf *list, struct bytes key)
+{
+    txn_put_sized(list, key);
+}
+
+bool txn_take_key(struct bytes *list, struct bytes *key)
+{
+    return txn_take_sized(list, KEYS_LEN_MAX, key) && key->len > 0;
+}

@@ -1,0 +1,62 @@
+/* The two rows of a key in a namespace of the mode `txn`. Numbers are varints; bytes have their length before them.
+ *
+ *   versioned row   head | value                              stored with its version, like any versioned key
+ *   raw row         version | head | pending write | keys     the *side row*
+ *   head            1 | state | changed | expires | lease key [version] | attempt [deadline, commit, primary]
+ *
+ * The side row exists while the key has a lock, an expiry or a lease, or is a tombstone. So the sweeper finds its work
+ * without reading other keys. Readers need only the versioned row. Decoded bytes point into the input. */
+#pragma once
+
+#include "base/buf.h"
+
+struct txn_lease {
+    struct bytes key; /* empty: none */
+    uint64_t version;
+};
+
+struct txn_lock {
+    uint64_t attempt;  /* 0: the key is not locked */
+    uint64_t deadline; /* a stamp */
+    /* Only in the primary's versioned row: the version with which the attempt has committed; 0: it has not. */
+    uint64_t commit;
+    struct bytes primary;
+};
+
+struct txn_row {
+    uint64_t version; /* 0: there is no row */
+    /* stamp of the entry that last wrote or deleted the value; 0: the row exists only for its lock */
+    uint64_t changed;
+    uint64_t expires; /* a stamp; 0: never */
+    bool live;        /* false: a tombstone, or no row */
+    bool expired;     /* a tombstone that an expiry or the end of a lease has left */
+    struct txn_lease lease;
+    struct txn_lock lock;
+    struct bytes value;
+};
+
+struct txn_side {
+    struct txn_row row;   /* without its value */
+    struct bytes pending; /* with a lock: one encoded struct txn_op (step.h) */
+    struct bytes keys; /* with the primary's lock: the attempt's written keys, for txn_take_key() */
+};
+
+/* `version`, `stored`: as a read of the versioned key returns them. False: the row is malformed. */
+MUST_USE bool txn_row_decode(uint64_t version, struct bytes stored, struct txn_row *ret);
+MUST_USE bool txn_side_decode(struct bytes stored, struct txn_side *ret);
+/* These append to `out`. */
+void txn_row_encode(const struct txn_row *row, struct buf *out);
+void txn_side_encode(const struct txn_side *side, struct buf *out);
+
+bool txn_row_has_side(const struct txn_row *row);
+/* True if the value's time is over at `stamp`. A reader then proposes TXN_SWEEP for the key, and reads again. */
+bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp);
+/* Returns the stamp from which the sweeper resolves the lock, expires the value or removes the tombstone. UINT64_MAX:
+ * never. */
+uint64_t txn_row_due(const struct txn_row *row, uint32_t retention_s);
+/* Returns the floor: an entry with this stamp removes no tombstone whose `changed` is above the result. */
+uint64_t txn_floor(uint64_t stamp, uint32_t retention_s);
+
+/* A list of keys. txn_take_key() advances `list`; false: it has ended, or is malformed. */
+void txn_put_key(struct buf *list, struct bytes key);
+MUST_USE bool txn_take_key(struct bytes *list, struct bytes *key);

@@ -1,0 +1,148 @@
+#include "txn/step.h"
+
+#include "sized.h"
+
+/* the length of a key takes at most two bytes */
+enum { KEY_LIST_BYTES_MAX = TXN_KEY_BYTES_MAX + 2 * TXN_WRITES_MAX };
+
+void txn_put_op(struct buf *ops, const struct txn_op *op)
+{
+    txn_put_sized(ops, op->key);
+    txn_put_number(ops, op->index);
+    txn_put_number(ops, op->check);
+    txn_put_number(ops, op->write);
+    if (op->check != 0) {
+        txn_put_number(ops, op->number);
+        txn_put_sized(ops, op->expected);
+    }
+    if (op->write != 0) {
+        txn_put_sized(ops, op->value);
+        txn_put_number(ops, (uint64_t)op->delta);
+        txn_put_number(ops, op->ttl_ms);
+        txn_put_lease(ops, &op->lease);
+    }
+}
+
+bool txn_take_op(struct bytes *ops, struct txn_op *ret)
+{
+    uint64_t index, delta = 0;
+    uint8_t check, write;
+    *ret = (struct txn_op){ 0 };
+    if (!txn_take_sized(ops, KEYS_LEN_MAX, &ret->key) || !take_varint(ops, &index) ||
+        index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_UNCHANGED ||
+        check == TXN_CHECK_RANGE || !take_u8(ops, &write) || write > TXN_WRITE_TOUCH)
+        return false;
+    if (check != 0 &&
+        !(take_varint(ops, &ret->number) && txn_take_sized(ops, SIZE_MAX, &ret->expected)))
+        return false;
+    if (write != 0 && !(txn_take_sized(ops, SIZE_MAX, &ret->value) && take_varint(ops, &delta) &&
+                        take_varint(ops, &ret->ttl_ms) && txn_take_lease(ops, &ret->lease)))
+        return false;
+    ret->index = (uint32_t)index;
+    ret->check = check;
+    ret->write = write;
+    ret->delta = (int64_t)delta;
+    return ret->ttl_ms <= TXN_TTL_MS_MAX && (write != TXN_WRITE_TOUCH || ret->ttl_ms != 0);
+}
+
+void txn_step_encode(const struct txn_step *step, struct buf *out)
+{
+    txn_put_number(out, step->kind);
+    txn_put_number(out, step->retention_s);
+    txn_put_lock(out, &step->lock);
+    txn_put_sized(out, step->keys);
+    txn_put_number(out, step->outcome);
+    txn_put_number(out, step->number);
+    must_append(out, step->ops);
+}
+
+bool txn_step_decode(struct bytes in, struct txn_step *ret)
+{
+    uint8_t kind, outcome;
+    uint64_t retention_s;
+    *ret = (struct txn_step){ 0 };
+    if (!take_u8(&in, &kind) || kind < TXN_RAW || kind > TXN_TICK ||
+        !take_varint(&in, &retention_s) || retention_s > UINT32_MAX ||
+        !txn_take_lock(&in, &ret->lock) || !txn_take_sized(&in, KEY_LIST_BYTES_MAX, &ret->keys) ||
+        !take_u8(&in, &outcome) || !err_is_wire(outcome) || !take_varint(&in, &ret->number))
+        return false;
+    ret->kind = kind;
+    ret->retention_s = (uint32_t)retention_s;
+    ret->outcome = outcome;
+    ret->ops = in;
+    return true;
+}
+
+/* True if the step has the fields that its kind needs. `count`: of its ops. */
+static bool is_complete(const struct txn_step *step, unsigned count)
+{
+    const struct txn_lock *lock = &step->lock;
+    if (step->retention_s == 0 && step->kind != TXN_TICK)
+        return false;
+    switch (step->kind) {
+    case TXN_LOCK:
+        return lock->primary.len > 0 && lock->deadline != 0 && lock->commit == 0;
+    case TXN_DECIDE:
+        return count == 1 && (step->outcome != ERR_OK || lock->commit != 0);
+    case TXN_FINISH:
+        return lock->commit != 0;
+    case TXN_RELEASE:
+        return lock->attempt != 0;
+    case TXN_RESOLVE:
+        return count == 1 && lock->deadline != 0;
+    default:
+        return count == 1 || step->kind == TXN_COMMIT || step->kind == TXN_SWEEP;
+    }
+}
+
+static err_t malformed(struct err *e)
+{
+    return err_set(e, ERR_INVALID_ARGUMENT, "a step of a transaction is malformed");
+}
+
+err_t txn_step_check(struct bytes in, struct bytes *first, struct bytes *last, struct err *e)
+{
+    struct txn_step step;
+    struct txn_op op;
+    struct bytes lowest = { 0 }, highest = { 0 }, written = { 0 };
+    unsigned count = 0;
+    if (!txn_step_decode(in, &step))
+        return malformed(e);
+    do {
+        if (!txn_take_op(&step.ops, &op) || ++count > TXN_OPS_MAX ||
+            (op.key.len == 0 && step.kind != TXN_TICK) || bytes_compare(op.key, highest) < 0 ||
+            (op.write != 0 && bytes_equal(op.key, written)))
+            return malformed(e);
+        if (op.value.len > TXN_VALUE_MAX)
+            return err_set(
+                e, ERR_TOO_LARGE,
+                "the value has %zu bytes: in a namespace of the mode txn the limit is %d",
+                op.value.len, TXN_VALUE_MAX);
+        lowest = count == 1 ? op.key : lowest;
+        highest = op.key;
+        written = op.write != 0 ? op.key : written;
+    } while (step.ops.len > 0);
+    if (!is_complete(&step, count))
+        return malformed(e);
+    *first = lowest;
+    *last = highest;
+    return ERR_OK;
+}
+
+bool txn_check_holds(const struct txn_op *op, const struct txn_row *row, uint64_t floor)
+{
+    switch (op->check) {
+    case TXN_CHECK_VERSION:
+        return row->live && row->version == op->number;
+    case TXN_CHECK_ABSENT:
+        return !row->live;
+    case TXN_CHECK_EXISTS:
+        return row->live;
+    case TXN_CHECK_VALUE:
+        return row->live && bytes_equal(row->value, op->expected);
+    case TXN_CHECK_UNCHANGED:
+        return (row->changed != 0 ? row->changed : floor) <= op->number;
+    default:
+        return op->check == 0;
+    }
+}

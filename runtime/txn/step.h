@@ -1,0 +1,95 @@
+/* A step: what one COMMAND_TXN does to keys of one region. docs/internals/transactions.md has the protocol.
+ *
+ *   step   kind u8 | the other fields of struct txn_step | op op ...
+ *
+ * A step has at least one op. Ops are in ascending order of their keys. Several may have the same key, but only one of
+ * these may write. All checks see the rows as they were before the step's writes, and after overdue values expired. */
+#pragma once
+
+#include "base/txn_wire.h"
+#include "txn/row.h"
+
+enum {
+    TXN_OPS_MAX = 4096, /* of a step */
+    /* bytes of the present values of the keys that one step locks or touches: these rows are written again */
+    TXN_REWRITE_BYTES_MAX = 4 << 20,
+};
+
+/* The numbers are on disk.
+ *
+ * Results are a struct storage_result, whose `version` is called *the number* here. RAW, CAS, COMMIT and LOCK do all or
+ * nothing, and get ERR_KEY_LOCKED if one of their keys has a lock; so do all commands of the same request. That and
+ * ERR_ABORTED are never recorded for an exactly-once write. Only RAW, CAS, COMMIT and DECIDE may be such writes. */
+enum txn_step_kind {
+    TXN_RAW = 1, /* one op, with the result of a raw put or delete */
+    TXN_CAS = 2, /* one op, with the result of a versioned put or delete */
+    /* A whole transaction. All written keys get the same version. OK: the number is the sum of the last ADD, or
+     * without one that version (after only a TOUCH, the key's own).
+     * After these errors it is the op's `index`: CONFLICT, a check has failed (the lowest
+     * index); NOT_FOUND, TOUCH of an absent key; NOT_A_NUMBER; OVERFLOW;
+     * TOO_LARGE, TXN_REWRITE_BYTES_MAX. */
+    TXN_COMMIT = 3,
+    /* Tests like COMMIT, then locks the keys of the ops that write. Needs `lock` without `commit`, and `keys` if the
+     * primary is among them. OK: the number is the lowest version that the attempt may commit with; with an ADD the
+     * result's `value` is the sum, a little-endian u64. ABORTED: the deadline has passed. */
+    TXN_LOCK = 4,
+    /* One op: the primary. Gives the result `outcome` with `number`. If that is ERR_OK, marks the lock of
+     * `lock.attempt` as committed with the version `lock.commit`, or gets ABORTED if the lock is gone or its deadline
+     * has passed. If the client's number has a recorded result, it gets that and changes nothing. In every case
+     * `committed` says whether this attempt must be finished. May be repeated. */
+    TXN_DECIDE = 5,
+    /* Carries out the pending writes of `lock.attempt` with the version `lock.commit`. Skips keys without that lock. */
+    TXN_FINISH = 6,
+    TXN_RELEASE = 7, /* removes the locks of `lock.attempt`, except a committed one */
+    /* One op: the primary. Needs `lock.attempt` and `lock.deadline`. OK and `committed`: the number is the version, and
+     * `value` has the written keys. OK otherwise: the attempt is over for good, and the primary is released.
+     * KEY_LOCKED: the deadline has not passed. */
+    TXN_RESOLVE = 8,
+    /* Expires overdue values and removes old tombstones; skips locked keys. An op with a check also expires the
+     * value if that holds: its lease has ended. */
+    TXN_SWEEP = 9,
+    TXN_TICK = 10, /* only advances the region's stamp. One op, whose key may be empty */
+};
+
+/* A check of a key, a write, or both.
+ *
+ *   TXN_CHECK_UNCHANGED   also fails if the key has no row and the read stamp is below the floor
+ *   TXN_WRITE_PUT         replaces value, expiry and lease
+ *   TXN_WRITE_ADD         keeps expiry and lease, unless the op has one of them
+ *   TXN_WRITE_TOUCH       never brings the expiry forward; keeps the version, and makes no event */
+struct txn_op {
+    struct bytes key;
+    uint32_t index;            /* any number by which a result names this op */
+    enum txn_check_kind check; /* 0: none. Never TXN_CHECK_RANGE */
+    uint64_t number;           /* the version or read stamp to check */
+    struct bytes expected;     /* the value to check */
+    enum txn_write_kind write; /* 0: none */
+    struct bytes value;
+    int64_t delta;
+    uint64_t ttl_ms; /* 0: none */
+    struct txn_lease lease;
+};
+
+struct txn_step {
+    enum txn_step_kind kind;
+    uint32_t retention_s; /* of the namespace; every step needs it */
+    struct txn_lock lock;
+    struct bytes keys; /* LOCK: all written keys of the attempt (txn_put_key()) */
+    err_t outcome;     /* DECIDE: a code of the wire */
+    uint64_t number;   /* DECIDE */
+    struct bytes ops;  /* txn_put_op() */
+};
+
+void txn_put_op(struct buf *ops, const struct txn_op *op);
+/* Advances `ops`. False: they have ended, or the op is malformed. */
+MUST_USE bool txn_take_op(struct bytes *ops, struct txn_op *ret);
+
+void txn_step_encode(const struct txn_step *step, struct buf *out); /* appends */
+/* Decodes a step, but not its ops. False: it is malformed. */
+MUST_USE bool txn_step_decode(struct bytes in, struct txn_step *ret);
+/* Checks a whole encoded step, and returns its lowest and highest key. ERR_INVALID_ARGUMENT; ERR_TOO_LARGE. */
+MUST_USE err_t txn_step_check(struct bytes in, struct bytes *first, struct bytes *last,
+                              struct err *e);
+
+/* True if the op's check holds for the row; {0}: the key has none. Looks at neither lock nor expiry. */
+bool txn_check_holds(const struct txn_op *op, const struct txn_row *row, uint64_t floor);
