@@ -164,6 +164,9 @@ static bool confirm(void *user, const struct recover_plan *plan, bool interrupte
         r->cli->err,
         "\nWrites that only the lost stores had are lost. The lost stores can never come back: their "
         "data directories are refused.\n");
+    fprintf(r->cli->err,
+            "In namespaces of the mode txn, a recent transaction may remain in part, and "
+            "watchers must read their keys again: their marks no longer hold.\n");
     if (plan->count > 0 && plan->regions[0].region == 1)
         fprintf(r->cli->err, "Region 1 has the namespaces, users and revoked certificates: their "
                              "changes after its newest write are undone. Check them afterwards.\n");

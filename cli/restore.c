@@ -189,7 +189,8 @@ static void set_temporary_name(struct target *t, uint64_t backup)
 /* Returns true if the namespace may have raw keys. This depends on its mode. */
 static bool has_raw_keys(const struct target *t)
 {
-    return t->fills != 0 || t->mode.kind == MODE_STRONG || t->mode.kind == MODE_HASH;
+    return t->fills != 0 || t->mode.kind == MODE_STRONG || t->mode.kind == MODE_HASH ||
+           t->mode.kind == MODE_TXN;
 }
 
 /* Chooses the namespace that gets the mark: "default", or else the first one that may have raw keys. */

@@ -45,6 +45,8 @@ static const char *find_obstacle(struct restore *r, const struct target *t, cons
         return "has another mode, number of buckets or function than in the backup";
     if (t->mode.kind == MODE_ASSERTION)
         return "is for assertions";
+    if (t->mode.kind == MODE_TXN) /* its users would see parts of transactions */
+        return "is for transactions";
     if (!continues && restore_has_rows(r, t->fills, !is_eventual(t)))
         return "has keys";
     return NULL;

@@ -164,16 +164,20 @@ static unsigned fill_of(const struct backup_row *row, const struct target *t)
 }
 
 /* Adds a row to the batch that is being filled: a raw row as the command raw_put, any other as a RestoredRow. For an
- * existing namespace all are RestoredRows. Both have the same numbers for context, namespace and key. */
+ * existing namespace all are RestoredRows. Both have the same numbers for context, namespace and key.
+ *
+ * So are those of the mode txn, because a row that fills is an exactly-once write. That mode removes its tombstones, so
+ * a late copy of a row could bring a deleted key back. */
 static void add_row(struct restore *r, const struct backup_row *row, struct target *t)
 {
     enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
-    bool raw = row->kind == BACKUP_RAW && t->fills == 0;
+    bool fills = t->fills != 0 || t->mode.kind == MODE_TXN;
+    bool raw = row->kind == BACKUP_RAW && !fills;
     struct batch *b = r->filling;
     struct buf *to = &r->row;
     buf_clear(to);
     r->last_number++;
-    if (raw || t->fills != 0) {
+    if (raw || fills) {
         pb_append_head(to, PB_RESTORED_ROW_CONTEXT, CONTEXT_BYTES);
         pb_append_fixed64(to, PB_CONTEXT_CLIENT_ID, r->client);
         pb_append_fixed64(to, PB_CONTEXT_SEQ, r->last_number);
@@ -188,7 +192,7 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
         pb_append_bytes(to, PB_RESTORED_ROW_VALUE, row->value);
         pb_append_u64(to, PB_RESTORED_ROW_DELETED, row->kind == BACKUP_DELETED);
     }
-    if (t->fills != 0)
+    if (fills)
         pb_append_u64(to, PB_RESTORED_ROW_FILL, fill_of(row, t));
     b->sent[b->rows].target = t;
     b->sent[b->rows].version = row->kind == BACKUP_VERSIONED ? row->version : 0;

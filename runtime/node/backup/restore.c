@@ -13,6 +13,7 @@
 #include "kv/backend.h"
 #include "pd/version.h"
 #include "proto/backuppb.h"
+#include "txn/row.h"
 
 /* how long a client waits before it retries, if this node has not learned the cluster's version yet */
 enum { VERSION_BACKOFF_MS = 100 };
@@ -103,6 +104,20 @@ static bool may_fill(struct mode mode, enum command_fill fill)
            mode.kind != MODE_ASSERTION;
 }
 
+/* Such rows keep their versions and stamps, and go only into a namespace that nobody uses yet. */
+static err_t check_txn_row(const struct storage_namespace *ns, struct command *c)
+{
+    struct txn_side side;
+    bool is_side = c->kind == COMMAND_RAW_PUT || c->fill == COMMAND_FILL_RAW;
+    if (!ns->restoring || c->fill > COMMAND_FILL_VERSIONED)
+        return ERR_FAILED_PRECONDITION;
+    if (is_side ? !txn_side_decode(c->value, &side)
+                : !txn_row_decode(c->expected_version, c->value, &side.row))
+        return ERR_INVALID_ARGUMENT;
+    c->client_hlc = side.row.version > side.row.changed ? side.row.version : side.row.changed;
+    return ERR_OK;
+}
+
 /* Checks that a restore may write this row: it replaces no value (enum command_fill), or its namespace is being
  * restored, or is "default" (id 1). If the row keeps its stamp, sets the command's client_hlc to it, so that the leader
  * raises its clock and later writes are newer. */
@@ -115,6 +130,8 @@ err_t node_check_restored_row(void *self, struct command *c)
     struct node_pd_client *pd_client = ((struct node_modes *)self)->node->pd_client;
     const struct storage_namespace *ns =
         c->namespace_id != 1 ? node_pd_client_namespace_by_id(pd_client, c->namespace_id) : NULL;
+    if (ns != NULL && ns->mode.kind == MODE_TXN)
+        return check_txn_row(ns, c);
     if (c->fill != COMMAND_FILL_NONE && (ns != NULL || c->namespace_id == 1))
         return may_fill(ns != NULL ? ns->mode : (struct mode){ .kind = MODE_STRONG }, c->fill)
                    ? ERR_OK
