@@ -39,6 +39,7 @@ add_fuzz(command MUTANTS 50000 USES proto decode storage raft env INCLUDES ${CMA
 add_fuzz(frame MUTANTS 100000 USES proto decode net env)
 add_fuzz(wal MUTANTS 1500 USES storage raft env sim_world INCLUDES ${CMAKE_SOURCE_DIR}/runtime/storage)
 add_fuzz(rows MUTANTS 1500 USES storage raft env sim_world)
+add_fuzz(txn MUTANTS 20000 USES txn)
 add_fuzz(backup MUTANTS 20000 USES backup LINKS PkgConfig::libzstd)
 add_fuzz(import MUTANTS 5000 USES import)
 add_fuzz(config MUTANTS 150 USES env pd config INCLUDES ${CMAKE_SOURCE_DIR}/runtime/config)

@@ -8,15 +8,15 @@ TEST(mode_is_parsed_and_made_from_its_fields)
         struct mode mode;
         const char *shown;
     } cases[] = {
-        { { MODE_STRONG, { 0, 0 }, false, "strong" }, "strong" },
-        { { MODE_EVENTUAL, { 0, 0 }, false, "eventual" }, "eventual" },
-        { { MODE_EVENTUAL, { 0, 0 }, true, "eventual+merge" }, "eventual+merge" },
-        { { MODE_HASH, { 64, 0 }, false, "hash:64" }, "hash:64" },
-        { { MODE_HASH, { 64, 4 }, false, "hash:64+4" }, "hash:64" },
-        { { MODE_HASH, { 4096, 0 }, false, "hash:4096" }, "hash:4096" },
-        { { MODE_ASSERTION, { 64, 0 }, false, "assertion:64" }, "assertion:64" },
-        { { MODE_ASSERTION, { 65535, 0 }, false, "assertion:65535" }, "assertion:65535" },
-        { { MODE_DROPPED, { 0, 0 }, false, "dropped" }, "dropped" },
+        { { MODE_STRONG, { 0, 0 }, false, 0, "strong" }, "strong" },
+        { { MODE_EVENTUAL, { 0, 0 }, false, 0, "eventual" }, "eventual" },
+        { { MODE_EVENTUAL, { 0, 0 }, true, 0, "eventual+merge" }, "eventual+merge" },
+        { { MODE_HASH, { 64, 0 }, false, 0, "hash:64" }, "hash:64" },
+        { { MODE_HASH, { 64, 4 }, false, 0, "hash:64+4" }, "hash:64" },
+        { { MODE_HASH, { 4096, 0 }, false, 0, "hash:4096" }, "hash:4096" },
+        { { MODE_ASSERTION, { 64, 0 }, false, 0, "assertion:64" }, "assertion:64" },
+        { { MODE_ASSERTION, { 65535, 0 }, false, 0, "assertion:65535" }, "assertion:65535" },
+        { { MODE_DROPPED, { 0, 0 }, false, 0, "dropped" }, "dropped" },
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         const struct mode *wanted = &cases[i].mode;
@@ -47,6 +47,15 @@ TEST(unknown_mode_keeps_only_its_text)
         CHECK_BYTES(mode_shown(&m), BYTES(wrong[i]));
     }
     CHECK_EQ(mode_parse(BYTES("hash:0000000000000000004")).kind, MODE_UNKNOWN);
+}
+
+TEST(txn_mode_has_a_retention)
+{
+    static const char *const wrong[] = { "txn", "txn:0", "txn:2592001", "txn:5+1", "txn:5s" };
+    struct mode made = mode_make_txn(1), m = mode_parse(BYTES(made.text));
+    CHECK(m.kind == MODE_TXN && m.retention_s == 1 && m.slots.buckets == 0);
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
+        CHECK_EQ(mode_parse(BYTES(wrong[i])).kind, MODE_UNKNOWN);
 }
 
 TEST(stored_mode_may_have_a_function)

@@ -82,6 +82,7 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
         change.previous = change.previous_lost ? BYTES("") : s->row.value;
     }
     txn_batch_add_change(r->batch, &change);
+    s->had_side = s->had_side || txn_row_has_side(&s->row);
     s->row = row;
     s->pending = s->keys = (struct bytes){ 0 };
     s->row_changed = s->side_changed = true;

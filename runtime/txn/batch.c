@@ -145,7 +145,6 @@ struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key)
     b->last = &s->next;
 
     s->row = read_row(b, s);
-    s->had_side = txn_row_has_side(&s->row);
     s->row.lease.key = txn_batch_copy(b, s->row.lease.key);
     s->row.lock.primary = txn_batch_copy(b, s->row.lock.primary);
     /* a small entry can name thousands of large values */

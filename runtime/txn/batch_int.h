@@ -10,7 +10,7 @@ struct txn_slot {
     struct txn_row row;
     struct bytes pending, keys; /* of the side row, after txn_slot_load_side() */
     bool damaged;               /* a row is malformed: no step changes the key */
-    bool had_side;              /* the stored rows include a side row */
+    bool had_side;              /* in any earlier state, even one that was never stored */
     bool row_changed, side_changed;
     struct txn_slot *next;
 };

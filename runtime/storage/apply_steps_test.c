@@ -1,0 +1,378 @@
+/* Applies the steps of transactions to a store. */
+#include "fixture.h"
+
+#include "base/hlc.h"
+#include "base/must.h"
+#include "base/prng.h"
+#include "txn/change.h"
+#include "txn/step.h"
+
+enum { REGION = 5, NS = 1, RETENTION_S = 1 };
+
+struct replica {
+    struct fixture fixture;
+    struct storage_apply *apply;
+    raft_index index;
+    uint64_t ms;  /* of the next entry's stamp */
+    uint64_t seq; /* of the next command; 0: it is no exactly-once write */
+    struct buf entry, read;
+};
+
+static struct replica replica_open(void)
+{
+    struct err e = { 0 };
+    struct replica r = { .fixture = fixture_new(1), .ms = 5000 };
+    r.fixture.config.without_raft = false;
+    r.fixture.config.engine_config.memtable_bytes = 64 << 20;
+    CHECK_OK(fixture_init(&r.fixture, &e), e);
+    CHECK_OK(fixture_open(&r.fixture, &e), e);
+    r.apply = storage_apply_new(r.fixture.store);
+    return r;
+}
+
+static void replica_close(struct replica *r)
+{
+    storage_apply_free(r->apply);
+    buf_free(&r->entry);
+    buf_free(&r->read);
+    fixture_free(&r->fixture);
+}
+
+static void apply_entries(struct replica *r, const struct buf *entries, uint32_t count)
+{
+    struct err e = { 0 };
+    storage_apply_reset(r->apply);
+    for (uint32_t i = 0, slot; i < count; i++) {
+        struct raft_ent ent = { .term = 1,
+                                .index = ++r->index,
+                                .len = (uint32_t)entries[i].len,
+                                .type = RAFT_ENT_NORMAL,
+                                .data = entries[i].data };
+        must(storage_apply_entry(r->apply, REGION, &ent, /* version */ 1, &slot));
+    }
+    CHECK_OK(storage_apply_run(r->fixture.store, r->apply, &e), e);
+}
+
+static void begin_entry(struct replica *r)
+{
+    storage_apply_reset(r->apply);
+    buf_clear(&r->entry);
+    must(storage_entry_begin(&r->entry, hlc_pack(r->ms++, 0), /* version */ 1));
+}
+
+static struct storage_result end_entry(struct replica *r, uint16_t count)
+{
+    storage_entry_end(&r->entry, count);
+    apply_entries(r, &r->entry, 1);
+    r->seq = 0;
+    return *storage_apply_result(r->apply, 0, 0, NULL);
+}
+
+/* `ops` end with one that has no key. */
+static err_t add_step(struct replica *r, struct txn_step step, const struct txn_op *ops)
+{
+    struct command c = { .namespace_id = NS, .client_id = r->seq != 0, .seq = r->seq };
+    struct buf encoded = { 0 }, body = { 0 };
+    for (; ops->key.len > 0; ops++)
+        txn_put_op(&encoded, ops);
+    step.ops = buf_bytes(&encoded);
+    step.retention_s = RETENTION_S;
+    err_t rc = command_make_txn(&c, &step, &body, NULL);
+    if (rc == ERR_OK)
+        fixture_add(&r->entry, &c);
+    buf_free(&encoded);
+    buf_free(&body);
+    return rc;
+}
+
+static struct storage_result run(struct replica *r, struct txn_step step, const struct txn_op *ops)
+{
+    begin_entry(r);
+    err_t rc = add_step(r, step, ops);
+    return rc == ERR_OK ? end_entry(r, 1) : (struct storage_result){ .rc = rc };
+}
+
+#define RUN(r, step, ...) run(r, step, (struct txn_op[]){ __VA_ARGS__, { .index = 0 } })
+#define COMMIT(r, ...)    RUN(r, (struct txn_step){ .kind = TXN_COMMIT }, __VA_ARGS__)
+#define SWEEP(r, ...)     RUN(r, (struct txn_step){ .kind = TXN_SWEEP }, __VA_ARGS__)
+#define KEY(k)            .key = BYTES(k)
+#define PUT(k, v)         KEY(k), .write = TXN_WRITE_PUT, .value = BYTES(v)
+#define ADD(k, n)         KEY(k), .write = TXN_WRITE_ADD, .delta = (n)
+#define DEADLINE_MS       6000
+#define VERSION           hlc_pack(DEADLINE_MS, 7)
+
+static struct txn_step step_of(enum txn_step_kind kind, uint64_t attempt)
+{
+    return (struct txn_step){
+        .kind = kind,
+        .lock = { attempt, hlc_pack(DEADLINE_MS, 0), kind == TXN_LOCK ? 0 : VERSION, BYTES("a") },
+        .keys = BYTES("\1a\1b"),
+        .number = attempt,
+    };
+}
+
+/* Applies raw or versioned writes as one request. */
+static struct storage_result plain(struct replica *r, const struct command *commands,
+                                   uint16_t count)
+{
+    struct buf body = { 0 };
+    begin_entry(r);
+    for (unsigned i = 0; i < count; i++) {
+        struct command c = commands[i];
+        c.namespace_id = NS;
+        must(command_to_txn(&c, RETENTION_S, &body, NULL));
+        must((i == 0 ? storage_entry_add : storage_entry_continue)(&r->entry, c.kind,
+                                                                   buf_bytes(&body)));
+    }
+    buf_free(&body);
+    return end_entry(r, count);
+}
+
+/* Also checks that the key has a side row exactly if it needs one. */
+static struct txn_row row_of(struct replica *r, const char *key)
+{
+    struct txn_row row = { 0 };
+    uint64_t version;
+    bool has_side = storage_get_raw(r->fixture.store, NS, BYTES(key), &r->read, NULL) == ERR_OK;
+    buf_clear(&r->read);
+    if (storage_get_cas(r->fixture.store, NS, BYTES(key), &version, &r->read, NULL) == ERR_OK)
+        CHECK(txn_row_decode(version, buf_bytes(&r->read), &row));
+    CHECK_EQ(has_side, txn_row_has_side(&row));
+    return row;
+}
+
+TEST(a_transaction_does_all_or_nothing)
+{
+    struct replica r = replica_open();
+    uint64_t version = COMMIT(&r, { PUT("a", "1") }, { PUT("b", "x") }).version;
+    CHECK(row_of(&r, "a").version == version && row_of(&r, "b").version == version);
+    struct storage_result result =
+        COMMIT(&r, { PUT("a", "2"), .check = TXN_CHECK_ABSENT, .index = 4 },
+               { KEY("b"), .check = TXN_CHECK_VALUE, .expected = BYTES("y"), .index = 3 });
+    CHECK(result.rc == ERR_CONFLICT && result.version == 3);
+    CHECK_EQ(COMMIT(&r, { PUT("a", "2") }, { ADD("b", 1) }).rc, ERR_NOT_A_NUMBER);
+    CHECK_EQ(COMMIT(&r, { ADD("a", INT64_MAX) }).rc, ERR_OVERFLOW);
+    CHECK_EQ(COMMIT(&r, { PUT("b", "2") }, { PUT("a", "2") }).rc, ERR_INVALID_ARGUMENT);
+    CHECK_EQ(COMMIT(&r, { PUT("a", "2") }, { PUT("a", "3") }).rc, ERR_INVALID_ARGUMENT);
+    CHECK_EQ(COMMIT(&r, { ADD("a", -3), .check = TXN_CHECK_VERSION, .number = version }).version,
+             -2);
+    CHECK_BYTES(row_of(&r, "a").value, BYTES("-2"));
+    CHECK_EQ(COMMIT(&r, { ADD("c", INT64_MIN) }).version, INT64_MIN);
+    CHECK_EQ(COMMIT(&r, { ADD("c", 1) }).version, INT64_MIN + 1);
+    replica_close(&r);
+}
+
+TEST(versioned_writes_have_their_usual_results)
+{
+    struct replica r = replica_open();
+    struct command cas = {
+        .kind = COMMAND_CAS, KEY("a"), .value = BYTES("1"), .want_current = true
+    };
+    struct command erase = { .kind = COMMAND_CAS_DELETE, KEY("a") };
+    uint64_t version = plain(&r, &cas, 1).version;
+    cas.client_id = cas.seq = 1;
+    for (int times = 0; times < 2; times++) {
+        struct storage_result result = plain(&r, &cas, 1);
+        CHECK(result.rc == ERR_CONFLICT && result.version == version && !result.absent);
+        CHECK_BYTES(buf_bytes(&result.value), BYTES("1"));
+    }
+    CHECK(plain(&r, &erase, 1).version > version);
+    struct storage_result result = plain(&r, &erase, 1);
+    CHECK(result.rc == ERR_NOT_FOUND && result.absent);
+    replica_close(&r);
+}
+
+TEST(a_value_expires_at_its_stamp_and_its_tombstone_after_the_retention)
+{
+    struct replica r = replica_open();
+    uint32_t count;
+    uint64_t version = COMMIT(&r, { PUT("a", "1"), .ttl_ms = 10 }).version;
+    CHECK_EQ(COMMIT(&r, { KEY("a"), .write = TXN_WRITE_TOUCH, .ttl_ms = 99 }).version, version);
+    COMMIT(&r, { KEY("a"), .write = TXN_WRITE_TOUCH, .ttl_ms = 1 });
+    r.ms = 5099;
+    SWEEP(&r, { KEY("a") });
+    CHECK(row_of(&r, "a").live);
+    CHECK_EQ(COMMIT(&r, { KEY("a"), .write = TXN_WRITE_TOUCH, .ttl_ms = 9 }).rc, ERR_NOT_FOUND);
+    const struct txn_change *change = storage_apply_changes(r.apply, 0, &count);
+    CHECK(count == 1 && change->kind == TXN_CHANGE_EXPIRE && change->version > version);
+    CHECK_BYTES(change->previous, BYTES("1"));
+    r.ms = 6099;
+    SWEEP(&r, { KEY("a") });
+    CHECK(row_of(&r, "a").expired);
+    SWEEP(&r, { KEY("a") });
+    CHECK_EQ(row_of(&r, "a").version, 0);
+    CHECK_EQ(COMMIT(&r, { KEY("a"), .check = TXN_CHECK_UNCHANGED, .number = version }).rc,
+             ERR_CONFLICT);
+    replica_close(&r);
+}
+
+TEST(the_end_of_a_lease_spares_a_key_that_was_written_again)
+{
+    struct replica r = replica_open();
+    struct txn_lease lease = { BYTES("lease"), 3 };
+    uint64_t version =
+        COMMIT(&r, { PUT("a", "1"), .lease = lease }, { PUT("b", "1"), .lease = lease }).version;
+    COMMIT(&r, { PUT("b", "2") });
+    SWEEP(&r, { KEY("a"), .check = TXN_CHECK_VERSION, .number = version },
+          { KEY("b"), .check = TXN_CHECK_VERSION, .number = version });
+    CHECK(row_of(&r, "a").expired && row_of(&r, "b").live);
+    replica_close(&r);
+}
+
+TEST(a_committed_attempt_can_only_be_finished)
+{
+    struct replica r = replica_open();
+    COMMIT(&r, { PUT("b", "4"), .ttl_ms = 50 });
+    struct storage_result result =
+        RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1") }, { ADD("b", 1) });
+    CHECK(result.rc == ERR_OK && load_u64(result.value.data) == 5);
+    CHECK_EQ(RUN(&r, step_of(TXN_LOCK, 2), { PUT("a", "2") }).rc, ERR_KEY_LOCKED);
+    r.ms = DEADLINE_MS;
+    CHECK(RUN(&r, step_of(TXN_DECIDE, 1), { KEY("a") }).committed);
+    RUN(&r, step_of(TXN_RELEASE, 1), { KEY("a") });
+    RUN(&r, step_of(TXN_RELEASE, 2), { KEY("b") });
+    SWEEP(&r, { KEY("a") }, { KEY("b") });
+    result = RUN(&r, step_of(TXN_RESOLVE, 1), { KEY("a") });
+    CHECK(result.committed && result.version == VERSION);
+    CHECK_BYTES(buf_bytes(&result.value), BYTES("\1a\1b"));
+    for (int times = 0; times < 2; times++)
+        RUN(&r, step_of(TXN_FINISH, 1), { KEY("a") }, { KEY("b") });
+    CHECK(row_of(&r, "a").version == VERSION && row_of(&r, "a").lock.attempt == 0);
+    CHECK_BYTES(row_of(&r, "b").value, BYTES("5"));
+    replica_close(&r);
+}
+
+TEST(an_attempt_is_over_after_its_deadline_and_not_before)
+{
+    struct replica r = replica_open();
+    RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1") });
+    r.ms = DEADLINE_MS;
+    CHECK_EQ(RUN(&r, step_of(TXN_RESOLVE, 1), { KEY("a") }).rc, ERR_KEY_LOCKED);
+    r.seq = 1;
+    CHECK_EQ(RUN(&r, step_of(TXN_DECIDE, 1), { KEY("a") }).rc, ERR_ABORTED);
+    struct storage_result result = RUN(&r, step_of(TXN_RESOLVE, 1), { KEY("a") });
+    CHECK(result.rc == ERR_OK && !result.committed && row_of(&r, "a").version == 0);
+    CHECK_EQ(RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1") }).rc, ERR_ABORTED);
+    r.seq = 1;
+    CHECK_EQ(COMMIT(&r, { PUT("a", "1") }).rc, ERR_OK);
+    replica_close(&r);
+}
+
+TEST(a_second_attempt_gets_the_result_of_the_first_and_does_not_commit)
+{
+    struct replica r = replica_open();
+    for (uint64_t attempt = 1; attempt <= 2; attempt++) {
+        RUN(&r, step_of(TXN_LOCK, attempt), { ADD("a", 1) });
+        for (int times = 0; times < 2; times++) {
+            r.seq = 9;
+            struct storage_result result = RUN(&r, step_of(TXN_DECIDE, attempt), { KEY("a") });
+            CHECK(result.rc == ERR_OK && result.version == 1 && result.committed == (attempt == 1));
+        }
+        RUN(&r, step_of(attempt == 1 ? TXN_FINISH : TXN_RELEASE, attempt), { KEY("a") });
+    }
+    CHECK_BYTES(row_of(&r, "a").value, BYTES("1"));
+    replica_close(&r);
+}
+
+TEST(a_request_that_meets_a_lock_does_nothing_and_may_be_repeated)
+{
+    struct replica r = replica_open();
+    struct command puts[] = { { .kind = COMMAND_RAW_PUT, KEY("z"), .client_id = 1, .seq = 1 },
+                              { .kind = COMMAND_RAW_PUT, KEY("a"), .client_id = 1, .seq = 2 } };
+    RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1") });
+    CHECK(plain(&r, puts, 2).rc == ERR_KEY_LOCKED && !row_of(&r, "z").live);
+    CHECK_EQ(plain(&r, puts + 1, 1).rc, ERR_KEY_LOCKED);
+    RUN(&r, step_of(TXN_RELEASE, 1), { KEY("a") });
+    CHECK(plain(&r, puts, 2).rc == ERR_OK && row_of(&r, "z").live && row_of(&r, "a").live);
+    replica_close(&r);
+}
+
+/* ---- Batch sizes ---- */
+
+static struct txn_op random_op(struct prng *p, const char *key, uint64_t ms)
+{
+    struct txn_op op = { KEY(key), .expected = BYTES("1"), .delta = 1 };
+    op.check = prng_chance(p, 1, 3) ? prng_range(p, TXN_CHECK_ABSENT, TXN_CHECK_RANGE) : 0;
+    op.check = op.check == TXN_CHECK_RANGE ? TXN_CHECK_UNCHANGED : op.check;
+    op.number = hlc_pack(ms - prng_below(p, 2000), 0);
+    op.write = prng_range(p, 0, TXN_WRITE_TOUCH);
+    op.value = BYTES(prng_chance(p, 3, 4) ? "1" : "");
+    op.ttl_ms = prng_below(p, 2) * 700;
+    return op;
+}
+
+/* Adds a step, or sometimes a command of a restore or a purge. */
+static bool add_random_command(struct replica *r, struct prng *p)
+{
+    static const enum command_kind others[] = { COMMAND_ROW, COMMAND_PURGE, COMMAND_RAW_DELETE };
+    const char *key = prng_chance(p, 1, 2) ? "a" : "b";
+    if (prng_chance(p, 1, 15)) {
+        fixture_add(&r->entry, &(struct command){ .kind = others[prng_below(p, 3)],
+                                                  .namespace_id = NS,
+                                                  KEY(key),
+                                                  .expected_version = hlc_pack(r->ms, 0),
+                                                  .value = bytes_from("\1\1\1\0\0\0"
+                                                                      "7",
+                                                                      7) });
+        return true;
+    }
+    struct txn_step step = step_of(prng_range(p, TXN_RAW, TXN_TICK), 1);
+    struct txn_op ops[3] = { random_op(p, key, r->ms) };
+    if (prng_chance(p, 1, 2))
+        ops[1] = random_op(p, "c", r->ms);
+    step.lock.deadline = hlc_pack(r->ms - 500 + prng_below(p, 2000), 0);
+    r->seq = prng_chance(p, 1, 4) ? r->ms / 300 : 0;
+    return add_step(r, step, ops) == ERR_OK;
+}
+
+/* Appends the result and the changes of an entry. */
+static void describe(const struct replica *r, uint32_t slot, struct buf *out)
+{
+    const struct storage_result *result = storage_apply_result(r->apply, slot, 0, NULL);
+    uint32_t count;
+    const struct txn_change *changes = storage_apply_changes(r->apply, slot, &count);
+    must_printf(out, "\n%d %ju %d ", result->rc, (uintmax_t)result->version, result->committed);
+    must_append(out, buf_bytes(&result->value));
+    for (uint32_t i = 0; i < count; i++) {
+        must_printf(out, ", %d %ju ", changes[i].kind, (uintmax_t)changes[i].due);
+        must_append(out, changes[i].previous);
+        must_append(out, changes[i].value);
+    }
+}
+
+TEST(rows_results_and_changes_do_not_depend_on_batch_sizes)
+{
+    enum { ROUNDS = 3000, ENTRIES_MAX = 12 };
+    struct replica single = replica_open(), batched = replica_open();
+    struct prng p;
+    prng_seed(&p, 1);
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        struct buf entries[ENTRIES_MAX] = { 0 }, want = { 0 }, have = { 0 };
+        struct digest digests[2];
+        uint32_t count = (uint32_t)prng_range(&p, 1, ENTRIES_MAX);
+        for (uint32_t i = 0; i < count; i++) {
+            single.ms += prng_below(&p, 200);
+            do
+                begin_entry(&single);
+            while (!add_random_command(&single, &p));
+            end_entry(&single, 1);
+            describe(&single, 0, &want);
+            entries[i] = buf_take(&single.entry);
+        }
+        apply_entries(&batched, entries, count);
+        for (uint32_t i = 0; i < count; i++)
+            describe(&batched, i, &have);
+        CHECK_BYTES(buf_bytes(&have), buf_bytes(&want));
+        must(storage_digest(single.fixture.store, &digests[0], NULL));
+        must(storage_digest(batched.fixture.store, &digests[1], NULL));
+        CHECK(memcmp(&digests[0], &digests[1], sizeof *digests) == 0);
+        for (uint32_t i = 0; i < count; i++)
+            buf_free(&entries[i]);
+        buf_free(&want);
+        buf_free(&have);
+    }
+    replica_close(&single);
+    replica_close(&batched);
+}
+
+TEST_MAIN()
