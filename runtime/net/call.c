@@ -296,11 +296,29 @@ static void end_call(struct net_call *call)
         net_conn_resume_soon(c);
 }
 
+/* Copies a small request out of the slab in which it has arrived, so that this slab can be freed. */
+static void move_to_small_slab(struct net_call *call)
+{
+    struct bytes *parts[] = { &call->request.body, &call->request.trace, &call->request.zone };
+    size_t size = parts[0]->len + parts[1]->len + parts[2]->len, at = 0;
+    struct slab *small = call->slab->cap >= NET_READ_SLAB && size <= NET_READ_SLAB / 4
+                             ? slab_get(call->conn->server->slabs, size)
+                             : NULL;
+    if (small == NULL)
+        return;
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; at += parts[i++]->len)
+        if (parts[i]->len > 0)
+            parts[i]->data = memcpy(small->data + at, parts[i]->data, parts[i]->len);
+    slab_unref(call->slab);
+    call->slab = small;
+}
+
 bool net_call_park(struct net_call *call)
 {
     enum { OF_STORE_MAX = 512 }; /* half of the calls that a store sends at a time (peers.c) */
     struct net_conn *c = call->conn;
     struct net_server *s = c->server;
+    move_to_small_slab(call);
     if (call->expected > 0) {
         s->expected -= call->expected;
         c->expected -= call->expected;

@@ -174,7 +174,8 @@ void net_call_begin_session(struct net_call *call, uint32_t idle_ms);
  * connection is closed, the response is dropped. */
 void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), void *user);
 /* Call it before a call waits for a long time. It gives back the memory that is reserved for the response, which should
- * then be small. False: the call should not wait, because its connection needs room for other requests. */
+ * then be small, and may move the bytes of the request. False: the call should not wait, because its connection needs
+ * room for other requests. */
 bool net_call_park(struct net_call *call);
 /* Sends an encoded response message and ends the call. Takes ownership of `body`, which becomes
  * {0}. */

@@ -194,6 +194,7 @@ static void handed_over(struct node_handover *handover)
     if (n->state != NODE_DRAINING)
         return;
     logger_info(n->log, "stopping: no new requests are taken");
+    node_forwards_end_polls(n->parts->forwards);
     net_server_drain(n->server, drained, n);
 }
 
@@ -339,7 +340,6 @@ static err_t open_store(struct node *n, struct err *e)
     regions_config.path = config->data_dir;
     regions_config.failed = store_failed;
     regions_config.user = n;
-    regions_config.observer = n->options.observer;
     if (n->options.limits != NULL)
         regions_config.limits = *n->options.limits;
     rc = region_store_open(n->env, n->log, n->store, &regions_config, &n->regions, e);

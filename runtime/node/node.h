@@ -45,7 +45,6 @@ struct node_options {
     bool without_scripts; /* no Lua, no policies, no console: for simulations */
     /* Called with each batch of Raft messages that the node sends. May be NULL. Simulations check the votes in it. */
     void (*sends_batch)(void *user, struct bytes batch);
-    struct region_observer *observer; /* as in region_config. Simulations record the changes */
     /* Called once, on the loop, when the node is drained or has failed. The owner then stops the loop and calls
      * node_close(). */
     void (*stopped)(void *user, enum node_exit code);

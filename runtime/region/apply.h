@@ -63,6 +63,7 @@ struct region_applier {
     uint64_t hangs_at;
     /* until this time (env_now()) all batches use the APPLY lane, because one on the loop thread was slow */
     uint64_t lane_until;
+    struct region_observer *observers; /* changes.h */
 };
 
 void region_apply_open(struct region_store *rs);

@@ -145,6 +145,15 @@ struct node_forwards *node_forwards_new(struct node_calls *calls,
     return f;
 }
 
+void node_forwards_end_polls(struct node_forwards *forwards)
+{
+    list_for_each_safe(node, &forwards->under_way) {
+        struct forwarded *f = container_of(node, struct forwarded, link);
+        if (f->call.served->method->is_long_poll)
+            leader_call_cancel(&f->leader);
+    }
+}
+
 void node_forwards_stop(struct node_forwards *forwards)
 {
     if (forwards == NULL)
