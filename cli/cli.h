@@ -134,4 +134,4 @@ extern const struct cli_command cli_node_commands[], cli_kv_commands[], cli_kv_l
     cli_assertion_read_commands[], cli_tso_commands[], cli_recover_commands[],
     cli_policy_commands[], cli_policy_folder_commands[], cli_config_commands[],
     cli_console_commands[], cli_demo_commands[], cli_sim_commands[], cli_cert_commands[],
-    cli_token_commands[];
+    cli_token_commands[], cli_watch_commands[];
