@@ -4,6 +4,8 @@ include(CMakePackageConfigHelpers)
 
 set(sources watch.c marks.c handle.c loop.c servers.c one_cluster.c route.c retry.c regions.c find_region.c batch_split.c conn.c op.c error.c message.c exactly_once.c kv.c scan.c range.c batch.c admin.c assertion.c call.c
     queue.c tls.c revoked.c)
+# Transactions and leases.
+list(APPEND sources txn.c txn_read.c txn_commit.c lease.c keeper.c)
 set_source_files_properties(handle.c PROPERTIES COMPILE_DEFINITIONS FLOTILLA_VERSION="${PROJECT_VERSION}")
 add_layer(client USES base fields net TEST_USES proto decode tls TEST_LINKS PkgConfig::openssl
   FACE console.h call.h
@@ -28,7 +30,8 @@ get_target_property(sight layer_client INCLUDE_DIRECTORIES)
 target_include_directories(libflotilla PRIVATE ${sight}
   INTERFACE $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 target_link_libraries(libflotilla PRIVATE $<BUILD_INTERFACE:layer_net> $<BUILD_INTERFACE:layer_base>)
-target_link_options(libflotilla PRIVATE -Wl,--exclude-libs,ALL -Wl,--as-needed)
+target_link_options(libflotilla PRIVATE -Wl,--exclude-libs,ALL -Wl,--as-needed
+  -Wl,-z,nodelete) # the thread that renews leases may still run when a binding unloads the library
 set_target_properties(libflotilla PROPERTIES OUTPUT_NAME flotilla EXPORT_NAME flotilla
   VERSION ${PROJECT_VERSION} SOVERSION 0)
 

@@ -122,7 +122,7 @@ struct client_op {
     enum client_keys keys;
     /* Below, MANY and RANGE mark the fields for those values of `keys`, and EXACTLY_ONCE those for that flag. */
     uint32_t ns, key_at, key_len; /* the key: offset and length in the body; MANY: the first key */
-    uint32_t count;               /* MANY: number of writes in the batch */
+    uint32_t count;               /* MANY: writes in the batch; a transaction: its reads */
     struct client_epoch region;   /* region and epoch that the context names */
     /* reads: the handle's settings of the same names, as they were when the get or the scan began */
     uint32_t stale_ms;
@@ -289,7 +289,8 @@ struct flotilla {
     bool closing;
     size_t completed; /* number of public operations that have ended since the handle was opened */
     struct prng prng;
-    struct list names; /* struct client_name; the eventual namespaces come first */
+    struct client_keeper *keeper; /* renews leases; NULL: there was none yet */
+    struct list names;            /* struct client_name; the eventual namespaces come first */
 };
 
 /* ---- handle.c ---- */
@@ -298,6 +299,8 @@ struct flotilla {
  * closes the child's copies of the sockets. Otherwise both processes would use the same connections, and each would get
  * responses for the other. */
 void client_check_fork(struct flotilla *f);
+/* Opens a lazy handle with the credentials of `f`, for the servers that `f` knows. */
+int client_open_like(const struct flotilla *f, struct flotilla **ret, struct flotilla_error *error);
 
 /* ---- op.c ---- */
 
@@ -506,6 +509,8 @@ bool client_batch_has_expired(struct bytes response);
 int client_tls_open(struct flotilla *f, const struct flotilla_options *options,
                     struct flotilla_error *error);
 void client_tls_close(struct flotilla *f);
+/* Sets the options for TLS to those of `f`. They point into the handle. */
+void client_tls_options(const struct flotilla *f, struct flotilla_options *ret);
 /* Encrypts the connection from its first byte on. False: no memory. */
 bool client_tls_start(struct client_conn *c);
 void client_tls_end(struct client_conn *c);

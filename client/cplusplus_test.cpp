@@ -1,5 +1,6 @@
 // What C++ programs may write: see cplusplus_test.sh.
 #include <flotilla/client.h>
+#include <flotilla/txn.h>
 
 // Types by their names alone, also those that share a name with a function.
 static bool has_rows(flotilla *db, const char *prefix)

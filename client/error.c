@@ -11,6 +11,7 @@ enum flotilla_class flotilla_error_class(int code)
     case FLOTILLA_SERVER_IS_BUSY:
     case FLOTILLA_UNAVAILABLE:
     case FLOTILLA_WRITE_FENCED:
+    case FLOTILLA_KEY_LOCKED:
         return FLOTILLA_CLASS_RETRY_SAME;
     case FLOTILLA_NOT_LEADER:
     case FLOTILLA_EPOCH_NOT_MATCH:
@@ -37,6 +38,11 @@ enum flotilla_class flotilla_error_class(int code)
     case FLOTILLA_CORRUPTION:
     case FLOTILLA_HLC_REFUSED:
     case FLOTILLA_OVERFLOW:
+    case FLOTILLA_MARK_TOO_OLD:
+    case FLOTILLA_MARK_IN_FUTURE:
+    case FLOTILLA_CHANGES_MISSED:
+    case FLOTILLA_LEASE_EXPIRED:
+    case FLOTILLA_NOT_A_NUMBER:
         return FLOTILLA_CLASS_FINAL;
     /* UNDETERMINED, and codes of newer servers: the request may or may not have been executed */
     default:

@@ -27,7 +27,7 @@ TEST(flotilla_error_class_is_cautious)
     CHECK_EQ(count[FLOTILLA_CLASS_OK], 1);
     /* of the known codes only UNDETERMINED itself is in this class */
     CHECK_EQ(count[FLOTILLA_CLASS_UNDETERMINED], 1);
-    CHECK_EQ(count[FLOTILLA_CLASS_RETRY_SAME], 3);
+    CHECK_EQ(count[FLOTILLA_CLASS_RETRY_SAME], 4);
     CHECK_EQ(count[FLOTILLA_CLASS_RETRY_ROUTE], 3);
     /* unknown numbers, which a newer server may send */
     CHECK_EQ(flotilla_error_class(2), FLOTILLA_CLASS_UNDETERMINED);

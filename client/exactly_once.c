@@ -22,6 +22,7 @@
 #include <stdio.h>
 
 #include "fields/kvrpc.h"
+#include "fields/txnpb.h"
 #include "net/method.h"
 
 /* Each command of a batch has a context of CONTEXT_SIZE bytes: a tag, a length, and a body of CONTEXT_BODY bytes. The
@@ -45,8 +46,6 @@ void client_once_after_fork(struct flotilla *f)
 
 void flotilla_set_exactly_once(struct flotilla *f, bool on)
 {
-    if (on && f->client_id == 0)
-        renew_client_id(f);
     f->once_enabled = on;
 }
 
@@ -150,6 +149,8 @@ void client_once_assign_seq(struct flotilla *f, struct client_op *op)
 {
     if (!(op->flags & CLIENT_EXACTLY_ONCE) || op->seq != 0)
         return;
+    if (f->client_id == 0)
+        renew_client_id(f);
     uint64_t stamp = newest_stamp(f, op);
     op->client = f->client_id;
     op->seq = (stamp > f->seq ? stamp : f->seq) + 1;
@@ -255,6 +256,9 @@ static uint64_t stamp_of(const struct client_op *op, const struct client_reply *
         return client_message_u64(reply->body, PB_RAW_GET_RESPONSE_HLC);
     case NET_CAS_GET:
         return client_message_u64(reply->body, PB_CAS_GET_RESPONSE_HLC);
+    case NET_TXN:
+        return client_message_u64(reply->body, PB_TXN_RESPONSE_HLC);
+    case NET_TXN_READ:
     case NET_RAW_SCAN:
     case NET_CAS_SCAN:
     case NET_RAW_SCAN_REVERSE:

@@ -8,6 +8,8 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "keeper.h"
+
 #ifndef FLOTILLA_VERSION
 #error "the build says which version this is"
 #endif
@@ -199,6 +201,30 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
     return FLOTILLA_OK;
 }
 
+int client_open_like(const struct flotilla *f, struct flotilla **ret, struct flotilla_error *error)
+{
+    char endpoints[CLIENT_ENDPOINTS_MAX * (CLIENT_ENDPOINT_MAX + 1)];
+    char *at = stpcpy(endpoints, f->current->endpoint);
+    for (size_t i = 0; i < f->conn_count && i < CLIENT_ENDPOINTS_MAX - 1; i++)
+        if (f->conns[i] != f->current)
+            at = stpcpy(stpcpy(at, ","), f->conns[i]->endpoint);
+    struct flotilla_options o = { .size = sizeof o,
+                                  .endpoint = endpoints,
+                                  .identity = f->identity,
+                                  .connect_ms = f->connect_ms,
+                                  .lazy = true,
+                                  .user = f->user,
+                                  .password = f->password };
+    client_tls_options(f, &o);
+    int rc = flotilla_open(&o, ret, error);
+    if (rc == FLOTILLA_OK) {
+        (*ret)->zone = f->zone;
+        (*ret)->cluster_id_is_option = (*ret)->know_cluster_id = f->know_cluster_id;
+        memcpy((*ret)->cluster_id, f->cluster_id, sizeof f->cluster_id);
+    }
+    return rc;
+}
+
 /* Fails all operations in `waiting`, a list of unsent operations. `forked`: this process is a child of fork(), and has
  * inherited the operations. Its parent may have sent them, so the writes are UNDETERMINED. */
 static void fail_waiting(struct flotilla *f, struct list *waiting, bool forked)
@@ -276,6 +302,7 @@ void flotilla_close(struct flotilla *f)
     if (f == NULL)
         return;
     client_check_fork(f);
+    client_keeper_stop(f);
     end_operations(f, /* forked */ false);
     client_regions_free(f);
     client_servers_free(f);

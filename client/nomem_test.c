@@ -1,6 +1,7 @@
 /* Failed allocations: in round N, the Nth allocation of the client fails. The library must not crash, and must not
  * return OK for something that it has not done. Afterwards the handle must work again. */
 #include "fake_server.inc"
+#include "flotilla/txn.h"
 
 /* The linker's --wrap redirects malloc() to __wrap_malloc(); __real_malloc() is the original. */
 void *__real_malloc(size_t size);
@@ -55,7 +56,7 @@ static void serve(struct fake *s)
     while (fake_request(s, &f)) {
         if (f.method == NET_RAW_GET)
             fake_answer(s, &f, bytes_from(found, sizeof found));
-        else if (f.method == NET_RAW_SCAN)
+        else if (f.method == NET_RAW_SCAN || f.method == NET_TXN_READ)
             fake_answer(s, &f, bytes_from(rows, sizeof rows));
         else if (f.method == NET_GET_REGION && f.body.data[f.body.len - 1] < 'l')
             fake_answer(s, &f, bytes_from(low, sizeof low));
@@ -74,6 +75,23 @@ static void serve(struct fake *s)
 static void page_arrived(void *user, const struct flotilla_result *r)
 {
     *(int *)user = r->code;
+}
+
+static int use_transaction(struct flotilla *db, struct flotilla_error *e)
+{
+    struct flotilla_txn *tx = NULL;
+    const struct flotilla_item *items;
+    size_t count = 0;
+    int rc = flotilla_txn_begin(db, 1, &tx, e);
+    if (rc == FLOTILLA_OK) {
+        flotilla_txn_put(tx, FLOTILLA_TEXT("a"), FLOTILLA_TEXT("v"), NULL, NULL);
+        rc = flotilla_txn_scan(tx, NULL, /* reverse */ false, &items, &count, e);
+    }
+    if (rc == FLOTILLA_OK)
+        rc = flotilla_txn_commit(tx, NULL, e);
+    CHECK(rc != FLOTILLA_OK || count == 2);
+    flotilla_txn_close(tx);
+    return rc;
 }
 
 /* Calls most functions of the library, one after the other, until one returns an error. Then lets allocations succeed,
@@ -112,6 +130,8 @@ static int use_all_functions(const struct fake *s)
          * follows. */
         CHECK(rc == FLOTILLA_OK ? n >= 1 && n <= 2 : n <= 1);
     }
+    if (rc == FLOTILLA_OK)
+        rc = use_transaction(db, &e);
     if (rc == FLOTILLA_OK)
         rc = flotilla_namespace_find(db, "ns", &id, &e);
     if (rc == FLOTILLA_OK)

@@ -13,10 +13,10 @@ strays=$(grep -vE '^flotilla_' <<<"$exported" || true)
 [ -z "$strays" ] || fail "these should be hidden: $strays"
 
 here=$(cd "$(dirname "$0")" && pwd)
-# Every function that client.h declares must be exported.
-for name in $(sed "/^typedef/d; /^#define/d" "$here/include/flotilla/client.h" | grep -oE "\bflotilla_[a-z_]+\(" | tr -d "(" | sort -u); do
+# Every function that a header declares must be exported.
+for name in $(sed "/^typedef/d; /^#define/d" "$here"/include/flotilla/*.h | grep -oE "\bflotilla_[a-z_]+\(" | tr -d "(" | sort -u); do
     case $name in flotilla_bytes) continue ;; esac # an inline function has no symbol
-    grep -qx "$name" <<<"$exported" || fail "client.h declares $name, the library lacks it"
+    grep -qx "$name" <<<"$exported" || fail "a header declares $name, the library lacks it"
 done
 
 readelf -d "$library" | grep -q 'SONAME.*\[libflotilla\.so\.0\]' || fail "the SONAME is not libflotilla.so.0"

@@ -182,6 +182,17 @@ int client_tls_open(struct flotilla *f, const struct flotilla_options *o,
     return files_ok ? FLOTILLA_OK : client_error(error, why.code, "%s", why.message);
 }
 
+void client_tls_options(const struct flotilla *f, struct flotilla_options *ret)
+{
+    if (f->tls == NULL)
+        return;
+    ret->cert_file = f->tls->files[TLS_CERTIFICATE].path;
+    ret->key_file = f->tls->files[TLS_KEY].path;
+    ret->ca_file = f->tls->files[TLS_AUTHORITY].path;
+    ret->crl_file = f->tls->files[TLS_REVOKED].path;
+    ret->node_names = f->tls->node_names;
+}
+
 void client_tls_close(struct flotilla *f)
 {
     struct client_tls *t = f->tls;

@@ -10,6 +10,7 @@ add_layer(base
     codec.h
     container.h
     crc32c.h
+    decimal.h
     digest.h
     duration.h
     embed.h

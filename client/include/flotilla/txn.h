@@ -89,7 +89,7 @@ FLOTILLA_API int flotilla_txn_check(struct flotilla_txn *tx, struct flotilla_byt
 
 struct flotilla_committed {
     uint64_t stamp;
-    uint64_t version;    /* without an add: the new version of the lowest written key */
+    uint64_t version;    /* without an add: the new version of the written keys */
     int64_t sum;         /* with one add: the key's new value */
     size_t failed_check; /* CONFLICT: which flotilla_txn_check() of the attempt, counted from 0 */
 };

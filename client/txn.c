@@ -1,0 +1,267 @@
+/* The writes and conditions that a transaction keeps until its commit. */
+#include "txn_int.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/array.h"
+#include "base/decimal.h"
+
+enum { MEMORY_BYTES_MAX = 64 << 20 };
+
+int flotilla_txn_begin(struct flotilla *f, uint32_t ns, struct flotilla_txn **ret,
+                       struct flotilla_error *error)
+{
+    client_error_clear(error);
+    struct flotilla_txn *tx = malloc(sizeof *tx);
+    if (tx == NULL)
+        return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a transaction");
+    *tx = (struct flotilla_txn){ .f = f, .ns = ns };
+    arena_init(&tx->arena, MEMORY_BYTES_MAX, NULL, 0);
+    *ret = tx;
+    return FLOTILLA_OK;
+}
+
+void client_txn_reset(struct flotilla_txn *tx)
+{
+    arena_reset(&tx->arena);
+    tx->reads.count = tx->conditions.count = tx->write_count = 0;
+    tx->failure.code = tx->code = FLOTILLA_OK;
+    tx->has_ended = false;
+}
+
+void flotilla_txn_close(struct flotilla_txn *tx)
+{
+    if (tx == NULL)
+        return;
+    arena_free(&tx->arena);
+    free(tx->reads.items);
+    free(tx->conditions.items);
+    free(tx->writes);
+    free(tx);
+}
+
+int client_txn_enter(const struct flotilla_txn *tx, const struct flotilla_bytes *key,
+                     struct flotilla_error *error)
+{
+    client_error_clear(error);
+    if (tx->has_ended)
+        return client_error(error, FLOTILLA_FAILED_PRECONDITION,
+                            "the transaction has ended with its commit: begin another one");
+    if (key != NULL && key->len == 0)
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT, "the key is empty");
+    if (key != NULL && key->len > CLIENT_KEY_MAX)
+        return client_error(error, FLOTILLA_TOO_LARGE, "the key has %zu bytes, the limit is %d",
+                            key->len, CLIENT_KEY_MAX);
+    return FLOTILLA_OK;
+}
+
+bool client_txn_keep(struct flotilla_txn *tx, struct bytes *b)
+{
+    if (b->len == 0)
+        return true;
+    tx->is_full = tx->arena.used + b->len >= MEMORY_BYTES_MAX;
+    uint8_t *copy = arena_alloc(&tx->arena, b->len + 1);
+    if (copy == NULL)
+        return false;
+    memcpy(copy, b->data, b->len);
+    copy[b->len] = '\0';
+    b->data = copy;
+    return true;
+}
+
+int client_txn_no_memory(const struct flotilla_txn *tx, struct flotilla_error *error)
+{
+    if (!tx->is_full)
+        return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a transaction");
+    return client_error(error, FLOTILLA_TOO_LARGE,
+                        "a transaction holds at most %d MiB: give its scans a limit",
+                        MEMORY_BYTES_MAX >> 20);
+}
+
+/* Ends a write or a check with the result `e`. The first error also fails the commit. */
+static int remember(struct flotilla_txn *tx, const struct flotilla_error *e,
+                    struct flotilla_error *error)
+{
+    if (e->code != FLOTILLA_OK && tx->failure.code == FLOTILLA_OK)
+        tx->failure = *e;
+    if (error != NULL)
+        *error = *e;
+    return e->code;
+}
+
+static int check_value(struct bytes value, struct flotilla_error *error)
+{
+    if (value.len <= TXN_VALUE_MAX)
+        return FLOTILLA_OK;
+    return client_error(error, FLOTILLA_TOO_LARGE, "the value has %zu bytes, the limit is %d",
+                        value.len, TXN_VALUE_MAX);
+}
+
+/* ---- Checks ---- */
+
+int client_txn_add_check(struct flotilla_txn *tx, struct client_txn_checks *to,
+                         struct client_txn_check check, struct flotilla_error *error)
+{
+    if (tx->reads.count + tx->conditions.count == TXN_CHECKS_MAX)
+        return client_error(error, FLOTILLA_TOO_LARGE,
+                            "a transaction has at most %d gets, conditions and pages of scans: "
+                            "read neighbouring keys with one scan",
+                            TXN_CHECKS_MAX);
+    if (!client_txn_keep(tx, &check.key) || !client_txn_keep(tx, &check.value) ||
+        !client_txn_keep(tx, &check.end) || !array_reserve(to->items, to->cap, to->count, 1))
+        return client_txn_no_memory(tx, error);
+    to->items[to->count++] = check;
+    return FLOTILLA_OK;
+}
+
+int flotilla_txn_check(struct flotilla_txn *tx, struct flotilla_bytes key,
+                       enum flotilla_check check, uint64_t version, struct flotilla_bytes value,
+                       struct flotilla_error *error)
+{
+    struct flotilla_error e;
+    struct client_txn_check c = {
+        .kind = (enum txn_check_kind)(TXN_CHECK_VERSION + (unsigned)check), /* in the same order */
+        .key = client_bytes(key),
+        .version = check == FLOTILLA_CHECK_VERSION ? version : 0,
+        .value = check == FLOTILLA_CHECK_VALUE ? client_bytes(value) : BYTES(""),
+    };
+    if ((unsigned)check > FLOTILLA_CHECK_VALUE)
+        client_error(&e, FLOTILLA_INVALID_ARGUMENT, "there is no check %d", (int)check);
+    else if (client_txn_enter(tx, &key, &e) == FLOTILLA_OK &&
+             check_value(c.value, &e) == FLOTILLA_OK)
+        client_txn_add_check(tx, &tx->conditions, c, &e);
+    return remember(tx, &e, error);
+}
+
+/* ---- Writes ---- */
+
+uint32_t client_txn_writes_before(const struct flotilla_txn *tx, struct bytes key)
+{
+    uint32_t low = 0, high = tx->write_count;
+    while (low < high) {
+        uint32_t middle = (low + high) / 2;
+        if (bytes_compare(tx->writes[middle].key, key) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+struct client_txn_write *client_txn_write_to(const struct flotilla_txn *tx, struct bytes key)
+{
+    uint32_t i = client_txn_writes_before(tx, key);
+    return i < tx->write_count && bytes_equal(tx->writes[i].key, key) ? &tx->writes[i] : NULL;
+}
+
+static int add_checked(int64_t *sum, int64_t delta, struct flotilla_error *error)
+{
+    if (__builtin_add_overflow(*sum, delta, sum))
+        return client_error(error, FLOTILLA_OVERFLOW, "the sum does not fit into 64 bits");
+    return FLOTILLA_OK;
+}
+
+int client_txn_sum(struct flotilla_txn *tx, struct bytes *value, int64_t delta,
+                   struct flotilla_error *error)
+{
+    char text[UNITS_TEXT_MAX];
+    int64_t sum;
+    if (!decimal_parse(*value, &sum))
+        return client_error(error, FLOTILLA_NOT_A_NUMBER,
+                            "cannot add to a value that is no decimal number of 64 bits");
+    int rc = add_checked(&sum, delta, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    struct bytes result = bytes_from(text, (size_t)snprintf(text, sizeof text, "%" PRId64, sum));
+    if (!client_txn_keep(tx, &result))
+        return client_txn_no_memory(tx, error);
+    *value = result;
+    return FLOTILLA_OK;
+}
+
+/* Makes `old` one write that has its effect and then that of `w`. */
+static int combine(struct flotilla_txn *tx, struct client_txn_write *old,
+                   const struct client_txn_write *w, struct flotilla_error *error)
+{
+    if ((old->kind == TXN_WRITE_TOUCH) != (w->kind == TXN_WRITE_TOUCH))
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT,
+                            "a transaction cannot both touch and write a key: put it with a time "
+                            "to live");
+    if (w->kind != TXN_WRITE_ADD) {
+        *old = *w;
+        return FLOTILLA_OK;
+    }
+    if (old->kind == TXN_WRITE_ADD)
+        return add_checked(&old->delta, w->delta, error);
+    if (old->kind == TXN_WRITE_DELETE)
+        old->value = BYTES("0");
+    old->kind = TXN_WRITE_PUT;
+    return client_txn_sum(tx, &old->value, w->delta, error);
+}
+
+static int keep_write(struct flotilla_txn *tx, struct client_txn_write *w,
+                      struct flotilla_error *error)
+{
+    if (!client_txn_keep(tx, &w->key) || !client_txn_keep(tx, &w->value) ||
+        !client_txn_keep(tx, &w->lease) ||
+        !array_reserve(tx->writes, tx->write_cap, tx->write_count, 1))
+        return client_txn_no_memory(tx, error);
+    struct client_txn_write *old = client_txn_write_to(tx, w->key);
+    if (old != NULL)
+        return combine(tx, old, w, error);
+    if (tx->write_count == TXN_WRITES_MAX)
+        return client_error(error, FLOTILLA_TOO_LARGE,
+                            "a transaction writes at most %d keys: divide it", TXN_WRITES_MAX);
+    uint32_t i = client_txn_writes_before(tx, w->key);
+    memmove(&tx->writes[i + 1], &tx->writes[i], (tx->write_count++ - i) * sizeof *w);
+    tx->writes[i] = *w;
+    return FLOTILLA_OK;
+}
+
+static int add_write(struct flotilla_txn *tx, struct flotilla_bytes key, struct client_txn_write w,
+                     const struct flotilla_expiry *expiry, struct flotilla_error *error)
+{
+    struct flotilla_error e;
+    w.key = client_bytes(key);
+    if (expiry != NULL) {
+        w.ttl_ms = expiry->ttl_ms;
+        w.lease = client_bytes(expiry->lease);
+        w.lease_version = expiry->lease_version;
+    }
+    if (expiry != NULL && w.ttl_ms == 0 && w.lease.len == 0)
+        client_error(&e, FLOTILLA_INVALID_ARGUMENT,
+                     "the time to live is 0: give at least 1 ms, or no expiry");
+    else if (client_txn_enter(tx, &key, &e) == FLOTILLA_OK &&
+             check_value(w.value, &e) == FLOTILLA_OK)
+        keep_write(tx, &w, &e);
+    return remember(tx, &e, error);
+}
+
+int flotilla_txn_put(struct flotilla_txn *tx, struct flotilla_bytes key,
+                     struct flotilla_bytes value, const struct flotilla_expiry *expiry,
+                     struct flotilla_error *error)
+{
+    struct client_txn_write w = { .kind = TXN_WRITE_PUT, .value = client_bytes(value) };
+    return add_write(tx, key, w, expiry, error);
+}
+
+int flotilla_txn_delete(struct flotilla_txn *tx, struct flotilla_bytes key,
+                        struct flotilla_error *error)
+{
+    return add_write(tx, key, (struct client_txn_write){ .kind = TXN_WRITE_DELETE }, NULL, error);
+}
+
+int flotilla_txn_add(struct flotilla_txn *tx, struct flotilla_bytes key, int64_t delta,
+                     struct flotilla_error *error)
+{
+    struct client_txn_write w = { .kind = TXN_WRITE_ADD, .delta = delta };
+    return add_write(tx, key, w, NULL, error);
+}
+
+int flotilla_txn_touch(struct flotilla_txn *tx, struct flotilla_bytes key, uint64_t ttl_ms,
+                       struct flotilla_error *error)
+{
+    struct client_txn_write w = { .kind = TXN_WRITE_TOUCH };
+    return add_write(tx, key, w, &(struct flotilla_expiry){ .ttl_ms = ttl_ms }, error);
+}

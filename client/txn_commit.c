@@ -1,0 +1,289 @@
+/* The end of an attempt: its TxnRequest, the result, and whether to try again.
+ *
+ *   commit -- OK, UNDETERMINED, no node answers ----------------------------> final
+ *          |- a read's check fails (ABORTED) -------------------------------> retry
+ *          '- another error, or no commit --> the reads alone are checked --> they hold: final; else retry */
+#include "txn_int.h"
+
+#include <assert.h>
+
+#include "base/duration.h"
+#include "fields/txnpb.h"
+#include "net/method.h"
+
+enum { RETRY_LEAST_MS = 2, RETRY_MOST_MS = 64 };
+
+/* ---- The request ---- */
+
+static uint64_t zigzag(int64_t n)
+{
+    return n < 0 ? ~((uint64_t)n << 1) : (uint64_t)n << 1;
+}
+
+static const struct client_txn_check *check_at(const struct flotilla_txn *tx, uint32_t i)
+{
+    return i < tx->reads.count ? &tx->reads.items[i] : &tx->conditions.items[i - tx->reads.count];
+}
+
+static size_t check_size(const struct client_txn_check *c)
+{
+    return pb_u64_size(PB_TXN_CHECK_KIND, c->kind) + pb_bytes_size(PB_TXN_CHECK_KEY, c->key.len) +
+           pb_u64_size(PB_TXN_CHECK_VERSION, c->version) +
+           pb_bytes_size(PB_TXN_CHECK_VALUE, c->value.len) +
+           pb_bytes_size(PB_TXN_CHECK_END_KEY, c->end.len) +
+           pb_u64_size(PB_TXN_CHECK_READ_STAMP, c->read_stamp);
+}
+
+static void put_check(uint8_t **at, const struct client_txn_check *c)
+{
+    pb_put_head(at, PB_TXN_REQUEST_CHECKS, check_size(c));
+    pb_put_u64(at, PB_TXN_CHECK_KIND, c->kind);
+    pb_put_bytes(at, PB_TXN_CHECK_KEY, c->key);
+    pb_put_u64(at, PB_TXN_CHECK_VERSION, c->version);
+    pb_put_bytes(at, PB_TXN_CHECK_VALUE, c->value);
+    pb_put_bytes(at, PB_TXN_CHECK_END_KEY, c->end);
+    pb_put_u64(at, PB_TXN_CHECK_READ_STAMP, c->read_stamp);
+}
+
+static size_t write_size(const struct client_txn_write *w)
+{
+    return pb_u64_size(PB_TXN_WRITE_KIND, w->kind) + pb_bytes_size(PB_TXN_WRITE_KEY, w->key.len) +
+           pb_bytes_size(PB_TXN_WRITE_VALUE, w->value.len) +
+           pb_u64_size(PB_TXN_WRITE_TTL_MS, w->ttl_ms) +
+           pb_bytes_size(PB_TXN_WRITE_LEASE_KEY, w->lease.len) +
+           pb_u64_size(PB_TXN_WRITE_LEASE_VERSION, w->lease_version) +
+           pb_u64_size(PB_TXN_WRITE_DELTA, zigzag(w->delta));
+}
+
+static void put_write(uint8_t **at, const struct client_txn_write *w)
+{
+    pb_put_head(at, PB_TXN_REQUEST_WRITES, write_size(w));
+    pb_put_u64(at, PB_TXN_WRITE_KIND, w->kind);
+    pb_put_bytes(at, PB_TXN_WRITE_KEY, w->key);
+    pb_put_bytes(at, PB_TXN_WRITE_VALUE, w->value);
+    pb_put_u64(at, PB_TXN_WRITE_TTL_MS, w->ttl_ms);
+    pb_put_bytes(at, PB_TXN_WRITE_LEASE_KEY, w->lease);
+    pb_put_u64(at, PB_TXN_WRITE_LEASE_VERSION, w->lease_version);
+    pb_put_u64(at, PB_TXN_WRITE_DELTA, zigzag(w->delta));
+}
+
+/* Encodes a transaction that is not empty. NULL: tx->failure is set. */
+static struct client_op *encode(struct flotilla_txn *tx)
+{
+    uint32_t checks = tx->reads.count + tx->conditions.count;
+    struct bytes key = tx->write_count > 0 ? tx->writes[0].key : check_at(tx, 0)->key;
+    size_t head = pb_u64_size(PB_TXN_REQUEST_NAMESPACE_ID, tx->ns) +
+                  pb_bytes_size(PB_TXN_REQUEST_KEY, key.len),
+           size = head;
+    for (uint32_t i = 0; i < checks; i++)
+        size += pb_item_size(PB_TXN_REQUEST_CHECKS, check_size(check_at(tx, i)));
+    for (uint32_t i = 0; i < tx->write_count; i++)
+        size += pb_item_size(PB_TXN_REQUEST_WRITES, write_size(&tx->writes[i]));
+    if (size > TXN_BYTES_MAX) {
+        client_error(&tx->failure, FLOTILLA_TOO_LARGE,
+                     "the transaction has %zu bytes, the limit is %d: divide it", size,
+                     TXN_BYTES_MAX);
+        return NULL;
+    }
+    struct client_op *op = client_op_new(
+        NET_TXN, tx->write_count > 0 ? CLIENT_WRITE | CLIENT_EXACTLY_ONCE : 0, size, /* tail */ 0);
+    if (op == NULL) {
+        client_txn_no_memory(tx, &tx->failure);
+        return NULL;
+    }
+    uint8_t *at = client_op_body(op);
+    pb_put_u64(&at, PB_TXN_REQUEST_NAMESPACE_ID, tx->ns);
+    pb_put_bytes(&at, PB_TXN_REQUEST_KEY, key);
+    for (uint32_t i = 0; i < checks; i++)
+        put_check(&at, check_at(tx, i));
+    for (uint32_t i = 0; i < tx->write_count; i++)
+        put_write(&at, &tx->writes[i]);
+    assert(at == client_op_body(op) + size);
+    op->keys = CLIENT_KEYS_ONE;
+    op->ns = tx->ns;
+    op->key_at = (uint32_t)(head - key.len);
+    op->key_len = (uint32_t)key.len;
+    op->count = tx->reads.count;
+    return op;
+}
+
+/* ---- The result ---- */
+
+static struct flotilla_result result_of(const struct client_op *op,
+                                        const struct client_reply *reply)
+{
+    struct flotilla_result r = {
+        .code = reply->code,
+        .backoff_ms = reply->backoff_ms,
+        .message = reply->message,
+        .hlc = client_message_u64(reply->body, PB_TXN_RESPONSE_HLC),
+        .version = client_message_u64(reply->body, PB_TXN_RESPONSE_VERSION),
+    };
+    if (r.code != FLOTILLA_CONFLICT)
+        return r;
+    bool is_read = client_message_u64(reply->body, PB_TXN_RESPONSE_FAILED_CHECK) < op->count;
+    r.code = is_read ? FLOTILLA_ABORTED : FLOTILLA_CONFLICT;
+    r.message = is_read ? "keys that the transaction has read have changed; nothing was written"
+                        : "a condition of the transaction is false; nothing was written";
+    return r;
+}
+
+static void finish_submitted(struct client_op *op, const struct client_reply *reply)
+{
+    struct flotilla_result r = result_of(op, reply);
+    op->done(op->user, &r);
+}
+
+struct commit {
+    struct client_wait wait;
+    struct flotilla_committed result;
+    uint32_t conditions;
+};
+
+static void finish_commit(struct client_op *op, const struct client_reply *reply)
+{
+    struct commit *c = op->user;
+    struct flotilla_result r = result_of(op, reply);
+    uint64_t sum = client_message_u64(reply->body, PB_TXN_RESPONSE_SUM),
+             failed = client_message_u64(reply->body, PB_TXN_RESPONSE_FAILED_CHECK) - op->count;
+    c->result = (struct flotilla_committed){ .stamp = r.hlc,
+                                             .version = r.version,
+                                             .sum = (int64_t)(sum >> 1 ^ -(sum & 1)),
+                                             .failed_check = failed < c->conditions ? failed : 0 };
+    if (r.code == FLOTILLA_CONFLICT && failed >= c->conditions)
+        r = (struct flotilla_result){ .code = FLOTILLA_INTERNAL,
+                                      .message = "the server names a check that was not sent" };
+    client_wait_end(&c->wait, r.code, r.backoff_ms, r.message);
+}
+
+/* Sends the transaction, and waits for the result. It needs no request if it has nothing but `trusted_reads` reads: a
+ * single read has seen one moment. */
+static int send_and_wait(struct flotilla_txn *tx, uint32_t trusted_reads,
+                         struct flotilla_committed *ret, struct flotilla_error *error)
+{
+    struct commit c = { .result.stamp = tx->f->seen_stamp, .conditions = tx->conditions.count };
+    bool needs_request =
+        tx->write_count + tx->conditions.count > 0 || tx->reads.count > trusted_reads;
+    struct client_op *op = needs_request && tx->failure.code == FLOTILLA_OK ? encode(tx) : NULL;
+    int rc = tx->failure.code;
+    if (op != NULL) {
+        op->finish = finish_commit;
+        rc = client_op_run(tx->f, op, &c.wait, error);
+    } else if (rc != FLOTILLA_OK) {
+        client_error(error, rc, "%s", tx->failure.message);
+    }
+    if (ret != NULL)
+        *ret = c.result;
+    return rc;
+}
+
+int flotilla_txn_commit(struct flotilla_txn *tx, struct flotilla_committed *ret,
+                        struct flotilla_error *error)
+{
+    int rc = client_txn_enter(tx, NULL, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    tx->has_ended = true;
+    tx->code = send_and_wait(tx, /* trusted_reads */ 1, ret, error);
+    return tx->code;
+}
+
+int flotilla_txn_submit(struct flotilla_txn *tx, flotilla_done *done, void *user,
+                        struct flotilla_error *error)
+{
+    int rc = client_txn_enter(tx, NULL, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    if (tx->failure.code == FLOTILLA_OK &&
+        tx->write_count + tx->conditions.count + tx->reads.count == 0)
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT, "the transaction is empty");
+    struct client_op *op = tx->failure.code == FLOTILLA_OK ? encode(tx) : NULL;
+    if (op == NULL)
+        return client_error(error, tx->failure.code, "%s", tx->failure.message);
+    op->finish = finish_submitted;
+    op->done = done;
+    op->user = user;
+    rc = client_op_submit(tx->f, op, /* timeout_ms */ 0, error);
+    tx->has_ended = rc == FLOTILLA_OK;
+    return rc;
+}
+
+/* ---- Retries ---- */
+
+/* Returns true if the attempt has failed, and its reads no longer hold. Sets `error` if that cannot be found out. */
+static bool is_outdated(struct flotilla_txn *tx, struct flotilla_error *error)
+{
+    struct flotilla_error e = { 0 };
+    if (tx->code == FLOTILLA_ABORTED)
+        return true;
+    if (tx->has_ended && (flotilla_error_class(tx->code) != FLOTILLA_CLASS_FINAL ||
+                          tx->code == FLOTILLA_DEADLINE_EXCEEDED || tx->code == FLOTILLA_INTERNAL))
+        return false;
+    /* The node has refused the commit later than the reads were made, so even a single one must be checked. */
+    uint32_t trusted_reads = tx->has_ended ? 0 : 1;
+    tx->has_ended = true;
+    tx->write_count = tx->conditions.count = 0;
+    tx->failure.code = FLOTILLA_OK;
+    int rc = send_and_wait(tx, trusted_reads, NULL, &e);
+    if (rc != FLOTILLA_OK && rc != FLOTILLA_ABORTED)
+        client_error(error, rc, "could not validate the transaction's reads: %s", e.message);
+    return rc == FLOTILLA_ABORTED;
+}
+
+bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error)
+{
+    struct flotilla *f = tx->f;
+    if (!is_outdated(tx, error))
+        return false;
+    uint64_t now = client_now(), due = now + client_op_pause(f, tx->retries, RETRY_LEAST_MS,
+                                                             RETRY_MOST_MS, CLIENT_NO_BACKOFF);
+    if (tx->retries++ == 0)
+        tx->retry_until = now + f->timeout_ms * MS;
+    if (due >= tx->retry_until) {
+        client_error(error, FLOTILLA_ABORTED,
+                     "others have changed the transaction's keys in each of %u attempts; nothing "
+                     "was written: read fewer keys, or raise the timeout",
+                     tx->retries);
+        return false;
+    }
+    for (; now < due; now = client_now())
+        flotilla_wait(f, (int)((due - now + MS - 1) / MS));
+    client_txn_reset(tx);
+    client_error_clear(error);
+    return true;
+}
+
+/* ---- Transactions of one write ---- */
+
+int flotilla_put_expiring(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
+                          struct flotilla_bytes value, const struct flotilla_expiry *expiry,
+                          uint64_t *version, struct flotilla_error *error)
+{
+    struct flotilla_txn *tx;
+    struct flotilla_committed result = { 0 };
+    int rc = flotilla_txn_begin(f, ns, &tx, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    flotilla_txn_put(tx, key, value, expiry, NULL);
+    rc = flotilla_txn_commit(tx, &result, error);
+    flotilla_txn_close(tx);
+    if (rc == FLOTILLA_OK && version != NULL)
+        *version = result.version;
+    return rc;
+}
+
+int flotilla_increment(struct flotilla *f, uint32_t ns, struct flotilla_bytes key, int64_t delta,
+                       int64_t *sum, struct flotilla_error *error)
+{
+    struct flotilla_txn *tx;
+    struct flotilla_committed result = { 0 };
+    int rc = flotilla_txn_begin(f, ns, &tx, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    flotilla_txn_add(tx, key, delta, NULL);
+    rc = flotilla_txn_commit(tx, &result, error);
+    flotilla_txn_close(tx);
+    if (rc == FLOTILLA_OK && sum != NULL)
+        *sum = result.sum;
+    return rc;
+}

@@ -1,0 +1,63 @@
+/* A transaction of the client library whose responses are the input:
+ *
+ *   flags u8 (1 reverse, 2 keys only, the rest: limit of the scan) | for each request: code u8 | length u8 | body
+ *
+ * The linker replaces client_op_run(), so there is no server; client.c covers frames and statuses. */
+#include "client_int.h"
+#include "flotilla/txn.h"
+#include "fuzz.h"
+
+static struct bytes responses;
+
+__typeof__(client_op_run) __wrap_client_op_run;
+int __wrap_client_op_run(struct flotilla *f, struct client_op *op, struct client_wait *wait,
+                         struct flotilla_error *error)
+{
+    struct client_reply reply = { .code = FLOTILLA_UNAVAILABLE, .message = "no response" };
+    uint8_t code, len;
+    (void)f;
+    FUZZ_CHECK(client_message_valid(bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER)));
+    if (take_u8(&responses, &code) && take_u8(&responses, &len) &&
+        take_bytes(&responses, len, &reply.body))
+        reply.code = code;
+    op->user = wait;
+    wait->error = error;
+    op->finish(op, &reply);
+    client_op_free(op);
+    return wait->code;
+}
+
+static void check_item(const struct flotilla_item *item)
+{
+    FUZZ_CHECK(item->key.len > 0 && ((const char *)item->key.data)[item->key.len] == '\0');
+    FUZZ_CHECK(((const char *)item->value.data)[item->value.len] == '\0');
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
+{
+    struct flotilla handle = { 0 };
+    struct flotilla_txn *tx;
+    struct flotilla_item item;
+    struct flotilla_committed result;
+    const struct flotilla_item *items = NULL;
+    size_t count = 0;
+    if (len == 0)
+        return 0;
+    responses = bytes_from(data + 1, len - 1);
+    struct flotilla_range range = { .keys_only = data[0] & 2, .limit = data[0] >> 2 };
+    FUZZ_CHECK(flotilla_txn_begin(&handle, /* ns */ 2, &tx, NULL) == FLOTILLA_OK);
+    flotilla_txn_add(tx, FLOTILLA_TEXT("b"), 1, NULL);
+    flotilla_txn_delete(tx, FLOTILLA_TEXT("c"), NULL);
+    flotilla_txn_put(tx, FLOTILLA_TEXT("x"), FLOTILLA_NONE, NULL, NULL);
+    flotilla_txn_check(tx, FLOTILLA_TEXT("x"), FLOTILLA_CHECK_ABSENT, 0, FLOTILLA_NONE, NULL);
+    if (flotilla_txn_get(tx, FLOTILLA_TEXT("b"), &item, NULL) == FLOTILLA_OK)
+        check_item(&item);
+    flotilla_txn_scan(tx, &range, data[0] & 1, &items, &count, NULL);
+    FUZZ_CHECK(range.limit == 0 || count <= range.limit);
+    for (size_t i = 0; i < count; i++)
+        check_item(&items[i]);
+    FUZZ_CHECK(flotilla_txn_commit(tx, &result, NULL) != FLOTILLA_CONFLICT ||
+               result.failed_check == 0);
+    flotilla_txn_close(tx);
+    return 0;
+}
