@@ -6,6 +6,7 @@ add_layer(cli USES base import assert backup recover env uv fields proto decode 
   FACE cli.h
   SOURCES run.c primitives.c connect.c password.c text.c show.c input.c jsonl.c new_file.c policy_files.c progress.c editor.c
           admin.c assertion.c assertion_read.c author.c backup_create.c backup_chain.c backup_disk.c backup_settings.c backup_inspect.c cert.c demo_nodes.c config.c console.c demo.c demo_console.c demo_load.c demo_traffic.c kv.c kv_dump.c kv_load.c node.c policy.c policy_folder.c recover.c restore.c restore_buckets.c restore_fill.c restore_rows.c restore_rules.c sim.c local_node.c tso.c watch.c
+          expiry.c lock.c txn.c
   TESTS backup_create_test.c text_test.c show_test.c input_test.c jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua preview.lua forecast.lua forecast_text.lua policy_changes.lua param_value.lua)

@@ -129,6 +129,7 @@ char *cli_console_endpoint(struct cli *cli, int *code);
 
 /* ---- The commands, one file per group ---- */
 
+extern const struct cli_command cli_txn_commands[], cli_lease_commands[], cli_lock_commands[];
 extern const struct cli_command cli_node_commands[], cli_kv_commands[], cli_kv_load_commands[],
     cli_kv_dump_commands[], cli_backup_commands[], cli_restore_commands[], cli_assert_commands[],
     cli_assertion_read_commands[], cli_tso_commands[], cli_recover_commands[],

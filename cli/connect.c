@@ -27,6 +27,7 @@ int cli_error(struct cli *cli, const struct flotilla_error *error)
     case FLOTILLA_NOT_FOUND:
     case FLOTILLA_ALREADY_EXISTS:
     case FLOTILLA_CONFLICT:
+    case FLOTILLA_LEASE_EXPIRED:
         code = CLI_NO;
         break;
     case FLOTILLA_UNAVAILABLE:

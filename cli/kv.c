@@ -6,15 +6,10 @@
 
 #include "client/call.h"
 #include "base/mode.h"
+#include "expiry.h"
 #include "progress.h"
 #include "show.h"
 #include "text.h"
-
-#define CODING_OPTIONS                                                                             \
-    { "hex", 0, NULL, "keys and values are hexadecimal, in the arguments and in tables" },         \
-    {                                                                                              \
-        "base64", 0, NULL, "keys and values are base64, in the arguments and in tables"            \
-    }
 
 static struct flotilla_bytes to_client(const struct buf *b)
 {
@@ -136,10 +131,15 @@ static int run_put(struct cli *cli, int argc, char **argv)
     if (code != CLI_OK)
         return code;
     struct flotilla_error error;
-    if (flotilla_raw_put(cli->db, cli->ns, to_client(&args.key), to_client(&args.value), &error) !=
-        FLOTILLA_OK)
+    struct flotilla_bytes key = to_client(&args.key), value = to_client(&args.value);
+    struct flotilla_expiry room;
+    const struct flotilla_expiry *expiry;
+    code = expiry_read(cli, &room, &expiry);
+    if (code == CLI_OK &&
+        (expiry != NULL ? flotilla_put_expiring(cli->db, cli->ns, key, value, expiry, NULL, &error)
+                        : flotilla_raw_put(cli->db, cli->ns, key, value, &error)) != FLOTILLA_OK)
         code = cli_error(cli, &error);
-    else if (cli_given(cli, "stamp") != NULL)
+    if (code == CLI_OK && cli_given(cli, "stamp") != NULL)
         fprintf(cli->out, "%" PRIu64 "\n", flotilla_seen(cli->db));
     kv_arguments_free(&args);
     return code;
@@ -489,6 +489,7 @@ static int run_scan(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option put_options[] = {
     { "stamp", 0, NULL, "print the stamp of the write, for kv get --at" },
+    EXPIRY_OPTIONS,
     CODING_OPTIONS,
     { 0 },
 };
@@ -537,6 +538,7 @@ const struct cli_command cli_kv_commands[] = {
           "A value of - is read from standard input. When the command returns with 0, the value is on disk.\n",
       .examples = "flotilla kv put k1 v1\n"
                   "flotilla kv put photo - < photo.jpg\n"
+                  "flotilla kv put -n app session/7 ada --ttl 10s\n"
                   "flotilla kv put --hex 00ff 0102\n",
       .options = put_options,
       .least = 2,
@@ -549,7 +551,7 @@ const struct cli_command cli_kv_commands[] = {
       .summary = "read a key; a miss exits with 1",
       .detail =
           "Tables show non-printable bytes as \\xNN. -o raw writes exactly the value, without a newline. Raw and versioned\n"
-          "keys (--cas) are separate key spaces.\n",
+          "keys (--cas) are separate key spaces, except in the mode txn.\n",
       .examples = "flotilla kv get k1\n"
                   "flotilla kv get photo -o raw > photo.jpg\n"
                   "flotilla kv get counter --cas\n",

@@ -7,6 +7,12 @@
 
 enum cli_coding { CLI_TEXT, CLI_HEX, CLI_BASE64 };
 
+#define CODING_OPTIONS                                                                             \
+    { "hex", 0, NULL, "keys and values are hexadecimal, in the arguments and in tables" },         \
+    {                                                                                              \
+        "base64", 0, NULL, "keys and values are base64, in the arguments and in tables"            \
+    }
+
 /* Returns the coding that --hex or --base64 selects. False: both were given, and an error was
  * printed. */
 bool text_coding(struct cli *cli, enum cli_coding *ret);

@@ -1,0 +1,18 @@
+/* The options --ttl and --lease. Both functions return CLI_OK, or print an error and return the exit code. */
+#pragma once
+
+#include "cli.h"
+#include "flotilla/txn.h"
+
+#define EXPIRY_OPTIONS                                                                             \
+    { "ttl", 0, "DURATION",                                                                        \
+      "the key is deleted after this time, such as 500ms, 10s or 2h (mode txn)" },                 \
+    {                                                                                              \
+        "lease", 0, "NAME", "the key is deleted when this lease or lock ends (mode txn)"           \
+    }
+
+/* Parses the option with this name as a duration. If it is not given, `*ms` is unchanged. */
+int expiry_duration(struct cli *cli, const char *option, uint64_t least_ms, uint64_t most_ms,
+                    uint64_t *ms);
+/* Fills `room` from EXPIRY_OPTIONS, and sets `*ret` to it; to NULL if none is given. Needs cli_namespace(). */
+int expiry_read(struct cli *cli, struct flotilla_expiry *room, const struct flotilla_expiry **ret);

@@ -1,0 +1,214 @@
+/* flotilla lock, and flotilla elect.
+ *
+ *   wait for the key --> run the command --> it ends --------------------------------------> release the key
+ *                              '--> only a sixth of the lease is left: SIGTERM --> a sixth later: SIGKILL */
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/duration.h"
+#include "expiry.h"
+
+enum { TTL_MS = 15000, DAY_MS = 86400000, SLICE_MS = 500, POLL_MS = 20, GRACES_PER_TTL = 6 };
+/* as in shells */
+enum { EXIT_CANNOT_RUN = 126, EXIT_NOT_FOUND = 127, EXIT_SIGNALS = 128 };
+
+struct holder {
+    const char *name, *value;
+    uint64_t ttl_ms, wait_ms;
+    volatile sig_atomic_t *interrupted;
+    struct flotilla_lease *lease;
+    char token[24];
+    bool is_lost;
+};
+
+static int take(struct cli *cli, struct holder *h)
+{
+    struct flotilla_error error;
+    for (uint64_t slice_ms = 0, left_ms = h->wait_ms;; left_ms -= slice_ms) {
+        int rc = flotilla_lock(cli->db, cli->ns, FLOTILLA_TEXT(h->name), FLOTILLA_TEXT(h->value),
+                               (uint32_t)h->ttl_ms, (int)slice_ms, &h->lease, &error);
+        if (*h->interrupted)
+            return CLI_INTERRUPTED;
+        if (rc != FLOTILLA_CONFLICT)
+            return rc == FLOTILLA_OK ? CLI_OK : cli_error(cli, &error);
+        if (left_ms == 0)
+            return cli_fail(cli, CLI_NO, "could not take \"%s\": %s", h->name, error.message);
+        if (slice_ms == 0)
+            cli_warn(cli, "waiting for \"%s\": %s", h->name, error.message);
+        slice_ms = left_ms < SLICE_MS ? left_ms : SLICE_MS;
+    }
+}
+
+/* Returns true, once, when the holder has to stop. */
+static bool notices_loss(struct cli *cli, struct holder *h)
+{
+    if (h->is_lost || flotilla_lease_left(h->lease) > h->ttl_ms / GRACES_PER_TTL)
+        return false;
+    cli_warn(cli, "lost \"%s\": it was revoked, or could not be renewed within --ttl", h->name);
+    h->is_lost = true;
+    return true;
+}
+
+static int hold_until_interrupted(struct cli *cli, struct holder *h)
+{
+    fprintf(cli->out, "%s\n", h->token);
+    fflush(cli->out);
+    while (!*h->interrupted && !notices_loss(cli, h))
+        usleep(POLL_MS * 1000);
+    return CLI_OK;
+}
+
+/* Returns the process id, or -1. The command gets the signal mask `mask`, and dies with this process. */
+static pid_t start_command(struct cli *cli, const struct holder *h, char **command, bool own_group,
+                           const sigset_t *mask)
+{
+    pid_t parent = getpid(), child = fork();
+    if (child >= 0 && own_group)
+        setpgid(child, 0); /* in both processes, because either may run first */
+    if (child != 0)
+        return child;
+    if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)
+        _exit(EXIT_CANNOT_RUN);
+    setenv("FLOTILLA_LOCK", h->name, /* overwrite */ 1);
+    setenv("FLOTILLA_LOCK_TOKEN", h->token, /* overwrite */ 1);
+    sigprocmask(SIG_SETMASK, mask, NULL);
+    if (*h->interrupted)
+        _exit(CLI_INTERRUPTED);
+    execvp(command[0], command);
+    int why = errno;
+    _exit(cli_fail(cli, why == ENOENT ? EXIT_NOT_FOUND : EXIT_CANNOT_RUN, "cannot run \"%s\": %s",
+                   command[0], strerror(why)));
+}
+
+/* Waits for the command, and returns its exit code. `target` of kill(): the command, or its process group. */
+static int supervise(struct cli *cli, struct holder *h, pid_t target, const sigset_t *signals)
+{
+    siginfo_t end = { 0 }, got;
+    uint64_t polls_left = h->ttl_ms / GRACES_PER_TTL / POLL_MS;
+    /* With WNOWAIT the id stays reserved until the last kill(). */
+    while (polls_left > 0 &&
+           waitid(P_PID, (id_t)abs(target), &end, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+           end.si_pid == 0) {
+        int number = sigtimedwait(signals, &got, &(struct timespec){ .tv_nsec = POLL_MS * MS });
+        /* The terminal's signals reach a command in this process group by themselves. */
+        if (number > 0 && number != SIGCHLD && (target < 0 || got.si_code != SI_KERNEL))
+            kill(target, number);
+        if (notices_loss(cli, h))
+            kill(target, SIGTERM);
+        polls_left -= h->is_lost;
+    }
+    if (h->is_lost)
+        kill(target, SIGKILL);
+    waitpid(abs(target), NULL, 0);
+    return end.si_status + (end.si_code == CLD_EXITED ? 0 : EXIT_SIGNALS);
+}
+
+static int run_command(struct cli *cli, struct holder *h, char **command)
+{
+    /* In a group of its own, the command could not read from the terminal. */
+    bool own_group = !isatty(STDIN_FILENO);
+    sigset_t signals, before;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGCHLD);
+    sigaddset(&signals, SIGINT);
+    sigaddset(&signals, SIGTERM);
+    sigaddset(&signals, SIGHUP);
+    signal(SIGCHLD, SIG_DFL); /* if it were ignored, the exit code would be lost */
+    pthread_sigmask(SIG_BLOCK, &signals, &before);
+    pid_t child = start_command(cli, h, command, own_group, &before);
+    int code = child < 0 ? cli_fail(cli, CLI_FAILED, "cannot start a process: %s", strerror(errno))
+                         : supervise(cli, h, own_group ? -child : child, &signals);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return code;
+}
+
+static void release(struct cli *cli, struct holder *h)
+{
+    struct flotilla_error error;
+    int rc = h->is_lost ? FLOTILLA_OK : flotilla_lease_revoke(h->lease, &error);
+    h->is_lost = h->is_lost || rc == FLOTILLA_CONFLICT;
+    if (rc == FLOTILLA_CONFLICT)
+        cli_warn(cli, "lost \"%s\" before its release: %s", h->name, error.message);
+    else if (rc != FLOTILLA_OK)
+        cli_warn(cli, "could not release \"%s\", so it expires by itself: %s", h->name,
+                 error.message);
+    flotilla_lease_close(h->lease);
+}
+
+/* `command` ends with NULL, like the arguments of main(); NULL: there is none. */
+static int hold(struct cli *cli, const char *name, const char *value, char **command)
+{
+    struct holder h = { .name = name, .value = value, .ttl_ms = TTL_MS, .wait_ms = UINT64_MAX };
+    if (expiry_duration(cli, "ttl", FLOTILLA_LEASE_TTL_MIN_MS, DAY_MS, &h.ttl_ms) != CLI_OK ||
+        expiry_duration(cli, "wait", 0, DAY_MS, &h.wait_ms) != CLI_OK)
+        return CLI_USAGE;
+    int code = cli_namespace(cli);
+    if (code != CLI_OK)
+        return code;
+    h.interrupted = cli->catch_interrupts(/* and_sigterm */ true);
+    code = take(cli, &h);
+    if (code == CLI_OK) {
+        snprintf(h.token, sizeof h.token, "%" PRIu64, flotilla_lease_token(h.lease));
+        code = command != NULL ? run_command(cli, &h, command) : hold_until_interrupted(cli, &h);
+    }
+    if (h.lease != NULL)
+        release(cli, &h);
+    return h.is_lost ? CLI_FAILED : code;
+}
+
+static int run_lock(struct cli *cli, int argc, char **argv)
+{
+    char host[HOST_NAME_MAX + 1] = "", value[sizeof host + 32];
+    gethostname(host, HOST_NAME_MAX);
+    snprintf(value, sizeof value, "process %d on %s", (int)getpid(), host);
+    return hold(cli, argv[0], value, argc > 1 ? argv + 1 : NULL);
+}
+
+static int run_elect(struct cli *cli, int argc, char **argv)
+{
+    return hold(cli, argv[0], argv[1], argc > 2 ? argv + 2 : NULL);
+}
+
+static const struct cli_option options[] = {
+    { "ttl", 0, "DURATION", "how long the key outlives a holder that has died (default: 15s)" },
+    { "wait", 0, "DURATION",
+      "exit with 1 if the key is still held after this time; 0: at once (default: no limit)" },
+    { 0 },
+};
+
+const struct cli_command cli_lock_commands[] = {
+    { .name = "lock",
+      .arguments = "NAME [-- COMMAND...]",
+      .summary = "run a command while holding a lock",
+      .detail =
+          "Waits for the key NAME in a namespace of the mode txn, renews it while the command runs, and exits with the\n"
+          "command's code. The command gets NAME in $FLOTILLA_LOCK and the fencing token in $FLOTILLA_LOCK_TOKEN. If the lock\n"
+          "is lost, the command is ended, and the exit code is 3. Without a command: prints the token, and holds the lock\n"
+          "until Ctrl-C.\n",
+      .examples = "flotilla lock -n app locks/report -- ./report.sh --daily\n"
+                  "flotilla lock -n app locks/cron --wait 0 -- ./cleanup.sh\n",
+      .options = options,
+      .least = 1,
+      .most = -1,
+      .connects = true,
+      .has_namespace = true,
+      .run = run_lock },
+    { .name = "elect",
+      .arguments = "NAME VALUE [-- COMMAND...]",
+      .summary = "wait to become the leader, then run a command",
+      .detail =
+          "Like flotilla lock, but the key has VALUE while this process leads. Others find the leader with kv get or watch.\n",
+      .examples = "flotilla elect -n app leader/mailer host1:8080 -- ./mailer\n",
+      .options = options,
+      .least = 2,
+      .most = -1,
+      .connects = true,
+      .has_namespace = true,
+      .run = run_elect },
+    { 0 },
+};
