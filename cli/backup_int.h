@@ -1,14 +1,10 @@
 /* Shared by the commands that read and write backups. */
 #pragma once
 
+#include "base/restore_mark.h"
 #include "backup/file.h"
 #include "cli.h"
 #include "text.h"
-
-/* `flotilla restore` sets this raw key in a namespace before it writes the rows, and deletes it at the end. While the
- * namespace "default" has the key, no backup can be made. Other namespaces that are being restored have the property
- * `restoring`, and backups leave them out. */
-#define BACKUP_MARK "flotilla: this namespace is being restored"
 
 /* The file or pipe from which a backup is read. */
 struct backup_source {

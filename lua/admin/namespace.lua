@@ -7,6 +7,18 @@ local name = { name = 'name', type = 'string', required = true, doc = 'the names
 -- What --slots adds to a mode.
 local SLOTS = { ['1'] = '+0', ['2'] = '+1', ['4'] = '+2', ['8'] = '+3', ['16'] = '+4', ['32'] = '+5', ['64'] = '+6', ['128'] = '+7' }
 
+local UNIT_S = { s = 1, m = 60, h = 3600, d = 86400 }
+
+--- Returns the mode of a txn namespace.
+---@param cli kv.Cli
+---@param retention string
+---@return string
+local function txn_mode(cli, retention)
+  local count, unit = retention:match '^([1-9]%d*)([smhd])$'
+  if not count then cli.usage '--retention is a duration such as 90s, 10m, 2h or 1d' end
+  return ('txn:%.0f'):format(tonumber(count) * UNIT_S[unit])
+end
+
 --- Runs `namespace create`.
 ---@param cli kv.Cli
 ---@param given table
@@ -20,6 +32,8 @@ local function create(cli, given)
   end
   if given.merge and mode ~= 'eventual' then cli.usage '--merge requires --mode eventual' end
   if given.shard_by and not has_buckets then cli.usage '--shard-by requires --mode hash or --mode assertion' end
+  if given.retention and mode ~= 'txn' then cli.usage '--retention requires --mode txn' end
+  if mode == 'txn' then mode = txn_mode(cli, given.retention or '10m') end
   if has_buckets then mode = ('%s:%s%s'):format(mode, given.buckets or '64', SLOTS[given.slots] or '') end
   if not file and not given.replicas then
     local id = cli.create_namespace(given.name, mode)
@@ -87,7 +101,8 @@ return {
     name = 'namespace.create', doc = 'Makes a namespace.', example = 'namespace.create name=orders mode=strong',
     args = {
       { name = 'name', type = 'string', required = true, doc = 'what it is called' },
-      { name = 'mode', type = 'string', default = 'strong', doc = 'strong, eventual, hash:64 (64 buckets), or assertion:64 (64 shards)' },
+      { name = 'mode', type = 'string', default = 'strong',
+        doc = 'strong, txn:600 (a retention of 600 s), eventual, hash:64 (64 buckets), or assertion:64 (64 shards)' },
       { name = 'merge', type = 'string', default = '', doc = 'for mode eventual: a Lua function that merges two values' },
       { name = 'shard', type = 'string', default = '', doc = 'with hash and assertion: a Lua function that chooses the bucket' },
       { name = 'replicas', type = 'integer', min = 1, max = 9, doc = 'number of replicas; default: repair.replicas' },
@@ -101,8 +116,11 @@ The command exits with 1 if the name is taken.
 ]],
       options = {
         { name = 'mode', argument = 'MODE',
-          doc = 'strong (default): keys and values; hash: the same, spread evenly over all regions; eventual: keys and values that '
+          doc = 'strong (default): keys and values; txn: the same, with transactions, expiry and watches; '
+            .. 'hash: keys and values, spread evenly over all regions; eventual: keys and values that '
             .. 'can be written without a quorum; assertion: signed assertions (flotilla assert)' },
+        { name = 'retention', argument = 'TIME',
+          doc = 'txn mode: how long deletes are remembered, and so how far back a watch can begin (default: 10m)' },
         { name = 'merge', argument = 'FUNCTION',
           doc = 'eventual mode: how concurrent values of a key are merged: max, min, union, counts, or a Lua file '
             .. '(default: the last write wins)' },
@@ -120,6 +138,7 @@ The command exits with 1 if the name is taken.
         'flotilla namespace create orders',
         'flotilla -n orders kv put 1 apples',
         'flotilla namespace create accounts --replicas 5',
+        'flotilla namespace create bank --mode txn',
         'flotilla namespace create events --mode hash --buckets 64',
         'flotilla namespace create carts --mode eventual',
         'flotilla namespace create scores --mode eventual --merge max',

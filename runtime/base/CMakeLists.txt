@@ -32,6 +32,7 @@ add_layer(base
     pb.h
     prefetch.h
     prng.h
+    restore_mark.h
     sign.h
     slab.h
     slots.h late_slots.h

@@ -313,20 +313,31 @@ static void move_to_small_slab(struct net_call *call)
     call->slab = small;
 }
 
+static void expect_at_most(struct net_call *call, size_t size)
+{
+    struct net_conn *c = call->conn;
+    if (call->expected <= size)
+        return;
+    c->server->expected -= call->expected - size;
+    c->expected -= call->expected - size;
+    call->expected = size;
+    net_server_memory_freed(c->server);
+    if (c->state != NET_CONN_CLOSED)
+        net_conn_resume_soon(c);
+}
+
+void net_call_expect_mean(struct net_call *call)
+{
+    expect_at_most(call, *call->mean);
+}
+
 bool net_call_park(struct net_call *call)
 {
     enum { OF_STORE_MAX = 512 }; /* half of the calls that a store sends at a time (peers.c) */
     struct net_conn *c = call->conn;
     struct net_server *s = c->server;
     move_to_small_slab(call);
-    if (call->expected > 0) {
-        s->expected -= call->expected;
-        c->expected -= call->expected;
-        call->expected = 0;
-        net_server_memory_freed(s);
-        if (c->state != NET_CONN_CLOSED)
-            net_conn_resume_soon(c);
-    }
+    expect_at_most(call, 0);
     return c->inflight <= s->limits.inflight_max / 2 &&
            (c->store == 0 || c->inflight <= OF_STORE_MAX);
 }

@@ -177,6 +177,8 @@ void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), vo
  * then be small, and may move the bytes of the request. False: the call should not wait, because its connection needs
  * room for other requests. */
 bool net_call_park(struct net_call *call);
+/* For a request whose response is far below its method's declared size: keeps only memory for the mean size. */
+void net_call_expect_mean(struct net_call *call);
 /* Sends an encoded response message and ends the call. Takes ownership of `body`, which becomes
  * {0}. */
 void net_call_reply(struct net_call *call, struct buf *body);

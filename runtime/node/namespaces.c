@@ -37,10 +37,12 @@ struct node_namespaces {
 
 /* ---- Creating ----------------------------------------------------------------------------- */
 
-/* Parses the mode of a request, in which "hash" and "assertion" stand for the default number of buckets. */
+/* Parses the mode of a request, in which "hash", "assertion" and "txn" may lack their numbers. */
 static struct mode parse_mode(struct bytes text)
 {
     enum mode_kind named = text.len > 0 ? mode_kind_named(text) : MODE_STRONG;
+    if (named == MODE_TXN)
+        return mode_make_txn(MODE_RETENTION_DEFAULT_S);
     struct slots slots = { .buckets = mode_kind_has_buckets(named) ? MODE_BUCKETS_DEFAULT : 0 };
     struct mode m =
         named != MODE_UNKNOWN ? mode_make(named, slots, /* merges */ false) : mode_parse(text);
@@ -76,6 +78,9 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
 /* Says why the requested mode is not valid. */
 static err_t refuse_mode(struct node_namespace_create *c)
 {
+    if (bytes_starts_with(c->mode, BYTES("txn:")))
+        return err_set(&c->error, ERR_INVALID_ARGUMENT,
+                       "the retention of a txn namespace is 1 to %d seconds", MODE_RETENTION_MAX_S);
     if (memchr(c->mode.data, ':', c->mode.len) != NULL &&
         memchr(c->mode.data, '+', c->mode.len) != NULL)
         return err_set(
@@ -84,7 +89,7 @@ static err_t refuse_mode(struct node_namespace_create *c)
             MODE_HASH_SLOTS_MAX, MODE_ASSERTION_SLOTS_MAX);
     return err_set(
         &c->error, ERR_INVALID_ARGUMENT,
-        "\"%.*s\" is not a valid mode: use \"strong\", \"eventual\", \"hash:64\" for keys that "
+        "\"%.*s\" is not a valid mode: use \"strong\", \"txn\", \"eventual\", \"hash:64\" for keys that "
         "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
         "buckets (1 to %d)",
         (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data, MODE_HASH_SLOTS_MAX,
@@ -99,10 +104,15 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
         return refuse_mode(c);
     if (mode_kind_has_buckets(m.kind))
         return choose_slots(n, c, &m);
-    if (m.kind == MODE_STRONG && c->function.len > 0)
+    if (m.kind != MODE_EVENTUAL && c->function.len > 0)
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
-                       "a strong namespace has no function: \"eventual\" has a merge function, "
-                       "\"hash\" and \"assertion\" have a shard function");
+                       "a %s namespace has no function: \"eventual\" has a merge function, "
+                       "\"hash\" and \"assertion\" have a shard function",
+                       m.kind == MODE_TXN ? "txn" : "strong");
+    if (m.kind == MODE_TXN) {
+        n->mode = mode_make_txn(m.retention_s);
+        return node_pd_service_check_version(n->node, PD_VERSION_TXN, &c->error);
+    }
     n->mode = mode_make(m.kind, m.slots, /* merges */ c->function.len > 0);
     return m.kind == MODE_STRONG
                ? ERR_OK

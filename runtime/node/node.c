@@ -49,6 +49,7 @@
 #include "pd_requests.h"
 #include "serve.h"
 #include "tso.h"
+#include "txn/txn.h"
 
 #define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
 #define COUNT_PROBLEMS_NS (10000 * MS) /* interval at which the regions with problems are counted */
@@ -423,7 +424,8 @@ static void make_handlers(struct node *n)
     p->assertions = node_assertions_new(n, p->sharding);
     p->hashed = node_hashed_new(n, p->sharding);
     p->namespaces = node_namespaces_new(n, p->eventual, p->hashed, p->drops);
-    p->modes = node_modes(n, p->hashed, p->eventual);
+    p->txn = node_txn_new(n, p->kv, kv_refuse);
+    p->modes = node_modes(n, p->hashed, p->eventual, p->txn);
     p->backups = node_backups_new(n, p->eventual, p->drops);
     node_eventual_serve(p->eventual);
     node_console_serve(n);
@@ -744,6 +746,7 @@ static err_t close_all(struct node *n, bool clean)
     node_backups_stop(p->backups);
     node_assertions_stop(p->assertions);
     node_hashed_stop(p->hashed);
+    node_txn_stop(p->txn);
     node_eventual_stop(p->eventual);
     if (p->oracle != NULL)
         pd_tso_stop(p->oracle);
@@ -760,6 +763,7 @@ static err_t close_all(struct node *n, bool clean)
     node_assertions_free(p->assertions);
     node_backups_free(p->backups);
     node_hashed_free(p->hashed);
+    node_txn_free(p->txn);
     node_sharding_close(p->sharding);
     node_enroll_free(p->enroll);
     node_logins_free(p->logins);

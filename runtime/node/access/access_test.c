@@ -1,6 +1,10 @@
 /* Tests the checks of requests, and the audit log. */
 #include "fixture.inc"
 
+#include "base/txn_wire.h"
+#include "decode/message.h"
+#include "proto/txnpb.h"
+
 static const struct {
     uint16_t method;
     /* letters from the table `callers`: who may call the method when there are users */
@@ -22,6 +26,10 @@ static const struct {
     { NET_BATCH, "LNSGawp" },
     { NET_HASHED_WRITES, "LNSGa" }, /* runtime/net refuses it from clients */
     { NET_HASHED_SCAN, "LNSGa" },
+    { NET_TXN, "LNSGawp" },
+    { NET_TXN_READ, "LNSGawrp" },
+    { NET_TXN_STEP, "LNSa" },
+    { NET_TXN_RANGE, "LNSa" },
     { NET_GET_TSO, "LNSGawrpoyub" },
     { NET_GET_NAMESPACE, "LNSGawrpoyub" },
     { NET_LIST_NAMESPACES, "LNSGawrpoyub" },
@@ -64,6 +72,9 @@ static void make_request(uint16_t method, struct buf *out)
     pb_append_bytes(&request, /* key */ 3, BYTES(scans ? "a/" : "a/1"));
     if (scans)
         pb_append_bytes(&request, /* end */ 4, BYTES("a0")); /* '0' is the byte after '/' */
+    if (method == NET_TXN)
+        PB_ENCODE(&request, PB(TxnRequest, .n_writes = 1,
+                               .writes = (PbTxnWrite *[]){ PB(TxnWrite, .key = PB_TEXT("a/1")) }));
     if (method == NET_BATCH) {
         struct buf batch_item = { 0 };
         pb_append_item(&batch_item, /* raw_put */ 1, buf_bytes(&request));
@@ -117,6 +128,43 @@ TEST(access_of_every_method_for_every_caller)
                 CHECK((rc == ERR_OK) == (why[0] == '\0'));
             }
     }
+    buf_free(&body);
+    fixture_free(f);
+}
+
+TEST(transactions_need_rights_to_checks_writes_and_leases)
+{
+    static const struct {
+        const char *checked, *end, *written, *lease; /* `end` NULL: a check of one key */
+        char caller;                                 /* 'p' has the prefix "a/"; 'r' only reads */
+        bool allowed;
+    } cases[] = {
+        { "a/1", NULL, "a/2", "a/3", 'p', true }, { "b/1", NULL, "a/2", "", 'p', false },
+        { "a/1", NULL, "b/2", "", 'p', false },   { "a/1", NULL, "a/2", "b/3", 'p', false },
+        { "a/", "a0", "a/2", "", 'p', true },     { "a/", "b", "a/2", "", 'p', false },
+        { "a/", "", "a/2", "", 'p', false },      { "", "", "", "", 'r', true },
+    };
+    struct fixture *f = fixture_new();
+    struct buf body = { 0 };
+    make_users(f);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const char *end = cases[i].end;
+        struct net_caller caller = caller_of(cases[i].caller);
+        PbTxnCheck *check =
+            PB(TxnCheck, .kind = end != NULL ? TXN_CHECK_RANGE : TXN_CHECK_EXISTS,
+               .key = PB_TEXT(cases[i].checked), .end_key = PB_TEXT(end != NULL ? end : ""));
+        PbTxnWrite *write =
+            PB(TxnWrite, .key = PB_TEXT(cases[i].written), .lease_key = PB_TEXT(cases[i].lease));
+        PB_ENCODE(&body, PB(TxnRequest, .namespace_id = 1, .key = PB_TEXT("a/2"), .n_checks = 1,
+                            .checks = &check, .n_writes = write->key.len > 0, .writes = &write));
+        CHECK_EQ(authorize(f, &caller, NET_TXN, buf_bytes(&body)),
+                 cases[i].allowed ? ERR_OK : ERR_PERMISSION_DENIED);
+        buf_clear(&body);
+    }
+    struct net_caller caller = caller_of('p');
+    PB_ENCODE(&body, PB(TxnReadRequest, .namespace_id = 1, .key = PB_TEXT("a/1"),
+                        .end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_UNBOUNDED));
+    CHECK_EQ(authorize(f, &caller, NET_TXN_READ, buf_bytes(&body)), ERR_PERMISSION_DENIED);
     buf_free(&body);
     fixture_free(f);
 }

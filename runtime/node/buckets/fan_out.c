@@ -140,10 +140,9 @@ static void part_add(struct fan_out_part *p, uint32_t item, size_t weight)
     p->bytes += weight;
 }
 
-/* The call to another store has ended. */
-static void call_ended(struct leader_call *call, const struct net_status *status, struct bytes body)
+void fan_out_part_answered(struct fan_out_part *p, const struct net_status *status,
+                           struct bytes body)
 {
-    struct fan_out_part *p = container_of(call, struct fan_out_part, call);
     struct fan_out *s = p->owner;
     if (status->code == ERR_OK) {
         s->ops->decode_response(p, body);
@@ -155,6 +154,11 @@ static void call_ended(struct leader_call *call, const struct net_status *status
         s->backoff_ms = status->backoff_ms;
     }
     fan_out_part_end(p);
+}
+
+static void call_ended(struct leader_call *call, const struct net_status *status, struct bytes body)
+{
+    fan_out_part_answered(container_of(call, struct fan_out_part, call), status, body);
 }
 
 static void part_start(struct fan_out_part *p)

@@ -115,6 +115,9 @@ bool fan_out_has_reached_no_leader(const struct fan_out *s);
 /* Frees the part. Call it when all its items are settled or refused. After the last part, refused items are repeated or
  * the operation ends. */
 void fan_out_part_end(struct fan_out_part *part);
+/* Ends a part with the response to its request. */
+void fan_out_part_answered(struct fan_out_part *part, const struct net_status *status,
+                           struct bytes body);
 /* Returns ERR_OK if the item is settled, else the error with which it was refused. */
 err_t fan_out_outcome(const struct fan_out *s, uint32_t item);
 /* Returns true if an attempt at the item has ended with UNDETERMINED. It may have been done, or may still be done, even

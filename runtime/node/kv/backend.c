@@ -5,6 +5,7 @@
 #include "hashed/hashed.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
+#include "txn/txn.h"
 
 /* ---- Strong namespaces: regions have their keys as they are ------------------------------- */
 
@@ -44,18 +45,20 @@ static const struct mode_ops modes[MODE_KINDS] = {
                     node_hashed_find_route, true },
     [MODE_EVENTUAL] = { 3, node_eventual_write, node_eventual_get, node_eventual_scan,
                         node_eventual_hlc, NULL, false },
+    [MODE_TXN] = { 4, node_txn_write, node_txn_get, node_txn_scan, NULL, NULL, false },
     /* Dropped since check_namespace(). Its rows must not be read as those of a strong namespace: hashed.h refuses. Its
      * region refuses a write. */
     [MODE_DROPPED] = { .get = node_hashed_get, .scan = node_hashed_scan },
 };
 
 struct node_modes node_modes(struct node *n, struct node_hashed *hashed,
-                             struct node_eventual *eventual)
+                             struct node_eventual *eventual, struct node_txn *txn)
 {
     return (struct node_modes){ n,
                                 { [MODE_STRONG] = n->regions,
                                   [MODE_HASH] = hashed,
                                   [MODE_EVENTUAL] = eventual,
+                                  [MODE_TXN] = txn,
                                   [MODE_DROPPED] = hashed } };
 }
 
@@ -78,9 +81,26 @@ static void write_keys(void *self, struct region_write *w)
     modes[chosen].write(m->self[chosen], w);
 }
 
+/* A gateway of an earlier version takes a txn namespace for a strong one. Its commands would overwrite side rows. */
+static bool bypasses_mode(const struct node_modes *m, const struct command *c)
+{
+    const struct storage_namespace *ns =
+        node_pd_client_namespace_by_id(m->node->pd_client, c->namespace_id);
+    return ns != NULL && ns->mode.kind == MODE_TXN && !ns->restoring && c->kind != COMMAND_ROW;
+}
+
 static void write_rows(void *self, struct region_write *w)
 {
     const struct node_modes *m = self;
+    for (uint32_t i = 0; i < w->count; i++)
+        if (bypasses_mode(m, &w->commands[i])) {
+            w->rc =
+                err_set(&w->error, ERR_MODE_MISMATCH,
+                        "a batch cannot mix txn namespaces with those of other modes: send two");
+            w->backoff_ms = 0;
+            w->done(w);
+            return;
+        }
     region_propose(m->node->regions, w);
 }
 

@@ -7,6 +7,7 @@
 #include "assertions/assertions.h"
 #include "eventual/eventual.h"
 #include "parts.h"
+#include "txn/txn.h"
 #include "pd/pause.h"
 #include "pd/tso.h"
 #include "status.h"
@@ -404,6 +405,17 @@ static void add_eventual(struct node *n, const struct metrics_sink *s)
             "pending writes that a merge function could not merge with the stored value", e.lost);
 }
 
+static void add_txn(struct node *n, const struct metrics_sink *s)
+{
+    const struct node_txn_stats *t = node_txn_stats(n->parts->txn);
+    counter(s, "flotilla_txn_attempts_total",
+            "attempts at transactions with ranges, or with keys in several regions", t->attempts);
+    counter(s, "flotilla_txn_waits_total",
+            "pauses of requests in txn namespaces, mostly because a key was locked", t->waits);
+    counter(s, "flotilla_txn_resolved_total",
+            "attempts whose locks this node has removed after their deadline", t->resolved);
+}
+
 /* The context of leader_sample(). `count`: how many regions it has been called for. */
 struct leaders {
     const struct metrics_sink *sink;
@@ -455,6 +467,7 @@ void node_metrics(struct node *n, const struct metrics_sink *s)
     add_storage(n, s);
     add_unprefixed(n, s);
     add_eventual(n, s);
+    add_txn(n, s);
     add_pd(n, s);
     add_scripts(n, s);
 }

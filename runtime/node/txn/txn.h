@@ -1,7 +1,7 @@
 /* Requests for namespaces of the mode `txn`. docs/internals/transactions.md has the protocol.
  *
- *   kv handlers --> write.c ----------------------------> region    both wait while a key is locked
- *   kv handlers, TxnRead (page.c) --> read.c -----------> region
+ *   kv handlers --> plain.c ----------------------------> region    both wait while a key is locked
+ *   plain.c, TxnRead (page.c) --> read.c ---------------> region
  *   Txn --> request.c --> commit.c --one region---------> region
  *                            '--> attempt.c --> send.c, range.c --> the leaders of the keys
  *                  sweeper --> finish.c <--'

@@ -1,0 +1,204 @@
+#include "commit.h"
+
+#include "answer.h"
+#include "base/codec.h"
+#include "base/container.h"
+#include "base/must.h"
+#include "read.h"
+
+static void commit_free(struct txn_commit *c)
+{
+    buf_free(&c->encoded);
+    arena_free(&c->arena);
+    free(c);
+}
+
+/* ---- Responses ---------------------------------------------------------------------------- */
+
+static const char *text_of(err_t rc)
+{
+    switch (rc) {
+    case ERR_OK:
+        return "";
+    case ERR_CONFLICT:
+        return "a check of the transaction has failed: nothing was done; read the keys again";
+    case ERR_LEASE_EXPIRED:
+        return "the lease has expired or was revoked: nothing was done; get a new one";
+    case ERR_NOT_FOUND:
+        return "the key whose time to live was to be extended has expired or was deleted: nothing was done";
+    case ERR_NOT_A_NUMBER:
+        return "the key's value is not a decimal number of 64 bits: nothing was done; put a number first";
+    case ERR_OVERFLOW:
+        return "the sum or the version does not fit into 64 bits: nothing was done";
+    case ERR_TOO_LARGE:
+        return "the present values of the written keys are too large together: nothing was done; write fewer keys";
+    case ERR_SESSION_EXPIRED:
+        return "the write's sequence number is older than what the region remembers: nothing was "
+               "done now, but an earlier attempt may have been applied";
+    case ERR_CORRUPTION:
+        return "the stored row of a key is damaged: nothing was done; restore it from a backup";
+    default:
+        return err_name(rc);
+    }
+}
+
+void txn_commit_answer(struct txn_commit *c, err_t rc, uint64_t number, uint64_t hlc)
+{
+    if (rc == ERR_CONFLICT && number >= TXN_LEASE_INDEX)
+        rc = ERR_LEASE_EXPIRED;
+    PbTxnResponse *m = PB(TxnResponse, .status = PB_STATUS(rc, BYTES(text_of(rc))), .hlc = hlc);
+    if (rc == ERR_CONFLICT)
+        m->failed_check = (uint32_t)number;
+    else if (rc == ERR_OK && c->request.has_add)
+        m->sum = (int64_t)number;
+    else if (rc == ERR_OK && c->request.message->n_writes > 0)
+        m->version = number;
+    node_answer(&c->call, rc, &m->base);
+    commit_free(c);
+}
+
+void txn_commit_fail(struct txn_commit *c, err_t rc, const char *why)
+{
+    node_call_fail(&c->call, rc, why, txn_backoff_ms(rc));
+    commit_free(c);
+}
+
+/* Like txn_commit_fail(), but may name another leader, or forward the request to it. */
+static void refuse(struct txn_commit *c, err_t rc, const char *why, struct region_hint hint)
+{
+    const PbTxnRequest *q = c->request.message;
+    struct command asked = { .region_id = q->context->region_id,
+                             .namespace_id = q->namespace_id,
+                             .key = c->request.primary };
+    c->txn->refuse(c->txn->kv, &c->call, rc, why, txn_backoff_ms(rc), &hint, &asked, 1);
+    commit_free(c);
+}
+
+void txn_commit_retry(struct txn_commit *c)
+{
+    struct err e;
+    err_t rc = txn_pause(c->txn, &c->pause, c->call.request->deadline, &e);
+    if (rc != ERR_OK)
+        txn_commit_fail(c, rc, e.msg);
+}
+
+/* ---- In one region ------------------------------------------------------------------------ */
+
+static void written(struct region_write *w)
+{
+    struct txn_commit *c = container_of(w, struct txn_commit, write);
+    const struct storage_result *r = w->rc == ERR_OK ? region_write_result(w, 0) : NULL;
+    /* a split may have divided the keys */
+    if (w->rc == ERR_EPOCH_NOT_MATCH || (r != NULL && r->rc == ERR_KEY_LOCKED))
+        txn_commit_retry(c);
+    else if (r != NULL)
+        txn_commit_answer(c, r->rc, r->version, w->hlc);
+    else if (w->rc == ERR_UNDETERMINED && c->request.message->n_writes == 0)
+        txn_commit_fail(c, ERR_UNAVAILABLE, "no quorum has answered in time: try again");
+    else
+        refuse(c, w->rc, w->error.msg, w->hint);
+}
+
+static void propose(struct txn_commit *c)
+{
+    const struct txn_request *r = &c->request;
+    const PbContext *context = r->message->context;
+    struct region_write *w = &c->write;
+    struct buf ops = { 0 };
+    for (uint32_t i = 0; i < r->count; i++)
+        txn_put_op(&ops, &r->ops[i]);
+    struct txn_step step = { .kind = TXN_COMMIT,
+                             .retention_s = c->retention_s,
+                             .ops = buf_bytes(&ops) };
+    c->command = (struct command){ .namespace_id = r->message->namespace_id,
+                                   .client_hlc = context->hlc,
+                                   .client_id = context->client_id,
+                                   .seq = context->seq,
+                                   .answered = context->answered };
+    *w = (struct region_write){ .commands = &c->command,
+                                .bodies = &c->body,
+                                .count = 1,
+                                .deadline = c->call.request->deadline,
+                                .when_full = !txn_ops_need_space(r->ops, r->count),
+                                .zone = c->call.request->zone,
+                                .done = written };
+    err_t rc = command_make_txn(&c->command, &step, &c->encoded, &w->error);
+    c->body = buf_bytes(&c->encoded);
+    buf_free(&ops);
+    if (rc == ERR_OK)
+        region_propose(c->txn->node->regions, w);
+    else
+        txn_commit_fail(c, rc, w->error.msg);
+}
+
+/* ---- Choosing the way --------------------------------------------------------------------- */
+
+static struct bytes encode_key(const struct txn_request *r, struct bytes key,
+                               uint8_t room[REGION_KEY_MAX])
+{
+    uint8_t *at = room;
+    put_u32_be(&at, r->message->namespace_id);
+    put_bytes(&at, key);
+    return bytes_from(room, (size_t)(at - room));
+}
+
+static bool is_one_step(const struct txn_request *r, const struct region_info *region)
+{
+    uint8_t room[REGION_KEY_MAX];
+    return !r->has_ranges &&
+           bytes_compare(encode_key(r, r->ops[0].key, room), region->start) >= 0 &&
+           (region->end_unbounded ||
+            bytes_compare(encode_key(r, r->ops[r->count - 1].key, room), region->end) < 0);
+}
+
+static void try_once(struct txn_pause *pause)
+{
+    struct txn_commit *c = container_of(pause, struct txn_commit, pause);
+    struct region_store *regions = c->txn->node->regions;
+    const struct txn_request *r = &c->request;
+    const PbContext *context = r->message->context;
+    uint8_t room[REGION_KEY_MAX];
+    struct region_info region;
+    struct region_hint none = { 0 };
+    struct err e;
+    if (region_info_at(regions, encode_key(r, r->primary, room), &region) != ERR_OK)
+        refuse(c, ERR_REGION_NOT_FOUND, "no region of this store has the key: refresh the routes",
+               none);
+    else if (!region.leads && context->region_id != 0 && context->region_id != region.id)
+        refuse(c, ERR_EPOCH_NOT_MATCH, "the key is in another region: refresh the routes", none);
+    else if (is_one_step(r, &region))
+        propose(c);
+    else if (!region.leads)
+        refuse(c, ERR_NOT_LEADER, "the region has no leader now: try again soon",
+               (struct region_hint){ region.id, region.leader_store != c->txn->node->node_id
+                                                    ? region.leader_store
+                                                    : 0 });
+    else if (region_hlc_check(regions, context->hlc > context->seq ? context->hlc : context->seq,
+                              &e) != ERR_OK)
+        txn_commit_fail(c, e.code, e.msg);
+    else
+        txn_attempt(c);
+}
+
+void txn_handle_commit(void *self, const struct node_call *call)
+{
+    struct txn_commit *c = must_calloc(1, sizeof *c);
+    struct txn_request *r = &c->request;
+    struct err e;
+    c->txn = self;
+    c->call = *call;
+    c->pause.resume = try_once;
+    arena_init(&c->arena, PB_ARENA_BYTES_MAX, c->room, sizeof c->room);
+    err_t rc = txn_request_decode(call->request->body, &c->arena, r, &e);
+    if (rc == ERR_OK)
+        rc = node_txn_check_namespace(c->txn, r->message->namespace_id, &c->retention_s, &e);
+    if (rc == ERR_OK) {
+        c->newest = r->message->context->hlc;
+        try_once(&c->pause);
+    } else if (r->exceeded.name != NULL) {
+        node_call_too_large(call, e.msg, r->exceeded.name, r->exceeded.max, r->exceeded.have);
+        commit_free(c);
+    } else {
+        txn_commit_fail(c, rc, e.msg);
+    }
+}

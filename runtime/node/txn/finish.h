@@ -1,0 +1,15 @@
+/* Removes the locks of an attempt. Nobody waits for that: if it fails, the sweeper finds the locks.
+ *
+ *   the attempt, or RESOLVE --committed--> FINISH the other keys --> FINISH the primary
+ *                           --aborted----> RELEASE
+ *
+ * The primary is last, because its lock is the only record of the commit. */
+#pragma once
+
+#include "txn/row.h"
+#include "txn_int.h"
+
+/* Finishes the attempt if `lock->commit` is set, else releases it. `keys`: all its written keys (txn_put_key()).
+ * `above`: the stamp of the decision. Copies its arguments. */
+void txn_finish(struct node_txn *t, uint32_t ns, const struct txn_lock *lock, struct bytes keys,
+                uint64_t above);

@@ -1,0 +1,181 @@
+/* Plain requests: puts, deletes, batches, gets and scans. Raw and versioned ones reach the same keys. */
+#include "read.h"
+
+#include "base/container.h"
+#include "base/must.h"
+#include "pd/version.h"
+
+/* ---- Writes: each command becomes a step -------------------------------------------------- */
+
+struct plain_write {
+    struct node_txn *txn;
+    struct region_write *request, region;
+    struct txn_pause pause;
+    struct buf *encoded;            /* the step of each command */
+    struct arena arena;             /* the arrays with an item for each command */
+    _Alignas(16) uint8_t room[512]; /* enough for one command */
+};
+
+static void write_end(struct plain_write *p, err_t rc)
+{
+    struct region_write *w = p->request;
+    w->rc = rc;
+    w->backoff_ms = p->region.backoff_ms != 0 ? p->region.backoff_ms : txn_backoff_ms(rc);
+    w->hint = p->region.hint;
+    w->hlc = p->region.hlc;
+    if (rc != ERR_OK)
+        w->error = p->region.error;
+    w->done(w);
+    for (uint32_t i = 0; i < p->region.count; i++)
+        buf_free(&p->encoded[i]);
+    arena_free(&p->arena);
+    free(p);
+}
+
+static void propose(struct txn_pause *pause)
+{
+    struct plain_write *p = container_of(pause, struct plain_write, pause);
+    region_propose(p->txn->node->regions, &p->region);
+}
+
+static void written(struct region_write *w)
+{
+    struct plain_write *p = container_of(w, struct plain_write, region);
+    err_t rc = w->rc;
+    for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)
+        if (region_write_result(w, i)->rc == ERR_KEY_LOCKED) { /* then none was done */
+            rc = txn_pause(p->txn, &p->pause, w->deadline, &w->error);
+            if (rc == ERR_OK)
+                return;
+        }
+    struct storage_result *results = must_have(arena_zalloc(&p->arena, w->count, sizeof *results));
+    for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)
+        results[i] = *region_write_result(w, i);
+    p->request->apply = NULL;
+    p->request->results = results;
+    write_end(p, rc);
+}
+
+/* Replaces the command by its step. */
+static err_t translate(const struct node_txn *t, struct command *c, struct buf *body, struct err *e)
+{
+    uint32_t retention_s;
+    err_t rc = txn_check_key(t, c->namespace_id, c->key, &retention_s, e);
+    if (rc == ERR_MODE_MISMATCH)
+        return err_set(e, rc,
+                       "a batch cannot mix txn namespaces with those of other modes: send two");
+    return rc == ERR_OK ? command_to_txn(c, retention_s, body, e) : rc;
+}
+
+void node_txn_write(void *self, struct region_write *w)
+{
+    struct plain_write *p = must_malloc(sizeof *p);
+    arena_init(&p->arena, SIZE_MAX, p->room, sizeof p->room);
+    struct command *commands = must_have(arena_zalloc(&p->arena, w->count, sizeof *commands));
+    struct bytes *bodies = must_have(arena_zalloc(&p->arena, w->count, sizeof *bodies));
+    p->encoded = must_have(arena_zalloc(&p->arena, w->count, sizeof *p->encoded));
+    p->txn = self;
+    p->request = w;
+    p->pause = (struct txn_pause){ .resume = propose };
+    p->region = (struct region_write){ .commands = commands,
+                                       .bodies = bodies,
+                                       .count = w->count,
+                                       .deadline = w->deadline,
+                                       .when_full = true,
+                                       .zone = w->zone,
+                                       .done = written };
+    struct err *e = &p->region.error;
+    /* A batch that meets a lock is repeated, so apply must see it as one request. */
+    err_t rc = w->count == 1 ? ERR_OK
+                             : node_pd_client_check_version(p->txn->node->pd_client,
+                                                            PD_VERSION_REQUESTS, "a batch", e);
+    for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
+        commands[i] = w->commands[i];
+        if (commands[i].kind == COMMAND_RAW_PUT || commands[i].kind == COMMAND_CAS)
+            p->region.when_full = false;
+        rc = translate(p->txn, &commands[i], &p->encoded[i], e);
+        bodies[i] = buf_bytes(&p->encoded[i]);
+    }
+    if (rc == ERR_OK)
+        propose(&p->pause);
+    else
+        write_end(p, rc);
+}
+
+/* ---- Reads -------------------------------------------------------------------------------- */
+
+struct plain_read {
+    struct txn_read read;
+    struct region_read *get; /* the request is one of these two */
+    struct region_scan *scan;
+};
+
+static err_t get_row(struct txn_read *r, struct bytes key, const struct txn_row *row)
+{
+    struct region_read *q = container_of(r, struct plain_read, read)->get;
+    (void)key;
+    q->version = row->version;
+    q->rc = row->live ? buf_append(q->value, row->value) : ERR_NOT_FOUND;
+    return ERR_OK;
+}
+
+static void get_ended(struct txn_read *r, err_t rc, const struct err *e,
+                      const struct region_hint *hint)
+{
+    struct plain_read *p = container_of(r, struct plain_read, read);
+    struct region_read *q = p->get;
+    q->hint = *hint;
+    q->backoff_ms = txn_backoff_ms(rc);
+    if (rc != ERR_OK)
+        q->rc = err_set(&q->error, rc, "%s", e->msg);
+    free(p);
+    q->done(q);
+}
+
+void node_txn_get(void *self, struct region_read *q)
+{
+    struct plain_read *p = must_malloc(sizeof *p);
+    *p = (struct plain_read){ .read = { .context = q->context,
+                                        .args = { .ns = q->ns, .start = q->key },
+                                        .one_key = true,
+                                        .deadline = q->deadline,
+                                        .row = get_row,
+                                        .done = get_ended },
+                              .get = q };
+    q->rc = ERR_NOT_FOUND;
+    q->version = 0;
+    q->error.msg[0] = '\0';
+    txn_read(self, &p->read);
+}
+
+static err_t scan_row(struct txn_read *r, struct bytes key, const struct txn_row *row)
+{
+    struct region_scan *s = container_of(r, struct plain_read, read)->scan;
+    return row->live ? s->row(s->user, key, s->args.cas ? row->version : 0, row->value) : ERR_OK;
+}
+
+static void scan_ended(struct txn_read *r, err_t rc, const struct err *e,
+                       const struct region_hint *hint)
+{
+    struct plain_read *p = container_of(r, struct plain_read, read);
+    struct region_scan *s = p->scan;
+    s->rc = rc == ERR_OK ? rc : err_set(&s->error, rc, "%s", e->msg);
+    s->hint = *hint;
+    s->backoff_ms = txn_backoff_ms(rc);
+    s->more = r->next.len > 0;
+    s->next = r->next;
+    free(p);
+    s->done(s);
+}
+
+void node_txn_scan(void *self, struct region_scan *s)
+{
+    struct plain_read *p = must_malloc(sizeof *p);
+    *p = (struct plain_read){ .read = { .context = s->context,
+                                        .args = s->args,
+                                        .deadline = s->deadline,
+                                        .row = scan_row,
+                                        .done = scan_ended },
+                              .scan = s };
+    txn_read(self, &p->read);
+}

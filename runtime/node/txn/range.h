@@ -1,0 +1,21 @@
+/* Tests that no key of a range has changed since a read stamp: page after page, each on the leader of its region. */
+#pragma once
+
+#include "send.h"
+
+/* The caller owns it, and all that it points to, until `done`. */
+struct txn_range {
+    uint32_t ns;
+    struct bytes start, end; /* `end` empty: none */
+    uint64_t read_stamp;
+    uint64_t attempt; /* whose locks do not count */
+    uint64_t deadline;
+    /* ERR_CONFLICT: a key has changed, or the stamp is too old to tell. ERR_KEY_LOCKED. After other errors `fan.why`
+     * may have the reason. */
+    void (*done)(struct txn_range *r, err_t rc);
+
+    struct node_txn *txn; /* the rest is private */
+    struct buf next;
+    struct fan_out fan;
+};
+void txn_range_check(struct node_txn *t, struct txn_range *r);

@@ -1,0 +1,173 @@
+#include "read.h"
+
+#include "base/container.h"
+#include "base/must.h"
+#include "base/txn_wire.h"
+
+enum { TOMBSTONES_MAX = 16384 }; /* that a page passes in addition to its limit */
+/* Stops a scan. With this code, unlike others, the region still checks that it has not changed meanwhile. */
+#define STOP ERR_NOT_FOUND
+
+static void start(struct txn_read *r);
+
+static void end(struct txn_read *r, err_t rc, const struct err *e, struct region_hint hint)
+{
+    buf_free(&r->value);
+    buf_free(&r->overdue_keys);
+    r->done(r, rc, e, &hint);
+}
+
+/* ---- Rows that cannot be shown ------------------------------------------------------------ */
+
+static void resume(struct txn_pause *p)
+{
+    start(container_of(p, struct txn_read, pause));
+}
+
+static void start_later(struct txn_read *r)
+{
+    struct err e;
+    err_t rc = txn_pause(r->txn, &r->pause, r->deadline, &e);
+    if (rc != ERR_OK)
+        end(r, rc, &e, (struct region_hint){ 0 });
+}
+
+/* A second sweep means that this replica is a follower, which needs time to apply the first. */
+static void swept(struct txn_send *s, err_t rc)
+{
+    struct txn_read *r = container_of(s, struct txn_read, sweep);
+    free(r->overdue_ops);
+    if (rc == ERR_OK && r->sweeps++ == 0)
+        start(r);
+    else
+        start_later(r);
+}
+
+static void sweep(struct txn_read *r)
+{
+    r->sweep = (struct txn_send){ .ns = r->args.ns,
+                                  .step = { .kind = TXN_SWEEP, .retention_s = r->retention_s },
+                                  .deadline = r->deadline,
+                                  .done = swept };
+    r->sweep.ops = r->overdue_ops = txn_ops_of_keys(buf_bytes(&r->overdue_keys), &r->sweep.count);
+    txn_send(r->txn, &r->sweep);
+}
+
+/* ---- Reading ------------------------------------------------------------------------------ */
+
+static err_t cut(struct txn_read *r)
+{
+    r->is_cut = true;
+    return STOP;
+}
+
+static err_t take_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
+{
+    struct txn_read *r = user;
+    struct txn_row row;
+    uint8_t position[KEYS_LEN_MAX];
+    if (!txn_row_decode(version, stored, &row))
+        return ERR_CORRUPTION;
+    bool is_locked = row.lock.attempt != 0 && row.lock.attempt != r->attempt;
+    bool is_overdue = row.lock.attempt == 0 && txn_row_is_overdue(&row, r->began);
+    if (r->passed > 0 && (is_locked || is_overdue || (row.live && r->live == r->args.limit))) {
+        must_append(&r->next, keys_position(r->args.down, key, position));
+        return cut(r);
+    }
+    if (is_overdue) {
+        txn_put_key(&r->overdue_keys, key);
+        r->overdue++;
+    }
+    if (r->overdue > 0) /* only collects more of them */
+        return r->overdue < TXN_OPS_MAX && r->overdue_keys.len < TXN_KEY_BYTES_MAX ? ERR_OK
+                                                                                   : cut(r);
+    r->is_locked = is_locked;
+    if (is_locked)
+        return cut(r);
+    r->passed++;
+    r->live += row.live;
+    r->stamp = row.changed > r->stamp ? row.changed : r->stamp;
+    return r->row(r, key, &row);
+}
+
+/* `applied`: the region's stamp before the rows were read. */
+static void rows_taken(struct txn_read *r, err_t rc, uint64_t applied, struct err *e,
+                       struct region_hint hint)
+{
+    if (rc == STOP && r->is_cut)
+        rc = ERR_OK;
+    if (rc == ERR_CORRUPTION && e->code != rc)
+        err_set(e, rc, "the stored row of a key is damaged: restore it from a backup");
+    if (rc == ERR_OK && r->is_locked && r->attempt != 0)
+        rc = err_set(e, ERR_KEY_LOCKED, "another transaction has locked a key");
+    r->stamp = applied > r->stamp ? applied : r->stamp;
+    if (rc == ERR_OK && r->overdue > 0)
+        sweep(r);
+    else if (rc == ERR_OK && r->is_locked)
+        start_later(r);
+    else
+        end(r, rc, e, hint);
+}
+
+static void got(struct region_read *q)
+{
+    struct txn_read *r = container_of(q, struct txn_read, get);
+    err_t rc = q->rc == ERR_NOT_FOUND ? ERR_OK : q->rc;
+    if (q->rc == ERR_OK)
+        rc = take_row(r, q->key, q->version, buf_bytes(&r->value));
+    rows_taken(r, rc, q->applied_hlc, &q->error, q->hint);
+}
+
+static void scanned(struct region_scan *s)
+{
+    struct txn_read *r = container_of(s, struct txn_read, scan);
+    if (s->rc == ERR_OK && s->more)
+        must_append(&r->next, buf_bytes(&s->next));
+    buf_free(&s->next);
+    rows_taken(r, s->rc, s->applied_hlc, &s->error, s->hint);
+}
+
+static void start(struct txn_read *r)
+{
+    struct region_store *regions = r->txn->node->regions;
+    r->stamp = r->passed = r->live = r->overdue = 0;
+    r->is_locked = r->is_cut = false;
+    buf_clear(&r->next);
+    buf_clear(&r->value);
+    buf_clear(&r->overdue_keys);
+    if (r->one_key) {
+        r->get = (struct region_read){ .context = r->context,
+                                       .cas = true,
+                                       .ns = r->args.ns,
+                                       .key = r->args.start,
+                                       .value = &r->value,
+                                       .deadline = r->deadline,
+                                       .done = got };
+        region_get(regions, &r->get);
+        return;
+    }
+    r->scan = (struct region_scan){ .context = r->context,
+                                    .args = r->args,
+                                    .deadline = r->deadline,
+                                    .row = take_row,
+                                    .user = r,
+                                    .done = scanned };
+    r->scan.args.cas = true;
+    r->scan.args.keys_only = false;
+    r->scan.args.limit += TOMBSTONES_MAX;
+    region_scan(regions, &r->scan);
+}
+
+void txn_read(struct node_txn *t, struct txn_read *r)
+{
+    struct err e;
+    r->txn = t;
+    r->began = region_hlc_certain(t->node->regions);
+    r->pause.resume = resume;
+    err_t rc =
+        txn_check_key(t, r->args.ns, r->one_key ? r->args.start : BYTES(""), &r->retention_s, &e);
+    if (rc == ERR_OK)
+        start(r);
+    else
+        end(r, rc, &e, (struct region_hint){ 0 });
+}

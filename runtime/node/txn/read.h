@@ -1,0 +1,47 @@
+/* Reads a key, or a page of a range, from a region of this store.
+ *
+ * A locked row may already have a new value, and an overdue one is about to be deleted. So neither is ever shown: the
+ * page ends before it. If it is the first row, the read waits for the lock or has the row deleted, and begins again. */
+#pragma once
+
+#include "send.h"
+
+/* The caller owns it, and zeroes the fields that it does not set. */
+struct txn_read {
+    struct region_context context;
+    struct storage_scan
+        args;         /* `limit` counts only rows with a value; `cas` and `keys_only` are ignored */
+    bool one_key;     /* only args.start is read */
+    uint64_t attempt; /* if not 0, its locks do not count, and any other gives ERR_KEY_LOCKED */
+    uint64_t deadline;
+    /* Called for every row, also for tombstones, perhaps on a thread of the READ lane. An error ends the read. */
+    err_t (*row)(struct txn_read *r, struct bytes key, const struct txn_row *row);
+    /* The arguments are as in struct region_scan. May free `r`, or start it again. */
+    void (*done)(struct txn_read *r, err_t rc, const struct err *e, const struct region_hint *hint);
+
+    struct buf
+        next; /* where the next page begins; empty: the range has ended. The caller frees it */
+    uint64_t stamp; /* the read stamp */
+    uint32_t retention_s;
+
+    /* the rest is private */
+    struct node_txn *txn;
+    uint64_t began;                         /* a stamp: what is overdue then must not be shown */
+    uint32_t passed, live, overdue, sweeps; /* numbers of rows, and of TXN_SWEEP steps */
+    bool is_locked, is_cut;
+    struct buf value, overdue_keys;
+    struct txn_op *overdue_ops;
+    struct txn_pause pause;
+    union {
+        struct region_read get;
+        struct region_scan scan;
+        struct txn_send sweep;
+    };
+};
+void txn_read(struct node_txn *t, struct txn_read *r);
+
+/* Returns the pause that a client should make after this error. */
+static inline uint32_t txn_backoff_ms(err_t rc)
+{
+    return rc == ERR_SERVER_IS_BUSY ? TXN_BACKOFF_MS : 0;
+}

@@ -1,0 +1,263 @@
+#include "send.h"
+
+#include "answer.h"
+#include "base/container.h"
+#include "base/must.h"
+#include "proto/txnpb.h"
+
+enum { SMALL_MESSAGE = 1024 }; /* bytes on the stack, in which most messages are decoded */
+
+/* ---- Ops ---------------------------------------------------------------------------------- */
+
+static int compare_ops(const void *left, const void *right)
+{
+    const struct txn_op *a = left, *b = right;
+    int by_key = bytes_compare(a->key, b->key);
+    return by_key != 0            ? by_key
+           : a->write != b->write ? (int)b->write - (int)a->write
+                                  : (int)a->index - (int)b->index;
+}
+
+void txn_ops_sort(struct txn_op *ops, uint32_t count)
+{
+    if (count > 1)
+        qsort(ops, count, sizeof *ops, compare_ops);
+}
+
+struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count)
+{
+    struct txn_op *ops = NULL;
+    struct bytes key;
+    uint32_t cap = 0;
+    for (*count = 0; txn_take_key(&keys, &key); ++*count) {
+        must_grow(ops, cap, *count + 1);
+        ops[*count] = (struct txn_op){ .key = key };
+    }
+    txn_ops_sort(ops, *count);
+    return ops;
+}
+
+bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (ops[i].write == TXN_WRITE_PUT || ops[i].write == TXN_WRITE_ADD)
+            return true;
+    return false;
+}
+
+/* ---- The leader --------------------------------------------------------------------------- */
+
+struct proposed {
+    struct node_call call;
+    struct arena arena;
+    struct bytes body;
+    struct command command;
+    struct region_write write;
+};
+
+static void proposed_ended(struct region_write *w)
+{
+    struct proposed *p = container_of(w, struct proposed, write);
+    if (w->rc == ERR_OK) {
+        const struct storage_result *r = region_write_result(w, 0);
+        NODE_ANSWER(&p->call, TxnStepResponse, .hlc = w->hlc, .code = err_to_wire(r->rc),
+                    .number = r->version, .committed = r->committed,
+                    .value = to_pb(buf_bytes(&r->value)));
+    } else {
+        node_call_fail(&p->call, w->rc, w->error.msg, w->backoff_ms);
+    }
+    arena_free(&p->arena);
+    free(p);
+}
+
+void txn_handle_step(void *self, const struct node_call *call)
+{
+    struct region_store *regions = ((struct node_txn *)self)->node->regions;
+    struct proposed *p = must_malloc(sizeof *p);
+    struct region_write *w = &p->write;
+    *p = (struct proposed){ .call = *call,
+                            .write = { .commands = &p->command,
+                                       .bodies = &p->body,
+                                       .count = 1,
+                                       .deadline = call->request->deadline,
+                                       .done = proposed_ended } };
+    const PbTxnStepRequest *q =
+        PB_DECODE(TxnStepRequest, call->request->body, &p->arena, &w->error);
+    w->rc = w->error.code;
+    if (q != NULL) {
+        p->body = from_pb(q->command);
+        w->when_full = q->when_full;
+        w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
+        /* a stamp of another store is too far ahead for a moment at most */
+        if (w->rc == ERR_OK && q->hlc != 0 &&
+            region_hlc_observe(regions, q->hlc, &w->error) != ERR_OK)
+            w->rc = ERR_UNAVAILABLE;
+    }
+    if (w->rc == ERR_OK)
+        region_propose(regions, w);
+    else
+        proposed_ended(w);
+}
+
+/* ---- The sender --------------------------------------------------------------------------- */
+
+static void this_store_answered(void *part, struct bytes response)
+{
+    struct net_status status = net_status_of(response);
+    fan_out_part_answered(part, &status, response);
+}
+
+void txn_ask_this_store(struct fan_out_part *part)
+{
+    static const struct env_peer peer = { .has_credentials = true };
+    const struct fan_out *fan = part->owner;
+    const struct net_caller caller = { .peer = &peer, .store = part->store, .checks_users = true };
+    const struct net_request request = { .method = fan->ops->method,
+                                         .caller = &caller,
+                                         .trace = fan->trace,
+                                         .deadline = fan->deadline };
+    struct buf body = { 0 };
+    fan->ops->encode_request(part, &body);
+    node_calls_ask(&fan->node->calls, &request, &body, this_store_answered, part);
+}
+
+void txn_fan_out(struct node_txn *t, struct fan_out *fan)
+{
+    uint64_t latest = env_now(t->node->env) + TXN_SEND_NS;
+    if (fan->deadline == 0 || fan->deadline > latest)
+        fan->deadline = latest;
+    fan->node = t->node;
+    fan->stopped = t->stopped;
+    list_init(&fan->link);
+    list_push_back(&t->fan_outs, &fan->link);
+    fan_out_init(fan);
+    fan_out_begin(fan);
+}
+
+static bool find_route(struct fan_out *fan, uint32_t item, struct kv_route *ret)
+{
+    const struct txn_send *s = container_of(fan, struct txn_send, fan);
+    return node_routes_find_row(fan->node, s->ns, s->ops[item].key, ret);
+}
+
+static void encode_request(const struct fan_out_part *part, struct buf *request)
+{
+    const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
+    struct command command = {
+        .namespace_id = s->ns, .client_id = s->client_id, .seq = s->seq, .answered = s->answered
+    };
+    struct txn_step step = s->step;
+    struct buf ops = { 0 }, body = { 0 };
+    for (uint32_t i = 0; i < part->count; i++)
+        txn_put_op(&ops, &s->ops[part->items[i]]);
+    step.ops = buf_bytes(&ops);
+    if (part->items[0] != 0) /* only the primary's lock has them */
+        step.keys = (struct bytes){ 0 };
+    /* A step that is made of damaged rows may be invalid. Its leader then refuses the empty request. */
+    if (command_make_txn(&command, &step, &body, NULL) == ERR_OK)
+        PB_ENCODE(request, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
+                              .when_full = !txn_ops_need_space(s->ops, s->count)));
+    buf_free(&ops);
+    buf_free(&body);
+}
+
+static void decode_response(const struct fan_out_part *part, struct bytes response)
+{
+    struct txn_send *s = container_of(part->owner, struct txn_send, fan);
+    _Alignas(16) uint8_t room[SMALL_MESSAGE];
+    struct arena arena;
+    arena_init(&arena, PB_ARENA_BYTES_MAX, room, sizeof room);
+    const PbTxnStepResponse *m = PB_DECODE(TxnStepResponse, response, &arena, NULL);
+    bool is_valid = m != NULL && err_is_wire(m->code);
+    fan_out_record(part, is_valid ? ERR_OK : ERR_UNDETERMINED);
+    if (is_valid && s->applied != NULL) {
+        struct txn_result r = { (err_t)m->code, m->number, m->committed, from_pb(m->value),
+                                m->hlc };
+        s->is_needless = !s->applied(s, part, &r) || s->is_needless;
+    }
+    arena_free(&arena);
+}
+
+/* An attempt does not keep its locks while another region elects a leader. */
+static bool gives_up(struct fan_out *fan)
+{
+    const struct txn_send *s = container_of(fan, struct txn_send, fan);
+    bool is_before_decision = s->step.kind == TXN_LOCK || s->step.kind == TXN_COMMIT;
+    return s->is_needless || (is_before_decision && fan_out_should_give_up(fan->rounds));
+}
+
+static void ended(struct fan_out *fan)
+{
+    struct txn_send *s = container_of(fan, struct txn_send, fan);
+    err_t rc = ERR_OK;
+    for (uint32_t i = 0; i < s->count; i++) {
+        rc = rc != ERR_OK ? rc : fan_out_outcome(fan, i);
+        s->doubtful = s->doubtful || fan_out_is_doubtful(fan, i);
+    }
+    fan_out_free(fan);
+    s->done(s, rc);
+}
+
+void txn_send(struct node_txn *t, struct txn_send *s)
+{
+    static const struct fan_out_ops ops = { .method = NET_TXN_STEP,
+                                            .writes = true,
+                                            .is_eager = true,
+                                            .find_route = find_route,
+                                            .run_here = txn_ask_this_store,
+                                            .encode_request = encode_request,
+                                            .decode_response = decode_response,
+                                            .gives_up = gives_up,
+                                            .ended = ended };
+    s->doubtful = s->is_needless = false;
+    s->fan = (struct fan_out){ .ops = &ops,
+                               .ns = s->ns,
+                               .count = s->count,
+                               .deadline = s->deadline,
+                               .trace = s->trace,
+                               .at_most_once = s->step.kind == TXN_LOCK };
+    if (s->count > 0)
+        txn_fan_out(t, &s->fan);
+    else
+        s->done(s, ERR_OK);
+}
+
+/* ---- Ticks -------------------------------------------------------------------------------- */
+
+struct tick {
+    struct txn_send send;
+    struct txn_op op;
+    struct buf key;
+    void (*done)(void *user, err_t rc);
+    void *user;
+};
+
+static void tick_ended(struct txn_send *s, err_t rc)
+{
+    struct tick *tick = container_of(s, struct tick, send);
+    tick->done(tick->user, rc);
+    buf_free(&tick->key);
+    free(tick);
+}
+
+void node_txn_tick(struct node_txn *t, uint32_t ns, struct bytes key, uint64_t above,
+                   uint64_t deadline, void (*done)(void *user, err_t rc), void *user)
+{
+    struct tick *tick = must_malloc(sizeof *tick);
+    *tick = (struct tick){ .send = { .ns = ns,
+                                     .step.kind = TXN_TICK,
+                                     .ops = &tick->op,
+                                     .count = 1,
+                                     .above = above,
+                                     .deadline = deadline,
+                                     .done = tick_ended },
+                           .done = done,
+                           .user = user };
+    must_append(&tick->key, key);
+    tick->op.key = buf_bytes(&tick->key);
+    err_t rc = node_txn_check_namespace(t, ns, &tick->send.step.retention_s, NULL);
+    if (rc == ERR_OK)
+        txn_send(t, &tick->send);
+    else
+        tick_ended(&tick->send, rc);
+}

@@ -1,0 +1,55 @@
+/* Sends a step to the leaders of its keys. Each region gets a step with its own ops.
+ *
+ *   ops --fan_out.h--> TxnStepRequest --> txn_handle_step(), here or on another store --> the region's log */
+#pragma once
+
+#include "buckets/fan_out.h"
+#include "txn/step.h"
+#include "txn_int.h"
+
+#define TXN_SEND_NS (5 * SECOND) /* time limit of a step */
+
+struct txn_result {
+    err_t rc; /* these four are those of txn/step.h */
+    uint64_t number;
+    bool committed;
+    struct bytes value;
+    uint64_t hlc; /* stamp of the log entry */
+};
+
+/* The caller owns it, and all that it points to, until `done`. */
+struct txn_send {
+    uint32_t ns;
+    struct txn_step step;              /* without its ops */
+    const struct txn_op *ops;          /* in the order of their keys */
+    uint32_t count;                    /* may be 0 */
+    uint64_t client_id, seq, answered; /* of an exactly-once write */
+    uint64_t above;                    /* the log entries get greater stamps */
+    uint64_t deadline;                 /* 0, or later than TXN_SEND_NS from now: that limit */
+    struct bytes trace;
+    /* A region has applied the ops part->items. Returns false if the other ops are no longer needed. May be NULL. */
+    bool (*applied)(struct txn_send *s, const struct fan_out_part *part,
+                    const struct txn_result *r);
+    /* ERR_OK: all ops were applied. Otherwise `fan.why` may have the reason. May free `s`, or send it again. */
+    void (*done)(struct txn_send *s, err_t rc);
+
+    bool
+        doubtful; /* set before `done`: a response was lost, so ops may have been applied unnoticed */
+    bool is_needless; /* private */
+    struct fan_out fan;
+};
+/* Repeats what is refused or lost, except a TXN_LOCK that may have been applied: its copy could arrive after the
+ * TXN_FINISH, and write a second time. */
+void txn_send(struct node_txn *t, struct txn_send *s);
+
+/* Returns ops that only name the keys of a list (txn_put_key()), in ascending order. The caller frees them. */
+struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count);
+/* Sorts by key; the ops that write a key come before its checks. */
+void txn_ops_sort(struct txn_op *ops, uint32_t count);
+/* Returns true if an op stores a value, which a full disk refuses. */
+bool txn_ops_need_space(const struct txn_op *ops, uint32_t count);
+
+/* Starts a fan_out, of which the caller has set `ops`, `ns`, `count` and `deadline`. */
+void txn_fan_out(struct node_txn *t, struct fan_out *fan);
+/* For fan_out_ops.run_here: handles the part's request as if another store had sent it. */
+void txn_ask_this_store(struct fan_out_part *part);

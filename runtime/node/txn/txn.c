@@ -1,0 +1,124 @@
+#include "txn_int.h"
+
+#include <assert.h>
+
+#include "base/container.h"
+#include "base/must.h"
+#include "base/restore_mark.h"
+#include "buckets/fan_out.h"
+
+#define WAIT_MAX_NS (2 * SECOND) /* of one request; its client then sends it again */
+enum { PAUSE_DOUBLINGS = 6 };
+
+/* ---- Namespaces --------------------------------------------------------------------------- */
+
+err_t txn_check_key(const struct node_txn *t, uint32_t id, struct bytes key, uint32_t *retention_s,
+                    struct err *e)
+{
+    err_t rc = node_pd_client_check_namespace(t->node->pd_client, id);
+    if (rc == ERR_SERVER_IS_BUSY)
+        return err_set(e, rc, "namespace %u is not known here yet: try again soon", id);
+    if (rc != ERR_OK)
+        return err_set(
+            e, rc,
+            "namespace %u does not exist: if it was dropped or restored, find its name again", id);
+    const struct storage_namespace *ns = node_pd_client_namespace_by_id(t->node->pd_client, id);
+    if (ns == NULL || ns->mode.kind != MODE_TXN)
+        return err_set(
+            e, ERR_MODE_MISMATCH,
+            "namespace \"%s\" has no transactions, expiry or watches: make one that has them "
+            "with flotilla namespace create NAME --mode txn",
+            ns != NULL ? ns->name : "default");
+    /* Until all rows are there, a committed transaction may look aborted, and a lease dead. */
+    if (ns->restoring && !bytes_equal(key, BYTES(BACKUP_MARK)))
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "namespace \"%s\" is being restored: try again when that has ended",
+                       ns->name);
+    *retention_s = ns->mode.retention_s;
+    return ERR_OK;
+}
+
+err_t node_txn_check_namespace(const struct node_txn *t, uint32_t ns, uint32_t *retention_s,
+                               struct err *e)
+{
+    return txn_check_key(t, ns, BYTES(""), retention_s, e);
+}
+
+/* ---- Pauses ------------------------------------------------------------------------------- */
+
+static void pause_ended(struct env_timer *timer)
+{
+    struct txn_pause *p = container_of(timer, struct txn_pause, timer);
+    list_remove(&p->link);
+    p->resume(p);
+}
+
+err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadline, struct err *e)
+{
+    struct env *env = t->node->env;
+    uint64_t now = env_now(env),
+             ms_max = 1u << (p->count < PAUSE_DOUBLINGS ? p->count : PAUSE_DOUBLINGS);
+    uint64_t ns = (1 + env_random_u64(env) % ms_max) * MS;
+    if (p->count++ == 0)
+        p->first = now;
+    if (t->stopped)
+        return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
+    if (now + ns >= deadline || now - p->first >= WAIT_MAX_NS)
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "a key is locked by a transaction, or its region does not answer in time: "
+                       "nothing was done, try again");
+    t->stats.waits++;
+    list_init(&p->link);
+    list_push_back(&t->pauses, &p->link);
+    p->timer = (struct env_timer){ .fire = pause_ended };
+    env_timer_start(env, &p->timer, ns);
+    return ERR_OK;
+}
+
+/* ---- Opening and closing ------------------------------------------------------------------ */
+
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_TXN, "Txn", txn_handle_commit, NEEDS_TXN, GATEWAY_ALLOWED, REPEAT_UNSAFE,
+                AUDIT_NEVER),
+    NODE_METHOD(NET_TXN_READ, "TxnRead", txn_handle_page, NEEDS_READ_KEYS, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER, .returns_page = true),
+    NODE_METHOD(NET_TXN_STEP, "TxnStep", txn_handle_step, NEEDS_NODE, GATEWAY_REFUSED,
+                REPEAT_UNSAFE, AUDIT_NEVER, .fans_out = true),
+    NODE_METHOD(NET_TXN_RANGE, "TxnRange", txn_handle_range, NEEDS_NODE, GATEWAY_REFUSED,
+                REPEAT_SAFE, AUDIT_NEVER, .fans_out = true),
+};
+
+struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refuse)
+{
+    struct node_txn *t = must_malloc(sizeof *t);
+    *t = (struct node_txn){ .node = n, .kv = kv, .refuse = refuse };
+    list_init(&t->pauses);
+    list_init(&t->fan_outs);
+    list_init(&t->resolving);
+    NODE_CALLS_ADD(&n->calls, methods, t);
+    return t;
+}
+
+void node_txn_stop(struct node_txn *t)
+{
+    if (t == NULL)
+        return;
+    t->stopped = true;
+    while (!list_empty(&t->pauses)) {
+        struct txn_pause *p = container_of(t->pauses.next, struct txn_pause, link);
+        env_timer_stop(t->node->env, &p->timer);
+        pause_ended(&p->timer);
+    }
+    fan_out_stop_all(&t->fan_outs);
+}
+
+void node_txn_free(struct node_txn *t)
+{
+    assert(t == NULL || (list_empty(&t->pauses) && list_empty(&t->fan_outs)));
+    free(t);
+}
+
+const struct node_txn_stats *node_txn_stats(const struct node_txn *t)
+{
+    return &t->stats;
+}

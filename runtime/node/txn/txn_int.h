@@ -1,0 +1,38 @@
+/* Shared by the files that serve requests of txn namespaces. */
+#pragma once
+
+#include "node_int.h"
+#include "txn.h"
+
+struct node_txn {
+    struct node *node;
+    struct kv *kv;
+    kv_refuse_fn *refuse;
+    struct list pauses;    /* struct txn_pause */
+    struct list fan_outs;  /* struct fan_out */
+    struct list resolving; /* of finish.c */
+    bool stopped;
+    struct node_txn_stats stats;
+};
+
+/* Like node_txn_check_namespace(), but accepts the key with which a restore marks its namespace. */
+MUST_USE err_t txn_check_key(const struct node_txn *t, uint32_t ns, struct bytes key,
+                             uint32_t *retention_s, struct err *e);
+
+/* The pauses of a request that has met a lock. They grow, and are random, so that rivals do not meet again. */
+struct txn_pause {
+    void (*resume)(struct txn_pause *p); /* the other fields are private, and 0 at first */
+    struct list link;
+    struct env_timer timer;
+    unsigned count;
+    uint64_t first; /* env_now() at the first pause */
+};
+enum { TXN_BACKOFF_MS = 20 }; /* suggested with ERR_SERVER_IS_BUSY */
+/* ERR_OK: `resume` is called later. ERR_SERVER_IS_BUSY: the request has waited long enough, or its `deadline` is near.
+ * ERR_UNAVAILABLE: the node stops. */
+MUST_USE err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadline, struct err *e);
+
+void txn_handle_commit(void *self, const struct node_call *call);
+void txn_handle_page(void *self, const struct node_call *call);
+void txn_handle_step(void *self, const struct node_call *call);
+void txn_handle_range(void *self, const struct node_call *call);

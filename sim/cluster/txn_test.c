@@ -1,0 +1,422 @@
+/* Transactions on three stores and a gateway. The keys before "m" and the others are in two regions with different
+ * leaders. A test can hold back one step on its way into the log, or lose its result. */
+#include "sim_cluster/cluster.h"
+
+#include "base/must.h"
+#include "base/pb.h"
+#include "base/test.h"
+#include "base/txn_wire.h"
+#include "decode/message.h"
+#include "net/method.h"
+#include "net/status.h"
+#include "proto/txnpb.h"
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
+#include "txn/step.h"
+
+#include "namespace_fixture.inc"
+
+enum { STORES = 3, GATEWAY = STORES };
+
+static struct sim_cluster *cluster;
+static struct arena arena;
+
+/* ---- Faults of one step ---------------------------------------------------------------------- */
+
+static struct trap {
+    enum txn_step_kind kind; /* 0: it has sprung */
+    const char *key;         /* the lowest of the step */
+    bool after_apply;        /* holds the result instead of the step */
+    struct region_store *store;
+    struct region_write *write;
+    void (*done)(struct region_write *w);
+} trap;
+
+static void keep_result(struct region_write *w)
+{
+    CHECK_EQ(w->rc, ERR_OK);
+}
+
+void __real_region_propose(struct region_store *rs, struct region_write *w);
+void __wrap_region_propose(struct region_store *rs, struct region_write *w);
+void __wrap_region_propose(struct region_store *rs, struct region_write *w)
+{
+    struct txn_step step;
+    if (w->commands->kind == COMMAND_TXN && txn_step_decode(w->commands->value, &step) &&
+        step.kind == trap.kind && bytes_equal(w->commands->key, BYTES(trap.key))) {
+        trap = (struct trap){
+            .after_apply = trap.after_apply, .store = rs, .write = w, .done = w->done
+        };
+        if (!trap.after_apply)
+            return;
+        w->done = keep_result;
+    }
+    __real_region_propose(rs, w);
+}
+
+static void pass_step(void)
+{
+    CHECK(trap.write != NULL);
+    trap.write->deadline = UINT64_MAX;
+    __real_region_propose(trap.store, trap.write);
+}
+
+static void fail_step(err_t rc)
+{
+    CHECK(trap.write != NULL);
+    trap.write->rc = rc;
+    trap.done(trap.write);
+}
+
+/* ---- Requests -------------------------------------------------------------------------------- */
+
+static void answered(void *user, struct bytes response)
+{
+    *(struct bytes *)user = from_pb(pb_copy(&arena, response));
+}
+
+/* Sends a request to the gateway, and lets it run for a moment. Returns its response, which is empty until it comes. */
+static struct bytes *begin(uint16_t method, const void *request)
+{
+    struct bytes *response = must_have(arena_zalloc(&arena, 1, sizeof *response));
+    struct buf body = { 0 };
+    pb_encode(&body, request);
+    node_ask_assertions(sim_cluster_node(cluster, GATEWAY), method, &body, answered, response);
+    for (int ms = 0; ms < 300 && response->len == 0; ms++)
+        sim_cluster_run(cluster, MS);
+    return response;
+}
+
+static struct bytes wait_for(const struct bytes *response)
+{
+    for (int ms = 0; ms < 20000 && response->len == 0; ms++)
+        sim_cluster_run(cluster, MS);
+    CHECK(response->len > 0);
+    return *response;
+}
+
+static err_t code_of(const struct bytes *response)
+{
+    return net_status_of(wait_for(response)).code;
+}
+
+#define ASK(method, Name, ...)                                                                     \
+    PB_DECODE(Name##Response,                                                                      \
+              wait_for(begin(method, PB(Name##Request, .namespace_id = NS, __VA_ARGS__))), &arena, \
+              NULL)
+#define WRITE(kind_, key_, ...)                                                                    \
+    PB(TxnWrite, .kind = TXN_WRITE_##kind_, .key = PB_TEXT(key_), __VA_ARGS__)
+#define PUT(key, value_, ...) WRITE(PUT, key, .value = PB_TEXT(value_), __VA_ARGS__)
+#define ADD(key, n)           WRITE(ADD, key, .delta = (n))
+#define TTL(ms)               .expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS, .ttl_ms = (ms)
+#define WHEN(kind_, key_, ...)                                                                     \
+    PB(TxnCheck, .kind = TXN_CHECK_##kind_, .key = PB_TEXT(key_), __VA_ARGS__)
+#define TXN(...)   txn_of((void *[]){ __VA_ARGS__, NULL })
+#define TO_THE_END .end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_UNBOUNDED
+
+/* `parts`: checks and writes. */
+static PbTxnRequest *txn_of(void **parts)
+{
+    PbTxnRequest *q = PB_NEW(&arena, TxnRequest, .namespace_id = NS);
+    for (; *parts != NULL; parts++)
+        if (((ProtobufCMessage *)*parts)->descriptor == &PbTxnCheck_descriptor)
+            PB_ADD(&arena, q, checks, *parts);
+        else
+            PB_ADD(&arena, q, writes, *parts);
+    return q;
+}
+
+static PbTxnRequest *once(PbTxnRequest *q)
+{
+    q->context = PB_NEW(&arena, Context, .client_id = 7,
+                        .seq = region_hlc(node_regions(sim_cluster_node(cluster, 0))));
+    return q;
+}
+
+static PbTxnResponse *commit(const PbTxnRequest *q, err_t expected)
+{
+    PbTxnResponse *m = PB_DECODE(TxnResponse, wait_for(begin(NET_TXN, q)), &arena, NULL);
+    CHECK_STR(err_name((err_t)m->status->code), err_name(expected));
+    return m;
+}
+
+/* Returns all keys and values, as "a=1 z=2 ". */
+static const char *content(void)
+{
+    struct buf text = { 0 };
+    for (PbRawScanResponse *m = PB(RawScanResponse, .more = true); m->more;) {
+        m = ASK(NET_RAW_SCAN, RawScan, .start_key = m->next_key);
+        CHECK_EQ(m->status->code, ERR_OK);
+        for (size_t i = 0; i < m->n_rows; i++)
+            must_printf(&text, "%.*s=%.*s ", (int)m->rows[i]->key.len, m->rows[i]->key.data,
+                        (int)m->rows[i]->value.len, m->rows[i]->value.data);
+    }
+    must_append(&text, bytes_from("", 1));
+    const char *copy = (const char *)pb_copy(&arena, buf_bytes(&text)).data;
+    buf_free(&text);
+    return copy;
+}
+
+static void start(void)
+{
+    const struct bytes low = bytes_from("\0\0\0\2a", 5), high = bytes_from("\0\0\0\2m", 5);
+    struct region_info info;
+    struct err e = { 0 };
+    trap = (struct trap){ 0 };
+    arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
+    cluster = start_with_gateway(/* seed */ 1, STORES, "txn:30");
+    CHECK(replicas_split_at(cluster, high));
+    sim_cluster_run(cluster, 3 * SECOND);
+    unsigned first = leader_of(cluster, low, &info);
+    if (leader_of(cluster, high, &info) == first)
+        CHECK_OK(region_transfer(node_regions(sim_cluster_node(cluster, first)), info.id,
+                                 info.leader_store % STORES + 1, &e),
+                 e);
+    sim_cluster_run(cluster, 3 * SECOND);
+    CHECK(leader_of(cluster, high, &info) != first);
+}
+
+/* Ends a test, whose keys must be as content() prints them. */
+static void end_with(const char *expected)
+{
+    const char *found = content();
+    CHECK_STR(found, expected);
+    wait_until_equal(cluster);
+    sim_cluster_free(cluster);
+    arena_free(&arena);
+}
+
+/* ---- Tests ----------------------------------------------------------------------------------- */
+
+TEST(transactions_do_all_or_nothing)
+{
+    start();
+    for (const char *const *other = (const char *[]){ "b", "z", NULL }; *other != NULL; other++) {
+        uint64_t version =
+            commit(TXN(WHEN(ABSENT, *other), PUT(*other, "5"), PUT("a", "x")), ERR_OK)->version;
+        CHECK_EQ(ASK(NET_CAS_GET, CasGet, .key = PB_TEXT(*other))->version, version);
+        CHECK_EQ(commit(TXN(WHEN(EXISTS, "a"), WHEN(ABSENT, *other), PUT("a", "no")), ERR_CONFLICT)
+                     ->failed_check,
+                 1);
+        commit(TXN(ADD("a", 1), PUT(*other, "no")), ERR_NOT_A_NUMBER);
+        commit(TXN(PUT("a", "no"), ADD(*other, INT64_MAX)), ERR_OVERFLOW);
+        commit(
+            TXN(WHEN(VALUE, "a", .value = PB_TEXT("x")), WHEN(VERSION, *other, .version = version)),
+            ERR_OK);
+        CHECK_EQ(commit(TXN(ADD(*other, -7), ADD("aa", 1)), ERR_OK)->sum, -2);
+    }
+    end_with("a=x aa=2 b=-2 z=-2 ");
+}
+
+TEST(repeated_transaction_gets_its_first_result)
+{
+    start();
+    PbTxnRequest *creates = once(TXN(WHEN(ABSENT, "z"), ADD("a", 1), ADD("z", 1)));
+    commit(creates, ERR_OK);
+    PbTxnRequest *adds = once(TXN(ADD("a", 1), ADD("z", 1)));
+    commit(adds, ERR_OK);
+    PbTxnRequest *fails = once(TXN(WHEN(EXISTS, "y"), PUT("a", "no")));
+    commit(fails, ERR_CONFLICT);
+    commit(TXN(PUT("y", "1")), ERR_OK);
+    CHECK_EQ(commit(creates, ERR_OK)->sum, 1);
+    CHECK_EQ(commit(adds, ERR_OK)->sum, 2);
+    CHECK(commit(fails, ERR_CONFLICT)->hlc != 0);
+    end_with("a=2 y=1 z=2 ");
+}
+
+TEST(lost_lock_that_arrives_after_the_commit_writes_nothing)
+{
+    struct command late;
+    start();
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "z" };
+    struct bytes *response = begin(NET_TXN, TXN(ADD("a", 1), ADD("z", 1)));
+    struct bytes body = from_pb(pb_copy(&arena, *trap.write->bodies));
+    struct region_store *store = trap.store;
+    CHECK_EQ(command_decode(COMMAND_TXN, body, &late, NULL), ERR_OK);
+    fail_step(ERR_UNDETERMINED);
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "a" }; /* the primary stays committed */
+    CHECK_EQ(code_of(response), ERR_OK);
+    sim_cluster_run(cluster, SECOND);
+    struct region_write w = {
+        .commands = &late, .bodies = &body, .count = 1, .deadline = UINT64_MAX, .done = keep_result
+    };
+    region_propose(store, &w);
+    sim_cluster_run(cluster, 7 * SECOND);
+    pass_step();
+    end_with("a=1 z=1 ");
+}
+
+TEST(lost_result_of_a_decision_is_asked_for_again)
+{
+    start();
+    trap = (struct trap){ .kind = TXN_DECIDE, .key = "a", .after_apply = true };
+    struct bytes *response = begin(NET_TXN, TXN(ADD("a", 1), ADD("z", 1)));
+    fail_step(ERR_UNDETERMINED);
+    CHECK_EQ(code_of(response), ERR_OK);
+    end_with("a=1 z=1 ");
+}
+
+TEST(silent_coordinator_blocks_others_only_until_the_deadline)
+{
+    for (int has_decided = 0; has_decided < 2; has_decided++) {
+        const char *expected = has_decided ? "a=1 z=1 " : "";
+        start();
+        trap = (struct trap){ .kind = TXN_DECIDE, .key = "a", .after_apply = has_decided };
+        struct bytes *response = begin(NET_TXN, TXN(ADD("a", 1), ADD("z", 1)));
+        PbRawPutResponse *put = ASK(NET_RAW_PUT, RawPut, .key = PB_TEXT("z"));
+        CHECK(put->status->code == ERR_SERVER_IS_BUSY && put->hlc == 0);
+        sim_cluster_run(cluster, 3 * SECOND);
+        CHECK_STR(content(), expected);
+        if (has_decided)
+            fail_step(ERR_UNDETERMINED);
+        else
+            pass_step(); /* too late, so a second attempt commits */
+        CHECK_EQ(code_of(response), has_decided ? ERR_UNDETERMINED : ERR_OK);
+        end_with("a=1 z=1 ");
+    }
+}
+
+TEST(primary_is_not_finished_before_the_other_keys)
+{
+    start();
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "z" };
+    commit(TXN(ADD("a", 1), ADD("z", 1)), ERR_OK);
+    sim_cluster_run(cluster, SECOND);
+    fail_step(ERR_RESOURCE_EXHAUSTED);
+    sim_cluster_run(cluster, 6 * SECOND);
+    end_with("a=1 z=1 ");
+}
+
+TEST(plain_requests_wait_for_locks)
+{
+    PbCommand *commands[2];
+    start();
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "z" };
+    commit(TXN(PUT("a", "1"), PUT("z", "1")), ERR_OK);
+    for (int i = 0; i < 2; i++)
+        commands[i] =
+            PB_NEW(&arena, Command, .command_case = FLOTILLA__KV__COMMAND__COMMAND_CAS,
+                   .cas = PB_NEW(&arena, CasRequest, .namespace_id = NS,
+                                 .key = PB_TEXT(i == 0 ? "y" : "z"), .value = PB_TEXT("2")));
+    PbBatchRequest *both = PB(BatchRequest, .n_commands = 2, .commands = commands);
+    struct bytes *batch = begin(NET_BATCH, both);
+    struct bytes *get =
+        begin(NET_RAW_GET, PB(RawGetRequest, .context = PB(Context, .stale_ms = 60000),
+                              .namespace_id = NS, .key = PB_TEXT("z")));
+    struct bytes *scan = begin(NET_RAW_SCAN_REVERSE, PB(RawScanRequest, .namespace_id = NS));
+    CHECK(batch->len == 0 && get->len == 0 && scan->len == 0);
+    pass_step();
+    CHECK(PB_DECODE(RawGetResponse, wait_for(get), &arena, NULL)->found);
+    CHECK(PB_DECODE(RawScanResponse, wait_for(scan), &arena, NULL)->n_rows > 0);
+    PbBatchResponse *m = PB_DECODE(BatchResponse, wait_for(batch), &arena, NULL);
+    CHECK(m->n_results == 2 && m->results[0]->status->code == ERR_OK &&
+          m->results[1]->status->code == ERR_CONFLICT);
+    commands[0]->cas->namespace_id = 1;
+    CHECK_EQ(code_of(begin(NET_BATCH, both)), ERR_MODE_MISMATCH);
+    CHECK_EQ(code_of(begin(NET_HASHED_WRITES, both)), ERR_MODE_MISMATCH);
+    end_with("a=1 y=2 z=1 ");
+}
+
+TEST(checks_that_never_hold_together_fail)
+{
+    start();
+    commit(TXN(PUT("z", "1")), ERR_OK);
+    CHECK_STR(content(), "z=1 ");
+    trap = (struct trap){ .kind = TXN_COMMIT, .key = "z" };
+    struct bytes *response =
+        begin(NET_TXN, TXN(WHEN(ABSENT, "b"), WHEN(ABSENT, "z"), PUT("a", "no")));
+    commit(TXN(PUT("b", "1"), WRITE(DELETE, "z")), ERR_OK);
+    sim_cluster_run(cluster, 300 * MS);
+    pass_step();
+    CHECK_EQ(code_of(response), ERR_CONFLICT);
+    end_with("b=1 ");
+}
+
+TEST(range_check_finds_a_key_that_came_and_went)
+{
+    start();
+    sim_cluster_run(cluster, 40 * SECOND); /* idle for longer than the retention */
+    PbTxnCheck *range =
+        WHEN(RANGE, "", .read_stamp = ASK(NET_TXN_READ, TxnRead, TO_THE_END)->read_stamp);
+    commit(TXN(range, PUT("a", "1")), ERR_OK);
+    range->key = PB_TEXT("b");
+    commit(TXN(range), ERR_OK);
+    commit(TXN(PUT("y", "1")), ERR_OK);
+    commit(TXN(WRITE(DELETE, "y")), ERR_OK);
+    commit(TXN(range, PUT("a", "no")), ERR_CONFLICT);
+    sim_cluster_run(cluster, 40 * SECOND); /* the tombstone is removed */
+    commit(TXN(range, PUT("a", "no")), ERR_CONFLICT);
+    end_with("a=1 ");
+}
+
+TEST(pages_pass_tombstones_and_overdue_keys)
+{
+    start();
+    uint64_t lease = commit(TXN(PUT("a", "1", TTL(1000)), PUT("n", "1"), PUT("o", "1"),
+                                PUT("p", "1", TTL(1)), PUT("q", "1")),
+                            ERR_OK)
+                         ->version;
+    PbTxnRequest *attach = TXN(PUT("z", "1", .lease_key = PB_TEXT("a"), .lease_version = lease));
+    commit(attach, ERR_OK);
+    commit(TXN(WRITE(DELETE, "q")), ERR_OK);
+    PbTxnReadResponse *m =
+        ASK(NET_TXN_READ, TxnRead, .end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY,
+            .end_key = PB_TEXT("q"), .reverse = true, .limit = 1);
+    CHECK(m->n_rows == 1 && m->more);
+    CHECK_BYTES(from_pb(m->rows[0]->key), BYTES("o"));
+    CHECK_BYTES(from_pb(m->next_key), bytes_from("n", 2));
+    m = ASK(NET_TXN_READ, TxnRead, .key = PB_TEXT("p"), TO_THE_END, .limit = 1);
+    CHECK(m->n_rows == 1 && !m->more && m->rows[0]->lease_version == lease);
+    sim_cluster_run(cluster, 5 * SECOND);
+    commit(attach, ERR_LEASE_EXPIRED);
+    commit(TXN(WRITE(TOUCH, "a", TTL(1000))), ERR_NOT_FOUND);
+    end_with("n=1 o=1 ");
+}
+
+/* Returns a transaction of `count` puts. With `leased`, each has another lease. */
+static PbTxnRequest *puts_of(unsigned count, int key_len, size_t value_len, bool leased)
+{
+    PbTxnRequest *q = PB_NEW(&arena, TxnRequest, .namespace_id = NS);
+    for (unsigned i = 0; i < count; i++) {
+        char *key = must_format("%c%0*u", i % 2 == 0 ? 'a' : 'z', key_len - 1, i);
+        PB_ADD(&arena, q, writes,
+               PB_NEW(&arena, TxnWrite, .kind = TXN_WRITE_PUT, .key = pb_copy(&arena, BYTES(key)),
+                      .value = { value_len, arena_zalloc(&arena, 1, value_len) },
+                      .lease_key = PB_TEXT(leased ? "l" : ""),
+                      .lease_version = leased ? i + 1 : 0));
+        free(key);
+    }
+    return q;
+}
+
+static void check_limit(const PbTxnRequest *q, const char *name)
+{
+    CHECK_BYTES(from_pb(commit(q, ERR_TOO_LARGE)->status->limit->name), BYTES(name));
+}
+
+TEST(bad_input_has_its_own_error_and_writes_nothing)
+{
+    start();
+    check_limit(puts_of(TXN_WRITES_MAX + 1, 8, 1, false), "txn_writes_max");
+    check_limit(puts_of(TXN_WRITES_MAX, 33, 1, false), "txn_key_bytes_max");
+    check_limit(puts_of(1, COMMAND_KEY_MAX + 1, 1, false), "key_max");
+    check_limit(puts_of(1, 8, TXN_VALUE_MAX + 1, false), "txn_value_max");
+    check_limit(puts_of(3, 8, TXN_VALUE_MAX, false), "txn_bytes_max");
+    check_limit(puts_of(TXN_LEASES_MAX + 1, 8, 1, true), "txn_leases_max");
+    check_limit(TXN(PUT("a", "1", TTL(UINT64_MAX))), "ttl_ms_max");
+    commit(TXN(PUT("a", "1", TTL(0))), ERR_INVALID_ARGUMENT);
+    commit(TXN(PUT("a", "1"), WHEN(ABSENT, "a"), ADD("a", 1), PUT("z", "1")), ERR_INVALID_ARGUMENT);
+    commit(TXN(PUT("", "1")), ERR_INVALID_ARGUMENT);
+    commit(puts_of(0, 0, 0, false), ERR_INVALID_ARGUMENT);
+    PbTxnRequest *largest = puts_of(TXN_WRITES_MAX, 32, 1, false);
+    commit(largest, ERR_OK);
+    for (size_t i = 0; i < largest->n_writes; i++)
+        *largest->writes[i] =
+            *PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = largest->writes[i]->key);
+    commit(largest, ERR_OK);
+    largest->namespace_id = 1;
+    commit(largest, ERR_MODE_MISMATCH);
+    end_with("");
+}
+
+TEST_MAIN()
