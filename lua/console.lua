@@ -5,6 +5,7 @@
 
 local admin = require 'admin'
 local readable_key = require 'lib.readable_key'
+local watch = require 'lib.watch'
 
 local console = { api = 1, name = 'console', version = '1.0.0', kind = 'console' }
 
@@ -20,6 +21,8 @@ local topics = {
   { 'assertions.find{subject=, predicate=}', 'also namespace/at/oldest_first/limit' },
   { 'assertions.show(n)', 'details of row n of the last find' },
   { 'assertions.append(json)', 'submits output of assert sign -o json' },
+  { 'watch{namespace=, prefix=, mark=}', 'changes: w:next([ms]), w:mark()' },
+  { 'watch{from=, to=}', 'also previous/every_change' },
   { 'stores()', 'the stores of the cluster' },
   { 'store(id)', 'one store' },
   { 'region([id])', 'a region with its live statistics' },
@@ -184,6 +187,7 @@ function console.globals(node)
     kv = reader(host, 'kv'),
     cas = reader(host, 'cas'),
     assertions = assertions(host),
+    watch = function(options) return watch(host, options) end,
     stores = function() return host.call('store.list') end,
     store = function(id) return admin.call('store.show', { id = id }, host) end,
     region = function(id) return host.call('region.show', { id = id }) end,

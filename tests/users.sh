@@ -207,6 +207,25 @@ run 0 anna user show bob
 [[ $out != *shop* && $out != *'?'* ]] || failed "a right has survived its namespace: $out"
 run 0 anna admin user.export
 
+case_of 'a watch that waits, also through a gateway, gets nothing after its right is revoked'
+run 0 anna namespace create feed --mode txn
+for i in 1 4; do
+    at=(-e "10.99.0.1:${cluster_ports[i]}" -n feed)
+    run 0 anna user grant bob read -n feed --prefix b/
+    for port in "${cluster_ports[@]}"; do until_does bob -e "10.99.0.1:$port" -n feed watch b/ --count 0; done
+    run 3 bob "${at[@]}" watch b
+    timeout 60 "$f" --certs "$tmp/bob" "${at[@]}" watch b/ >"$tmp/events$i" 2>&1 &
+    watcher=$!
+    until_says watching cat "$tmp/events$i"
+    run 0 anna user revoke bob read -n feed --prefix b/
+    for port in "${cluster_ports[@]}"; do
+        until_says 'may not read' sh -c "'$f' --certs '$tmp/bob' -e 10.99.0.1:$port -n feed kv get b/1 2>&1"
+    done
+    run 0 anna -n feed kv put b/1 secret
+    run 3 wait "$watcher"
+    run 1 grep secret "$tmp/events$i"
+done
+
 case_of 'without the last user the checks are off'
 run 1 anna user remove anna
 errs 'only administrator'

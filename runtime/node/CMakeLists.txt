@@ -27,6 +27,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
           txn/attempt.c txn/commit.c txn/finish.c txn/page.c txn/plain.c txn/range.c txn/read.c txn/request.c txn/send.c txn/txn.c
+          watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
   TESTS ballast_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
@@ -38,6 +39,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         http/tunnel_test.c
         kv/kv_test.c
         monitoring/latency_test.c monitoring/region_health_test.c
+        watch/ring_test.c
         web/web_test.c)
 target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSION}")
 set_source_files_properties(calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)

@@ -50,6 +50,7 @@
 #include "serve.h"
 #include "tso.h"
 #include "txn/txn.h"
+#include "watch/watch.h"
 
 #define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
 #define COUNT_PROBLEMS_NS (10000 * MS) /* interval at which the regions with problems are counted */
@@ -425,6 +426,7 @@ static void make_handlers(struct node *n)
     p->hashed = node_hashed_new(n, p->sharding);
     p->namespaces = node_namespaces_new(n, p->eventual, p->hashed, p->drops);
     p->txn = node_txn_new(n, p->kv, kv_refuse);
+    p->watches = node_watches_new(n, p->kv, p->txn);
     p->modes = node_modes(n, p->hashed, p->eventual, p->txn);
     p->backups = node_backups_new(n, p->eventual, p->drops);
     node_eventual_serve(p->eventual);
@@ -742,6 +744,7 @@ static err_t close_all(struct node *n, bool clean)
     node_cluster_stop(n);
     node_enroll_stop(p->enroll);
     node_logins_stop(p->logins);
+    node_watches_stop(p->watches);
     node_forwards_stop(p->forwards);
     node_backups_stop(p->backups);
     node_assertions_stop(p->assertions);
@@ -763,6 +766,7 @@ static err_t close_all(struct node *n, bool clean)
     node_assertions_free(p->assertions);
     node_backups_free(p->backups);
     node_hashed_free(p->hashed);
+    node_watches_free(p->watches);
     node_txn_free(p->txn);
     node_sharding_close(p->sharding);
     node_enroll_free(p->enroll);

@@ -28,6 +28,7 @@ static const struct {
     { NET_HASHED_SCAN, "LNSGa" },
     { NET_TXN, "LNSGawp" },
     { NET_TXN_READ, "LNSGawrp" },
+    { NET_WATCH, "LNSGawrp" },
     { NET_TXN_STEP, "LNSa" },
     { NET_TXN_RANGE, "LNSa" },
     { NET_GET_TSO, "LNSGawrpoyub" },
@@ -60,7 +61,7 @@ static const struct {
 static void make_request(uint16_t method, struct buf *out)
 {
     struct buf request = { 0 };
-    bool scans = method == NET_RAW_SCAN || method == NET_CAS_SCAN ||
+    bool scans = method == NET_WATCH || method == NET_RAW_SCAN || method == NET_CAS_SCAN ||
                  method == NET_RAW_SCAN_REVERSE || method == NET_CAS_SCAN_REVERSE;
     buf_clear(out);
     if (method == NET_GET_REGION) {

@@ -86,7 +86,7 @@ static const struct {
     { "assertion.show", "awr" },   { "assertion.append", "aw" },  { "rights", "awrpoyub" },
     { "region.why", "aoy" },       { "policy.capture", "ay" },    { "policy.history", "aoy" },
     { "policy.revision", "ayb" },  { "policy.push", "a" },        { "policy.rollback", "a" },
-    { "policy.set", "ay" },        { "store.latency", "ao" },
+    { "policy.set", "ay" },        { "store.latency", "ao" },     { "watch.poll", "awrp" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)

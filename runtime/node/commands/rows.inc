@@ -33,6 +33,7 @@ COMMAND("cas.scan",           ON_LEADER,        start,    node_keys_cas_scan,   
 COMMAND("assertion.query",    HERE,             reply,    node_script_query_assertions, READ,      NEVER,       AGAIN)
 COMMAND("assertion.show",     HERE,             reply,    node_script_show_assertion,   READ,      NEVER,       AGAIN)
 COMMAND("assertion.append",   HERE,             reply,    node_script_append_assertions, WRITE,     NEVER,      AGAIN)
+COMMAND("watch.poll",         ON_LEADER,        start,    node_watch_poll,              READ,      NEVER,       AGAIN)
 COMMAND("assertion.reindex",  ON_LEADER,        start,    node_keys_reindex,            OPERATE,   FIRST_PAGE,  AGAIN)
 COMMAND("tso",                ON_LEADER,        start,    node_keys_tso,                USER,      NEVER,       AGAIN)
 

@@ -1,0 +1,249 @@
+/* A poll for one region, on its leader.
+ *
+ *   barrier --> TICK, if the region's stamp is old or below the mark --> the ring has all changes: answer, or wait
+ *                                                                   '--> else catch up: scan a page of rows
+ *
+ * A mark is never above the region's applied stamp, so every later change has a greater stamp. */
+#include "watch_int.h"
+
+#include <inttypes.h>
+
+#include "base/hlc.h"
+#include "txn/row.h"
+
+enum { PERIOD_MS_MAX = 5000 };
+
+/* The request to the region that a poll is waiting for. */
+struct step {
+    struct watch_poll *poll;
+    union {
+        struct region_barrier barrier;
+        struct region_scan scan;
+    };
+    uint64_t newest; /* stamp of the scanned rows */
+};
+
+static void serve(struct watch_poll *p, bool has_ticked);
+
+static struct step *step_new(struct watch_poll *p)
+{
+    struct step *s = must_calloc(1, sizeof *s);
+    s->poll = p;
+    return s;
+}
+
+/* Returns how long a poll may wait, and how old its region's stamp may be. So marks stay far above the floor. */
+static uint64_t period_ms(const struct watch_poll *p)
+{
+    uint64_t tenth = (uint64_t)p->retention_s * 100;
+    return tenth < PERIOD_MS_MAX ? tenth : PERIOD_MS_MAX;
+}
+
+static void end_range_at(struct watch_poll *p, struct bytes end)
+{
+    p->range.end = from_pb(pb_copy(&p->arena, end));
+    p->more = true;
+    p->region_goes_on = false;
+}
+
+/* Refuses the poll if tombstones after its mark may be gone. */
+static bool refuse_if_too_old(struct watch_poll *p)
+{
+    struct err e;
+    uint64_t floor = txn_floor(region_hlc(p->owner->node->regions), p->retention_s);
+    if (p->mark >= floor)
+        return false;
+    err_set(&e, ERR_MARK_TOO_OLD,
+            "the mark is older than the namespace's retention of %" PRIu32 " s (the oldest is now "
+            "%" PRIu64 "): watch from now, and read the keys again",
+            p->retention_s, floor);
+    p->mark = floor;
+    watch_refuse(p, &e, NULL);
+    return true;
+}
+
+/* ---- Catching up ---- */
+
+/* Called on a thread of the READ lane. */
+static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
+{
+    struct step *s = user;
+    struct txn_row row;
+    if (!txn_row_decode(version, stored, &row))
+        return ERR_CORRUPTION;
+    s->newest = row.changed > s->newest ? row.changed : s->newest;
+    enum txn_change_kind gone = row.expired ? TXN_CHANGE_EXPIRE : TXN_CHANGE_DELETE;
+    if (row.changed > s->poll->mark)
+        watch_append_event(&s->poll->events,
+                           &(struct txn_change){ .kind = row.live ? TXN_CHANGE_PUT : gone,
+                                                 .key = key,
+                                                 .value = row.value,
+                                                 .version = version,
+                                                 .stamp = row.changed });
+    return ERR_OK;
+}
+
+static void scan_done(struct region_scan *scan)
+{
+    struct step *s = scan->user;
+    struct watch_poll *p = s->poll;
+    if (scan->rc != ERR_OK) {
+        scan->error.code = scan->rc;
+        watch_refuse(p, &scan->error, &scan->hint);
+    } else if (!refuse_if_too_old(p)) {
+        p->mark = s->newest > scan->applied_hlc ? s->newest : scan->applied_hlc;
+        p->catch_up = true;
+        if (scan->more)
+            end_range_at(p, buf_bytes(&scan->next));
+        watch_answer(p);
+    }
+    buf_free(&scan->next);
+    free(s);
+}
+
+static void catch_up(struct watch_poll *p)
+{
+    struct node *n = p->owner->node;
+    struct err e;
+    if (p->request->every_change) {
+        err_set(&e, ERR_CHANGES_MISSED,
+                "the region's leader does not have every change since the mark: watch without "
+                "every_change to get the newest state of each changed key. For slow watchers, "
+                "raise watch.buffer_bytes");
+        watch_refuse(p, &e, NULL);
+        return;
+    }
+    struct step *s = step_new(p);
+    s->scan = (struct region_scan){
+        .args = { .cas = true,
+                  .ns = p->range.ns,
+                  .start = p->range.start,
+                  .end = p->range.end.len > 0 ? p->range.end : (struct bytes){ 0 },
+                  .limit = n->config.region.scan_rows_max,
+                  .limit_bytes = WATCH_PAGE_BYTES },
+        .deadline = p->call.request->deadline,
+        .row = scan_row,
+        .user = s,
+        .done = scan_done,
+    };
+    region_scan(n->regions, &s->scan);
+}
+
+/* ---- Advancing the region's stamp ---- */
+
+static void tick_done(void *poll, err_t rc)
+{
+    struct err e;
+    if (rc == ERR_OK) {
+        serve(poll, /* has_ticked */ true);
+        return;
+    }
+    err_set(&e, ERR_UNAVAILABLE, "the region could not advance its stamp (%s): try again",
+            err_name(rc));
+    watch_refuse(poll, &e, NULL);
+}
+
+/* Returns true if the region's stamp is good for a mark. Otherwise proposes a TICK, or refuses the poll. */
+static bool is_current(struct watch_poll *p, uint64_t applied, bool has_ticked)
+{
+    const struct node *n = p->owner->node;
+    struct err e;
+    uint64_t wanted = p->mark > p->request->reach ? p->mark : p->request->reach;
+    uint64_t now_ms = hlc_physical(region_hlc(n->regions));
+    if (applied >= wanted && (has_ticked || hlc_physical(applied) + period_ms(p) > now_ms))
+        return true;
+    if (hlc_physical(wanted) > now_ms + 2 * (uint64_t)n->config.hlc.max_offset_ms) {
+        err_set(&e, ERR_MARK_IN_FUTURE,
+                "the mark is %" PRIu64 " ms ahead of the node's clock: use a mark or a stamp that "
+                "this cluster has returned",
+                hlc_physical(wanted) - now_ms);
+    } else if (has_ticked ||
+               (wanted > applied && region_hlc_check(n->regions, wanted, &e) != ERR_OK)) {
+        err_set(&e, ERR_SERVER_IS_BUSY, "the node's clock has not reached the mark: try again");
+    } else {
+        node_txn_tick(p->owner->txn, p->range.ns, p->range.start, wanted > applied ? wanted : 0,
+                      p->call.request->deadline, tick_done, p);
+        return false;
+    }
+    watch_refuse(p, &e, NULL);
+    return false;
+}
+
+/* ---- Serving ---- */
+
+bool watch_poll_ring(struct watch_poll *p, const struct region_changes *region, uint64_t from,
+                     size_t bytes_max)
+{
+    const struct watch_query q = { .range = p->range,
+                                   .mark = p->mark,
+                                   .applied = region->applied,
+                                   .merged = region->merged,
+                                   .from = from,
+                                   .want_previous = p->request->want_previous,
+                                   .page_bytes = WATCH_PAGE_BYTES,
+                                   .bytes_max = bytes_max };
+    uint64_t mark = p->mark >= region->since ? watch_ring_read(&p->owner->ring, &q, &p->events) : 0;
+    if (mark != 0)
+        p->mark = mark;
+    return mark != 0;
+}
+
+/* Finds the poll's region, or refuses the poll. */
+static bool find_region(struct watch_poll *p, struct region_changes *ret)
+{
+    const struct region_context context = { .region_id = p->region };
+    struct region_hint hint = { 0 };
+    struct err e;
+    if (region_changes_at(p->owner->node->regions, &context, p->range.ns, p->range.start, ret,
+                          &hint, &e) == ERR_OK)
+        return true;
+    watch_refuse(p, &e, &hint);
+    return false;
+}
+
+static void serve(struct watch_poll *p, bool has_ticked)
+{
+    struct region_changes region;
+    if (!find_region(p, &region) || !is_current(p, region.applied, has_ticked))
+        return;
+    p->region_goes_on = watch_passes(&(struct watch_range){ .end = region.end }, p->range.end);
+    if (watch_passes(&p->range, region.end))
+        end_range_at(p, region.end);
+    if (p->mark == 0) {
+        p->mark = region.applied;
+        watch_answer(p);
+        return;
+    }
+    if (refuse_if_too_old(p))
+        return;
+    if (!watch_poll_ring(p, &region, /* from */ 0, p->owner->node->config.limits.frame_max / 2))
+        catch_up(p);
+    else if (p->events.len == 0 && !p->more && watch_may_wait(p))
+        watch_wait(p);
+    else
+        watch_answer(p);
+}
+
+static void barrier_done(struct region_barrier *b)
+{
+    struct step *s = container_of(b, struct step, barrier);
+    if (b->rc == ERR_OK)
+        serve(s->poll, /* has_ticked */ false);
+    else
+        watch_refuse(s->poll, &b->error, &b->hint);
+    free(s);
+}
+
+void watch_poll_region(struct watch_poll *p)
+{
+    struct region_changes region;
+    if (!find_region(p, &region))
+        return;
+    watch_limit_wait(p, period_ms(p) * MS);
+    struct step *s = step_new(p);
+    p->region = region.region;
+    s->barrier = (struct region_barrier){ .region_id = region.region,
+                                          .deadline = p->call.request->deadline,
+                                          .done = barrier_done };
+    region_barrier(p->owner->node->regions, &s->barrier);
+}

@@ -1,0 +1,51 @@
+/* The latest changes of all replicas of a store, in the order in which they were applied.
+ *
+ *   first                                          next
+ *     | change | change | change | ... | change |          positions only grow
+ *
+ * Each change is kept as an encoded WatchEvent, so all watchers share that work. Stamps grow for each key,
+ * but not along the ring. */
+#pragma once
+
+#include "txn/change.h"
+
+struct watch_ring {
+    /* Positions are taken modulo `cap`, a power of two. */
+    struct watch_record **records;
+    uint64_t first, next;
+    size_t cap, bytes, bytes_max;
+    uint64_t highest; /* of all stamps so far */
+    /* Called for each change that leaves the ring. */
+    void (*dropped)(struct watch_ring *ring, uint32_t ns, struct bytes key, uint64_t stamp);
+};
+void watch_ring_add(struct watch_ring *ring, const struct txn_change *change);
+void watch_ring_free(struct watch_ring *ring);
+
+struct watch_range {
+    uint32_t ns;
+    struct bytes start, end; /* `end` empty: to the end of the namespace */
+};
+
+struct watch_query {
+    struct watch_range range; /* within one region */
+    uint64_t mark;
+    uint64_t applied, merged; /* as in struct region_changes */
+    uint64_t from;            /* no wanted change is before this position */
+    bool want_previous;
+    size_t page_bytes; /* the page ends with the stamp at which it has this size */
+    size_t bytes_max;
+};
+/* Appends the changes after the mark to `events`, an empty buffer, as fields of a WatchResponse. Returns the new mark.
+ * 0, with no events: the page would exceed `bytes_max`, or a wanted previous value is not known. */
+uint64_t watch_ring_read(const struct watch_ring *ring, const struct watch_query *q,
+                         struct buf *events);
+/* Appends a change in the same form, without its previous value. */
+void watch_append_event(struct buf *events, const struct txn_change *change);
+
+/* The changes from some position on, sorted by key. Valid until the ring changes; free `records` with free(). */
+struct watch_recent {
+    struct watch_record **records;
+    size_t count;
+};
+struct watch_recent watch_ring_recent(const struct watch_ring *ring, uint64_t from);
+bool watch_recent_touch(const struct watch_recent *recent, const struct watch_range *range);

@@ -1,0 +1,73 @@
+/* Polls that wait for an event. Apply only starts a timer. Then one pass compares all of them with the new changes, so
+ * the work grows with the sum of polls and changes, not with their product. */
+#include "watch_int.h"
+
+/* Without changes, the next pass comes after this time. It notices splits, new leaders and a stop. */
+#define IDLE_NS (100 * MS)
+/* Each poll delays a pass by many times what it adds to it, so passes take a small share of the loop. */
+#define DELAY_PER_POLL_NS UINT64_C(4000)
+/* No memory is reserved for the response to a waiting poll. If it would be larger, the watcher has to ask again. */
+enum { WOKEN_BYTES_MAX = 32 << 10 };
+
+static void pass_by(struct node_watches *w, uint64_t due)
+{
+    uint64_t now = env_now(w->node->env);
+    due = due < now + IDLE_NS ? due : now + IDLE_NS;
+    if (!env_timer_active(&w->timer) || due < w->timer.node.due)
+        env_timer_start(w->node->env, &w->timer, due > now ? due - now : 0);
+}
+
+void watch_wait(struct watch_poll *p)
+{
+    struct node_watches *w = p->owner;
+    if (list_empty(&w->waiting))
+        w->examined = w->ring.next;
+    list_push_back(&w->waiting, &p->link);
+    pass_by(w, p->until);
+}
+
+void watch_wait_changed(struct node_watches *w)
+{
+    if (!list_empty(&w->waiting) && w->ring.next == w->examined + 1)
+        pass_by(w, env_now(w->node->env) + w->polls * DELAY_PER_POLL_NS);
+}
+
+/* Brings a poll up to date. False: it has events, or the watcher has to ask again. */
+static bool stays_idle(struct watch_poll *p, const struct watch_recent *recent)
+{
+    struct node_watches *w = p->owner;
+    struct region_changes region;
+    struct region_hint hint;
+    struct err e;
+    if (region_changes_at(w->node->regions, &(struct region_context){ 0 }, p->range.ns,
+                          p->range.start, &region, &hint, &e) != ERR_OK ||
+        watch_passes(&p->range, region.end))
+        return false;
+    uint64_t from = watch_recent_touch(recent, &p->range) ? w->examined : w->ring.next;
+    return watch_poll_ring(p, &region, from, WOKEN_BYTES_MAX) && p->events.len == 0;
+}
+
+void watch_wait_fired(struct env_timer *timer)
+{
+    struct node_watches *w = container_of(timer, struct node_watches, timer);
+    struct watch_recent recent = watch_ring_recent(&w->ring, w->examined);
+    uint64_t now = env_now(w->node->env), due = UINT64_MAX;
+    struct list ended;
+    list_init(&ended);
+    list_for_each_safe(node, &w->waiting) {
+        struct watch_poll *p = container_of(node, struct watch_poll, link);
+        if (stays_idle(p, &recent) && now < p->until && w->node->state == NODE_SERVING) {
+            due = p->until < due ? p->until : due;
+        } else {
+            list_remove(node);
+            list_push_back(&ended, node);
+        }
+    }
+    free(recent.records);
+    w->examined = w->ring.next;
+    uint64_t earliest = now + w->polls * DELAY_PER_POLL_NS;
+    if (!list_empty(&w->waiting))
+        pass_by(w, due > earliest ? due : earliest);
+    while (!list_empty(&ended)) /* only now, because a response may bring a new poll */
+        watch_answer(container_of(list_pop_front(&ended), struct watch_poll, link));
+}

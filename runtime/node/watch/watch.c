@@ -1,0 +1,183 @@
+#include "watch_int.h"
+
+#include "answer.h"
+
+/* ---- Responses ---- */
+
+static void poll_free(struct watch_poll *p)
+{
+    p->owner->polls--;
+    list_remove(&p->link);
+    buf_free(&p->events);
+    arena_free(&p->arena);
+    free(p);
+}
+
+void watch_answer(struct watch_poll *p)
+{
+    struct buf response = { 0 };
+    PB_ENCODE(&response, PB(WatchResponse, .status = PB(Status), .more = p->more,
+                            .next_key = to_pb(p->more ? p->range.end : BYTES("")), .mark = p->mark,
+                            .catch_up = p->catch_up, .region_goes_on = p->region_goes_on,
+                            .pause_ms = p->pause_ms));
+    must_append(&response, buf_bytes(&p->events));
+    node_call_reply(&p->call, ERR_OK, &response);
+    buf_free(&response);
+    poll_free(p);
+}
+
+void watch_refuse(struct watch_poll *p, const struct err *e, const struct region_hint *hint)
+{
+    if (hint != NULL) {
+        const PbContext *named = p->request->context;
+        const struct command asked = { .region_id = named != NULL ? named->region_id : 0,
+                                       .namespace_id = p->range.ns,
+                                       .key = p->range.start };
+        kv_refuse(p->owner->kv, &p->call, e->code, e->msg, /* backoff_ms */ 0, hint, &asked, 1);
+    } else {
+        node_answer(&p->call, e->code,
+                    &PB(WatchResponse, .status = PB_STATUS(e->code, BYTES(e->msg)),
+                        .mark = e->code == ERR_MARK_TOO_OLD ? p->mark : 0)
+                         ->base);
+    }
+    poll_free(p);
+}
+
+/* ---- Waiting ---- */
+
+static void cancelled(void *user)
+{
+    struct watch_poll *p = user;
+    p->until = 0;
+}
+
+void watch_limit_wait(struct watch_poll *p, uint64_t max_ns)
+{
+    uint64_t began = p->call.began, deadline = p->call.request->deadline;
+    uint64_t wait_ns = p->request->wait_ms * MS, left_ns = deadline > began ? deadline - began : 0;
+    left_ns -= left_ns / 4 < SECOND ? left_ns / 4 : SECOND; /* for the response */
+    wait_ns = wait_ns < max_ns ? wait_ns : max_ns;
+    p->until = began + (wait_ns < left_ns ? wait_ns : left_ns);
+}
+
+bool watch_may_wait(struct watch_poll *p)
+{
+    const struct node *n = p->owner->node;
+    if (p->until <= env_now(n->env) || p->owner->stopped)
+        return false;
+    if (n->state != NODE_SERVING || (p->call.net != NULL && !net_call_park(p->call.net))) {
+        p->pause_ms = WATCH_PAUSE_MS;
+        return false;
+    }
+    /* Not sooner: a poll that is forwarded is freed before its call ends. */
+    if (p->call.net != NULL)
+        net_call_on_cancel(p->call.net, cancelled, p);
+    return true;
+}
+
+/* ---- Requests ---- */
+
+static err_t read_request(struct watch_poll *p, struct err *e)
+{
+    const PbWatchRequest *q = PB_DECODE_REQUEST(WatchRequest, p->call.request->body, &p->arena, e);
+    if (q == NULL)
+        return e->code;
+    bool has_end = q->end_case == FLOTILLA__TXN__WATCH_REQUEST__END_END_KEY;
+    p->request = q;
+    p->region = q->context != NULL ? q->context->region_id : 0;
+    p->mark = q->mark;
+    p->range = (struct watch_range){ q->namespace_id, from_pb(q->key),
+                                     has_end ? from_pb(q->end_key) : BYTES("") };
+    if (p->range.start.len > KEYS_LEN_MAX || p->range.end.len > KEYS_LEN_MAX)
+        return err_set(e, ERR_TOO_LARGE, "a bound of the range is too long: at most %d bytes",
+                       KEYS_LEN_MAX);
+    if (has_end && bytes_compare(p->range.start, p->range.end) >= 0)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "the range has no keys: its end must be after its start");
+    return node_txn_check_namespace(p->owner->txn, q->namespace_id, &p->retention_s, e);
+}
+
+static void handle_watch(void *self, const struct node_call *call)
+{
+    enum { REQUEST_BYTES_MAX = 3 * KEYS_LEN_MAX }; /* a waiting poll keeps its request */
+    struct node_watches *w = self;
+    struct watch_poll *p = must_malloc(sizeof *p);
+    struct err e = { 0 };
+    uint32_t polls_max = w->node->config.watch.polls_max;
+    err_t rc;
+    *p = (struct watch_poll){ .owner = w, .call = *call };
+    list_init(&p->link);
+    if (++w->polls > polls_max)
+        rc = err_set(&e, ERR_RESOURCE_EXHAUSTED,
+                     "too many watches on this node (watch.polls_max is %u): watch one prefix "
+                     "instead of many keys, or raise the option",
+                     polls_max);
+    else if (call->request->body.len > REQUEST_BYTES_MAX)
+        rc = err_set(&e, ERR_TOO_LARGE, "a watch request has at most %d bytes", REQUEST_BYTES_MAX);
+    else
+        rc = read_request(p, &e);
+    if (rc != ERR_OK)
+        watch_refuse(p, &e, NULL);
+    else if (p->request->whole_range)
+        watch_whole(p);
+    else
+        watch_poll_region(p);
+}
+
+/* ---- Changes ---- */
+
+static void changed(struct region_observer *o, uint64_t region, const struct txn_change *change)
+{
+    struct node_watches *w = container_of(o, struct node_watches, observer);
+    (void)region;
+    if (change->kind == TXN_CHANGE_SILENT)
+        return;
+    watch_ring_add(&w->ring, change);
+    watch_wait_changed(w);
+}
+
+static void dropped(struct watch_ring *ring, uint32_t ns, struct bytes key, uint64_t stamp)
+{
+    const struct node_watches *w = container_of(ring, struct node_watches, ring);
+    region_changes_forget(w->node->regions, ns, key, stamp);
+}
+
+struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node_txn *txn)
+{
+    static const struct node_method methods[] = {
+        NODE_METHOD(NET_WATCH, "Watch", handle_watch, NEEDS_READ_RANGE, GATEWAY_ALLOWED,
+                    REPEAT_SAFE, AUDIT_NEVER, .may_wait = true, .is_long_poll = true),
+    };
+    struct node_watches *w = must_malloc(sizeof *w);
+    *w = (struct node_watches){
+        .node = n,
+        .kv = kv,
+        .txn = txn,
+        .observer = { .changed = changed },
+        .ring = { .bytes_max = n->config.watch.buffer_bytes, .dropped = dropped },
+        .timer = { .fire = watch_wait_fired },
+    };
+    list_init(&w->waiting);
+    list_init(&w->wholes);
+    region_observe(n->regions, &w->observer);
+    NODE_CALLS_ADD(&n->calls, methods, w);
+    return w;
+}
+
+void node_watches_stop(struct node_watches *w)
+{
+    if (w == NULL)
+        return;
+    w->stopped = true;
+    env_timer_stop(w->node->env, &w->timer);
+    while (!list_empty(&w->waiting))
+        watch_answer(container_of(list_pop_front(&w->waiting), struct watch_poll, link));
+    watch_whole_stop(w);
+}
+
+void node_watches_free(struct node_watches *w)
+{
+    if (w != NULL)
+        watch_ring_free(&w->ring);
+    free(w);
+}

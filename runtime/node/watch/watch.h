@@ -1,0 +1,17 @@
+/* The method Watch: a long poll for the changes of a range after a mark (docs/watch.md).
+ *
+ *   applied entries --> ring.c <-- poll.c: the leader answers for one region <-- whole.c: any node asks all regions
+ *                         '------> wait.c: polls without events wait for some
+ *
+ * A node keeps nothing for a watcher between two polls, so a slow watcher costs writers nothing. */
+#pragma once
+
+struct kv;
+struct node;
+struct node_txn;
+struct node_watches;
+
+struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node_txn *txn);
+/* Answers the polls that wait. The others end with the requests that they have made. NULL is allowed. */
+void node_watches_stop(struct node_watches *w);
+void node_watches_free(struct node_watches *w); /* after region_store_stop(); NULL is allowed */

@@ -1,0 +1,219 @@
+/* A poll with one mark for a range of any number of regions. It asks them in rounds, one after the other.
+ *
+ *   region A   mark --e----e--|          the new mark is the lowest of theirs; later events are left out
+ *   region B   mark ----e--------e--|
+ *
+ * If that leaves out events, the round is repeated with `reach`, so that idle regions advance. A range in one region
+ * waits there. Others pause between rounds, because a poll on another store could not be cancelled. */
+#include "watch_int.h"
+
+#include "leader_call.h"
+
+#define WAIT_NS_MAX         (60 * SECOND)
+#define PATIENCE_NS         (10 * SECOND) /* with a region that does not answer */
+#define PAUSE_PER_REGION_NS (20 * MS)
+#define PAUSE_NS_MAX        (500 * MS)
+
+struct whole {
+    struct list link;
+    struct watch_poll *poll;
+    struct env_timer timer; /* not active while a request runs */
+    uint64_t deadline;      /* for the next response */
+    unsigned failures;      /* since the last one */
+    bool is_one_region;
+    /* the round */
+    uint64_t reach;
+    struct bytes at; /* where its next request begins */
+    struct buf next_key;
+    unsigned responses;
+    uint64_t lowest;  /* mark */
+    uint64_t highest; /* stamp of an event; for a poll from now, mark */
+};
+
+struct event {
+    uint64_t stamp;
+    struct bytes encoded;
+};
+
+/* Events with the same stamp keep their order. */
+static int by_stamp(const void *a, const void *b)
+{
+    const struct event *left = a, *right = b;
+    if (left->stamp != right->stamp)
+        return left->stamp < right->stamp ? -1 : 1;
+    return (left->encoded.data > right->encoded.data) - (left->encoded.data < right->encoded.data);
+}
+
+static uint64_t stamp_of(struct bytes event)
+{
+    struct pb_field f;
+    while (pb_next(&event, &f))
+        if (f.number == PB_WATCH_EVENT_STAMP)
+            return f.value;
+    return 0;
+}
+
+/* Sorts the events, and keeps those up to `lowest`. Lowers it if they are more than a page. */
+static void trim(struct whole *w)
+{
+    struct buf all = buf_take(&w->poll->events), *kept = &w->poll->events;
+    struct event *events = NULL;
+    size_t count = 0, cap = 0;
+    struct pb_field f;
+    for (struct bytes in = buf_bytes(&all); pb_next(&in, &f); count++) {
+        must_grow(events, cap, count + 1);
+        events[count] = (struct event){ stamp_of(f.bytes), f.bytes };
+    }
+    if (count > 0)
+        qsort(events, count, sizeof *events, by_stamp);
+    for (size_t i = 0; i < count && events[i].stamp <= w->lowest; i++) {
+        pb_append_item(kept, PB_WATCH_RESPONSE_EVENTS, events[i].encoded);
+        if (kept->len >= WATCH_PAGE_BYTES)
+            w->lowest = events[i].stamp;
+    }
+    free(events);
+    buf_free(&all);
+}
+
+/* Frees the state, and returns the poll. */
+static struct watch_poll *end(struct whole *w)
+{
+    struct watch_poll *p = w->poll;
+    env_timer_stop(p->owner->node->env, &w->timer);
+    list_remove(&w->link);
+    buf_free(&w->next_key);
+    free(w);
+    return p;
+}
+
+static void ask_after(struct whole *w, uint64_t pause_ns)
+{
+    struct err e;
+    if (w->poll->owner->stopped) {
+        err_set(&e, ERR_UNAVAILABLE, "the node is stopping: try another");
+        watch_refuse(end(w), &e, NULL);
+        return;
+    }
+    env_timer_start(w->poll->owner->node->env, &w->timer, pause_ns);
+}
+
+static void begin_round(struct whole *w, uint64_t reach, uint64_t pause_ns)
+{
+    buf_clear(&w->poll->events);
+    w->reach = reach;
+    w->at = w->poll->range.start;
+    w->responses = 0;
+    w->lowest = UINT64_MAX;
+    w->highest = 0;
+    ask_after(w, pause_ns);
+}
+
+static void end_round(struct whole *w, uint32_t pause_ms)
+{
+    struct watch_poll *p = w->poll;
+    w->is_one_region = w->responses == 1;
+    trim(w);
+    bool is_empty = p->events.len == 0, leaves_out = w->highest > w->lowest;
+    if (leaves_out && w->reach == 0 && p->events.len < WATCH_PAGE_BYTES) {
+        begin_round(w, w->highest, /* pause_ns */ 0);
+        return;
+    }
+    p->mark = w->lowest;
+    if (!is_empty || p->request->mark == 0 || !watch_may_wait(p)) {
+        watch_answer(end(w));
+        return;
+    }
+    uint64_t pause_ns = w->is_one_region ? pause_ms * MS : w->responses * PAUSE_PER_REGION_NS;
+    begin_round(w, /* reach */ 0, pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
+}
+
+static void take(struct whole *w, const PbWatchResponse *r)
+{
+    struct watch_poll *p = w->poll;
+    w->failures = 0;
+    w->responses++;
+    w->lowest = r->mark < w->lowest ? r->mark : w->lowest;
+    if (p->mark == 0 && r->mark > w->highest)
+        w->highest = r->mark;
+    for (size_t i = 0; i < r->n_events; i++)
+        w->highest = r->events[i]->stamp > w->highest ? r->events[i]->stamp : w->highest;
+    p->catch_up = p->catch_up || (r->catch_up && r->n_events > 0);
+    PB_ENCODE(&p->events, PB(WatchResponse, .n_events = r->n_events, .events = r->events));
+    if (!r->more) {
+        end_round(w, r->pause_ms);
+        return;
+    }
+    if (p->events.len > 2 * WATCH_PAGE_BYTES)
+        trim(w);
+    buf_clear(&w->next_key);
+    must_append(&w->next_key, from_pb(r->next_key));
+    w->at = buf_bytes(&w->next_key);
+    ask_after(w, /* pause_ns */ 0);
+}
+
+static void answered(void *user, struct bytes response)
+{
+    struct whole *w = user;
+    const struct node *n = w->poll->owner->node;
+    struct arena arena = { 0 };
+    struct err e = { 0 };
+    const PbWatchResponse *r = PB_DECODE(WatchResponse, response, &arena, &e);
+    uint64_t pause_ns = leader_call_pause_ns(w->failures++, PAUSE_NS_MAX);
+    if (r != NULL && pb_status(r->status, &e) == ERR_OK) {
+        take(w, r);
+    } else if (!leader_call_may_repeat(e.code)) {
+        w->poll->mark = r != NULL ? r->mark : 0;
+        watch_refuse(end(w), &e, NULL);
+    } else if (env_now(n->env) + pause_ns < w->deadline && n->state == NODE_SERVING) {
+        ask_after(w, pause_ns);
+    } else {
+        err_set(&e, ERR_UNAVAILABLE,
+                "a region of the range does not answer (%s): try again with the same mark",
+                err_name(e.code));
+        watch_refuse(end(w), &e, NULL);
+    }
+    arena_free(&arena);
+}
+
+static void ask(struct env_timer *timer)
+{
+    struct whole *w = container_of(timer, struct whole, timer);
+    const struct watch_poll *p = w->poll;
+    struct node *n = p->owner->node;
+    struct net_request request = *p->call.request;
+    struct buf body = { 0 };
+    uint64_t now = env_now(n->env);
+    bool waits = w->is_one_region && w->responses == 0 && p->until > now;
+    PbWatchRequest q = *p->request;
+    q.context = NULL;
+    q.whole_range = false;
+    q.key = to_pb(w->at);
+    q.mark = p->mark;
+    q.reach = w->reach;
+    q.wait_ms = waits ? (uint32_t)((p->until - now + MS - 1) / MS) : 0;
+    if (w->failures == 0)
+        w->deadline = now + PATIENCE_NS < request.deadline ? now + PATIENCE_NS : request.deadline;
+    request.deadline = w->deadline;
+    PB_ENCODE(&body, &q);
+    node_calls_ask(&n->calls, &request, &body, answered, w);
+}
+
+void watch_whole(struct watch_poll *p)
+{
+    struct whole *w = must_calloc(1, sizeof *w);
+    w->poll = p;
+    w->timer.fire = ask;
+    list_init(&w->link);
+    list_push_back(&p->owner->wholes, &w->link);
+    watch_limit_wait(p, WAIT_NS_MAX);
+    begin_round(w, /* reach */ 0, /* pause_ns */ 0);
+}
+
+void watch_whole_stop(struct node_watches *watches)
+{
+    list_for_each_safe(node, &watches->wholes) {
+        struct whole *w = container_of(node, struct whole, link);
+        if (env_timer_active(&w->timer))
+            ask_after(w, /* pause_ns */ 0);
+    }
+}

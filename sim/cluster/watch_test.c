@@ -1,0 +1,217 @@
+/* Watches with one mark for a range of several regions, as HTTP and the console have them. tests/watch.sh tests those
+ * of the client library. */
+#include "sim_cluster/cluster.h"
+
+#include <stdlib.h>
+
+#include "base/codec.h"
+#include "base/hlc.h"
+#include "base/pb.h"
+#include "base/test.h"
+#include "command.h"
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
+
+#include "eventual_fixture.inc"
+
+enum { KEYS = 8, WRITES_MAX = 400, LARGE = 100 << 10, ROOMY = 32 << 20 };
+
+/* Values begin with the number of their write, from 1; 0: the key is absent. */
+struct subject {
+    struct sim_cluster *c;
+    uint32_t writes, written[KEYS], seen[KEYS];
+    uint64_t mark;
+    bool every_change;
+    unsigned events, catch_ups;
+};
+
+static struct sim_command *begin_poll(struct subject *s, unsigned node, unsigned wait_ms)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "namespace", "tested");
+    value_set_u64(arguments, "mark", s->mark);
+    value_set_u64(arguments, "wait_ms", wait_ms);
+    value_set_bool(arguments, "previous", true);
+    value_set_bool(arguments, "every_change", s->every_change);
+    return sim_command_start(s->c, node, "watch.poll", arguments);
+}
+
+static uint32_t number_in(const struct value *event, const char *field)
+{
+    return load_u32_be(value_get_bytes(event, field, bytes_from("\0\0\0\0", 4)).data);
+}
+
+/* Waits for the response, and checks that each event continues the one before it. */
+static err_t end_poll(struct subject *s, struct sim_command *poll)
+{
+    while (!sim_command_has_ended(poll))
+        sim_cluster_run(s->c, MS);
+    const struct value *events = value_get(poll->result, "events");
+    uint64_t earliest = s->mark + 1;
+    err_t rc = poll->rc;
+    s->mark = value_get_u64(poll->result, "mark", s->mark);
+    for (size_t i = 0; rc == ERR_OK && i < events->count; i++, s->events++) {
+        const struct value *e = &events->items[i];
+        uint32_t *seen = &s->seen[value_get_bytes(e, "key", BYTES("")).data[0] - '0'];
+        uint64_t stamp = value_get_u64(e, "stamp", 0);
+        CHECK(stamp >= earliest && stamp <= s->mark);
+        earliest = stamp;
+        if (value_get_bool(e, "catch_up", false))
+            s->catch_ups++;
+        else
+            CHECK_EQ(number_in(e, "previous"), *seen);
+        *seen = number_in(e, "value");
+    }
+    sim_command_free(poll);
+    return rc;
+}
+
+static err_t poll_now(struct subject *s, unsigned node)
+{
+    return end_poll(s, begin_poll(s, node, /* wait_ms */ 0));
+}
+
+static void check_sees_all(struct subject *s)
+{
+    for (unsigned before = ~0u; before != s->events;) {
+        before = s->events;
+        CHECK_EQ(poll_now(s, 0), ERR_OK);
+    }
+    for (unsigned key = 0; key < KEYS; key++)
+        CHECK_EQ(s->seen[key], s->written[key]);
+}
+
+/* `len` 0: deletes the key. */
+static void write_key(struct subject *s, unsigned key, size_t len)
+{
+    static uint8_t value[LARGE];
+    store_u32_be(value, ++s->writes);
+    s->written[key] = len > 0 ? s->writes : 0;
+    for (unsigned tries = 0;; tries++, sim_cluster_run(s->c, 100 * MS)) {
+        struct call call = { .op = { .kind = len > 0 ? SIM_CLIENT_PUT : SIM_CLIENT_DELETE,
+                                     .key = bytes_from(&"01234567"[key], 1),
+                                     .value = bytes_from(value, len) } };
+        ask(s->c, 0, &call);
+        if (call.op.outcome == SIM_CLIENT_DONE)
+            return;
+        CHECK(tries < 100);
+    }
+}
+
+static struct subject start_watching(unsigned nodes, uint64_t buffer_bytes, const char *mode)
+{
+    struct sim_cluster_config config = { .seed = 1, .nodes = nodes, .clients = 1 };
+    struct subject s = { .c = sim_cluster_new(&config) };
+    for (unsigned i = 0; i < nodes; i++) {
+        sim_cluster_node_config(s.c, i)->watch.buffer_bytes = buffer_bytes;
+        sim_cluster_node_config(s.c, i)->watch.polls_max = 8;
+    }
+    start_nodes(s.c, mode);
+    CHECK_EQ(poll_now(&s, 0), ERR_OK);
+    return s;
+}
+
+static void split(struct subject *s, unsigned key)
+{
+    CHECK(split_at_key(s->c, key));
+    sim_cluster_run(s->c, 2 * SECOND);
+}
+
+/* Writes and polls while regions change. */
+static void churn(struct subject *s, bool moves)
+{
+    region_change *const changes[] = { replicas_merge, replicas_transfer_leader,
+                                       replicas_step_move };
+    struct prng prng;
+    prng_seed(&prng, 1);
+    while (s->writes < WRITES_MAX) {
+        struct sim_command *poll = begin_poll(s, (unsigned)prng_below(&prng, NODES), 1000);
+        for (unsigned i = 0; i < 8; i++) {
+            sim_cluster_run(s->c, 100 * MS);
+            if (prng_chance(&prng, 1, 8))
+                split_at_key(s->c, (unsigned)prng_below(&prng, KEYS));
+            else
+                change_any_region(s->c, changes[prng_below(&prng, moves ? 3 : 2)], &prng);
+            write_key(s, (unsigned)prng_below(&prng, KEYS), 4);
+        }
+        CHECK_EQ(end_poll(s, poll), ERR_OK);
+    }
+    check_sees_all(s);
+    const struct region_stats *stats = region_stats(node_regions(sim_cluster_node(s->c, 0)));
+    CHECK(stats->splits > 0 && (moves ? stats->snapshots_received : stats->merges) > 0);
+}
+
+TEST(splits_merges_and_new_leaders_lose_no_change)
+{
+    struct subject s = start_watching(NODES, ROOMY, "txn:600");
+    s.every_change = true;
+    churn(&s, /* moves */ false);
+    CHECK(s.events >= s.writes);
+    sim_cluster_free(s.c);
+}
+
+TEST(with_moves_and_a_small_buffer_every_gap_is_flagged)
+{
+    struct subject s = start_watching(NODES + 1, 512, "txn:600");
+    churn(&s, /* moves */ true);
+    CHECK(s.catch_ups > 0 && s.catch_ups < s.events);
+    sim_cluster_free(s.c);
+}
+
+TEST(a_restart_causes_a_catch_up_in_pages)
+{
+    struct subject s = start_watching(1, ROOMY, "txn:600");
+    struct err e = { 0 };
+    split(&s, 6);
+    write_key(&s, 0, 4);
+    check_sees_all(&s);
+    for (unsigned key = KEYS; key-- > 0;)
+        write_key(&s, key, key > 0 ? LARGE : 0);
+    sim_cluster_stop_gracefully(s.c, 0);
+    sim_cluster_run(s.c, 10 * SECOND);
+    CHECK_OK(sim_cluster_start(s.c, 0, &e), e);
+    sim_cluster_run(s.c, 5 * SECOND);
+    s.every_change = true;
+    CHECK_EQ(poll_now(&s, 0), ERR_CHANGES_MISSED);
+    s.every_change = false;
+    CHECK_EQ(poll_now(&s, 0), ERR_OK);
+    CHECK_EQ(s.catch_ups, 3);
+    check_sees_all(&s);
+    CHECK_EQ(s.catch_ups, KEYS);
+    sim_cluster_free(s.c);
+}
+
+TEST(a_mark_stays_usable_only_while_it_is_polled)
+{
+    struct subject s = start_watching(1, ROOMY, "txn:5");
+    split(&s, 4);
+    for (unsigned i = 0; i < 12; i++)
+        CHECK_EQ(end_poll(&s, begin_poll(&s, 0, 1000)), ERR_OK);
+    sim_cluster_run(s.c, 6 * SECOND);
+    CHECK_EQ(poll_now(&s, 0), ERR_MARK_TOO_OLD);
+    s.mark += hlc_pack(60000, 0);
+    CHECK_EQ(poll_now(&s, 0), ERR_MARK_IN_FUTURE);
+    sim_cluster_free(s.c);
+}
+
+TEST(a_change_wakes_all_polls_and_frees_their_places)
+{
+    struct subject s = start_watching(1, ROOMY, "txn:600");
+    struct sim_command *polls[4]; /* each counts twice: for the range, and for its region */
+    for (unsigned i = 0; i < 4; i++)
+        polls[i] = begin_poll(&s, 0, 1000);
+    sim_cluster_run(s.c, 110 * MS);
+    CHECK_EQ(poll_now(&s, 0), ERR_RESOURCE_EXHAUSTED);
+    CHECK(!sim_command_has_ended(polls[0]));
+    write_key(&s, 1, 4);
+    sim_cluster_run(s.c, 5 * MS);
+    for (unsigned i = 0; i < 4; i++) {
+        CHECK(sim_command_has_ended(polls[i]));
+        CHECK_EQ(value_get(polls[i]->result, "events")->count, 1);
+        sim_command_free(polls[i]);
+    }
+    check_sees_all(&s);
+    sim_cluster_free(s.c);
+}
+
+TEST_MAIN()
