@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Tests that connections which send nothing stop nobody: on the HTTP port, and thousands with few file descriptors.
+# shellcheck disable=SC2119 # node_start needs no arguments
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 
