@@ -19,6 +19,12 @@ get_target_property(face layer_client FACES)
 target_include_directories(loadgen PRIVATE ${face})
 target_link_libraries(loadgen PRIVATE layer_client m)
 
+# Keys that expire together, for bench/expiry.sh.
+add_executable(expiry_bench expiry_bench.c)
+get_target_property(face layer_client FACES)
+target_include_directories(expiry_bench PRIVATE ${face})
+target_link_libraries(expiry_bench PRIVATE layer_client)
+
 # Opens TLS connections at a fixed rate, for bench/tls.sh.
 add_executable(handshakes handshakes.c latencies.c)
 foreach(below base env net tls uv)

@@ -90,7 +90,9 @@ static void fuzz_mode(struct bytes in)
     struct mode m = mode_parse_stored(in, &function);
     FUZZ_CHECK(strlen(m.text) < sizeof m.text && slots_count(m.slots) <= UINT16_MAX);
     FUZZ_CHECK(mode_kind_has_buckets(m.kind) == (m.slots.buckets != 0));
-    struct mode made = mode_make(m.kind, m.slots, m.merges), again = mode_parse(BYTES(made.text));
+    struct mode made =
+        m.kind == MODE_TXN ? mode_make_txn(m.retention_s) : mode_make(m.kind, m.slots, m.merges);
+    struct mode again = mode_parse(BYTES(made.text));
     FUZZ_CHECK(again.kind == m.kind && again.merges == m.merges &&
                again.slots.buckets == m.slots.buckets && again.slots.bits == m.slots.bits);
     FUZZ_CHECK(mode_put_stored(&m, function, &stored) == ERR_OK);

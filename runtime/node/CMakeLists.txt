@@ -26,11 +26,11 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
-          txn/attempt.c txn/commit.c txn/finish.c txn/page.c txn/plain.c txn/range.c txn/read.c txn/request.c txn/send.c txn/txn.c
+          txn/agenda.c txn/attempt.c txn/commit.c txn/finish.c txn/page.c txn/plain.c txn/range.c txn/read.c txn/request.c txn/send.c txn/sweeper.c txn/txn.c
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
-  TESTS ballast_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
+  TESTS ballast_test.c txn/agenda_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
         access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c

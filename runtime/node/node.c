@@ -49,6 +49,7 @@
 #include "pd_requests.h"
 #include "serve.h"
 #include "tso.h"
+#include "txn/sweeper.h"
 #include "txn/txn.h"
 #include "watch/watch.h"
 
@@ -426,6 +427,7 @@ static void make_handlers(struct node *n)
     p->hashed = node_hashed_new(n, p->sharding);
     p->namespaces = node_namespaces_new(n, p->eventual, p->hashed, p->drops);
     p->txn = node_txn_new(n, p->kv, kv_refuse);
+    p->sweeper = node_sweeper_new(n, p->txn);
     p->watches = node_watches_new(n, p->kv, p->txn);
     p->modes = node_modes(n, p->hashed, p->eventual, p->txn);
     p->backups = node_backups_new(n, p->eventual, p->drops);
@@ -741,6 +743,7 @@ static err_t close_all(struct node *n, bool clean)
     node_users_stop(n->users);
     node_drops_stop(p->drops);
     node_purge_stop(p->purge);
+    node_sweeper_stop(p->sweeper);
     node_cluster_stop(n);
     node_enroll_stop(p->enroll);
     node_logins_stop(p->logins);
@@ -778,6 +781,7 @@ static err_t close_all(struct node *n, bool clean)
     node_tso_free(p->tso);
     node_drops_free(p->drops);
     node_purge_free(p->purge);
+    node_sweeper_free(p->sweeper);
     node_namespaces_free(p->namespaces);
     kv_free(p->kv);
     node_eventual_close(p->eventual);

@@ -23,6 +23,7 @@ struct node_parts {
     struct node_namespaces *namespaces;
     struct node_drops *drops;
     struct node_purge *purge;
+    struct node_sweeper *sweeper;
     struct node_assertions *assertions;
     struct node_backups *backups;
     struct node_watches *watches;

@@ -62,7 +62,8 @@ static void add_namespace(void *user, const struct storage_namespace *ns)
 {
     struct regions_answer *a = user;
     /* The mode as a restore requests it. That adds "+merge" by itself, but no slots. */
-    struct mode mode = mode_make(ns->mode.kind, ns->mode.slots, /* merges */ false);
+    struct mode mode =
+        ns->mode.merges ? mode_make(ns->mode.kind, ns->mode.slots, /* merges */ false) : ns->mode;
     PB_ADD(&a->arena, a->m, namespaces,
            PB_NEW(&a->arena, BackupNamespace, .id = ns->id,
                   .name = pb_copy(&a->arena, BYTES(ns->name)),

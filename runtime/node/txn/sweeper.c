@@ -1,0 +1,480 @@
+#include "sweeper.h"
+
+#include <assert.h>
+
+#include "access/access.h"
+#include "agenda.h"
+#include "base/codec.h"
+#include "base/container.h"
+#include "base/duration.h"
+#include "base/hlc.h"
+#include "base/must.h"
+#include "decode/message.h"
+#include "node_int.h"
+#include "proto/txnpb.h"
+#include "region/changes.h"
+#include "txn.h"
+#include "txn/step.h"
+
+#define TICK_NS    (SECOND / 10)
+#define REGIONS_NS (SECOND / 2) /* between two looks at the regions */
+#define PAUSE_NS   SECOND       /* between two scans of a range, and two reads of a lease */
+#define TIMEOUT_NS (3 * SECOND)
+enum {
+    AGENDA_BYTES = 32 << 20,
+    BATCH_KEYS = 1024,
+    BATCH_BYTES = 32 << 10, /* fits into the smallest log entry */
+    OP_BYTES = 20,          /* of an op, besides its key */
+    PAGE_BYTES = 256 << 10,
+    BUSY_MAX = 8,          /* ranges that read or write at a time */
+    LEASE_READS_MAX = 512, /* at a time, and in a tick */
+    RESOLVE_AGAIN_MS = 500,
+};
+
+/* The keys of one namespace in one region, while term and epoch stay the same. */
+struct range {
+    struct node_sweeper *sweeper;
+    struct list link;
+    uint64_t id[2]; /* region, namespace */
+    uint64_t term, version, seen_at;
+    uint32_t ns, retention_s;
+    struct buf start, end; /* user keys; an empty end: none */
+    struct agenda_part agenda;
+    uint64_t until; /* entries that are due up to this stamp are being swept */
+    bool busy;      /* with a struct task */
+    bool scanning;  /* `next` is where the scan continues */
+    struct buf next;
+    uint64_t scan_at; /* env_now() before which no scan begins */
+};
+
+/* Reads a page of side rows, or writes a TXN_SWEEP. */
+struct task {
+    struct range *range;
+    struct buf
+        bytes; /* the page: a list of keys and rows with their lengths; or the body of the command */
+    struct env_job job;
+    struct buf next;
+    bool more;
+    struct command command;
+    struct bytes body;
+    uint64_t began;            /* a stamp */
+    struct region_write write; /* its `rc` and `error` are also those of a page */
+};
+
+struct node_sweeper {
+    struct node *node;
+    struct node_txn *txn;
+    struct region_observer observer;
+    struct env_timer timer;
+    struct env_lane *lane; /* NULL until there is a range */
+    struct agenda agenda;
+    struct map by_id;
+    struct list ranges; /* the one that has waited longest for a task is first */
+    uint64_t looked_at; /* env_now() */
+    uint64_t now;       /* the stamp at the last tick */
+    unsigned busy, lease_reads;
+    bool stopped;
+};
+
+static void work(struct range *r);
+
+/* ---- Ranges ---- */
+
+static struct range *range_find(const struct node_sweeper *s, uint64_t region, uint32_t ns)
+{
+    uint64_t id[2] = { region, ns };
+    return map_get(&s->by_id, bytes_from(id, sizeof id));
+}
+
+static void range_free(struct range *r)
+{
+    buf_free(&r->start);
+    buf_free(&r->end);
+    buf_free(&r->next);
+    free(r);
+}
+
+/* A busy range is freed when its task ends. */
+static void range_end(struct range *r)
+{
+    map_remove(&r->sweeper->by_id, bytes_from(r->id, sizeof r->id));
+    list_remove(&r->link);
+    agenda_part_free(&r->agenda);
+    if (!r->busy)
+        range_free(r);
+}
+
+/* Appends the user key of a region's boundary, if that lies in the namespace. */
+static void append_boundary(struct buf *to, struct bytes boundary, uint32_t ns)
+{
+    uint32_t id;
+    if (take_u32_be(&boundary, &id) && id == ns)
+        must_append(to, boundary);
+}
+
+static struct range *range_new(struct node_sweeper *s, const struct region_info *region,
+                               const struct storage_namespace *ns)
+{
+    struct range *r = must_malloc(sizeof *r);
+    *r = (struct range){ .sweeper = s,
+                         .id = { region->id, ns->id },
+                         .term = region->term,
+                         .version = region->version,
+                         .ns = ns->id,
+                         .retention_s = ns->mode.retention_s };
+    append_boundary(&r->start, region->start, ns->id);
+    if (!region->end_unbounded)
+        append_boundary(&r->end, region->end, ns->id);
+    agenda_part_init(&r->agenda, &s->agenda);
+    list_init(&r->link);
+    list_push_back(&s->ranges, &r->link);
+    must(map_put(&s->by_id, bytes_from(r->id, sizeof r->id), r, NULL));
+    return r;
+}
+
+static bool is_swept(const struct storage_namespace *ns)
+{
+    return ns->mode.kind == MODE_TXN && !ns->restoring;
+}
+
+/* Goes through the regions and the namespaces together, because both are in the order of their keys. */
+struct walk {
+    struct node_sweeper *sweeper;
+    const struct storage_namespace *all;
+    size_t at, count;
+};
+
+/* A new leader may still have to apply rows of a restore, which make no changes: hence region_leads(). */
+static void see_region(void *user, const struct region_info *region)
+{
+    struct walk *w = user;
+    struct node_sweeper *s = w->sweeper;
+    if (!region_leads(s->node->regions, region->id, NULL))
+        return;
+    for (size_t i = w->at; i < w->count; w->at = i++) {
+        const struct storage_namespace *ns = &w->all[i];
+        if (!region->end_unbounded && storage_key_compare(ns->id, BYTES(""), region->end) >= 0)
+            return;
+        if (!is_swept(ns) || storage_key_compare(ns->id + 1, BYTES(""), region->start) <= 0)
+            continue;
+        struct range *r = range_find(s, region->id, ns->id);
+        if (r != NULL && (r->term != region->term || r->version != region->version)) {
+            range_end(r);
+            r = NULL;
+        }
+        (r != NULL ? r : range_new(s, region, ns))->seen_at = s->looked_at;
+    }
+}
+
+static void look_at_regions(struct node_sweeper *s)
+{
+    struct node *n = s->node;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct walk walk = { s, m->namespaces, 0, m->namespace_count };
+    s->looked_at = env_now(n->env);
+    while (walk.at < walk.count && !is_swept(&walk.all[walk.at]))
+        walk.at++;
+    if (walk.at < walk.count &&
+        (s->lane != NULL ||
+         env_lane_open(n->env, ENV_LANE_READ, "node-sweep", &s->lane, NULL) == ERR_OK))
+        region_each(n->regions, see_region, &walk);
+    list_for_each_safe(node, &s->ranges) {
+        struct range *r = container_of(node, struct range, link);
+        if (r->seen_at != s->looked_at)
+            range_end(r);
+    }
+}
+
+static void changed(struct region_observer *o, uint64_t region, const struct txn_change *change)
+{
+    struct range *r =
+        range_find(container_of(o, struct node_sweeper, observer), region, change->ns);
+    if (r != NULL)
+        agenda_changed(&r->agenda, change, change->stamp);
+}
+
+/* ---- Tasks ---- */
+
+static struct task *task_new(struct range *r)
+{
+    struct task *t = must_calloc(1, sizeof *t);
+    t->range = r;
+    r->busy = true;
+    r->sweeper->busy++;
+    list_remove(&r->link);
+    list_push_back(&r->sweeper->ranges, &r->link);
+    return t;
+}
+
+/* Gives the ranges their turns, until enough of them are busy. */
+static void work_all(struct node_sweeper *s)
+{
+    struct list *node = s->ranges.next;
+    for (size_t left = s->by_id.count; left > 0 && s->busy < BUSY_MAX; left--) {
+        struct range *r = container_of(node, struct range, link);
+        node = node->next;
+        if (!r->busy)
+            work(r);
+    }
+}
+
+/* After a failure, a new scan finds what the task has left undone. Only a failure can come from inside work(). */
+static void task_end(struct task *t, bool succeeded)
+{
+    struct range *r = t->range;
+    struct node_sweeper *s = r->sweeper;
+    buf_free(&t->bytes);
+    buf_free(&t->next);
+    free(t);
+    r->busy = false;
+    s->busy--;
+    if (!succeeded)
+        r->agenda.rescan = 0;
+    if (!list_linked(&r->link))
+        range_free(r);
+    else if (succeeded)
+        work_all(s);
+}
+
+/* ---- Scanning ---- */
+
+static err_t add_to_page(void *user, struct bytes key, uint64_t version, struct bytes row)
+{
+    struct task *t = user;
+    uint8_t len[4];
+    (void)version;
+    store_u32(len, (uint32_t)row.len);
+    txn_put_key(&t->bytes, key);
+    must_append(&t->bytes, bytes_from(len, sizeof len));
+    return buf_append(&t->bytes, row);
+}
+
+/* In the lane. */
+static void read_page(struct env_job *job)
+{
+    struct task *t = container_of(job, struct task, job);
+    const struct range *r = t->range;
+    struct storage_scan scan = { .ns = r->ns,
+                                 .start = buf_bytes(&r->next),
+                                 .end = r->end.len > 0 ? buf_bytes(&r->end) : (struct bytes){ 0 },
+                                 .limit = UINT32_MAX,
+                                 .limit_bytes = PAGE_BYTES };
+    t->write.rc = storage_scan(r->sweeper->node->store, &scan, add_to_page, t, &t->more, &t->next,
+                               &t->write.error);
+}
+
+static void note_page(struct range *r, struct bytes page)
+{
+    struct node *n = r->sweeper->node;
+    uint64_t damaged = 0;
+    struct bytes key, row;
+    struct txn_side side;
+    uint32_t len;
+    while (txn_take_key(&page, &key) && take_u32(&page, &len) && take_bytes(&page, len, &row)) {
+        if (!txn_side_decode(row, &side)) {
+            damaged++;
+            continue;
+        }
+        struct txn_change state = { .ns = r->ns,
+                                    .key = key,
+                                    .version = side.row.version,
+                                    .lock = side.row.lock,
+                                    .due = txn_row_due(&side.row, r->retention_s),
+                                    .lease = side.row.lease };
+        agenda_found(&r->agenda, &state, r->until);
+    }
+    if (damaged > 0)
+        logger_error(n->log, "keys with damaged rows are not swept: write them again",
+                     logger_u64("region", r->id[0]), logger_u64("keys", damaged));
+}
+
+static void page_read(struct env_job *job)
+{
+    struct task *t = container_of(job, struct task, job);
+    struct range *r = t->range;
+    struct node *n = r->sweeper->node;
+    if (list_linked(&r->link))
+        note_page(r, buf_bytes(&t->bytes));
+    if (t->write.rc != ERR_OK)
+        logger_warn(n->log, "the keys that may expire could not be read",
+                    logger_err(&t->write.error));
+    r->agenda.reading = false;
+    r->scanning = t->write.rc == ERR_OK && t->more;
+    r->scan_at = env_now(n->env) + PAUSE_NS;
+    buf_free(&r->next);
+    r->next = buf_take(&t->next);
+    task_end(t, t->write.rc == ERR_OK);
+}
+
+static void scan_if_needed(struct range *r, uint64_t now)
+{
+    struct node_sweeper *s = r->sweeper;
+    if (!r->scanning && r->agenda.rescan <= now && r->scan_at <= env_now(s->node->env)) {
+        r->scanning = true;
+        r->agenda.rescan = UINT64_MAX;
+        buf_clear(&r->next);
+        must_append(&r->next, buf_bytes(&r->start));
+    }
+    if (!r->scanning || !agenda_has_room_for_page(&s->agenda))
+        return;
+    struct task *t = task_new(r);
+    r->agenda.reading = true;
+    t->job = (struct env_job){ .run = read_page, .done = page_read };
+    env_work(s->lane, &t->job);
+}
+
+/* ---- Sweeping ---- */
+
+/* If the clock was set back, the keys were not due for the entry. */
+static void swept(struct region_write *w)
+{
+    struct task *t = container_of(w, struct task, write);
+    task_end(t, w->rc == ERR_OK && w->hlc >= t->began);
+}
+
+static int compare_entries(const void *left, const void *right)
+{
+    struct agenda_entry *const *a = left, *const *b = right;
+    return bytes_compare((*a)->key, (*b)->key);
+}
+
+/* Frees the entries. */
+static void sweep(struct range *r, struct agenda_entry **entries, size_t count, uint64_t now)
+{
+    struct node *n = r->sweeper->node;
+    struct task *t = task_new(r);
+    struct buf ops = { 0 };
+    qsort(entries, count, sizeof(void *), compare_entries);
+    for (size_t i = 0; i < count; i++) {
+        struct txn_op op = { .key = entries[i]->key, .number = entries[i]->version };
+        if (entries[i]->action == AGENDA_LEASE_ENDED)
+            op.check = TXN_CHECK_VERSION;
+        txn_put_op(&ops, &op);
+        free(entries[i]);
+    }
+    struct txn_step step = { .kind = TXN_SWEEP,
+                             .retention_s = r->retention_s,
+                             .ops = buf_bytes(&ops) };
+    t->command.namespace_id = r->ns;
+    must(command_make_txn(&t->command, &step, &t->bytes, NULL));
+    buf_free(&ops);
+    t->body = buf_bytes(&t->bytes);
+    t->began = now;
+    t->write = (struct region_write){ .commands = &t->command,
+                                      .bodies = &t->body,
+                                      .count = 1,
+                                      .deadline = env_now(n->env) + TIMEOUT_NS,
+                                      .when_full = true,
+                                      .done = swept };
+    region_propose(n->regions, &t->write);
+}
+
+/* Sweeps what is due, and otherwise scans. `until` stands still until all that is due at it is done, so that keys which
+ * keep coming due cannot hold up a scan. */
+static void work(struct range *r)
+{
+    struct node_sweeper *s = r->sweeper;
+    struct agenda_entry *batch[BATCH_KEYS], *entry;
+    size_t count = 0, bytes = 0;
+    while (count < BATCH_KEYS && bytes < BATCH_BYTES &&
+           (entry = agenda_due(&r->agenda, r->until)) != NULL) {
+        if (entry->action == AGENDA_RESOLVE) {
+            agenda_postpone(entry, r->until + hlc_pack(RESOLVE_AGAIN_MS, 0));
+            node_txn_resolve(s->txn, r->ns, entry->key, &entry->lock);
+        } else if (entry->action == AGENDA_NOTHING) {
+            free(agenda_take(entry));
+        } else {
+            bytes += entry->key.len + OP_BYTES;
+            batch[count++] = agenda_take(entry);
+        }
+    }
+    if (count > 0) {
+        sweep(r, batch, count, r->until);
+        return;
+    }
+    r->until = s->now;
+    scan_if_needed(r, s->now);
+}
+
+/* ---- Leases ---- */
+
+/* A lease that cannot be read counts as alive. The keys of an ended one must expire with a later stamp than it has. */
+static void lease_read(void *user, struct bytes response)
+{
+    struct agenda_lease *lease = user;
+    struct node_sweeper *s = container_of(lease->agenda, struct node_sweeper, agenda);
+    struct arena arena = { 0 };
+    const PbTxnReadResponse *m = PB_DECODE(TxnReadResponse, response, &arena, NULL);
+    bool has_ended = !s->stopped && m != NULL && (m->status == NULL || m->status->code == ERR_OK) &&
+                     m->read_stamp != 0 &&
+                     (m->n_rows == 0 || m->rows[0]->version != lease->id.version) &&
+                     region_hlc_observe(s->node->regions, m->read_stamp, NULL) == ERR_OK;
+    arena_free(&arena);
+    s->lease_reads--;
+    agenda_lease_read(lease, has_ended, env_now(s->node->env) + PAUSE_NS);
+}
+
+static void read_leases(struct node_sweeper *s)
+{
+    uint64_t now = env_now(s->node->env);
+    for (unsigned left = LEASE_READS_MAX - s->lease_reads; left > 0; left--) {
+        struct agenda_lease *lease = agenda_lease_to_read(&s->agenda, now);
+        struct buf body = { 0 };
+        if (lease == NULL)
+            return;
+        PB_ENCODE(&body, PB(TxnReadRequest, .namespace_id = lease->ns, .key = to_pb(lease->id.key),
+                            .keys_only = true));
+        s->lease_reads++;
+        node_access_ask(s->node, NULL, NET_TXN_READ, &body, now + TIMEOUT_NS, lease_read, lease);
+    }
+}
+
+/* ---- The sweeper ---- */
+
+static void tick(struct env_timer *timer)
+{
+    struct node_sweeper *s = container_of(timer, struct node_sweeper, timer);
+    struct env *env = s->node->env;
+    if (env_now(env) >= s->looked_at + REGIONS_NS)
+        look_at_regions(s);
+    s->now = region_hlc(s->node->regions);
+    read_leases(s);
+    work_all(s);
+    env_timer_start(env, timer, list_empty(&s->ranges) ? REGIONS_NS : TICK_NS);
+}
+
+struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
+{
+    struct node_sweeper *s = must_malloc(sizeof *s);
+    uint64_t seed = storage_ident(n->store)->incarnation; /* unknown to clients */
+    *s = (struct node_sweeper){
+        .node = n, .txn = txn, .observer.changed = changed, .timer.fire = tick
+    };
+    agenda_init(&s->agenda, seed, AGENDA_BYTES);
+    map_init(&s->by_id, seed);
+    list_init(&s->ranges);
+    region_observe(n->regions, &s->observer);
+    env_timer_start(n->env, &s->timer, REGIONS_NS);
+    return s;
+}
+
+void node_sweeper_stop(struct node_sweeper *s)
+{
+    if (s == NULL)
+        return;
+    s->stopped = true;
+    env_timer_stop(s->node->env, &s->timer);
+    list_for_each_safe(node, &s->ranges)
+        range_end(container_of(node, struct range, link));
+    env_lane_close(s->lane);
+}
+
+void node_sweeper_free(struct node_sweeper *s)
+{
+    if (s == NULL)
+        return;
+    assert(s->busy == 0 && s->lease_reads == 0);
+    agenda_free(&s->agenda);
+    map_free(&s->by_id);
+    free(s);
+}
