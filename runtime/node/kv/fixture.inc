@@ -38,6 +38,12 @@ bool net_peers_cancel(struct net_peer_call *call)
     return true; /* the request was sent already */
 }
 
+bool net_call_park(struct net_call *call)
+{
+    (void)call;
+    return true;
+}
+
 uint64_t env_now(struct env *env)
 {
     (void)env;
