@@ -7,7 +7,7 @@
 # Measures LOADS, each an operation of loadgen and its callers, on 100,000 keys of 16 bytes with values of VALUES bytes,
 # on at most 4 connections. Then measures puts of new keys for SUSTAINED seconds (0 skips this). Flotilla and etcd
 # acknowledge a put when a majority has synced it, Tarantool when its master has. Progress is printed to stderr; the
-# results stay in build/release/bench-cluster.rows. The other systems are optional (make deps-bench).
+# results stay in build/release/bench-cluster.rows. The other systems, PEERS, are optional (make deps-bench).
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
@@ -19,7 +19,8 @@ each=${SECONDS_EACH:-10}
 sustained=${SUSTAINED:-60}
 read -ra values <<<"${VALUES:-128 1024}"
 read -ra loads <<<"${LOADS:-put:1 put:256 get:1 get:256 scan:16 ycsb-a:64 ycsb-b:64 ycsb-c:64 ycsb-e:64}"
-rows=$bin/../bench-cluster.rows
+rows=$bin/../bench-${ROWS:-cluster}.rows
+wanted=${PEERS:-etcd tarantool}
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 systems=(flotilla)
 declare -A pids=() # for each system: the process ids of its servers, separated by commas
@@ -36,8 +37,17 @@ trap 'exit 130' INT TERM
 
 flotilla_start() {
     # The policies run, but split no region for its load: on one machine there is no other CPU to move it to.
-    cluster_run "$dir/flotilla" 3 "policy = { params = { split = { max_ops = 1e9 } } },"
+    cluster_run "$dir/flotilla" 3 "policy = { params = { split = { max_ops = 1e9 }, merge = { merges_max = 0 } } },"
     pids[flotilla]=$(IFS=,; echo "${cluster_pids[*]}")
+    [[ ${loads[*]} = *@(txn|watch)* ]] || return 0
+    # Namespace 2 is in one region. Namespace 3 has half of its keys in another.
+    local tries
+    for ((tries = 0; tries < 100; tries++)); do
+        "$flotilla" namespace create one --mode txn >/dev/null 2>&1 && break
+        sleep 0.2
+    done
+    { "$flotilla" namespace create two --mode txn && "$flotilla" region split -n two k000000000050000; } >/dev/null ||
+        die "the namespaces for transactions could not be created"
 }
 
 # Starts three members with the default durability: a majority syncs every write.
@@ -84,18 +94,21 @@ tarantool_start() {
 }
 
 # load SYSTEM OP BYTES CALLERS SECONDS: prints the result of the system's load generator. OP is one of loadgen's, new
-# (puts, each with a new key) or fill (writes all keys once).
+# (puts, each with a new key) or fill (writes all keys once), or one of applications.sh.
 load() {
     local connections=$(($4 < 4 ? $4 : 4)) op=(--op "$2")
     case $1 in
     flotilla)
         [ "$2" != new ] || op=(--op put --fresh)
+        [ "$2" != txn ] || op=(--op txn --namespace 2)
+        [ "$2" != txn-2 ] || op=(--op txn --namespace 3)
+        [ "$2" != watch ] || op=(--op put --watchers 100 --namespace 2)
         [ "$2" != fill ] || op=(--op get) # loadgen writes all keys before it reads
         "$bin/loadgen" "${op[@]}" --value "$3" --callers "$4" --connections $connections --seconds "$5" --warm 0.5 \
             --keys 100000 --pid "${pids[$1]}" --brief
         ;;
     etcd)
-        "$dir/etcdload" -endpoints "$etcd_endpoints" -op "$2" -value "$3" -callers "$4" -connections $connections -seconds "$5" \
+        "$dir/etcdload" -endpoints "$etcd_endpoints" -op "${2%-2}" -value "$3" -callers "$4" -connections $connections -seconds "$5" \
             -pid "${pids[$1]}"
         ;;
     tarantool)
@@ -118,14 +131,18 @@ measure() {
 }
 
 flotilla_start
-if command -v etcd >/dev/null && command -v go >/dev/null &&
+if [[ $wanted != *etcd* ]]; then
+    :
+elif command -v etcd >/dev/null && command -v go >/dev/null &&
     GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$(realpath "$bin/..")/gocache go build -o "$dir/etcdload" bench/peers/etcdload.go 2>"$dir/go.log"; then
     etcd_start || die "etcd does not answer"
     systems+=(etcd)
 else
     echo "bench: etcd or Go is not installed (make deps-bench): measured without etcd"
 fi
-if command -v tarantool >/dev/null; then
+if [[ $wanted != *tarantool* ]]; then
+    :
+elif command -v tarantool >/dev/null; then
     tarantool_start || die "Tarantool does not answer"
     systems+=(tarantool)
 else
@@ -143,4 +160,5 @@ for size in "${values[@]}"; do
 done >"$rows"
 [ "$sustained" -eq 0 ] || measure new 128 256 "$sustained" >>"$rows"
 awk -f bench/peers/table.awk "$rows"
-echo "(medians of $reps runs of $each s, or the slower of two runs; new: one run of $sustained s; CPU and memory are of all three servers)"
+[ "$sustained" -eq 0 ] || of_new=" new: one run of $sustained s;"
+echo "(medians of $reps runs of $each s, or the slower of two runs;${of_new:-} CPU and memory are of all three servers)"

@@ -22,10 +22,13 @@
 #include "latencies.h"
 
 #include "flotilla/client.h"
+#include "flotilla/txn.h"
+#include "flotilla/watch.h"
 
 enum {
     PIDS_MAX = 8,
     CONNECTIONS_MAX = 1024,
+    WATCHERS_MAX = 10000,
     FILL_BATCH = 200,
     KEY_SIZE = 20,
     SCAN_ROWS = 100,
@@ -35,8 +38,8 @@ enum {
 
 /* ---- The load ---- */
 
-enum kind { PUT, GET, CAS, SCAN, KINDS };
-static const char *const kind_names[KINDS] = { "put", "get", "cas", "scan" };
+enum kind { PUT, GET, CAS, SCAN, TXN, KINDS };
+static const char *const kind_names[KINDS] = { "put", "get", "cas", "scan", "txn" };
 
 struct load;
 
@@ -76,6 +79,11 @@ struct load {
     unsigned free_count; /* number of free_callers */
     struct caller **free_callers;
     char first_error[600];
+    struct {
+        unsigned count;
+        struct flotilla_watch *all[WATCHERS_MAX];
+        uint64_t events; /* during the measurement */
+    } watchers;
 };
 
 static uint64_t now_ns(void)
@@ -184,6 +192,25 @@ static int submit_scan(struct caller *c, struct flotilla_bytes start, struct flo
     return rc != FLOTILLA_OK ? rc : flotilla_scan_submit(c->scan, op_done, c, e);
 }
 
+/* Checks that a key of the lower half and one of the upper half exist, and writes both. */
+static int submit_txn(struct caller *c, struct flotilla_error *e)
+{
+    struct load *l = c->load;
+    struct flotilla_txn *tx = NULL;
+    char key[KEY_SIZE + 1];
+    int rc = flotilla_txn_begin(c->db, l->ns, &tx, e);
+    for (uint32_t i = 0, half = l->keys / 2; i < 2 && rc == FLOTILLA_OK; i++) {
+        key_text(key, TXN, i * half + random_key(l, half));
+        rc = flotilla_txn_check(tx, FLOTILLA_TEXT(key), FLOTILLA_CHECK_EXISTS, 0, FLOTILLA_NONE, e);
+        if (rc == FLOTILLA_OK)
+            rc = flotilla_txn_put(tx, FLOTILLA_TEXT(key), random_value(l), NULL, e);
+    }
+    if (rc == FLOTILLA_OK)
+        rc = flotilla_txn_submit(tx, op_done, c, e);
+    flotilla_txn_close(tx);
+    return rc;
+}
+
 /* Submits the operation that start_op() has chosen for the caller. */
 static int submit(struct caller *c, struct flotilla_error *e)
 {
@@ -191,6 +218,8 @@ static int submit(struct caller *c, struct flotilla_error *e)
                                                    FLOTILLA_OP_CAS_PUT };
     struct load *l = c->load;
     char key[KEY_SIZE + 1];
+    if (c->kind == TXN)
+        return submit_txn(c, e);
     key_text(key, c->kind, c->key);
     if (c->kind == PUT && l->fresh)
         fresh_text(key, ++l->fresh_keys);
@@ -245,11 +274,38 @@ static int64_t start_due(struct load *l)
     return (int64_t)(l->next_start_ns - now);
 }
 
+static bool open_watches(struct load *l)
+{
+    struct flotilla_error e;
+    for (unsigned i = 0; i < l->watchers.count; i++)
+        if (flotilla_watch_open(l->db[i % l->connections], l->ns, /* range */ NULL, /* mark */ 0,
+                                FLOTILLA_WATCH_EVERY_CHANGE, &l->watchers.all[i],
+                                &e) != FLOTILLA_OK) {
+            fprintf(stderr, "loadgen: %s\n", e.message);
+            return false;
+        }
+    return true;
+}
+
+/* Counts the events that have arrived. */
+static void read_watches(struct load *l)
+{
+    struct flotilla_event event;
+    struct flotilla_error e;
+    for (unsigned i = 0; i < l->watchers.count; i++) {
+        while (flotilla_watch_next(l->watchers.all[i], /* timeout_ms */ 0, &event, &e))
+            l->watchers.events += l->measuring;
+        if (e.code != FLOTILLA_OK && l->errors++ == 0)
+            snprintf(l->first_error, sizeof l->first_error, "watch: %s", e.message);
+    }
+}
+
 /* Processes all connections. Then sleeps, for at most `wait_ns` (negative: no limit), until a connection has work or
  * the next operation is due. */
 static void process_connections(struct load *l, int64_t wait_ns)
 {
     struct pollfd p[CONNECTIONS_MAX];
+    read_watches(l);
     for (unsigned i = 0; i < l->connections; i++) {
         flotilla_process(l->db[i]);
         p[i] = (struct pollfd){ flotilla_fd(l->db[i]), flotilla_events(l->db[i]), 0 };
@@ -437,6 +493,7 @@ static void print_results(const struct load *l, double seconds, double server_cp
         latencies_add(&all, &l->latencies[k]);
     double ops = all.count > 0 ? (double)all.count : 1;
     if (l->brief) {
+        ops = l->watchers.count > 0 ? (double)l->watchers.events : ops;
         printf("%.0f %.3f %.3f %.3f %.1f\n", ops / seconds, latencies_ms(&all, 50),
                latencies_ms(&all, 99), latencies_ms(&all, 99.9), server_cpu / ops * 1e6);
         return;
@@ -453,6 +510,9 @@ static void print_results(const struct load *l, double seconds, double server_cp
                    latencies_ms(one, 50), latencies_ms(one, 99), latencies_ms(one, 99.9),
                    (double)one->max / 1e6);
     }
+    if (l->watchers.count > 0)
+        printf("%.0f events per second to %u watchers\n", (double)l->watchers.events / seconds,
+               l->watchers.count);
     if (l->pids[0] != 0)
         printf("server CPU %.1f us per operation, %.2f cores\n", server_cpu / ops * 1e6,
                server_cpu / seconds);
@@ -468,9 +528,12 @@ static int run(struct load *l)
 {
     if (!open_all(l))
         return 1;
-    if (l->percent[GET] + l->percent[SCAN] > 0 && l->fill && !is_filled(l) && !fill(l))
+    if (l->percent[GET] + l->percent[SCAN] + l->percent[TXN] > 0 && l->fill && !is_filled(l) &&
+        !fill(l))
         return 1;
     if (l->percent[CAS] > 0 && !read_versions(l))
+        return 1;
+    if (!open_watches(l))
         return 1;
     uint64_t start = now_ns();
     l->random = start | 1; /* the keys of the last run would be in the caches */
@@ -491,6 +554,8 @@ static int run(struct load *l)
     while (l->free_count < l->callers) /* waits for the operations that are still running */
         process_connections(l, 100000000);
     print_results(l, seconds, server_cpu, own_cpu);
+    for (unsigned i = 0; i < l->watchers.count; i++)
+        flotilla_watch_close(l->watchers.all[i]);
     for (unsigned i = 0; i < l->connections; i++)
         flotilla_close(l->db[i]);
     if (l->errors > 0)
@@ -516,26 +581,27 @@ static void parse_pids(struct load *l, const char *text)
 }
 
 static const char usage[] =
-    "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|mix|ycsb-X] [--callers N] [--connections N]\n"
-    "               [--seconds N] [--warm SECONDS] [--rate PER_SECOND] [--value BYTES] [--keys N]\n"
+    "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|txn|mix|ycsb-X] [--callers N] [--connections N]\n"
+    "               [--seconds N] [--warm SECONDS] [--rate PER_SECOND] [--value BYTES] [--keys N] [--watchers N]\n"
     "               [--pid SERVER,...] [--no-fill] [--brief] [--once] [--fresh] [--namespace ID] [--certs DIR]\n"
     "mix is 50 % get, 40 % put, 10 % cas; a scan reads 100 rows. --rate: open loop. --once: exactly-once writes, so that\n"
     "the library can retry them. --fresh: every put has a new key (on a new cluster). --brief prints: operations per second, p50 ms,\n"
     "p99 ms, p99.9 ms, server CPU us per operation.\n"
     "ycsb-a, -b and -c are 50, 95 and 100 % gets, else puts; ycsb-e is 95 % scans of 1 to 100 rows, else puts of new keys.\n"
-    "Their keys are zipfian.\n";
+    "Their keys are zipfian. txn checks and writes two keys. Watchers get every change, and --brief counts their events.\n";
 
 /* Sets the share of each kind of operation. Returns false if `op` is unknown. */
 static bool set_op(struct load *l, const char *op)
 {
     static const struct {
         const char *name;
-        unsigned percent[KINDS]; /* put, get, cas, scan */
-    } ops[] = { { "put", { 100 } },           { "get", { 0, 100 } },
-                { "cas", { 0, 0, 100 } },     { "scan", { 0, 0, 0, 100 } },
-                { "mix", { 40, 50, 10 } },    { "ycsb-a", { 50, 50 } },
-                { "ycsb-b", { 5, 95 } },      { "ycsb-c", { 0, 100 } },
-                { "ycsb-e", { 5, 0, 0, 95 } } };
+        unsigned percent[KINDS]; /* put, get, cas, scan, txn */
+    } ops[] = {
+        { "put", { 100 } },           { "get", { 0, 100 } },     { "cas", { 0, 0, 100 } },
+        { "scan", { 0, 0, 0, 100 } }, { "mix", { 40, 50, 10 } }, { "ycsb-a", { 50, 50 } },
+        { "ycsb-b", { 5, 95 } },      { "ycsb-c", { 0, 100 } },  { "ycsb-e", { 5, 0, 0, 95 } },
+        { "txn", { [TXN] = 100 } }
+    };
     l->ycsb = strncmp(op, "ycsb", 4) == 0;
     l->fresh = l->fresh || strcmp(op, "ycsb-e") == 0;
     for (size_t i = 0; i < sizeof ops / sizeof *ops; i++)
@@ -549,23 +615,15 @@ static bool set_op(struct load *l, const char *op)
 int main(int argc, char **argv)
 {
     static const struct option options[] = {
-        { "endpoint", 1, NULL, 'e' },
-        { "op", 1, NULL, 'o' },
-        { "callers", 1, NULL, 'c' },
-        { "connections", 1, NULL, 'n' },
-        { "seconds", 1, NULL, 's' },
-        { "rate", 1, NULL, 'r' },
-        { "value", 1, NULL, 'v' },
-        { "keys", 1, NULL, 'k' },
-        { "pid", 1, NULL, 'p' },
-        { "brief", 0, NULL, 'b' },
-        { "no-fill", 0, NULL, 'f' },
-        { "warm", 1, NULL, 'w' },
-        { "once", 0, NULL, 'O' },
-        { "fresh", 0, NULL, 'F' },
-        { "namespace", 1, NULL, 'N' },
-        { "certs", 1, NULL, 'C' },
-        { 0 },
+        { "endpoint", 1, NULL, 'e' },  { "op", 1, NULL, 'o' },
+        { "callers", 1, NULL, 'c' },   { "connections", 1, NULL, 'n' },
+        { "seconds", 1, NULL, 's' },   { "rate", 1, NULL, 'r' },
+        { "value", 1, NULL, 'v' },     { "keys", 1, NULL, 'k' },
+        { "pid", 1, NULL, 'p' },       { "brief", 0, NULL, 'b' },
+        { "no-fill", 0, NULL, 'f' },   { "warm", 1, NULL, 'w' },
+        { "once", 0, NULL, 'O' },      { "fresh", 0, NULL, 'F' },
+        { "namespace", 1, NULL, 'N' }, { "certs", 1, NULL, 'C' },
+        { "watchers", 1, NULL, 'W' },  { 0 },
     };
     static struct load l; /* static, because its histograms are large */
     l = (struct load){ .endpoint = getenv("FLOTILLA_ENDPOINT"),
@@ -627,6 +685,10 @@ int main(int argc, char **argv)
             break;
         case 'C':
             l.certs = optarg;
+            break;
+        case 'W':
+            l.watchers.count = number;
+            ok = number <= WATCHERS_MAX;
             break;
         case 'F':
             l.fresh = true;

@@ -24,7 +24,7 @@ import (
 
 var (
 	endpoints   = flag.String("endpoints", "", "comma separated; only the leader's is used")
-	op          = flag.String("op", "put", "put, new (puts of new keys), get, scan (100 rows; both linearizable), ycsb-a, -b, -c, -e or fill")
+	op          = flag.String("op", "put", "put, new (puts of new keys), get, scan (100 rows; both linearizable), ycsb-a, -b, -c, -e, txn, watch (puts, counting the events of 100 watchers) or fill")
 	callers     = flag.Int("callers", 64, "requests in flight")
 	connections = flag.Int("connections", 4, "gRPC connections")
 	seconds     = flag.Float64("seconds", 3, "measured seconds, after half a second of warm-up")
@@ -84,6 +84,18 @@ func randomKey(r *rand.Rand, count int) int {
 	return sort.SearchFloat64s(weights, r.Float64()*weights[count-1]) * 2654435761 % count
 }
 
+func exists(key string) clientv3.Cmp { return clientv3.Compare(clientv3.Version(key), ">", 0) }
+
+// countEvents adds the events of a watch to `events` while the measurement runs.
+func countEvents(watch clientv3.WatchChan, measuring *int32, events *int64) {
+	for response := range watch {
+		must(response.Err())
+		if atomic.LoadInt32(measuring) == 1 {
+			atomic.AddInt64(events, int64(len(response.Events)))
+		}
+	}
+}
+
 // runOne runs one operation of a caller. It returns true if there is nothing left to fill.
 func runOne(c *clientv3.Client, r *rand.Rand, next *int64) (done bool) {
 	ctx := context.Background()
@@ -105,7 +117,14 @@ func runOne(c *clientv3.Client, r *rand.Rand, next *int64) (done bool) {
 		_, err = c.Put(ctx, key(i), value(r))
 	case "new":
 		_, err = c.Put(ctx, freshKey(uint64(atomic.AddInt64(next, 1))+1), value(r))
-	case "put":
+	case "txn":
+		a, b := key(r.Intn(*keys/2)), key(*keys/2+r.Intn(*keys/2))
+		var result *clientv3.TxnResponse
+		result, err = c.Txn(ctx).If(exists(a), exists(b)).Then(clientv3.OpPut(a, value(r)), clientv3.OpPut(b, value(r))).Commit()
+		if err == nil && !result.Succeeded {
+			err = fmt.Errorf("a key has no value")
+		}
+	case "put", "watch":
 		_, err = c.Put(ctx, key(randomKey(r, *keys)), value(r))
 	case "get":
 		got, err = c.Get(ctx, key(randomKey(r, *keys)))
@@ -160,6 +179,10 @@ func main() {
 	}
 	var next int64 = -1
 	var stop, measuring int32
+	var events int64
+	for i := 0; *op == "watch" && i < 100; i++ {
+		go countEvents(clients[i%*connections].Watch(context.Background(), "k", clientv3.WithPrefix()), &measuring, &events)
+	}
 	took := make([][]float64, *callers)
 	var wg sync.WaitGroup
 	for g := 0; g < *callers; g++ {
@@ -200,5 +223,8 @@ func main() {
 	}
 	sort.Float64s(all)
 	n := float64(len(all))
+	if *op == "watch" {
+		n = float64(atomic.LoadInt64(&events))
+	}
 	fmt.Printf("%.0f %.3f %.3f %.3f %.1f\n", n/elapsed, all[len(all)/2], all[len(all)*99/100], all[len(all)*999/1000], used/n*1e6)
 }
