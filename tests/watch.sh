@@ -15,6 +15,8 @@ begin() {
 }
 # ended CODE: waits for the watch, and sets $out to its events.
 ended() {
+    until_says 'continue with' cat "$tmp/notes"
+    [[ $out = *continue* ]] || clean_up
     run "$1" wait "$watcher"
     watcher='' out=$(tr '\t\n' ' ;' <"$tmp/events") err=$(cat "$tmp/notes")
 }

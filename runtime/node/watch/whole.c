@@ -3,8 +3,10 @@
  *   region A   mark --e----e--|          the new mark is the lowest of theirs; later events are left out
  *   region B   mark ----e--------e--|
  *
- * If that leaves out events, the round is repeated with `reach`, so that idle regions advance. A range in one region
- * waits there. Others pause between rounds, because a poll on another store could not be cancelled. */
+ * If events are left out, another round continues from that mark with `reach`, so that idle regions advance. A key that
+ * a catch-up has left out thus comes in the response that has the flag, unless the page is full.
+ *
+ * A range in one region waits there. Others pause between rounds, because a forwarded poll cannot be cancelled. */
 #include "watch_int.h"
 
 #include "leader_call.h"
@@ -13,6 +15,7 @@
 #define PATIENCE_NS         (10 * SECOND) /* with a region that does not answer */
 #define PAUSE_PER_REGION_NS (20 * MS)
 #define PAUSE_NS_MAX        (500 * MS)
+enum { EXTRA_ROUNDS_MAX = 8 };
 
 struct whole {
     struct list link;
@@ -21,6 +24,7 @@ struct whole {
     uint64_t deadline;      /* for the next response */
     unsigned failures;      /* since the last one */
     bool is_one_region;
+    unsigned extra_rounds; /* in a row */
     /* the round */
     uint64_t reach;
     struct bytes at; /* where its next request begins */
@@ -28,6 +32,7 @@ struct whole {
     unsigned responses;
     uint64_t lowest;  /* mark */
     uint64_t highest; /* stamp of an event; for a poll from now, mark */
+    bool catches_up;
 };
 
 struct event {
@@ -99,7 +104,8 @@ static void ask_after(struct whole *w, uint64_t pause_ns)
 
 static void begin_round(struct whole *w, uint64_t reach, uint64_t pause_ns)
 {
-    buf_clear(&w->poll->events);
+    w->extra_rounds = reach != 0 ? w->extra_rounds + 1 : 0;
+    w->catches_up = false;
     w->reach = reach;
     w->at = w->poll->range.start;
     w->responses = 0;
@@ -114,11 +120,14 @@ static void end_round(struct whole *w, uint32_t pause_ms)
     w->is_one_region = w->responses == 1;
     trim(w);
     bool is_empty = p->events.len == 0, leaves_out = w->highest > w->lowest;
-    if (leaves_out && w->reach == 0 && p->events.len < WATCH_PAGE_BYTES) {
+    if (leaves_out && w->extra_rounds < (w->catches_up ? EXTRA_ROUNDS_MAX : 1) &&
+        p->events.len < WATCH_PAGE_BYTES) {
+        p->mark = p->mark != 0 ? w->lowest : 0;
         begin_round(w, w->highest, /* pause_ns */ 0);
         return;
     }
-    p->mark = w->lowest;
+    /* a gap is passed only together with an event, which tells the watcher */
+    p->mark = is_empty && p->catch_up ? p->request->mark : w->lowest;
     if (!is_empty || p->request->mark == 0 || !watch_may_wait(p)) {
         watch_answer(end(w));
         return;
@@ -137,7 +146,8 @@ static void take(struct whole *w, const PbWatchResponse *r)
         w->highest = r->mark;
     for (size_t i = 0; i < r->n_events; i++)
         w->highest = r->events[i]->stamp > w->highest ? r->events[i]->stamp : w->highest;
-    p->catch_up = p->catch_up || (r->catch_up && r->n_events > 0);
+    w->catches_up = w->catches_up || (r->catch_up && r->n_events > 0);
+    p->catch_up = p->catch_up || w->catches_up;
     PB_ENCODE(&p->events, PB(WatchResponse, .n_events = r->n_events, .events = r->events));
     if (!r->more) {
         end_round(w, r->pause_ms);
