@@ -3,7 +3,7 @@
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 watcher=''
-clean_up() { [ -z "$watcher" ] || kill -9 "$watcher" 2>/dev/null; }
+clean_up() { [ -z "$watcher" ] || { kill -9 "$watcher" && wait "$watcher"; } 2>/dev/null; }
 
 # begin ARGUMENTS...: starts a watch that prints to $tmp/events, and sets $mark.
 begin() {
