@@ -6,8 +6,7 @@
 # has_rows COUNT: a key has one row, and a second one if it has an expiry or a lease, or is a tombstone.
 has_rows() { "$f" backup create "$tmp/count" 2>&1 | grep ": $1 rows\? "; }
 
-node_new "$tmp" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
-node_start
+cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 until_does "$f" namespace create app --mode txn --retention 1s
 until_does "$f" -n app kv put stays 1
 run 0 "$f" -n app lease grant worker --ttl 1h
@@ -17,8 +16,8 @@ case_of 'keys and their tombstones go after a crash and a split'
 run 0 "$f" -n app kv put brief 3 --ttl 2s
 run 0 "$f" -n app kv put short 4 --ttl 2s
 run 0 "$f" backup create "$tmp/backup"
-node_kill
-node_start
+cluster_kill 1
+cluster_start 1
 until_does splits "$f" -n app region split c
 until_does has_rows 5
 
@@ -40,5 +39,5 @@ done
 until_does has_rows 2
 run 0 "$f" -n copy kv get stays
 is 1
-node_stop || failed 'the node does not stop cleanly'
+cluster_stop || failed 'the node does not stop cleanly'
 finish
