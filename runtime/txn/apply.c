@@ -15,7 +15,7 @@
 
 #include "base/codec.h"
 #include "base/hlc.h"
-#include "base/units.h"
+#include "base/decimal.h"
 
 enum { DECIMAL_MAX = 20 }; /* characters of the longest int64_t */
 
@@ -103,17 +103,13 @@ static void unlock(const struct run *r, struct txn_slot *s)
 
 static err_t sum_of(const struct run *r, struct txn_slot *s, int64_t delta, int64_t *ret)
 {
-    uint64_t magnitude;
     int64_t old;
     if (s->row.value.len > DECIMAL_MAX)
         return ERR_NOT_A_NUMBER;
     txn_slot_load_value(r->batch, s);
     struct bytes text = s->row.live ? s->row.value : BYTES("0");
-    bool negative = bytes_starts_with(text, BYTES("-"));
-    if (!units_decimal(negative ? bytes_from(text.data + 1, text.len - 1) : text, &magnitude) ||
-        magnitude > (uint64_t)INT64_MAX + negative)
+    if (!decimal_parse(text, &old))
         return ERR_NOT_A_NUMBER;
-    old = (int64_t)(negative ? 0 - magnitude : magnitude);
     return __builtin_add_overflow(old, delta, ret) ? ERR_OVERFLOW : ERR_OK;
 }
 
