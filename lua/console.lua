@@ -1,9 +1,10 @@
 -- The functions of the console's prompt, its help, and the completion of words.
 --
--- The functions use host.call to send requests to the node. None of them can write a key. Admin verbs come from
+-- The functions use host.call to send requests to the node. Only use() can write keys. Admin verbs come from
 -- admin.lua.
 
 local admin = require 'admin'
+local db = require 'lib.db'
 local readable_key = require 'lib.readable_key'
 local watch = require 'lib.watch'
 
@@ -13,6 +14,7 @@ local console = { api = 1, name = 'console', version = '1.0.0', kind = 'console'
 local topics = {
   { 'status()', 'identity and status of this node' },
   { 'namespaces()', 'the namespaces' },
+  { 'use(namespace)', 'mode txn: :transaction, :put, :lock' },
   { "kv.get(key [, namespace])", 'a raw key' },
   { "kv.scan{from=, to=, limit=, namespace=}", 'raw keys in order' },
   { "cas.get(key [, namespace])", 'a versioned key: value and version' },
@@ -184,6 +186,7 @@ function console.globals(node)
   shipped = {
     status = function() return host.call('status') end,
     namespaces = function() return host.call('namespace.list') end,
+    use = function(namespace) return db(host, namespace) end,
     kv = reader(host, 'kv'),
     cas = reader(host, 'cas'),
     assertions = assertions(host),

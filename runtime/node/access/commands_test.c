@@ -87,6 +87,7 @@ static const struct {
     { "region.why", "aoy" },       { "policy.capture", "ay" },    { "policy.history", "aoy" },
     { "policy.revision", "ayb" },  { "policy.push", "a" },        { "policy.rollback", "a" },
     { "policy.set", "ay" },        { "store.latency", "ao" },     { "watch.poll", "awrp" },
+    { "txn.read", "awrp" },        { "txn.commit", "awp" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)
@@ -144,6 +145,13 @@ static err_t run_key_command(struct fixture *f, const char *name, const struct v
                        "010000000000000000000000000000000000000000000000000000000000000000");
     if (strcmp(name, "assertion.append") == 0)
         value_set_text(arguments, "json", "[]");
+    if (strcmp(name, "txn.commit") == 0) { /* a put of the given key */
+        value_put_list(value_set(arguments, "checks"));
+        struct value *writes = value_set(arguments, "writes");
+        value_put_list(writes);
+        value_put_copy(value_add(writes), given);
+        value_set_number(&writes->items[0], "kind", 1);
+    }
     f->done = false;
     const struct script_api api = { .call = call_as_sender,
                                     .user = &(struct sent_command){ f->node, arguments } };

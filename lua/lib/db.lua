@@ -1,0 +1,96 @@
+-- What use(namespace) returns in the console: a namespace of the mode txn, with the methods of the LuaJIT binding.
+-- Errors are raised. Nothing runs between two statements, so a lease lasts only as long as its holder calls renew().
+
+local txn = require 'lib.txn'
+local watch = require 'lib.watch'
+
+local TTL_MS, WAIT_MS, WAIT_SLICE_MS = 60000, 5000, 250
+
+---@class ConsoleLease
+---@field key string
+---@field token any  a u64
+---@field renew? fun(): boolean
+---@field revoke? fun(): boolean
+
+---Creates a key with a time to live; nil: it exists.
+---@param call ConsoleCall
+---@param key string
+---@param value string
+---@param ttl_ms integer
+---@return ConsoleLease?
+local function take(call, key, value, ttl_ms)
+  local committed, holder = txn.run(call, function(tx) return tx:get(key) or tx:put(key, value, { ttl_ms = ttl_ms }) end)
+  if holder then return nil end
+  local lease = { key = key, token = committed.version }
+  ---@param write string  a method of transactions
+  local function while_held(write)
+    return function()
+      txn.run(call, function(tx)
+        tx:check_lease(lease)
+        tx[write](tx, key, ttl_ms)
+      end)
+      return true
+    end
+  end
+  return setmetatable(lease, { __index = { renew = while_held 'touch', revoke = while_held 'delete' } })
+end
+
+---Returns the results of a transaction's function; true if it has none.
+local function results(_, ...)
+  if select('#', ...) == 0 then return true end
+  return ...
+end
+
+---@param host { call: fun(name: string, arguments: table): any }
+---@param namespace string
+---@return table
+return function(host, namespace)
+  if type(namespace) ~= 'string' then error("use takes the name of a namespace: db = use 'NAME'", 0) end
+  local db = {}
+
+  ---@type ConsoleCall
+  local function call(name, arguments)
+    arguments.namespace = namespace
+    return host.call(name, arguments)
+  end
+
+  function db.transaction(_, body) return results(txn.run(call, body)) end
+
+  for _, name in ipairs { 'get', 'cas_get', 'scan', 'put', 'delete' } do
+    db[name] = function(self, a, b, c)
+      if self ~= db then error(('write db:%s, with a colon'):format(name), 0) end
+      return db:transaction(function(tx) return tx[name](tx, a, b, c) end)
+    end
+  end
+  db.leader = db.get
+
+  ---@return number|string sum  as text if a number cannot hold it
+  function db.increment(_, key, delta)
+    local sum = txn.run(call, function(tx) tx:add(key, delta or 1) end).sum
+    return math.abs(sum + 0) < 2 ^ 53 and sum + 0 or sum
+  end
+
+  function db.watch(_, options) return watch({ call = call }, options or {}) end
+
+  ---@return ConsoleLease
+  function db.elect(_, key, value, given)
+    local options = txn.options(given, 'ttl_ms wait_ms')
+    local left, changes = options.wait_ms or WAIT_MS, nil
+    while true do
+      local lease = take(call, key, value, options.ttl_ms or TTL_MS)
+      if lease then return lease end
+      if left <= 0 then error(('CONFLICT: the key %q is held'):format(key), 0) end
+      changes = changes or db:watch { from = key, to = key .. '\0' }
+      if not changes:next(math.min(left, WAIT_SLICE_MS)) then left = left - WAIT_SLICE_MS end
+    end
+  end
+
+  function db.lock(_, key, options) return db:elect(key, 'console', options) end
+
+  function db.lease(_, given)
+    local options = txn.options(given, 'key ttl_ms')
+    return db:elect(options.key or ('lease/' .. host.call('tso', {}).first), '', { ttl_ms = options.ttl_ms, wait_ms = 0 })
+  end
+
+  return db
+end

@@ -1,0 +1,218 @@
+-- Transactions in the console, with the methods of those in the LuaJIT binding. Reads leave checks, and writes wait for
+-- the one txn.commit of an attempt.
+
+local txn = {}
+
+-- The kinds of proto/txnpb.proto.
+local VERSION, ABSENT, EXISTS, VALUE, RANGE, UNCHANGED = 1, 2, 3, 4, 5, 6
+local PUT, DELETE, ADD, TOUCH = 1, 2, 3, 4
+local ATTEMPTS_MAX, PAGE_ROWS = 100, 1000
+
+---@alias ConsoleCall fun(name: string, arguments: table): any  host.call for one namespace
+
+---@class ConsoleTransaction
+---@field call ConsoleCall
+---@field reads table[]
+---@field conditions table[]
+---@field rows table<string, table>  what gets have read
+---@field writes table<string, table>
+local Tx = {}
+Tx.__index = Tx
+
+local ended = { __index = function() error('the transaction has ended', 0) end }
+
+---Returns `given`, or an empty table for nil. Raises an error if it has a field that is not among `names`.
+---@param given table?
+---@param names string
+---@return table
+function txn.options(given, names)
+  if type(given or {}) ~= 'table' then error('the options are a table with: ' .. names, 0) end
+  for name in pairs(given or {}) do
+    if not (' ' .. names .. ' '):find(' ' .. tostring(name) .. ' ', 1, true) then
+      error(('there is no option %s, only: %s'):format(tostring(name), names), 0)
+    end
+  end
+  return given or {}
+end
+
+---@param x any  a key or a value
+---@return string
+local function text(x)
+  if type(x) == 'number' then return ('%.17g'):format(x) end
+  return type(x) == 'string' and x or error('keys and values are strings, not ' .. type(x), 0)
+end
+
+---@param a string
+---@param b string
+---@return string
+local function sum(a, b)
+  local x, y = tonumber(a:match '^%-?%d+$' or ''), tonumber(b:match '^%-?%d+$' or '')
+  if not x or not y then error('NOT_A_NUMBER: only whole decimal numbers can be added', 0) end
+  if math.abs(x) + math.abs(y) >= 2 ^ 53 then error('OVERFLOW: the console computes with numbers below 2^53', 0) end
+  return text(x + y)
+end
+
+---Returns a row as it is after a write.
+---@param row table  without `value` if the key is absent
+---@param write table?
+---@return table
+local function overlay(row, write)
+  if not write or write.kind == TOUCH then return row end
+  return { key = write.key, value = write.kind == ADD and sum(row.value or '0', write.delta) or write.value }
+end
+
+---@param key string
+---@return string? value, any version
+function Tx:cas_get(key)
+  key = text(key)
+  if not self.rows[key] then
+    local page = self.call('txn.read', { key = key })
+    local row = page.rows[1]
+    self.rows[key] = row or {}
+    table.insert(self.reads, row and { kind = VERSION, key = key, version = row.version }
+      or { kind = UNCHANGED, key = key, read_stamp = page.read_stamp })
+  end
+  local row = overlay(self.rows[key], self.writes[key])
+  return row.value, row.version
+end
+
+---@param key string
+---@return string?
+function Tx:get(key) return (self:cas_get(key)) end
+
+---Returns the rows of a page with the transaction's writes, in the order of the scan.
+---@param tx ConsoleTransaction
+---@param page table
+---@param covered { key: string, end_key: string? }
+---@param reverse boolean?
+---@return table[]
+local function merged(tx, page, covered, reverse)
+  local by_key, rows = {}, {}
+  for _, row in ipairs(page.rows) do by_key[row.key] = row end
+  for key, write in pairs(tx.writes) do
+    if key >= covered.key and (not covered.end_key or key < covered.end_key) then by_key[key] = overlay(by_key[key] or {}, write) end
+  end
+  for _, row in pairs(by_key) do rows[#rows + 1] = row.value and row end
+  table.sort(rows, function(a, b) return (reverse and b or a).key < (reverse and a or b).key end)
+  return rows
+end
+
+---@param given? { prefix: string?, from: string?, to: string?, limit: integer?, reverse: boolean? }
+---@return table[] rows  with key, value and version
+function Tx:scan(given)
+  local range = txn.options(given, 'prefix from to limit reverse')
+  local prefix, from, to = text(range.prefix or ''), text(range.from or ''), range.to and text(range.to)
+  local head, last = prefix:match '^(.*)([^\255])\255*$'
+  local prefix_end = head and head .. string.char(last:byte() + 1)
+  if from < prefix then from = prefix end
+  if prefix_end and (not to or to > prefix_end) then to = prefix_end end
+  local rows, limit = {}, range.limit ~= 0 and range.limit or math.huge
+  while #rows < limit and (not to or from < to) do
+    local page = self.call('txn.read', { from = from, to = to, reverse = range.reverse, limit = math.min(limit - #rows, PAGE_ROWS) })
+    local check = { kind = RANGE, key = from, end_key = to, read_stamp = page.read_stamp }
+    if page.next and range.reverse then check.key, to = page.next, page.next end
+    if page.next and not range.reverse then check.end_key, from = page.next, page.next end
+    table.insert(self.reads, check)
+    for _, row in ipairs(merged(self, page, check, range.reverse)) do rows[#rows + 1] = #rows < limit and row or nil end
+    if not page.next then break end
+  end
+  return rows
+end
+
+---@param tx ConsoleTransaction
+---@param write table
+local function keep(tx, write)
+  local old = tx.writes[write.key]
+  if old and (old.kind == TOUCH) ~= (write.kind == TOUCH) then error('a transaction cannot both touch and write a key', 0) end
+  if not old or write.kind ~= ADD then
+    tx.writes[write.key] = write
+  elseif old.kind == ADD then
+    old.delta = sum(old.delta, write.delta)
+  else
+    old.kind, old.value = PUT, sum(old.value or '0', write.delta)
+  end
+end
+
+---@param lease any
+---@return ConsoleLease
+local function as_lease(lease)
+  if type(lease) ~= 'table' or not lease.key or not lease.token then error('a lease comes from db:lease or db:lock', 0) end
+  return lease
+end
+
+---@param key string
+---@param value string|number
+---@param given? { ttl_ms: integer?, lease: ConsoleLease? }
+function Tx:put(key, value, given)
+  local expiry = txn.options(given, 'ttl_ms lease')
+  local lease = expiry.lease and as_lease(expiry.lease) or {}
+  keep(self, {
+    kind = PUT, key = text(key), value = text(value), ttl_ms = expiry.ttl_ms, lease_key = lease.key, lease_version = lease.token,
+  })
+end
+
+---@param key string
+function Tx:delete(key) keep(self, { kind = DELETE, key = text(key) }) end
+
+---@param key string
+---@param delta integer
+function Tx:add(key, delta) keep(self, { kind = ADD, key = text(key), delta = sum('0', text(delta)) }) end
+
+---@param key string
+---@param ttl_ms integer
+function Tx:touch(key, ttl_ms) keep(self, { kind = TOUCH, key = text(key), ttl_ms = ttl_ms }) end
+
+---@param key string
+---@param given { version: any, value: string?, exists: boolean? }
+function Tx:check(key, given)
+  local wanted = txn.options(given, 'version value exists')
+  if next(wanted) == nil then error('a check needs version, value or exists', 0) end
+  if wanted.version then table.insert(self.conditions, { kind = VERSION, key = text(key), version = wanted.version }) end
+  if wanted.value then table.insert(self.conditions, { kind = VALUE, key = text(key), value = text(wanted.value) }) end
+  if wanted.exists ~= nil then table.insert(self.conditions, { kind = wanted.exists and EXISTS or ABSENT, key = text(key) }) end
+end
+
+---@param lease ConsoleLease
+function Tx:check_lease(lease) self:check(as_lease(lease).key, { version = lease.token }) end
+
+---Returns the result of txn.commit; nil if a read is outdated. Raises an error if a condition is false.
+---@param tx ConsoleTransaction
+---@return table?
+local function commit(tx)
+  local checks, writes = { unpack(tx.reads) }, {}
+  for _, condition in ipairs(tx.conditions) do checks[#checks + 1] = condition end
+  for _, write in pairs(tx.writes) do writes[#writes + 1] = write end
+  local result = #checks + #writes > 0 and tx.call('txn.commit', { checks = checks, writes = writes }) or {}
+  if not result.failed_check then return result end
+  if result.failed_check <= #tx.reads then return nil end
+  error(('CONFLICT: the condition on %q is false; nothing was written'):format(checks[result.failed_check].key), 0)
+end
+
+---@return table
+local function pack(...) return { n = select('#', ...), ... } end
+
+---Runs `body` until its reads hold at the commit. If it raises an error, or returns nil and a reason, nothing is written.
+---That too counts only if the reads hold: it may come from values that were never true together.
+---@param call ConsoleCall
+---@param body fun(tx: ConsoleTransaction): ...
+---@return table committed  the result of txn.commit
+---@return any ...  the results of `body`
+function txn.run(call, body)
+  for _ = 1, ATTEMPTS_MAX do
+    local tx = setmetatable({ call = call, reads = {}, conditions = {}, rows = {}, writes = {} }, Tx)
+    local results = pack(pcall(body, tx))
+    setmetatable(tx, ended)
+    if not results[1] or (results[2] == nil and results[3] ~= nil) then tx.conditions, tx.writes = {}, {} end
+    local ok, committed = pcall(commit, tx)
+    if not ok then
+      if not tostring(committed):find '^CONFLICT' then error(committed, 0) end
+      tx.conditions, tx.writes, results = {}, {}, { false, committed }
+      committed = commit(tx)
+    end
+    if committed and not results[1] then error(results[2], 0) end
+    if committed then return committed, unpack(results, 2, results.n) end
+  end
+  error(("ABORTED: others have changed the transaction's keys in each of %d attempts"):format(ATTEMPTS_MAX), 0)
+end
+
+return txn

@@ -1,0 +1,174 @@
+/* The commands txn.read and txn.commit, from which lua/lib/txn.lua makes transactions. Each becomes a request to the
+ * handler that clients reach, which checks its rights and limits. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "access/access.h"
+#include "base/decimal.h"
+#include "base/duration.h"
+#include "cluster/pd_client.h"
+#include "decode/message.h"
+#include "dispatcher/dispatcher.h"
+#include "node_int.h"
+#include "proto/txnpb.h"
+
+/* Longer than the locks of a dead coordinator last. */
+#define TIMEOUT_NS (8 * SECOND)
+
+node_command_start node_txn_command_read, node_txn_command_commit;
+
+static ProtobufCBinaryData bytes_of(const struct value *map, const char *name)
+{
+    return to_pb(value_get_bytes(map, name, BYTES("")));
+}
+
+static uint32_t u32_of(const struct value *map, const char *name)
+{
+    uint64_t n = value_get_u64(map, name, 0);
+    return n < UINT32_MAX ? (uint32_t)n : UINT32_MAX;
+}
+
+static void end(struct node_cluster_request *request, err_t rc, struct value *result)
+{
+    /* Nothing was done. After NOT_LEADER the dispatcher runs the command again. */
+    request->rc = rc == ERR_REGION_NOT_FOUND || rc == ERR_EPOCH_NOT_MATCH ? ERR_NOT_LEADER : rc;
+    request->result = result;
+    request->done(request);
+}
+
+/* False: the request has ended with an error. */
+static bool find_namespace(struct node *n, const struct value *arguments, uint32_t *ret,
+                           struct node_cluster_request *request)
+{
+    struct storage_namespace ns;
+    struct bytes name = value_get_bytes(arguments, "namespace", BYTES("default"));
+    if (!node_pd_client_namespace_by_name(n->pd_client, name, &ns)) {
+        end(request, err_set(&request->error, ERR_NOT_FOUND, "there is no namespace of that name"),
+            NULL);
+        return false;
+    }
+    *ret = ns.id;
+    return true;
+}
+
+/* ---- txn.read ---- */
+
+static struct value *page_of(const PbTxnReadResponse *r)
+{
+    struct value *page = value_new(VALUE_MAP), *rows = value_set(page, "rows");
+    value_put_list(rows);
+    for (size_t i = 0; i < r->n_rows; i++) {
+        struct value *row = value_add(rows);
+        value_put_map(row);
+        value_put_bytes(value_set(row, "key"), from_pb(r->rows[i]->key));
+        value_put_bytes(value_set(row, "value"), from_pb(r->rows[i]->value));
+        value_set_u64(row, "version", r->rows[i]->version);
+    }
+    value_set_u64(page, "read_stamp", r->read_stamp);
+    if (r->more)
+        value_put_bytes(value_set(page, "next"), from_pb(r->next_key));
+    return page;
+}
+
+static void read_answered(void *user, struct bytes response)
+{
+    struct node_cluster_request *request = user;
+    struct arena arena = { 0 };
+    const PbTxnReadResponse *r = PB_DECODE(TxnReadResponse, response, &arena, NULL);
+    err_t rc = pb_status(r != NULL ? r->status : NULL, &request->error);
+    end(request, rc, r != NULL && rc == ERR_OK ? page_of(r) : NULL);
+    arena_free(&arena);
+}
+
+void node_txn_command_read(struct node *n, const struct value *arguments,
+                           struct node_cluster_request *request)
+{
+    struct buf body = { 0 };
+    bool is_range = value_get(arguments, "key") == NULL;
+    PbTxnReadRequest *q = PB(TxnReadRequest, .key = bytes_of(arguments, is_range ? "from" : "key"),
+                             .limit = u32_of(arguments, "limit"),
+                             .reverse = value_get_bool(arguments, "reverse", false));
+    if (is_range && bytes_of(arguments, "to").len > 0) {
+        q->end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY;
+        q->end_key = bytes_of(arguments, "to");
+    } else if (is_range) {
+        q->end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_UNBOUNDED;
+        q->unbounded = true;
+    }
+    if (!find_namespace(n, arguments, &q->namespace_id, request))
+        return;
+    PB_ENCODE(&body, q);
+    node_access_ask(n, arguments, NET_TXN_READ, &body, env_now(n->env) + TIMEOUT_NS, read_answered,
+                    request);
+}
+
+/* ---- txn.commit ---- */
+
+static void commit_answered(void *user, struct bytes response)
+{
+    struct node_cluster_request *request = user;
+    struct arena arena = { 0 };
+    struct value *result = NULL;
+    const PbTxnResponse *r = PB_DECODE(TxnResponse, response, &arena, NULL);
+    err_t rc = pb_status(r != NULL ? r->status : NULL, &request->error);
+    if (r != NULL && (rc == ERR_OK || rc == ERR_CONFLICT)) {
+        char sum[UNITS_TEXT_MAX];
+        snprintf(sum, sizeof sum, "%" PRId64, r->sum);
+        result = value_new(VALUE_MAP);
+        value_set_u64(result, "version", r->version);
+        value_set_text(result, "sum", sum);
+        if (rc == ERR_CONFLICT)
+            value_set_number(result, "failed_check", r->failed_check + 1.0);
+    }
+    arena_free(&arena);
+    end(request, result != NULL ? ERR_OK : rc, result);
+}
+
+static PbTxnCheck *check_of(const struct value *v, struct arena *arena)
+{
+    return PB_NEW(arena, TxnCheck, .kind = u32_of(v, "kind"), .key = bytes_of(v, "key"),
+                  .version = value_get_u64(v, "version", 0), .value = bytes_of(v, "value"),
+                  .end_key = bytes_of(v, "end_key"),
+                  .read_stamp = value_get_u64(v, "read_stamp", 0));
+}
+
+static PbTxnWrite *write_of(const struct value *v, struct arena *arena)
+{
+    PbTxnWrite *w = PB_NEW(arena, TxnWrite, .key = bytes_of(v, "key"),
+                           .value = bytes_of(v, "value"), .lease_key = bytes_of(v, "lease_key"),
+                           .lease_version = value_get_u64(v, "lease_version", 0));
+    if (decimal_parse(value_get_bytes(v, "delta", BYTES("0")), &w->delta))
+        w->kind = u32_of(v, "kind"); /* else 0, which the handler refuses */
+    if (value_get(v, "ttl_ms") != NULL) {
+        w->expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS;
+        w->ttl_ms = value_get_u64(v, "ttl_ms", 0);
+    }
+    return w;
+}
+
+void node_txn_command_commit(struct node *n, const struct value *arguments,
+                             struct node_cluster_request *request)
+{
+    const struct value *checks = value_get(arguments, "checks"),
+                       *writes = value_get(arguments, "writes");
+    struct arena arena = { 0 };
+    struct buf body = { 0 };
+    PbTxnRequest *q = PB(TxnRequest, .namespace_id = 0);
+    if (checks == NULL || checks->kind != VALUE_LIST || writes == NULL ||
+        writes->kind != VALUE_LIST) {
+        end(request,
+            err_set(&request->error, ERR_INVALID_ARGUMENT, "checks and writes must be lists"),
+            NULL);
+        return;
+    }
+    if (!find_namespace(n, arguments, &q->namespace_id, request))
+        return;
+    for (size_t i = 0; i < checks->count; i++)
+        PB_ADD(&arena, q, checks, check_of(&checks->items[i], &arena));
+    for (size_t i = 0; i < writes->count; i++)
+        PB_ADD(&arena, q, writes, write_of(&writes->items[i], &arena));
+    PB_ENCODE(&body, q);
+    arena_free(&arena);
+    node_access_ask(n, arguments, NET_TXN, &body, env_now(n->env) + TIMEOUT_NS, commit_answered,
+                    request);
+}
