@@ -1,0 +1,106 @@
+#!/usr/bin/env bash
+# Tests transactions, expiry, leases, locks and elections with the command line and the console.
+# shellcheck source=setup.sh disable=SC2016 # the commands under a lock expand their own variables
+. "$(dirname "$0")/setup.sh"
+app() { "$f" -n app "$@"; }
+is_gone() { app kv get "$1"; [ $? = 1 ]; }
+has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
+lua() { "$f" console --eval "local db = use 'app'; $1"; }
+clean_up() { jobs -pr | xargs -r kill; }
+
+cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
+until_does "$f" namespace create app --mode txn
+until_does splits app region split m
+
+case_of transactions
+run 0 app txn if-absent ada put ada 100 put zoe 0
+run 0 app txn if-value ada 100 subtract ada 30 add zoe 30 scan '' -o json
+says '"70"'
+run 1 app txn get ada if-exists ada delete ada if-absent zoe
+errs 'if-absent "zoe" is false'
+run 0 app kv increment ada --by -71
+is -1
+run 3 app kv increment zoe --by 9223372036854775807
+run 0 app kv put text abc
+run 3 app kv increment text
+run 2 app txn put ada
+run 2 app txn remove ada
+run 3 "$f" kv put k v --ttl 1s
+errs '--mode txn'
+
+case_of 'expiry and leases'
+run 2 app kv put k v --ttl 0
+run 2 app kv put k v --ttl 10
+run 0 app kv put brief v --ttl 100ms
+run 0 app lease grant worker --ttl 1h
+token=$out
+run 1 app lease grant worker --ttl 1h
+run 0 app kv put address v --lease worker
+run 0 app lease renew worker --ttl 2h --token "$token"
+run 1 app lease revoke worker --token 1
+run 1 app lease revoke text
+run 0 app lease show worker
+says "$token"
+run 0 app lease revoke worker
+until_does is_gone address
+until_does is_gone brief
+run 1 app kv put address v --lease worker
+
+case_of 'a lock has one holder, with a growing token'
+holders=()
+for _ in 1 2 3 4; do
+    "$f" -n app lock job -- sh -c 'mkdir "$0/held" && echo "$FLOTILLA_LOCK_TOKEN" >>"$0/tokens" && sleep 0.1 && rmdir "$0/held"' "$tmp" 2>/dev/null &
+    holders+=($!)
+done
+for holder in "${holders[@]}"; do run 0 wait "$holder"; done
+run 0 sort -cu "$tmp/tokens"
+run 0 app lock job -- sh -c '"$0" -n app txn if-version "$FLOTILLA_LOCK" "$FLOTILLA_LOCK_TOKEN" put fenced v' "$f"
+run 7 app lock job -- sh -c 'exit 7'
+run 127 app lock job -- "$tmp/missing"
+run 0 is_gone job
+
+case_of 'a lost lock ends the command and its children'
+"$f" -n app lock job --ttl 3s -- sh -c 'trap "" TERM; sleep 100 & echo $! >"$0/child"; wait' "$tmp" 2>/dev/null &
+until_does test -s "$tmp/child"
+run 0 app lease revoke job
+run 3 wait $!
+until_does has_ended "$(cat "$tmp/child")"
+
+case_of 'an election'
+"$f" -n app elect leader one -- sleep 100 &
+one=$!
+until_says one app kv get leader
+run 1 app elect leader two --wait 50ms
+"$f" -n app elect leader two >"$tmp/token" 2>/dev/null &
+kill $one
+run 143 wait $one
+until_does test -s "$tmp/token"
+run 0 lua "return db:leader 'leader'"
+says two
+kill $!
+run 0 wait $!
+run 0 is_gone leader
+
+case_of 'the console'
+run 0 lua "return db:transaction(function(tx)
+  tx:put('b', 1); tx:add('b', 2); tx:delete 'text'; tx:add('zoe', 1)
+  local seen = ''
+  for _, row in ipairs(tx:scan { reverse = true, limit = 3 }) do seen = seen .. row.key .. '=' .. row.value .. ' ' end
+  return seen
+end)"
+says 'zoe=31 fenced=v b=3 '
+run 0 lua "return db:transaction(function(tx)
+  if tx:get 'b' == '3' then db:increment 'b'; error 'from an outdated read' end
+  return 'b is ' .. tx:get 'b'
+end)"
+says 'b is 4'
+run 1 lua "db:transaction(function(tx) tx:put('never', ''); error 'given up' end)"
+errs 'given up'
+run 1 lua "local l = db:lock 'job'; l:renew(); l:revoke(); db:transaction(function(tx) tx:check_lease(l); tx:put('never', '') end)"
+errs 'the condition on "job" is false'
+run 1 lua "db:put('never', '', { ttl = 1 })"
+errs 'only: ttl_ms lease'
+run 0 is_gone never
+run 0 lua "local l = db:lease(); db:put('attached', '', { lease = l }); l:revoke(); db:lock('job', { ttl_ms = 100 }); db:lock 'job'"
+until_does is_gone attached
+finish

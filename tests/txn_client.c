@@ -1,0 +1,247 @@
+/* Tests flotilla/txn.h against a real node. All tests share the node; each has a namespace that is split at "m". */
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/prng.h"
+#include "base/test.h"
+#include "flotilla/txn.h"
+#include "process.h"
+
+#define T FLOTILLA_TEXT
+#define DOES(call)                                                                                 \
+    do {                                                                                           \
+        if ((call) != FLOTILLA_OK)                                                                 \
+            fail_msg("%s: %s", #call, e.message);                                                  \
+    } while (0)
+#define UNTIL(condition)                                                                           \
+    for (uint64_t limit = now_ms() + 60000; !(condition); sleep_ms(10))                            \
+    CHECK(now_ms() < limit)
+
+enum { LONG_MS = 600000 };
+
+struct test_case *test_cases;
+static struct process node;
+static struct flotilla *db;
+static struct flotilla_txn *tx;
+static struct flotilla_error e;
+static uint32_t ns;
+
+static void begin(void)
+{
+    flotilla_txn_close(tx);
+    DOES(flotilla_txn_begin(db, ns, &tx, &e));
+}
+
+static void use_namespace(const char *name)
+{
+    char arguments[100], *result;
+    DOES(flotilla_namespace_create(db, name, "txn", &ns, &e));
+    snprintf(arguments, sizeof arguments, "{\"namespace\":\"%s\",\"key\":\"m\"}", name);
+    UNTIL(flotilla_admin(db, "region.split", arguments, &result, &e) == FLOTILLA_OK);
+    flotilla_free(result);
+    begin();
+}
+
+static void other_puts(const char *key, const char *value)
+{
+    DOES(flotilla_raw_put(db, ns, T(key), T(value), &e));
+}
+
+static bool exists(const char *key)
+{
+    struct flotilla_value value;
+    DOES(flotilla_get(db, ns, T(key), &value, &e));
+    bool found = value.found;
+    flotilla_value_free(&value);
+    return found;
+}
+
+static struct flotilla_item get(const char *key)
+{
+    struct flotilla_item item;
+    DOES(flotilla_txn_get(tx, T(key), &item, &e));
+    return item;
+}
+
+static long number_of(struct flotilla_item item)
+{
+    return strtol(item.value.data, NULL, 10);
+}
+
+/* The keys are the letters from FIRST on. In the model, 0 is an absent key. */
+enum { FIRST = 'h', KEYS = 10 };
+
+static void compare_random_scan(struct prng *p, const long model[KEYS])
+{
+    char from = (char)(FIRST + prng_below(p, KEYS)),
+         to = (char)(FIRST + prng_below(p, 2ull * KEYS));
+    struct flotilla_range range = { .start = { &from, 1 }, .limit = prng_below(p, 6) };
+    range.page = (uint32_t)prng_below(p, 3);
+    range.end = to < FIRST + KEYS ? flotilla_bytes(&to, 1) : FLOTILLA_NONE;
+    bool reverse = prng_chance(p, 1, 2);
+    const struct flotilla_item *items;
+    size_t count, seen = 0;
+    DOES(flotilla_txn_scan(tx, &range, reverse, &items, &count, &e));
+    for (int i = 0; i < KEYS && (range.limit == 0 || seen < range.limit); i++) {
+        int k = reverse ? KEYS - 1 - i : i;
+        if (model[k] == 0 || FIRST + k < from || FIRST + k >= to)
+            continue;
+        CHECK(seen < count);
+        CHECK_EQ(*(const char *)items[seen].key.data, FIRST + k);
+        CHECK_EQ(number_of(items[seen]), model[k]);
+        seen++;
+    }
+    CHECK_EQ(count, seen);
+}
+
+TEST(reads_see_the_writes_of_their_transaction)
+{
+    long model[KEYS] = { 0 };
+    struct prng p;
+    prng_seed(&p, 1);
+    use_namespace("model");
+    for (int step = 1; step <= 600; step++) {
+        uint64_t k = prng_below(&p, KEYS), action = prng_below(&p, 3);
+        char key[] = { (char)(FIRST + k), '\0' };
+        DOES(action == 0   ? flotilla_txn_delete(tx, T(key), &e)
+             : action == 1 ? flotilla_txn_put(tx, T(key), T("100"), NULL, &e)
+                           : flotilla_txn_add(tx, T(key), step, &e));
+        model[k] = action == 0 ? 0 : action == 1 ? 100 : model[k] + step;
+        CHECK_EQ(number_of(get(key)), model[k]);
+        compare_random_scan(&p, model);
+        if (step % 8 == 0) {
+            DOES(flotilla_txn_commit(tx, NULL, &e));
+            begin();
+        }
+    }
+}
+
+/* Scans two keys, lets `key` come and go, and returns the result of the commit. */
+static int commit_after_phantom(bool reverse, const char *key)
+{
+    const struct flotilla_item *items;
+    size_t count;
+    begin();
+    DOES(
+        flotilla_txn_scan(tx, &(struct flotilla_range){ .limit = 2 }, reverse, &items, &count, &e));
+    flotilla_txn_put(tx, T("p"), T(""), NULL, NULL);
+    other_puts(key, "");
+    DOES(flotilla_delete(db, ns, T(key), &e));
+    return flotilla_txn_commit(tx, NULL, &e);
+}
+
+TEST(a_scan_conflicts_with_the_part_that_it_has_read)
+{
+    use_namespace("phantoms");
+    other_puts("c", "");
+    other_puts("p", "");
+    CHECK_EQ(commit_after_phantom(false, "a"), FLOTILLA_ABORTED);
+    CHECK_EQ(commit_after_phantom(false, "o"), FLOTILLA_ABORTED);
+    CHECK_EQ(commit_after_phantom(false, "q"), FLOTILLA_OK);
+    CHECK_EQ(commit_after_phantom(true, "z"), FLOTILLA_ABORTED);
+    CHECK_EQ(commit_after_phantom(true, "d"), FLOTILLA_ABORTED);
+    CHECK_EQ(commit_after_phantom(true, "b"), FLOTILLA_OK);
+}
+
+TEST(only_attempts_with_outdated_reads_are_retried)
+{
+    struct flotilla_committed result;
+    use_namespace("retries");
+    get("a");
+    other_puts("a", "1");
+    get("z");
+    CHECK(flotilla_txn_retry(tx, &e)); /* without a commit */
+    get("a");
+    other_puts("a", "2");
+    flotilla_txn_put(tx, T("z"), T(""), NULL, NULL);
+    CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), FLOTILLA_ABORTED);
+    CHECK(flotilla_txn_retry(tx, &e));
+    CHECK_EQ(number_of(get("a")), 2);
+    flotilla_txn_put(tx, T("z"), T(""), NULL, NULL);
+    flotilla_txn_check(tx, T("a"), FLOTILLA_CHECK_VALUE, 0, T("2"), NULL);
+    flotilla_txn_check(tx, T("y"), FLOTILLA_CHECK_EXISTS, 0, FLOTILLA_NONE, NULL);
+    CHECK_EQ(flotilla_txn_commit(tx, &result, &e), FLOTILLA_CONFLICT);
+    CHECK(!flotilla_txn_retry(tx, &e) && e.code == FLOTILLA_CONFLICT && result.failed_check == 1);
+    begin();
+    get("a");
+    get("z");
+    flotilla_txn_put(tx, T("z"), T(""), NULL, NULL);
+    CHECK(!flotilla_txn_retry(tx, &e) && e.code == FLOTILLA_OK);
+    CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), FLOTILLA_FAILED_PRECONDITION);
+    CHECK(!exists("z"));
+}
+
+TEST(a_refused_write_fails_the_commit)
+{
+    use_namespace("refusals");
+    flotilla_txn_put(tx, T("a"), T(""), NULL, NULL);
+    flotilla_txn_put(tx, T("b"), T(""), &(struct flotilla_expiry){ 0 }, NULL);
+    CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), FLOTILLA_INVALID_ARGUMENT);
+    begin();
+    flotilla_txn_put(tx, T("a"), T(""), NULL, NULL);
+    for (int i = 0; i < 1024; i++)
+        flotilla_txn_delete(tx, flotilla_bytes(&i, sizeof i), NULL);
+    CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), FLOTILLA_TOO_LARGE);
+    CHECK(!exists("a"));
+}
+
+TEST(a_lease_is_renewed_until_its_node_is_silent)
+{
+    struct flotilla_lease *lease;
+    use_namespace("leases");
+    DOES(flotilla_lease_grant(db, ns, T("a"), 3000, &lease, &e));
+    DOES(flotilla_put_expiring(db, ns, T("z"), T(""), flotilla_lease_expiry(lease), NULL, &e));
+    uint64_t first_expiry = get("a").expires;
+    UNTIL((begin(), get("a").expires > first_expiry));
+    CHECK(get("a").version == flotilla_lease_token(lease) && exists("z"));
+    kill(node.pid, SIGSTOP);
+    UNTIL(flotilla_lease_left(lease) == 0);
+    kill(node.pid, SIGCONT);
+    UNTIL(!exists("z"));
+    CHECK_EQ(flotilla_lease_left(lease), 0);
+    CHECK_EQ(flotilla_lease_revoke(lease, &e), FLOTILLA_CONFLICT);
+    flotilla_lease_close(lease);
+}
+
+TEST(a_child_process_waits_for_the_lock_of_its_parent)
+{
+    struct flotilla_lease *first, *second;
+    int status;
+    use_namespace("locks");
+    DOES(flotilla_lock(db, ns, T("a"), T("parent"), LONG_MS, 0, &first, &e));
+    CHECK_EQ(flotilla_lock(db, ns, T("a"), T(""), LONG_MS, 20, &second, &e), FLOTILLA_CONFLICT);
+    pid_t child = fork();
+    if (child == 0)
+        _exit(flotilla_lease_left(first) != 0 ||
+              flotilla_lease_revoke(first, &e) != FLOTILLA_FAILED_PRECONDITION ||
+              flotilla_raw_put(db, ns, T("waits"), T(""), &e) != FLOTILLA_OK ||
+              flotilla_lock(db, ns, T("a"), T("child"), LONG_MS, -1, &second, &e) != FLOTILLA_OK ||
+              flotilla_lease_token(second) <= flotilla_lease_token(first));
+    UNTIL(exists("waits"));
+    DOES(flotilla_lease_revoke(first, &e));
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+    CHECK_EQ(flotilla_lease_revoke(first, &e), FLOTILLA_CONFLICT);
+    CHECK(strcmp(get("a").value.data, "child") == 0);
+    flotilla_lease_close(first);
+}
+
+int main(int argc, char **argv)
+{
+    int code;
+    if (process_serve(argc, argv, &code))
+        return code;
+    char dir[600], *base = test_dir();
+    snprintf(dir, sizeof dir, "%s/store", base);
+    free(base);
+    process_init(dir);
+    process_start(&node, dir, NULL);
+    struct flotilla_options o = { .size = sizeof o,
+                                  .endpoint = node.endpoint,
+                                  .timeout_ms = 60000 };
+    code = flotilla_open(&o, &db, &e) != FLOTILLA_OK || test_main(argc, argv) != 0;
+    flotilla_txn_close(tx);
+    flotilla_close(db);
+    process_end(&node, SIGKILL);
+    return code;
+}
