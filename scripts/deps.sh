@@ -16,7 +16,7 @@ build=(
 test=(
     expect tzdata
     clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem shellcheck
-    git curl openssl strace e2fsprogs mount util-linux procps
+    git curl jq openssl strace e2fsprogs mount util-linux procps
     dpkg-dev file # for make package
     iproute2 # for tests in which a node can send to another one, but not receive from it
     chromium chromium-driver # tests/web.sh looks at the web page; without them it skips that part

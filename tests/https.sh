@@ -62,7 +62,7 @@ disconnect() {
     [ -z "$pid" ] || { kill "$pid" && wait "$pid"; } 2>/dev/null
 }
 
-configure ''
+configure 'data_api = true'
 run 0 "$f" init --config "$tmp/1.lua"
 cluster_start 1 || die 'the node did not start'
 for name in admin operator reader writer plain unknown; do until_does "$f" cert user "$tmp/$name" --config "$tmp/1.lua"; done
@@ -217,6 +217,37 @@ for fd in "${stalled[@]}"; do exec {fd}>&-; done
 echo "$buffers" >/proc/sys/net/ipv4/tcp_wmem
 until_says 200 code_of reader "$url/assertions?subject=s"
 
+case_of 'keys, transactions and watches'
+run 0 admin namespace create app --mode txn
+run 0 admin user grant reader read -n app --prefix a/
+run 0 admin user grant writer write -n app --prefix a/
+until_says 200 code_of writer "$url/v1/keys/a/1?namespace=app" -X PUT
+# data_row CALLER CODE...: like row, for five GETs, a PUT, and a transaction that checks a key outside of the prefix.
+data_row() {
+    local path codes=''
+    for path in 'keys/a/1?' 'keys/b?' 'keys?prefix=a/&' 'keys?' 'watch?prefix=a/&'; do
+        codes+="$(code_of "$1" "$url/v1/${path}namespace=app") "
+    done
+    codes+="$(code_of "$1" "$url/v1/keys/a/2?namespace=app" -X PUT) "
+    out=$codes$(code_of "$1" "$url/v1/txn?namespace=app" --json '{"checks":[{"key":"b","exists":false}]}') command=$1
+    is "${*:2}"
+}
+data_row nobody           401 401 401 401 401 401 401
+data_row plain            403 403 403 403 403 403 403
+data_row reader:pass:word 200 403 200 403 200 403 403
+data_row writer           200 403 200 403 200 200 403
+data_row admin            200 404 200 200 200 200 200
+url=http://127.0.0.1:7780 data_row nobody 403 403 403 403 403 403 403
+watch="$url/v1/watch?namespace=app&prefix=a/"
+code_of reader "$watch&wait=50s&mark=$(as reader "$watch" | jq -r .mark)" >"$tmp/watched" &
+until_says 200 code_of reader "$watch"
+run 0 admin user revoke reader read -n app --prefix a/
+until_says 403 code_of reader "$watch"
+run 0 admin -n app kv put a/secret 1
+wait $!
+run 0 cat "$tmp/watched"
+is 403
+
 case_of 'handshakes that never end do not keep others out'
 stalled=()
 for _ in {1..200}; do
@@ -265,11 +296,12 @@ cluster_pids[1]=''
 disconnect
 
 case_of 'http.allow_remote adds plain HTTP, which has no users'
-configure 'allow_remote = true'
+configure 'allow_remote = true, data_api = true'
 cluster_start 1 || die 'the node did not start'
 until_says ok as nobody "$url/readyz"
 until_says 200 code_of reader "$url/assertions?subject=s"
 url=http://10.99.0.1:7780 row nobody 200 200 200 403 403 403 403 403
+url=http://10.99.0.1:7780 data_row nobody 403 403 403 403 403 403 403
 run 0 code_of nobody http://10.99.0.1:7780/assertions --json 'the body is not parsed'
 is 403
 row nobody 200 200 401 401 401 401 401 401

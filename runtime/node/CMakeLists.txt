@@ -23,6 +23,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
           http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
+          http/data_answer.c http/data_request.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
@@ -36,13 +37,14 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         cluster/join_test.c
         commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
         hashed/page_test.c
-        http/tunnel_test.c
+        http/data_test.c http/tunnel_test.c
         kv/kv_test.c
         monitoring/latency_test.c monitoring/region_health_test.c
         watch/ring_test.c
         web/web_test.c)
 target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSION}")
 set_source_files_properties(calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
+set_source_files_properties(http/data_test.c PROPERTIES COMPILE_DEFINITIONS OPENAPI_FILE="${PROJECT_SOURCE_DIR}/docs/openapi.json")
 file(GLOB web_files RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/web/page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/web/page/*)
 embed_files(layer_node web_files ${CMAKE_CURRENT_SOURCE_DIR}/web/page ${web_files})
 if(PROJECT_IS_TOP_LEVEL)

@@ -400,7 +400,7 @@ TEST(access_waits_for_the_users_on_a_node_that_does_not_know_them_yet)
     CHECK_EQ(authorize(f, &local, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
     CHECK_EQ(authorize(f, &store, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
     f->node->config.allow_remote = true;
-    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_SERVER_IS_BUSY);
     f->node->config.allow_remote = false;
     m->users_known = true;
     CHECK_EQ(authorize(f, &writer, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
@@ -415,12 +415,12 @@ TEST(access_over_http_from_other_machines_needs_allow_remote)
     struct fixture *f = fixture_new();
     struct err e = { 0 };
     strcpy(f->node->config.tls.cert_file, "node.crt");
-    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_PERMISSION_DENIED);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(e.msg, "allow_remote");
     f->node->config.allow_remote = true;
-    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_OK);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_OK);
     make_users(f);
-    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_PERMISSION_DENIED);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_PERMISSION_DENIED);
     fixture_free(f);
 }
 

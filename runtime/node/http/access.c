@@ -11,6 +11,8 @@ err_t http_access_find_namespace(struct node *n, const char *name, struct storag
                                  struct err *e)
 {
     err_t rc = node_pd_client_find_namespace(n->pd_client, BYTES(name), ret);
+    if (rc == ERR_NOT_FOUND && strcmp(name, "assertions") != 0)
+        return err_set(e, rc, "there is no such namespace: flotilla namespace create makes one");
     if (rc == ERR_NOT_FOUND)
         return err_set(e, rc,
                        "there is no such namespace: to create the default one, run flotilla "
@@ -97,7 +99,7 @@ err_t http_access_check(struct node *n, const struct http_caller *caller, enum h
 }
 
 void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t method,
-                     struct bytes trace, struct buf *body,
+                     struct bytes trace, uint64_t deadline, struct buf *body,
                      void (*answer)(void *user, struct bytes response), void *user)
 {
     const struct env_peer peer =
@@ -106,26 +108,25 @@ void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t 
     struct net_caller as_rpc = { .peer = &peer,
                                  .login = caller != NULL ? caller->login.password_id : 0 };
     struct net_request request = {
-        .method = method, .caller = &as_rpc, .trace = trace, .deadline = UINT64_MAX
+        .method = method, .caller = &as_rpc, .trace = trace, .deadline = deadline
     };
     node_calls_ask(&n->calls, &request, body, answer, user);
 }
 
 /* ---- Plain HTTP --------------------------------------------------------------------------- */
 
-err_t node_access_check_remote_http(const struct node *n, struct err *e)
+err_t http_access_check_plain(const struct node *n, bool is_local, struct err *e)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     if (m->users.count > 0)
-        return err_set(
-            e, ERR_PERMISSION_DENIED,
-            "this cluster has users, and plain HTTP cannot tell who you are: from another machine "
-            "use https://, with a certificate or a password");
-    if (!n->config.allow_remote)
+        return err_set(e, ERR_PERMISSION_DENIED,
+                       "this cluster has users, and plain HTTP cannot tell who you are: "
+                       "use https://, with a certificate or a password");
+    if (!is_local && !n->config.allow_remote)
         return err_set(
             e, ERR_PERMISSION_DENIED,
             "other machines need a certificate, and plain HTTP has none: use https:// if "
-            "this node encrypts. Only allow_remote lets everybody use assertions");
+            "this node encrypts. Only allow_remote lets everybody use the data");
     if (!m->users_known && config_has_tls(&n->config))
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "this node has not received the list of users yet: nothing was done, try "

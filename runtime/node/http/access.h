@@ -11,14 +11,14 @@
 struct node;
 struct storage_namespace;
 
-/* Finds the namespace of a request for /assertions. ERR_NOT_FOUND; ERR_SERVER_IS_BUSY: it may exist, but the node does
+/* Finds the namespace of a request. ERR_NOT_FOUND; ERR_SERVER_IS_BUSY: it may exist, but the node does
  * not know it yet. */
 MUST_USE err_t http_access_find_namespace(struct node *n, const char *name,
                                           struct storage_namespace *ret, struct err *e);
 
 /* What a client needs for a request over HTTPS. */
 enum http_need {
-    HTTP_NEEDS_USER,    /* to be a user: /metrics */
+    HTTP_NEEDS_USER,    /* to be a user: /metrics, and /v1, whose handlers check the rest */
     HTTP_NEEDS_OPERATE, /* the right `operate`: the web page, which shows keys */
     HTTP_NEEDS_READ,    /* to read the whole namespace: GET /assertions */
     HTTP_NEEDS_WRITE,   /* to write to the whole namespace: POST /assertions */
@@ -45,9 +45,9 @@ MUST_USE err_t http_access_check(struct node *n, const struct http_caller *calle
 /* Sends a request of `caller` to its handler, as node_calls_ask() does. `caller` NULL: the request has
  * come over plain HTTP, and is allowed. */
 void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t method,
-                     struct bytes trace, struct buf *body,
+                     struct bytes trace, uint64_t deadline, struct buf *body,
                      void (*answer)(void *user, struct bytes response), void *user);
 
-/* Checks whether a client on another machine may use /assertions over plain HTTP: only if allow_remote is set and
- * there are no users. ERR_SERVER_IS_BUSY: the node does not know the users yet. */
-MUST_USE err_t node_access_check_remote_http(const struct node *n, struct err *e);
+/* Checks whether a client may use data over plain HTTP: only if there are no users, and from another machine only with
+ * allow_remote. ERR_SERVER_IS_BUSY: the node does not know the users yet. */
+MUST_USE err_t http_access_check_plain(const struct node *n, bool is_local, struct err *e);

@@ -20,7 +20,9 @@
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/assertpb.h"
+#include "leader_call.h"
 #include "net/method.h"
+#include "net/status.h"
 #include "parts.h"
 
 #define QUEUED_MAX_NS (10 * SECOND) /* a query that has waited longer gets 503 */
@@ -32,6 +34,13 @@ enum { RETRIES_MAX = 50 };   /* then the call gets 503 */
 enum { BODY_MAX = 2 << 20 }; /* bytes of the body of a POST request */
 /* Half of the threads for admin verbs. Pages that wait for a hanging store leave the others to the command line. */
 enum { VERBS_MAX = 8 };
+/* Requests for /v1 leave places for metrics and the page, and watches leave places for the other requests. */
+enum { DATA_CALLS_MAX = SUSPENDED_MAX - 16, WATCHES_MAX = 48 };
+#define DATA_TIMEOUT_NS (10 * SECOND)  /* for all attempts of such a request */
+enum { SMALL_REPLY_BYTES = 64 << 10 }; /* needs no reserved memory */
+
+#define NO_MEMORY                                                                                  \
+    "other requests use all the memory that HTTP may have: try again soon, or raise memory_bytes"
 
 /* Shared by the loop and the HTTP thread. A request that was posted to the loop may arrive there after the HTTP server
  * was closed, so this struct may outlive the server. */
@@ -99,7 +108,9 @@ static void read_namespace(struct http_call *call)
                "the argument namespace is repeated: give it once");
         return;
     }
-    struct bytes name = argument != NULL ? buf_bytes(&argument->bytes) : BYTES("assertions");
+    struct bytes name = argument != NULL
+                            ? buf_bytes(&argument->bytes)
+                            : BYTES(call->endpoint == HTTP_DATA ? "default" : "assertions");
     if (name.len > 0 && name.len < sizeof call->namespace_name &&
         memchr(name.data, 0, name.len) == NULL)
         memcpy(call->namespace_name, name.data, name.len);
@@ -152,7 +163,8 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
     list_init(&call->link);
     call->arguments = value_new(VALUE_MAP);
     MHD_get_connection_values_n(c, MHD_GET_ARGUMENT_KIND, add_argument, call->arguments);
-    if (head->endpoint == HTTP_ASSERTIONS)
+    call->data.op = head->op;
+    if (head->endpoint == HTTP_ASSERTIONS || head->endpoint == HTTP_DATA)
         read_namespace(call);
     call->request = (struct http_request){ .post = head->post,
                                            .path = (const char *)call->path.data,
@@ -205,13 +217,28 @@ void http_call_set_reserved(struct http_call *call, uint64_t bytes)
     env_lock_leave(h->lock);
 }
 
-/* Counts the admin verbs that run for HTTP. The caller holds the lock. */
-static unsigned count_verbs(struct node_http *h)
+static bool is_verb(const struct http_call *call)
+{
+    return call->endpoint == HTTP_VERB;
+}
+
+static bool is_watch(const struct http_call *call)
+{
+    return call->endpoint == HTTP_DATA && call->data.op == DATA_WATCH;
+}
+
+static bool is_data_write(const struct http_call *call)
+{
+    return call->endpoint == HTTP_DATA && http_data_writes(call->data.op);
+}
+
+/* Counts the ASKED calls of a kind. The caller holds the lock. */
+static unsigned count_asked(struct node_http *h, bool (*is_of_kind)(const struct http_call *call))
 {
     unsigned count = 0;
     list_for_each(link, &h->suspended) {
         const struct http_call *call = container_of(link, struct http_call, link);
-        count += call->endpoint == HTTP_VERB && call->state == ASKED;
+        count += is_of_kind(call) && call->state == ASKED;
     }
     return count;
 }
@@ -224,10 +251,15 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     struct node_http *h = call->http;
     const char *why = NULL;
     env_lock_enter(h->lock);
+    bool too_many_watches = is_watch(call) && count_asked(h, is_watch) == WATCHES_MAX;
     if (h->closing)
         why = "the node is stopping";
+    else if (too_many_watches)
+        why =
+            "too many watches wait on this node: watch a common prefix, or use another node or a client library";
     else if (h->suspended_count == SUSPENDED_MAX ||
-             (call->endpoint == HTTP_VERB && state == ASKED && count_verbs(h) == VERBS_MAX))
+             (call->endpoint == HTTP_DATA && h->suspended_count >= DATA_CALLS_MAX) ||
+             (is_verb(call) && state == ASKED && count_asked(h, is_verb) == VERBS_MAX))
         why = "too many requests are running: try again soon";
     if (why == NULL) {
         call->state = state;
@@ -241,6 +273,8 @@ static bool suspend(struct http_call *call, enum http_call_state state,
             post_queued(h);
         else
             post(call);
+    } else if (too_many_watches) {
+        refuse(call, MHD_HTTP_TOO_MANY_REQUESTS, ERR_RESOURCE_EXHAUSTED, why);
     } else {
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, why);
     }
@@ -292,13 +326,15 @@ static enum http_need need_of(const struct http_call *call)
 {
     if (call->endpoint == HTTP_ASSERTIONS)
         return call->request.post ? HTTP_NEEDS_WRITE : HTTP_NEEDS_READ;
-    return call->endpoint == HTTP_METRICS ? HTTP_NEEDS_USER : HTTP_NEEDS_OPERATE;
+    return call->endpoint == HTTP_METRICS || call->endpoint == HTTP_DATA ? HTTP_NEEDS_USER
+                                                                         : HTTP_NEEDS_OPERATE;
 }
 
-/* Returns true if the request needs rights. Over plain HTTP only assertions do, and only for other machines. */
+/* Returns true if the request needs rights. Over plain HTTP only /v1 does, and assertions for other machines. */
 static bool needs_rights(const struct http_call *call)
 {
-    return call->is_encrypted || (call->endpoint == HTTP_ASSERTIONS && !call->is_local);
+    return call->is_encrypted || call->endpoint == HTTP_DATA ||
+           (call->endpoint == HTTP_ASSERTIONS && !call->is_local);
 }
 
 static unsigned status_of_refusal(const struct http_call *call, err_t rc)
@@ -309,16 +345,17 @@ static unsigned status_of_refusal(const struct http_call *call, err_t rc)
     return may_send_password ? MHD_HTTP_UNAUTHORIZED : MHD_HTTP_FORBIDDEN;
 }
 
-/* Checks that the caller has the right to the request. For a call that is about to run (ASKED), also finds its
- * namespace. ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
+/* Checks that the caller has the right to the request. Also finds the namespace: for /v1 while CHECKING, because the
+ * message depends on its mode; for assertions when they are about to run (ASKED).
+ * ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
 static err_t check_access(const struct http_call *call, struct storage_namespace *ns, struct err *e)
 {
     struct node *n = call->http->node;
     err_t rc = call->is_encrypted
                    ? http_access_check(n, &call->caller, need_of(call), call->namespace_name, e)
-               : needs_rights(call) ? node_access_check_remote_http(n, e)
+               : needs_rights(call) ? http_access_check_plain(n, call->is_local, e)
                                     : ERR_OK;
-    if (rc == ERR_OK && call->state == ASKED && call->endpoint == HTTP_ASSERTIONS)
+    if (rc == ERR_OK && call->endpoint == (call->state == ASKED ? HTTP_ASSERTIONS : HTTP_DATA))
         rc = http_access_find_namespace(n, call->namespace_name, ns, e);
     return rc;
 }
@@ -334,8 +371,52 @@ static void answered(void *user, struct bytes response)
 static void ask(struct http_call *call, uint16_t method)
 {
     http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL, method,
-                    bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0), &call->message,
-                    answered, call);
+                    bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),
+                    /* deadline */ UINT64_MAX, &call->message, answered, call);
+}
+
+/* Reserves memory for the JSON of a large reply, unless the call has some. False: there is none. */
+static bool reserve_for_reply(struct http_call *call, size_t len)
+{
+    struct node_http *h = call->http;
+    if (len <= SMALL_REPLY_BYTES || call->reserved_bytes > 0)
+        return true;
+    env_lock_enter(h->lock);
+    if (h->memory.reserved == 0 || h->memory.reserved + 2 * len <= h->memory.max)
+        call->reserved_bytes = 2 * len;
+    h->memory.reserved += call->reserved_bytes;
+    env_lock_leave(h->lock);
+    return call->reserved_bytes > 0;
+}
+
+/* Retries what the client library would retry, except writes whose result is unknown. */
+static void data_answered(void *user, struct bytes response)
+{
+    struct http_call *call = user;
+    if (call->shared->closed) {
+        call_release(call);
+        return;
+    }
+    struct env *env = call->http->env;
+    uint64_t pause = leader_call_pause_ns(call->retries++, 200 * MS);
+    bool fits = is_data_write(call) || reserve_for_reply(call, response.len);
+    if ((!fits || http_data_is_temporary(net_status_of(response).code)) &&
+        env_now(env) + 2 * pause < call->suspended_at + DATA_TIMEOUT_NS)
+        env_timer_start(env, &call->retry, pause);
+    else if (fits)
+        answered(call, response);
+    else
+        hand_back(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
+}
+
+static void ask_for_data(struct http_call *call)
+{
+    struct buf copy = { 0 };
+    must_append(&copy, buf_bytes(&call->message));
+    http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL, call->data.method,
+                    bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),
+                    call->suspended_at + DATA_TIMEOUT_NS + call->data.wait_ms * MS, &copy,
+                    data_answered, call);
 }
 
 /* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the handler of its
@@ -356,7 +437,11 @@ static void admit(struct http_call *call)
         call->http->node->parts->http_denied += code == MHD_HTTP_FORBIDDEN;
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
+        call->data.ns = ns.id;
+        call->data.is_txn_mode = ns.mode.kind == MODE_TXN;
         hand_back(call, /* code: not refused */ 0, ERR_OK, "");
+    } else if (call->endpoint == HTTP_DATA) {
+        ask_for_data(call);
     } else if (call->endpoint == HTTP_VERB) {
         ask(call, NET_ADMIN);
     } else {
@@ -410,17 +495,15 @@ bool http_call_check(struct http_call *call)
     return suspend(call, CHECKING, check_on_loop);
 }
 
-/* ---- Assertions --------------------------------------------------------------------------- */
+/* ---- Assertions and /v1 ------------------------------------------------------------------- */
 
 void http_call_add_to_body(struct http_call *call, struct bytes part)
 {
     struct node_http *h = call->http;
-    if (!call->request.post || call->refusal.code != 0 || call->too_long)
+    if (!(call->request.post || is_data_write(call)) || call->refusal.code != 0 || call->too_long)
         return;
     if (h->body_bytes + part.len > h->memory.max)
-        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
-               "other requests use all the memory that HTTP may have: try again soon, or raise "
-               "memory_bytes");
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
     else if (call->body.len + part.len > BODY_MAX || buf_append(&call->body, part) != ERR_OK)
         call->too_long = true;
     h->body_bytes += call->body.len - call->body_bytes;
@@ -440,7 +523,9 @@ static void ask_on_loop(struct env_job *job)
 
 bool http_call_ask(struct http_call *call)
 {
-    bool returns_page = !call->request.post && call->request.path[0] == 0;
+    bool returns_page = call->endpoint == HTTP_DATA
+                            ? call->data.op == DATA_SCAN
+                            : !call->request.post && call->request.path[0] == 0;
     return suspend(call, returns_page ? QUEUED : ASKED, ask_on_loop);
 }
 
@@ -493,7 +578,11 @@ void http_calls_stop(struct node_http *h)
         struct http_call *call = container_of(h->suspended.next, struct http_call, link);
         bool waits_for_retry = env_timer_active(&call->retry);
         env_timer_stop(h->env, &call->retry);
-        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, "the node is stopping");
+        if (is_data_write(call) && call->state == ASKED && !waits_for_retry)
+            refuse(call, MHD_HTTP_GATEWAY_TIMEOUT, ERR_UNDETERMINED,
+                   "the node is stopping: the write may have happened");
+        else
+            refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, "the node is stopping");
         resume(h, call);
         if (waits_for_retry) /* the stopped timer held the loop's reference to the call */
             call_release(call);

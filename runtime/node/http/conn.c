@@ -121,7 +121,21 @@ void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
     }
     forget_connection(user, conn);
     http_tunnel_release(conn->tunnel);
+    buf_free(&conn->path);
     free(conn);
+}
+
+void *http_conn_keep_path(void *user, const char *target, struct MHD_Connection *c)
+{
+    struct buf *path = &http_conn_of(c)->path;
+    (void)user;
+    buf_clear(path);
+    if (target != NULL) {
+        must_append(path, bytes_from(target, strcspn(target, "?")));
+        must_append(path, bytes_from("", 1));
+        path->len = MHD_http_unescape((char *)path->data);
+    }
+    return NULL;
 }
 
 struct http_conn *http_conn_of(struct MHD_Connection *c)

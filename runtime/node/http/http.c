@@ -80,12 +80,15 @@ static enum MHD_Result refuse_method(struct MHD_Connection *c, const struct http
 {
     const char *const headers[][2] = { { "Allow", allowed } };
     struct buf json = { 0 };
-    if (head->endpoint != HTTP_ASSERTIONS)
+    if (head->endpoint != HTTP_ASSERTIONS && head->endpoint != HTTP_DATA)
         return answer_with_headers(c, MHD_HTTP_METHOD_NOT_ALLOWED, plain_text, BYTES("use GET\n"),
                                    headers, 1);
     (void)http_assertions_error(
         ERR_INVALID_ARGUMENT, "METHOD_NOT_ALLOWED",
-        "assertions never change: use GET to read them, and POST /assertions to add one", &json);
+        head->endpoint == HTTP_DATA
+            ? "use a method that the header Allow lists"
+            : "assertions never change: use GET to read them, and POST /assertions to add one",
+        &json);
     enum MHD_Result ok = answer_with_headers(c, MHD_HTTP_METHOD_NOT_ALLOWED, "application/json",
                                              buf_bytes(&json), headers, 1);
     buf_free(&json);
@@ -97,7 +100,8 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
 {
     const struct err *e = &call->refusal.error;
     char text[sizeof e->msg + 1];
-    if (call->endpoint == HTTP_ASSERTIONS || web_is_api(call->request.path))
+    if (call->endpoint == HTTP_ASSERTIONS || call->endpoint == HTTP_DATA ||
+        web_is_api(call->request.path))
         return refuse(call->connection, call->refusal.code, err_name(e->code), e->msg);
     snprintf(text, sizeof text, "%s\n", e->msg);
     return answer(call->connection, call->refusal.code, plain_text, BYTES(text));
@@ -108,9 +112,9 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
 /* Checks the header `Host`. A foreign web page can give its own host name the address of this node, and then read the
  * node's answers in any browser that can connect to the node (DNS rebinding).
  *
- * The web page and assertions: only the node's own names are allowed. Otherwise a foreign page could read keys and
- * assertions, and add assertions. In a browser on this machine it would even count as a local client, and so bypass
- * node_access_check_remote_http().
+ * The web page, /v1 and assertions: only the node's own names are allowed. Otherwise a foreign page could read and
+ * write keys and assertions. In a browser on this machine it would even count as a local client, and so bypass
+ * http_access_check_plain().
  *
  * Metrics: every name is allowed. They contain no keys, and a proxy on this machine may pass on any name. */
 static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
@@ -128,10 +132,11 @@ static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
 static const char *why_forbidden(const struct node_http *h, struct MHD_Connection *c,
                                  const struct http_head *head)
 {
+    bool is_data = head->endpoint == HTTP_DATA; /* as strict as for a POST: not even links */
     const struct web_origin origin = { .site = http_header(c, "Sec-Fetch-Site"),
                                        .mode = http_header(c, "Sec-Fetch-Mode"),
                                        .origin = http_header(c, "Origin"),
-                                       .post = head->post };
+                                       .post = head->post || is_data };
     bool is_page = head->endpoint == HTTP_PAGE || head->endpoint == HTTP_VERB;
     if (is_page && !head->is_encrypted && !head->is_local && !h->pages.allow_remote)
         return "The page shows keys, so other machines see it only over https://, if this node "
@@ -140,7 +145,7 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
     if (!is_name_allowed(h, c, head))
         return "The host name in the URL is not one of this node's names. Use localhost, or an IP "
                "address.\n";
-    if ((is_page || head->is_encrypted) && web_is_from_other_site(&origin))
+    if ((is_page || is_data || head->is_encrypted) && web_is_from_other_site(&origin))
         return "Cross-site requests are not allowed.\n";
     return NULL;
 }
@@ -205,12 +210,6 @@ static enum MHD_Result handle_assertions(struct http_call *call)
     struct MHD_Connection *c = call->connection;
     if (call->state == ANSWERED)
         return answer_reply(call);
-    if (call->request.post && !is_json(c))
-        return refuse(c, MHD_HTTP_UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE",
-                      "send JSON, with the header Content-Type: application/json");
-    if (call->too_long)
-        return refuse(c, MHD_HTTP_CONTENT_TOO_LARGE, "TOO_LARGE",
-                      "a request can have at most 2 MiB");
     unsigned code =
         http_assertions_make_request(&call->request, buf_bytes(&call->body), &call->message);
     /* call->body_bytes stays as it is: it now accounts for call->message, which is shorter than the JSON body */
@@ -282,6 +281,66 @@ static enum MHD_Result handle_verb(struct node_http *h, struct http_call *call)
     return http_call_ask(call) ? MHD_YES : answer_refusal(call);
 }
 
+/* ---- Keys, transactions and watches ------------------------------------------------------- */
+
+/* Like begin_request(), for /v1. */
+static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
+                                  struct http_head head, const char *method, void **call)
+{
+    char allowed[HTTP_DATA_ALLOWED_MAX];
+    const char *why =
+        h->serves_data
+            ? why_forbidden(h, c, &head)
+            : "this node serves no data over HTTP: set http.data_api = true in its config";
+    if (why != NULL)
+        return refuse(c, MHD_HTTP_FORBIDDEN, "PERMISSION_DENIED", why);
+    head.op = http_data_find(method, head.path, allowed);
+    if (allowed[0] == '\0')
+        return refuse(c, MHD_HTTP_NOT_FOUND, "NOT_FOUND",
+                      "the paths are /v1/keys/KEY, /v1/keys, /v1/txn and /v1/watch");
+    if (head.op == DATA_OPS)
+        return refuse_method(c, &head, allowed);
+    *call = http_call_new(c, &head);
+    return *call != NULL ? MHD_YES : MHD_NO;
+}
+
+/* Returns the key at the end of the request's path; empty: it has none. */
+static struct bytes key_of(const struct http_call *call)
+{
+    const struct buf *whole = &http_conn_of(call->connection)->path;
+    if (!bytes_starts_with(BYTES(call->request.path), BYTES(HTTP_DATA_KEY_PATH)))
+        return BYTES("");
+    /* request.path lacks the scheme and host of a whole URL, and ends at the first NUL */
+    size_t at =
+        strlen((const char *)whole->data) - strlen(call->request.path) + strlen(HTTP_DATA_KEY_PATH);
+    return at <= whole->len ? bytes_from(whole->data + at, whole->len - at) : BYTES("");
+}
+
+static enum MHD_Result handle_data(struct http_call *call)
+{
+    struct err e;
+    err_t rc = http_data_make_request(&call->data, key_of(call), call->arguments,
+                                      buf_bytes(&call->body), &call->message, &e);
+    buf_free(&call->body);
+    if (rc != ERR_OK)
+        return refuse(call->connection, http_data_status(rc), err_name(rc), e.msg);
+    return http_call_ask(call) ? MHD_YES : answer_refusal(call);
+}
+
+/* Uses the headers of the page, so that no browser runs or embeds a stored value. */
+static enum MHD_Result answer_data(struct http_call *call)
+{
+    struct web_response r = { 0 };
+    r.code = http_data_answer(&call->data, buf_bytes(&call->reply), &r.json);
+    r.type =
+        call->data.raw && r.code == MHD_HTTP_OK ? "application/octet-stream" : "application/json";
+    buf_free(&call->reply);
+    enum MHD_Result ok = answer_page(call->connection, &r);
+    http_call_set_reserved(call, r.json.len);
+    buf_free(&r.json);
+    return ok;
+}
+
 /* ---- Requests ----------------------------------------------------------------------------- */
 
 /* Returns the path of a request's target. If the target is a whole URL, as clients send it to a proxy, copies its host
@@ -314,6 +373,8 @@ static struct http_head read_head(const struct http_conn *conn, const char *targ
     } else if (strncmp(url, assertions, len) == 0 && (url[len] == 0 || url[len] == '/')) {
         head.endpoint = HTTP_ASSERTIONS;
         head.path += len;
+    } else if (bytes_starts_with(BYTES(url), BYTES("/v1/"))) {
+        head.endpoint = HTTP_DATA;
     } else if (http_verbs_find(url) != NULL) {
         head.endpoint = HTTP_VERB;
     }
@@ -333,6 +394,8 @@ static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection 
                       BYTES("This address requires TLS, and the request was not encrypted: use "
                             "https://. If the request had a password, change it.\nOnly "
                             "http.allow_remote = true allows plain HTTP from other machines.\n"));
+    if (head.endpoint == HTTP_DATA)
+        return begin_data(h, c, head, method, call);
     if (!reads && !(head.post && takes_post))
         return refuse_method(c, &head, takes_post ? "GET, HEAD, POST" : "GET, HEAD");
     if (head.endpoint == HTTP_HEALTH)
@@ -368,6 +431,14 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     }
     if (call->refusal.code != 0)
         return answer_refusal(call);
+    if (call->request.post && !is_json(c))
+        return refuse(c, MHD_HTTP_UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE",
+                      "send JSON, with the header Content-Type: application/json");
+    if (call->too_long)
+        return refuse(c, MHD_HTTP_CONTENT_TOO_LARGE, "TOO_LARGE",
+                      "a request can have at most 2 MiB");
+    if (call->endpoint == HTTP_DATA)
+        return call->state == ANSWERED ? answer_data(call) : handle_data(call);
     if (call->endpoint == HTTP_METRICS)
         return answer_monitor(h, c, call->request.path);
     if (call->endpoint == HTTP_VERB)
@@ -462,6 +533,7 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->pages = *pages;
     h->tunnels = n->options.tls != NULL ? http_tunnel_set_new(n->env, n->options.tls) : NULL;
     h->requires_https = config_requires_https(&n->config);
+    h->serves_data = n->config.http.data_api;
     h->is_any_address = config_is_any_address(address);
     h->memory.max = config_divide_memory(&n->config).requests;
     h->memory.per_query = PAGES_PER_QUERY * (uint64_t)n->config.region.scan_bytes_max;
@@ -495,7 +567,8 @@ err_t node_http_open(struct node *n, const char *address, const struct node_http
         flags, /* port: in `bind` */ 0, /* accept policy */ NULL, NULL, handle_request, h,
         MHD_OPTION_SOCK_ADDR, &bind, MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
         MHD_OPTION_NOTIFY_CONNECTION, http_conn_notify, h, MHD_OPTION_NOTIFY_COMPLETED,
-        request_ended, h, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S, MHD_OPTION_END);
+        request_ended, h, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S,
+        MHD_OPTION_URI_LOG_CALLBACK, http_conn_keep_path, h, MHD_OPTION_END);
     if (h->daemon == NULL) {
         int start_errno = errno;
         node_http_close(h);

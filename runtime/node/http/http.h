@@ -1,4 +1,4 @@
-/* The HTTP server, with a thread of its own: /metrics, /healthz, /readyz, /assertions and the web page (web.h).
+/* The HTTP server, with a thread of its own: /metrics, /healthz, /readyz, /assertions, /v1 and the web page (web.h).
  *
  *   loop, once a second --publish--> metrics, and whether the node is ready (under a lock) <--read-- HTTP thread
  *

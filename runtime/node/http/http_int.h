@@ -11,6 +11,7 @@
 #include "http.h"
 #include "access.h"
 #include "assertions.h"
+#include "data.h"
 #include "tunnel.h"
 #include "net/trace.h"
 
@@ -37,6 +38,7 @@ struct node_http {
     struct MHD_Daemon *daemon;
     struct http_tunnel_set *tunnels; /* NULL: the node does not encrypt */
     bool requires_https;             /* plain HTTP is only for clients over loopback */
+    bool serves_data;                /* http.data_api */
     bool is_any_address;             /* the server listens on 0.0.0.0 or [::] */
     char address[CONFIG_ADDRESS_MAX];
     /* All connections, the least recently used first: a connection moves to the end when it opens, and after each
@@ -54,7 +56,7 @@ struct node_http {
     struct {
         uint64_t max, reserved;
         uint64_t per_query; /* what a query reserves while it runs */
-    } memory;               /* for the results of queries for assertions, in bytes */
+    } memory;               /* for the results of queries and reads, in bytes */
     bool closing;
     char not_ready[512];
     uint64_t published; /* env_now() of the last node_http_publish() */
@@ -73,6 +75,7 @@ struct http_conn {
     struct node_http *http;
     int fd;
     bool is_local;              /* the client runs on this machine */
+    struct buf path;            /* of the current request, decoded; it may contain NUL bytes */
     struct http_tunnel *tunnel; /* NULL: `fd` is the client's TCP socket */
     /* BUSY: the headers of a request have arrived, and its response is not sent yet. SUSPENDED: the loop has the
      * request */
@@ -85,19 +88,22 @@ void http_conns_accept_late(int listener);
 /* Called by libmicrohttpd when a connection opens or closes. `user` is the server. */
 void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
                       enum MHD_ConnectionNotificationCode what);
+/* Called by libmicrohttpd with the target of each request. Sets conn->path, and returns NULL. */
+void *http_conn_keep_path(void *user, const char *target, struct MHD_Connection *c);
 struct http_conn *http_conn_of(struct MHD_Connection *c);
 /* Call it after each request. Marks the connection as idle, and as the most recently used one. */
 void http_conn_set_idle(struct http_conn *conn);
 
 /* ---- call.c ---- */
 
-enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE, HTTP_VERB };
+enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE, HTTP_VERB, HTTP_DATA };
 
 /* What is known about a request when its headers have arrived. */
 struct http_head {
     enum http_endpoint endpoint;
     const char *path;              /* for HTTP_ASSERTIONS the part after "/assertions" */
     char host[CONFIG_ADDRESS_MAX]; /* of a target that is a whole URL; else "" */
+    enum http_data_op op;          /* for HTTP_DATA */
     bool post;
     bool is_local, is_encrypted;
     struct env_peer peer; /* set if `is_encrypted` */
@@ -107,8 +113,8 @@ struct http_head {
  * for memory. ASKED: the loop handles the request. ANSWERED: the HTTP thread sends the response. */
 enum http_call_state { GATHERING, CHECKING, QUEUED, ASKED, ANSWERED };
 
-/* A request for /assertions or the web page; over HTTPS also one for /metrics. While it is suspended, only the loop
- * uses it, except for the fields that http->lock protects. */
+/* A request for /assertions, /v1 or the web page; over HTTPS also one for /metrics. While it is suspended, only the
+ * loop uses it, except for the fields that http->lock protects. */
 struct http_call {
     struct env_job job;
     /* reference count: the HTTP thread, and the loop while it handles the call */
@@ -129,6 +135,7 @@ struct http_call {
 
     enum http_endpoint endpoint;
     struct http_request request;
+    struct http_data data;
     struct buf path, body, message, reply; /* `message` is for the loop, `reply` from it */
     size_t body_bytes;                     /* its part of http->body_bytes */
     struct value *arguments;
@@ -139,7 +146,7 @@ struct http_call {
 
     bool is_local, is_encrypted;
     bool was_checked;       /* http_call_check() was called */
-    struct env_timer retry; /* runs while the node does not know whether the namespace exists */
+    struct env_timer retry; /* runs between two attempts */
     unsigned retries;
     struct http_caller caller;
     struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */
@@ -150,7 +157,7 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
 /* Call it when the request has ended. */
 void http_call_end(struct http_call *call);
 
-/* Appends `part` to the body of a POST request; may set call->refusal or call->too_long instead. The body of any other
+/* Appends `part` to the body of a write; may set call->refusal or call->too_long instead. The body of any other
  * or refused request is discarded. It must still be read, because libmicrohttpd accepts a response only after the
  * whole body. */
 void http_call_add_to_body(struct http_call *call, struct bytes part);

@@ -1,0 +1,49 @@
+/* Keys, transactions and watches over HTTP (docs/http.md, docs/openapi.json). Each request becomes one request of the
+ * wire protocol, whose handler checks rights and limits. These functions only convert, and may run on any thread.
+ *
+ *   URL, body --data_request.c--> message --the method's handler--> response --data_answer.c--> JSON */
+#pragma once
+
+#include "base/value.h"
+#include "net/method.h"
+
+#define HTTP_DATA_KEY_PATH "/v1/keys/" /* the key follows */
+
+enum http_data_op { DATA_GET, DATA_PUT, DATA_DELETE, DATA_SCAN, DATA_TXN, DATA_WATCH, DATA_OPS };
+
+struct http_data_route {
+    const char *method, *path;
+    const char *arguments; /* of the URL, separated by ", " */
+};
+const struct http_data_route *http_data_route(enum http_data_op op);
+
+enum { HTTP_DATA_ALLOWED_MAX = 40 };
+/* Returns the operation of a request, or DATA_OPS. Lists the methods of its path in `allowed`; "": it is unknown. */
+enum http_data_op http_data_find(const char *method, const char *path,
+                                 char allowed[HTTP_DATA_ALLOWED_MAX]);
+
+static inline bool http_data_writes(enum http_data_op op)
+{
+    return op == DATA_PUT || op == DATA_DELETE || op == DATA_TXN;
+}
+
+struct http_data {
+    enum http_data_op op;
+    uint32_t ns;
+    bool is_txn_mode;
+    /* set by http_data_make_request() */
+    enum net_method method;
+    uint32_t wait_ms; /* how long the handler may wait on purpose */
+    bool raw, keys_only, has_add;
+};
+
+/* Appends the message for d->method to `out`. `key`: the rest of the path after HTTP_DATA_KEY_PATH. `arguments`: those
+ * of the URL as a map of texts, with nil for a repeated one. After an error `out` must not be sent. */
+MUST_USE err_t http_data_make_request(struct http_data *d, struct bytes key,
+                                      const struct value *arguments, struct bytes body,
+                                      struct buf *out, struct err *e);
+/* Converts the handler's response, and returns the HTTP status. Appends JSON to `out`; or the value, for d->raw. */
+unsigned http_data_answer(const struct http_data *d, struct bytes response, struct buf *out);
+unsigned http_data_status(err_t rc);
+/* True if the error says that nothing was done, and that the same request may soon succeed. */
+bool http_data_is_temporary(err_t rc);

@@ -1,0 +1,241 @@
+/* The responses of data.h. */
+#include "data.h"
+
+#include <inttypes.h>
+
+#include "base/base64.h"
+#include "base/hex.h"
+#include "base/hlc.h"
+#include "base/must.h"
+#include "base/txn_wire.h"
+#include "base/utf8.h"
+#include "decode/message.h"
+#include "net/status.h"
+#include "proto/txnpb.h"
+
+bool http_data_is_temporary(err_t rc)
+{
+    return rc == ERR_NOT_LEADER || rc == ERR_EPOCH_NOT_MATCH || rc == ERR_REGION_NOT_FOUND ||
+           rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE || rc == ERR_WRITE_FENCED;
+}
+
+unsigned http_data_status(err_t rc)
+{
+    static const uint16_t statuses[] = {
+        [ERR_OK] = 200,
+        [ERR_INVALID_ARGUMENT] = 400,
+        [ERR_MARK_IN_FUTURE] = 400,
+        [ERR_MODE_MISMATCH] = 400,
+        [ERR_PERMISSION_DENIED] = 403,
+        [ERR_NOT_FOUND] = 404,
+        [ERR_CONFLICT] = 409,
+        [ERR_FAILED_PRECONDITION] = 409,
+        [ERR_LEASE_EXPIRED] = 409,
+        [ERR_NOT_A_NUMBER] = 409,
+        [ERR_OVERFLOW] = 409,
+        [ERR_UPGRADE_REQUIRED] = 409,
+        [ERR_MARK_TOO_OLD] = 410,
+        [ERR_CHANGES_MISSED] = 410,
+        [ERR_TOO_LARGE] = 413,
+        [ERR_RESOURCE_EXHAUSTED] = 429,
+        [ERR_DEADLINE_EXCEEDED] = 503,
+        [ERR_HLC_REFUSED] = 503,
+        [ERR_UNDETERMINED] = 504,
+        [ERR_DISK_FULL] = 507,
+    };
+    if ((size_t)rc < sizeof statuses / sizeof *statuses && statuses[rc] != 0)
+        return statuses[rc];
+    return http_data_is_temporary(rc) ? 503 : 500;
+}
+
+/* ---- Fields ---- */
+
+/* Control characters take six bytes in JSON, so bytes with unusual ones count as binary. */
+static void set_bytes(struct value *map, const char *name, ProtobufCBinaryData data)
+{
+    struct bytes bytes = from_pb(data);
+    struct value *v = value_set(map, name);
+    bool is_text = true;
+    for (size_t i = 0; i < bytes.len && is_text; i++)
+        is_text = bytes.data[i] >= ' ' || memchr("\t\n\r", bytes.data[i], 3) != NULL;
+    if (is_text) {
+        value_put_bytes(v, bytes); /* value_to_json() tests for UTF-8 */
+        return;
+    }
+    value_put_map(v);
+    v = value_set(v, "base64");
+    value_put_text(v, "");
+    must(base64_encode(bytes, &v->bytes));
+}
+
+/* Sets a field to an empty string, and returns its buffer. */
+static struct buf *set_string(struct value *map, const char *name)
+{
+    struct value *v = value_set(map, name);
+    value_put_text(v, "");
+    return &v->bytes;
+}
+
+/* Sets a version or stamp, unless it is 0. It is always a string, because many parsers round numbers above 2^53. */
+static void set_u64(struct value *map, const char *name, uint64_t number)
+{
+    if (number != 0)
+        must_printf(set_string(map, name), "%" PRIu64, number);
+}
+
+static void set_row(const struct http_data *d, const PbTxnRow *row, struct value *map)
+{
+    if (d->raw) {
+        value_put_bytes(map, from_pb(row->value));
+        return;
+    }
+    if (!d->keys_only)
+        set_bytes(map, "value", row->value);
+    set_u64(map, "version", row->version);
+    if (row->expires != 0)
+        value_set_u64(map, "expires_ms", row->expires >> HLC_LOGICAL_BITS);
+    if (row->lease_key.len > 0)
+        set_bytes(map, "lease", row->lease_key);
+    set_u64(map, "lease_version", row->lease_version);
+}
+
+/* ---- Responses with the status OK ---- */
+
+struct answer {
+    const struct http_data *request;
+    struct bytes response;
+    struct arena arena;
+    struct value *json; /* a map; the bytes of the value for a raw GET */
+    struct err error;
+};
+#define DECODE(Name, a) PB_DECODE(Name, (a)->response, &(a)->arena, &(a)->error)
+
+static void answer_get(struct answer *a)
+{
+    const PbTxnRow *row = NULL;
+    if (a->request->method == NET_TXN_READ) {
+        const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
+        row = r != NULL && r->n_rows > 0 ? r->rows[0] : NULL;
+        set_u64(a->json, "read_stamp", r != NULL ? r->read_stamp : 0);
+    } else if (a->request->method == NET_CAS_GET) {
+        const PbCasGetResponse *r = DECODE(CasGetResponse, a);
+        if (r != NULL && r->found)
+            row = PB_NEW(&a->arena, TxnRow, .value = r->value, .version = r->version);
+    } else {
+        const PbRawGetResponse *r = DECODE(RawGetResponse, a);
+        if (r != NULL && r->found)
+            row = PB_NEW(&a->arena, TxnRow, .value = r->value);
+    }
+    if (row != NULL)
+        set_row(a->request, row, a->json);
+    else if (a->error.code == ERR_OK)
+        err_set(&a->error, ERR_NOT_FOUND, "there is no such key");
+}
+
+/* The responses of the other scans have the first fields of a TxnReadResponse. */
+static void answer_scan(struct answer *a)
+{
+    const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
+    if (r == NULL)
+        return;
+    struct value *rows = value_set(a->json, "rows");
+    value_put_list(rows);
+    for (size_t i = 0; i < r->n_rows; i++) {
+        struct value *row = value_add(rows);
+        value_put_map(row);
+        set_bytes(row, "key", r->rows[i]->key);
+        set_row(a->request, r->rows[i], row);
+    }
+    value_set_bool(a->json, "more", r->more);
+    if (r->more)
+        must(hex_encode(from_pb(r->next_key), set_string(a->json, "cursor")));
+    set_u64(a->json, "read_stamp", r->read_stamp);
+}
+
+static void answer_write(struct answer *a)
+{
+    enum net_method method = a->request->method;
+    if (method == NET_TXN) {
+        const PbTxnResponse *r = DECODE(TxnResponse, a);
+        set_u64(a->json, "version", r != NULL ? r->version : 0);
+        if (r != NULL && a->request->has_add)
+            must_printf(set_string(a->json, "sum"), "%" PRId64, r->sum);
+    } else if (method == NET_CAS || method == NET_CAS_DELETE) { /* with the same fields */
+        const PbCasResponse *r = DECODE(CasResponse, a);
+        set_u64(a->json, "version", r != NULL ? r->version : 0);
+    }
+}
+
+static void set_event(const PbWatchEvent *event, struct value *map)
+{
+    value_put_map(map);
+    value_set_text(map, "kind",
+                   event->kind == WATCH_EVENT_PUT      ? "put"
+                   : event->kind == WATCH_EVENT_EXPIRE ? "expire"
+                                                       : "delete");
+    set_bytes(map, "key", event->key);
+    if (event->kind == WATCH_EVENT_PUT)
+        set_bytes(map, "value", event->value);
+    if (event->has_previous)
+        set_bytes(map, "previous", event->previous);
+    set_u64(map, "version", event->version);
+    set_u64(map, "stamp", event->stamp);
+}
+
+static void answer_watch(struct answer *a)
+{
+    const PbWatchResponse *r = DECODE(WatchResponse, a);
+    if (r == NULL)
+        return;
+    struct value *events = value_set(a->json, "events");
+    value_put_list(events);
+    for (size_t i = 0; i < r->n_events; i++)
+        set_event(r->events[i], value_add(events));
+    set_u64(a->json, "mark", r->mark);
+    value_set_bool(a->json, "catch_up", r->catch_up);
+}
+
+/* ---- All responses ---- */
+
+static void answer_error(struct answer *a, const struct net_status *status)
+{
+    struct bytes why = status->message.len > 0 ? utf8_cut(status->message, sizeof a->error.msg - 1)
+                       : status->code == ERR_CONFLICT
+                           ? BYTES("the key does not have the expected version")
+                       : status->code == ERR_NOT_FOUND ? BYTES("there is no such key")
+                                                       : BYTES(err_name(status->code));
+    err_set(&a->error, status->code, "%.*s", (int)why.len, (const char *)why.data);
+    const PbTxnResponse *r =
+        status->code == ERR_CONFLICT && a->request->op == DATA_TXN ? DECODE(TxnResponse, a) : NULL;
+    if (r != NULL)
+        value_set_number(a->json, "failed_check", r->failed_check);
+}
+
+unsigned http_data_answer(const struct http_data *d, struct bytes response, struct buf *out)
+{
+    struct answer a = { .request = d, .response = response, .json = value_new(VALUE_MAP) };
+    const struct net_status status = net_status_of(response);
+    if (status.code != ERR_OK)
+        answer_error(&a, &status);
+    else if (d->op == DATA_GET)
+        answer_get(&a);
+    else if (d->op == DATA_SCAN)
+        answer_scan(&a);
+    else if (d->op == DATA_WATCH)
+        answer_watch(&a);
+    else
+        answer_write(&a);
+    arena_free(&a.arena);
+    if (a.error.code != ERR_OK) {
+        value_set_text(a.json, "error", err_name(a.error.code));
+        value_set_text(a.json, "message", a.error.msg);
+    }
+    if (a.json->kind == VALUE_BYTES) {
+        must_append(out, buf_bytes(&a.json->bytes));
+    } else {
+        must(value_to_json(a.json, /* pretty */ false, out));
+        must_append(out, BYTES("\n"));
+    }
+    value_free(a.json);
+    return http_data_status(a.error.code);
+}

@@ -1,0 +1,407 @@
+/* The routes of data.h, and their messages. Unknown names are errors: a misspelt condition must not be ignored. */
+#include "data.h"
+
+#include <math.h>
+#include <stdio.h>
+
+#include "base/duration.h"
+#include "base/hex.h"
+#include "base/keys.h"
+#include "base/txn_wire.h"
+#include "base/units.h"
+#include "base/utf8.h"
+#include "decode/message.h"
+#include "proto/txnpb.h"
+
+enum { ROWS_DEFAULT = 100, WAIT_MS_DEFAULT = 30000, WAIT_MS_MAX = 60000, FIELDS_MAX = 16 };
+
+const struct http_data_route *http_data_route(enum http_data_op op)
+{
+    static const struct http_data_route routes[DATA_OPS] = {
+        [DATA_GET] = { "GET", HTTP_DATA_KEY_PATH, "namespace, cas, raw" },
+        [DATA_PUT] = { "PUT", HTTP_DATA_KEY_PATH, "namespace, expect, ttl, lease, lease_version" },
+        [DATA_DELETE] = { "DELETE", HTTP_DATA_KEY_PATH, "namespace, cas, expect" },
+        [DATA_SCAN] = { "GET", "/v1/keys",
+                        "namespace, prefix, from, to, limit, reverse, keys_only, cas, cursor" },
+        [DATA_TXN] = { "POST", "/v1/txn", "namespace" },
+        [DATA_WATCH] = { "GET", "/v1/watch",
+                         "namespace, key, prefix, from, to, mark, wait, previous, every_change" },
+    };
+    return &routes[op];
+}
+
+enum http_data_op http_data_find(const char *method, const char *path,
+                                 char allowed[HTTP_DATA_ALLOWED_MAX])
+{
+    enum http_data_op found = DATA_OPS;
+    if (bytes_starts_with(BYTES(path), BYTES(HTTP_DATA_KEY_PATH)))
+        path = HTTP_DATA_KEY_PATH;
+    allowed[0] = '\0';
+    for (enum http_data_op op = 0; op < DATA_OPS; op++) {
+        const struct http_data_route *route = http_data_route(op);
+        if (strcmp(path, route->path) != 0)
+            continue;
+        size_t len = strlen(allowed);
+        snprintf(allowed + len, HTTP_DATA_ALLOWED_MAX - len, "%s%s", len > 0 ? ", " : "",
+                 http_data_writes(op) ? route->method : "GET, HEAD");
+        if (strcmp(strcmp(method, "HEAD") == 0 ? "GET" : method, route->method) == 0)
+            found = op;
+    }
+    return found;
+}
+
+/* ---- Fields: the arguments of a URL, or the members of a JSON object ---- */
+
+/* A missing field is read as 0 or empty. So is an invalid one, which sets `e` unless that has an error already. */
+struct fields {
+    const struct value *map;
+    struct arena *arena;
+    struct err *e;
+};
+#define FAIL(f, ...)                                                                               \
+    ((f)->e->code == ERR_OK ? (void)err_set((f)->e, ERR_INVALID_ARGUMENT, __VA_ARGS__) : (void)0)
+
+static bool has(const struct fields *f, const char *name)
+{
+    return value_get(f->map, name) != NULL;
+}
+
+static bool is_listed(struct bytes name, const char *list)
+{
+    for (size_t len; (len = strcspn(list, ",")) > 0; list += len + strspn(list + len, ", "))
+        if (bytes_equal(name, bytes_from(list, len)))
+            return true;
+    return false;
+}
+
+static void allow_only(const struct fields *f, const char *names)
+{
+    if (f->map->kind != VALUE_MAP) {
+        FAIL(f, "expected an object with: %s", names);
+        return;
+    }
+    for (size_t i = 0; i < f->map->count; i++) {
+        struct bytes name = utf8_cut(buf_bytes(&f->map->keys[i]), 40);
+        if (name.len == 0 || !utf8_is_valid(name))
+            name = BYTES("?");
+        if (!is_listed(name, names))
+            FAIL(f, "\"%.*s\" is not allowed here, only: %s", (int)name.len,
+                 (const char *)name.data, names);
+        else if (f->map->items[i].kind == VALUE_NIL)
+            FAIL(f, "\"%.*s\" is repeated or null: give it one value", (int)name.len,
+                 (const char *)name.data);
+    }
+}
+
+static void require(const struct fields *f, const char *name)
+{
+    if (!has(f, name))
+        FAIL(f, "\"%s\" is missing", name);
+}
+
+static struct bytes read_bytes(const struct fields *f, const char *name)
+{
+    if (has(f, name) && value_get(f->map, name)->kind != VALUE_BYTES)
+        FAIL(f, "\"%s\" must be a string, or {\"base64\": \"...\"}", name);
+    struct bytes bytes = value_get_bytes(f->map, name, BYTES(""));
+    return bytes.len > 0 ? bytes : BYTES("");
+}
+
+static bool read_flag(const struct fields *f, const char *name)
+{
+    struct bytes text = value_get_bytes(f->map, name, BYTES("false"));
+    bool is_set = text.len == 0 || is_listed(text, "true, 1");
+    if (!is_set && !is_listed(text, "false, 0"))
+        FAIL(f, "\"%s\" must be true or false", name);
+    return is_set;
+}
+
+/* JSON numbers are refused, because the client may have rounded them. */
+static uint64_t read_u64(const struct fields *f, const char *name)
+{
+    uint64_t number = 0;
+    if (has(f, name) && !units_decimal(value_get_bytes(f->map, name, BYTES("")), &number))
+        FAIL(f, "\"%s\" must be a string of decimal digits", name);
+    return number;
+}
+
+static int64_t read_delta(const struct fields *f)
+{
+    const struct value *by = value_get(f->map, "by");
+    if (by == NULL)
+        return 1;
+    if (by->kind == VALUE_NUMBER && fabs(by->number) < 0x1p53 &&
+        by->number == (double)(int64_t)by->number)
+        return (int64_t)by->number;
+    struct bytes text = value_get_bytes(f->map, "by", BYTES(""));
+    bool is_negative = bytes_starts_with(text, BYTES("-"));
+    uint64_t size = 0;
+    if (!units_decimal(is_negative ? bytes_from(text.data + 1, text.len - 1) : text, &size) ||
+        size > (uint64_t)INT64_MAX + is_negative)
+        FAIL(f, "\"by\" must be a signed 64-bit integer, and a string from 2^53 on");
+    return (int64_t)(is_negative ? -size : size);
+}
+
+static uint64_t read_ms(const struct fields *f, const char *name)
+{
+    struct bytes given = value_get_bytes(f->map, name, BYTES(""));
+    char text[UNITS_TEXT_MAX] = "";
+    struct err ignored = { 0 };
+    uint64_t ns = 0;
+    if (given.len > 0 && given.len < sizeof text)
+        memcpy(text, given.data, given.len);
+    if (strlen(text) != given.len || units_parse_ns(text, &ns, &ignored) != ERR_OK)
+        FAIL(f, "\"%s\" must be a duration with a unit, such as 500ms, 10s or 2h", name);
+    return ns / MS + (ns % MS != 0);
+}
+
+struct range {
+    struct bytes start, end; /* `end` empty: there is none */
+};
+
+static struct range read_range(const struct fields *f)
+{
+    bool is_key = has(f, "key");
+    if (is_key + has(f, "prefix") + (has(f, "from") || has(f, "to")) > 1)
+        FAIL(f, "\"key\", \"prefix\", and \"from\" with \"to\" exclude each other");
+    if (!is_key && !has(f, "prefix")) {
+        struct range range = { read_bytes(f, "from"), read_bytes(f, "to") };
+        if (has(f, "to") && (range.end.len == 0 || bytes_compare(range.start, range.end) > 0))
+            FAIL(f, "\"to\" must not be empty or below \"from\", also in reverse");
+        return range;
+    }
+    struct bytes start = read_bytes(f, is_key ? "key" : "prefix");
+    uint8_t room[KEYS_LEN_MAX];
+    if (start.len > KEYS_LEN_MAX || (is_key && start.len == 0)) {
+        FAIL(f, "a key has 1 to %d bytes", KEYS_LEN_MAX);
+        return (struct range){ 0 };
+    }
+    struct bytes end = is_key ? keys_after(start, room) : keys_prefix_end(start, room);
+    return (struct range){ start, end.len > 0 ? from_pb(pb_copy(f->arena, end)) : end };
+}
+
+/* ---- Transactions ---- */
+
+static void read_expiry(const struct fields *f, PbTxnWrite *w)
+{
+    if (has(f, "ttl")) {
+        w->expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS;
+        w->ttl_ms = read_ms(f, "ttl");
+    }
+    w->lease_key = to_pb(read_bytes(f, "lease"));
+    w->lease_version = read_u64(f, "lease_version");
+    if ((has(f, "lease") || has(f, "lease_version")) &&
+        (w->lease_key.len == 0 || w->lease_version == 0))
+        FAIL(f, "give both \"lease\", the key of the lease, and \"lease_version\", its version");
+}
+
+static PbTxnWrite *read_write(const struct fields *f)
+{
+    static const struct {
+        const char *name, *required, *allowed;
+    } kinds[] = { [TXN_WRITE_PUT] = { "put", "value", "put, value, ttl, lease, lease_version" },
+                  [TXN_WRITE_DELETE] = { "delete", "delete", "delete" },
+                  [TXN_WRITE_ADD] = { "add", "add", "add, by, ttl" },
+                  [TXN_WRITE_TOUCH] = { "touch", "ttl", "touch, ttl" } };
+    PbTxnWrite *w = PB_NEW(f->arena, TxnWrite, .kind = TXN_WRITE_PUT);
+    while (w->kind < TXN_WRITE_TOUCH && !has(f, kinds[w->kind].name))
+        w->kind++;
+    if (!has(f, kinds[w->kind].name))
+        FAIL(f, "a write has its key in \"put\", \"delete\", \"add\" or \"touch\"");
+    allow_only(f, kinds[w->kind].allowed);
+    require(f, kinds[w->kind].required);
+    w->key = to_pb(read_bytes(f, kinds[w->kind].name));
+    w->value = to_pb(read_bytes(f, "value"));
+    w->delta = w->kind == TXN_WRITE_ADD ? read_delta(f) : 0;
+    read_expiry(f, w);
+    return w;
+}
+
+static PbTxnCheck *read_check(const struct fields *f)
+{
+    PbTxnCheck *c = PB_NEW(f->arena, TxnCheck, .key = to_pb(read_bytes(f, "key")));
+    const struct value *exists = value_get(f->map, "exists");
+    c->read_stamp = read_u64(f, "unchanged_since");
+    if (has(f, "unchanged_since") && !has(f, "key")) {
+        allow_only(f, "prefix, from, to, unchanged_since");
+        struct range range = read_range(f);
+        c->kind = TXN_CHECK_RANGE;
+        c->key = to_pb(range.start);
+        c->end_key = to_pb(range.end);
+        return c;
+    }
+    allow_only(f, "key, version, value, exists, unchanged_since");
+    if (!has(f, "key") || f->map->count != 2)
+        FAIL(
+            f,
+            "a check has \"key\", and one of \"version\", \"value\", \"exists\", \"unchanged_since\"");
+    if (exists != NULL && exists->kind != VALUE_BOOL)
+        FAIL(f, "\"exists\" must be true or false");
+    c->version = read_u64(f, "version");
+    c->value = to_pb(read_bytes(f, "value"));
+    c->kind = c->version != 0                           ? TXN_CHECK_VERSION
+              : has(f, "value")                         ? TXN_CHECK_VALUE
+              : has(f, "unchanged_since")               ? TXN_CHECK_UNCHANGED
+              : value_get_bool(f->map, "exists", false) ? TXN_CHECK_EXISTS
+                                                        : TXN_CHECK_ABSENT;
+    return c;
+}
+
+static void read_list(const struct fields *f, bool is_writes, PbTxnRequest *q)
+{
+    const char *name = is_writes ? "writes" : "checks";
+    const struct value *list = value_get(f->map, name);
+    int max = is_writes ? TXN_WRITES_MAX : TXN_CHECKS_MAX;
+    if (list == NULL)
+        return;
+    if (list->kind != VALUE_LIST)
+        FAIL(f, "\"%s\" must be an array", name);
+    else if (list->count > (size_t)max)
+        err_set(f->e, ERR_TOO_LARGE, "a transaction has at most %d %s", max, name);
+    for (size_t i = 0; f->e->code == ERR_OK && i < list->count; i++) {
+        const struct fields item = { &list->items[i], f->arena, f->e };
+        if (is_writes)
+            PB_ADD(f->arena, q, writes, read_write(&item));
+        else
+            PB_ADD(f->arena, q, checks, read_check(&item));
+        if (f->e->code != ERR_OK)
+            err_wrap(f->e, f->e->code, "%s[%zu]", name, i);
+    }
+}
+
+static void make_txn(struct http_data *d, const struct fields *url, struct bytes body,
+                     struct buf *out)
+{
+    struct value *json = NULL;
+    if (value_from_json_limited(body.len > 0 ? body : BYTES(""), FIELDS_MAX, &json, url->e) !=
+        ERR_OK)
+        return;
+    const struct fields f = { json, url->arena, url->e };
+    PbTxnRequest *q = PB(TxnRequest, .namespace_id = d->ns);
+    allow_only(&f, "checks, writes");
+    read_list(&f, /* is_writes */ false, q);
+    read_list(&f, /* is_writes */ true, q);
+    for (size_t i = 0; i < q->n_writes; i++)
+        d->has_add |= q->writes[i]->kind == TXN_WRITE_ADD;
+    d->method = NET_TXN;
+    PB_ENCODE(out, q);
+    value_free(json);
+}
+
+/* ---- Keys and ranges ---- */
+
+static void make_get(struct http_data *d, const struct fields *f, struct bytes key, struct buf *out)
+{
+    bool cas = read_flag(f, "cas");
+    d->raw = read_flag(f, "raw");
+    d->method = d->is_txn_mode ? NET_TXN_READ : cas ? NET_CAS_GET : NET_RAW_GET;
+    PB_ENCODE(out, PB(KeyRequest, .namespace_id = d->ns, .key = to_pb(key)));
+}
+
+static void make_write(struct http_data *d, const struct fields *f, struct bytes key,
+                       struct bytes value, struct buf *out)
+{
+    bool is_put = d->op == DATA_PUT, expects = has(f, "expect"),
+         cas = read_flag(f, "cas") || expects;
+    uint64_t version = read_u64(f, "expect");
+    PbTxnWrite *w = PB(TxnWrite, .kind = is_put ? TXN_WRITE_PUT : TXN_WRITE_DELETE,
+                       .key = to_pb(key), .value = to_pb(value));
+    read_expiry(f, w);
+    if (d->is_txn_mode || has(f, "ttl") || has(f, "lease")) {
+        PbTxnCheck *c = PB(TxnCheck, .kind = version != 0 ? TXN_CHECK_VERSION : TXN_CHECK_ABSENT,
+                           .key = w->key, .version = version);
+        d->method = NET_TXN;
+        PB_ENCODE(out, PB(TxnRequest, .namespace_id = d->ns, .key = w->key, .checks = &c,
+                          .n_checks = expects, .writes = &w, .n_writes = 1));
+    } else if (cas && is_put) {
+        d->method = NET_CAS;
+        PB_ENCODE(out, PB(CasRequest, .namespace_id = d->ns, .key = w->key,
+                          .expected_version = version, .value = w->value));
+    } else if (cas) {
+        d->method = NET_CAS_DELETE;
+        PB_ENCODE(out, PB(CasDeleteRequest, .namespace_id = d->ns, .key = w->key,
+                          .conditional = expects, .expected_version = version));
+    } else { /* a RawDeleteRequest is the same without a value */
+        d->method = is_put ? NET_RAW_PUT : NET_RAW_DELETE;
+        PB_ENCODE(out, PB(RawPutRequest, .namespace_id = d->ns, .key = w->key, .value = w->value));
+    }
+}
+
+/* A cursor is the `next_key` of the last page, in hexadecimal digits. */
+static void continue_at_cursor(const struct fields *f, bool reverse, struct range *range)
+{
+    struct buf at = { 0 };
+    if (hex_decode(read_bytes(f, "cursor"), &at) != ERR_OK ||
+        (at.len > 0 && (bytes_compare(buf_bytes(&at), range->start) < 0 ||
+                        (range->end.len > 0 && bytes_compare(buf_bytes(&at), range->end) > 0))))
+        FAIL(f, "\"cursor\" must come from a page of the same range");
+    else if (at.len > 0)
+        *(reverse ? &range->end : &range->start) = from_pb(pb_copy(f->arena, buf_bytes(&at)));
+    buf_free(&at);
+}
+
+/* The requests of all scans have the fields of a TxnReadRequest, except `reverse`. */
+static void make_scan(struct http_data *d, const struct fields *f, struct buf *out)
+{
+    static const enum net_method methods[2][2] = { { NET_RAW_SCAN, NET_RAW_SCAN_REVERSE },
+                                                   { NET_CAS_SCAN, NET_CAS_SCAN_REVERSE } };
+    bool cas = read_flag(f, "cas"), reverse = read_flag(f, "reverse");
+    uint64_t limit = has(f, "limit") ? read_u64(f, "limit") : ROWS_DEFAULT;
+    struct range range = read_range(f);
+    continue_at_cursor(f, reverse, &range);
+    d->keys_only = read_flag(f, "keys_only");
+    d->method = d->is_txn_mode ? NET_TXN_READ : methods[cas][reverse];
+    PbTxnReadRequest *q =
+        PB(TxnReadRequest, .namespace_id = d->ns, .key = to_pb(range.start),
+           .limit = limit <= UINT32_MAX ? (uint32_t)limit : 0, .keys_only = d->keys_only,
+           .reverse = reverse && d->is_txn_mode,
+           .end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_UNBOUNDED, .unbounded = true);
+    if (range.end.len > 0) {
+        q->end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY;
+        q->end_key = to_pb(range.end);
+    }
+    PB_ENCODE(out, q);
+}
+
+static void make_watch(struct http_data *d, const struct fields *f, struct buf *out)
+{
+    struct range range = read_range(f);
+    uint64_t wait_ms = has(f, "wait") ? read_ms(f, "wait") : WAIT_MS_DEFAULT;
+    if (wait_ms > WAIT_MS_MAX)
+        FAIL(f, "\"wait\" is at most %ds", WAIT_MS_MAX / 1000);
+    d->wait_ms = (uint32_t)wait_ms;
+    d->method = NET_WATCH;
+    PbWatchRequest *q =
+        PB(WatchRequest, .namespace_id = d->ns, .key = to_pb(range.start),
+           .mark = read_u64(f, "mark"), .every_change = read_flag(f, "every_change"),
+           .want_previous = read_flag(f, "previous"), .wait_ms = d->wait_ms, .whole_range = true,
+           .end_case = FLOTILLA__TXN__WATCH_REQUEST__END_UNBOUNDED, .unbounded = true);
+    if (range.end.len > 0) {
+        q->end_case = FLOTILLA__TXN__WATCH_REQUEST__END_END_KEY;
+        q->end_key = to_pb(range.end);
+    }
+    PB_ENCODE(out, q);
+}
+
+err_t http_data_make_request(struct http_data *d, struct bytes key, const struct value *arguments,
+                             struct bytes body, struct buf *out, struct err *e)
+{
+    struct arena arena = { 0 };
+    const struct fields f = { arguments, &arena, e };
+    *e = (struct err){ 0 };
+    allow_only(&f, http_data_route(d->op)->arguments);
+    if (d->op == DATA_DELETE && body.len > 0)
+        FAIL(&f, "a DELETE has no body: put its arguments into the URL");
+    if (d->op == DATA_GET)
+        make_get(d, &f, key, out);
+    else if (d->op == DATA_SCAN)
+        make_scan(d, &f, out);
+    else if (d->op == DATA_TXN)
+        make_txn(d, &f, body, out);
+    else if (d->op == DATA_WATCH)
+        make_watch(d, &f, out);
+    else
+        make_write(d, &f, key, body, out);
+    arena_free(&arena);
+    return e->code;
+}

@@ -1,0 +1,99 @@
+/* tests/http_data.sh tests the requests on a node. */
+#include "data.h"
+
+#include "base/must.h"
+#include "base/test.h"
+
+static struct value *read_openapi(void)
+{
+    char text[64 << 10];
+    struct value *json = NULL;
+    struct err e = { 0 };
+    FILE *file = fopen(OPENAPI_FILE, "r");
+    CHECK(file != NULL);
+    CHECK_EQ(value_from_json(bytes_from(text, fread(text, 1, sizeof text, file)), &json, &e),
+             ERR_OK);
+    fclose(file);
+    return json;
+}
+
+static void check_arguments(const struct value *api, const struct value *operation,
+                            const char *want)
+{
+    const struct value *list = value_get(operation, "parameters"),
+                       *shared = value_get(value_get(api, "components"), "parameters");
+    struct buf names = { 0 };
+    CHECK(list != NULL);
+    for (size_t i = 0; i < list->count; i++) {
+        struct bytes ref = value_get_bytes(&list->items[i], "$ref", BYTES("/"));
+        char *path = must_format("%.*s", (int)ref.len, (const char *)ref.data);
+        const struct value *parameter = value_get(shared, strrchr(path, '/') + 1);
+        free(path);
+        CHECK(parameter != NULL);
+        if (!bytes_equal(value_get_bytes(parameter, "in", BYTES("")), BYTES("query")))
+            continue;
+        must_append(&names, BYTES(names.len > 0 ? ", " : ""));
+        must_append(&names, value_get_bytes(parameter, "name", BYTES("")));
+    }
+    CHECK_BYTES(buf_bytes(&names), BYTES(want));
+    buf_free(&names);
+}
+
+TEST(openapi_has_exactly_the_routes_and_their_arguments)
+{
+    struct value *api = read_openapi();
+    const struct value *paths = value_get(api, "paths");
+    size_t operations = 0;
+    for (size_t i = 0; i < paths->count; i++)
+        operations += paths->items[i].count;
+    CHECK_EQ(operations, DATA_OPS);
+    for (enum http_data_op op = 0; op < DATA_OPS; op++) {
+        const struct http_data_route *route = http_data_route(op);
+        const char *path =
+            strcmp(route->path, HTTP_DATA_KEY_PATH) == 0 ? HTTP_DATA_KEY_PATH "{key}" : route->path;
+        char method[8] = "";
+        for (size_t i = 0; route->method[i] != '\0'; i++)
+            method[i] = (char)(route->method[i] - 'A' + 'a');
+        check_arguments(api, value_get(value_get(paths, path), method), route->arguments);
+    }
+    value_free(api);
+}
+
+TEST(malformed_transactions_name_the_mistake)
+{
+    static const char *const cases[][2] = {
+        { "[]", "expected an object" },
+        { "{\"check\":[]}", "\"check\" is not allowed" },
+        { "{\"checks\":null}", "repeated or null" },
+        { "{\"checks\":{}}", "must be an array" },
+        { "{\"checks\":[{\"key\":\"k\"}]}", "checks[0]: a check has" },
+        { "{\"checks\":[{\"key\":\"k\",\"version\":117000000000000000}]}",
+          "string of decimal digits" },
+        { "{\"checks\":[{\"key\":\"k\",\"exists\":\"true\"}]}", "true or false" },
+        { "{\"writes\":[{\"delete\":\"k\"},7]}", "writes[1]: a write has" },
+        { "{\"writes\":[{\"put\":\"k\"}]}", "\"value\" is missing" },
+        { "{\"writes\":[{\"put\":\"k\",\"value\":{\"base64\":\"?\"}}]}", "must be a string" },
+        { "{\"writes\":[{\"put\":\"k\",\"value\":\"\",\"lease\":\"\"}]}", "give both" },
+        { "{\"writes\":[{\"touch\":\"k\",\"ttl\":10}]}", "with a unit" },
+        { "{\"writes\":[{\"add\":\"k\",\"by\":1.5}]}", "64-bit integer" },
+        { "{\"writes\":[{\"add\":\"k\",\"by\":\"9223372036854775808\"}]}", "64-bit integer" },
+    };
+    const struct value none = { .kind = VALUE_MAP };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct http_data d = { .op = DATA_TXN };
+        struct buf out = { 0 };
+        struct err e;
+        CHECK_EQ(http_data_make_request(&d, BYTES(""), &none, BYTES(cases[i][0]), &out, &e),
+                 ERR_INVALID_ARGUMENT);
+        CHECK(strstr(e.msg, cases[i][1]) != NULL);
+        buf_free(&out);
+    }
+}
+
+TEST(a_write_with_an_unknown_result_is_not_repeated)
+{
+    CHECK(!http_data_is_temporary(ERR_UNDETERMINED));
+    CHECK_EQ(http_data_status(ERR_UNDETERMINED), 504);
+}
+
+TEST_MAIN()

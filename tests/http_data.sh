@@ -1,0 +1,128 @@
+#!/usr/bin/env bash
+# Tests the HTTP API: runs the commands of docs/http.md, and then what the page only describes. https.sh tests users.
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+export no_proxy='*' PATH=${f%/*}:$PATH
+
+start() {
+    # shellcheck disable=SC2119
+    node_start || die 'the node did not start'
+    address=$(sed 's/.*http on //' "$tmp/ready")
+}
+http() { curl -sS --max-time 90 "http://$address/v1/$1" "${@:2}"; }
+# gets STATUS PATH [CURL_OPTION...]: checks the status, and sets $out to the body.
+gets() {
+    run 0 http "${@:2}" -w '%{stderr}%{http_code}'
+    [ "$err" = "$1" ] || failed "\"$command\" gets $err, not $1: $out"
+}
+# keys_of ARGUMENTS: prints the keys of all pages of a scan, which are single letters.
+keys_of() {
+    local page cursor=''
+    while page=$(http "keys?$1&cursor=$cursor" --fail-with-body); do
+        grep -oP '"key":"\K.' <<<"$page" | tr -d '\n'
+        [[ $page =~ \"cursor\":\"([0-9a-f]+) ]] || return 0
+        cursor=${BASH_REMATCH[1]}
+    done
+    echo "$page"
+}
+
+node_new "$tmp" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," || die 'init failed'
+case_of 'a config without the option serves no data'
+start
+gets 403 keys/k -X PUT -d v
+says http.data_api
+node_stop
+sed -i 's/http = {/& data_api = true,/' "$tmp/node.lua"
+start
+gets 404 keys/k
+
+case_of 'the manual' # "$" begins a command, ">" continues it, and "..." in its output is any text
+example='' expected='' examples=0
+# shellcheck disable=SC2016
+while IFS= read -r line; do
+    if [[ $line = '$ '* && -n $example ]]; then
+        run 0 eval "${example//127.0.0.1:7780/$address}"
+        expected=${expected//[/[[]}
+        # shellcheck disable=SC2053
+        [[ $out = ${expected//.../*} ]] || failed "$example prints $out"
+        examples=$((examples + 1))
+    fi
+    case $line in
+    '$ '*) example=${line:2} expected='' ;;
+    '> '*) example+=${line:1} ;;
+    *) expected+=$line ;;
+    esac
+done < <(sed -n '/^```console/,/^```$/{/^```/!p}' docs/http.md && echo '$ end')
+((examples > 0 && examples == $(grep -c '^\$ ' docs/http.md))) || failed "only $examples commands have run"
+until_says NOT_FOUND http 'keys/workers/w1?namespace=app'
+
+for mode in strong hash eventual txn; do
+    case_of "keys and scans in the mode $mode"
+    n=namespace=$mode
+    run 0 "$f" namespace create $mode --mode $mode
+    for key in a b c d e; do gets 200 "keys/$key?$n" -X PUT -d "value $key"; done
+    [ $mode = hash ] || until_does splits "$f" -n $mode region split c
+    gets 200 "keys/b?$n" -X DELETE
+    gets 404 "keys/b?$n&raw"
+    gets 200 "keys/d?$n&raw"
+    is 'value d'
+    until_says acde keys_of "$n&limit=2"
+    run 0 keys_of "$n&reverse&to=e&limit=1&keys_only"
+    is dca
+done
+
+case_of 'versioned keys'
+gets 200 'keys?cas&keys_only'
+says '[{"key":"owner","version":"1"}]'
+gets 409 'keys/owner?expect=2' -X DELETE
+gets 200 'keys/owner?expect=1' -X DELETE
+
+case_of 'a transaction and a watch over two regions'
+gets 200 "watch?$n"
+mark=$(jq -r .mark <<<"$out")
+txn='{"checks":[{"from":"a","unchanged_since":"'$mark'"}],"writes":[{"delete":"a"},{"put":"e","value":"","ttl":"1s"}]}'
+gets 200 "txn?$n" --json "$txn"
+gets 409 "txn?$n" --json "$txn"
+until_says '"kind":"expire","key":"e"' http "watch?$n&mark=$mark&previous"
+says '"kind":"delete","key":"a","previous":"value a"'
+
+case_of 'bad input writes nothing'
+for arguments in expct=1 expect= 'expect=0&expect=1' ttl=0s ttl=10 lease=c; do
+    gets 400 "keys/bad?$n&$arguments" -X PUT
+done
+gets 409 "keys/bad?$n&lease=c&lease_version=1" -X PUT
+for size in 1100000 2200000; do
+    head -c $size /dev/zero >"$tmp/large"
+    gets 413 "keys/bad?$n" -T "$tmp/large"
+done
+gets 400 'keys/bad?ttl=1s' -X PUT
+says '--mode txn'
+gets 400 keys/ -X DELETE
+gets 405 keys -X DELETE
+gets 404 nothing
+gets 404 'keys/bad?namespace=nothing' -X PUT
+gets 400 'keys?prefix=b&cursor=61'
+gets 410 "watch?$n&mark=1"
+gets 400 "watch?$n&mark=18000000000000000000"
+
+case_of 'pages of other origins'
+for header in 'Origin: null' 'Sec-Fetch-Site: cross-site' 'Sec-Fetch-Site: same-site' 'Host: other.invalid'; do
+    gets 403 "keys/bad?$n" -X PUT -H "$header"
+    gets 403 "keys/d?$n" -H "$header" -H 'Sec-Fetch-Mode: navigate'
+done
+gets 415 "txn?$n" -d '{"writes":[{"put":"bad","value":""}]}'
+gets 404 "keys/bad?$n"
+gets 200 "keys/d?$n&raw" --head
+says 'application/octet-stream'
+says nosniff
+
+case_of 'watches leave room for other requests, and end with the node'
+for ((watches = 1; watches < 70; watches++)); do
+    exec {fd}<>"/dev/tcp/${address/://}"
+    printf 'GET /v1/watch?%s HTTP/1.0\r\n\r\n' "$n&key=quiet&mark=$mark&wait=60s" >&"$fd"
+    ((watches < 48)) || http "watch?$n" --fail &>/dev/null || break
+done
+gets 429 "watch?$n"
+gets 200 "keys/d?$n"
+node_stop || failed 'the node did not stop cleanly'
+finish
