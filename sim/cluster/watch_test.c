@@ -134,7 +134,11 @@ static void churn(struct subject *s, bool moves)
                 change_any_region(s->c, changes[prng_below(&prng, moves ? 3 : 2)], &prng);
             write_key(s, (unsigned)prng_below(&prng, KEYS), 4);
         }
-        CHECK_EQ(end_poll(s, poll), ERR_OK);
+        err_t rc = end_poll(s, poll);
+        if (rc ==
+            ERR_UNAVAILABLE) /* a disturbed merge may fence its region for longer than a poll */
+            rc = poll_now(s, 0);
+        CHECK_EQ(rc, ERR_OK);
     }
     check_sees_all(s);
     const struct region_stats *stats = region_stats(node_regions(sim_cluster_node(s->c, 0)));
