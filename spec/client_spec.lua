@@ -517,4 +517,98 @@ describe('the LuaJIT binding', function()
     assert.is_nil(q:next())
     assert.has_error(function() other:get 'k' end)
   end)
+
+  describe('in the mode txn', function()
+    local app
+    local count = 0
+    local function code_of(result, err) return not result and err.code end
+
+    before_each(function()
+      count = count + 1
+      app = assert(db:create_namespace('app' .. count, 'txn'))
+    end)
+
+    it('runs a transaction again if its reads are outdated, also after an error', function()
+      local runs = 0
+      local rows, second = app:transaction(function(tx)
+        runs = runs + 1
+        tx:get 'n'
+        if runs < 3 then assert(app:increment 'n') end
+        tx:get 'of another moment'
+        if runs == 1 then error 'from an outdated read' end
+        tx:put('empty', '')
+        tx:add('sum', -5)
+        tx:delete 'n'
+        return tx:scan { reverse = true }, tx:get 'empty'
+      end)
+      assert.same({ 3, 2, '-5', '' }, { runs, #rows, rows[1].value, second })
+      assert.equal(-4, app:increment 'sum')
+      assert.equal('9223372036854775803LL', tostring(app:increment('sum', 9223372036854775807LL)))
+    end)
+
+    it('writes nothing if the function gives up or a check fails', function()
+      local kept
+      local function try(body) return app:transaction(function(tx) kept = tx; tx:put('k', 'v'); return body(tx) end) end
+      local version = assert(app:cas_put('a', 0, 'x'))
+      assert.same({ nil, 'no' }, { try(function() return nil, 'no' end) })
+      assert.has_error(function() try(function() error 'mine' end) end, 'mine')
+      assert.equal('TOO_LARGE', code_of(try(function(tx) tx:get(('k'):rep(5000)) end)))
+      for _, condition in ipairs { { version = version + 1 }, { value = '' }, { exists = false } } do
+        assert.equal('CONFLICT', code_of(try(function(tx) tx:check('a', condition) end)))
+      end
+      assert.is_nil(app:get 'k')
+      for _, condition in ipairs { { version = version }, { value = 'x' }, { exists = true } } do
+        assert.is_true(try(function(tx) tx:check('a', condition) end))
+      end
+      assert.has_error(function() kept:put('k', 'late') end)
+      assert.equal('INVALID_ARGUMENT', code_of(app:put('k', 'v', { ttl_ms = 0 })))
+      assert.equal('MODE_MISMATCH', code_of(db:put('k', 'v', { ttl_ms = 1000 })))
+    end)
+
+    it('has locks with fencing tokens, and elections', function()
+      local first = assert(app:elect('boss', 'ada'))
+      assert.equal('ada', app:leader 'boss')
+      assert.equal('CONFLICT', code_of(app:lock('boss', { wait_ms = 20 })))
+      assert.is_true(first:left() > 0 and first:revoke() and first:left() == 0)
+      assert.is_nil(app:leader 'boss')
+      local second = assert(app:lock 'boss')
+      assert.is_true(second.token > first.token)
+      assert.equal('CONFLICT', code_of(app:transaction(function(tx) tx:check_lease(first) end)))
+      assert.is_true(app:transaction(function(tx) tx:check_lease(second); tx:touch('boss', 60000) end))
+    end)
+
+    it('watches keys expire by time and by lease, and resumes at a mark', function()
+      local watch, lease = assert(app:watch { key = 'k', previous = true }), assert(app:lease())
+      local function next_event()
+        local event = assert(watch:next(60000))
+        return { event.kind, event.value, event.previous }
+      end
+      assert.same({}, { watch:next(0) })
+      assert(app:put('k2', 'not watched'))
+      assert(app:put('k', 'a', { ttl_ms = 50 }))
+      assert.same({ { 'put', 'a' }, { 'expire', nil, 'a' } }, { next_event(), next_event() })
+      assert(app:put('k', '', { lease = lease }))
+      assert(lease:revoke())
+      assert.same({ { 'put', '' }, { 'expire', nil, '' } }, { next_event(), next_event() })
+      watch:close()
+      assert(app:delete 'k2')
+      local resumed, kinds = assert(app:watch { prefix = 'k2', mark = watch:mark() }), {}
+      for event in resumed:each() do
+        kinds[#kinds + 1] = event.kind
+        resumed:close()
+      end
+      assert.same({ 'delete' }, kinds)
+      assert.equal('MARK_TOO_OLD', code_of(app:watch { mark = 1 }))
+    end)
+
+    it('ends at Ctrl-C, with a lease and a watch open', function()
+      for _, wait in ipairs { 'watch:next()', 'db:lock(lease.key)' } do
+        local script = ([[package.path = 'client/lua/?.lua'
+          local db = require('flotilla').open({ endpoint = '%s' }):namespace('app%d')
+          local lease, watch = assert(db:lease()), assert(db:watch())
+          local killer = io.popen 'sleep 0.1; kill -INT \$PPID'; %s]]):format(node.endpoint, count, wait)
+        assert.matches('interrupted!.*exit 1$', run(('luajit -e "%s" 2>&1; echo "exit $?"'):format(script)))
+      end
+    end)
+  end)
 end)

@@ -1,0 +1,115 @@
+-- Leases, locks and elections: a part of the module `flotilla`. A thread of libflotilla renews them.
+local ffi = require 'ffi'
+local core = require 'flotilla.core'
+
+ffi.cdef [[
+typedef struct flotilla_lease flotilla_lease_t;
+typedef struct { uint64_t ttl_ms; flotilla_bytes_t lease; uint64_t lease_version; } flotilla_expiry_t;
+
+int flotilla_lease_grant(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, uint32_t ttl_ms, flotilla_lease_t **ret,
+                         flotilla_error_t *error);
+int flotilla_lock(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, flotilla_bytes_t value, uint32_t ttl_ms, int wait_ms,
+                  flotilla_lease_t **ret, flotilla_error_t *error);
+const flotilla_expiry_t *flotilla_lease_expiry(const flotilla_lease_t *lease);
+uint32_t flotilla_lease_left(flotilla_lease_t *lease);
+int flotilla_lease_revoke(flotilla_lease_t *lease, flotilla_error_t *error);
+void flotilla_lease_close(flotilla_lease_t *lease);
+]]
+
+local lib, bytes, u32 = core.lib, core.bytes, core.u32
+local OK, CONFLICT = 0, 18
+local TTL_MS = 10000
+
+---@class flotilla.Lease
+---@field key string
+---@field token ffi.cdata* the fencing token, a uint64_t: later holders of the key have greater ones
+---@field package shared table
+---@field package box any
+---@field package finalize function
+local Lease = {}
+local lease_meta = { __index = Lease }
+
+--- Ends the renewals. The lease then expires after its time to live.
+function Lease:close()
+  self.finalize(self.box)
+  self.shared.open[self], self.shared.leases[self] = nil, nil
+end
+
+---@return integer ms how long the lease lasts without another renewal; 0: it has ended
+function Lease:left() return self.box[0] ~= nil and lib.flotilla_lease_left(self.box[0]) or 0 end
+
+--- Deletes the key of the lease, and soon after the attached ones. If that fails, they expire.
+---@return true? revoked
+---@return flotilla.Error? err CONFLICT: it had ended before
+function Lease:revoke()
+  if self.box[0] == nil then return nil, core.new_error(CONFLICT, 'the lease was revoked or closed before', 0) end
+  local rc = lib.flotilla_lease_revoke(self.box[0], self.shared.error)
+  self:close()
+  if rc ~= OK then return nil, core.error_from(self.shared.error) end
+  return true
+end
+
+--- Calls `create` until it no longer meets a holder, for `wait_ms` at most.
+---@param db table
+---@param wait_ms integer?
+---@param create fun(ms: integer, ret: any, e: any): integer
+---@return flotilla.Lease?, flotilla.Error?
+local function acquire(db, wait_ms, create)
+  local shared = db.shared
+  local box, finalize = core.new_box('flotilla_lease_t *', nil, lib.flotilla_lease_close, shared.box)
+  core.wait_in_slices(wait_ms, function(ms) return create(ms, box, shared.error) ~= CONFLICT end)
+  if box[0] == nil then return nil, core.error_from(shared.error) end
+  local expiry = lib.flotilla_lease_expiry(box[0])
+  local lease = setmetatable({
+    key = core.string_of(expiry.lease), token = expiry.lease_version, shared = shared, box = box, finalize = finalize,
+  }, lease_meta)
+  shared.open[lease], shared.leases[lease] = true, true
+  return lease
+end
+
+local M = {}
+
+---@param db table
+---@param options { ttl_ms: integer?, key: string? }?
+---@return flotilla.Lease?, flotilla.Error?
+function M.grant(db, options)
+  local o = core.options_of('lease', options, { ttl_ms = true, key = true }, 3)
+  local handle, key, ttl_ms = core.c_handle(db), core.text('key', o.key or ''), u32('ttl_ms', o.ttl_ms or TTL_MS)
+  return acquire(db, 0, function(_, ret, e) return lib.flotilla_lease_grant(handle, db.ns, bytes('key', key), ttl_ms, ret, e) end)
+end
+
+--- Waits until this client leads. `name` becomes the value of the key.
+---@param db table
+---@param key string
+---@param name string
+---@param options { ttl_ms: integer?, wait_ms: integer? }?
+---@return flotilla.Lease?, flotilla.Error?
+function M.elect(db, key, name, options)
+  local o = core.options_of('lock or elect', options, { ttl_ms = true, wait_ms = true }, 3)
+  local handle, ttl_ms = core.c_handle(db), u32('ttl_ms', o.ttl_ms or TTL_MS)
+  key, name = core.text('key', key), core.text('name', name)
+  return acquire(db, o.wait_ms and u32('wait_ms', o.wait_ms), function(ms, ret, e)
+    return lib.flotilla_lock(handle, db.ns, bytes('key', key), bytes('name', name), ttl_ms, ms, ret, e)
+  end)
+end
+
+---@param db table
+---@param key string
+---@param options { ttl_ms: integer?, wait_ms: integer? }?
+---@return flotilla.Lease?, flotilla.Error?
+function M.lock(db, key, options) return M.elect(db, key, '', options) end
+
+---@alias flotilla.Expiry { ttl_ms: integer?, lease: flotilla.Lease? }
+
+--- Returns the C struct, which points into the lease; nil: the key stays.
+---@param expiry flotilla.Expiry?
+---@return ffi.cdata*?
+function M.c_expiry(expiry)
+  local o = core.options_of('put', expiry, { ttl_ms = true, lease = true }, 4)
+  if o.lease == nil then return o.ttl_ms and ffi.new('flotilla_expiry_t', core.u64('ttl_ms', o.ttl_ms, 4)) end
+  if getmetatable(o.lease) ~= lease_meta then error('lease must be a result of db:lease() or db:lock()', 3) end
+  if o.ttl_ms then error('a key has either ttl_ms or a lease, not both', 3) end
+  return ffi.new('flotilla_expiry_t', 0, bytes('lease', o.lease.key), o.lease.token)
+end
+
+return M
