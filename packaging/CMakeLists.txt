@@ -3,6 +3,7 @@
 #   flotilla          the program, a service, scripts, manual, examples    component server
 #   libflotilla0      the client libraries and the LuaJIT binding          component client
 #   libflotilla-dev   headers, pkg-config, CMake                           component dev
+#   python3-flotilla  the Python client                                    component python
 #
 # What belongs to the system (/etc, the service) is in the package alone: `make install` does not touch it.
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
@@ -14,6 +15,9 @@ install(FILES /usr/share/doc/librocksdb-dev/copyright DESTINATION share/doc/flot
   COMPONENT server EXCLUDE_FROM_ALL OPTIONAL) # the program contains RocksDB
 install(FILES ../LICENSE DESTINATION share/doc/libflotilla0 RENAME copyright COMPONENT client EXCLUDE_FROM_ALL)
 install(FILES ../LICENSE DESTINATION share/doc/libflotilla-dev RENAME copyright COMPONENT dev EXCLUDE_FROM_ALL)
+install(FILES ../LICENSE DESTINATION share/doc/python3-flotilla RENAME copyright COMPONENT python EXCLUDE_FROM_ALL)
+install(DIRECTORY ../client/python/flotilla DESTINATION lib/python3/dist-packages COMPONENT python EXCLUDE_FROM_ALL
+  PATTERN __pycache__ EXCLUDE)
 
 # Debian's LuaJIT looks for modules of packages only in the folder of the architecture.
 if(CMAKE_LIBRARY_ARCHITECTURE)
@@ -28,7 +32,7 @@ set(CPACK_PACKAGE_CONTACT "The developers of Flotilla <flotilla@localhost>")
 set(CPACK_PACKAGE_DIRECTORY ${CMAKE_BINARY_DIR}/packages)
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)
-set(CPACK_COMPONENTS_ALL server client dev)
+set(CPACK_COMPONENTS_ALL server client dev python)
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
@@ -46,6 +50,11 @@ set(CPACK_DEBIAN_DEV_PACKAGE_NAME libflotilla-dev)
 set(CPACK_DEBIAN_DEV_PACKAGE_SECTION libdevel)
 set(CPACK_DEBIAN_DEV_PACKAGE_DEPENDS "libflotilla0 (= ${PROJECT_VERSION})")
 set(CPACK_DEBIAN_DEV_PACKAGE_SUGGESTS libuv1-dev) # for flotilla-uv
+set(CPACK_DEBIAN_PYTHON_PACKAGE_NAME python3-flotilla)
+set(CPACK_DEBIAN_PYTHON_PACKAGE_SECTION python)
+set(CPACK_DEBIAN_PYTHON_PACKAGE_ARCHITECTURE all)
+set(CPACK_DEBIAN_PYTHON_PACKAGE_DEPENDS "python3 (>= 3.10), libflotilla0 (>= ${PROJECT_VERSION})")
+set(CPACK_DEBIAN_PYTHON_PACKAGE_CONTROL_EXTRA ${here}/python/postinst ${here}/python/prerm)
 
 set(CPACK_COMPONENT_SERVER_DESCRIPTION
   "distributed ordered key-value store with Lua policies\n The program flotilla: a node, its command line, and a service.")
@@ -53,4 +62,6 @@ set(CPACK_COMPONENT_CLIENT_DESCRIPTION
   "client libraries of the key-value store Flotilla\n For programs in C and, with LuaJIT, in Lua.")
 set(CPACK_COMPONENT_DEV_DESCRIPTION
   "client library of the key-value store Flotilla, development files\n Headers, and files for pkg-config and CMake.")
+set(CPACK_COMPONENT_PYTHON_DESCRIPTION
+  "Python client of the key-value store Flotilla\n The typed module flotilla, which calls libflotilla.")
 include(CPack)

@@ -68,6 +68,8 @@ add_script_test(idle_clients 12 ALONE)
 add_node_test(node.failover 8 ALONE COMMAND $<TARGET_FILE:flotilla> demo --seconds 1)
 
 if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries with them
+  add_script_test(applications 12)
+  add_script_test(python 12)
   add_script_test(policy_changes 30)
   add_script_test(policy_tutorial 20)
   add_node_test(node.check_install 40 COMMAND tests/check-install.sh ${PROJECT_BINARY_DIR})

@@ -69,6 +69,10 @@ run 0 inside dpkg --purge libflotilla-dev # Lua programs do not need it
 run 0 inside luajit -e "require 'flotilla_assertion'"
 run 0 inside luajit -e "print(assert(require 'flotilla'.open()):get 'k')"
 is v
+run 0 inside python3 -c "import flotilla; print(flotilla.connect().get('k'))"
+is "b'v'"
+run 0 inside dpkg --purge python3-flotilla
+run 1 inside test -e /usr/lib/python3/dist-packages/flotilla
 
 case_of 'the specs of a policy'
 run 0 inside test -f /usr/share/doc/flotilla/docs/deploy.md -a -f /usr/share/doc/flotilla/examples/c/quickstart.c

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a checker on the files that were added after commit 48b6aeb3. Older files were not written for these checkers.
 #
-#   tools/check_new_files.sh shellcheck | luacheck | types | eslint
+#   tools/check_new_files.sh shellcheck | luacheck | types | eslint | flake8 | mypy
 #
 # `types` is lua-language-server, on Lua source but not on tests. Debian has no package of it. If it is not on the PATH
 # and micromamba is, it is installed from conda-forge into build/luals. Without its checker this script is skipped
@@ -31,7 +31,7 @@ all_files() {
 
 # A file that was moved is not new.
 only_new() {
-    grep -xFf <(git diff --name-only -C -l0 --diff-filter=A $base -- '*.sh' '*.bash' '*.lua' &&
+    grep -xFf <(git diff --name-only -C -l0 --diff-filter=A $base -- '*.sh' '*.bash' '*.lua' '*.py' &&
         git ls-files --others --exclude-standard) || true
 }
 without_tests() { grep -vE '(^|/)(spec|tests|hostile|fuzz)/'; }
@@ -89,8 +89,10 @@ shellcheck) check '\.(sh|bash)$' '\.(sh|bash|shellcheckrc)$' shellcheck --extern
 luacheck) check '\.lua$' '^\.luacheckrc$' luacheck --quiet --no-color ;;
 types) check_types ;;
 eslint) check_javascript ;;
+flake8) check '\.py$' '^pyproject\.toml$' flake8 --jobs 1 --max-line-length 100 ;;
+mypy) check '\.py$' '\.py$|^pyproject\.toml$' mypy ;;
 *)
-    echo 'usage: tools/check_new_files.sh shellcheck|luacheck|types|eslint' >&2
+    echo 'usage: tools/check_new_files.sh shellcheck|luacheck|types|eslint|flake8|mypy' >&2
     exit 2
     ;;
 esac

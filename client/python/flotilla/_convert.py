@@ -1,0 +1,67 @@
+"""Checks arguments and converts them for C, where numbers would wrap and text ends at a NUL."""
+
+import ctypes
+import math
+import operator
+
+from . import _c
+
+Data = bytes | bytearray | memoryview | str
+
+
+def binary(what: str, data: Data) -> bytes:
+    if isinstance(data, str):
+        return data.encode()
+    if isinstance(data, (bytes, bytearray, memoryview)):
+        return bytes(data)
+    raise TypeError(f"{what} must be bytes or str, not {type(data).__name__}")
+
+
+def c_bytes(what: str, data: Data) -> _c.Bytes:
+    """The struct keeps its bytes alive, and so does a struct that it is assigned to."""
+    raw = binary(what, data)
+    return _c.Bytes(ctypes.create_string_buffer(raw), len(raw))
+
+
+def c_text(what: str, text: str | bytes) -> bytes:
+    raw = binary(what, text)
+    if b"\0" in raw:
+        raise ValueError(f"{what} must not contain a NUL character")
+    return raw
+
+
+def integer(what: str, number: int, least: int = 0, most: int = 2**64 - 1) -> int:
+    if not least <= operator.index(number) <= most:
+        raise ValueError(f"{what} must be from {least} to {most}, not {number}")
+    return number
+
+
+def milliseconds(what: str, seconds: float, most_ms: int = 2**32 - 1) -> int:
+    """Rounds up and refuses 0, which selects a default in C."""
+    if not 0 < seconds * 1000 <= most_ms:
+        raise ValueError(
+            f"{what} must be above 0 and at most {most_ms // 1000} seconds, not {seconds}")
+    return math.ceil(seconds * 1000)
+
+
+def c_range(prefix: Data, start: Data, end: Data | None) -> _c.Range:
+    """Returns the keys from `start` up to `end` that have the prefix."""
+    prefix = binary("prefix", prefix)
+    start = max(binary("start", start), prefix)
+    ends = [] if end is None else [binary("end", end)]
+    if head := prefix.rstrip(b"\xff"):
+        ends.append(head[:-1] + bytes([head[-1] + 1]))
+    if not ends:
+        return _c.Range(c_bytes("start", start))
+    return _c.Range(c_bytes("start", min(start, *ends)), c_bytes("end", min(ends)))
+
+
+def copy(data: _c.Bytes | _c.Value) -> bytes:
+    return ctypes.string_at(data.data, data.len) if data.len else b""
+
+
+def take(value: _c.Value) -> tuple[bytes | None, int]:
+    """Frees a value, and returns its bytes and its version."""
+    result = copy(value) if value.found and value.data else None, value.version
+    _c.lib.flotilla_value_free(value)
+    return result

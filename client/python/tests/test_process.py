@@ -1,0 +1,77 @@
+"""Signals, fork(), garbage, and a node that does not answer."""
+
+import gc
+import multiprocessing
+import os
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import fixture
+import flotilla
+
+
+class Process(fixture.Case):
+    @contextmanager
+    def paused_node(self) -> Iterator[None]:
+        pid = int(os.environ["NODE_PID"])
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            self.until(lambda: "(stopped)" in Path(f"/proc/{pid}/status").read_text())
+            yield
+        finally:
+            os.kill(pid, signal.SIGCONT)
+
+    def interrupt(self, endless_call: Callable[[], object]) -> None:
+        with self.assertRaises(KeyboardInterrupt):
+            threading.Timer(0.1, os.kill, (os.getpid(), signal.SIGINT)).start()
+            endless_call()
+
+    def test_ctrl_c_ends_every_wait_and_loses_no_event(self) -> None:
+        with self.paused_node():
+            self.interrupt(lambda: self.db.options(timeout=3600).get("k"))
+        with self.db.lock("lock"):
+            self.interrupt(lambda: self.db.lock("lock"))
+        with self.db.watch("k") as watch:
+            self.interrupt(watch.next)
+            self.db.put("k", "v")
+            self.assertEqual(next(watch).value, b"v")
+
+    def test_only_a_write_without_an_answer_is_undetermined(self) -> None:
+        hasty = self.db.options(timeout=0.2)
+        self.db.put("k", "v")
+        with self.paused_node():
+            self.assertRaises(flotilla.Undetermined, hasty.put, "k", "v")
+            self.assertRaises(flotilla.Unavailable, hasty.get, "k")
+
+    def test_a_child_uses_the_client_but_not_its_lock(self) -> None:
+        def in_child() -> None:
+            lock.revoke()
+            self.db.put("child", str(lock.left()))
+            self.db.close()
+
+        with self.db.lock("lock") as lock:
+            child = multiprocessing.get_context("fork").Process(target=in_child)
+            child.start()
+            child.join()
+        self.assertEqual(self.db.get("child"), b"0.0")
+
+    def test_a_closed_client_raises(self) -> None:
+        rows = self.db.scan()
+        self.db.close()
+        self.assertRaisesRegex(ValueError, "closed", self.db.get, "k")
+        self.assertRaisesRegex(ValueError, "closed", next, rows)
+
+    def test_garbage_leaves_no_threads(self) -> None:
+        def used() -> set[Path]:
+            gc.collect()
+            return set(Path("/proc/self/task").iterdir())
+
+        before = used()
+        db = flotilla.connect(namespace=self.name)
+        garbage = [db.scan(), db.watch(), db.begin(), db.lease()]
+        self.assertTrue(used() - before)
+        del db, garbage
+        self.until(lambda: used() <= before)
