@@ -136,6 +136,8 @@ static void store_failed(void *user, err_t rc, const char *why)
     report_stopped(n, NODE_EXIT_WRITE_ERROR);
 }
 
+static void drain(struct node *n);
+
 /* Called when all requests are answered. Sends connected clients a final error frame, and gives them a moment to read
  * it. The frame says that requests without a response were not executed. Without the frame, a client would have to
  * treat their result as UNDETERMINED. */
@@ -143,12 +145,18 @@ static void drained(void *user)
 {
     struct node *n = user;
     struct net_stats s;
-    if (n->state != NODE_DRAINING)
+    /* Transactions are answered before their locks are removed. Those would block their keys for seconds. */
+    if (n->state != NODE_DRAINING || node_txn_is_finishing(n->parts->txn, drain))
         return;
     n->state = NODE_DRAINED;
     net_server_stats(n->server, &s);
     net_server_disconnect_all(n->server);
     env_timer_start(n->env, &n->parts->drain_timer, s.connections > 0 ? LINGER_NS : 0);
+}
+
+static void drain(struct node *n)
+{
+    net_server_drain(n->server, drained, n);
 }
 
 /* Ends the node when drain_ms have passed, even if requests still run. After a complete drain the timer fires twice:
@@ -198,7 +206,7 @@ static void handed_over(struct node_handover *handover)
         return;
     logger_info(n->log, "stopping: no new requests are taken");
     node_forwards_end_polls(n->parts->forwards);
-    net_server_drain(n->server, drained, n);
+    drain(n);
 }
 
 void node_stop_gracefully(struct node *n)

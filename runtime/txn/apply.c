@@ -168,22 +168,25 @@ static bool check_holds(const struct run *r, const struct cursor *c)
 /* Whether the writes of a step may be done. */
 struct verdict {
     err_t rc;
-    uint32_t index;   /* of the op that has failed */
-    uint64_t version; /* above those of all written keys */
+    uint32_t index; /* of the op that has failed */
+    uint64_t
+        version; /* above those of all keys that get a new one; not below those of touched keys */
     bool adds;
     int64_t sum;
 };
 
 static struct verdict test_writes(const struct run *r)
 {
-    struct verdict v = { .version = r->stamp };
+    struct verdict v = { 0 };
     size_t rewritten = 0;
     for (struct cursor c = ops_of(r); v.rc == ERR_OK && next_op(r, &c);) {
         const struct txn_row *row = &c.slot->row;
         if (c.op.write == 0)
             continue;
         v.index = c.op.index;
-        v.version = greater(v.version, row->version + 1);
+        v.version =
+            greater(v.version, c.op.write == TXN_WRITE_TOUCH ? row->version
+                                                             : greater(row->version + 1, r->stamp));
         v.adds = v.adds || c.op.write == TXN_WRITE_ADD;
         if (c.op.write == TXN_WRITE_TOUCH || r->step.kind == TXN_LOCK)
             rewritten += row->value.len;
@@ -235,16 +238,11 @@ static struct txn_result apply_plain(const struct run *r)
 static struct txn_result apply_commit(const struct run *r)
 {
     struct verdict v = test_step(r);
-    uint64_t version = 0;
     if (v.rc != ERR_OK)
         return (struct txn_result){ .rc = v.rc, .number = v.index };
-    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+    for (struct cursor c = ops_of(r); next_op(r, &c);)
         write_key(r, c.slot, &c.op, v.version);
-        if (c.op.write != 0)
-            version =
-                greater(version, c.op.write == TXN_WRITE_TOUCH ? c.slot->row.version : v.version);
-    }
-    return (struct txn_result){ .number = v.adds ? (uint64_t)v.sum : version };
+    return (struct txn_result){ .number = v.adds ? (uint64_t)v.sum : v.version };
 }
 
 static struct txn_result apply_sweep(const struct run *r)

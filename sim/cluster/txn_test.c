@@ -317,6 +317,112 @@ TEST(plain_requests_wait_for_locks)
     end_with("a=1 y=2 z=1 ");
 }
 
+TEST(failed_check_counts_before_an_impossible_write)
+{
+    start();
+    uint64_t read = commit(TXN(PUT("a", "1"), PUT("z", "number")), ERR_OK)->version;
+    commit(TXN(PUT("a", "x"), PUT("z", "text")), ERR_OK);
+    commit(TXN(WHEN(VERSION, "z", .version = read), ADD("a", 1)), ERR_CONFLICT);
+    commit(TXN(WHEN(RANGE, "z", .read_stamp = read), ADD("a", 1)), ERR_CONFLICT);
+    commit(TXN(WHEN(EXISTS, "z"), ADD("a", 1), PUT("y", "no")), ERR_NOT_A_NUMBER);
+    end_with("a=x z=text ");
+}
+
+TEST(number_counts_once_although_a_split_divides_its_keys)
+{
+    start();
+    PbTxnRequest *q = once(TXN(ADD("d", 1), ADD("f", 1)));
+    commit(q, ERR_OK);
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2e", 5)));
+    sim_cluster_run(cluster, 3 * SECOND);
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2c", 5)));
+    sim_cluster_run(cluster, 3 * SECOND);
+    CHECK_EQ(commit(q, ERR_OK)->sum, 1);
+    end_with("d=1 f=1 ");
+}
+
+TEST(touch_answers_with_the_version_that_its_key_keeps)
+{
+    start();
+    uint64_t lease = commit(TXN(PUT("a", "1", TTL(60000))), ERR_OK)->version;
+    CHECK_EQ(commit(TXN(WHEN(ABSENT, "z"), WRITE(TOUCH, "a", TTL(90000))), ERR_OK)->version, lease);
+    end_with("a=1 ");
+}
+
+TEST(graceful_stop_leaves_no_locks)
+{
+    struct region_info info;
+    start();
+    unsigned coordinator = leader_of(cluster, bytes_from("\0\0\0\2a", 5), &info);
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "z" };
+    commit(TXN(PUT("a", "1"), PUT("z", "1")), ERR_OK);
+    sim_cluster_keep_down(cluster, coordinator);
+    sim_cluster_stop_gracefully(cluster, coordinator);
+    sim_cluster_run(cluster, 800 * MS);
+    pass_step();
+    sim_cluster_run(cluster, SECOND);
+    CHECK(!sim_cluster_is_up(cluster, coordinator));
+    CHECK(ASK(NET_RAW_GET, RawGet, .key = PB_TEXT("a"))->found);
+    sim_cluster_allow_restart(cluster, coordinator);
+    sim_cluster_restart_soon(cluster);
+    sim_cluster_run(cluster, 6 * SECOND);
+    end_with("a=1 z=1 ");
+}
+
+/* Callers that send the same transaction again and again. */
+struct crowd {
+    const PbTxnRequest *request;
+    unsigned left, done, refused;
+};
+
+static void crowd_answered(void *user, struct bytes response);
+
+static void crowd_send(struct crowd *c)
+{
+    struct buf body = { 0 };
+    if (c->left == 0)
+        return;
+    c->left--;
+    PB_ENCODE(&body, c->request);
+    node_ask_assertions(sim_cluster_node(cluster, GATEWAY), NET_TXN, &body, crowd_answered, c);
+}
+
+static void crowd_answered(void *user, struct bytes response)
+{
+    struct crowd *c = user;
+    bool is_done = net_status_of(response).code == ERR_OK;
+    c->done += is_done;
+    c->refused += !is_done;
+    crowd_send(c);
+}
+
+TEST(nobody_starves_at_a_hot_key)
+{
+    enum { CALLERS = 48, ALL = 400, OVERTAKERS_MAX = 3 };
+    start();
+    struct crowd crowd = { TXN(ADD("a", 1), ADD("z", 1)), .left = ALL };
+    for (int i = 0; i < CALLERS; i++)
+        crowd_send(&crowd);
+    for (int i = 0; i < 40; i++) {
+        const char *key = i % 8 < 4 ? "a" : "z";
+        sim_cluster_run(cluster, 7 * MS);
+        unsigned before = crowd.done;
+        if (i % 4 == 0)
+            commit(TXN(ADD(key, 0)), ERR_OK);
+        else if (i % 4 == 1)
+            CHECK(ASK(NET_RAW_GET, RawGet, .key = PB_TEXT(key))->found);
+        else if (i % 4 == 2)
+            CHECK(ASK(NET_RAW_SCAN, RawScan, .start_key = PB_TEXT(key))->n_rows == 1);
+        else
+            CHECK(ASK(NET_CAS, Cas, .key = PB_TEXT(key))->status->code == ERR_CONFLICT);
+        CHECK(crowd.left > 0 && crowd.done - before <= OVERTAKERS_MAX);
+    }
+    for (int s = 0; s < 60 && crowd.done + crowd.refused < ALL; s++)
+        sim_cluster_run(cluster, SECOND);
+    CHECK_EQ(crowd.refused, 0);
+    end_with("a=400 z=400 ");
+}
+
 TEST(checks_that_never_hold_together_fail)
 {
     start();

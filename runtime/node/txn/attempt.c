@@ -65,10 +65,16 @@ static struct txn_commit *attempt_free(struct attempt *a)
 
 static void unlock(struct attempt *a)
 {
-    const struct txn_commit *c = a->commit;
-    if (a->keys.len > 0)
-        txn_finish(c->txn, c->request.message->namespace_id, &a->lock, buf_bytes(&a->keys),
-                   c->newest);
+    struct txn_commit *c = a->commit;
+    struct txn_turn *turn = NULL;
+    if (a->keys.len == 0)
+        return;
+    if (a->lock.commit != 0) { /* otherwise the next attempt may need it */
+        turn = c->turn;
+        c->turn = NULL;
+    }
+    txn_finish(c->txn, c->request.message->namespace_id, &a->lock, buf_bytes(&a->keys), c->newest,
+               turn);
     buf_clear(&a->keys);
 }
 
@@ -188,10 +194,11 @@ static void decide(struct attempt *a)
     txn_send(c->txn, s);
 }
 
-/* Returns true if a stage has passed. Otherwise the attempt goes to its end, and may be freed already. */
+/* Returns true if a stage has passed. Otherwise the attempt goes to its end, and may be freed already.
+ * A write that is impossible counts only if all checks hold: its cause may be an outdated read. */
 static bool has_passed(struct attempt *a, err_t rc, const char *why)
 {
-    if (a->failure != ERR_OK)
+    if (a->failure == ERR_CONFLICT)
         decide(a);
     else if (a->must_retry || rc != ERR_OK)
         abandon(a, rc != ERR_OK ? rc : ERR_ABORTED, why);

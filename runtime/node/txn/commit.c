@@ -4,10 +4,14 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "queues.h"
 #include "read.h"
+
+enum { TRIES_WITHOUT_TURN = 6 };
 
 static void commit_free(struct txn_commit *c)
 {
+    txn_turn_free(c->turn);
     buf_free(&c->encoded);
     arena_free(&c->arena);
     free(c);
@@ -84,13 +88,27 @@ void txn_commit_retry(struct txn_commit *c)
 
 /* ---- In one region ------------------------------------------------------------------------ */
 
+static void wait_for_keys(struct txn_commit *c)
+{
+    const struct txn_request *r = &c->request;
+    struct err e;
+    if (txn_pause(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK) {
+        txn_commit_fail(c, e.code, e.msg);
+        return;
+    }
+    for (uint32_t i = 0; i < r->count; i++)
+        txn_waiter_add(&c->pause, r->message->namespace_id, r->ops[i].key);
+}
+
 static void written(struct region_write *w)
 {
     struct txn_commit *c = container_of(w, struct txn_commit, write);
     const struct storage_result *r = w->rc == ERR_OK ? region_write_result(w, 0) : NULL;
     /* a split may have divided the keys */
-    if (w->rc == ERR_EPOCH_NOT_MATCH || (r != NULL && r->rc == ERR_KEY_LOCKED))
+    if (w->rc == ERR_EPOCH_NOT_MATCH)
         txn_commit_retry(c);
+    else if (r != NULL && r->rc == ERR_KEY_LOCKED)
+        wait_for_keys(c);
     else if (r != NULL)
         txn_commit_answer(c, r->rc, r->version, w->hlc);
     else if (w->rc == ERR_UNDETERMINED && c->request.message->n_writes == 0)
@@ -151,6 +169,17 @@ static bool is_one_step(const struct txn_request *r, const struct region_info *r
             bytes_compare(encode_key(r, r->ops[r->count - 1].key, room), region->end) < 0);
 }
 
+/* Of rivals with checks, mostly one succeeds. So at first they take no turns: the others should all fail at once. */
+static void attempt_in_turn(struct txn_commit *c)
+{
+    struct err e;
+    if ((c->request.message->n_checks > 0 && c->pause.count < TRIES_WITHOUT_TURN) ||
+        txn_turn_take(c->txn, &c->request, &c->pause, &c->turn))
+        txn_attempt(c);
+    else if (txn_pause_long(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
+        txn_commit_fail(c, e.code, e.msg);
+}
+
 static void try_once(struct txn_pause *pause)
 {
     struct txn_commit *c = container_of(pause, struct txn_commit, pause);
@@ -177,7 +206,7 @@ static void try_once(struct txn_pause *pause)
                               &e) != ERR_OK)
         txn_commit_fail(c, e.code, e.msg);
     else
-        txn_attempt(c);
+        attempt_in_turn(c);
 }
 
 void txn_handle_commit(void *self, const struct node_call *call)

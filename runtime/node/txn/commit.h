@@ -12,7 +12,8 @@ struct txn_commit {
     struct node_call call;
     struct txn_request request;
     uint32_t retention_s;
-    uint64_t newest; /* the greatest stamp of the client, and of all steps so far */
+    uint64_t newest;       /* the greatest stamp of the client, and of all steps so far */
+    struct txn_turn *turn; /* NULL: none */
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
     struct command command;

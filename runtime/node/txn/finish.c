@@ -2,13 +2,15 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "queues.h"
 #include "send.h"
 
 enum { RESOLVING_MAX = 1024 }; /* attempts at a time */
 
 struct finish {
-    struct list link; /* in node_txn.resolving, unless the attempt itself has begun this */
+    struct list link; /* in node_txn.resolving or node_txn.finishing */
     struct node_txn *txn;
+    struct txn_turn *turn;
     struct txn_send send;
     struct buf primary, keys;
     struct txn_op primary_op;
@@ -19,12 +21,23 @@ struct finish {
 static void finish_free(struct txn_send *s, err_t rc)
 {
     struct finish *f = container_of(s, struct finish, send);
-    f->txn->stats.resolved += f->is_resolved && rc == ERR_OK;
+    struct node_txn *t = f->txn;
+    void (*finished)(struct node * n) = t->finished;
+    t->stats.resolved += f->is_resolved && rc == ERR_OK;
     list_remove(&f->link);
     buf_free(&f->primary);
     buf_free(&f->keys);
     free(f->ops);
+    txn_turn_free(f->turn);
     free(f);
+    if (finished != NULL && !node_txn_is_finishing(t, finished))
+        finished(t->node);
+}
+
+bool node_txn_is_finishing(struct node_txn *t, void (*finished)(struct node *n))
+{
+    t->finished = list_empty(&t->finishing) ? NULL : finished;
+    return t->finished != NULL;
 }
 
 /* NULL: the namespace is not served. */
@@ -83,11 +96,15 @@ static void unlock(struct finish *f)
 }
 
 void txn_finish(struct node_txn *t, uint32_t ns, const struct txn_lock *lock, struct bytes keys,
-                uint64_t above)
+                uint64_t above, struct txn_turn *turn)
 {
     struct finish *f = finish_new(t, ns, lock);
-    if (f == NULL)
+    if (f == NULL) {
+        txn_turn_free(turn);
         return;
+    }
+    list_push_back(&t->finishing, &f->link);
+    f->turn = turn;
     f->send.above = above;
     must_append(&f->keys, keys);
     unlock(f);

@@ -1,4 +1,4 @@
-/* Removes the locks of an attempt. Nobody waits for that: if it fails, the sweeper finds the locks.
+/* Removes the locks of an attempt. No client waits for that: if it fails, the sweeper finds the locks.
  *
  *   the attempt, or RESOLVE --committed--> FINISH the other keys --> FINISH the primary
  *                           --aborted----> RELEASE
@@ -10,6 +10,6 @@
 #include "txn_int.h"
 
 /* Finishes the attempt if `lock->commit` is set, else releases it. `keys`: all its written keys (txn_put_key()).
- * `above`: the stamp of the decision. Copies its arguments. */
+ * `above`: the stamp of the decision. Frees `turn` at the end, and copies the other arguments. */
 void txn_finish(struct node_txn *t, uint32_t ns, const struct txn_lock *lock, struct bytes keys,
-                uint64_t above);
+                uint64_t above, struct txn_turn *turn);

@@ -4,6 +4,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "pd/version.h"
+#include "queues.h"
 
 /* ---- Writes: each command becomes a step -------------------------------------------------- */
 
@@ -45,6 +46,8 @@ static void written(struct region_write *w)
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)
         if (region_write_result(w, i)->rc == ERR_KEY_LOCKED) { /* then none was done */
             rc = txn_pause(p->txn, &p->pause, w->deadline, &w->error);
+            for (uint32_t k = 0; k < w->count && rc == ERR_OK; k++)
+                txn_waiter_add(&p->pause, w->commands[k].namespace_id, w->commands[k].key);
             if (rc == ERR_OK)
                 return;
         }

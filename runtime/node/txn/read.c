@@ -3,6 +3,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "base/txn_wire.h"
+#include "queues.h"
 
 enum { TOMBSTONES_MAX = 16384 }; /* that a page passes in addition to its limit */
 /* Stops a scan. With this code, unlike others, the region still checks that it has not changed meanwhile. */
@@ -14,6 +15,7 @@ static void end(struct txn_read *r, err_t rc, const struct err *e, struct region
 {
     buf_free(&r->value);
     buf_free(&r->overdue_keys);
+    buf_free(&r->locked_key);
     r->done(r, rc, e, &hint);
 }
 
@@ -30,6 +32,8 @@ static void start_later(struct txn_read *r)
     err_t rc = txn_pause(r->txn, &r->pause, r->deadline, &e);
     if (rc != ERR_OK)
         end(r, rc, &e, (struct region_hint){ 0 });
+    else if (r->locked_key.len > 0)
+        txn_waiter_add(&r->pause, r->args.ns, buf_bytes(&r->locked_key));
 }
 
 /* A second sweep means that this replica is a follower, which needs time to apply the first. */
@@ -81,9 +85,10 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
     if (r->overdue > 0) /* only collects more of them */
         return r->overdue < TXN_OPS_MAX && r->overdue_keys.len < TXN_KEY_BYTES_MAX ? ERR_OK
                                                                                    : cut(r);
-    r->is_locked = is_locked;
-    if (is_locked)
+    if (is_locked) {
+        must_append(&r->locked_key, key);
         return cut(r);
+    }
     r->passed++;
     r->live += row.live;
     r->stamp = row.changed > r->stamp ? row.changed : r->stamp;
@@ -98,12 +103,12 @@ static void rows_taken(struct txn_read *r, err_t rc, uint64_t applied, struct er
         rc = ERR_OK;
     if (rc == ERR_CORRUPTION && e->code != rc)
         err_set(e, rc, "the stored row of a key is damaged: restore it from a backup");
-    if (rc == ERR_OK && r->is_locked && r->attempt != 0)
+    if (rc == ERR_OK && r->locked_key.len > 0 && r->attempt != 0)
         rc = err_set(e, ERR_KEY_LOCKED, "another transaction has locked a key");
     r->stamp = applied > r->stamp ? applied : r->stamp;
     if (rc == ERR_OK && r->overdue > 0)
         sweep(r);
-    else if (rc == ERR_OK && r->is_locked)
+    else if (rc == ERR_OK && r->locked_key.len > 0)
         start_later(r);
     else
         end(r, rc, e, hint);
@@ -131,7 +136,8 @@ static void start(struct txn_read *r)
 {
     struct region_store *regions = r->txn->node->regions;
     r->stamp = r->passed = r->live = r->overdue = 0;
-    r->is_locked = r->is_cut = false;
+    r->is_cut = false;
+    buf_clear(&r->locked_key);
     buf_clear(&r->next);
     buf_clear(&r->value);
     buf_clear(&r->overdue_keys);

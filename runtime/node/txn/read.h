@@ -28,8 +28,8 @@ struct txn_read {
     struct node_txn *txn;
     uint64_t began;                         /* a stamp: what is overdue then must not be shown */
     uint32_t passed, live, overdue, sweeps; /* numbers of rows, and of TXN_SWEEP steps */
-    bool is_locked, is_cut;
-    struct buf value, overdue_keys;
+    bool is_cut;
+    struct buf value, overdue_keys, locked_key;
     struct txn_op *overdue_ops;
     struct txn_pause pause;
     union {

@@ -4,6 +4,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "proto/txnpb.h"
+#include "queues.h"
 
 enum { SMALL_MESSAGE = 1024 }; /* bytes on the stack, in which most messages are decoded */
 
@@ -63,6 +64,8 @@ static void proposed_ended(struct region_write *w)
         NODE_ANSWER(&p->call, TxnStepResponse, .hlc = w->hlc, .code = err_to_wire(r->rc),
                     .number = r->version, .committed = r->committed,
                     .value = to_pb(buf_bytes(&r->value)));
+    } else if (w->rc == ERR_KEY_LOCKED) {
+        NODE_ANSWER(&p->call, TxnStepResponse, .code = ERR_KEY_LOCKED);
     } else {
         node_call_fail(&p->call, w->rc, w->error.msg, w->backoff_ms);
     }
@@ -93,6 +96,8 @@ void txn_handle_step(void *self, const struct node_call *call)
             region_hlc_observe(regions, q->hlc, &w->error) != ERR_OK)
             w->rc = ERR_UNAVAILABLE;
     }
+    if (w->rc == ERR_OK && txn_overtakes_waiter(self, &p->command))
+        w->rc = ERR_KEY_LOCKED;
     if (w->rc == ERR_OK)
         region_propose(regions, w);
     else

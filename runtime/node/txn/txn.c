@@ -6,6 +6,7 @@
 #include "base/must.h"
 #include "base/restore_mark.h"
 #include "buckets/fan_out.h"
+#include "queues.h"
 
 #define WAIT_MAX_NS (2 * SECOND) /* of one request; its client then sends it again */
 enum { PAUSE_DOUBLINGS = 6 };
@@ -50,15 +51,16 @@ static void pause_ended(struct env_timer *timer)
 {
     struct txn_pause *p = container_of(timer, struct txn_pause, timer);
     list_remove(&p->link);
+    txn_waiter_remove(p);
+    p->txn = NULL;
     p->resume(p);
 }
 
-err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadline, struct err *e)
+static err_t pause_for(struct node_txn *t, struct txn_pause *p, uint64_t ns, uint64_t deadline,
+                       struct err *e)
 {
     struct env *env = t->node->env;
-    uint64_t now = env_now(env),
-             ms_max = 1u << (p->count < PAUSE_DOUBLINGS ? p->count : PAUSE_DOUBLINGS);
-    uint64_t ns = (1 + env_random_u64(env) % ms_max) * MS;
+    uint64_t now = env_now(env);
     if (p->count++ == 0)
         p->first = now;
     if (t->stopped)
@@ -68,11 +70,26 @@ err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadline, stru
                        "a key is locked by a transaction, or its region does not answer in time: "
                        "nothing was done, try again");
     t->stats.waits++;
+    p->txn = t;
     list_init(&p->link);
     list_push_back(&t->pauses, &p->link);
     p->timer = (struct env_timer){ .fire = pause_ended };
     env_timer_start(env, &p->timer, ns);
     return ERR_OK;
+}
+
+err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadline, struct err *e)
+{
+    uint64_t ms_max = 1u << (p->count < PAUSE_DOUBLINGS ? p->count : PAUSE_DOUBLINGS);
+    return pause_for(t, p, (1 + env_random_u64(t->node->env) % ms_max) * MS, deadline, e);
+}
+
+err_t txn_pause_long(struct node_txn *t, struct txn_pause *p, uint64_t deadline, struct err *e)
+{
+    uint64_t now = env_now(t->node->env), end = (p->count > 0 ? p->first : now) + WAIT_MAX_NS;
+    end = end < deadline ? end : deadline;
+    /* half of the rest, so that the client receives a refusal before its deadline */
+    return pause_for(t, p, (end > now ? end - now : 0) / 2 + TXN_BACKOFF_MS * MS, deadline, e);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
@@ -95,6 +112,8 @@ struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refus
     list_init(&t->pauses);
     list_init(&t->fan_outs);
     list_init(&t->resolving);
+    list_init(&t->finishing);
+    txn_queues_init(t);
     NODE_CALLS_ADD(&n->calls, methods, t);
     return t;
 }
@@ -104,6 +123,7 @@ void node_txn_stop(struct node_txn *t)
     if (t == NULL)
         return;
     t->stopped = true;
+    t->finished = NULL;
     while (!list_empty(&t->pauses)) {
         struct txn_pause *p = container_of(t->pauses.next, struct txn_pause, link);
         env_timer_stop(t->node->env, &p->timer);
@@ -114,7 +134,10 @@ void node_txn_stop(struct node_txn *t)
 
 void node_txn_free(struct node_txn *t)
 {
-    assert(t == NULL || (list_empty(&t->pauses) && list_empty(&t->fan_outs)));
+    if (t == NULL)
+        return;
+    assert(list_empty(&t->pauses) && list_empty(&t->fan_outs));
+    txn_queues_free(t);
     free(t);
 }
 

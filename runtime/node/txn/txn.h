@@ -1,6 +1,6 @@
 /* Requests for namespaces of the mode `txn`. docs/internals/transactions.md has the protocol.
  *
- *   kv handlers --> plain.c ----------------------------> region    both wait while a key is locked
+ *   kv handlers --> plain.c ----------------------------> region    both wait while a key is locked (queues.h)
  *   plain.c, TxnRead (page.c) --> read.c ---------------> region
  *   Txn --> request.c --> commit.c --one region---------> region
  *                            '--> attempt.c --> send.c, range.c --> the leaders of the keys
@@ -17,6 +17,9 @@ struct txn_lock;
 
 /* `refuse` is kv_refuse(), of a part above this one. */
 struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refuse);
+/* Returns true if this node is still removing locks of its attempts. It then calls `finished` when that has ended,
+ * unless node_txn_stop() comes first. */
+bool node_txn_is_finishing(struct node_txn *t, void (*finished)(struct node *n));
 /* Ends all that waits for other stores or for a lock. What the regions of this store have begun is still completed.
  * NULL is allowed, here and in node_txn_free(). */
 void node_txn_stop(struct node_txn *t);

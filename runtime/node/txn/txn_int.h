@@ -1,16 +1,24 @@
 /* Shared by the files that serve requests of txn namespaces. */
 #pragma once
 
+#include "base/map.h"
 #include "node_int.h"
+#include "region/changes.h"
 #include "txn.h"
+
+struct txn_turn;
 
 struct node_txn {
     struct node *node;
     struct kv *kv;
     kv_refuse_fn *refuse;
-    struct list pauses;    /* struct txn_pause */
-    struct list fan_outs;  /* struct fan_out */
-    struct list resolving; /* of finish.c */
+    struct list pauses;               /* struct txn_pause */
+    struct list fan_outs;             /* struct fan_out */
+    struct list resolving;            /* of finish.c */
+    struct list finishing;            /* of finish.c: this node's own attempts */
+    void (*finished)(struct node *n); /* of node_txn_is_finishing() */
+    struct map waiters, turns;        /* of queues.c */
+    struct region_observer observer;
     bool stopped;
     struct node_txn_stats stats;
 };
@@ -22,6 +30,8 @@ MUST_USE err_t txn_check_key(const struct node_txn *t, uint32_t ns, struct bytes
 /* The pauses of a request that has met a lock. They grow, and are random, so that rivals do not meet again. */
 struct txn_pause {
     void (*resume)(struct txn_pause *p); /* the other fields are private, and 0 at first */
+    struct node_txn *txn;                /* NULL between two pauses */
+    struct txn_place *places;
     struct list link;
     struct env_timer timer;
     unsigned count;
@@ -31,6 +41,9 @@ enum { TXN_BACKOFF_MS = 20 }; /* suggested with ERR_SERVER_IS_BUSY */
 /* ERR_OK: `resume` is called later. ERR_SERVER_IS_BUSY: the request has waited long enough, or its `deadline` is near.
  * ERR_UNAVAILABLE: the node stops. */
 MUST_USE err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadline, struct err *e);
+/* Like txn_pause(), but longer: for a request that will be woken (queues.h). */
+MUST_USE err_t txn_pause_long(struct node_txn *t, struct txn_pause *p, uint64_t deadline,
+                              struct err *e);
 
 void txn_handle_commit(void *self, const struct node_call *call);
 void txn_handle_page(void *self, const struct node_call *call);
