@@ -216,6 +216,8 @@ for part in "${parts[@]}"; do
     applications)
         printf '\n== transactions and watches: Flotilla and etcd\n'
         bench/applications.sh || die "bench/applications.sh failed"
+        printf '\n== keys that expire together\n'
+        bench/expiry.sh || die "bench/expiry.sh failed"
         ;;
     scale)
         printf '\n== many regions, much data and tail latency, beside the last release\n'

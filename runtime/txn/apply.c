@@ -126,7 +126,7 @@ static void write_key(const struct run *r, struct txn_slot *s, const struct txn_
         set_row(r, s, TXN_CHANGE_PUT, row);
     } else if (op->write == TXN_WRITE_DELETE && s->row.live) {
         set_row(r, s, TXN_CHANGE_DELETE, (struct txn_row){ .version = version });
-    } else if (op->write == TXN_WRITE_TOUCH) {
+    } else if (op->write == TXN_WRITE_TOUCH && s->row.expires != 0) {
         row = s->row;
         row.expires = greater(row.expires, expires);
         set_row(r, s, TXN_CHANGE_SILENT, row);

@@ -192,9 +192,11 @@ static void write_slot(struct txn_batch *b, struct txn_slot *s)
 {
     bool has_side = txn_row_has_side(&s->row);
     if (s->row_changed) {
-        txn_slot_load_value(b, s);
-        if (s->row.version != 0)
-            txn_row_encode(&s->row, &b->encoded);
+        struct txn_row row = s->row;
+        if (txn_slot_lacks_value(s)) /* without a copy, which would stay until the reset */
+            row.value = read_row(b, s).value;
+        if (row.version != 0)
+            txn_row_encode(&row, &b->encoded);
         write_encoded(b, s, /* is_side */ false);
     }
     if (s->side_changed && (has_side || s->had_side)) {

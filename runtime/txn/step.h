@@ -56,7 +56,7 @@ enum txn_step_kind {
  *   TXN_CHECK_UNCHANGED   also fails if the key has no row and the read stamp is below the floor
  *   TXN_WRITE_PUT         replaces value, expiry and lease
  *   TXN_WRITE_ADD         keeps expiry and lease, unless the op has one of them
- *   TXN_WRITE_TOUCH       never brings the expiry forward; keeps the version, and makes no event */
+ *   TXN_WRITE_TOUCH       only postpones an expiry that the key has; keeps the version, and makes no event */
 struct txn_op {
     struct bytes key;
     uint32_t index;            /* any number by which a result names this op */

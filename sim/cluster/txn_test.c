@@ -349,6 +349,15 @@ TEST(touch_answers_with_the_version_that_its_key_keeps)
     end_with("a=1 ");
 }
 
+TEST(touch_does_not_make_a_permanent_key_expire)
+{
+    start();
+    commit(TXN(PUT("a", "1")), ERR_OK);
+    commit(TXN(WRITE(TOUCH, "a", TTL(1))), ERR_OK);
+    sim_cluster_run(cluster, SECOND);
+    end_with("a=1 ");
+}
+
 TEST(graceful_stop_leaves_no_locks)
 {
     struct region_info info;
@@ -523,6 +532,42 @@ TEST(bad_input_has_its_own_error_and_writes_nothing)
     largest->namespace_id = 1;
     commit(largest, ERR_MODE_MISMATCH);
     end_with("");
+}
+
+TEST(store_refuses_one_lease_too_many)
+{
+    enum { LIMIT = 50000, AT_ONCE = 50 * TXN_LEASES_MAX };
+    struct crowd crowd = { 0 };
+    PbTxnWrite *w = NULL;
+    start();
+    uint64_t spare = commit(TXN(PUT("n", "1")), ERR_OK)->version;
+    for (unsigned n = 0; n < LIMIT;) {
+        PbTxnRequest *q = puts_of(AT_ONCE, 8, 0, false);
+        for (unsigned i = 0; i < AT_ONCE; i++)
+            q->writes[i]->key.len =
+                (size_t)snprintf((char *)q->writes[i]->key.data, 8, "y%u", n + i);
+        uint64_t version = commit(q, ERR_OK)->version;
+        q->n_writes = TXN_LEASES_MAX;
+        for (unsigned end = n + AT_ONCE; n < end && n < LIMIT; q->writes += q->n_writes) {
+            for (unsigned i = 0; i < q->n_writes; i++, n++) {
+                w = q->writes[i];
+                w->lease_key = pb_copy(&arena, from_pb(w->key));
+                w->lease_version = version;
+                w->key.data[0] = 'z';
+            }
+            crowd.request = q;
+            crowd.left = 1;
+            crowd_send(&crowd);
+        }
+    }
+    sim_cluster_run(cluster, 100 * MS);
+    CHECK_EQ(crowd.done, LIMIT / TXN_LEASES_MAX);
+    PbTxnWrite *further = PUT("o", "1", .lease_key = PB_TEXT("n"), .lease_version = spare);
+    commit(TXN(further), ERR_RESOURCE_EXHAUSTED);
+    commit(TXN(PUT("a", "no"), further), ERR_RESOURCE_EXHAUSTED);
+    commit(TXN(WHEN(ABSENT, "a"), WHEN(ABSENT, "o"), w), ERR_OK);
+    sim_cluster_free(cluster);
+    arena_free(&arena);
 }
 
 TEST_MAIN()

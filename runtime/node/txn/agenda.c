@@ -52,13 +52,25 @@ static size_t size_of(const struct agenda_entry *entry)
 
 /* ---- Leases ---- */
 
-static struct agenda_lease *lease_of(struct agenda *a, uint32_t ns, struct txn_lease id)
+static struct bytes name_of(uint32_t ns, struct txn_lease id, uint8_t *room)
 {
-    uint8_t room[LEASE_NAME_HEAD + KEYS_LEN_MAX], *at = room;
+    uint8_t *at = room;
     put_u32(&at, ns);
     put_u64(&at, id.version);
     put_bytes(&at, id.key);
-    struct bytes name = bytes_from(room, LEASE_NAME_HEAD + id.key.len);
+    return bytes_from(room, LEASE_NAME_HEAD + id.key.len);
+}
+
+bool agenda_has_lease(const struct agenda *a, uint32_t ns, struct txn_lease id)
+{
+    uint8_t room[LEASE_NAME_HEAD + KEYS_LEN_MAX];
+    return map_get(&a->leases, name_of(ns, id, room)) != NULL;
+}
+
+static struct agenda_lease *lease_of(struct agenda *a, uint32_t ns, struct txn_lease id)
+{
+    uint8_t room[LEASE_NAME_HEAD + KEYS_LEN_MAX], *at;
+    struct bytes name = name_of(ns, id, room);
     struct agenda_lease *lease = map_get(&a->leases, name);
     if (lease != NULL)
         return lease;

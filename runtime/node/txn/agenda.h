@@ -67,6 +67,7 @@ struct agenda_entry *agenda_due(const struct agenda_part *p, uint64_t now);
 void agenda_postpone(struct agenda_entry *entry, uint64_t due);
 struct agenda_entry *agenda_take(struct agenda_entry *entry);
 
+bool agenda_has_lease(const struct agenda *a, uint32_t ns, struct txn_lease id);
 /* Returns a lease whose `read_at` is at most `time`; NULL: none. It is valid until agenda_lease_read(). */
 struct agenda_lease *agenda_lease_to_read(struct agenda *a, uint64_t time);
 /* If the lease `has_ended`, its keys are due. */

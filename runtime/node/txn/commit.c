@@ -117,7 +117,7 @@ static void written(struct region_write *w)
         refuse(c, w->rc, w->error.msg, w->hint);
 }
 
-static void propose(struct txn_commit *c)
+static void propose(struct txn_commit *c, bool leads)
 {
     const struct txn_request *r = &c->request;
     const PbContext *context = r->message->context;
@@ -143,6 +143,8 @@ static void propose(struct txn_commit *c)
     err_t rc = command_make_txn(&c->command, &step, &c->encoded, &w->error);
     c->body = buf_bytes(&c->encoded);
     buf_free(&ops);
+    if (rc == ERR_OK && leads)
+        rc = txn_check_leases(c->txn, &c->command, &w->error);
     if (rc == ERR_OK)
         region_propose(c->txn->node->regions, w);
     else
@@ -196,7 +198,7 @@ static void try_once(struct txn_pause *pause)
     else if (!region.leads && context->region_id != 0 && context->region_id != region.id)
         refuse(c, ERR_EPOCH_NOT_MATCH, "the key is in another region: refresh the routes", none);
     else if (is_one_step(r, &region))
-        propose(c);
+        propose(c, region.leads);
     else if (!region.leads)
         refuse(c, ERR_NOT_LEADER, "the region has no leader now: try again soon",
                (struct region_hint){ region.id, region.leader_store != c->txn->node->node_id

@@ -96,6 +96,8 @@ void txn_handle_step(void *self, const struct node_call *call)
             region_hlc_observe(regions, q->hlc, &w->error) != ERR_OK)
             w->rc = ERR_UNAVAILABLE;
     }
+    if (w->rc == ERR_OK)
+        w->rc = txn_check_leases(self, &p->command, &w->error);
     if (w->rc == ERR_OK && txn_overtakes_waiter(self, &p->command))
         w->rc = ERR_KEY_LOCKED;
     if (w->rc == ERR_OK)

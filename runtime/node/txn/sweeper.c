@@ -13,8 +13,8 @@
 #include "node_int.h"
 #include "proto/txnpb.h"
 #include "region/changes.h"
-#include "txn.h"
 #include "txn/step.h"
+#include "txn_int.h"
 
 #define TICK_NS    (SECOND / 10)
 #define REGIONS_NS (SECOND / 2) /* between two looks at the regions */
@@ -451,6 +451,7 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
         .node = n, .txn = txn, .observer.changed = changed, .timer.fire = tick
     };
     agenda_init(&s->agenda, seed, AGENDA_BYTES);
+    txn->agenda = &s->agenda;
     map_init(&s->by_id, seed);
     list_init(&s->ranges);
     region_observe(n->regions, &s->observer);

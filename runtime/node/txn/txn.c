@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "agenda.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "base/restore_mark.h"
@@ -9,7 +10,7 @@
 #include "queues.h"
 
 #define WAIT_MAX_NS (2 * SECOND) /* of one request; its client then sends it again */
-enum { PAUSE_DOUBLINGS = 6 };
+enum { PAUSE_DOUBLINGS = 6, STORE_LEASES_MAX = 50000 };
 
 /* ---- Namespaces --------------------------------------------------------------------------- */
 
@@ -43,6 +44,22 @@ err_t node_txn_check_namespace(const struct node_txn *t, uint32_t ns, uint32_t *
                                struct err *e)
 {
     return txn_check_key(t, ns, BYTES(""), retention_s, e);
+}
+
+err_t txn_check_leases(const struct node_txn *t, const struct command *command, struct err *e)
+{
+    struct txn_step step;
+    struct txn_op op;
+    if (t->agenda->leases.count < STORE_LEASES_MAX || !txn_step_decode(command->value, &step))
+        return ERR_OK;
+    while (txn_take_op(&step.ops, &op))
+        if (op.lease.key.len > 0 && !agenda_has_lease(t->agenda, command->namespace_id, op.lease))
+            return err_set(
+                e, ERR_RESOURCE_EXHAUSTED,
+                "too many leases: the keys of a store can have %d different ones; nothing was "
+                "done; let keys share a lease, or give them a time to live",
+                STORE_LEASES_MAX);
+    return ERR_OK;
 }
 
 /* ---- Pauses ------------------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
 #include "region/changes.h"
 #include "txn.h"
 
+struct agenda;
 struct txn_turn;
 
 struct node_txn {
@@ -19,6 +20,7 @@ struct node_txn {
     void (*finished)(struct node *n); /* of node_txn_is_finishing() */
     struct map waiters, turns;        /* of queues.c */
     struct region_observer observer;
+    const struct agenda *agenda; /* set by the sweeper */
     bool stopped;
     struct node_txn_stats stats;
 };
@@ -26,6 +28,10 @@ struct node_txn {
 /* Like node_txn_check_namespace(), but accepts the key with which a restore marks its namespace. */
 MUST_USE err_t txn_check_key(const struct node_txn *t, uint32_t ns, struct bytes key,
                              uint32_t *retention_s, struct err *e);
+
+/* ERR_RESOURCE_EXHAUSTED: the command's step attaches a key to one more lease than the sweeper should have to read. */
+MUST_USE err_t txn_check_leases(const struct node_txn *t, const struct command *command,
+                                struct err *e);
 
 /* The pauses of a request that has met a lock. They grow, and are random, so that rivals do not meet again. */
 struct txn_pause {
