@@ -3,6 +3,7 @@
  *   wait for the key --> run the command --> it ends --------------------------------------> release the key
  *                              '--> only a sixth of the lease is left: SIGTERM --> a sixth later: SIGKILL */
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -24,6 +25,7 @@ struct holder {
     struct flotilla_lease *lease;
     char token[24];
     bool is_lost;
+    int lifeline[2]; /* a pipe whose writing end closes when this process dies */
 };
 
 static int take(struct cli *cli, struct holder *h)
@@ -63,6 +65,16 @@ static int hold_until_interrupted(struct cli *cli, struct holder *h)
     return CLI_OK;
 }
 
+/* Lets the kernel kill the caller's process group when the pipe `fd` loses its writer. */
+static void tie_group_to(int fd)
+{
+    enum { ABOVE_SCRIPTS = 100 }; /* they reuse low descriptors */
+    fcntl(fd, F_SETOWN, -getpid());
+    fcntl(fd, F_SETSIG, SIGKILL);
+    fcntl(fd, F_SETFL, O_ASYNC);
+    fcntl(fd, F_DUPFD, ABOVE_SCRIPTS); /* this copy stays open in the command */
+}
+
 /* Returns the process id, or -1. The command gets the signal mask `mask`, and dies with this process. */
 static pid_t start_command(struct cli *cli, const struct holder *h, char **command, bool own_group,
                            const sigset_t *mask)
@@ -74,6 +86,8 @@ static pid_t start_command(struct cli *cli, const struct holder *h, char **comma
         return child;
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)
         _exit(EXIT_CANNOT_RUN);
+    if (own_group)
+        tie_group_to(h->lifeline[0]);
     setenv("FLOTILLA_LOCK", h->name, /* overwrite */ 1);
     setenv("FLOTILLA_LOCK_TOKEN", h->token, /* overwrite */ 1);
     sigprocmask(SIG_SETMASK, mask, NULL);
@@ -85,44 +99,83 @@ static pid_t start_command(struct cli *cli, const struct holder *h, char **comma
                    command[0], strerror(why)));
 }
 
-/* Waits for the command, and returns its exit code. `target` of kill(): the command, or its process group. */
+/* Sends a signal to a process group (`target` < 0), or to a process and its descendants. */
+static void signal_all(pid_t target, int number)
+{
+    char path[64], children[4096] = "";
+    snprintf(path, sizeof path, "/proc/%d/task/%d/children", (int)target, (int)target);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!read(fd, children, sizeof children - 1);
+        close(fd);
+    }
+    kill(target, number);
+    char *at = children;
+    for (long child; (child = strtol(at, &at, 10)) > 0 && *at == ' ';)
+        signal_all((pid_t)child, number);
+}
+
+/* Waits a moment for a signal, and passes it on. Returns true if it may end the command. */
+static bool pass_signal(pid_t target, const sigset_t *signals)
+{
+    siginfo_t got;
+    int number = sigtimedwait(signals, &got, &(struct timespec){ .tv_nsec = POLL_MS * MS });
+    if (number <= 0 || number == SIGCHLD || number == SIGPIPE)
+        return false;
+    if (number == SIGTSTP) { /* the command must not run while nobody renews the lock */
+        signal_all(target, SIGSTOP);
+        raise(SIGSTOP);
+        signal_all(target, SIGCONT);
+        return false;
+    }
+    /* The terminal's signals reach a command in this process group by themselves. */
+    if (target < 0 || got.si_code != SI_KERNEL)
+        signal_all(target, number);
+    return true;
+}
+
+/* Waits for the command, and returns its exit code. `target`: the command, or its process group. After a signal it
+ * waits for the whole group, because a shell ends at once while its child still cleans up. */
 static int supervise(struct cli *cli, struct holder *h, pid_t target, const sigset_t *signals)
 {
-    siginfo_t end = { 0 }, got;
     uint64_t polls_left = h->ttl_ms / GRACES_PER_TTL / POLL_MS;
-    /* With WNOWAIT the id stays reserved until the last kill(). */
-    while (polls_left > 0 &&
-           waitid(P_PID, (id_t)abs(target), &end, WEXITED | WNOHANG | WNOWAIT) == 0 &&
-           end.si_pid == 0) {
-        int number = sigtimedwait(signals, &got, &(struct timespec){ .tv_nsec = POLL_MS * MS });
-        /* The terminal's signals reach a command in this process group by themselves. */
-        if (number > 0 && number != SIGCHLD && (target < 0 || got.si_code != SI_KERNEL))
-            kill(target, number);
+    bool was_signalled = false;
+    int code = -1, status;
+    while (code < 0 || ((was_signalled || h->is_lost) && target < 0 && kill(target, 0) == 0)) {
+        was_signalled |= pass_signal(target, signals);
         if (notices_loss(cli, h))
-            kill(target, SIGTERM);
-        polls_left -= h->is_lost;
+            signal_all(target, SIGTERM);
+        else if (h->is_lost && --polls_left == 0)
+            signal_all(target, SIGKILL);
+        for (pid_t ended; (ended = waitpid(-1, &status, WNOHANG)) > 0;)
+            if (ended == abs(target))
+                code = WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNALS + WTERMSIG(status);
     }
-    if (h->is_lost)
-        kill(target, SIGKILL);
-    waitpid(abs(target), NULL, 0);
-    return end.si_status + (end.si_code == CLD_EXITED ? 0 : EXIT_SIGNALS);
+    return code;
 }
 
 static int run_command(struct cli *cli, struct holder *h, char **command)
 {
+    static const int handled[] = { SIGCHLD, SIGPIPE, SIGINT, SIGTERM, SIGHUP, SIGQUIT };
     /* In a group of its own, the command could not read from the terminal. */
     bool own_group = !isatty(STDIN_FILENO);
     sigset_t signals, before;
+    if (pipe2(h->lifeline, O_CLOEXEC) != 0)
+        return cli_fail(cli, CLI_FAILED, "cannot start a process: %s", strerror(errno));
     sigemptyset(&signals);
-    sigaddset(&signals, SIGCHLD);
-    sigaddset(&signals, SIGINT);
-    sigaddset(&signals, SIGTERM);
-    sigaddset(&signals, SIGHUP);
-    signal(SIGCHLD, SIG_DFL); /* if it were ignored, the exit code would be lost */
+    for (size_t i = 0; i < sizeof handled / sizeof *handled; i++)
+        sigaddset(&signals, handled[i]);
+    if (own_group)
+        sigaddset(&signals, SIGTSTP);
+    signal(SIGCHLD, SIG_DFL);         /* if it were ignored, the exit code would be lost */
+    prctl(PR_SET_CHILD_SUBREAPER, 1); /* so that no zombie stays in the group */
     pthread_sigmask(SIG_BLOCK, &signals, &before);
     pid_t child = start_command(cli, h, command, own_group, &before);
     int code = child < 0 ? cli_fail(cli, CLI_FAILED, "cannot start a process: %s", strerror(errno))
                          : supervise(cli, h, own_group ? -child : child, &signals);
+    fcntl(h->lifeline[0], F_SETFL, 0); /* spares what the command has left running on purpose */
+    close(h->lifeline[0]);
+    close(h->lifeline[1]);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     return code;
 }
@@ -152,7 +205,7 @@ static int hold(struct cli *cli, const char *name, const char *value, char **com
         return code;
     h.interrupted = cli->catch_interrupts(/* and_sigterm */ true);
     code = take(cli, &h);
-    if (code == CLI_OK) {
+    if (code == CLI_OK && !notices_loss(cli, &h)) {
         snprintf(h.token, sizeof h.token, "%" PRIu64, flotilla_lease_token(h.lease));
         code = command != NULL ? run_command(cli, &h, command) : hold_until_interrupted(cli, &h);
     }

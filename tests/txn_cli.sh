@@ -66,6 +66,33 @@ run 0 app lease revoke job
 run 3 wait $!
 until_does has_ended "$(cat "$tmp/child")"
 
+case_of 'no child of the command works without the lock'
+cat >"$tmp/worker" <<'END'
+trap 'sleep 0.3; "$1" -n app kv get job >"$0.holder"; exit' TERM
+echo $$ >"$0.pid"
+for _ in $(seq 600); do sleep 0.1 & wait; done
+END
+start_worker() {
+    rm -f "$tmp/worker.pid"
+    "$f" -n app lock job -- sh -c 'bash "$@"; :' sh "$tmp/worker" "$f" 2>/dev/null &
+    until_does test -s "$tmp/worker.pid"
+    worker=$(cat "$tmp/worker.pid")
+}
+start_worker
+kill -TSTP $!
+until_does grep -q '^State:.T' "/proc/$worker/status"
+until_does grep -q '^State:.T' "/proc/$!/status"
+kill -CONT $!
+kill $!
+run 143 wait $!
+run 0 grep process "$tmp/worker.holder"
+start_worker
+kill -KILL $!
+until_does has_ended "$worker"
+run 0 app lease revoke job
+run 0 app lock job -- sh -c '(sleep 0.2; touch "$0/spared") &' "$tmp" </dev/null
+until_does test -e "$tmp/spared"
+
 case_of 'an election'
 "$f" -n app elect leader one -- sleep 100 &
 one=$!
