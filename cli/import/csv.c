@@ -65,11 +65,12 @@ static void deliver(struct import_csv *c)
 {
     struct import *im = c->im;
     struct bytes key = buf_bytes(&c->row.key);
-    if (c->row.filled > c->columns)
+    /* An unquoted separator may have pushed out an empty cell. That is unlikely only in a row of a key and a value. */
+    if (c->row.filled > c->columns || (c->row.cells > c->columns && c->row.filled > 2))
         import_fail(
             im, BAD_ROW,
             "it has %zu cells, but the table has %zu columns: put a cell that contains the separator in double quotes",
-            c->row.filled, c->columns);
+            c->row.cells, c->columns);
     else if (c->row.cells <= c->key_column || c->row.cells <= c->value_column)
         import_fail(im, BAD_ROW, "it ends before the column \"%s\"",
                     c->row.cells <= c->key_column ? im->options.key : im->options.value);

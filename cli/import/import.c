@@ -11,6 +11,18 @@
 
 enum { DETECT_BYTES_MAX = 64 << 10, MAGIC_BYTES = 4 };
 
+/* Recognises a dump whose first line is a comment, or damaged. */
+static bool has_row_of_dump(struct bytes head)
+{
+    for (const uint8_t *at; (at = memmem(head.data, head.len, "\n{", 2)) != NULL;) {
+        head = import_trim(bytes_from(at + 2, head.len - (size_t)(at + 2 - head.data)));
+        if (bytes_starts_with(head, BYTES("\"key")) || bytes_starts_with(head, BYTES("\"value")) ||
+            bytes_starts_with(head, BYTES("\"version")))
+            return true;
+    }
+    return false;
+}
+
 enum import_format import_detect(struct bytes head, bool is_all)
 {
     /* The first characters other than spaces. Without NUL and byte order marks they are the same in all encodings. */
@@ -30,9 +42,7 @@ enum import_format import_detect(struct bytes head, bool is_all)
     if ((strncmp(first, "//", 2) == 0 || first[0] == '`') &&
         memmem(head.data, head.len, "\n[", 2) != NULL)
         return IMPORT_JSON;
-    const struct bytes later_row = BYTES("\n{\"key"); /* of a dump whose first line is damaged */
-    bool is_dump = len == 0 || first[0] == '{' ||
-                   memmem(head.data, head.len, later_row.data, later_row.len) != NULL;
+    bool is_dump = len == 0 || first[0] == '{' || has_row_of_dump(head);
     return is_dump ? IMPORT_DUMP : IMPORT_CSV;
 }
 

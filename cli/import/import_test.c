@@ -48,6 +48,7 @@ TEST(import_detects_formats)
     CHECK_EQ(import_detect(BYTES("{\n  \"header\""), false), IMPORT_JSON);
     CHECK_EQ(import_detect(BYTES("{\"key\":\"azE=\""), false), IMPORT_DUMP);
     CHECK_EQ(import_detect(BYTES("damaged\n{\"key\":"), false), IMPORT_DUMP);
+    CHECK_EQ(import_detect(BYTES("# note\n{ \"value_text\":"), false), IMPORT_DUMP);
     CHECK_EQ(import_detect(BYTES("[draft] prices\n"), false), IMPORT_CSV);
     CHECK_EQ(import_detect(BYTES(""), true), IMPORT_DUMP);
 }
@@ -84,6 +85,7 @@ TEST(import_refuses_ambiguous_tables)
     READS("a;1,5\n", "!0 the separator could be", .no_header = true);
     READS("key,value\na,1,5\nb,2\n", "!2 it has 3 cells");
     READS("key,value\na,1,5\nb,2\n", "3:b=2|", .skip = 2);
+    READS("key,value,note\na,1,,\nb,1,5,\n", "2:a=1|!3 it has 4 cells");
     READS("key,value\na\n", "!2 it ends before");
     READS("key,value\n,1\n", "!2 the key is empty");
     READS("key,value\na,\"1\nb,2\n", "!2 a quote is not closed");
@@ -96,6 +98,7 @@ TEST(import_reads_arrays)
           "1:a=],\"|2:7=1.10|");
     READS("[{\"id\":\"a\",\"v\":{\"x\": [1,2]}}]", "1:a={\"x\": [1,2]}|", .key = "id",
           .value = "v");
+    READS("[{\"key\":\"a\",\"value\":\"true\",\"flags\":[]}]", "1:a=true|");
     READS("[]", "");
     READS("// note\n[]", "!0 the file is neither");
     READS("[{\"key\":\"user\",\"value\":\"name\"}]", "!0 the first key and value could be");

@@ -70,11 +70,14 @@ static void decide_source(struct import_json *j, const struct value *item)
 {
     const struct import_options *o = &j->im->options;
     bool is_open = !o->text && !o->base64;
+    int flags = import_find(item->keys, item->count, "flags");
+    bool has_numeric_flags =
+        flags >= 0 && isdigit(text_of_member(buf_bytes(&j->item), flags).data[0]);
     j->source = PLAIN;
     if (j->array_depth > 1 || value_get(item, "mod_revision") != NULL) {
         j->source = ETCD;
     } else if (!o->text && (value_get(item, "ModifyIndex") != NULL ||
-                            (value_get(item, "flags") != NULL && has_base64(item, "value")))) {
+                            (has_numeric_flags && has_base64(item, "value")))) {
         j->source = CONSUL;
         import_note(
             j->im, NOTE_CONSUL,
