@@ -91,6 +91,9 @@ for arguments in expct=1 expect= 'expect=0&expect=1' ttl=0s ttl=10 lease=c; do
     gets 400 "keys/bad?$n&$arguments" -X PUT
 done
 gets 409 "keys/bad?$n&lease=c&lease_version=1" -X PUT
+for header in 'If-Match: "1"' 'If-None-Match: *' 'Content-Range: bytes 1-1/2'; do
+    gets 400 "keys/bad?$n" -X PUT -d v -H "$header"
+done
 for size in 1100000 2200000; do
     head -c $size /dev/zero >"$tmp/large"
     gets 413 "keys/bad?$n" -T "$tmp/large"
@@ -119,10 +122,16 @@ says nosniff
 case_of 'watches leave room for other requests, and end with the node'
 for ((watches = 1; watches < 70; watches++)); do
     exec {fd}<>"/dev/tcp/${address/://}"
-    printf 'GET /v1/watch?%s HTTP/1.0\r\n\r\n' "$n&key=quiet&mark=$mark&wait=60s" >&"$fd"
+    printf 'GET /v1/watch?%s HTTP/1.0\r\n\r\n' "$n&key=quiet$watches&mark=$mark&wait=60s" >&"$fd"
+    case $watches in 1) first=$fd ;; 2) second=$fd ;; esac
     ((watches < 48)) || http "watch?$n" --fail &>/dev/null || break
 done
 gets 429 "watch?$n"
 gets 200 "keys/d?$n"
+exec {second}>&- # an abandoned watch frees its place, and the others wait on
+until_does http "watch?$n" --fail
+gets 200 "keys/quiet1?$n" -X PUT
+response=$(cat <&"$first")
+[[ $response = *'"key":"quiet1"'* ]] || failed "the watch gets $response"
 node_stop || failed 'the node did not stop cleanly'
 finish

@@ -9,6 +9,7 @@
  * until the client has read the response. */
 #include "http_int.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,6 +21,7 @@
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/assertpb.h"
+#include "fields/txnpb.h"
 #include "leader_call.h"
 #include "net/method.h"
 #include "net/status.h"
@@ -38,6 +40,9 @@ enum { VERBS_MAX = 8 };
 enum { DATA_CALLS_MAX = SUSPENDED_MAX - 16, WATCHES_MAX = 48 };
 #define DATA_TIMEOUT_NS (10 * SECOND)  /* for all attempts of such a request */
 enum { SMALL_REPLY_BYTES = 64 << 10 }; /* needs no reserved memory */
+
+/* A watch waits in steps of this length, because libmicrohttpd does not report that a suspended client has left. */
+enum { WATCH_STEP_MS = 2000 };
 
 #define NO_MEMORY                                                                                  \
     "other requests use all the memory that HTTP may have: try again soon, or raise memory_bytes"
@@ -151,6 +156,7 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
     call->shared = h->shared;
     call->http = h;
     call->connection = c;
+    call->fd = http_conn_of(c)->fd;
     call->retry.fire = retry_fired;
     call->endpoint = head->endpoint;
     call->is_local = head->is_local;
@@ -389,6 +395,31 @@ static bool reserve_for_reply(struct http_call *call, size_t len)
     return call->reserved_bytes > 0;
 }
 
+static uint64_t wait_left_ms(const struct http_call *call)
+{
+    uint64_t passed_ms = (env_now(call->http->env) - call->suspended_at) / MS;
+    return passed_ms < call->data.wait_ms ? call->data.wait_ms - passed_ms : 0;
+}
+
+/* Returns true if a watch has nothing to report, and its client still waits. Its message then has the new mark. */
+static bool watch_goes_on(struct http_call *call, struct bytes response)
+{
+    struct pollfd client = { .fd = call->fd, .events = POLLRDHUP };
+    struct pb_field f;
+    uint64_t mark = 0;
+    if (wait_left_ms(call) == 0 || net_status_of(response).code != ERR_OK ||
+        poll(&client, 1, /* timeout */ 0) > 0)
+        return false;
+    while (pb_next(&response, &f)) {
+        if (f.number == PB_WATCH_RESPONSE_MARK)
+            mark = f.value;
+        else if (f.number != PB_WATCH_RESPONSE_STATUS)
+            return false;
+    }
+    pb_append_u64(&call->message, PB_WATCH_REQUEST_MARK, mark); /* the last one counts */
+    return true;
+}
+
 /* Retries what the client library would retry, except writes whose result is unknown. */
 static void data_answered(void *user, struct bytes response)
 {
@@ -403,6 +434,8 @@ static void data_answered(void *user, struct bytes response)
     if ((!fits || http_data_is_temporary(net_status_of(response).code)) &&
         env_now(env) + 2 * pause < call->suspended_at + DATA_TIMEOUT_NS)
         env_timer_start(env, &call->retry, pause);
+    else if (is_watch(call) && watch_goes_on(call, response))
+        env_timer_start(env, &call->retry, 0);
     else if (fits)
         answered(call, response);
     else
@@ -412,7 +445,11 @@ static void data_answered(void *user, struct bytes response)
 static void ask_for_data(struct http_call *call)
 {
     struct buf copy = { 0 };
+    uint64_t wait_ms = wait_left_ms(call);
     must_append(&copy, buf_bytes(&call->message));
+    if (wait_ms > 0)
+        pb_append_u64(&copy, PB_WATCH_REQUEST_WAIT_MS,
+                      wait_ms < WATCH_STEP_MS ? wait_ms : WATCH_STEP_MS);
     http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL, call->data.method,
                     bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),
                     call->suspended_at + DATA_TIMEOUT_NS + call->data.wait_ms * MS, &copy,

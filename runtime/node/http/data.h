@@ -33,7 +33,7 @@ struct http_data {
     bool is_txn_mode;
     /* set by http_data_make_request() */
     enum net_method method;
-    uint32_t wait_ms; /* how long the handler may wait on purpose */
+    uint32_t wait_ms; /* how long a watch may wait; not in its message */
     bool raw, keys_only, has_add;
 };
 

@@ -369,13 +369,14 @@ static void make_watch(struct http_data *d, const struct fields *f, struct buf *
     uint64_t wait_ms = has(f, "wait") ? read_ms(f, "wait") : WAIT_MS_DEFAULT;
     if (wait_ms > WAIT_MS_MAX)
         FAIL(f, "\"wait\" is at most %ds", WAIT_MS_MAX / 1000);
-    d->wait_ms = (uint32_t)wait_ms;
+    uint64_t mark = read_u64(f, "mark");
+    d->wait_ms = mark != 0 ? (uint32_t)wait_ms : 0;
     d->method = NET_WATCH;
     PbWatchRequest *q =
-        PB(WatchRequest, .namespace_id = d->ns, .key = to_pb(range.start),
-           .mark = read_u64(f, "mark"), .every_change = read_flag(f, "every_change"),
-           .want_previous = read_flag(f, "previous"), .wait_ms = d->wait_ms, .whole_range = true,
-           .end_case = FLOTILLA__TXN__WATCH_REQUEST__END_UNBOUNDED, .unbounded = true);
+        PB(WatchRequest, .namespace_id = d->ns, .key = to_pb(range.start), .mark = mark,
+           .every_change = read_flag(f, "every_change"), .want_previous = read_flag(f, "previous"),
+           .whole_range = true, .end_case = FLOTILLA__TXN__WATCH_REQUEST__END_UNBOUNDED,
+           .unbounded = true);
     if (range.end.len > 0) {
         q->end_case = FLOTILLA__TXN__WATCH_REQUEST__END_END_KEY;
         q->end_key = to_pb(range.end);

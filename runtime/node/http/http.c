@@ -283,6 +283,13 @@ static enum MHD_Result handle_verb(struct node_http *h, struct http_call *call)
 
 /* ---- Keys, transactions and watches ------------------------------------------------------- */
 
+/* A write that ignored one of these would replace what the client wants to keep. */
+static bool has_restricting_header(struct MHD_Connection *c)
+{
+    return http_header(c, "If-Match") != NULL || http_header(c, "If-None-Match") != NULL ||
+           http_header(c, "If-Unmodified-Since") != NULL || http_header(c, "Content-Range") != NULL;
+}
+
 /* Like begin_request(), for /v1. */
 static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
                                   struct http_head head, const char *method, void **call)
@@ -300,6 +307,10 @@ static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
                       "the paths are /v1/keys/KEY, /v1/keys, /v1/txn and /v1/watch");
     if (head.op == DATA_OPS)
         return refuse_method(c, &head, allowed);
+    if (http_data_writes(head.op) && has_restricting_header(c))
+        return refuse(
+            c, MHD_HTTP_BAD_REQUEST, "INVALID_ARGUMENT",
+            "a write takes no If- header and no Content-Range: send the whole value, and give a condition as \"expect\" or \"checks\"");
     *call = http_call_new(c, &head);
     return *call != NULL ? MHD_YES : MHD_NO;
 }

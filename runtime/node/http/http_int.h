@@ -122,6 +122,7 @@ struct http_call {
     struct http_shared *shared;
     struct node_http *http;
     struct MHD_Connection *connection;
+    int fd; /* of the connection */
 
     /* written under http->lock */
     struct list link; /* in http->suspended */
