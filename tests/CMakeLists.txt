@@ -69,6 +69,7 @@ add_node_test(node.failover 8 ALONE COMMAND $<TARGET_FILE:flotilla> demo --secon
 
 if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries with them
   add_script_test(applications 12)
+  add_script_test(bank 30)
   add_script_test(python 12)
   add_script_test(policy_changes 30)
   add_script_test(policy_tutorial 20)

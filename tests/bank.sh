@@ -1,0 +1,97 @@
+#!/usr/bin/env bash
+# A bank over eight regions keeps its total in every read and in every restored backup. Each round kills a node, pauses
+# one, splits a region and moves a replica, and makes a backup during each. The fourth node gives moves a target.
+#
+#   BANK_ROUNDS=1 BANK_PAUSE=0.02 BANK_SEED=1 tests/bank.sh       BANK_PAUSE: seconds between a client's transactions
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+# shellcheck source=python-lib.sh
+. tests/python-lib.sh
+RANDOM=${BANK_SEED:-1}
+transfers_before=() # of each backup
+
+# Waits until every client has committed again. The next line of progress may count earlier commits.
+clients_go_on() {
+    local lines=$(($(wc -l <"$tmp/clients") + 2)) deadline=$((SECONDS + 120))
+    until [ "$(grep -c '^progress' "$tmp/clients")" -ge $lines ]; do
+        if ((SECONDS > deadline)) || ! kill -0 "$clients"; then die "$about: the clients do not go on: $(tail -20 "$tmp/clients")"; fi
+        sleep 0.1
+    done
+}
+
+back_up() {
+    local file=$tmp/${#transfers_before[@]}.backup
+    transfers_before+=("$(awk '/^progress/ { n = $2 } END { print n }' "$tmp/clients")")
+    until_does "$f" backup create "$file"
+    clients_go_on
+}
+
+choose_account() { printf -v account 'account/%02d' $((RANDOM % 32)); }
+
+# Sets $region, $leader and $stores, such as 124, for $account.
+locate() {
+    read -r region leader stores < <("$f" -n bank region find "$account" -o json |
+        awk -F '[:, ]+' '/^  "(id|leader)"/ { printf "%s ", $3 } /"store"/ { printf "%s", $3 }')
+    [[ $leader = [1-4] && $stores = [1-4][1-4][1-4] ]]
+}
+
+choose_region() {
+    local deadline=$((SECONDS + 60))
+    choose_account
+    until locate; do
+        ((SECONDS < deadline)) || die "$about: $account has no region with a leader and three replicas"
+        sleep 0.2
+    done
+}
+
+has_left() { locate && [[ $stores != *$1* ]]; }
+moves() { has_left "$2" || "$f" region move "$@"; }
+
+cluster_run "$tmp" 4 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500 },"
+until_does "$f" policy pause # it would merge the small regions
+until_does "$f" namespace create bank --mode txn
+for key in 04 08 12 16 20 24 28; do until_does splits "$f" -n bank region split account/$key; done
+run 0 python3 tests/bank.py open
+: >"$tmp/clients"
+start clients tests/bank.py run "$RANDOM" "${BANK_PAUSE:-0.02}"
+clients=$!
+clients_go_on
+
+for ((round = 1; round <= ${BANK_ROUNDS:-1}; round++)); do
+    case_of "round $round, move"
+    choose_region
+    until_does moves "$region" "$leader" "$(tr -d "$stores" <<<1234)"
+    back_up
+    until_does has_left "$leader"
+
+    case_of "round $round, kill"
+    choose_region
+    cluster_kill "$leader"
+    back_up
+    cluster_start "$leader" || die "node $leader did not start again"
+
+    case_of "round $round, split"
+    choose_account
+    until_does splits "$f" -n bank region split "$account/$round"
+    back_up
+
+    case_of "round $round, pause"
+    choose_region
+    kill -STOP "${cluster_pids[leader]}"
+    back_up
+    kill -CONT "${cluster_pids[leader]}"
+    clients_go_on
+done
+
+case_of 'every acknowledged transfer was done once'
+run 0 ends $clients TERM
+grep -v '^progress' "$tmp/clients"
+
+for i in "${!transfers_before[@]}"; do
+    case_of "backup $i"
+    run 0 "$f" restore "$tmp/$i.backup" --namespace bank --as "copy$i"
+    run 0 python3 tests/bank.py audit "copy$i"
+    run 0 test "$out" -ge "${transfers_before[i]}"
+done
+run 0 cluster_stop
+finish
