@@ -36,6 +36,8 @@ struct storage_config node_storage_config(const struct node_options *o)
         .segment_bytes = gateway ? GATEWAY_SEGMENT : o->config->storage.segment_bytes,
         .spare_segments = gateway ? 1 : o->config->storage.spare_segments,
         .sessions_max = o->sessions_max,
+        .applies_change = o->applies_change,
+        .user = o->user,
         .accept_panic = o->config->accept_panic,
         .log = o->log,
     };

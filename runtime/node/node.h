@@ -22,6 +22,7 @@ struct node;
 struct region_limits;
 struct tls;
 struct tls_token;
+struct txn_change;
 
 struct node_options {
     struct env *env;
@@ -31,6 +32,7 @@ struct node_options {
     const char *version;         /* "0.1.0"; must outlive the node */
     /* 0: a share of memory_bytes. Simulations set a small size, so that the log is truncated often. */
     uint64_t memtable_bytes;
+    void (*applies_change)(void *user, const struct txn_change *change); /* as in storage_config */
     uint32_t sessions_max;    /* storage_config.sessions_max. Simulations set a small one */
     uint32_t txn_deadline_ms; /* how long locks last; 0: the default. For simulations */
     const struct region_limits *limits; /* NULL: the defaults. Simulations choose random limits */

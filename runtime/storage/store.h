@@ -28,6 +28,7 @@
 #include "storage/engine.h"
 
 struct storage;
+struct txn_change;
 
 enum { STORAGE_CLUSTER_ID = 16 }; /* bytes */
 
@@ -42,6 +43,9 @@ struct storage_config {
     bool without_raft;
     /* of how many exactly-once clients a region keeps records; 0: 1,024. It must be the same on all stores */
     uint32_t sessions_max;
+    /* For simulations; may be NULL. Gets each change of a transactional key before a read or a crash can show it. */
+    void (*applies_change)(void *user, const struct txn_change *change);
+    void *user;
     bool accept_panic; /* start although the file PANIC exists, and remove that file */
     void *log;         /* struct logger *, may be NULL */
 };

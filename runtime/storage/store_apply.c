@@ -358,6 +358,14 @@ static void count_commands(struct storage *store, const struct storage_apply *ap
     atomic_fetch_add_explicit(&store->user_bytes, user_bytes, memory_order_relaxed);
 }
 
+static void report_changes(const struct storage_config *config, const struct txn_batch *steps)
+{
+    uint32_t count;
+    const struct txn_change *changes = txn_batch_changes(steps, &count);
+    for (uint32_t i = 0; config->applies_change != NULL && i < count; i++)
+        config->applies_change(config->user, &changes[i]);
+}
+
 /* Applies the entries of `apply`, and writes its apply states and its metadata, all in one engine batch. */
 static err_t apply_batch(struct storage *store, struct storage_apply *apply, struct err *e)
 {
@@ -380,6 +388,8 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
         else
             apply_region_row(store->apply, meta->region, meta->kind, bytes);
     }
+    if (rc == ERR_OK && apply->has_steps)
+        report_changes(&store->config, apply->steps);
     return rc == ERR_OK ? apply_commit(store->apply, e) : rc;
 }
 

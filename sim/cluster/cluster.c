@@ -12,6 +12,7 @@
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
 #include "storage/engine_mem.h"
+#include "txn/change.h"
 
 enum { MACHINES_MAX = SIM_CLUSTER_NODES_MAX + SIM_CLUSTER_CLIENTS_MAX, PPM = 1000000 };
 
@@ -46,6 +47,7 @@ struct machine { /* machine of a node */
     struct config config;
     struct region_limits limits; /* a member that is 0 stands for its default */
     uint64_t memtable_bytes;
+    uint32_t txn_deadline_ms;
     struct logger *log;
     bool initialised; /* the disk has a store */
     bool stopped;     /* the node has exited by itself, with exit_code */
@@ -78,6 +80,8 @@ struct sim_cluster {
     bool checks_promises;
     struct promises promises;
     char broken_promise[300]; /* empty: none */
+    void (*changed)(void *user, const struct txn_change *change);
+    void *changed_user;
 };
 
 const struct sim_cluster_config *sim_cluster_config(const struct sim_cluster *c)
@@ -180,6 +184,31 @@ static void check_promises(void *user, const struct region_info *info)
     struct err e = { 0 };
     if (is_held_to_promises(m) && promises_check(&m->cluster->promises, info, &e) != ERR_OK)
         report_promise(m, &e);
+}
+
+/* ---- Changes of transactional keys --------------------------------------------------------------------------- */
+
+void sim_cluster_observe(struct sim_cluster *c,
+                         void (*changed)(void *user, const struct txn_change *change), void *user)
+{
+    c->changed = changed;
+    c->changed_user = user;
+}
+
+static void report_change(void *user, const struct txn_change *change)
+{
+    static const char *const kinds[] = { [TXN_CHANGE_SILENT] = "keeps",
+                                         [TXN_CHANGE_PUT] = "puts",
+                                         [TXN_CHANGE_DELETE] = "deletes",
+                                         [TXN_CHANGE_EXPIRE] = "expires" };
+    const struct machine *m = user;
+    if (m->cluster->changed == NULL || sim_world_crashed(m->world))
+        return;
+    sim_cluster_trace(m->cluster, m->name, "%s key %.*s at %" PRIu64 ", version %" PRIu64,
+                      change->lock.attempt != 0 ? "locks" : kinds[change->kind],
+                      (int)change->key.len, (const char *)change->key.data, change->stamp,
+                      change->version);
+    m->cluster->changed(m->cluster->changed_user, change);
 }
 
 /* ---- Nodes: start and end ------------------------------------------------------------------------------------ */
@@ -308,8 +337,10 @@ static struct node_options make_node_options(struct machine *m)
                                   .memtable_bytes = m->memtable_bytes,
                                   .sessions_max = m->cluster->config.sessions_max,
                                   .limits = &m->limits,
+                                  .txn_deadline_ms = m->txn_deadline_ms,
                                   .without_scripts = !m->cluster->config.scripts,
                                   .sends_batch = add_promises,
+                                  .applies_change = report_change,
                                   .stopped = node_stopped,
                                   .user = m };
 }
@@ -676,6 +707,8 @@ static void randomize_limits(struct machine *m)
         config->region.scan_bytes_max =
             (uint32_t)limits_random(&p, 4 << 10, SIM_CLUSTER_FRAME_MIN / 2);
     }
+    config->watch.buffer_bytes = limits_random(&p, 512, 8 << 10);
+    m->txn_deadline_ms = (uint32_t)limits_random(&p, 4, 5000);
 }
 
 static void machine_new(struct sim_cluster *c, unsigned i)

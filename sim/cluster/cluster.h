@@ -70,6 +70,11 @@ void sim_cluster_check_promises(struct sim_cluster *c, bool on);
 /* Returns the first broken promise, or NULL. */
 const char *sim_cluster_broken_promise(const struct sim_cluster *c);
 
+/* Sets the function that gets each change of a transactional key, whenever a replica applies it. NULL: none. */
+struct txn_change;
+void sim_cluster_observe(struct sim_cluster *c,
+                         void (*changed)(void *user, const struct txn_change *change), void *user);
+
 /* ---- Nodes, numbered from 0 ---- */
 
 bool sim_cluster_is_up(const struct sim_cluster *c, unsigned node);

@@ -810,8 +810,10 @@ void nemesis_step(struct nemesis *n)
     step_active(n);
     if (sim_cluster_now(n->c) >= n->phase_ends_at)
         toggle_storm(n);
-    if (n->storm && sim_cluster_now(n->c) >= n->next_attack_at)
+    if (n->storm && sim_cluster_now(n->c) >= n->next_attack_at) {
+        side_loads_before_fault(n->side);
         begin_attack(n);
+    }
 }
 
 void nemesis_heal(struct nemesis *n)

@@ -16,8 +16,9 @@
 
 const char *side_kind_name(enum side_kind kind)
 {
-    static const char *const names[] = { "batches", "eventual", "assertions", "drops",  "settings",
-                                         "users",   "rules",    "policy",     "backups" };
+    static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
+                                         "settings",     "users",    "rules",      "policy",
+                                         "transactions", "watches",  "sweeps",     "backups" };
     return names[kind];
 }
 
@@ -155,7 +156,8 @@ static bool write_namespace(struct sim_cluster *c, struct bytes body)
 
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring)
 {
-    char hashed[64], assertions[16];
+    char hashed[64], assertions[16], txn[16];
+    snprintf(txn, sizeof txn, "txn:%u", s->retention_s);
     snprintf(hashed, sizeof hashed, "hash:%u+%u\nreturn function(key) return key:sub(1, 2) end",
              s->slots.buckets, s->slots.bits);
     snprintf(assertions, sizeof assertions, "assertion:%u+%u", s->slots.buckets, s->slots.bits);
@@ -164,11 +166,12 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         [SIDE_NS_BATCHES] = s->hashes_batches ? hashed : "strong",
         [SIDE_NS_EVENTUAL] = "eventual",
         [SIDE_NS_ASSERTIONS] = assertions,
+        [SIDE_NS_TXN] = txn,
     };
     bool ok = true;
     sim_cluster_run(c,
                     5 * SECOND); /* the stores elect a leader, and agree on the cluster's version */
-    for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_ASSERTIONS; id++) {
+    for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_TXN; id++) {
         struct buf body = { 0 };
         char name[16];
         snprintf(name, sizeof name, "side%u", id);
@@ -181,12 +184,22 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
     return ok;
 }
 
+struct bytes side_txn_key(unsigned key, uint8_t room[16])
+{
+    uint8_t *at = room;
+    put_u32_be(&at, SIDE_NS_TXN);
+    put_bytes(&at, tracker_name(key));
+    return bytes_from(room, (size_t)(at - room));
+}
+
 struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16])
 {
-    uint32_t ns = (uint32_t)prng_range(prng, SIDE_NS_HASH, SIDE_NS_ASSERTIONS);
+    uint32_t ns = (uint32_t)prng_range(prng, SIDE_NS_HASH, SIDE_NS_TXN);
     unsigned number = (unsigned)prng_below(prng, 8);
     char *text = (char *)room + 4;
     store_u32_be(room, ns);
+    if (ns == SIDE_NS_TXN)
+        return side_txn_key(number, room);
     if (ns == SIDE_NS_EVENTUAL)
         return bytes_from(room, 4 + (size_t)sprintf(text, "e%02u", 4 * number));
     if (ns == SIDE_NS_BATCHES && !s->hashes_batches) /* between the groups of keys */
@@ -208,11 +221,18 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
 
 /* ---- All loads ----------------------------------------------------------------------------------------------- */
 
+static void record_change(void *user, const struct txn_change *change)
+{
+    if (change->ns == SIDE_NS_TXN)
+        tracker_apply(user, change);
+}
+
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
 {
     static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
                                                   &side_drops,   &side_settings, &side_users,
-                                                  &side_rules,   &side_policy,   &side_backups };
+                                                  &side_rules,   &side_policy,   &side_txn,
+                                                  &side_watch,   &side_sweeps,   &side_backups };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
@@ -225,22 +245,35 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
     }
     s->slots =
         prng_chance(&prng, 1, 3) ? (struct slots){ SIDE_BUCKETS, 0 } : (struct slots){ 2, 2 };
+    s->retention_s = 1u << prng_below(&prng, 6);
+    tracker_init(&s->tracker);
+    sim_cluster_observe(c, record_change, &s->tracker);
     if (!side_create_namespaces(s, c, /* restoring */ false))
         snprintf(s->error, sizeof s->error, "a new cluster without faults creates no namespaces");
     return s;
 }
 
+void side_hurry(struct side_load *load)
+{
+    if (load->running > 0 || load->ops->act == NULL)
+        return;
+    load->next_at = sim_cluster_now(load->cluster) + prng_below(&load->prng, load->ops->pause_ns);
+    load->ops->act(load);
+}
+
 void side_loads_step(struct side_loads *s, struct workload *workload)
 {
     s->workload = workload;
-    for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
-        struct side_load *load = s->loads[kind];
-        uint64_t now = sim_cluster_now(load->cluster);
-        if (load->running > 0 || now < load->next_at)
-            continue;
-        load->next_at = now + prng_below(&load->prng, load->ops->pause_ns);
-        load->ops->act(load);
-    }
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
+        if (sim_cluster_now(s->loads[kind]->cluster) >= s->loads[kind]->next_at)
+            side_hurry(s->loads[kind]);
+}
+
+void side_loads_before_fault(struct side_loads *s)
+{
+    struct side_load *load = s->loads[SIDE_TXN];
+    side_hurry(load);
+    sim_cluster_run(load->cluster, prng_below(&load->prng, 10 * MS));
 }
 
 void side_loads_finish(struct side_loads *s, struct workload *workload)
@@ -248,12 +281,14 @@ void side_loads_finish(struct side_loads *s, struct workload *workload)
     s->workload = workload;
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
         side_wait(s->loads[kind]);
-    for (unsigned kind = 0; kind < SIDE_KINDS && s->error[0] == '\0'; kind++)
+    for (unsigned kind = 0; kind < SIDE_KINDS && side_loads_error(s) == NULL; kind++)
         s->loads[kind]->ops->finish(s->loads[kind]);
 }
 
 const char *side_loads_error(const struct side_loads *s)
 {
+    if (s->tracker.error.code != ERR_OK)
+        return s->tracker.error.msg;
     return s->error[0] != '\0' ? s->error : NULL;
 }
 
@@ -277,6 +312,8 @@ void side_loads_free(struct side_loads *s)
             load->ops->free(load);
         free(load);
     }
+    sim_cluster_observe(c, NULL, NULL);
+    tracker_free(&s->tracker);
     free(s);
     sim_cluster_run(c, 10 * MS); /* a request's memory is freed when its connection is closed */
 }

@@ -8,6 +8,9 @@
  *   users        every node allows a user what was granted, and nothing else                side_users.c
  *   rules        hard rules are durable, and no replica moves to a store that they forbid   side_rules.c
  *   policy       pushes and rollbacks are durable, and reach every node                        side_policy.c
+ *   transactions strictly serializable, done once, and nothing expires early                   side_txn.c
+ *   watches      a watcher gets every change between its marks, or is told                     side_watch.c
+ *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
@@ -16,7 +19,7 @@
 #include "sim_cluster/workload.h"
 
 /* The ids of the namespaces that side_loads_new() creates. */
-enum { SIDE_NS_HASH = 2, SIDE_NS_BATCHES, SIDE_NS_EVENTUAL, SIDE_NS_ASSERTIONS };
+enum { SIDE_NS_HASH = 2, SIDE_NS_BATCHES, SIDE_NS_EVENTUAL, SIDE_NS_ASSERTIONS, SIDE_NS_TXN };
 enum { SIDE_BUCKETS = 4 }; /* the most that a namespace has */
 enum side_kind {
     SIDE_BATCHES,
@@ -27,6 +30,9 @@ enum side_kind {
     SIDE_USERS,
     SIDE_RULES,
     SIDE_POLICY,
+    SIDE_TXN,
+    SIDE_WATCH,
+    SIDE_SWEEPS,
     SIDE_BACKUPS,
     SIDE_KINDS
 };
@@ -38,6 +44,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed);
 /* Sends the requests that are due. Call it every few milliseconds of virtual time. Backups are compared with the writes
  * of `workload` too. */
 void side_loads_step(struct side_loads *s, struct workload *workload);
+/* Call it before a fault. It may begin transactions, and run the cluster until they are under way. */
+void side_loads_before_fault(struct side_loads *s);
 /* Runs the final checks. Call it when all faults have ended, and no client writes. */
 void side_loads_finish(struct side_loads *s, struct workload *workload);
 /* Returns the first error so far, or NULL. */

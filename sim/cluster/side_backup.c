@@ -129,6 +129,7 @@ static void begin(struct side_load *load, size_t item)
 
 static void act(struct side_load *load)
 {
+    side_hurry(load->all->loads[SIDE_TXN]); /* so that the backup has locks */
     begin(load, 0);
 }
 
@@ -147,6 +148,12 @@ static void put_row(struct buf *body, const struct backup_row *row, uint64_t seq
                          .deleted = row->kind == BACKUP_DELETED,
                          .client_id = kind == COMMAND_RAW_PUT,
                          .seq = kind == COMMAND_RAW_PUT ? seq : 0 };
+    if (row->ns == SIDE_NS_TXN) {
+        c.kind = kind = COMMAND_ROW;
+        c.fill = row->kind == BACKUP_RAW ? COMMAND_FILL_RAW : COMMAND_FILL_VERSIONED;
+        c.client_id = 1;
+        c.seq = seq;
+    }
     must(command_encode(&c, &command));
     pb_append_head(body, PB_BATCH_REQUEST_COMMANDS, pb_item_size(kind, command.len));
     pb_append_item(body, kind, buf_bytes(&command));
@@ -164,15 +171,14 @@ static void restored(struct side_load *load, size_t rows, err_t rc, struct bytes
     load->checked++;
 }
 
-static void restore_next_rows(struct side_load *load, size_t item)
+static void restore_next_rows(struct side_load *load, size_t bytes)
 {
     struct backups *b = backups_of(load);
     struct buf body = { 0 };
     struct backup_row row;
     size_t rows = 0;
-    (void)item;
     b->after_request = b->unrestored;
-    while (body.len < RESTORED_AT_ONCE && backup_row_take(&b->after_request, &row))
+    while (body.len < bytes && backup_row_take(&b->after_request, &row))
         put_row(&body, &row, b->seq + ++rows);
     side_send(load, side_random_node(load), NET_RESTORE_ROWS, &body, rows, restored);
 }
@@ -186,7 +192,7 @@ static void renamed(struct side_load *load, size_t item, err_t rc, struct bytes 
 static void end_restore(struct side_load *load, size_t item)
 {
     struct buf body = { 0 };
-    for (uint32_t id = SIDE_NS_HASH; id <= SIDE_NS_ASSERTIONS; id++) {
+    for (uint32_t id = SIDE_NS_HASH; id <= SIDE_NS_TXN; id++) {
         char name[16], old_name[16];
         snprintf(name, sizeof name, "restored%u", id);
         snprintf(old_name, sizeof old_name, "side%u", id);
@@ -197,13 +203,27 @@ static void end_restore(struct side_load *load, size_t item)
     side_send(load, side_random_node(load), NET_RESTORE_END, &body, item, renamed);
 }
 
-/* Restores `rows` into the new cluster load->cluster, and takes a backup of it. */
-static bool restore_and_back_up(struct backups *b, struct bytes rows)
+struct sim_cluster *side_cluster_for(struct side_load *load, const struct side_backup *backup)
 {
-    bool ok = side_create_namespaces(b->load.all, b->load.cluster, /* restoring */ true);
-    for (b->unrestored = rows; ok && b->unrestored.len > 0;)
-        ok = side_insist(&b->load, restore_next_rows, 0);
-    return ok && side_insist(&b->load, end_restore, 0) && side_insist(&b->load, begin, 0);
+    struct sim_cluster_config config = { .seed = prng_u64(&load->prng), .nodes = 1, .clients = 1 };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    /* the new cluster's time begins anew, and must not be behind the stamps of the rows */
+    uint64_t now_ms = env_wall(sim_cluster_client_env(c, 0)) / MS;
+    sim_cluster_set_wall_offset(c, 0, (int64_t)((hlc_physical(backup->stamp) - now_ms) * MS));
+    return c;
+}
+
+bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows, bool slowly)
+{
+    struct backups b = { .load = *s->loads[SIDE_BACKUPS], .unrestored = rows };
+    b.load.cluster = c;
+    bool ok = sim_cluster_start(c, 0, &(struct err){ 0 }) == ERR_OK &&
+              side_create_namespaces(s, c, /* restoring */ true);
+    while (ok && b.unrestored.len > 0) {
+        ok = side_insist(&b.load, restore_next_rows, slowly ? 1 : RESTORED_AT_ONCE);
+        sim_cluster_run(c, slowly ? SECOND : 0);
+    }
+    return ok && side_insist(&b.load, end_restore, 0);
 }
 
 /* Returns the sum of the hashes of the rows, which does not depend on their order. */
@@ -226,15 +246,10 @@ static void finish(struct side_load *load)
     }
     uint64_t checked = load->checked;
     struct buf rows = buf_take(&b->backup.rows);
-    struct sim_cluster_config config = { .seed = prng_u64(&load->prng), .nodes = 1, .clients = 1 };
-    load->cluster = sim_cluster_new(&config);
-    /* the new cluster's time begins anew, and must not be behind the stamps of the rows */
-    uint64_t now_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
-    sim_cluster_set_wall_offset(load->cluster, 0,
-                                (int64_t)((hlc_physical(b->backup.stamp) - now_ms) * MS));
+    load->cluster = side_cluster_for(load, &b->backup);
     b->is_copy = true;
-    if (sim_cluster_start(load->cluster, 0, &(struct err){ 0 }) != ERR_OK ||
-        !restore_and_back_up(b, buf_bytes(&rows)))
+    if (!side_restore(load->all, load->cluster, buf_bytes(&rows), /* slowly */ false) ||
+        !side_insist(load, begin, 0))
         side_fail(load, "the last backup cannot be restored");
     else if (sum_of(buf_bytes(&rows)) != sum_of(buf_bytes(&b->backup.rows)))
         side_fail(

@@ -1,7 +1,7 @@
 /* A namespace is created, written and dropped, again and again under one name, in all modes.
  *
- *   id 6 .......... dropped, purged        Each value or payload is the id of the namespace to which it was written.
- *                       id 7 .......... dropped, purged
+ *   id 7 .......... dropped, purged        Each value or payload is the id of the namespace to which it was written.
+ *                       id 8 .......... dropped, purged
  *
  * 1. A namespace shows only its own rows, and all of them until its drop is requested.
  * 2. Once its name is free, no node finds the namespace by that name, or serves it.
@@ -167,6 +167,8 @@ static void use_keys(struct drops *d, uint32_t id)
     struct side_load *load = &d->load;
     enum sim_client_kind kind = kinds[prng_below(&load->prng, sizeof kinds / sizeof *kinds)];
     unsigned key = kind == SIM_CLIENT_PUT ? (unsigned)prng_below(&load->prng, KEYS) : 0;
+    if (kind == SIM_CLIENT_CAS || kind == SIM_CLIENT_CAS_DELETE)
+        key = KEYS; /* in the mode txn they would reach a raw key */
     uint8_t name = (uint8_t)('a' + key), value[4];
     store_u32_be(value, id);
     struct sim_client_op op = { .kind = kind,
@@ -188,14 +190,14 @@ static void use_keys(struct drops *d, uint32_t id)
 /* Drops the newest namespace, or creates the next one if that is gone. */
 static void start_command(struct drops *d)
 {
-    static const char *const modes[] = { "strong", "hash:4", "eventual", "assertion:4" };
+    static const char *const modes[] = { "strong", "hash:4", "eventual", "assertion:4", "txn:600" };
     struct value *arguments = value_new(VALUE_MAP);
     value_set_text(arguments, "name", NAME);
     d->dropping = d->id > d->gone ? d->id : 0;
     if (d->dropping != 0)
         value_set_u64(arguments, "id", d->id);
     else
-        value_set_text(arguments, "mode", modes[prng_below(&d->load.prng, 4)]);
+        value_set_text(arguments, "mode", modes[prng_below(&d->load.prng, 5)]);
     d->drop_was_sent = true;
     d->command =
         sim_command_start(d->load.cluster, side_random_node(&d->load),

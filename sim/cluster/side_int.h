@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/pb.h"
 #include "base/slots.h"
+#include "tracker.h"
 #include "message.h"
 #include "net/ask.h"
 #include "sim_cluster/side.h"
@@ -35,7 +36,7 @@ struct side_backup {
 struct side_ops {
     size_t size; /* of the load's struct, which begins with a struct side_load and is zeroed */
     uint64_t pause_ns; /* the longest pause between two calls of `act` */
-    /* Sends the next requests. All earlier ones have ended. */
+    /* Sends the next requests. All earlier ones have ended. May be NULL. */
     void (*act)(struct side_load *load);
     /* The final check. It may run the cluster. */
     void (*finish)(struct side_load *load);
@@ -44,7 +45,8 @@ struct side_ops {
     void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
-    side_settings, side_users, side_rules, side_policy, side_backups;
+    side_settings, side_users, side_rules, side_policy, side_txn, side_watch, side_sweeps,
+    side_backups;
 
 struct side_load {
     const struct side_ops *ops;
@@ -63,7 +65,9 @@ struct side_loads {
     struct workload *workload;
     bool
         hashes_batches; /* SIDE_NS_BATCHES is a hash namespace with a shard function; else it is strong */
-    struct slots slots; /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
+    struct slots slots;   /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
+    uint32_t retention_s; /* of SIDE_NS_TXN */
+    struct tracker tracker;
     char error[300];
 };
 
@@ -90,5 +94,13 @@ bool side_insist(struct side_load *load, void (*send)(struct side_load *load, si
                  size_t item);
 /* Returns the last field `number` of a message; {0}: it has none. */
 struct pb_field side_field(struct bytes message, uint32_t number);
+/* Returns the encoded key of SIDE_NS_TXN with this number (tracker.h). It is stored in `room`. */
+struct bytes side_txn_key(unsigned key, uint8_t room[16]);
+/* Lets a load act now, unless it has a running request. */
+void side_hurry(struct side_load *load);
+/* Returns a new cluster of one node for a restore, with the time of the backup. */
+struct sim_cluster *side_cluster_for(struct side_load *load, const struct side_backup *backup);
+/* Starts that cluster, and restores the rows. `slowly`: one by one, with pauses. */
+bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows, bool slowly);
 /* Creates the namespaces in a cluster whose nodes were started. `restoring`: for a restore. False: it has no leader. */
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring);

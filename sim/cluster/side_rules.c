@@ -94,9 +94,9 @@ static uint64_t draw_table(struct rules *s, const struct pd_view *view, struct b
         return 0;
     }
     struct table *t = &s->tables[s->newest];
-    uint32_t first = (uint32_t)prng_range(prng, 1, SIDE_NS_ASSERTIONS);
+    uint32_t first = (uint32_t)prng_range(prng, 1, SIDE_NS_TXN);
     store_u32_be(t->from, first);
-    store_u32_be(t->to, 1 + (uint32_t)prng_range(prng, first, SIDE_NS_ASSERTIONS));
+    store_u32_be(t->to, 1 + (uint32_t)prng_range(prng, first, SIDE_NS_TXN));
     t->store = view->stores[prng_below(prng, view->store_count)].id;
     pack_table(t, s->newest, view, row);
     return s->newest;

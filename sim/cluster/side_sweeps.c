@@ -1,0 +1,193 @@
+/* What the sweepers leave of the transactional namespace, compared with the tracker (tracker.h).
+ *
+ *   the cluster            faults end --> locks, expiring keys and tombstones go --> only plain values
+ *   a backup with locks    is restored, row by row --> its locks are resolved --> only whole transactions
+ *
+ * This load sends no requests. It keeps some of the backups that side_backup.c takes. */
+#include "side_int.h"
+
+#include <inttypes.h>
+
+#include "base/must.h"
+#include "storage/store.h"
+#include "txn/row.h"
+
+enum { KEPT_MAX = 3, WAIT_SECONDS = 180 };
+
+struct sweeps {
+    struct side_load load;
+    struct side_backup kept[KEPT_MAX]; /* only the rows of the namespace */
+    size_t count;
+    /* of the backup that is being restored */
+    size_t states[TRACKER_KEYS]; /* without the expiries since the restore */
+    unsigned expired;            /* a bit for each key */
+};
+
+static struct sweeps *sweeps_of(struct side_load *load)
+{
+    return container_of(load, struct sweeps, load);
+}
+
+/* ---- Stored rows --------------------------------------------------------------------------------------------- */
+
+/* Returns what the store still has to sweep at this key, or NULL. `newest`: the state that a value must have; NULL:
+ * only locks count. */
+static const char *find_remains(struct storage *store, unsigned key,
+                                const struct tracker_state *newest)
+{
+    struct buf stored = { 0 }, side = { 0 };
+    struct txn_row row = { 0 };
+    uint64_t version;
+    const char *what = NULL;
+    err_t rc = storage_read(store, /* cas */ true, SIDE_NS_TXN, tracker_name(key), ENGINE_READ_DISK,
+                            &version, &stored, NULL);
+    if (rc != ERR_NOT_FOUND && (rc != ERR_OK || !txn_row_decode(version, buf_bytes(&stored), &row)))
+        what = "a damaged row";
+    else if (row.lock.attempt != 0)
+        what = "a lock";
+    else if (newest != NULL && rc == ERR_OK && !row.live)
+        what = "a tombstone";
+    else if (newest != NULL && rc == ERR_OK && (newest->expires != 0 || newest->lease_state != 0))
+        what = "an overdue value";
+    else if (newest != NULL && rc == ERR_OK && !tracker_shows(newest, version, row.value))
+        what = "an old value";
+    else if (newest != NULL &&
+             storage_read(store, /* cas */ false, SIDE_NS_TXN, tracker_name(key), ENGINE_READ_DISK,
+                          &version, &side, NULL) != ERR_NOT_FOUND)
+        what = "a side row";
+    buf_free(&stored);
+    buf_free(&side);
+    return what;
+}
+
+static err_t check_stores(struct side_load *load, struct sim_cluster *c, struct err *e)
+{
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
+        for (unsigned key = 0; sim_cluster_is_up(c, i) && key < TRACKER_KEYS; key++) {
+            const struct tracker_key *k = &load->all->tracker.keys[key];
+            const char *what = find_remains(node_storage(sim_cluster_node(c, i)), key,
+                                            c == load->cluster ? &k->states[k->count - 1] : NULL);
+            if (what != NULL)
+                return err_set(e, ERR_INTERNAL, "n%u keeps %s at key %u", i + 1, what, key);
+        }
+    return ERR_OK;
+}
+
+static void wait_for_sweepers(struct side_load *load, struct sim_cluster *c, const char *since)
+{
+    struct err e = { 0 };
+    for (unsigned seconds = 0; seconds < WAIT_SECONDS; seconds++) {
+        sim_cluster_run(c, SECOND);
+        if (check_stores(load, c, &e) == ERR_OK) {
+            load->checked++;
+            return;
+        }
+    }
+    side_fail(load, "%d s after %s, %s", WAIT_SECONDS, since, e.msg);
+}
+
+/* ---- Backups ------------------------------------------------------------------------------------------------- */
+
+static void check_backup(struct side_load *load, const struct side_backup *backup)
+{
+    struct sweeps *s = sweeps_of(load);
+    struct tracker *tr = &load->all->tracker;
+    struct txn_row rows[TRACKER_KEYS + 1] = { 0 };
+    struct side_backup own = { .stamp = backup->stamp };
+    struct backup_row row;
+    bool has_lock = false, has_commit = false;
+    for (struct bytes in = buf_bytes(&backup->rows); backup_row_take(&in, &row);) {
+        if (row.ns != SIDE_NS_TXN)
+            continue;
+        must(backup_row_put(&own.rows, &row));
+        if (row.kind != BACKUP_RAW &&
+            !txn_row_decode(row.version, row.value, &rows[tracker_key_at(row.key)]))
+            side_fail(load, "a backup has a damaged row");
+    }
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
+        size_t state = tracker_seal(tr, key, backup->stamp);
+        if (!tracker_shows(&tr->keys[key].states[state], rows[key].live ? rows[key].version : 0,
+                           rows[key].value))
+            side_fail(load, "a backup does not show key %u as it was at %" PRIu64, key,
+                      backup->stamp);
+        has_lock |= rows[key].lock.attempt != 0;
+        has_commit |= rows[key].lock.commit != 0;
+    }
+    if (s->count < KEPT_MAX && (has_commit || (has_lock && s->count == 0)))
+        s->kept[s->count++] = own;
+    else
+        buf_free(&own.rows);
+}
+
+/* A transaction that had committed at the backup's moment has made the key's next state in the original cluster too. */
+static void changed_after_restore(void *user, const struct txn_change *change)
+{
+    struct sweeps *s = user;
+    unsigned key = tracker_key_at(change->key);
+    const struct tracker_key *k = &s->load.all->tracker.keys[key];
+    const struct tracker_state *old = &k->states[s->states[key]];
+    if (change->kind == TXN_CHANGE_EXPIRE) {
+        if (old->lease_state != 0 && s->states[old->lease_key] == old->lease_state &&
+            !(s->expired >> old->lease_key & 1))
+            side_fail(&s->load, "after a restore, key %u expires before its lease", key);
+        s->expired |= 1u << key;
+    } else if (change->kind != TXN_CHANGE_SILENT) {
+        if (s->states[key] + 1 < k->count && old[1].version == change->version &&
+            old[1].value == tracker_number(change->value))
+            s->states[key]++;
+        else
+            side_fail(&s->load, "after a restore, key %u gets a write that was not committed", key);
+    }
+}
+
+static void check_whole(struct sweeps *s, size_t request, const struct side_backup *backup)
+{
+    const struct tracker_request *q = &s->load.all->tracker.requests[request];
+    bool has = false, lacks = false;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
+        has |= q->made[key] != 0 && q->made[key] <= s->states[key];
+        lacks |= q->made[key] > s->states[key];
+    }
+    if (lacks && (has || (q->stamp != 0 && q->stamp <= backup->stamp)))
+        side_fail(&s->load, "the restored backup of stamp %" PRIu64 " lacks %s request %zu",
+                  backup->stamp, has ? "a part of" : "the committed", request);
+}
+
+static void check_restore(struct sweeps *s, const struct side_backup *backup)
+{
+    struct side_load *load = &s->load;
+    struct sim_cluster *c = side_cluster_for(load, backup);
+    s->expired = 0;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        s->states[key] = tracker_seal(&load->all->tracker, key, backup->stamp);
+    sim_cluster_observe(c, changed_after_restore, s);
+    if (side_restore(load->all, c, buf_bytes(&backup->rows), /* slowly */ true))
+        wait_for_sweepers(load, c, "a restore");
+    else
+        side_fail(load, "a backup with locks cannot be restored");
+    for (size_t request = 0; request < load->all->tracker.count; request++)
+        check_whole(s, request, backup);
+    sim_cluster_free(c);
+}
+
+/* ---- The load ------------------------------------------------------------------------------------------------ */
+
+static void finish(struct side_load *load)
+{
+    struct sweeps *s = sweeps_of(load);
+    wait_for_sweepers(load, load->cluster, "the last transaction");
+    tracker_check(&load->all->tracker);
+    for (size_t i = 0; i < s->count && side_loads_error(load->all) == NULL; i++)
+        check_restore(s, &s->kept[i]);
+}
+
+static void free_sweeps(struct side_load *load)
+{
+    for (size_t i = 0; i < KEPT_MAX; i++)
+        buf_free(&sweeps_of(load)->kept[i].rows);
+}
+
+const struct side_ops side_sweeps = { .size = sizeof(struct sweeps),
+                                      .finish = finish,
+                                      .check_backup = check_backup,
+                                      .free = free_sweeps };

@@ -1,0 +1,178 @@
+/* Records requests and changes, and checks each change when it is applied. tracker.h has an overview. */
+#include "tracker.h"
+
+#include <assert.h>
+#include <inttypes.h>
+
+#include "base/hlc.h"
+#include "base/must.h"
+#include "base/units.h"
+
+static void add_state(struct tracker_key *k, struct tracker_state state)
+{
+    must_grow(k->states, k->cap, k->count + 1);
+    k->states[k->count++] = state;
+}
+
+void tracker_init(struct tracker *tr)
+{
+    *tr = (struct tracker){ 0 };
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        add_state(&tr->keys[key], (struct tracker_state){ .kind = TXN_CHANGE_DELETE });
+}
+
+void tracker_free(struct tracker *tr)
+{
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        free(tr->keys[key].states);
+    free(tr->requests);
+}
+
+struct bytes tracker_name(unsigned key)
+{
+    static const char names[] = "012345678";
+    static_assert(sizeof names == TRACKER_KEYS + 2, "a name for each key, and for the end");
+    return bytes_from(&names[key], 1);
+}
+
+unsigned tracker_key_at(struct bytes name)
+{
+    unsigned key = 0;
+    while (key < TRACKER_KEYS && bytes_compare(tracker_name(key), name) < 0)
+        key++;
+    return key;
+}
+
+uint64_t tracker_number(struct bytes value)
+{
+    uint64_t number;
+    return units_decimal(value, &number) ? number : 0;
+}
+
+/* ---- Requests ------------------------------------------------------------------------------------------------ */
+
+struct tracker_request tracker_blank(void)
+{
+    struct tracker_request q = { 0 };
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        q.seen[key] = TRACKER_NONE;
+    return q;
+}
+
+size_t tracker_call(struct tracker *tr, const struct tracker_request *request)
+{
+    must_grow(tr->requests, tr->cap, tr->count + 1);
+    tr->requests[tr->count] = *request;
+    tr->requests[tr->count].called = ++tr->now;
+    return tr->count++;
+}
+
+void tracker_answer(struct tracker *tr, size_t request, err_t rc)
+{
+    struct tracker_request *q = &tr->requests[request];
+    q->doubtful |= rc == ERR_UNDETERMINED;
+    q->conflicts |= rc == ERR_CONFLICT || rc == ERR_LEASE_EXPIRED;
+    if (rc == ERR_OK && q->returned == 0)
+        q->returned = ++tr->now;
+    if (rc == ERR_INVALID_ARGUMENT || rc == ERR_KEY_LOCKED || rc == ERR_NOT_A_NUMBER)
+        tracker_fail(tr, "request %zu was answered with %s", request, err_name(rc));
+}
+
+/* ---- Changes ------------------------------------------------------------------------------------------------- */
+
+/* Finds the request that has made the key's next state `s`, and takes expiry and lease from it. */
+static void trace_put(struct tracker *tr, unsigned key, struct tracker_state *s)
+{
+    const struct tracker_key *k = &tr->keys[key];
+    const struct tracker_state *old = &k->states[k->count - 1];
+    for (size_t i = tr->count; i-- > 0;) {
+        struct tracker_request *q = &tr->requests[i];
+        bool adds = q->adds >> key & 1;
+        if (!(adds || (q->puts >> key & 1)) || s->value != q->number + (adds ? old->value : 0))
+            continue;
+        if (q->made[key] != 0)
+            tracker_fail(tr, "request %zu has written key %u twice", i, key);
+        q->made[key] = k->count;
+        s->request = i;
+        if (adds) {
+            s->expires = old->expires;
+            s->lease_key = old->lease_key;
+            s->lease_state = old->lease_state;
+        } else if (q->mortal >> key & 1) {
+            s->expires = s->stamp + hlc_pack(q->ttl_ms, 0);
+        } else if (q->attached >> key & 1) {
+            s->lease_key = q->lease_key;
+            s->lease_state = q->seen[q->lease_key];
+        }
+        return;
+    }
+    tracker_fail(tr, "key %u has got the value %" PRIu64 " from no request", key, s->value);
+}
+
+static bool has_state(const struct tracker_key *k, const struct tracker_state *s)
+{
+    const struct tracker_state *known = &k->states[k->count - 1];
+    while (known->version > s->version)
+        known--;
+    return known->version == s->version && known->stamp == s->stamp && known->kind == s->kind &&
+           known->value == s->value;
+}
+
+void tracker_apply(struct tracker *tr, const struct txn_change *change)
+{
+    unsigned key = tracker_key_at(change->key);
+    assert(key < TRACKER_KEYS);
+    struct tracker_key *k = &tr->keys[key];
+    const struct tracker_state *last = &k->states[k->count - 1];
+    struct tracker_state s = { .kind = change->kind,
+                               .stamp = change->stamp,
+                               .version = change->version,
+                               .value = tracker_number(change->value),
+                               .applied = ++tr->now,
+                               .request = TRACKER_NONE };
+    if (s.kind == TXN_CHANGE_SILENT || has_state(k, &s))
+        return;
+    if (s.stamp > last->stamp && s.version <= last->version)
+        tracker_fail(tr, "the version of key %u goes from %" PRIu64 " to %" PRIu64, key,
+                     last->version, s.version);
+    else if (s.stamp < last->stamp || s.version <= last->version)
+        tracker_fail(tr, "replicas differ in what the entry with stamp %" PRIu64 " does to key %u",
+                     s.stamp, key);
+    else if (s.stamp <= k->sealed)
+        tracker_fail(
+            tr, "key %u changes at %" PRIu64 ", after a client got the mark or read stamp %" PRIu64,
+            key, s.stamp, k->sealed);
+    if (s.kind == TXN_CHANGE_PUT)
+        trace_put(tr, key, &s);
+    add_state(k, s);
+}
+
+/* ---- What clients see ---------------------------------------------------------------------------------------- */
+
+size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp)
+{
+    struct tracker_key *k = &tr->keys[key];
+    size_t state = k->count - 1;
+    k->sealed = stamp > k->sealed ? stamp : k->sealed;
+    while (k->states[state].stamp > stamp)
+        state--;
+    return state;
+}
+
+size_t tracker_find(struct tracker *tr, unsigned key, struct bytes value)
+{
+    const struct tracker_key *k = &tr->keys[key];
+    size_t state = k->count - 1;
+    while (state > 0 && !tracker_shows(&k->states[state], k->states[state].version, value))
+        state--;
+    if (state == 0)
+        tracker_fail(tr, "a read shows a value that key %u never had", key);
+    return state;
+}
+
+bool tracker_shows(const struct tracker_state *state, uint64_t version, struct bytes value)
+{
+    if (state->kind != TXN_CHANGE_PUT)
+        return version == 0;
+    return version == state->version && tracker_number(value) == state->value;
+}

@@ -1,0 +1,90 @@
+/* Tracks the transactional namespace: what clients have asked for, and what replicas have applied.
+ *
+ *   requests   7: read a, put b, put c      8: add to b      9: read c, delete c
+ *                            |      \              |                    |
+ *   key b      absent --> state 1 ---\-------> state 2 --> expired      |
+ *   key c      absent -------------> state 1 ---------------------> deleted
+ *
+ * The first replica that applies a change adds a state. Each request writes or adds a random number of its own, and
+ * deletes only a state that it has read. So a state shows which request has made it, also if the response was lost.
+ * docs/internals/sim.md lists the invariants. */
+#pragma once
+
+#include "base/buf.h"
+#include "txn/change.h"
+
+enum { TRACKER_KEYS = 8 };
+#define TRACKER_NONE (SIZE_MAX - 2) /* as the number of a state or a request */
+
+struct tracker_state {
+    enum txn_change_kind kind;
+    uint64_t stamp, version, value;
+    uint64_t applied; /* logical time */
+    size_t request;   /* of a delete it is known only after tracker_check() */
+    uint64_t expires; /* the value must not expire before this stamp; 0: never */
+    unsigned lease_key;
+    size_t lease_state; /* 0: it has no lease */
+};
+
+struct tracker_key {
+    struct tracker_state *states;
+    size_t count, cap;
+    uint64_t sealed; /* a client was told that it knows all changes up to this stamp */
+};
+
+/* A transaction or a plain request, with all its repetitions. Sets of keys have a bit for each. */
+struct tracker_request {
+    uint64_t called, returned; /* logical times; `returned` is 0 until a response was OK */
+    bool doubtful;             /* a response is missing, or was UNDETERMINED */
+    bool conflicts;            /* a response said that a check has failed */
+    size_t seen[TRACKER_KEYS]; /* a state, TRACKER_NONE, SERIAL_ABSENT or SERIAL_PRESENT */
+    size_t made[TRACKER_KEYS]; /* a state; 0: none */
+    unsigned puts, adds, deletes, touches;
+    unsigned mortal,
+        attached; /* puts with `ttl_ms`; puts with the lease that was seen at `lease_key` */
+    unsigned lease_key;
+    uint64_t number, ttl_ms;
+    uint64_t touched_after;       /* a stamp before that of its touch */
+    uint64_t stamp, version, sum; /* in its response; 0: none */
+};
+
+struct tracker {
+    struct tracker_key keys[TRACKER_KEYS];
+    struct tracker_request *requests;
+    size_t count, cap;
+    uint64_t now;     /* logical time */
+    struct err error; /* the first one */
+};
+
+void tracker_init(struct tracker *tr);
+void tracker_free(struct tracker *tr);
+#define tracker_fail(tr, ...)                                                                      \
+    ((tr)->error.code == ERR_OK                                                                    \
+         ? (void)err_set(&(tr)->error, ERR_INTERNAL, "transactions: " __VA_ARGS__)                 \
+         : (void)0)
+
+/* Keys are named "0", "1", ... TRACKER_KEYS is the end of the range. */
+struct bytes tracker_name(unsigned key);
+/* Returns the first key that is not before `name`. */
+unsigned tracker_key_at(struct bytes name);
+/* Returns the number in a value; 0: it has none. */
+uint64_t tracker_number(struct bytes value);
+
+/* Returns a request that has seen and written nothing. */
+struct tracker_request tracker_blank(void);
+/* Records a request before it is sent, and returns its number. */
+size_t tracker_call(struct tracker *tr, const struct tracker_request *request);
+/* Records the status of one of its responses. */
+void tracker_answer(struct tracker *tr, size_t request, err_t rc);
+/* Records a change that a replica has applied. */
+void tracker_apply(struct tracker *tr, const struct txn_change *change);
+
+/* Returns the key's state at this stamp. From now on, a new change up to the stamp is an error. */
+size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp);
+/* Returns the state with this value. If there is none, that is an error. */
+size_t tracker_find(struct tracker *tr, unsigned key, struct bytes value);
+/* True if the state has this version and value; `version` 0: if it has no value. */
+bool tracker_shows(const struct tracker_state *state, uint64_t version, struct bytes value);
+
+/* The final checks (tracker_check.c). Call it once, when no key is locked. */
+void tracker_check(struct tracker *tr);
