@@ -65,6 +65,8 @@ static uint64_t greater(uint64_t a, uint64_t b)
 static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kind kind,
                     struct txn_row row)
 {
+    if (kind != TXN_CHANGE_SILENT)
+        row.changed = r->stamp;
     struct txn_change change = { .kind = kind,
                                  .ns = r->ns,
                                  .key = s->key,
@@ -75,7 +77,6 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
 
                                  .lease = row.lease };
     if (kind != TXN_CHANGE_SILENT) {
-        row.changed = r->stamp;
         change.value = row.value;
         change.existed = s->row.live;
         change.previous_lost = txn_slot_lacks_value(s);
