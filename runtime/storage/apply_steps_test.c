@@ -375,4 +375,37 @@ TEST(rows_results_and_changes_do_not_depend_on_batch_sizes)
     replica_close(&batched);
 }
 
+TEST(small_entries_that_rewrite_large_values_get_several_engine_batches)
+{
+    enum { KEYS = 20, ENTRIES = 2 * KEYS };
+    struct replica r = replica_open();
+    struct buf entries[ENTRIES];
+    char *text = memset(must_malloc(TXN_VALUE_MAX), 'v', TXN_VALUE_MAX), keys[KEYS][2] = { 0 };
+    struct bytes value = bytes_from(text, TXN_VALUE_MAX);
+    for (unsigned i = 0; i < KEYS; i++) {
+        keys[i][0] = (char)('a' + i);
+        COMMIT(&r, { KEY(keys[i]), .write = TXN_WRITE_PUT, .value = value, .ttl_ms = 1000 });
+    }
+    for (unsigned i = 0; i < ENTRIES; i++) {
+        struct txn_op ops[2] = { { KEY(keys[i % KEYS]), .write = TXN_WRITE_TOUCH,
+                                   .ttl_ms = 2000 } };
+        begin_entry(&r);
+        must(add_step(&r, (struct txn_step){ .kind = TXN_COMMIT }, ops));
+        storage_entry_end(&r.entry, 1);
+        entries[i] = buf_take(&r.entry);
+    }
+    uint64_t before = storage_batch(r.fixture.store);
+    apply_entries(&r, entries, ENTRIES);
+    CHECK_EQ(storage_batch(r.fixture.store) - before, 3);
+    for (uint32_t i = 0, count; i < ENTRIES; i++) {
+        const struct txn_change *change = storage_apply_changes(r.apply, i, &count);
+        struct txn_row row = row_of(&r, keys[i % KEYS]);
+        CHECK(count == 1 && bytes_equal(change->key, BYTES(keys[i % KEYS])));
+        CHECK(bytes_equal(row.value, value) && (row.expires == change->due) == (i >= KEYS));
+        buf_free(&entries[i]);
+    }
+    free(text);
+    replica_close(&r);
+}
+
 TEST_MAIN()

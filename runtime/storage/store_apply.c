@@ -1,4 +1,4 @@
-/* Applies committed entries of any regions in one engine batch.
+/* Applies committed entries of any regions in one engine batch, unless commit_if_large() divides it.
  *
  *   items      7: 41   12: 8   7: 42         region and index of each entry, in the order in which they were added
  *   commands   c c c | c | c c               all are decoded before the first is applied; each has a result
@@ -6,12 +6,14 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "apply_int.h"
 #include "base/array.h"
 #include "base/must.h"
 #include "store_int.h"
 #include "txn/batch.h"
 
 enum { PROBES_MAX = 64 }; /* the most versioned keys that storage_apply_is_cached() looks up */
+enum { STEP_VALUE_BYTES_MAX = 16 << 20 }; /* after which an engine batch gets no more entries */
 
 /* A log entry. */
 struct item {
@@ -366,14 +368,31 @@ static void report_changes(const struct storage_config *config, const struct txn
         config->applies_change(config->user, &changes[i]);
 }
 
-/* Applies the entries of `apply`, and writes its apply states and its metadata, all in one engine batch. */
+/* A small step can write large stored values again, so the size of the entries does not limit that of the engine batch.
+ * Call this between entries. One entry writes each row of its region once at most. */
+static err_t commit_if_large(struct storage *store, struct storage_apply *apply, struct err *e)
+{
+    if (!apply->has_steps || txn_batch_unflushed_bytes(apply->steps) < STEP_VALUE_BYTES_MAX)
+        return ERR_OK;
+    size_t conflict_bytes = store->apply->conflict_bytes; /* the results keep these values */
+    err_t rc = apply_commit(store->apply, e);
+    if (rc == ERR_OK)
+        apply_begin(store->apply, apply->versioned, apply->fills, apply->steps);
+    store->apply->conflict_bytes = conflict_bytes;
+    return rc;
+}
+
+/* Applies the entries of `apply`. Its apply states and its metadata are in the engine batch of the last entry. */
 static err_t apply_batch(struct storage *store, struct storage_apply *apply, struct err *e)
 {
     apply_begin(store->apply, apply->versioned, apply->fills,
                 apply->has_steps ? apply->steps : NULL);
     err_t rc = ERR_OK;
-    for (uint32_t i = 0; i < apply->count && rc == ERR_OK; i++)
-        rc = apply_item(store, apply, &apply->items[i], e);
+    for (uint32_t i = 0; i < apply->count && rc == ERR_OK; i++) {
+        rc = commit_if_large(store, apply, e);
+        if (rc == ERR_OK)
+            rc = apply_item(store, apply, &apply->items[i], e);
+    }
     for (uint32_t i = 0; i < apply->snap_count && rc == ERR_OK; i++) {
         const struct snap *snap = &apply->snaps[i];
         rc = apply_snapshot(store->apply, snap->region, &snap->state, e);

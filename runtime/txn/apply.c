@@ -86,7 +86,8 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
     s->had_side = s->had_side || txn_row_has_side(&s->row);
     s->row = row;
     s->pending = s->keys = (struct bytes){ 0 };
-    s->row_changed = s->side_changed = true;
+    s->side_changed = true;
+    txn_slot_mark_changed(r->batch, s);
 }
 
 static void expire(const struct run *r, struct txn_slot *s)
@@ -304,7 +305,7 @@ static struct txn_result apply_decide(const struct run *r)
         if (!is_held(r, s) || r->stamp > s->row.lock.deadline)
             return (struct txn_result){ .rc = ERR_ABORTED };
         s->row.lock.commit = r->step.lock.commit;
-        s->row_changed = true;
+        txn_slot_mark_changed(r->batch, s);
     }
     return (struct txn_result){ .rc = r->step.outcome,
                                 .number = r->step.number,

@@ -16,7 +16,7 @@ struct txn_batch {
     struct map slots;               /* by namespace and key */
     struct txn_slot *first, **last; /* the same, in the order in which they were read */
     struct arena memory;
-    size_t keep_bytes, kept_bytes;
+    size_t keep_bytes, kept_bytes, unflushed_bytes;
     struct txn_change *changes;
     uint32_t change_count, change_cap;
     struct buf encoded;
@@ -62,7 +62,7 @@ void txn_batch_reset(struct txn_batch *b)
     arena_reset(&b->memory);
     b->first = NULL;
     b->last = &b->first;
-    b->kept_bytes = b->change_count = 0;
+    b->kept_bytes = b->unflushed_bytes = b->change_count = 0;
 }
 
 struct bytes txn_batch_copy(struct txn_batch *b, struct bytes bytes)
@@ -180,6 +180,17 @@ const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct byt
 
 /* ---- Writing ---- */
 
+void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s)
+{
+    s->row_changed = true;
+    b->unflushed_bytes += s->row.value.len;
+}
+
+size_t txn_batch_unflushed_bytes(const struct txn_batch *b)
+{
+    return b->unflushed_bytes;
+}
+
 static void write_encoded(struct txn_batch *b, const struct txn_slot *s, bool is_side)
 {
     struct txn_stored stored = { s->ns, s->key, is_side, s->row.version, buf_bytes(&b->encoded) };
@@ -221,5 +232,6 @@ err_t txn_batch_flush(struct txn_batch *b, struct err *e)
 {
     for (struct txn_slot *s = b->first; s != NULL; s = s->next)
         write_slot(b, s);
+    b->unflushed_bytes = 0;
     return b->rc == ERR_OK ? ERR_OK : err_set(e, b->rc, "%s", b->error.msg);
 }

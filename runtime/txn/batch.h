@@ -57,6 +57,9 @@ void txn_batch_evict(struct txn_batch *b, uint32_t ns, struct bytes key);
 /* Returns the key's row. Its value is only read if it has at most `len_max` bytes; otherwise `data` may be NULL. */
 const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct bytes key,
                                     size_t len_max);
+/* At least the size of the values that the next flush writes. */
+size_t txn_batch_unflushed_bytes(const struct txn_batch *b);
+/* More steps may follow, once `rows` reads what this has written. */
 MUST_USE err_t txn_batch_flush(struct txn_batch *b, struct err *e);
 /* All changes so far, in their order. The array moves when a step is applied. */
 const struct txn_change *txn_batch_changes(const struct txn_batch *b, uint32_t *count);
