@@ -97,7 +97,8 @@ const struct cli_command cli_kv_dump_commands[] = {
           "Writes one line of JSON per key, in key order:\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\"}                raw, both in base64\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\",\"version\":3}    versioned (--cas)\n"
-          "A dump that was loaded into an empty namespace dumps again as the same bytes, except for the versions.\n",
+          "A dump that was loaded into an empty namespace dumps again as the same bytes, except for the versions.\n"
+          "It has no times to live and no leases, so such keys and locks become permanent: a backup keeps both.\n",
       .examples = "flotilla kv dump > all.jsonl\n"
                   "(flotilla kv dump; flotilla kv dump --cas) > everything.jsonl\n",
       .options = dump_options,

@@ -39,5 +39,13 @@ done
 until_does has_rows 2
 run 0 "$f" -n copy kv get stays
 is 1
+
+case_of 'an incremental backup has removed rows, and a key that has left its lease'
+run 0 "$f" -n app kv put attached 5
+run 0 "$f" backup create "$tmp/increment" --since "$tmp/backup"
+run 0 "$f" restore "$tmp/backup" "$tmp/increment" -n app --as later
+until_does has_rows 5
+run 0 "$f" -n later kv get attached
+is 5
 cluster_stop || failed 'the node does not stop cleanly'
 finish
