@@ -153,7 +153,7 @@ static int find_column(struct import *im, const struct cells *cells, const char 
 static bool has_space_after_each(struct bytes row, char separator)
 {
     for (size_t i = 0; i + 1 < row.len; i++)
-        if (row.data[i] == separator && row.data[i + 1] != ' ')
+        if (row.data[i] == (uint8_t)separator && row.data[i + 1] != ' ')
             return false;
     return true;
 }
