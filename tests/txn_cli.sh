@@ -123,6 +123,7 @@ end)"
 says 'b is 4'
 run 1 lua "db:transaction(function(tx) tx:put('never', ''); error 'given up' end)"
 errs 'given up'
+run 0 lua "db:transaction(function(tx) tx:put('never', ''); return false, 'refused' end); return 1"
 run 1 lua "local l = db:lock 'job'; l:renew(); l:revoke(); db:transaction(function(tx) tx:check_lease(l); tx:put('never', '') end)"
 errs 'the condition on "job" is false'
 run 1 lua "db:put('never', '', { ttl = 1 })"

@@ -191,7 +191,7 @@ end
 ---@return table
 local function pack(...) return { n = select('#', ...), ... } end
 
----Runs `body` until its reads hold at the commit. If it raises an error, or returns nil and a reason, nothing is written.
+---Runs `body` until its reads hold at the commit. If it raises an error, or returns nil or false and a reason, nothing is written.
 ---That too counts only if the reads hold: it may come from values that were never true together.
 ---@param call ConsoleCall
 ---@param body fun(tx: ConsoleTransaction): ...
@@ -202,7 +202,7 @@ function txn.run(call, body)
     local tx = setmetatable({ call = call, reads = {}, conditions = {}, rows = {}, writes = {} }, Tx)
     local results = pack(pcall(body, tx))
     setmetatable(tx, ended)
-    if not results[1] or (results[2] == nil and results[3] ~= nil) then tx.conditions, tx.writes = {}, {} end
+    if not results[1] or (not results[2] and results[3] ~= nil) then tx.conditions, tx.writes = {}, {} end
     local ok, committed = pcall(commit, tx)
     if not ok then
       if not tostring(committed):find '^CONFLICT' then error(committed, 0) end
