@@ -115,6 +115,8 @@ TEST(import_reads_exports_of_etcd_and_consul)
         "{\"header\":{},\"kvs\": [{\"key\":\"azE=\",\"value\":\"djE=\"},{\"key\":\"azI=\",\"lease\":7}]}",
         "1:k1=v1|(item 2 has a)2:k2=|");
     READS("{\"header\":{\"revision\":1}}", "");
+    READS("{\"kvs\":[{\"key\":\"azE=\"},{\"key\":\"azI=\"}]}", "!0 etcd's keys have no values");
+    READS("{\"kvs\":[{\"key\":\"azE=\"},{\"key\":\"azI=\",\"value\":\"djE=\"}]}", "1:k1=|2:k2=v1|");
     READS("{\"header\":{},\"kvs\":[],\"more\":true}", "!0 etcd has more keys");
     READS("[{\"key\":\"user\",\"flags\":0,\"value\":\"djE=\"}]", "(this is an e)1:user=v1|");
     READS("[{\"Key\":\"a/\",\"Value\":null,\"ModifyIndex\":1}]", "(this is an e)1:a/=|");

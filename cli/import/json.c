@@ -25,6 +25,8 @@ struct import_json {
     enum { BEFORE_ARRAY, IN_ARRAY, AFTER_ARRAY } place;
     int array_depth;
     struct buf envelope, item;
+    struct buf held; /* etcd's first items, while none has a value; a NUL ends each */
+    bool delivers;   /* no more items are held */
     enum { UNDECIDED, PLAIN, ETCD, CONSUL } source; /* decided by the first object */
 };
 
@@ -66,6 +68,11 @@ static bool has_base64(const struct value *item, const char *name)
     return ok;
 }
 
+static bool is_of_etcd(const struct import_json *j, const struct value *item)
+{
+    return j->array_depth > 1 || value_get(item, "mod_revision") != NULL;
+}
+
 static void decide_source(struct import_json *j, const struct value *item)
 {
     const struct import_options *o = &j->im->options;
@@ -74,7 +81,7 @@ static void decide_source(struct import_json *j, const struct value *item)
     bool has_numeric_flags =
         flags >= 0 && isdigit(text_of_member(buf_bytes(&j->item), flags).data[0]);
     j->source = PLAIN;
-    if (j->array_depth > 1 || value_get(item, "mod_revision") != NULL) {
+    if (is_of_etcd(j, item)) {
         j->source = ETCD;
     } else if (!o->text && (value_get(item, "ModifyIndex") != NULL ||
                             (has_numeric_flags && has_base64(item, "value")))) {
@@ -125,7 +132,7 @@ static void read_object(struct import_json *j, const struct value *item)
     import_row(im, key, read_field(j, item, /* is_key */ false));
 }
 
-static void end_item(struct import_json *j)
+static void read_item(struct import_json *j)
 {
     struct value *item = NULL;
     struct err e = { 0 };
@@ -139,6 +146,57 @@ static void end_item(struct import_json *j)
     value_free(item);
     buf_clear(&j->item);
     j->im->number++;
+}
+
+/* ---- An export without values, which would empty existing keys ---- */
+
+static bool is_only_a_key_of_etcd(const struct import_json *j)
+{
+    const struct import_options *o = &j->im->options;
+    struct value *item = NULL;
+    struct err e = { 0 };
+    bool is_key = !o->base64 && strcmp(o->value, "value") == 0 && j->item.len > 0 &&
+                  value_from_json(buf_bytes(&j->item), &item, &e) == ERR_OK &&
+                  is_of_etcd(j, item) && value_get(item, "value") == NULL;
+    value_free(item);
+    return is_key;
+}
+
+static void refuse_held(struct import_json *j)
+{
+    import_fail(
+        j->im, BAD_FILE,
+        "etcd's keys have no values: export again without --keys-only, or give --base64 to load empty values");
+}
+
+static void read_held(struct import_json *j)
+{
+    struct buf current = buf_take(&j->item);
+    for (size_t i = 0; i < j->held.len && !import_failed(j->im); i++) {
+        if (j->held.data[i] != 0)
+            must_append(&j->item, bytes_from(j->held.data + i, 1));
+        else
+            read_item(j);
+    }
+    buf_free(&j->held);
+    buf_free(&j->item);
+    j->item = current;
+}
+
+static void end_item(struct import_json *j)
+{
+    j->delivers = j->delivers || !is_only_a_key_of_etcd(j);
+    if (j->delivers) {
+        read_held(j);
+        if (!import_failed(j->im))
+            read_item(j);
+        return;
+    }
+    must_append(&j->held, buf_bytes(&j->item));
+    must_append(&j->held, bytes_from("", 1));
+    buf_clear(&j->item);
+    if (j->held.len > IMPORT_ROW_BYTES_MAX)
+        refuse_held(j);
 }
 
 /* ---- A file ---- */
@@ -199,6 +257,8 @@ void import_json_end(struct import_json *j)
         import_fail(
             j->im, BAD_FILE,
             "the file is neither a JSON array nor an export of etcd: remove any text before the array, such as a comment");
+    else if (j->held.len > 0)
+        refuse_held(j);
     else if (!is_valid)
         import_fail(j->im, BAD_FILE,
                     "the text around the array is not valid JSON: a file may have only one array");
@@ -210,6 +270,7 @@ void import_json_end(struct import_json *j)
 
 void import_json_free(struct import_json *j)
 {
+    buf_free(&j->held);
     buf_free(&j->envelope);
     buf_free(&j->item);
     free(j);
