@@ -24,6 +24,7 @@ struct watcher {
     unsigned from, to;
     uint64_t mark;
     bool every_change, want_previous, whole_range;
+    bool is_unfinished; /* its response says that the catch-up goes on */
 };
 
 struct watches {
@@ -69,7 +70,7 @@ static size_t check_key(struct side_load *load, const struct watcher *w, const P
             at <= last && is_event_of(r->events[i], &states[at], w->want_previous && !r->catch_up);
         count++;
     }
-    if (!is_right || at != last)
+    if (!is_right || (at != last && !(w->is_unfinished && r->catch_up)))
         side_fail(load, "the %s from mark %" PRIu64 " to %" PRIu64 " has %s of key %u",
                   r->catch_up ? "catch-up" : "response", w->mark, r->mark,
                   is_right ? "too few events" : "a wrong event", key);
@@ -99,7 +100,10 @@ static void polled(struct side_load *load, size_t number, err_t rc, struct bytes
 {
     struct watcher *w = watcher_of(load, number);
     struct arena arena = { 0 };
-    const PbWatchResponse *r = must_have(PB_DECODE(WatchResponse, response, &arena, NULL));
+    PbWatchResponse *r = must_have(PB_DECODE(WatchResponse, response, &arena, NULL));
+    const uint64_t unfinished = UINT64_C(1) << 62;
+    w->is_unfinished = w->whole_range && (r->mark & unfinished) != 0;
+    r->mark -= w->is_unfinished ? unfinished : 0;
     sim_cluster_trace(load->cluster, "side",
                       "watches %zu: keys %u to %u%s, mark %" PRIu64 " to %" PRIu64 ", %zu events%s",
                       number, w->from, w->to, w->whole_range ? " as a whole" : "", w->mark, r->mark,

@@ -41,20 +41,25 @@ static uint32_t number_in(const struct value *event, const char *field)
     return load_u32_be(value_get_bytes(event, field, bytes_from("\0\0\0\0", 4)).data);
 }
 
+static uint64_t stamp_in(uint64_t mark)
+{
+    return mark & ~(UINT64_C(1) << 62);
+}
+
 /* Waits for the response, and checks that each event continues the one before it. */
 static err_t end_poll(struct subject *s, struct sim_command *poll)
 {
     while (!sim_command_has_ended(poll))
         sim_cluster_run(s->c, MS);
     const struct value *events = value_get(poll->result, "events");
-    uint64_t earliest = s->mark + 1;
+    uint64_t earliest = stamp_in(s->mark) + 1;
     err_t rc = poll->rc;
     s->mark = value_get_u64(poll->result, "mark", s->mark);
     for (size_t i = 0; rc == ERR_OK && i < events->count; i++, s->events++) {
         const struct value *e = &events->items[i];
         uint32_t *seen = &s->seen[value_get_bytes(e, "key", BYTES("")).data[0] - '0'];
         uint64_t stamp = value_get_u64(e, "stamp", 0);
-        CHECK(stamp >= earliest && stamp <= s->mark);
+        CHECK(stamp >= earliest && stamp <= stamp_in(s->mark));
         earliest = stamp;
         if (value_get_bool(e, "catch_up", false))
             s->catch_ups++;
@@ -180,6 +185,21 @@ TEST(a_restart_causes_a_catch_up_in_pages)
     s.every_change = false;
     CHECK_EQ(poll_now(&s, 0), ERR_OK);
     CHECK_EQ(s.catch_ups, 3);
+    check_sees_all(&s);
+    CHECK_EQ(s.catch_ups, KEYS);
+    sim_cluster_free(s.c);
+}
+
+TEST(a_catch_up_that_the_buffer_completes_keeps_its_flag)
+{
+    struct subject s = start_watching(1, 5 * LARGE, "txn:600");
+    write_key(&s, 0, 4);
+    for (unsigned key = 1; key < KEYS; key++)
+        write_key(&s, key, LARGE);
+    write_key(&s, 0, 4);
+    check_sees_all(&s);
+    CHECK_EQ(s.catch_ups, KEYS);
+    write_key(&s, 0, 4);
     check_sees_all(&s);
     CHECK_EQ(s.catch_ups, KEYS);
     sim_cluster_free(s.c);

@@ -4,7 +4,8 @@
  *   region B   mark ----e--------e--|
  *
  * If events are left out, another round continues from that mark with `reach`, so that idle regions advance. A key that
- * a catch-up has left out thus comes in the response that has the flag, unless the page is full.
+ * a catch-up has left out thus comes in the response that has the flag, unless the page is full. Then the mark gets
+ * the bit UNFINISHED, so that the next response has the flag too, even if it comes from the ring.
  *
  * A range in one region waits there. Others pause between rounds, because a forwarded poll cannot be cancelled. */
 #include "watch_int.h"
@@ -15,6 +16,7 @@
 #define PATIENCE_NS         (10 * SECOND) /* with a region that does not answer */
 #define PAUSE_PER_REGION_NS (20 * MS)
 #define PAUSE_NS_MAX        (500 * MS)
+#define UNFINISHED          (UINT64_C(1) << 62) /* above all stamps */
 enum { EXTRA_ROUNDS_MAX = 8 };
 
 struct whole {
@@ -120,15 +122,17 @@ static void end_round(struct whole *w, uint32_t pause_ms)
     w->is_one_region = w->responses == 1;
     trim(w);
     bool is_empty = p->events.len == 0, leaves_out = w->highest > w->lowest;
-    if (leaves_out && w->extra_rounds < (w->catches_up ? EXTRA_ROUNDS_MAX : 1) &&
-        p->events.len < WATCH_PAGE_BYTES) {
+    bool is_full = p->events.len >= WATCH_PAGE_BYTES;
+    if (leaves_out && w->extra_rounds < (w->catches_up ? EXTRA_ROUNDS_MAX : 1) && !is_full) {
         p->mark = p->mark != 0 ? w->lowest : 0;
         begin_round(w, w->highest, /* pause_ns */ 0);
         return;
     }
-    /* a gap is passed only together with an event, which tells the watcher */
-    p->mark = is_empty && p->catch_up ? p->request->mark : w->lowest;
+    bool is_unfinished = p->catch_up && (is_full || (w->catches_up && leaves_out));
+    p->mark = w->lowest;
+    p->catch_up = p->catch_up && (is_unfinished || !is_empty);
     if (!is_empty || p->request->mark == 0 || !watch_may_wait(p)) {
+        p->mark |= is_unfinished ? UNFINISHED : 0;
         watch_answer(end(w));
         return;
     }
@@ -210,6 +214,15 @@ static void ask(struct env_timer *timer)
 
 void watch_whole(struct watch_poll *p)
 {
+    struct err e;
+    p->catch_up = p->mark > UNFINISHED && p->mark < 2 * UNFINISHED;
+    p->mark -= p->catch_up ? UNFINISHED : 0;
+    if (p->catch_up && p->request->every_change) {
+        err_set(&e, ERR_CHANGES_MISSED,
+                "the mark is from an unfinished catch-up: watch without every_change");
+        watch_refuse(p, &e, NULL);
+        return;
+    }
     struct whole *w = must_calloc(1, sizeof *w);
     w->poll = p;
     w->timer.fire = ask;
