@@ -1,30 +1,82 @@
-/* A transaction of the client library whose responses are the input:
+/* A transaction and a watch of the client library, whose responses are the input:
  *
  *   flags u8 (1 reverse, 2 keys only, the rest: limit of the scan) | for each request: code u8 | length u8 | body
  *
- * The linker replaces client_op_run(), so there is no server; client.c covers frames and statuses. */
+ * The linker replaces what runs operations, so there is no server; client.c covers frames and statuses. */
+#include <unistd.h>
+
 #include "client_int.h"
 #include "flotilla/txn.h"
+#include "flotilla/watch.h"
 #include "fuzz.h"
 
 static struct bytes responses;
+
+static void respond(struct client_op *op)
+{
+    struct client_reply reply = { .code = FLOTILLA_UNAVAILABLE, .message = "no response" };
+    uint8_t code, len;
+    FUZZ_CHECK(client_message_valid(bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER)));
+    if (take_u8(&responses, &code) && take_u8(&responses, &len) &&
+        take_bytes(&responses, len, &reply.body))
+        reply.code = code;
+    op->finish(op, &reply);
+    client_op_free(op);
+}
 
 __typeof__(client_op_run) __wrap_client_op_run;
 int __wrap_client_op_run(struct flotilla *f, struct client_op *op, struct client_wait *wait,
                          struct flotilla_error *error)
 {
-    struct client_reply reply = { .code = FLOTILLA_UNAVAILABLE, .message = "no response" };
-    uint8_t code, len;
     (void)f;
-    FUZZ_CHECK(client_message_valid(bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER)));
-    if (take_u8(&responses, &code) && take_u8(&responses, &len) &&
-        take_bytes(&responses, len, &reply.body))
-        reply.code = code;
     op->user = wait;
     wait->error = error;
-    op->finish(op, &reply);
-    client_op_free(op);
+    respond(op);
     return wait->code;
+}
+
+__typeof__(client_op_submit) __wrap_client_op_submit;
+int __wrap_client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_ms,
+                            struct flotilla_error *error)
+{
+    (void)timeout_ms, (void)error;
+    list_init(&op->link);
+    list_push_back(&f->delayed, &op->link);
+    return FLOTILLA_OK;
+}
+
+__typeof__(client_op_cancel) __wrap_client_op_cancel;
+bool __wrap_client_op_cancel(struct flotilla *f, uint64_t id)
+{
+    (void)f, (void)id;
+    return false;
+}
+
+__typeof__(flotilla_wait) __wrap_flotilla_wait;
+size_t __wrap_flotilla_wait(struct flotilla *f, int timeout_ms)
+{
+    (void)timeout_ms;
+    FUZZ_CHECK(!list_empty(&f->delayed)); /* it would wait forever */
+    respond(container_of(list_pop_front(&f->delayed), struct client_op, link));
+    return 1;
+}
+
+static void watch(void)
+{
+    struct flotilla handle = { .pid = getpid() };
+    struct flotilla_watch *w = NULL;
+    struct flotilla_event event;
+    struct flotilla_error e;
+    uint64_t mark = 1;
+    list_init(&handle.delayed);
+    flotilla_watch_open(&handle, /* ns */ 2, NULL, mark, /* flags */ 0, &w, &e);
+    while (w != NULL && flotilla_watch_next(w, /* timeout_ms */ -1, &event, &e)) {
+        FUZZ_CHECK(event.key.len > 0 && event.stamp > mark && flotilla_watch_mark(w) >= mark);
+        mark = flotilla_watch_mark(w);
+    }
+    flotilla_watch_close(w);
+    while (!list_empty(&handle.delayed))
+        __wrap_flotilla_wait(&handle, /* timeout_ms */ 0);
 }
 
 static void check_item(const struct flotilla_item *item)
@@ -59,5 +111,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(flotilla_txn_commit(tx, &result, NULL) != FLOTILLA_CONFLICT ||
                result.failed_check == 0);
     flotilla_txn_close(tx);
+    responses = bytes_from(data + 1, len - 1);
+    watch();
     return 0;
 }
