@@ -169,8 +169,8 @@ return {
 
   -- Watches of keys in namespaces of the mode txn.
   watch = {
-    -- Memory for the latest changes, in addition to memory_bytes. A watcher that is further behind catches up.
-    buffer_bytes = '32MiB',
+    -- Memory for the latest changes, out of memory_bytes; 0: a sixteenth. A watcher that is further behind catches up.
+    buffer_bytes = 0,
     -- Requests of watchers on this node, one for each watch and region. Further ones get RESOURCE_EXHAUSTED.
     polls_max = 10000,
   },

@@ -166,8 +166,8 @@ return {
   } },
 
   { name = 'watch', type = 'table', doc = 'Watches of keys in namespaces of the mode txn.', options = {
-    { name = 'buffer_bytes', type = 'size', default = '32MiB', min = 512, max = '16GiB',
-      doc = 'Memory for the latest changes, in addition to memory_bytes. A watcher that is further behind catches up.' },
+    { name = 'buffer_bytes', type = 'size', default = 0, min = 0, max = '16GiB',
+      doc = 'Memory for the latest changes, out of memory_bytes; 0: a sixteenth. A watcher that is further behind catches up.' },
     { name = 'polls_max', type = 'integer', default = 10000, min = 1, max = 1000000,
       doc = 'Requests of watchers on this node, one for each watch and region; above that: RESOURCE_EXHAUSTED.' },
   } },

@@ -1,6 +1,6 @@
 # A node's configuration: the schema of its options, and files that are checked against it.
 add_layer(config USES base env pd script
-  FACE config.h labels.h load.h
+  FACE budget.h config.h labels.h load.h
   SOURCES budget.c config.c labels.c lines.c load.c schema_check.c
   TESTS config_test.c lines_test.c load_test.c schema_check_test.c)
 embed_files(layer_config config_files ${CMAKE_SOURCE_DIR}/config schema.lua)

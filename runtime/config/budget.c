@@ -1,7 +1,12 @@
 /* Divides the memory and the file descriptors that the node may use among its parts. */
-#include "config/config.h"
+#include "config/budget.h"
 
 #define MIB(n) ((uint64_t)(n) << 20)
+
+uint64_t config_watch_memory(const struct config *config)
+{
+    return config->watch.buffer_bytes != 0 ? config->watch.buffer_bytes : config->memory_bytes / 16;
+}
 
 struct config_memory config_divide_memory(const struct config *config)
 {
@@ -21,7 +26,7 @@ struct config_memory config_divide_memory(const struct config *config)
         ret.requests = 2 * (uint64_t)config->limits.frame_max;
     /* an eighth, but between 4 and 64 MiB */
     ret.entries = rest / 8 < MIB(4) ? MIB(4) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
-    uint64_t others = ret.memtables + ret.requests + ret.entries;
+    uint64_t others = ret.memtables + ret.requests + ret.entries + config_watch_memory(config);
     ret.block_cache = rest > others + MIB(8) ? rest - others : MIB(8);
     return ret;
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/test.h"
+#include "config/budget.h"
 
 static struct config valid_config(void)
 {
@@ -193,7 +194,9 @@ TEST(config_divide_memory_gives_parts_that_fit)
         CHECK(m.block_cache >= 8 << 20);
         CHECK(m.memtables >= 16 << 20);
         if (mib >= 256) /* config_load() refuses less memory, because the scripts may use 128 MiB */
-            CHECK(m.block_cache + m.memtables + m.requests + m.entries + m.lua <= c.memory_bytes);
+            CHECK(m.block_cache + m.memtables + m.requests + m.entries + m.lua +
+                      config_watch_memory(&c) <=
+                  c.memory_bytes);
     }
 }
 

@@ -12,6 +12,7 @@
 #include "pd/tso.h"
 #include "status.h"
 #include "tls/tls.h"
+#include "config/budget.h"
 
 enum { LEADERS_MAX = 1000 }; /* at most this many regions have a sample of raft_leader_id */
 
@@ -367,6 +368,7 @@ static void add_process(struct node *n, const struct metrics_sink *s)
     s->sample(s->user, &memory, "part=\"requests\"", (double)m.requests);
     s->sample(s->user, &memory, "part=\"entries\"", (double)m.entries);
     s->sample(s->user, &memory, "part=\"lua\"", (double)m.lua);
+    s->sample(s->user, &memory, "part=\"watch\"", (double)config_watch_memory(&n->config));
     histogram(s, "flotilla_loop_delay_seconds", "how late a timer of the loop fired",
               &n->parts->loop_delay_us);
 }

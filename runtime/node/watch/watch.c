@@ -1,6 +1,7 @@
 #include "watch_int.h"
 
 #include "answer.h"
+#include "config/budget.h"
 
 /* ---- Responses ---- */
 
@@ -154,7 +155,7 @@ struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node
         .kv = kv,
         .txn = txn,
         .observer = { .changed = changed },
-        .ring = { .bytes_max = n->config.watch.buffer_bytes, .dropped = dropped },
+        .ring = { .bytes_max = config_watch_memory(&n->config), .dropped = dropped },
         .timer = { .fire = watch_wait_fired },
     };
     list_init(&w->waiting);
