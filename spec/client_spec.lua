@@ -601,6 +601,13 @@ describe('the LuaJIT binding', function()
       assert.equal('MARK_TOO_OLD', code_of(app:watch { mark = 1 }))
     end)
 
+    it('works without the folder flotilla/ until a call needs it', function()
+      local script = ([[package.path = ''
+        local db = dofile('client/lua/flotilla.lua').open { endpoint = '%s' }:namespace('app%d')
+        assert(db:put('alone', 'yes')); print(db:get 'alone'); db:watch()]]):format(node.endpoint, count)
+      assert.matches("^yes\n.*module 'flotilla.watch' not found", run(('luajit -e "io.stdout:setvbuf \'no\'; %s" 2>&1'):format(script)))
+    end)
+
     it('ends at Ctrl-C, with a lease and a watch open', function()
       for _, wait in ipairs { 'watch:next()', 'db:lock(lease.key)' } do
         local script = ([[package.path = 'client/lua/?.lua'

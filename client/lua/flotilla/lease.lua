@@ -1,6 +1,7 @@
 -- Leases, locks and elections: a part of the module `flotilla`. A thread of libflotilla renews them.
 local ffi = require 'ffi'
-local core = require 'flotilla.core'
+local core = require('flotilla')._core
+local wait_in_slices = require 'flotilla.wait'
 
 ffi.cdef [[
 typedef struct flotilla_lease flotilla_lease_t;
@@ -57,7 +58,7 @@ end
 local function acquire(db, wait_ms, create)
   local shared = db.shared
   local box, finalize = core.new_box('flotilla_lease_t *', nil, lib.flotilla_lease_close, shared.box)
-  core.wait_in_slices(wait_ms, function(ms) return create(ms, box, shared.error) ~= CONFLICT end)
+  wait_in_slices(wait_ms, function(ms) return create(ms, box, shared.error) ~= CONFLICT end)
   if box[0] == nil then return nil, core.error_from(shared.error) end
   local expiry = lib.flotilla_lease_expiry(box[0])
   local lease = setmetatable({

@@ -1,6 +1,6 @@
 -- Transactions: a part of the module `flotilla`.
 local ffi = require 'ffi'
-local core = require 'flotilla.core'
+local core = require('flotilla')._core
 local leases = require 'flotilla.lease'
 
 ffi.cdef [[

@@ -1,6 +1,7 @@
 -- Watches: a part of the module `flotilla`.
 local ffi = require 'ffi'
-local core = require 'flotilla.core'
+local core = require('flotilla')._core
+local wait_in_slices = require 'flotilla.wait'
 
 ffi.cdef [[
 typedef struct flotilla_watch flotilla_watch_t;
@@ -55,7 +56,7 @@ function Watch:next(timeout_ms)
   if self.box[0] == nil then return nil, core.new_error(CANCELLED, 'the watch is closed', 0) end
   local e, found = self.shared.error, false
   local c = ffi.new 'flotilla_event_t' ---@type any
-  core.wait_in_slices(timeout_ms and core.u32('timeout_ms', timeout_ms), function(ms)
+  wait_in_slices(timeout_ms and core.u32('timeout_ms', timeout_ms), function(ms)
     found = lib.flotilla_watch_next(self.box[0], ms, c, e)
     return found or e.code ~= OK
   end)
