@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/mode.h"
 #include "cli.h"
 #include "jsonl.h"
 #include "progress.h"
@@ -60,6 +61,21 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
     return code;
 }
 
+static void warn_of_lost_expiry(struct cli *cli)
+{
+    struct flotilla_namespace *all = NULL;
+    size_t count = 0;
+    if (cli->ns == FLOTILLA_NAMESPACE ||
+        flotilla_namespace_list(cli->db, &all, &count, NULL) != FLOTILLA_OK)
+        return;
+    for (size_t i = 0; i < count; i++)
+        if (all[i].id == cli->ns && mode_parse(BYTES(all[i].mode)).kind == MODE_TXN)
+            fputs("flotilla kv dump: warning: a dump has no times to live and no leases, so such "
+                  "keys and locks become permanent when it is loaded; flotilla backup keeps both\n",
+                  cli->err);
+    flotilla_free(all);
+}
+
 static int run_dump(struct cli *cli, int argc, char **argv)
 {
     (void)argc, (void)argv;
@@ -70,6 +86,7 @@ static int run_dump(struct cli *cli, int argc, char **argv)
     int code = cli_namespace(cli);
     if (code != CLI_OK)
         return code;
+    warn_of_lost_expiry(cli);
     struct flotilla_range range = { .start = from != NULL ? FLOTILLA_TEXT(from) : FLOTILLA_NONE,
                                     .end = to != NULL ? FLOTILLA_TEXT(to) : FLOTILLA_NONE };
     struct flotilla_scan *scan;

@@ -36,6 +36,8 @@ run 0 app lease grant worker --ttl 1h
 token=$out
 run 1 app lease grant worker --ttl 1h
 run 0 app kv put address v --lease worker
+run 0 app kv dump
+errs 'become permanent'
 run 0 app lease renew worker --ttl 2h --token "$token"
 run 1 app lease revoke worker --token 1
 run 1 app lease revoke text
