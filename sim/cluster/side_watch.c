@@ -70,7 +70,9 @@ static size_t check_key(struct side_load *load, const struct watcher *w, const P
             at <= last && is_event_of(r->events[i], &states[at], w->want_previous && !r->catch_up);
         count++;
     }
-    if (!is_right || (at != last && !(w->is_unfinished && r->catch_up)))
+    /* A later page can only bring a key that has changed again after this page's mark. */
+    bool comes_later = w->is_unfinished && r->catch_up && last + 1 < tr->keys[key].count;
+    if (!is_right || (at != last && !comes_later))
         side_fail(load, "the %s from mark %" PRIu64 " to %" PRIu64 " has %s of key %u",
                   r->catch_up ? "catch-up" : "response", w->mark, r->mark,
                   is_right ? "too few events" : "a wrong event", key);
