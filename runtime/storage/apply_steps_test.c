@@ -16,6 +16,7 @@ struct replica {
     uint64_t ms;  /* of the next entry's stamp */
     uint64_t seq; /* of the next command; 0: it is no exactly-once write */
     struct buf entry, read;
+    bool with_meta; /* each batch also sets metadata of the region */
 };
 
 static struct replica replica_open(void)
@@ -50,6 +51,8 @@ static void apply_entries(struct replica *r, const struct buf *entries, uint32_t
                                 .data = entries[i].data };
         must(storage_apply_entry(r->apply, REGION, &ent, /* version */ 1, &slot));
     }
+    if (r->with_meta)
+        must(storage_apply_meta(r->apply, REGION, BYTES("meta")));
     CHECK_OK(storage_apply_run(r->fixture.store, r->apply, &e), e);
 }
 
@@ -375,7 +378,7 @@ TEST(rows_results_and_changes_do_not_depend_on_batch_sizes)
     replica_close(&batched);
 }
 
-TEST(small_entries_that_rewrite_large_values_get_several_engine_batches)
+static void touch_large_values(bool with_meta, uint64_t engine_batches)
 {
     enum { KEYS = 20, ENTRIES = 2 * KEYS };
     struct replica r = replica_open();
@@ -394,9 +397,10 @@ TEST(small_entries_that_rewrite_large_values_get_several_engine_batches)
         storage_entry_end(&r.entry, 1);
         entries[i] = buf_take(&r.entry);
     }
+    r.with_meta = with_meta;
     uint64_t before = storage_batch(r.fixture.store);
     apply_entries(&r, entries, ENTRIES);
-    CHECK_EQ(storage_batch(r.fixture.store) - before, 3);
+    CHECK_EQ(storage_batch(r.fixture.store) - before, engine_batches);
     for (uint32_t i = 0, count; i < ENTRIES; i++) {
         const struct txn_change *change = storage_apply_changes(r.apply, i, &count);
         struct txn_row row = row_of(&r, keys[i % KEYS]);
@@ -406,6 +410,16 @@ TEST(small_entries_that_rewrite_large_values_get_several_engine_batches)
     }
     free(text);
     replica_close(&r);
+}
+
+TEST(small_entries_that_rewrite_large_values_get_several_engine_batches)
+{
+    touch_large_values(/* with_meta */ false, 3);
+}
+
+TEST(entries_and_metadata_stay_in_one_engine_batch)
+{
+    touch_large_values(/* with_meta */ true, 1);
 }
 
 TEST_MAIN()

@@ -374,6 +374,8 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
 {
     if (!apply->has_steps || txn_batch_unflushed_bytes(apply->steps) < STEP_VALUE_BYTES_MAX)
         return ERR_OK;
+    if (apply->meta_count + apply->snap_count > 0) /* a crash must not part them from the entries */
+        return ERR_OK;
     size_t conflict_bytes = store->apply->conflict_bytes; /* the results keep these values */
     err_t rc = apply_commit(store->apply, e);
     if (rc == ERR_OK)
@@ -382,7 +384,7 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
     return rc;
 }
 
-/* Applies the entries of `apply`. Its apply states and its metadata are in the engine batch of the last entry. */
+/* Applies the entries of `apply`. If it has apply states or metadata, all is in one engine batch. */
 static err_t apply_batch(struct storage *store, struct storage_apply *apply, struct err *e)
 {
     apply_begin(store->apply, apply->versioned, apply->fills,
