@@ -38,9 +38,10 @@ def integer(what: str, number: int, least: int = 0, most: int = 2**64 - 1) -> in
 
 def milliseconds(what: str, seconds: float, most_ms: int = 2**32 - 1) -> int:
     """Rounds up and refuses 0, which selects a default in C."""
-    if not 0 < seconds * 1000 <= most_ms:
-        raise ValueError(
-            f"{what} must be above 0 and at most {most_ms // 1000} seconds, not {seconds}")
+    if not seconds > 0:
+        raise ValueError(f"{what} must be above 0 seconds, not {seconds}")
+    if seconds * 1000 > most_ms:
+        raise ValueError(f"{what} must be at most {most_ms // 1000} seconds, not {seconds}")
     return math.ceil(seconds * 1000)
 
 

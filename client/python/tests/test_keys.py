@@ -55,7 +55,7 @@ class Keys(fixture.Case):
         self.assertRaisesRegex(TypeError, "value must be bytes", self.db.put, "k", 5)
         self.assertRaises(ValueError, self.db.cas_put, "k", 2**64, "v")
         self.assertRaises(ValueError, self.db.drop_namespace, self.name + "\0x")
-        self.assertRaises(ValueError, self.db.put, "k", "v", ttl=0)
+        self.assertRaisesRegex(ValueError, "above 0 seconds", self.db.put, "k", "v", ttl=0)
         self.assertRaises(flotilla.TooLarge, self.db.put, "k" * 4097, "v")
 
 
