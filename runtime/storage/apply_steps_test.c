@@ -245,6 +245,21 @@ TEST(a_committed_attempt_can_only_be_finished)
     replica_close(&r);
 }
 
+TEST(a_late_finish_reports_when_its_tombstone_can_be_removed)
+{
+    struct replica r = replica_open();
+    uint32_t count;
+    COMMIT(&r, { PUT("b", "1") });
+    RUN(&r, step_of(TXN_LOCK, 1), { KEY("b"), .write = TXN_WRITE_DELETE });
+    r.ms = DEADLINE_MS + 500;
+    RUN(&r, step_of(TXN_FINISH, 1), { KEY("b") });
+    const struct txn_change *changes = storage_apply_changes(r.apply, 0, &count);
+    r.ms = hlc_physical(changes[count - 1].due);
+    SWEEP(&r, { KEY("b") });
+    CHECK_EQ(row_of(&r, "b").version, 0);
+    replica_close(&r);
+}
+
 TEST(an_attempt_is_over_after_its_deadline_and_not_before)
 {
     struct replica r = replica_open();
