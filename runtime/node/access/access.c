@@ -210,6 +210,14 @@ static err_t check_txn(const struct refusal *r, const struct pd_user *user, stru
     err_t rc = q != NULL ? ERR_OK : e.code;
     if (q == NULL)
         snprintf(r->why, r->size, "%s", e.msg);
+    /* writes first: their right includes reading, so its advice is the one that helps */
+    for (size_t i = 0; q != NULL && rc == ERR_OK && i < q->n_writes; i++) {
+        struct target t = { .ns = q->namespace_id, .key = from_pb(q->writes[i]->key) };
+        rc = check_target(r, user, NEEDS_WRITE_KEY, &t);
+        t.key = from_pb(q->writes[i]->lease_key);
+        if (rc == ERR_OK && t.key.len > 0)
+            rc = check_target(r, user, NEEDS_READ_KEY, &t);
+    }
     for (size_t i = 0; q != NULL && rc == ERR_OK && i < q->n_checks; i++) {
         const PbTxnCheck *c = q->checks[i];
         struct target t = { .ns = q->namespace_id,
@@ -218,13 +226,6 @@ static err_t check_txn(const struct refusal *r, const struct pd_user *user, stru
                             .has_end = c->end_key.len > 0 };
         rc = check_target(r, user, c->kind == TXN_CHECK_RANGE ? NEEDS_READ_RANGE : NEEDS_READ_KEY,
                           &t);
-    }
-    for (size_t i = 0; q != NULL && rc == ERR_OK && i < q->n_writes; i++) {
-        struct target t = { .ns = q->namespace_id, .key = from_pb(q->writes[i]->key) };
-        rc = check_target(r, user, NEEDS_WRITE_KEY, &t);
-        t.key = from_pb(q->writes[i]->lease_key);
-        if (rc == ERR_OK && t.key.len > 0)
-            rc = check_target(r, user, NEEDS_READ_KEY, &t);
     }
     arena_free(&arena);
     return rc;
