@@ -31,7 +31,7 @@ for layer in $layers; do
     while read -r object name; do
         case $layer/$object/$name in
         node/http.c.o/*) ;;            # libmicrohttpd has a thread of its own, outside of env
-        node/conn.c.o/recv) ;;         # that thread looks at the first byte of a connection
+        node/conn.c.o/recv) ;;         # peeks at libmicrohttpd's sockets
         node/main.c.o/*) ;;            # handles signals and other matters of the whole process
         base/logger.c.o/write) ;;      # writes the log to standard error by default
         storage/engine_rocks.c.o/*) ;; # RocksDB uses the system directly

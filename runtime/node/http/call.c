@@ -9,7 +9,6 @@
  * until the client has read the response. */
 #include "http_int.h"
 
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -404,11 +403,10 @@ static uint64_t wait_left_ms(const struct http_call *call)
 /* Returns true if a watch has nothing to report, and its client still waits. Its message then has the new mark. */
 static bool watch_goes_on(struct http_call *call, struct bytes response)
 {
-    struct pollfd client = { .fd = call->fd, .events = POLLRDHUP };
     struct pb_field f;
     uint64_t mark = 0;
     if (wait_left_ms(call) == 0 || net_status_of(response).code != ERR_OK ||
-        poll(&client, 1, /* timeout */ 0) > 0)
+        http_conn_has_ended(call->fd))
         return false;
     while (pb_next(&response, &f)) {
         if (f.number == PB_WATCH_RESPONSE_MARK)

@@ -69,6 +69,13 @@ static bool may_be_tls(int fd)
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
 
+bool http_conn_has_ended(int fd)
+{
+    uint8_t next;
+    ssize_t len = recv(fd, &next, 1, MSG_PEEK | MSG_DONTWAIT);
+    return len == 0 || (len < 0 && errno != EAGAIN);
+}
+
 static void forget_connection(struct node_http *h, struct http_conn *conn)
 {
     if (!list_linked(&conn->link))

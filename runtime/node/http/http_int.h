@@ -85,6 +85,8 @@ struct http_conn {
 /* Lets the kernel hold back new connections until their first bytes arrive. The HTTP thread can then tell at once that
  * a client does not encrypt, and serves it without the loop. */
 void http_conns_accept_late(int listener);
+/* Returns true if the client has closed the socket `fd`, and all that it has sent is read. */
+bool http_conn_has_ended(int fd);
 /* Called by libmicrohttpd when a connection opens or closes. `user` is the server. */
 void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
                       enum MHD_ConnectionNotificationCode what);
