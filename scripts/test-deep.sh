@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds
-    fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-specs)
+    fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -111,6 +111,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind region-seeds 500 env CHANGE_SEED="$seed" CHANGE_SEEDS=500 build/release/bin/region_region_chaos_test
     run_kind storms 50 build/release/bin/flotilla sim --storm --seed "$seed" --seeds 50 --jobs "$jobs"
     run_kind sim-seeds 20 build/release/bin/flotilla sim --seed "$seed" --seeds 20 --jobs "$jobs"
+    run_kind sanitized-seeds 4 build/dev/bin/flotilla sim --seed $((seed + 20)) --seeds 4 --jobs "$jobs"
     run_kind sim-compilers 3 tests/sim-compilers.sh "$seed" 3
     run_kind kill-rounds 20 build/release/bin/kill_loop 20 8 "$seed"
     run_kind power-cuts 5 tests/power/powercut.sh 5 "$seed"

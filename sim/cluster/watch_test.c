@@ -167,6 +167,21 @@ TEST(with_moves_and_a_small_buffer_every_gap_is_flagged)
     sim_cluster_free(s.c);
 }
 
+/* The previous value of a change is then in another log entry. */
+TEST(entries_that_are_applied_together_have_their_previous_values)
+{
+    struct subject s = start_watching(NODES, ROOMY, "txn:600");
+    write_key(&s, 0, 4);
+    for (unsigned node = 0; node < NODES; node++) {
+        sim_world_stall_lane(sim_cluster_world(s.c, node), ENV_LANE_APPLY, SECOND);
+        for (unsigned i = 0; i < 5; i++)
+            write_key(&s, 0, 4);
+        sim_cluster_run(s.c, 2 * SECOND);
+    }
+    check_sees_all(&s);
+    sim_cluster_free(s.c);
+}
+
 TEST(a_restart_causes_a_catch_up_in_pages)
 {
     struct subject s = start_watching(1, ROOMY, "txn:600");
