@@ -141,6 +141,7 @@ static void plan(void *self, const struct pd_view *view,
         done(user, &(struct pd_plan){ .rules = &row, .revision = revision });
         buf_free(&row);
         struct sighting now = look_at(s, s->planner);
+        s->seen.term = 0; /* if the save fails, the old table returns in the same term */
         s->offered = (struct sighting){ s->newest, now.term };
         if (now.table == digest)
             s->saving = sim_command_wait_for_pd(s->load.cluster, s->planner);

@@ -189,6 +189,17 @@ static enum txn_check_kind add_check(struct txns *t, struct client *c, const PbT
     return kind;
 }
 
+/* True if the key has lost its value and then its tombstone since the read stamp. A read that has seen this has found
+ * no row from which to take a newer stamp. Its stamp is below the floor, so no check may succeed with it. */
+static bool is_dropped(const struct txns *t, const struct tracker_key *k, size_t state)
+{
+    uint64_t floor = txn_floor(k->dropped, t->load.all->retention_s);
+    while (++state < k->count && k->states[state].stamp <= floor)
+        if (k->states[state].kind != TXN_CHANGE_PUT)
+            return true;
+    return false;
+}
+
 /* Compares a row with the tracker, and notes what a check of this kind demands. `row` NULL: the key is absent. */
 static void take_row(struct txns *t, struct client *c, unsigned key, const PbTxnRow *row,
                      enum txn_check_kind kind)
@@ -197,13 +208,15 @@ static void take_row(struct txns *t, struct client *c, unsigned key, const PbTxn
     struct draft *d = &c->draft;
     const PbTxnRow shown = row != NULL ? *row : (PbTxnRow){ 0 };
     size_t state = tracker_seal(tr, key, t->stamp);
-    if (!tracker_shows(&tr->keys[key].states[state], shown.version, from_pb(shown.value)))
+    bool is_shown =
+        tracker_shows(&tr->keys[key].states[state], shown.version, from_pb(shown.value));
+    if (!is_shown && (row != NULL || !is_dropped(t, &tr->keys[key], state)))
         side_fail(&t->load, "request %zu does not show key %u as it was at the read stamp %" PRIu64,
                   c->request, key, t->stamp);
     if (!c->stale && key == c->from && shown.expires != 0 && shown.expires < c->reached)
         side_fail(&t->load, "request %zu shows key %u, which is overdue", c->request, key);
     if (!c->stale)
-        tr->requests[c->request].seen[key] = state;
+        tr->requests[c->request].seen[key] = is_shown ? state : SERIAL_ABSENT;
     if (d->request.seen[key] != TRACKER_NONE)
         return;
     if (kind == TXN_CHECK_ABSENT || kind == TXN_CHECK_EXISTS) {

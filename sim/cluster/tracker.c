@@ -130,6 +130,8 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
                                .value = tracker_number(change->value),
                                .applied = ++tr->now,
                                .request = TRACKER_NONE };
+    if (s.version == 0 && s.stamp > k->dropped)
+        k->dropped = s.stamp;
     if (s.kind == TXN_CHANGE_SILENT || has_state(k, &s))
         return;
     if (s.stamp > last->stamp && s.version <= last->version)

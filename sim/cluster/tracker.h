@@ -29,7 +29,8 @@ struct tracker_state {
 struct tracker_key {
     struct tracker_state *states;
     size_t count, cap;
-    uint64_t sealed; /* a client was told that it knows all changes up to this stamp */
+    uint64_t sealed;  /* a client was told that it knows all changes up to this stamp */
+    uint64_t dropped; /* stamp of the newest entry that has left the key without a row */
 };
 
 /* A transaction or a plain request, with all its repetitions. Sets of keys have a bit for each. */
