@@ -20,6 +20,7 @@
 #define REGIONS_NS (SECOND / 2) /* between two looks at the regions */
 #define PAUSE_NS   SECOND       /* between two scans of a range, and two reads of a lease */
 #define TIMEOUT_NS (3 * SECOND)
+#define REST_NS    (3 * SECOND / 10) /* of each second: must_rest() */
 enum {
     AGENDA_BYTES = 32 << 20,
     BATCH_KEYS = 1024,
@@ -42,6 +43,7 @@ struct range {
     struct agenda_part agenda;
     uint64_t until; /* entries that are due up to this stamp are being swept */
     bool busy;      /* with a struct task */
+    bool is_behind; /* its last batch was full */
     bool scanning;  /* `next` is where the scan continues */
     struct buf next;
     uint64_t scan_at; /* env_now() before which no scan begins */
@@ -365,8 +367,16 @@ static void sweep(struct range *r, struct agenda_entry **entries, size_t count, 
                                       .count = 1,
                                       .deadline = env_now(n->env) + TIMEOUT_NS,
                                       .when_full = true,
+                                      .announce_at_once = true,
                                       .done = swept };
     region_propose(n->regions, &t->write);
+}
+
+/* A leader does not wait until followers have applied a sweep. Without pauses the slowest store would fall ever further
+ * behind, and with it the regions that it leads. The wall clock makes all stores pause together. */
+static bool must_rest(const struct range *r)
+{
+    return r->is_behind && env_wall(r->sweeper->node->env) % SECOND < REST_NS;
 }
 
 /* Sweeps what is due, and otherwise scans. `until` stands still until all that is due at it is done, so that keys which
@@ -376,6 +386,8 @@ static void work(struct range *r)
     struct node_sweeper *s = r->sweeper;
     struct agenda_entry *batch[BATCH_KEYS], *entry;
     size_t count = 0, bytes = 0;
+    if (must_rest(r))
+        return;
     while (count < BATCH_KEYS && bytes < BATCH_BYTES &&
            (entry = agenda_due(&r->agenda, r->until)) != NULL) {
         if (entry->action == AGENDA_RESOLVE) {
@@ -388,6 +400,7 @@ static void work(struct range *r)
             batch[count++] = agenda_take(entry);
         }
     }
+    r->is_behind = count == BATCH_KEYS || bytes >= BATCH_BYTES;
     if (count > 0) {
         sweep(r, batch, count, r->until);
         return;
