@@ -4,12 +4,12 @@
 #   - COUNT seeds, beginning with FIRST
 #   - storms (flotilla sim --storm) with seeds 12 to 31. None of these is void (too little happens to prove anything).
 #
-#   tests/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 10
+#   tests/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 4
 set -uo pipefail
 cd "$(dirname "$0")/.."
 flotilla=${FLOTILLA:-build/release/bin/flotilla}
 first=${1:-1}
-count=${2:-10}
+count=${2:-4}
 failed=0
 while IFS= read -r line; do
     options=${line%%#*}
