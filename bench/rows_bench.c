@@ -120,7 +120,7 @@ static void compute_size(struct bench *b)
     struct storage_size size;
     struct err e = { 0 };
     check_ok(storage_measure(b->store, &range, &size, &e), &e);
-    buf_free(&size.middle);
+    storage_size_free(&size);
 }
 
 static void digest_rows(struct bench *b)

@@ -99,7 +99,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (rc == ERR_OK) {
         struct storage_size size;
         FUZZ_CHECK(storage_measure(store, &range, &size, &e) == ERR_OK);
-        buf_free(&size.middle);
+        storage_size_free(&size);
         export_and_import(store, &range);
         read_all(store);
         rc = storage_reload(store, &e); /* fails if the input contains invalid system rows */

@@ -285,7 +285,7 @@ static inline void compare(struct cluster *c, uint64_t region)
         if (info_of(m, region).id == 0) {
             CHECK_OK(storage_measure(m->store, &range, &size, &e), e);
             CHECK_EQ(size.keys, 0);
-            buf_free(&size.middle);
+            storage_size_free(&size);
             continue;
         }
         if (info_of(m, region).applied != on_leader.applied ||

@@ -170,6 +170,63 @@ TEST(change_region_that_grew_while_it_was_measured_is_measured_again)
     cluster_free(c);
 }
 
+enum { LARGE_ROWS = 128, LARGE_ROW_BYTES = 512 << 10 };
+
+/* Writes the keys "k000", "k001", ... only to this machine's engine, and has region 1 measured. */
+static void plant_large_rows(struct cluster *c, struct machine *m)
+{
+    static uint8_t row[LARGE_ROW_BYTES + 32];
+    struct region *r = region_find(m->regions, 1);
+    struct storage_range range = region_meta_keys(&r->meta);
+    struct err e = { 0 };
+    for (unsigned i = 0; i < LARGE_ROWS; i++) {
+        uint8_t *at = row;
+        put_u8(&at, ENGINE_DEFAULT);
+        put_varint(&at, /* length of the key */ 8);
+        put_varint(&at, LARGE_ROW_BYTES - 4);
+        put_u32_be(&at, /* namespace */ 1);
+        snprintf((char *)at, 5, "k%03u", i);
+        struct bytes chunk = bytes_from(row, (size_t)(at - row) + LARGE_ROW_BYTES);
+        CHECK_OK(storage_import(m->store, &range, chunk, &e), e);
+    }
+    r->load.measured = false;
+    region_mark_busy(r);
+    run_for(c, 5 * SECOND);
+}
+
+static void check_size(struct machine *m, uint64_t region, uint64_t rows, const char *middle)
+{
+    struct region_info info = info_of(m, region);
+    CHECK(info.measured);
+    CHECK_EQ(info.keys, rows);
+    CHECK_EQ(info.bytes / LARGE_ROW_BYTES, rows);
+    CHECK_BYTES(info.middle, encoded(middle));
+}
+
+TEST(change_halves_of_a_large_region_need_no_measurement)
+{
+    struct cluster *c = cluster_new(102);
+    struct machine *m = leader(c);
+    plant_large_rows(c, m);
+    m->regions->measure_spent_ns = 1000 * SECOND; /* no further measurement */
+    check_size(m, 1, LARGE_ROWS, "k064");
+    split_at(c, 1, "k064", 20);
+    check_size(m, 1, 64, "k033");
+    check_size(m, 20, 64, "k097");
+    split_at(c, 20, "k097", 30);
+    check_size(m, 20, 33, "k079");
+    check_size(m, 30, 31, "k112");
+
+    split_at(c, 20, "k080", 40); /* the size of the rows before this key is not known */
+    CHECK(!info_of(m, 20).measured && !info_of(m, 40).measured);
+    split_at(c, 30, "k100", 50); /* nor is the middle of this left half */
+    CHECK(!info_of(m, 30).measured && !info_of(m, 50).measured);
+    region_find(m->regions, 1)->load.grown += 8 << 20;
+    split_at(c, 1, "k033", 60); /* nor which half has grown */
+    CHECK(!info_of(m, 1).measured && !info_of(m, 60).measured);
+    cluster_free(c);
+}
+
 /* A merge must add up the estimated sizes. With the size of the left region alone, the merged region would be merged
  * again and again. */
 TEST(change_merge_adds_up_the_sizes)

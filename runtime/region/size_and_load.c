@@ -8,7 +8,7 @@
  * The other bytes only replace older rows. The last two measurements show how large this fraction is.
  *
  * A region is measured again
- *   - when its range has changed;
+ *   - when its range has changed, unless a split could divide the last measurement (storage/size.h);
  *   - when its estimated size has grown by an eighth;
  *   - every CHECK_NS while it gets many writes, because they may add more rows than the estimate assumes;
  *   - once when it has become quiet after many writes, because the estimate ignores deletes.
@@ -34,13 +34,14 @@ static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with le
 
 uint64_t region_load_bytes(const struct region_load *load)
 {
-    return load->bytes + (uint64_t)((double)load->grown * load->new_fraction);
+    return load->size.bytes + (uint64_t)((double)load->grown * load->new_fraction);
 }
 
 /* Returns the number of bytes by which a region may grow before it is measured again. */
 static uint64_t growth_limit(const struct region_load *load)
 {
-    return load->bytes > GROWTH_MIN * GROWTH_DIVISOR ? load->bytes / GROWTH_DIVISOR : GROWTH_MIN;
+    return load->size.bytes > GROWTH_MIN * GROWTH_DIVISOR ? load->size.bytes / GROWTH_DIVISOR
+                                                          : GROWTH_MIN;
 }
 
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown much
@@ -49,9 +50,9 @@ static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
     return r->role == RAFT_LEADER &&
-           (!load->measured || region_load_bytes(load) - load->bytes > growth_limit(load) ||
+           (!load->measured || region_load_bytes(load) - load->size.bytes > growth_limit(load) ||
             /* quiet after many writes: more than one for every eighth key */
-            (load->writes - load->writes_then > load->keys / GROWTH_DIVISOR &&
+            (load->writes - load->writes_then > load->size.keys / GROWTH_DIVISOR &&
              load->writes_per_s < QUIET_MAX));
 }
 
@@ -88,15 +89,14 @@ static void save_measurement(struct region *r, struct region_measurement *m)
     if (r->meta.version != m->version)
         return; /* the region's range has changed, so it will be measured again */
     r->load.new_fraction =
-        r->load.measured ? fraction_new(r->load.bytes, m->size.bytes, m->grown) : 1;
+        r->load.measured ? fraction_new(r->load.size.bytes, m->size.bytes, m->grown) : 1;
     r->load.measured_ns = env_now(m->rs->env);
-    r->load.bytes = m->size.bytes;
-    r->load.keys = m->size.keys;
     r->load.grown -= m->grown;
     r->load.writes_then = m->writes;
     r->load.measured = true;
-    buf_free(&r->load.middle);
-    r->load.middle = buf_take(&m->size.middle);
+    storage_size_free(&r->load.size);
+    r->load.size = m->size;
+    m->size = (struct storage_size){ 0 };
     region_mark_changed(r);
 }
 
@@ -130,7 +130,7 @@ static void measure_done(struct env_job *job)
         measurement_failed(m);
     struct region_store *rs = m->rs;
     rs->measure_spent_ns += m->took;
-    buf_free(&m->size.middle);
+    storage_size_free(&m->size);
     buf_free(&m->start);
     buf_free(&m->end);
     *m = (struct region_measurement){ 0 };
@@ -200,12 +200,29 @@ static void divide(double *left, double *right, double share)
     *left -= *right;
 }
 
+/* The writes since the measurement may all be in one half, so they count for both. */
+static void divide_size(struct region_load *left, struct bytes key, struct region_load *right)
+{
+    bool is_recent = region_load_bytes(left) - left->size.bytes <= growth_limit(left) / 2;
+    if (is_recent && storage_size_split(&left->size, key, &right->size)) {
+        right->measured = left->measured;
+        right->measured_ns = left->measured_ns;
+        right->grown = left->grown;
+        right->new_fraction = left->new_fraction;
+        right->writes_then = right->writes - (left->writes - left->writes_then); /* may wrap */
+        return;
+    }
+    storage_size_free(&left->size);
+    left->size.bytes = right->size.bytes = region_load_bytes(left) / 2;
+    left->size.keys = right->size.keys = left->size.keys / 2;
+    left->grown = 0;
+    left->measured = false;
+}
+
 void region_load_split(struct region *r, struct region *right)
 {
     struct region_load *load = &r->load;
-    buf_free(&load->middle);
-    load->bytes = right->load.bytes = region_load_bytes(load) / 2;
-    load->keys = right->load.keys = load->keys / 2;
+    divide_size(load, buf_bytes(&right->meta.start), &right->load);
     /* without samples, as on a follower, each half gets half */
     double in_left = region_stats_samples_in(r), in_right = region_stats_samples_in(right);
     double share = (in_right + 0.5) / (in_left + in_right + 1);
@@ -213,17 +230,15 @@ void region_load_split(struct region *r, struct region *right)
     divide(&load->writes_per_s, &right->load.writes_per_s, share);
     divide(&load->read_bytes_per_s, &right->load.read_bytes_per_s, share);
     divide(&load->write_bytes_per_s, &right->load.write_bytes_per_s, share);
-    load->grown = 0;
-    load->measured = false;
 }
 
 void region_load_merged(struct region *r, struct region *right)
 {
     struct region_load *load = &r->load;
     const struct region_load *other = &right->load;
-    buf_free(&load->middle);
-    load->bytes = region_load_bytes(load) + region_load_bytes(other);
-    load->keys += other->keys;
+    storage_size_free(&load->size);
+    load->size.bytes = region_load_bytes(load) + region_load_bytes(other);
+    load->size.keys += other->size.keys;
     load->reads_per_s += other->reads_per_s;
     load->writes_per_s += other->writes_per_s;
     load->read_bytes_per_s += other->read_bytes_per_s;

@@ -12,15 +12,14 @@ struct region_load {
     double read_bytes_per_s, write_bytes_per_s;
     uint64_t new_read_bytes, new_write_bytes; /* since the rates were last updated */
     struct region_zones *zones;               /* owned; NULL: no request with a zone lately */
-    double reported;      /* sum of both rates when the region was last reported */
-    uint64_t bytes, keys; /* as last measured, or as estimated after a split or merge */
-    uint64_t grown;       /* bytes written since the last measurement began */
+    double reported;          /* sum of both rates when the region was last reported */
+    struct storage_size size; /* as last measured, or as estimated after a split or merge */
+    uint64_t grown;           /* bytes written since the last measurement began */
     /* estimated fraction of `grown` that does not replace older rows, 0 to 1 */
     double new_fraction;
     uint64_t measured_ns; /* env_now() of the last measurement */
     uint64_t writes_then; /* `writes` when the last measurement began */
-    struct buf middle;    /* encoded key with about half of the bytes before it; empty: unknown */
-    bool measured;        /* the region was measured since its range last changed */
+    bool measured;        /* `size` comes from a measurement of the rows in the present range */
 };
 
 /* The measurement that is running. */
@@ -49,7 +48,7 @@ void region_load_tick(struct region_store *rs);
 uint64_t region_load_bytes(const struct region_load *l); /* estimated size now */
 /* Updates the request rates of all regions that have, or lately had, requests. `seconds`: since the last call. */
 void region_load_rates(struct region_store *rs, double seconds);
-/* These two functions set estimates, which are used until the next measurement: a split halves the size and divides
- * the rates as it divides the sampled keys, and a merge adds those of both regions. */
+/* These two functions set estimates, which are used until the next measurement: a split divides the size by its
+ * cuts or else halves it, and divides the rates as it divides the sampled keys. A merge adds those of both regions. */
 void region_load_split(struct region *r, struct region *right);
 void region_load_merged(struct region *r, struct region *right);

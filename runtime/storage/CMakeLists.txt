@@ -1,12 +1,12 @@
 # The engine interface with its two engines, and the store that uses it: write-ahead log, layout, commands.
 add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
-  FACE start_history.h engine.h engine_mem.h command.h store.h log.h state.h rows.h backup.h
+  FACE start_history.h engine.h engine_mem.h command.h store.h log.h state.h rows.h size.h backup.h
   SOURCES engine.c engine_mem.c engine_rocks.c engine_rocks_options.c engine_rocks_space.c garbage.c mem_rows.c
           wal_format.c wal_batch.c wal_segment.c wal_read.c wal_replay.c wal.c start_history.c watermark.c ident.c
           layout.c command.c command_txn.c session.c sessions.c namespaces.c system.c progress.c apply.c apply_steps.c wal_index.c unapplied.c
           store.c store_init.c store_recover.c store_records.c store_entries.c store_maintain.c store_relocate.c store_apply.c
-          store_write.c store_read.c store_digest.c store_measure.c store_space.c range.c rows.c backup.c
+          store_write.c store_read.c store_digest.c store_measure.c store_space.c range.c rows.c size.c backup.c
   TEST_USES sim_world uv
   TEST_LINKS storage_contract
   TESTS start_history_test.c engine_mem_test.c engine_mem_threads_test.c engine_rocks_test.c engine_rocks_space_test.c engine_shortage_test.c

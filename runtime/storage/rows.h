@@ -15,6 +15,7 @@
  * durable (storage_durable_index()). */
 #pragma once
 
+#include "storage/size.h"
 #include "storage/state.h"
 
 struct storage_export;
@@ -63,16 +64,8 @@ struct storage_compaction {
 };
 struct storage_compaction storage_compaction(struct storage *store); /* any thread */
 
-/* The size of a range. */
-struct storage_size {
-    uint64_t bytes; /* of user keys and values, and of the keys and versions of tombstones */
-    uint64_t keys;  /* without tombstones; a key that exists both raw and versioned counts twice */
-    /* The encoded key at which a split would make two halves of about equal size. It is strictly inside the range,
-     * with rows on both sides. Empty: there is none. The caller frees it. */
-    struct buf middle;
-};
 /* Measures the range, which means reading all of it: BULK or READ lane. `ret` is unchanged after an
- * error. */
+ * error. Otherwise the caller frees it. */
 MUST_USE err_t storage_measure(struct storage *store, const struct storage_range *range,
                                struct storage_size *ret, struct err *e);
 

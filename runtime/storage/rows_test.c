@@ -500,7 +500,7 @@ static void expect_size(struct fixture *fixture, const char *start, const char *
     CHECK_EQ(size.bytes, bytes);
     CHECK_EQ(size.keys, keys);
     CHECK_BYTES(buf_bytes(&size.middle), encode(middle, key));
-    buf_free(&size.middle);
+    storage_size_free(&size);
 }
 
 TEST(a_range_is_measured_to_the_byte)
@@ -567,7 +567,7 @@ TEST(delete_and_import_write_small_batches)
     uint32_t middle = load_u32_be(size.middle.data + LAYOUT_KEY_HEAD);
     /* with many keys, the result is a key near the middle */
     CHECK(middle > ROWS / 2 - ROWS / 64 && middle <= ROWS / 2);
-    buf_free(&size.middle);
+    storage_size_free(&size);
     before = engine_last(fixture.store);
     CHECK_OK(storage_delete_range(fixture.store, &all.range, &e), e);
     CHECK_EQ(engine_last(fixture.store), before + (ROWS + BATCH - 1) / BATCH);

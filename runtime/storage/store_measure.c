@@ -11,6 +11,7 @@
 
 enum side { RAW, VERSIONED, TOMBSTONES, SIDES };
 enum { SAMPLES_MAX = 256 };
+enum { BYTES_PER_CUT_BYTE = 32 << 10 }; /* the cuts of 64 MiB take about 2 KiB of memory */
 
 /* Reads the rows of all sides together, in the order of their keys. `keys` and `values` have the next row of each
  * side, if `has` is true for it. */
@@ -123,7 +124,7 @@ err_t storage_each_key(struct storage *store, const struct storage_range *range,
 struct samples {
     struct sample {
         struct buf key;
-        uint64_t bytes_before; /* total size of the rows before this key */
+        uint64_t bytes_before, keys_before; /* size and number of the rows before this key */
     } at[SAMPLES_MAX];
     unsigned count;
     /* a new sample must be at least this many bytes after the last one */
@@ -145,29 +146,41 @@ static void drop_every_other(struct samples *samples)
     samples->spacing = samples->at[samples->count - 1].bytes_before / samples->count;
 }
 
-/* Adds the key as a sample, unless the last one is closer than `samples->spacing`. `before`: bytes of all rows before
- * the key. */
-static err_t add_sample(struct samples *samples, struct bytes key, uint64_t before)
+/* Adds the key as a sample, unless the last one is closer than `samples->spacing`. `before`: all rows before the
+ * key. */
+static err_t add_sample(struct samples *samples, struct bytes key,
+                        const struct storage_size *before)
 {
     if (samples->count == SAMPLES_MAX)
         drop_every_other(samples);
     if (samples->count > 0 &&
-        before - samples->at[samples->count - 1].bytes_before < samples->spacing)
+        before->bytes - samples->at[samples->count - 1].bytes_before < samples->spacing)
         return ERR_OK;
     struct sample *next = &samples->at[samples->count++];
-    next->bytes_before = before;
+    next->bytes_before = before->bytes;
+    next->keys_before = before->keys;
     return buf_append(&next->key, key);
 }
 
-/* Returns the key at which to split a range of `bytes` bytes: the last sample in its first half, but at least the
- * second sample. The first sample is the first key of the range, and a split there would leave the left half empty. If
- * there is no second sample, returns an empty buffer. */
-static struct buf take_middle(struct samples *samples, uint64_t bytes)
+/* Sets the middle and the cuts. The middle is the last sample in the first half, but at least the second sample: the
+ * first one is the first key of the range, and a split there would leave the left half empty. */
+static void choose_cuts(struct samples *samples, struct storage_size *size)
 {
-    unsigned i = 1;
-    while (i + 1 < samples->count && samples->at[i + 1].bytes_before <= bytes / 2)
-        i++;
-    return i < samples->count ? buf_take(&samples->at[i].key) : (struct buf){ 0 };
+    unsigned middle = 1;
+    uint64_t last = 0;
+    while (middle + 1 < samples->count && samples->at[middle + 1].bytes_before <= size->bytes / 2)
+        middle++;
+    for (unsigned i = 1; i < samples->count; i++) {
+        const struct sample *s = &samples->at[i];
+        struct storage_cut cut = { buf_bytes(&s->key), s->bytes_before, s->keys_before };
+        bool is_far = cut.bytes - last >= (sizeof cut + cut.key.len) * BYTES_PER_CUT_BYTE;
+        if (is_far || (i == middle && last > 0)) {
+            storage_size_add_cut(size, cut);
+            last = cut.bytes;
+        }
+    }
+    if (middle < samples->count)
+        size->middle = buf_take(&samples->at[middle].key);
 }
 
 /* Reads all rows of the range. `sum` gets their number and size, `samples` a sample of their keys. */
@@ -184,7 +197,7 @@ static err_t measure_rows(struct storage *store, const struct range *range, stru
         rc = read_next_key(&reader, &key, &key_size, &end, e);
         if (rc != ERR_OK || end)
             break;
-        if (add_sample(samples, key_size.key, sum->bytes) != ERR_OK)
+        if (add_sample(samples, key_size.key, sum) != ERR_OK)
             rc = err_set(e, ERR_NOMEM, "no memory for a key");
         sum->bytes += key_size.bytes;
         sum->keys += key_size.rows;
@@ -207,7 +220,7 @@ err_t storage_measure(struct storage *store, const struct storage_range *range,
         rc = measure_rows(store, &parts, &samples, &size, e);
     range_free(&parts);
     if (rc == ERR_OK) {
-        size.middle = take_middle(&samples, size.bytes);
+        choose_cuts(&samples, &size);
         *ret = size;
     }
     for (unsigned i = 0; i < samples.count; i++)

@@ -128,7 +128,7 @@ static void *move_rows(void *arg)
         THREAD_OK(storage_import(shared->store, &range, buf_bytes(&chunk), &e), e);
         THREAD_OK(storage_measure(shared->store, &range, &size, &e), e);
         THREAD_CHECK(size.keys == ROWS && size.middle.len == 8);
-        buf_free(&size.middle);
+        storage_size_free(&size);
         THREAD_OK(storage_export_open(shared->store, &range, &export, &e), e);
         /* the open export still returns the deleted rows */
         THREAD_OK(storage_delete_range(shared->store, &range, &e), e);

@@ -31,7 +31,7 @@ static uint64_t bytes_of(struct sim_cluster *c, unsigned node, uint32_t ns)
     store_u32_be(start, ns);
     store_u32_be(end, ns + 1);
     CHECK_OK(storage_measure(node_storage(sim_cluster_node(c, node)), &range, &size, &e), e);
-    buf_free(&size.middle);
+    storage_size_free(&size);
     return size.bytes;
 }
 

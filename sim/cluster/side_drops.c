@@ -252,7 +252,7 @@ static bool has_rows(struct drops *d)
         if (n != NULL)
             (void)!storage_measure(node_storage(n), &range, &size, &(struct err){ 0 });
         bytes += size.bytes;
-        buf_free(&size.middle);
+        storage_size_free(&size);
     }
     return bytes > 0;
 }

@@ -162,7 +162,7 @@ static bool is_in_place(struct storm *s, const struct region_info *info, struct 
             continue;
         if (storage_measure(m->storage, &range, &size, &e) != ERR_OK)
             storm_fail(s, "store %u cannot be read: %s", i + 1, e.msg);
-        buf_free(&size.middle);
+        storage_size_free(&size);
         if (size.keys != 0)
             return not_yet(why, "store %u has %llu rows of region %llu, which is not there", i + 1,
                            (unsigned long long)size.keys, (unsigned long long)info->id);
