@@ -52,8 +52,7 @@ static bool needs_measurement(const struct region *r)
     return r->role == RAFT_LEADER &&
            (!load->measured || region_load_bytes(load) - load->size.bytes > growth_limit(load) ||
             /* quiet after many writes: more than one for every eighth key */
-            (load->writes - load->writes_then > load->size.keys / GROWTH_DIVISOR &&
-             load->writes_per_s < QUIET_MAX));
+            (load->changed > load->size.keys / GROWTH_DIVISOR && load->writes_per_s < QUIET_MAX));
 }
 
 /* Returns true if the estimated size of the region may be wrong: this store leads the region, the last measurement is
@@ -92,7 +91,7 @@ static void save_measurement(struct region *r, struct region_measurement *m)
         r->load.measured ? fraction_new(r->load.size.bytes, m->size.bytes, m->grown) : 1;
     r->load.measured_ns = env_now(m->rs->env);
     r->load.grown -= m->grown;
-    r->load.writes_then = m->writes;
+    r->load.changed -= m->changed;
     r->load.measured = true;
     storage_size_free(&r->load.size);
     r->load.size = m->size;
@@ -145,7 +144,7 @@ static void start_measurement(struct region *r)
     m->region = r;
     m->version = r->meta.version;
     m->grown = r->load.grown;
-    m->writes = r->load.writes;
+    m->changed = r->load.changed;
     m->end_unbounded = r->meta.end_unbounded;
     if (buf_append(&m->start, buf_bytes(&r->meta.start)) != ERR_OK ||
         buf_append(&m->end, buf_bytes(&r->meta.end)) != ERR_OK) {
@@ -209,7 +208,7 @@ static void divide_size(struct region_load *left, struct bytes key, struct regio
         right->measured_ns = left->measured_ns;
         right->grown = left->grown;
         right->new_fraction = left->new_fraction;
-        right->writes_then = right->writes - (left->writes - left->writes_then); /* may wrap */
+        right->changed = left->changed;
         return;
     }
     storage_size_free(&left->size);

@@ -18,7 +18,7 @@ struct region_load {
     /* estimated fraction of `grown` that does not replace older rows, 0 to 1 */
     double new_fraction;
     uint64_t measured_ns; /* env_now() of the last measurement */
-    uint64_t writes_then; /* `writes` when the last measurement began */
+    uint64_t changed;     /* rows written or deleted since the last measurement began */
     bool measured;        /* `size` comes from a measurement of the rows in the present range */
 };
 
@@ -28,8 +28,8 @@ struct region_measurement {
     struct region *region; /* NULL: no measurement runs */
     struct buf start, end; /* copy of its range */
     bool end_unbounded;
-    /* the region's version, load.grown and load.writes when the measurement began */
-    uint64_t version, grown, writes;
+    /* the region's version, load.grown and load.changed when the measurement began */
+    uint64_t version, grown, changed;
     uint64_t took; /* duration in ns */
     struct storage_size size;
     struct env_job job;

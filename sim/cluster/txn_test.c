@@ -358,6 +358,31 @@ TEST(touch_does_not_make_a_permanent_key_expire)
     end_with("a=1 ");
 }
 
+/* A few small entries remove all these rows. */
+TEST(size_of_a_region_follows_its_expired_keys)
+{
+    enum { KEYS = 500 };
+    struct region_info info;
+    start();
+    PbTxnRequest *q = PB_NEW(&arena, TxnRequest, .namespace_id = NS);
+    for (unsigned i = 0; i < KEYS; i++) {
+        char key[8];
+        snprintf(key, sizeof key, "z%u", i);
+        PB_ADD(&arena, q, writes,
+               PB_NEW(&arena, TxnWrite, .kind = TXN_WRITE_PUT, .key = pb_copy(&arena, BYTES(key)),
+                      TTL(10000)));
+    }
+    commit(q, ERR_OK);
+    sim_cluster_run(cluster, 5 * SECOND);
+    leader_of(cluster, bytes_from("\0\0\0\2z", 5), &info);
+    CHECK(info.keys >= KEYS);
+    sim_cluster_run(cluster, 45 * SECOND); /* with the retention of the tombstones */
+    leader_of(cluster, bytes_from("\0\0\0\2z", 5), &info);
+    CHECK_EQ(info.keys, 0);
+    CHECK_EQ(info.bytes, 0);
+    end_with("");
+}
+
 TEST(graceful_stop_leaves_no_locks)
 {
     struct region_info info;
