@@ -24,7 +24,7 @@ local topics = {
   { 'assertions.show(n)', 'details of row n of the last find' },
   { 'assertions.append(json)', 'submits output of assert sign -o json' },
   { 'watch{namespace=, prefix=, mark=}', 'changes: w:next([ms]), w:mark()' },
-  { 'watch{from=, to=}', 'also previous/every_change' },
+  { 'watch{from=, to=}, watch{key=}', 'also previous/every_change' },
   { 'stores()', 'the stores of the cluster' },
   { 'store(id)', 'one store' },
   { 'region([id])', 'a region with its live statistics' },

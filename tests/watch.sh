@@ -57,6 +57,9 @@ says '{"kind":"put","key":"a/1","value":"later",'
 run 0 "$f" console --eval "local w = watch{ namespace = 'app', prefix = 'b', mark = '$mark' }
     return w:next().value .. ' ' .. tostring(w:next(10))"
 says 'outside nil'
+run 0 "$f" console --eval "local function first(key) return use 'app':watch{ key = key, mark = '$last' }:next(10) end
+    return first('a/1').value .. ' ' .. tostring(first('a/'))"
+says 'later nil'
 
 case_of 'every change, once, while regions change; with more regions than a connection has requests'
 round() { for key in k1 k3 k7; do put $key "$1"; done; }
@@ -66,7 +69,8 @@ for key in k2 k4 k5 k6; do until_does splits "$f" region split -n app $key; done
 round 2
 until_does "$f" region merge "$(region_of k3)"
 round 3
-for store in 2 3; do until_does "$f" region transfer-leader "$(region_of k7)" $store; done
+make_leader() { "$f" region transfer-leader "$(region_of k7)" "$1" 2>"$tmp/refused" || grep 'leads the region already' "$tmp/refused"; }
+for store in 2 3; do until_does make_leader $store; done
 round 4
 until_says $'k7\t4' cat "$tmp/events"
 cluster_kill 3

@@ -4,6 +4,7 @@ local POLL_MS, TIMEOUT_MS = 1000, 5000
 
 ---@class ConsoleWatchOptions
 ---@field namespace? string
+---@field key? string
 ---@field prefix? string
 ---@field from? string
 ---@field to? string
@@ -11,7 +12,7 @@ local POLL_MS, TIMEOUT_MS = 1000, 5000
 ---@field every_change? boolean
 ---@field previous? boolean
 
-local known = { namespace = true, prefix = true, from = true, to = true, mark = true, every_change = true, previous = true }
+local known = { namespace = true, key = true, prefix = true, from = true, to = true, mark = true, every_change = true, previous = true }
 
 ---Returns the arguments of watch.poll.
 ---@param options ConsoleWatchOptions
@@ -22,7 +23,10 @@ local function query_of(options)
     if not known[name] then error(("watch has no option %s: see help 'watch'"):format(tostring(name)), 0) end
     query[name] = value
   end
-  if options.prefix then
+  if options.key then
+    if options.prefix or options.from or options.to then error('give either a key or a range', 0) end
+    query.key, query.from, query.to = nil, options.key, options.key .. '\0'
+  elseif options.prefix then
     if options.from or options.to then error('give either prefix, or from and to', 0) end
     local head, last = options.prefix:match '^(.*)([^\255])\255*$'
     query.from, query.to = options.prefix, head and head .. string.char(last:byte() + 1)
