@@ -22,7 +22,7 @@ cat >"$own/verbs/zone.lua" <<'LUA'
 return {
   name = 'zone.move_out', request = 'store.set', doc = 'Moves all leaders out of a zone.', example = 'zone.move_out zone=fra wait_ms=5',
   args = {
-    { name = 'zone', type = 'string', required = true },
+    { name = 'zone', type = 'string', required = true, doc = 'the label of its stores' },
     { name = 'wait_ms', type = 'integer', default = 7, doc = 'how long to wait' },
     { name = 'force', type = 'boolean' }, { name = 'user', type = 'string' }, { name = 'flags', type = 'table' },
     { name = 'namespace', type = 'string' }, { name = 'loud', type = 'boolean', default = true },
@@ -68,6 +68,7 @@ says 'zone move-out ZONE                  moves all leaders out of a zone'
 run 0 "$f" zone --help
 says 'zone move-out ZONE'
 run 0 "$f" zone move-out --help
+says 'ZONE                       the label of its stores'
 says 'how long to wait (default: 7)'
 says 'flotilla zone move-out fra --wait-ms 5'
 says 'right that a user needs: operate'

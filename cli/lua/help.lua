@@ -57,6 +57,16 @@ local function accepts(c, global)
   return not global.argument or c.connects
 end
 
+--- Describes the arguments of a command's verb that follow its name.
+---@param c kv.Command
+---@return string? lines  nil: none has a description
+local function argument_lines(c)
+  local docs = {}
+  for _, argument in ipairs(c.verb and c.verb.args or {}) do docs[argument.name] = argument.doc ~= '' and argument.doc or nil end
+  local lines = each(c.fields or {}, function(field) return docs[field] and ('  %-26s %s\n'):format(field:upper(), docs[field]) end)
+  return lines ~= '' and lines or nil
+end
+
 ---@param c kv.Command
 ---@return string
 function help.command(c)
@@ -64,6 +74,7 @@ function help.command(c)
     .. ('usage: flotilla %s%s%s\n'):format(c.name, c.options[1] and ' [OPTION]...' or '', optional(' %s', c.arguments))
     .. optional('\n%s', c.detail) .. optional('\nalias: flotilla %s\n', c.aliases and c.aliases[1])
     .. optional('\nright that a user needs: %s\n', c.right)
+    .. optional('\narguments:\n%s', argument_lines(c))
     .. '\noptions:\n' .. each(c.options, option_line)
     .. each(commands.global_options, function(o) return accepts(c, o) and option_line(o) or nil end)
     .. '\nexamples:\n' .. each(c.examples, function(line) return '  ' .. line .. '\n' end)
