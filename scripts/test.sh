@@ -93,12 +93,14 @@ run_tests() {
     failed=$((failed + fails))
 }
 
-# Prints "TEST CHECKSUM" for the tests of the dev build that no .c file can affect, except through their own program.
-# The checksum covers this program, all other files of the tree, the installed packages and the environment.
+# Prints "TEST CHECKSUM" for the tests of the dev build that no .c file or internal header can affect, except through
+# their own program. The checksum covers this program, all other files of the tree, the installed packages and
+# the environment.
 test_inputs() {
     local common name program
     common=$({
-        git ls-files -z --cached --others --exclude-standard -- ':!*.c' | xargs -0 cksum /var/lib/dpkg/status
+        git ls-files -z --cached --others --exclude-standard -- ':!*.c' ':!runtime/*.h' ':!sim/*.h' |
+            xargs -0 cksum /var/lib/dpkg/status runtime/net/method.h # node.access_test reads it as text
         env -u _ -u OLDPWD -u SHLVL | sort
     } 2>&1 | cksum)
     ctest --test-dir build/dev -N | sed -n 's/^ *Test *#[0-9]*: //p' | while read -r name; do
