@@ -49,7 +49,7 @@ struct caller {
     struct flotilla *db;
     uint64_t start_ns; /* actual start, or with --rate the planned one */
     enum kind kind;
-    uint32_t key, rows; /* `rows`: of a scan */
+    uint32_t key, rows; /* `rows`: that a scan still expects */
     struct flotilla_scan *scan;
 };
 
@@ -145,18 +145,17 @@ static struct flotilla_bytes random_value(struct load *l)
 }
 
 static void start_op(struct caller *c, uint64_t start_ns);
+static void op_done(void *user, const struct flotilla_result *r);
 
-/* Counts the rows that a scan has received, and closes it. Returns false if some are missing. */
-static bool finish_scan(struct caller *c)
+/* Counts the rows of a scan's page, which ends at the end of a region. Returns true if it has requested another. */
+static bool continue_scan(struct caller *c)
 {
     struct flotilla_row row;
     struct flotilla_error e;
-    unsigned n = 0;
     while (flotilla_scan_ready(c->scan) && flotilla_scan_next(c->scan, &row, &e))
-        n++;
-    flotilla_scan_close(c->scan);
-    c->scan = NULL;
-    return n == c->rows;
+        c->rows--;
+    return !flotilla_scan_ready(c->scan) &&
+           flotilla_scan_submit(c->scan, op_done, c, &e) == FLOTILLA_OK;
 }
 
 /* Called when an operation has ended: counts it. In a closed loop the caller starts its next operation; in an open loop
@@ -166,6 +165,10 @@ static void op_done(void *user, const struct flotilla_result *r)
     struct caller *c = user;
     struct load *l = c->load;
     uint64_t now = now_ns();
+    if (c->kind == SCAN && r->code == FLOTILLA_OK && continue_scan(c))
+        return;
+    flotilla_scan_close(c->scan);
+    c->scan = NULL;
     bool ok = r->code == FLOTILLA_OK || (c->kind == CAS && r->code == FLOTILLA_CONFLICT);
     if (ok && l->measuring)
         latencies_record(&l->latencies[c->kind], now - c->start_ns);
@@ -174,7 +177,7 @@ static void op_done(void *user, const struct flotilla_result *r)
                  flotilla_code_name(r->code), r->message);
     l->conflicts += r->code == FLOTILLA_CONFLICT;
     if (c->kind == SCAN)
-        l->misses += !finish_scan(c);
+        l->misses += c->rows != 0;
     else if (c->kind == GET && ok)
         l->misses += !r->found;
     if (c->kind == CAS && ok)

@@ -109,9 +109,10 @@ calm_load() {
 
 # Splits the keys into four regions, and moves a replica of the last one to store 4, unless the policies have begun that.
 change_regions() {
-    local quarter
+    local quarter verdict
     for quarter in 1 2 3; do sleep 1 && "$flotilla" region split "$(key_at $quarter 4)" || return; done
-    [[ $("$flotilla" admin region.move id="$(region_ids | tail -1)" from=3 to=4 2>&1) =~ accepted|ALREADY_EXISTS ]]
+    verdict=$("$flotilla" admin region.move id="$(region_ids | tail -1)" from=3 to=4 2>&1)
+    [[ $verdict =~ accepted|ALREADY_EXISTS ]] || die "$verdict"
 }
 
 measure_latency() {
