@@ -319,6 +319,17 @@ static err_t open_right(struct region_store *rs, const struct region_meta *meta,
     return rc;
 }
 
+/* If this store has voted before it had the region (uninitialized.h), it may also have rejected the winner's first
+ * entries. A leader sends them again when a heartbeat is answered. This answer confirms no lease and no read. */
+static void request_entries(struct region *r)
+{
+    if (r->hs.vote != RAFT_NONE && !r->rs->recovery.running)
+        region_send(r, &(struct raft_msg){ .type = RAFT_MSG_HEARTBEAT_RESP,
+                                           .from = r->peer,
+                                           .to = r->hs.vote,
+                                           .term = r->hs.term });
+}
+
 /* Opens the right half after a split was applied. */
 static void split_applied(struct region_store *rs, struct region_admin *admin)
 {
@@ -342,6 +353,8 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     right->apply.changes_since = left->apply.changes_since;
     right->apply.merged_hlc = left->apply.merged_hlc;
     region_load_split(left, right);
+    region_await_election(right, /* term */ 1);
+    request_entries(right);
     if (left->role == RAFT_LEADER && !region_is_alone(right))
         /* the leader of the left half campaigns at once for the right half */
         (void)!raft_campaign(right->raft);

@@ -1,4 +1,4 @@
-/* Tests that a leadership transfer which cannot succeed does not keep writes waiting. */
+/* Tests that a leadership transfer does not keep requests waiting, also if it cannot succeed. */
 #include "fixture_change.inc"
 
 #define SHORT_NS (200 * MS) /* much less than an election timeout */
@@ -301,3 +301,76 @@ TEST(transfer_right_half_without_a_term_does_not_vote_just_after_a_restart)
 }
 
 TEST_MAIN()
+
+/* The old leader in the middle of a transfer, with a write from before it was deposed and a read from after that. */
+struct deposed {
+    struct cluster *c;
+    struct machine *m, *target;
+    struct put put;
+    struct get get;
+};
+
+static void depose(struct deposed *d)
+{
+    *d = (struct deposed){ .c = busy_cluster(20) };
+    struct machine *m = d->m = leader(d->c);
+    d->target = follower(d->c, 1);
+    CHECK_EQ(transfer(m, d->target), ERR_OK);
+    put_start(m, &d->put, "k", "late", 10 * SECOND);
+    for (int i = 0; i < 10000 && info_of(m, 1).leads; i++)
+        run_for(d->c, MS / 100);
+    d->get.read = (struct region_read){ .ns = 1,
+                                        .key = BYTES("k"),
+                                        .value = &d->get.value,
+                                        .deadline = env_now(m->env) + 10 * SECOND,
+                                        .done = get_done };
+    region_get(m->regions, &d->get.read);
+    CHECK(!info_of(m, 1).leads && !d->put.done && !d->get.done);
+}
+
+static void check_refused_within(struct deposed *d, uint64_t ns, uint64_t leader_store)
+{
+    env_timer_start(d->m->env, &d->m->kick, 0);
+    run_for(d->c, ns);
+    CHECK(d->put.done && d->put.write.rc == ERR_NOT_LEADER);
+    CHECK(d->get.done && d->get.read.rc == ERR_NOT_LEADER);
+    CHECK_EQ(d->put.write.hint.leader_store, leader_store);
+    CHECK_EQ(d->get.read.hint.leader_store, leader_store);
+    cluster_free(d->c);
+}
+
+TEST(transfer_ends_with_refusals_that_name_the_new_leader)
+{
+    struct deposed d;
+    depose(&d);
+    check_refused_within(&d, 20 * MS, d.target->id);
+}
+
+TEST(transfer_of_unknown_result_ends_with_refusals_even_if_the_log_hangs)
+{
+    struct deposed d;
+    depose(&d);
+    d.m->isolated = true;
+    sim_world_stall_lane(d.m->world, ENV_LANE_LOG, SECOND);
+    check_refused_within(&d, SHORT_NS + MS, /* leader_store */ 0);
+}
+
+/* The target may have led meanwhile, so the write must not get into this replica's next term. */
+TEST(transfer_keeps_no_request_for_a_later_election)
+{
+    struct deposed d;
+    depose(&d);
+    d.m->isolated = true;
+    struct region *r = region_find(d.m->regions, 1);
+    send_message(
+        d.m, d.target->id,
+        &(struct region_message){ .region_id = 1,
+                                  .conf_ver = r->meta.conf_ver,
+                                  .version = r->meta.version,
+                                  .raft = { .type = RAFT_MSG_TIMEOUT_NOW,
+                                            .from = region_meta_peer(&r->meta, d.target->id),
+                                            .to = r->peer,
+                                            .term = r->hs.term } });
+    CHECK_EQ(raft_role(r->raft), RAFT_CANDIDATE);
+    check_refused_within(&d, MS, /* leader_store */ 0);
+}

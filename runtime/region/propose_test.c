@@ -93,6 +93,31 @@ TEST(propose_write_waits_for_the_election_after_a_split_but_not_for_long)
     CHECK_EQ(put_during_first_election(/* isolated */ true), ERR_NOT_LEADER);
 }
 
+/* The followers elect the right half's leader before they have that region, and reject its first entries. */
+TEST(propose_write_after_a_split_waits_for_late_followers_but_for_no_heartbeat)
+{
+    static const uint64_t peers[] = { 30, 31, 32 };
+    struct cluster *c = cluster_new(1306);
+    struct machine *m = leader(c);
+    struct err e = { 0 };
+    struct put p;
+    run_for(c, 3 * SECOND);
+    for (uint64_t id = 1; id <= 3; id++)
+        if (id != m->id) {
+            machine(c, id)->regions->applier.lane_until = UINT64_MAX;
+            sim_world_stall_lane(machine(c, id)->world, ENV_LANE_APPLY, 50 * MS);
+        }
+    struct region_info info = info_of(m, 1);
+    CHECK_OK(region_split(m->regions, 1, epoch_of(&info), encoded("k5"), 20, peers, 3, &e), e);
+    env_timer_start(m->env, &m->kick, 0);
+    run_for(c, 45 * MS);
+    CHECK(info_of(m, 20).leads && region_find(follower(c, 1)->regions, 20) == NULL);
+    put_start(m, &p, "k7", "v", SECOND);
+    run_for(c, 35 * MS);
+    CHECK(p.done && p.write.rc == ERR_OK);
+    cluster_free(c);
+}
+
 /* While the log hangs, nothing is proposed. Queued writes must still end at their deadline, even if their region was
  * hibernating. */
 TEST(propose_write_to_a_hibernating_region_ends_at_its_deadline)

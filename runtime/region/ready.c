@@ -102,14 +102,16 @@ static void role_changed(struct region *r, const struct raft_ready *rd)
     r->lead = rd->lead;
     if (!is_leader)
         r->led_term = 0;
-    if (was_leader && !is_leader) {
+    if (was_leader && !is_leader)
         logger_info(rs->log, "this store no longer leads the region",
                     logger_u64("region", r->meta.id), logger_u64("term", rd->hs.term),
                     logger_u64("leader_peer", rd->lead));
+    if (was_leader && rd->role == RAFT_FOLLOWER && rd->hs.term > r->hs.term)
+        region_await_election(r, rd->hs.term);
+    if (!is_leader) {
         region_propose_deposed(r);
-    }
-    if (!is_leader)
         region_read_deposed(r);
+    }
 }
 
 /* Sends vote requests only when this candidate's own vote and its log are durable. For that, each request is passed to

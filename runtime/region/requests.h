@@ -33,10 +33,10 @@ struct region_reads {
 void region_propose_turn(struct region_store *rs);
 /* Called when an entry was applied: ends its writes. `slot`: its position in the applied batch. */
 void region_propose_applied(struct region *r, const struct region_entry *entry, uint32_t slot);
-/* Called when this replica loses the leadership: refuses the writes that are not in an entry yet, unless the region has
- * no other replica. */
+/* Called when the role or the leader has changed and this replica does not lead: refuses the writes that are not in an
+ * entry yet, unless region_awaits_leader(). */
 void region_propose_deposed(struct region *r);
-/* Ends the writes whose deadline has passed. */
+/* Ends the writes whose deadline has passed, or that have waited in vain for a leader. */
 void region_propose_expire(struct region *r, uint64_t now);
 /* Ends all writes that are not in an entry yet, with this error. */
 void region_propose_refuse(struct region *r, err_t rc, const char *why);
@@ -56,7 +56,7 @@ void region_read_confirmed(struct region *r, const struct raft_read *read);
 /* Called when the applied index has grown: continues the reads that waited for it. */
 void region_read_applied(struct region *r);
 /* Called when the role or the leader has changed and this replica does not lead: ends the reads that wait for a round
- * of ReadIndex. */
+ * of ReadIndex, unless region_awaits_leader(). */
 void region_read_deposed(struct region *r);
 /* Ends the reads whose deadline has passed. Repeats a round of ReadIndex that the leader has not answered. */
 void region_read_expire(struct region *r, uint64_t now);
