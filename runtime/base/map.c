@@ -15,7 +15,7 @@ enum { CAP_MIN = 8 };
 
 static uint64_t hash_bytes(const struct map *m, struct bytes key)
 {
-    return XXH3_64bits_withSeed(key.data, key.len, m->seed);
+    return map_hash_bytes(key, m->seed);
 }
 
 static uint64_t hash_u64(const struct map *m, uint64_t key)
@@ -203,4 +203,9 @@ struct map_entry *map_next(const struct map *m, size_t *cursor)
             return e;
     }
     return NULL;
+}
+
+uint64_t map_hash_bytes(struct bytes key, uint64_t seed)
+{
+    return XXH3_64bits_withSeed(key.data, key.len, seed);
 }

@@ -52,3 +52,6 @@ struct map_entry *map_next(const struct map *m, size_t *cursor);
 #define map_for_each(entry, m)                                                                     \
     for (size_t entry##_cursor = 0, entry##_once = 1; entry##_once; entry##_once = 0)              \
         for (struct map_entry * entry; (entry = map_next((m), &entry##_cursor)) != NULL;)
+
+/* The hash function of the maps, for other tables in memory. */
+uint64_t map_hash_bytes(struct bytes key, uint64_t seed);

@@ -2,14 +2,14 @@
 add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
   FACE start_history.h engine.h engine_mem.h command.h store.h log.h state.h rows.h size.h backup.h
-  SOURCES engine.c engine_mem.c engine_rocks.c engine_rocks_options.c engine_rocks_space.c garbage.c mem_rows.c
+  SOURCES engine.c engine_mem.c engine_rocks.c engine_rocks_options.c engine_rocks_space.c garbage.c row_cache.c mem_rows.c
           wal_format.c wal_batch.c wal_segment.c wal_read.c wal_replay.c wal.c start_history.c watermark.c ident.c
           layout.c command.c command_txn.c session.c sessions.c namespaces.c system.c progress.c apply.c apply_steps.c wal_index.c unapplied.c
           store.c store_init.c store_recover.c store_records.c store_entries.c store_maintain.c store_relocate.c store_apply.c
           store_write.c store_read.c store_digest.c store_measure.c store_space.c range.c rows.c size.c backup.c
   TEST_USES sim_world uv
   TEST_LINKS storage_contract
-  TESTS start_history_test.c engine_mem_test.c engine_mem_threads_test.c engine_rocks_test.c engine_rocks_space_test.c engine_shortage_test.c
+  TESTS start_history_test.c engine_mem_test.c engine_mem_threads_test.c engine_rocks_test.c engine_rocks_space_test.c row_cache_test.c engine_shortage_test.c
         wal_format_test.c wal_test.c layout_test.c namespaces_test.c command_test.c session_test.c sessions_test.c apply_steps_test.c progress_test.c wal_index_test.c unapplied_test.c
         store_test.c store_regions_test.c store_trap_test.c store_state_test.c store_split_test.c store_old_test.c rows_test.c backup_test.c system_test.c system_threads_test.c store_cas_test.c store_eventual_test.c store_crash_test.c store_fault_test.c store_shortage_test.c store_threads_test.c store_rocks_test.c)
 
@@ -22,5 +22,5 @@ endforeach()
 target_link_libraries(storage_contract PUBLIC layer_storage layer_test)
 
 # The thread sanitizer runs with the memory engine: RocksDB is not built for it.
-add_thread_tests(storage.engine_mem_threads_test storage.store_threads_test storage.system_threads_test)
+add_thread_tests(storage.row_cache_test storage.engine_mem_threads_test storage.store_threads_test storage.system_threads_test)
 set_tests_properties(storage.engine_rocks_test storage.engine_shortage_test storage.store_shortage_test PROPERTIES TIMEOUT 240)

@@ -9,8 +9,9 @@
  * There are two engines: engine_rocks.c (RocksDB without its own log), and engine_mem.c for tests and the simulator.
  * They pass the same tests (engine_contract.c).
  *
- * Threads: only one thread at a time may call write, flush or close (but see flushes_beside_writes). Any thread may
- * call the other functions, but only one at a time may use the same batch or iterator. */
+ * Threads: the loop thread calls open. Only one thread at a time may call write, flush or close (but see
+ * flushes_beside_writes). Any thread may call the other functions, but only one at a time may use the same batch or
+ * iterator. */
 #pragma once
 
 #include <stdbool.h>

@@ -652,6 +652,20 @@ static void model_check(subject_t t, struct engine_iter *iter, const uint32_t st
     CHECK_EQ(rows, want_rows);
 }
 
+static void model_check_gets(subject_t t, struct engine *engine, enum engine_family family,
+                             const uint32_t state[MODEL_KEYS])
+{
+    for (uint32_t key = 0; key < MODEL_KEYS; key++) {
+        char name[16];
+        struct buf value = { 0 };
+        err_t rc = t->ops->get(engine, family, model_key(name, sizeof name, key), ENGINE_READ_DISK,
+                               &value, NULL);
+        CHECK_EQ(rc, state[key] != 0 ? ERR_OK : ERR_NOT_FOUND);
+        CHECK(rc != ERR_OK || strtoull((const char *)value.data, NULL, 10) == state[key]);
+        buf_free(&value);
+    }
+}
+
 /* Checks that a scan of a random range returns the same rows in descending order as in ascending order. */
 static void model_check_down(subject_t t, struct engine *engine, struct model *model,
                              enum engine_family family)
@@ -696,6 +710,7 @@ void engine_contract_agrees_with_a_model(subject_t t)
     for (int step = 0; step < 1200 && n < MODEL_BATCHES; step++) {
         model_write(t, engine, &model, ++n);
         uint32_t family = draw(&model, MODEL_FAMILIES);
+        model_check_gets(t, engine, (enum engine_family)family, model.history[n][family]);
         if (open_scan == NULL && draw(&model, 10) == 0) {
             open_scan = scan(t, engine, ENGINE_CAS, "", NULL);
             open_scan_n = n;
@@ -763,6 +778,24 @@ struct reader {
     const char *wrong; /* what was wrong with a scan; valid when the thread has ended */
 };
 
+/* Gets all keys. No get may return an older batch than the read before it, which has seen `*n`. */
+static void get_all(struct reader *reader, uint64_t *n)
+{
+    struct buf value = { 0 };
+    for (int k = 0; k < READER_KEYS; k++) {
+        char key[16];
+        snprintf(key, sizeof key, "k%02d", k);
+        buf_clear(&value);
+        err_t rc = reader->t->ops->get(reader->engine, ENGINE_CAS, BYTES(key), ENGINE_READ_DISK,
+                                       &value, NULL);
+        uint64_t have = rc == ERR_OK ? strtoull((const char *)value.data, NULL, 10) : 0;
+        if (have < *n)
+            reader->wrong = "a get went back in time";
+        *n = have;
+    }
+    buf_free(&value);
+}
+
 /* The thread of a reader. Every batch sets all keys to its number, so a scan with two different numbers has seen a part
  * of a batch. */
 static void *scan_repeatedly(void *argument)
@@ -791,6 +824,7 @@ static void *scan_repeatedly(void *argument)
         if (n < previous_n)
             reader->wrong = "a scan went back in time";
         previous_n = n;
+        get_all(reader, &previous_n);
         atomic_fetch_add(&reader->scans, 1);
     }
     return NULL;

@@ -41,6 +41,8 @@ enum read_tier { TIER_ALL = 0, TIER_CACHED = 1, TIER_PERSISTED = 2 }; /* rocksdb
 struct engine_batch {
     struct engine *engine;
     rocksdb_writebatch_t *rows;
+    uint64_t *hashes; /* of its keys, for the cache of rows */
+    size_t count, cap;
 };
 
 struct engine_iter {
@@ -202,6 +204,7 @@ static void rocks_close(struct engine *engine)
     rocksdb_readoptions_destroy(engine->reading);
     rocksdb_writeoptions_destroy(engine->probing);
     rocksdb_writeoptions_destroy(engine->writing);
+    engine_rocks_caches_free(&engine->caches);
     env_lock_free(engine->lock);
     free(engine->path);
     free(engine);
@@ -232,7 +235,8 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
                      const struct engine_rocks_test_options *test_options, struct err *e)
 {
     struct rocks_options all;
-    err_t rc = engine_rocks_options_init(&all, config, !test_options->without_atomic_flush, e);
+    err_t rc = engine_rocks_options_init(&all, config, !test_options->without_atomic_flush,
+                                         engine->caches.blocks, e);
     if (rc != ERR_OK)
         return rc;
     engine_rocks_space_open(engine, all.filtered);
@@ -296,7 +300,11 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
     }
     struct engine *engine = engine_new(env, config->path);
     uint64_t last = 0;
-    rc = env_lock_new(env, &engine->lock, e);
+    rc = engine_rocks_caches_init(&engine->caches, env, config, e);
+    if (rc == ERR_OK)
+        rc = env_lock_new(env, &engine->lock, e);
+    if (rc == ERR_OK)
+        rc = engine_rocks_start_compaction_threads(env, config, e);
     if (rc == ERR_OK)
         rc = open_db(engine, config, found, test_options, e);
     if (rc == ERR_OK && !test_options->without_tick)
@@ -335,20 +343,30 @@ static struct engine_batch *rocks_batch_new(struct engine *engine)
 
 static void rocks_batch_free(struct engine_batch *batch)
 {
-    if (batch != NULL)
-        rocksdb_writebatch_destroy(batch->rows);
+    if (batch == NULL)
+        return;
+    rocksdb_writebatch_destroy(batch->rows);
+    free(batch->hashes);
     free(batch);
 }
 
 static void rocks_batch_clear(struct engine_batch *batch)
 {
     rocksdb_writebatch_clear(batch->rows);
+    batch->count = 0;
+}
+
+static void add_hash(struct engine_batch *batch, enum engine_family family, struct bytes key)
+{
+    must_grow(batch->hashes, batch->cap, batch->count + 1);
+    batch->hashes[batch->count++] = row_cache_hash(family, key);
 }
 
 static void rocks_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
                       struct bytes value)
 {
     assert((unsigned)family < ENGINE_FAMILIES);
+    add_hash(batch, family, key);
     rocksdb_writebatch_put_cf(batch->rows, batch->engine->handles[family], (const char *)key.data,
                               key.len, (const char *)value.data, value.len);
 }
@@ -356,6 +374,7 @@ static void rocks_put(struct engine_batch *batch, enum engine_family family, str
 static void rocks_del(struct engine_batch *batch, enum engine_family family, struct bytes key)
 {
     assert((unsigned)family < ENGINE_FAMILIES);
+    add_hash(batch, family, key);
     rocksdb_writebatch_delete_cf(batch->rows, batch->engine->handles[family],
                                  (const char *)key.data, key.len);
 }
@@ -376,7 +395,9 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
     rocks_put(batch, ENGINE_TICK, engine_tick_key(), bytes_from(number, sizeof number));
     char *text = NULL;
     disable_perf_counters();
+    row_cache_begin_write(engine->caches.rows, batch->hashes, batch->count);
     rocksdb_write(engine->db, engine->writing, batch->rows, &text);
+    row_cache_end_write(engine->caches.rows);
     if (text != NULL)
         return engine_rocks_error(e, text, "could not apply a batch");
     atomic_store_explicit(&engine->last, n, memory_order_release);
@@ -554,10 +575,17 @@ static err_t rocks_get(struct engine *engine, enum engine_family family, struct 
                        bool cached_only, struct buf *ret, struct err *e)
 {
     size_t len_before = ret->len;
+    struct row_cache_lookup lookup = { .key = key, .hash = row_cache_hash(family, key) };
+    if (row_cache_find(engine->caches.rows, &lookup, ret))
+        return ERR_OK;
     atomic_fetch_add_explicit(&engine->read_bytes[family], GET_BYTES, memory_order_relaxed);
     err_t rc = get_at(engine, cached_only ? engine->cached : engine->reading, family, key, ret, e);
     if (rc == ERR_OK && cached_only && ret->len == len_before)
         return err_set(e, ERR_UNAVAILABLE, "the key may be in a file that is not open");
+    if (rc == ERR_OK && ret->len > len_before)
+        row_cache_add(engine->caches.rows, &lookup,
+                      bytes_from(ret->data + len_before, ret->len - len_before));
+    engine_rocks_caches_balance(&engine->caches);
     return rc;
 }
 

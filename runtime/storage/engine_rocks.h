@@ -3,9 +3,10 @@
 
 #include <stdatomic.h>
 
+#include "row_cache.h"
 #include "storage/engine.h"
 
-enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 4 /* RocksDB compacts level 0 at this many files */ };
+enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 8 /* RocksDB compacts level 0 at this many files */ };
 #define ROCKS_BACKGROUND_ERRORS "rocksdb.background-errors"
 
 /* The state of engine_rocks_reclaim(). */
@@ -30,6 +31,14 @@ struct rocks_space {
     } full;
 };
 
+/* Rows and blocks share config.block_cache_bytes. Blocks get all that rows do not use. */
+struct rocks_caches {
+    struct row_cache *rows;
+    rocksdb_cache_t *blocks;
+    uint64_t bytes;
+    _Atomic uint64_t rows_mib; /* what the capacity of `blocks` leaves to `rows` */
+};
+
 struct engine {
     struct env *env;
     struct env_lock *lock; /* for waiting, in pause_for() */
@@ -46,6 +55,7 @@ struct engine {
     /* how much was read of each family since its files were merged for that reason: merge_for_reads() */
     _Atomic uint64_t read_bytes[ENGINE_FAMILIES];
     char *path;
+    struct rocks_caches caches;
     struct rocks_space space;
 };
 
@@ -61,6 +71,17 @@ err_t engine_rocks_error(struct err *e, char *text, const char *what);
 /* ---- engine_rocks_options.c ---- */
 
 enum { ROCKS_TICK_BYTES = 1 << 20 }; /* write buffer of family `tick` */
+
+MUST_USE err_t engine_rocks_caches_init(struct rocks_caches *caches, struct env *env,
+                                        const struct engine_config *config, struct err *e);
+void engine_rocks_caches_free(struct rocks_caches *caches);
+/* Called when the cache of rows may have changed its size. Any thread. */
+void engine_rocks_caches_balance(struct rocks_caches *caches);
+
+/* Gives compactions the priority of a BULK lane, so that requests come first. Call it before RocksDB is opened. */
+MUST_USE err_t engine_rocks_start_compaction_threads(struct env *env,
+                                                     const struct engine_config *config,
+                                                     struct err *e);
 
 /* The options of the families. */
 struct rocks_options {
@@ -79,7 +100,7 @@ struct rocks_options {
 /* Sets the options of all families. `atomic`: a flush writes the memtables of all families together. */
 MUST_USE err_t engine_rocks_options_init(struct rocks_options *all,
                                          const struct engine_config *config, bool atomic,
-                                         struct err *e);
+                                         rocksdb_cache_t *cache, struct err *e);
 void engine_rocks_options_free(struct rocks_options *all);
 const rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
                                                  enum engine_family family);

@@ -1,6 +1,7 @@
-/* The options of RocksDB. engine_rocks.c explains those on which durability depends. */
+/* The options, caches and threads of RocksDB. engine_rocks.c explains the options that durability needs. */
 #include <rocksdb/c.h>
 
+#include "base/container.h"
 #include "base/must.h"
 #include "engine_rocks.h"
 #include "garbage.h"
@@ -38,6 +39,70 @@ static rocksdb_cache_t *cache_new(uint64_t bytes)
     rocksdb_cache_t *cache = must_have(rocksdb_cache_create_lru_opts(options));
     rocksdb_lru_cache_options_destroy(options);
     return cache;
+}
+
+err_t engine_rocks_caches_init(struct rocks_caches *caches, struct env *env,
+                               const struct engine_config *config, struct err *e)
+{
+    enum { ROWS_MAX = 1 << 30 }; /* a tenth of it is allocated at once */
+    caches->bytes = config->block_cache_bytes != 0 ? config->block_cache_bytes : cache_default;
+    caches->blocks = cache_new(caches->bytes);
+    uint64_t rows = caches->bytes / 2;
+    return row_cache_new(env, rows < ROWS_MAX ? rows : ROWS_MAX, &caches->rows, e);
+}
+
+void engine_rocks_caches_free(struct rocks_caches *caches)
+{
+    row_cache_free(caches->rows);
+    rocksdb_cache_destroy(caches->blocks);
+}
+
+void engine_rocks_caches_balance(struct rocks_caches *caches)
+{
+    uint64_t mib = row_cache_bytes(caches->rows) >> 20;
+    if (mib == caches->rows_mib)
+        return;
+    caches->rows_mib = mib;
+    rocksdb_cache_set_capacity(caches->blocks, caches->bytes - (mib << 20));
+}
+
+static int jobs_of(const struct engine_config *config)
+{
+    return config->background_jobs > JOBS_MIN ? (int)config->background_jobs : JOBS_MIN;
+}
+
+struct thread_start {
+    struct env_job job;
+    int count;
+};
+
+static void start_threads(struct env_job *job)
+{
+    rocksdb_env_t *pools = must_have(rocksdb_create_default_env());
+    rocksdb_env_set_low_priority_background_threads(
+        pools, container_of(job, struct thread_start, job)->count);
+    rocksdb_env_destroy(pools); /* only the handle: the pools belong to the process */
+}
+
+static void threads_started(struct env_job *job)
+{
+    (void)job;
+}
+
+/* Threads inherit the priorities of the one that starts them. RocksDB itself offers only the lowest priority, with
+ * which a busy machine would hardly compact at all. */
+err_t engine_rocks_start_compaction_threads(struct env *env, const struct engine_config *config,
+                                            struct err *e)
+{
+    struct thread_start start = { .job = { .run = start_threads, .done = threads_started },
+                                  .count = jobs_of(config) - 1 /* one job flushes */ };
+    struct env_lane *lane;
+    err_t rc = env_lane_open(env, ENV_LANE_BULK, "compact", &lane, e);
+    if (rc != ERR_OK)
+        return rc;
+    env_work(lane, &start.job);
+    env_lane_close(lane); /* waits for the job */
+    return ERR_OK;
 }
 
 static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
@@ -79,7 +144,6 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
                                       rocksdb_cache_t *cache, struct err *e)
 {
     uint64_t memtables = config->memtable_bytes != 0 ? config->memtable_bytes : memtables_default;
-    uint32_t jobs = config->background_jobs > JOBS_MIN ? config->background_jobs : JOBS_MIN;
     rocksdb_options_t *base = must_have(rocksdb_options_create());
     rocksdb_options_set_create_if_missing(base, config->create);
     rocksdb_options_set_create_missing_column_families(base, 1);
@@ -89,14 +153,14 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
         base, config->open_files_max != 0 ? (int)config->open_files_max : -1);
     rocksdb_options_set_atomic_flush(base, atomic);
     rocksdb_options_set_allow_concurrent_memtable_write(base, 0); /* there is only one writer */
-    rocksdb_options_set_max_background_jobs(base, (int)jobs);
+    rocksdb_options_set_max_background_jobs(base, jobs_of(config));
     rocksdb_options_set_db_write_buffer_size(base, memtables);
     rocksdb_options_set_write_buffer_size(base,
                                           memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
     rocksdb_options_set_max_write_buffer_number(base, 4);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
-    /* level 1 may grow as large as level 0 is when RocksDB compacts it: four files, each of one memtable */
-    rocksdb_options_set_max_bytes_for_level_base(base, ROCKS_LEVEL0_FILES * MEMTABLE_BYTES);
+    /* The next level is between a tenth of this size and all of it: about as large as a full level 0. */
+    rocksdb_options_set_max_bytes_for_level_base(base, 2 * ROCKS_LEVEL0_FILES * MEMTABLE_BYTES);
     rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
     /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
     rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
@@ -110,8 +174,6 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_info_log_level(base, LOG_FATAL);
     rocksdb_options_set_keep_log_file_num(base, 2);
     set_table_options(base, cache);
-    /* Rows that gets have found share the cache with blocks. The next get needs no filter, index or block. */
-    rocksdb_options_set_row_cache(base, cache);
     rocksdb_options_t *options = options_with(base, more_options, e);
     rocksdb_options_destroy(base);
     return options;
@@ -122,13 +184,9 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
 #define FILTER_SHARE 0.004
 
 err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_config *config,
-                                bool atomic, struct err *e)
+                                bool atomic, rocksdb_cache_t *cache, struct err *e)
 {
-    uint64_t cache_bytes =
-        config->block_cache_bytes != 0 ? config->block_cache_bytes : cache_default;
-    rocksdb_cache_t *cache = cache_new(cache_bytes);
     *all = (struct rocks_options){ .plain = options_new(config, atomic, cache, e) };
-    rocksdb_cache_destroy(cache); /* the options keep references to the cache */
     if (all->plain == NULL)
         return ERR_INTERNAL;
     all->hinted = options_with(all->plain, INSERT_HINTS(9), e);

@@ -83,7 +83,8 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
 {
     *ret = (struct engine_stats){
         .memtable_bytes = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables"),
-        .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage"),
+        .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
+                             row_cache_bytes(engine->caches.rows),
         .sst_files = count_sst_files(engine),
         .running_compactions = engine_rocks_property(engine, "rocksdb.num-running-compactions"),
         .running_flushes = engine_rocks_property(engine, "rocksdb.num-running-flushes"),
@@ -274,10 +275,10 @@ static void update_level0(struct family *f)
     static const char *const names[] = { "level0_file_num_compaction_trigger",
                                          "level0_slowdown_writes_trigger",
                                          "level0_stop_writes_trigger" };
-    static const char *const values[][3] = { [LEVEL0_NORMAL] = { "4", "20", "36" },
+    static const char *const values[][3] = { [LEVEL0_NORMAL] = { "8", "20", "36" },
                                              [LEVEL0_EAGER] = { "1", "1000", "1000" },
                                              [LEVEL0_HELD] = { "1000", "1000", "1000" } };
-    _Static_assert(ROCKS_LEVEL0_FILES == 4 && NEVER == 1000, "as in `values`");
+    _Static_assert(ROCKS_LEVEL0_FILES == 8 && NEVER == 1000, "as in `values`");
     uint64_t most = 0;
     char *error = NULL;
     for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++)

@@ -51,6 +51,35 @@ static struct engine_config config_in(char *path, size_t cap, const char *dir, b
     return (struct engine_config){ .path = path, .create = create, .memtable_bytes = 256 << 10 };
 }
 
+/* Counts the threads for compactions, and checks their priority. */
+static err_t check_thread(void *user, const char *id, bool is_dir)
+{
+    char path[64], name[32] = "";
+    (void)is_dir;
+    snprintf(path, sizeof path, "/proc/self/task/%s/comm", id);
+    FILE *comm = fopen(path, "r");
+    if (comm == NULL)
+        return ERR_OK; /* it has ended */
+    if (fgets(name, sizeof name, comm) != NULL && strncmp(name, "rocksdb:low", 11) == 0) {
+        CHECK(getpriority(PRIO_PROCESS, (id_t)strtoul(id, NULL, 10)) >= 10);
+        ++*(unsigned *)user;
+    }
+    fclose(comm);
+    return ERR_OK;
+}
+
+TEST(compactions_have_a_low_priority)
+{
+    struct engine_subject subject = subject_new();
+    struct engine *engine = engine_contract_create(&subject);
+    struct err e = { 0 };
+    unsigned threads = 0;
+    CHECK_OK(env_dir_list(shared_env(), "/proc/self/task", check_thread, &threads, &e), e);
+    CHECK(threads >= 2);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
 /* ---- Files of the database ---- */
 
 struct search {

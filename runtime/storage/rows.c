@@ -204,12 +204,12 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
     return rc;
 }
 
-/* Deletes the next rows of a part, as one engine batch. `from`: the key at which they begin; it is advanced. `*end`:
- * the part has no more rows. Each call opens its own scan, because one long scan would keep the engine from dropping
- * old versions of rows. */
-static err_t delete_batch(struct row_writer *writer, const struct range_part *part,
-                          struct buf *from, bool *end, struct err *e)
+/* Deletes the next rows of a part. `from`: the key at which they begin; it is advanced. `*end`: the part has no more
+ * rows. Each call opens its own scan, because one long scan would keep the engine from dropping old rows. */
+static err_t delete_some(struct row_writer *writer, const struct range_part *part, struct buf *from,
+                         bool *end, struct err *e)
 {
+    enum { ROWS = 32 * BATCH_ROWS };
     const struct engine_ops *ops = writer->store->ops;
     struct engine_iter *iter;
     struct bytes key = { 0 }, value;
@@ -217,19 +217,22 @@ static err_t delete_batch(struct row_writer *writer, const struct range_part *pa
     if (rc != ERR_OK)
         return rc;
     bool more = true;
-    while (!row_writer_is_full(writer) && (more = ops->iter_next(iter, &key, &value))) {
+    for (unsigned n = 0; n < ROWS && rc == ERR_OK && (more = ops->iter_next(iter, &key, &value));
+         n++) {
         ops->del(writer->batch, part->family, key);
         writer->rows++;
+        if (row_writer_is_full(writer))
+            rc = row_writer_flush(writer, e);
     }
-    if (more) {
+    if (!more) {
+        rc = ops->iter_error(iter, e);
+    } else if (rc == ERR_OK) {
         buf_clear(from);
         rc = buf_append(from, key);
         if (rc == ERR_OK)
             rc = buf_append(from, bytes_from("", 1)); /* key + "\0" is the next key */
         if (rc != ERR_OK)
             err_set(e, rc, "no memory for a key");
-    } else {
-        rc = ops->iter_error(iter, e);
     }
     ops->iter_close(iter);
     *end = !more;
@@ -254,7 +257,7 @@ err_t storage_delete_range(struct storage *store, const struct storage_range *ra
         if (rc != ERR_OK)
             err_set(e, rc, "no memory for a key");
         while (rc == ERR_OK && !end)
-            rc = delete_batch(&writer, &parts.parts[i], &from, &end, e);
+            rc = delete_some(&writer, &parts.parts[i], &from, &end, e);
     }
     buf_free(&from);
     range_free(&parts);

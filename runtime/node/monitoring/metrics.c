@@ -209,7 +209,7 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
           (double)v->engine.approximate_bytes);
     gauge(s, "flotilla_engine_memtable_bytes", "size of the memtables, which are not flushed yet",
           (double)v->engine.memtable_bytes);
-    gauge(s, "flotilla_engine_block_cache_bytes", "size of the blocks in memory",
+    gauge(s, "flotilla_engine_block_cache_bytes", "size of the cached blocks and rows",
           (double)v->engine.block_cache_bytes);
     gauge(s, "flotilla_engine_sst_files", "data files of the engine", (double)v->engine.sst_files);
     gauge(s, "flotilla_engine_compactions", "running compactions",

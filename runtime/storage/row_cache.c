@@ -1,0 +1,197 @@
+/* The cache of rows (row_cache.h): a set-associative table with CLOCK eviction. */
+#include "row_cache.h"
+
+#include <stdatomic.h>
+
+#include "base/codec.h"
+#include "base/map.h"
+#include "base/must.h"
+
+enum {
+    WAYS = 4,             /* the slots in which a row may be */
+    BYTES_PER_SLOT = 160, /* so the table takes a tenth of the memory */
+    SAMPLE = 17, /* a full cache takes one of this many misses; odd, because a get may miss twice */
+};
+
+struct row {
+    uint16_t key_len, value_len;
+    bool was_read;  /* since the hand has passed it */
+    uint8_t data[]; /* key, then value */
+};
+
+struct slot {
+    uint64_t hash;
+    struct row *row; /* NULL: free */
+};
+
+struct row_cache {
+    struct env_lock *lock; /* for all that changes */
+    struct slot *slots;
+    size_t slot_count, hand;
+    uint64_t bytes_max, misses;
+    _Atomic uint64_t bytes;
+    uint64_t generation; /* 1 + the number of ended writes */
+    bool is_writing;
+};
+
+err_t row_cache_new(struct env *env, uint64_t bytes_max, struct row_cache **ret, struct err *e)
+{
+    struct env_lock *lock;
+    err_t rc = env_lock_new(env, &lock, e);
+    if (rc != ERR_OK)
+        return rc;
+    size_t count = (bytes_max / BYTES_PER_SLOT / WAYS + 1) * WAYS;
+    *ret = must_malloc(sizeof **ret);
+    **ret = (struct row_cache){ .lock = lock,
+                                .slots = must_calloc(count, sizeof(struct slot)),
+                                .slot_count = count,
+                                .bytes_max = bytes_max,
+                                .bytes = count * sizeof(struct slot),
+                                .generation = 1 };
+    return ERR_OK;
+}
+
+void row_cache_free(struct row_cache *cache)
+{
+    if (cache == NULL)
+        return;
+    for (size_t i = 0; i < cache->slot_count; i++)
+        free(cache->slots[i].row);
+    free(cache->slots);
+    env_lock_free(cache->lock);
+    free(cache);
+}
+
+uint64_t row_cache_bytes(const struct row_cache *cache)
+{
+    return cache->bytes;
+}
+
+/* No secret seed is needed: keys with equal hashes only keep each other out of the cache. */
+uint64_t row_cache_hash(enum engine_family family, struct bytes key)
+{
+    return map_hash_bytes(key, /* seed */ 0) + family;
+}
+
+/* Returns the memory of a row with `len` bytes of key and value. malloc() rounds up, by about an eighth. */
+static size_t cost(size_t len)
+{
+    return sizeof(struct row) + len + len / 8;
+}
+
+static struct slot *set_of(const struct row_cache *cache, uint64_t hash)
+{
+    return &cache->slots[hash % (cache->slot_count / WAYS) * WAYS];
+}
+
+/* At most one row has a hash. NULL: none. */
+static struct slot *slot_with(const struct row_cache *cache, uint64_t hash)
+{
+    struct slot *set = set_of(cache, hash);
+    for (struct slot *s = set; s < set + WAYS; s++)
+        if (s->hash == hash && s->row != NULL)
+            return s;
+    return NULL;
+}
+
+/* Returns a free slot for a row with this hash. NULL: its set is full. */
+static struct slot *free_slot(const struct row_cache *cache, uint64_t hash)
+{
+    struct slot *set = set_of(cache, hash);
+    for (struct slot *s = set; s < set + WAYS; s++)
+        if (s->row == NULL)
+            return s;
+    return NULL;
+}
+
+/* Frees the row of a slot. `s` may be NULL. */
+static void drop(struct row_cache *cache, struct slot *s)
+{
+    if (s == NULL || s->row == NULL)
+        return;
+    cache->bytes -= cost((size_t)s->row->key_len + s->row->value_len);
+    free(s->row);
+    s->row = NULL;
+}
+
+/* A row that was read gets a second chance. */
+static void evict(struct row_cache *cache, struct slot *s)
+{
+    if (s->row != NULL && s->row->was_read)
+        s->row->was_read = false;
+    else
+        drop(cache, s);
+}
+
+static bool has_room(const struct row_cache *cache, uint64_t hash)
+{
+    return cache->bytes + cost(ROW_CACHE_ROW_MAX) <= cache->bytes_max &&
+           free_slot(cache, hash) != NULL;
+}
+
+/* Takes a few steps to make room for a row. Returns true if there is room. */
+static bool make_room(struct row_cache *cache, uint64_t hash)
+{
+    enum { STEPS_MAX = 64 };
+    for (unsigned step = 0; step < STEPS_MAX && !has_room(cache, hash); step++) {
+        cache->hand = (cache->hand + 1) % cache->slot_count;
+        bool set_is_full = free_slot(cache, hash) == NULL;
+        evict(cache,
+              set_is_full ? &set_of(cache, hash)[cache->hand % WAYS] : &cache->slots[cache->hand]);
+    }
+    return has_room(cache, hash);
+}
+
+bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, struct buf *ret)
+{
+    env_lock_enter(cache->lock);
+    const struct slot *s = slot_with(cache, lookup->hash);
+    struct row *row = s != NULL ? s->row : NULL;
+    bool found = row != NULL && bytes_equal(bytes_from(row->data, row->key_len), lookup->key) &&
+                 buf_append(ret, bytes_from(row->data + row->key_len, row->value_len)) == ERR_OK;
+    lookup->ticket = 0;
+    if (found)
+        row->was_read = true;
+    else if (has_room(cache, lookup->hash) || ++cache->misses % SAMPLE == 0)
+        lookup->ticket = cache->generation;
+    env_lock_leave(cache->lock);
+    return found;
+}
+
+void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *lookup,
+                   struct bytes value)
+{
+    size_t len = lookup->key.len + value.len;
+    if (lookup->ticket == 0 || len > ROW_CACHE_ROW_MAX)
+        return;
+    env_lock_enter(cache->lock);
+    if (lookup->ticket == cache->generation && !cache->is_writing &&
+        slot_with(cache, lookup->hash) == NULL && make_room(cache, lookup->hash)) {
+        struct row *row = must_malloc(sizeof *row + len);
+        uint8_t *at = row->data;
+        *row =
+            (struct row){ .key_len = (uint16_t)lookup->key.len, .value_len = (uint16_t)value.len };
+        put_bytes(&at, lookup->key);
+        put_bytes(&at, value);
+        *free_slot(cache, lookup->hash) = (struct slot){ lookup->hash, row };
+        cache->bytes += cost(len);
+    }
+    env_lock_leave(cache->lock);
+}
+
+void row_cache_begin_write(struct row_cache *cache, const uint64_t *hashes, size_t count)
+{
+    env_lock_enter(cache->lock);
+    cache->is_writing = true;
+    for (size_t i = 0; i < count; i++)
+        drop(cache, slot_with(cache, hashes[i]));
+    env_lock_leave(cache->lock);
+}
+
+void row_cache_end_write(struct row_cache *cache)
+{
+    env_lock_enter(cache->lock);
+    cache->is_writing = false;
+    cache->generation++;
+    env_lock_leave(cache->lock);
+}

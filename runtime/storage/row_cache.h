@@ -1,0 +1,41 @@
+/* A cache of small rows that gets have found. Any thread may read; one thread at a time writes.
+ *
+ *   reader   find: a miss ----- reads the engine ----> add         ignored if any write has overlapped this time
+ *   writer          begin_write: drops its rows ----- writes the engine ----> end_write
+ *
+ * So the cache never has another value than the engine. When it is full, it takes only a sample of the missed rows:
+ * popular rows soon get in, and reads of all others cost little. RocksDB's own row cache takes every row, which makes
+ * such reads a fifth slower. */
+#pragma once
+
+#include "storage/engine.h"
+
+enum { ROW_CACHE_ROW_MAX = 4096 }; /* bytes of key and value */
+
+struct row_cache;
+
+/* One get. The caller sets `key` and `hash`. */
+struct row_cache_lookup {
+    struct bytes key;
+    uint64_t hash;
+    uint64_t ticket; /* private: 0, or the generation in which the row may be added */
+};
+
+MUST_USE err_t row_cache_new(struct env *env, uint64_t bytes_max, struct row_cache **ret,
+                             struct err *e);
+void row_cache_free(struct row_cache *cache); /* NULL is allowed */
+/* Returns the memory that the cache uses. */
+uint64_t row_cache_bytes(const struct row_cache *cache);
+
+/* The hashes of one key in two families always differ. */
+uint64_t row_cache_hash(enum engine_family family, struct bytes key);
+
+/* Appends the value to `ret`. False: the row is not cached, or `ret` cannot grow. */
+bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, struct buf *ret);
+/* Offers the value that the engine has returned after row_cache_find(). */
+void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *lookup,
+                   struct bytes value);
+
+/* Called before and after the engine changes the rows with these hashes. */
+void row_cache_begin_write(struct row_cache *cache, const uint64_t *hashes, size_t count);
+void row_cache_end_write(struct row_cache *cache);
