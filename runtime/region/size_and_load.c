@@ -10,7 +10,7 @@
  * A region is measured again
  *   - when its range has changed, unless a split could divide the last measurement (storage/size.h);
  *   - when its estimated size has grown by an eighth;
- *   - every CHECK_NS while it gets many writes, because they may add more rows than the estimate assumes;
+ *   - after CHECK_NS and writes of half its size, because they may add more rows than the estimate assumes;
  *   - once when it has become quiet after many writes, because the estimate ignores deletes.
  *
  * A store measures only the regions that it leads, one at a time, in the BULK lane. On average this takes at most
@@ -56,12 +56,12 @@ static bool needs_measurement(const struct region *r)
 }
 
 /* Returns true if the estimated size of the region may be wrong: this store leads the region, the last measurement is
- * older than CHECK_NS, and many bytes were written since then. */
+ * older than CHECK_NS, and half its size was written since then. So each written row costs two reads at most. */
 static bool size_may_be_wrong(const struct region *r)
 {
     const struct region_load *load = &r->load;
-    return r->role == RAFT_LEADER && load->grown > growth_limit(load) &&
-           env_now(r->rs->env) - load->measured_ns > CHECK_NS;
+    return r->role == RAFT_LEADER && load->grown > GROWTH_MIN &&
+           load->grown > load->size.bytes / 2 && env_now(r->rs->env) - load->measured_ns > CHECK_NS;
 }
 
 /* Returns the fraction (0 to 1) of the written bytes that has made the region larger. The other bytes have replaced
