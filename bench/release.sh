@@ -12,6 +12,8 @@
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
+# shellcheck source=clusters.sh
+. bench/clusters.sh
 need_program
 current=$flotilla released=${1:-}
 loadgen=$(dirname "$current")/loadgen
@@ -19,7 +21,7 @@ loadgen=$(dirname "$current")/loadgen
 [ -n "$released" ] || build_released
 keys=64000 regions=64
 tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-declare -A program=([released]=$released [current]=$current) endpoint pids
+declare -A program=([released]=$released [current]=$current)
 trap 'kill_clusters; rm -rf "$tmp"' EXIT
 trap 'exit 130' INT TERM
 
@@ -69,28 +71,8 @@ recovery_ms() {
 
 # start NAME: starts a new cluster of the version `released` or `current`.
 start() {
-    flotilla=${program[$1]} cluster_pids=()
-    cluster_run "$tmp/$1" 3 'storage = { ballast_bytes = 0 },'
-    endpoint[$1]=$FLOTILLA_ENDPOINT pids[$1]=${cluster_pids[*]}
+    start_cluster "$1" "${program[$1]}" "$tmp/$1" 3 'storage = { ballast_bytes = 0 },'
     load get 1 >/dev/null # writes all keys first
-}
-
-# on NAME COMMAND...: runs the command for the cluster of that version.
-on() {
-    flotilla=${program[$1]} FLOTILLA_ENDPOINT=${endpoint[$1]} cluster_dir=$tmp/$1
-    read -r 'cluster_pids[1]' 'cluster_pids[2]' 'cluster_pids[3]' <<<"${pids[$1]}"
-    "${@:2}"
-    pids[$1]=${cluster_pids[*]}
-}
-
-kill_clusters() {
-    local name
-    cluster_kill_all # a cluster that is still starting is not in $pids yet
-    for name in "${!pids[@]}"; do
-        on "$name" cluster_kill_all
-        rm -rf "${tmp:?}/$name"
-    done
-    pids=()
 }
 
 # in_turns ROW PAIRS COMMAND...: runs the command PAIRS times on each of the two clusters, in the order A B B A ...

@@ -1,19 +1,24 @@
 #!/usr/bin/env bash
 # Measures what many regions, much data and background work cost, in this version and in the last release.
 #
-#   SECONDS_EACH=10 REGIONS='1 64 1000' KEYS=10000000 bench/scale.sh [regions|data|latency]...
+#   REPS=2 SECONDS_EACH=10 REGIONS='1 64 1000' KEYS=10000000 bench/scale.sh [regions|data|latency]...
 #
 #   regions   three nodes, a million keys in each number of REGIONS, with the leaders spread
-#   data      one node with the default config, 100,000 keys and then KEYS; its memory, disk and restart
-#   latency   three nodes: puts at half the peak rate, in calm moments and during flushes, splits and a move to a fourth
+#   data      one node with the default config, with 100,000 keys and with KEYS; its memory, disk and restart
+#   latency   three nodes: puts at half the peak rate (or RATE), when calm and during flushes, splits and a move
+#
+# The speed of a shared machine changes, so the clusters take REPS turns (A B B A). A row has their means; `latency`
+# prints each turn.
 #
 # Values have 128 bytes, every key exists, and the policies run. RELEASED names the program of the last release; without
 # it, that is built from the history. VERSIONS=now measures only this version.
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
+# shellcheck source=clusters.sh
+. bench/clusters.sh
 need_program
-current=$flotilla released=${RELEASED:-} each=${SECONDS_EACH:-10}
+current=$flotilla released=${RELEASED:-} each=${SECONDS_EACH:-10} reps=${REPS:-2}
 loadgen=$(dirname "$current")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
 [ $# -gt 0 ] || set -- regions data latency
@@ -21,7 +26,8 @@ for part; do [[ $part =~ ^(regions|data|latency)$ ]] || die "unknown part \"$par
 read -ra versions <<<"${VERSIONS:-48b6aeb3 now}"
 [[ -n $released || ${versions[*]} = now ]] || build_released 48b6aeb3
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-trap 'cluster_kill_all; rm -rf "$dir"' EXIT
+declare -A program=([48b6aeb3]=$released [now]=$current)
+trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
 # With these parameters only the benchmark splits regions, and no replica moves to even out their numbers.
@@ -35,25 +41,45 @@ load() {
 
 cpu_ticks() { for id in "${cluster_pids[@]}"; do cat "/proc/$id/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'; }
 
-# Writes all keys. Then waits up to a minute for the compactions and splits that follow: until the nodes are nearly idle.
-fill() {
+# wait_until_idle SECONDS: waits until the nodes were nearly idle for that long, but at most twelve times as long.
+wait_until_idle() {
     local tries before
-    load --op get --seconds 0.1 --warm 0 >/dev/null # loadgen writes all keys before it reads
-    for ((tries = 0; tries < 20; tries++)); do
+    for ((tries = 0; tries < 12; tries++)); do
         before=$(cpu_ticks)
-        sleep 3
-        (($(cpu_ticks) - before > 15)) || break
+        sleep "$1"
+        (($(cpu_ticks) - before > 10 + $1)) || break
     done
 }
 
-print_row() { printf '%-9s %-32s %8s %8s %8s %9s %7s\n' "$@"; }
+# start VERSION KEYS COUNT [CONFIG]: starts the cluster VERSION/KEYS, adds it to $names, and writes all keys.
+start() {
+    names+=("$1/$2")
+    start_cluster "$1/$2" "${program[$1]}" "$dir/$1-$2" "${@:3}"
+    keys=$2 load --op get --seconds 0.1 --warm 0 >/dev/null # loadgen writes all keys before it reads
+    wait_until_idle 1
+}
 
-# row TEXT COMMAND...: prints the figures of a command that calls load.
-row() {
-    local figures
-    figures=$("${@:2}") || exit 1
-    # shellcheck disable=SC2086 # five words
-    print_row "$version" "$1" $figures
+# in_turn REP WORD...: prints the words, for every other REP in reverse order.
+in_turn() { printf '%s\n' "${@:2}" | if (($1 % 2)); then tac; else cat; fi; }
+
+print_row() { printf '%-18s %-32s %8s %8s %8s %9s %7s\n' "$@"; }
+
+# rows TEXT COMMAND...: runs a command that calls load on each cluster of $names, $reps times. Prints the means.
+rows() {
+    local rep name keys
+    for ((rep = 0; rep < reps; rep++)); do
+        for name in $(in_turn $rep "${names[@]}"); do
+            keys=${name#*/}
+            on "$name" "${@:2}" >>"${dir_of[$name]}/turns"
+            wait_until_idle 1
+        done
+    done
+    for name in "${names[@]}"; do
+        # shellcheck disable=SC2046 # five words
+        print_row "$name" "$1" $(awk '{ for (i = 1; i <= 5; i++) s[i] += $i }
+            END { printf "%d %.2f %.1f %.1f %.1f", s[1] / NR, s[2] / NR, s[3] / NR, s[4] / NR, s[5] / NR }' "${dir_of[$name]}/turns")
+        rm "${dir_of[$name]}/turns"
+    done
 }
 
 key_at() { printf 'k%015d\n' $((keys * $1 / $2)); } # key_at 1 4: the key after a quarter of all keys
@@ -72,30 +98,36 @@ split_into() {
 }
 
 measure_regions() {
-    local keys=1000000 count op
-    cluster_run "$dir/cluster" 3 "$fixed_regions"
-    fill
+    local keys=1000000 names=() version name count op
+    for version in "${versions[@]}"; do start "$version" $keys 3 "$fixed_regions"; done
     for count in ${REGIONS:-1 64 1000}; do
-        split_into "$count"
-        for op in put get; do row "$op, regions: $count" load --op $op --warm 2; done
+        for name in "${names[@]}"; do on "$name" split_into "$count"; done
+        for name in "${names[@]}"; do on "$name" wait_until_idle 2; done
+        for op in put get; do rows "$op, regions: $count" load --op $op --warm 2; done
     done
+}
+
+print_resources() {
+    local memory disk began
+    memory=$(awk '/VmHWM/ { print int($2 / 1024) }' "/proc/${cluster_pids[1]}/status")
+    cluster_kill 1
+    disk=$(du -sm "$cluster_dir/1/db" | cut -f1) began=$(date +%s%3N)
+    { cluster_start 1 && "$flotilla" kv get "$(keys=0 key_at 0 1)" >/dev/null; } || die 'the node does not serve after a restart'
+    printf '%-18s %s\n' "$1" "peak memory $memory MiB, disk $disk MiB, a get $(($(date +%s%3N) - began)) ms after kill -9"
 }
 
 measure_data() {
-    local keys op memory disk began
-    cluster_run "$dir/cluster" 1
-    for keys in 100000 "${KEYS:-10000000}"; do
-        fill
-        for op in get put; do row "$op, keys: $keys" load --op $op --callers 64 --warm 5; done
+    local names=() count version name op
+    for count in "${KEYS:-10000000}" 100000; do
+        for version in "${versions[@]}"; do start "$version" "$count" 1; done
     done
-    memory=$(awk '/VmHWM/ { print int($2 / 1024) }' "/proc/${cluster_pids[1]}/status")
-    cluster_kill 1
-    disk=$(du -sm "$dir/cluster/1/db" | cut -f1) began=$(date +%s%3N)
-    { cluster_start 1 && "$flotilla" kv get "$(key_at 1 2)" >/dev/null; } || die 'the node does not serve after a restart'
-    printf '%-9s %s\n' "$version" "peak memory $memory MiB, disk $disk MiB, a get $(($(date +%s%3N) - began)) ms after kill -9"
+    # long, because a node pauses between the measurements that lead to splits
+    for version in "${versions[@]}"; do on "$version/${KEYS:-10000000}" wait_until_idle 15; done
+    for op in get put; do rows $op load --op $op --callers 64 --warm 5; done
+    for name in "${names[@]}"; do on "$name" print_resources "$name"; done
 }
 
-table_files() { find "$dir/cluster" -name '*.sst' -printf '%p %s\n' 2>/dev/null; }
+table_files() { find "$cluster_dir" -name '*.sst' -printf '%p %s\n' 2>/dev/null; }
 
 # calm_load OPTION...: makes short runs. Of those in which no node has flushed or compacted, prints the one with the median p99.
 calm_load() {
@@ -104,39 +136,49 @@ calm_load() {
         before=$(table_files)
         figures=$(load "$@" --seconds 0.25 --warm 0.05) || exit 1
         [ "$(table_files)" != "$before" ] || echo "$figures"
-    done | sort -gk3 | awk '{ runs[NR] = $0 } END { print NR ? runs[int(NR / 2) + 1] : "never" }'
+    done | sort -gk3 | awk '{ runs[NR] = $0 } END { print runs[int(NR / 2) + 1]; exit NR == 0 }' || die 'no run was calm'
 }
 
-# Splits the keys into four regions, and moves a replica of the last one to store 4, unless the policies have begun that.
+# Splits the keys into four regions, and moves a replica of the last one to the newest store.
 change_regions() {
-    local quarter verdict
+    local quarter store
+    store=$("$flotilla" store list -o json | grep -o '"id": *[0-9]*' | tr -dc '0-9\n' | sort -n | tail -1)
     for quarter in 1 2 3; do sleep 1 && "$flotilla" region split "$(key_at $quarter 4)" || return; done
-    verdict=$("$flotilla" admin region.move id="$(region_ids | tail -1)" from=3 to=4 2>&1)
-    [[ $verdict =~ accepted|ALREADY_EXISTS ]] || die "$verdict"
+    "$flotilla" admin region.move id="$(region_ids | tail -1)" from=3 to="$store"
+}
+
+# disturbed_load OPTION...: a load during change_regions, long enough for the whole move.
+disturbed_load() {
+    { cluster_join "$cluster_dir" 4 "$fixed_regions" && cluster_start 4; } || die 'node 4 did not join'
+    wait_until_idle 1
+    change_regions >/dev/null &
+    load "$@" --seconds $((2 * each))
+    wait $! || die 'the regions were not changed'
+    grep -q 'a directive is done' "$cluster_dir"/*.log || echo 'bench: the move did not end during the load' >&2
+}
+
+measure_latency_of() {
+    local keys=1000000 names=() reps=1 peak half
+    start "$1" $keys 3 "$fixed_regions"
+    peak=$(load --op put --seconds $((2 * each))) || exit 1 # long enough to include compactions
+    half=(--op put --rate "${RATE:-$((${peak%% *} / 2))}")
+    wait_until_idle 1
+    rows 'put, calm' calm_load "${half[@]}"
+    rows 'put, flushes' load "${half[@]}"
+    rows 'put, flushes, splits and a move' disturbed_load "${half[@]}"
+    kill_clusters
 }
 
 measure_latency() {
-    local keys=1000000 peak half
-    cluster_run "$dir/cluster" 3 "$fixed_regions"
-    fill
-    peak=$(load --op put) || exit 1
-    half=(--op put --rate $((${peak%% *} / 2)))
-    row 'put, calm' calm_load "${half[@]}"
-    row 'put, flushes' load "${half[@]}"
-    { cluster_join "$dir/cluster" 4 "$fixed_regions" && cluster_start 4; } || die 'node 4 did not join'
-    change_regions >/dev/null &
-    row 'put, flushes, splits and a move' load "${half[@]}"
-    wait $! || die 'the regions were not changed'
+    local rep version
+    for ((rep = 0; rep < reps; rep++)); do
+        for version in $(in_turn $rep "${versions[@]}"); do measure_latency_of "$version"; done
+    done
 }
 
 for part; do
     echo
-    print_row version load ops/s 'p50 ms' 'p99 ms' 'p99.9 ms' 'CPU us'
-    for version in "${versions[@]}"; do
-        if [ "$version" = now ]; then flotilla=$current; else flotilla=$released; fi
-        "measure_$part"
-        cluster_kill_all
-        cluster_pids=() cluster_ports=()
-        rm -rf "$dir/cluster"
-    done
+    print_row version/keys load ops/s 'p50 ms' 'p99 ms' 'p99.9 ms' 'CPU us'
+    "measure_$part"
+    kill_clusters
 done
