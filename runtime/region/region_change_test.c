@@ -150,6 +150,25 @@ TEST(change_region_with_writes_is_measured_regularly)
     cluster_free(c);
 }
 
+TEST(change_overwritten_region_is_measured_after_writes_of_half_its_size)
+{
+    struct cluster *c = cluster_new(1);
+    struct machine *m = leader(c);
+    run_for(c, 20 * SECOND);
+    struct region_load *load = &region_find(m->regions, 1)->load;
+    uint64_t measured_ns = load->measured_ns;
+    load->size.bytes = 64 << 20;
+    load->size.keys = 1 << 20;
+    load->new_fraction = 0;
+    for (uint64_t mib = 31; mib <= 33; mib += 2) {
+        load->grown = mib << 20;
+        CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+        run_for(c, 3 * SECOND);
+        CHECK_EQ(load->measured_ns != measured_ns, mib > 32);
+    }
+    cluster_free(c);
+}
+
 /* A region gets its last rows while it is measured, and then becomes idle. It must be measured again. */
 TEST(change_region_that_grew_while_it_was_measured_is_measured_again)
 {

@@ -56,7 +56,7 @@ static bool needs_measurement(const struct region *r)
 }
 
 /* Returns true if the estimated size of the region may be wrong: this store leads the region, the last measurement is
- * older than CHECK_NS, and half its size was written since then. So each written row costs two reads at most. */
+ * older than CHECK_NS, and half its size was written since then. */
 static bool size_may_be_wrong(const struct region *r)
 {
     const struct region_load *load = &r->load;

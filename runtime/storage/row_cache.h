@@ -3,7 +3,7 @@
  *   reader   find: a miss ----- reads the engine ----> add         ignored if any write has overlapped this time
  *   writer          begin_write: drops its rows ----- writes the engine ----> end_write
  *
- * So the cache never has another value than the engine. When it is full, it takes only a sample of the missed rows:
+ * So the cache never returns an outdated value. When it is full, it takes only a sample of the missed rows:
  * popular rows soon get in, and reads of all others cost little. RocksDB's own row cache takes every row, which makes
  * such reads a fifth slower. */
 #pragma once
