@@ -67,11 +67,10 @@ TEST(propose_write_that_waited_for_a_split_is_refused_by_a_stopped_replica)
     cluster_free(c);
 }
 
-/* Returns the result of a write to the right half of a split that has no leader yet. */
-static err_t put_during_first_election(bool isolated)
+/* Splits region 1, and returns its leader as soon as that campaigns for the right half. */
+static struct machine *begin_first_election(struct cluster *c)
 {
     static const uint64_t peers[] = { 30, 31, 32 };
-    struct cluster *c = cluster_new(1305);
     struct machine *m = leader(c);
     struct err e = { 0 };
     run_for(c, 3 * SECOND);
@@ -81,6 +80,14 @@ static err_t put_during_first_election(bool isolated)
     for (int i = 0; i < 100000 && region_find(m->regions, 20) == NULL; i++)
         run_for(c, MS / 100);
     CHECK(!info_of(m, 20).leads);
+    return m;
+}
+
+/* Returns the result of a write to the right half of a split that has no leader yet. */
+static err_t put_during_first_election(bool isolated)
+{
+    struct cluster *c = cluster_new(1305);
+    struct machine *m = begin_first_election(c);
     m->isolated = isolated;
     err_t rc = put_now(c, m, "k7", "v");
     cluster_free(c);
@@ -91,6 +98,31 @@ TEST(propose_write_waits_for_the_election_after_a_split_but_not_for_long)
 {
     CHECK_EQ(put_during_first_election(/* isolated */ false), ERR_OK);
     CHECK_EQ(put_during_first_election(/* isolated */ true), ERR_NOT_LEADER);
+}
+
+TEST(propose_write_that_waited_for_an_election_is_stamped_above_its_client)
+{
+    for (int confirmed = 0; confirmed <= 1; confirmed++) {
+        struct cluster *c = cluster_new(1305);
+        struct machine *m = begin_first_election(c);
+        uint64_t seen = hlc_pack(region_clock_ms(m->regions) + 200, 0);
+        struct put first, p = { 0 };
+        put_start(m, &first, "k7", "v", SECOND);
+        p.command = first.command;
+        p.command.client_hlc = seen;
+        p.write = (struct region_write){ .commands = &p.command,
+                                         .bodies = &first.body,
+                                         .count = 1,
+                                         .deadline = first.write.deadline,
+                                         .done = put_done };
+        m->regions->clock.confirmed = confirmed;
+        region_propose(m->regions, &p.write);
+        m->regions->clock.confirmed = true;
+        wait_for(c, &p);
+        CHECK(p.write.rc != ERR_OK || p.write.hlc > seen);
+        CHECK_EQ(p.write.rc, confirmed ? ERR_OK : ERR_NOT_LEADER);
+        cluster_free(c);
+    }
 }
 
 /* The followers elect the right half's leader before they have that region, and reject its first entries. */

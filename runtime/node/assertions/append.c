@@ -197,8 +197,8 @@ static size_t weight_of(struct fan_out *s, uint32_t item)
     return append_of(s)->items[item].record.len;
 }
 
-/* Returns true if region_propose() accepts writes to the region: this store has won the election, or has the only
- * replica. region_leads() cannot be used for this, because it becomes true later. */
+/* Returns true if region_propose() accepts writes even with an unconfirmed clock: this store has won the election, or
+ * has the only replica. region_leads() cannot be used for this, because it becomes true later. */
 static bool accepts_writes(struct region_store *regions, uint64_t region)
 {
     struct region_info info;
