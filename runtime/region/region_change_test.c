@@ -150,7 +150,8 @@ TEST(change_region_with_writes_is_measured_regularly)
     cluster_free(c);
 }
 
-TEST(change_overwritten_region_is_measured_after_writes_of_half_its_size)
+/* Returns true if a region of 64 MiB, whose writes have only replaced rows so far, is measured after more writes. */
+static bool is_measured_after(uint64_t written_mib, double writes_per_s)
 {
     struct cluster *c = cluster_new(1);
     struct machine *m = leader(c);
@@ -160,13 +161,25 @@ TEST(change_overwritten_region_is_measured_after_writes_of_half_its_size)
     load->size.bytes = 64 << 20;
     load->size.keys = 1 << 20;
     load->new_fraction = 0;
-    for (uint64_t mib = 31; mib <= 33; mib += 2) {
-        load->grown = mib << 20;
-        CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
-        run_for(c, 3 * SECOND);
-        CHECK_EQ(load->measured_ns != measured_ns, mib > 32);
-    }
+    load->grown = written_mib << 20;
+    load->writes_per_s = writes_per_s;
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    run_for(c, 3 * SECOND);
+    bool is_measured = load->measured_ns != measured_ns;
     cluster_free(c);
+    return is_measured;
+}
+
+TEST(change_overwritten_region_is_measured_after_writes_of_half_its_size)
+{
+    CHECK(!is_measured_after(31, /* writes_per_s */ 1000));
+    CHECK(is_measured_after(33, /* writes_per_s */ 1000));
+}
+
+TEST(change_quiet_region_is_measured_after_a_few_large_writes)
+{
+    CHECK(!is_measured_after(7, /* writes_per_s */ 0));
+    CHECK(is_measured_after(9, /* writes_per_s */ 0));
 }
 
 /* A region gets its last rows while it is measured, and then becomes idle. It must be measured again. */

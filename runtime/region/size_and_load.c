@@ -49,10 +49,11 @@ static uint64_t growth_limit(const struct region_load *load)
 static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
+    bool had_many_writes =
+        load->changed > load->size.keys / GROWTH_DIVISOR || load->grown > growth_limit(load);
     return r->role == RAFT_LEADER &&
            (!load->measured || region_load_bytes(load) - load->size.bytes > growth_limit(load) ||
-            /* quiet after many writes: more than one for every eighth key */
-            (load->changed > load->size.keys / GROWTH_DIVISOR && load->writes_per_s < QUIET_MAX));
+            (had_many_writes && load->writes_per_s < QUIET_MAX));
 }
 
 /* Returns true if the estimated size of the region may be wrong: this store leads the region, the last measurement is
