@@ -104,6 +104,21 @@ void env_stop(struct env *env)
     env->ops->stop(env);
 }
 
+struct env_pace env_pace_begin(struct env *env)
+{
+    return (struct env_pace){ .end_slice = env->ops->end_slice };
+}
+
+void env_pace(struct env_pace *pace, size_t row_bytes, unsigned slowdown)
+{
+    enum { ROW_WORK = 256, SLICE_WORK = 256 << 10 }; /* a byte is 1 */
+    pace->work += ROW_WORK + row_bytes;
+    if (pace->work < SLICE_WORK || pace->end_slice == NULL)
+        return;
+    pace->work = 0;
+    pace->end_slice(pace, slowdown);
+}
+
 err_t env_lock_new(struct env *env, struct env_lock **ret, struct err *e)
 {
     return env->ops->lock_new(env, ret, e);

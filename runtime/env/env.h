@@ -104,6 +104,19 @@ size_t env_lane_depth(const struct env_lane *lane);
 void env_lane_close(struct env_lane *lane);
 /* Lets the loop thread call job->done soon. Jobs are called in the order in which they were posted. Any thread. */
 void env_post(struct env *env, struct env_job *job);
+
+/* The state of env_pace() for one piece of work in one thread. Private. It may outlive the environment. */
+struct env_pace {
+    void (*end_slice)(struct env_pace *pace, unsigned slowdown);
+    uint64_t work;                       /* in this slice, which takes about a millisecond */
+    uint64_t began, cpu_ns, preemptions; /* at its start */
+    unsigned pauses;                     /* how many more slices end with one */
+};
+struct env_pace env_pace_begin(struct env *env);
+/* Long background work calls this for each row, without holding a lock. If the thread has the priority of a BULK lane
+ * and others compete for its core, it pauses now and then, so that the work takes up to `slowdown` times its CPU time.
+ * The simulator never pauses. */
+void env_pace(struct env_pace *pace, size_t row_bytes, unsigned slowdown);
 /* Ends the event loop after this turn. Any thread; also allowed in a signal handler. */
 void env_stop(struct env *env);
 

@@ -28,6 +28,8 @@ struct env_ops {
     void (*post)(struct env *env, struct env_job *job);
     void (*stop)(struct env *env);
 
+    void (*end_slice)(struct env_pace *pace, unsigned slowdown); /* may be NULL */
+
     err_t (*lock_new)(struct env *env, struct env_lock **ret, struct err *e);
     void (*lock_free)(struct env_lock *lock);
     void (*lock_enter)(struct env_lock *lock);

@@ -2,7 +2,7 @@
 add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
   FACE start_history.h engine.h engine_mem.h command.h store.h log.h state.h rows.h size.h backup.h
-  SOURCES engine.c engine_mem.c engine_rocks.c engine_rocks_options.c engine_rocks_space.c garbage.c row_cache.c mem_rows.c
+  SOURCES engine.c engine_mem.c engine_rocks.c engine_rocks_options.c engine_rocks_pace.c engine_rocks_space.c garbage.c row_cache.c mem_rows.c
           wal_format.c wal_batch.c wal_segment.c wal_read.c wal_replay.c wal.c start_history.c watermark.c ident.c
           layout.c command.c command_txn.c session.c sessions.c namespaces.c system.c progress.c apply.c apply_steps.c wal_index.c unapplied.c
           store.c store_init.c store_recover.c store_records.c store_entries.c store_maintain.c store_relocate.c store_apply.c

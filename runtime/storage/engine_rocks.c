@@ -240,6 +240,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     if (rc != ERR_OK)
         return rc;
     engine_rocks_space_open(engine, all.filtered);
+    engine_rocks_pace_open(engine, all.filtered);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
@@ -398,6 +399,7 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
     row_cache_begin_write(engine->caches.rows, batch->hashes, batch->count);
     rocksdb_write(engine->db, engine->writing, batch->rows, &text);
     row_cache_end_write(engine->caches.rows);
+    engine_rocks_caches_balance(&engine->caches);
     if (text != NULL)
         return engine_rocks_error(e, text, "could not apply a batch");
     atomic_store_explicit(&engine->last, n, memory_order_release);

@@ -54,6 +54,9 @@ struct engine {
     _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
     /* how much was read of each family since its files were merged for that reason: merge_for_reads() */
     _Atomic uint64_t read_bytes[ENGINE_FAMILIES];
+    struct env_pace
+        pace; /* each compaction begins with a copy: after an error, it may outlive `env` */
+    _Atomic unsigned slowdown; /* of compactions, for env_pace() */
     char *path;
     struct rocks_caches caches;
     struct rocks_space space;
@@ -78,10 +81,8 @@ void engine_rocks_caches_free(struct rocks_caches *caches);
 /* Called when the cache of rows may have changed its size. Any thread. */
 void engine_rocks_caches_balance(struct rocks_caches *caches);
 
-/* Gives compactions the priority of a BULK lane, so that requests come first. Call it before RocksDB is opened. */
-MUST_USE err_t engine_rocks_start_compaction_threads(struct env *env,
-                                                     const struct engine_config *config,
-                                                     struct err *e);
+/* Returns the number of flushes and compactions that may run at once. */
+int engine_rocks_jobs(const struct engine_config *config);
 
 /* The options of the families. */
 struct rocks_options {
@@ -104,6 +105,17 @@ MUST_USE err_t engine_rocks_options_init(struct rocks_options *all,
 void engine_rocks_options_free(struct rocks_options *all);
 const rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
                                                  enum engine_family family);
+
+/* ---- engine_rocks_pace.c ---- */
+
+/* Gives compactions the priority of a BULK lane, so that requests come first. Call it before RocksDB is opened. */
+MUST_USE err_t engine_rocks_start_compaction_threads(struct env *env,
+                                                     const struct engine_config *config,
+                                                     struct err *e);
+/* Lets the compactions of the families with these options pause, from the first engine_rocks_pace_update() on. */
+void engine_rocks_pace_open(struct engine *engine, rocksdb_options_t *options);
+/* Called about every second, with the most files that a family has in level 0. Any thread. */
+void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files);
 
 /* ---- engine_rocks_space.c ---- */
 

@@ -1,7 +1,6 @@
-/* The options, caches and threads of RocksDB. engine_rocks.c explains the options that durability needs. */
+/* The options and caches of RocksDB. engine_rocks.c explains the options that durability needs. */
 #include <rocksdb/c.h>
 
-#include "base/container.h"
 #include "base/must.h"
 #include "engine_rocks.h"
 #include "garbage.h"
@@ -17,11 +16,14 @@ enum {
 static const uint64_t memtables_default = 64 << 20, cache_default = 64 << 20; /* bytes */
 
 /* Options without a setter in the C API. */
-static const char more_options[] = "avoid_flush_during_shutdown=true;"
-                                   "max_bgerror_resume_count=0;"
-                                   "verify_sst_unique_id_in_manifest=true;"
-                                   "force_consistency_checks=true;"
-                                   "memtable_whole_key_filtering=true";
+static const char more_options[] =
+    "avoid_flush_during_shutdown=true;"
+    "max_bgerror_resume_count=0;"
+    "verify_sst_unique_id_in_manifest=true;"
+    "force_consistency_checks=true;"
+    /* else a compaction filter would have all files rewritten each month */
+    "periodic_compaction_seconds=0;"
+    "memtable_whole_key_filtering=true";
 /* A memtable searches the place of a key from that of the last key that has the same first bytes. */
 #define INSERT_HINTS(bytes) "memtable_insert_with_hint_prefix_extractor=capped:" #bytes
 
@@ -29,7 +31,7 @@ static const char more_options[] = "avoid_flush_during_shutdown=true;"
  * Few threads read, so few shards are enough. */
 static rocksdb_cache_t *cache_new(uint64_t bytes)
 {
-    enum { SHARD_BYTES_MIN = 32 << 20, SHARD_BITS_MAX = 6 };
+    enum { SHARD_BYTES_MIN = 64 << 20 /* rows may take half */, SHARD_BITS_MAX = 6 };
     int bits = 0;
     while (bits < SHARD_BITS_MAX && bytes >> (bits + 1) >= SHARD_BYTES_MIN)
         bits++;
@@ -66,43 +68,9 @@ void engine_rocks_caches_balance(struct rocks_caches *caches)
     rocksdb_cache_set_capacity(caches->blocks, caches->bytes - (mib << 20));
 }
 
-static int jobs_of(const struct engine_config *config)
+int engine_rocks_jobs(const struct engine_config *config)
 {
     return config->background_jobs > JOBS_MIN ? (int)config->background_jobs : JOBS_MIN;
-}
-
-struct thread_start {
-    struct env_job job;
-    int count;
-};
-
-static void start_threads(struct env_job *job)
-{
-    rocksdb_env_t *pools = must_have(rocksdb_create_default_env());
-    rocksdb_env_set_low_priority_background_threads(
-        pools, container_of(job, struct thread_start, job)->count);
-    rocksdb_env_destroy(pools); /* only the handle: the pools belong to the process */
-}
-
-static void threads_started(struct env_job *job)
-{
-    (void)job;
-}
-
-/* Threads inherit the priorities of the one that starts them. RocksDB itself offers only the lowest priority, with
- * which a busy machine would hardly compact at all. */
-err_t engine_rocks_start_compaction_threads(struct env *env, const struct engine_config *config,
-                                            struct err *e)
-{
-    struct thread_start start = { .job = { .run = start_threads, .done = threads_started },
-                                  .count = jobs_of(config) - 1 /* one job flushes */ };
-    struct env_lane *lane;
-    err_t rc = env_lane_open(env, ENV_LANE_BULK, "compact", &lane, e);
-    if (rc != ERR_OK)
-        return rc;
-    env_work(lane, &start.job);
-    env_lane_close(lane); /* waits for the job */
-    return ERR_OK;
 }
 
 static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
@@ -153,7 +121,7 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
         base, config->open_files_max != 0 ? (int)config->open_files_max : -1);
     rocksdb_options_set_atomic_flush(base, atomic);
     rocksdb_options_set_allow_concurrent_memtable_write(base, 0); /* there is only one writer */
-    rocksdb_options_set_max_background_jobs(base, jobs_of(config));
+    rocksdb_options_set_max_background_jobs(base, engine_rocks_jobs(config));
     rocksdb_options_set_db_write_buffer_size(base, memtables);
     rocksdb_options_set_write_buffer_size(base,
                                           memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);

@@ -63,29 +63,32 @@ uint64_t engine_rocks_property_sum(struct engine *engine, const char *name)
     return sum;
 }
 
-static uint64_t count_sst_files(struct engine *engine)
+static uint64_t count_files(struct engine *engine, size_t family, int level)
 {
-    uint64_t sum = 0;
-    for (int level = 0; level < ROCKS_LEVELS; level++) {
-        char name[64];
-        snprintf(name, sizeof name, "rocksdb.num-files-at-level%d", level);
-        for (size_t i = 0; i < engine->handle_count; i++) {
-            char *text = rocksdb_property_value_cf(engine->db, engine->handles[i], name);
-            if (text != NULL)
-                sum += strtoull(text, NULL, 10);
-            rocksdb_free(text);
-        }
-    }
-    return sum;
+    char name[64];
+    snprintf(name, sizeof name, "rocksdb.num-files-at-level%d", level);
+    char *text = rocksdb_property_value_cf(engine->db, engine->handles[family], name);
+    uint64_t count = text != NULL ? strtoull(text, NULL, 10) : 0;
+    rocksdb_free(text);
+    return count;
 }
 
 void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
 {
+    uint64_t files = 0, most_in_level0 = 0;
+    for (size_t i = 0; i < engine->handle_count; i++) {
+        uint64_t in_level0 = count_files(engine, i, 0);
+        most_in_level0 = in_level0 > most_in_level0 ? in_level0 : most_in_level0;
+        files += in_level0;
+        for (int level = 1; level < ROCKS_LEVELS; level++)
+            files += count_files(engine, i, level);
+    }
+    engine_rocks_pace_update(engine, most_in_level0);
     *ret = (struct engine_stats){
         .memtable_bytes = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables"),
         .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
                              row_cache_bytes(engine->caches.rows),
-        .sst_files = count_sst_files(engine),
+        .sst_files = files,
         .running_compactions = engine_rocks_property(engine, "rocksdb.num-running-compactions"),
         .running_flushes = engine_rocks_property(engine, "rocksdb.num-running-flushes"),
         .background_errors = engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS),

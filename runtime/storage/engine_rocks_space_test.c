@@ -354,4 +354,66 @@ TEST(get_reads_only_blocks_of_a_large_filter_and_index)
     db_free(&db);
 }
 
+static uint64_t block_cache_mib(struct db *db)
+{
+    return engine_rocks_property(db->engine, "rocksdb.block-cache-capacity") / MIB;
+}
+
+TEST(blocks_get_the_memory_that_cached_rows_do_not_use)
+{
+    enum { ROWS = 2200, ROW_BYTES = 4000 };
+    struct db db = db_new();
+    struct buf value = { 0 };
+    struct err e = { 0 };
+    write_keys(&db, 0, ROWS, 1, ROW_BYTES);
+    uint64_t before = block_cache_mib(&db);
+    for (unsigned i = 0; i < ROWS; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "%09u", i);
+        buf_clear(&value);
+        CHECK_OK(
+            engine_rocks.get(db.engine, ENGINE_DEFAULT, BYTES(key), ENGINE_READ_DISK, &value, &e),
+            e);
+    }
+    CHECK(block_cache_mib(&db) <= before - ROWS * ROW_BYTES / MIB);
+    write_keys(&db, 0, ROWS, 1, DELETE);
+    CHECK_EQ(block_cache_mib(&db), before);
+    buf_free(&value);
+    db_free(&db);
+}
+
+static _Atomic unsigned last_slowdown;
+
+static void note_slowdown(struct env_pace *pace, unsigned slowdown)
+{
+    (void)pace;
+    last_slowdown = slowdown;
+}
+
+/* Returns the slowdown that a compaction of this many files allows. A full disk lets the files collect. */
+static unsigned slowdown_at(unsigned level0_files)
+{
+    struct db db = db_new();
+    db.engine->pace.end_slice = note_slowdown;
+    free_bytes = 0;
+    run_seconds(&db, 1);
+    free_bytes = UINT64_C(1) << 40;
+    for (unsigned i = 0; i < level0_files; i++) {
+        write_keys(&db, 0, 5, 1, LARGE);
+        flush(&db);
+    }
+    engine_rocks.stats(db.engine, &(struct engine_stats){ 0 });
+    last_slowdown = 0;
+    run_seconds(&db, 1);
+    db_free(&db);
+    return last_slowdown;
+}
+
+TEST(compactions_pause_less_as_level_0_grows)
+{
+    CHECK_EQ(slowdown_at(8), 8);
+    CHECK_EQ(slowdown_at(13), 4);
+    CHECK_EQ(slowdown_at(17), 1);
+}
+
 TEST_MAIN()

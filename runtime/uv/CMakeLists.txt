@@ -2,6 +2,6 @@
 add_layer(uv USES base env
   LINKS PkgConfig::libuv Threads::Threads
   FACE world.h adopt.h
-  SOURCES world.c adopt.c lane.c lock.c stream.c listen.c connect.c resolve.c file.c dir.c
+  SOURCES world.c adopt.c lane.c pace.c lock.c stream.c listen.c connect.c resolve.c file.c dir.c
   TEST_USES env_contract
-  TESTS world_test.c file_test.c)
+  TESTS world_test.c pace_test.c file_test.c)

@@ -23,7 +23,6 @@
 
 enum {
     SPIN_SKIPS_MAX = 1023, /* a thread sleeps at most this often in a row without spinning first */
-    BULK_NICE = 10,
     IOPRIO_WHO_PROCESS = 1,
     IOPRIO_CLASS_BE = 2,
     IOPRIO_LOWEST = 7
@@ -59,13 +58,6 @@ static void cpu_relax(void)
 #endif
 }
 
-static uint64_t monotonic_ns(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
-
 /* In a LOG or APPLY lane: busy-waits a short time for a new job. If none comes, the loop thread is probably idle or is
  * waiting for a CPU. Spinning is then wasted, so the next calls skip it (`spin_skips`). */
 static void spin(struct lane *lane)
@@ -77,14 +69,14 @@ static void spin(struct lane *lane)
         lane->spin_skips--;
         return;
     }
-    uint64_t until = monotonic_ns() + ns;
+    uint64_t until = world_clock(CLOCK_MONOTONIC) + ns;
     bool found = false;
     do
         for (unsigned i = 0; i < 32 && !found; i++) { /* 32 polls per reading of the clock */
             cpu_relax();
             found = atomic_load_explicit(&lane->added, memory_order_relaxed) != NULL;
         }
-    while (!found && monotonic_ns() < until);
+    while (!found && world_clock(CLOCK_MONOTONIC) < until);
     unsigned previous_skips = lane->last_spin_skips;
     lane->last_spin_skips = found                             ? 1
                             : previous_skips < SPIN_SKIPS_MAX ? 2 * previous_skips + 1
@@ -133,7 +125,7 @@ static void publish_result(struct lane *lane, struct env_job *job)
 }
 
 /* Lowers the priority of the calling thread, if it serves a BULK or SCRIPT lane. If a sandbox refuses that, the thread
- * keeps the priority of the process. A nice value above BULK_NICE is kept too, because only root could lower it. */
+ * keeps the priority of the process. A nice value above a high value is kept too, because only root could lower it. */
 static void lower_priority(enum env_lane_kind kind)
 {
     if (kind == ENV_LANE_SCRIPT) {
@@ -142,8 +134,8 @@ static void lower_priority(enum env_lane_kind kind)
     }
     if (kind == ENV_LANE_BULK) {
         id_t self = (id_t)syscall(SYS_gettid);
-        if (getpriority(PRIO_PROCESS, self) < BULK_NICE)
-            (void)setpriority(PRIO_PROCESS, self, BULK_NICE);
+        if (getpriority(PRIO_PROCESS, self) < WORLD_BULK_NICE)
+            (void)setpriority(PRIO_PROCESS, self, WORLD_BULK_NICE);
         /* 0: the calling thread. The I/O class is stored from bit 13 up, the level below it: see ioprio_set(2). */
         (void)syscall(SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, IOPRIO_CLASS_BE << 13 | IOPRIO_LOWEST);
     }

@@ -34,7 +34,7 @@ struct signal_watch {
 
 /* ---- Clocks and random numbers ---- */
 
-static uint64_t read_clock(clockid_t id)
+uint64_t world_clock(clockid_t id)
 {
     struct timespec t;
     clock_gettime(id, &t);
@@ -44,19 +44,19 @@ static uint64_t read_clock(clockid_t id)
 static uint64_t ops_now(struct env *env)
 {
     (void)env;
-    return read_clock(CLOCK_BOOTTIME);
+    return world_clock(CLOCK_BOOTTIME);
 }
 
 static uint64_t ops_wall(struct env *env)
 {
     (void)env;
-    return read_clock(CLOCK_REALTIME);
+    return world_clock(CLOCK_REALTIME);
 }
 
 static uint64_t ops_cpu(struct env *env)
 {
     (void)env;
-    return read_clock(CLOCK_PROCESS_CPUTIME_ID);
+    return world_clock(CLOCK_PROCESS_CPUTIME_ID);
 }
 
 static void ops_random(struct env *env, void *out, size_t len)
@@ -327,6 +327,7 @@ static const struct env_ops ops = {
     .lane_open = world_lane_open,
     .work = world_lane_work,
     .lane_depth = world_lane_depth,
+    .end_slice = world_end_slice,
     .lane_close = world_lane_close,
     .post = ops_post,
     .stop = ops_stop,

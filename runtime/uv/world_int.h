@@ -66,6 +66,7 @@ void world_queue_add(world_queue *queue, struct env_job *job);
 struct env_job *world_queue_take(world_queue *queue); /* all jobs, the oldest first */
 /* Wakes the loop, after work was queued for it. Any thread. */
 void world_wake(struct world *world);
+uint64_t world_clock(clockid_t clock); /* nanoseconds */
 /* Records that a write has ended. Its `done` is called at the end of the turn. */
 void world_write_done(struct world *world, struct env_write *write, err_t rc);
 /* Calls `done` of all writes that have ended. Returns true if there was one. */
@@ -152,3 +153,8 @@ err_t world_disk_free(struct env *env, const char *path, uint64_t *available, ui
 err_t world_watch_start(struct env *env, struct env_watch *watch, const char *directory,
                         struct err *e);
 void world_watch_stop(struct env *env, struct env_watch *watch);
+
+/* ---- pace.c ---- */
+
+enum { WORLD_BULK_NICE = 10 };
+void world_end_slice(struct env_pace *pace, unsigned slowdown);
