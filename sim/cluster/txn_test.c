@@ -559,6 +559,23 @@ TEST(bad_input_has_its_own_error_and_writes_nothing)
     end_with("");
 }
 
+/* Splits at `key`, and sends `q` to the store that campaigns for the right half. */
+static err_t commit_during_election(struct bytes key, const PbTxnRequest *q)
+{
+    struct region_info info;
+    struct bytes response = { 0 };
+    struct buf body = { 0 };
+    struct node *n = sim_cluster_node(cluster, leader_of(cluster, key, &info));
+    CHECK(replicas_split_at(cluster, key));
+    for (int i = 0; i < 100000 && info.leads; i++) {
+        sim_cluster_run(cluster, MS / 100);
+        CHECK_EQ(region_info_at(node_regions(n), key, &info), ERR_OK);
+    }
+    PB_ENCODE(&body, q);
+    node_ask_assertions(n, NET_TXN, &body, answered, &response);
+    return code_of(&response);
+}
+
 TEST(store_refuses_one_lease_too_many)
 {
     enum { LIMIT = 50000, AT_ONCE = 50 * TXN_LEASES_MAX };
@@ -591,6 +608,7 @@ TEST(store_refuses_one_lease_too_many)
     commit(TXN(further), ERR_RESOURCE_EXHAUSTED);
     commit(TXN(PUT("a", "no"), further), ERR_RESOURCE_EXHAUSTED);
     commit(TXN(WHEN(ABSENT, "a"), WHEN(ABSENT, "o"), w), ERR_OK);
+    CHECK_EQ(commit_during_election(bytes_from("\0\0\0\2n", 5), TXN(further)), ERR_NOT_LEADER);
     sim_cluster_free(cluster);
     arena_free(&arena);
 }

@@ -78,6 +78,13 @@ static void refuse(struct txn_commit *c, err_t rc, const char *why, struct regio
     commit_free(c);
 }
 
+static void refuse_as_follower(struct txn_commit *c, const struct region_info *region)
+{
+    uint64_t leader = region->leader_store != c->txn->node->node_id ? region->leader_store : 0;
+    refuse(c, ERR_NOT_LEADER, "the region has no leader now: try again soon",
+           (struct region_hint){ region->id, leader });
+}
+
 void txn_commit_retry(struct txn_commit *c)
 {
     struct err e;
@@ -117,7 +124,7 @@ static void written(struct region_write *w)
         refuse(c, w->rc, w->error.msg, w->hint);
 }
 
-static void propose(struct txn_commit *c, bool leads)
+static void propose(struct txn_commit *c, const struct region_info *region)
 {
     const struct txn_request *r = &c->request;
     const PbContext *context = r->message->context;
@@ -143,10 +150,13 @@ static void propose(struct txn_commit *c, bool leads)
     err_t rc = command_make_txn(&c->command, &step, &c->encoded, &w->error);
     c->body = buf_bytes(&c->encoded);
     buf_free(&ops);
-    if (rc == ERR_OK && leads)
+    /* also if this store does not lead: the write may wait for an election that it wins */
+    if (rc == ERR_OK)
         rc = txn_check_leases(c->txn, &c->command, &w->error);
     if (rc == ERR_OK)
         region_propose(c->txn->node->regions, w);
+    else if (rc == ERR_RESOURCE_EXHAUSTED && !region->leads)
+        refuse_as_follower(c, region); /* the leader may have room */
     else
         txn_commit_fail(c, rc, w->error.msg);
 }
@@ -198,12 +208,9 @@ static void try_once(struct txn_pause *pause)
     else if (!region.leads && context->region_id != 0 && context->region_id != region.id)
         refuse(c, ERR_EPOCH_NOT_MATCH, "the key is in another region: refresh the routes", none);
     else if (is_one_step(r, &region))
-        propose(c, region.leads);
+        propose(c, &region);
     else if (!region.leads)
-        refuse(c, ERR_NOT_LEADER, "the region has no leader now: try again soon",
-               (struct region_hint){ region.id, region.leader_store != c->txn->node->node_id
-                                                    ? region.leader_store
-                                                    : 0 });
+        refuse_as_follower(c, &region);
     else if (region_hlc_check(regions, context->hlc > context->seq ? context->hlc : context->seq,
                               &e) != ERR_OK)
         txn_commit_fail(c, e.code, e.msg);
