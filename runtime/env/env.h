@@ -113,9 +113,8 @@ struct env_pace {
     unsigned pauses;                     /* how many more slices end with one */
 };
 struct env_pace env_pace_begin(struct env *env);
-/* Long background work calls this for each row, without holding a lock. If the thread has the priority of a BULK lane
- * and others compete for its core, it pauses now and then, so that the work takes up to `slowdown` times its CPU time.
- * The simulator never pauses. */
+/* Long background work calls this for each row, without holding a lock. While other threads compete for its core, it
+ * pauses now and then, so that the work takes up to `slowdown` times its CPU time. The simulator never pauses. */
 void env_pace(struct env_pace *pace, size_t row_bytes, unsigned slowdown);
 /* Ends the event loop after this turn. Any thread; also allowed in a signal handler. */
 void env_stop(struct env *env);

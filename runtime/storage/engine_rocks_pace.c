@@ -1,4 +1,4 @@
-/* Makes compactions yield the CPU to requests, like the work of a BULK lane: by a low priority, and by env_pace(). */
+/* Makes compactions yield the CPU to requests: by a low priority, and by pauses (env_pace()). */
 #include <rocksdb/c.h>
 
 #include "base/container.h"

@@ -169,15 +169,19 @@ struct row_writer {
     uint64_t region;
     struct engine_batch *batch;
     unsigned rows;
-    struct env_pace pace;
 };
 
 static struct row_writer row_writer_begin(struct storage *store, uint64_t region)
 {
     return (struct row_writer){ .store = store,
                                 .region = region,
-                                .batch = store->ops->batch_new(store->engine),
-                                .pace = env_pace_begin(store->env) };
+                                .batch = store->ops->batch_new(store->engine) };
+}
+
+static bool row_writer_is_full(const struct row_writer *writer)
+{
+    return writer->rows >= BATCH_ROWS ||
+           writer->store->ops->batch_bytes(writer->batch) >= BATCH_BYTES;
 }
 
 /* Writes the collected rows as the store's next engine batch. Other threads may apply entries
@@ -200,17 +204,6 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
     return rc;
 }
 
-/* Called after each row that was added to the batch. Writes the batch when it is full. */
-static err_t row_writer_added(struct row_writer *writer, size_t row_bytes, struct err *e)
-{
-    struct storage *store = writer->store;
-    env_pace(&writer->pace, row_bytes, STORE_BULK_SLOWDOWN);
-    writer->rows++;
-    bool is_full =
-        writer->rows >= BATCH_ROWS || store->ops->batch_bytes(writer->batch) >= BATCH_BYTES;
-    return is_full ? row_writer_flush(writer, e) : ERR_OK;
-}
-
 /* Deletes the next rows of a part. `from`: the key at which they begin; it is advanced. `*end`: the part has no more
  * rows. Each call opens its own scan, because one long scan would keep the engine from dropping old rows. */
 static err_t delete_some(struct row_writer *writer, const struct range_part *part, struct buf *from,
@@ -227,7 +220,9 @@ static err_t delete_some(struct row_writer *writer, const struct range_part *par
     for (unsigned n = 0; n < ROWS && rc == ERR_OK && (more = ops->iter_next(iter, &key, &value));
          n++) {
         ops->del(writer->batch, part->family, key);
-        rc = row_writer_added(writer, key.len + value.len, e);
+        writer->rows++;
+        if (row_writer_is_full(writer))
+            rc = row_writer_flush(writer, e);
     }
     if (!more) {
         rc = ops->iter_error(iter, e);
@@ -344,7 +339,9 @@ err_t storage_import(struct storage *store, const struct storage_range *range, s
     struct row_writer writer = row_writer_begin(store, range->region);
     while (rc == ERR_OK && take_row(&chunk, &row)) {
         store->ops->put(writer.batch, row.family, row.key, row.value);
-        rc = row_writer_added(&writer, row.key.len + row.value.len, e);
+        writer.rows++;
+        if (row_writer_is_full(&writer))
+            rc = row_writer_flush(&writer, e);
     }
     if (rc == ERR_OK)
         rc = row_writer_flush(&writer, e);

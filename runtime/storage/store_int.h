@@ -22,10 +22,6 @@
 #include "watermark.h"
 
 enum {
-    STORE_BULK_SLOWDOWN = 4
-}; /* for env_pace(), while a range is measured, imported or deleted */
-
-enum {
     /* the only region of a store that is used without a node (storage_config.without_raft); it has a single replica */
     STORE_REGION = 1,
     STORE_VOTE = 1, /* the vote in that region's hard state: the replica votes for itself */

@@ -189,7 +189,6 @@ static err_t measure_rows(struct storage *store, const struct range *range, stru
 {
     struct reader reader;
     struct key_size key_size = { 0 };
-    struct env_pace pace = env_pace_begin(store->env);
     struct buf key = { 0 };
     bool end = false;
     err_t rc = reader_open(store, range, &reader, e);
@@ -202,7 +201,6 @@ static err_t measure_rows(struct storage *store, const struct range *range, stru
             rc = err_set(e, ERR_NOMEM, "no memory for a key");
         sum->bytes += key_size.bytes;
         sum->keys += key_size.rows;
-        env_pace(&pace, key_size.bytes, STORE_BULK_SLOWDOWN);
     }
     reader_close(&reader);
     buf_free(&key);

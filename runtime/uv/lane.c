@@ -23,6 +23,7 @@
 
 enum {
     SPIN_SKIPS_MAX = 1023, /* a thread sleeps at most this often in a row without spinning first */
+    BULK_NICE = 10,
     IOPRIO_WHO_PROCESS = 1,
     IOPRIO_CLASS_BE = 2,
     IOPRIO_LOWEST = 7
@@ -125,7 +126,7 @@ static void publish_result(struct lane *lane, struct env_job *job)
 }
 
 /* Lowers the priority of the calling thread, if it serves a BULK or SCRIPT lane. If a sandbox refuses that, the thread
- * keeps the priority of the process. A nice value above a high value is kept too, because only root could lower it. */
+ * keeps the priority of the process. A nice value above BULK_NICE is kept too, because only root could lower it. */
 static void lower_priority(enum env_lane_kind kind)
 {
     if (kind == ENV_LANE_SCRIPT) {
@@ -134,8 +135,8 @@ static void lower_priority(enum env_lane_kind kind)
     }
     if (kind == ENV_LANE_BULK) {
         id_t self = (id_t)syscall(SYS_gettid);
-        if (getpriority(PRIO_PROCESS, self) < WORLD_BULK_NICE)
-            (void)setpriority(PRIO_PROCESS, self, WORLD_BULK_NICE);
+        if (getpriority(PRIO_PROCESS, self) < BULK_NICE)
+            (void)setpriority(PRIO_PROCESS, self, BULK_NICE);
         /* 0: the calling thread. The I/O class is stored from bit 13 up, the level below it: see ioprio_set(2). */
         (void)syscall(SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, IOPRIO_CLASS_BE << 13 | IOPRIO_LOWEST);
     }

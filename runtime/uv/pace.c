@@ -32,8 +32,6 @@ static void pause_after_slice(const struct env_pace *pace, unsigned slowdown)
 
 void world_end_slice(struct env_pace *pace, unsigned slowdown)
 {
-    if (getpriority(PRIO_PROCESS, /* this thread */ 0) < WORLD_BULK_NICE)
-        return;
     uint64_t preemptions = count_preemptions();
     if (pace->began != 0 && preemptions != pace->preemptions)
         pace->pauses = PAUSES_PER_PREEMPTION;

@@ -7,15 +7,8 @@
 #include "uv/world.h"
 
 static struct thread {
-    int nice;
     long now_ms, cpu_ms, preemptions, slept_ms;
 } thread;
-
-int getpriority(__priority_which_t which, id_t who)
-{
-    (void)which, (void)who;
-    return thread.nice;
-}
 
 int getrusage(__rusage_who_t who, struct rusage *usage)
 {
@@ -40,7 +33,6 @@ int nanosleep(const struct timespec *time, struct timespec *rest)
 }
 
 struct work {
-    int nice;
     unsigned slowdown;
     long cpu_ms, waits_ms; /* of each slice */
     bool is_preempted;     /* once */
@@ -51,7 +43,7 @@ static long paused_ms(struct work work)
 {
     struct world *world;
     struct err e = { 0 };
-    thread = (struct thread){ .nice = work.nice, .preemptions = 99 };
+    thread = (struct thread){ .preemptions = 99 };
     CHECK_OK(world_open(NULL, &world, &e), e);
     struct env_pace pace = env_pace_begin(world_env(world));
     world_close(world);
@@ -65,9 +57,7 @@ static long paused_ms(struct work work)
     return thread.slept_ms;
 }
 
-static const struct work preempted = {
-    .nice = 10, .slowdown = 8, .cpu_ms = 1, .is_preempted = true
-};
+static const struct work preempted = { .slowdown = 8, .cpu_ms = 1, .is_preempted = true };
 
 TEST(preempted_work_pauses_after_four_slices)
 {
@@ -78,13 +68,6 @@ TEST(work_with_a_core_of_its_own_does_not_pause)
 {
     struct work work = preempted;
     work.is_preempted = false;
-    CHECK_EQ(paused_ms(work), 0);
-}
-
-TEST(only_threads_of_low_priority_pause)
-{
-    struct work work = preempted;
-    work.nice = 0;
     CHECK_EQ(paused_ms(work), 0);
 }
 

@@ -156,5 +156,4 @@ void world_watch_stop(struct env *env, struct env_watch *watch);
 
 /* ---- pace.c ---- */
 
-enum { WORLD_BULK_NICE = 10 };
 void world_end_slice(struct env_pace *pace, unsigned slowdown);
