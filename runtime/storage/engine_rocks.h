@@ -15,6 +15,7 @@ struct rocks_space {
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
     unsigned hiding_for[ENGINE_FAMILIES];
     bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
+    atomic_bool reads_wait; /* for the compactions of merge_for_reads(), so these do not pause */
     /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
     enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
     /* A scan has found too many rows for the free space. None follows for `calls` calls, unless the files change. */

@@ -61,7 +61,7 @@ static unsigned char pace_row(void *user, int level, const char *key, size_t key
     struct compaction *c = user;
     (void)level, (void)key, (void)value;
     *new_value = NULL, *new_len = 0, *is_changed = false;
-    env_pace(&c->pace, key_len + value_len, c->engine->slowdown);
+    env_pace(&c->pace, key_len + value_len, c->engine->space.reads_wait ? 1 : c->engine->slowdown);
     return false;
 }
 

@@ -372,6 +372,7 @@ static bool merge_for_reads(struct family *f)
         atomic_store(&engine->read_bytes[f->id], 0);
         *merging = false;
     } else if (*merging) {
+        engine->space.reads_wait = true;
         *merging = family_property(engine, f->id, "rocksdb.num-immutable-mem-table") > 0;
         if (!*merging && largest != NULL)
             (void)compact(f, largest);
@@ -467,6 +468,8 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     bool moves_files = r->full == ENGINE_FULL_RUNNING && !flush;
     struct survey surveyed = survey(engine);
     const rocksdb_livefiles_t *all = surveyed.files;
+    if (surveyed.promised == 0) /* no compaction runs */
+        s->reads_wait = false;
     s->pause = (unsigned)rocksdb_livefiles_count(all) / FILES_PER_PAUSE;
     r->lacks_bytes = 0;
     if (moves_files && s->full.newest == 0)

@@ -416,4 +416,21 @@ TEST(compactions_pause_less_as_level_0_grows)
     CHECK_EQ(slowdown_at(17), 1);
 }
 
+TEST(compaction_for_which_reads_wait_does_not_pause)
+{
+    struct db db = db_new();
+    db.engine->pace.end_slice = note_slowdown;
+    for (int i = 0; i < 3; i++)
+        fill(&db, 1);
+    engine_rocks.stats(db.engine, &(struct engine_stats){ 0 });
+    last_slowdown = 0;
+    scan_all(&db, 20, /* in_background */ false);
+    run_seconds(&db, 3);
+    CHECK_EQ(last_slowdown, 1);
+    for (int i = 0; i < ROCKS_LEVEL0_FILES; i++)
+        fill(&db, 1);
+    CHECK_EQ(last_slowdown, 8);
+    db_free(&db);
+}
+
 TEST_MAIN()
