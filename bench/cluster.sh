@@ -36,7 +36,7 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 flotilla_start() {
-    # The policies run, but split no region for its load: on one machine there is no other CPU to move it to.
+    # The policies run, but max_ops splits no region: on one machine there is no other CPU to move it to.
     cluster_run "$dir/flotilla" 3 "policy = { params = { split = { max_ops = 1e9 }, merge = { merges_max = 0 } } },"
     pids[flotilla]=$(IFS=,; echo "${cluster_pids[*]}")
     [[ ${loads[*]} = *@(txn|watch)* ]] || return 0

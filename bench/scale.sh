@@ -31,7 +31,7 @@ trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
 # With these parameters only the benchmark splits regions, and no replica moves to even out their numbers.
-fixed_regions='policy = { params = { split = { max_ops = 1e9, max_bytes = 1e12 }, balance = { moves_max = 0 } } },'
+fixed_regions='policy = { params = { split = { max_ops = 1e9, max_bytes = 1e12, min_bytes = 1e11 }, balance = { moves_max = 0 } } },'
 
 # load OPTION...: prints operations a second; p50, p99 and p99.9 in ms; CPU of the servers in us per operation.
 load() {
