@@ -320,10 +320,12 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_came_while_the_keys_were_free)
     hand_over(c, 20, g);
     c->lost[h->id][f->id] = true;
     machine_boot(f);
-    sim_disk_plan_fault(f->disk, SIM_FAULT_READ, "/snap/", /* nth */ 1);
+    for (uint64_t nth = 1; nth <= 30; nth++) /* until `f` gives the file up */
+        sim_disk_plan_fault(f->disk, SIM_FAULT_READ, "/snap/", nth);
     machine_open(f);
-    CHECK_EQ(info_of(f, 1).id, 0);
     f->regions->flush.running = true;
+    run_for(c, 31 * SECOND);
+    CHECK_EQ(info_of(f, 1).id, 0);
     for (int i = 0; i < WAIT_STEPS && info_of(f, 20).id == 0; i++)
         run_for(c, 10 * MS);
     CHECK_EQ(info_of(f, 20).id, 20);

@@ -55,8 +55,8 @@ struct engine {
     _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
     /* how much was read of each family since its files were merged for that reason: merge_for_reads() */
     _Atomic uint64_t read_bytes[ENGINE_FAMILIES];
-    struct env_pace
-        pace; /* each compaction begins with a copy: after an error, it may outlive `env` */
+    /* each compaction begins with a copy, because after an error it may outlive `env` */
+    struct env_pace pace;
     _Atomic unsigned slowdown; /* of compactions, for env_pace() */
     char *path;
     struct rocks_caches caches;

@@ -126,9 +126,9 @@ TEST(snapshot_file_of_zeros_is_damaged)
     }
 }
 
-/* A crash loses the rows of a snapshot. Its file is intact, but at the start there is no descriptor to open it. The
- * store starts, and only the region of this snapshot waits. */
-TEST(snapshot_shortage_is_not_treated_as_damage)
+/* A crash loses the rows of a snapshot. Its file is intact, but at the start a fault keeps it from being read, once or
+ * for 30 s. The store starts, and only the region of this snapshot waits. */
+static void start_with_fault(enum sim_fault fault, bool lasts)
 {
     struct cluster *c = cluster_of(235, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = machine(c, leader(c)->id % MEMBERS + 1);
@@ -141,17 +141,32 @@ TEST(snapshot_shortage_is_not_treated_as_damage)
         run_for(c, MS);
     machine_crash(f, SIM_CRASH_LOSE);
     machine_boot(f);
-    sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", 1);
+    sim_disk_plan_fault(f->disk, fault, "/snap/", 1);
     machine_open(f);
-    CHECK_EQ(sim_disk_fault_count(f->disk, SIM_FAULT_DESCRIPTOR), 1);
+    CHECK_EQ(sim_disk_fault_count(f->disk, fault), 1);
     CHECK_EQ(info_of(f, 1).id, 0);
     f->isolated = true; /* so that the region is restored from the file, not by its leader */
-    run_for(c, 3 * SECOND);
-    CHECK_EQ(info_of(f, 1).id, 1);
+    for (uint64_t nth = 1; lasts && nth < 30; nth++)
+        sim_disk_plan_fault(f->disk, fault, "/snap/", nth);
+    run_for(c, (lasts ? 35 : 3) * SECOND);
+    CHECK_EQ(sim_disk_fault_count(f->disk, fault), lasts ? 30 : 1);
+    CHECK_EQ(info_of(f, 1).id, lasts ? 0 : 1);
     f->isolated = false;
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     cluster_free(c);
+}
+
+TEST(snapshot_shortage_is_not_treated_as_damage)
+{
+    start_with_fault(SIM_FAULT_DESCRIPTOR, /* lasts */ false);
+}
+
+/* storm seed 63000000209 */
+TEST(snapshot_read_error_is_damage_only_if_it_lasts)
+{
+    start_with_fault(SIM_FAULT_READ, /* lasts */ false);
+    start_with_fault(SIM_FAULT_READ, /* lasts */ true);
 }
 
 /* A power failure has lost the rows of a snapshot, and the disk has no space to write them again. The store must still

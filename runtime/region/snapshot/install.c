@@ -54,6 +54,7 @@ struct region_install {
     uint64_t offset;                /* position of the next part in the file */
     /* the file is damaged: the rows written so far are deleted again */
     bool damaged;
+    unsigned read_errors; /* in a row */
     bool in_shortage;     /* it waits for disk space or another resource that has run out */
     uint64_t progress_at; /* rs->ticks of its last progress */
     struct buf rows;
@@ -321,18 +322,26 @@ static enum step step_after(const struct region_install *install)
     return install->damaged ? DONE : install->step + 1;
 }
 
+/* Returns true if the job that has failed is repeated a second later. A read error may pass too, and the file may be
+ * needed for a majority, so it counts as damaged only if the error lasts. */
+static bool may_pass(const struct region_install *install)
+{
+    enum { READ_ERRORS_MAX = 30 };
+    return err_is_shortage(install->rc) ||
+           (install->read_errors > 0 && install->read_errors < READ_ERRORS_MAX);
+}
+
 /* Writes the next part, and chooses the next step: WRITE_ROWS again, WRITE_META after the last part, DELETE_OLD if the
  * file is damaged. */
 static void write_part(struct region_install *install)
 {
     install->rc = write_next_part(install);
-    if (install->rc == ERR_OK)
+    bool is_healthy = storage_health(install->rs->store, NULL) == ERR_OK;
+    install->read_errors = install->rc == ERR_IO && is_healthy ? install->read_errors + 1 : 0;
+    if (install->rc == ERR_OK || may_pass(install))
         return;
-    if (err_is_shortage(install->rc))
-        return; /* the file is not damaged: try again */
     /* ERR_NOT_FOUND: all parts are written. Any other error is the file's fault, unless the storage has failed. */
-    install->damaged =
-        install->rc != ERR_NOT_FOUND && storage_health(install->rs->store, NULL) == ERR_OK;
+    install->damaged = install->rc != ERR_NOT_FOUND && is_healthy;
     if (install->damaged)
         logger_error(install->rs->log,
                      "the file of a snapshot is damaged: the region needs another one",
@@ -371,7 +380,7 @@ static void write_done(struct env_job *job)
     struct region_install *install = container_of(job, struct region_install, job);
     install->rs->bulk_writes--;
     /* try again every second; other regions are served */
-    bool again = err_is_shortage(install->rc);
+    bool again = may_pass(install);
     if (again && !install->in_shortage)
         logger_warn(install->rs->log, "a snapshot cannot be installed now: its region waits",
                     logger_u64("region", install->offer.meta.id), logger_err(&install->error));
