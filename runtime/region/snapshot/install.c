@@ -322,8 +322,7 @@ static enum step step_after(const struct region_install *install)
     return install->damaged ? DONE : install->step + 1;
 }
 
-/* Returns true if the job that has failed is repeated a second later. A read error may pass too, and the file may be
- * needed for a majority, so it counts as damaged only if the error lasts. */
+/* True if the failed job is repeated. Only a lasting read error is damage, because a majority may need the file. */
 static bool may_pass(const struct region_install *install)
 {
     enum { READ_ERRORS_MAX = 30 };
@@ -862,6 +861,7 @@ static void resume(struct region_install *install)
     region_log_state_free(&logged);
     install->step = DELETE_REPLACED;
     install->offset = 0;
+    install->read_errors = 0;
     install->damaged = false;
     if (reserve_keys(install))
         start_writing(install);
