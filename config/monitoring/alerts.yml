@@ -160,7 +160,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Another cluster keeps calling {{ $labels.instance }}."
-          help: "If its disk was replaced, it has founded a cluster of its own: make its data directory anew with flotilla init --join."
+          help: "Stores whose disks were replaced have founded a cluster of their own. Stop them, keep all data directories, and see docs/troubleshooting.md."
       - alert: FlotillaPendingWritesWait
         expr: flotilla_eventual_pending_age_seconds > 300
         labels: { severity: warning }

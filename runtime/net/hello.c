@@ -21,7 +21,7 @@ enum { PROTOCOL_MIN = 1, PROTOCOL_MAX = 1, IDENTITY_SHOWN = 64 };
 struct hello {
     uint64_t protocol_min, protocol_max;
     uint64_t features, node_id, incarnation;
-    struct bytes cluster_id, identity, starts, address, zone;
+    struct bytes cluster_id, identity, starts, address, zone, directories;
 };
 
 static err_t hello_read(struct bytes body, struct hello *ret)
@@ -49,6 +49,8 @@ static err_t hello_read(struct bytes body, struct hello *ret)
             h.address = f.bytes;
         else if (f.number == PB_HELLO_REQUEST_ZONE && f.type == PB_BYTES)
             h.zone = f.bytes;
+        else if (f.number == PB_HELLO_REQUEST_DIRECTORIES && f.type == PB_BYTES)
+            h.directories = f.bytes;
     }
     if (body.len != 0)
         return ERR_CORRUPTION;
@@ -71,6 +73,8 @@ static const char *hex(struct bytes id, char out[36])
 static err_t check_store(const struct net_conn *c, const struct hello *h, char *why, size_t size)
 {
     const struct net_server *s = c->server;
+    struct net_store_hello store = { h->node_id, h->incarnation, h->starts, h->address,
+                                     h->directories };
     struct err e = { 0 };
     if (h->cluster_id.len == 0)
         snprintf(why, size, "store %llu does not say to which cluster it belongs",
@@ -81,8 +85,7 @@ static err_t check_store(const struct net_conn *c, const struct hello *h, char *
             "you say that you are store %llu, which is this node; was a data directory copied?",
             (unsigned long long)h->node_id);
     else if (c->gateway || s->check_store == NULL ||
-             s->check_store(s->check_store_user, h->node_id, h->incarnation, h->starts, h->address,
-                            &e) == ERR_OK)
+             s->check_store(s->check_store_user, &store, &e) == ERR_OK)
         return ERR_OK;
     else
         snprintf(why, size, "%s", e.msg);

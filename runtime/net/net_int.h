@@ -162,8 +162,7 @@ struct net_server {
                        char *why, size_t size);
     void *authorize_user;
     bool (*has_no_rights)(void *user, struct net_caller *caller);
-    err_t (*check_store)(void *user, uint64_t store, uint64_t incarnation, struct bytes starts,
-                         struct bytes address, struct err *e);
+    err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
     void *check_store_user;
     err_t (*push)(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
                   struct bytes body);

@@ -555,6 +555,7 @@ err_t net_peers_open(struct env *env, struct logger *log, const struct net_peers
     p->unreachable = config->unreachable;
     p->refused = config->refused;
     p->tls_refusal = config->tls_refusal;
+    p->put_directories = config->put_directories;
     p->user = config->user;
     p->callback_timer.fire = run_callbacks;
     map_init(&p->stores, env_random_u64(env));

@@ -78,6 +78,8 @@ struct net_peers_config {
     void (*refused)(void *user, uint64_t store, err_t rc, struct bytes why);
     /* Returns why the last TLS handshake has failed, for net_peer_status.why; "": not known. NULL is allowed. */
     const char *(*tls_refusal)(void *user);
+    /* Appends HelloRequest.directories (proto/adminpb.proto), for each hello anew. NULL is allowed. */
+    void (*put_directories)(void *user, struct buf *out);
     void *user;
 };
 

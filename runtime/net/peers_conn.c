@@ -143,6 +143,11 @@ static void send_hello(struct peers_conn *c)
     pb_append_fixed64(&f->body, PB_HELLO_REQUEST_INCARNATION, p->incarnation);
     pb_append_bytes(&f->body, PB_HELLO_REQUEST_BOOTS, buf_bytes(&p->starts));
     pb_append_bytes(&f->body, PB_HELLO_REQUEST_ADDRESS, buf_bytes(&p->address));
+    struct buf directories = { 0 };
+    if (p->put_directories != NULL)
+        p->put_directories(p->user, &directories);
+    pb_append_bytes(&f->body, PB_HELLO_REQUEST_DIRECTORIES, buf_bytes(&directories));
+    buf_free(&directories);
     write_frame(c, f);
 }
 

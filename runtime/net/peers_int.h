@@ -109,6 +109,7 @@ struct net_peers {
     void (*unreachable)(void *user, uint64_t store);
     void (*refused)(void *user, uint64_t store, err_t rc, struct bytes why);
     const char *(*tls_refusal)(void *user);
+    void (*put_directories)(void *user, struct buf *out);
     void *user;
     struct map stores;       /* by id */
     struct map calls;        /* running calls by request id */

@@ -91,6 +91,14 @@ struct net_limits {
     uint32_t slow_ms;
 };
 
+/* What a store says about itself in its hello. The bytes are borrowed, and empty if the hello does not have them. */
+struct net_store_hello {
+    uint64_t store, incarnation;
+    struct bytes starts; /* its start history (storage/start_history.h) */
+    struct bytes address;
+    struct bytes directories; /* as in net_peers_config */
+};
+
 struct net_server_config {
     const char *address; /* as for env_listen() */
     struct net_limits limits;
@@ -116,11 +124,9 @@ struct net_server_config {
      * strict limits as a stranger (net_handler). Called with `authorize_user` whenever bytes of the client have
      * arrived. NULL: all have rights. */
     bool (*has_no_rights)(void *user, struct net_caller *caller);
-    /* Checks a store that sends a hello. `starts` is its start history (storage/start_history.h), `address` its
-     * address. Both are borrowed, and empty if the hello does not have them. Any code but ERR_OK refuses the store,
-     * with the text of `e`. Not called for gateways, which only `check_peer` checks. NULL: all stores are accepted. */
-    err_t (*check_store)(void *user, uint64_t store, uint64_t incarnation, struct bytes starts,
-                         struct bytes address, struct err *e);
+    /* Checks a store that sends a hello. Any code but ERR_OK refuses the store, with the text of `e`. Not called for
+     * gateways, which only `check_peer` checks. NULL: all stores are accepted. */
+    err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
     void *check_store_user;
     /* Handles a push from a store, never from a gateway; `body` is borrowed until the callback returns. Any code but
      * ERR_OK ends the connection with an error. NULL: pushes are refused. */

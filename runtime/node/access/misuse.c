@@ -4,6 +4,7 @@
 
 #include "base/duration.h"
 #include "base/must.h"
+#include "cluster/store_check.h"
 #include "node_int.h"
 #include "tls/tls.h"
 
@@ -41,8 +42,8 @@ void node_misuse_tick(struct node *n)
     if (n->server != NULL)
         net_server_stats(n->server, &net);
     /* If clusters encrypt, they have different authorities, and the handshake fails before a hello is sent. */
-    uint64_t calls =
-        net.foreign_stores + (n->options.tls != NULL ? tls_foreign_peers(n->options.tls) : 0);
+    uint64_t calls = net.foreign_stores + node_store_check_foreign_count(n->store_check) +
+                     (n->options.tls != NULL ? tls_foreign_peers(n->options.tls) : 0);
     if (calls == m->foreign_calls)
         return;
     bool was_called = node_misuse_is_called_by_other_cluster(n);
@@ -52,9 +53,10 @@ void node_misuse_tick(struct node *n)
     m->foreign_at = now;
     m->foreign_calls = calls;
     if (!was_called && node_misuse_is_called_by_other_cluster(n))
-        logger_error(n->log,
-                     "another cluster keeps calling this node: if its disk was replaced, stop it, "
-                     "move its data directory away, and run flotilla init --join");
+        logger_error(
+            n->log,
+            "another cluster keeps calling this node: stop the stores whose disks were "
+            "replaced, and see \"The cluster was founded twice\" in docs/troubleshooting.md");
 }
 
 /* ---- Users with certificates of nodes ---- */

@@ -70,14 +70,13 @@ static void peer_refused_us(void *user, uint64_t store, err_t rc, struct bytes w
                            text);
 }
 
-err_t node_stores_handle_hello(void *user, uint64_t store, uint64_t incarnation,
-                               struct bytes encoded_starts, struct bytes address, struct err *e)
+err_t node_stores_handle_hello(void *user, const struct net_store_hello *hello, struct err *e)
 {
     struct node *n = user;
     struct storage_starts starts;
-    err_t rc = node_store_check_hello(n->store_check, store, incarnation, encoded_starts, e);
-    if (rc == ERR_OK && storage_starts_decode(encoded_starts, &starts) == ERR_OK)
-        node_pd_client_store_moved(n->pd_client, store, &starts, address);
+    err_t rc = node_store_check_hello(n->store_check, hello, e);
+    if (rc == ERR_OK && storage_starts_decode(hello->starts, &starts) == ERR_OK)
+        node_pd_client_store_moved(n->pd_client, hello->store, &starts, hello->address);
     return rc;
 }
 
@@ -126,6 +125,12 @@ static const char *last_tls_refusal(void *self)
     return n->options.tls != NULL ? tls_refusal(n->options.tls) : "";
 }
 
+static void put_directories(void *self, struct buf *out)
+{
+    const struct node *n = self;
+    node_store_check_put_directories(n->store_check, out);
+}
+
 err_t node_stores_open(struct node *n, struct err *e)
 {
     snprintf(n->identity, sizeof n->identity, "flotilla/%s", n->options.version);
@@ -142,6 +147,7 @@ err_t node_stores_open(struct node *n, struct err *e)
         .unreachable = peer_unreachable,
         .refused = peer_refused_us,
         .tls_refusal = last_tls_refusal,
+        .put_directories = put_directories,
         .user = n
     };
     return net_peers_open(n->env, n->log, &c, &n->peers, e);

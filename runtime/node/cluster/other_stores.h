@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "region/transport.h"
 
+struct net_store_hello;
 struct node;
 
 /* Opens n->peers. Call it when the data directory is open. */
@@ -13,8 +14,7 @@ MUST_USE err_t node_stores_open(struct node *n, struct err *e);
 /* Returns the transport for the regions of this node. */
 struct region_transport node_stores_transport(struct node *n);
 /* Checks the identity of a store that connects, and remembers its address. */
-err_t node_stores_handle_hello(void *user, uint64_t store, uint64_t incarnation,
-                               struct bytes encoded_starts, struct bytes address, struct err *e);
+err_t node_stores_handle_hello(void *user, const struct net_store_hello *hello, struct err *e);
 /* Handles a message from another store. Such messages get no response. */
 err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
                               struct bytes body);

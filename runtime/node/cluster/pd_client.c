@@ -17,6 +17,7 @@
 #include "run_operators.h"
 #include "pd/version.h"
 #include "reports.h"
+#include "store_check.h"
 
 #define POLL_NS      (100 * MS)  /* interval of checks for changes */
 #define HEARTBEAT_NS (1000 * MS) /* interval of heartbeats without changes */
@@ -463,13 +464,15 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     struct err e = { 0 };
     bool changed; /* the stores, the namespaces, the users or the revoked certificates */
     uint64_t old_session = a->metadata.cursor.session;
-    err_t rc = pd_metadata_apply(&a->metadata, in, &answer, &changed, &e);
+    err_t rc = node_store_check_list(a->node->store_check, in, &e);
+    if (rc == ERR_OK)
+        rc = pd_metadata_apply(&a->metadata, in, &answer, &changed, &e);
     if (rc == ERR_OK)
         rc = region_hlc_observe(a->node->regions, answer.hlc, &e);
     if (rc != ERR_OK) {
         logger_warn(a->node->log, "the response to a heartbeat was refused", logger_err(&e));
-        /* The response is from a former PD leader, or malformed. After other errors, such as a stamp that is too far
-         * ahead, the response is used anyway. */
+        /* The response is from a former PD leader or another founding, or malformed. After other errors, such as a
+         * stamp that is too far ahead, the response is used anyway. */
         if (rc == ERR_FAILED_PRECONDITION || rc == ERR_INVALID_ARGUMENT) {
             heartbeat_failed(a);
             return;
@@ -542,7 +545,7 @@ static err_t learn_stores(struct node_pd_client *a, struct bytes in, struct err 
     struct pd_store store;
     struct bytes item;
     bool moved = false;
-    err_t rc = ERR_OK;
+    err_t rc = node_store_check_list(a->node->store_check, in, e);
     while (rc == ERR_OK && pd_next_item(&in, PD_RESPONSE_STORE, &item)) {
         rc = pd_store_read(item, &store, e);
         if (rc == ERR_OK)

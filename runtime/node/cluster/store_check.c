@@ -2,12 +2,18 @@
 
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/must.h"
 #include "pd_client.h"
 #include "node_int.h"
 
-/* What this node has seen of a store since the node started. `incarnation`: 0 until a hello of the store is
- * accepted. */
+enum {
+    /* The first stores have the lowest ids, and there are at most so many of them. */
+    DIRECTORIES_MAX = RAFT_MAX_PEERS,
+    DIRECTORY_BYTES = 16, /* in a hello: id and incarnation */
+};
+
+/* What this node has seen of a store since the node started. `incarnation`: 0 until an accepted hello names it. */
 struct known_store {
     uint64_t store, incarnation;
     struct storage_last_report last_report;
@@ -17,6 +23,7 @@ struct node_store_check {
     const struct node *node;
     struct known_store *known;
     size_t count;
+    uint64_t foreign_count; /* refused hellos and lists of other foundings */
 };
 
 struct node_store_check *node_store_check_new(const struct node *n)
@@ -44,6 +51,88 @@ static struct known_store *get_known(struct node_store_check *w, uint64_t store)
     return &w->known[w->count++];
 }
 
+/* ---- Foundings ---- */
+
+/* Returns the incarnation of a store according to the cluster or, if that has not told yet, to hellos; 0: not known. */
+static uint64_t known_incarnation_of(const struct node_store_check *w, uint64_t store)
+{
+    const struct node *n = w->node;
+    const struct pd_store *s = pd_metadata_find_store(node_pd_client_metadata(n->pd_client), store);
+    if (store == n->node_id)
+        return storage_ident(n->store)->incarnation;
+    if (s != NULL && s->incarnation != 0)
+        return s->incarnation;
+    for (size_t i = 0; i < w->count; i++)
+        if (w->known[i].store == store)
+            return w->known[i].incarnation;
+    return 0;
+}
+
+/* Refuses another node that knows `store` with this incarnation, if this node knows a different one. */
+static err_t check_founding(struct node_store_check *w, uint64_t store, uint64_t incarnation,
+                            struct err *e)
+{
+    uint64_t known = known_incarnation_of(w, store);
+    if (known == 0 || incarnation == 0 || known == incarnation)
+        return ERR_OK;
+    w->foreign_count++;
+    return err_set(
+        e, ERR_FAILED_PRECONDITION,
+        "the cluster was founded twice: the two sides know different data directories of store %llu. "
+        "Stop the stores that have run flotilla init again, and keep all directories "
+        "(docs/troubleshooting.md, \"The cluster was founded twice\")",
+        (unsigned long long)store);
+}
+
+static err_t check_directories(struct node_store_check *w, struct bytes in, struct err *e)
+{
+    uint64_t store, incarnation;
+    err_t rc = ERR_OK;
+    if (in.len % DIRECTORY_BYTES != 0 || in.len / DIRECTORY_BYTES > DIRECTORIES_MAX)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the list of data directories is malformed");
+    while (rc == ERR_OK && take_u64(&in, &store) && take_u64(&in, &incarnation))
+        rc = check_founding(w, store, incarnation, e);
+    return rc;
+}
+
+/* Takes over the directories of an accepted hello. So a new store follows one founding, and cannot connect two. */
+static void learn_directories(struct node_store_check *w, struct bytes in)
+{
+    uint64_t store, incarnation;
+    while (take_u64(&in, &store) && take_u64(&in, &incarnation))
+        if (known_incarnation_of(w, store) == 0)
+            get_known(w, store)->incarnation = incarnation;
+}
+
+void node_store_check_put_directories(const struct node_store_check *w, struct buf *out)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(w->node->pd_client);
+    for (size_t i = 0; i < m->store_count && i < DIRECTORIES_MAX; i++) {
+        uint8_t directory[DIRECTORY_BYTES];
+        store_u64(directory, m->stores[i].id);
+        store_u64(directory + 8, m->stores[i].incarnation);
+        must_append(out, bytes_from(directory, sizeof directory));
+    }
+}
+
+err_t node_store_check_list(struct node_store_check *w, struct bytes response, struct err *e)
+{
+    struct pd_store store;
+    struct bytes item;
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && pd_next_item(&response, PD_RESPONSE_STORE, &item))
+        if (pd_store_read(item, &store, NULL) == ERR_OK)
+            rc = check_founding(w, store.id, store.incarnation, e);
+    return rc;
+}
+
+uint64_t node_store_check_foreign_count(const struct node_store_check *w)
+{
+    return w->foreign_count;
+}
+
+/* ---- One store ---- */
+
 /* Refuses a store whose data directory is not the known one. `known_incarnation` 0: none is known. */
 static err_t check_directory(uint64_t store, uint64_t known_incarnation, uint64_t incarnation,
                              struct err *e)
@@ -68,12 +157,17 @@ bool node_store_check_says_removed(const char *message)
 /* Only stores check whether a data directory is an older copy. A gateway must not: an administrator may restore the
  * directories of all stores from older copies while the gateway runs. The gateway then remembers higher start counters,
  * and would refuse every store. All of them would stop, and could not be started again. */
-err_t node_store_check_hello(struct node_store_check *w, uint64_t store, uint64_t incarnation,
-                             struct bytes encoded_starts, struct err *e)
+err_t node_store_check_hello(struct node_store_check *w, const struct net_store_hello *hello,
+                             struct err *e)
 {
+    uint64_t store = hello->store, incarnation = hello->incarnation;
     bool checks_starts = !config_is_gateway(&w->node->config);
     struct storage_starts starts;
-    if (storage_starts_decode(encoded_starts, &starts) != ERR_OK)
+    /* This comes first: the errors below end the other store, which may have the last copy of the data. */
+    err_t rc = check_directories(w, hello->directories, e);
+    if (rc != ERR_OK)
+        return rc;
+    if (storage_starts_decode(hello->starts, &starts) != ERR_OK)
         return err_set(e, ERR_INVALID_ARGUMENT, "the start counters of store %llu are malformed",
                        (unsigned long long)store);
     const struct pd_store *in_metadata =
@@ -92,7 +186,7 @@ err_t node_store_check_hello(struct node_store_check *w, uint64_t store, uint64_
     seen->last_report.synced =
         synced > seen->last_report.synced ? synced : seen->last_report.synced;
     /* The store is compared with what this node has seen itself, and then with the cluster metadata. */
-    err_t rc = check_directory(store, seen->incarnation, incarnation, e);
+    rc = check_directory(store, seen->incarnation, incarnation, e);
     if (rc == ERR_OK && checks_starts)
         rc = storage_starts_check(store, &starts, &seen->last_report, e);
     if (rc == ERR_OK && in_metadata != NULL)
@@ -103,9 +197,11 @@ err_t node_store_check_hello(struct node_store_check *w, uint64_t store, uint64_
                                  &(struct storage_last_report){ .starts = in_metadata->starts,
                                                                 .start_id = in_metadata->start_id },
                                  e);
-    if (rc == ERR_OK)
-        *seen = (struct known_store){
-            store, incarnation, { starts.count, starts.last[0].id, seen->last_report.synced }
-        };
-    return rc;
+    if (rc != ERR_OK)
+        return rc;
+    *seen = (struct known_store){ store,
+                                  incarnation,
+                                  { starts.count, starts.last[0].id, seen->last_report.synced } };
+    learn_directories(w, hello->directories);
+    return ERR_OK;
 }

@@ -4,12 +4,18 @@
  *   hello of a store: incarnation of its directory, its start history
  *      |
  *      +--> compared with what this node has seen since its own start, and with the cached cluster metadata
- *      +--> accepted and recorded; or refused, and that store ends before it can vote or acknowledge anything */
+ *      +--> accepted and recorded; or refused, and that store ends before it can vote or acknowledge anything
+ *
+ * The cluster id does not tell clusters apart that were founded from the same configs, as happens when most stores lose
+ * their disks and run `flotilla init` again. But a founding needs a majority of the first stores, so two foundings know
+ * different directories for at least one of them. Nodes that differ in this way refuse each other. Neither ends: only
+ * an administrator knows which side has the data that counts. */
 #pragma once
 
 #include "base/buf.h"
 #include "base/err.h"
 
+struct net_store_hello;
 struct node;
 struct node_store_check;
 
@@ -17,9 +23,17 @@ struct node_store_check *node_store_check_new(const struct node *n);
 void node_store_check_free(struct node_store_check *w); /* NULL is allowed */
 /* Checks the hello of a store, and records it if the store is accepted. ERR_DATA_LOSS: its data directory is an older
  * copy; ERR_ALREADY_EXISTS: the store with this id has another data directory, or was removed from the cluster;
- * ERR_INVALID_ARGUMENT: `starts`, the encoded start history, is malformed. */
-MUST_USE err_t node_store_check_hello(struct node_store_check *w, uint64_t store,
-                                      uint64_t incarnation, struct bytes starts, struct err *e);
+ * ERR_FAILED_PRECONDITION: it belongs to another founding; ERR_INVALID_ARGUMENT: the hello is malformed. */
+MUST_USE err_t node_store_check_hello(struct node_store_check *w,
+                                      const struct net_store_hello *hello, struct err *e);
+/* Checks the list of stores in a response to a heartbeat or a join. Nodes of earlier versions accept the hellos of
+ * another founding, and would send its list. ERR_FAILED_PRECONDITION: they have. */
+MUST_USE err_t node_store_check_list(struct node_store_check *w, struct bytes response,
+                                     struct err *e);
+/* Appends the data directories that this node knows, for its hellos. */
+void node_store_check_put_directories(const struct node_store_check *w, struct buf *out);
+/* Returns how many hellos and lists of other foundings were refused. */
+uint64_t node_store_check_foreign_count(const struct node_store_check *w);
 /* Returns true if the message of a refused hello says that the store was removed. The code cannot say so: earlier
  * versions stop only after ERR_ALREADY_EXISTS. */
 bool node_store_check_says_removed(const char *message);

@@ -161,9 +161,9 @@ static void check_misuse(struct alerts *a)
     char text[200];
     if (value_get_bool(a->view->node, "called_by_other_cluster", false))
         add_alert(a, ERROR, "Another cluster keeps calling this node. The log has its addresses.",
-                  "If this node's disk was replaced, it has founded a cluster of its own, and what "
-                  "clients write here is missing in the real one. Save that, stop the node, move "
-                  "its data directory away, and let it join:",
+                  "Stores whose disks were replaced have founded a cluster of their own, and what "
+                  "clients write there is missing in the real one. Save that, stop those stores, "
+                  "and keep all data directories (docs/troubleshooting.md). Then let them join:",
                   "help join");
     snprintf(
         text, sizeof text,
