@@ -1,4 +1,4 @@
--- Scripts see the sandbox's globals and no others (runtime/script/sandbox.c).
+-- Scripts see the sandbox's globals and no others (runtime/script/sandbox/sandbox.c).
 std = 'luajit'
 max_line_length = 140
 local sandbox = { 'keys', 'modules', 'u64' }

@@ -18,7 +18,7 @@
 #include "cli.h"
 #include "client/console.h"
 #include "editor.h"
-#include "input.h"
+#include "data/input.h"
 #include "text.h"
 
 /* Default timeout of a call. It is practically infinite, because the node itself limits how long a statement runs. */

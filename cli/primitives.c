@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "admin.h"
-#include "author.h"
+#include "assertion/author.h"
 #include "base/must.h"
 #include "base/nearest.h"
 #include "base/units.h"
@@ -18,7 +18,7 @@
 #include "new_file.h"
 #include "node/command.h"
 #include "password.h"
-#include "policy_files.h"
+#include "policy/policy_files.h"
 #include "progress.h"
 #include "script/merge.h"
 #include "script/program.h"

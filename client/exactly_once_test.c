@@ -1,6 +1,6 @@
 /* Exactly-once writes: what is sent again, with which sequence number, and which responses are
  * final. */
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 enum { RECEIVED_MAX = 8, COMMANDS_MAX = 4 };
 /* A time in 2023, as a stamp: 48 bits of milliseconds, then 16 bits of counter. */

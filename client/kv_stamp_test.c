@@ -1,6 +1,6 @@
 /* Stamps: a write is sent with the newest stamp that the client has seen, so that the write gets a greater one. A read
  * may name a stamp up to which the replica must have all writes. */
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 /* A time in 2023, and one millisecond, as stamps: 48 bits of milliseconds, then 16 bits of counter. */
 #define CLOCK (UINT64_C(1700000000000) << 16)

@@ -8,7 +8,7 @@
 
 enum { ROUNDS = 20000 };
 
-#include "draw_fixture.inc"
+#include "testing/draw_fixture.inc"
 
 static const enum flotilla_op_kind kinds[] = { FLOTILLA_OP_RAW_PUT, FLOTILLA_OP_DELETE,
                                                FLOTILLA_OP_CAS_PUT, FLOTILLA_OP_CAS_DELETE,

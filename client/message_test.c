@@ -1,6 +1,6 @@
 /* The client has its own code for protobuf messages. These tests compare it with protobuf-c, which decodes the client's
  * requests and encodes the responses. */
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 #include "proto/kvrpc.pb-c.h"
 #include "proto/pdpb.pb-c.h"

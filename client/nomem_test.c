@@ -1,6 +1,6 @@
 /* Failed allocations: in round N, the Nth allocation of the client fails. The library must not crash, and must not
  * return OK for something that it has not done. Afterwards the handle must work again. */
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 #include "flotilla/txn.h"
 
 /* The linker's --wrap redirects malloc() to __wrap_malloc(); __real_malloc() is the original. */

@@ -1,6 +1,6 @@
 /* A handle whose endpoints are nodes of two clusters. */
 #include "client_int.h"
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 struct three {
     struct fake s[3];

@@ -1,7 +1,7 @@
 /* Completion queues return every tag once, with the result of its operation. */
 #include <stdlib.h>
 
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 #define KEY FLOTILLA_TEXT("key")
 

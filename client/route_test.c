@@ -4,7 +4,7 @@
  * The results must be the same as those of a map in memory. A request that names a region and its current epoch must
  * have only keys of that region. The fake cluster counts requests that break this rule as `misrouted`, and
  * fake_cluster_stop() fails if there are any. */
-#include "fake_cluster.inc"
+#include "testing/fake_cluster.inc"
 
 /* ---- Regions that change rarely ---- */
 

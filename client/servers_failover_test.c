@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "client_int.h"
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 #define KEY   FLOTILLA_TEXT("key")
 #define VALUE FLOTILLA_TEXT("value")

@@ -1,6 +1,6 @@
 /* TLS of the client: errors that the application has left in OpenSSL's error queue do not disturb it, and it refuses
  * servers whose certificate is revoked, or is not that of a node. */
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 #include <signal.h>
 #include <stdlib.h>

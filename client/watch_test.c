@@ -7,7 +7,7 @@
 #include "decode/message.h"
 #include "proto/txnpb.h"
 
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 /* The response to the poll "START-END@MARK". Other polls get none. `events`: pairs of a key and a stamp. */
 static const struct scene {

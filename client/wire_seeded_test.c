@@ -8,11 +8,11 @@
 #include "proto/adminpb.h"
 #include "proto/assertpb.h"
 
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 enum { ROUNDS = 500 };
 
-#include "draw_fixture.inc"
+#include "testing/draw_fixture.inc"
 
 /* The test and the server's thread take turns: the test waits in a call while the server answers. */
 static struct {

@@ -15,7 +15,8 @@ endfunction()
 #             FACE <headers> SOURCES <c> TESTS <c>)
 #
 # TESTS: one program per file, with the layer's own sight plus TEST_USES. Inside a layer, its other headers are
-# included by their path in its folder ("wal_int.h"); a face header always with its layer ("storage/wal.h").
+# included by their path in its folder ("wal/wal_int.h"); a face header always with its layer and without its
+# folder ("storage/engine.h").
 function(add_layer name)
   cmake_parse_arguments(L "" "" "USES;TEST_USES;LINKS;TEST_LINKS;FACE;SOURCES;TESTS" ${ARGN})
   if(L_UNPARSED_ARGUMENTS)
@@ -26,7 +27,8 @@ function(add_layer name)
   file(REMOVE_RECURSE ${faces}) # or a header that left FACE stays visible
   file(MAKE_DIRECTORY ${faces}/${name})
   foreach(header IN LISTS L_FACE)
-    file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/${header} ${faces}/${name}/${header} SYMBOLIC)
+    get_filename_component(face ${header} NAME)
+    file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/${header} ${faces}/${name}/${face} SYMBOLIC)
   endforeach()
   add_library(${me} STATIC ${L_SOURCES})
   set_target_properties(${me} PROPERTIES FACES ${faces} LINKER_LANGUAGE C)

@@ -15,7 +15,7 @@
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
 #include "storage/log.h"
-#include "wal.h"
+#include "wal/wal.h"
 
 enum { SEGMENT = 64 << 10, INCARNATION = 0x1234, RECORDS_MAX = 16 << 10 };
 

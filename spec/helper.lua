@@ -1,5 +1,5 @@
 -- Specs run outside of the sandbox for scripts. So this file defines simple versions of the globals that the sandbox
--- has. Tests in C cover the sandbox itself (runtime/script/state_test.c), and the policies in it (host_test.c).
+-- has. Tests in C cover the sandbox itself (runtime/script/sandbox/state_test.c), and the policies in it (host_test.c).
 keys = { INF = setmetatable({}, { __tostring = function() return 'keys.INF' end }) }
 
 local pool = {}

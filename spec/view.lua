@@ -1,5 +1,5 @@
 -- The filters of view:regions{}, and the field `expected` of stores, in plain Lua. The simulated cluster of the specs
--- uses them (spec/cluster.lua). runtime/script/filter_test.c compares the C code of real nodes with them.
+-- uses them (spec/cluster.lua). runtime/script/policy/filter_test.c compares the C code of real nodes with them.
 local view = {}
 
 -- Returns true if a list of store ids contains `id`. The ids in the list may be plain numbers.

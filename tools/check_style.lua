@@ -55,7 +55,7 @@ local function is_c(path) return path:match('%.[ch]$') ~= nil end
 -- Third-party headers, and for each the files that may include it (Lua patterns).
 local third_party = {
   { '^uv%.h$', { '^runtime/uv/', '^client/uv', '^bench/' } },
-  { '^rocksdb/', { '^runtime/storage/engine_rocks[^/]*%.c$', '^bench/' } },
+  { '^rocksdb/', { '^runtime/storage/engine/engine_rocks[^/]*%.c$', '^bench/' } },
   { '^sodium', { '^runtime/base/sign[^/]*%.c$', '^runtime/base/digest[^/]*%.c$', '^runtime/base/password%.c$',
     '^runtime/net/seal[^/]*%.c$' } },
   { '^lua%.h$', { '^runtime/script/', '^sim/lua/' } },
@@ -190,8 +190,8 @@ local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
   ['wi' .. 'sh'] = { '^proto/', '^docs/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
     '^spec/sim/aliases_spec' },
-  ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/fixture%.h$', '/snapshot/damage_test%.c$' },
-  ['unw' .. 'ell'] = { '^docs/own%-policy', '^runtime/script/filter%.c$', '^runtime/script/view_test%.c$' },
+  ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },
+  ['unw' .. 'ell'] = { '^docs/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
   ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/own%-policy', '^docs/internals/traps',
     '^runtime/storage/sessions_test%.c$' },
 }

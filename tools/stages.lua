@@ -30,7 +30,7 @@ local layers = {
   { 'runtime/base/', 'memory' },
   { 'runtime/net/', 'network' }, { 'runtime/uv/', 'network' }, { 'runtime/env/', 'network' },
   { 'runtime/node/', 'requests' }, { 'runtime/raft/', 'raft' }, { 'runtime/region/', 'raft' },
-  { 'runtime/storage/wal', 'log' }, { 'runtime/storage/wal_index', 'log' }, { 'runtime/storage/', 'engine' },
+  { 'runtime/storage/wal', 'log' }, { 'runtime/storage/wal/wal_index', 'log' }, { 'runtime/storage/', 'engine' },
 }
 
 -- Returns true if the name of a frame matches one of the patterns.

@@ -3,7 +3,7 @@
 
 #include "flotilla_uv.h"
 
-#include "fake_server.inc"
+#include "testing/fake_server.inc"
 
 /* Answers each request with OK. */
 static void serve(struct fake *s)

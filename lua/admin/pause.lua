@@ -1,4 +1,4 @@
--- Verbs that pause the policies. The placement driver enforces the pause (runtime/pd/pause.h).
+-- Verbs that pause the policies. The placement driver enforces the pause (runtime/pd/plan/pause.h).
 
 local duration = { name = 'duration', type = 'string', default = '1h', doc = 'how long, such as 90m; at most 30d' }
 local reason = { name = 'reason', type = 'string', doc = 'why, for your colleagues; `policy list` shows it' }

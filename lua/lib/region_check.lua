@@ -1,5 +1,5 @@
 -- The report of region.check: does each key have one region, and each region a leader and enough replicas with the same data?
--- The PD leader always runs the shipped file (runtime/script/report.h). A user's copy has no effect.
+-- The PD leader always runs the shipped file (runtime/script/policy/report.h). A user's copy has no effect.
 
 local LISTED_MAX = 100 -- further problems are only counted
 

@@ -1,4 +1,4 @@
--- Describes revisions of the policy (runtime/pd/revisions.h), and what differs between two of them.
+-- Describes revisions of the policy (runtime/pd/records/revisions.h), and what differs between two of them.
 
 local diff = require 'lib.diff'
 

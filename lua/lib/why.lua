@@ -13,7 +13,7 @@ local prefer = require 'prefer'
 local rounds = require 'lib.round'
 local values_of = require 'lib.values'
 
----@class kv.Change a step that would give a store more of the region (runtime/pd/why.h)
+---@class kv.Change a step that would give a store more of the region (runtime/pd/plan/why.h)
 ---@field kind 'move'|'transfer_leader'
 ---@field to kv.U64
 ---@field learner boolean

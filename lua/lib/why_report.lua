@@ -1,4 +1,4 @@
--- Runs region.why: joins what the checks (runtime/pd/why.h), the policy (lib/why.lua) and the decisions say.
+-- Runs region.why: joins what the checks (runtime/pd/plan/why.h), the policy (lib/why.lua) and the decisions say.
 
 local decision_rows = require 'lib.decisions'
 local readable_key = require 'lib.readable_key'

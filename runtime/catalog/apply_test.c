@@ -1,5 +1,5 @@
 /* How the engine applies snapshots and deltas, and which ones it refuses. */
-#include "engine_fixture.h"
+#include "testing/engine_fixture.h"
 
 #include "base/prng.h"
 

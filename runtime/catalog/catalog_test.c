@@ -1,5 +1,5 @@
 /* Reading a catalog: versions, snapshots, damaged rows, and its state at a time in the past. */
-#include "catalog_fixture.h"
+#include "testing/catalog_fixture.h"
 
 /* Saves `routes` as version `expected` + 1, which must succeed. */
 static void save(struct catalog_fixture *r, uint64_t expected, const struct route *routes,

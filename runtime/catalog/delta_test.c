@@ -1,5 +1,5 @@
 /* The encoding of deltas and snapshots. */
-#include "catalog_fixture.h"
+#include "testing/catalog_fixture.h"
 
 static const struct catalog_id id = { { 0xaa, 0xbb } };
 

@@ -1,5 +1,5 @@
 /* Lookups, changes of routes, hot routes, and the lifetime of tables. */
-#include "engine_fixture.h"
+#include "testing/engine_fixture.h"
 
 #include "base/prng.h"
 

@@ -1,6 +1,6 @@
 /* The engine under real threads, mainly for the thread sanitizer. No result depends on timing: the threads do fixed
  * amounts of work, and the checks hold in any order. */
-#include "catalog_fixture.h"
+#include "testing/catalog_fixture.h"
 
 #include <pthread.h>
 

@@ -1,5 +1,5 @@
 /* How an engine gets its first catalog, or creates it. */
-#include "engine_fixture.h"
+#include "testing/engine_fixture.h"
 
 #include "catalog/ensure.h"
 

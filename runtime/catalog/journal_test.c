@@ -1,5 +1,5 @@
 /* What readers of different versions get from the journal. */
-#include "engine_fixture.h"
+#include "testing/engine_fixture.h"
 
 #include "catalog/journal.h"
 

@@ -1,5 +1,5 @@
 /* Keys and small records, byte for byte, and the texts of errors. */
-#include "catalog_fixture.h"
+#include "testing/catalog_fixture.h"
 
 TEST(next_route_id_key)
 {

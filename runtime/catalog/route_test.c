@@ -1,5 +1,5 @@
 /* Routes: their records byte for byte, rules, copies, order, and states. */
-#include "catalog_fixture.h"
+#include "testing/catalog_fixture.h"
 
 #include "base/prng.h"
 

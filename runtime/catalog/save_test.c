@@ -1,5 +1,5 @@
 /* Saves: the order of checks, what is written, and races between savers. */
-#include "catalog_fixture.h"
+#include "testing/catalog_fixture.h"
 
 #include "base/prng.h"
 

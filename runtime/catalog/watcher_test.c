@@ -1,6 +1,6 @@
 /* Tests when a watcher reads the catalog, and what it does if the catalog is older than the engine's, or a different
  * one. d54, d58 and d59 are the numbers of traps in docs/internals/traps.md. */
-#include "engine_fixture.h"
+#include "testing/engine_fixture.h"
 
 #include "base/duration.h"
 #include "catalog/watcher.h"

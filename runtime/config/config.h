@@ -34,7 +34,7 @@ struct config_store {
 };
 
 /* A parameter for a policy script, from policy.params. The script declares which values it accepts
- * (runtime/script/params.h). */
+ * (runtime/script/policy/params.h). */
 struct config_param {
     char script[CONFIG_PARAM_NAME_MAX], name[CONFIG_PARAM_NAME_MAX];
     enum config_param_kind { CONFIG_PARAM_NUMBER, CONFIG_PARAM_BOOLEAN, CONFIG_PARAM_TEXT } kind;

@@ -10,5 +10,5 @@ endif()
 # Tests of the interface. Only the test programs of the two implementations link them.
 add_layer(env_contract USES base env
   LINKS layer_test
-  FACE env_contract.h
-  SOURCES env_contract.c env_contract_stream.c env_contract_file.c)
+  FACE testing/env_contract.h
+  SOURCES testing/env_contract.c testing/env_contract_stream.c testing/env_contract_file.c)

@@ -1,6 +1,6 @@
 /* Calls to other stores, in the simulator. Each call ends once; its code says whether the other store may have received
  * the request. */
-#include "peers_sim.inc"
+#include "testing/peers_sim.inc"
 
 TEST(peers_calls_are_answered_in_any_order)
 {

@@ -2,7 +2,7 @@
  * links. peers_call_test.c tests calls, peers_uv_test.c real sockets. */
 #include "base/pb.h"
 #include "env/env_ops.h"
-#include "peers_sim.inc"
+#include "testing/peers_sim.inc"
 
 /* ---- Messages ---- */
 

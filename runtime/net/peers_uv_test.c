@@ -1,6 +1,6 @@
 /* Connected stores over real sockets: many bytes, a server that restarts, and closing at any
  * moment. */
-#include "peers_fixture.inc"
+#include "testing/peers_fixture.inc"
 #include "uv/world.h"
 
 static struct world *world;

@@ -5,7 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "rpc_fixture.inc"
+#include "testing/rpc_fixture.inc"
 #include "uv/world.h"
 
 void *__real_malloc(size_t size);

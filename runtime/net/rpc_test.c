@@ -1,7 +1,7 @@
 /* The server in the simulator, where bytes may arrive one by one, and time is virtual. The tests write each frame
  * themselves. rpc_uv_test.c uses real sockets. */
 #include "base/prng.h"
-#include "rpc_fixture.inc"
+#include "testing/rpc_fixture.inc"
 #include "sim_world/world.h"
 
 static struct sim_world *world;

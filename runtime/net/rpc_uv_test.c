@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "net_int.h"
-#include "rpc_fixture.inc"
+#include "testing/rpc_fixture.inc"
 #include "uv/world.h"
 
 static struct world *world;

@@ -1,7 +1,7 @@
 /* What the server does only for stores: it accepts pushes and internal methods, and continues to read while many
  * requests are unanswered. The tests write each frame themselves, and run in the simulator. */
 #include "env/env_ops.h"
-#include "rpc_fixture.inc"
+#include "testing/rpc_fixture.inc"
 #include "sim_world/world.h"
 
 static struct sim_world *world;

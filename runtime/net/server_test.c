@@ -1,7 +1,7 @@
 /* Limits that clients share (connections, memory), logins, and what clients are told when the server stops. The tests
  * write each frame themselves, and run in the simulator. */
 #include "net_int.h"
-#include "rpc_fixture.inc"
+#include "testing/rpc_fixture.inc"
 #include "sim_world/world.h"
 
 static struct sim_world *world;

@@ -1,6 +1,6 @@
 /* Tests of a PD leader with simulated stores that carry out its operators (fixture.inc). Moves and repairs come to an
  * end although PD leaders change and stores fail. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* ---- The cluster as the PD leader knows it ------------------------------------------------ */
 

@@ -1,7 +1,7 @@
 /* Tests of one member in rare states, which the scripts do not contain and simulations seldom reach. The test plays the
  * other members. Strings such as "12C" are logs (member_with() in fixture.inc). If a member sends nothing, sent()
  * returns the type RAFT_MSG_TYPES. d14 is the number of a trap in docs/internals/traps.md. */
-#include "fixture.inc"
+#include "testing/fixture.inc"
 
 enum {
     NO_FLAGS = 0,

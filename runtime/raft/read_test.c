@@ -1,6 +1,6 @@
 /* Linearizable reads and the leases of leaders. Strings such as "12" are logs (member_with() in fixture.inc). d36 and
  * d38 are numbers of traps in docs/internals/traps.md. */
-#include "fixture.inc"
+#include "testing/fixture.inc"
 
 enum { HEARTBEAT_TICKS = 3, ELECTION_TICKS = 10 }; /* as in member_with() */
 

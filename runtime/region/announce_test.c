@@ -1,5 +1,5 @@
 /* When the followers of a busy store learn of commits. */
-#include "fixture.inc"
+#include "testing/fixture.inc"
 
 #include "region_int.h"
 

@@ -1,6 +1,6 @@
 /* Wrong clocks of stores that have the only voter of a region. Such a store needs no other one to commit a stamp, so it
  * must find out by itself whether its clock is right. */
-#include "fixture_clock.inc"
+#include "testing/fixture_clock.inc"
 
 /* Splits off region 20, and removes all its replicas except the one on `m`. */
 static void keep_region_20_on(struct cluster *c, struct machine *m)

@@ -1,7 +1,7 @@
 /* Stores with wrong clocks: which time is used for stamps, which stores stop serving, and which alarms appear.
  * docs/internals/traps.md explains test names with a number (d43_...). */
 #include "region/message.h"
-#include "fixture_clock.inc"
+#include "testing/fixture_clock.inc"
 
 /* Stops the store cleanly: after the next start everything that it has applied is there. */
 static void machine_stop(struct machine *m)

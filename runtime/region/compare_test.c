@@ -1,7 +1,7 @@
 /* Replicas are compared while they serve (compare.h). */
 #include "compare.h"
 
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 static uint64_t count_differing_replicas(struct cluster *c)
 {

@@ -1,5 +1,5 @@
 /* Entries in memory: their number stays within the limits, and they always equal those in the log. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 static struct region *system_region(struct machine *m)
 {

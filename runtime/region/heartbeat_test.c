@@ -1,5 +1,5 @@
 /* Hibernating regions, and replicas that miss changes meanwhile. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* Returns a cluster in which all replicas hibernate. Region 1 has a learner, peer 100, on store 4. */
 static struct cluster *cluster_with_learner(uint64_t seed)

@@ -1,5 +1,5 @@
 /* Tests that a leadership transfer does not keep requests waiting, also if it cannot succeed. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 #define SHORT_NS (200 * MS) /* much less than an election timeout */
 

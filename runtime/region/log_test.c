@@ -1,6 +1,6 @@
 /* Tests of what is written to the log, and in which order. After a crash or with a full disk, the store must be able to
  * start again. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* Returns how many entries of the first waiting append are already in a batch. */
 static uint32_t entries_in_batch(const struct region_store *rs)

@@ -6,7 +6,7 @@
  *
  * The recovery must succeed, unless no replica of region 1 is left. After it every key can be read and written, all
  * replicas of a region are equal, and no later write is lost. */
-#include "fixture_chaos.inc"
+#include "testing/fixture_chaos.inc"
 
 #include "base/arena.h"
 #include "recover/plan.h"

@@ -1,7 +1,7 @@
 /* Regions that have lost most of their replicas for good: one of the remaining replicas continues alone. */
 #include "region/lost_majority.h"
 
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 #include "merge.h"
 
 /* both parts of a region's epoch after the first recovery */

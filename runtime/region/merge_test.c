@@ -2,7 +2,7 @@
  * and no write may be lost. */
 #include "merge.h"
 
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 #include "lost_majority.h"
 
 /* Fences region `right` for a merge into region `left`, without the checks of region_merge(): as if the left region had

@@ -2,7 +2,7 @@
  * merge. It must stay as long as the left neighbour on this store may still need it for the merge. */
 #include "merge.h"
 
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* ---- The left neighbour is being installed ------------------------------------------------ */
 

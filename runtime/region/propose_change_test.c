@@ -1,6 +1,6 @@
 /* Changes that the leader of a region proposes: which requests are refused, and what happens after a change was lost or
  * interrupted. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* Makes `m` the leader of the region, isolates `m`, and lets it propose writes and a split at `key`. These entries are
  * lost: another store leads before `m` is connected again. */

@@ -1,5 +1,5 @@
 /* Writes that wait in their region's queue while the region changes. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* Splits region 1 at "k5", and starts the writes `first` (to "k1") and `late` (to "k7") on its leader `m`. Returns when
  * the split is applied, while `first` is being synced and `late` waits in the queue of the left half. The result is the

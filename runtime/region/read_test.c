@@ -1,5 +1,5 @@
 /* Reads that wait in a lane, because of other reads or a disk that hangs. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 #include "readers.h"
 
 struct scan {

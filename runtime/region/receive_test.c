@@ -1,7 +1,7 @@
 /* Messages that arrive too late or at the wrong receiver: which responses stores send, and which changes must not
  * happen. A test whose name begins with d11, for example, is for trap D11 in docs/internals/traps.md. */
 #include "base/codec.h"
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 static struct machine *another_machine(struct cluster *c, const struct machine *m)
 {

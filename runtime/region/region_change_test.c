@@ -1,6 +1,6 @@
 /* Tests splits, merges and moves of regions, also while stores crash. The machines and their time are simulated, the
  * storage is the real one. A name such as d01 is the number of a trap in docs/internals/traps.md. */
-#include "fixture_chaos.inc"
+#include "testing/fixture_chaos.inc"
 
 TEST(change_after_a_split_both_halves_serve_and_the_old_epoch_is_refused)
 {

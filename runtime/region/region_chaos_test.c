@@ -3,7 +3,7 @@
  * acknowledged write must be readable.
  *
  * Other seeds: CHANGE_SEED=1000 CHANGE_SEEDS=200 build/release/bin/region_region_chaos_test */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 enum { KEYS = 20, ROUNDS = 60, REGIONS_MAX = 8, LEADERS_MAX = 64, SETTLE_SECONDS = 600 };
 

@@ -1,6 +1,6 @@
 /* Tests one region on three stores: elections, reads, restarts, clocks. A name such as d36 is the number of a trap in
  * docs/internals/traps.md. */
-#include "fixture.inc"
+#include "testing/fixture.inc"
 
 TEST(group_elects_a_leader_and_all_members_apply_writes)
 {

@@ -1,6 +1,6 @@
 /* While a store deletes or replaces replicas, the process runs out of file descriptors for a moment. Nothing is
  * damaged: the store serves its other regions, and tries again. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* 1: the next scan of the engine fails; 2: the one after it, and so on; 0: none. Each scan subtracts 1. */
 static unsigned scans_until_failure;

@@ -1,6 +1,6 @@
 /* One of three stores has acknowledged a split, but has not learnt that it is committed. Another one skips the split
  * with a snapshot of one half. Then the leader is lost. The two stores that are left must serve both halves. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 struct scene {
     struct cluster *c;

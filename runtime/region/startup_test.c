@@ -1,6 +1,6 @@
 /* Everything that a crash takes from the engine is restored before the store serves: no region, and no half of one, is
  * lost by a restart. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 #include "merge.h"
 
 /* Store B gets a snapshot of the left half from after a split, and does not have the right half yet. Store A is killed

@@ -1,5 +1,5 @@
 /* Replicas without rows may vote, and their votes are as binding as others. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 enum { REGION = 77 }; /* no store has this region; its peer i is on store i */
 

@@ -1,5 +1,5 @@
 /* Traces writes through a group of three stores: the order of their steps, and the number of their messages. */
-#include "fixture.inc"
+#include "testing/fixture.inc"
 
 #include "region/message.h"
 #include "region_int.h"

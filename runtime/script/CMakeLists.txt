@@ -5,11 +5,11 @@ file(GLOB merge_functions RELATIVE ${CMAKE_SOURCE_DIR}/lua/eventual CONFIGURE_DE
 add_layer(script USES base env pd LINKS PkgConfig::luajit m
   TEST_LINKS PkgConfig::luajit
   TEST_USES sim_world uv
-  FACE direct_call.h program.h render.h report.h script.h merge.h shard.h why.h
-  SOURCES admin.c bundle.c check.c api.c namespace_function.c host.c last_good.c limit.c lint.c view_objects.c marshal.c merge.c merge_check.c pairs_order.c params.c pattern.c policy.c program.c readable.c render.c rules.c sample_view.c
-          report.c revision.c sandbox.c session.c shard.c sources.c state.c strings.c load_table.c tables.c u64.c view.c filter.c why.c
-  TESTS state_test.c host_test.c sandbox_test.c host_threads_test.c host_reload_test.c host_folder_test.c policy_test.c params_test.c
-        lint_test.c render_test.c view_test.c filter_test.c merge_test.c merge_check_test.c shard_test.c)
+  FACE sandbox/direct_call.h program.h console/render.h policy/report.h script.h merge.h shard.h policy/why.h
+  SOURCES console/admin.c policy/bundle.c policy/check.c console/api.c namespace_function.c host.c policy/last_good.c sandbox/limit.c policy/lint.c policy/view_objects.c sandbox/marshal.c merge.c merge_check.c sandbox/pairs_order.c policy/params.c sandbox/pattern.c policy/policy.c program.c console/readable.c console/render.c policy/rules.c policy/sample_view.c
+          policy/report.c policy/revision.c sandbox/sandbox.c console/session.c shard.c policy/sources.c sandbox/state.c sandbox/strings.c load_table.c sandbox/tables.c sandbox/u64.c policy/view.c policy/filter.c policy/why.c
+  TESTS sandbox/state_test.c host_test.c sandbox/sandbox_test.c host_threads_test.c host_reload_test.c host_folder_test.c policy/policy_test.c policy/params_test.c
+        policy/lint_test.c console/render_test.c policy/view_test.c policy/filter_test.c merge_test.c merge_check_test.c shard_test.c)
 add_thread_tests(script.host_threads_test)
 embed_files(layer_script script_files ${CMAKE_SOURCE_DIR}/lua ${lua_files})
 embed_files(layer_script merge_files ${CMAKE_SOURCE_DIR}/lua/eventual ${merge_functions})

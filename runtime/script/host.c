@@ -12,10 +12,10 @@
 
 #include "base/container.h"
 #include "base/must.h"
-#include "last_good.h"
+#include "policy/last_good.h"
 #include "pd/revisions.h"
-#include "policy.h"
-#include "session.h"
+#include "policy/policy.h"
+#include "console/session.h"
 
 static const uint64_t MS = 1000000;
 

@@ -1,5 +1,5 @@
 /* A user's folder: its files are laid over the shipped ones, and its verbs join the shipped ones. */
-#include "host_fixture.inc"
+#include "testing/host_fixture.inc"
 
 /* Makes a world with the folder "own", which has empty folders for rules, verbs, specs and other modules. */
 static struct fixture open_folder(void)

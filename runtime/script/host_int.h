@@ -1,8 +1,8 @@
 /* For the files that implement the script host: its struct, and tasks on script threads. */
 #pragma once
 
-#include "bundle.h"
-#include "api.h"
+#include "policy/bundle.h"
+#include "console/api.h"
 #include "script.h"
 
 /* A job on a script thread, with a deadline. It is a member of a larger struct. run() is called on the script thread.

@@ -7,7 +7,7 @@
 
 #include "base/container.h"
 #include "base/test.h"
-#include "sources.h"
+#include "policy/sources.h"
 #include "uv/world.h"
 
 /* memory_bytes, instructions, deadline_ms */

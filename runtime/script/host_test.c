@@ -1,7 +1,7 @@
 /* The script host in a simulated world: reloads, plans, admin verbs and sessions. host_threads_test.c tests it with
  * real threads. */
-#include "host_fixture.inc"
-#include "report.h"
+#include "testing/host_fixture.inc"
+#include "policy/report.h"
 
 TEST(host_runs_the_embedded_policies)
 {

@@ -3,10 +3,10 @@
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "marshal.h"
+#include "sandbox/marshal.h"
 #include "script.h"
-#include "sources.h"
-#include "state.h"
+#include "policy/sources.h"
+#include "sandbox/state.h"
 
 enum { TABLE_MEMORY = 16 << 20, TABLE_INSTRUCTIONS = 5000000 };
 

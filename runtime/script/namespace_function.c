@@ -1,6 +1,6 @@
 #include "namespace_function.h"
 
-#include "sources.h"
+#include "policy/sources.h"
 
 /* Fields of Lua's registry: the compiled file, and the metatable of the table with its global variables. */
 static const char COMPILED_FIELD[] = "script.function",

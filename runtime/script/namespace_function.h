@@ -4,7 +4,7 @@
  * all nodes get the same result, however often they have called it. */
 #pragma once
 
-#include "state.h"
+#include "sandbox/state.h"
 
 /* Compiles the file of a function for script_function_run(). Call it once for each Lua state. `name` is for error
  * messages, such as "@merge.lua". May raise a Lua error. */

@@ -1,7 +1,7 @@
 #include "script/program.h"
 
-#include "marshal.h"
-#include "sources.h"
+#include "sandbox/marshal.h"
+#include "policy/sources.h"
 
 struct running {
     const struct script_program *program;

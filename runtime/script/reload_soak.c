@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "script.h"
-#include "sources.h"
+#include "policy/sources.h"
 #include "uv/world.h"
 
 enum { WARM_UP = 200 }; /* reloads before the memory is measured for the first time */

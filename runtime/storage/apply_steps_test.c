@@ -1,5 +1,5 @@
 /* Applies the steps of transactions to a store. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "base/hlc.h"
 #include "base/must.h"

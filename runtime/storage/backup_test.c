@@ -1,6 +1,6 @@
 /* Tests reading rows for a backup, the commands that write them back, and renaming a namespace at the end of its
  * restore. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "backup/row.h"
 #include "eventual/row.h"

@@ -1,5 +1,5 @@
 /* The commands that drop a namespace and purge its rows. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "namespaces.h"
 

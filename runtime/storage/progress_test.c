@@ -1,5 +1,5 @@
 /* Applied and durable indexes of regions. Durable ones are read from the engine only when they may have grown. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "progress.h"
 

@@ -4,7 +4,7 @@
 
 #include "mvcc/mvcc.h"
 #include "range.h"
-#include "fixture.h"
+#include "testing/fixture.h"
 #include "store_int.h"
 #include "uv/world.h"
 

@@ -1,5 +1,5 @@
 /* Tests that no exactly-once write is applied twice: in a store, and in regions that split and merge at random. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "base/map.h"
 #include "base/prng.h"

@@ -1,6 +1,6 @@
 /* Tests compare-and-swap, also within one log entry and after a restart. Also tests log batches, namespaces and scans.
  * A prefix such as d50 in a test's name refers to a known pitfall in docs/internals/traps.md. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "store_int.h"
 

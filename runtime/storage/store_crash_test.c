@@ -2,7 +2,7 @@
  *
  * A run has random commands on a few keys: raw puts and deletes, CAS and CAS deletes. A model has all acknowledged
  * writes. After a crash the store must have exactly these, with or without the command that was running. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "base/prng.h"
 #include "store_int.h"

@@ -1,6 +1,6 @@
 /* Rows of eventual namespaces in the store: replicas that apply the same writes, in any order and any number of times,
  * have the same rows. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "base/pb.h"
 #include "eventual/row.h"

@@ -1,10 +1,10 @@
 /* Tests a store on a disk that fails, is full, ignores syncs or loses data. After a failure the store stops, returns
  * the reason, and starts again only if `accept_panic` is set. A full disk does not stop it. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "env/env_ops.h"
 #include "store_int.h"
-#include "wal_int.h"
+#include "wal/wal_int.h"
 
 static err_t put(struct fixture *fixture, const char *key, struct err *e)
 {

@@ -13,13 +13,13 @@
 #include "base/logger.h"
 #include "command_int.h"
 #include "ident.h"
-#include "wal_index.h"
+#include "wal/wal_index.h"
 #include "namespaces.h"
 #include "progress.h"
 #include "storage/state.h"
 #include "unapplied.h"
-#include "wal.h"
-#include "watermark.h"
+#include "wal/wal.h"
+#include "wal/watermark.h"
 
 enum {
     /* the only region of a store that is used without a node (storage_config.without_raft); it has a single replica */

@@ -8,7 +8,7 @@
  * Without the last batch the store can be opened, because the log has all entries that the engine lacks. With the last
  * batch, storage_open() must report lost data: COMPACT(4) says that the log begins with entry 5, but the engine has
  * only the entries up to 2. Programs of that time wrote COMPACT(4) only when the engine had all entries up to 4. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "store_int.h"
 

@@ -3,7 +3,7 @@
  * The steps are random: writing hard states and entries (some replace the end of a region's log), snapshots and removed
  * peers; applying and releasing entries; freeing segments; crashing. After a crash, the log must have every synced
  * batch. Of the batch that was being written it must have all records or none. Replaced entries must not come back. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "base/prng.h"
 #include "store_int.h"

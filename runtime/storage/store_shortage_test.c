@@ -2,7 +2,7 @@
  * shortage in a run, and repeat the run for each operation of the store. Nothing is damaged: the call returns the error
  * and can be repeated. Only a shortage in the engine may make the store fail; the next start then works without
  * `accept_panic`. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "store_int.h"
 

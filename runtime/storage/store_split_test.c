@@ -4,7 +4,7 @@
  *
  *   parent 5   1 2 [split] 4 ...     one engine batch: applied index 3, the child's applied index 1, metadata of both
  *   child 9              2 3 4 ...   after a crash the child is in the engine, in the log, or in both */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "storage/rows.h"
 #include "store_int.h"

@@ -1,6 +1,6 @@
 /* Tests the functions of log.h and state.h: entries of many regions in one engine batch, epochs, the TSO window, checks
  * at a start, snapshots, removed peers. d01 is the number of a trap in docs/internals/traps.md. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "store_int.h"
 

@@ -1,6 +1,6 @@
 /* Tests what the store guarantees to callers of its blocking functions, on a simulated disk. All keys are in
  * namespace 1. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "store_int.h"
 

@@ -1,10 +1,10 @@
 /* Tests for known ways in which a store can lose data. A name such as d24 is the number of a trap in
  * docs/internals/traps.md. Most comments name a change of one line in the store that makes the test fail. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 #include "base/prng.h"
 #include "store_int.h"
-#include "wal_int.h"
+#include "wal/wal_int.h"
 
 enum { A = 7, B = 12 }; /* two regions */
 

@@ -3,7 +3,7 @@
 #include "system.h"
 
 #include "base/prng.h"
-#include "fixture.h"
+#include "testing/fixture.h"
 #include "storage/rows.h"
 #include "store_int.h"
 

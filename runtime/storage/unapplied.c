@@ -7,7 +7,7 @@
 
 #include "base/codec.h"
 #include "storage/log.h"
-#include "wal_format.h"
+#include "wal/wal_format.h"
 
 enum { RECORD_HEADER = 12 };
 

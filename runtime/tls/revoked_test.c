@@ -1,6 +1,6 @@
 /* Certificates that are refused although they are valid, also on open connections: revoked ones, and those of an
  * authority that was removed. */
-#include "pair_fixture.inc"
+#include "testing/pair_fixture.inc"
 
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>

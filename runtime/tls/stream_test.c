@@ -1,6 +1,6 @@
 /* Tests that peers which do not read, do not finish their handshakes or all come at once cannot use up a node's memory
  * or time. */
-#include "pair_fixture.inc"
+#include "testing/pair_fixture.inc"
 
 #include <arpa/inet.h>
 #include <sys/socket.h>

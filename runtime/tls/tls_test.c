@@ -1,6 +1,6 @@
 /* Tests that encrypted streams do what env.h promises, in the simulator and in the real environment. Also tests which
  * peers are refused, and with which reason. */
-#include "pair_fixture.inc"
+#include "testing/pair_fixture.inc"
 
 #include <time.h>
 #include <unistd.h>

@@ -2,7 +2,7 @@
  * histories and their explanations. */
 #include <jansson.h>
 
-#include "fixture.h"
+#include "testing/fixture.h"
 
 enum { BIG_OPS = 100000, BIG_KEYS = 100, DEEP_OPS = 6000, DEEP_CLIENTS = 64 };
 

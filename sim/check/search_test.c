@@ -1,6 +1,6 @@
 /* Compares the linearizability checker, linear_check(), with a brute-force search, has_order(). The latter tries all
  * orders of a small history on the register of fixture.h. */
-#include "fixture.h"
+#include "testing/fixture.h"
 
 enum {
     OPERATIONS_MAX = 8, /* most operations in a history: they have 8! orders */

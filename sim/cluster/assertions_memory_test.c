@@ -14,7 +14,7 @@
 #include "script/script.h"
 #include "sim_cluster/replicas.h"
 
-#include "assertions_fixture.inc"
+#include "testing/assertions_fixture.inc"
 
 enum {
     PAGE_BYTES = 256 << 10,

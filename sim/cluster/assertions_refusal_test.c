@@ -13,7 +13,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
-#include "assertions_fixture.inc"
+#include "testing/assertions_fixture.inc"
 
 enum { GATEWAY = NODES };
 

@@ -13,7 +13,7 @@
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 
-#include "assertions_fixture.inc"
+#include "testing/assertions_fixture.inc"
 
 /* The first nodes are stores, then come a gateway and a store that joins later. Each shard has a region. */
 enum { STORES = 4, GATEWAY = STORES, JOINER, REGIONS = 1 + BUCKETS, REPLICAS = 3 * REGIONS };

@@ -16,7 +16,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
-#include "assertions_fixture.inc"
+#include "testing/assertions_fixture.inc"
 
 /* Submits the assertion to one node after the other, beginning with `node`, until one acknowledges it. */
 static struct appended append_with_retries(struct sim_cluster *c, unsigned node,

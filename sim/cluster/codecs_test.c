@@ -19,7 +19,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
-#include "assertions_fixture.inc"
+#include "testing/assertions_fixture.inc"
 
 enum { KEYS = 12, ROUNDS = 600 };
 

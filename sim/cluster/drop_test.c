@@ -11,7 +11,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/rows.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 static void drop(struct sim_cluster *c)
 {

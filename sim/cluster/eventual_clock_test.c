@@ -15,7 +15,7 @@
 #include "sim_world/world.h"
 #include "storage/store.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 /* A store is separated, and its wall clock is a day ahead. Its client writes to an eventual namespace, and then sends
  * requests with stamps of tomorrow to a strong one. These stamps must not raise the store's hybrid logical clock:

@@ -14,7 +14,7 @@
 #include "sim_world/disk.h"
 #include "storage/store.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 /* There are so many keys that a lost write is seldom hidden by a later write of the same key. */
 enum { WRITES = 10000, KEYS = 5000, RUNNING = 32 /* operations of each client at a time */ };

@@ -18,7 +18,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 enum { KEYS = 60 /* of each node */, NODES_MAX = 4, REQUESTS = 12000 };
 

@@ -16,7 +16,7 @@
 #include "sim_world/world.h"
 #include "storage/store.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 /* Reads the first page of a scan through a node. Checks that the page has these keys, each a single letter, and that
  * the next page begins at `next`; NULL: there is no next page. */

@@ -14,7 +14,7 @@
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 
-#include "assertions_fixture.inc"
+#include "testing/assertions_fixture.inc"
 
 enum { STORES = 3, GATEWAY = STORES };
 enum { NONE, STRONG, ASSERTIONS = NS, HASH, EVENTUAL }; /* ids of the namespaces */

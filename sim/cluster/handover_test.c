@@ -9,7 +9,7 @@
 #include "sim_cluster/replicas.h"
 #include "sim_world/world.h"
 
-#include "namespace_fixture.inc"
+#include "testing/namespace_fixture.inc"
 
 enum { NODES = 3 };
 static const uint8_t ns_start[] = { 0, 0, 0, NS };

@@ -7,7 +7,7 @@
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 
-#include "namespace_fixture.inc"
+#include "testing/namespace_fixture.inc"
 
 enum { STORES = 5, KEYS = 400, VALUE_BYTES = 2000, REGION_BYTES = 100000 };
 

@@ -12,7 +12,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
-#include "hashed_fixture.inc"
+#include "testing/hashed_fixture.inc"
 
 /* The response to an exactly-once write is lost, so a node sends the write again. Meanwhile the region has deleted the
  * result that it had recorded. The client must learn that the write may have been done, not that it was refused. */

@@ -15,7 +15,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
-#include "hashed_fixture.inc"
+#include "testing/hashed_fixture.inc"
 
 /* Reads the whole namespace in pages of at most `limit` rows, and calls `each` for every row. Checks that the keys
  * ascend. Returns the number of rows. */

@@ -9,7 +9,7 @@
 #include "sim_cluster/replicas.h"
 #include "sim_world/world.h"
 
-#include "namespace_fixture.inc"
+#include "testing/namespace_fixture.inc"
 
 enum { NODES = 3 };
 

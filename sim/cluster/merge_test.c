@@ -14,7 +14,7 @@
 #include "sim_world/world.h"
 #include "storage/store.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 /* Starts a cluster, and creates namespace NS with a merge function. `function`: the name of a built-in one, or the text
  * of a function. */

@@ -14,7 +14,7 @@
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 
-#include "namespace_fixture.inc"
+#include "testing/namespace_fixture.inc"
 
 /* AT_ONCE: assertions in one request; CALLS: requests between two queries */
 enum { NODES = 4, BUCKETS = 16, ASSERTIONS = 2000, SUBJECTS = 50, AT_ONCE = 10, CALLS = 4 };

@@ -11,7 +11,7 @@
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 enum { KEYS = 14 };
 

@@ -15,7 +15,7 @@
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
-#include "assertions_fixture.inc"
+#include "testing/assertions_fixture.inc"
 
 enum { STORES = 3, ROUNDS = 160, SHARD_KEYS = 40, ROW_BYTES = 2000, REGION_BYTES = 50000 };
 

@@ -14,7 +14,7 @@
 #include "sim_cluster/replicas.h"
 #include "txn/step.h"
 
-#include "namespace_fixture.inc"
+#include "testing/namespace_fixture.inc"
 
 enum { STORES = 3, GATEWAY = STORES };
 

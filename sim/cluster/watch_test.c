@@ -12,7 +12,7 @@
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 
-#include "eventual_fixture.inc"
+#include "testing/eventual_fixture.inc"
 
 enum { KEYS = 8, WRITES_MAX = 400, LARGE = 100 << 10, ROOMY = 32 << 20 };
 

@@ -1,5 +1,5 @@
 -- Hard rules as data. Their hooks see no region, load or time, so their answers are a table of rules by stores. The PD
--- leader saves it, and checks every proposal against it, also while scripts fail (runtime/pd/rules.h has the format).
+-- leader saves it, and checks every proposal against it, also while scripts fail (runtime/pd/plan/rules.h has the format).
 --
 --   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
 local scopes = require 'lib.rules.scopes'

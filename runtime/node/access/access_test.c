@@ -1,5 +1,5 @@
 /* Tests the checks of requests, and the audit log. */
-#include "fixture.inc"
+#include "testing/access_fixture.inc"
 
 #include "base/txn_wire.h"
 #include "decode/message.h"

@@ -1,5 +1,5 @@
 /* Tests who may run each command, and what the audit log gets of it. */
-#include "fixture.inc"
+#include "testing/access_fixture.inc"
 
 #include "commands/script_api.h"
 #include "script/direct_call.h"

@@ -1,6 +1,6 @@
 /* The handlers with a fake store. Requests and responses are encoded and decoded with protobuf-c, which checks the
  * handlers' own encoding against the .proto files. */
-#include "fixture.inc"
+#include "testing/kv_fixture.inc"
 
 /* ---- Writes ------------------------------------------------------------------------------- */
 

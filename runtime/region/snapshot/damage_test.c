@@ -1,6 +1,6 @@
 /* Tests snapshots that are damaged, or cannot be written or read: the store serves its other regions, and in the end
  * the region gets its rows. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* A crash loses the rows of a snapshot and damages its file. The store must start, and get the rows from the other
  * stores. */

@@ -2,7 +2,7 @@
  * installed completely or not at all. */
 #include "merge.h"
 
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* ---- Key ranges --------------------------------------------------------------------------- */
 

@@ -1,5 +1,5 @@
 /* Tests snapshots for members that are new or far behind: each member gets one, and needs only one. */
-#include "fixture_change.inc"
+#include "testing/fixture_change.inc"
 
 /* ---- A member that needs a snapshot gets it ---------------------------------------------- */
 

@@ -1,0 +1,101 @@
+/* The rows of the history. sim/cluster/policy_test.c has whole nodes. */
+#include "testing/fixture.inc"
+
+#include "pd/revisions.h"
+#include "pd/version.h"
+
+/* Frees `arguments`. */
+static void change(struct fixture *f, const char *action, struct value *arguments)
+{
+    struct value *draft = NULL;
+    struct err e = { 0 };
+    CHECK_OK(pd_revisions_draft(f->pd, action, arguments, &draft, &e), e);
+    CHECK_OK(pd_revisions_add(f->pd, draft, &e), e);
+    fixture_run(f, SECOND);
+    value_free(draft);
+    value_free(arguments);
+}
+
+static void push(struct fixture *f, unsigned content)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_number(arguments, "files", content);
+    change(f, "push", arguments);
+}
+
+static err_t count_row(void *user, uint64_t id, struct bytes value, struct err *e)
+{
+    (void)id, (void)value, (void)e;
+    ++*(unsigned *)user;
+    return ERR_OK;
+}
+
+TEST(old_revisions_are_deleted_with_the_files_that_no_other_one_has)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
+    struct value oldest = { 0 };
+    struct err e = { 0 };
+    unsigned revisions = 0, files = 0;
+    fixture_run(f, 3 * SECOND);
+    for (unsigned number = 1; number <= PD_REVISIONS_KEPT + 10; number++)
+        push(f, /* content */ number / 2);
+    CHECK_OK(pd_rows_each(&f->rows, "!pd|revision|", count_row, &revisions, &e), e);
+    CHECK_OK(pd_rows_each(&f->rows, "!pd|scripts|", count_row, &files, &e), e);
+    CHECK_EQ(revisions, PD_REVISIONS_KEPT);
+    CHECK_EQ(files, PD_REVISIONS_KEPT / 2 + 1);
+    CHECK_EQ(pd_revisions_get(f->pd, 10, &oldest, &e), ERR_NOT_FOUND);
+    CHECK_OK(pd_revisions_get(f->pd, 11, &oldest, &e), e);
+    CHECK_EQ(value_get_u64(&oldest, "files", 0), 5);
+    value_put_nil(&oldest);
+    fixture_free(f);
+}
+
+TEST(another_node_can_read_a_history_of_long_parameters)
+{
+    struct fixture *f = fixture_new(/* seed */ 2, /* stores */ 3);
+    struct value history = { 0 }, *read = NULL;
+    struct buf packed = { 0 };
+    struct err e = { 0 };
+    fixture_run(f, 3 * SECOND);
+    for (unsigned number = 1; number <= PD_REVISIONS_KEPT; number++) {
+        struct value *arguments = value_new(VALUE_MAP), *list = value_set(arguments, "value");
+        value_put_list(list);
+        while (list->count <= VALUE_ITEMS_MAX / PD_REVISIONS_KEPT)
+            value_put_text(value_add(list), "a");
+        value_set_text(arguments, "name", "rules.a.list");
+        change(f, "set", arguments);
+    }
+    pd_revisions_describe(f->pd, &history);
+    CHECK_EQ(value_pack(&history, &packed), ERR_OK);
+    CHECK_OK(value_unpack(buf_bytes(&packed), &read, &e), e);
+    CHECK_EQ(value_get(read, "revisions")->count, PD_REVISIONS_KEPT);
+    value_free(read);
+    value_put_nil(&history);
+    buf_free(&packed);
+    fixture_free(f);
+}
+
+TEST(a_gateway_gets_the_policy_only_if_its_version_can_keep_it)
+{
+    struct fixture *f = fixture_new(/* seed */ 3, /* stores */ 4);
+    struct fixture_store *gateway = &f->stores[3];
+    struct err e = { 0 };
+    gateway->store.gateway = true;
+    gateway->up = false;
+    fixture_run(f, 3 * SECOND);
+    push(f, /* content */ 1);
+    for (f->version = PD_VERSION_REVISIONS - 1; f->version <= PD_VERSION_REVISIONS; f->version++) {
+        struct value history = { 0 };
+        bool is_too_old = f->version < PD_VERSION_REVISIONS;
+        f->min_version = f->version;
+        CHECK_OK(fixture_heartbeat(f, gateway, &e), e);
+        CHECK_EQ(gateway->metadata.revision == NULL, is_too_old);
+        pd_revisions_describe(f->pd, &history);
+        CHECK_EQ(value_get_bool(&value_get(&history, "nodes")->items[3], "is_too_old", false),
+                 is_too_old);
+        value_put_nil(&history);
+    }
+    fixture_free(f);
+}
+
+TEST_MAIN()

@@ -1,0 +1,148 @@
+/* The version of a cluster during an upgrade, and what the PD leader still knows after a recovery of region 1. */
+#include "pd/version.h"
+#include "testing/fixture.inc"
+
+/* While a store may go back to an earlier version, the cluster uses nothing that the earlier version cannot read. */
+TEST(pd_version_grows_when_an_upgrade_is_finalized)
+{
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+    struct pd_finalization f;
+    struct err e = { 0 };
+    r->version = r->min_version = 0; /* the first release does not report them */
+    fixture_run(r, 2 * SECOND);
+    CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_CONTAINS(e.msg, "store 1 runs an earlier version");
+    CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_CONTAINS(e.msg, "store 1 runs an earlier version (1 of 3)");
+    /* all stores run a new program, but the earlier one can still open their data directories */
+    r->version = STORAGE_VERSION;
+    r->min_version = 1;
+    fixture_run(r, SECOND);
+    CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
+    CHECK_EQ(r->stores[1].require_version, 0);
+    /* the upgrade cannot be finalized while a store is down */
+    r->stores[2].up = false;
+    fixture_run(r, 11 * SECOND);
+    CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_FAILED_PRECONDITION);
+    CHECK_CONTAINS(e.msg, "store 3 sends no heartbeats");
+    /* with all stores up, pd_finalize() succeeds, and the stores are told to raise their min_version */
+    r->stores[2].up = true;
+    fixture_run(r, SECOND);
+    CHECK_OK(pd_finalize(r->pd, &f, &e), e);
+    CHECK(f.version == 1 && f.target == STORAGE_VERSION && f.waits_for != 0);
+    fixture_run(r, SECOND);
+    CHECK_EQ(r->stores[1].require_version, STORAGE_VERSION);
+    CHECK_EQ(pd_version(r->pd), 1); /* no store has raised its min_version yet */
+    r->min_version = STORAGE_VERSION;
+    fixture_run(r, SECOND);
+    CHECK_OK(pd_check_version(r->pd, 2, &e), e);
+    CHECK_OK(pd_finalize(r->pd, &f, &e), e);
+    CHECK(f.version == STORAGE_VERSION && f.target == STORAGE_VERSION && f.waits_for == 0);
+    /* the next PD leader reads the version, and need not wait for heartbeats */
+    fixture_stop(r);
+    fixture_start(r);
+    CHECK_OK(pd_check_version(r->pd, 2, &e), e);
+    fixture_free(r);
+}
+
+TEST(pd_version_is_the_newest_one_in_a_new_cluster)
+{
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+    struct pd_store third = r->stores[2].store;
+    struct err e = { 0 };
+    fixture_stop(r);
+    r->config.stores = &third; /* the config names a store that does not run yet */
+    r->config.store_count = 1;
+    r->stores[2].up = false;
+    fixture_start(r);
+    fixture_run(r, 2 * SECOND);
+    CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_SERVER_IS_BUSY);
+    CHECK_CONTAINS(e.msg, "store 3 has sent no heartbeat yet");
+    r->stores[2].up = true;
+    fixture_run(r, SECOND);
+    CHECK_OK(pd_check_version(r->pd, 2, &e), e);
+    fixture_free(r);
+}
+
+TEST(pd_version_with_gateways_is_that_of_the_oldest_running_gateway)
+{
+    struct fixture *r = fixture_new(/* seed */ 5, /* stores */ 3);
+    struct fixture_store gateway = { .store = { .id = 9, .incarnation = 1, .gateway = true } };
+    struct err e = { 0 };
+    fixture_run(r, 2 * SECOND);
+    CHECK_OK(pd_metadata_open(&gateway.metadata, r->env, &e), e);
+    CHECK_OK(fixture_heartbeat(r, &gateway, &e), e);
+    CHECK_EQ(pd_version_with_gateways(r->pd), STORAGE_VERSION);
+    r->version = r->min_version = 2;
+    CHECK_OK(fixture_heartbeat(r, &gateway, &e), e);
+    CHECK_EQ(pd_version_with_gateways(r->pd), 2);
+    CHECK_EQ(pd_version(r->pd), STORAGE_VERSION);
+    r->version = r->min_version = STORAGE_VERSION;
+    fixture_run(r, 12 * SECOND); /* the gateway has stopped */
+    CHECK_EQ(pd_version_with_gateways(r->pd), STORAGE_VERSION);
+    pd_metadata_close(&gateway.metadata);
+    fixture_free(r);
+}
+
+TEST(pd_version_refuses_stores_of_earlier_versions)
+{
+    struct fixture *r = fixture_new(/* seed */ 4, /* stores */ 3);
+    struct err e = { 0 };
+    uint64_t id;
+    fixture_run(r, SECOND);
+    r->version = r->min_version = 0; /* the stores go back to the first release */
+    CHECK_EQ(pd_allocate_store_id(r->pd, /* version */ 1, &id, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_EQ(fixture_heartbeat(r, &r->stores[2], &e), ERR_UPGRADE_REQUIRED);
+    CHECK_CONTAINS(e.msg, "store 3 runs an earlier version");
+    /* The store has another data directory, and also runs an earlier version. It must get ALREADY_EXISTS, which stops
+     * it; after UPGRADE_REQUIRED it would run on. */
+    r->stores[2].store.incarnation++;
+    CHECK_EQ(fixture_heartbeat(r, &r->stores[2], &e), ERR_ALREADY_EXISTS);
+    fixture_free(r);
+}
+
+static void add_removed_stores(void *user, void (*add)(struct pd *pd, const struct pd_store *store),
+                               struct pd *pd)
+{
+    (void)user;
+    add(pd, &(struct pd_store){ .id = 3, .desired_state = PD_STORE_REMOVED });
+    add(pd, &(struct pd_store){ .id = 77, .desired_state = PD_STORE_REMOVED });
+}
+
+static uint64_t one_recovery(void *self)
+{
+    (void)self;
+    return 1;
+}
+
+/* After region 1 was recovered from the loss of its majority, its rows may lack recent changes. The PD leader must
+ * still refuse removed stores, which it learns from its node (config.removed_stores). It must also skip all ids that
+ * may have been allocated before the recovery. */
+TEST(pd_believes_the_node_about_removed_stores)
+{
+    struct fixture *r = fixture_new(/* seed */ 5, /* stores */ 3);
+    struct err e = { 0 };
+    uint64_t id;
+    fixture_run(r, SECOND);
+    fixture_stop(r);
+    r->config.removed_stores = add_removed_stores;
+    r->recoveries = one_recovery;
+    r->stores[2].up = false;
+    fixture_start(r);
+    CHECK(pd_is_leader(r->pd));
+    CHECK_EQ(fixture_heartbeat(r, &r->stores[2], &e), ERR_FAILED_PRECONDITION);
+    CHECK_CONTAINS(e.msg, "store 3 was removed");
+    fixture_run(r, SECOND);
+    CHECK_OK(pd_allocate_store_id(r->pd, STORAGE_VERSION, &id, &e), e);
+    CHECK(id > UINT64_C(1) << 40); /* far above all ids from before the recovery */
+    /* the next PD leader reads the removal from the rows */
+    fixture_stop(r);
+    r->config.removed_stores = NULL;
+    fixture_start(r);
+    CHECK(pd_is_leader(r->pd));
+    CHECK_EQ(fixture_heartbeat(r, &r->stores[2], &e), ERR_FAILED_PRECONDITION);
+    fixture_free(r);
+}
+
+TEST_MAIN()

@@ -1,0 +1,38 @@
+/* host.call(): a script sends a request to its node and waits for the reply.
+ *
+ *   script thread                             loop thread
+ *   script_api_call --env_post-------------->  api.call(name, arguments, call)
+ *        waits under the host's lock                 ...
+ *        <-------------------- wake ----------  script_call_reply(call, ...)
+ *
+ * The script's thread normally frees the struct script_call. The loop thread frees it later instead if the script is
+ * cancelled while it waits, or if the host is closed before the reply. */
+#pragma once
+
+#include "base/list.h"
+#include "script.h"
+#include "sandbox/state.h"
+
+/* The script that calls host.call(). script_state.caller points to it during a run. */
+struct script_caller {
+    struct script_host *host;
+    const struct script_stop *stop;
+    /* who runs the script, such as "console:uid 0"; each request gets it as the argument `who` */
+    char who[176];
+    /* trace id of the admin request; "": none. Each request gets it as the argument `trace` */
+    char trace[33];
+    bool is_remote; /* a console on the node's port (script_session_open_remote) */
+};
+
+/* Sends a request and waits for the reply. Takes ownership of `arguments` (a map, or NULL). On ERR_OK the caller frees
+ * `*ret`, which may be NULL.
+ *
+ * Must not be called on the loop thread, except in a simulation. A simulation has only one thread and cannot wait, so
+ * the result is ERR_UNAVAILABLE unless the node replies at once. */
+err_t script_api_call(const struct script_caller *caller, const char *name, struct value *arguments,
+                      struct value **ret, struct err *e);
+/* Detaches the unanswered calls from the host; those of script_call_node() end with ERR_CANCELLED. Call it on the loop
+ * thread after all script threads have ended. */
+void script_api_close(struct script_host *host);
+/* Sets the global `host` = { call = function(name, arguments) }. May raise a Lua error. */
+void script_api_open(lua_State *L);

@@ -1,0 +1,332 @@
+#include "policy.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/must.h"
+#include "pd/check_proposal.h"
+#include "sandbox/limit.h"
+#include "view_objects.h"
+#include "params.h"
+#include "rules.h"
+#include "sandbox/sandbox.h"
+#include "sandbox/u64.h"
+
+struct planning {
+    struct script_bundle *bundle;
+    struct view *view;
+    struct script_plan *plan;
+};
+
+enum need { NEVER, MAY, MUST }; /* whether a proposal has a field */
+
+/* The fields of each kind of proposal besides `kind`, `region` and `reason`. If `from` and `to` are both optional, the
+ * proposal must have at least one of them. */
+static const struct {
+    const char *name;
+    enum pd_kind kind;
+    enum need from, to, key;
+} kinds[] = { { "split", PD_SPLIT, NEVER, NEVER, MUST },
+              { "move", PD_MOVE, MAY, MAY, NEVER },
+              { "merge", PD_MERGE, NEVER, NEVER, NEVER },
+              { "transfer_leader", PD_TRANSFER_LEADER, NEVER, MUST, NEVER },
+              { "add", PD_ADD, NEVER, MUST, NEVER },
+              { "swap", PD_SWAP, MAY, MAY, NEVER },
+              { "remove", PD_REMOVE, MUST, NEVER, NEVER },
+              { "cancel", PD_CANCEL, NEVER, NEVER, NEVER } };
+enum { KINDS = sizeof kinds / sizeof kinds[0] };
+
+/* ---- Reading a proposal -------------------------------------------------------------------- */
+
+/* Raises an error that begins with the file and line of plan(). */
+static int raise_plan_error(lua_State *L, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static int raise_plan_error(lua_State *L, const char *fmt, ...)
+{
+    char text[300];
+    lua_Debug ar;
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
+    script_bundle_push_policy(L);
+    lua_getfield(L, -1, "plan");
+    lua_getinfo(L, ">S", &ar);
+    return luaL_error(L, "%s:%d: plan() %s", ar.short_src, ar.linedefined, text);
+}
+
+static int refuse_proposal(lua_State *L, size_t number, const char *what)
+{
+    return raise_plan_error(L, "gave proposal %zu: %s", number, what);
+}
+
+static const char *const fields[] = { "kind", "region", "from", "to", "key", "learner", "reason" };
+
+/* Raises an error if a proposal has an unknown field. This and the following functions get the stack `index` of the
+ * proposal, and its `number` in the list that plan() has returned (from 1). */
+static void check_fields(lua_State *L, int index, size_t number)
+{
+    for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1)) {
+        const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "?";
+        size_t i = 0;
+        while (i < sizeof fields / sizeof fields[0] && strcmp(fields[i], name) != 0)
+            i++;
+        if (i == sizeof fields / sizeof fields[0])
+            raise_plan_error(L, "gave proposal %d: unknown field \"%s\"", (int)number, name);
+    }
+}
+
+/* Returns the index in `kinds` of the proposal's kind. */
+static size_t read_kind(lua_State *L, int index, size_t number)
+{
+    lua_getfield(L, index, "kind");
+    const char *name = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "";
+    size_t i = 0;
+    while (i < KINDS && strcmp(kinds[i].name, name) != 0)
+        i++;
+    if (i == KINDS)
+        refuse_proposal(
+            L, number,
+            "kind must be split, move, merge, transfer_leader, add, swap, remove or cancel");
+    lua_pop(L, 1);
+    return i;
+}
+
+static const struct pd_region_view *read_region(lua_State *L, int index, size_t number)
+{
+    const struct pd_region_view *region;
+    lua_getfield(L, index, "region");
+    if (!script_object_to_region(L, -1, &region))
+        refuse_proposal(L, number, "region must be a region id (u64), or a region of this view");
+    if (region == NULL)
+        refuse_proposal(L, number, "the view has no such region");
+    lua_pop(L, 1);
+    return region;
+}
+
+/* Returns the id of the store in `field`; 0: the proposal has no such field, and needs none. `from` may name a store
+ * that is no longer in the view, if the region still has a replica there. */
+static uint64_t read_store(lua_State *L, int index, size_t number, struct view *view,
+                           const struct pd_region_view *region, const char *field, enum need need)
+{
+    uint64_t id = 0;
+    lua_getfield(L, index, field);
+    bool is_set = !lua_isnil(L, -1);
+    if (is_set && need == NEVER)
+        raise_plan_error(L, "gave proposal %d: this kind has no %s", (int)number, field);
+    if (need == MUST && !is_set)
+        raise_plan_error(L, "gave proposal %d: this kind needs \"%s\", a store id", (int)number,
+                         field);
+    if (is_set && (!script_u64_from(L, -1, &id) ||
+                   (script_view_find_store(view, id) == SCRIPT_VIEW_NONE &&
+                    (strcmp(field, "from") != 0 || pd_check_find_peer(region, id) == NULL))))
+        refuse_proposal(L, number, "from and to must be ids of stores in the view");
+    lua_pop(L, 1);
+    return id;
+}
+
+/* Reads the fields `from` and `to` into `proposal`. `kind`: index in `kinds`. */
+static void read_stores(lua_State *L, int index, size_t number, struct view *view, size_t kind,
+                        const struct pd_region_view *region, struct pd_proposal *proposal)
+{
+    proposal->from_store = read_store(L, index, number, view, region, "from", kinds[kind].from);
+    proposal->to_store = read_store(L, index, number, view, region, "to", kinds[kind].to);
+    /* the checks below are for "move" and "swap", in which both stores are optional */
+    if (kinds[kind].from != MAY)
+        return;
+    if (proposal->from_store == 0 && proposal->to_store == 0)
+        refuse_proposal(L, number, "this kind needs \"from\", \"to\", or both");
+    if (proposal->from_store == proposal->to_store)
+        refuse_proposal(L, number, "from and to are the same store");
+}
+
+/* Reads the key at which a region is to be split. It must lie inside the region. */
+static void read_key(lua_State *L, int index, size_t number, const struct view *view,
+                     const struct pd_region_view *region, struct buf *ret)
+{
+    size_t len = 0;
+    lua_getfield(L, index, "key");
+    if (lua_type(L, -1) != LUA_TSTRING)
+        refuse_proposal(L, number, "a split needs a key");
+    const char *text = lua_tolstring(L, -1, &len);
+    struct bytes key = bytes_from(text, len);
+    bool inside = bytes_compare(key, region->start_key) > 0 &&
+                  (region->end_unbounded || bytes_compare(key, region->end_key) < 0);
+    if (!inside)
+        refuse_proposal(L, number,
+                        "the key is not strictly inside the region: one half would be empty");
+    if (script_view_stored_key(view, key, ret) != ERR_OK)
+        refuse_proposal(L, number, "no memory for the key");
+    lua_pop(L, 1);
+}
+
+/* Raises an error if the proposal has a key. */
+static void refuse_key(lua_State *L, int index, size_t number)
+{
+    lua_getfield(L, index, "key");
+    if (!lua_isnil(L, -1))
+        refuse_proposal(L, number, "only a split has a key");
+    lua_pop(L, 1);
+}
+
+static void read_reason(lua_State *L, int index, size_t number, char *out, size_t size)
+{
+    size_t len = 0;
+    lua_getfield(L, index, "reason");
+    const char *text = lua_type(L, -1) == LUA_TSTRING ? lua_tolstring(L, -1, &len) : NULL;
+    if (text == NULL || len == 0 || len >= size || strlen(text) != len)
+        raise_plan_error(L, "gave proposal %zu: a reason of 1 to %zu bytes is expected", number,
+                         size - 1);
+    memcpy(out, text, len + 1);
+    lua_pop(L, 1);
+}
+
+/* Reads proposal `number`, which is on top of the stack. Raises a Lua error if it is not valid. */
+static void read_proposal(lua_State *L, struct planning *p, size_t number)
+{
+    int index = lua_gettop(L);
+    struct pd_proposal *proposal = &p->plan->proposals[number - 1];
+    if (!lua_istable(L, index))
+        refuse_proposal(L, number, "it is no table");
+    check_fields(L, index, number);
+    size_t kind = read_kind(L, index, number);
+    const struct pd_region_view *region = read_region(L, index, number);
+    *proposal = (struct pd_proposal){ .kind = kinds[kind].kind,
+                                      .region_id = region->id,
+                                      .conf_ver = region->conf_ver,
+                                      .version = region->version };
+    p->plan->count = number; /* from here on script_policy_free() frees this proposal */
+    read_stores(L, index, number, p->view, kind, region, proposal);
+    if (kinds[kind].key == MUST)
+        read_key(L, index, number, p->view, region, &proposal->split_key);
+    else
+        refuse_key(L, index, number);
+    read_reason(L, index, number, proposal->reason, sizeof proposal->reason);
+    lua_getfield(L, index, "learner");
+    proposal->learner = lua_toboolean(L, -1);
+    if (proposal->learner && proposal->kind != PD_MOVE)
+        refuse_proposal(L, number, "only a move can have learner = true");
+    lua_pop(L, 1);
+}
+
+/* ---- The plan ------------------------------------------------------------------------------ */
+
+static void read_proposals(lua_State *L, int index, struct planning *p)
+{
+    if (lua_isnil(L, index))
+        return;
+    if (!lua_istable(L, index))
+        raise_plan_error(L, "must return a list of proposals, not a %s", luaL_typename(L, index));
+    size_t n = lua_objlen(L, index);
+    if (n > SCRIPT_PROPOSALS_MAX)
+        raise_plan_error(L, "gave more than %d proposals", SCRIPT_PROPOSALS_MAX);
+    p->plan->proposals = calloc(n + 1, sizeof *p->plan->proposals);
+    if (p->plan->proposals == NULL)
+        luaL_error(L, "no memory for %d proposals", (int)n);
+    for (size_t i = 1; i <= n; i++) {
+        script_limit_charge(L, /* instructions */ 10);
+        lua_rawgeti(L, index, (int)i);
+        read_proposal(L, p, i);
+        lua_pop(L, 1);
+    }
+}
+
+/* Adds the value on top of the stack to the notes, as text. A note that does not fit is left out. */
+static void add_note(lua_State *L, struct buf *notes)
+{
+    size_t len;
+    script_sandbox_tostring(L, -1);
+    const char *text = lua_tolstring(L, -1, &len);
+    bool fits = notes->len + len + 2 <= SCRIPT_NOTES_MAX; /* with a newline and the final NUL */
+    if (fits && ((notes->len > 0 && buf_append(notes, BYTES("\n")) != ERR_OK) ||
+                 buf_append(notes, bytes_from(text, len)) != ERR_OK))
+        luaL_error(L, "no memory for notes");
+    lua_pop(L, 1);
+}
+
+/* Reads the notes that plan() has returned, at stack `index`: nil, one note, or a list. Only the first 100 of a list
+ * are read. */
+static void read_notes(lua_State *L, int index, struct planning *p)
+{
+    if (lua_isnil(L, index))
+        return;
+    if (!lua_istable(L, index)) {
+        lua_pushvalue(L, index);
+        add_note(L, &p->plan->notes);
+        return;
+    }
+    for (size_t i = 1; i <= lua_objlen(L, index) && i <= 100; i++) {
+        lua_rawgeti(L, index, (int)i);
+        add_note(L, &p->plan->notes);
+        lua_pop(L, 1);
+    }
+}
+
+/* Makes the table of the hard rules. Calls plan(view, params, state) of the policy, and reads its results. Runs in
+ * script_state_run(). */
+static int call_plan(lua_State *L)
+{
+    struct planning *p = lua_touserdata(L, 1);
+    lua_settop(L, 0);
+    script_rules_tabulate(L, p->bundle);
+    if (buf_append(&p->plan->rules, buf_bytes(&p->bundle->rules)) != ERR_OK)
+        luaL_error(L, "no memory for the table of the rules");
+    p->plan->has_rules = true;
+    script_bundle_push_policy(L);
+    lua_getfield(L, 1, "plan");
+    script_object_push_view(L);
+    script_params_push(L, 1);
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.kept"); /* the state, kept between plans */
+    lua_call(L, 3, 2);
+    /* stack: 1 the policy, 2 the proposals, 3 the notes */
+    read_proposals(L, 2, p);
+    read_notes(L, 3, p);
+    return 0;
+}
+
+/* Ends the content of the buffer with a NUL, and returns it. */
+static const char *terminate_text(struct buf *b)
+{
+    must_append(b, bytes_from("", 1));
+    return (const char *)b->data;
+}
+
+void script_policy_plan(struct script_bundle *b, const struct script_stop *stop, struct view *view,
+                        struct script_plan *ret)
+{
+    struct script_state *s = b->state;
+    struct planning planning = { b, view, ret };
+    struct err e = { 0 };
+    *ret = (struct script_plan){ 0 };
+    s->view = view;
+    s->plan_number++; /* objects and iterators of earlier plans become invalid */
+    prng_seed(&s->prng, script_view_pd(view)->decision_id);
+    err_t rc = script_state_run(s, stop, call_plan, &planning, &e);
+    s->view = NULL;
+    /* the error text is the message, and the traceback if there is one */
+    if (rc != ERR_OK) {
+        must_append(&ret->error, BYTES(e.msg));
+        if (s->trace.len > 0) {
+            must_append(&ret->error, BYTES("\n"));
+            must_append(&ret->error, buf_bytes(&s->trace));
+        }
+    }
+    ret->pd = (struct pd_plan){ .rc = rc,
+                                .error = rc != ERR_OK ? terminate_text(&ret->error) : NULL,
+                                .proposals = rc == ERR_OK ? ret->proposals : NULL,
+                                .count = rc == ERR_OK ? ret->count : 0,
+                                .notes = terminate_text(&ret->notes),
+                                .instructions = s->instructions,
+                                .rules = ret->has_rules ? &ret->rules : NULL };
+}
+
+void script_policy_free(struct script_plan *plan)
+{
+    for (size_t i = 0; i < plan->count; i++)
+        buf_free(&plan->proposals[i].split_key);
+    free(plan->proposals);
+    buf_free(&plan->notes);
+    buf_free(&plan->error);
+    buf_free(&plan->rules);
+    *plan = (struct script_plan){ 0 };
+}

@@ -1,0 +1,96 @@
+#include "report.h"
+
+#include <stdlib.h>
+
+#include "base/container.h"
+#include "base/must.h"
+#include "host_int.h"
+#include "sandbox/marshal.h"
+#include "sources.h"
+
+enum { MEMORY_BYTES = 16 << 20, QUEUED_MAX = 64, DEADLINE_MS = 30000 };
+
+struct run {
+    struct script_task task;
+    struct script_report report;
+    struct err error;
+    struct value *result;
+    struct value row; /* kept here, because a Lua error may end push_row() */
+};
+
+static int push_row(lua_State *L)
+{
+    struct run *r = lua_touserdata(L, lua_upvalueindex(1));
+    size_t i = (size_t)luaL_checkinteger(L, 1) - 1;
+    luaL_argcheck(L, i < r->report.count, 1, "there is no such row");
+    value_put_list(&r->row);
+    r->report.row(r->report.user, i, &r->row);
+    for (size_t k = 0; k < r->row.count; k++)
+        script_marshal_push(L, &r->row.items[k]);
+    return (int)r->row.count;
+}
+
+static int call_report(lua_State *L)
+{
+    const struct run *r = lua_touserdata(L, 1);
+    const char *name = "";
+    struct bytes text = { 0 };
+    for (size_t i = 0; strcmp(name, r->report.file) != 0; i++)
+        if (!script_embedded(i, &name, &text))
+            return luaL_error(L, "%s is not a shipped script", r->report.file);
+    if (script_sources_compile(L, text, name) != 0)
+        return lua_error(L);
+    lua_call(L, 0, 1);
+    lua_pushnumber(L, (double)r->report.count);
+    lua_pushvalue(L, 1);
+    lua_pushcclosure(L, push_row, 1);
+    lua_pushcfunction(L, script_marshal_record);
+    lua_call(L, 3, 1);
+    script_marshal_read(L, lua_gettop(L), SCRIPT_MARSHAL_STRICT);
+    return 0;
+}
+
+static void report_run(struct script_task *task)
+{
+    struct run *r = container_of(task, struct run, task);
+    const struct script_state_config config = { .memory_bytes = MEMORY_BYTES,
+                                                .instructions = UINT64_MAX };
+    struct script_state *s = NULL;
+    if (script_state_open(&config, &s, &r->error) == ERR_OK &&
+        script_state_run(s, &task->stop, call_report, r, &r->error) == ERR_OK)
+        r->result = script_marshal_take(s);
+    script_state_close(s);
+    value_put_nil(&r->row);
+}
+
+static void report_done(struct script_task *task)
+{
+    struct run *r = container_of(task, struct run, task);
+    if (r->error.code == ERR_CANCELLED) /* so that the caller asks another node */
+        err_set(&r->error, ERR_UNAVAILABLE, "the node is stopping");
+    r->report.done(r->report.user, &r->error, r->result);
+    free(r);
+}
+
+static err_t prepare_lane(struct script_host *host, struct err *e)
+{
+    if (host->closing)
+        return err_set(e, ERR_UNAVAILABLE, "the node is stopping");
+    if (host->report_lane == NULL)
+        return env_lane_open(host->env, ENV_LANE_SCRIPT, "report", &host->report_lane, e);
+    if (env_lane_depth(host->report_lane) >= QUEUED_MAX)
+        return err_set(e, ERR_SERVER_IS_BUSY, "too many reports are waiting: try again soon");
+    return ERR_OK;
+}
+
+void script_report(struct script_host *host, struct script_report report)
+{
+    struct run *r = must_malloc(sizeof *r);
+    *r = (struct run){ .task = { .run = report_run, .done = report_done }, .report = report };
+    if (host == NULL)
+        report_run(&r->task);
+    if (host != NULL && prepare_lane(host, &r->error) == ERR_OK)
+        script_task_start(&r->task, host, host->report_lane, DEADLINE_MS);
+    else
+        report_done(&r->task);
+}

@@ -1,0 +1,305 @@
+/* RocksDB on a full disk, and in a process without free file descriptors. This program defines
+ * write(), pwrite() and open() itself, and RocksDB calls them. So a test decides when they fail,
+ * and for which files. */
+#include "testing/engine_contract.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "env/env_ops.h"
+#include "uv/world.h"
+
+enum {
+    VALUE_BYTES = 1000,  /* bytes of a value */
+    CHILD_REPORTED = 42, /* exit code of a successful child process */
+};
+enum shortage {
+    NO_SHORTAGE,
+    NO_DESCRIPTORS,
+    /* open() fails only in the test's thread, so RocksDB's threads can still flush */
+    NO_DESCRIPTORS_TO_READ,
+    NO_SPACE,
+    NO_SPACE_TO_COMPACT
+};
+static _Atomic int shortage;     /* enum shortage: what has run out now */
+static _Atomic unsigned refused; /* how many writes and opens were made to fail */
+
+/* Returns true if `fd` is a data file, and a compaction writes it. RocksDB runs compactions in threads named
+ * "rocksdb:low", and flushes in others. */
+static bool is_written_by_compaction(int fd)
+{
+    char thread[16] = "", link[32], path[600] = "";
+    prctl(PR_GET_NAME, thread);
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    return strcmp(thread, "rocksdb:low") == 0 && readlink(link, path, sizeof path - 1) > 0 &&
+           strstr(path, ".sst") != NULL;
+}
+
+/* Returns true and sets errno if a write to this file must fail now. */
+static bool has_no_room(int fd)
+{
+    struct stat st;
+    int current = atomic_load(&shortage);
+    /* the values of enum shortage below NO_SPACE do not affect writes */
+    if (current < NO_SPACE || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
+        (current == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)))
+        return false;
+    atomic_fetch_add(&refused, 1);
+    errno = ENOSPC;
+    return true;
+}
+
+#pragma GCC visibility push(default) /* otherwise RocksDB would not call these functions */
+
+ssize_t write(int fd, const void *data, size_t len)
+{
+    return has_no_room(fd) ? -1 : syscall(SYS_write, fd, data, len);
+}
+
+ssize_t pwrite(int fd, const void *data, size_t len, off_t offset)
+{
+    return has_no_room(fd) ? -1 : syscall(SYS_pwrite64, fd, data, len, offset);
+}
+
+int open(const char *path, int flags, ...)
+{
+    va_list more;
+    va_start(more, flags);
+    unsigned mode = flags & O_CREAT ? va_arg(more, unsigned) : 0;
+    va_end(more);
+    int current = atomic_load(&shortage);
+    bool is_test_thread = syscall(SYS_gettid) == getpid();
+    if (current != NO_DESCRIPTORS && !(current == NO_DESCRIPTORS_TO_READ && is_test_thread))
+        return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+    atomic_fetch_add(&refused, 1);
+    errno = EMFILE;
+    return -1;
+}
+
+#pragma GCC visibility pop
+
+/* Returns the engine under test: RocksDB in a new directory, with enough disk space and descriptors. */
+static struct engine_subject subject_new(void)
+{
+    static struct world *world; /* shared by all tests, never closed */
+    struct err e = { 0 };
+    if (world == NULL)
+        CHECK_OK(world_open(NULL, &world, &e), e);
+    shortage = NO_SHORTAGE;
+    refused = 0;
+    return (struct engine_subject){ .ops = &engine_rocks,
+                                    .env = world_env(world),
+                                    .dir = test_dir(),
+                                    .memtable_bytes = 256 << 10 };
+}
+
+static void subject_free(struct engine_subject *subject)
+{
+    free((void *)(uintptr_t)subject->dir);
+}
+
+/* Writes batch `n`: random bytes to family `default`, and the number of the batch to `meta`. */
+static err_t put(struct engine *engine, uint64_t n, struct err *e)
+{
+    char key[32], value[VALUE_BYTES];
+    uint32_t random = (uint32_t)n;
+    for (size_t i = 0; i < sizeof value; i++)
+        value[i] = (char)((random = random * 1664525 + 1013904223) >> 24);
+    snprintf(key, sizeof key, "%08llu", (unsigned long long)n % 2000);
+    struct engine_batch *batch = engine_rocks.batch_new(engine);
+    engine_rocks.put(batch, ENGINE_DEFAULT, BYTES(key), bytes_from(value, sizeof value));
+    engine_rocks.put(batch, ENGINE_META, BYTES("n"), bytes_from(&n, sizeof n));
+    err_t rc = engine_rocks.write(engine, batch, n, e);
+    engine_rocks.batch_free(batch);
+    return rc;
+}
+
+/* Writes up to `count` batches after batch `*n`, until one fails. `*n` becomes the last written one. */
+static err_t put_many(struct engine *engine, uint64_t *n, unsigned count, struct err *e)
+{
+    err_t rc = ERR_OK;
+    for (; count > 0 && (rc = put(engine, *n + 1, e)) == ERR_OK; count--)
+        ++*n;
+    return rc;
+}
+
+/* Opens the engine again, and returns the number of its last batch, which must be at least `min_last`. The number in
+ * family `meta` must be the same. */
+static uint64_t reopen(struct engine_subject *subject, struct engine **engine, uint64_t min_last)
+{
+    struct err e = { 0 };
+    struct buf row = { 0 };
+    uint64_t last = 0, n;
+    *engine = engine_contract_open(subject);
+    CHECK_OK(engine_rocks.last(*engine, &last, &e), e);
+    CHECK(last >= min_last);
+    err_t rc = engine_rocks.get(*engine, ENGINE_META, BYTES("n"), ENGINE_READ_DISK, &row, &e);
+    if (last == 0) { /* the shortage came before the first flush */
+        CHECK_EQ(rc, ERR_NOT_FOUND);
+        return 0;
+    }
+    CHECK_OK(rc, e);
+    memcpy(&n, row.data, sizeof n);
+    CHECK_EQ(n, last);
+    buf_free(&row);
+    return last;
+}
+
+/* Writes until a flush or a compaction fails for lack of space or descriptors. The engine must report that. Runs in a
+ * process of its own: after such an error, rocks_close() leaves the database open until the process exits. */
+static int child(int kind, const char *dir)
+{
+    struct engine_subject subject = subject_new();
+    struct err e = { 0 };
+    uint64_t n = 0, durable = 0;
+    subject.dir = dir;
+    struct engine *engine = engine_contract_create(&subject);
+    CHECK_OK(put_many(engine, &n, 100, &e), e);
+    atomic_store(&shortage, kind);
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && (rc = put_many(engine, &n, 1, &e)) == ERR_OK)
+        rc = engine_rocks.durable(engine, &durable, &e);
+    bool reported =
+        err_is_shortage(rc) && engine_rocks.durable(engine, &durable, &e) == rc &&
+        engine_rocks.flush(engine, &e) == rc &&
+        strstr(e.msg, kind == NO_DESCRIPTORS ? "Too many open files" : "No space left") != NULL;
+    fprintf(stderr, "%llu batches: %s: %s\n", (unsigned long long)n, err_name(rc), e.msg);
+    engine_rocks.close(engine);
+    return reported ? CHILD_REPORTED : 1;
+}
+
+/* Runs child() in a new process, which must exit with CHILD_REPORTED. After that, the database must open again and
+ * accept writes. */
+static void run_child_with(enum shortage kind)
+{
+    struct engine_subject subject = subject_new();
+    struct err e = { 0 };
+    int status;
+    char kind_text[2] = { (char)('0' + kind), 0 };
+    pid_t pid = fork();
+    CHECK(pid >= 0);
+    if (pid == 0) {
+        execl("/proc/self/exe", "child", "--short", kind_text, subject.dir, (char *)NULL);
+        _exit(127);
+    }
+    CHECK_EQ(waitpid(pid, &status, 0), pid);
+    CHECK(WIFEXITED(status));
+    CHECK_EQ(WEXITSTATUS(status), CHILD_REPORTED);
+    struct engine *engine;
+    uint64_t n = reopen(&subject, &engine, /* min_last */ 0);
+    CHECK_OK(put_many(engine, &n, 100, &e), e);
+    CHECK_OK(engine_rocks.flush(engine, &e), e);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+TEST(a_flush_without_disk_space_fails_until_the_restart)
+{
+    run_child_with(NO_SPACE);
+}
+
+TEST(a_compaction_without_disk_space_fails_until_the_restart)
+{
+    run_child_with(NO_SPACE_TO_COMPACT);
+}
+
+TEST(a_flush_without_descriptors_fails_until_the_restart)
+{
+    run_child_with(NO_DESCRIPTORS);
+}
+
+/* Writes batch `n` with a row in every family, and flushes it. Then scans all families but `tick`, which opens their
+ * files. */
+static void flush_and_scan_families(struct engine *engine, uint64_t n)
+{
+    struct err e = { 0 };
+    struct engine_batch *batch = engine_rocks.batch_new(engine);
+    for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
+        engine_rocks.put(batch, family, bytes_from(&n, sizeof n), BYTES("v"));
+    CHECK_OK(engine_rocks.write(engine, batch, n, &e), e);
+    engine_rocks.batch_free(batch);
+    CHECK_OK(engine_rocks.flush(engine, &e), e);
+    for (unsigned family = 0; family < ENGINE_FAMILIES; family++) {
+        struct engine_iter *iter;
+        struct bytes key, value, none = { 0 };
+        if (family == ENGINE_TICK)
+            continue;
+        CHECK_OK(engine_rocks.scan(engine, family, none, none, &iter, &e), e);
+        while (engine_rocks.iter_next(iter, &key, &value))
+            ;
+        CHECK_OK(engine_rocks.iter_error(iter, &e), e);
+        engine_rocks.iter_close(iter);
+    }
+}
+
+/* With `open_files_max`, RocksDB may close the file that has the number of the last durable batch. If no descriptor is
+ * free to open it again, durable() must still succeed: an error would end the process, although no flush has failed.
+ * The test repeats until durable() has tried to open a file. */
+TEST(durable_works_without_descriptors)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true, .open_files_max = 20 };
+    struct engine *engine;
+    struct err e = { 0 };
+    CHECK_OK(engine_rocks.open(subject.env, &config, &engine, &e), e);
+    for (uint64_t n = 1, durable = 0; refused == 0; n++) {
+        CHECK(n < 2000);
+        flush_and_scan_families(engine, n);
+        shortage = NO_DESCRIPTORS_TO_READ;
+        err_t rc = engine_rocks.durable(engine, &durable, &e);
+        shortage = NO_SHORTAGE;
+        CHECK_OK(rc, e);
+        CHECK_EQ(durable, n);
+    }
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+/* Replaces the environment's disk_free(): reports a full disk, although RocksDB can still write. */
+static err_t report_no_free_space(struct env *env, const char *path, uint64_t *available,
+                                  uint64_t *total, struct err *e)
+{
+    (void)env, (void)path, (void)e;
+    *available = 0;
+    *total = 1 << 30;
+    return ERR_OK;
+}
+
+/* A flush that runs out of space would stop the database. So the engine checks the free space first. */
+TEST(no_flush_is_requested_without_disk_space)
+{
+    struct engine_subject subject = subject_new();
+    struct err e = { 0 };
+    uint64_t n = 0, durable = 0;
+    const struct env_ops *real = subject.env->ops;
+    struct env_ops full = *real;
+    full.disk_free = report_no_free_space;
+    struct engine *engine = engine_contract_create(&subject);
+    CHECK_OK(put_many(engine, &n, 5, &e), e);
+    subject.env->ops = &full;
+    CHECK_EQ(engine_rocks.flush(engine, &e), ERR_DISK_FULL);
+    CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
+    CHECK_EQ(durable, 0);
+    subject.env->ops = real;
+    CHECK_OK(put_many(engine, &n, 5, &e), e);
+    CHECK_OK(engine_rocks.flush(engine, &e), e);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
+struct test_case *test_cases;
+
+/* With `--short KIND DIR`, this is the process that run_child_with() has started. */
+int main(int argc, char **argv)
+{
+    if (argc == 4 && strcmp(argv[1], "--short") == 0)
+        return child(argv[2][0] - '0', argv[3]);
+    return test_main(argc, argv);
+}
