@@ -1,14 +1,34 @@
 # Everything outside the tree, from Debian packages (docs: CONTRIBUTING.md; the list: scripts/deps.sh).
 find_package(PkgConfig REQUIRED)
-set(packages libuv libsodium libxxhash)
+# Each library by its name for pkg-config, and by that of its Debian package.
+set(packages libuv:libuv1-dev libsodium:libsodium-dev libxxhash:libxxhash-dev)
+set(missing "")
 if(PROJECT_IS_TOP_LEVEL) # else the client libraries alone are built
-  list(APPEND packages luajit libprotobuf-c openssl jansson libmicrohttpd libedit liblz4 libzstd rocksdb jemalloc cmocka)
-  find_program(PROTOC_C protoc-c REQUIRED)
+  list(APPEND packages luajit:libluajit-5.1-dev libprotobuf-c:libprotobuf-c-dev openssl:libssl-dev jansson:libjansson-dev
+    libmicrohttpd:libmicrohttpd-dev libedit:libedit-dev liblz4:liblz4-dev libzstd:libzstd-dev rocksdb:librocksdb-dev
+    jemalloc:libjemalloc-dev cmocka:libcmocka-dev)
+  find_program(PROTOC_C protoc-c)
+  if(NOT PROTOC_C)
+    string(APPEND missing "\n  protoc-c (Debian: protobuf-c-compiler)")
+  endif()
+  find_library(LIBCSV csv) # it has no file for pkg-config
+  if(NOT LIBCSV)
+    string(APPEND missing "\n  libcsv (Debian: libcsv-dev)")
+  endif()
 endif()
-foreach(package IN LISTS packages)
+foreach(names IN LISTS packages)
+  string(REPLACE ":" ";" names ${names})
+  list(POP_FRONT names package debian)
   string(MAKE_C_IDENTIFIER ${package} id)
-  pkg_check_modules(${id} REQUIRED IMPORTED_TARGET ${package})
+  pkg_check_modules(${id} QUIET IMPORTED_TARGET ${package})
+  if(NOT ${id}_FOUND)
+    string(APPEND missing "\n  ${package} (Debian: ${debian})")
+  endif()
 endforeach()
+if(missing)
+  message(FATAL_ERROR "Flotilla needs these, with their headers:${missing}\n"
+    "Install them. If they are installed in another prefix, name it in the environment variable CMAKE_PREFIX_PATH.")
+endif()
 find_package(Threads REQUIRED)
 
 # Debian's static RocksDB reads a fifth faster than its shared one, in which no exported function is inlined.

@@ -172,6 +172,20 @@ static void open_converter(struct import *im)
         im->encoding = encoding;
 }
 
+/* Reports bytes that are no character of the encoding. Returns how many to leave out if their item is skipped. */
+static size_t refuse_character(struct import *im)
+{
+    char *why = must_format(
+        "the text is not %s: save the file as UTF-8, or name its encoding, such as --encoding windows-1252",
+        im->encoding);
+    if (im->json != NULL)
+        import_json_refuse(im->json, why);
+    else
+        import_fail(im, BAD_SYNTAX, "%s", why);
+    free(why);
+    return strcasestr(im->encoding, "UTF-32") ? 4 : strcasestr(im->encoding, "UTF-16") ? 2 : 1;
+}
+
 /* Passes im->raw to the reader, except for an incomplete character at its end. */
 static void convert(struct import *im, bool is_last)
 {
@@ -189,12 +203,14 @@ static void convert(struct import *im, bool is_last)
             import_csv_feed(im->csv, bytes_from(text, sizeof text - room));
         else
             import_json_feed(im->json, bytes_from(text, sizeof text - room));
+        if (why == EILSEQ || (why == EINVAL && is_last)) {
+            size_t len = refuse_character(im);
+            len = len < left ? len : left;
+            from += len;
+            left -= len;
+            why = len > 0 ? E2BIG : 0;
+        }
     }
-    if (why == EILSEQ || (why == EINVAL && is_last))
-        import_fail(
-            im, BAD_SYNTAX,
-            "the text is not %s: save the file as UTF-8, or name its encoding, such as --encoding windows-1252",
-            im->encoding);
     drop_raw(im, im->raw.len - left);
 }
 

@@ -49,7 +49,24 @@ void import_csv_feed(struct import_csv *c, struct bytes text);
 void import_csv_end(struct import_csv *c);
 void import_csv_free(struct import_csv *c);
 
+/* The members of a JSON object, in their order. */
+struct import_object {
+    struct buf *names;
+    struct bytes *values; /* as they are written, so that 1.10 does not become 1.1; borrowed */
+    size_t count, names_cap, values_cap;
+};
+/* ERR_INVALID_ARGUMENT: `json` is not valid, or no object. It must be UTF-8, and not begin with a space. */
+MUST_USE err_t import_object_read(struct bytes json, struct import_object *ret, struct err *e);
+/* Returns the value of the first member with exactly this name; empty: there is none. */
+struct bytes import_object_get(const struct import_object *o, const char *name);
+void import_object_free(struct import_object *o); /* {0} is allowed */
+/* Appends the bytes of a member's value if it is a string or {"base64": "..."}. False: it is neither, or it has half a
+ * surrogate pair. */
+bool import_json_string(struct bytes json, struct buf *out);
+
 struct import_json *import_json_new(struct import *im);
 void import_json_feed(struct import_json *j, struct bytes text);
+/* Gives up the current item before its end is known. If it is skipped, the next one is read as usual. */
+void import_json_refuse(struct import_json *j, const char *why);
 void import_json_end(struct import_json *j);
 void import_json_free(struct import_json *j);

@@ -109,6 +109,56 @@ TEST(import_reads_arrays)
     READS("[][{\"key\":\"a\",\"value\":1}]", "!0 the text around");
 }
 
+TEST(import_stores_any_valid_json_as_written)
+{
+    struct buf values[4] = { 0 };
+    for (int i = 0; i < 5000; i++) {
+        must_printf(&values[0], "%s\"w%d\":1%s", i == 0 ? "{" : ",", i, i == 4999 ? "}" : "");
+        must_printf(&values[1], "%c", i < 2500 ? '[' : ']');
+        must_printf(&values[2], "7");
+    }
+    must_printf(&values[3], "{\"a\": -1.0e+999, \"a\": [\"\\ud800\", {}, [ ], null, true]}");
+    for (size_t i = 0; i < 4; i++) {
+        int len = (int)values[i].len;
+        char *file = must_format("[{\"other\":%.*s,\"k\\u0065y\":\"a\",\"value\":%.*s }]", len,
+                                 values[i].data, len, values[i].data);
+        char *want = must_format("1:a=%.*s|", len, values[i].data);
+        check_file(BYTES(file), want, OPTIONS());
+        free(file);
+        free(want);
+        buf_free(&values[i]);
+    }
+    READS("[{\"key\":\"a\",\"x\":1,\"x\":2,\"value\":{\"base64\":\"djE=\"}}]", "1:a=v1|");
+}
+
+TEST(import_skips_any_item)
+{
+    char *large = must_format("\"%*s\"", 5 << 20, "");
+    const char *const values[] = { "01",   "1.",       "1e",          "-",           "tru",
+                                   "[1,]", "[,]",      "[1}",         "{\"a\"}",     "{a:1}",
+                                   "1 2",  "\"\\x\"",  "\"\\u12\"",   "\"\\ud800\"", "\"\n\"",
+                                   "",     "\"\xff\"", "1,\"key\":2", large };
+    for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
+        char *file = must_format(
+            "[{\"key\":1,\"value\":1},{\"key\":2,\"value\":%s},{\"key\":3,\"value\":3}]",
+            values[i]);
+        for (uint64_t skip = 0; skip <= 2; skip += 2) {
+            struct buf out = { 0 };
+            struct import *im =
+                import_new(&OPTIONS(.format = IMPORT_JSON, .skip = skip, .user = &out));
+            const struct import_error *error = import_feed(im, BYTES(file), true);
+            CHECK(skip == 0 ? error != NULL && error->number == 2 && error->can_skip
+                            : error == NULL);
+            CHECK_BYTES(buf_bytes(&out), BYTES(skip == 0 ? "1:1=1|" : "3:3=3|"));
+            import_free(im);
+            buf_free(&out);
+        }
+        free(file);
+    }
+    free(large);
+    READS("[{\"key\":\"a}, {\"key\":\"b\",\"value\":1}]", "!1 the file ends inside", .skip = 1);
+}
+
 TEST(import_reads_exports_of_etcd_and_consul)
 {
     READS(

@@ -1,4 +1,4 @@
-/* Arrays of objects. A file may be larger than memory, so it is cut into items, which value_from_json() parses.
+/* Arrays of objects. A file may be larger than memory, so it is cut into items, which json_object.c parses.
  *
  *      {"header":{...},"kvs":[  {"key":...}  ,  {"key":...}  ],"count":2}
  *      '------ envelope -----'  '-- item --'    '-- item --' '- envelope -'
@@ -25,6 +25,7 @@ struct import_json {
     enum { BEFORE_ARRAY, IN_ARRAY, AFTER_ARRAY } place;
     int array_depth;
     struct buf envelope, item;
+    bool is_refused; /* the further bytes of the item are left out */
     struct buf held; /* etcd's first items, while none has a value; a NUL ends each */
     bool delivers;   /* no more items are held */
     enum { UNDECIDED, PLAIN, ETCD, CONSUL } source; /* decided by the first object */
@@ -45,45 +46,44 @@ static uint8_t step(struct nesting *n, uint8_t byte)
 
 /* ---- An item ---- */
 
-/* Returns the value of member `index` of a valid object as it is written, so that 1.10 does not become 1.1. */
-static struct bytes text_of_member(struct bytes object, int index)
+static bool has_base64(const struct import_object *item, const char *name)
 {
-    struct nesting n = { 0 };
-    size_t from = 0, at = 0;
-    for (; at < object.len; at++) {
-        uint8_t byte = step(&n, object.data[at]);
-        if (n.depth == 1 && byte == ':' && index-- == 0)
-            from = at + 1;
-        else if (from != 0 && (n.depth == 0 || (n.depth == 1 && byte == ',')))
-            break;
-    }
-    return import_trim(bytes_from(object.data + from, at - from));
-}
-
-static bool has_base64(const struct value *item, const char *name)
-{
-    struct buf decoded = { 0 };
-    bool ok = base64_decode(value_get_bytes(item, name, BYTES("?")), &decoded) == ERR_OK;
+    struct buf text = { 0 }, decoded = { 0 };
+    bool ok = import_json_string(import_object_get(item, name), &text) &&
+              base64_decode(buf_bytes(&text), &decoded) == ERR_OK;
+    buf_free(&text);
     buf_free(&decoded);
     return ok;
 }
 
-static bool is_of_etcd(const struct import_json *j, const struct value *item)
+static bool has_member(const struct import_object *item, const char *name)
 {
-    return j->array_depth > 1 || value_get(item, "mod_revision") != NULL;
+    return import_object_get(item, name).len > 0;
 }
 
-static void decide_source(struct import_json *j, const struct value *item)
+/* True for a number above 0, also in quotes. */
+static bool is_positive(const struct import_object *item, const char *name)
+{
+    struct bytes json = import_object_get(item, name);
+    size_t at = bytes_starts_with(json, BYTES("\""));
+    return at < json.len && json.data[at] >= '1' && json.data[at] <= '9';
+}
+
+static bool is_of_etcd(const struct import_json *j, const struct import_object *item)
+{
+    return j->array_depth > 1 || has_member(item, "mod_revision");
+}
+
+static void decide_source(struct import_json *j, const struct import_object *item)
 {
     const struct import_options *o = &j->im->options;
     bool is_open = !o->text && !o->base64;
-    int flags = import_find(item->keys, item->count, "flags");
-    bool has_numeric_flags =
-        flags >= 0 && isdigit(text_of_member(buf_bytes(&j->item), flags).data[0]);
+    int flags = import_find(item->names, item->count, "flags");
+    bool has_numeric_flags = flags >= 0 && isdigit(item->values[flags].data[0]);
     j->source = PLAIN;
     if (is_of_etcd(j, item)) {
         j->source = ETCD;
-    } else if (!o->text && (value_get(item, "ModifyIndex") != NULL ||
+    } else if (!o->text && (has_member(item, "ModifyIndex") ||
                             (has_numeric_flags && has_base64(item, "value")))) {
         j->source = CONSUL;
         import_note(
@@ -96,18 +96,23 @@ static void decide_source(struct import_json *j, const struct value *item)
     }
 }
 
-static struct import_field read_field(struct import_json *j, const struct value *item, bool is_key)
+/* The result points into the item, or into `room`. */
+static struct import_field read_field(struct import_json *j, const struct import_object *item,
+                                      bool is_key, struct buf *room)
 {
     const struct import_options *o = &j->im->options;
     const char *name = is_key ? o->key : o->value;
-    int at = import_find(item->keys, item->count, name);
-    enum value_kind kind = at >= 0 ? item->items[at].kind : VALUE_NIL;
+    int at = import_find(item->names, item->count, name);
+    struct bytes json = at >= 0 ? item->values[at] : BYTES("null");
     bool is_base64 = j->source == PLAIN ? o->base64 : !o->text && (j->source == ETCD || !is_key);
-    if (kind == VALUE_BYTES)
-        return (struct import_field){ buf_bytes(&item->items[at].bytes), is_base64 };
-    if (kind != VALUE_NIL)
-        return (struct import_field){ text_of_member(buf_bytes(&j->item), at), false };
-    if (at == IMPORT_AMBIGUOUS)
+    if (import_json_string(json, room))
+        return (struct import_field){ buf_bytes(room), is_base64 };
+    if (json.data[0] == '"')
+        import_fail(j->im, BAD_ROW, "\"%s\" has half a surrogate pair, which is no character",
+                    name);
+    else if (!bytes_equal(json, BYTES("null")))
+        return (struct import_field){ json, false };
+    else if (at == IMPORT_AMBIGUOUS)
         import_fail(j->im, BAD_ROW, "several fields are named like \"%s\": spell one exactly",
                     name);
     else if (at >= 0 && j->source != CONSUL) /* which has null for an empty value */
@@ -118,32 +123,32 @@ static struct import_field read_field(struct import_json *j, const struct value 
     return (struct import_field){ 0 };
 }
 
-static void read_object(struct import_json *j, const struct value *item)
+static void read_object(struct import_json *j, const struct import_object *item)
 {
     struct import *im = j->im;
+    struct buf key_room = { 0 }, value_room = { 0 };
     if (j->source == UNDECIDED)
         decide_source(j, item);
-    if (j->source == ETCD && value_get_u64(item, "lease", 0) != 0)
+    if (j->source == ETCD && is_positive(item, "lease"))
         import_note(im, NOTE_LEASE, "item %" PRIu64 " has a lease; loaded keys do not expire",
                     im->number);
-    if (j->source == CONSUL && value_get_u64(item, "flags", value_get_u64(item, "Flags", 0)) != 0)
+    if (j->source == CONSUL && (is_positive(item, "flags") || is_positive(item, "Flags")))
         import_note(im, NOTE_FLAGS, "item %" PRIu64 " has flags; flags are not stored", im->number);
-    struct import_field key = read_field(j, item, /* is_key */ true);
-    import_row(im, key, read_field(j, item, /* is_key */ false));
+    struct import_field key = read_field(j, item, /* is_key */ true, &key_room);
+    import_row(im, key, read_field(j, item, /* is_key */ false, &value_room));
+    buf_free(&key_room);
+    buf_free(&value_room);
 }
 
 static void read_item(struct import_json *j)
 {
-    struct value *item = NULL;
+    struct import_object item = { 0 };
     struct err e = { 0 };
-    if (value_from_json(j->item.len > 0 ? buf_bytes(&j->item) : BYTES(""), &item, &e) != ERR_OK)
-        import_fail(j->im, BAD_SYNTAX, "%s", e.msg);
-    else if (item->kind != VALUE_MAP)
-        import_fail(j->im, BAD_ROW,
-                    "it is not an object, such as {\"key\": \"k\", \"value\": \"v\"}");
+    if (import_object_read(j->item.len > 0 ? buf_bytes(&j->item) : BYTES(""), &item, &e) == ERR_OK)
+        read_object(j, &item);
     else
-        read_object(j, item);
-    value_free(item);
+        import_fail(j->im, BAD_ROW, "%s", e.msg);
+    import_object_free(&item);
     buf_clear(&j->item);
     j->im->number++;
 }
@@ -153,12 +158,11 @@ static void read_item(struct import_json *j)
 static bool is_only_a_key_of_etcd(const struct import_json *j)
 {
     const struct import_options *o = &j->im->options;
-    struct value *item = NULL;
-    struct err e = { 0 };
+    struct import_object item = { 0 };
     bool is_key = !o->base64 && strcmp(o->value, "value") == 0 && j->item.len > 0 &&
-                  value_from_json(buf_bytes(&j->item), &item, &e) == ERR_OK &&
-                  is_of_etcd(j, item) && value_get(item, "value") == NULL;
-    value_free(item);
+                  import_object_read(buf_bytes(&j->item), &item, NULL) == ERR_OK &&
+                  is_of_etcd(j, &item) && !has_member(&item, "value");
+    import_object_free(&item);
     return is_key;
 }
 
@@ -183,8 +187,21 @@ static void read_held(struct import_json *j)
     j->item = current;
 }
 
+void import_json_refuse(struct import_json *j, const char *why)
+{
+    j->is_refused = j->delivers = true;
+    read_held(j);
+    import_fail(j->im, j->place == IN_ARRAY ? BAD_ROW : BAD_SYNTAX, "%s", why);
+}
+
 static void end_item(struct import_json *j)
 {
+    if (j->is_refused) {
+        j->is_refused = false;
+        buf_clear(&j->item);
+        j->im->number++;
+        return;
+    }
     j->delivers = j->delivers || !is_only_a_key_of_etcd(j);
     if (j->delivers) {
         read_held(j);
@@ -214,21 +231,22 @@ static void read_byte(struct import_json *j, uint8_t byte)
 {
     uint8_t outside = step(&j->nesting, byte);
     if (j->place == IN_ARRAY && j->nesting.depth < j->array_depth) {
-        if (j->item.len > 0)
+        if (j->item.len > 0 || j->is_refused)
             end_item(j);
         j->place = AFTER_ARRAY;
     }
     if (j->place == IN_ARRAY && outside == ',' && j->nesting.depth == j->array_depth)
         end_item(j);
-    else if (!isspace(outside) || j->item.len > 0)
+    else if (!j->is_refused && (!isspace(outside) || j->item.len > 0))
         must_append(j->place == IN_ARRAY ? &j->item : &j->envelope, bytes_from(&byte, 1));
     if (j->place == BEFORE_ARRAY && outside == '[' && begins_rows(j)) {
         j->place = IN_ARRAY;
         j->array_depth = j->nesting.depth;
     }
-    if (j->item.len > IMPORT_ROW_BYTES_MAX || j->envelope.len > IMPORT_ROW_BYTES_MAX)
-        import_fail(j->im, BAD_SYNTAX, "it has more than %d bytes, or is not in an array",
-                    IMPORT_ROW_BYTES_MAX);
+    if (!j->is_refused &&
+        (j->item.len > IMPORT_ROW_BYTES_MAX || j->envelope.len > IMPORT_ROW_BYTES_MAX))
+        import_json_refuse(j, j->place == IN_ARRAY ? "it has more than 4 MiB"
+                                                   : "it has more than 4 MiB, and is in no array");
 }
 
 struct import_json *import_json_new(struct import *im)
