@@ -13,6 +13,7 @@ dir=$PWD/build/demo
 rule=$dir/policy/rules/europe.lua
 zones=/usr/share/zoneinfo/zone.tab
 [ -r $zones ] || die "there is no $zones to load: install the package tzdata"
+command -v luajit >/dev/null || die 'the tour needs the program luajit: install the package luajit'
 export PATH=${flotilla%/*}:$PATH
 
 bold='' plain='' readers=''

@@ -4,6 +4,7 @@
 #   scripts/deps.sh [build|test|package|bench]...      default: build test
 #
 # Run it as root or with the right to use sudo. If all packages are installed, it does nothing and needs no network.
+# On a machine without apt it only looks for the build tools; cmake/packages.cmake then looks for the libraries.
 set -euo pipefail
 
 build=(
@@ -42,6 +43,18 @@ for group in "${groups[@]}"; do
 done
 
 missing=()
+if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
+    for program in cmake ninja pkg-config "${CC:-cc}"; do
+        command -v "${program%% *}" >/dev/null || missing+=("$program")
+    done
+    if [ ${#missing[@]} -gt 0 ]; then
+        echo "deps: these programs are missing: ${missing[*]}. There is no apt here, so install them yourself" >&2
+        exit 1
+    fi
+    echo "deps: there is no apt here, so nothing is installed; scripts/deps.sh lists the packages by Debian's names"
+    exit 0
+fi
+
 for package in "${wanted[@]}"; do
     state=$(dpkg-query -W -f '${db:Status-Abbrev}' "$package" 2>/dev/null || true)
     [ "${state:0:2}" = ii ] || missing+=("$package") # ii: installed

@@ -3,6 +3,8 @@ add_test(NAME tidy.tree COMMAND luajit ${CMAKE_CURRENT_SOURCE_DIR}/check_style.l
 set_tests_properties(tidy.tree PROPERTIES LABELS tidy TIMEOUT 120)
 add_test(NAME tidy.runners COMMAND ${CMAKE_SOURCE_DIR}/tests/runners.sh)
 set_tests_properties(tidy.runners PROPERTIES LABELS tidy TIMEOUT 300)
+add_test(NAME tidy.deps COMMAND ${CMAKE_SOURCE_DIR}/tests/deps.sh)
+set_tests_properties(tidy.deps PROPERTIES LABELS tidy TIMEOUT 120)
 foreach(checker shellcheck luacheck types eslint flake8 mypy)
   add_test(NAME tidy.${checker} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check_new_files.sh ${checker})
   set_tests_properties(tidy.${checker} PROPERTIES LABELS tidy TIMEOUT 300 SKIP_RETURN_CODE 77)
