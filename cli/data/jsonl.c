@@ -163,6 +163,8 @@ static int rate_base64(struct bytes coded, struct bytes decoded)
         else if (i > 0)
             sum += pairs[class_of(before)][class_of(c)];
     }
+    if (count[2] == coded.len) /* a number */
+        return -RATING_MAX;
     /* No capitals, or no small letters: a sign of text. It weighs more the longer the field is. */
     if (count[0] == 0 || count[1] == 0)
         sum -= (int)(count[0] + count[1] + count[2]) / 2;
@@ -248,6 +250,9 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
         guess->differs_from_dump |= !dumped;
         guess->keys += !as_text.key_is_text;
         guess->checksums += !as_text.key_is_text && is_checksum(buf_bytes(&as_text.key));
+        guess->proven_keys +=
+            !as_text.key_is_text && is_base64 &&
+            (as_base64.key.len % 3 != 0 || is_readable(buf_bytes(&as_base64.key)));
         guess->base64_rating +=
             rate_field(as_text.key_is_text, &as_text.key, is_base64 ? &as_base64.key : NULL) +
             rate_field(as_text.value_is_text, &as_text.value, is_base64 ? &as_base64.value : NULL);
@@ -262,6 +267,10 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
  * while text order puts digits first. With fewer keys, the two orders could agree by chance. */
 enum { ORDERED_CHECKSUMS = 16 };
 
+/* What the form of a dump adds to the rating. Other programs write that form too, with sorted keys. It outweighs
+ * a few short fields that look like words by chance, but no more. */
+enum { DUMP_RATING = RATING_MAX };
+
 enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess)
 {
     /* In a dump the keys ascend. Up to 1 in 8 keys may be out of order all the same, because the file may be several
@@ -274,8 +283,14 @@ enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess)
             return JSONL_TEXT;
         if (guess->out_of_order > 0 || guess->keys < ORDERED_CHECKSUMS)
             return JSONL_UNSURE;
+        return JSONL_BASE64;
     }
-    return is_dump || guess->base64_rating >= 0 ? JSONL_BASE64 : JSONL_UNSURE;
+    return guess->base64_rating + (is_dump ? DUMP_RATING : 0) >= 0 ? JSONL_BASE64 : JSONL_UNSURE;
+}
+
+bool jsonl_guess_is_proven(const struct jsonl_guess *guess)
+{
+    return guess->base64_rating >= 0 && (guess->keys == 0 || guess->proven_keys > guess->keys / 2);
 }
 
 void jsonl_guess_free(struct jsonl_guess *guess)

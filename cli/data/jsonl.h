@@ -10,6 +10,7 @@
  * Files from other programs may have plain text in "key" and "value". Some text is valid base64 too: "abcd", or any
  * hexadecimal checksum. So struct jsonl_guess guesses whether a file has base64 or text. A dump always has base64. A
  * dump has no header, so it is recognised by two signs: its lines are formatted exactly as above, and its keys ascend.
+ * Text can have both signs too, so they do not outweigh many fields that look like text.
  * If the guess is unsure, the user has to choose (kv load --text or --base64). */
 #pragma once
 
@@ -41,6 +42,7 @@ struct jsonl_guess {
     size_t out_of_order; /* keys that were not greater than the previous key in `last` */
     /* number of lines with "key", and how many of these keys are hexadecimal checksums */
     size_t keys, checksums;
+    size_t proven_keys; /* keys that end with the padding of base64, or decode to readable text */
     bool differs_from_dump; /* some line differs from what kv dump writes */
     int base64_rating;      /* greater than 0: base64 is more likely; less than 0: text is */
 };
@@ -52,4 +54,6 @@ MUST_USE err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line);
 /* Returns how "key" and "value" are written. JSONL_TEXT: they are certainly text, because the file is no dump and all
  * its keys are hexadecimal checksums. JSONL_UNSURE: they may be text or base64, so the user has to say which. */
 enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess);
+/* For JSONL_BASE64. False: it is only the more likely coding, so the user must be told of it. */
+bool jsonl_guess_is_proven(const struct jsonl_guess *guess);
 void jsonl_guess_free(struct jsonl_guess *guess);

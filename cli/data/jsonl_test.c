@@ -141,12 +141,33 @@ TEST(jsonl_guess_tells_text_from_base64)
           JSONL_UNSURE },
         { { "{\"key\":\"city\",\"value\":\"Rome\"}", "{\"key\":\"k1\",\"value\":\"v1\"}" },
           JSONL_UNSURE },
+        /* Sorted text without spaces has the form of a dump. */
+        { { "{\"key\":\"A100\",\"value\":\"1990\"}" }, JSONL_UNSURE },
+        { { "{\"key\":\"A100\",\"value\":\"1990\"}", "{\"key\":\"B007\",\"value\":\"1250\"}" },
+          JSONL_UNSURE },
+        { { "{\"key\":\"city\",\"value\":\"Rome\"}", "{\"key\":\"sort\",\"value\":\"date\"}",
+            "{\"key\":\"user\",\"value\":\"name\"}" },
+          JSONL_UNSURE },
         /* No field "key" or "value" at all. */
         { { "{\"key_text\":\"user\",\"value_text\":\"name\"}", "no row" }, JSONL_BASE64 },
     };
     for (size_t i = 0; i < sizeof files / sizeof *files; i++)
         if (coding_of(files[i].lines) != files[i].want)
             fail_msg("%s: not %d", files[i].lines[0], files[i].want);
+}
+
+TEST(jsonl_guess_is_proven_only_by_the_keys)
+{
+    const char *const keys[] = { "azE=", "YWJj", /* these may be text: */ "A100", "xK9pQ2aZ" };
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        struct jsonl_guess guess = { 0 };
+        char line[64];
+        snprintf(line, sizeof line, "{\"key\":\"%s\",\"value\":\"djE=\"}", keys[i]);
+        CHECK_EQ(jsonl_guess_add(&guess, BYTES(line)), ERR_OK);
+        CHECK_EQ(jsonl_guess_coding(&guess), JSONL_BASE64);
+        CHECK_EQ(jsonl_guess_is_proven(&guess), i < 2);
+        jsonl_guess_free(&guess);
+    }
 }
 
 static int compare_keys(const void *a, const void *b)

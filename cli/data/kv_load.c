@@ -367,17 +367,18 @@ static void decide_coding(struct loader *l)
     l->coding_unknown = false;
     enum jsonl_coding coding = jsonl_guess_coding(&l->guess);
     if (coding == JSONL_UNSURE) {
-        l->code = cli_fail(l->cli, CLI_FAILED,
-                           "\"key\" and \"value\" look like text, and could be base64 too; nothing "
-                           "was stored\n"
-                           "say which: --text if they are text, --base64 if they are base64");
+        l->code = cli_fail(
+            l->cli, CLI_FAILED,
+            "\"key\" and \"value\" look like text, and could be base64 too; nothing "
+            "was stored\n"
+            "say which: --text if they are text, --base64 if they are base64, as in a dump");
         l->is_bad_file = true;
         return;
     }
     l->text = coding == JSONL_TEXT;
-    /* If the base64 looks like text, put --base64 into the printed resume command. A resumed load sees only the
+    /* If the base64 may be text, put --base64 into the printed resume command. A resumed load sees only the
      * remaining lines, so it might guess wrongly. */
-    l->base64 = coding == JSONL_BASE64 && (l->guess.base64_rating < 0 || l->guess.checksums > 0);
+    l->base64 = coding == JSONL_BASE64 && !jsonl_guess_is_proven(&l->guess);
     if (l->text || l->base64)
         fprintf(l->cli->err, "flotilla kv load: \"key\" and \"value\" are taken as %s\n",
                 l->text ? "text, because the keys look like checksums; if they are base64, give "
