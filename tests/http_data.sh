@@ -98,6 +98,26 @@ for size in 1100000 2200000; do
     head -c $size /dev/zero >"$tmp/large"
     gets 413 "keys/bad?$n" -T "$tmp/large"
 done
+truncate -s 200M "$tmp/large"
+# refuses_early BYTES_MAX PATH CURL_OPTION...: checks that the large body gets 413 before more of it is sent.
+refuses_early() {
+    run 0 curl -sS --max-time 90 --expect100-timeout 60 -w '%{stderr}%{http_code} %{size_upload}' -T "$tmp/large" "http://$address/$2" "${@:3}"
+    says '"TOO_LARGE"'
+    [[ $err = '413 '* && ${err#* } -le $1 ]] || failed "\"$command\" gets the status and sends the bytes: $err"
+}
+for request in "PUT v1/keys/bad?$n" "POST v1/txn?$n" 'POST assertions' 'GET api/stores'; do
+    refuses_early 0 "${request#* }" -X "${request% *}"
+    refuses_early 30000000 "${request#* }" -X "${request% *}" -H 'Expect:'
+    refuses_early 30000000 "${request#* }" -X "${request% *}" -H 'Transfer-Encoding: chunked'
+done
+for size in 3000000 100000000; do # a client that reads only after it has sent everything
+    exec {fd}<>"/dev/tcp/${address/://}"
+    printf 'PUT /v1/keys/bad HTTP/1.0\r\nContent-Length: %d\r\n\r\n' $size >&"$fd"
+    head -c $size /dev/zero 1>&"$fd" 2>/dev/null
+    ((($? == 0) == (size == 3000000))) || failed "the node is wrong about whether to read $size bytes"
+    [[ $(head -1 <&"$fd") = *413* ]] || failed "$size bytes get no 413"
+    exec {fd}>&-
+done
 gets 400 'keys/bad?ttl=1s' -X PUT
 says '--mode txn'
 gets 400 keys/ -X DELETE

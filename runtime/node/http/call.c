@@ -31,8 +31,7 @@
 /* While the node does not know yet whether a namespace exists, a call is tried again at this interval. */
 #define RETRY_NS (20 * MS)
 
-enum { RETRIES_MAX = 50 };   /* then the call gets 503 */
-enum { BODY_MAX = 2 << 20 }; /* bytes of the body of a POST request */
+enum { RETRIES_MAX = 50 }; /* then the call gets 503 */
 /* Half of the threads for admin verbs. Pages that wait for a hanging store leave the others to the command line. */
 enum { VERBS_MAX = 8 };
 /* Requests for /v1 leave places for metrics and the page, and watches leave places for the other requests. */
@@ -535,12 +534,10 @@ bool http_call_check(struct http_call *call)
 void http_call_add_to_body(struct http_call *call, struct bytes part)
 {
     struct node_http *h = call->http;
-    if (!(call->request.post || is_data_write(call)) || call->refusal.code != 0 || call->too_long)
+    if (!(call->request.post || is_data_write(call)) || call->refusal.code != 0)
         return;
-    if (h->body_bytes + part.len > h->memory.max)
+    if (h->body_bytes + part.len > h->memory.max || buf_append(&call->body, part) != ERR_OK)
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
-    else if (call->body.len + part.len > BODY_MAX || buf_append(&call->body, part) != ERR_OK)
-        call->too_long = true;
     h->body_bytes += call->body.len - call->body_bytes;
     call->body_bytes = call->body.len;
 }

@@ -107,6 +107,25 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
     return answer(call->connection, call->refusal.code, plain_text, BYTES(text));
 }
 
+/* Sends 413, and ends this direction of the connection. It writes to the socket itself, because libmicrohttpd takes no
+ * response in the middle of a body, and closes the connection at once after an earlier one. */
+static void refuse_body(struct http_call *call)
+{
+    struct buf json = { 0 }, response = { 0 };
+    (void)http_assertions_error(ERR_TOO_LARGE, "TOO_LARGE", "a request can have at most 2 MiB",
+                                &json);
+    must_printf(&response,
+                "HTTP/1.1 413 Content Too Large\r\nConnection: close\r\nCache-Control: no-store\r\n"
+                "Content-Type: application/json\r\nContent-Length: %zu\r\n\r\n",
+                json.len);
+    must_append(&response, buf_bytes(&json));
+    (void)send(call->fd, response.data, response.len, MSG_NOSIGNAL | MSG_DONTWAIT);
+    shutdown(call->fd, SHUT_WR);
+    call->too_long = true;
+    buf_free(&json);
+    buf_free(&response);
+}
+
 /* ---- Guards ------------------------------------------------------------------------------- */
 
 /* Checks the header `Host`. A foreign web page can give its own host name the address of this node, and then read the
@@ -290,6 +309,21 @@ static bool has_restricting_header(struct MHD_Connection *c)
            http_header(c, "If-Unmodified-Since") != NULL || http_header(c, "Content-Range") != NULL;
 }
 
+/* Makes the call for a request whose headers are accepted. */
+static enum MHD_Result begin_call(struct MHD_Connection *c, const struct http_head *head,
+                                  void **call)
+{
+    const char *length = http_header(c, "Content-Length");
+    *call = http_call_new(c, head);
+    if (*call == NULL)
+        return MHD_NO;
+    if (length == NULL || strtoull(length, NULL, 10) <= BODY_MAX)
+        return MHD_YES;
+    refuse_body(*call);
+    return http_header(c, "Expect") != NULL ? MHD_NO
+                                            : MHD_YES; /* such a client sends no body now */
+}
+
 /* Like begin_request(), for /v1. */
 static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
                                   struct http_head head, const char *method, void **call)
@@ -311,8 +345,7 @@ static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
         return refuse(
             c, MHD_HTTP_BAD_REQUEST, "INVALID_ARGUMENT",
             "a write takes no If- header and no Content-Range: send the whole value, and give a condition as \"expect\" or \"checks\"");
-    *call = http_call_new(c, &head);
-    return *call != NULL ? MHD_YES : MHD_NO;
+    return begin_call(c, &head, call);
 }
 
 /* Returns the key at the end of the request's path; empty: it has none. */
@@ -416,8 +449,7 @@ static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection 
         return answer(c, MHD_HTTP_FORBIDDEN, plain_text, BYTES(why));
     if (head.endpoint == HTTP_METRICS && !head.is_encrypted)
         return answer_monitor(h, c, head.path);
-    *call = http_call_new(c, &head);
-    return *call != NULL ? MHD_YES : MHD_NO;
+    return begin_call(c, &head, call);
 }
 
 /* libmicrohttpd calls this several times for a request: first without data, then for each part of the body, then with
@@ -432,11 +464,20 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     http_conn_of(c)->state = BUSY;
     if (call == NULL)
         return begin_request(h, c, url, method, state);
+    if (!call->too_long && call->received + *size > BODY_MAX)
+        refuse_body(call);
+    if (call->too_long) {
+        bool goes_on = *size > 0 && call->received + *size <= DISCARDED_MAX;
+        call->received += *size;
+        *size = 0;
+        return goes_on ? MHD_YES : MHD_NO;
+    }
     /* The rights are checked before the body is read, so that a client without rights cannot use up memory. */
     if (http_call_check(call))
         return MHD_YES; /* suspended until the loop has checked them */
     if (*size > 0) {
         http_call_add_to_body(call, bytes_from(data, *size));
+        call->received += *size;
         *size = 0;
         return MHD_YES;
     }
@@ -445,9 +486,6 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     if (call->request.post && !is_json(c))
         return refuse(c, MHD_HTTP_UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE",
                       "send JSON, with the header Content-Type: application/json");
-    if (call->too_long)
-        return refuse(c, MHD_HTTP_CONTENT_TOO_LARGE, "TOO_LARGE",
-                      "a request can have at most 2 MiB");
     if (call->endpoint == HTTP_DATA)
         return call->state == ANSWERED ? answer_data(call) : handle_data(call);
     if (call->endpoint == HTTP_METRICS)

@@ -32,6 +32,11 @@ enum {
     TIMEOUT_S = 10
 };
 
+/* Limits of a request's body, in bytes. A longer one than BODY_MAX gets 413 as soon as that is known. The server then
+ * discards it up to DISCARDED_MAX before it closes the connection, because many clients read no response until they
+ * have sent everything. */
+enum { BODY_MAX = 2 << 20, DISCARDED_MAX = 8 << 20 };
+
 struct node_http {
     struct env *env;
     struct node *node; /* used only on the loop */
@@ -143,7 +148,8 @@ struct http_call {
     size_t body_bytes;                     /* its part of http->body_bytes */
     struct value *arguments;
     char namespace_name[80];
-    bool too_long; /* the body is longer than BODY_MAX */
+    uint64_t received; /* bytes of the body so far, also discarded ones */
+    bool too_long;     /* the body is longer than BODY_MAX, and the client has been told so */
     bool has_trace;
     uint8_t trace[NET_TRACE_BYTES]; /* the trace id in the header `traceparent` */
 
@@ -160,7 +166,7 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
 /* Call it when the request has ended. */
 void http_call_end(struct http_call *call);
 
-/* Appends `part` to the body of a write; may set call->refusal or call->too_long instead. The body of any other
+/* Appends `part` to the body of a write; may set call->refusal instead. The body of any other
  * or refused request is discarded. It must still be read, because libmicrohttpd accepts a response only after the
  * whole body. */
 void http_call_add_to_body(struct http_call *call, struct bytes part);
