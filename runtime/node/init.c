@@ -27,7 +27,8 @@ struct storage_config node_storage_config(const struct node_options *o)
     return (struct storage_config){
         .path = o->config->data_dir,
         .engine = o->engine,
-        .engine_config = { .block_cache_bytes = memory.block_cache,
+        .engine_config = { .block_cache_bytes = o->block_cache_bytes != 0 ? o->block_cache_bytes
+                                                                          : memory.block_cache,
                            .memtable_bytes =
                                o->memtable_bytes != 0 ? o->memtable_bytes : memory.memtables,
                            .background_jobs = o->config->storage.background_jobs,
@@ -36,6 +37,7 @@ struct storage_config node_storage_config(const struct node_options *o)
         .segment_bytes = gateway ? GATEWAY_SEGMENT : o->config->storage.segment_bytes,
         .spare_segments = gateway ? 1 : o->config->storage.spare_segments,
         .sessions_max = o->sessions_max,
+        .step_value_bytes = o->step_value_bytes,
         .applies_change = o->applies_change,
         .user = o->user,
         .accept_panic = o->config->accept_panic,

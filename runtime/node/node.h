@@ -23,6 +23,7 @@ struct region_limits;
 struct tls;
 struct tls_token;
 struct txn_change;
+struct txn_limits;
 
 struct node_options {
     struct env *env;
@@ -30,12 +31,13 @@ struct node_options {
     const struct engine_ops *engine;
     const struct config *config; /* copied */
     const char *version;         /* "0.1.0"; must outlive the node */
-    /* 0: a share of memory_bytes. Simulations set a small size, so that the log is truncated often. */
-    uint64_t memtable_bytes;
+    /* 0: a share of memory_bytes. Simulations set small sizes, so that flushes and evictions are frequent. */
+    uint64_t memtable_bytes, block_cache_bytes;
     void (*applies_change)(void *user, const struct txn_change *change); /* as in storage_config */
-    uint32_t sessions_max;    /* storage_config.sessions_max. Simulations set a small one */
-    uint32_t txn_deadline_ms; /* how long locks last; 0: the default. For simulations */
-    const struct region_limits *limits; /* NULL: the defaults. Simulations choose random limits */
+    uint32_t sessions_max;     /* storage_config.sessions_max. Simulations set a small one */
+    uint32_t step_value_bytes; /* storage_config.step_value_bytes; likewise */
+    const struct region_limits *limits;  /* NULL: the defaults. Simulations choose random limits */
+    const struct txn_limits *txn_limits; /* likewise; must outlive the node */
     /* how many files the process may open (RLIMIT_NOFILE); 0: no limit */
     uint64_t descriptors;
     struct tls *tls; /* encrypts the connections of `env`; NULL: they are not encrypted */

@@ -37,7 +37,7 @@ void apply_set_sessions_max(struct apply *apply, uint32_t max); /* sessions_set_
 void apply_close(struct apply *apply);                          /* NULL is allowed */
 
 /* Returns a batch of steps that uses these rows. The caller resets and frees it. */
-struct txn_batch *apply_new_steps(struct apply *apply);
+struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes);
 /* Begins a batch. `versioned`: how many of its commands write versioned keys or rows of eventual namespaces. With at
  * most one, the overlay is skipped. `fills`: one of them has a `fill`, so raw keys need an overlay too. `steps`: empty,
  * for its COMMAND_TXNs; NULL: it has none. */

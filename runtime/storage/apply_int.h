@@ -10,7 +10,6 @@ enum {
     OVERLAY_MAX = 4096,    /* an overlay with more slots than this is freed, not reused */
     /* A failed compare-and-swap may return the key's value. This limits the total size of such values in one batch. */
     CONFLICT_BYTES_MAX = 16 << 20,
-    PREVIOUS_BYTES_MAX = 16 << 20, /* the same for the previous values that watchers get */
 };
 
 /* The regions of the current batch, and their apply states after it. */

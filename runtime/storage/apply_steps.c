@@ -55,10 +55,10 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
     return ERR_OK;
 }
 
-struct txn_batch *apply_new_steps(struct apply *apply)
+struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes)
 {
     return txn_batch_new((struct txn_rows){ read_for_step, write_for_step, apply },
-                         apply->overlay.seed, PREVIOUS_BYTES_MAX);
+                         apply->overlay.seed, keep_bytes);
 }
 
 /* Adds the key's value to a conflict, if the command wants it and the key still has the result's version. */

@@ -43,6 +43,9 @@ struct storage_config {
     bool without_raft;
     /* of how many exactly-once clients a region keeps records; 0: 1,024. It must be the same on all stores */
     uint32_t sessions_max;
+    /* Bytes of transactional values after which an engine batch gets no more entries, and keeps no more previous values
+     * for watchers. 0: 16 MiB */
+    uint32_t step_value_bytes;
     /* For simulations; may be NULL. Gets each change of a transactional key before a read or a crash can show it. */
     void (*applies_change)(void *user, const struct txn_change *change);
     void *user;

@@ -13,7 +13,10 @@
 #include "txn/batch.h"
 
 enum { PROBES_MAX = 64 }; /* the most versioned keys that storage_apply_is_cached() looks up */
-enum { STEP_VALUE_BYTES_MAX = 16 << 20 }; /* after which an engine batch gets no more entries */
+static size_t step_value_bytes(const struct storage *store)
+{
+    return store->config.step_value_bytes != 0 ? store->config.step_value_bytes : 16 << 20;
+}
 
 /* A log entry. */
 struct item {
@@ -229,7 +232,7 @@ static void expect_steps(struct storage_apply *apply)
 {
     apply->has_steps = true;
     if (apply->steps == NULL)
-        apply->steps = apply_new_steps(apply->store->apply);
+        apply->steps = apply_new_steps(apply->store->apply, step_value_bytes(apply->store));
 }
 
 /* Decodes the commands of an entry. Skips the entry if it was proposed for another epoch version. */
@@ -372,7 +375,7 @@ static void report_changes(const struct storage_config *config, const struct txn
  * Call this between entries. One entry writes each row of its region once at most. */
 static err_t commit_if_large(struct storage *store, struct storage_apply *apply, struct err *e)
 {
-    if (!apply->has_steps || txn_batch_unflushed_bytes(apply->steps) < STEP_VALUE_BYTES_MAX)
+    if (!apply->has_steps || txn_batch_unflushed_bytes(apply->steps) < step_value_bytes(store))
         return ERR_OK;
     if (apply->meta_count + apply->snap_count > 0) /* a crash must not part them from the entries */
         return ERR_OK;

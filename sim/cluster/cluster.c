@@ -13,6 +13,7 @@
 #include "sim_storm/promise.h"
 #include "storage/engine_mem.h"
 #include "txn/change.h"
+#include "txn/limits.h"
 
 enum { MACHINES_MAX = SIM_CLUSTER_NODES_MAX + SIM_CLUSTER_CLIENTS_MAX, PPM = 1000000 };
 
@@ -46,8 +47,9 @@ struct machine { /* machine of a node */
     struct node *node;
     struct config config;
     struct region_limits limits; /* a member that is 0 stands for its default */
-    uint64_t memtable_bytes;
-    uint32_t txn_deadline_ms;
+    uint64_t memtable_bytes, block_cache_bytes;
+    uint32_t step_value_bytes;
+    struct txn_limits txn_limits;
     struct logger *log;
     bool initialised; /* the disk has a store */
     bool stopped;     /* the node has exited by itself, with exit_code */
@@ -335,9 +337,11 @@ static struct node_options make_node_options(struct machine *m)
                                   .config = &m->config,
                                   .version = "sim",
                                   .memtable_bytes = m->memtable_bytes,
+                                  .block_cache_bytes = m->block_cache_bytes,
+                                  .step_value_bytes = m->step_value_bytes,
                                   .sessions_max = m->cluster->config.sessions_max,
                                   .limits = &m->limits,
-                                  .txn_deadline_ms = m->txn_deadline_ms,
+                                  .txn_limits = &m->txn_limits,
                                   .without_scripts = !m->cluster->config.scripts,
                                   .sends_batch = add_promises,
                                   .applies_change = report_change,
@@ -683,6 +687,38 @@ static void set_config(struct machine *m)
     };
 }
 
+static void draw(struct prng *prng, uint32_t *limit, uint32_t lo, uint32_t hi)
+{
+    if (prng_chance(prng, 3, 4))
+        *limit = (uint32_t)limits_random(prng, lo, hi);
+}
+
+/* Each limit keeps its default in one case of four. */
+static void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
+{
+    *ret = txn_limits_default;
+    draw(prng, &ret->lock_ms, 4, 5000);
+    draw(prng, &ret->wait_ms, 20, 4000);
+    draw(prng, &ret->turn_ms, 1, 1000);
+    draw(prng, &ret->tries_without_turn, 1, 4);
+    draw(prng, &ret->resolving, 1, 4);
+    draw(prng, &ret->store_leases, 1, 64);
+    draw(prng, &ret->read.tombstones, 1, 4);
+    draw(prng, &ret->read.overdue, 1, 4);
+    draw(prng, &ret->read.range_rows, 1, 8);
+    draw(prng, &ret->read.range_bytes, 16, 1024);
+    draw(prng, &ret->sweep.agenda_bytes, 128, 4096);
+    draw(prng, &ret->sweep.soon_ms, 10, 30000);
+    draw(prng, &ret->sweep.batch_keys, 1, 8);
+    draw(prng, &ret->sweep.batch_bytes, 16, 256);
+    draw(prng, &ret->sweep.page_bytes, 16, 1024);
+    draw(prng, &ret->sweep.busy, 1, 4);
+    draw(prng, &ret->sweep.lease_reads, 1, 4);
+    draw(prng, &ret->watch.page_bytes, 16, 1024);
+    draw(prng, &ret->watch.woken_bytes, 16, 1024);
+    draw(prng, &ret->watch.extra_rounds, 1, 4);
+}
+
 /* Gives a node random limits: the nodes of a cluster may be configured differently. */
 static void randomize_limits(struct machine *m)
 {
@@ -707,8 +743,12 @@ static void randomize_limits(struct machine *m)
         config->region.scan_bytes_max =
             (uint32_t)limits_random(&p, 4 << 10, SIM_CLUSTER_FRAME_MIN / 2);
     }
-    config->watch.buffer_bytes = limits_random(&p, 512, 8 << 10);
-    m->txn_deadline_ms = (uint32_t)limits_random(&p, 4, 5000);
+    config->watch.buffer_bytes = limits_random(&p, 512, 64 << 10);
+    config->watch.polls_max = (uint32_t)limits_random(&p, 2, 256);
+    config->region.scan_rows_max = (uint32_t)limits_random(&p, 16, 256); /* a batch fits a page */
+    m->block_cache_bytes = limits_random(&p, 256, 256 << 10);
+    m->step_value_bytes = (uint32_t)limits_random(&p, 1, 4096);
+    limits_draw_txn(&p, &m->txn_limits);
 }
 
 static void machine_new(struct sim_cluster *c, unsigned i)
@@ -720,6 +760,7 @@ static void machine_new(struct sim_cluster *c, unsigned i)
     snprintf(m->name, sizeof m->name, "n%u", i + 1);
     m->disk = sim_disk_new(prng_u64(&c->prng));
     m->memtable_bytes = MEMTABLE_BYTES;
+    m->txn_limits = txn_limits_default;
     set_config(m);
     if (c->config.random_limits)
         randomize_limits(m);

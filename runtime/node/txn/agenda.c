@@ -6,14 +6,11 @@
 #include "base/keys.h"
 #include "base/must.h"
 
-enum {
-    SOON_MS = 30000,
-    LEASE_NAME_HEAD = 12, /* namespace and version, before the key */
-};
+enum { LEASE_NAME_HEAD = 12 }; /* namespace and version, before the key */
 
-void agenda_init(struct agenda *a, uint64_t seed, size_t bytes_max)
+void agenda_init(struct agenda *a, uint64_t seed, size_t bytes_max, uint32_t soon_ms)
 {
-    *a = (struct agenda){ .bytes_max = bytes_max };
+    *a = (struct agenda){ .bytes_max = bytes_max, .soon_ms = soon_ms };
     map_init(&a->leases, seed);
     list_init(&a->queue);
 }
@@ -212,7 +209,7 @@ static bool deserves_entry(const struct agenda *a, const struct txn_change *key,
     if (is_leased(key))
         return !has_many_leased(a);
     return key->lock.attempt != 0 ||
-           (key->due <= now + hlc_pack(SOON_MS, 0) && a->timed_bytes < a->bytes_max);
+           (key->due <= now + hlc_pack(a->soon_ms, 0) && a->timed_bytes < a->bytes_max);
 }
 
 static void leave_to_scan(struct agenda_part *p, const struct txn_change *key)

@@ -19,6 +19,7 @@
 
 struct agenda {
     size_t bytes_max; /* for each of the next two; locks and one page for each part may exceed it */
+    uint32_t soon_ms;
     size_t timed_bytes, leased_bytes;
     struct map leases;
     struct list queue; /* leases that are not being read; the first is read next */
@@ -52,7 +53,7 @@ struct agenda_lease {
     struct list link, entries;
 };
 
-void agenda_init(struct agenda *a, uint64_t seed, size_t bytes_max);
+void agenda_init(struct agenda *a, uint64_t seed, size_t bytes_max, uint32_t soon_ms);
 void agenda_free(struct agenda *a); /* after its parts, and when no lease is being read */
 void agenda_part_init(struct agenda_part *p, struct agenda *a);
 void agenda_part_free(struct agenda_part *p);

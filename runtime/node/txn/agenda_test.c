@@ -16,7 +16,7 @@ struct fixture {
 
 static void begin(struct fixture *f, size_t bytes_max)
 {
-    agenda_init(&f->agenda, /* seed */ 1, bytes_max);
+    agenda_init(&f->agenda, /* seed */ 1, bytes_max, /* soon_ms */ 30000);
     agenda_part_init(&f->part, &f->agenda);
     f->part.rescan = UINT64_MAX;
 }

@@ -19,7 +19,6 @@
 #include "finish.h"
 #include "range.h"
 
-enum { LOCK_MS = 5000 };
 #define PINNED_INDEX (TXN_LEASE_INDEX + TXN_WRITES_MAX) /* of the ops that replace pinned checks */
 
 struct op_list {
@@ -323,14 +322,13 @@ void txn_attempt(struct txn_commit *c)
 {
     const struct node *n = c->txn->node;
     struct attempt *a = must_calloc(1, sizeof *a + 3 * sizeof *a->room * c->request.count);
-    uint32_t lock_ms = n->options.txn_deadline_ms != 0 ? n->options.txn_deadline_ms : LOCK_MS;
-    uint64_t now = region_hlc_certain(n->regions), latest = env_now(n->env) + LOCK_MS * MS;
+    uint64_t now = region_hlc_certain(n->regions), latest = env_now(n->env) + TXN_SEND_NS;
     c->txn->stats.attempts++;
     c->newest = now > c->newest ? now : c->newest;
     a->commit = c;
     a->deadline = c->call.request->deadline < latest ? c->call.request->deadline : latest;
     a->lock = (struct txn_lock){ .attempt = env_random_u64(n->env) | 1,
-                                 .deadline = c->newest + hlc_pack(lock_ms, 0),
+                                 .deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0),
                                  .primary = c->request.primary };
     divide_ops(a, &c->request);
     struct txn_send *s = step(a, TXN_COMMIT, a->pinned, pinned);

@@ -7,8 +7,6 @@
 #include "queues.h"
 #include "read.h"
 
-enum { TRIES_WITHOUT_TURN = 6 };
-
 static void commit_free(struct txn_commit *c)
 {
     txn_turn_free(c->turn);
@@ -185,7 +183,7 @@ static bool is_one_step(const struct txn_request *r, const struct region_info *r
 static void attempt_in_turn(struct txn_commit *c)
 {
     struct err e;
-    if ((c->request.message->n_checks > 0 && c->pause.count < TRIES_WITHOUT_TURN) ||
+    if ((c->request.message->n_checks > 0 && c->pause.count < c->txn->limits->tries_without_turn) ||
         txn_turn_take(c->txn, &c->request, &c->pause, &c->turn))
         txn_attempt(c);
     else if (txn_pause_long(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)

@@ -5,8 +5,6 @@
 #include "queues.h"
 #include "send.h"
 
-enum { RESOLVING_MAX = 1024 }; /* attempts at a time */
-
 struct finish {
     struct list link; /* in node_txn.resolving or node_txn.finishing */
     struct node_txn *txn;
@@ -159,7 +157,7 @@ void node_txn_resolve(struct node_txn *t, uint32_t ns, struct bytes key,
         }
         count++;
     }
-    struct finish *f = count < RESOLVING_MAX ? finish_new(t, ns, lock) : NULL;
+    struct finish *f = count < t->limits->resolving ? finish_new(t, ns, lock) : NULL;
     if (f == NULL)
         return;
     list_push_back(&t->resolving, &f->link);

@@ -7,8 +7,6 @@
 #include "base/duration.h"
 #include "base/must.h"
 
-#define TURN_NS (100 * MS)
-
 /* ---- The queue of a key; it exists while it has a place ----------------------------------- */
 
 struct queue {
@@ -140,7 +138,7 @@ static void turn_end(struct env_timer *timer)
         struct txn_turn *next = leave(&turn->txn->turns, &turn->places);
         if (next != NULL && --next->behind == 0) {
             wake(next->pause);
-            env_timer_start(turn->txn->node->env, &next->timer, TURN_NS);
+            env_timer_start(turn->txn->node->env, &next->timer, turn->txn->limits->turn_ms * MS);
         }
     }
 }
@@ -160,7 +158,7 @@ bool txn_turn_take(struct node_txn *t, const struct txn_request *r, struct txn_p
         own->behind += !is_first(own->places);
     }
     if (own->behind == 0)
-        env_timer_start(t->node->env, &own->timer, TURN_NS);
+        env_timer_start(t->node->env, &own->timer, t->limits->turn_ms * MS);
     return own->behind == 0;
 }
 

@@ -6,8 +6,6 @@
 #include "proto/txnpb.h"
 #include "read.h"
 
-enum { PAGE_ROWS = 16384, PAGE_BYTES = 16 << 20 };
-
 /* ---- The leader --------------------------------------------------------------------------- */
 
 struct tested {
@@ -58,8 +56,8 @@ void txn_handle_range(void *self, const struct node_call *call)
                                            .start = from_pb(q->key),
                                            .end = q->end_key.len > 0 ? from_pb(q->end_key)
                                                                      : (struct bytes){ 0 },
-                                           .limit = PAGE_ROWS,
-                                           .limit_bytes = PAGE_BYTES },
+                                           .limit = txn->limits->read.range_rows,
+                                           .limit_bytes = txn->limits->read.range_bytes },
                                  .attempt = q->attempt,
                                  .deadline = call->request->deadline,
                                  .row = test_row,

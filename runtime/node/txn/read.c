@@ -5,7 +5,6 @@
 #include "base/txn_wire.h"
 #include "queues.h"
 
-enum { TOMBSTONES_MAX = 16384 }; /* that a page passes in addition to its limit */
 /* Stops a scan. With this code, unlike others, the region still checks that it has not changed meanwhile. */
 #define STOP ERR_NOT_FOUND
 
@@ -83,8 +82,9 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
         r->overdue++;
     }
     if (r->overdue > 0) /* only collects more of them */
-        return r->overdue < TXN_OPS_MAX && r->overdue_keys.len < TXN_KEY_BYTES_MAX ? ERR_OK
-                                                                                   : cut(r);
+        return r->overdue < r->txn->limits->read.overdue && r->overdue_keys.len < TXN_KEY_BYTES_MAX
+                   ? ERR_OK
+                   : cut(r);
     if (is_locked) {
         must_append(&r->locked_key, key);
         return cut(r);
@@ -160,7 +160,7 @@ static void start(struct txn_read *r)
                                     .done = scanned };
     r->scan.args.cas = true;
     r->scan.args.keys_only = false;
-    r->scan.args.limit += TOMBSTONES_MAX;
+    r->scan.args.limit += r->txn->limits->read.tombstones;
     region_scan(regions, &r->scan);
 }
 

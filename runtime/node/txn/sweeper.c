@@ -22,13 +22,7 @@
 #define TIMEOUT_NS (3 * SECOND)
 #define REST_NS    (3 * SECOND / 10) /* of each second: must_rest() */
 enum {
-    AGENDA_BYTES = 32 << 20,
-    BATCH_KEYS = 1024,
-    BATCH_BYTES = 32 << 10, /* fits into the smallest log entry */
-    OP_BYTES = 20,          /* of an op, besides its key */
-    PAGE_BYTES = 256 << 10,
-    BUSY_MAX = 8,          /* ranges that read or write at a time */
-    LEASE_READS_MAX = 512, /* at a time, and in a tick */
+    OP_BYTES = 20, /* of an op, besides its key */
     RESOLVE_AGAIN_MS = 500,
 };
 
@@ -212,7 +206,7 @@ static struct task *task_new(struct range *r)
 static void work_all(struct node_sweeper *s)
 {
     struct list *node = s->ranges.next;
-    for (size_t left = s->by_id.count; left > 0 && s->busy < BUSY_MAX; left--) {
+    for (size_t left = s->by_id.count; left > 0 && s->busy < s->txn->limits->sweep.busy; left--) {
         struct range *r = container_of(node, struct range, link);
         node = node->next;
         if (!r->busy)
@@ -260,7 +254,7 @@ static void read_page(struct env_job *job)
                                  .start = buf_bytes(&r->next),
                                  .end = r->end.len > 0 ? buf_bytes(&r->end) : (struct bytes){ 0 },
                                  .limit = UINT32_MAX,
-                                 .limit_bytes = PAGE_BYTES };
+                                 .limit_bytes = r->sweeper->txn->limits->sweep.page_bytes };
     t->write.rc = storage_scan(r->sweeper->node->store, &scan, add_to_page, t, &t->more, &t->next,
                                &t->write.error);
 }
@@ -384,11 +378,12 @@ static bool must_rest(const struct range *r)
 static void work(struct range *r)
 {
     struct node_sweeper *s = r->sweeper;
-    struct agenda_entry *batch[BATCH_KEYS], *entry;
+    struct agenda_entry *batch[TXN_SWEEP_KEYS_MAX], *entry;
+    const struct txn_limits *limits = s->txn->limits;
     size_t count = 0, bytes = 0;
     if (must_rest(r))
         return;
-    while (count < BATCH_KEYS && bytes < BATCH_BYTES &&
+    while (count < limits->sweep.batch_keys && bytes < limits->sweep.batch_bytes &&
            (entry = agenda_due(&r->agenda, r->until)) != NULL) {
         if (entry->action == AGENDA_RESOLVE) {
             agenda_postpone(entry, r->until + hlc_pack(RESOLVE_AGAIN_MS, 0));
@@ -400,7 +395,7 @@ static void work(struct range *r)
             batch[count++] = agenda_take(entry);
         }
     }
-    r->is_behind = count == BATCH_KEYS || bytes >= BATCH_BYTES;
+    r->is_behind = count == limits->sweep.batch_keys || bytes >= limits->sweep.batch_bytes;
     if (count > 0) {
         sweep(r, batch, count, r->until);
         return;
@@ -430,7 +425,7 @@ static void lease_read(void *user, struct bytes response)
 static void read_leases(struct node_sweeper *s)
 {
     uint64_t now = env_now(s->node->env);
-    for (unsigned left = LEASE_READS_MAX - s->lease_reads; left > 0; left--) {
+    for (unsigned left = s->txn->limits->sweep.lease_reads - s->lease_reads; left > 0; left--) {
         struct agenda_lease *lease = agenda_lease_to_read(&s->agenda, now);
         struct buf body = { 0 };
         if (lease == NULL)
@@ -463,7 +458,7 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     *s = (struct node_sweeper){
         .node = n, .txn = txn, .observer.changed = changed, .timer.fire = tick
     };
-    agenda_init(&s->agenda, seed, AGENDA_BYTES);
+    agenda_init(&s->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
     txn->agenda = &s->agenda;
     map_init(&s->by_id, seed);
     list_init(&s->ranges);

@@ -9,8 +9,7 @@
 #include "buckets/fan_out.h"
 #include "queues.h"
 
-#define WAIT_MAX_NS (2 * SECOND) /* of one request; its client then sends it again */
-enum { PAUSE_DOUBLINGS = 6, STORE_LEASES_MAX = 50000 };
+enum { PAUSE_DOUBLINGS = 6 };
 
 /* ---- Namespaces --------------------------------------------------------------------------- */
 
@@ -50,15 +49,16 @@ err_t txn_check_leases(const struct node_txn *t, const struct command *command, 
 {
     struct txn_step step;
     struct txn_op op;
-    if (t->agenda->leases.count < STORE_LEASES_MAX || !txn_step_decode(command->value, &step))
+    if (t->agenda->leases.count < t->limits->store_leases ||
+        !txn_step_decode(command->value, &step))
         return ERR_OK;
     while (txn_take_op(&step.ops, &op))
         if (op.lease.key.len > 0 && !agenda_has_lease(t->agenda, command->namespace_id, op.lease))
             return err_set(
                 e, ERR_RESOURCE_EXHAUSTED,
-                "too many leases: the keys of a store can have %d different ones; nothing was "
+                "too many leases: the keys of a store can have %u different ones; nothing was "
                 "done; let keys share a lease, or give them a time to live",
-                STORE_LEASES_MAX);
+                t->limits->store_leases);
     return ERR_OK;
 }
 
@@ -82,7 +82,7 @@ static err_t pause_for(struct node_txn *t, struct txn_pause *p, uint64_t ns, uin
         p->first = now;
     if (t->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
-    if (now + ns >= deadline || now - p->first >= WAIT_MAX_NS)
+    if (now + ns >= deadline || now - p->first >= t->limits->wait_ms * MS)
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "a key is locked by a transaction, or its region does not answer in time: "
                        "nothing was done, try again");
@@ -103,7 +103,8 @@ err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadline, stru
 
 err_t txn_pause_long(struct node_txn *t, struct txn_pause *p, uint64_t deadline, struct err *e)
 {
-    uint64_t now = env_now(t->node->env), end = (p->count > 0 ? p->first : now) + WAIT_MAX_NS;
+    uint64_t now = env_now(t->node->env),
+             end = (p->count > 0 ? p->first : now) + t->limits->wait_ms * MS;
     end = end < deadline ? end : deadline;
     /* half of the rest, so that the client receives a refusal before its deadline */
     return pause_for(t, p, (end > now ? end - now : 0) / 2 + TXN_BACKOFF_MS * MS, deadline, e);
@@ -126,6 +127,7 @@ struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refus
 {
     struct node_txn *t = must_malloc(sizeof *t);
     *t = (struct node_txn){ .node = n, .kv = kv, .refuse = refuse };
+    t->limits = n->options.txn_limits != NULL ? n->options.txn_limits : &txn_limits_default;
     list_init(&t->pauses);
     list_init(&t->fan_outs);
     list_init(&t->resolving);
@@ -156,6 +158,11 @@ void node_txn_free(struct node_txn *t)
     assert(list_empty(&t->pauses) && list_empty(&t->fan_outs));
     txn_queues_free(t);
     free(t);
+}
+
+const struct txn_limits *node_txn_limits(const struct node_txn *t)
+{
+    return t->limits;
 }
 
 const struct node_txn_stats *node_txn_stats(const struct node_txn *t)

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "kv/kv.h"
+#include "txn/limits.h"
 
 struct node;
 struct node_txn;
@@ -24,6 +25,7 @@ bool node_txn_is_finishing(struct node_txn *t, void (*finished)(struct node *n))
  * NULL is allowed, here and in node_txn_free(). */
 void node_txn_stop(struct node_txn *t);
 void node_txn_free(struct node_txn *t); /* no operation may be running */
+const struct txn_limits *node_txn_limits(const struct node_txn *t);
 
 /* Checks that a namespace has this mode, and returns its retention. ERR_NOT_FOUND; ERR_MODE_MISMATCH;
  * ERR_SERVER_IS_BUSY: it is not known here yet, or is being restored. */

@@ -13,6 +13,7 @@ struct node_txn {
     struct node *node;
     struct kv *kv;
     kv_refuse_fn *refuse;
+    const struct txn_limits *limits;
     struct list pauses;               /* struct txn_pause */
     struct list fan_outs;             /* struct fan_out */
     struct list resolving;            /* of finish.c */

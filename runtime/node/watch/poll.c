@@ -120,7 +120,7 @@ static void catch_up(struct watch_poll *p)
                   .start = p->range.start,
                   .end = p->range.end.len > 0 ? p->range.end : (struct bytes){ 0 },
                   .limit = n->config.region.scan_rows_max,
-                  .limit_bytes = WATCH_PAGE_BYTES },
+                  .limit_bytes = p->owner->limits->watch.page_bytes },
         .deadline = p->call.request->deadline,
         .row = scan_row,
         .user = s,
@@ -180,7 +180,7 @@ bool watch_poll_ring(struct watch_poll *p, const struct region_changes *region, 
                                    .merged = region->merged,
                                    .from = from,
                                    .want_previous = p->request->want_previous,
-                                   .page_bytes = WATCH_PAGE_BYTES,
+                                   .page_bytes = p->owner->limits->watch.page_bytes,
                                    .bytes_max = bytes_max };
     uint64_t mark = p->mark >= region->since ? watch_ring_read(&p->owner->ring, &q, &p->events) : 0;
     if (mark != 0)

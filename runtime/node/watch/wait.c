@@ -6,8 +6,6 @@
 #define IDLE_NS (100 * MS)
 /* Each poll delays a pass by many times what it adds to it, so passes take a small share of the loop. */
 #define DELAY_PER_POLL_NS UINT64_C(4000)
-/* No memory is reserved for the response to a waiting poll. If it would be larger, the watcher has to ask again. */
-enum { WOKEN_BYTES_MAX = 32 << 10 };
 
 static void pass_by(struct node_watches *w, uint64_t due)
 {
@@ -44,7 +42,7 @@ static bool stays_idle(struct watch_poll *p, const struct watch_recent *recent)
         watch_passes(&p->range, region.end))
         return false;
     uint64_t from = watch_recent_touch(recent, &p->range) ? w->examined : w->ring.next;
-    return watch_poll_ring(p, &region, from, WOKEN_BYTES_MAX) && p->events.len == 0;
+    return watch_poll_ring(p, &region, from, w->limits->watch.woken_bytes) && p->events.len == 0;
 }
 
 void watch_wait_fired(struct env_timer *timer)

@@ -154,6 +154,7 @@ struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node
         .node = n,
         .kv = kv,
         .txn = txn,
+        .limits = node_txn_limits(txn),
         .observer = { .changed = changed },
         .ring = { .bytes_max = config_watch_memory(&n->config), .dropped = dropped },
         .timer = { .fire = watch_wait_fired },

@@ -13,15 +13,13 @@
 #include "txn/txn.h"
 #include "watch.h"
 
-enum {
-    WATCH_PAGE_BYTES = 256 << 10,
-    WATCH_PAUSE_MS = 200, /* between two polls that are not allowed to wait */
-};
+enum { WATCH_PAUSE_MS = 200 }; /* between two polls that are not allowed to wait */
 
 struct node_watches {
     struct node *node;
     struct kv *kv;
     struct node_txn *txn;
+    const struct txn_limits *limits;
     struct region_observer observer;
     struct watch_ring ring;
     uint32_t polls;         /* that have no response yet */

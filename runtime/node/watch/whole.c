@@ -17,7 +17,6 @@
 #define PAUSE_PER_REGION_NS (20 * MS)
 #define PAUSE_NS_MAX        (500 * MS)
 #define UNFINISHED          (UINT64_C(1) << 62) /* above all stamps */
-enum { EXTRA_ROUNDS_MAX = 8 };
 
 struct whole {
     struct list link;
@@ -60,6 +59,11 @@ static uint64_t stamp_of(struct bytes event)
     return 0;
 }
 
+static size_t page_bytes(const struct whole *w)
+{
+    return w->poll->owner->limits->watch.page_bytes;
+}
+
 /* Sorts the events, and keeps those up to `lowest`. Lowers it if they are more than a page. */
 static void trim(struct whole *w)
 {
@@ -75,7 +79,7 @@ static void trim(struct whole *w)
         qsort(events, count, sizeof *events, by_stamp);
     for (size_t i = 0; i < count && events[i].stamp <= w->lowest; i++) {
         pb_append_item(kept, PB_WATCH_RESPONSE_EVENTS, events[i].encoded);
-        if (kept->len >= WATCH_PAGE_BYTES)
+        if (kept->len >= page_bytes(w))
             w->lowest = events[i].stamp;
     }
     free(events);
@@ -122,8 +126,9 @@ static void end_round(struct whole *w, uint32_t pause_ms)
     w->is_one_region = w->responses == 1;
     trim(w);
     bool is_empty = p->events.len == 0, leaves_out = w->highest > w->lowest;
-    bool is_full = p->events.len >= WATCH_PAGE_BYTES;
-    if (leaves_out && w->extra_rounds < (w->catches_up ? EXTRA_ROUNDS_MAX : 1) && !is_full) {
+    bool is_full = p->events.len >= page_bytes(w);
+    if (leaves_out &&
+        w->extra_rounds < (w->catches_up ? p->owner->limits->watch.extra_rounds : 1) && !is_full) {
         p->mark = p->mark != 0 ? w->lowest : 0;
         begin_round(w, w->highest, /* pause_ns */ 0);
         return;
@@ -157,7 +162,7 @@ static void take(struct whole *w, const PbWatchResponse *r)
         end_round(w, r->pause_ms);
         return;
     }
-    if (p->events.len > 2 * WATCH_PAGE_BYTES)
+    if (p->events.len > 2 * page_bytes(w))
         trim(w);
     buf_clear(&w->next_key);
     must_append(&w->next_key, from_pb(r->next_key));

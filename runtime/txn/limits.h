@@ -1,0 +1,37 @@
+/* The sizes and times with which a node serves transactions and watches. Users cannot set them. Simulations choose
+ * small ones, so that a few keys fill a page, a batch or a table. None is 0. */
+#pragma once
+
+#include <stdint.h>
+
+enum { TXN_SWEEP_KEYS_MAX = 1024 };
+
+struct txn_limits {
+    uint32_t lock_ms;            /* from the start of an attempt to the deadline of its locks */
+    uint32_t wait_ms;            /* of one request for locks; its client then sends it again */
+    uint32_t turn_ms;            /* for which a transaction holds back its rivals on one node */
+    uint32_t tries_without_turn; /* of a transaction with checks */
+    uint32_t resolving;          /* attempts that a store resolves at a time */
+    uint32_t store_leases;       /* different leases of the keys of a store */
+    struct {
+        uint32_t tombstones;              /* that a page passes in addition to its limit */
+        uint32_t overdue;                 /* keys that a read sweeps at once; at most TXN_OPS_MAX */
+        uint32_t range_rows, range_bytes; /* of a page in the check of a range */
+    } read;
+    struct {
+        uint32_t agenda_bytes;
+        uint32_t soon_ms;     /* keys that are due later are left to a scan */
+        uint32_t batch_keys;  /* of one TXN_SWEEP; at most TXN_SWEEP_KEYS_MAX */
+        uint32_t batch_bytes; /* must fit into the smallest log entry */
+        uint32_t page_bytes;  /* of side rows */
+        uint32_t busy;        /* ranges that read or write at a time */
+        uint32_t lease_reads; /* at a time, and in a tick */
+    } sweep;
+    struct {
+        uint32_t page_bytes;
+        /* No memory is reserved for the response to a waiting poll. If it would be larger, the watcher asks again. */
+        uint32_t woken_bytes;
+        uint32_t extra_rounds; /* of a catch-up over several regions */
+    } watch;
+};
+extern const struct txn_limits txn_limits_default;
