@@ -239,7 +239,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
                                          engine->caches.blocks, e);
     if (rc != ERR_OK)
         return rc;
-    engine_rocks_space_open(engine, all.filtered);
+    engine_rocks_space_open(engine, &all);
     engine_rocks_pace_open(engine, all.filtered);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);

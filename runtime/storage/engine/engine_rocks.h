@@ -7,6 +7,8 @@
 #include "storage/engine.h"
 
 enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 8 /* RocksDB compacts level 0 at this many files */ };
+/* RocksDB compacts the level after level 0 at between a tenth of this size and all of it: about a full level 0. */
+enum { ROCKS_LEVEL_BYTES = 256 << 20 };
 #define ROCKS_BACKGROUND_ERRORS "rocksdb.background-errors"
 
 /* The state of engine_rocks_reclaim(). */
@@ -18,6 +20,7 @@ struct rocks_space {
     atomic_bool reads_wait; /* for the compactions of merge_for_reads(), so these do not pause */
     /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
     enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
+    uint64_t level_bytes[ENGINE_FAMILIES]; /* ROCKS_LEVEL_BYTES, or more while room is short */
     /* A scan has found too many rows for the free space. None follows for `calls` calls, unless the files change. */
     struct {
         unsigned calls;
@@ -29,6 +32,7 @@ struct rocks_space {
         int level;
         uint64_t
             newest; /* files with greater numbers were written after the work on `level` began; 0: not begun */
+        uint64_t newest_before; /* the same for level 0 */
     } full;
 };
 
@@ -104,8 +108,12 @@ MUST_USE err_t engine_rocks_options_init(struct rocks_options *all,
                                          const struct engine_config *config, bool atomic,
                                          rocksdb_cache_t *cache, struct err *e);
 void engine_rocks_options_free(struct rocks_options *all);
-const rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
-                                                 enum engine_family family);
+rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
+                                           enum engine_family family);
+static inline bool engine_rocks_has_user_rows(enum engine_family family)
+{
+    return family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META;
+}
 
 /* ---- engine_rocks_pace.c ---- */
 
@@ -123,8 +131,8 @@ void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files);
 /* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
 uint64_t engine_rocks_property(struct engine *engine, const char *name);
 uint64_t engine_rocks_property_sum(struct engine *engine, const char *name);
-/* Called before the database is opened, with the options of the families that have the rows of users. */
-void engine_rocks_space_open(struct engine *engine, rocksdb_options_t *options);
+/* Called before the database is opened. Changes the options. */
+void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all);
 /* As in struct engine_ops. */
 void engine_rocks_stats(struct engine *engine, struct engine_stats *ret);
 void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r);

@@ -23,6 +23,10 @@ static const char more_options[] =
     "force_consistency_checks=true;"
     /* else a compaction filter would have all files rewritten each month */
     "periodic_compaction_seconds=0;"
+    "ttl=0;" /* else files are compacted after a month, even without room */
+    /* Nothing is ingested. But without this option, the release of any snapshot makes RocksDB 7.8 rewrite every
+     * bottommost file that has sequence numbers, such as all that were loaded in order, even without room. */
+    "allow_ingest_behind=true;"
     "memtable_whole_key_filtering=true";
 /* A memtable searches the place of a key from that of the last key that has the same first bytes. */
 #define INSERT_HINTS(bytes) "memtable_insert_with_hint_prefix_extractor=capped:" #bytes
@@ -127,8 +131,6 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
                                           memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
     rocksdb_options_set_max_write_buffer_number(base, 4);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
-    /* The next level is between a tenth of this size and all of it: about as large as a full level 0. */
-    rocksdb_options_set_max_bytes_for_level_base(base, 2 * ROCKS_LEVEL0_FILES * MEMTABLE_BYTES);
     rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
     /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
     rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
@@ -177,13 +179,12 @@ void engine_rocks_options_free(struct rocks_options *all)
     rocksdb_options_destroy(all->filtered);
 }
 
-const rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
-                                                 enum engine_family family)
+rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
+                                           enum engine_family family)
 {
     if (family == ENGINE_TICK)
         return all->tick;
     if (family == ENGINE_RAFT_STATE)
         return all->hinted;
-    bool has_filter = family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META;
-    return has_filter ? all->filtered : all->plain;
+    return engine_rocks_has_user_rows(family) ? all->filtered : all->plain;
 }

@@ -7,16 +7,18 @@
  *
  *   a file above the last level   SuggestCompactRange() marks it. It ignores the last level that has files
  *   only level 0 has files        level0_file_num_compaction_trigger is 1 for a while
- *   a file in the last level      when a snapshot is released, RocksDB rewrites such files if they have tombstones
+ *   a file in the last level      a file above it is compacted; if there is none, put_marker() makes one
  *
  * A compaction that runs out of space stops the database. So one starts only if the disk has room for all its inputs,
- * or if a scan proves that few enough of their rows are left.
+ * or if a scan proves that few enough of their rows are left. RocksDB has two reasons to start one by itself: the
+ * number of files in level 0, and the size of a level. While room is short, both limits are raised out of reach.
  *
  * All decisions follow from the statistics of the files (garbage.h), so a restart forgets no deleted rows. */
 #include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/keys.h"
 #include "base/must.h"
 #include "engine_rocks.h"
 #include "garbage.h"
@@ -35,7 +37,8 @@ enum {
     ANY_COMPACTION_BYTES = 2 * GARBAGE_COMPACTION_BYTES, /* the inputs may exceed their limit */
     NEVER = 1000,                                        /* files in level 0 */
     SCAN_CALLS = 30,                                     /* see rocks_space.scanned */
-    ROW_OVERHEAD = 32, /* bytes of a row in a file, beside its key and value */
+    ROW_OVERHEAD = 32,                 /* bytes of a row in a file, beside its key and value */
+    MARKER_PADDING = 2 * KEYS_LEN_MAX, /* bytes; no row has a key of this length */
     FILES_PER_PAUSE =
         1000, /* the files are examined at every (1 + files / FILES_PER_PAUSE)-th call */
 };
@@ -112,8 +115,10 @@ struct family {
     uint64_t version; /* of its files and memtables, read before the files were listed */
     uint64_t
         *promised; /* the most that running compactions and those of this call may still write */
+    uint64_t *automatic; /* the most that RocksDB may write for level 0 of the earlier families */
     bool scanned_in_vain;
     bool needs_scan; /* but a memtable has rows */
+    bool has_marker; /* put_marker() has written to the memtable */
     unsigned starts;
     bool eager; /* level 0 is to be compacted, and no other level has files */
 };
@@ -222,7 +227,7 @@ static bool starts_with(const struct family *f, const struct garbage_file *file,
     int last = f->tree.last_level;
     struct garbage_file key = { .smallest = file->smallest, .largest = file->smallest };
     if (file->level == last)
-        return last == 0 || (other->level == last && other->deletions > 1);
+        return last == 0 || other == file;
     return other->level < last && garbage_overlap(&key, other);
 }
 
@@ -243,11 +248,47 @@ static uint64_t most_writes_together(struct family *f, const struct garbage_file
     return sum;
 }
 
+/* Returns the lowest file that overlaps a file of the last level from above. NULL: there is none. */
+static const struct garbage_file *file_above(const struct family *f,
+                                             const struct garbage_file *file)
+{
+    const struct garbage_file *ret = NULL;
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++)
+        if (g->level < file->level && garbage_overlap(g, file) &&
+            (ret == NULL || g->level > ret->level))
+            ret = g;
+    return ret;
+}
+
+/* Returns true if the marker of a file is within its range of keys: its first key, followed by many zeros. */
+static bool has_place_for_marker(const struct garbage_file *file)
+{
+    for (size_t i = 0; i < file->largest.len; i++)
+        if (file->largest.data[i] != (i < file->smallest.len ? file->smallest.data[i] : 0))
+            return true;
+    return false;
+}
+
+/* Deletes a key in the file's range that no row can have. RocksDB rewrites the file when this tombstone reaches it. */
+static void put_marker(struct family *f, const struct garbage_file *file, char **error)
+{
+    size_t len = file->smallest.len + MARKER_PADDING;
+    char *key = must_calloc(1, len);
+    memcpy(key, file->smallest.data, file->smallest.len);
+    rocksdb_delete_cf(f->engine->db, f->engine->probing, f->engine->handles[f->id], key, len,
+                      error);
+    free(key);
+    f->has_marker = true;
+}
+
 /* Makes RocksDB compact the file, unless that must wait for the end of other compactions. Returns false if the disk has
  * no room for it even then. */
 static bool compact(struct family *f, const struct garbage_file *file)
 {
     struct engine *engine = f->engine;
+    const struct garbage_file *above =
+        file->level == f->tree.last_level ? file_above(f, file) : NULL;
+    file = above != NULL ? above : file;
     const char *key = (const char *)file->smallest.data;
     char *error = NULL;
     if (*f->promised > 0 &&
@@ -263,12 +304,61 @@ static bool compact(struct family *f, const struct garbage_file *file)
     if (f->tree.last_level == 0)
         f->eager = true;
     else if (file->level == f->tree.last_level)
-        rocksdb_release_snapshot(engine->db, rocksdb_create_snapshot(engine->db));
+        put_marker(f, file, &error);
     else /* only its first key: its whole range would also mark all files between it and the last level */
         rocksdb_suggest_compact_range_cf(engine->db, engine->handles[f->id], key,
                                          file->smallest.len, key, file->smallest.len, &error);
     rocksdb_free(error); /* the next call tries again */
     return true;
+}
+
+static uint64_t level_bytes(const struct family *f, int level)
+{
+    uint64_t sum = 0;
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++)
+        sum += g->level == level ? g->bytes : 0;
+    return sum;
+}
+
+/* Returns twice the size that RocksDB may see in a level above the last one, now or after the next flush. It counts a
+ * tombstone like two rows. */
+static uint64_t size_out_of_reach(const struct family *f)
+{
+    uint64_t bytes = 0, row_bytes = 0;
+    uint64_t deletions = family_property(f->engine, f->id, "rocksdb.num-deletes-active-mem-table") +
+                         family_property(f->engine, f->id, "rocksdb.num-deletes-imm-mem-tables");
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
+        uint64_t puts = g->entries - g->deletions;
+        if (puts > g->deletions && g->bytes / puts > row_bytes)
+            row_bytes = g->bytes / puts;
+        bytes += g->level < ROCKS_LEVELS - 1 ? g->bytes : 0;
+        deletions += g->level < ROCKS_LEVELS - 1 ? g->deletions : 0;
+    }
+    return 2 * (bytes + 2 * deletions * row_bytes);
+}
+
+/* Tells RocksDB from which size on it compacts a level by itself. The size is raised no more than necessary: if it
+ * exceeds that of the last level, level 0 skips the empty levels, and its compaction needs much more room. */
+static void update_level_size(struct family *f)
+{
+    static const char *const name = "max_bytes_for_level_base";
+    struct engine *engine = f->engine;
+    char text[24], *error = NULL;
+    uint64_t base = level_bytes(f, f->tree.base_level), next = ROCKS_LEVEL_BYTES;
+    if (f->tree.base_level == ROCKS_LEVELS - 1 && base > ROCKS_LEVEL_BYTES)
+        base = 0; /* with the normal size, level 0 goes to an empty level */
+    if (lacking(engine, 2 * ANY_COMPACTION_BYTES + level_bytes(f, 0) + base) > 0)
+        for (uint64_t least = size_out_of_reach(f); next < least;)
+            next *= 2;
+    if (engine->space.level_bytes[f->id] == next)
+        return;
+    snprintf(text, sizeof text, "%llu", (unsigned long long)next);
+    rocksdb_set_options_cf(engine->db, engine->handles[f->id], 1, &name,
+                           (const char *const[]){ text }, &error);
+    if (error == NULL)
+        engine->space.level_bytes[f->id] = next;
+    rocksdb_free(error);
+    f->tree.base_level = (int)family_property(engine, f->id, "rocksdb.base-level");
 }
 
 /* Tells RocksDB when to compact level 0 by itself. It is held while that may not fit: deletes go on when the disk is
@@ -282,14 +372,14 @@ static void update_level0(struct family *f)
                                              [LEVEL0_EAGER] = { "1", "1000", "1000" },
                                              [LEVEL0_HELD] = { "1000", "1000", "1000" } };
     _Static_assert(ROCKS_LEVEL0_FILES == 8 && NEVER == 1000, "as in `values`");
-    uint64_t most = 0;
+    uint64_t most = *f->automatic + level_bytes(f, 0) + level_bytes(f, f->tree.base_level);
     char *error = NULL;
-    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++)
-        most += g->level == 0 || g->level == f->tree.base_level ? g->bytes : 0;
     enum rocks_level0 *now = &f->engine->space.level0[f->id];
     enum rocks_level0 next = f->eager                       ? LEVEL0_EAGER
                              : lacking(f->engine, most) > 0 ? LEVEL0_HELD
                                                             : LEVEL0_NORMAL;
+    if (next == LEVEL0_NORMAL)
+        *f->automatic = most;
     if (*now == next)
         return;
     rocksdb_set_options_cf(f->engine->db, f->engine->handles[f->id], 3, names, values[next],
@@ -299,25 +389,34 @@ static void update_level0(struct family *f)
     rocksdb_free(error);
 }
 
-void engine_rocks_space_open(struct engine *engine, rocksdb_options_t *options)
+void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all)
 {
     uint64_t available;
-    if (!env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available))
-        return;
-    /* until the first update_level0(): RocksDB would begin to compact at once */
-    rocksdb_options_set_level0_file_num_compaction_trigger(options, NEVER);
-    rocksdb_options_set_level0_slowdown_writes_trigger(options, NEVER);
-    rocksdb_options_set_level0_stop_writes_trigger(options, NEVER);
-    for (size_t i = 0; i < ENGINE_FAMILIES; i++)
+    /* held until the first engine_rocks_reclaim(): RocksDB would begin to compact at once */
+    bool holds = env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available);
+    for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
+        rocksdb_options_t *options = engine_rocks_options_of(all, i);
+        engine->space.level_bytes[i] = holds ? UINT64_C(1) << 44 : ROCKS_LEVEL_BYTES;
+        rocksdb_options_set_max_bytes_for_level_base(options, engine->space.level_bytes[i]);
+        if (!holds)
+            continue;
+        rocksdb_options_set_level0_file_num_compaction_trigger(options, NEVER);
+        rocksdb_options_set_level0_slowdown_writes_trigger(options, NEVER);
+        rocksdb_options_set_level0_stop_writes_trigger(options, NEVER);
         engine->space.level0[i] = LEVEL0_HELD;
+    }
 }
 
-/* Returns true if a compaction of the file changes something. Snapshots keep tombstones in the last level, and RocksDB
- * does not rewrite a file for a single one. */
+/* Returns true if a compaction of the file may change something. A file of the last level may have tombstones, and rows
+ * that a snapshot has kept. The statistics do not show replaced rows, so a full compaction rewrites all older files. */
 static bool can_compact(const struct family *f, const struct garbage_file *file)
 {
-    return file->level == 0 || file->level < f->tree.last_level ||
-           (file->deletions > 1 && engine_rocks_property(f->engine, "rocksdb.num-snapshots") == 0);
+    if (file->level == 0 || file->level < f->tree.last_level)
+        return true;
+    const struct rocks_space *s = &f->engine->space;
+    bool is_due = s->full.level == file->level && file->number <= s->full.newest_before;
+    return (file->deletions > 0 || is_due) && has_place_for_marker(file) &&
+           engine_rocks_property(f->engine, "rocksdb.num-snapshots") == 0;
 }
 
 static bool is_worth_compacting(const struct family *f, const struct garbage_file *file)
@@ -340,13 +439,13 @@ static bool compact_family(struct family *f)
             continue;
         if (file->level == s->full.level && file->number <= s->full.newest)
             waits = f->starts >= STARTS_MAX || compact(f, file) || waits;
-        else if (f->starts < STARTS_MAX && is_worth_compacting(f, file))
+        /* one marker for each flush: a file with two would also cover all files between them */
+        else if (f->starts < STARTS_MAX && !f->has_marker && is_worth_compacting(f, file))
             (void)compact(f, file);
     }
     if (f->scanned_in_vain && f->starts == 0)
         *calls = SCAN_CALLS;
     s->scanned[f->id].version = f->version;
-    update_level0(f);
     return waits;
 }
 
@@ -398,7 +497,7 @@ static bool needs_flush(const struct family *f, unsigned calls)
     unsigned *hiding_for = &f->engine->space.hiding_for[f->id];
     bool hides = f->needs_scan || garbage_gain(&f->tree, &memtable) >= GAIN_MIN;
     *hiding_for = hides ? *hiding_for + calls : 0;
-    return memtable.deletions >= FLUSH_TOMBSTONES ||
+    return f->has_marker || memtable.deletions >= FLUSH_TOMBSTONES ||
            *hiding_for >= (f->request->disk_full ? FLUSH_CALLS_WHEN_FULL : FLUSH_CALLS);
 }
 
@@ -430,22 +529,27 @@ static struct survey survey(struct engine *engine)
     return ret;
 }
 
-/* Examines the families with the rows of users. Sets `*flush` if one needs a flush. Returns like compact_family(). */
+/* Examines all families. Sets `*flush` if one needs a flush. Returns like compact_family(). */
 static bool examine(struct engine *engine, struct survey *all, struct engine_reclaim *r,
                     bool *flush)
 {
-    static const enum engine_family families[] = { ENGINE_DEFAULT, ENGINE_CAS, ENGINE_META };
     bool waits = false;
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+    uint64_t automatic = 0;
+    for (enum engine_family id = 0; id < ENGINE_FAMILIES; id++) {
         struct family f = { .engine = engine,
                             .request = r,
-                            .id = families[i],
-                            .version = all->versions[families[i]],
-                            .promised = &all->promised };
+                            .id = id,
+                            .version = all->versions[id],
+                            .promised = &all->promised,
+                            .automatic = &automatic };
         list_files(&f, all->files);
-        *flush = merge_for_reads(&f) || *flush;
-        waits = compact_family(&f) || waits;
-        *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
+        update_level_size(&f);
+        if (engine_rocks_has_user_rows(id)) {
+            *flush = merge_for_reads(&f) || *flush;
+            waits = compact_family(&f) || waits;
+            *flush = needs_flush(&f, 1 + engine->space.pause) || *flush;
+        }
+        update_level0(&f);
         free(f.tree.files);
     }
     return waits;
@@ -473,7 +577,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     s->pause = (unsigned)rocksdb_livefiles_count(all) / FILES_PER_PAUSE;
     r->lacks_bytes = 0;
     if (moves_files && s->full.newest == 0)
-        s->full.newest = newest_file(all);
+        s->full.newest = s->full.newest_before = newest_file(all);
     /* A level is done when it has none of its files any more. Then these rows are in files of the next levels. */
     while (!examine(engine, &surveyed, r, &flush) && moves_files) {
         moves_files = ++s->full.level < ROCKS_LEVELS;

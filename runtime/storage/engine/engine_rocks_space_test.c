@@ -178,6 +178,64 @@ TEST(a_snapshot_delays_the_space_until_it_is_freed)
     db_free(&db);
 }
 
+/* Returns a sum that changes when a file of the family `default` is replaced. */
+static uint64_t file_numbers(struct db *db)
+{
+    const rocksdb_livefiles_t *all = rocksdb_livefiles(db->engine->db);
+    uint64_t sum = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(all); i++)
+        if (strcmp(rocksdb_livefiles_column_family_name(all, i), "default") == 0)
+            sum += strtoull(rocksdb_livefiles_name(all, i) + 1, NULL, 10);
+    rocksdb_livefiles_destroy(all);
+    return sum;
+}
+
+static void compact_fully(struct db *db)
+{
+    db->reclaim.full = ENGINE_FULL_BEGIN;
+    for (unsigned i = 0; db->reclaim.full != ENGINE_FULL_NONE; i++) {
+        CHECK(i < 20);
+        run_seconds(db, 1);
+    }
+}
+
+TEST(the_end_of_a_snapshot_rewrites_no_live_file)
+{
+    struct db db = db_new();
+    fill(&db, ROCKS_LEVEL0_FILES + 1); /* in order, so files reach the last level unchanged */
+    uint64_t before = file_numbers(&db);
+    engine_rocks.snapshot_free(db.engine, engine_rocks.snapshot(db.engine));
+    run_seconds(&db, 3);
+    CHECK_EQ(file_numbers(&db), before);
+    db_free(&db);
+}
+
+TEST(rows_that_a_snapshot_has_kept_in_the_last_level_are_freed_when_there_is_room)
+{
+    struct db db = db_new();
+    fill(&db, 4);
+    struct engine_snapshot *snapshot = engine_rocks.snapshot(db.engine);
+    write_keys(&db, 0, 64, 4, DELETE);
+    compact_fully(&db);
+    uint64_t before = file_numbers(&db);
+    free_bytes = MIB;
+    engine_rocks.snapshot_free(db.engine, snapshot);
+    run_seconds(&db, 5);
+    CHECK(file_numbers(&db) == before && db.reclaim.lacks_bytes > 0);
+    free_bytes = UINT64_C(1) << 40;
+    run_seconds(&db, 5);
+    CHECK_EQ(file_bytes(&db) / LARGE, 48);
+
+    snapshot = engine_rocks.snapshot(db.engine);
+    write_keys(&db, 1, 64, 4, LARGE); /* the statistics do not show replaced rows */
+    compact_fully(&db);
+    engine_rocks.snapshot_free(db.engine, snapshot);
+    CHECK_EQ(file_bytes(&db) / LARGE, 64);
+    compact_fully(&db);
+    CHECK_EQ(file_bytes(&db) / LARGE, 48);
+    db_free(&db);
+}
+
 TEST(the_head_of_a_queue_is_found_in_a_bounded_number_of_steps)
 {
     enum { PER_SECOND = 3000 };
@@ -202,11 +260,7 @@ TEST(new_rows_and_little_garbage_wait_for_a_full_compaction)
     run_seconds(&db, 40);
     CHECK_EQ(db.engine->durable, batches);
     write_keys(&db, 16, 48, 1, LARGE);
-    db.reclaim.full = ENGINE_FULL_BEGIN;
-    for (unsigned i = 0; db.reclaim.full != ENGINE_FULL_NONE; i++) {
-        CHECK(i < 20);
-        run_seconds(&db, 1);
-    }
+    compact_fully(&db);
     CHECK_EQ(file_bytes(&db) / LARGE, 64 + 16 - 2);
     db_free(&db);
 }
@@ -261,6 +315,19 @@ TEST(tombstones_of_small_or_absent_keys_make_no_room)
         CHECK(compacts_with(&db, 5 * MIB));
         db_free(&db);
     }
+}
+
+TEST(tombstones_that_make_a_level_look_large_start_no_compaction_without_room)
+{
+    struct db db = db_new();
+    fill(&db, ROCKS_LEVEL0_FILES);
+    (void)compacts_with(&db, 3 * MIB);
+    uint64_t before = file_bytes(&db);
+    write_keys(&db, 127, 5000, 1, DELETE); /* of one row; RocksDB counts each like two */
+    write_keys(&db, 0, 1, 1, DELETE);
+    run_seconds(&db, 8);
+    CHECK(file_bytes(&db) > before && db.reclaim.lacks_bytes > 0);
+    db_free(&db);
 }
 
 TEST(rows_that_a_snapshot_or_a_later_flush_keeps_need_room)

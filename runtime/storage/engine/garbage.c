@@ -48,6 +48,10 @@ uint64_t garbage_gain(const struct garbage_tree *tree, const struct garbage_file
         deletable += lower(bytes, deletions * row);
     }
     double deleted = lower(deletable, deletions * largest_row);
+    if (f->level > 0 && f->level == tree->last_level &&
+        puts > 0) /* rows that a snapshot has kept */
+        return (uint64_t)((double)f->bytes * lower(1, deletions / puts) +
+                          deletions * TOMBSTONE_BYTES);
     double replaced = rows_below > 0 ? bytes_below * lower(1, puts / rows_below) : 0;
     /* Rows that replace rows of their own size are left to RocksDB, which keeps such garbage to about a tenth. */
     double shrunk = replaced - (double)f->bytes * puts / (double)f->entries;
