@@ -24,6 +24,7 @@
 
 #include "base/crc32c.h"
 #include "base/must.h"
+#include "engine_front.h"
 #include "engine_int.h"
 #include "mem_rows.h"
 
@@ -35,6 +36,7 @@ enum {
     SYNC_AFTER_BYTES = 1 << 20, /* default of `memtable_bytes` */
     /* the file is compacted when its size exceeds FILE_MAX_GROWTH * (live data + `memtable_bytes`) */
     FILE_MAX_GROWTH = 4,
+    ROW_CACHE_BYTES_MAX = 128 << 10, /* a simulation opens many engines, with few rows each */
 };
 static const char magic[8] = "FLOTMEM1";
 enum row_kind { ROW_PUT = 1, ROW_DELETE = 2 };
@@ -57,10 +59,12 @@ struct engine_snapshot {
 };
 
 struct engine_batch {
+    struct engine_front_batch front;
     struct buf rows;
 };
 
 struct engine {
+    struct engine_front front;
     struct env *env;
     /* protects `rows`, `readers`, `last` and `durable`; only the writer uses the file */
     struct env_lock *lock;
@@ -93,14 +97,17 @@ static void prune_versions(struct engine *engine)
 
 static struct engine_batch *mem_batch_new(struct engine *engine)
 {
-    (void)engine;
-    return must_calloc(1, sizeof(struct engine_batch));
+    struct engine_batch *batch = must_malloc(sizeof *batch);
+    *batch = (struct engine_batch){ .front.back = engine->front.back };
+    return batch;
 }
 
 static void mem_batch_free(struct engine_batch *batch)
 {
-    if (batch != NULL)
-        buf_free(&batch->rows);
+    if (batch == NULL)
+        return;
+    buf_free(&batch->rows);
+    free(batch->front.hashes);
     free(batch);
 }
 
@@ -259,9 +266,6 @@ static err_t sync_all(struct engine *engine, struct err *e)
 static err_t mem_write(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e)
 {
     assert(n == engine->last + 1);
-    uint8_t number[8];
-    engine_tick_encode(n, number);
-    add_row(&batch->rows, ROW_PUT, ENGINE_TICK, engine_tick_key(), bytes_from(number, 8));
     size_t pending_before = engine->pending.len;
     err_t rc = frame_append(&engine->pending, n, buf_bytes(&batch->rows));
     if (rc != ERR_OK)
@@ -364,11 +368,14 @@ static err_t load_file(struct engine *engine, struct err *e)
 
 /* ---- Open and close ---- */
 
+static const struct engine_back back; /* defined at the end */
+
 static void mem_close(struct engine *engine)
 {
     if (engine == NULL)
         return;
     assert(engine->readers == NULL);
+    row_cache_free(engine->front.rows);
     mem_rows_free(engine->rows);
     env_file_close(engine->file);
     env_lock_free(engine->lock);
@@ -386,6 +393,10 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
     if (rc != ERR_OK)
         return rc;
     struct engine *engine = must_calloc(1, sizeof *engine);
+    uint64_t cache_bytes = config->block_cache_bytes / 2;
+    if (cache_bytes == 0 || cache_bytes > ROW_CACHE_BYTES_MAX)
+        cache_bytes = ROW_CACHE_BYTES_MAX;
+    engine->front.back = &back;
     engine->env = env;
     engine->rows = mem_rows_new();
     engine->sync_after_bytes =
@@ -395,6 +406,8 @@ static err_t mem_open(struct env *env, const struct engine_config *config, struc
         rc = buf_append(&engine->path, bytes_from("", 1));
     if (rc == ERR_OK)
         rc = env_lock_new(env, &engine->lock, e);
+    if (rc == ERR_OK)
+        rc = row_cache_new(env, cache_bytes, &engine->front.rows, e);
     if (rc == ERR_OK && !found) {
         rc = env_mkdir(env, config->path, e);
         if (rc == ERR_OK || rc == ERR_ALREADY_EXISTS)
@@ -678,21 +691,23 @@ static void mem_reclaim(struct engine *engine, struct engine_reclaim *r)
     r->full = ENGINE_FULL_NONE;
 }
 
+static const struct engine_back back = { mem_batch_clear, mem_put, mem_del, mem_write, mem_get };
+
 const struct engine_ops engine_mem = {
     .name = "mem",
     .open = mem_open,
     .close = mem_close,
     .batch_new = mem_batch_new,
     .batch_free = mem_batch_free,
-    .batch_clear = mem_batch_clear,
-    .put = mem_put,
-    .del = mem_del,
+    .batch_clear = engine_front_batch_clear,
+    .put = engine_front_put,
+    .del = engine_front_del,
     .batch_bytes = mem_batch_bytes,
-    .write = mem_write,
+    .write = engine_front_write,
     .last = mem_last,
     .durable = mem_durable,
     .flush = mem_flush,
-    .get = mem_get,
+    .get = engine_front_get,
     .get_durable = mem_get_durable,
     .scan = mem_scan,
     .scan_down = mem_scan_down,

@@ -28,7 +28,7 @@ struct row_cache {
     struct env_lock *lock; /* for all that changes */
     struct slot *slots;
     size_t slot_count, hand;
-    uint64_t bytes_max, misses;
+    uint64_t bytes_max, row_max, misses;
     _Atomic uint64_t bytes;
     uint64_t generation; /* 1 + the number of ended writes */
     bool is_writing;
@@ -41,11 +41,13 @@ err_t row_cache_new(struct env *env, uint64_t bytes_max, struct row_cache **ret,
     if (rc != ERR_OK)
         return rc;
     size_t count = (bytes_max / BYTES_PER_SLOT / WAYS + 1) * WAYS;
+    uint64_t row_max = bytes_max / 8 < ROW_CACHE_ROW_MAX ? bytes_max / 8 : ROW_CACHE_ROW_MAX;
     *ret = must_malloc(sizeof **ret);
     **ret = (struct row_cache){ .lock = lock,
                                 .slots = must_calloc(count, sizeof(struct slot)),
                                 .slot_count = count,
                                 .bytes_max = bytes_max,
+                                .row_max = row_max,
                                 .bytes = count * sizeof(struct slot),
                                 .generation = 1 };
     return ERR_OK;
@@ -125,7 +127,7 @@ static void evict(struct row_cache *cache, struct slot *s)
 
 static bool has_room(const struct row_cache *cache, uint64_t hash)
 {
-    return cache->bytes + cost(ROW_CACHE_ROW_MAX) <= cache->bytes_max &&
+    return cache->bytes + cost(cache->row_max) <= cache->bytes_max &&
            free_slot(cache, hash) != NULL;
 }
 
@@ -162,7 +164,7 @@ void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *looku
                    struct bytes value)
 {
     size_t len = lookup->key.len + value.len;
-    if (lookup->ticket == 0 || len > ROW_CACHE_ROW_MAX)
+    if (lookup->ticket == 0 || len > cache->row_max)
         return;
     env_lock_enter(cache->lock);
     if (lookup->ticket == cache->generation && !cache->is_writing &&

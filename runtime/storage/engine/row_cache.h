@@ -10,7 +10,7 @@
 
 #include "storage/engine.h"
 
-enum { ROW_CACHE_ROW_MAX = 4096 }; /* bytes of key and value */
+enum { ROW_CACHE_ROW_MAX = 4096 }; /* bytes of key and value; also at most an eighth of the cache */
 
 struct row_cache;
 
