@@ -30,7 +30,7 @@ struct vertex {
 
 struct state {
     size_t writer; /* state 0 has none */
-    bool absent;
+    uint64_t value;
 };
 struct states {
     struct state *items;
@@ -39,6 +39,7 @@ struct states {
 
 struct read {
     size_t txn, state;
+    uint64_t value; /* with SERIAL_PRESENT; 0: any */
     unsigned key;
 };
 
@@ -58,7 +59,7 @@ struct serial *serial_new(unsigned keys)
     struct serial *s = must_calloc(1, sizeof *s + keys * sizeof *s->keys);
     s->key_count = keys;
     for (unsigned key = 0; key < keys; key++)
-        serial_write(s, SIZE_MAX, key, /* deletes */ true);
+        serial_write(s, SIZE_MAX, key, /* value */ 0);
     return s;
 }
 
@@ -87,14 +88,14 @@ static void add_edge(struct serial *s, size_t from, size_t to, enum reason reaso
     v->edges[v->count++] = (struct edge){ to, reason, key };
 }
 
-size_t serial_write(struct serial *s, size_t txn, unsigned key, bool deletes)
+size_t serial_write(struct serial *s, size_t txn, unsigned key, uint64_t value)
 {
     assert(key < s->key_count);
     struct states *k = &s->keys[key];
     if (k->count > 1)
         add_edge(s, k->items[k->count - 1].writer, txn, WRITE_WRITE, key);
     must_grow(k->items, k->cap, k->count + 1);
-    k->items[k->count] = (struct state){ txn, deletes };
+    k->items[k->count] = (struct state){ txn, value };
     return k->count++;
 }
 
@@ -102,10 +103,22 @@ void serial_read(struct serial *s, size_t txn, unsigned key, size_t state)
 {
     assert(txn < s->count && key < s->key_count);
     must_grow(s->reads, s->read_cap, s->read_count + 1);
-    s->reads[s->read_count++] = (struct read){ txn, state, key };
+    s->reads[s->read_count++] = (struct read){ .txn = txn, .state = state, .key = key };
+}
+
+void serial_read_value(struct serial *s, size_t txn, unsigned key, uint64_t value)
+{
+    serial_read(s, txn, key, value != 0 ? SERIAL_PRESENT : SERIAL_ABSENT);
+    s->reads[s->read_count - 1].value = value;
 }
 
 /* ---- Edges --------------------------------------------------------------------------------------------------- */
+
+static bool fits(const struct read *r, const struct state *state)
+{
+    return r->state == SERIAL_PRESENT && r->value == 0 ? state->value != 0
+                                                       : state->value == r->value;
+}
 
 /* Finds the first and the last state that a read may have seen. Returns false if there is none. */
 static bool find_states(const struct serial *s, const struct read *r, size_t *first, size_t *last)
@@ -126,10 +139,9 @@ static bool find_states(const struct serial *s, const struct read *r, size_t *fi
         if (writer->returned < reader->called)
             from = end;
     }
-    bool absent = r->state == SERIAL_ABSENT;
-    while (from < end && k->items[from].absent != absent)
+    while (from < end && !fits(r, &k->items[from]))
         from++;
-    while (from < end && k->items[end - 1].absent != absent)
+    while (from < end && !fits(r, &k->items[end - 1]))
         end--;
     *first = from;
     *last = end - 1;

@@ -5,7 +5,7 @@
 #include "base/test.h"
 
 enum { X, Y, KEYS };
-enum { PUTS = false, DELETES = true };
+enum { DELETES, PUTS }; /* as values */
 
 /* Frees `s`. `reason`: a part of the explanation; NULL: there must be an order. */
 static void expect(struct serial *s, const char *reason)
@@ -65,6 +65,17 @@ TEST(serial_allows_an_old_state_only_until_the_write_has_returned)
     }
 }
 
+TEST(serial_allows_a_value_only_while_the_key_has_it)
+{
+    for (uint64_t at = 1; at <= 9; at++) {
+        struct serial *s = serial_new(KEYS);
+        for (uint64_t i = 0; i < 3; i++)
+            serial_write(s, serial_add(s, 3 * i + 2, 3 * i + 2), X, /* 7, 8, 7 */ 7 + i % 2);
+        serial_read_value(s, serial_add(s, at, at), X, 7);
+        expect(s, at == 1 || at == 6 || at == 7 ? "did not have then" : NULL);
+    }
+}
+
 TEST(serial_allows_an_absent_key_only_before_its_put_or_after_its_delete)
 {
     for (uint64_t at = 1; at <= 7; at++) {
@@ -120,7 +131,7 @@ static void draw_key(struct prng *p, struct drawn *d, struct serial *s, unsigned
     for (size_t i = first; i < first + TXNS; i++)
         if (prng_chance(p, 1, 3)) {
             d->present[key][++last] = prng_chance(p, 2, 3);
-            d->written[i % TXNS][key] = serial_write(s, i % TXNS, key, !d->present[key][last]);
+            d->written[i % TXNS][key] = serial_write(s, i % TXNS, key, d->present[key][last]);
         }
     for (size_t txn = 0; txn < TXNS; txn++) {
         d->reads[txn][key] = prng_chance(p, 1, 3);

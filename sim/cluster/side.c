@@ -184,14 +184,6 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
     return ok;
 }
 
-struct bytes side_txn_key(unsigned key, uint8_t room[16])
-{
-    uint8_t *at = room;
-    put_u32_be(&at, SIDE_NS_TXN);
-    put_bytes(&at, tracker_name(key));
-    return bytes_from(room, (size_t)(at - room));
-}
-
 struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16])
 {
     uint32_t ns = (uint32_t)prng_range(prng, SIDE_NS_HASH, SIDE_NS_TXN);
@@ -199,7 +191,7 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
     char *text = (char *)room + 4;
     store_u32_be(room, ns);
     if (ns == SIDE_NS_TXN)
-        return side_txn_key(number, room);
+        return tracker_encoded_key(ns, number, room);
     if (ns == SIDE_NS_EVENTUAL)
         return bytes_from(room, 4 + (size_t)sprintf(text, "e%02u", 4 * number));
     if (ns == SIDE_NS_BATCHES && !s->hashes_batches) /* between the groups of keys */

@@ -7,10 +7,10 @@
 #include "base/duration.h"
 #include "base/pb.h"
 #include "base/slots.h"
-#include "tracker.h"
 #include "message.h"
 #include "net/ask.h"
 #include "sim_cluster/side.h"
+#include "sim_txn/load.h"
 
 enum { SIDE_REQUESTS_MAX = 4 }; /* of one load at a time */
 
@@ -94,8 +94,6 @@ bool side_insist(struct side_load *load, void (*send)(struct side_load *load, si
                  size_t item);
 /* Returns the last field `number` of a message; {0}: it has none. */
 struct pb_field side_field(struct bytes message, uint32_t number);
-/* Returns the encoded key of SIDE_NS_TXN with this number (tracker.h). It is stored in `room`. */
-struct bytes side_txn_key(unsigned key, uint8_t room[16]);
 /* Lets a load act now, unless it has a running request. */
 void side_hurry(struct side_load *load);
 /* Returns a new cluster of one node for a restore, with the time of the backup. */

@@ -1,4 +1,4 @@
-/* What the sweepers leave of the transactional namespace, compared with the tracker (tracker.h).
+/* What the sweepers leave of the transactional namespace, compared with the tracker (sim_txn/tracker.h).
  *
  *   the cluster            faults end --> locks, expiring keys and tombstones go --> only plain values
  *   a backup with locks    is restored, row by row --> its locks are resolved --> only whole transactions
@@ -9,7 +9,6 @@
 #include <inttypes.h>
 
 #include "base/must.h"
-#include "storage/store.h"
 #include "txn/row.h"
 
 enum { KEPT_MAX = 3, WAIT_SECONDS = 180 };
@@ -30,43 +29,14 @@ static struct sweeps *sweeps_of(struct side_load *load)
 
 /* ---- Stored rows --------------------------------------------------------------------------------------------- */
 
-/* Returns what the store still has to sweep at this key, or NULL. `newest`: the state that a value must have; NULL:
- * only locks count. */
-static const char *find_remains(struct storage *store, unsigned key,
-                                const struct tracker_state *newest)
-{
-    struct buf stored = { 0 }, side = { 0 };
-    struct txn_row row = { 0 };
-    uint64_t version;
-    const char *what = NULL;
-    err_t rc = storage_read(store, /* cas */ true, SIDE_NS_TXN, tracker_name(key), ENGINE_READ_DISK,
-                            &version, &stored, NULL);
-    if (rc != ERR_NOT_FOUND && (rc != ERR_OK || !txn_row_decode(version, buf_bytes(&stored), &row)))
-        what = "a damaged row";
-    else if (row.lock.attempt != 0)
-        what = "a lock";
-    else if (newest != NULL && rc == ERR_OK && !row.live)
-        what = "a tombstone";
-    else if (newest != NULL && rc == ERR_OK && (newest->expires != 0 || newest->lease_state != 0))
-        what = "an overdue value";
-    else if (newest != NULL && rc == ERR_OK && !tracker_shows(newest, version, row.value))
-        what = "an old value";
-    else if (newest != NULL &&
-             storage_read(store, /* cas */ false, SIDE_NS_TXN, tracker_name(key), ENGINE_READ_DISK,
-                          &version, &side, NULL) != ERR_NOT_FOUND)
-        what = "a side row";
-    buf_free(&stored);
-    buf_free(&side);
-    return what;
-}
-
 static err_t check_stores(struct side_load *load, struct sim_cluster *c, struct err *e)
 {
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
         for (unsigned key = 0; sim_cluster_is_up(c, i) && key < TRACKER_KEYS; key++) {
             const struct tracker_key *k = &load->all->tracker.keys[key];
-            const char *what = find_remains(node_storage(sim_cluster_node(c, i)), key,
-                                            c == load->cluster ? &k->states[k->count - 1] : NULL);
+            const char *what =
+                sim_txn_find_remains(node_storage(sim_cluster_node(c, i)), SIDE_NS_TXN, key,
+                                     c == load->cluster ? &k->states[k->count - 1] : NULL);
             if (what != NULL)
                 return err_set(e, ERR_INTERNAL, "n%u keeps %s at key %u", i + 1, what, key);
         }

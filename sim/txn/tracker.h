@@ -5,8 +5,9 @@
  *   key b      absent --> state 1 ---\-------> state 2 --> expired      |
  *   key c      absent -------------> state 1 ---------------------> deleted
  *
- * The first replica that applies a change adds a state. Each request writes or adds a random number of its own, and
- * deletes only a state that it has read. So a state shows which request has made it, also if the response was lost.
+ * The first replica that applies a change adds a state. A request puts a value that no other one may still put at
+ * its keys, adds a random number of its own, and deletes only a state that it has read. So a state shows which request
+ * has made it, also if the response was lost and although values repeat.
  * docs/internals/sim.md lists the invariants. */
 #pragma once
 
@@ -35,24 +36,28 @@ struct tracker_key {
 
 /* A transaction or a plain request, with all its repetitions. Sets of keys have a bit for each. */
 struct tracker_request {
-    uint64_t called, returned; /* logical times; `returned` is 0 until a response was OK */
-    bool doubtful;             /* a response is missing, or was UNDETERMINED */
-    bool conflicts;            /* a response said that a check has failed */
-    size_t seen[TRACKER_KEYS]; /* a state, TRACKER_NONE, SERIAL_ABSENT or SERIAL_PRESENT */
-    size_t made[TRACKER_KEYS]; /* a state; 0: none */
+    uint64_t called, returned;         /* logical times; `returned` is 0 until a response was OK */
+    unsigned running;                  /* copies that were sent and have not ended */
+    bool doubtful;                     /* a response is missing, or was UNDETERMINED */
+    bool conflicts;                    /* a response said that a check has failed */
+    size_t seen[TRACKER_KEYS];         /* a state, TRACKER_NONE, SERIAL_ABSENT or SERIAL_PRESENT */
+    uint64_t seen_value[TRACKER_KEYS]; /* with SERIAL_PRESENT; 0: any */
+    size_t made[TRACKER_KEYS];         /* a state; 0: none */
     unsigned puts, adds, deletes, touches;
     unsigned mortal,
         attached; /* puts with `ttl_ms`; puts with the lease that was seen at `lease_key` */
     unsigned lease_key;
-    uint64_t number, ttl_ms;
-    uint64_t touched_after;       /* a stamp before that of its touch */
-    uint64_t stamp, version, sum; /* in its response; 0: none */
+    uint64_t number, delta, ttl_ms; /* `number`: the value of its puts */
+    uint64_t touched_after;         /* a stamp before that of its touch */
+    uint64_t stamp, version, sum;   /* in its response; 0: none */
 };
 
 struct tracker {
     struct tracker_key keys[TRACKER_KEYS];
     struct tracker_request *requests;
     size_t count, cap;
+    size_t *open, open_count,
+        open_cap;     /* requests that may still put a value, and some that were such */
     uint64_t now;     /* logical time */
     struct err error; /* the first one */
 };
@@ -68,13 +73,19 @@ void tracker_free(struct tracker *tr);
 struct bytes tracker_name(unsigned key);
 /* Returns the first key that is not before `name`. */
 unsigned tracker_key_at(struct bytes name);
+/* Returns the key with its namespace in front, as the boundary of a region. It is stored in `room`. */
+struct bytes tracker_encoded_key(uint32_t ns, unsigned key, uint8_t room[5]);
 /* Returns the number in a value; 0: it has none. */
 uint64_t tracker_number(struct bytes value);
 
 /* Returns a request that has seen and written nothing. */
 struct tracker_request tracker_blank(void);
+/* Returns the lowest value above `after` that no request may still put at one of these keys. */
+uint64_t tracker_free_value(struct tracker *tr, unsigned keys, uint64_t after);
 /* Records a request before it is sent, and returns its number. */
 size_t tracker_call(struct tracker *tr, const struct tracker_request *request);
+/* Records that another copy of it is sent. */
+void tracker_repeat(struct tracker *tr, size_t request);
 /* Records the status of one of its responses. */
 void tracker_answer(struct tracker *tr, size_t request, err_t rc);
 /* Records a change that a replica has applied. */
@@ -82,8 +93,10 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change);
 
 /* Returns the key's state at this stamp. From now on, a new change up to the stamp is an error. */
 size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp);
-/* Returns the state with this value. If there is none, that is an error. */
-size_t tracker_find(struct tracker *tr, unsigned key, struct bytes value);
+/* Records that a request has seen this value; `version` 0: it does not know which version. If the key never had it, that
+ * is an error. */
+void tracker_see(struct tracker *tr, size_t request, unsigned key, uint64_t version,
+                 struct bytes value);
 /* True if the state has this version and value; `version` 0: if it has no value. */
 bool tracker_shows(const struct tracker_state *state, uint64_t version, struct bytes value);
 

@@ -1,5 +1,5 @@
 /* The checks that need the whole run: effects of requests, causes of deletes and expiries, the serial order. */
-#include "tracker.h"
+#include "sim_txn/tracker.h"
 
 #include <inttypes.h>
 
@@ -120,8 +120,10 @@ static void check_order(struct tracker *tr)
     struct buf why = { 0 };
     for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++) {
         size_t txn = serial_add(serial, q->called, ordered_by(tr, q));
-        for (unsigned key = 0; key < TRACKER_KEYS; key++)
-            if (q->seen[key] != TRACKER_NONE && is_done(q))
+        for (unsigned key = 0; key < TRACKER_KEYS && is_done(q); key++)
+            if (q->seen[key] == SERIAL_PRESENT && q->seen_value[key] != 0)
+                serial_read_value(serial, txn, key, q->seen_value[key]);
+            else if (q->seen[key] != TRACKER_NONE)
                 serial_read(serial, txn, key, q->seen[key]);
     }
     for (unsigned key = 0; key < TRACKER_KEYS; key++)
@@ -129,7 +131,7 @@ static void check_order(struct tracker *tr)
             const struct tracker_state *s = &tr->keys[key].states[i];
             size_t txn =
                 s->request != TRACKER_NONE ? s->request : serial_add(serial, 0, s->applied);
-            serial_write(serial, txn, key, s->kind != TXN_CHANGE_PUT);
+            serial_write(serial, txn, key, s->kind == TXN_CHANGE_PUT ? s->value : 0);
         }
     if (!serial_check(serial, &why))
         tracker_fail(tr, "%.*s", (int)why.len, (const char *)why.data);

@@ -1,12 +1,14 @@
 /* Records requests and changes, and checks each change when it is applied. tracker.h has an overview. */
-#include "tracker.h"
+#include "sim_txn/tracker.h"
 
 #include <assert.h>
 #include <inttypes.h>
 
+#include "base/codec.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/units.h"
+#include "sim_check/serial.h"
 
 static void add_state(struct tracker_key *k, struct tracker_state state)
 {
@@ -26,6 +28,7 @@ void tracker_free(struct tracker *tr)
     for (unsigned key = 0; key < TRACKER_KEYS; key++)
         free(tr->keys[key].states);
     free(tr->requests);
+    free(tr->open);
 }
 
 struct bytes tracker_name(unsigned key)
@@ -41,6 +44,14 @@ unsigned tracker_key_at(struct bytes name)
     while (key < TRACKER_KEYS && bytes_compare(tracker_name(key), name) < 0)
         key++;
     return key;
+}
+
+struct bytes tracker_encoded_key(uint32_t ns, unsigned key, uint8_t room[5])
+{
+    uint8_t *at = room;
+    put_u32_be(&at, ns);
+    put_bytes(&at, tracker_name(key));
+    return bytes_from(room, (size_t)(at - room));
 }
 
 uint64_t tracker_number(struct bytes value)
@@ -59,17 +70,61 @@ struct tracker_request tracker_blank(void)
     return q;
 }
 
+/* Returns the keys at which the request may still put its value. */
+static unsigned open_puts(const struct tracker_request *q)
+{
+    bool is_refused = q->conflicts || (q->running == 0 && q->returned == 0 && !q->doubtful);
+    unsigned keys = is_refused ? 0 : q->puts;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        if (q->made[key] != 0)
+            keys &= ~(1u << key);
+    return keys;
+}
+
+/* `open` is in the order of the values. */
+uint64_t tracker_free_value(struct tracker *tr, unsigned keys, uint64_t after)
+{
+    uint64_t value = after + 1;
+    for (size_t i = 0; i < tr->open_count; i++) {
+        const struct tracker_request *q = &tr->requests[tr->open[i]];
+        value += q->number == value && (open_puts(q) & keys) != 0;
+    }
+    return value;
+}
+
+static void add_open(struct tracker *tr, size_t request)
+{
+    size_t at = 0;
+    for (size_t i = 0; i < tr->open_count; i++)
+        if (open_puts(&tr->requests[tr->open[i]]) != 0)
+            tr->open[at++] = tr->open[i];
+    must_grow(tr->open, tr->open_cap, at + 1);
+    tr->open_count = at + 1;
+    for (; at > 0 && tr->requests[tr->open[at - 1]].number > tr->requests[request].number; at--)
+        tr->open[at] = tr->open[at - 1];
+    tr->open[at] = request;
+}
+
 size_t tracker_call(struct tracker *tr, const struct tracker_request *request)
 {
     must_grow(tr->requests, tr->cap, tr->count + 1);
     tr->requests[tr->count] = *request;
     tr->requests[tr->count].called = ++tr->now;
+    tr->requests[tr->count].running = 1;
+    if (request->puts != 0)
+        add_open(tr, tr->count);
     return tr->count++;
+}
+
+void tracker_repeat(struct tracker *tr, size_t request)
+{
+    tr->requests[request].running++;
 }
 
 void tracker_answer(struct tracker *tr, size_t request, err_t rc)
 {
     struct tracker_request *q = &tr->requests[request];
+    q->running--;
     q->doubtful |= rc == ERR_UNDETERMINED;
     q->conflicts |= rc == ERR_CONFLICT || rc == ERR_LEASE_EXPIRED;
     if (rc == ERR_OK && q->returned == 0)
@@ -88,7 +143,8 @@ static void trace_put(struct tracker *tr, unsigned key, struct tracker_state *s)
     for (size_t i = tr->count; i-- > 0;) {
         struct tracker_request *q = &tr->requests[i];
         bool adds = q->adds >> key & 1;
-        if (!(adds || (q->puts >> key & 1)) || s->value != q->number + (adds ? old->value : 0))
+        if (!(adds || (q->puts >> key & 1)) ||
+            s->value != (adds ? old->value + q->delta : q->number))
             continue;
         if (q->made[key] != 0)
             tracker_fail(tr, "request %zu has written key %u twice", i, key);
@@ -161,15 +217,18 @@ size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp)
     return state;
 }
 
-size_t tracker_find(struct tracker *tr, unsigned key, struct bytes value)
+void tracker_see(struct tracker *tr, size_t request, unsigned key, uint64_t version,
+                 struct bytes value)
 {
     const struct tracker_key *k = &tr->keys[key];
     size_t state = k->count - 1;
-    while (state > 0 && !tracker_shows(&k->states[state], k->states[state].version, value))
+    while (state > 0 && !tracker_shows(&k->states[state],
+                                       version != 0 ? version : k->states[state].version, value))
         state--;
     if (state == 0)
-        tracker_fail(tr, "a read shows a value that key %u never had", key);
-    return state;
+        tracker_fail(tr, "request %zu shows a value that key %u never had", request, key);
+    tr->requests[request].seen[key] = version != 0 ? state : SERIAL_PRESENT;
+    tr->requests[request].seen_value[key] = k->states[state].value;
 }
 
 bool tracker_shows(const struct tracker_state *state, uint64_t version, struct bytes value)

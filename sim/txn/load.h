@@ -1,0 +1,61 @@
+/* Clients and watchers of a namespace with the mode `txn`. Their simulator carries the requests, and decides when they act.
+ *
+ *   sim_txn_client_act(), sim_txn_watcher_poll() --> host.send() --> a node --> sim_txn_clients_answer(), ..._watchers_answer()
+ *                                 '------------------> tracker.h <-------------------------'
+ *
+ * They report what is wrong as the tracker's error. */
+#pragma once
+
+#include "base/prng.h"
+#include "sim_txn/tracker.h"
+
+struct storage;
+
+enum { SIM_TXN_CLIENTS_MAX = 12, SIM_TXN_WATCHERS_MAX = 4 };
+
+/* What a simulator provides. It must outlive the clients or watchers that use it. */
+struct sim_txn_host {
+    struct tracker *tracker;
+    struct prng *prng;
+    uint32_t ns, retention_s;
+    /* Sends a request to any node, and takes ownership of `body`. The answer comes later, with the same `item`. Its `rc`
+     * is the code of the response's status; UNDETERMINED if there is no response. */
+    void (*send)(void *self, size_t item, uint16_t method, struct buf *body);
+    void (*trace)(void *self, const char *line); /* NULL: no trace */
+    void *self;
+    uint64_t *checked; /* counts committed transactions, or responses to polls and their events */
+};
+
+/* ---- clients.c ---- */
+
+struct sim_txn_clients;
+/* `values`: how many different values puts choose from; 0: each put has a value of its own. */
+struct sim_txn_clients *sim_txn_clients_new(const struct sim_txn_host *host, unsigned values);
+void sim_txn_clients_free(struct sim_txn_clients *t);
+/* Lets a client do a few rounds, unless it has a running request. It may stop in the middle of a round until a later
+ * call, so that its reads get old. One more request than there are clients may run at a time. */
+void sim_txn_client_act(struct sim_txn_clients *t, unsigned client);
+/* From now on clients write only these keys, a bit for each; 0: all. The others have time to expire. */
+void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys);
+void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc,
+                            struct bytes response);
+
+/* ---- watchers.c ---- */
+
+struct sim_txn_watchers;
+struct sim_txn_watchers *sim_txn_watchers_new(const struct sim_txn_host *host);
+void sim_txn_watchers_free(struct sim_txn_watchers *all);
+/* Lets a watcher poll, unless it has a running request. Even ones continue at their marks. Odd ones go back to the stamp of
+ * a recent change, which the node may no longer have. */
+void sim_txn_watcher_poll(struct sim_txn_watchers *all, unsigned number);
+void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc,
+                             struct bytes response);
+/* Returns the first key whose last change the watcher has not got past; TRACKER_KEYS: none. */
+unsigned sim_txn_watcher_lags_at(const struct sim_txn_watchers *all, unsigned number);
+
+/* ---- remains.c ---- */
+
+/* Returns what the store still has to sweep at this key, such as "a lock", or NULL. `newest`: the state that a value
+ * must have; NULL: only locks count. */
+const char *sim_txn_find_remains(struct storage *store, uint32_t ns, unsigned key,
+                                 const struct tracker_state *newest);

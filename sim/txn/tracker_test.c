@@ -1,0 +1,68 @@
+/* Values repeat, and the tracker still knows which request has written which. */
+#include "sim_txn/tracker.h"
+
+#include "base/test.h"
+
+static size_t call_put(struct tracker *tr, unsigned keys, uint64_t value)
+{
+    struct tracker_request q = tracker_blank();
+    q.puts = keys;
+    q.number = value;
+    return tracker_call(tr, &q);
+}
+
+static void apply_put(struct tracker *tr, unsigned key, const char *value)
+{
+    uint64_t stamp = tr->now + 1;
+    tracker_apply(tr, &(struct txn_change){ .kind = TXN_CHANGE_PUT,
+                                            .key = tracker_name(key),
+                                            .value = BYTES(value),
+                                            .version = stamp,
+                                            .stamp = stamp });
+}
+
+static void put(struct tracker *tr, unsigned key, const char *value)
+{
+    size_t request = call_put(tr, 1u << key, tracker_number(BYTES(value)));
+    apply_put(tr, key, value);
+    tracker_answer(tr, request, ERR_OK);
+}
+
+TEST(value_is_free_when_no_request_can_put_it_any_more)
+{
+    struct tracker tr;
+    tracker_init(&tr);
+    size_t refused = call_put(&tr, 1, 2), lost = call_put(&tr, 3, 1);
+    tracker_repeat(&tr, refused);
+    tracker_answer(&tr, refused, ERR_SERVER_IS_BUSY);
+    tracker_answer(&tr, lost, ERR_UNDETERMINED);
+    CHECK_EQ(tracker_free_value(&tr, 1, 0), 3);
+    CHECK_EQ(tracker_free_value(&tr, 2, 0), 2);
+    CHECK_EQ(tracker_free_value(&tr, 4, 0), 1);
+    tracker_answer(&tr, refused, ERR_SERVER_IS_BUSY);
+    CHECK_EQ(tracker_free_value(&tr, 1, 0), 2);
+    apply_put(&tr, 1, "1");
+    CHECK_EQ(tracker_free_value(&tr, 2, 0), 1);
+    CHECK_EQ(tracker_free_value(&tr, 3, 0), 2);
+    tracker_free(&tr);
+}
+
+TEST(read_may_show_an_old_value_only_if_it_has_returned)
+{
+    for (int returns = 0; returns < 2; returns++) {
+        struct tracker tr;
+        struct tracker_request q = tracker_blank();
+        tracker_init(&tr);
+        put(&tr, 0, "1");
+        put(&tr, 0, "2");
+        size_t read = tracker_call(&tr, &q);
+        put(&tr, 0, returns ? "1" : "2");
+        tracker_answer(&tr, read, ERR_OK);
+        tracker_see(&tr, read, 0, /* version */ 0, BYTES("1"));
+        tracker_check(&tr);
+        CHECK_EQ(tr.error.code == ERR_OK, returns);
+        tracker_free(&tr);
+    }
+}
+
+TEST_MAIN()

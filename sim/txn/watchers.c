@@ -1,0 +1,173 @@
+/* Watchers follow the transactional namespace. Each response must have exactly what the tracker (tracker.h) has.
+ *
+ *   states of a key    1 ... 2 ...|... 3 ... 4 ...|... 5        events: 3 and 4, with the values of 2 and 3
+ *                              old mark        new mark         in a catch-up: only 4
+ *
+ * A watcher keeps a mark for each key, and polls a range from its lowest mark. */
+#include "load_int.h"
+
+struct watcher {
+    uint64_t marks[TRACKER_KEYS]; /* 0: none */
+    bool is_polling;
+    /* the running poll */
+    unsigned from, to;
+    uint64_t mark;
+    bool every_change, want_previous, whole_range;
+    bool is_unfinished; /* its response says that the catch-up goes on */
+};
+
+struct sim_txn_watchers {
+    const struct sim_txn_host *host;
+    struct watcher watchers[SIM_TXN_WATCHERS_MAX];
+};
+
+static bool is_event_of(const PbWatchEvent *event, const struct tracker_state *s,
+                        bool with_previous)
+{
+    static const enum watch_event_kind kinds[] = { [TXN_CHANGE_PUT] = WATCH_EVENT_PUT,
+                                                   [TXN_CHANGE_DELETE] = WATCH_EVENT_DELETE,
+                                                   [TXN_CHANGE_EXPIRE] = WATCH_EVENT_EXPIRE };
+    if (with_previous &&
+        !tracker_shows(s - 1, event->has_previous ? s[-1].version : 0, from_pb(event->previous)))
+        return false;
+    return event->kind == kinds[s->kind] && event->stamp == s->stamp &&
+           event->version == s->version && tracker_number(from_pb(event->value)) == s->value;
+}
+
+/* Returns the number of the key's events. */
+static size_t check_key(const struct sim_txn_host *host, const struct watcher *w,
+                        const PbWatchResponse *r, unsigned key)
+{
+    struct tracker *tr = host->tracker;
+    const struct tracker_state *states = tr->keys[key].states;
+    size_t last = tracker_seal(tr, key, r->mark), at = last, count = 0;
+    bool is_right = true;
+    while (w->mark != 0 && states[at].stamp > w->mark)
+        at--;
+    for (size_t i = 0; is_right && i < r->n_events; i++) {
+        if (!bytes_equal(from_pb(r->events[i]->key), tracker_name(key)))
+            continue;
+        at++;
+        while (r->catch_up && at < last && states[at].version < r->events[i]->version)
+            at++;
+        is_right =
+            at <= last && is_event_of(r->events[i], &states[at], w->want_previous && !r->catch_up);
+        count++;
+    }
+    /* A later page can only bring a key that has changed again after this page's mark. */
+    bool comes_later = w->is_unfinished && r->catch_up && last + 1 < tr->keys[key].count;
+    if (!is_right || (at != last && !comes_later))
+        tracker_fail(host->tracker, "the %s from mark %" PRIu64 " to %" PRIu64 " has %s of key %u",
+                     r->catch_up ? "catch-up" : "response", w->mark, r->mark,
+                     is_right ? "too few events" : "a wrong event", key);
+    return count;
+}
+
+static void check_response(const struct sim_txn_host *host, struct watcher *w,
+                           const PbWatchResponse *r)
+{
+    unsigned to = r->more ? tracker_key_at(from_pb(r->next_key)) : w->to;
+    size_t events = 0;
+    if (r->mark < w->mark || (r->catch_up && w->every_change) || (r->more && w->whole_range))
+        tracker_fail(host->tracker, "a poll from mark %" PRIu64 " has got what it did not allow",
+                     w->mark);
+    /* An unchanged mark promises nothing: it may come from another region, whose stamps are ahead. */
+    for (unsigned key = w->from; key < to && r->mark > w->mark; key++) {
+        events += check_key(host, w, r, key);
+        w->marks[key] = r->mark;
+    }
+    if (events != r->n_events)
+        tracker_fail(host->tracker,
+                     "the response with mark %" PRIu64 " has events outside its range", r->mark);
+    for (size_t i = 1; w->whole_range && i < r->n_events; i++)
+        if (r->events[i]->stamp < r->events[i - 1]->stamp)
+            tracker_fail(host->tracker, "the events up to mark %" PRIu64 " are out of order",
+                         r->mark);
+    *host->checked += 1 + events;
+}
+
+void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc,
+                             struct bytes response)
+{
+    const struct sim_txn_host *host = all->host;
+    struct watcher *w = &all->watchers[item];
+    struct arena arena = { 0 };
+    PbWatchResponse *r = must_have(PB_DECODE(WatchResponse, response, &arena, NULL));
+    const uint64_t unfinished = UINT64_C(1) << 62;
+    w->is_polling = false;
+    w->is_unfinished = w->whole_range && (r->mark & unfinished) != 0;
+    r->mark -= w->is_unfinished ? unfinished : 0;
+    host_trace(host, "watches %zu: keys %u to %u%s, mark %" PRIu64 " to %" PRIu64 ", %zu events%s",
+               item, w->from, w->to, w->whole_range ? " as a whole" : "", w->mark, r->mark,
+               r->n_events, r->catch_up ? " of a catch-up" : "");
+    if (rc == ERR_OK)
+        check_response(host, w, r);
+    if (rc == ERR_INVALID_ARGUMENT || (rc == ERR_CHANGES_MISSED && !w->every_change))
+        tracker_fail(host->tracker, "a poll was answered with %s", err_name(rc));
+    for (unsigned key = w->from; rc == ERR_MARK_TOO_OLD && key < w->to; key++)
+        w->marks[key] = 0;
+    arena_free(&arena);
+}
+
+static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsigned number)
+{
+    struct buf body = { 0 };
+    w->whole_range = prng_chance(host->prng, 1, 2);
+    w->every_change = prng_chance(host->prng, 1, 4);
+    w->want_previous = prng_chance(host->prng, 1, 2);
+    w->from = 0;
+    for (unsigned key = 1; key < TRACKER_KEYS; key++)
+        w->from = w->marks[key] < w->marks[w->from] ? key : w->from;
+    w->to = prng_chance(host->prng, 3, 4)
+                ? TRACKER_KEYS
+                : (unsigned)prng_range(host->prng, w->from + 1, TRACKER_KEYS);
+    w->mark = w->marks[w->from];
+    PB_ENCODE(&body, PB(WatchRequest, .namespace_id = host->ns, .key = to_pb(tracker_name(w->from)),
+                        .mark = w->mark, .every_change = w->every_change,
+                        .want_previous = w->want_previous, .whole_range = w->whole_range,
+                        .wait_ms = 500 * (uint32_t)prng_below(host->prng, 4)));
+    pb_append_bytes(&body, PB_RAW_SCAN_REQUEST_END_KEY, tracker_name(w->to));
+    w->is_polling = true;
+    host->send(host->self, number, NET_WATCH, &body);
+}
+
+/* Sets the marks to the stamp of a recent change. Returns false if that is surely too old. */
+static bool go_back(const struct sim_txn_host *host, struct watcher *w)
+{
+    unsigned from = (unsigned)prng_below(host->prng, TRACKER_KEYS);
+    const struct tracker_key *k = &host->tracker->keys[prng_below(host->prng, TRACKER_KEYS)];
+    size_t state = prng_range(host->prng, k->count > 3 ? k->count - 3 : 0, k->count - 1);
+    uint64_t stamp = k->states[state].stamp;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        w->marks[key] = key >= from ? stamp : UINT64_MAX;
+    return stamp + hlc_pack(host->retention_s * UINT64_C(1000), 0) > k->sealed;
+}
+
+void sim_txn_watcher_poll(struct sim_txn_watchers *all, unsigned number)
+{
+    struct watcher *w = &all->watchers[number];
+    if (!w->is_polling && (number % 2 == 0 || go_back(all->host, w)))
+        poll_range(all->host, w, number);
+}
+
+unsigned sim_txn_watcher_lags_at(const struct sim_txn_watchers *all, unsigned number)
+{
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
+        const struct tracker_key *k = &all->host->tracker->keys[key];
+        if (all->watchers[number].marks[key] < k->states[k->count - 1].stamp)
+            return key;
+    }
+    return TRACKER_KEYS;
+}
+
+struct sim_txn_watchers *sim_txn_watchers_new(const struct sim_txn_host *host)
+{
+    struct sim_txn_watchers *all = must_calloc(1, sizeof *all);
+    all->host = host;
+    return all;
+}
+
+void sim_txn_watchers_free(struct sim_txn_watchers *all)
+{
+    free(all);
+}
