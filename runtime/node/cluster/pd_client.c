@@ -868,6 +868,13 @@ void node_pd_client_start(struct node_pd_client *a)
     env_timer_start(a->node->env, &a->timer, 0);
 }
 
+void node_pd_client_assume(struct node_pd_client *a, struct bytes records)
+{
+    must(pd_metadata_read(&a->metadata, records, NULL));
+    a->answered_sent_at = env_now(a->node->env);
+    a->cluster_version = a->min_version;
+}
+
 void node_pd_client_stop(struct node_pd_client *a)
 {
     a->running = false;

@@ -15,6 +15,7 @@ struct node_routes {
     struct node *node;
     struct buf region;     /* kv.Region of the last result */
     struct buf start, end; /* range of the last result */
+    bool (*locate)(void *user, struct bytes key, struct region_info *ret); /* may be NULL */
 };
 
 /* ---- Lookup ------------------------------------------------------------------------------- */
@@ -31,7 +32,8 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
     buf_clear(&p->end);
     *ret = (struct kv_route){ .region_id = cached.id, .leader_store = cached.leader_store };
     /* a replica on this store is preferred to the cache */
-    if (region_info_at(n->regions, key, &info) == ERR_OK) {
+    if (region_info_at(n->regions, key, &info) == ERR_OK ||
+        (p->locate != NULL && p->locate(n->options.user, key, &info))) {
         node_reports_fill(&info, &report);
         pd_report_put_region(&p->region, &report.region);
         *ret = (struct kv_route){ .region_id = info.id, .leader_store = info.leader_store };
@@ -50,6 +52,12 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
     ret->start = buf_bytes(&p->start);
     ret->end = buf_bytes(&p->end);
     return true;
+}
+
+void node_routes_locate_with(struct node_routes *p,
+                             bool (*locate)(void *user, struct bytes key, struct region_info *ret))
+{
+    p->locate = locate;
 }
 
 bool node_routes_find_row(struct node *n, uint32_t ns, struct bytes key, struct kv_route *ret)

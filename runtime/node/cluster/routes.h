@@ -10,6 +10,9 @@ struct node_routes;
 
 struct node_routes *node_routes_new(struct node *n);
 void node_routes_free(struct node_routes *p); /* NULL is allowed */
+/* For a node without a placement driver: `locate` replaces the cached metadata (node_bare_options). */
+void node_routes_locate_with(struct node_routes *p,
+                             bool (*locate)(void *user, struct bytes key, struct region_info *ret));
 /* Implements kv_backend.find_route: finds the region of a key, if this node knows it. */
 bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *ret);
 /* The same for the key of a row in namespace `ns`, which has at most COMMAND_KEY_MAX bytes. */
