@@ -8,8 +8,8 @@
  *
  * A read of a range is a read of each key in it, also of the absent ones: so a phantom is a cycle too.
  *
- * If a read tells only whether the key had a value, or which, several states may fit it and its time. Then it depends on the
- * first and the last of them. So a reported violation is certain, and one that lies between those states is missed. */
+ * If a read tells only whether the key had a value, or which, several states may fit it and its time. Then it
+ * depends on the first and the last of them. So a reported violation is certain, and one between them is missed. */
 #pragma once
 
 #include "base/buf.h"

@@ -687,38 +687,6 @@ static void set_config(struct machine *m)
     };
 }
 
-static void draw(struct prng *prng, uint32_t *limit, uint32_t lo, uint32_t hi)
-{
-    if (prng_chance(prng, 3, 4))
-        *limit = (uint32_t)limits_random(prng, lo, hi);
-}
-
-/* Each limit keeps its default in one case of four. */
-static void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
-{
-    *ret = txn_limits_default;
-    draw(prng, &ret->lock_ms, 4, 5000);
-    draw(prng, &ret->wait_ms, 20, 4000);
-    draw(prng, &ret->turn_ms, 1, 1000);
-    draw(prng, &ret->tries_without_turn, 1, 4);
-    draw(prng, &ret->resolving, 1, 4);
-    draw(prng, &ret->store_leases, 1, 64);
-    draw(prng, &ret->read.tombstones, 1, 4);
-    draw(prng, &ret->read.overdue, 1, 4);
-    draw(prng, &ret->read.range_rows, 1, 8);
-    draw(prng, &ret->read.range_bytes, 16, 1024);
-    draw(prng, &ret->sweep.agenda_bytes, 128, 4096);
-    draw(prng, &ret->sweep.soon_ms, 10, 30000);
-    draw(prng, &ret->sweep.batch_keys, 1, 8);
-    draw(prng, &ret->sweep.batch_bytes, 16, 256);
-    draw(prng, &ret->sweep.page_bytes, 16, 1024);
-    draw(prng, &ret->sweep.busy, 1, 4);
-    draw(prng, &ret->sweep.lease_reads, 1, 4);
-    draw(prng, &ret->watch.page_bytes, 16, 1024);
-    draw(prng, &ret->watch.woken_bytes, 16, 1024);
-    draw(prng, &ret->watch.extra_rounds, 1, 4);
-}
-
 /* Gives a node random limits: the nodes of a cluster may be configured differently. */
 static void randomize_limits(struct machine *m)
 {

@@ -108,6 +108,11 @@ static void split_at(struct storm *s, const struct storm_leader *l, struct bytes
 static void split_at_random_key(struct storm *s, const struct storm_leader *l)
 {
     char key[4 + 8] = { 0, 0, 0, 1 }; /* namespace 1, then a text of three bytes */
+    if (s->txns != NULL && storm_chance(s, 75 * PERCENT)) {
+        unsigned number = (unsigned)storm_random(s, 0, TRACKER_KEYS - 1);
+        split_at(s, l, tracker_encoded_key(STORM_TXN_NS, number, (uint8_t *)key));
+        return;
+    }
     storm_key_text((unsigned)storm_random(s, 0, s->draw.keys - 1), key + 4);
     split_at(s, l, bytes_from(key, 4 + 3));
 }

@@ -3,6 +3,7 @@
 #include "storm_int.h"
 
 #include "sim_storm/limits.h"
+#include "sim_txn/load.h"
 #include "storage/engine_mem.h"
 
 uint64_t storm_random(struct storm *s, uint64_t lo, uint64_t hi)
@@ -36,6 +37,10 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
     bool large = storm_chance(s, 10 * PERCENT);
     ret->segment_bytes = storm_random_scaled(s, 64 << 10, large ? 1 << 20 : 128 << 10);
     ret->spare_segments = 1;
+    /* a generator of its own, so that all other choices of the seed stay the same */
+    struct prng p = prng_fork(&s->prng, /* stream */ 0);
+    ret->engine_config.block_cache_bytes = limits_random(&p, 256, 256 << 10);
+    ret->step_value_bytes = (uint32_t)limits_random(&p, 1, 4096);
 }
 
 /* Draws the options of the region layer. */
@@ -201,6 +206,21 @@ static void draw_backlogs(struct storm *s)
     limits->window_ticks = 1000;
 }
 
+/* Gives the run transactions and watches. They replace most other requests, so that the run takes no longer. */
+static void draw_transactions(struct storm *s)
+{
+    struct storm_draw *d = &s->draw;
+    d->txn.clients = (unsigned)storm_random(s, 3, SIM_TXN_CLIENTS_MAX);
+    d->txn.watchers = (unsigned)storm_random(s, 1, SIM_TXN_WATCHERS_MAX);
+    d->txn.values = (unsigned)storm_random(s, 0, 3);
+    d->txn.retention_s = (uint32_t)storm_random_scaled(s, 1, 8);
+    d->txn.think_max_ns = storm_random_scaled(s, 2 * MS, 30 * MS);
+    d->clients = 3;
+    d->think_max_ns = 200 * MS;
+    d->exactly_once_every_ns *= 10;
+    d->system_write_every_ns *= 10;
+}
+
 void storm_draw(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
@@ -239,6 +259,9 @@ void storm_draw(struct storm *s)
         draw_backlogs(s);
     if (storm_chance(s, 6 * PERCENT))
         draw_slow_snapshots(s);
+    else if (s->seed % 7 <
+             3) /* with the records of their clients, a slow snapshot would take many minutes */
+        draw_transactions(s);
     if (s->seed % 5 ==
         2) /* derived from the seed, like `single_replicas`, and never together with it */
         draw_damage(s);

@@ -4,6 +4,7 @@
 
 #include "base/prng.h"
 #include "region/region.h"
+#include "txn/limits.h"
 
 enum { LIMITS_SNAPSHOTS_IN_MAX = 3 }; /* the most snapshots that a store fetches at a time */
 
@@ -13,3 +14,5 @@ uint64_t limits_random(struct prng *prng, uint64_t lo, uint64_t hi);
 /* Chooses the limits of the region layer that users cannot set, except for the times of comparisons (compare_s,
  * compare_timeout_s). */
 void limits_draw(struct prng *prng, struct region_limits *ret);
+/* Chooses the limits of transactions and watches. Each keeps its default in one case of four. */
+void limits_draw_txn(struct prng *prng, struct txn_limits *ret);

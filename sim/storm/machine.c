@@ -10,6 +10,7 @@
 
 #include "base/logger.h"
 #include "base/must.h"
+#include "node/bare.h"
 #include "region/meta.h"
 #include "sim_world/disk.h"
 
@@ -143,6 +144,8 @@ static bool open_store(struct storm_machine *m)
         rc = region_store_open(m->env, m->log, m->storage, &config, &m->regions, &e);
     if (rc == ERR_OK)
         set_others(m);
+    if (rc == ERR_OK && s->has_nodes)
+        storm_node_open(m);
     /* A start may fail for a shortage, but must say so: after other errors a node is not started again. */
     bool reports_shortage =
         rc == ERR_DISK_FULL || rc == ERR_RESOURCE_EXHAUSTED || engine_lacked_room(m, e.msg);
@@ -181,6 +184,8 @@ void storm_machine_create(struct storm *s, unsigned i)
     m->id = i + 1;
     m->wake.fire = woken;
     storm_draw_storage(s, &m->config);
+    if (s->txns != NULL)
+        storm_txns_observe(s, &m->config);
     /* The fragile store rarely flushes, so its starts need snapshot files. The others flush often, so that they can
      * shorten their logs and have to send snapshots. */
     if (s->draw.damaged_store != 0)
@@ -270,14 +275,22 @@ static void prepare_stop(struct storm_machine *m)
         m->unfit = STORM_FIT;
 }
 
+static void close_regions(struct storm_machine *m, bool clean)
+{
+    node_bare_stop(m->node);
+    region_store_stop(m->regions, clean);
+    node_bare_close(m->node);
+    m->node = NULL;
+    region_store_close(m->regions);
+}
+
 void storm_machine_crash(struct storm_machine *m, enum sim_crash how)
 {
     m->dead = true;
     prepare_stop(m);
     storm_wire_down(m, how == SIM_CRASH_KILL);
     sim_world_crash(m->world, how);
-    region_store_stop(m->regions, /* clean */ false);
-    region_store_close(m->regions);
+    close_regions(m, /* clean */ false);
     storage_abandon(m->storage);
     sim_world_close(m->world);
     m->regions = NULL;
@@ -287,8 +300,7 @@ void storm_machine_crash(struct storm_machine *m, enum sim_crash how)
 void storm_machine_stop(struct storm_machine *m)
 {
     prepare_stop(m);
-    region_store_stop(m->regions, /* clean */ true);
-    region_store_close(m->regions);
+    close_regions(m, /* clean */ true);
     storage_close(m->storage);
     m->dead = true;
     storm_wire_down(m, /* reset */ true);

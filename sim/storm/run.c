@@ -61,6 +61,9 @@ static void begin(struct storm *s)
     storm_exactly_once_begin(s);
     if (storm_chance(s, 25 * PERCENT))
         s->late_snapshot_ppm = (uint32_t)storm_random(s, 600000, 1000000);
+    s->has_nodes = s->draw.txn.clients > 0;
+    if (s->has_nodes)
+        storm_txns_begin(s);
     for (unsigned i = 0; i < s->draw.stores; i++)
         storm_machine_create(s, i);
     storm_run_for(s, 2 * SECOND);
@@ -149,6 +152,8 @@ static void free_run(struct storm *s)
         logger_free(s->machines[i].log);
         sim_disk_free(s->machines[i].disk);
     }
+    if (s->txns != NULL)
+        storm_txns_end(s);
     history_free(s->history);
     writes_free(s->writes);
     free(s->stamps);
@@ -182,6 +187,10 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
         storm_unfit_begin(s);
         storm_unfit_check(s);
         storm_unfit_end(s);
+    }
+    if (s->txns != NULL) {
+        storm_check_settles(s, "after the transactions");
+        storm_txns_finish(s);
     }
     check_everything(s, "after the storm");
     storm_scene_play_some(s);

@@ -3,7 +3,7 @@
  *
  *   start ── load, changes, faults at a high rate ──> calm ── settle ── crash all ── settle ──> verdict
  *
- * A storm uses runtime/region directly, without nodes: it has no connections, no placement driver and no scripts. So a
+ * A storm uses runtime/region directly, without whole nodes: it has no placement driver and no scripts. So a
  * run takes about a second, and most of what happens in it overlaps with a split, a merge or a move of a region.
  *
  *   draw.c      chooses random limits, delays and rates for the run; limits are often small
@@ -12,6 +12,7 @@
  *   client.c    requests; op.c sends them, history.c records them
  *   exactly_once.c  exactly-once writes, several at a time, some of them sent more than once
  *   system.c    writes to region 1: system rows, timestamps, namespaces
+ *   txn.c       in some runs transactions, leases and watches; node.c gives the stores the code that serves them
  *   change.c    splits, merges, moves and transfers
  *   scene.c     sequences of events that random steps rarely cause
  *   fault.c     crashes, stalls and cuts, often right after a change
@@ -45,9 +46,11 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t comparisons, pauses, transfers_of_all, changes_of_limits;
     uint64_t exactly_once;  /* writes of exactly_once.c that have a result */
     uint64_t system_writes; /* acknowledged writes of system.c */
-    uint64_t losses;        /* stores that were lost and replaced (lose.c) */
-    uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
-    uint64_t time_skips;    /* how many times all clocks were set ahead (clock.c) */
+    /* txn.c: commits; responses to polls and their events; values that have expired, or lost their lease */
+    uint64_t transactions, watched, expiries, ended_leases;
+    uint64_t losses;       /* stores that were lost and replaced (lose.c) */
+    uint64_t unfit_stores; /* stores that were unfit to lead for long (unfit.c) */
+    uint64_t time_skips;   /* how many times all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;
 };

@@ -11,7 +11,9 @@
 #include "sim_check/history.h"
 #include "sim_check/writes.h"
 #include "sim_storm/storm.h"
+#include "sim_txn/tracker.h"
 #include "sim_world/world.h"
+#include "txn/limits.h"
 
 #define PERCENT 10000 /* chances are given in parts per million (ppm) */
 
@@ -26,6 +28,7 @@ enum {
     STORM_BATCH_MAX = 6, /* writes of one request */
     STORM_REGIONS_MAX = 64,
     STORM_LANES = 4,        /* log, apply, read, bulk */
+    STORM_TXN_NS = 1000,    /* id of the transactional namespace; above those of system.c */
     STORM_PLANNED_MAX = 16, /* faults that are planned at the same time */
 };
 
@@ -109,6 +112,12 @@ struct storm_draw {
     uint64_t fault_max_ns, down_max_ns;
     /* probability that a machine is down for 2 to 12 s, whatever down_max_ns is */
     uint32_t away_ppm;
+    struct {
+        unsigned clients, watchers; /* `clients` 0: the run has no transactions (txn.c) */
+        unsigned values;            /* as in sim_txn_clients_new() */
+        uint32_t retention_s;
+        uint64_t think_max_ns;
+    } txn;
 };
 
 struct storm_machine {
@@ -121,6 +130,9 @@ struct storm_machine {
     struct env *env;
     struct storage *storage;
     struct region_store *regions;
+    struct node *node; /* NULL: it has none (node.c) */
+    struct txn_limits txn_limits;
+    unsigned cut_links; /* a bit for each store to which its node's link is blocked */
     struct logger *log; /* NULL without a trace */
     struct env_timer wake;
     struct env_timer resume; /* ends a pause of its writes (service.c) */
@@ -274,7 +286,7 @@ struct storm {
     struct storm_machine *lost; /* stays down until its replicas are replaced; NULL: none */
     struct list messages;       /* messages between stores that have not arrived yet */
     /* for each probe of unfit.c: a fit store has acknowledged it */
-    bool probed[STORM_KEYS_MAX + 1];
+    bool probed[STORM_KEYS_MAX + 1 + TRACKER_KEYS];
     struct promises promises;
     /* [from][to]: until when messages from one store to the other are lost */
     uint64_t cut_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
@@ -293,6 +305,8 @@ struct storm {
     struct storm_slot slots[STORM_SLOTS];
     uint64_t last_seq; /* number of the newest write of exactly_once.c */
     struct storm_system system;
+    struct storm_txns *txns; /* NULL: the run has no transactions */
+    bool has_nodes;          /* stores that start get a node */
     /* The first key that clients use now, and how many they use. Often these are only a part of all keys, so that the
      * regions of the other keys get no requests and hibernate. */
     unsigned first_key, key_count;
@@ -463,6 +477,19 @@ void storm_exactly_once_finish(struct storm *s);
 void storm_system_step(struct storm *s, uint64_t step_ns);
 /* Checks that region 1 has lost no acknowledged write of system.c. */
 void storm_system_check(struct storm *s);
+
+/* ---- node.c, txn.c ---- */
+
+void storm_node_open(struct storm_machine *m); /* its store has just started */
+/* Blocks and restores the links between nodes, and tells those without blocked links that they are in touch. */
+void storm_nodes_update(struct storm *s);
+void storm_txns_begin(struct storm *s);
+/* Makes a store report the changes that it applies. */
+void storm_txns_observe(struct storm *s, struct storage_config *config);
+/* Ends the load, and checks it. All faults must have ended. */
+void storm_txns_finish(struct storm *s);
+/* Checks what the stores have applied again since then, and frees the load. The stores must be down. */
+void storm_txns_end(struct storm *s);
 
 /* ---- history.c ---- */
 

@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "storage/log.h"
@@ -118,10 +119,16 @@ struct probe {
     unsigned number; /* of its key */
 };
 
-/* Returns the encoded key of a probe: "a", "k00x", "k01x" and so on. Regions begin at keys of clients, so each region
- * has at least one of these. */
-static struct bytes probe_key(unsigned number, char out[4 + 8])
+/* Returns the encoded key of a probe: "a", "k00x", "k01x" and so on; then "0x", "1x" and so on in the namespace of
+ * transactions. Regions begin at keys of clients, so each region has at least one of these. */
+static struct bytes probe_key(const struct storm *s, unsigned number, char out[4 + 8])
 {
+    if (number > s->draw.keys) {
+        size_t len =
+            tracker_encoded_key(STORM_TXN_NS, number - s->draw.keys - 1, (uint8_t *)out).len;
+        out[len] = 'x';
+        return bytes_from(out, len + 1);
+    }
     memcpy(out, "\0\0\0\1a", 4 + 1); /* namespace 1 */
     if (number == 0)
         return bytes_from(out, 4 + 1);
@@ -143,9 +150,9 @@ static void probe_send(struct storm_machine *m, unsigned number)
 {
     struct probe *p = must_calloc(1, sizeof *p);
     char text[4 + 8];
-    struct bytes key = probe_key(number, text);
+    struct bytes key = probe_key(m->storm, number, text);
     struct command delete = { .kind = COMMAND_RAW_DELETE,
-                              .namespace_id = 1,
+                              .namespace_id = load_u32_be(key.data),
                               .key = bytes_from(key.data + 4, key.len - 4) };
     must(command_encode(&delete, &p->bytes));
     must(command_decode(delete.kind, buf_bytes(&p->bytes), &p->command, NULL));
@@ -274,10 +281,10 @@ static const char *probe_regions(struct storm *s, uint64_t *ret_region)
     uint64_t previous = 0;
     bool excused = false;
     storm_leaders_find(s);
-    for (unsigned number = 0; number <= s->draw.keys; number++) {
+    for (unsigned number = 0; number <= s->draw.keys + TRACKER_KEYS; number++) {
         struct region_info info;
         char text[4 + 8];
-        bool found = find_newest(s, probe_key(number, text), &info);
+        bool found = find_newest(s, probe_key(s, number, text), &info);
         if (found && info.id == previous)
             continue;
         previous = info.id;

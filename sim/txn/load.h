@@ -1,7 +1,7 @@
-/* Clients and watchers of a namespace with the mode `txn`. Their simulator carries the requests, and decides when they act.
+/* Clients and watchers of a namespace with the mode `txn`. Their simulator carries the requests, and lets them act.
  *
- *   sim_txn_client_act(), sim_txn_watcher_poll() --> host.send() --> a node --> sim_txn_clients_answer(), ..._watchers_answer()
- *                                 '------------------> tracker.h <-------------------------'
+ *   act, poll --> host.send() --> a node --> answer
+ *       '-------------> tracker.h <------------'
  *
  * They report what is wrong as the tracker's error. */
 #pragma once
@@ -18,8 +18,8 @@ struct sim_txn_host {
     struct tracker *tracker;
     struct prng *prng;
     uint32_t ns, retention_s;
-    /* Sends a request to any node, and takes ownership of `body`. The answer comes later, with the same `item`. Its `rc`
-     * is the code of the response's status; UNDETERMINED if there is no response. */
+    /* Sends a request to any node, and takes ownership of `body`. The answer comes later, with the same `item`. Its
+     * `rc` is the code of the response's status; UNDETERMINED if there is no response. */
     void (*send)(void *self, size_t item, uint16_t method, struct buf *body);
     void (*trace)(void *self, const char *line); /* NULL: no trace */
     void *self;
@@ -45,8 +45,8 @@ void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc,
 struct sim_txn_watchers;
 struct sim_txn_watchers *sim_txn_watchers_new(const struct sim_txn_host *host);
 void sim_txn_watchers_free(struct sim_txn_watchers *all);
-/* Lets a watcher poll, unless it has a running request. Even ones continue at their marks. Odd ones go back to the stamp of
- * a recent change, which the node may no longer have. */
+/* Lets a watcher poll, unless it has a running request. Even ones continue at their marks. Odd ones go back to the
+ * stamp of a recent change, which the node may no longer have. */
 void sim_txn_watcher_poll(struct sim_txn_watchers *all, unsigned number);
 void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc,
                              struct bytes response);

@@ -93,8 +93,8 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change);
 
 /* Returns the key's state at this stamp. From now on, a new change up to the stamp is an error. */
 size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp);
-/* Records that a request has seen this value; `version` 0: it does not know which version. If the key never had it, that
- * is an error. */
+/* Records that a request has seen this value; `version` 0: it does not know which version. If the key never had it,
+ * that is an error. */
 void tracker_see(struct tracker *tr, size_t request, unsigned key, uint64_t version,
                  struct bytes value);
 /* True if the state has this version and value; `version` 0: if it has no value. */

@@ -100,8 +100,7 @@ err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t vers
 
 bool node_pd_client_leader_is_old(const struct node_pd_client *a)
 {
-    /* a heartbeat was answered, but the response had no version */
-    return a->answered_sent_at != 0 && a->cluster_version == 0;
+    return a->answered_sent_at != 0 && a->cluster_version == 0; /* a response without a version */
 }
 
 uint32_t node_pd_client_min_version(const struct node_pd_client *a)

@@ -27,8 +27,8 @@ MUST_USE err_t node_pd_client_open(struct node *n, struct node_pd_client **ret, 
 void node_pd_client_start(struct node_pd_client *a);
 void node_pd_client_stop(struct node_pd_client *a);
 void node_pd_client_close(struct node_pd_client *a); /* NULL is allowed */
-/* For a node that sends no heartbeats (bare.h): acts as if a PD leader of this version had just answered one, with these
- * valid records (pd_metadata_read()). */
+/* For a node that sends no heartbeats (bare.h): acts as if a PD leader of this version had just answered one, with
+ * these valid records (pd_metadata_read()). */
 void node_pd_client_assume(struct node_pd_client *a, struct bytes records);
 /* Sends a heartbeat in the next turn; if the last one still has no response, after that response. */
 void node_pd_client_heartbeat_now(struct node_pd_client *a);

@@ -1,0 +1,92 @@
+/* In runs with transactions each store has a bare node (node/bare.h): the product's coordinator, sweeper and watches.
+ *
+ * Nodes call each other over the simulated network, whose links are blocked together with those of wire.c. A node
+ * takes the route of a key that it has no replica of from another store, which may lag behind. */
+#include "storm_int.h"
+
+#include "base/pb.h"
+#include "config/config.h"
+#include "fields/pdpb.h"
+#include "node/bare.h"
+#include "sim_storm/limits.h"
+
+static bool locate(void *machine, struct bytes key, struct region_info *ret)
+{
+    struct storm *s = ((struct storm_machine *)machine)->storm;
+    uint64_t first = storm_random(s, 0, s->draw.stores - 1);
+    for (unsigned i = 0; i < s->draw.stores; i++) {
+        const struct storm_machine *m = &s->machines[(first + i) % s->draw.stores];
+        if (storm_machine_is_up(m) && m->node != NULL &&
+            region_info_at(m->regions, key, ret) == ERR_OK)
+            return true;
+    }
+    return false;
+}
+
+static void set_config(const struct storm_machine *m, struct config *config)
+{
+    const struct storm_draw *d = &m->storm->draw;
+    config_defaults(config);
+    strcpy(config->data_dir, m->config.path);
+    config->hlc.max_offset_ms = d->region.max_offset_ms;
+    config->cluster.count = d->stores;
+    for (unsigned i = 0; i < d->stores; i++) {
+        struct config_store *store = &config->cluster.stores[i];
+        store->id = i + 1;
+        snprintf(store->address, sizeof store->address, "10.0.0.%u:7700", i + 1);
+    }
+    strcpy(config->address, config->cluster.stores[m->id - 1].address);
+}
+
+void storm_node_open(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    struct config config;
+    struct buf ns = { 0 }, records = { 0 };
+    struct err e = { 0 };
+    char mode[16];
+    struct node_bare_options options = { .node = { .env = m->env,
+                                                   .log = m->log,
+                                                   .config = &config,
+                                                   .version = "storm",
+                                                   .txn_limits = &m->txn_limits,
+                                                   .user = m },
+                                         .store = m->storage,
+                                         .regions = m->regions,
+                                         .locate = locate };
+    set_config(m, &config);
+    config.watch.buffer_bytes = storm_random_scaled(s, 512, 64 << 10);
+    config.region.scan_rows_max = (uint32_t)storm_random_scaled(s, 1, 32);
+    limits_draw_txn(&s->prng, &m->txn_limits);
+    if (node_bare_open(&options, &m->node, &e) != ERR_OK)
+        storm_fail(s, "the node of store %u does not start: %s", (unsigned)m->id, e.msg);
+    snprintf(mode, sizeof mode, "txn:%u", s->draw.txn.retention_s);
+    pb_append_u64(&ns, PB_NAMESPACE_ID, STORM_TXN_NS);
+    pb_append_bytes(&ns, PB_NAMESPACE_NAME, BYTES("txn"));
+    pb_append_bytes(&ns, PB_NAMESPACE_MODE, BYTES(mode));
+    pb_append_item(&records, PB_STORE_HEARTBEAT_RESPONSE_NAMESPACES, buf_bytes(&ns));
+    node_bare_heartbeat(m->node, buf_bytes(&records));
+    buf_free(&ns);
+    buf_free(&records);
+    m->cut_links = 0;
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        s->machines[i].cut_links &= ~(1u << m->id);
+}
+
+void storm_nodes_update(struct storm *s)
+{
+    const struct storm_machine *end = s->machines + s->draw.stores;
+    for (struct storm_machine *m = s->machines; m < end; m++) {
+        if (m->node == NULL)
+            continue;
+        for (struct storm_machine *to = s->machines; to < end; to++) {
+            bool cut = storm_now(s) < s->cut_until[m->id][to->id];
+            if (to == m || to->node == NULL || cut == (m->cut_links >> to->id & 1))
+                continue;
+            sim_world_cut_link(m->world, to->world, cut);
+            m->cut_links ^= 1u << to->id;
+        }
+        if (m->cut_links == 0)
+            node_bare_heartbeat(m->node, /* records */ BYTES(""));
+    }
+}

@@ -1,0 +1,302 @@
+/* Runs clients and watchers of a transactional namespace (sim_txn/load.h) on the nodes of node.c.
+ *
+ *   a request:  sent --delay--> at a random node --response, delay--> answered
+ *                                       '--timeout, crash, loss--> answered with UNDETERMINED; the node may go on
+ *
+ * A timer drives them, so they also work during scenes. Often they write only some of the keys for a while, or
+ * none: then values expire, leases end, tombstones go, and regions hibernate. */
+#include "storm_int.h"
+
+#include "base/container.h"
+#include "base/must.h"
+#include "net/status.h"
+#include "node/bare.h"
+#include "sim_txn/load.h"
+
+#define WAIT_MAX_NS (240 * SECOND) /* for each of the final checks */
+
+struct storm_txns {
+    struct storm *storm;
+    struct tracker tracker;
+    struct sim_txn_host client_host, watcher_host;
+    struct sim_txn_clients *clients;
+    struct sim_txn_watchers *watchers;
+    struct env_timer timer;
+    uint64_t wake_ns[SIM_TXN_CLIENTS_MAX], watcher_wake_ns[SIM_TXN_WATCHERS_MAX];
+    uint64_t focus_until_ns;
+    unsigned requests; /* that their senders wait for */
+};
+
+struct request {
+    struct storm_txns *owner;
+    struct env_timer timer; /* on the clients' machine: the arrival, the timeout, then the answer */
+    bool of_watcher;
+    size_t item;
+    uint16_t method;
+    struct buf body; /* of the request, then of the response */
+    err_t rc;
+    struct storm_machine *machine;
+    bool timed_out;
+};
+
+/* ---- Requests -------------------------------------------------------------------------------- */
+
+static void after_delay(struct request *q, void (*fire)(struct env_timer *timer))
+{
+    struct storm *s = q->owner->storm;
+    q->timer.fire = fire;
+    env_timer_start(sim_world_env(s->home), &q->timer,
+                    storm_random_scaled(s, 20000, s->draw.wire.delay_max_ns));
+}
+
+static void answer(struct request *q, err_t rc, struct bytes response)
+{
+    struct storm_txns *t = q->owner;
+    storm_trace(t->storm, "txn", "%s %zu: method 0x%04x at s%u -> %s",
+                q->of_watcher ? "watches" : "transactions", q->item, q->method,
+                q->machine != NULL ? (unsigned)q->machine->id : 0, err_name(rc));
+    t->requests--;
+    if (q->of_watcher)
+        sim_txn_watchers_answer(t->watchers, q->item, rc, response);
+    else
+        sim_txn_clients_answer(t->clients, q->item, rc, response);
+}
+
+static void request_free(struct request *q)
+{
+    buf_free(&q->body);
+    free(q);
+}
+
+static void response_arrives(struct env_timer *timer)
+{
+    struct request *q = container_of(timer, struct request, timer);
+    answer(q, q->rc, buf_bytes(&q->body));
+    request_free(q);
+}
+
+static void times_out(struct env_timer *timer)
+{
+    struct request *q = container_of(timer, struct request, timer);
+    q->timed_out = true;
+    answer(q, ERR_UNDETERMINED, BYTES(""));
+}
+
+static void node_responds(void *request, struct bytes response)
+{
+    struct request *q = request;
+    struct storm *s = q->owner->storm;
+    if (q->timed_out) {
+        request_free(q);
+        return;
+    }
+    bool is_lost = q->machine->dead || (!s->calm && storm_chance(s, s->draw.wire.loss_ppm));
+    q->rc = is_lost ? ERR_UNDETERMINED : net_status_of(response).code;
+    if (!is_lost)
+        must_append(&q->body, response);
+    env_timer_stop(sim_world_env(s->home), &q->timer);
+    after_delay(q, response_arrives);
+}
+
+/* Half of the clients' timeouts come before the deadline that the node knows, so a repetition can meet its original. */
+static void request_arrives(struct env_timer *timer)
+{
+    struct request *q = container_of(timer, struct request, timer);
+    struct storm *s = q->owner->storm;
+    struct storm_machine *m = q->machine = storm_machine_random(s);
+    if (m == NULL) {
+        buf_clear(&q->body);
+        q->rc = ERR_UNAVAILABLE;
+        after_delay(q, response_arrives);
+        return;
+    }
+    uint64_t timeout_min_ns = s->calm ? 5 * SECOND : 50 * MS;
+    uint64_t deadline = env_now(m->env) + storm_random_scaled(s, timeout_min_ns, 10 * SECOND);
+    q->timer.fire = times_out;
+    env_timer_start(sim_world_env(s->home), &q->timer,
+                    storm_random_scaled(s, timeout_min_ns, 10 * SECOND));
+    node_bare_ask(m->node, q->method, &q->body, deadline, node_responds, q);
+    storm_machine_wake(m);
+}
+
+static void send(struct storm_txns *t, bool of_watcher, size_t item, uint16_t method,
+                 struct buf *body)
+{
+    struct request *q = must_malloc(sizeof *q);
+    *q = (struct request){
+        .owner = t, .of_watcher = of_watcher, .item = item, .method = method, .body = buf_take(body)
+    };
+    t->requests++;
+    after_delay(q, request_arrives);
+}
+
+static void client_sends(void *txns, size_t item, uint16_t method, struct buf *body)
+{
+    send(txns, /* of_watcher */ false, item, method, body);
+}
+
+static void watcher_sends(void *txns, size_t item, uint16_t method, struct buf *body)
+{
+    send(txns, /* of_watcher */ true, item, method, body);
+}
+
+static void trace(void *txns, const char *line)
+{
+    storm_trace(((struct storm_txns *)txns)->storm, "txn", "%s", line);
+}
+
+/* ---- The load -------------------------------------------------------------------------------- */
+
+static void check_tracker(const struct storm_txns *t)
+{
+    if (t->tracker.error.code != ERR_OK)
+        storm_fail(t->storm, "%s", t->tracker.error.msg);
+}
+
+/* Returns true if the time has come, and then sets the next one. A few pauses are longer than the retention. */
+static bool is_due(struct storm *s, uint64_t *wake_ns)
+{
+    if (storm_now(s) < *wake_ns)
+        return false;
+    bool is_long = prng_below(&s->prng, 10 * SECOND) < s->draw.txn.think_max_ns;
+    *wake_ns = storm_now(s) + storm_random(s, 0, is_long ? 4 * SECOND : s->draw.txn.think_max_ns);
+    return true;
+}
+
+static void choose_keys(struct storm_txns *t)
+{
+    struct storm *s = t->storm;
+    t->focus_until_ns = storm_now(s) + storm_random_scaled(s, 200 * MS, 4 * SECOND);
+    unsigned keys = (unsigned)storm_random(s, 0, (1u << TRACKER_KEYS) - 1);
+    sim_txn_clients_focus(t->clients, storm_chance(s, 60 * PERCENT) ? keys : 0);
+    if (storm_chance(s, 10 * PERCENT))
+        for (unsigned i = 0; i < s->draw.txn.clients; i++)
+            t->wake_ns[i] = t->focus_until_ns;
+}
+
+static void tick(struct env_timer *timer)
+{
+    struct storm_txns *t = container_of(timer, struct storm_txns, timer);
+    struct storm *s = t->storm;
+    bool acts = !s->calm && !s->quiet;
+    check_tracker(t);
+    storm_nodes_update(s);
+    if (acts && storm_now(s) >= t->focus_until_ns)
+        choose_keys(t);
+    for (unsigned i = 0; acts && i < s->draw.txn.clients; i++)
+        if (is_due(s, &t->wake_ns[i]))
+            sim_txn_client_act(t->clients, i);
+    for (unsigned i = 0; acts && i < s->draw.txn.watchers; i++)
+        if (is_due(s, &t->watcher_wake_ns[i]))
+            sim_txn_watcher_poll(t->watchers, i);
+    env_timer_start(sim_world_env(s->home), timer, acts ? s->draw.txn.think_max_ns / 2 : 100 * MS);
+}
+
+static void record_change(void *tracker, const struct txn_change *change)
+{
+    tracker_apply(tracker, change);
+}
+
+void storm_txns_observe(struct storm *s, struct storage_config *config)
+{
+    config->applies_change = record_change;
+    config->user = &s->txns->tracker;
+}
+
+void storm_txns_begin(struct storm *s)
+{
+    struct storm_txns *t = s->txns = must_calloc(1, sizeof *t);
+    struct sim_net net = sim_world_net_default();
+    net.latency_max_ns = s->draw.wire.delay_max_ns;
+    net.reset_per_million = s->draw.wire.loss_ppm / 20;
+    sim_world_set_net(s->home, &net);
+    t->storm = s;
+    tracker_init(&t->tracker);
+    t->client_host = (struct sim_txn_host){ .tracker = &t->tracker,
+                                            .prng = &s->prng,
+                                            .ns = STORM_TXN_NS,
+                                            .retention_s = s->draw.txn.retention_s,
+                                            .send = client_sends,
+                                            .trace = s->trace != NULL ? trace : NULL,
+                                            .self = t,
+                                            .checked = &s->result->counts.transactions };
+    t->watcher_host = t->client_host;
+    t->watcher_host.send = watcher_sends;
+    t->watcher_host.checked = &s->result->counts.watched;
+    t->clients = sim_txn_clients_new(&t->client_host, s->draw.txn.values);
+    t->watchers = sim_txn_watchers_new(&t->watcher_host);
+    t->timer.fire = tick;
+    env_timer_start(sim_world_env(s->home), &t->timer, 2 * SECOND);
+}
+
+/* ---- The end --------------------------------------------------------------------------------- */
+
+/* Runs the stores for a moment, and until all requests are answered. Returns false if `until_ns` has passed. */
+static bool run_on(struct storm *s, uint64_t until_ns)
+{
+    do {
+        storm_run_for(s, 100 * MS);
+        storm_machines_update(s);
+    } while (s->txns->requests > 0);
+    return storm_now(s) < until_ns;
+}
+
+static void wait_for_sweepers(struct storm *s)
+{
+    uint64_t until_ns = storm_now(s) + WAIT_MAX_NS;
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        for (unsigned key = 0; key < TRACKER_KEYS; key++) {
+            const struct tracker_key *k = &s->txns->tracker.keys[key];
+            const char *what;
+            while ((what = sim_txn_find_remains(s->machines[i].storage, STORM_TXN_NS, key,
+                                                &k->states[k->count - 1])) != NULL)
+                if (!run_on(s, until_ns))
+                    storm_fail(s, "long after the last transaction, store %u keeps %s at key %u",
+                               i + 1, what, key);
+        }
+}
+
+static void count_changes(const struct tracker *tr, struct storm_counts *counts)
+{
+    for (const struct tracker_key *k = tr->keys; k < tr->keys + TRACKER_KEYS; k++)
+        for (const struct tracker_state *state = k->states + 1; state < k->states + k->count;
+             state++)
+            if (state->kind == TXN_CHANGE_EXPIRE)
+                ++*(state[-1].lease_state != 0 ? &counts->ended_leases : &counts->expiries);
+}
+
+void storm_txns_finish(struct storm *s)
+{
+    struct storm_txns *t = s->txns;
+    struct sim_net net = sim_world_net_default();
+    uint64_t until_ns = storm_now(s) + WAIT_MAX_NS, committed = s->result->counts.transactions;
+    unsigned key;
+    sim_world_set_net(s->home, &net);
+    do {
+        sim_txn_client_act(t->clients, 0);
+        if (!run_on(s, until_ns))
+            storm_fail(s, "after all faults ended, no transaction commits");
+    } while (s->result->counts.transactions == committed);
+    wait_for_sweepers(s);
+    until_ns = storm_now(s) + WAIT_MAX_NS;
+    while ((key = sim_txn_watcher_lags_at(t->watchers, 0)) < TRACKER_KEYS) {
+        sim_txn_watcher_poll(t->watchers, 0);
+        if (!run_on(s, until_ns))
+            storm_fail(s, "after all faults ended, a watcher's mark of key %u stays behind", key);
+    }
+    tracker_check(&t->tracker);
+    check_tracker(t);
+    count_changes(&t->tracker, &s->result->counts);
+    env_timer_stop(sim_world_env(s->home), &t->timer);
+    s->has_nodes = false;
+}
+
+void storm_txns_end(struct storm *s)
+{
+    struct storm_txns *t = s->txns;
+    check_tracker(t);
+    sim_txn_clients_free(t->clients);
+    sim_txn_watchers_free(t->watchers);
+    tracker_free(&t->tracker);
+    free(t);
+}
