@@ -39,10 +39,9 @@ static const uint64_t flush_limit_ns = 60000000000u, flush_poll_ns = 1000000u;
 enum read_tier { TIER_ALL = 0, TIER_CACHED = 1, TIER_PERSISTED = 2 }; /* rocksdb::ReadTier */
 
 struct engine_batch {
+    struct engine_front_batch front;
     struct engine *engine;
     rocksdb_writebatch_t *rows;
-    uint64_t *hashes; /* of its keys, for the cache of rows */
-    size_t count, cap;
 };
 
 struct engine_iter {
@@ -60,6 +59,8 @@ struct engine_iter {
 struct engine_snapshot {
     const rocksdb_snapshot_t *rows;
 };
+
+static const struct engine_back back; /* defined at the end */
 
 /* ---- Errors ---- */
 
@@ -302,6 +303,7 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
     struct engine *engine = engine_new(env, config->path);
     uint64_t last = 0;
     rc = engine_rocks_caches_init(&engine->caches, env, config, e);
+    engine->front = (struct engine_front){ &back, engine->caches.rows };
     if (rc == ERR_OK)
         rc = env_lock_new(env, &engine->lock, e);
     if (rc == ERR_OK)
@@ -337,8 +339,9 @@ static void disable_perf_counters(void)
 static struct engine_batch *rocks_batch_new(struct engine *engine)
 {
     struct engine_batch *batch = must_malloc(sizeof *batch);
-    *batch =
-        (struct engine_batch){ .engine = engine, .rows = must_have(rocksdb_writebatch_create()) };
+    *batch = (struct engine_batch){ .front.back = engine->front.back,
+                                    .engine = engine,
+                                    .rows = must_have(rocksdb_writebatch_create()) };
     return batch;
 }
 
@@ -347,35 +350,24 @@ static void rocks_batch_free(struct engine_batch *batch)
     if (batch == NULL)
         return;
     rocksdb_writebatch_destroy(batch->rows);
-    free(batch->hashes);
+    free(batch->front.hashes);
     free(batch);
 }
 
 static void rocks_batch_clear(struct engine_batch *batch)
 {
     rocksdb_writebatch_clear(batch->rows);
-    batch->count = 0;
-}
-
-static void add_hash(struct engine_batch *batch, enum engine_family family, struct bytes key)
-{
-    must_grow(batch->hashes, batch->cap, batch->count + 1);
-    batch->hashes[batch->count++] = row_cache_hash(family, key);
 }
 
 static void rocks_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
                       struct bytes value)
 {
-    assert((unsigned)family < ENGINE_FAMILIES);
-    add_hash(batch, family, key);
     rocksdb_writebatch_put_cf(batch->rows, batch->engine->handles[family], (const char *)key.data,
                               key.len, (const char *)value.data, value.len);
 }
 
 static void rocks_del(struct engine_batch *batch, enum engine_family family, struct bytes key)
 {
-    assert((unsigned)family < ENGINE_FAMILIES);
-    add_hash(batch, family, key);
     rocksdb_writebatch_delete_cf(batch->rows, batch->engine->handles[family],
                                  (const char *)key.data, key.len);
 }
@@ -391,14 +383,9 @@ static err_t rocks_write(struct engine *engine, struct engine_batch *batch, uint
                          struct err *e)
 {
     assert(n == atomic_load_explicit(&engine->last, memory_order_relaxed) + 1);
-    uint8_t number[8];
-    engine_tick_encode(n, number);
-    rocks_put(batch, ENGINE_TICK, engine_tick_key(), bytes_from(number, sizeof number));
     char *text = NULL;
     disable_perf_counters();
-    row_cache_begin_write(engine->caches.rows, batch->hashes, batch->count);
     rocksdb_write(engine->db, engine->writing, batch->rows, &text);
-    row_cache_end_write(engine->caches.rows);
     engine_rocks_caches_balance(&engine->caches);
     if (text != NULL)
         return engine_rocks_error(e, text, "could not apply a batch");
@@ -577,16 +564,10 @@ static err_t rocks_get(struct engine *engine, enum engine_family family, struct 
                        bool cached_only, struct buf *ret, struct err *e)
 {
     size_t len_before = ret->len;
-    struct row_cache_lookup lookup = { .key = key, .hash = row_cache_hash(family, key) };
-    if (row_cache_find(engine->caches.rows, &lookup, ret))
-        return ERR_OK;
     atomic_fetch_add_explicit(&engine->read_bytes[family], GET_BYTES, memory_order_relaxed);
     err_t rc = get_at(engine, cached_only ? engine->cached : engine->reading, family, key, ret, e);
     if (rc == ERR_OK && cached_only && ret->len == len_before)
         return err_set(e, ERR_UNAVAILABLE, "the key may be in a file that is not open");
-    if (rc == ERR_OK && ret->len > len_before)
-        row_cache_add(engine->caches.rows, &lookup,
-                      bytes_from(ret->data + len_before, ret->len - len_before));
     engine_rocks_caches_balance(&engine->caches);
     return rc;
 }
@@ -741,6 +722,9 @@ static void rocks_iter_close(struct engine_iter *iter)
     free(iter);
 }
 
+static const struct engine_back back = { rocks_batch_clear, rocks_put, rocks_del, rocks_write,
+                                         rocks_get };
+
 const struct engine_ops engine_rocks = {
     .name = "rocks",
     .flushes_beside_writes = true,
@@ -748,15 +732,15 @@ const struct engine_ops engine_rocks = {
     .close = rocks_close,
     .batch_new = rocks_batch_new,
     .batch_free = rocks_batch_free,
-    .batch_clear = rocks_batch_clear,
-    .put = rocks_put,
-    .del = rocks_del,
+    .batch_clear = engine_front_batch_clear,
+    .put = engine_front_put,
+    .del = engine_front_del,
     .batch_bytes = rocks_batch_bytes,
-    .write = rocks_write,
+    .write = engine_front_write,
     .last = rocks_last,
     .durable = rocks_durable,
     .flush = rocks_flush,
-    .get = rocks_get,
+    .get = engine_front_get,
     .get_durable = rocks_get_durable,
     .scan = rocks_scan,
     .scan_down = rocks_scan_down,

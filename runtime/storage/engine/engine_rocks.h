@@ -3,7 +3,7 @@
 
 #include <stdatomic.h>
 
-#include "row_cache.h"
+#include "engine_front.h"
 #include "storage/engine.h"
 
 enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 8 /* RocksDB compacts level 0 at this many files */ };
@@ -38,13 +38,14 @@ struct rocks_space {
 
 /* Rows and blocks share config.block_cache_bytes. Blocks get all that rows do not use. */
 struct rocks_caches {
-    struct row_cache *rows;
+    struct row_cache *rows; /* the same as in struct engine_front */
     rocksdb_cache_t *blocks;
     uint64_t bytes;
     _Atomic uint64_t rows_mib; /* what the capacity of `blocks` leaves to `rows` */
 };
 
 struct engine {
+    struct engine_front front;
     struct env *env;
     struct env_lock *lock; /* for waiting, in pause_for() */
     rocksdb_t *db;
