@@ -116,29 +116,50 @@ static struct value *parse_list(struct bytes json)
     return NULL;
 }
 
-static size_t list_length(struct bytes json)
+size_t backup_user_count(const struct backup_head *head)
 {
-    struct value *list = parse_list(json);
+    struct value *list = parse_list(head->users);
     size_t n = list != NULL ? list->count : 0;
     value_free(list);
     return n;
 }
 
-size_t backup_user_count(const struct backup_head *head)
+/* Like parse_list(), but without the file that the verb policy.backup makes up if there are no scripts. */
+static struct value *parse_scripts(const struct backup_head *head)
 {
-    return list_length(head->users);
+    struct value *list = parse_list(head->scripts);
+    if (list != NULL && list->count == 1 && value_get_bool(&list->items[0], "is_note", false))
+        value_put_list(list);
+    return list;
 }
 
 size_t backup_script_count(const struct backup_head *head)
 {
-    return list_length(head->scripts);
+    struct value *list = parse_scripts(head);
+    size_t n = list != NULL ? list->count : 0;
+    value_free(list);
+    return n;
+}
+
+/* Returns the revision that the verb policy.backup has added to the scripts. NULL: there is none. */
+static struct value *parse_revision_of_scripts(const struct backup_head *head)
+{
+    struct value *list = parse_list(head->scripts), *policy = NULL;
+    if (list != NULL && list->count > 0 && value_get(&list->items[0], "revision") != NULL) {
+        policy = value_new(VALUE_NIL);
+        value_put_copy(policy, value_get(&list->items[0], "revision"));
+    }
+    value_free(list);
+    return policy;
 }
 
 /* Parses backup_head.policy. NULL: nothing was pushed or set. The caller frees the revision. */
 static struct value *parse_policy(const struct backup_head *head)
 {
     struct value *policy = NULL;
-    if (head->policy.len == 0 || value_from_json(head->policy, &policy, NULL) != ERR_OK)
+    if (head->policy.len == 0)
+        policy = parse_revision_of_scripts(head);
+    else if (value_from_json(head->policy, &policy, NULL) != ERR_OK)
         return NULL;
     const struct value *params = value_get(policy, "params");
     if (params != NULL &&
@@ -218,14 +239,14 @@ int backup_restore_policy(struct cli *cli, const struct backup_head *head)
 
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder)
 {
-    struct value *list = parse_list(head->scripts);
+    struct value *list = parse_scripts(head);
     if (list == NULL || list->count == 0) {
         value_free(list);
         return cli_fail(cli, CLI_NO, "the backup has no scripts: the node ran the embedded ones");
     }
     int code = policy_files_write(cli, list, folder);
     if (code == CLI_OK)
-        fprintf(cli->err, "flotilla restore: %zu scripts in %s\n", list->count, folder);
+        cli_warn(cli, "%zu scripts in %s", list->count, folder);
     value_free(list);
     return code;
 }

@@ -50,10 +50,14 @@ struct backup_cut {
         bool end_unbounded;
     } * regions;
     uint32_t region_count;
-    unsigned uses;                        /* reads and proofs of leadership that have not ended */
-    bool ended;                           /* the backup has ended; it is freed when `uses` is 0 */
-    uint32_t *late, late_count, late_cap; /* ids of the namespaces with late slots */
+    unsigned uses; /* reads and proofs of leadership that have not ended */
+    bool ended;    /* the backup has ended; it is freed when `uses` is 0 */
+    struct backup_ids {
+        uint32_t *items, count, cap;
+    } late, dropped; /* the namespaces with late slots; those that were dropped before PREPARE */
 };
+/* Fills cut->dropped. Call it before any store pauses: a namespace that is dropped later may belong to the backup. */
+void backup_cut_note_dropped(struct backup_cut *cut);
 /* Adds to cut->late what this store knows now. A namespace that is dropped during the backup loses its mode. */
 void backup_cut_note_late(struct backup_cut *cut);
 

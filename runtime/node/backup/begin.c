@@ -5,6 +5,7 @@
 #include "backup_int.h"
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/mode.h"
 #include "base/must.h"
 #include "cluster/other_stores.h"
 #include "net/frame.h"
@@ -210,8 +211,11 @@ static void add_part(struct arena *arena, PbBackupBeginResponse *m, const struct
     part->left_out = s->hold_answer->left_out;
     part->left_out_key = s->hold_answer->left_out_key;
     part->left_out_code = s->hold_answer->left_out_code;
+    /* A client that follows no redirects is older than drops, and would report an unfinished restore. */
+    bool knows_drops = s->begin->call.request->caller->follows_redirects;
     for (size_t i = 0; i < s->answer->n_namespaces; i++)
-        PB_ADD(arena, m, namespaces, s->answer->namespaces[i]);
+        if (knows_drops || mode_parse(from_pb(s->answer->namespaces[i]->mode)).kind != MODE_DROPPED)
+            PB_ADD(arena, m, namespaces, s->answer->namespaces[i]);
     if (s->answer->disk_reserve_percent > m->disk_reserve_percent)
         m->disk_reserve_percent = s->answer->disk_reserve_percent;
 }

@@ -114,7 +114,8 @@ static void cut_free(struct backup_cut *cut)
     list_remove(&cut->link);
     storage_backup_close(cut->snapshot);
     free_regions(cut);
-    free(cut->late);
+    free(cut->late.items);
+    free(cut->dropped.items);
     free(cut);
 }
 
@@ -221,6 +222,7 @@ static void answer_if_done(struct backup_cut *cut)
     if (step->kind == BACKUP_PREPARE && cut->deadline > now && has_applied_logs_of_prepare(cut)) {
         cut->waiting = NULL;
         cut->deadline = now + PREPARED_NS;
+        backup_cut_note_dropped(cut);
         answer_regions(cut, step);
     } else if (step->kind == BACKUP_HOLD &&
                node_eventual_wait_is_over(cut->owner->eventual, &unsent)) {

@@ -49,30 +49,46 @@ static void read_free(struct read *q)
     free(q);
 }
 
-static bool is_late(const struct backup_cut *cut, uint32_t ns)
+static bool has_id(const struct backup_ids *ids, uint32_t ns)
 {
-    for (uint32_t i = 0; i < cut->late_count; i++)
-        if (cut->late[i] == ns)
+    for (uint32_t i = 0; i < ids->count; i++)
+        if (ids->items[i] == ns)
             return true;
     return false;
 }
 
+static void add_id(void *user, const struct storage_namespace *ns)
+{
+    struct backup_ids *ids = user;
+    if (has_id(ids, ns->id))
+        return;
+    must_grow(ids->items, ids->cap, ids->count + 1);
+    ids->items[ids->count++] = ns->id;
+}
+
+void backup_cut_note_dropped(struct backup_cut *cut)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(cut->owner->node->pd_client);
+    storage_namespaces_dropped(cut->owner->node->store, add_id, &cut->dropped);
+    for (size_t i = 0; i < m->namespace_count; i++)
+        if (storage_namespace_is_dropped(&m->namespaces[i]))
+            add_id(&cut->dropped, &m->namespaces[i]);
+}
+
 static void note_late(void *user, const struct storage_namespace *ns)
 {
-    struct backup_cut *cut = user;
-    if (late_slots_bits(&ns->mode) == 0 || is_late(cut, ns->id))
-        return;
-    must_grow(cut->late, cut->late_cap, cut->late_count + 1);
-    cut->late[cut->late_count++] = ns->id;
+    if (late_slots_bits(&ns->mode) != 0)
+        add_id(user, ns);
 }
 
 void backup_cut_note_late(struct backup_cut *cut)
 {
-    node_pd_client_namespaces(cut->owner->node->pd_client, note_late, cut);
+    node_pd_client_namespaces(cut->owner->node->pd_client, note_late, &cut->late);
 }
 
-/* Gives the rows of late slots the keys of their base, where every version looks for them after a restore. */
-static err_t remove_late_slots(struct read *q)
+/* Leaves out the rows of dropped namespaces. Gives the rows of late slots the keys of their base, where every version
+ * looks for them after a restore. */
+static err_t adapt_rows(struct read *q)
 {
     struct node_pd_client *pd_client = q->cut->owner->node->pd_client;
     struct buf rows = { 0 };
@@ -85,9 +101,11 @@ static err_t remove_late_slots(struct read *q)
             must_append(&rows, in); /* the client reports it */
             break;
         }
+        if (has_id(&q->cut->dropped, row.ns))
+            continue;
         bool marked =
             row.key.len > SLOTS_NUMBER_SIZE && row.key.data[SLOTS_NUMBER_SIZE] > LATE_SLOTS_MARK;
-        if (marked && is_late(q->cut, row.ns)) {
+        if (marked && has_id(&q->cut->late, row.ns)) {
             memcpy(key, row.key.data + 1, row.key.len - 1);
             memcpy(key, row.key.data, SLOTS_NUMBER_SIZE);
             row.key = bytes_from(key, row.key.len - 1);
@@ -107,7 +125,7 @@ static void read_done(struct env_job *job)
 {
     struct read *q = container_of(job, struct read, job);
     if (q->rc == ERR_OK)
-        q->rc = remove_late_slots(q);
+        q->rc = adapt_rows(q);
     if (q->rc != ERR_OK)
         node_call_fail(&q->call, q->rc, q->error.msg, 0);
     else

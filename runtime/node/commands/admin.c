@@ -67,10 +67,13 @@ static void begin_verb(struct node_admin *a, const struct node_call *call, const
     op->call = *call;
     node_access_describe(call->request->caller->peer, op->who);
     net_trace_print(call->request->trace, trace);
+    struct bytes verb = from_pb(q->verb);
+    /* A client that follows no redirects is older than revisions, so its backups ask only for the scripts. */
+    if (!call->request->caller->follows_redirects && bytes_equal(verb, BYTES("policy.export")))
+        verb = BYTES("policy.backup");
     a->running++;
-    script_admin(a->host, from_pb(q->verb),
-                 q->arguments.len > 0 ? from_pb(q->arguments) : BYTES("{}"), op->who, trace,
-                 verb_done, op);
+    script_admin(a->host, verb, q->arguments.len > 0 ? from_pb(q->arguments) : BYTES("{}"), op->who,
+                 trace, verb_done, op);
 }
 
 static void run_verb(void *user, const struct node_call *call)
