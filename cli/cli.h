@@ -64,6 +64,8 @@ struct cli_command {
 enum { CLI_OPTIONS_MAX = 30 };
 struct cli {
     const struct cli_command *command;
+    char **words; /* the command line; borrowed */
+    int word_count;
     const char *endpoint; /* --endpoint, else $FLOTILLA_ENDPOINT, else the default */
     /* where the endpoint was set, for messages: "--endpoint", "$FLOTILLA_ENDPOINT" or "the
      * default" */

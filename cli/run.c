@@ -6,7 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
 #include "base/nearest.h"
+#include "base/quoted.h"
 #include "cli.h"
 #include "primitives.h"
 #include "text.h"
@@ -71,14 +73,31 @@ const struct cli_command *cli_command_at(size_t i)
 
 /* ---- Errors ---- */
 
-static void print_error(struct cli *cli, const char *fmt, va_list args)
+/* Escapes a word of the command line wherever a message repeats it: file names have no quotes, and neither have the
+ * messages of scripts and of earlier versions. */
+static void escape_word(char *message, size_t size, const char *word)
 {
-    char *message;
+    size_t len = strlen(word);
+    for (char *at = message; len > 0 && (at = strstr(at, word)) != NULL; at++)
+        quoted_escape(message, size, (size_t)(at - message), (size_t)(at - message) + len);
+}
+
+static PRINTF_LIKE(2, 0) void print_error(struct cli *cli, const char *fmt, va_list args)
+{
+    va_list copy;
+    va_copy(copy, args);
+    size_t size = 4 * (size_t)vsnprintf(NULL, 0, fmt, copy) + 1; /* an escape has up to 4 bytes */
+    va_end(copy);
+    char *message = must_malloc(size);
+    quoted_vformat(message, size, fmt, args);
+    for (int i = 0; i < cli->word_count; i++) {
+        const char *equals = strchr(cli->words[i], '=');
+        escape_word(message, size, cli->words[i]);
+        escape_word(message, size, equals != NULL ? equals + 1 : "");
+    }
     fflush(cli->out);
     fprintf(cli->err, "flotilla%s%s: ", cli->command != NULL ? " " : "",
             cli->command != NULL ? cli->command->name : "");
-    if (vasprintf(&message, fmt, args) < 0)
-        abort(); /* cannot fail: the message is short */
     text_print(cli->err, BYTES(message));
     free(message);
     fputc('\n', cli->err);
@@ -356,6 +375,8 @@ static int finish(struct cli *cli, int code)
 
 int cli_main(struct cli *cli, int argc, char **argv)
 {
+    cli->words = argv;
+    cli->word_count = argc;
     cli->endpoint = getenv("FLOTILLA_ENDPOINT");
     cli->endpoint_from = "$FLOTILLA_ENDPOINT";
     if (cli->endpoint == NULL || cli->endpoint[0] == '\0') {

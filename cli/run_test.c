@@ -196,6 +196,18 @@ TEST(cli_messages_do_not_control_the_terminal)
     CHECK(strstr(err_text, "\xe2\x80\xae") == NULL);
 }
 
+TEST(cli_messages_escape_the_line_ends_of_arguments)
+{
+    const char *const lines[] = { "kv a\nb",         "txn a\nb",        "kv load a\nb",
+                                  "kv get k --a\nb", "kv get k -oa\nb", "config check a\nb",
+                                  "tso --count=a\nb" };
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        CHECK(cli_run(lines[i]) != CLI_OK);
+        CHECK_CONTAINS(err_text, "a\\nb");
+        CHECK(strstr(err_text, "a\nb") == NULL);
+    }
+}
+
 TEST(cli_prints_its_version)
 {
     char want[50];

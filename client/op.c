@@ -17,6 +17,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/quoted.h"
 #include "fields/kvrpc.h"
 #include "net/method.h"
 
@@ -43,7 +44,7 @@ int client_error(struct flotilla_error *error, int code, const char *fmt, ...)
     va_start(args, fmt);
     error->code = code;
     error->backoff_ms = 0;
-    vsnprintf(error->message, sizeof error->message, fmt, args);
+    quoted_vformat(error->message, sizeof error->message, fmt, args);
     va_end(args);
     return code;
 }
@@ -197,7 +198,7 @@ void client_op_fail(struct flotilla *f, struct client_op *op, int code, uint32_t
     char text[sizeof op->conn->last_error.message + 200];
     va_list args;
     va_start(args, fmt);
-    vsnprintf(text, sizeof text, fmt, args);
+    quoted_vformat(text, sizeof text, fmt, args);
     va_end(args);
     fail(f, op, code, backoff_ms, text, FREE_OP);
 }

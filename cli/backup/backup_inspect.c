@@ -16,10 +16,10 @@ int backup_run_verify(struct cli *cli, int argc, char **argv)
     backup_format_stamp(head->stamp, stamp);
     backup_format_stamp(head->since_stamp, since);
     bool single_increment = argc == 1 && head->since != 0;
-    fprintf(cli->err, "flotilla backup verify: %s%s whole: %" PRIu64 " rows of %s%s%s\n", argv[0],
-            argc == 1 ? " is" : " and the files after it are", backup_chain_row_count(c), stamp,
-            single_increment ? ", with what has changed since " : "",
-            single_increment ? since : "");
+    cli_warn(cli, "%s%s whole: %" PRIu64 " rows of %s%s%s", argv[0],
+             argc == 1 ? " is" : " and the files after it are", backup_chain_row_count(c), stamp,
+             single_increment ? ", with what has changed since " : "",
+             single_increment ? since : "");
     backup_chain_close(c);
     return CLI_OK;
 }

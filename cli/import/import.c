@@ -7,6 +7,7 @@
 
 #include "base/base64.h"
 #include "base/must.h"
+#include "base/quoted.h"
 #include "base/utf8.h"
 
 enum { DETECT_BYTES_MAX = 64 << 10, MAGIC_BYTES = 4 };
@@ -57,7 +58,7 @@ void import_fail(struct import *im, enum import_fault fault, const char *fmt, ..
                                        .can_skip = fault == BAD_ROW };
     va_list args;
     va_start(args, fmt);
-    vsnprintf(im->error.err.msg, sizeof im->error.err.msg, fmt, args);
+    quoted_vformat(im->error.err.msg, sizeof im->error.err.msg, fmt, args);
     va_end(args);
 }
 
@@ -69,7 +70,7 @@ void import_note(struct import *im, enum import_note kind, const char *fmt, ...)
     char text[200];
     va_list args;
     va_start(args, fmt);
-    vsnprintf(text, sizeof text, fmt, args);
+    quoted_vformat(text, sizeof text, fmt, args);
     va_end(args);
     im->options.note(im->options.user, text);
 }

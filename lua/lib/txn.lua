@@ -185,7 +185,8 @@ local function commit(tx)
   local result = #checks + #writes > 0 and tx.call('txn.commit', { checks = checks, writes = writes }) or {}
   if not result.failed_check then return result end
   if result.failed_check <= #tx.reads then return nil end
-  error(('CONFLICT: the condition on %q is false; nothing was written'):format(checks[result.failed_check].key), 0)
+  local key = ('%q'):format(checks[result.failed_check].key):gsub('\n', 'n') -- %q keeps a line end, after a backslash
+  error(('CONFLICT: the condition on %s is false; nothing was written'):format(key), 0)
 end
 
 ---@return table

@@ -32,6 +32,7 @@ add_layer(base
     pb.h
     prefetch.h
     prng.h
+    quoted.h
     restore_mark.h
     sign.h
     slab.h
@@ -63,6 +64,7 @@ add_layer(base
     password.c
     pb.c
     prng.c
+    quoted.c
     sign.c
     slab.c
     slots.c late_slots.c
@@ -97,6 +99,7 @@ add_layer(base
     password_test.c
     pb_test.c
     prng_test.c
+    quoted_test.c
     sign_test.c
     slab_test.c
     slots_test.c

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/quoted.h"
+
 static err_t code_of_errno(int number)
 {
     switch (number) {
@@ -41,7 +43,7 @@ err_t err_set(struct err *e, err_t rc, const char *fmt, ...)
     va_list args;
     va_start(args, fmt);
     e->code = rc;
-    vsnprintf(e->msg, sizeof e->msg, fmt, args);
+    quoted_vformat(e->msg, sizeof e->msg, fmt, args);
     va_end(args);
     return rc;
 }
@@ -54,10 +56,10 @@ err_t err_wrap(struct err *e, err_t rc, const char *fmt, ...)
     memcpy(inner, e->msg, sizeof inner);
     va_list args;
     va_start(args, fmt);
-    int used = vsnprintf(e->msg, sizeof e->msg, fmt, args);
+    size_t used = quoted_vformat(e->msg, sizeof e->msg, fmt, args);
     va_end(args);
-    if (inner[0] != '\0' && used >= 0 && (size_t)used < sizeof e->msg)
-        snprintf(e->msg + used, sizeof e->msg - (size_t)used, ": %s", inner);
+    if (inner[0] != '\0')
+        snprintf(e->msg + used, sizeof e->msg - used, ": %s", inner);
     e->code = rc;
     return rc;
 }
@@ -70,7 +72,7 @@ err_t err_errno(struct err *e, int number, const char *fmt, ...)
     char what[512];
     va_list args;
     va_start(args, fmt);
-    vsnprintf(what, sizeof what, fmt, args);
+    quoted_vformat(what, sizeof what, fmt, args);
     va_end(args);
     char text[128];
     return err_set(e, rc, "%s: %s", what, strerror_r(number, text, sizeof text));

@@ -108,7 +108,10 @@ static size_t put_char(struct line *line, struct bytes in, enum content content)
     } else {
         size_t n = utf8_next(in);
         if (n > 1) {
-            put(line, (const char *)in.data, n);
+            if (utf8_next_visible(in) > 0)
+                put(line, (const char *)in.data, n);
+            else /* some readers end a line at U+0085 and U+2028 */
+                put_format(line, "\\u%04x", utf8_point(in));
             return n;
         }
         if (c < 0x80 && line->json)

@@ -75,6 +75,8 @@ TEST(logger_logfmt_quotes_what_needs_it)
         "ts=2026-01-02T03:04:05.678Z level=info msg=\"region split\" region=12 "
         "cut=\"k\\x00\\xff\\\\\\\"\" who=\"J\xc3\xbcrgen\\x01\" bare=a-b/c none=\"\" eq=\"a=b\" "
         "delta=-3 load=0.25 leader=true error=NOT_FOUND reason=\"no \\\"x\\\" in a=b\"\n");
+    logger_info(l, "ends", logger_text("of", "\n\xc2\x85\xe2\x80\xa8"));
+    CHECK_CONTAINS(take_output(&w), " of=\"\\n\\u0085\\u2028\"\n");
     logger_warn(l, "alone");
     CHECK_STR(take_output(&w), "ts=2026-01-02T03:04:05.678Z level=warn msg=alone\n");
     close_logger(l, &w);

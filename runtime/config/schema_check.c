@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/nearest.h"
+#include "base/quoted.h"
 #include "base/units.h"
 #include "env/env.h"
 
@@ -56,7 +57,7 @@ void config_report_add(struct config_report *report, const char *path, const cha
     char text[700];
     va_list args;
     va_start(args, fmt);
-    vsnprintf(text, sizeof text, fmt, args);
+    quoted_vformat(text, sizeof text, fmt, args);
     va_end(args);
     uint32_t line = report->lines != NULL ? line_of(report->lines, path) : 0;
     char where[16] = "";
@@ -221,7 +222,7 @@ static bool parse_text(struct bytes text, const struct measure *m, uint64_t *ret
         return false;
     }
     snprintf(copy, sizeof copy, "%.*s", (int)text.len, (const char *)text.data);
-    snprintf(message_prefix, sizeof message_prefix, "\"%.40s\" is ", copy);
+    quoted_format(message_prefix, sizeof message_prefix, "\"%.40s\" is ", copy);
     if (text.len > 0 && strspn(copy, "0123456789") == text.len) {
         snprintf(why, cap,
                  "has no unit; write a number without quotes, or add a unit, for example "

@@ -5,6 +5,7 @@
 #include "audit.h"
 #include "base/codec.h"
 #include "base/pb.h"
+#include "base/quoted.h"
 #include "base/txn_wire.h"
 #include "base/utf8.h"
 #include "decode/message.h"
@@ -144,9 +145,9 @@ static void list_prefixes(const struct refusal *r, const struct pd_user *user, u
             continue;
         if (listed++ == 4 || len >= r->size)
             return;
-        len += (size_t)snprintf(r->why + len, r->size - len, "%s \"%.*s\"",
-                                listed > 1 ? "," : "; you may read keys that begin with",
-                                (int)g->prefix.len, (const char *)g->prefix.data);
+        len += quoted_format(r->why + len, r->size - len, "%s \"%.*s\"",
+                             listed > 1 ? "," : "; you may read keys that begin with",
+                             (int)g->prefix.len, (const char *)g->prefix.data);
     }
 }
 
