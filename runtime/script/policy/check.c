@@ -28,12 +28,15 @@ static bool find_shipped(const char *file, struct bytes *ret)
 
 /* ---- A folder ------------------------------------------------------------------------------ */
 
-/* What an own file is. The last two have the name of a shipped file. */
-enum role { RULES, VERBS, MODULE, REPLACES, SAME };
+/* What an own file is. The last three have the name of a shipped file. */
+enum role { RULES, VERBS, MODULE, NAMESAKE, REPLACES, SAME };
 
-static enum role role_of(const char *name, struct bytes text)
+static enum role role_of(const struct script_sources *s, size_t i)
 {
-    struct bytes shipped;
+    const char *name = script_sources_name(s, i);
+    struct bytes shipped, text = script_sources_text(s, i);
+    if (script_sources_is_namesake(s, name))
+        return NAMESAKE;
     if (find_shipped(name, &shipped))
         return bytes_equal(shipped, text) ? SAME : REPLACES;
     if (bytes_starts_with(BYTES(name), BYTES("rules/")))
@@ -45,10 +48,10 @@ static enum role role_of(const char *name, struct bytes text)
 static size_t list_files(const struct script_sources *s, enum role role, const char *title,
                          struct buf *report)
 {
-    size_t count = 0, shown_max = role < REPLACES ? 20 : SIZE_MAX;
+    size_t count = 0, shown_max = role < NAMESAKE ? 20 : SIZE_MAX;
     for (size_t i = 0; i < script_sources_count(s); i++) {
         const char *name = script_sources_name(s, i);
-        if (!script_sources_is_own(s, i) || role_of(name, script_sources_text(s, i)) != role)
+        if (!script_sources_is_own(s, i) || role_of(s, i) != role)
             continue;
         if (count++ == 0)
             must_printf(report, "  %s:", title);
@@ -88,7 +91,7 @@ static bool is_misplaced_rule(const struct script_bundle *b, size_t i)
     const char *name = script_sources_name(s, i);
     char module[PATH_BYTES];
     bool found = false;
-    if (role_of(name, script_sources_text(s, i)) != MODULE || info_of(b, name) != NULL)
+    if (role_of(s, i) != MODULE || info_of(b, name) != NULL)
         return false;
     for (size_t k = 0; !found && k < sizeof fields / sizeof *fields; k++)
         found = has_phrase(script_sources_text(s, i), fields[k], " ", "=");
@@ -104,7 +107,7 @@ static bool is_misplaced_rule(const struct script_bundle *b, size_t i)
 static bool ignores_preferences(const struct script_sources *s, size_t i)
 {
     struct bytes shipped;
-    return find_shipped(script_sources_name(s, i), &shipped) &&
+    return role_of(s, i) == REPLACES && find_shipped(script_sources_name(s, i), &shipped) &&
            has_phrase(shipped, "prefer", "", "") &&
            !has_phrase(script_sources_text(s, i), "prefer", "", "");
 }
@@ -118,21 +121,31 @@ static void describe_folder(const struct script_bundle *b, const char *dir, stru
     list_files(s, RULES, "rules", report);
     list_files(s, VERBS, "verbs", report);
     list_files(s, MODULE, "other scripts (not rules or verbs)", report);
+    if (list_files(s, NAMESAKE, "have the names of shipped files, but do not replace them",
+                   report) > 0)
+        must_printf(
+            report,
+            "note: only your own scripts load these. Rename them; or, to replace a shipped file, begin yours with the line `-- flotilla: NAME.lua`, with its path in the folder.\n");
     list_files(s, REPLACES, "replace shipped files, and differ from them", report);
-    list_files(s, SAME, "the same as shipped files, so delete them", report);
-    if (script_sources_is_full_copy(s))
+    bool is_full_copy = script_sources_is_full_copy(s);
+    list_files(s, SAME,
+               is_full_copy ? "the same as shipped files, but a full copy needs them"
+                            : "the same as shipped files, so delete them",
+               report);
+    if (is_full_copy)
         must_printf(
             report,
             "note: with pd.lua, admin.lua and console.lua this is a full copy, which gets no shipped "
-            "files.\nTo get rules, own verbs and what upgrades improve, delete every copy above that "
-            "you have not changed.\n");
+            "files.\nTo get rules, own verbs and what upgrades improve, make a new folder with only the files "
+            "that you have added, and pd.lua if you have changed it. Repeat changes of other files in "
+            "copies of today's.\n");
     bool prefers = false;
     for (size_t i = 0; i < script_sources_count(s); i++)
-        prefers |= role_of(script_sources_name(s, i), script_sources_text(s, i)) == RULES &&
-                   has_phrase(script_sources_text(s, i), "prefer_", "", "");
+        prefers |=
+            role_of(s, i) == RULES && has_phrase(script_sources_text(s, i), "prefer_", "", "");
     for (size_t i = 0; i < script_sources_count(s); i++) {
         const char *name = script_sources_name(s, i);
-        if (prefers && !script_sources_is_full_copy(s) && ignores_preferences(s, i))
+        if (prefers && !is_full_copy && ignores_preferences(s, i))
             must_printf(
                 report,
                 "note: a rule has preferences, but %s does not mention them: pd.lua must call round:preferences(), and copies from a version without rules ignore them.\n",

@@ -31,7 +31,7 @@ static bool has_rules(const struct script_sources *s)
 static void push_function(lua_State *L, const char *name)
 {
     lua_getglobal(L, "require");
-    lua_pushliteral(L, "lib.rules");
+    script_sources_push_shipped(script_state_of(L)->sources, L, "lib.rules");
     lua_call(L, 1, 1);
     lua_getfield(L, -1, name);
     lua_remove(L, -2);

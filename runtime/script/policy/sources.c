@@ -33,6 +33,67 @@ enum { PATH_BYTES = 512 }; /* room for the name of a file in the bundle, such as
 static const char *const main_files[] = { "pd.lua", "admin.lua", "console.lua" };
 enum { MAIN_FILES = sizeof main_files / sizeof *main_files };
 
+/* The folder of the shipped files that have a namesake. */
+#define ASIDE "(shipped)"
+
+/* ---- Replacements and namesakes ------------------------------------------------------------ */
+
+/* The shipped files from before the mark, by the beginnings of their names. These lists never grow. */
+static const char *const replaced_by_name =
+    "admin.lua admin/ balance.lua console.lua merge.lua move.lua pd.lua placement.lua repair.lua "
+    "split.lua lib/answer.lua lib/args.lua lib/border.lua lib/decisions.lua lib/readable_key.lua "
+    "lib/region_check.lua lib/region_pages.lua lib/round.lua lib/rules/ lib/values.lua "
+    "lib/verb_files.lua lib/why_report.lua lib/why_text.lua ";
+enum { WORDS_MAX = 3 };
+/* Folders are older than these. A replacement has the words without which it could not do the file's job. */
+static const struct {
+    const char *name, *words[WORDS_MAX];
+} replaced_by_words[] = {
+    { "load.lua", { "why_stays" } },
+    { "prefer.lua", { "regions", "leader", "replica" } },
+    { "slow.lua", { "measure", "leader", "lasting_ms" } },
+    { "lib/align.lua", { "step", "command" } },
+    { "lib/db.lua", { "host", "function" } },
+    { "lib/diff.lua", { "@@" } },
+    { "lib/drain.lua", { "check_removal" } },
+    { "lib/dry_run.lua", { "argument" } },
+    { "lib/lazy.lua", { "require" } },
+    { "lib/reason.lua", { "explains" } },
+    { "lib/replay.lua", { "capture", "delays" } },
+    { "lib/revisions.lua", { "compare", "rows" } },
+    { "lib/rules.lua", { "why_apart" } },
+    { "lib/scan.lua", { "with_pages" } },
+    { "lib/shed.lua", { "finish_moves", "relieve" } },
+    { "lib/txn.lua", { "options", "run" } },
+    { "lib/watch.lua", { "watch.poll" } },
+    { "lib/why.lua", { "changes" } },
+};
+
+static bool has_text(struct bytes text, const char *part)
+{
+    return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
+}
+
+/* Returns true if an own file is meant to replace the shipped one of its name: it has the mark "-- flotilla: NAME",
+ * with which every newer shipped file begins. A file that is older than the shipped one cannot have it. */
+static bool is_replacement(const char *name, struct bytes text)
+{
+    char mark[PATH_BYTES + sizeof "-- flotilla: "];
+    snprintf(mark, sizeof mark, "-- flotilla: %s", name);
+    for (const char *at = replaced_by_name; *at != '\0'; at += strcspn(at, " ") + 1)
+        if (strncmp(name, at, strcspn(at, " ")) == 0)
+            return true;
+    bool has_words = false;
+    for (size_t i = 0; i < sizeof replaced_by_words / sizeof *replaced_by_words; i++) {
+        const char *const *words = replaced_by_words[i].words;
+        bool matches = strcmp(name, replaced_by_words[i].name) == 0;
+        for (size_t k = 0; matches && k < WORDS_MAX && words[k] != NULL; k++)
+            matches = has_text(text, words[k]);
+        has_words = has_words || matches;
+    }
+    return has_words || has_text(text, mark);
+}
+
 /* ---- Creating sources ---------------------------------------------------------------------- */
 
 static struct script_sources *sources_new(const char *origin)
@@ -52,13 +113,31 @@ static void add_file(struct script_sources *s, const char *name, struct bytes te
     s->files[s->count++] = file;
 }
 
-/* Like script_sources_find(), but the files need not be sorted yet. */
-static bool has_file(const struct script_sources *s, const char *name)
+/* Like script_sources_find(), but the files need not be sorted yet. NULL: there is no such file. */
+static const struct file *find_unsorted(const struct script_sources *s, const char *name)
 {
     for (size_t i = 0; i < s->count; i++)
         if (strcmp(s->files[i].name, name) == 0)
-            return true;
-    return false;
+            return &s->files[i];
+    return NULL;
+}
+
+static bool has_file(const struct script_sources *s, const char *name)
+{
+    return find_unsorted(s, name) != NULL;
+}
+
+/* Adds a shipped file, unless an own one replaces it. */
+static void add_shipped(struct script_sources *s, const char *name, struct bytes text)
+{
+    char aside[PATH_BYTES];
+    const struct file *own = find_unsorted(s, name);
+    snprintf(aside, sizeof aside, ASIDE "/%s", name);
+    if (own == NULL)
+        add_file(s, name, text, /* is_own */ false);
+    else if (!bytes_equal(buf_bytes(&own->text), text) &&
+             !is_replacement(name, buf_bytes(&own->text)) && !has_file(s, aside))
+        add_file(s, aside, text, /* is_own */ false);
 }
 
 static int compare_name(const void *name, const void *file)
@@ -91,8 +170,7 @@ static struct script_sources *complete(struct script_sources *s)
     for (size_t i = 0; i < MAIN_FILES; i++)
         s->is_full_copy = s->is_full_copy && has_file(s, main_files[i]);
     for (size_t i = 0; !s->is_full_copy && script_embedded(i, &name, &text); i++)
-        if (!has_file(s, name))
-            add_file(s, name, text, /* is_own */ false);
+        add_shipped(s, name, text);
     qsort(s->files, s->count, sizeof s->files[0], by_name);
     digest_begin(&d);
     for (size_t i = 0; i < s->count; i++) {
@@ -358,6 +436,14 @@ bool script_sources_is_own(const struct script_sources *s, size_t i)
     return s->files[i].is_own;
 }
 
+bool script_sources_is_namesake(const struct script_sources *s, const char *name)
+{
+    char aside[sizeof ASIDE + PATH_BYTES];
+    struct bytes unused;
+    snprintf(aside, sizeof aside, ASIDE "/%s", name);
+    return script_sources_find(s, aside, &unused);
+}
+
 bool script_sources_is_full_copy(const struct script_sources *s)
 {
     return s->is_full_copy;
@@ -426,15 +512,40 @@ int script_sources_compile(lua_State *L, struct bytes text, const char *chunk)
                             "t");
 }
 
+/* Writes the name of a module's file: "lib.args" gives "lib/args.lua". */
+static void file_of(const char *module, char name[PATH_BYTES])
+{
+    size_t n = 0;
+    /* the last 5 bytes of `name` are kept for ".lua" and the NUL */
+    for (const char *p = module; *p != '\0' && n < PATH_BYTES - 5; p++)
+        name[n++] = *p == '.' ? '/' : *p;
+    snprintf(name + n, PATH_BYTES - n, ".lua");
+}
+
+const char *script_sources_push_shipped(const struct script_sources *s, lua_State *L,
+                                        const char *module)
+{
+    char name[PATH_BYTES];
+    file_of(module, name);
+    return lua_pushfstring(L, script_sources_is_namesake(s, name) ? ASIDE ".%s" : "%s", module);
+}
+
+bool script_sources_is_shipped_caller(const struct script_sources *s, lua_State *L)
+{
+    lua_Debug caller;
+    if (s == NULL || !lua_getstack(L, 1, &caller) || !lua_getinfo(L, "S", &caller) ||
+        caller.source[0] != '@')
+        return false;
+    const struct file *file =
+        bsearch(caller.source + 1, s->files, s->count, sizeof *s->files, compare_name);
+    return file != NULL && !file->is_own;
+}
+
 int script_sources_load(const struct script_sources *s, lua_State *L, const char *module)
 {
     char name[PATH_BYTES], chunk[PATH_BYTES + 1];
     struct bytes text;
-    size_t n = 0;
-    /* the last 5 bytes of `name` are kept for ".lua" and the NUL */
-    for (const char *p = module; *p != '\0' && n < sizeof name - 5; p++)
-        name[n++] = *p == '.' ? '/' : *p;
-    snprintf(name + n, sizeof name - n, ".lua");
+    file_of(module, name);
     if (!script_sources_find(s, name, &text)) {
         lua_pushfstring(L, "require \"%s\": there is no %s in the bundle", module, name);
         return LUA_ERRRUN;

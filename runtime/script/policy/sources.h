@@ -4,6 +4,11 @@
  *   shipped                   split.lua   pd.lua   lib/round.lua ...
  *   sources    rules/eu.lua   split.lua   pd.lua   lib/round.lua ...      an own file replaces the shipped one
  *
+ * An own file may have a shipped name by accident: it was written before that file was shipped. So it replaces the
+ * shipped one only if it is meant to (is_replacement()). Otherwise both stay, and each side loads its own:
+ *
+ *   sources    slow.lua   (shipped)/slow.lua ...
+ *
  * A full copy has its own pd.lua, admin.lua and console.lua. It gets no shipped files: it may be of another version.
  *
  * The files never change, because bundles, consoles and admin verbs on several threads share them. Each of these owners
@@ -56,6 +61,8 @@ const char *script_sources_name(const struct script_sources *s, size_t i);
 struct bytes script_sources_text(const struct script_sources *s, size_t i);
 /* Returns true if file number `i` is the user's, false if it is a shipped one. */
 bool script_sources_is_own(const struct script_sources *s, size_t i);
+/* Returns true if the own file `name` has the name of a shipped file, but does not replace it. */
+bool script_sources_is_namesake(const struct script_sources *s, const char *name);
 bool script_sources_is_full_copy(const struct script_sources *s);
 /* Returns the names of the .lua files that were skipped because they are not regular files (for example named pipes).
  * The names are separated by commas; "": there are none. */
@@ -67,6 +74,12 @@ const char *script_sources_digest(const struct script_sources *s);
 /* Finds a file by its name. `s` may be NULL. */
 bool script_sources_find(const struct script_sources *s, const char *name, struct bytes *ret);
 
+/* Pushes and returns the name of the module that shipped scripts mean by `module`. It is another name only if an own
+ * file is a namesake. `s` may be NULL. */
+const char *script_sources_push_shipped(const struct script_sources *s, lua_State *L,
+                                        const char *module);
+/* Returns true if the Lua function that has called the running C function is in a shipped file. */
+bool script_sources_is_shipped_caller(const struct script_sources *s, lua_State *L);
 /* Compiles a module: "lib.args" is the file lib/args.lua. Pushes the compiled function and returns 0; or pushes an
  * error text and returns non-zero: LUA_ERRRUN if there is no such file. */
 int script_sources_load(const struct script_sources *s, lua_State *L, const char *module);

@@ -29,7 +29,8 @@ static int call_why(lua_State *L)
     lua_settop(L, 0);
     script_bundle_push_policy(L);
     /* not with require(), so that the module takes no memory between questions */
-    if (script_sources_load(t->bundle->sources, L, "lib.why") != 0)
+    const char *module = script_sources_push_shipped(t->bundle->sources, L, "lib.why");
+    if (script_sources_load(t->bundle->sources, L, module) != 0)
         return lua_error(L);
     lua_call(L, 0, 1);
     lua_pushvalue(L, 1);

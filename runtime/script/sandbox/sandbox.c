@@ -256,6 +256,10 @@ static int l_require(lua_State *L)
 {
     struct script_state *s = script_state_of(L);
     const char *name = luaL_checkstring(L, 1);
+    if (script_sources_is_shipped_caller(s->sources, L)) {
+        name = script_sources_push_shipped(s->sources, L, name);
+        lua_replace(L, 1);
+    }
     lua_settop(L, 1);
     /* stack: 1 the name, 2 the table of loaded modules, 3 its entry for the name (false: it has not returned) */
     lua_getfield(L, LUA_REGISTRYINDEX, "script.modules");
@@ -283,7 +287,9 @@ static int l_require(lua_State *L)
     lua_pushboolean(L, 0); /* false: the module is still running */
     lua_rawset(L, 2);
     lua_call(L, 0, 1);
-    if (lua_isnil(L, -1) || lua_isboolean(L, -1)) {
+    /* A file at the top is refused here, before the file that requires it fails and gets the blame. */
+    bool is_useless = strpbrk(name, "./") == NULL && !lua_istable(L, -1) && !lua_isfunction(L, -1);
+    if (lua_isnil(L, -1) || lua_isboolean(L, -1) || is_useless) {
         lua_pushfstring(L, "%s.lua: a module must return a table", luaL_gsub(L, name, ".", "/"));
         return lua_error(L);
     }
