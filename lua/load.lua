@@ -30,6 +30,11 @@ local load = {
 }
 
 local ACTIVE_MS = 150000 -- balancing continues for this long: until the rates show most of a new load
+local ACTIVE_LIMIT = 0.4 -- in tolerances above the mean: the limit while balancing continues
+local AIM_PARTS = 5      -- steps aim at the mean plus one of so many parts of the tolerance, and must gain as much
+local FIRST_PARTS = 2.5  -- the same for the gain of the step that begins balancing
+local GAIN_MAX = 0.5     -- no step must take more than this fraction of a store's load
+local ACTIVE_HASTE = 3   -- while balancing continues, an overload must last only for lasting_ms divided by this
 local RETRY_MS = 4000    -- a store for which nothing was found is not looked at for this long
 -- Rates are means of the last minute, so they stay high after a burst. A store whose load has fallen to this fraction
 -- of its peak must be overloaded for lasting_ms again.
@@ -159,8 +164,9 @@ function load.measure(view, stores, params, state)
   end
   local is_active = state.began and view.now - state.began < ACTIVE_MS
   all.mean = (leading > 0 and reads_sum / leading or 0) + (holding > 0 and writes_sum / holding or 0)
-  all.limit = math.max(least, all.mean * (1 + params.tolerance * (is_active and 0.4 or 1)))
-  all.target, all.gain = all.mean * (1 + params.tolerance / 5), math.min(0.5, params.tolerance / (is_active and 5 or 2.5))
+  all.limit = math.max(least, all.mean * (1 + params.tolerance * (is_active and ACTIVE_LIMIT or 1)))
+  all.target = all.mean * (1 + params.tolerance / AIM_PARTS)
+  all.gain = math.min(GAIN_MAX, params.tolerance / (is_active and AIM_PARTS or FIRST_PARTS))
   all.cold = math.max(COLD * least, COLD_SHARE * all.mean)
   all.small, all.is_active = math.max(all.cold, SMALL_SHARE * all.mean), is_active
   all.hot = math.max(HOT * (reads_sum / math.max(view.region_count, 1) + writes_sum / math.max(replicas, 1)), least / 10)
@@ -175,7 +181,7 @@ end
 ---@return kv.Standing[]
 function load.overloaded(stores, state, now)
   local all, over, list = assert(stores.load), {}, {}
-  local lasting_ms = all.params.lasting_ms / (all.is_active and 3 or 1) -- a store that has just got load passes some on soon
+  local lasting_ms = all.params.lasting_ms / (all.is_active and ACTIVE_HASTE or 1) -- a store passes new load on soon
   for _, store in ipairs(stores) do
     local id = tostring(store.id)
     if store.serves and store.online and store.load > all.limit then

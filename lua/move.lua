@@ -13,6 +13,7 @@
 -- The step depends only on the present state of the region. So it does no harm if a step was lost, repeated, or done by
 -- an administrator.
 
+local choose = require 'lib.choose'
 local placement = require 'placement'
 
 local move = {
@@ -78,7 +79,7 @@ local function next_step(region, stores)
     return nil, 'the new learner has caught up'
   end
   if from_votes and from.leader then
-    local new_leader, rank = placement.leader(stores, region, region.from)
+    local new_leader, rank = choose.leader(stores, region, region.from)
     local why = ('store %s leads the region and gives its replica away'):format(tostring(region.from))
     local newcomer_is_better = new_leader and to_lacks_vote
       and placement.compare(placement.leader_rank(stores, region, stores.by_id[region.to]), rank) < 0

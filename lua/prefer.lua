@@ -2,7 +2,9 @@
 -- regions of a scope evenly (`scatter`). Each move leads to a better rank (placement.lua), so moves end when the scores
 -- are steady, and no other pass undoes them.
 
+local choose = require 'lib.choose'
 local placement = require 'placement'
+local ranks = require 'lib.ranks'
 
 local prefer = {
   api = 1,
@@ -15,7 +17,8 @@ local prefer = {
   },
 }
 
-local RULES_PER_PASS, FORGET_MS = 8, 600000
+local RULES_PER_PASS = 8  -- rules whose scopes one plan samples
+local FORGET_MS = 600000  -- a preference that has lasted, but has had no turn for this long, must last again
 
 ---@param region kv.Region
 ---@param stores kv.Standing[]
@@ -24,12 +27,6 @@ local function is_movable(region, stores)
   return not region.forced and not region.straddles and not region.from and not region.to and (region.cooldown_ms or 0) == 0
     and not placement.leaderless(stores, region)
 end
-
--- Returns true if a preferred rank is so by its score; false: by `scatter` alone.
----@param rank kv.Rank
----@param rank_now kv.Rank
----@return boolean
-local function scores_higher(rank, rank_now) return rank_now[#rank - 1] - rank[#rank - 1] >= 2 end
 
 -- Says which rules prefer `to`. `rank` is its rank, `rank_now` that of `from`.
 ---@param prefs kv.Prefs
@@ -40,10 +37,10 @@ local function scores_higher(rank, rank_now) return rank_now[#rank - 1] - rank[#
 ---@param rank_now kv.Rank
 ---@return string
 local function reason(prefs, rules, from, to, rank, rank_now)
-  local scatter, names = #rank, {}
-  if not scores_higher(rank, rank_now) then
+  local names = {}
+  if not ranks.scores_higher(rank, rank_now) then
     return ('rule %s scatters its regions: store %s has %d, store %s has %d'):format(assert(prefs.scatter).name,
-      tostring(from.id), rank_now[scatter] + 1, tostring(to.id), rank[scatter])
+      tostring(from.id), ranks.scatter(rank_now) + 1, tostring(to.id), ranks.scatter(rank))
   end
   for i, rule in ipairs(rules) do names[i] = rule.name end
   return ('%s %s %s store %s to store %s'):format(names[2] and 'rules' or 'rule', table.concat(names, ', '),
@@ -59,11 +56,11 @@ function prefer.leader(region, stores)
   if not (prefs.prefer_leader[1] or prefs.scatter and region.id ~= u64(1)) or not is_movable(region, stores) then return nil end
   local from = stores.by_id[region.leader]
   local rank_now = placement.leader_rank(stores, region, from)
-  local to, rank = placement.leader(stores, region, from.id, function(store)
+  local to, rank = choose.leader(stores, region, from.id, function(store)
     return placement.has_room_to_lead(store) and not store.late
   end)
   if not to or not rank or not placement.is_preferred(rank, rank_now) then return nil end
-  if stores.unsure > 0 and not scores_higher(rank, rank_now) then return nil end -- the counts of `scatter` are incomplete
+  if stores.unsure > 0 and not ranks.scores_higher(rank, rank_now) then return nil end -- the counts of `scatter` are incomplete
   return { kind = 'transfer_leader', to = to.id, reason = reason(prefs, prefs.prefer_leader, from, to, rank, rank_now) }
 end
 
@@ -87,7 +84,7 @@ function prefer.replica(region, stores)
       local rank_now = placement.replica_rank(stores, region, from, from.id)
       -- a voter may change places with a learner
       local how = not peer.learner and not stores.rules:at(region).terms.learner[from.id] and 'promote' or nil
-      local to, _, _, rank = placement.best(stores, region, from.id, --[[ keep_reserve ]] true, how)
+      local to, _, _, rank = choose.replica(stores, region, from.id, --[[ keep_reserve ]] true, how)
       if to and rank and placement.is_preferred(rank, rank_now) then
         local order = best and placement.compare(rank, best_rank) or -1
         if order < 0 or order == 0 and placement.compare(rank_now, worst_now) > 0 then

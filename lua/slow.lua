@@ -7,6 +7,7 @@
 --
 -- Stores are compared with the median of the others, so a cluster whose disks are all slow has no slow store.
 
+local choose = require 'lib.choose'
 local placement = require 'placement'
 
 local slow = {
@@ -66,7 +67,7 @@ function slow.leader(region, stores, why)
   if obstacle then return nil, obstacle end
   if region.forced or (region.cooldown_ms or 0) > 0 then return nil, why .. ', but the region must stay where it is for now' end
   local from = stores.by_id[region.leader]
-  local to, rank = placement.leader(stores, region, from.id, function(store)
+  local to, rank = choose.leader(stores, region, from.id, function(store)
     return not store.slow and not store.late and placement.has_room_to_lead(store)
   end)
   if not to or not rank or placement.compare(rank, placement.leader_rank(stores, region, from)) >= 0 then

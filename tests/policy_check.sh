@@ -49,4 +49,44 @@ check 0 'voters = 3'
 [[ $out != *note* ]] || failed "$out"
 check 0 'prefer_leader = function() end'
 says 'pd.lua must call round:preferences()'
+
+case_of 'own files that have the names of newer shipped ones'
+rm -r "$own" && mkdir -p "$own/lib" "$own/passes" "$own/rules"
+echo "return { voters = 3 }" >"$own/rules/all.lua"
+for file in slow load prefer lib/rules lib/ranks passes/splits; do
+    echo "require 'lib.round' return { mine = true, run = function() error 'mine has run' end }" >"$own/$file.lua"
+    echo "assert(require('${file/\//.}').mine)"
+done | cat - lua/pd.lua >"$own/pd.lua"
+run 0 "$flotilla" policy check "$own"
+says 'do not replace them: lib/ranks.lua lib/rules.lua load.lua passes/splits.lua prefer.lua slow.lua'
+says "begin yours with the line \`-- flotilla: NAME.lua\`"
+sed -i "1s|.*|-- flotilla: passes/splits.lua\nreturn { mine = true, run = function() error 'mine has run' end }|" "$own/passes/splits.lua"
+run 1 "$flotilla" policy check "$own"
+errs 'passes/splits.lua:2: mine has run'
+
+case_of 'a changed copy of any shipped file replaces it'
+rm -r "$own" && cp -r lua "$own" && rm -r "$own"/{console.lua,eventual}
+find "$own" -name '*.lua' -exec sed -i '$a -- changed' {} +
+run 0 "$flotilla" policy check "$own"
+[[ $out != *'do not replace'* ]] || failed "a shipped file lacks its mark (lua/README.md): $out"
+
+if git cat-file -e 8ff4508a 2>/dev/null; then
+    case_of "each policy file of 8ff4508a, among today's others"
+    for file in {pd,placement,move,repair,prefer,balance,load,slow}.lua lib/{round,shed}.lua; do
+        rm -r "$own" && mkdir -p "$own/lib"
+        { git show "8ff4508a:lua/$file" && echo '-- changed'; } >"$own/$file"
+        run 0 "$flotilla" policy check "$own"
+        says "differ from them: $file"
+    done
+
+    case_of 'the advice for a full copy'
+    for release in c9a489a 48b6aeb3 8ff4508a; do
+        rm -r "$own" && mkdir "$own" && git archive $release:lua | tar -x -C "$own"
+        run 0 "$flotilla" policy check "$own"
+        [[ $out != *'so delete them'* ]] || failed "$out"
+        says 'make a new folder with only the files that you have added, and pd.lua'
+        find "$own" -type f ! -name pd.lua -delete
+        run 0 "$flotilla" policy check "$own"
+    done
+fi
 finish

@@ -193,7 +193,7 @@ local exceptions = {
   ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },
   ['unw' .. 'ell'] = { '^docs/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
   ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/own%-policy', '^docs/internals/traps',
-    '^runtime/storage/sessions_test%.c$' },
+    '^runtime/storage/sessions_test%.c$', '^runtime/script/policy/sources%.c$' },
 }
 
 local function is_exception(word, path)

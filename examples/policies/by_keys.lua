@@ -18,7 +18,7 @@ local by_keys = {
   },
 }
 
--- The standard parts of a plan, which lua/lib/round.lua explains, but with a loop of its own instead of round:splits().
+-- The shipped passes, which lua/README.md explains, but with a loop of its own instead of round:splits().
 function by_keys.plan(view, params, state)
   local round = rounds.begin(view, params, state)
   round:steps() -- continues the moves that are under way

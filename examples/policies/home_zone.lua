@@ -42,7 +42,7 @@ local function lead_at_home(round, zone)
   end
 end
 
--- lua/lib/round.lua explains the parts of a plan.
+-- lua/README.md explains the passes of a plan.
 function home_zone.plan(view, params, state)
   local round = rounds.begin(view, params, state)
   round:steps() -- continues the moves that are under way

@@ -27,7 +27,7 @@ function night.is_now(now, params)
   return hour >= params.from or hour < params.to
 end
 
--- lua/lib/round.lua explains the parts of a plan.
+-- lua/README.md explains the passes of a plan.
 function night.plan(view, params, state)
   local round = rounds.begin(view, params, state)
   round:steps() -- continues the moves that are under way

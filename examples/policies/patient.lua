@@ -34,7 +34,7 @@ local function patient_splits(round, params)
   round.state.seen = seen -- a region that was small enough in between starts from zero
 end
 
--- lua/lib/round.lua explains the parts of a plan.
+-- lua/README.md explains the passes of a plan.
 function patient.plan(view, params, state)
   local round = rounds.begin(view, params, state)
   round:steps() -- continues the moves that are under way

@@ -11,17 +11,25 @@
 local load = require 'load'
 local placement = require 'placement'
 
-local shed = {}
+local shed = { leaves_state_alone = true } -- unlike its earlier versions: see ALIASES in lib/round.lua
 shed.__index = shed
 
 local REGIONS_READ, REGIONS_KEPT = 256, 24 -- of one store: a search looks at so many, and keeps the busiest
-local STEPS_MAX, EXCHANGES_MAX = 16, 3
+local REGIONS_LISTED = 4 * REGIONS_READ    -- the view lists so many, from which the busiest are read
+local STEPS_MAX = 16    -- of one attempt
+local EXCHANGES_MAX = 3 -- the busiest regions of a store that are tried for an exchange
 local RANKS_MAX = 2000 -- stores whose rank one plan may ask for
 local MOVE_WORTH = 0.7 -- a move copies data, so its gain counts less than that of a transfer
 local SAMPLES_MIN = 8  -- sampled keys that are needed to choose where to split
 local SAMPLES_MAX = 32 -- a store reports so many of a busy region
 local TRIES_MAX = 3    -- transfers of one region to the store that is to lead it
 local SETTLE_MS = 10000 -- after a split, the rates of the halves need this long
+local READS_PER_WRITE = 10 -- with so many, it does not matter which replica of a region makes room for the new leader
+local GOOD_ENOUGH = 0.4 -- in tolerances above the mean: if transfers alone get a store there, no replica moves
+local PIECE_GAINS = 1.5 -- the sample is inexact, so a split cuts off so many times the least load that is worth moving
+local SPLIT_GAINS = 2   -- a region with less than so many times that load is not split: both halves must be worth moving
+local LOW_QUARTILE, HIGH_QUARTILE = 1 / 4, 3 / 4 -- half of a region's requests lie between these of its samples
+local PD_REGION = u64(1) -- its leader is the PD leader, which would have to learn the load anew on another store
 
 ---@class kv.Piece a busy region, as a search sees it
 ---@field region kv.Region
@@ -45,7 +53,7 @@ local SETTLE_MS = 10000 -- after a split, the rates of the halves need this long
 ---@field gain number
 
 --- Begins the searches of one plan.
----@param round table  of lib/round.lua
+---@param round kv.Round
 function shed.begin(round)
   return setmetatable({ round = round, stores = round.stores, pieces = {}, by_store = {}, ranks = 0 }, shed)
 end
@@ -65,9 +73,9 @@ function shed:new_piece(region)
     return false
   end
   local piece = { region = region, leader = stores.by_id[region.leader], holds = {}, peers = {}, allowed = {},
-    movable = not round:is_cooling_down(region) and region.id ~= u64(1) } -- the leader of region 1 is the PD leader
+    movable = not round:is_cooling_down(region) and region.id ~= PD_REGION }
   piece.reads, piece.writes = load.of(stores, region)
-  piece.cools_down = round.state.moved[tostring(region.id)] and region.id ~= u64(1) and piece.reads <= stores.load.hot
+  piece.cools_down = round.state.moved[tostring(region.id)] and region.id ~= PD_REGION and piece.reads <= stores.load.hot
   for _, peer in ipairs(region.peers) do
     local store = stores.by_id[peer.store]
     if not store then return false end
@@ -82,8 +90,8 @@ end
 function shed:pieces_of(store)
   if self.by_store[store] then return self.by_store[store] end
   local view, found, pieces = self.round.view, {}, {}
-  local filter = { on = store.id, hot = store.ops / REGIONS_READ / 2, moving = false,
-    quorum = true, sampled = true, limit = 4 * REGIONS_READ }
+  local least_ops = store.ops / REGIONS_READ / 2 -- half of what each would have, if so many shared the load evenly
+  local filter = { on = store.id, hot = least_ops, moving = false, quorum = true, sampled = true, limit = REGIONS_LISTED }
   for region in view:regions(filter) do
     local reads, writes = load.of(self.stores, region)
     local amount = writes + (region.leader == store.id and reads or 0)
@@ -155,7 +163,7 @@ function shed:replica_for(piece, giver, to, leads)
     or leads and not self:may_take_lead(piece, to) then
     return nil
   end
-  if (not leads or piece.writes > piece.reads / 10) and self:may_take_replica(piece, giver, to) then return giver end
+  if (not leads or piece.writes > piece.reads / READS_PER_WRITE) and self:may_take_replica(piece, giver, to) then return giver end
   local best
   for _, from in ipairs(leads and piece.peers or {}) do
     local is_better = not piece.holds[from].learner and (not best or from.weight > best.weight)
@@ -299,7 +307,7 @@ end
 function shed.cut(region, part, small_part)
   local samples, middle = region.samples, region.middle_key
   if #samples < SAMPLES_MIN then return nil, 0 end
-  local low, high = samples[math.ceil(#samples / 4)], samples[math.ceil(#samples * 3 / 4)]
+  local low, high = samples[math.ceil(#samples * LOW_QUARTILE)], samples[math.ceil(#samples * HIGH_QUARTILE)]
   if not middle or low < middle and middle < high then
     -- For many parts, cut near the middle: then both halves are divided further at the same time.
     return key_at(samples, 1 - math.max(1, math.floor(0.5 / part)) * part)
@@ -319,19 +327,19 @@ end
 ---@return boolean
 function shed:split(giver, reason)
   local round, all = self.round, self.stores.load
-  local clear = giver.load * all.gain
+  local clear = giver.load * all.gain -- the least load that is worth moving
   self:sort_stores()
   for _, piece in ipairs(self:pieces_of(giver)) do
     local region, amount = piece.region, load_on(piece, giver) / giver.share
-    if amount < 2 * clear then return false end
+    if amount < SPLIT_GAINS * clear then return false end
     local transfer, move = self:transfer(piece, giver), self:move(piece, giver)
     local lightest = move and move.to.load or math.huge
     if transfer and piece.reads > piece.writes then lightest = math.min(lightest, transfer.to.load) end
-    -- the sample is inexact, so the piece is made larger than the least that is worth moving
-    local least = 1.5 * clear
+    local least = PIECE_GAINS * clear
     local part = math.max(least, math.min(giver.load - all.mean, all.mean - lightest))
-    if giver.load - lightest >= 2 * least and not piece.used and not round.result:has(region) then
-      local fits = amount < math.min(all.limit, giver.load - lightest - clear) and region.id ~= u64(1)
+    local has_taker = giver.load - lightest >= 2 * least -- which does not end up busier than the giver
+    if has_taker and not piece.used and not round.result:has(region) then
+      local fits = amount < math.min(all.limit, giver.load - lightest - clear) and region.id ~= PD_REGION
       if fits and not piece.movable then return true end -- it can go as a whole when it has cooled down
       if region.age_ms < SETTLE_MS or not region.measured then return true end
       local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).prefs.split ~= false
@@ -355,7 +363,7 @@ end
 --- Proposes the steps, as far as the limits of the plan allow.
 ---@param steps kv.Step[]
 function shed:propose(steps)
-  local round, stores, leads = self.round, self.stores, self.round.state.load.leads
+  local round, stores, leads = self.round, self.stores, self.stores.load.state.leads
   for _, step in ipairs(steps) do
     local region, to, from = step.piece.region, step.to, step.from
     if from and (round.directives >= stores.load.params.moves_max or placement.is_busy(stores, from) or placement.is_busy(stores, to)) then
@@ -379,7 +387,7 @@ end
 
 --- Proposes the transfers that end the moves which were made for reads, and repeats transfers that have failed.
 function shed:finish_moves()
-  local round, stores, leads = self.round, self.stores, self.round.state.load.leads
+  local round, stores, leads = self.round, self.stores, self.stores.load.state.leads
   for id, lead in pairs(leads) do
     local region, to = assert(round.view:region(u64(id))), stores.by_id[u64(lead.store)]
     if round.result:has(region) and not region.from and not region.to then
@@ -405,7 +413,7 @@ function shed:relieve(giver)
   local all, before = self.stores.load, giver.load
   local enough = before * (1 - all.gain)
   local steps, after = self:try(giver, --[[ with_moves ]] false)
-  local good = math.min(enough, all.mean * (1 + all.params.tolerance * 0.4))
+  local good = math.min(enough, all.mean * (1 + all.params.tolerance * GOOD_ENOUGH))
   if after > good then
     -- Replicas that have just arrived, as on a new store, can take leaders soon. That is cheaper than further moves.
     self.is_patient = true

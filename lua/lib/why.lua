@@ -7,6 +7,7 @@
 -- plan() itself is not called, because it may keep state elsewhere. A policy adds its own reasons with why().
 
 local balance = require 'balance'
+local choose = require 'lib.choose'
 local load = require 'load'
 local placement = require 'placement'
 local prefer = require 'prefer'
@@ -23,7 +24,7 @@ local values_of = require 'lib.values'
 ---@class kv.Trial what the passes have said about a region
 ---@field region kv.Region
 ---@field round table  a plan that has only measured the stores and counted the directives
----@field runs table<string, boolean>  the passes of the policy
+---@field runs table<string, boolean>  the shipped passes that the policy calls
 ---@field notes string[]
 ---@field wanted? table  their proposal
 
@@ -83,10 +84,16 @@ local function try_passes(view, region, plan)
   function round.result.note(_, about, text)
     if about and about.id == region.id then table.insert(trial.notes, ('%s: %s'):format(pass, text)) end
   end
-  for _, name in ipairs(plan.passes) do
-    pass, trial.runs[name], round.view = name, true, SEES_ALL[name] and view or narrow
-    round[name](round)
-    if name == 'measure' or name == 'steps' then trial.round[name](trial.round) end
+  for _, called in ipairs(plan.passes) do
+    round.view = SEES_ALL[called] and view or narrow
+    if type(called) == 'table' then -- a pass of the user's own
+      pass = called.name
+      round:run(called)
+    else
+      pass, trial.runs[called] = called, true
+      round[called](round)
+    end
+    if called == 'measure' or called == 'steps' then trial.round[called](trial.round) end
   end
   for _, proposal in ipairs(round.result.proposals) do
     if proposal.region.id == region.id then trial.wanted = proposal end
@@ -158,7 +165,7 @@ local function why_no_leader(trial, store)
   local region, stores = trial.region, trial.round.stores
   local giver, narrow = stores.by_id[region.leader], only_store(stores, store)
   narrow.by_id = { [giver.id] = giver, [store.id] = store }
-  local _, rank = placement.leader(narrow, region, giver.id)
+  local _, rank = choose.leader(narrow, region, giver.id)
   if not rank then return { 'its heartbeat is overdue (placement.silent_ms), or its replica lags (placement.behind_max)' } end
   local rank_now = placement.leader_rank(stores, region, giver)
   local difference = placement.why_leads_worse(stores, region, store, rank, giver, rank_now)
@@ -198,10 +205,10 @@ local function why_no_replica(trial, change, store, giver)
   local from, how, narrow = giver and giver.id, change.learner and 'learner' or 'promote', only_store(stores, store)
   local rank_now, forbidden = placement.replica_rank(stores, region, giver or store, from)
   local is_repair = not giver or giver.lost or forbidden and not region.forced
-  local taker, why, _, rank = placement.best(narrow, region, from, --[[ keep_reserve ]] not is_repair, how)
+  local taker, why, _, rank = choose.replica(narrow, region, from, --[[ keep_reserve ]] not is_repair, how)
   if not taker or not rank then return { why } end
   if not giver or is_repair then
-    local best, why_best, _, best_rank = placement.best(stores, region, from, --[[ keep_reserve ]] false, how)
+    local best, why_best, _, best_rank = choose.replica(stores, region, from, --[[ keep_reserve ]] false, how)
     if not best or not best_rank then return { 'a repair waits for a better store: ' .. why_best } end
     return { placement.why_holds_worse(stores, region, store, rank, best, best_rank)
       or ('a repair chooses store %s: %s'):format(tostring(best.id), why_best) }

@@ -132,6 +132,7 @@ keys = {}
 ---@field namespaces table<string, kv.Namespace> by name
 ---@field rules? kv.RuleTable the hard rules in force. Ask placement.lua instead, which reads them
 ---@field rules_id? kv.U64 changes when `rules` changes
+---@field trace table the same in every view: lib/round.lua records the last plan in it, for `flotilla region why`
 local view = {}
 
 ---@class kv.Namespace

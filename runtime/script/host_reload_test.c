@@ -142,6 +142,7 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
     make_folder(f, "lua/lib");
     make_folder(f, "lua/lib/rules");
     make_folder(f, "lua/admin");
+    make_folder(f, "lua/passes");
     for (; script_embedded(count, &name, &text); count++) {
         char path[128], copy[65536];
         snprintf(path, sizeof path, "%s/%s", folder, name);

@@ -117,6 +117,16 @@ describe('region why', function()
     says('load would be no more even', first_with(c:why(id), 'voter').reasons)
   end)
 
+  it("runs a policy's own passes too, wherever the policy keeps its state", function()
+    start()
+    c:script('pd.lua', [[local rounds = require 'lib.round'
+      local state, pass = rounds.state(), { name = 'mine' }
+      function pass.run(round) for region in round.view:regions {} do round:take(region, nil, 'it is fine') end end
+      ]] .. own_policy "params = rounds.params(), plan = function(view, params) rounds.begin(view, params, state):run(pass) end")
+    c:run(10)
+    says('mine: it is fine', c:why(id).notes)
+  end)
+
   it('knows which passes a policy calls, and leaves its state alone', function()
     start()
     c:script('pd.lua', "local rounds, plans = require 'lib.round', {}\n" .. own_policy [[params = rounds.params(),

@@ -429,6 +429,14 @@ static void push_rules(lua_State *L, struct view *view, size_t unused)
     value_free(script_marshal_take(s));
 }
 
+/* A table that lives as long as the scripts. `region why` finds the last plan there, wherever the state is. */
+static void push_trace(lua_State *L, struct view *view, size_t unused)
+{
+    (void)view;
+    (void)unused;
+    luaL_findtable(L, LUA_REGISTRYINDEX, "script_trace", 1);
+}
+
 #define AT(member) offsetof(struct pd_view, member), NULL
 static const struct field view_fields[] = {
     { "now", COUNT, AT(now_ms) },
@@ -442,6 +450,7 @@ static const struct field view_fields[] = {
     { "namespaces", COMPUTED, 0, push_namespaces },
     { "rules", COMPUTED, 0, push_rules },
     { "rules_id", ID_OR_NIL, AT(rules_id) },
+    { "trace", COMPUTED, 0, push_trace },
 };
 #undef AT
 _Static_assert(sizeof(size_t) == sizeof(uint64_t), "counts are read as u64");

@@ -58,12 +58,11 @@ static inline void put_scripts(struct env *env, const char *dir)
     char path[256];
     struct script_sources *s = script_sources_embedded(NULL, (struct bytes){ 0 });
     CHECK_OK(env_mkdir(env, dir, &e), e);
-    snprintf(path, sizeof path, "%s/lib", dir);
-    CHECK_OK(env_mkdir(env, path, &e), e);
-    snprintf(path, sizeof path, "%s/lib/rules", dir);
-    CHECK_OK(env_mkdir(env, path, &e), e);
-    snprintf(path, sizeof path, "%s/admin", dir);
-    CHECK_OK(env_mkdir(env, path, &e), e);
+    static const char *const folders[] = { "lib", "lib/rules", "admin", "passes" };
+    for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
+        snprintf(path, sizeof path, "%s/%s", dir, folders[i]);
+        CHECK_OK(env_mkdir(env, path, &e), e);
+    }
     for (size_t i = 0; i < script_sources_count(s); i++) {
         snprintf(path, sizeof path, "%s/%s", dir, script_sources_name(s, i));
         CHECK_OK(env_write_file(env, path, script_sources_text(s, i), &e), e);

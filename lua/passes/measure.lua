@@ -1,0 +1,28 @@
+-- flotilla: passes/measure.lua
+--
+-- A store can have as many replicas as the others, and still serve most requests, or have a failing disk. This pass
+-- finds the load of each store, and the stores that are slow, so that all later passes allow for them. It proposes
+-- nothing, and comes first.
+--
+-- Parameters: those of load.lua and slow.lua.
+
+local load = require 'load'
+local slow = require 'slow'
+local values_of = require 'lib.values'
+
+local pass = { name = 'measure' }
+
+---@class kv.MeasureState
+---@field load? kv.LoadState
+---@field slow? table<string, kv.Slowness>  by store
+
+---@param round kv.Round
+---@param state kv.MeasureState
+function pass.run(round, _, state)
+  state.load, state.slow = state.load or { over = {}, leads = {} }, state.slow or {}
+  slow.measure(round.view, round.stores, values_of(slow.params), state.slow)
+  load.measure(round.view, round.stores, values_of(load.params), state.load)
+  round.slowness = state.slow
+end
+
+return pass

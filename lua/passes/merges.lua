@@ -1,0 +1,62 @@
+-- flotilla: passes/merges.lua
+--
+-- Every region costs memory and heartbeats, even an empty one. This pass merges neighbours that are small and have
+-- little load. Both must first have the same stores and the same leader, so a merge may take several plans: merge.lua
+-- decides on the next step, and round:join() keeps other passes from undoing it.
+--
+-- Parameters: those of merge.lua, and `max_bytes` of split.lua. No state of its own.
+
+local load = require 'load'
+local merge = require 'merge'
+local split = require 'split'
+local values_of = require 'lib.values'
+
+local pass = { name = 'merges', params = merge.params }
+
+-- Below this version of the cluster the placement driver refuses merges, so their preparation would go on forever.
+local MERGE_VERSION = 2
+
+--- Returns regions that might merge with their right neighbours. Merges that are being prepared come first, or a sample
+--- could miss them for long.
+---@param round kv.Round
+---@param params table
+---@return kv.Region[]
+local function candidates(round, params)
+  local lefts, small_bytes = {}, params.bytes * values_of(split.params).max_bytes
+  for id, step in pairs(round.shared.joining) do lefts[#lefts + 1] = step.left and round.view:region(u64(id)) or nil end
+  for left in round.view:regions { smaller = small_bytes, moving = false, sampled = true, limit = params.regions_per_pass } do
+    lefts[#lefts + 1] = left
+  end
+  return lefts
+end
+
+--- Returns true if one of two neighbours is being prepared for a merge with its other neighbour. Steps for both merges
+--- would undo each other.
+---@param round kv.Round
+---@param left kv.Region
+---@param right kv.Region
+---@return boolean
+local function joins_another(round, left, right)
+  local joining = round.shared.joining
+  return round:is_joining(left) and not joining[tostring(left.id)].left or round:is_joining(right) and joining[tostring(right.id)].left
+end
+
+---@param round kv.Round
+---@param params table
+function pass.run(round, params)
+  if (round.view.cluster_version or MERGE_VERSION) < MERGE_VERSION then return end
+  local steps, is_preparing = 0, next(round.shared.joining) ~= nil
+  for _, left in ipairs(candidates(round, params)) do
+    if steps >= params.merges_max or round:is_full() then return end
+    local right = left.next and round.view:region(left.next)
+    if right and not round.result:has(left) and not round.result:has(right) and not (is_preparing and joins_another(round, left, right))
+      and not load.keeps_apart(round.stores, left, right) then
+      local proposal, why = merge.decide(left, right, round.stores, params, round:limits(left))
+      local must_wait = proposal and proposal.kind == 'move' and round.directives >= params.moves_max
+      if proposal and not must_wait and round:join(left, right, proposal) then steps = steps + 1 end
+      if why then round.result:note(left, why) end
+    end
+  end
+end
+
+return pass

@@ -1,0 +1,24 @@
+-- flotilla: passes/replicas.lua
+--
+-- A new store is empty, and the halves of a split stay where the region was. This pass moves replicas from heavy stores
+-- to light ones, until their weights (placement.lua) differ by less than `tolerance`. round:take() updates the weights,
+-- so each turn of the loop sees the moves before it.
+--
+-- Parameters: `tolerance`, `moves_max` and `regions_per_pass` of balance.lua. No state.
+
+local balance = require 'balance'
+
+local pass = { name = 'replicas', params = balance.params }
+
+---@param round kv.Round
+---@param params table
+function pass.run(round, params)
+  local function must_wait(region) return round:must_wait(region) end
+  while round.directives < params.moves_max and not round:is_full() do
+    local region, move = balance.next_replica(round.view, round.stores, params, must_wait)
+    if not region then return end
+    round:take(region, move)
+  end
+end
+
+return pass

@@ -1,0 +1,67 @@
+-- flotilla: passes/splits.lua
+--
+-- A region is the unit that moves, and one store leads it. If it is too large it moves slowly, and if it is too busy no
+-- store can serve it. This pass splits such regions, at the key that split.lua chooses and their rules allow. First it
+-- makes the boundaries that rules ask for with `split_at`.
+--
+-- Parameters: those of split.lua; a rule may set other limits for its scope. No state.
+
+local split = require 'split'
+
+local pass = { name = 'splits', params = split.params }
+
+local REGIONS_PER_PROPOSAL = 4 -- so many are considered for each proposal that a plan may make: some cannot be split now
+
+--- Splits regions at the keys that rules name with `split_at`.
+---@param round kv.Round
+local function split_at_boundaries(round)
+  local boundaries, inside = round.stores.rules:boundaries(), {} -- inside: region id -> the region, and the keys in it
+  for key in pairs(boundaries) do
+    local region = round.view:regions { start_key = key, end_key = key .. '\0', moving = false, quorum = true } ()
+    if region and region.start_key ~= key and not region.busy and not region.straddles then
+      inside[region.id] = inside[region.id] or { region = region }
+      table.insert(inside[region.id], key)
+    end
+  end
+  for _, list in pairs(inside) do
+    local key = list[math.ceil(#list / 2)] -- the middle key first, so that n keys take log(n) plans
+    round:split_once(list.region, key, ('rule %s wants a boundary there'):format(boundaries[key]))
+  end
+end
+
+---@param round kv.Round
+---@param region kv.Region
+local function split_if_needed(round, region)
+  local rules = round.stores.rules
+  if round.result:has(region) or region.straddles or rules:at(region).prefs.split == false then return end
+  local key, why = split.decide(region, round:limits(region), function(each) return rules:split_key(region, each) end)
+  round:take(region, key and { kind = 'split', key = key, reason = why }, why)
+end
+
+--- Splits the regions of a range that are too large, then those that are too busy.
+---@param round kv.Round
+---@param range { from: string?, to: string? }
+---@param limits { max_bytes: number?, max_ops: number? }
+local function split_range(round, range, limits)
+  for _, filter in ipairs { { larger = limits.max_bytes }, { hot = limits.max_ops } } do
+    filter.limit = next(filter) and REGIONS_PER_PROPOSAL * round.result.max or 0
+    filter.start_key, filter.end_key, filter.moving, filter.quorum = range.from, range.to, false, true
+    filter.sampled = true -- each plan starts from another region, so that those that cannot be split do not block the others
+    for region in round.view:regions(filter) do
+      if round:is_full() then return end
+      split_if_needed(round, region)
+    end
+  end
+end
+
+---@param round kv.Round
+---@param params table
+function pass.run(round, params)
+  split_at_boundaries(round)
+  split_range(round, {}, params)
+  for _, rule in ipairs(round.stores.rules:list()) do
+    if rule.given.split then split_range(round, rule, rule.given.split) end
+  end
+end
+
+return pass
