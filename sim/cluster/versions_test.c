@@ -43,25 +43,37 @@ TEST(versions_of_a_new_cluster_do_not_depend_on_the_order_of_starts)
     sim_cluster_free(c);
 }
 
-/* The first PD leader of a cluster saves its version. A command that needs this version must wait for that. */
-TEST(versions_being_saved_refuse_no_command)
+/* Returns the result of a command that the last node gets `delay` after all nodes have started for the first time. */
+static err_t run_at_the_start(unsigned nodes, uint64_t delay, const char *name)
 {
     struct err e = { 0 };
     struct sim_cluster *c =
-        sim_cluster_new(&(struct sim_cluster_config){ .seed = 1, .nodes = 1, .clients = 1 });
-    CHECK_OK(sim_cluster_start(c, 0, &e), e);
-    struct pd *pd = node_pd(sim_cluster_node(c, 0));
-    for (int i = 0; i < 500000 && !pd_version_is_unsaved(pd); i++)
-        sim_cluster_run(c, MS / 100);
-    CHECK(pd_version_is_unsaved(pd));
+        sim_cluster_new(&(struct sim_cluster_config){ .seed = 1, .nodes = nodes, .clients = 1 });
+    for (unsigned i = 0; i < nodes; i++)
+        CHECK_OK(sim_cluster_start(c, i, &e), e);
+    sim_cluster_run(c, delay);
     struct value *arguments = value_new(VALUE_MAP);
     value_set_text(arguments, "name", "anna");
-    struct sim_command *command = sim_command_start(c, 0, "user.create", arguments);
+    value_set_text(arguments, "mode", "txn");
+    struct sim_command *command = sim_command_start(c, nodes - 1, name, arguments);
     while (!sim_command_has_ended(command))
         sim_cluster_run(c, MS);
-    CHECK_EQ(command->rc, ERR_OK);
+    err_t rc = command->rc;
     sim_command_free(command);
     sim_cluster_free(c);
+    return rc;
+}
+
+/* A new cluster elects a PD leader, which waits for the versions of all stores, and saves the cluster's. */
+TEST(commands_wait_out_the_first_start)
+{
+    for (unsigned nodes = 1; nodes <= 3; nodes += 2)
+        for (uint64_t delay = 0; delay < 2 * SECOND; delay = 4 * delay + MS) {
+            CHECK_EQ(run_at_the_start(nodes, delay, "user.create"), ERR_OK);
+            CHECK_EQ(run_at_the_start(nodes, delay, "namespace.create"), ERR_OK);
+            CHECK_EQ(run_at_the_start(nodes, delay, "namespace.drop"), ERR_NOT_FOUND);
+            CHECK_EQ(run_at_the_start(nodes, delay, "policy.resume"), ERR_OK);
+        }
 }
 
 TEST_MAIN()

@@ -12,19 +12,21 @@
 #include "node_int.h"
 #include "proto/pdpb.h"
 #include "pd/version.h"
+#include "storage/store.h"
 
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */
-/* The longest time for which a command waits for its change of a region. It is shorter than TIMEOUT_NS, so that a store
- * that has forwarded the command still gets the result. */
+/* The longest time for which a command waits for a start, or for its change of a region; the argument `wait_ms` may
+ * lower it. It is shorter than TIMEOUT_NS, so that a store that has forwarded the command still gets the result. */
 #define WAIT_NS  (4000 * MS)
 #define POLL_NS  (20 * MS)  /* interval of the checks whether a change is done */
 #define RETRY_NS (100 * MS) /* pause before another attempt */
 enum { TRIES_MAX = 4 };     /* to how many stores a command is sent before a pause */
 
 struct node_dispatcher {
-    struct list forwarded;     /* commands that were forwarded to another store */
-    struct list waiting_steps; /* commands that wait until their change of a region is done */
-    bool stopped;              /* nothing is forwarded any more */
+    struct list forwarded; /* commands that were forwarded to another store */
+    struct list
+        waiting_steps; /* commands that wait for their change of a region, or to run again */
+    bool stopped;      /* nothing is forwarded any more */
 };
 
 struct node_dispatcher *node_dispatcher_new(void)
@@ -188,22 +190,11 @@ static void poll_step(struct env_timer *timer)
     }
 }
 
-/* Runs a command that may wait: `poll` drives it. It waits at most as long as the argument `wait_ms` says, and never
- * longer than WAIT_NS. */
-static void run_waiting(struct node *n, const struct value *arguments,
-                        void (*poll)(struct env_timer *timer), struct node_cluster_request *request)
+static void start_step(struct node_cluster_request *request)
 {
-    double wait_ns = value_get_number(arguments, "wait_ms", -1) * MS;
-    request->node = n;
-    request->arguments = arguments;
-    request->decision = 0;
-    request->transfer_has_failed = false;
-    request->until =
-        env_now(n->env) + (wait_ns >= 0 && wait_ns < WAIT_NS ? (uint64_t)wait_ns : WAIT_NS);
-    request->timer = (struct env_timer){ .fire = poll };
-    list_init(&request->link);
-    list_push_back(&n->dispatcher->waiting_steps, &request->link);
-    poll(&request->timer);
+    request->timer.fire = poll_step;
+    list_push_back(&request->node->dispatcher->waiting_steps, &request->link);
+    poll_step(&request->timer);
 }
 
 /* ---- Running a command on this store ------------------------------------------------------ */
@@ -230,76 +221,75 @@ static void end_when_durable(struct node *n, struct node_cluster_request *reques
     pd_wait(n->pd, &request->wait);
 }
 
-/* Drives a command of NODE_RUNS_ON_PD_UNTIL_FREE. ERR_SERVER_IS_BUSY means that it has changed nothing. */
-static void poll_change(struct env_timer *timer)
+static void attempt(struct env_timer *timer)
 {
     struct node_cluster_request *request = container_of(timer, struct node_cluster_request, timer);
+    const struct node_command *c = request->command;
     struct node *n = request->node;
     bool durable = false;
-    if (!pd_is_leader(n->pd)) {
-        handle_lost_pd_leadership(request, /* proposal */ NULL);
-        return;
-    }
-    value_put_nil(request->result);
-    request->error = (struct err){ 0 };
-    err_t rc =
-        request->command->answer(n, request->arguments, request->result, &durable, &request->error);
-    if (rc == ERR_SERVER_IS_BUSY && env_now(n->env) < request->until) {
-        env_timer_start(n->env, &request->timer, RETRY_NS);
-        return;
-    }
     list_remove(&request->link);
-    end_when_durable(n, request, rc, durable);
+    request->error = (struct err){ 0 };
+    request->leader = 0;
+    request->result = c != NULL && c->place == NODE_RUNS_ON_LEADER ? NULL : value_new(VALUE_NIL);
+    if (c == NULL || c->place == NODE_RUNS_HERE) {
+        node_cluster_end(request, err_set(&request->error, ERR_UNIMPLEMENTED,
+                                          "there is no command of that name"));
+    } else if (c->place != NODE_RUNS_ON_LEADER && !pd_is_leader(n->pd)) {
+        request->leader = node_pd_client_leader(n->pd_client);
+        node_cluster_end(
+            request, err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
+    } else if (c->place == NODE_RUNS_ON_PD_UNTIL_DONE) {
+        start_step(request);
+    } else if (c->start != NULL) {
+        c->start(n, request->arguments, request);
+    } else {
+        err_t rc = c->answer(n, request->arguments, request->result, &durable, &request->error);
+        end_when_durable(n, request, rc, durable);
+    }
 }
 
-/* Runs a command that has waited until the cluster's version was saved. */
-static void version_wait_done(struct pd_wait *w)
+/* Returns true unless this store is a PD leader that has got over the start of its node and of its cluster. The refusal
+ * of such a leader is a result, for example that too many replicas are moving. */
+static bool may_be_starting(struct node *n)
 {
-    struct node_cluster_request *request = container_of(w, struct node_cluster_request, wait);
-    if (w->rc != ERR_OK) {
-        node_cluster_end(request, err_set(&request->error, ERR_UNAVAILABLE,
-                                          "the PD leader has changed: try again soon"));
+    return !pd_is_leader(n->pd) || env_now(n->env) - n->opened < WAIT_NS ||
+           pd_check_version(n->pd, STORAGE_VERSION, &(struct err){ 0 }) == ERR_SERVER_IS_BUSY;
+}
+
+/* All commands wait out a start in the same way: ERR_SERVER_IS_BUSY means that nothing was done, so they run again. */
+static void attempt_ended(struct node_cluster_request *request)
+{
+    struct node *n = request->node;
+    if (request->rc == ERR_SERVER_IS_BUSY && env_now(n->env) < request->until &&
+        !n->dispatcher->stopped &&
+        (request->command->place == NODE_RUNS_ON_PD_UNTIL_FREE || may_be_starting(n))) {
+        value_free(request->result);
+        request->result = NULL;
+        request->timer.fire = attempt;
+        list_push_back(&n->dispatcher->waiting_steps, &request->link);
+        env_timer_start(n->env, &request->timer,
+                        leader_call_pause_ns(request->attempts++, RETRY_NS));
         return;
     }
-    value_free(request->result);
-    node_cluster_run_here(request->node, BYTES(request->command->name), request->arguments,
-                          request);
+    request->done = request->done_of_caller;
+    request->done(request);
 }
 
 void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,
                            struct node_cluster_request *request)
 {
-    const struct node_command *c = node_command_find(n->commands, name);
-    bool durable = false;
-    request->command = c;
-    request->error = (struct err){ 0 };
-    request->leader = 0;
-    if (c != NULL && c->place == NODE_RUNS_ON_LEADER) {
-        c->start(n, arguments, request);
-        return;
-    }
-    request->result = value_new(VALUE_NIL);
-    if (c == NULL || c->place == NODE_RUNS_HERE) {
-        node_cluster_end(request, err_set(&request->error, ERR_UNIMPLEMENTED,
-                                          "there is no command of that name"));
-    } else if (!pd_is_leader(n->pd)) {
-        request->leader = node_pd_client_leader(n->pd_client);
-        node_cluster_end(
-            request, err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
-    } else if (pd_version_is_unsaved(n->pd)) { /* many commands would be refused meanwhile */
-        request->node = n;
-        request->arguments = arguments;
-        request->wait.done = version_wait_done;
-        pd_wait(n->pd, &request->wait);
-    } else if (c->place != NODE_RUNS_ON_PD) {
-        run_waiting(n, arguments, c->place == NODE_RUNS_ON_PD_UNTIL_DONE ? poll_step : poll_change,
-                    request);
-    } else if (c->start != NULL) {
-        c->start(n, arguments, request);
-    } else {
-        err_t rc = c->answer(n, arguments, request->result, &durable, &request->error);
-        end_when_durable(n, request, rc, durable);
-    }
+    double wait_ns = value_get_number(arguments, "wait_ms", -1) * MS;
+    *request = (struct node_cluster_request){
+        .done = attempt_ended,
+        .done_of_caller = request->done,
+        .command = node_command_find(n->commands, name),
+        .node = n,
+        .arguments = arguments,
+        .until =
+            env_now(n->env) + (wait_ns >= 0 && wait_ns < WAIT_NS ? (uint64_t)wait_ns : WAIT_NS),
+    };
+    list_init(&request->link);
+    attempt(&request->timer);
 }
 
 /* ---- Forwarding a command ----------------------------------------------------------------- */
@@ -310,13 +300,10 @@ struct forwarded_request {
     struct list link;
     struct node *node;
     struct node_cluster_request *request;
-    /* for a command that needs the leader of a region: the attempt to run it on this store */
-    struct node_cluster_request here;
-    /* function of a command that needs the leader of a region; NULL: the command needs the PD leader */
-    node_command_start *run_on_leader;
+    struct node_cluster_request here; /* the attempt to run it on this store */
+    const struct node_command *command;
     uint64_t leader;         /* the region's leader; 0: not known */
     struct value *arguments; /* kept for another attempt on this store while no leader is known */
-    bool only_once;          /* NODE_MAY_RUN_ONCE */
     struct env_timer retry;
     struct leader_call call;
     struct buf body;
@@ -326,6 +313,11 @@ struct forwarded_request {
 };
 
 static void forward_to_leader(struct forwarded_request *p);
+
+static bool is_for_region(const struct forwarded_request *p)
+{
+    return p->command->place == NODE_RUNS_ON_LEADER;
+}
 
 static void end_forwarded(struct forwarded_request *p, err_t rc)
 {
@@ -338,16 +330,16 @@ static void end_forwarded(struct forwarded_request *p, err_t rc)
     node_cluster_end(request, rc);
 }
 
-/* Called when no store could run the command. A region without a leader soon gets one, so a command for a region's
- * leader is tried again until the deadline. Other commands fail. */
+/* Called when no store could run the command. A region without a leader soon gets one, also region 1 after a start, so
+ * the command is tried again until the deadline. */
 static void retry_or_fail(struct forwarded_request *p)
 {
     struct node *n = p->node;
-    if (p->run_on_leader == NULL || n->dispatcher->stopped || node_stores_may_be_cut_off(n) ||
+    if (n->dispatcher->stopped || node_stores_may_be_cut_off(n) ||
         env_now(n->env) + RETRY_NS >= p->deadline) {
         end_forwarded(p, err_set(&p->request->error, ERR_UNAVAILABLE,
                                  "the %s is not known: try again soon",
-                                 p->run_on_leader != NULL ? "leader of the region" : "PD leader"));
+                                 is_for_region(p) ? "leader of the region" : "PD leader"));
         return;
     }
     if (!list_linked(&p->link))
@@ -362,9 +354,7 @@ static void retry_fired(struct env_timer *timer)
      * ends the command, so node_cluster_stop() must not. */
     list_remove(&p->link);
     p->tries = 0;
-    p->here.error = (struct err){ 0 };
-    p->here.leader = 0;
-    p->run_on_leader(p->node, p->arguments, &p->here);
+    node_cluster_run_here(p->node, BYTES(p->command->name), p->arguments, &p->here);
 }
 
 /* Decodes the result in the response of another store. */
@@ -382,7 +372,8 @@ static void handle_no_response(struct forwarded_request *p, err_t rc)
 {
     struct err *e = &p->request->error;
     unsigned long long to = p->to;
-    if (rc == ERR_UNDETERMINED && !p->only_once)
+    bool may_repeat = p->command->repeat == NODE_MAY_RUN_AGAIN;
+    if (rc == ERR_UNDETERMINED && may_repeat)
         rc = ERR_UNAVAILABLE; /* tells the sender that it may repeat the command */
     if (p->node->dispatcher->stopped && rc == ERR_UNDETERMINED)
         end_forwarded(p, err_set(e, rc,
@@ -391,7 +382,7 @@ static void handle_no_response(struct forwarded_request *p, err_t rc)
                                  to));
     else if (p->node->dispatcher->stopped)
         end_forwarded(p, err_set(e, ERR_UNAVAILABLE, "the node is stopping"));
-    else if (p->run_on_leader != NULL && !p->only_once)
+    else if (is_for_region(p) && may_repeat)
         retry_or_fail(p);
     else
         end_forwarded(p,
@@ -429,7 +420,7 @@ static void forward_done(struct leader_call *call, const struct net_status *stat
 static void forward_to_leader(struct forwarded_request *p)
 {
     struct node *n = p->node;
-    p->to = p->run_on_leader != NULL ? p->leader : node_pd_client_leader(n->pd_client);
+    p->to = is_for_region(p) ? p->leader : node_pd_client_leader(n->pd_client);
     p->tries++;
     if (p->to == 0 || p->to == n->node_id) {
         retry_or_fail(p);
@@ -468,8 +459,7 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     struct buf packed = { 0 };
     const struct node_command *c = node_command_find(n->commands, BYTES(name));
     assert(c != NULL && c->place != NODE_RUNS_HERE);
-    node_command_start *run_on_leader = c->place == NODE_RUNS_ON_LEADER ? c->start : NULL;
-    if (run_on_leader == NULL && pd_is_leader(n->pd)) {
+    if (c->place != NODE_RUNS_ON_LEADER && pd_is_leader(n->pd)) {
         node_cluster_run_here(n, BYTES(name), arguments, request);
         return;
     }
@@ -480,24 +470,17 @@ void node_cluster_run(struct node *n, const char *name, const struct value *argu
     must(value_pack(arguments != NULL ? arguments : &nothing, &packed));
     p->node = n;
     p->request = request;
-    p->run_on_leader = run_on_leader;
-    p->only_once = c->repeat == NODE_MAY_RUN_ONCE;
+    p->command = c;
     p->retry.fire = retry_fired;
     list_init(&p->link);
     p->deadline = env_now(n->env) + TIMEOUT_NS;
     PB_ENCODE(&p->body,
               PB(DriverAskRequest, .name = PB_TEXT(name), .arguments = to_pb(buf_bytes(&packed))));
     buf_free(&packed);
-    if (run_on_leader != NULL) {
-        p->here.done = local_done;
-        p->here.command = c;
-        p->arguments = value_new(VALUE_NIL);
-        value_put_copy(p->arguments, arguments != NULL ? arguments : &nothing);
-        run_on_leader(n, p->arguments, &p->here);
-    } else {
-        list_push_back(&n->dispatcher->forwarded, &p->link);
-        forward_to_leader(p);
-    }
+    p->here.done = local_done;
+    p->arguments = value_new(VALUE_NIL);
+    value_put_copy(p->arguments, arguments != NULL ? arguments : &nothing);
+    node_cluster_run_here(n, BYTES(name), p->arguments, &p->here);
 }
 
 void node_cluster_stop(struct node *n)

@@ -1,4 +1,5 @@
 /* Runs a command where its row says (row.h): on the PD leader, or on the leader of a region. Other nodes forward it.
+ * During a start, a command waits a few seconds for that leader, and runs again after ERR_SERVER_IS_BUSY.
  * The dispatcher knows no command by name: it gets their table as node.commands. */
 #pragma once
 
@@ -20,7 +21,9 @@ struct node_cluster_request {
     const struct node_command *command; /* set by the dispatcher */
     struct pd_wait wait;                /* for a command that waits until its change is durable */
 
-    /* The rest is private to dispatcher.c: for commands that wait until their change of a region is done. */
+    /* The rest is private to dispatcher.c: for commands that wait. */
+    void (*done_of_caller)(struct node_cluster_request *request);
+    unsigned attempts;
     struct node *node;
     const struct value *arguments;
     struct list link;

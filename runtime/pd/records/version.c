@@ -68,7 +68,7 @@ static err_t load_version(struct pd *pd, uint64_t id, struct bytes row, struct e
     return rc;
 }
 
-bool pd_version_is_unsaved(const struct pd *pd)
+static bool version_is_unsaved(const struct pd *pd)
 {
     return pd->version.next != pd->version.saved;
 }
@@ -89,7 +89,7 @@ const struct pd_record pd_version_record = {
     .row = "!pd|version",
     .begin = begin_version,
     .load = load_version,
-    .is_unsaved = pd_version_is_unsaved,
+    .is_unsaved = version_is_unsaved,
     .save = save_version,
     .saved = version_saved,
 };

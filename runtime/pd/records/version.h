@@ -48,8 +48,6 @@ enum {
 MUST_USE err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e);
 /* Returns the version of the cluster; 0: another store is the PD leader. */
 uint32_t pd_version(struct pd *pd);
-/* Returns true if the version has grown, and this is not durable yet. pd_wait() waits for that. */
-bool pd_version_is_unsaved(const struct pd *pd);
 /* The same, or the version of a running gateway if that is lower: an upgrade is finalized without the gateways. */
 uint32_t pd_version_with_gateways(struct pd *pd);
 
