@@ -62,6 +62,8 @@ static void set_option(struct config *c, const char *option)
         n = strtoull(equals + 1, NULL, 10);
     if (strncmp(option, "limits.connections_max=", 23) == 0)
         c->limits.connections_max = (uint32_t)n;
+    else if (strncmp(option, "limits.inflight_bytes_max=", 26) == 0)
+        c->limits.inflight_bytes_max = n;
     else if (strncmp(option, "policy.interval_ms=", 19) == 0)
         c->policy.interval_ms = (uint32_t)n;
     else if (strncmp(option, "address=", 8) == 0)

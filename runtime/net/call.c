@@ -283,6 +283,7 @@ static void end_call(struct net_call *call)
     slab_unref(call->slab);
     s->stats.inflight_bytes -= call->request.body.len;
     s->stats.inflight--;
+    s->held -= call->held;
     s->expected -= call->expected;
     c->expected -= call->expected;
     c->inflight--;
@@ -318,6 +319,8 @@ static void expect_at_most(struct net_call *call, size_t size)
     struct net_conn *c = call->conn;
     if (call->expected <= size)
         return;
+    c->server->held -= call->held;
+    call->held = 0;
     c->server->expected -= call->expected - size;
     c->expected -= call->expected - size;
     call->expected = size;
@@ -347,6 +350,36 @@ static void update_mean_size(struct net_call *call, size_t len)
 {
     int64_t mean = *call->mean;
     *call->mean = (uint32_t)(mean + ((int64_t)len - mean) / MEAN_OF);
+}
+
+/* Only bytes that are in memory count here. If reservations did, two stores whose clients wait for each other's
+ * responses would refuse these for ever. A client's own unsent bytes count twice, so that it leaves room for others. */
+static bool has_room_to_hold(const struct net_call *call, size_t bytes)
+{
+    const struct net_conn *c = call->conn;
+    const struct net_server *s = c->server;
+    uint64_t responses = s->unsent + s->held - call->held;
+    uint64_t used = net_server_used(s) - s->expected + s->held - call->held;
+    return bytes <= call->expected || bytes <= NET_ANSWER_SMALL || responses == 0 ||
+           used + (c->store == 0 ? c->unsent : 0) + bytes <= s->limits.inflight_bytes_max;
+}
+
+bool net_call_hold(struct net_call *call, size_t bytes)
+{
+    struct net_conn *c = call->conn;
+    struct net_server *s = c->server;
+    if (!has_room_to_hold(call, bytes)) {
+        update_mean_size(call, bytes); /* so the next attempt waits for room */
+        s->refusing_until = env_now(s->env) + NET_STUCK_MS * UINT64_C(1000000);
+        return false;
+    }
+    size_t more = bytes > call->expected ? bytes - call->expected : 0;
+    call->expected += more;
+    c->expected += more;
+    s->expected += more;
+    s->held = s->held - call->held + bytes;
+    call->held = bytes;
+    return true;
 }
 
 void net_call_reply(struct net_call *call, struct buf *body)

@@ -273,7 +273,7 @@ static uint64_t backlog_max(const struct net_conn *c)
     const struct net_server *s = c->server;
     if (c->stranger && c->store == 0)
         return 0;
-    uint64_t used = s->stats.inflight_bytes + s->unsent + s->expected;
+    uint64_t used = net_server_used(s);
     uint64_t max = s->limits.inflight_bytes_max, room = max > used ? max - used : 0;
     return c->store == 0 && room < s->limits.backlog_max ? room : s->limits.backlog_max;
 }

@@ -46,8 +46,6 @@ enum {
     NET_REQUESTS_MAX = 65536,
     NET_TICK_MS = 100,          /* interval at which the connections' timeouts are checked */
     NET_SESSION_CHECK_MS = 200, /* interval at which the caller of a session is authorized again */
-    /* bytes; a request whose response is expected to be smaller never waits for memory */
-    NET_ANSWER_SMALL = 4096,
     /* While memory is short, peers that read nothing for this time are disconnected, one at each tick. */
     NET_STUCK_MS = 2000,
     NET_WHY_MAX = 600, /* size of the text that says why a request or peer is refused */
@@ -132,6 +130,7 @@ struct net_call {
     uint64_t id;
     uint32_t *mean;         /* net_response_sizes.mean of the method */
     size_t expected;        /* expected response size */
+    size_t held;            /* the part of `expected` that is in memory: net_call_hold() */
     bool cancelled, secret; /* secret: as in struct net_handler */
     void (*on_cancel)(void *user);
     void *on_cancel_user;
@@ -192,11 +191,15 @@ struct net_server {
     struct list idle_calls; /* memory of ended calls, for the next ones */
     /* connections whose next request waits for memory, in the order in which they continue */
     struct list waiting_for_memory;
-    bool short_of_memory; /* `waiting_for_memory` was not empty at the last tick */
+    /* env_now() up to which memory counts as short, because a response has found no room */
+    uint64_t refusing_until;
+    bool short_of_memory; /* at the last tick: by that, or because connections waited for it */
     bool was_crowded;     /* connections may be paused because of net_server_is_crowded() */
     size_t idle_call_count;
     uint64_t next_id;
     uint64_t unsent, expected; /* sums of these fields of all connections */
+    uint64_t held;             /* and of all calls */
+    struct net_shared_memory *shared_memory;
     bool draining, closing;
     void (*drained)(void *user);
     void *drained_user;
@@ -227,6 +230,12 @@ void net_server_evict_lingering(struct net_server *s);
 /* Schedules the server's work for the next turn at the latest: it writes pending output, resumes the connections in
  * s->ready, and checks whether a drain has ended. */
 void net_server_schedule(struct net_server *s);
+/* Returns how much of inflight_bytes_max is in use or reserved. */
+static inline uint64_t net_server_used(const struct net_server *s)
+{
+    return s->stats.inflight_bytes + s->unsent + s->expected +
+           (s->shared_memory != NULL ? s->shared_memory->other : 0);
+}
 /* True if `bytes` more bytes of responses fit into the memory limit. Always true for a small response, or if there is
  * no other response. */
 bool net_server_has_room(const struct net_server *s, uint64_t bytes);

@@ -18,7 +18,7 @@ struct net_out {
     struct net_out *next;
     struct slab *slab;
     size_t len, cap, total; /* `total`: bytes of the write that begins with this piece */
-    size_t padding;         /* extra bytes that pad_waiting_write() has added to `unsent` */
+    size_t padding;         /* its unused bytes that count in `unsent` */
     /* a large body that follows `bytes`; after it nothing can be added to the piece */
     struct buf owned;
     uint8_t bytes[];
@@ -28,7 +28,8 @@ struct net_out {
 static struct net_out *piece_new(struct net_conn *c, size_t least)
 {
     size_t size = NET_OUT_FIRST;
-    if (c->out_last != NULL) /* so that pieces grow with the output of the turn */
+    /* Pieces grow with the output of the turn, but not after a large body: the next may hold only a header. */
+    if (c->out_last != NULL && c->out_last->owned.data == NULL)
         size = c->out_last->slab->cap >= NET_OUT_PIECE_MAX ? NET_OUT_PIECE_MAX
                                                            : c->out_last->slab->cap * 4;
     if (size < sizeof(struct net_out) + least)
@@ -46,10 +47,18 @@ static struct net_out *piece_new(struct net_conn *c, size_t least)
     return o;
 }
 
-static void piece_free(struct net_out *o)
+/* Frees a list of pieces, which then no longer count as unsent. */
+static void free_pieces(struct net_out *o)
 {
-    buf_free(&o->owned);
-    slab_unref(o->slab);
+    for (struct net_out *next; o != NULL; o = next) {
+        size_t counted = o->len + o->owned.len + o->padding;
+        assert(o->conn->unsent >= counted);
+        o->conn->unsent -= counted;
+        o->conn->server->unsent -= counted;
+        next = o->next;
+        buf_free(&o->owned);
+        slab_unref(o->slab);
+    }
 }
 
 /* Counts `len` bytes of new output, and has net_out_flush() called at the end of the turn. */
@@ -115,7 +124,8 @@ void net_out_frame_owned(struct net_conn *c, const struct net_frame *f, struct b
         return;
     }
     net_frame_encode(&whole, at);
-    add_unsent(c, body->len);
+    c->out_last->padding = c->out_last->cap - c->out_last->len;
+    add_unsent(c, body->len + c->out_last->padding);
     c->out_last->owned = buf_take(body);
 }
 
@@ -126,16 +136,8 @@ static void written(struct env_write *write, err_t rc)
     struct net_out *o = container_of(write, struct net_out, write);
     struct net_conn *c = o->conn;
     struct net_server *s = c->server;
-    size_t counted = o->total + o->padding;
-    assert(c->unsent >= counted && s->unsent >= counted);
-    c->unsent -= counted;
-    s->unsent -= counted;
     s->stats.bytes_out += rc == ERR_OK ? o->total : 0;
-    while (o != NULL) {
-        struct net_out *next = o->next;
-        piece_free(o);
-        o = next;
-    }
+    free_pieces(o);
     if (rc != ERR_OK) {
         net_conn_close(c);
         net_server_memory_freed(s);
@@ -173,7 +175,7 @@ static void watch_backlog(struct net_conn *c)
  * would hold 4 KiB, and the peer would use 146 times the memory that its limits allow. */
 static void pad_waiting_write(struct net_conn *c, struct net_out *first)
 {
-    if (first->total >= NET_OUT_FIRST || env_stream_backlog(c->stream) == 0)
+    if (first->total >= NET_OUT_FIRST || first->padding > 0 || env_stream_backlog(c->stream) == 0)
         return;
     first->padding = NET_OUT_FIRST - first->total;
     c->unsent += first->padding;
@@ -210,13 +212,6 @@ void net_out_flush(struct net_conn *c)
 void net_out_drop(struct net_conn *c)
 {
     list_remove(&c->dirty);
-    while (c->out != NULL) {
-        struct net_out *o = c->out;
-        size_t len = o->len + o->owned.len;
-        c->out = o->next;
-        c->unsent -= len;
-        c->server->unsent -= len;
-        piece_free(o);
-    }
-    c->out_last = NULL;
+    free_pieces(c->out);
+    c->out = c->out_last = NULL;
 }

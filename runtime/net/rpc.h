@@ -19,6 +19,8 @@
 #include "env/env.h"
 #include "net/method.h"
 
+enum { NET_ANSWER_SMALL = 4096 }; /* bytes; there is always room for a response of this size */
+
 struct net_server;
 struct net_call;
 
@@ -79,7 +81,8 @@ struct net_limits {
     /* Memory for the requests and responses of all connections, in bytes.
      * - If the bodies of the running requests alone fill it, a new request gets SERVER_IS_BUSY.
      * - If these bodies plus the expected and unsent responses fill it, a client's new request waits, and a store's
-     *   gets SERVER_IS_BUSY. */
+     *   gets SERVER_IS_BUSY.
+     * - A response that is larger than expected needs room too: net_call_hold(). */
     uint64_t inflight_bytes_max;
     /* Unsent response bytes of one connection. Above this the server stops reading from the
      * connection, and closes it after slow_ms. */
@@ -99,10 +102,16 @@ struct net_store_hello {
     struct bytes directories; /* as in net_peers_config */
 };
 
+/* Lets another thread use a part of limits.inflight_bytes_max. Each side writes only its own bytes. */
+struct net_shared_memory {
+    _Atomic uint64_t server, other;
+};
+
 struct net_server_config {
     const char *address; /* as for env_listen() */
     struct net_limits limits;
-    const struct net_handler *handlers; /* must outlive the server */
+    struct net_shared_memory *shared_memory; /* must live until net_server_close(); NULL: none */
+    const struct net_handler *handlers;      /* must outlive the server */
     size_t handler_count;
     struct bytes cluster_id;
     uint64_t node_id;
@@ -179,12 +188,16 @@ void net_call_begin_session(struct net_call *call, uint32_t idle_ms);
  * happened, the callback runs inside this function. It runs at most once. The call must still be answered; if the
  * connection is closed, the response is dropped. */
 void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), void *user);
-/* Call it before a call waits for a long time. It gives back the memory that is reserved for the response, which should
- * then be small, and may move the bytes of the request. False: the call should not wait, because its connection needs
+/* Call it before a call waits for a long time. It gives back the memory that is reserved for the response, and
+ * may move the bytes of the request. False: the call should not wait, because its connection needs
  * room for other requests. */
 bool net_call_park(struct net_call *call);
 /* For a request whose response is far below its method's declared size: keeps only memory for the mean size. */
 void net_call_expect_mean(struct net_call *call);
+/* Counts `bytes` of a response, or of its beginning, that the handler has in memory now; replaces the number of an
+ * earlier call. False: there is no room for them, so drop them and answer SERVER_IS_BUSY. There is always room for as
+ * much as was expected, and for one response at a time. */
+bool net_call_hold(struct net_call *call, size_t bytes);
 /* Sends an encoded response message and ends the call. Takes ownership of `body`, which becomes
  * {0}. */
 void net_call_reply(struct net_call *call, struct buf *body);

@@ -59,8 +59,8 @@ void net_server_remove_conn(struct net_conn *c)
 
 bool net_server_has_room(const struct net_server *s, uint64_t bytes)
 {
-    uint64_t used = s->stats.inflight_bytes + s->unsent + s->expected;
-    return bytes <= NET_ANSWER_SMALL || used + bytes <= s->limits.inflight_bytes_max ||
+    return bytes <= NET_ANSWER_SMALL ||
+           net_server_used(s) + bytes <= s->limits.inflight_bytes_max ||
            s->unsent + s->expected == 0; /* a response is always allowed if there is no other */
 }
 
@@ -102,7 +102,7 @@ static void resume_if_no_longer_crowded(struct net_server *s)
     }
 }
 
-/* Called at each tick. If requests wait for memory, closes one connection: of the peers that have read nothing for
+/* Called at each tick. If memory is short, closes one connection: of the peers that have read nothing for
  * NET_STUCK_MS, the one with the most unsent bytes. */
 static void close_stuck_connection(struct net_server *s, uint64_t now)
 {
@@ -111,7 +111,7 @@ static void close_stuck_connection(struct net_server *s, uint64_t now)
     bool shortage_is_new = !s->short_of_memory;
     /* in case memory was freed without a call of net_server_memory_freed() */
     net_server_memory_freed(s);
-    s->short_of_memory = !list_empty(&s->waiting_for_memory);
+    s->short_of_memory = !list_empty(&s->waiting_for_memory) || now < s->refusing_until;
     if (!s->short_of_memory)
         return;
     list_for_each(node, &s->conns) {
@@ -160,6 +160,10 @@ static void turn_end(struct env_turn *turn)
 {
     struct net_server *s = container_of(turn, struct net_server, turn);
     flush_dirty(s);
+    if (s->shared_memory != NULL)
+        atomic_store_explicit(&s->shared_memory->server,
+                              s->stats.inflight_bytes + s->unsent + s->expected,
+                              memory_order_relaxed);
     /* If no connection waits to be resumed, resume_timer was started only to write the output, which is now done. */
     if (list_empty(&s->ready) && !s->draining)
         env_timer_stop(s->env, &s->resume_timer);
@@ -363,6 +367,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->env = env;
     s->log = log;
     s->limits = config->limits;
+    s->shared_memory = config->shared_memory;
     s->handlers = config->handlers;
     s->handler_count = config->handler_count;
     s->node_id = config->node_id;
@@ -463,6 +468,7 @@ void net_server_close(struct net_server *server)
     assert(!server->closing);
     /* streams close later; the callback's `user` may be gone by then */
     server->on_disconnect = NULL;
+    server->shared_memory = NULL;
     env_listener_close(server->listener);
     server->listener = NULL;
     env_turn_remove(server->env, &server->turn);

@@ -518,6 +518,37 @@ TEST(net_server_starts_requests_with_room_for_their_responses)
     finish();
 }
 
+TEST(net_server_counts_responses_that_are_larger_than_expected)
+{
+    enum { CLIENTS = 6, BYTES_EACH = 7 << 20 };
+    struct net_limits limits = usual_limits();
+    struct net_shared_memory memory = { 0 };
+    limits.inflight_bytes_max = 32u << 20;
+    begin(26, limits);
+    f->server->shared_memory = &memory;
+    struct peer p[CLIENTS];
+    for (int i = 0; i < CLIENTS; i++) {
+        peer_greet(&p[i], f);
+        peer_request(&p[i], LATER, 2, BYTES(""));
+    }
+    WAIT(f->held_count == CLIENTS);
+    memory.other = 64u << 20;
+    CHECK(net_call_hold(f->held[0], BYTES_EACH)); /* there is always room for one */
+    CHECK(!net_call_hold(f->held[1], BYTES_EACH));
+    memory.other = 0;
+    for (int i = 0; i < CLIENTS; i++)
+        CHECK_EQ(net_call_hold(f->held[i], BYTES_EACH), i < 4);
+    run_seconds(1);
+    CHECK_EQ(memory.server, 4 * BYTES_EACH);
+    CHECK(net_call_park(f->held[0]) && net_call_hold(f->held[4], BYTES_EACH));
+    answer_held(f);
+    run_seconds(1);
+    CHECK(memory.server == 0 && f->server->held == 0);
+    for (int i = 0; i < CLIENTS; i++)
+        peer_end(&p[i]);
+    finish();
+}
+
 /* A client sends a large filler frame after each small request, so that each running request keeps a whole slab (a read
  * buffer) alive. The server must limit the memory of these slabs, and still serve other clients. */
 TEST(net_server_limits_the_slabs_that_small_requests_keep)

@@ -140,12 +140,39 @@ static err_t authorize_again(const struct node_call *c, struct buf *response)
     return rc;
 }
 
+err_t node_call_hold(const struct node_call *c, size_t bytes, struct err *e)
+{
+    /* the asker of a request from this process counts the response */
+    if (c->net == NULL || net_call_hold(c->net, bytes))
+        return ERR_OK;
+    return err_set(e, ERR_SERVER_IS_BUSY,
+                   "other responses use all the memory of this node; nothing was done: try again "
+                   "soon, or raise memory_bytes");
+}
+
+/* The size of a response is known only now: a value has grown, or a change has woken thousands of watches. Replaces a
+ * response without room by a refusal if the client may ask again. Returns the status. */
+static err_t refuse_without_room(const struct node_call *c, err_t rc, struct buf *response)
+{
+    enum { BACKOFF_MS = 50 };
+    const struct node_method *m = c->served->method;
+    struct err e;
+    bool may_refuse = m->need != NEEDS_NODE && (m->repeat == REPEAT_SAFE || rc == ERR_CONFLICT);
+    if (!may_refuse || node_call_hold(c, response->len, &e) == ERR_OK)
+        return rc;
+    buf_free(response);
+    node_put_status(response, PB_RESPONSE_STATUS, e.code, BYTES(e.msg), BACKOFF_MS);
+    return e.code;
+}
+
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
 {
     struct node_served *served = c->served;
     struct node_calls *calls = served->calls;
     if (served->method->is_long_poll && rc == ERR_OK && calls->authorize != NULL)
         rc = authorize_again(c, body);
+    if (body->len > NET_ANSWER_SMALL)
+        rc = refuse_without_room(c, rc, body);
     unsigned code = (unsigned)err_to_wire(rc);
     uint64_t us = (env_now(calls->env) - c->began) / 1000;
     served->outcomes[code < NODE_CODES ? code : ERR_INTERNAL]++;

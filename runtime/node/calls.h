@@ -34,7 +34,8 @@ struct node_calls {
     struct net_handler handlers[NODE_METHODS_MAX]; /* of the node's server */
     unsigned count;
     uint8_t
-        place[NODE_METHOD_NUMBERS]; /* by a method's number: 1 + its index in `served`; 0: none */
+        place[NODE_METHOD_NUMBERS];  /* by a method's number: 1 + its index in `served`; 0: none */
+    struct net_shared_memory memory; /* for responses: of the node's server, and of HTTP */
     struct slow_list slow;
     struct logger *log; /* NULL: nothing is logged */
     /* Returns the address of a store; NULL: not known. The function pointer may be NULL. */
@@ -96,8 +97,10 @@ void node_calls_ask(struct node_calls *calls, const struct net_request *request,
                     void (*answer)(void *user, struct bytes response), void *user);
 
 /* Sends the response `body`, whose status is `rc`. Afterwards `body` is empty, but may still have memory: use it again,
- * or free it. */
+ * or free it. If there is no room for a large response, and the request may be repeated, sends SERVER_IS_BUSY. */
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body);
+/* For a handler that keeps `bytes` of its response while it waits. ERR_SERVER_IS_BUSY: there is no room for them. */
+MUST_USE err_t node_call_hold(const struct node_call *c, size_t bytes, struct err *e);
 /* Sends a response that has only a Status. backoff_ms 0: no pause is suggested. */
 void node_call_fail(const struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms);
 /* Sends TOO_LARGE with the name of the limit, its value `max`, and the size `have` that exceeds it. */

@@ -14,6 +14,7 @@ struct net_call {
     struct bytes trace;
     uint16_t method; /* 0: RawPut */
     uint64_t store;
+    bool has_no_room;
     struct env_peer peer;
     struct net_caller caller;
     struct net_request request;
@@ -27,6 +28,12 @@ static void keep_reply(const struct node_call *call, struct buf *body)
     call->net->reply = buf_take(body);
 }
 
+bool net_call_hold(struct net_call *call, size_t bytes)
+{
+    (void)bytes;
+    return !call->has_no_room;
+}
+
 static void keep_call(void *self, const struct node_call *call)
 {
     *(struct node_call *)self = *call;
@@ -34,6 +41,8 @@ static void keep_call(void *self, const struct node_call *call)
 
 static const struct node_method methods[] = {
     NODE_METHOD(NET_RAW_PUT, "RawPut", keep_call, NEEDS_WRITE_KEY, GATEWAY_ALLOWED, REPEAT_UNSAFE,
+                AUDIT_NEVER),
+    NODE_METHOD(NET_RAW_GET, "RawGet", keep_call, NEEDS_READ_KEY, GATEWAY_ALLOWED, REPEAT_SAFE,
                 AUDIT_NEVER),
     NODE_METHOD(NET_ADMIN, "Admin", keep_call, NEEDS_VERB, GATEWAY_REFUSED, REPEAT_UNSAFE,
                 AUDIT_NEVER, .may_wait = true),
@@ -91,6 +100,30 @@ TEST(calls_not_leader_names_the_leader_as_far_as_it_is_known)
     check_not_leader(UINT64_MAX, UINT64_MAX, "[::1]:7702");
     check_not_leader(7, 0, "");
     check_not_leader(0, 0, "");
+}
+
+/* Returns the status that the client gets for a large response without room. */
+static err_t status_without_room(uint16_t method, err_t rc)
+{
+    static const uint8_t value[2 * NET_ANSWER_SMALL];
+    struct node_calls calls = { 0 };
+    struct net_call net = { .method = method, .has_no_room = true };
+    struct node_call call = begin(&calls, &net);
+    struct buf body = { 0 };
+    node_put_status(&body, 1, rc, BYTES(""), /* backoff_ms */ 0);
+    pb_append_item(&body, 3, bytes_from(value, sizeof value));
+    node_call_reply(&call, rc, &body);
+    rc = net_status_of(buf_bytes(&net.reply)).code;
+    CHECK_EQ(call.served->outcomes[rc], 1);
+    buf_free(&net.reply);
+    return rc;
+}
+
+TEST(a_response_without_room_is_refused_unless_it_reports_a_write)
+{
+    CHECK_EQ(status_without_room(NET_RAW_GET, ERR_OK), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(status_without_room(NET_RAW_PUT, ERR_CONFLICT), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(status_without_room(NET_RAW_PUT, ERR_OK), ERR_OK);
 }
 
 /* If the leader is not known, the response suggests a pause. */

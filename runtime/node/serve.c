@@ -1,11 +1,9 @@
 #include "serve.h"
 
-/* Responses up to this size are copied. So the handler can use its buffer again, instead of allocating another one. */
-enum { SMALL_REPLY = 4096 };
-
+/* A small response is copied. So the handler can use its buffer again, instead of allocating another one. */
 static void reply(const struct node_call *call, struct buf *response)
 {
-    if (response->len <= SMALL_REPLY)
+    if (response->len <= NET_ANSWER_SMALL)
         net_call_reply_bytes(call->net, buf_bytes(response));
     else
         net_call_reply(call->net, response);
@@ -34,6 +32,7 @@ err_t node_serve(struct node_calls *calls, struct net_server_config *config, uin
 {
     for (unsigned i = 0; i < calls->count; i++)
         calls->handlers[i] = node_serve_method(&calls->served[i]);
+    config->shared_memory = &calls->memory;
     config->handlers = calls->handlers;
     config->handler_count = calls->count;
     err_t rc = net_server_open(calls->env, calls->log, config, ret, e);

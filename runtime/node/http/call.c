@@ -192,18 +192,27 @@ static void post(struct http_call *call)
     env_post(call->http->env, &call->job);
 }
 
-/* Passes QUEUED calls to the loop, the oldest first, as long as memory can be reserved for them. If nothing is
- * reserved, one query runs even if it needs more than the limit. The caller holds the lock. */
+/* Reserves memory for a call that has none. HTTP shares its limit with the node's server, but one call may always
+ * exceed it. False: there is no room. The caller holds the lock. */
+static bool reserve(struct http_call *call, uint64_t bytes)
+{
+    struct net_shared_memory *used = call->http->memory.used;
+    if (used->other > 0 && used->other + used->server + bytes > call->http->memory.max)
+        return false;
+    used->other += bytes;
+    call->reserved_bytes = bytes;
+    return true;
+}
+
+/* Passes QUEUED calls to the loop, the oldest first, while there is memory for them. The caller holds the lock. */
 static void post_queued(struct node_http *h)
 {
     list_for_each(link, &h->suspended) {
         struct http_call *call = container_of(link, struct http_call, link);
         if (call->state != QUEUED)
             continue;
-        if (h->memory.reserved > 0 && h->memory.reserved + h->memory.per_query > h->memory.max)
+        if (!reserve(call, h->memory.per_query))
             return;
-        h->memory.reserved += h->memory.per_query;
-        call->reserved_bytes = h->memory.per_query;
         call->state = ASKED;
         post(call);
     }
@@ -215,7 +224,7 @@ void http_call_set_reserved(struct http_call *call, uint64_t bytes)
     if (call->reserved_bytes == 0)
         return;
     env_lock_enter(h->lock);
-    h->memory.reserved = h->memory.reserved - call->reserved_bytes + bytes;
+    h->memory.used->other += bytes - call->reserved_bytes;
     call->reserved_bytes = bytes;
     post_queued(h);
     env_lock_leave(h->lock);
@@ -386,11 +395,9 @@ static bool reserve_for_reply(struct http_call *call, size_t len)
     if (len <= SMALL_REPLY_BYTES || call->reserved_bytes > 0)
         return true;
     env_lock_enter(h->lock);
-    if (h->memory.reserved == 0 || h->memory.reserved + 2 * len <= h->memory.max)
-        call->reserved_bytes = 2 * len;
-    h->memory.reserved += call->reserved_bytes;
+    bool fits = reserve(call, 2 * len);
     env_lock_leave(h->lock);
-    return call->reserved_bytes > 0;
+    return fits;
 }
 
 static uint64_t wait_left_ms(const struct http_call *call)

@@ -585,6 +585,7 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->serves_data = n->config.http.data_api;
     h->is_any_address = config_is_any_address(address);
     h->memory.max = config_divide_memory(&n->config).requests;
+    h->memory.used = &n->calls.memory;
     h->memory.per_query = PAGES_PER_QUERY * (uint64_t)n->config.region.scan_bytes_max;
     h->published = env_now(n->env);
     snprintf(h->not_ready, sizeof h->not_ready, "starting");

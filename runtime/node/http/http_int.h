@@ -59,9 +59,10 @@ struct node_http {
     struct list suspended; /* struct http_call */
     unsigned suspended_count;
     struct {
-        uint64_t max, reserved;
-        uint64_t per_query; /* what a query reserves while it runs */
-    } memory;               /* for the results of queries and reads, in bytes */
+        uint64_t max;
+        struct net_shared_memory *used; /* of `max`; `other` is what HTTP has reserved */
+        uint64_t per_query;             /* what a query reserves while it runs */
+    } memory;                           /* for the results of queries and reads, in bytes */
     bool closing;
     char not_ready[512];
     uint64_t published; /* env_now() of the last node_http_publish() */
@@ -135,7 +136,7 @@ struct http_call {
     struct list link; /* in http->suspended */
     enum http_call_state state;
     uint64_t suspended_at;   /* env_now() */
-    uint64_t reserved_bytes; /* its part of http->memory.reserved */
+    uint64_t reserved_bytes; /* its part of http->memory.used->other */
     struct {
         unsigned code; /* HTTP status; 0: the request is not refused */
         struct err error;

@@ -38,6 +38,12 @@ bool net_peers_cancel(struct net_peer_call *call)
     return true; /* the request was sent already */
 }
 
+bool net_call_hold(struct net_call *call, size_t bytes)
+{
+    (void)call, (void)bytes;
+    return true;
+}
+
 bool net_call_park(struct net_call *call)
 {
     (void)call;
@@ -214,9 +220,9 @@ static struct fake *forwarding_new(bool gateway)
                             .find_route = fake_find_route,
                             .self = f };
     f->kv = kv_new(&f->calls, &b, &(struct kv_config){ .scan_rows_max = 1, .scan_bytes_max = 1 });
-    f->forwards = node_forwards_new(
-        &f->calls,
-        &(struct node_forwards_config){ .peers = (struct net_peers *)f, .gateway = gateway });
+    f->forwards =
+        node_forwards_new(&f->calls, &(struct node_forwards_config){ .peers = (struct net_peers *)f,
+                                                                     .gateway = gateway });
     return f;
 }
 

@@ -31,7 +31,7 @@ void watch_wait_changed(struct node_watches *w)
 }
 
 /* Brings a poll up to date. False: it has events, or the watcher has to ask again. */
-static bool stays_idle(struct watch_poll *p, const struct watch_recent *recent)
+static bool stays_idle(struct watch_poll *p, const struct watch_recent *recent, uint64_t examined)
 {
     struct node_watches *w = p->owner;
     struct region_changes region;
@@ -41,31 +41,30 @@ static bool stays_idle(struct watch_poll *p, const struct watch_recent *recent)
                           p->range.start, &region, &hint, &e) != ERR_OK ||
         watch_passes(&p->range, region.end))
         return false;
-    uint64_t from = watch_recent_touch(recent, &p->range) ? w->examined : w->ring.next;
+    uint64_t from = watch_recent_touch(recent, &p->range) ? examined : w->ring.next;
     return watch_poll_ring(p, &region, from, w->limits->watch.woken_bytes) && p->events.len == 0;
 }
 
 void watch_wait_fired(struct env_timer *timer)
 {
     struct node_watches *w = container_of(timer, struct node_watches, timer);
-    struct watch_recent recent = watch_ring_recent(&w->ring, w->examined);
-    uint64_t now = env_now(w->node->env), due = UINT64_MAX;
-    struct list ended;
-    list_init(&ended);
-    list_for_each_safe(node, &w->waiting) {
-        struct watch_poll *p = container_of(node, struct watch_poll, link);
-        if (stays_idle(p, &recent) && now < p->until && w->node->state == NODE_SERVING) {
+    uint64_t now = env_now(w->node->env), due = UINT64_MAX, examined = w->examined;
+    struct watch_recent recent = watch_ring_recent(&w->ring, examined);
+    struct list polls; /* a list of its own, because a response may bring a new poll */
+    list_init(&polls);
+    list_splice(&polls, &w->waiting);
+    w->examined = w->ring.next;
+    while (!list_empty(&polls)) {
+        struct watch_poll *p = container_of(list_pop_front(&polls), struct watch_poll, link);
+        if (stays_idle(p, &recent, examined) && now < p->until && w->node->state == NODE_SERVING) {
             due = p->until < due ? p->until : due;
+            list_push_back(&w->waiting, &p->link);
         } else {
-            list_remove(node);
-            list_push_back(&ended, node);
+            watch_answer(p); /* at once: only then do its events count against the memory limit */
         }
     }
     free(recent.records);
-    w->examined = w->ring.next;
     uint64_t earliest = now + w->polls * DELAY_PER_POLL_NS;
     if (!list_empty(&w->waiting))
         pass_by(w, due > earliest ? due : earliest);
-    while (!list_empty(&ended)) /* only now, because a response may bring a new poll */
-        watch_answer(container_of(list_pop_front(&ended), struct watch_poll, link));
 }

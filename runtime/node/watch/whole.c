@@ -105,6 +105,10 @@ static void ask_after(struct whole *w, uint64_t pause_ns)
         watch_refuse(end(w), &e, NULL);
         return;
     }
+    if (node_call_hold(&w->poll->call, w->poll->events.len, &e) != ERR_OK) {
+        watch_refuse(end(w), &e, NULL);
+        return;
+    }
     env_timer_start(w->poll->owner->node->env, &w->timer, pause_ns);
 }
 
