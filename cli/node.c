@@ -1,6 +1,5 @@
 /* flotilla init, join and start: create and run a node, from a config file. */
 #include <stdio.h>
-#include <stdio_ext.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -113,12 +112,7 @@ static int run_start(struct cli *cli, int argc, char **argv)
     config.accept_panic = cli_given(cli, "accept-panic") != NULL;
     if (code != CLI_OK)
         return code;
-    code = node_main(&config, cli->out);
-    /* If nobody reads standard output, the line "ready: ..." is still in the buffer. Discard it: otherwise cli_main()
-     * would report an error, although the node has served and has stopped cleanly. */
-    __fpurge(cli->out);
-    clearerr(cli->out);
-    return code;
+    return node_main(&config, cli->out);
 }
 
 static const struct cli_option init_options[] = {

@@ -57,7 +57,17 @@ kill -HUP "$pid"
 run 0 timeout 20 grep -m1 'the log was not reopened' "$log.old"
 says 'a named pipe without a reader'
 run 0 "$f" status
-node_kill
+
+case_of 'a log that nobody reads'
+fill_pipe() { dd if=/dev/zero of="$log.old" bs=1 oflag=nonblock 2>/dev/null; }
+has_dropped() { "$f" admin metrics | grep 'flotilla_log_lines_dropped_total.*[1-9]'; }
+long_lines() { for _ in {1..50}; do kill -HUP "$pid" && sleep 0.002; done; has_dropped; }
+fill_pipe
+until_does long_lines
+run 0 "$f" kv put k v
+run 0 timeout 20 grep -a -m1 'log lines were dropped.* lines=[1-9]' "$log.old"
+fill_pipe
+node_stop || failed 'the node did not stop cleanly'
 exec {reader}>&-
 
 case_of 'more memory_bytes than the machine has, and a log in /dev/stderr'

@@ -10,6 +10,7 @@
 
 #include "base/test.h"
 #include "flotilla/client.h"
+#include "flotilla/watch.h"
 #include "process.h"
 
 struct test_case *test_cases;
@@ -490,11 +491,63 @@ TEST(failed_starts_name_the_port_or_store_and_have_their_own_exit_codes)
     fixture_free(&r);
 }
 
+/* ---- Memory ------------------------------------------------------------------------------- */
+
+static uint64_t peak_memory(const struct process *p)
+{
+    char path[64], line[256];
+    uint64_t kib = 0;
+    snprintf(path, sizeof path, "/proc/%d/status", (int)p->pid);
+    FILE *status = fopen(path, "r");
+    while (status != NULL && fgets(line, sizeof line, status) != NULL)
+        if (strncmp(line, "VmHWM:", 6) == 0)
+            kib = strtoull(line + 6, NULL, 10);
+    CHECK(kib > 0);
+    fclose(status);
+    return kib << 10;
+}
+
+/* The responses have 90 MB together, and the node has 32 MiB for them. */
+TEST(one_put_reaches_many_watches_within_the_memory_limit)
+{
+    enum { HANDLES = 30, WATCHES = 100 * HANDLES };
+    static struct flotilla_watch *watches[WATCHES];
+    static const char value[30000];
+    struct fixture r =
+        fixture_new((const char *const[]){ "limits.inflight_bytes_max=33554432", NULL });
+    struct flotilla *db[HANDLES];
+    struct flotilla_range all = { 0 };
+    struct flotilla_error e;
+    struct flotilla_event event;
+    uint32_t ns;
+    for (int i = 0; i < HANDLES; i++)
+        db[i] = open_client(r.node.endpoint);
+    CHECK_EQ(flotilla_namespace_create(db[0], "app", "txn", &ns, &e), FLOTILLA_OK);
+    for (int i = 0; i < WATCHES; i++) {
+        CHECK_EQ(flotilla_watch_open(db[i % HANDLES], ns, &all, 0, 0, &watches[i], &e),
+                 FLOTILLA_OK);
+        CHECK(!flotilla_watch_next(watches[i], 0, &event, &e)); /* sends a poll */
+    }
+    uint64_t before = peak_memory(&r.node);
+    CHECK_EQ(
+        flotilla_raw_put(db[0], ns, FLOTILLA_TEXT("k"), flotilla_bytes(value, sizeof value), &e),
+        FLOTILLA_OK);
+    for (int i = 0; i < WATCHES; i++) {
+        CHECK(flotilla_watch_next(watches[i], 60000, &event, &e));
+        CHECK_EQ(event.value.len, sizeof value);
+        flotilla_watch_close(watches[i]);
+    }
+    CHECK(process_sanitized() || peak_memory(&r.node) < before + (64 << 20));
+    for (int i = 0; i < HANDLES; i++)
+        flotilla_close(db[i]);
+    fixture_free(&r);
+}
+
 /* ---- Services ----------------------------------------------------------------------------- */
 
 /* A node must send "READY=1" to $NOTIFY_SOCKET once it serves. `systemctl restart` waits for that message, so a rolling
- * upgrade goes on to the next node only when the restarted one is ready. */
-TEST(systemd_is_told_when_the_node_serves)
+ * upgrade goes on to the next node only when the restarted one is ready. Then its loop feeds the watchdog. */
+TEST(systemd_is_told_when_the_node_serves_and_that_it_still_does)
 {
     struct sockaddr_un address = { .sun_family = AF_UNIX };
     const struct timeval timeout = { .tv_sec = 60 };
@@ -504,10 +557,17 @@ TEST(systemd_is_told_when_the_node_serves)
     CHECK_EQ(bind(fd, (const struct sockaddr *)&address, sizeof address), 0);
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
     setenv("NOTIFY_SOCKET", address.sun_path, /* overwrite */ 1);
+    setenv("WATCHDOG_USEC", "200000", /* overwrite */ 1);
     struct fixture r = fixture_new(NULL);
     unsetenv("NOTIFY_SOCKET");
-    CHECK_EQ(recv(fd, message, sizeof message - 1, 0), 7);
-    CHECK_STR(message, "READY=1");
+    unsetenv("WATCHDOG_USEC");
+    static const char *const expected[] = { "READY=1", "WATCHDOG_USEC=200000", "WATCHDOG=1",
+                                            "WATCHDOG=1", "WATCHDOG=1" };
+    for (size_t i = 0; i < sizeof expected / sizeof *expected; i++) {
+        memset(message, 0, sizeof message);
+        CHECK(recv(fd, message, sizeof message - 1, 0) > 0);
+        CHECK_STR(message, expected[i]);
+    }
     close(fd);
     fixture_free(&r);
     free(dir);

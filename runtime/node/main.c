@@ -6,8 +6,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <jemalloc/jemalloc.h>
+#include <limits.h>
+#include <poll.h>
 #include <pwd.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdlib.h>
@@ -20,10 +23,12 @@
 
 #include "base/container.h"
 #include "base/digest.h"
+#include "base/duration.h"
 #include "node/node.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
 #include "tls/token.h"
+#include "uv/output.h"
 #include "uv/world.h"
 
 struct process {
@@ -35,11 +40,19 @@ struct process {
     const struct tls_token *token; /* with which the node joins a cluster; NULL: none */
     bool renews_certificates;      /* the certificates in data_dir are used and renewed */
     uint64_t descriptors;          /* how many files this process may open */
-    atomic_int log_fd;             /* file descriptor of the log; used by all threads */
     mode_t umask;                  /* with which the process was started; for the log file */
     struct tls *tls;               /* NULL: connections are not encrypted */
     struct node *node;
     enum node_exit code;
+    struct err failure; /* printed after the last line of the log */
+    struct {
+        struct output output;
+        struct stat file;         /* that `output` leads to, with log.file */
+        _Atomic uint64_t dropped; /* by any thread */
+        uint64_t reported;        /* the part of `dropped` that the log has */
+    } lines;
+    struct env_timer second_timer;
+    uint64_t watchdog_us; /* after which systemd expects a message; 0: never */
     /* a signal has requested the end of the process: the node must not be opened again */
     bool must_end;
     struct env_timer idle_timer; /* regularly checks whether the node has become idle */
@@ -49,6 +62,21 @@ struct process {
 
 /* ---- The log ------------------------------------------------------------------------------ */
 
+enum { READER_MS = 1000 }; /* how long a process that ends waits for the reader of its last lines */
+
+/* Like fprintf(), but does not wait long for a reader. */
+PRINTF_LIKE(2, 3) static void print(FILE *to, const char *format, ...)
+{
+    struct output o;
+    va_list args;
+    if (output_open(fcntl(fileno(to), F_DUPFD_CLOEXEC, 3), &o, NULL) != ERR_OK)
+        o = (struct output){ fcntl(fileno(to), F_DUPFD_CLOEXEC, 3), /* ended */ -1 };
+    va_start(args, format);
+    vdprintf(o.fd, format, args);
+    va_end(args);
+    output_close(&o, READER_MS);
+}
+
 static uint64_t log_wall(void *user)
 {
     return env_wall(((struct process *)user)->env);
@@ -57,9 +85,22 @@ static uint64_t log_wall(void *user)
 static void log_write(void *user, struct bytes line)
 {
     struct process *p = user;
-    /* A log that cannot be written does not stop the node. */
-    ssize_t n = write(atomic_load(&p->log_fd), line.data, line.len);
-    (void)n;
+    _Static_assert(LOGGER_LINE_MAX <= PIPE_BUF, "output takes a line as a whole");
+    if (write(p->lines.output.fd, line.data, line.len) != (ssize_t)line.len)
+        p->lines.dropped++;
+}
+
+/* Says in the log how many lines it lacks, if it takes lines again. */
+static void log_dropped_lines(struct process *p)
+{
+    uint64_t dropped = p->lines.dropped;
+    struct pollfd out = { .fd = p->lines.output.fd, .events = POLLOUT };
+    if (dropped == p->lines.reported || poll(&out, 1, /* ms */ 0) != 1)
+        return;
+    logger_error(p->log, "log lines were dropped, because nobody read them or their disk was full",
+                 logger_u64("lines", dropped - p->lines.reported));
+    if (p->lines.dropped == dropped)
+        p->lines.reported = dropped;
 }
 
 static bool is_pipe(const char *path)
@@ -73,8 +114,10 @@ static bool is_pipe(const char *path)
 static err_t log_open(struct process *p, struct err *e)
 {
     const char *path = p->config->log.file;
+    bool is_first = p->log == NULL;
     if (path[0] == 0)
-        return ERR_OK;
+        return is_first ? output_open(fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 3), &p->lines.output, e)
+                        : ERR_OK;
     const int flags = O_WRONLY | O_APPEND | O_CLOEXEC;
     int fd = open(path, flags | O_NONBLOCK);
     if (fd < 0 && errno == ENXIO && is_pipe(path)) {
@@ -83,8 +126,8 @@ static err_t log_open(struct process *p, struct err *e)
                            "the log \"%s\" is a named pipe without a reader: start one, and send "
                            "SIGHUP again",
                            path);
-        fprintf(stderr, "flotilla start: the log \"%s\" is a named pipe: waiting for its reader\n",
-                path);
+        print(stderr, "flotilla start: the log \"%s\" is a named pipe: waiting for its reader\n",
+              path);
         fd = open(path, flags);
     }
     if (fd < 0 && errno == ENOENT) {
@@ -96,15 +139,17 @@ static err_t log_open(struct process *p, struct err *e)
     }
     if (fd < 0)
         return err_errno(e, errno, "could not open the log \"%s\"", path);
-    fcntl(fd, F_SETFL, O_APPEND); /* clears O_NONBLOCK, with which a full pipe would lose lines */
-    int old = atomic_load(&p->log_fd);
-    if (old <= STDERR_FILENO) { /* no log file was open so far */
-        atomic_store(&p->log_fd, fd);
-    } else { /* the descriptor keeps its number, because another thread may be writing to it */
-        dup3(fd, old, O_CLOEXEC);
-        close(fd);
+    struct stat file = { 0 };
+    if (fstat(fd, &file) == 0 && file.st_dev == p->lines.file.st_dev &&
+        file.st_ino == p->lines.file.st_ino) {
+        close(fd); /* the same file: its queued lines stay */
+        return ERR_OK;
     }
-    return ERR_OK;
+    err_t rc =
+        is_first ? output_open(fd, &p->lines.output, e) : output_redirect(&p->lines.output, fd, e);
+    if (rc == ERR_OK)
+        p->lines.file = file;
+    return rc;
 }
 
 static err_t log_start(struct process *p, struct err *e)
@@ -168,27 +213,46 @@ static void end_early(int signum)
     _exit(NODE_EXIT_CLEAN);
 }
 
+static const struct output *_Atomic log_of_process; /* for on_abort(); NULL: none */
+
+/* A failed assertion, or systemd's watchdog: the queued lines of the log may explain it. */
+static void on_abort(int signum)
+{
+    const struct output *output = log_of_process;
+    if (output != NULL)
+        output_finish(output, READER_MS);
+    signal(signum, SIG_DFL);
+    raise(signum);
+}
+
 void node_main_signals(void)
 {
     signal(SIGTERM, end_early);
     signal(SIGINT, end_early);
     signal(SIGHUP, SIG_IGN);
+    signal(SIGABRT, on_abort);
 }
 
 /* ---- Exit codes --------------------------------------------------------------------------- */
 
 enum { START_AGAIN = -1 }; /* returned instead of an exit code: the node is to be opened again */
 
-/* Prints the error, and returns the exit code. */
-static int fail(enum node_exit code, const struct err *e)
+/* Keeps the error for print_failure(), and returns the exit code. */
+static int fail(struct process *p, enum node_exit code, const struct err *e)
 {
-    fprintf(stderr, "flotilla: %s\n", e->msg);
-    if (geteuid() != 0 && strstr(e->msg, strerror(EACCES)) != NULL)
-        fprintf(stderr,
-                "if root has created the node's files, give them to this user: sudo chown -R %u "
-                "DATA_DIR\n",
-                (unsigned)geteuid());
+    p->failure = *e;
     return (int)code;
+}
+
+static void print_failure(const struct err *e)
+{
+    if (geteuid() != 0 && strstr(e->msg, strerror(EACCES)) != NULL)
+        print(stderr,
+              "flotilla: %s\nif root has created the node's files, give them to this user: sudo "
+              "chown -R %u DATA_DIR\n",
+              e->msg, (unsigned)geteuid());
+    else if (e->msg[0] != '\0')
+        print(stderr, "flotilla: %s\n", e->msg);
 }
 
 /* ---- Memory ------------------------------------------------------------------------------- */
@@ -236,6 +300,7 @@ static struct node_options make_options(struct process *p)
 {
     return (struct node_options){ .env = p->env,
                                   .log = p->log,
+                                  .log_lines_dropped = &p->lines.dropped,
                                   .engine = &engine_rocks,
                                   .config = p->config,
                                   .version = FLOTILLA_VERSION,
@@ -247,9 +312,10 @@ static struct node_options make_options(struct process *p)
                                   .user = p };
 }
 
-/* Tells systemd that the node serves, if systemd has started it (Type=notify). `systemctl start` and the upgrade of the
- * package wait for that. */
-static void notify_systemd(void)
+/* ---- systemd ------------------------------------------------------------------------------ */
+
+/* Sends a message, if systemd has started the process (Type=notify). `flags`: as for send(). */
+static void notify_systemd(const char *message, int flags)
 {
     struct sockaddr_un to = { .sun_family = AF_UNIX };
     const char *path = getenv("NOTIFY_SOCKET");
@@ -262,19 +328,48 @@ static void notify_systemd(void)
     if (path[0] == '@') /* an abstract socket, which is no file */
         to.sun_path[0] = '\0';
     socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
-    ssize_t n = sendto(fd, "READY=1", 7, MSG_NOSIGNAL, (const struct sockaddr *)&to, size);
+    ssize_t n = sendto(fd, message, strlen(message), flags | MSG_NOSIGNAL,
+                       (const struct sockaddr *)&to, size);
     (void)n;
     close(fd);
 }
 
+/* Returns the time of WatchdogSec; 0: the process has no watchdog. */
+static uint64_t watchdog_us(void)
+{
+    const char *us = getenv("WATCHDOG_USEC"), *pid = getenv("WATCHDOG_PID");
+    return us != NULL && (pid == NULL || strtol(pid, NULL, 10) == getpid()) ? strtoull(us, NULL, 10)
+                                                                            : 0;
+}
+
+/* The watchdog runs only with the loop: a node that is opened again after a recovery may take long. */
+static void set_watchdog(const struct process *p, bool runs)
+{
+    char message[48];
+    snprintf(message, sizeof message, "WATCHDOG_USEC=%llu",
+             runs ? (unsigned long long)p->watchdog_us : 0);
+    if (p->watchdog_us != 0)
+        notify_systemd(message, MSG_DONTWAIT);
+}
+
+static void each_second(struct env_timer *timer)
+{
+    struct process *p = container_of(timer, struct process, second_timer);
+    bool is_sooner = p->watchdog_us != 0 && p->watchdog_us < 4 * SECOND / 1000;
+    if (p->watchdog_us != 0)
+        notify_systemd("WATCHDOG=1", MSG_DONTWAIT);
+    log_dropped_lines(p);
+    env_timer_start(p->env, timer, is_sooner ? p->watchdog_us * 1000 / 4 : SECOND);
+}
+
+/* `systemctl start` and the upgrade of the package wait for this. */
 static void print_ready(const struct process *p, FILE *ready)
 {
     const char *console = node_console_listen_address(p->node),
                *http = node_http_listen_address(p->node);
-    fprintf(ready, "ready: listening on %s, console %s%s, http %s%s\n", node_address(p->node),
-            console[0] != 0 ? "at " : "off", console, http[0] != 0 ? "on " : "off", http);
-    fflush(ready);
-    notify_systemd();
+    print(ready, "ready: listening on %s, console %s%s, http %s%s\n", node_address(p->node),
+          console[0] != 0 ? "at " : "off", console, http[0] != 0 ? "on " : "off", http);
+    notify_systemd("READY=1", /* flags */ 0);
 }
 
 /* ---- Certificates -------------------------------------------------------------------------- */
@@ -444,7 +539,7 @@ static int run(struct process *p, FILE *ready)
     struct err e = { 0 };
     warn_about_memory_limit(p);
     if (check_encryption(p, &e) != ERR_OK)
-        return fail(e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED : NODE_EXIT_USAGE, &e);
+        return fail(p, e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED : NODE_EXIT_USAGE, &e);
     make_database_private(p->config);
     enum node_exit code = NODE_EXIT_FAILED;
     struct node_options o = make_options(p);
@@ -452,25 +547,32 @@ static int run(struct process *p, FILE *ready)
      * lost, because it may mean that the log file was renamed. */
     err_t rc = world_on_signal(p->world, SIGHUP, on_reload, p, &e);
     if (rc != ERR_OK)
-        return fail(code, &e);
+        return fail(p, code, &e);
     rc = node_open(&o, &p->node, &code, &e);
     if (rc != ERR_OK)
-        return fail(code, &e);
+        return fail(p, code, &e);
     if ((rc = world_on_signal(p->world, SIGTERM, on_stop, p, &e)) != ERR_OK ||
         (rc = world_on_signal(p->world, SIGINT, on_stop, p, &e)) != ERR_OK) {
         node_close(p->node);
         p->node = NULL;
-        return fail(NODE_EXIT_FAILED, &e);
+        return fail(p, NODE_EXIT_FAILED, &e);
     }
     print_ready(p, ready);
     p->idle_timer.fire = return_memory;
     env_timer_start(p->env, &p->idle_timer, IDLE_CHECK_NS);
+    p->watchdog_us = watchdog_us();
+    set_watchdog(p, /* runs */ true);
+    p->second_timer.fire = each_second;
+    each_second(&p->second_timer);
     world_run(p->world);
+    set_watchdog(p, /* runs */ false);
+    env_timer_stop(p->env, &p->second_timer);
     env_timer_stop(p->env, &p->idle_timer);
     bool starts_again = node_starts_again(p->node);
     if (node_close(p->node) != ERR_OK)
         p->code = NODE_EXIT_WRITE_ERROR;
     p->node = NULL;
+    log_dropped_lines(p);
     logger_info(p->log, "stopped", logger_u64("exit_code", p->code));
     return starts_again && p->code == NODE_EXIT_CLEAN ? START_AGAIN : (int)p->code;
 }
@@ -498,48 +600,59 @@ static err_t check_owner(const struct config *c, struct err *e)
                    c->data_dir, user, user);
 }
 
-/* Opens the env, the log and TLS, calls `body`, and closes them. Returns the exit code. */
+/* Opens the env, the log and TLS, calls `body`, and closes all but the log. Returns the exit code. */
+static int run_in_world(struct process *p, int (*body)(struct process *p, FILE *out), FILE *out)
+{
+    const struct config *config = p->config;
+    struct err e = { 0 };
+    struct tls_token token;
+    if (config_check(config, &e) != ERR_OK || check_owner(config, &e) != ERR_OK ||
+        (config->join_token[0] != 0 && tls_token_read(config->join_token, &token, &e) != ERR_OK))
+        return fail(p, NODE_EXIT_USAGE, &e);
+    err_t rc = digest_init();
+    if (rc != ERR_OK) {
+        err_set(&e, rc,
+                "libsodium could not be initialised: the kernel provides no random numbers");
+        return fail(p, NODE_EXIT_FAILED, &e);
+    }
+    if (world_open(NULL, &p->world, &e) != ERR_OK)
+        return fail(p, NODE_EXIT_FAILED, &e);
+    p->env = world_env(p->world);
+    p->token = config->join_token[0] != 0 ? &token : NULL;
+    bool opened = log_start(p, &e) == ERR_OK && open_tls(p, &e) == ERR_OK;
+    int code = opened ? body(p, out)
+                      : fail(p,
+                             err_is_shortage(e.code) || e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED
+                                                                                  : NODE_EXIT_USAGE,
+                             &e);
+    p->token = NULL;
+    tls_close(p->tls);
+    world_close(p->world);
+    return code;
+}
+
+/* Calls `body` as a process with this config. Returns the exit code. */
 static int with_world(const struct config *config, int (*body)(struct process *p, FILE *out),
                       FILE *out)
 {
-    struct err e = { 0 };
-    struct tls_token token;
     struct process p = { .own = *config,
                          .descriptors = raise_descriptor_limit(),
-                         .log_fd = STDERR_FILENO,
+                         .lines.output = { -1, -1 },
                          .code = NODE_EXIT_FAILED };
     p.config = &p.own;
     /* Other users of the machine must not read RocksDB's files, which contain keys and the hashes of passwords. The
      * mode of the directory db/ is not enough protection: db/ can be a separate volume that is open to all users. */
     p.umask = umask(077);
-    if (config_check(config, &e) != ERR_OK || check_owner(config, &e) != ERR_OK ||
-        (config->join_token[0] != 0 && tls_token_read(config->join_token, &token, &e) != ERR_OK))
-        return fail(NODE_EXIT_USAGE, &e);
-    if (config->join_token[0] != 0)
-        p.token = &token;
-    err_t rc = digest_init();
-    if (rc != ERR_OK) {
-        err_set(&e, rc,
-                "libsodium could not be initialised: the kernel provides no random numbers");
-        return fail(NODE_EXIT_FAILED, &e);
-    }
-    if (world_open(NULL, &p.world, &e) != ERR_OK)
-        return fail(NODE_EXIT_FAILED, &e);
-    p.env = world_env(p.world);
-    bool opened = log_start(&p, &e) == ERR_OK && open_tls(&p, &e) == ERR_OK;
-    int code = opened ? body(&p, out)
-                      : fail(err_is_shortage(e.code) || e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED
-                                                                                  : NODE_EXIT_USAGE,
-                             &e);
-    tls_close(p.tls);
-    world_close(p.world);
+    log_of_process = &p.lines.output;
+    int code = run_in_world(&p, body, out);
+    log_of_process = NULL;
     /* A recovery (recover_commands.h) wants the node to be reopened, but a signal has requested the end of the process.
      * The next start continues the recovery. */
     if (code == START_AGAIN && p.must_end)
         code = NODE_EXIT_CLEAN;
     logger_free(p.log);
-    if (atomic_load(&p.log_fd) > STDERR_FILENO)
-        close(atomic_load(&p.log_fd));
+    output_close(&p.lines.output, READER_MS);
+    print_failure(&p.failure);
     umask(p.umask);
     return code;
 }
@@ -571,7 +684,7 @@ static int init_joining(struct process *p, FILE *out)
                 "a node on another machine joins with a token: run flotilla cluster token on a "
                 "store, and add --token here. On a trusted network without encryption set "
                 "allow_remote = true");
-        return fail(NODE_EXIT_USAGE, &e);
+        return fail(p, NODE_EXIT_USAGE, &e);
     }
     node_init_join(&j.init);
     world_run(p->world);
@@ -579,10 +692,10 @@ static int init_joining(struct process *p, FILE *out)
         err_set(&j.init.error, j.rc, "could not join at \"%s\": %s", p->config->cluster.join,
                 tls_refusal(p->tls));
     if (j.rc != ERR_OK)
-        return fail(j.rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : NODE_EXIT_STORE,
+        return fail(p, j.rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : NODE_EXIT_STORE,
                     &j.init.error);
-    fprintf(out, "created store %llu of the cluster in %s\n", (unsigned long long)j.init.store_id,
-            p->config->data_dir);
+    print(out, "created store %llu of the cluster in %s\n", (unsigned long long)j.init.store_id,
+          p->config->data_dir);
     return NODE_EXIT_CLEAN;
 }
 
@@ -623,22 +736,22 @@ static int init(struct process *p, FILE *out)
     struct err e = { 0 };
     struct node_options o = make_options(p);
     if (p->tls != NULL && check_certificate(p, &e) != ERR_OK)
-        return fail(NODE_EXIT_USAGE, &e);
+        return fail(p, NODE_EXIT_USAGE, &e);
     if (p->config->cluster.join[0] != 0)
         return init_joining(p, out);
     if (p->token != NULL) {
         err_set(&e, ERR_INVALID_ARGUMENT,
                 "a token needs the cluster's address: add --join HOST:PORT");
-        return fail(NODE_EXIT_USAGE, &e);
+        return fail(p, NODE_EXIT_USAGE, &e);
     }
     err_t rc = check_first_stores(p, &e);
     if (rc == ERR_OK)
         rc = node_init(&o, &e);
     if (rc != ERR_OK)
-        return fail(rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : NODE_EXIT_STORE, &e);
+        return fail(p, rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : NODE_EXIT_STORE, &e);
     fprintf(out, "created a store in %s\n", p->config->data_dir);
     if (make_authority_if_needed(p, out, &e) != ERR_OK)
-        return fail(NODE_EXIT_STORE, &e);
+        return fail(p, NODE_EXIT_STORE, &e);
     return NODE_EXIT_CLEAN;
 }
 

@@ -357,6 +357,9 @@ static void add_process(struct node *n, const struct metrics_sink *s)
         add_certificates(n, s);
     gauge(s, "flotilla_called_by_other_cluster", "1 while another cluster keeps calling this node",
           node_misuse_is_called_by_other_cluster(n));
+    counter(s, "flotilla_log_lines_dropped_total",
+            "lines that the node could not log, because nobody reads them or their disk is full",
+            n->options.log_lines_dropped != NULL ? *n->options.log_lines_dropped : 0);
     char not_ready[512];
     node_why_not_ready(n, not_ready, sizeof not_ready);
     gauge(s, "flotilla_ready", "1 while requests are served, as /readyz", not_ready[0] == 0);
