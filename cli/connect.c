@@ -128,9 +128,8 @@ int cli_connect(struct cli *cli)
         .endpoint = cli->endpoint,
         .identity = "flotilla-cli",
         .timeout_ms = cli->timeout_ms,
-        /* At most CONNECT_MS, even with a long --timeout: a node that needs longer to accept a connection is taken to
-         * be down. */
-        .connect_ms = cli->timeout_ms < CONNECT_MS ? cli->timeout_ms : CONNECT_MS,
+        /* With a long --timeout, a node that hangs is left as soon as without one. */
+        .connect_ms = cli->timeout_ms < CONNECT_MS ? cli->timeout_ms : 0,
     };
     struct certs paths;
     char password[PASSWORD_MAX + 1];

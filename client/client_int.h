@@ -31,7 +31,7 @@
 
 enum {
     CLIENT_TIMEOUT_MS = 10000, /* default of the option `timeout_ms` */
-    CLIENT_CONNECT_MS = 5000,  /* default of the option `connect_ms` if there is one endpoint */
+    CLIENT_CONNECT_MS = 5000,  /* default of the option `connect_ms` for the only endpoint */
     /* time limit of a login: servers check passwords slowly, and one at a time */
     CLIENT_LOGIN_MS = 15000,
     CLIENT_QUEUE_BYTES = 64 * 1024 * 1024, /* default of the option `queue_bytes_max` */
@@ -42,7 +42,7 @@ enum {
     CLIENT_ENDPOINTS_MAX = 32,          /* endpoints in the options */
     /* number of servers that a handle knows: from the options, and named by responses */
     CLIENT_CONNS_MAX = 64,
-    /* default of the option `connect_ms` if there are several endpoints */
+    /* default of the option `connect_ms` if another server can be tried */
     CLIENT_MANY_CONNECT_MS = 1500,
     /* after this much silence, a server that owes a response gets a ping */
     CLIENT_SILENT_MS = 2000,
@@ -240,9 +240,10 @@ struct flotilla {
     /* No request is sent before this time, because the clusters of the endpoints are being compared; 0: they are
      * not. */
     uint64_t compare_until;
-    uint32_t timeout_ms, connect_ms, inflight_max;
-    uint32_t stale_ms; /* reads may be this old; 0: reads are linearizable */
-    uint64_t read_at;  /* reads see at least every write up to this stamp; 0: not set */
+    uint32_t timeout_ms, inflight_max;
+    uint32_t connect_ms; /* 0: the default, which depends on the server */
+    uint32_t stale_ms;   /* reads may be this old; 0: reads are linearizable */
+    uint64_t read_at;    /* reads see at least every write up to this stamp; 0: not set */
     /* the newest stamp from responses and flotilla_set_seen(); later writes get greater ones */
     uint64_t seen_stamp;
     bool once_enabled; /* exactly-once writes are on */

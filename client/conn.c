@@ -36,6 +36,17 @@ enum {
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
 
+/* Returns how long the server may take to answer a hello or a ping. Servers that responses have named count as
+ * alternatives, except to connecting to the only endpoint: they may be out of the client's reach. */
+static uint32_t answer_limit_ms(const struct client_conn *c)
+{
+    const struct flotilla *f = c->f;
+    size_t servers = c->seed && c->state != CLIENT_READY ? f->seed_count : f->conn_count;
+    return f->connect_ms != 0 ? f->connect_ms
+           : servers > 1      ? CLIENT_MANY_CONNECT_MS
+                              : CLIENT_CONNECT_MS;
+}
+
 /* ---- Creating and closing ---- */
 
 void client_conn_init(struct client_conn *c, struct flotilla *f)
@@ -447,7 +458,7 @@ static void start_connecting(struct client_conn *c, uint64_t now)
     }
     /* The time limit begins only now, after the host was resolved: a name server that does not answer can block the
      * client for 5 s. */
-    c->attempt_until = client_now() + c->f->connect_ms * ms;
+    c->attempt_until = client_now() + answer_limit_ms(c) * ms;
     c->state = CLIENT_CONNECTING;
     if (open_socket(c) == 0)
         send_hello(c, now);
@@ -604,7 +615,7 @@ void client_conn_probe(struct client_conn *c, uint64_t now)
         return;
     if (send_control(c, NET_FRAME_PING, /* method */ 0, /* id */ 0, CLIENT_ONE_WAY,
                      (struct bytes){ 0 }))
-        c->probe_until = now + c->f->connect_ms * ms;
+        c->probe_until = now + answer_limit_ms(c) * ms;
 }
 
 /* ---- Receiving ---- */
@@ -788,7 +799,7 @@ static void handle_timeouts(struct client_conn *c, uint64_t now)
                      c->logs_in                 ? "check the password"
                      : c->state == CLIENT_HELLO ? "answer hello"
                                                 : "accept the connection",
-                     c->logs_in ? (unsigned)CLIENT_LOGIN_MS : (unsigned)c->f->connect_ms);
+                     c->logs_in ? (unsigned)CLIENT_LOGIN_MS : (unsigned)answer_limit_ms(c));
         next_address(c); /* for the next attempt */
         client_conn_drop(c, now);
     } else if (c->probe_until != 0 && now >= c->probe_until) {

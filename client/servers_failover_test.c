@@ -376,6 +376,40 @@ TEST(cluster_leader_is_followed_and_remembered)
     stop(cluster);
 }
 
+/* Reads no hello. The kernel of a frozen process still accepts connections. */
+static void freeze_at_once(struct fake *s)
+{
+    while (!atomic_load(&s->stop))
+        poll(NULL, 0, 20);
+}
+
+static void ignore_result(void *user, const struct flotilla_result *r)
+{
+    (void)user, (void)r;
+}
+
+/* A lease of 10 s has less than 7 s for a renewal. The test reads the limits instead of waiting for them. */
+TEST(cluster_frozen_leader_is_left_as_soon_with_one_endpoint_as_with_several)
+{
+    for (int was_ready = 0; was_ready < 2; was_ready++) {
+        struct cluster *cluster =
+            start(answer_not_leader, was_ready ? freeze : freeze_at_once, NULL);
+        struct flotilla_op read = { .kind = FLOTILLA_OP_GET, .ns = FLOTILLA_NAMESPACE, .key = KEY };
+        cluster->s[0].user = cluster->s[1].endpoint;
+        *strchr(cluster->endpoints, ',') = '\0';
+        struct flotilla *db = open_lazy(cluster);
+        CHECK_EQ(flotilla_submit(db, &read, ignore_result, NULL, NULL), FLOTILLA_OK);
+        while (was_ready ? requests(cluster, 1) == 0 : connections(cluster, 1) == 0)
+            flotilla_wait(db, 20);
+        struct client_conn *leader = db->conns[1];
+        client_conn_probe(leader, client_now());
+        uint64_t until = was_ready ? leader->probe_until : leader->attempt_until;
+        CHECK(until <= client_now() + CLIENT_MANY_CONNECT_MS * UINT64_C(1000000));
+        flotilla_close(db);
+        stop(cluster);
+    }
+}
+
 /* A server of another cluster: accepts only clients whose hello names no cluster. */
 static void serve_another_cluster(struct fake *s)
 {

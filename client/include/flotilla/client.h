@@ -177,8 +177,8 @@ struct flotilla_options {
     /* name of this client in the server's log; NULL: "libflotilla/VERSION" */
     const char *identity;
     uint32_t timeout_ms; /* deadline of a call, including all retries; 0: 10,000 */
-    /* time limit of one attempt to connect, up to the server's first response; 0: 5,000, or 1,500 if there are several
-     * endpoints */
+    /* time limit of one attempt to connect, up to the server's first response, and of a ping; 0: 1,500, but 5,000 for
+     * the only endpoint */
     uint32_t connect_ms;
     /* maximum number of unanswered requests on one connection; 0, or more than the server allows: the server's limit */
     uint32_t inflight_max;
