@@ -6,6 +6,7 @@ local txn = {}
 -- The kinds of proto/txnpb.proto.
 local VERSION, ABSENT, EXISTS, VALUE, RANGE, UNCHANGED = 1, 2, 3, 4, 5, 6
 local PUT, DELETE, ADD, TOUCH = 1, 2, 3, 4
+local STAMP_OF_READ = 1 -- as the version of a check
 local ATTEMPTS_MAX, PAGE_ROWS = 100, 1000
 
 ---@alias ConsoleCall fun(name: string, arguments: table): any  host.call for one namespace
@@ -70,7 +71,7 @@ function Tx:cas_get(key)
     local row = page.rows[1]
     self.rows[key] = row or {}
     table.insert(self.reads, row and { kind = VERSION, key = key, version = row.version }
-      or { kind = UNCHANGED, key = key, read_stamp = page.read_stamp })
+      or { kind = UNCHANGED, key = key, read_stamp = page.read_stamp, version = STAMP_OF_READ })
   end
   local row = overlay(self.rows[key], self.writes[key])
   return row.value, row.version
@@ -109,7 +110,7 @@ function Tx:scan(given)
   local rows, limit = {}, range.limit ~= 0 and range.limit or math.huge
   while #rows < limit and (not to or from < to) do
     local page = self.call('txn.read', { from = from, to = to, reverse = range.reverse, limit = math.min(limit - #rows, PAGE_ROWS) })
-    local check = { kind = RANGE, key = from, end_key = to, read_stamp = page.read_stamp }
+    local check = { kind = RANGE, key = from, end_key = to, read_stamp = page.read_stamp, version = STAMP_OF_READ }
     if page.next and range.reverse then check.key, to = page.next, page.next end
     if page.next and not range.reverse then check.end_key, from = page.next, page.next end
     table.insert(self.reads, check)

@@ -12,6 +12,8 @@ enum txn_check_kind {
     TXN_CHECK_RANGE = 5,
     TXN_CHECK_UNCHANGED = 6,
 };
+/* As the `version` of a check with a read stamp: that stamp is from a read of these keys, and is no mark of a watch. */
+enum { TXN_STAMP_OF_READ = 1 };
 enum txn_write_kind {
     TXN_WRITE_PUT = 1,
     TXN_WRITE_DELETE = 2,

@@ -17,7 +17,7 @@
 #include "base/hlc.h"
 #include "base/decimal.h"
 
-enum { DECIMAL_MAX = 20 }; /* characters of the longest int64_t */
+enum { DECIMAL_MAX = TXN_SUM_ROOM - 1 }; /* characters of the longest int64_t */
 
 /* A step that is being applied. */
 struct run {
@@ -103,45 +103,80 @@ static void unlock(const struct run *r, struct txn_slot *s)
     set_row(r, s, TXN_CHANGE_SILENT, row);
 }
 
-static err_t sum_of(const struct run *r, struct txn_slot *s, int64_t delta, int64_t *ret)
+static err_t add_to(const struct txn_row *row, int64_t delta, int64_t *ret)
 {
     int64_t old;
-    if (s->row.value.len > DECIMAL_MAX)
-        return ERR_NOT_A_NUMBER;
-    txn_slot_load_value(r->batch, s);
-    struct bytes text = s->row.live ? s->row.value : BYTES("0");
-    if (!decimal_parse(text, &old))
+    if (row->value.len > DECIMAL_MAX || !decimal_parse(row->live ? row->value : BYTES("0"), &old))
         return ERR_NOT_A_NUMBER;
     return __builtin_add_overflow(old, delta, ret) ? ERR_OVERFLOW : ERR_OK;
+}
+
+/* Returns the key's row, with its value if that may be a number. */
+static const struct txn_row *with_number(const struct run *r, struct txn_slot *s)
+{
+    if (s->row.value.len <= DECIMAL_MAX)
+        txn_slot_load_value(r->batch, s);
+    return &s->row;
+}
+
+/* Sets `ret` to the row after a write, except `changed`. A sum is in `text`. False: the write has no effect. */
+static bool row_after(const struct txn_row *old, const struct txn_op *op, uint64_t version,
+                      uint64_t stamp, char text[TXN_SUM_ROOM], struct txn_row *ret)
+{
+    uint64_t expires = op->ttl_ms != 0 ? stamp + hlc_pack(op->ttl_ms, 0) : 0;
+    int64_t sum;
+    *ret = (struct txn_row){
+        .version = version, .live = true, .expires = expires, .lease = op->lease, .value = op->value
+    };
+    if (op->write == TXN_WRITE_DELETE && old->live) {
+        *ret = (struct txn_row){ .version = version };
+    } else if (op->write == TXN_WRITE_TOUCH && old->expires != 0) {
+        *ret = *old;
+        ret->expires = greater(old->expires, expires);
+    } else if (op->write == TXN_WRITE_ADD && add_to(old, op->delta, &sum) == ERR_OK) {
+        snprintf(text, TXN_SUM_ROOM, "%" PRId64, sum);
+        ret->value = BYTES(text);
+        if (expires == 0 && op->lease.key.len == 0) {
+            ret->expires = old->expires;
+            ret->lease = old->lease;
+        }
+    } else {
+        return op->write == TXN_WRITE_PUT;
+    }
+    return true;
 }
 
 /* Carries out a write that test_writes() has accepted. The key has no lock. */
 static void write_key(const struct run *r, struct txn_slot *s, const struct txn_op *op,
                       uint64_t version)
 {
-    uint64_t expires = op->ttl_ms != 0 ? r->stamp + hlc_pack(op->ttl_ms, 0) : 0;
-    struct txn_row row = {
-        .version = version, .live = true, .expires = expires, .lease = op->lease, .value = op->value
-    };
-    int64_t sum;
-    if (op->write == TXN_WRITE_PUT) {
-        set_row(r, s, TXN_CHANGE_PUT, row);
-    } else if (op->write == TXN_WRITE_DELETE && s->row.live) {
-        set_row(r, s, TXN_CHANGE_DELETE, (struct txn_row){ .version = version });
-    } else if (op->write == TXN_WRITE_TOUCH && s->row.expires != 0) {
-        row = s->row;
-        row.expires = greater(row.expires, expires);
-        set_row(r, s, TXN_CHANGE_SILENT, row);
-    } else if (op->write == TXN_WRITE_ADD && sum_of(r, s, op->delta, &sum) == ERR_OK) {
-        char text[DECIMAL_MAX + 1];
-        snprintf(text, sizeof text, "%" PRId64, sum);
-        row.value = txn_batch_copy(r->batch, BYTES(text));
-        if (expires == 0 && op->lease.key.len == 0) {
-            row.expires = s->row.expires;
-            row.lease = s->row.lease;
-        }
-        set_row(r, s, TXN_CHANGE_PUT, row);
+    char text[TXN_SUM_ROOM];
+    struct txn_row row;
+    bool adds = op->write == TXN_WRITE_ADD;
+    if (!row_after(adds ? with_number(r, s) : &s->row, op, version, r->stamp, text, &row))
+        return;
+    if (adds)
+        row.value = txn_batch_copy(r->batch, row.value);
+    enum txn_change_kind kind = row.live ? TXN_CHANGE_PUT : TXN_CHANGE_DELETE;
+    set_row(r, s, op->write == TXN_WRITE_TOUCH ? TXN_CHANGE_SILENT : kind, row);
+}
+
+bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t stamp,
+                        char room[TXN_SUM_ROOM])
+{
+    struct txn_side side;
+    struct txn_op op;
+    struct txn_row next;
+    uint64_t version = row->lock.commit;
+    if (!txn_side_decode(stored_side, &side) || side.row.lock.attempt != row->lock.attempt ||
+        !txn_take_op(&side.pending, &op))
+        return false;
+    row->lock = (struct txn_lock){ 0 };
+    if (row_after(row, &op, version, stamp, room, &next)) {
+        next.changed = op.write == TXN_WRITE_TOUCH ? row->changed : version;
+        *row = next;
     }
+    return true;
 }
 
 /* ---- Testing a step ---- */
@@ -199,7 +234,7 @@ static struct verdict test_writes(const struct run *r)
         else if (c.op.write == TXN_WRITE_TOUCH && !row->live)
             v.rc = ERR_NOT_FOUND;
         else if (c.op.write == TXN_WRITE_ADD)
-            v.rc = sum_of(r, c.slot, c.op.delta, &v.sum);
+            v.rc = add_to(with_number(r, c.slot), c.op.delta, &v.sum);
     }
     return v;
 }

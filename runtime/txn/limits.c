@@ -5,6 +5,7 @@
 const struct txn_limits txn_limits_default = {
     .lock_ms = 5000,
     .wait_ms = 2000,
+    .stuck_ms = 1000,
     .turn_ms = 100,
     .tries_without_turn = 6,
     .resolving = 1024,

@@ -7,9 +7,10 @@
 enum { TXN_SWEEP_KEYS_MAX = 1024 };
 
 struct txn_limits {
-    uint32_t lock_ms;            /* from the start of an attempt to the deadline of its locks */
-    uint32_t wait_ms;            /* of one request for locks; its client then sends it again */
-    uint32_t turn_ms;            /* for which a transaction holds back its rivals on one node */
+    uint32_t lock_ms;  /* from the start of an attempt to the deadline of its locks */
+    uint32_t wait_ms;  /* of one request for locks; its client then sends it again */
+    uint32_t stuck_ms; /* age of a committed lock from which reads no longer wait for it */
+    uint32_t turn_ms;  /* for which a transaction holds back its rivals on one node */
     uint32_t tries_without_turn; /* of a transaction with checks */
     uint32_t resolving;          /* attempts that a store resolves at a time */
     uint32_t store_leases;       /* different leases of the keys of a store */

@@ -93,3 +93,10 @@ MUST_USE err_t txn_step_check(struct bytes in, struct bytes *first, struct bytes
 
 /* True if the op's check holds for the row; {0}: the key has none. Looks at neither lock nor expiry. */
 bool txn_check_holds(const struct txn_op *op, const struct txn_row *row, uint64_t floor);
+
+enum { TXN_SUM_ROOM = 21 }; /* an int64_t as decimal text */
+/* Changes a row with a committed lock into what a TXN_FINISH with this stamp would leave. Only `changed` differs: it
+ * becomes the version, which is above every read stamp from before the lock. The row's bytes may then point into the
+ * side row, or into `room`. False: the side row does not belong to this lock. */
+MUST_USE bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t stamp,
+                                 char room[TXN_SUM_ROOM]);

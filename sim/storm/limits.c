@@ -45,6 +45,7 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     *ret = txn_limits_default;
     draw(prng, &ret->lock_ms, 4, 5000);
     draw(prng, &ret->wait_ms, 20, 4000);
+    draw(prng, &ret->stuck_ms, 1, 100);
     draw(prng, &ret->turn_ms, 1, 1000);
     draw(prng, &ret->tries_without_turn, 1, 4);
     draw(prng, &ret->resolving, 1, 4);

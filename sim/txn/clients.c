@@ -15,7 +15,7 @@ struct draft {
     struct arena arena;
     PbTxnRequest *message; /* NULL: no round has begun */
     struct tracker_request request;
-    uint64_t read_stamps[TRACKER_KEYS];
+    uint64_t read_stamps[TRACKER_KEYS], versions[TRACKER_KEYS];
     unsigned live,
         mortal; /* sets of keys that are checked to have the state that was read: with a value, an expiry */
     unsigned reads_left, repetitions;
@@ -179,8 +179,10 @@ static enum txn_check_kind add_check(struct sim_txn_clients *t, struct client *c
         PB_NEW(&c->draft.arena, TxnCheck, .kind = kind, .key = to_pb(tracker_name(c->from)));
     if (kind == TXN_CHECK_RANGE && c->to < TRACKER_KEYS)
         check->end_key = to_pb(tracker_name(c->to));
-    if (kind == TXN_CHECK_RANGE || kind == TXN_CHECK_UNCHANGED)
+    if (kind == TXN_CHECK_RANGE || kind == TXN_CHECK_UNCHANGED) {
         check->read_stamp = t->stamp;
+        check->version = draw(t, 4) != 0 ? TXN_STAMP_OF_READ : 0;
+    }
     if (row != NULL && kind == TXN_CHECK_VERSION)
         check->version = row->version;
     if (row != NULL && kind == TXN_CHECK_VALUE)
@@ -208,13 +210,20 @@ static void take_row(struct sim_txn_clients *t, struct client *c, unsigned key, 
     struct draft *d = &c->draft;
     const PbTxnRow shown = row != NULL ? *row : (PbTxnRow){ 0 };
     size_t state = tracker_seal(tr, key, t->stamp);
-    bool is_shown =
-        tracker_shows(&tr->keys[key].states[state], shown.version, from_pb(shown.value));
-    if (!is_shown && (row != NULL || !is_dropped(t, &tr->keys[key], state)))
-        tracker_fail(t->tracker,
-                     "request %zu does not show key %u as it was at the read stamp %" PRIu64,
-                     c->request, key, t->stamp);
-    if (!c->stale && key == c->from && shown.expires != 0 && shown.expires < c->reached)
+    const struct tracker_state *s = &tr->keys[key].states[state];
+    bool is_shown = tracker_shows(s, shown.version, from_pb(shown.value));
+    if (!is_shown && (row != NULL || !is_dropped(t, &tr->keys[key], state))) {
+        is_shown =
+            tracker_see_next(tr, c->request, key, state, shown.version, from_pb(shown.value));
+        state += is_shown;
+        if (!is_shown)
+            tracker_fail(t->tracker,
+                         "request %zu does not show key %u as it was at the read stamp %" PRIu64,
+                         c->request, key, t->stamp);
+    }
+    /* a locked key does not expire */
+    if (!c->stale && key == c->from && shown.expires != 0 && shown.expires < c->reached &&
+        s->locked == 0)
         tracker_fail(t->tracker, "request %zu shows key %u, which is overdue", c->request, key);
     if (!c->stale)
         tr->requests[c->request].seen[key] = is_shown ? state : SERIAL_ABSENT;
@@ -228,6 +237,7 @@ static void take_row(struct sim_txn_clients *t, struct client *c, unsigned key, 
     }
     d->request.seen[key] = state;
     d->read_stamps[key] = t->stamp;
+    d->versions[key] = shown.version;
     d->live |= (unsigned)(row != NULL) << key;
     d->mortal |= (unsigned)(shown.expires != 0) << key;
 }
@@ -287,11 +297,6 @@ static uint64_t draw_value(struct sim_txn_clients *t, unsigned keys)
     return tracker_free_value(t->tracker, keys, draw(t, t->values));
 }
 
-static uint64_t version_seen(struct sim_txn_clients *t, const struct draft *d, unsigned key)
-{
-    return t->tracker->keys[key].states[d->request.seen[key]].version;
-}
-
 static void add_write(struct sim_txn_clients *t, struct draft *d, unsigned key, bool may_attach)
 {
     struct tracker_request *q = &d->request;
@@ -322,7 +327,7 @@ static void add_write(struct sim_txn_clients *t, struct draft *d, unsigned key, 
     }
     if (q->attached & bit) {
         w->lease_key = to_pb(tracker_name(q->lease_key));
-        w->lease_version = version_seen(t, d, q->lease_key);
+        w->lease_version = d->versions[q->lease_key];
     }
     PB_ADD(&d->arena, d->message, writes, w);
 }
@@ -370,7 +375,7 @@ static void encode_plain_write(struct sim_txn_clients *t, struct client *c, PbCo
     struct draft *d = &c->draft;
     unsigned live = writable(t, d->live), key = draw_key(t, live != 0 ? live : t->focus);
     size_t seen = d->request.seen[key];
-    uint64_t version = live != 0 ? version_seen(t, d, key) : 0;
+    uint64_t version = live != 0 ? d->versions[key] : 0;
     struct tracker_request *q = &d->request;
     c->method = live != 0 ? (draw(t, 2) == 0 ? NET_CAS : NET_CAS_DELETE)
                 : key + 1 < TRACKER_KEYS && draw(t, 2) == 0 ? NET_BATCH

@@ -29,6 +29,7 @@ void tracker_free(struct tracker *tr)
         free(tr->keys[key].states);
     free(tr->requests);
     free(tr->open);
+    free(tr->previews);
 }
 
 struct bytes tracker_name(unsigned key)
@@ -174,6 +175,14 @@ static bool has_state(const struct tracker_key *k, const struct tracker_state *s
            known->value == s->value;
 }
 
+static size_t state_at(const struct tracker_key *k, uint64_t stamp)
+{
+    size_t state = k->count - 1;
+    while (k->states[state].stamp > stamp)
+        state--;
+    return state;
+}
+
 void tracker_apply(struct tracker *tr, const struct txn_change *change)
 {
     unsigned key = tracker_key_at(change->key);
@@ -188,6 +197,10 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
                                .request = TRACKER_NONE };
     if (s.version == 0 && s.stamp > k->dropped)
         k->dropped = s.stamp;
+    if (change->lock.attempt != 0 && bytes_equal(change->lock.primary, change->key)) {
+        struct tracker_state *locked = &k->states[state_at(k, s.stamp)];
+        locked->locked = locked->locked != 0 ? locked->locked : s.applied;
+    }
     if (s.kind == TXN_CHANGE_SILENT || has_state(k, &s))
         return;
     if (s.stamp > last->stamp && s.version <= last->version)
@@ -210,11 +223,19 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
 size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp)
 {
     struct tracker_key *k = &tr->keys[key];
-    size_t state = k->count - 1;
     k->sealed = stamp > k->sealed ? stamp : k->sealed;
-    while (k->states[state].stamp > stamp)
-        state--;
-    return state;
+    return state_at(k, stamp);
+}
+
+bool tracker_see_next(struct tracker *tr, size_t request, unsigned key, size_t state,
+                      uint64_t version, struct bytes value)
+{
+    if (tr->keys[key].states[state].locked == 0)
+        return false;
+    must_grow(tr->previews, tr->preview_cap, tr->preview_count + 1);
+    tr->previews[tr->preview_count++] =
+        (struct tracker_preview){ request, state + 1, key, version, tracker_number(value) };
+    return true;
 }
 
 void tracker_see(struct tracker *tr, size_t request, unsigned key, uint64_t version,
@@ -225,10 +246,12 @@ void tracker_see(struct tracker *tr, size_t request, unsigned key, uint64_t vers
     while (state > 0 && !tracker_shows(&k->states[state],
                                        version != 0 ? version : k->states[state].version, value))
         state--;
+    if (state == 0 && tracker_see_next(tr, request, key, k->count - 1, version, value))
+        state = k->count;
     if (state == 0)
         tracker_fail(tr, "request %zu shows a value that key %u never had", request, key);
     tr->requests[request].seen[key] = version != 0 ? state : SERIAL_PRESENT;
-    tr->requests[request].seen_value[key] = k->states[state].value;
+    tr->requests[request].seen_value[key] = tracker_number(value);
 }
 
 bool tracker_shows(const struct tracker_state *state, uint64_t version, struct bytes value)

@@ -21,6 +21,8 @@ struct tracker_state {
     enum txn_change_kind kind;
     uint64_t stamp, version, value;
     uint64_t applied; /* logical time */
+    uint64_t
+        locked; /* the same, of its first lock as a primary: from then on reads may show the next state. 0: none */
     size_t request;   /* of a delete it is known only after tracker_check() */
     uint64_t expires; /* the value must not expire before this stamp; 0: never */
     unsigned lease_key;
@@ -52,12 +54,21 @@ struct tracker_request {
     uint64_t stamp, version, sum;   /* in its response; 0: none */
 };
 
+/* What a read has shown of a key's next state, before any replica had to have it. */
+struct tracker_preview {
+    size_t request, state;
+    unsigned key;
+    uint64_t version, value; /* 0: not known; 0: the key is absent */
+};
+
 struct tracker {
     struct tracker_key keys[TRACKER_KEYS];
     struct tracker_request *requests;
     size_t count, cap;
     size_t *open, open_count,
-        open_cap;     /* requests that may still put a value, and some that were such */
+        open_cap; /* requests that may still put a value, and some that were such */
+    struct tracker_preview *previews;
+    size_t preview_count, preview_cap;
     uint64_t now;     /* logical time */
     struct err error; /* the first one */
 };
@@ -97,6 +108,10 @@ size_t tracker_seal(struct tracker *tr, unsigned key, uint64_t stamp);
  * that is an error. */
 void tracker_see(struct tracker *tr, size_t request, unsigned key, uint64_t version,
                  struct bytes value);
+/* Records that a request has seen through the lock of `state`, which tracker_check() compares with the next one. False:
+ * that state had no lock as a primary. */
+bool tracker_see_next(struct tracker *tr, size_t request, unsigned key, size_t state,
+                      uint64_t version, struct bytes value);
 /* True if the state has this version and value; `version` 0: if it has no value. */
 bool tracker_shows(const struct tracker_state *state, uint64_t version, struct bytes value);
 

@@ -84,8 +84,11 @@ static bool may_expire(const struct tracker *tr, const struct tracker_state *val
     const struct tracker_key *lease = &tr->keys[value->lease_key];
     if (value->lease_state == 0)
         return value->expires != 0 && value->expires <= end->stamp;
-    return value->lease_state + 1 < lease->count &&
-           lease->states[value->lease_state + 1].applied < end->applied;
+    if (value->lease_state + 1 >= lease->count)
+        return false;
+    const struct tracker_state *held = &lease->states[value->lease_state], *next = held + 1;
+    return next->applied < end->applied ||
+           (held->locked != 0 && held->locked < end->applied && next->kind != TXN_CHANGE_EXPIRE);
 }
 
 static void check_causes(struct tracker *tr, unsigned key)
@@ -139,8 +142,22 @@ static void check_order(struct tracker *tr)
     serial_free(serial);
 }
 
+static bool has_come_true(const struct tracker *tr, const struct tracker_preview *p)
+{
+    const struct tracker_key *k = &tr->keys[p->key];
+    const struct tracker_state *s = &k->states[p->state];
+    return p->state < k->count && s->kind != TXN_CHANGE_EXPIRE && s->value == p->value &&
+           (p->version == 0 || p->version == s->version);
+}
+
 void tracker_check(struct tracker *tr)
 {
+    for (size_t i = 0; i < tr->preview_count; i++)
+        if (!has_come_true(tr, &tr->previews[i])) {
+            tracker_fail(tr, "request %zu shows a write of key %u that has not followed",
+                         tr->previews[i].request, tr->previews[i].key);
+            return; /* requests may name a state that does not exist */
+        }
     for (size_t request = 0; request < tr->count; request++)
         if (is_done(&tr->requests[request]))
             check_effects(tr, request);

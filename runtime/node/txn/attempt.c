@@ -102,9 +102,10 @@ static bool note_result(struct txn_send *s, const struct fan_out_part *part,
                         const struct txn_result *r)
 {
     struct attempt *a = attempt_of(s);
-    (void)part;
     if (r->hlc > a->commit->newest)
         a->commit->newest = r->hlc;
+    if (r->rc == ERR_KEY_LOCKED)
+        a->commit->blocked_by = part->region;
     if (r->rc == ERR_KEY_LOCKED || r->rc == ERR_ABORTED ||
         (r->rc == ERR_CONFLICT && r->number == PINNED_INDEX))
         a->must_retry = true;
@@ -206,6 +207,13 @@ static bool has_passed(struct attempt *a, err_t rc, const char *why)
     return false;
 }
 
+static bool step_has_passed(struct txn_send *s, err_t rc)
+{
+    if (rc != ERR_OK)
+        attempt_of(s)->commit->blocked_by = s->failed_region;
+    return has_passed(attempt_of(s), rc, s->fan.why);
+}
+
 /* ---- Validating --------------------------------------------------------------------------- */
 
 static void validate_ranges(struct attempt *a);
@@ -215,6 +223,8 @@ static void range_validated(struct txn_range *r, err_t rc)
     struct attempt *a = container_of(r, struct attempt, range);
     if (rc == ERR_CONFLICT)
         note_failure(a, rc, a->range_index);
+    else if (rc != ERR_OK)
+        a->commit->blocked_by = r->region;
     a->range_index++;
     if (has_passed(a, rc, r->fan.why))
         validate_ranges(a);
@@ -234,6 +244,7 @@ static void validate_ranges(struct attempt *a)
                                    .start = from_pb(check->key),
                                    .end = from_pb(check->end_key),
                                    .read_stamp = check->read_stamp,
+                                   .stamp_of_read = check->version == TXN_STAMP_OF_READ,
                                    .attempt = a->lock.attempt,
                                    .deadline = a->deadline,
                                    .done = range_validated };
@@ -242,7 +253,7 @@ static void validate_ranges(struct attempt *a)
 
 static void keys_validated(struct txn_send *s, err_t rc)
 {
-    if (has_passed(attempt_of(s), rc, s->fan.why))
+    if (step_has_passed(s, rc))
         validate_ranges(attempt_of(s));
 }
 
@@ -265,7 +276,7 @@ static void locked(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
     txn_ops_sort(a->unwritten.ops, a->unwritten.count);
-    if (has_passed(a, rc, s->fan.why))
+    if (step_has_passed(s, rc))
         txn_send(a->commit->txn, step(a, TXN_COMMIT, a->unwritten, keys_validated));
 }
 
@@ -278,14 +289,15 @@ static bool note_pinned(struct txn_send *s, const struct fan_out_part *part,
         list->ops[list->count++] = (struct txn_op){ .key = s->ops[part->items[i]].key,
                                                     .index = PINNED_INDEX,
                                                     .check = TXN_CHECK_UNCHANGED,
-                                                    .number = r->hlc - 1 };
+                                                    .number = r->hlc - 1,
+                                                    .expected = TXN_SEEN_BY_READ };
     return note_result(s, part, r);
 }
 
 static void pinned(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
-    if (!has_passed(a, rc, s->fan.why))
+    if (!step_has_passed(s, rc))
         return;
     for (uint32_t i = 0; i < a->written.count; i++)
         if (a->written.ops[i].write != 0)

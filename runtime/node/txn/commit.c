@@ -6,6 +6,7 @@
 #include "base/must.h"
 #include "queues.h"
 #include "read.h"
+#include "stuck.h"
 
 static void commit_free(struct txn_commit *c)
 {
@@ -83,12 +84,24 @@ static void refuse_as_follower(struct txn_commit *c, const struct region_info *r
            (struct region_hint){ region->id, leader });
 }
 
+/* Fails with the error of a pause, and names the regions that the transaction has waited for. */
+static void give_up(struct txn_commit *c, struct err *e)
+{
+    const struct txn_request *r = &c->request;
+    uint32_t ns = r->message->namespace_id;
+    bool is_explained = e->code != ERR_SERVER_IS_BUSY;
+    for (uint32_t i = 0; i < r->count && !is_explained; i++)
+        is_explained = txn_explain_lock(c->txn, ns, r->ops[i].key, e);
+    if (!is_explained && c->blocked_by != 0)
+        txn_explain_region(c->blocked_by, e);
+    txn_commit_fail(c, e->code, e->msg);
+}
+
 void txn_commit_retry(struct txn_commit *c)
 {
     struct err e;
-    err_t rc = txn_pause(c->txn, &c->pause, c->call.request->deadline, &e);
-    if (rc != ERR_OK)
-        txn_commit_fail(c, rc, e.msg);
+    if (txn_pause(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
+        give_up(c, &e);
 }
 
 /* ---- In one region ------------------------------------------------------------------------ */
@@ -98,11 +111,18 @@ static void wait_for_keys(struct txn_commit *c)
     const struct txn_request *r = &c->request;
     struct err e;
     if (txn_pause(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK) {
-        txn_commit_fail(c, e.code, e.msg);
+        give_up(c, &e);
         return;
     }
-    for (uint32_t i = 0; i < r->count; i++)
-        txn_waiter_add(&c->pause, r->message->namespace_id, r->ops[i].key);
+    struct bytes written = BYTES("");
+    for (const struct txn_op *op = r->ops; op < r->ops + r->count; op++) {
+        txn_waiter_add(&c->pause, r->message->namespace_id, op->key);
+        written = op->write != 0 ? op->key : written;
+        /* Only an attempt can pass such a key (recheck.h). Most locks are gone after the first pause. */
+        if (c->pause.count > 1 && !bytes_equal(op->key, written) &&
+            txn_key_is_stuck(c->txn, r->message->namespace_id, op->key))
+            c->checks_stuck_key = true;
+    }
 }
 
 static void written(struct region_write *w)
@@ -187,7 +207,7 @@ static void attempt_in_turn(struct txn_commit *c)
         txn_turn_take(c->txn, &c->request, &c->pause, &c->turn))
         txn_attempt(c);
     else if (txn_pause_long(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
-        txn_commit_fail(c, e.code, e.msg);
+        give_up(c, &e);
 }
 
 static void try_once(struct txn_pause *pause)
@@ -205,7 +225,7 @@ static void try_once(struct txn_pause *pause)
                none);
     else if (!region.leads && context->region_id != 0 && context->region_id != region.id)
         refuse(c, ERR_EPOCH_NOT_MATCH, "the key is in another region: refresh the routes", none);
-    else if (is_one_step(r, &region))
+    else if (is_one_step(r, &region) && !c->checks_stuck_key)
         propose(c, &region);
     else if (!region.leads)
         refuse_as_follower(c, &region);
@@ -214,6 +234,27 @@ static void try_once(struct txn_pause *pause)
         txn_commit_fail(c, e.code, e.msg);
     else
         attempt_in_turn(c);
+}
+
+static void note_offset(void *user, const struct region_offset *offset)
+{
+    int64_t *ahead_us = user;
+    *ahead_us = offset->ahead_us > *ahead_us ? offset->ahead_us : *ahead_us;
+}
+
+/* Stamps follow the fastest clock of the cluster, but they lag behind it until the next message of its store. So a time
+ * to live counts from the time of that clock. */
+static void extend_ttls(struct txn_commit *c)
+{
+    const struct node *n = c->txn->node;
+    struct txn_request *r = &c->request;
+    int64_t ahead_us = 0;
+    region_offsets(n->regions, note_offset, &ahead_us);
+    uint64_t ahead_ms = (uint64_t)ahead_us / 1000, max_ms = n->config.hlc.max_offset_ms;
+    ahead_ms = ahead_ms < max_ms ? ahead_ms : max_ms;
+    for (struct txn_op *op = r->ops; op < r->ops + r->count; op++)
+        if (op->ttl_ms != 0 && op->ttl_ms + ahead_ms <= TXN_TTL_MS_MAX)
+            op->ttl_ms += ahead_ms;
 }
 
 void txn_handle_commit(void *self, const struct node_call *call)
@@ -230,6 +271,8 @@ void txn_handle_commit(void *self, const struct node_call *call)
         rc = node_txn_check_namespace(c->txn, r->message->namespace_id, &c->retention_s, &e);
     if (rc == ERR_OK) {
         c->newest = r->message->context->hlc;
+        if (r->has_ttl)
+            extend_ttls(c);
         try_once(&c->pause);
     } else if (r->exceeded.name != NULL) {
         node_call_too_large(call, e.msg, r->exceeded.name, r->exceeded.max, r->exceeded.have);

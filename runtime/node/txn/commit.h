@@ -14,8 +14,10 @@ struct txn_commit {
     uint32_t retention_s;
     uint64_t newest;       /* the greatest stamp of the client, and of all steps so far */
     struct txn_turn *turn; /* NULL: none */
+    uint64_t blocked_by;   /* the region that has last made an attempt fail; 0: none */
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
+    bool checks_stuck_key;
     struct command command;
     struct buf encoded;
     struct bytes body;

@@ -83,6 +83,8 @@ static void read_ended(struct txn_read *r, err_t rc, const struct err *e,
         pb_append_bytes(&p->reply, PB_TXN_READ_RESPONSE_NEXT_KEY, buf_bytes(&r->next));
         pb_append_u64(&p->reply, PB_TXN_READ_RESPONSE_HLC, r->stamp);
         pb_append_u64(&p->reply, PB_TXN_READ_RESPONSE_READ_STAMP, r->stamp);
+        pb_append_u64(&p->reply, PB_TXN_READ_RESPONSE_MAX_OFFSET_MS,
+                      p->txn->node->config.hlc.max_offset_ms);
         node_call_reply(&p->call, ERR_OK, &p->reply);
     } else {
         p->txn->refuse(p->txn->kv, &p->call, rc, e->msg, txn_backoff_ms(rc), hint, &asked, 1);

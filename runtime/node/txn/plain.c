@@ -5,6 +5,7 @@
 #include "base/must.h"
 #include "pd/version.h"
 #include "queues.h"
+#include "stuck.h"
 
 /* ---- Writes: each command becomes a step -------------------------------------------------- */
 
@@ -50,6 +51,9 @@ static void written(struct region_write *w)
                 txn_waiter_add(&p->pause, w->commands[k].namespace_id, w->commands[k].key);
             if (rc == ERR_OK)
                 return;
+            for (uint32_t k = 0; k < w->count && rc == ERR_SERVER_IS_BUSY; k++)
+                txn_explain_lock(p->txn, w->commands[k].namespace_id, w->commands[k].key,
+                                 &w->error);
         }
     struct storage_result *results = must_have(arena_zalloc(&p->arena, w->count, sizeof *results));
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)

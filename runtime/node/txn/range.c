@@ -59,6 +59,7 @@ void txn_handle_range(void *self, const struct node_call *call)
                                            .limit = txn->limits->read.range_rows,
                                            .limit_bytes = txn->limits->read.range_bytes },
                                  .attempt = q->attempt,
+                                 .is_for_mark = !q->stamp_of_read,
                                  .deadline = call->request->deadline,
                                  .row = test_row,
                                  .done = page_tested };
@@ -69,17 +70,19 @@ void txn_handle_range(void *self, const struct node_call *call)
 
 static bool find_route(struct fan_out *fan, uint32_t item, struct kv_route *ret)
 {
-    const struct txn_range *r = container_of(fan, struct txn_range, fan);
+    struct txn_range *r = container_of(fan, struct txn_range, fan);
     (void)item;
-    return node_routes_find_row(fan->node, r->ns, r->start, ret);
+    bool is_known = node_routes_find_row(fan->node, r->ns, r->start, ret);
+    r->region = is_known ? ret->region_id : 0;
+    return is_known;
 }
 
 static void encode_request(const struct fan_out_part *part, struct buf *body)
 {
     const struct txn_range *r = container_of(part->owner, struct txn_range, fan);
-    PB_ENCODE(body,
-              PB(TxnRangeRequest, .namespace_id = r->ns, .key = to_pb(r->start),
-                 .end_key = to_pb(r->end), .read_stamp = r->read_stamp, .attempt = r->attempt));
+    PB_ENCODE(body, PB(TxnRangeRequest, .namespace_id = r->ns, .key = to_pb(r->start),
+                       .end_key = to_pb(r->end), .read_stamp = r->read_stamp, .attempt = r->attempt,
+                       .stamp_of_read = r->stamp_of_read));
 }
 
 static void decode_response(const struct fan_out_part *part, struct bytes response)

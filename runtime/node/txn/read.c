@@ -4,6 +4,7 @@
 #include "base/must.h"
 #include "base/txn_wire.h"
 #include "queues.h"
+#include "stuck.h"
 
 /* Stops a scan. With this code, unlike others, the region still checks that it has not changed meanwhile. */
 #define STOP ERR_NOT_FOUND
@@ -13,6 +14,7 @@ static void start(struct txn_read *r);
 static void end(struct txn_read *r, err_t rc, const struct err *e, struct region_hint hint)
 {
     buf_free(&r->value);
+    buf_free(&r->side);
     buf_free(&r->overdue_keys);
     buf_free(&r->locked_key);
     r->done(r, rc, e, &hint);
@@ -29,6 +31,8 @@ static void start_later(struct txn_read *r)
 {
     struct err e;
     err_t rc = txn_pause(r->txn, &r->pause, r->deadline, &e);
+    if (rc == ERR_SERVER_IS_BUSY && r->locked_key.len > 0)
+        txn_explain_lock(r->txn, r->args.ns, buf_bytes(&r->locked_key), &e);
     if (rc != ERR_OK)
         end(r, rc, &e, (struct region_hint){ 0 });
     else if (r->locked_key.len > 0)
@@ -64,16 +68,37 @@ static err_t cut(struct txn_read *r)
     return STOP;
 }
 
+/* Replaces a stuck row by its next state. In the READ lane. A row that stays locked is waited for like any other. */
+static void see_through(struct txn_read *r, struct bytes key, struct txn_row *row,
+                        char room[TXN_SUM_ROOM])
+{
+    struct err e;
+    buf_clear(&r->side);
+    if (storage_get_raw(r->txn->node->store, r->args.ns, key, &r->side, &e) == ERR_OK)
+        (void)!txn_preview_finish(row, buf_bytes(&r->side), r->now, room);
+}
+
 static err_t take_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
 {
     struct txn_read *r = user;
     struct txn_row row;
     uint8_t position[KEYS_LEN_MAX];
+    char sum[TXN_SUM_ROOM];
     if (!txn_row_decode(version, stored, &row))
         return ERR_CORRUPTION;
-    bool is_locked = row.lock.attempt != 0 && row.lock.attempt != r->attempt;
+    uint64_t changed = row.changed;
     bool is_overdue = row.lock.attempt == 0 && txn_row_is_overdue(&row, r->began);
-    if (r->passed > 0 && (is_locked || is_overdue || (row.live && r->live == r->args.limit))) {
+    bool is_stuck = !r->is_for_mark && txn_is_stuck(r->txn, &row.lock, r->now);
+    if (is_stuck && !r->scans) {
+        r->scans = true;
+        return cut(r);
+    }
+    if (is_stuck)
+        see_through(r, key, &row, sum);
+    bool is_locked = row.lock.attempt != 0 && row.lock.attempt != r->attempt;
+    r->bytes += key.len + row.value.len; /* the region's scan does not count pending writes */
+    bool is_full = (row.live && r->live == r->args.limit) || r->bytes > r->args.limit_bytes;
+    if (r->passed > 0 && (is_locked || is_overdue || is_full)) {
         must_append(&r->next, keys_position(r->args.down, key, position));
         return cut(r);
     }
@@ -91,7 +116,7 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
     }
     r->passed++;
     r->live += row.live;
-    r->stamp = row.changed > r->stamp ? row.changed : r->stamp;
+    r->stamp = changed > r->stamp ? changed : r->stamp;
     return r->row(r, key, &row);
 }
 
@@ -120,7 +145,10 @@ static void got(struct region_read *q)
     err_t rc = q->rc == ERR_NOT_FOUND ? ERR_OK : q->rc;
     if (q->rc == ERR_OK)
         rc = take_row(r, q->key, q->version, buf_bytes(&r->value));
-    rows_taken(r, rc, q->applied_hlc, &q->error, q->hint);
+    if (r->scans)
+        start(r);
+    else
+        rows_taken(r, rc, q->applied_hlc, &q->error, q->hint);
 }
 
 static void scanned(struct region_scan *s)
@@ -136,12 +164,14 @@ static void start(struct txn_read *r)
 {
     struct region_store *regions = r->txn->node->regions;
     r->stamp = r->passed = r->live = r->overdue = 0;
+    r->bytes = 0;
+    r->now = region_hlc_certain(regions);
     r->is_cut = false;
     buf_clear(&r->locked_key);
     buf_clear(&r->next);
     buf_clear(&r->value);
     buf_clear(&r->overdue_keys);
-    if (r->one_key) {
+    if (!r->scans) {
         r->get = (struct region_read){ .context = r->context,
                                        .cas = true,
                                        .ns = r->args.ns,
@@ -158,6 +188,13 @@ static void start(struct txn_read *r)
                                     .row = take_row,
                                     .user = r,
                                     .done = scanned };
+    if (r->one_key) {
+        uint8_t *end = must_have(buf_reserve(&r->value, KEYS_LEN_MAX));
+        r->scan.args = (struct storage_scan){ .ns = r->args.ns,
+                                              .start = r->args.start,
+                                              .end = keys_after(r->args.start, end),
+                                              .limit = 1 };
+    }
     r->scan.args.cas = true;
     r->scan.args.keys_only = false;
     r->scan.args.limit += r->txn->limits->read.tombstones;
@@ -170,6 +207,7 @@ void txn_read(struct node_txn *t, struct txn_read *r)
     r->txn = t;
     r->began = region_hlc_certain(t->node->regions);
     r->pause.resume = resume;
+    r->scans = !r->one_key;
     err_t rc =
         txn_check_key(t, r->args.ns, r->one_key ? r->args.start : BYTES(""), &r->retention_s, &e);
     if (rc == ERR_OK)

@@ -1,7 +1,8 @@
 /* Reads a key, or a page of a range, from a region of this store.
  *
  * A locked row may already have a new value, and an overdue one is about to be deleted. So neither is ever shown: the
- * page ends before it. If it is the first row, the read waits for the lock or has the row deleted, and begins again. */
+ * page ends before it. If it is the first row, the read waits for the lock or has the row deleted, and begins again.
+ * The exception is a stuck key (stuck.h), which is shown with its pending write done. */
 #pragma once
 
 #include "send.h"
@@ -13,6 +14,7 @@ struct txn_read {
         args;         /* `limit` counts only rows with a value; `cas` and `keys_only` are ignored */
     bool one_key;     /* only args.start is read */
     uint64_t attempt; /* if not 0, its locks do not count, and any other gives ERR_KEY_LOCKED */
+    bool is_for_mark; /* stuck keys count as locked: a watcher does not get their pending writes */
     uint64_t deadline;
     /* Called for every row, also for tombstones, perhaps on a thread of the READ lane. An error ends the read. */
     err_t (*row)(struct txn_read *r, struct bytes key, const struct txn_row *row);
@@ -28,8 +30,12 @@ struct txn_read {
     struct node_txn *txn;
     uint64_t began;                         /* a stamp: what is overdue then must not be shown */
     uint32_t passed, live, overdue, sweeps; /* numbers of rows, and of TXN_SWEEP steps */
+    uint64_t now;                           /* the stamp at the last start */
+    size_t bytes;                           /* of the keys and values that were shown */
     bool is_cut;
-    struct buf value, overdue_keys, locked_key;
+    bool
+        scans; /* also for one key, if it is stuck: its side row may have to be read from the disk */
+    struct buf value, side, overdue_keys, locked_key;
     struct txn_op *overdue_ops;
     struct txn_pause pause;
     union {

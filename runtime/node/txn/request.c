@@ -47,12 +47,18 @@ static err_t add_check(struct txn_request *r, uint32_t index, struct err *e)
                    ? invalid(e, "a range ends before it starts: swap the keys")
                    : ERR_OK;
     }
-    r->ops[r->count++] =
-        (struct txn_op){ .key = from_pb(c->key),
-                         .index = index,
-                         .check = c->kind,
-                         .number = c->kind == TXN_CHECK_UNCHANGED ? c->read_stamp : c->version,
-                         .expected = from_pb(c->value) };
+    /* Decided here and not in apply, where replicas of earlier releases would get another result. */
+    bool means_absent = c->kind == TXN_CHECK_VERSION && c->version == 0;
+    struct txn_op *op = &r->ops[r->count++];
+    *op = (struct txn_op){ .key = from_pb(c->key),
+                           .index = index,
+                           .check = means_absent ? TXN_CHECK_ABSENT : c->kind,
+                           .number = c->version,
+                           .expected = from_pb(c->value) };
+    if (c->kind == TXN_CHECK_UNCHANGED) {
+        op->number = c->read_stamp;
+        op->expected = c->version == TXN_STAMP_OF_READ ? TXN_SEEN_BY_READ : BYTES("");
+    }
     return ERR_OK;
 }
 
@@ -90,6 +96,7 @@ static err_t add_write(struct txn_request *r, uint32_t index, struct err *e)
         exceeds(r, "ttl_ms_max", "ms to live", w->ttl_ms, TXN_TTL_MS_MAX, e))
         return ERR_TOO_LARGE;
     r->has_add = r->has_add || w->kind == TXN_WRITE_ADD;
+    r->has_ttl = r->has_ttl || w->ttl_ms != 0;
     r->ops[r->count++] = (struct txn_op){ .key = from_pb(w->key),
                                           .index = index,
                                           .write = w->kind,

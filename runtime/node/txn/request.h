@@ -9,6 +9,9 @@
 /* A lease is one more check. Its op has this index plus that of its write. */
 enum { TXN_LEASE_INDEX = TXN_CHECKS_MAX };
 
+/* As `expected` of a TXN_CHECK_UNCHANGED, which apply ignores: TXN_STAMP_OF_READ. */
+#define TXN_SEEN_BY_READ BYTES("r")
+
 struct txn_request {
     const PbTxnRequest *message; /* its context is never NULL */
     /* One for each write, lease, and check of a single key, as txn_ops_sort() orders them. `index` is the position in
@@ -16,7 +19,7 @@ struct txn_request {
     struct txn_op *ops;
     uint32_t count;
     struct bytes primary; /* the lowest written key; without writes, the key of the first check */
-    bool has_ranges, has_add;
+    bool has_ranges, has_add, has_ttl;
     struct {
         const char *name; /* NULL: none */
         uint64_t max, have;

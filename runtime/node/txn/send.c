@@ -5,6 +5,7 @@
 #include "base/must.h"
 #include "proto/txnpb.h"
 #include "queues.h"
+#include "recheck.h"
 
 enum { SMALL_MESSAGE = 1024 }; /* bytes on the stack, in which most messages are decoded */
 
@@ -49,18 +50,43 @@ bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
 /* ---- The leader --------------------------------------------------------------------------- */
 
 struct proposed {
+    struct node_txn *txn;
     struct node_call call;
     struct arena arena;
     struct bytes body;
     struct command command;
     struct region_write write;
+    struct txn_recheck recheck;
 };
+
+static void proposed_free(struct proposed *p)
+{
+    arena_free(&p->arena);
+    free(p);
+}
+
+static void rechecked(struct txn_recheck *c, err_t rc, uint32_t index)
+{
+    struct proposed *p = container_of(c, struct proposed, recheck);
+    NODE_ANSWER(&p->call, TxnStepResponse, .hlc = p->write.hlc, .code = rc, .number = index);
+    proposed_free(p);
+}
 
 static void proposed_ended(struct region_write *w)
 {
     struct proposed *p = container_of(w, struct proposed, write);
-    if (w->rc == ERR_OK) {
-        const struct storage_result *r = region_write_result(w, 0);
+    const struct storage_result *r = w->rc == ERR_OK ? region_write_result(w, 0) : NULL;
+    struct txn_step step;
+    if (r != NULL && r->rc == ERR_KEY_LOCKED && txn_step_decode(p->command.value, &step) &&
+        step.kind == TXN_COMMIT) {
+        p->recheck = (struct txn_recheck){ .ns = p->command.namespace_id,
+                                           .ops = step.ops,
+                                           .deadline = w->deadline,
+                                           .done = rechecked };
+        txn_recheck(p->txn, &p->recheck);
+        return;
+    }
+    if (r != NULL) {
         NODE_ANSWER(&p->call, TxnStepResponse, .hlc = w->hlc, .code = err_to_wire(r->rc),
                     .number = r->version, .committed = r->committed,
                     .value = to_pb(buf_bytes(&r->value)));
@@ -69,8 +95,7 @@ static void proposed_ended(struct region_write *w)
     } else {
         node_call_fail(&p->call, w->rc, w->error.msg, w->backoff_ms);
     }
-    arena_free(&p->arena);
-    free(p);
+    proposed_free(p);
 }
 
 void txn_handle_step(void *self, const struct node_call *call)
@@ -78,7 +103,8 @@ void txn_handle_step(void *self, const struct node_call *call)
     struct region_store *regions = ((struct node_txn *)self)->node->regions;
     struct proposed *p = must_malloc(sizeof *p);
     struct region_write *w = &p->write;
-    *p = (struct proposed){ .call = *call,
+    *p = (struct proposed){ .txn = self,
+                            .call = *call,
                             .write = { .commands = &p->command,
                                        .bodies = &p->body,
                                        .count = 1,
@@ -196,9 +222,11 @@ static bool gives_up(struct fan_out *fan)
 static void ended(struct fan_out *fan)
 {
     struct txn_send *s = container_of(fan, struct txn_send, fan);
+    struct kv_route route;
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < s->count; i++) {
-        rc = rc != ERR_OK ? rc : fan_out_outcome(fan, i);
+        if (rc == ERR_OK && (rc = fan_out_outcome(fan, i)) != ERR_OK && find_route(fan, i, &route))
+            s->failed_region = route.region_id;
         s->doubtful = s->doubtful || fan_out_is_doubtful(fan, i);
     }
     fan_out_free(fan);
@@ -217,6 +245,7 @@ void txn_send(struct node_txn *t, struct txn_send *s)
                                             .gives_up = gives_up,
                                             .ended = ended };
     s->doubtful = s->is_needless = false;
+    s->failed_region = 0;
     s->fan = (struct fan_out){ .ops = &ops,
                                .ns = s->ns,
                                .count = s->count,

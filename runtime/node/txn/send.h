@@ -35,6 +35,8 @@ struct txn_send {
 
     bool
         doubtful; /* set before `done`: a response was lost, so ops may have been applied unnoticed */
+    uint64_t
+        failed_region; /* set before `done`: of the first op that was not applied; 0: none is known */
     bool is_needless; /* private */
     struct fan_out fan;
 };

@@ -6,6 +6,8 @@
  *                            '--> attempt.c --> send.c, range.c --> the leaders of the keys
  *                  sweeper --> finish.c <--'
  *
+ * stuck.h and recheck.h: what may pass a lock that a region without a leader keeps in place.
+ *
  * Each `done` is called exactly once, perhaps before the function that starts the operation returns. */
 #pragma once
 
