@@ -3,7 +3,8 @@
  *   sent_at          renew_at                          valid_until
  *      |--- ttl / 3 ---|--- renewals, until one succeeds ---|
  *
- * 1. A lease is counted from the sending of a request, so it ends here before it does in the cluster.
+ * 1. A lease is counted from the sending of a request, and its key gets a margin for the clocks of the stores. So it
+ *    ends here before it does in the cluster.
  * 2. Once `valid_until` has passed, it never grows: the program may have seen the loss.
  * 3. The mutex is not held during I/O. A child of fork() has no thread, and touches nothing of its parent's keeper. */
 #include "keeper.h"
@@ -88,7 +89,7 @@ static void renew(struct client_keeper *k, struct flotilla_lease *l, uint64_t no
     l->renew_at = now + FAILED_PAUSE_MS;
     if (client_keeper_fenced(k->f, l, &tx, NULL) != FLOTILLA_OK)
         return;
-    flotilla_txn_touch(tx, l->id.lease, l->ttl_ms, NULL);
+    flotilla_txn_touch(tx, l->id.lease, l->key_ttl_ms, NULL);
     l->is_renewing = flotilla_txn_submit(tx, renewed, l, NULL) == FLOTILLA_OK;
     flotilla_txn_close(tx);
 }

@@ -8,6 +8,7 @@ struct flotilla_lease {
     struct flotilla *f;
     struct client_keeper *keeper; /* NULL: the lease is not renewed */
     uint32_t ns, ttl_ms;
+    uint64_t key_ttl_ms; /* `ttl_ms`, plus the time by which the cluster's stamps may leap ahead */
     struct flotilla_expiry id;
     /* The keeper's mutex guards the following. Times are those of client_keeper_now_ms(). */
     struct list link;

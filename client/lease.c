@@ -6,6 +6,12 @@
 #include <stdlib.h>
 
 #include "flotilla/watch.h"
+#include "txn_int.h"
+
+enum {
+    MAX_OFFSET_MS = 500, /* assumed for a node that does not report its hlc.max_offset_ms */
+    OUTAGE_PAUSE_MS = 100,
+};
 
 /* Creates the key of the lease. CONFLICT: it exists. It is read first, so that waiters write nothing to the log. */
 static int create_key(struct flotilla_lease *l, struct flotilla_bytes value,
@@ -18,8 +24,9 @@ static int create_key(struct flotilla_lease *l, struct flotilla_bytes value,
         return error->code;
     while (flotilla_txn_get(tx, l->id.lease, &holder, error) == FLOTILLA_OK && !holder.found &&
            client_keeper_start(l->f, error) == FLOTILLA_OK) {
-        flotilla_txn_put(tx, l->id.lease, value, &(struct flotilla_expiry){ .ttl_ms = l->ttl_ms },
-                         NULL);
+        l->key_ttl_ms = l->ttl_ms + (tx->max_offset_ms != 0 ? tx->max_offset_ms : MAX_OFFSET_MS);
+        flotilla_txn_put(tx, l->id.lease, value,
+                         &(struct flotilla_expiry){ .ttl_ms = l->key_ttl_ms }, NULL);
         l->sent_at = client_keeper_now_ms();
         flotilla_txn_commit(tx, &result, error);
         if (!flotilla_txn_retry(tx, error))
@@ -43,7 +50,7 @@ static int change_key(struct flotilla_lease *l, bool renews, struct flotilla_err
     if (rc != FLOTILLA_OK)
         return rc;
     if (renews)
-        flotilla_txn_touch(tx, l->id.lease, l->ttl_ms, NULL);
+        flotilla_txn_touch(tx, l->id.lease, l->key_ttl_ms, NULL);
     else
         flotilla_txn_delete(tx, l->id.lease, NULL);
     rc = flotilla_txn_commit(tx, NULL, error);
@@ -65,11 +72,18 @@ static int try_to_take(struct flotilla_lease *l, struct flotilla_bytes value,
     return change_key(l, /* renews */ true, error);
 }
 
-/* Tries again after each change of the key. The first try follows the start of the watch, so no release is missed. */
-static int wait_to_take(struct flotilla_lease *l, struct flotilla_bytes value, int wait_ms,
-                        struct flotilla_error *error)
+/* Returns true if the key is held, or the cluster is unavailable. */
+static bool is_worth_waiting(int code)
 {
-    uint64_t until = wait_ms < 0 ? UINT64_MAX : client_keeper_now_ms() + (uint64_t)wait_ms;
+    return code == FLOTILLA_CONFLICT || code == FLOTILLA_DEADLINE_EXCEEDED ||
+           (code != FLOTILLA_OK && flotilla_error_class(code) != FLOTILLA_CLASS_FINAL);
+}
+
+/* Tries again after each change of the key, until the time `until` or an error. The first try follows the start of the
+ * watch, so no release is missed. */
+static int watch_and_take(struct flotilla_lease *l, struct flotilla_bytes value, uint64_t until,
+                          struct flotilla_error *error)
+{
     struct flotilla_watch *watch;
     struct flotilla_event event;
     if (flotilla_watch_open(l->f, l->ns, &(struct flotilla_range){ .start = l->id.lease },
@@ -79,12 +93,30 @@ static int wait_to_take(struct flotilla_lease *l, struct flotilla_bytes value, i
         uint64_t now = client_keeper_now_ms();
         if (now >= until)
             break;
-        flotilla_watch_next(watch, wait_ms < 0 ? -1 : (int)(until - now), &event, error);
+        flotilla_watch_next(watch, until == UINT64_MAX ? -1 : (int)(until - now), &event, error);
+        /* after a long outage, or a long stop of this process; a new watch follows */
+        if (error->code == FLOTILLA_MARK_TOO_OLD)
+            error->code = FLOTILLA_UNAVAILABLE;
         if (error->code != FLOTILLA_OK)
             break;
     }
     flotilla_watch_close(watch);
     return error->code;
+}
+
+/* A key that was created without a response belongs to nobody. It expires, like that of a holder who has died. */
+static int wait_to_take(struct flotilla_lease *l, struct flotilla_bytes value, int wait_ms,
+                        struct flotilla_error *error)
+{
+    uint64_t until = wait_ms < 0 ? UINT64_MAX : client_keeper_now_ms() + (uint64_t)wait_ms;
+    int rc = try_to_take(l, value, error);
+    for (uint64_t now; is_worth_waiting(rc) && (now = client_keeper_now_ms()) < until;) {
+        if (rc != FLOTILLA_CONFLICT)
+            flotilla_wait(l->f,
+                          until - now < OUTAGE_PAUSE_MS ? (int)(until - now) : OUTAGE_PAUSE_MS);
+        rc = watch_and_take(l, value, until, error);
+    }
+    return rc;
 }
 
 int flotilla_lock(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
@@ -105,9 +137,7 @@ int flotilla_lock(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
     };
     if (key.len > 0)
         memcpy(l->key, key.data, key.len);
-    int rc = try_to_take(l, value, error);
-    if (rc == FLOTILLA_CONFLICT && wait_ms != 0)
-        rc = wait_to_take(l, value, wait_ms, error);
+    int rc = wait_to_take(l, value, wait_ms, error);
     if (rc != FLOTILLA_OK) {
         free(l);
         return rc;

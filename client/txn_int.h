@@ -40,6 +40,7 @@ struct flotilla_txn {
     struct flotilla_error failure; /* of the first write or check that was not kept */
     bool has_ended;                /* the attempt was committed, with the result `code` */
     int code;
+    uint64_t max_offset_ms; /* from the last response to a read */
     unsigned retries;
     uint64_t retry_until; /* set by the first retry */
 };

@@ -82,6 +82,7 @@ static int fetch(struct flotilla_txn *tx, struct page *p, struct flotilla_error 
     int rc = client_op_run(tx->f, op, &p->wait, error);
     p->unread = buf_bytes(&p->response);
     p->read_stamp = client_message_u64(p->unread, PB_TXN_READ_RESPONSE_READ_STAMP);
+    tx->max_offset_ms = client_message_u64(p->unread, PB_TXN_READ_RESPONSE_MAX_OFFSET_MS);
     return rc;
 }
 
@@ -159,7 +160,7 @@ static int read_key(struct flotilla_txn *tx, struct bytes key, struct flotilla_i
     buf_free(&p.response);
     struct client_txn_check check = { .kind = item->found ? TXN_CHECK_VERSION : TXN_CHECK_UNCHANGED,
                                       .key = key,
-                                      .version = item->version,
+                                      .version = item->found ? item->version : TXN_STAMP_OF_READ,
                                       .read_stamp = item->found ? 0 : p.read_stamp,
                                       .item = item };
     *ret = *item;
@@ -229,9 +230,11 @@ static int merge_page(struct scan *s, struct bytes start, struct bytes end,
 static int take_page(struct scan *s, struct flotilla_error *error)
 {
     struct page *p = &s->page;
-    struct client_txn_check check = {
-        .kind = TXN_CHECK_RANGE, .key = p->start, .end = p->end, .read_stamp = p->read_stamp
-    };
+    struct client_txn_check check = { .kind = TXN_CHECK_RANGE,
+                                      .key = p->start,
+                                      .end = p->end,
+                                      .version = TXN_STAMP_OF_READ,
+                                      .read_stamp = p->read_stamp };
     struct bytes *reached = p->reverse ? &check.key : &check.end,
                  next = client_message_bytes(p->unread, PB_TXN_READ_RESPONSE_NEXT_KEY);
     s->more = client_message_u64(p->unread, PB_TXN_READ_RESPONSE_MORE) != 0;

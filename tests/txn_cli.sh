@@ -18,6 +18,9 @@ run 0 app txn if-value ada 100 subtract ada 30 add zoe 30 scan '' -o json
 says '"70"'
 run 1 app txn get ada if-exists ada delete ada if-absent zoe
 errs 'if-absent "zoe" is false'
+run 1 app txn if-version ada 0 delete ada
+run 0 app txn if-version nobody 0
+run 0 lua "db:transaction(function(tx) tx:check('nobody', { version = 0 }) end)"
 run 0 app kv increment ada --by -71
 is -1
 run 3 app kv increment zoe --by 9223372036854775807
@@ -109,6 +112,16 @@ says two
 kill $!
 run 0 wait $!
 run 0 is_gone leader
+
+case_of 'a standby outlasts an outage'
+run 0 app lease grant leader --ttl 1h
+"$f" -n app elect leader standby --timeout 2000 -- true 2>"$tmp/said" &
+until_does grep 'is held' "$tmp/said"
+kill -STOP "${cluster_pids[1]}"
+until_does grep -v 'is held' "$tmp/said"
+kill -CONT "${cluster_pids[1]}"
+run 0 app lease revoke leader
+run 0 wait $!
 
 case_of 'the console'
 run 0 lua "return db:transaction(function(tx)

@@ -1,8 +1,10 @@
 /* Tests flotilla/txn.h against a real node. All tests share the node; each has a namespace that is split at "m". */
 #include <signal.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
+#include "base/hlc.h"
 #include "base/prng.h"
 #include "base/test.h"
 #include "flotilla/txn.h"
@@ -18,7 +20,7 @@
     for (uint64_t limit = now_ms() + 60000; !(condition); sleep_ms(10))                            \
     CHECK(now_ms() < limit)
 
-enum { LONG_MS = 600000 };
+enum { LONG_MS = 600000, TIMEOUT_MS = 60000 };
 
 struct test_case *test_cases;
 static struct process node;
@@ -26,6 +28,13 @@ static struct flotilla *db;
 static struct flotilla_txn *tx;
 static struct flotilla_error e;
 static uint32_t ns;
+
+static uint64_t wall_ms(void)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_REALTIME, &t);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+}
 
 static void begin(void)
 {
@@ -204,6 +213,39 @@ TEST(a_lease_is_renewed_until_its_node_is_silent)
     flotilla_lease_close(lease);
 }
 
+/* As a write does that meets a store with a fast clock. */
+TEST(a_lock_is_held_although_stamps_leap_ahead)
+{
+    struct flotilla_lease *first, *second;
+    use_namespace("leaps");
+    DOES(flotilla_lock(db, ns, T("a"), T(""), FLOTILLA_LEASE_TTL_MIN_MS, 0, &first, &e));
+    uint64_t held_until = now_ms() + flotilla_lease_left(first);
+    flotilla_lease_close(first);
+    flotilla_set_seen(db, hlc_pack(wall_ms() + 450, 0));
+    other_puts("b", "");
+    DOES(flotilla_lock(db, ns, T("a"), T(""), LONG_MS, -1, &second, &e));
+    CHECK(now_ms() >= held_until);
+    flotilla_lease_close(second);
+}
+
+TEST(a_lock_without_a_time_limit_outlasts_an_outage)
+{
+    struct flotilla_lease *lease;
+    use_namespace("outages");
+    kill(node.pid, SIGSTOP);
+    pid_t child = fork();
+    if (child == 0) {
+        sleep_ms(500);
+        _exit(kill(node.pid, SIGCONT));
+    }
+    flotilla_set_timeout(db, 100);
+    int rc = flotilla_lock(db, ns, T("a"), T(""), 1000, -1, &lease, &e);
+    flotilla_set_timeout(db, TIMEOUT_MS);
+    CHECK(waitpid(child, NULL, 0) == child);
+    CHECK_EQ(rc, FLOTILLA_OK);
+    flotilla_lease_close(lease);
+}
+
 TEST(a_child_process_waits_for_the_lock_of_its_parent)
 {
     struct flotilla_lease *first, *second;
@@ -238,7 +280,7 @@ int main(int argc, char **argv)
     process_start(&node, dir, NULL);
     struct flotilla_options o = { .size = sizeof o,
                                   .endpoint = node.endpoint,
-                                  .timeout_ms = 60000 };
+                                  .timeout_ms = TIMEOUT_MS };
     code = flotilla_open(&o, &db, &e) != FLOTILLA_OK || test_main(argc, argv) != 0;
     flotilla_txn_close(tx);
     flotilla_close(db);

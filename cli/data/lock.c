@@ -13,6 +13,7 @@
 
 #include "base/duration.h"
 #include "expiry.h"
+#include "progress.h"
 
 enum { TTL_MS = 15000, DAY_MS = 86400000, SLICE_MS = 500, POLL_MS = 20, GRACES_PER_TTL = 6 };
 /* as in shells */
@@ -31,17 +32,27 @@ struct holder {
 static int take(struct cli *cli, struct holder *h)
 {
     struct flotilla_error error;
-    for (uint64_t slice_ms = 0, left_ms = h->wait_ms;; left_ms -= slice_ms) {
+    uint64_t began = progress_now();
+    bool was_held = false;
+    for (uint64_t slice_ms = 0;;) {
         int rc = flotilla_lock(cli->db, cli->ns, FLOTILLA_TEXT(h->name), FLOTILLA_TEXT(h->value),
                                (uint32_t)h->ttl_ms, (int)slice_ms, &h->lease, &error);
         if (*h->interrupted)
             return CLI_INTERRUPTED;
-        if (rc != FLOTILLA_CONFLICT)
-            return rc == FLOTILLA_OK ? CLI_OK : cli_error(cli, &error);
+        if (rc == FLOTILLA_OK)
+            return CLI_OK;
+        uint64_t waited_ms = progress_now() - began,
+                 left_ms = waited_ms < h->wait_ms ? h->wait_ms - waited_ms : 0;
+        bool is_held = rc == FLOTILLA_CONFLICT,
+             is_outage = rc == FLOTILLA_DEADLINE_EXCEEDED ||
+                         flotilla_error_class(rc) != FLOTILLA_CLASS_FINAL;
+        if (!is_held && (!is_outage || left_ms == 0))
+            return cli_error(cli, &error);
         if (left_ms == 0)
             return cli_fail(cli, CLI_NO, "could not take \"%s\": %s", h->name, error.message);
-        if (slice_ms == 0)
+        if (slice_ms == 0 || is_held != was_held)
             cli_warn(cli, "waiting for \"%s\": %s", h->name, error.message);
+        was_held = is_held;
         slice_ms = left_ms < SLICE_MS ? left_ms : SLICE_MS;
     }
 }

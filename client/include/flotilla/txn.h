@@ -77,7 +77,7 @@ FLOTILLA_API int flotilla_txn_touch(struct flotilla_txn *tx, struct flotilla_byt
                                     uint64_t ttl_ms, struct flotilla_error *error);
 
 enum flotilla_check {
-    FLOTILLA_CHECK_VERSION, /* the key has `version` */
+    FLOTILLA_CHECK_VERSION, /* the key has `version`; 0: it is absent */
     FLOTILLA_CHECK_ABSENT,
     FLOTILLA_CHECK_EXISTS,
     FLOTILLA_CHECK_VALUE, /* the key has `value` */
@@ -135,7 +135,8 @@ FLOTILLA_API int flotilla_lease_grant(struct flotilla *db, uint32_t ns, struct f
                                       uint32_t ttl_ms, struct flotilla_lease **ret,
                                       struct flotilla_error *error);
 /* Takes a lock: waits until `key` is absent, and creates it as a lease with `value`. CONFLICT: it is still held after
- * `wait_ms` (0: does not wait; -1: no limit). Signals do not end the wait. Waiters have no order.
+ * `wait_ms` (0: does not wait; -1: no limit). Signals do not end the wait, and neither does an outage: its error is
+ * returned only when `wait_ms` is over. Waiters have no order.
  *
  * This is also an election: the holder leads, and `value` names it. Others read or watch the key. */
 FLOTILLA_API int flotilla_lock(struct flotilla *db, uint32_t ns, struct flotilla_bytes key,

@@ -18,7 +18,8 @@ void flotilla_lease_close(flotilla_lease_t *lease);
 ]]
 
 local lib, bytes, u32 = core.lib, core.bytes, core.u32
-local OK, CONFLICT = 0, 18
+local OK, DEADLINE_EXCEEDED, CONFLICT = 0, 4, 18
+local FINAL = 3 -- of enum flotilla_class
 local TTL_MS = 10000
 
 ---@class flotilla.Lease
@@ -50,7 +51,7 @@ function Lease:revoke()
   return true
 end
 
---- Calls `create` until it no longer meets a holder, for `wait_ms` at most.
+--- Calls `create` until it meets neither a holder nor an outage, for `wait_ms` at most.
 ---@param db table
 ---@param wait_ms integer?
 ---@param create fun(ms: integer, ret: any, e: any): integer
@@ -58,7 +59,10 @@ end
 local function acquire(db, wait_ms, create)
   local shared = db.shared
   local box, finalize = core.new_box('flotilla_lease_t *', nil, lib.flotilla_lease_close, shared.box)
-  wait_in_slices(wait_ms, function(ms) return create(ms, box, shared.error) ~= CONFLICT end)
+  wait_in_slices(wait_ms, function(ms)
+    local rc = create(ms, box, shared.error)
+    return rc == OK or (lib.flotilla_error_class(rc) == FINAL and rc ~= CONFLICT and rc ~= DEADLINE_EXCEEDED)
+  end)
   if box[0] == nil then return nil, core.error_from(shared.error) end
   local expiry = lib.flotilla_lease_expiry(box[0])
   local lease = setmetatable({

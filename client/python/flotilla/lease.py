@@ -1,14 +1,15 @@
 """Leases. A lock is a lease with a name that others wait for."""
 
+import math
+import time
 from collections.abc import Callable
-from contextlib import suppress
 from ctypes import c_void_p
 
 from . import _c
 from ._c import lib
 from ._convert import Data, c_bytes, copy, milliseconds
 from ._handle import Object, Scope, slices
-from .errors import Conflict, Error, LeaseExpired
+from .errors import Conflict, Error, LeaseExpired, Unavailable, Undetermined
 
 
 class Lease:
@@ -67,15 +68,19 @@ def _key_and_token(lease: c_void_p) -> tuple[bytes, int]:
 
 def take_lock(owner: Scope, key: Data, value: Data, ttl: float, wait: float | None) -> Lease:
     arguments = c_bytes("key", key), c_bytes("value", value), milliseconds("ttl", ttl)
-    if wait != 0:
-        with suppress(Conflict):
-            return Lease(owner, owner, lib.flotilla_lock, *arguments, 0)
-        waiter = owner.clone()  # the holder may be another thread, which needs the client
-        for wait_ms in slices(wait):
-            with suppress(Conflict):
-                return Lease(owner, waiter, lib.flotilla_lock, *arguments, wait_ms)
-        waiter.handle.close()
-    return Lease(owner, owner, lib.flotilla_lock, *arguments, 0)
+    end = math.inf if wait is None else time.monotonic() + wait
+    scope, wait_ms = owner, 0
+    while True:
+        try:
+            return Lease(owner, scope, lib.flotilla_lock, *arguments, wait_ms)
+        except (Conflict, Unavailable, Undetermined):
+            wait_ms = next(slices(end - time.monotonic()))
+            if wait_ms == 0:
+                if scope is not owner:
+                    scope.handle.close()
+                raise
+        if scope is owner:
+            scope = owner.clone()  # the holder may be another thread, which needs the client
 
 
 def c_expiry(ttl: float | None, lease: Lease | None) -> _c.Expiry | None:

@@ -5,7 +5,9 @@ import multiprocessing
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -45,6 +47,16 @@ class Process(fixture.Case):
         with self.paused_node():
             self.assertRaises(flotilla.Undetermined, hasty.put, "k", "v")
             self.assertRaises(flotilla.Unavailable, hasty.get, "k")
+
+    def test_a_lock_waits_through_an_outage_until_its_time_is_over(self) -> None:
+        hasty = self.db.options(timeout=0.1)
+        with ThreadPoolExecutor(1) as pool:
+            with self.paused_node():
+                lock = pool.submit(hasty.lock, "lock")
+                began = time.monotonic()
+                self.assertRaises(flotilla.Unavailable, hasty.lock, "other", wait=0.7)
+                self.assertGreaterEqual(time.monotonic() - began, 0.7)
+            self.assertGreater(lock.result(fixture.PATIENCE).token, 0)
 
     def test_a_child_uses_the_client_but_not_its_lock(self) -> None:
         def in_child() -> None:

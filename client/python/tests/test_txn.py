@@ -61,6 +61,7 @@ class Transactions(fixture.Case):
             tx.check("k", value="")
             tx.check("k", exists=True)
             tx.check("other", exists=False)
+            tx.check("other", version=tx.cas_get("other")[1])
             tx.put("k", "new")
         with self.assertRaises(flotilla.Conflict), self.db.begin() as tx:
             tx.check("k", value="")
