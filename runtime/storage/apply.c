@@ -66,9 +66,9 @@ err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct nam
     return ERR_OK;
 }
 
-void apply_set_sessions_max(struct apply *apply, uint32_t max)
+void apply_set_sessions_max(struct apply *apply, uint32_t max, uint32_t in_memory)
 {
-    sessions_set_max(apply->sessions, max);
+    sessions_set_max(apply->sessions, max, in_memory);
 }
 
 static void clear_overlay(struct apply *apply)

@@ -33,8 +33,9 @@ MUST_USE err_t apply_open(const struct engine_ops *ops, struct engine *engine,
                           struct namespaces *namespaces, struct system *system,
                           struct progress *progress, uint64_t seed, struct apply **ret,
                           struct err *e);
-void apply_set_sessions_max(struct apply *apply, uint32_t max); /* sessions_set_max() */
-void apply_close(struct apply *apply);                          /* NULL is allowed */
+void apply_set_sessions_max(struct apply *apply, uint32_t max,
+                            uint32_t in_memory); /* sessions_set_max() */
+void apply_close(struct apply *apply);           /* NULL is allowed */
 
 /* Returns a batch of steps that uses these rows. The caller resets and frees it. */
 struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes);

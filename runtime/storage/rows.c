@@ -13,11 +13,9 @@
 #include "range.h"
 #include "store_int.h"
 
-/* Limits of one engine batch: other regions cannot apply entries while it is written. A single row may be larger. */
-enum {
-    BATCH_BYTES = 64 << 10,
-    BATCH_ROWS = 128,
-};
+/* Limits one engine batch, as limits.batch_rows does: other regions cannot apply entries while it is written. A single
+ * row may be larger. */
+enum { BATCH_BYTES = 64 << 10 };
 
 struct row {
     enum engine_family family;
@@ -180,7 +178,7 @@ static struct row_writer row_writer_begin(struct storage *store, uint64_t region
 
 static bool row_writer_is_full(const struct row_writer *writer)
 {
-    return writer->rows >= BATCH_ROWS ||
+    return writer->rows >= writer->store->config.limits.batch_rows ||
            writer->store->ops->batch_bytes(writer->batch) >= BATCH_BYTES;
 }
 
@@ -209,7 +207,7 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
 static err_t delete_some(struct row_writer *writer, const struct range_part *part, struct buf *from,
                          bool *end, struct err *e)
 {
-    enum { ROWS = 32 * BATCH_ROWS };
+    unsigned rows_max = 32 * writer->store->config.limits.batch_rows;
     const struct engine_ops *ops = writer->store->ops;
     struct engine_iter *iter;
     struct bytes key = { 0 }, value;
@@ -217,8 +215,8 @@ static err_t delete_some(struct row_writer *writer, const struct range_part *par
     if (rc != ERR_OK)
         return rc;
     bool more = true;
-    for (unsigned n = 0; n < ROWS && rc == ERR_OK && (more = ops->iter_next(iter, &key, &value));
-         n++) {
+    for (unsigned n = 0;
+         n < rows_max && rc == ERR_OK && (more = ops->iter_next(iter, &key, &value)); n++) {
         ops->del(writer->batch, part->family, key);
         writer->rows++;
         if (row_writer_is_full(writer))

@@ -544,7 +544,7 @@ static uint64_t engine_last(struct storage *store)
  * between. */
 TEST(delete_and_import_write_small_batches)
 {
-    /* ROWS: so many that the deletion needs several scans; BATCH: BATCH_ROWS in rows.c */
+    /* ROWS: so many that the deletion needs several scans; BATCH: limits.batch_rows */
     enum { ROWS = 10000, BATCH = 128 };
     struct err e = { 0 };
     struct fixture fixture = fixture_ready(6);

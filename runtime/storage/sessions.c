@@ -36,6 +36,7 @@ struct sessions {
     struct list dirty;
     uint32_t max;     /* records of clients in one table */
     size_t in_memory; /* records in all tables */
+    size_t in_memory_max;
     struct buf scratch;
 };
 
@@ -364,7 +365,7 @@ err_t sessions_flush(struct sessions *s, struct engine_batch *batch, struct err 
         s->ops->put(batch, ENGINE_SESSIONS, bytes_from(key, sizeof key), buf_bytes(&s->scratch));
         list_remove(&row->dirty);
     }
-    if (s->in_memory > IN_MEMORY_MAX)
+    if (s->in_memory > s->in_memory_max)
         free_tables(s);
     return ERR_OK;
 }
@@ -385,14 +386,16 @@ struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engin
     s->ops = ops;
     s->engine = engine;
     s->max = SESSIONS_MAX;
+    s->in_memory_max = IN_MEMORY_MAX;
     map_init(&s->tables, seed);
     list_init(&s->dirty);
     return s;
 }
 
-void sessions_set_max(struct sessions *s, uint32_t max)
+void sessions_set_max(struct sessions *s, uint32_t max, uint32_t in_memory)
 {
-    s->max = max;
+    s->max = max != 0 ? max : s->max;
+    s->in_memory_max = in_memory != 0 ? in_memory : s->in_memory_max;
 }
 
 void sessions_free(struct sessions *s)

@@ -31,8 +31,9 @@ enum { SESSIONS_MAX = 1024 };
 
 struct sessions;
 struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engine, uint64_t seed);
-/* Replaces SESSIONS_MAX, for simulations. All replicas of a region must have the same limit. */
-void sessions_set_max(struct sessions *sessions, uint32_t max);
+/* Replaces SESSIONS_MAX and the limit of records in memory, for simulations; 0: no change. All replicas of a region
+ * must have the same `max`. */
+void sessions_set_max(struct sessions *sessions, uint32_t max, uint32_t in_memory);
 void sessions_free(struct sessions *sessions); /* NULL is allowed */
 
 /* Sets `*is_new` if the write is new: the caller applies it, then calls sessions_record(). Otherwise `ret` gets the

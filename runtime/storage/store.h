@@ -32,6 +32,19 @@ struct txn_change;
 
 enum { STORAGE_CLUSTER_ID = 16 }; /* bytes */
 
+/* Limits that users cannot set; 0: the default. Simulations choose small ones, which few rows reach. */
+struct storage_limits {
+    uint32_t segments_max;       /* above this number of live segments the log is too long */
+    uint32_t refresh_regions;    /* whose durable indexes one maintenance reads */
+    uint32_t relocate_regions;   /* stalled regions whose entries are copied in one log batch */
+    uint32_t unapplied_bytes;    /* of entries that a start keeps in memory */
+    uint32_t read_records;       /* of the log that one storage_entries() reads; at most 128 */
+    uint32_t read_ahead_bytes;   /* that it reads at once if it needs several records */
+    uint32_t batch_rows;         /* that an import or a deletion writes in one engine batch */
+    uint32_t probes;             /* versioned keys that storage_apply_is_cached() looks up */
+    uint32_t sessions_in_memory; /* records of exactly-once clients, of all regions */
+};
+
 struct storage_config {
     const char *path;                   /* the store's directory */
     const struct engine_ops *engine;    /* engine_rocks or engine_mem */
@@ -46,6 +59,7 @@ struct storage_config {
     /* Bytes of transactional values after which an engine batch gets no more entries, and keeps no more previous values
      * for watchers. 0: 16 MiB */
     uint32_t step_value_bytes;
+    struct storage_limits limits;
     /* For simulations; may be NULL. Gets each change of a transactional key before a read or a crash can show it. */
     void (*applies_change)(void *user, const struct txn_change *change);
     void *user;

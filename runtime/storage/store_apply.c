@@ -12,7 +12,6 @@
 #include "store_int.h"
 #include "txn/batch.h"
 
-enum { PROBES_MAX = 64 }; /* the most versioned keys that storage_apply_is_cached() looks up */
 static size_t step_value_bytes(const struct storage *store)
 {
     return store->config.step_value_bytes != 0 ? store->config.step_value_bytes : 16 << 20;
@@ -309,7 +308,7 @@ bool storage_apply_is_cached(struct storage_apply *apply)
         const struct command *command = &apply->commands[i].command;
         if (!is_versioned(command))
             continue;
-        if (++probes > PROBES_MAX) /* too many keys to check: assume that some are not cached */
+        if (++probes > store->config.limits.probes) /* too many: assume that some are not cached */
             return false;
         bool live;
         uint64_t version;

@@ -16,10 +16,6 @@
 #include "base/must.h"
 #include "store_int.h"
 
-/* PLACES_MAX: the most records that one storage_entries() reads. READ_AHEAD: how many bytes it reads from the disk at
- * once if it needs several records. */
-enum { PLACES_MAX = 128, READ_AHEAD = 256 << 10 };
-
 /* `count` entries from index `first` on, all in the one APPEND record at `place` in the write-ahead log. */
 struct part {
     struct wal_index_place place;
@@ -27,8 +23,8 @@ struct part {
     uint32_t count;
 };
 
-/* Finds the records with the entries `lo` to `hi` - 1, but at most PLACES_MAX of them. ERR_NOT_FOUND: entry `lo` is not
- * in the log. */
+/* Finds the records with the entries `lo` to `hi` - 1, but at most limits.read_records. ERR_NOT_FOUND: entry `lo` is
+ * not in the log. */
 static err_t find_parts(struct storage *store, uint64_t id, raft_index lo, raft_index hi,
                         struct part *parts, uint32_t *count)
 {
@@ -36,7 +32,8 @@ static err_t find_parts(struct storage *store, uint64_t id, raft_index lo, raft_
     env_lock_enter(store->wal_index_lock);
     const struct wal_index_region *region = wal_index_region(&store->wal_index, id);
     bool found = region != NULL && wal_index_find(region, lo, &at);
-    for (; found && n < PLACES_MAX && at < region->place_count && lo < hi; at++) {
+    for (; found && n < store->config.limits.read_records && at < region->place_count && lo < hi;
+         at++) {
         raft_index part_end =
             at + 1 < region->place_count ? region->places[at + 1].first : region->last + 1;
         if (part_end > hi)
@@ -122,7 +119,7 @@ err_t storage_entries(struct storage *store, uint64_t region, raft_index lo, raf
                       uint32_t *n, struct err *e)
 {
     assert(lo < hi && cap > 0);
-    struct part parts[PLACES_MAX];
+    struct part parts[STORE_READ_RECORDS_MAX];
     uint32_t count;
     if (hi - lo > cap)
         hi = lo + cap;
@@ -130,7 +127,8 @@ err_t storage_entries(struct storage *store, uint64_t region, raft_index lo, raf
     if (rc != ERR_OK)
         return err_set(e, rc, "entry %" PRIu64 " of region %" PRIu64 " is not in the log", lo,
                        region);
-    struct wal_cursor cursor = { .wal = store->wal, .ahead = count > 1 ? READ_AHEAD : 0 };
+    struct wal_cursor cursor = { .wal = store->wal,
+                                 .ahead = count > 1 ? store->config.limits.read_ahead_bytes : 0 };
     struct copying copying = {
         .max_bytes = max_bytes, .cap = cap, .from = bytes->len, .bytes = bytes, .ents = ents
     };
@@ -361,7 +359,7 @@ void storage_release(struct storage *store, uint64_t id, raft_index index, raft_
 bool storage_log_is_long(const struct storage *store, uint64_t *region)
 {
     *region = 0;
-    if (atomic_load(&store->segments) <= STORE_SEGMENTS_MAX)
+    if (atomic_load(&store->segments) <= store->config.limits.segments_max)
         return false;
     size_t next;
     raft_index index;

@@ -31,10 +31,8 @@ enum {
     STORE_SEGMENT_MIN = 64 << 10,
     STORE_SEGMENT_MAX = 1 << 30,
     STORE_SPARES = 2,        /* default of spare_segments */
-    STORE_SEGMENTS_MAX = 16, /* above this number of live segments the log is too long */
-    /* one progress_refresh() reads the durable indexes of at most this many regions */
-    STORE_REFRESH_MAX = 1024,
-    STORE_UNAPPLIED_MAX = 64 << 20, /* bytes of unapplied entries that a start keeps in memory */
+    STORE_SEGMENTS_MAX = 16, /* default of limits.segments_max */
+    STORE_READ_RECORDS_MAX = 128,
 };
 #define STORE_WATERMARK_NS 1000000000u /* the watermark is written at least this often */
 

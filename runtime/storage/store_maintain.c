@@ -95,7 +95,7 @@ static err_t free_unused_segments(struct storage *store, struct err *e)
     while (rc == ERR_OK && goes_on && wal_oldest(store->wal) < newest) {
         if (oldest_is_unused(store))
             rc = free_oldest(store, e);
-        else if (newest - wal_oldest(store->wal) < STORE_SEGMENTS_MAX ||
+        else if (newest - wal_oldest(store->wal) < store->config.limits.segments_max ||
                  env_now(store->env) - began > RELOCATE_NS)
             goes_on = false;
         else
@@ -111,7 +111,7 @@ err_t store_maintain_log(struct storage *store, struct err *e)
         rc = write_watermark(store, e);
     if (rc != ERR_OK)
         return rc;
-    rc = progress_refresh(store->progress, STORE_REFRESH_MAX, e);
+    rc = progress_refresh(store->progress, store->config.limits.refresh_regions, e);
     if (rc != ERR_OK)
         return store_fail(store, rc, e);
     /* to free a segment, its live records must be written first, even on a full disk */
@@ -156,7 +156,7 @@ static bool oldest_segment_needs_flush(struct storage *store)
  * Then the next maintenance can free the segments with their entries. */
 static err_t flush_if_log_is_long(struct storage *store, struct err *e)
 {
-    bool is_long = atomic_load(&store->segments) > STORE_SEGMENTS_MAX;
+    bool is_long = atomic_load(&store->segments) > store->config.limits.segments_max;
     return is_long && oldest_segment_needs_flush(store) ? storage_flush(store, e) : ERR_OK;
 }
 

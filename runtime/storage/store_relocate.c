@@ -15,7 +15,6 @@
 #include "store_int.h"
 
 enum {
-    REGIONS_AT_ONCE = 1024,
     READ_BYTES = 4 << 20,  /* bytes of one read */
     ENTRIES_MAX = 1 << 20, /* a region with more unreleased entries is not rewritten */
     /* programs can read batches above WAL_BATCH_MAX if their STORAGE_VERSION is at least this */
@@ -104,12 +103,13 @@ static err_t add_suffix(struct storage *store, const struct log_suffix *suffix,
 err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e)
 {
     struct storage_records *records = store_records_large(store);
-    struct buf *bytes = calloc(REGIONS_AT_ONCE, sizeof *bytes); /* payloads, per region */
+    uint32_t at_once = store->config.limits.relocate_regions;
+    struct buf *bytes = calloc(at_once, sizeof *bytes); /* payloads, per region */
     size_t next = 0;
     struct log_suffix suffix;
     err_t rc = bytes != NULL ? ERR_OK : ERR_NOMEM;
-    for (unsigned used = 0;
-         rc == ERR_OK && used < REGIONS_AT_ONCE && find_suffix(store, &next, &suffix); next++)
+    for (unsigned used = 0; rc == ERR_OK && used < at_once && find_suffix(store, &next, &suffix);
+         next++)
         if (should_rewrite(store, &suffix))
             rc = add_suffix(store, &suffix, records, &bytes[used++], e);
     /* ERR_TOO_LARGE only ends the loop; the records collected so far are still written. Either the batch is full, or
@@ -119,7 +119,7 @@ err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e)
     *moved = rc == ERR_OK && !storage_records_empty(records);
     if (*moved)
         rc = store_write_records(store, records, e);
-    for (unsigned n = 0; bytes != NULL && n < REGIONS_AT_ONCE; n++)
+    for (unsigned n = 0; bytes != NULL && n < at_once; n++)
         buf_free(&bytes[n]);
     free(bytes);
     storage_records_free(records);

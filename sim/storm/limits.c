@@ -12,6 +12,13 @@ uint64_t limits_random(struct prng *prng, uint64_t lo, uint64_t hi)
     return prng_range(prng, from, from * 2 < hi ? from * 2 : hi);
 }
 
+/* Leaves the default in one case of four. */
+static void draw(struct prng *prng, uint32_t *limit, uint32_t lo, uint32_t hi)
+{
+    if (prng_chance(prng, 3, 4))
+        *limit = (uint32_t)limits_random(prng, lo, hi);
+}
+
 void limits_draw(struct prng *prng, struct region_limits *ret)
 {
     ret->ready_max = (uint32_t)limits_random(prng, 1, 16);
@@ -28,16 +35,24 @@ void limits_draw(struct prng *prng, struct region_limits *ret)
     ret->append_bytes = (uint32_t)limits_random(prng, 64, 1 << 20);
     ret->appends_max = (uint32_t)limits_random(prng, 1, 256);
     ret->quiet_ticks = (uint32_t)limits_random(prng, 5, 50);
-    /* not drawn: another random number would change all later choices of every seed */
-    ret->asleep_ticks = 20 * ret->quiet_ticks;
-    ret->busy_entries = ret->ready_max;
-    ret->announce_bytes = ret->append_bytes;
+    /* a generator of its own, so that all later choices of a seed stay the same when a limit is added */
+    struct prng p = prng_fork(prng, /* stream */ 0);
+    ret->asleep_ticks = (uint32_t)prng_range(&p, 10, 30) * ret->quiet_ticks;
+    ret->busy_entries = (uint32_t)limits_random(&p, 1, 32);
+    ret->announce_bytes = (uint32_t)limits_random(&p, 64, 1 << 20);
 }
 
-static void draw(struct prng *prng, uint32_t *limit, uint32_t lo, uint32_t hi)
+void limits_draw_storage(struct prng *prng, struct storage_limits *ret)
 {
-    if (prng_chance(prng, 3, 4))
-        *limit = (uint32_t)limits_random(prng, lo, hi);
+    draw(prng, &ret->segments_max, 2, 16);
+    draw(prng, &ret->refresh_regions, 1, 8);
+    draw(prng, &ret->relocate_regions, 1, 4);
+    draw(prng, &ret->unapplied_bytes, 64, 256 << 10);
+    draw(prng, &ret->read_records, 1, 128);
+    draw(prng, &ret->read_ahead_bytes, 4 << 10, 256 << 10);
+    draw(prng, &ret->batch_rows, 1, 32);
+    draw(prng, &ret->probes, 1, 8);
+    draw(prng, &ret->sessions_in_memory, 1, 64);
 }
 
 void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
@@ -61,7 +76,6 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(prng, &ret->sweep.page_bytes, 16, 1024);
     draw(prng, &ret->sweep.busy, 1, 4);
     draw(prng, &ret->sweep.lease_reads, 1, 4);
-    draw(prng, &ret->watch.page_bytes, 16, 1024);
     draw(prng, &ret->watch.woken_bytes, 16, 1024);
     draw(prng, &ret->watch.extra_rounds, 1, 4);
 }
