@@ -36,11 +36,13 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
     /* most segments are small, because filling large ones takes the simulator much time */
     bool large = storm_chance(s, 10 * PERCENT);
     ret->segment_bytes = storm_random_scaled(s, 64 << 10, large ? 1 << 20 : 128 << 10);
-    ret->spare_segments = 1;
     /* a generator of its own, so that all other choices of the seed stay the same */
     struct prng p = prng_fork(&s->prng, /* stream */ 0);
     ret->engine_config.block_cache_bytes = limits_random(&p, 256, 256 << 10);
     ret->step_value_bytes = (uint32_t)limits_random(&p, 1, 4096);
+    ret->spare_segments = prng_chance(&p, 3, 4) ? 1 : 2;
+    if (s->draw.region.limits.ready_max != 0) /* the run has small limits */
+        limits_draw_storage(&p, &ret->limits);
 }
 
 /* Draws the options of the region layer. */
@@ -49,11 +51,12 @@ static void draw_region(struct storm *s, struct region_config *ret)
     /* false: the limits are the defaults of the product */
     bool small = storm_chance(s, 70 * PERCENT);
     ret->path = "/store";
+    struct prng p = prng_fork(&s->prng, /* stream */ 0);
     ret->busy_backoff_ms = 20;
-    ret->samples = 16;
+    ret->samples = (uint32_t)limits_random(&p, 1, 16);
     ret->max_offset_ms = 500;
     ret->disk_reserve_percent = (uint32_t)storm_random(s, 0, 5);
-    ret->hlc_window_ms = 500;
+    ret->hlc_window_ms = (uint32_t)limits_random(&p, 125, 500);
     ret->uncommitted_bytes_max = small ? storm_random_scaled(s, 64 << 10, 16 << 20) : 16 << 20;
     ret->uncommitted_max = small ? (uint32_t)storm_random_scaled(s, 10, 10000) : 10000;
     ret->reads_max = small ? (uint32_t)storm_random_scaled(s, 2, 1000) : 1000;
@@ -206,6 +209,39 @@ static void draw_backlogs(struct storm *s)
     limits->window_ticks = 1000;
 }
 
+static void limit(uint64_t *ns, uint64_t max_ns)
+{
+    *ns = *ns < max_ns ? *ns : max_ns;
+}
+
+/* Makes faults short and stores fast. A transaction needs several regions at once, so otherwise few would commit. */
+static void draw_short_faults(struct storm *s)
+{
+    struct storm_draw *d = &s->draw;
+    d->region.tick_ms = 20;
+    limit(&d->wire.delay_max_ns, 2 * MS);
+    limit(&d->wire.tail_max_ns, 200 * MS);
+    d->wire.loss_ppm /= 20;
+    d->wire.tail_ppm /= 4;
+    for (unsigned i = 0; i < STORM_LANES; i++) {
+        d->lanes[i].late_ppm /= 10;
+        limit(&d->lanes[i].late_max_ns, 100 * MS);
+        limit(&d->lanes[i].job_max_ns, 2 * MS);
+    }
+    limit(&d->disk_stall_ns, 200 * MS);
+    for (unsigned i = 0; i < STORM_FAULTS; i++)
+        d->fault_every_ns[i] *= 4;
+    for (unsigned i = 0; i < STORM_SERVICES; i++)
+        d->service_every_ns[i] *= 4;
+    d->aim_ppm /= 4;
+    d->away_ppm = 0;
+    limit(&d->fault_max_ns, 500 * MS);
+    limit(&d->down_max_ns, 500 * MS);
+    d->scene_every_ns = 0;
+    d->region.copy_bytes_per_s = 0;
+    d->txn.timeout_max_ns = SECOND;
+}
+
 /* Gives the run transactions and watches. They replace most other requests, so that the run takes no longer. */
 static void draw_transactions(struct storm *s)
 {
@@ -215,8 +251,12 @@ static void draw_transactions(struct storm *s)
     d->txn.values = (unsigned)storm_random(s, 0, 3);
     d->txn.retention_s = (uint32_t)storm_random_scaled(s, 1, 8);
     d->txn.think_max_ns = storm_random_scaled(s, 2 * MS, 30 * MS);
+    d->txn.watch_page_bytes = (uint32_t)storm_random_scaled(s, 16, 4096);
+    d->txn.timeout_max_ns = 5 * SECOND;
+    if (storm_chance(s, 85 * PERCENT))
+        draw_short_faults(s);
     d->clients = 3;
-    d->think_max_ns = 200 * MS;
+    d->think_max_ns = SECOND;
     d->exactly_once_every_ns *= 10;
     d->system_write_every_ns *= 10;
 }
@@ -259,8 +299,7 @@ void storm_draw(struct storm *s)
         draw_backlogs(s);
     if (storm_chance(s, 6 * PERCENT))
         draw_slow_snapshots(s);
-    else if (s->seed % 7 <
-             3) /* with the records of their clients, a slow snapshot would take many minutes */
+    else if (s->seed % 7 < 2) /* with their records of clients, slow snapshots take too long */
         draw_transactions(s);
     if (s->seed % 5 ==
         2) /* derived from the seed, like `single_replicas`, and never together with it */

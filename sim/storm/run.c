@@ -193,7 +193,8 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
         storm_txns_finish(s);
     }
     check_everything(s, "after the storm");
-    storm_scene_play_some(s);
+    if (s->txns == NULL) /* scenes have only plain requests */
+        storm_scene_play_some(s);
     for (unsigned i = 0; i < 2 && s->draw.damaged_store != 0;
          i++) /* twice: the scene often gives up */
         undo_last_snapshot(s);

@@ -98,7 +98,7 @@ static void node_responds(void *request, struct bytes response)
     after_delay(q, response_arrives);
 }
 
-/* Half of the clients' timeouts come before the deadline that the node knows, so a repetition can meet its original. */
+/* A client often gives up before the deadline that the node knows, so a repetition can meet its original. */
 static void request_arrives(struct env_timer *timer)
 {
     struct request *q = container_of(timer, struct request, timer);
@@ -110,11 +110,10 @@ static void request_arrives(struct env_timer *timer)
         after_delay(q, response_arrives);
         return;
     }
-    uint64_t timeout_min_ns = s->calm ? 5 * SECOND : 50 * MS;
-    uint64_t deadline = env_now(m->env) + storm_random_scaled(s, timeout_min_ns, 10 * SECOND);
+    uint64_t max_ns = s->calm ? 60 * SECOND : s->draw.txn.timeout_max_ns;
+    uint64_t deadline = env_now(m->env) + storm_random_scaled(s, max_ns / 32, 2 * max_ns);
     q->timer.fire = times_out;
-    env_timer_start(sim_world_env(s->home), &q->timer,
-                    storm_random_scaled(s, timeout_min_ns, 10 * SECOND));
+    env_timer_start(sim_world_env(s->home), &q->timer, storm_random_scaled(s, max_ns / 32, max_ns));
     node_bare_ask(m->node, q->method, &q->body, deadline, node_responds, q);
     storm_machine_wake(m);
 }
