@@ -315,6 +315,8 @@ bool pd_rules_are_kept(const struct pd_rules *t, const struct pd_rule *rule,
         if (p->learner && (p->store == r->from || p->store == r->to))
             continue; /* a step of a move */
         *(p->learner ? &learners : &voters) += 1;
+        if (column_of(t, p->store) == ABSENT)
+            continue; /* what it has is no violation */
         kept = (!r->misplaced || allow_by_rule(t, rule, r, p->learner ? PD_AS_LEARNER : PD_AS_VOTER,
                                                p->store, 0, NULL) == ERR_OK) &&
                (!r->misled || p->store != r->leader_store ||

@@ -98,6 +98,20 @@ TEST(pd_rules_judge_isolation_by_the_end_of_a_move)
     pd_rules_free(t);
 }
 
+TEST(pd_rules_are_not_broken_by_a_store_that_is_not_rated)
+{
+    static const struct pd_peer_view peers[] = { { .store = 1 }, { .store = 2 }, { .store = 5 } };
+    struct pd_region_view r = { .end_unbounded = true, .peers = peers, .peer_count = 3 };
+    struct pd_rules *t;
+    CHECK_EQ(read_table("{\"from\":\"\",\"isolate\":\"zone\",\"reasons\":[]},"
+                        "{\"from\":\"\",\"voter\":\"\\u0000\\u0000\\u0000\\u0000\",\"reasons\":[]}",
+                        &t),
+             ERR_OK);
+    pd_rules_of_region(t, &r);
+    CHECK(!pd_rules_are_kept(t, &t->items[0], &r) && pd_rules_are_kept(t, &t->items[1], &r));
+    pd_rules_free(t);
+}
+
 TEST(pd_rules_refuse_malformed_tables)
 {
     static const char *const wrong[] = {
