@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs three sets of simulations:
 #   - the regression runs in sim/seeds.txt, each of which has failed in the past
-#   - COUNT seeds, beginning with FIRST
+#   - COUNT seeds, beginning with FIRST, and two short ones that are dense with transactions
 #   - storms (flotilla sim --storm) with seeds 12 to 31. None of these is void (too little happens to prove anything).
 #
 #   tests/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 4
@@ -20,6 +20,7 @@ while IFS= read -r line; do
         failed=1
     }
 done <sim/seeds.txt
-"$flotilla" sim --seed "$first" --seeds "$count" --jobs "${JOBS:-2}" || failed=1
+"$flotilla" sim --seed "$first" --seeds "$count" --minutes 4 --jobs "${JOBS:-2}" || failed=1
+"$flotilla" sim --seed 9 --seeds 2 --seconds 20 --jobs "${JOBS:-2}" || failed=1
 "$flotilla" sim --storm --seed 12 --seeds 20 --jobs "${JOBS:-2}" || failed=1
 exit $failed

@@ -714,9 +714,14 @@ static void randomize_limits(struct machine *m)
     config->watch.buffer_bytes = limits_random(&p, 512, 64 << 10);
     config->watch.polls_max = (uint32_t)limits_random(&p, 2, 256);
     config->region.scan_rows_max = (uint32_t)limits_random(&p, 16, 256); /* a batch fits a page */
+    config->policy.interval_ms = (uint32_t)limits_random(&p, 500, 5000);
     m->block_cache_bytes = limits_random(&p, 256, 256 << 10);
     m->step_value_bytes = (uint32_t)limits_random(&p, 1, 4096);
     limits_draw_txn(&p, &m->txn_limits);
+    /* A node tells a leader's full page by its own size, so all nodes have the same. */
+    m->txn_limits.watch.page_bytes = m->index > 0
+                                         ? m->cluster->machines[0].txn_limits.watch.page_bytes
+                                         : (uint32_t)limits_random(&p, 16, 4096);
 }
 
 static void machine_new(struct sim_cluster *c, unsigned i)

@@ -69,7 +69,7 @@ static bool failed(struct run *r)
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
-    r->side = side_loads_new(r->cluster, prng_u64(&prng));
+    r->side = side_loads_new(r->cluster, prng_u64(&prng), /* is_dense */ r->plan->seed % 13 >= 8);
     for (uint64_t splits = prng_below(&prng, 5); splits > 0; splits--) {
         uint8_t room[16];
         (void)replicas_split_at(r->cluster, side_split_key(r->side, &prng, room));

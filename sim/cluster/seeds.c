@@ -204,6 +204,14 @@ static void print_ops(const struct workload_counts *c, FILE *out)
     fputc('\n', out);
 }
 
+static void print_side_loads(const uint64_t checked[SIDE_KINDS], FILE *out)
+{
+    fprintf(out, "  checked by side loads:");
+    for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
+        fprintf(out, " %s %" PRIu64, side_kind_name(kind), checked[kind]);
+    fputc('\n', out);
+}
+
 static void print_nodes(const struct sim_cluster_counts *c, FILE *out)
 {
     fprintf(out,
@@ -245,10 +253,7 @@ static void print_result(const struct run_plan *p, const struct run_result *r, b
             r->attacks, r->hash, verdict_name(r->verdict));
     if (only_run) {
         print_ops(&r->ops, out);
-        fprintf(out, "  checked by side loads:");
-        for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
-            fprintf(out, " %s %" PRIu64, side_kind_name(kind), r->side[kind]);
-        fputc('\n', out);
+        print_side_loads(r->side, out);
         print_disasters(&r->disaster, out);
         print_nodes(&r->nodes, out);
         print_faults(r->faults, out);
@@ -276,6 +281,7 @@ static void sum_add(struct sum *s, const struct run_result *r)
     add_counts((uint64_t *)&s->all.ops, (const uint64_t *)&r->ops, sizeof r->ops);
     add_counts((uint64_t *)&s->all.nodes, (const uint64_t *)&r->nodes, sizeof r->nodes);
     add_counts((uint64_t *)&s->all.disaster, (const uint64_t *)&r->disaster, sizeof r->disaster);
+    add_counts(s->all.side, r->side, sizeof r->side);
     add_counts(s->all.faults, r->faults, sizeof r->faults);
     s->all.virtual_ns += r->virtual_ns;
     s->all.events += r->events;
@@ -416,6 +422,7 @@ static int print_summary(const struct seeds_plan *plan, struct sum *s, FILE *out
                 s->passed + s->failed + s->void_runs, s->all.virtual_ns / 60000000000u,
                 s->all.events);
         print_ops(&s->all.ops, out);
+        print_side_loads(s->all.side, out);
         print_disasters(&s->all.disaster, out);
         print_nodes(&s->all.nodes, out);
         print_faults(s->all.faults, out);

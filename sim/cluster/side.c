@@ -18,7 +18,8 @@ const char *side_kind_name(enum side_kind kind)
 {
     static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
                                          "settings",     "users",    "rules",      "policy",
-                                         "transactions", "watches",  "sweeps",     "backups" };
+                                         "transactions", "watches",  "solo",       "edges",
+                                         "sweeps",       "backups" };
     return names[kind];
 }
 
@@ -48,6 +49,15 @@ struct pb_field side_field(struct bytes message, uint32_t number)
 bool side_is_refusal(err_t rc)
 {
     return rc != ERR_OK && rc != ERR_UNDETERMINED;
+}
+
+bool side_is_passing(err_t rc)
+{
+    return rc == ERR_UNDETERMINED || rc == ERR_UNAVAILABLE || rc == ERR_SERVER_IS_BUSY ||
+           rc == ERR_NOT_LEADER || rc == ERR_EPOCH_NOT_MATCH || rc == ERR_REGION_NOT_FOUND ||
+           rc == ERR_RESOURCE_EXHAUSTED || rc == ERR_DEADLINE_EXCEEDED || rc == ERR_HLC_REFUSED ||
+           rc == ERR_SESSION_EXPIRED || rc == ERR_DISK_FULL || rc == ERR_WRITE_FENCED ||
+           rc == ERR_INTERNAL; /* the code of a failed disk on the wire */
 }
 
 unsigned side_random_node(struct side_load *load)
@@ -166,6 +176,7 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         [SIDE_NS_BATCHES] = s->hashes_batches ? hashed : "strong",
         [SIDE_NS_EVENTUAL] = "eventual",
         [SIDE_NS_ASSERTIONS] = assertions,
+        [SIDE_NS_SOLO] = txn,
         [SIDE_NS_TXN] = txn,
     };
     bool ok = true;
@@ -190,7 +201,7 @@ struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8
     unsigned number = (unsigned)prng_below(prng, 8);
     char *text = (char *)room + 4;
     store_u32_be(room, ns);
-    if (ns == SIDE_NS_TXN)
+    if (ns >= SIDE_NS_SOLO)
         return tracker_encoded_key(ns, number, room);
     if (ns == SIDE_NS_EVENTUAL)
         return bytes_from(room, 4 + (size_t)sprintf(text, "e%02u", 4 * number));
@@ -219,15 +230,17 @@ static void record_change(void *user, const struct txn_change *change)
         tracker_apply(user, change);
 }
 
-struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
+struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense)
 {
     static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
                                                   &side_drops,   &side_settings, &side_users,
                                                   &side_rules,   &side_policy,   &side_txn,
-                                                  &side_watch,   &side_sweeps,   &side_backups };
+                                                  &side_watch,   &side_solo,     &side_edges,
+                                                  &side_sweeps,  &side_backups };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
+    s->is_dense = is_dense;
     s->hashes_batches = prng_chance(&prng, 1, 2);
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++) {
         struct side_load *load = s->loads[kind] = must_calloc(1, ops[kind]->size);
@@ -237,7 +250,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
     }
     s->slots =
         prng_chance(&prng, 1, 3) ? (struct slots){ SIDE_BUCKETS, 0 } : (struct slots){ 2, 2 };
-    s->retention_s = 1u << prng_below(&prng, 6);
+    s->retention_s = 1u << prng_below(&prng, 7);
     tracker_init(&s->tracker);
     sim_cluster_observe(c, record_change, &s->tracker);
     if (!side_create_namespaces(s, c, /* restoring */ false))
@@ -247,9 +260,12 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed)
 
 void side_hurry(struct side_load *load)
 {
-    if (load->running > 0 || load->ops->act == NULL)
+    if ((load->running > 0 && !load->ops->overlaps) || load->ops->act == NULL)
         return;
-    load->next_at = sim_cluster_now(load->cluster) + prng_below(&load->prng, load->ops->pause_ns);
+    uint64_t pause_ns = load->all->is_dense && load->ops->dense_pause_ns != 0
+                            ? load->ops->dense_pause_ns
+                            : load->ops->pause_ns;
+    load->next_at = sim_cluster_now(load->cluster) + prng_below(&load->prng, pause_ns);
     load->ops->act(load);
 }
 
@@ -274,7 +290,8 @@ void side_loads_finish(struct side_loads *s, struct workload *workload)
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
         side_wait(s->loads[kind]);
     for (unsigned kind = 0; kind < SIDE_KINDS && side_loads_error(s) == NULL; kind++)
-        s->loads[kind]->ops->finish(s->loads[kind]);
+        if (s->loads[kind]->ops->finish != NULL)
+            s->loads[kind]->ops->finish(s->loads[kind]);
 }
 
 const char *side_loads_error(const struct side_loads *s)

@@ -6,10 +6,12 @@
  *   drops        a dropped namespace is served no more, and loses its rows                     side_drops.c
  *   settings     flags of stores, join tokens, revocations and pauses are durable              side_settings.c
  *   users        every node allows a user what was granted, and nothing else                side_users.c
- *   rules        hard rules are durable, and no replica moves to a store that they forbid   side_rules.c
+ *   rules        hard rules are durable, and the PD leader reads and obeys them as a model does side_rules.c
  *   policy       pushes and rollbacks are durable, and reach every node                        side_policy.c
  *   transactions strictly serializable, done once, and nothing expires early                   side_txn.c
  *   watches      a watcher gets every change between its marks, or is told                     side_watch.c
+ *   solo         a client that has its keys to itself gets exactly the results that it expects side_solo.c
+ *   edges        requests at a limit are served; larger and malformed ones are refused         side_edges.c
  *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *
@@ -19,7 +21,14 @@
 #include "sim_cluster/workload.h"
 
 /* The ids of the namespaces that side_loads_new() creates. */
-enum { SIDE_NS_HASH = 2, SIDE_NS_BATCHES, SIDE_NS_EVENTUAL, SIDE_NS_ASSERTIONS, SIDE_NS_TXN };
+enum {
+    SIDE_NS_HASH = 2,
+    SIDE_NS_BATCHES,
+    SIDE_NS_EVENTUAL,
+    SIDE_NS_ASSERTIONS,
+    SIDE_NS_SOLO,
+    SIDE_NS_TXN
+};
 enum { SIDE_BUCKETS = 4 }; /* the most that a namespace has */
 enum side_kind {
     SIDE_BATCHES,
@@ -32,6 +41,8 @@ enum side_kind {
     SIDE_POLICY,
     SIDE_TXN,
     SIDE_WATCH,
+    SIDE_SOLO,
+    SIDE_EDGES,
     SIDE_SWEEPS,
     SIDE_BACKUPS,
     SIDE_KINDS
@@ -39,8 +50,9 @@ enum side_kind {
 const char *side_kind_name(enum side_kind kind);
 
 struct side_loads;
-/* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. */
-struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed);
+/* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. `is_dense`: transactions,
+ * watches and rules take most of the run's CPU time. */
+struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense);
 /* Sends the requests that are due. Call it every few milliseconds of virtual time. Backups are compared with the writes
  * of `workload` too. */
 void side_loads_step(struct side_loads *s, struct workload *workload);

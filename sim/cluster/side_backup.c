@@ -148,7 +148,7 @@ static void put_row(struct buf *body, const struct backup_row *row, uint64_t seq
                          .deleted = row->kind == BACKUP_DELETED,
                          .client_id = kind == COMMAND_RAW_PUT,
                          .seq = kind == COMMAND_RAW_PUT ? seq : 0 };
-    if (row->ns == SIDE_NS_TXN) {
+    if (row->ns == SIDE_NS_SOLO || row->ns == SIDE_NS_TXN) {
         c.kind = kind = COMMAND_ROW;
         c.fill = row->kind == BACKUP_RAW ? COMMAND_FILL_RAW : COMMAND_FILL_VERSIONED;
         c.client_id = 1;

@@ -15,7 +15,7 @@
 #include "base/must.h"
 #include "fields/kvrpc.h"
 
-enum { GROUPS = SIDE_REQUESTS_MAX, KEYS_STEP = 4, KEYS_MAX = GROUPS * KEYS_STEP };
+enum { GROUPS = 4, KEYS_STEP = 4, KEYS_MAX = GROUPS * KEYS_STEP };
 
 struct batches {
     struct side_load load;

@@ -12,7 +12,7 @@
 #include "sim_cluster/side.h"
 #include "sim_txn/load.h"
 
-enum { SIDE_REQUESTS_MAX = 4 }; /* of one load at a time */
+enum { SIDE_REQUESTS_MAX = 8 }; /* of one load at a time */
 
 struct side_load;
 
@@ -35,18 +35,20 @@ struct side_backup {
 
 struct side_ops {
     size_t size; /* of the load's struct, which begins with a struct side_load and is zeroed */
-    uint64_t pause_ns; /* the longest pause between two calls of `act` */
-    /* Sends the next requests. All earlier ones have ended. May be NULL. */
+    uint64_t pause_ns;       /* the longest pause between two calls of `act` */
+    uint64_t dense_pause_ns; /* the same in a dense run; 0: as in others */
+    bool overlaps;
+    /* Sends the next requests. Unless the load `overlaps`, all earlier ones have ended. May be NULL. */
     void (*act)(struct side_load *load);
-    /* The final check. It may run the cluster. */
+    /* The final check. It may run the cluster. May be NULL. */
     void (*finish)(struct side_load *load);
     void (*check_backup)(struct side_load *load,
                          const struct side_backup *backup); /* may be NULL */
     void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
-    side_settings, side_users, side_rules, side_policy, side_txn, side_watch, side_sweeps,
-    side_backups;
+    side_settings, side_users, side_rules, side_policy, side_txn, side_watch, side_solo, side_edges,
+    side_sweeps, side_backups;
 
 struct side_load {
     const struct side_ops *ops;
@@ -63,10 +65,11 @@ struct side_load {
 struct side_loads {
     struct side_load *loads[SIDE_KINDS];
     struct workload *workload;
+    bool is_dense;
     bool
         hashes_batches; /* SIDE_NS_BATCHES is a hash namespace with a shard function; else it is strong */
     struct slots slots;   /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
-    uint32_t retention_s; /* of SIDE_NS_TXN */
+    uint32_t retention_s; /* of SIDE_NS_SOLO and SIDE_NS_TXN */
     struct tracker tracker;
     char error[300];
 };
@@ -74,6 +77,8 @@ struct side_loads {
 void side_fail(struct side_load *load, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Returns true if a write with this result was certainly not done. */
 bool side_is_refusal(err_t rc);
+/* Returns true if any request may get this error during faults. */
+bool side_is_passing(err_t rc);
 unsigned side_random_node(struct side_load *load);
 /* Returns the placement driver of the PD leader, and sets `node`. NULL: none runs. */
 struct pd *side_find_pd(struct sim_cluster *c, unsigned *node);
@@ -94,7 +99,7 @@ bool side_insist(struct side_load *load, void (*send)(struct side_load *load, si
                  size_t item);
 /* Returns the last field `number` of a message; {0}: it has none. */
 struct pb_field side_field(struct bytes message, uint32_t number);
-/* Lets a load act now, unless it has a running request. */
+/* Lets a load act now, if it may. */
 void side_hurry(struct side_load *load);
 /* Returns a new cluster of one node for a restore, with the time of the backup. */
 struct sim_cluster *side_cluster_for(struct side_load *load, const struct side_backup *backup);

@@ -1,26 +1,28 @@
-/* Hard rules (pd/rules.h) come and go. Each forbids one store for some namespaces. The nodes have no Lua, so now and
- * then this load is the PD leader's policy for one plan. It brings a new table, or proposes a random move.
+/* Hard rules (pd/rules.h) come and go. The nodes have no Lua, so now and then this load is the PD leader's policy for
+ * one plan. It brings a random table, proposes a random change, or fails. An administrator overrides rules.
  *
  *   table n is offered --pd_wait()--> saved: from that term on, PD leaders have table n or a later one
  *
- * A PD leader must accept no step that gives a forbidden store a replica or a vote. The check reads its decisions, not
- * the regions, because the nemesis adds replicas without asking it. */
+ * What the PD leader says and decides is compared with a model (rule_model.h). The checks read its view and decisions,
+ * not the regions, because the nemesis adds replicas without asking it. */
 #include "side_int.h"
 
 #include <inttypes.h>
 
 #include "base/must.h"
 #include "command.h"
+#include "pd/check_proposal.h"
+#include "pd/dry_run.h"
 #include "pd/revisions.h"
-#include "pd/rules.h"
+#include "pd/version.h"
 #include "region/region.h"
+#include "rule_model.h"
+#include "storage/log.h"
+#include "storage/store.h"
 
-enum { TABLES_MAX = 200 };
-
-struct table {
-    uint64_t store;         /* the forbidden one; 0: there are no rules */
-    uint8_t from[4], to[4]; /* encoded keys */
-};
+enum { TABLES_MAX = 400, DRY_RUNS = 8 };
+enum { REPORTED = 1, DIGESTS = 4 }; /* stores without scripts report the first digest */
+#define ADMIN "the rules' administrator"
 
 /* A table, by its number, at the PD leader of a term. */
 struct sighting {
@@ -30,13 +32,18 @@ struct sighting {
 
 struct rules {
     struct side_load load;
-    struct table tables[TABLES_MAX + 1]; /* the number of a table is its digest */
-    uint64_t newest, newest_empty;       /* numbers */
-    unsigned planner;                    /* the only node that may have this load as its policy */
-    bool ending;                         /* the next table is the last one, and is empty */
-    struct sim_command *saving;          /* waits until `offered` is durable; NULL: nothing waits */
+    uint8_t room[MODEL_BOUNDS][16];
+    struct bytes bounds[MODEL_BOUNDS]; /* few, because each makes a region */
+    struct model_table tables[TABLES_MAX + 1];
+    uint64_t newest, newest_empty; /* numbers */
+    unsigned planner;              /* the only node that may have this load as its policy */
+    unsigned failures;             /* so many of the next plans fail */
+    enum { CHANGING, SETTLING, ENDING } stage; /* any table; the same one again; an empty one */
+    struct sim_command *saving; /* waits until `offered` is durable; NULL: nothing waits */
     struct sighting offered, saved, seen;
     uint64_t seen_decision; /* id of the newest one at the time of `seen` */
+    uint64_t revision;      /* of the last plan that had a table */
+    uint64_t forced;        /* bit id % 64 of each region for which a rule was ever overridden */
 };
 
 static struct rules *rules_of(struct side_load *load)
@@ -44,76 +51,273 @@ static struct rules *rules_of(struct side_load *load)
     return container_of(load, struct rules, load);
 }
 
+static uint64_t draw(struct rules *s, uint64_t below)
+{
+    return prng_below(&s->load.prng, below);
+}
+
+/* Empty if the node is not the PD leader. */
+static struct pd_view view_of(struct pd *pd)
+{
+    struct pd_view view = { 0 };
+    (void)!pd_get_view(pd, &view, &(struct err){ 0 });
+    return view;
+}
+
+static const struct model_table *table_of(const struct rules *s, const struct pd_view *view)
+{
+    return &s->tables[view->rules != NULL ? value_get_u64(view->rules->tree, "number", 0) : 0];
+}
+
 /* The number of the table is 0 if the node has no rules, or is not the PD leader. */
 static struct sighting look_at(struct rules *s, unsigned node)
 {
     struct node *n = sim_cluster_node(s->load.cluster, node);
     struct region_info info = { 0 };
-    struct pd_view view = { 0 };
-    (void)!pd_get_view(node_pd(n), &view, &(struct err){ 0 });
+    struct pd_view view = view_of(node_pd(n));
     (void)!region_info(node_regions(n), REGION_SYSTEM, &info);
-    return (struct sighting){ view.rules != NULL ? view.rules->digest : 0, info.term };
+    return (struct sighting){ table_of(s, &view)->number, info.term };
+}
+
+/* ---- Proposals ----------------------------------------------------------------------------------------------- */
+
+static struct pd_proposal draw_proposal(struct rules *s, const struct pd_view *view,
+                                        const struct pd_region_view *r)
+{
+    static const enum pd_kind kinds[] = { PD_MOVE, PD_MOVE, PD_MOVE, PD_TRANSFER_LEADER, PD_MERGE };
+    struct pd_proposal p = {
+        .region_id = r->id, .conf_ver = r->conf_ver, .version = r->version, .reason = "at random"
+    };
+    if (r->from != 0 || r->to != 0) {
+        p.kind = pd_check_find_peer(r, r->to) == NULL ? PD_ADD : PD_SWAP;
+        p.from_store = draw(s, 2) == 0 ? r->from : 0;
+        p.to_store = draw(s, 4) != 0 ? r->to : 0;
+        return p;
+    }
+    p.kind = kinds[draw(s, sizeof kinds / sizeof *kinds)];
+    p.to_store = view->stores[draw(s, view->store_count)].id;
+    if (p.kind != PD_MOVE)
+        return p;
+    p.learner = r->learners > 0 && draw(s, 2) == 0;
+    if (r->peer_count > 0 && draw(s, 2) == 0)
+        p.from_store = r->peers[draw(s, r->peer_count)].store;
+    p.to_store = p.from_store != p.to_store ? p.to_store : 0;
+    return p;
+}
+
+static bool forbids_leader(const struct model_table *t, const struct pd_store_view *store,
+                           const struct pd_region_view *r, char why[128])
+{
+    snprintf(why, 128, "store %" PRIu64 " is set to leaders=false", store->id);
+    return store->no_leaders || model_forbids(t, r, PD_AS_LEADER, store->id, 0, why);
+}
+
+/* True if the rules let the region's leader stay. Only then do they restrict a transfer. */
+static bool may_stay(const struct model_table *t, const struct pd_view *view,
+                     const struct pd_region_view *r)
+{
+    const struct pd_store_view *store = pd_check_find_store(view, r->leader_store);
+    char why[128];
+    return store != NULL && strcmp(store->state, "up") == 0 && store->maintenance_ms == 0 &&
+           store->id != r->from && store->available_bytes >= store->capacity_bytes / 10 &&
+           !forbids_leader(t, store, r, why);
+}
+
+/* For a proposal that passes all other checks. */
+static bool forbids(const struct model_table *t, const struct pd_view *view,
+                    const struct pd_region_view *r, const struct pd_proposal *p, char why[128])
+{
+    bool is_move = p->kind == PD_MOVE;
+    if (p->kind == PD_MERGE) {
+        snprintf(why, 128, "the scope of a rule begins or ends between the two regions");
+        return model_is_bound(t, r->end_key);
+    }
+    if (p->kind == PD_TRANSFER_LEADER)
+        return may_stay(t, view, r) &&
+               forbids_leader(t, pd_check_find_store(view, p->to_store), r, why);
+    return p->to_store != 0 && (is_move || !r->forced) &&
+           model_forbids(t, r, (is_move ? p->learner : r->to_learner) ? PD_AS_LEARNER : PD_AS_VOTER,
+                         p->to_store, is_move ? p->from_store : r->from, why);
+}
+
+/* Places the region's replicas at random, since real regions have few of the possible places. */
+static struct pd_assumed assume(struct rules *s, const struct pd_view *view,
+                                struct pd_peer_view peers[RAFT_MAX_PEERS], struct pd_region_view *r)
+{
+    size_t count = 0, leader = draw(s, view->store_count);
+    for (size_t i = 0; i < view->store_count && count < RAFT_MAX_PEERS; i++)
+        if (i == leader || draw(s, 2) == 0)
+            peers[count++] = (struct pd_peer_view){ .store = view->stores[i].id,
+                                                    .leader = i == leader,
+                                                    .learner = i != leader && draw(s, 4) == 0,
+                                                    .alive = true };
+    r->peers = peers;
+    r->peer_count = count;
+    r->leader_store = view->stores[leader].id;
+    return (struct pd_assumed){ peers, count, r->leader_store };
+}
+
+/* A dry run with `forced` passes if only a rule objects, and names that rule. */
+static void check_dry_run(struct rules *s, struct pd *pd, const struct pd_view *view,
+                          struct pd_region_view r)
+{
+    struct pd_peer_view peers[RAFT_MAX_PEERS];
+    bool assumes = r.from == 0 && r.to == 0 && draw(s, 3) != 0;
+    struct pd_assumed assumed = assumes ? assume(s, view, peers, &r) : (struct pd_assumed){ 0 };
+    struct pd_proposal p = draw_proposal(s, view, &r);
+    struct err e = { 0 };
+    char why[128];
+    p.forced = true;
+    if (pd_dry_run(pd, &p, assumes ? &assumed : NULL, &e) != ERR_OK)
+        return;
+    bool is_forbidden = forbids(table_of(s, view), view, &r, &p, why);
+    p.forced = p.to_store == 0; /* a removal may need it for another reason */
+    if (strcmp(e.msg, is_forbidden ? why : "") != 0 ||
+        (pd_dry_run(pd, &p, assumes ? &assumed : NULL, &(struct err){ 0 }) != ERR_OK) !=
+            is_forbidden)
+        side_fail(&s->load, "a %s of region %" PRIu64 " gets \"%s\" instead of \"%s\"",
+                  pd_kind_name(p.kind), r.id, e.msg, is_forbidden ? why : "");
+    s->load.checked++;
+}
+
+/* The administrator forces a change, or releases a region. */
+static void override(struct rules *s, struct pd *pd, const struct pd_view *view,
+                     struct pd_region_view r)
+{
+    struct pd_proposal p = draw_proposal(s, view, &r);
+    struct err e = { 0 };
+    if (r.forced) {
+        if (pd_release(pd, r.id, &e) != ERR_OK || !pd_find_region(pd, r.id, &r) || r.forced)
+            side_fail(&s->load, "region %" PRIu64 " cannot be released", r.id);
+    } else if (p.kind != PD_MERGE && p.to_store != 0) {
+        p.forced = true;
+        if (pd_propose(pd, &p, ADMIN, &e) == ERR_OK && pd_find_region(pd, r.id, &r))
+            s->forced |= (uint64_t)r.forced << r.id % 64;
+    }
 }
 
 /* ---- The policy ---------------------------------------------------------------------------------------------- */
 
-static void pack_table(const struct table *t, uint64_t digest, const struct pd_view *view,
-                       struct buf *row)
+static bool has_hard_rule(const struct model_table *t)
 {
-    struct value *tree = value_new(VALUE_MAP), *list = value_set(tree, "stores");
-    struct buf answers = { 0 };
-    value_put_list(list);
-    for (size_t i = 0; i < view->store_count; i++) {
-        uint8_t reason = view->stores[i].id == t->store;
-        value_put_u64(value_add(list), view->stores[i].id);
-        must_append(&answers, bytes_from(&reason, 1));
+    for (const struct model_rule *r = t->rules; r < t->rules + t->count; r++)
+        if (r->voters >= 0 || r->learners >= 0 || r->restricts[PD_AS_VOTER] ||
+            r->restricts[PD_AS_LEARNER] || r->restricts[PD_AS_LEADER])
+            return true;
+    return false;
+}
+
+enum fate { REFUSED, ACCEPTED, EITHER };
+
+/* What becomes of a well-formed table. */
+static enum fate fate_of(const struct rules *s, struct pd *pd, const struct pd_view *view,
+                         const struct model_table *old, uint64_t digest, bool is_adopted)
+{
+    bool is_one_up = false, have_all_reported = true;
+    for (const struct pd_store_view *v = view->stores; v < view->stores + view->store_count; v++) {
+        is_one_up |= strcmp(v->state, "up") == 0;
+        have_all_reported &= v->capacity_bytes != 0 || strcmp(v->state, "down") == 0;
     }
-    value_set_u64(tree, "digest", digest);
-    value_put_map(value_set(tree, "values"));
-    value_put_list(list = value_set(tree, "rules"));
-    struct value *rule = value_add(list);
-    value_put_map(rule);
-    value_set_text(rule, "name", "side");
-    value_put_bytes(value_set(rule, "from"), bytes_from(t->from, sizeof t->from));
-    value_put_bytes(value_set(rule, "to"), bytes_from(t->to, sizeof t->to));
-    value_put_bytes(value_set(rule, "voter"), buf_bytes(&answers));
-    value_put_list(list = value_set(rule, "reasons"));
-    value_put_text(value_add(list), "");
+    if (pd_check_version(pd, PD_VERSION_RULES, &(struct err){ 0 }) != ERR_OK)
+        return REFUSED;
+    if (is_adopted || digest == old->digest)
+        return ACCEPTED;
+    if (pd_revision_stamp(pd_revisions_in_force(pd)) != s->revision)
+        return EITHER; /* a push adopts the next table */
+    if (value_get_bool(pd_revisions_in_force(pd), "is_automatic", false) && has_hard_rule(old))
+        return REFUSED;
+    return digest == REPORTED ? (have_all_reported ? ACCEPTED : EITHER)
+           : is_one_up        ? REFUSED
+                              : EITHER;
+}
+
+/* Draws the next table, and returns what must become of it. */
+static enum fate draw_table(struct rules *s, struct pd *pd, const struct pd_view *view,
+                            struct buf *row)
+{
+    const struct model_table *old = table_of(s, view);
+    bool is_adopted =
+        (s->stage == ENDING || draw(s, 3) != 0) && pd_adopt_rules(pd, &(struct err){ 0 }) == ERR_OK;
+    if (++s->newest > TABLES_MAX || s->stage == ENDING || draw(s, 5) == 0)
+        return view->rules == NULL ? ACCEPTED : fate_of(s, pd, view, old, 0, is_adopted);
+    struct model_table *t = &s->tables[s->newest];
+    model_draw(&s->load.prng, view, s->bounds, t);
+    t->number = s->newest;
+    t->digest = draw(s, DIGESTS);
+    struct value *tree = model_tree(t);
+    bool is_spoilt = draw(s, 5) == 0;
+    if (is_spoilt && draw(s, 20) == 0) {
+        size_t len = storage_entry_max(node_storage(sim_cluster_node(s->load.cluster, s->planner)));
+        uint8_t *zeros = must_calloc(len, 1);
+        value_put_bytes(value_set(tree, "params"), bytes_from(zeros, len / (1 + draw(s, 2))));
+        free(zeros);
+    } else if (is_spoilt) {
+        model_spoil(&s->load.prng, tree);
+    }
     must(value_pack(tree, row));
-    buf_free(&answers);
     value_free(tree);
+    return is_spoilt ? REFUSED : fate_of(s, pd, view, old, t->digest, is_adopted);
 }
 
-/* Draws the next table, and returns its digest. */
-static uint64_t draw_table(struct rules *s, const struct pd_view *view, struct buf *row)
+/* Checks what a plan has made of its table, and waits until that is saved. */
+static void check_offer(struct rules *s, struct pd *pd, bool is_empty, enum fate fate)
 {
-    struct prng *prng = &s->load.prng;
-    s->newest++;
-    if (s->ending || s->newest > TABLES_MAX || prng_chance(prng, 1, 3)) {
-        s->newest_empty = s->newest;
-        return 0;
-    }
-    struct table *t = &s->tables[s->newest];
-    uint32_t first = (uint32_t)prng_range(prng, 1, SIDE_NS_TXN);
-    store_u32_be(t->from, first);
-    store_u32_be(t->to, 1 + (uint32_t)prng_range(prng, first, SIDE_NS_TXN));
-    t->store = view->stores[prng_below(prng, view->store_count)].id;
-    pack_table(t, s->newest, view, row);
-    return s->newest;
+    struct sighting now = look_at(s, s->planner);
+    struct pd_view view = view_of(pd);
+    struct value said = { 0 };
+    bool is_accepted = now.table == (is_empty ? 0 : s->newest);
+    pd_describe_rules(pd, &view, table_of(s, &view)->digest, &said);
+    if ((fate != EITHER && is_accepted != (fate == ACCEPTED)) ||
+        is_accepted != (value_get(&said, "held") == NULL) ||
+        (!(is_accepted && is_empty) && value_get_bool(&said, "in_force", true)))
+        side_fail(&s->load, "table %" PRIu64 " is %s, or is not described so", s->newest,
+                  is_accepted ? "wrongly in force" : "wrongly refused");
+    value_put_nil(&said);
+    if (!is_accepted)
+        return;
+    s->newest_empty = is_empty ? s->newest : s->newest_empty;
+    s->seen.term = 0; /* if the save fails, the old table returns in the same term */
+    s->offered = (struct sighting){ s->newest, now.term };
+    s->saving = sim_command_wait_for_pd(s->load.cluster, s->planner);
 }
 
-static struct pd_proposal draw_move(struct prng *prng, const struct pd_view *view)
+static bool has_forbidden_target(const struct model_table *t, const struct pd_region_view *r)
 {
-    const struct pd_region_view *r = &view->regions[prng_below(prng, view->region_count)];
-    struct pd_proposal p = { .kind = PD_MOVE,
-                             .region_id = r->id,
-                             .conf_ver = r->conf_ver,
-                             .version = r->version,
-                             .reason = "at random" };
-    p.to_store = view->stores[prng_below(prng, view->store_count)].id;
-    if (r->peer_count >= 3)
-        p.from_store = r->peers[prng_below(prng, r->peer_count)].store;
-    return p;
+    const struct pd_peer_view *target = pd_check_find_peer(r, r->to);
+    char why[128];
+    return r->to != 0 && !r->forced && (target == NULL || target->learner) &&
+           model_forbids(t, r, r->to_learner ? PD_AS_LEARNER : PD_AS_VOTER, r->to, r->from, why);
+}
+
+/* Checks what the PD leader has proposed by itself in a plan. `before`: the regions without their keys and peers. */
+static void check_enforcement(struct rules *s, struct pd *pd, uint64_t since,
+                              const struct pd_region_view *before, size_t count)
+{
+    struct pd_view view = view_of(pd);
+    const struct model_table *t = table_of(s, &view);
+    const struct pd_decision *d;
+    struct pd_region_view r;
+    for (size_t i = 0; view.pause_ms == 0 && i < view.region_count; i++)
+        if (has_forbidden_target(t, &view.regions[i]))
+            side_fail(&s->load, "region %" PRIu64 " keeps moving to a forbidden store",
+                      view.regions[i].id);
+    for (unsigned back = 0; (d = pd_decision(pd, back)) != NULL && d->id > since; back++)
+        for (unsigned i = 0; strcmp(d->by, "rules") == 0 && i < d->count; i++) {
+            const struct pd_proposal_record *p = &d->proposals[i];
+            struct bytes key = bytes_from(p->split_key, p->split_key_len);
+            const struct pd_region_view *was = before;
+            while (was < before + count && was->id != p->region_id)
+                was++;
+            if (was == before + count || !pd_find_region(pd, p->region_id, &r))
+                continue;
+            r.from = was->from, r.to = was->to, r.to_learner = was->to_learner;
+            if (p->kind == PD_CANCEL ? !has_forbidden_target(t, &r)
+                                     : !model_is_bound(t, key) || p->rc == ERR_INVALID_ARGUMENT ||
+                                           was->busy || was->from != 0 || was->to != 0)
+                side_fail(&s->load, "the rules make a needless %s of region %" PRIu64,
+                          pd_kind_name(p->kind), r.id);
+            s->load.checked++;
+        }
 }
 
 static void restore_built_in_policy(struct rules *s)
@@ -128,41 +332,145 @@ static void plan(void *self, const struct pd_view *view,
 {
     struct rules *s = self;
     struct pd *pd = node_pd(sim_cluster_node(s->load.cluster, s->planner));
-    uint64_t revision = pd_revision_stamp(pd_revisions_in_force(pd));
+    struct pd_plan result = { .revision = pd_revision_stamp(pd_revisions_in_force(pd)) };
+    struct pd_proposal proposal;
+    struct buf row = { 0 };
+    enum fate fate = EITHER;
+    bool is_ready = view->region_count > 0 && view->store_count > 0;
+    bool offers = is_ready && s->saving == NULL && s->failures == 0 &&
+                  (s->stage == ENDING || (s->stage == CHANGING && draw(s, 4) == 0));
     restore_built_in_policy(s);
-    if (view->region_count == 0 || view->store_count == 0 || s->saving != NULL) {
-        done(user, &(struct pd_plan){ .revision = revision });
-    } else if (!s->ending && prng_chance(&s->load.prng, 3, 4)) {
-        struct pd_proposal move = draw_move(&s->load.prng, view);
-        done(user, &(struct pd_plan){ .proposals = &move, .count = 1, .revision = revision });
-    } else {
-        struct buf row = { 0 };
-        uint64_t digest = draw_table(s, view, &row);
-        done(user, &(struct pd_plan){ .rules = &row, .revision = revision });
-        buf_free(&row);
-        struct sighting now = look_at(s, s->planner);
-        s->seen.term = 0; /* if the save fails, the old table returns in the same term */
-        s->offered = (struct sighting){ s->newest, now.term };
-        if (now.table == digest)
-            s->saving = sim_command_wait_for_pd(s->load.cluster, s->planner);
+    if (s->failures > 0) {
+        s->failures--;
+        result.rc = ERR_INTERNAL;
+        result.error = "a hook has failed";
+    } else if (offers) {
+        fate = draw_table(s, pd, view, &row);
+        result.rules = &row;
+    } else if (is_ready) {
+        proposal = draw_proposal(s, view, &view->regions[draw(s, view->region_count)]);
+        must_append(&row, view->rules_row);
+        result.rules = &row;
+        result.proposals = &proposal;
+        result.count = s->stage == CHANGING;
     }
+    size_t count = view->region_count;
+    struct pd_region_view *before = must_calloc(count, sizeof *before);
+    for (size_t i = 0; i < count; i++)
+        before[i] = view->regions[i];
+    s->revision = result.rules != NULL ? result.revision : s->revision;
+    done(user, &result);
+    if (offers && pd_is_leader(pd))
+        check_offer(s, pd, row.len == 0, fate);
+    check_enforcement(s, pd, view->decision_id, before, count);
+    free(before);
+    buf_free(&row);
 }
 
-/* ---- Checks -------------------------------------------------------------------------------------------------- */
+/* ---- What the PD leader says and decides --------------------------------------------------------------------- */
 
-/* Judges a region by its start key, which no split or merge changes. */
-static void check_proposal(struct rules *s, struct pd *pd, const struct pd_proposal_record *p)
+static void check_region(struct rules *s, const struct pd_region_view *r,
+                         const struct pd_region_view *model)
 {
-    const struct table *t = &s->tables[s->seen.table];
+    if (r->replicas != model->replicas || r->learners != model->learners ||
+        r->straddles != model->straddles || r->misplaced != model->misplaced ||
+        r->misled != model->misled || r->is_short != model->is_short ||
+        (r->is_short && r->places != model->places))
+        side_fail(&s->load, "the view of region %" PRIu64 " does not follow from table %" PRIu64,
+                  r->id, s->seen.table);
+}
+
+/* The view has no gaps. */
+static void check_rule(struct rules *s, const struct pd_view *view, const struct model_rule *rule,
+                       const struct value *said)
+{
+    const struct model_table *t = table_of(s, view);
+    uint64_t example = 0, broken = 0, forced = 0;
+    for (const struct pd_region_view *r = view->regions; r < view->regions + view->region_count;
+         r++) {
+        if (!model_covers(rule, r))
+            continue;
+        bool is_kept = model_is_kept(t, rule, r);
+        example = example == 0 || (!is_kept && broken == 0) ? r->id : example;
+        broken += !is_kept;
+        forced += !is_kept && r->forced;
+    }
+    bool holds = broken == 0 && !rule->has_problem;
+    if (value_get_bool(said, "holds", !holds) != holds || value_get(said, "name") == NULL ||
+        (value_get(said, "problem") != NULL) != rule->has_problem ||
+        value_get_u64(said, "regions", UINT64_MAX) != broken ||
+        value_get_u64(said, "forced", UINT64_MAX) != forced ||
+        value_get_u64(said, "example", 0) != (holds ? 0 : example))
+        side_fail(&s->load,
+                  "%" PRIu64 " regions break rule %td of table %" PRIu64
+                  ", but its description differs",
+                  broken, rule - t->rules, t->number);
+}
+
+static void check_description(struct rules *s, struct pd *pd, const struct pd_view *view)
+{
+    const struct model_table *t = table_of(s, view);
+    uint64_t own = draw(s, DIGESTS), up = 0, newest = 0;
+    struct value said = { 0 };
+    bool has_gap =
+        view->regions[0].start_key.len > 0 || !view->regions[view->region_count - 1].end_unbounded;
+    for (size_t i = 1; i < view->region_count; i++)
+        has_gap |= !bytes_equal(view->regions[i - 1].end_key, view->regions[i].start_key);
+    for (size_t i = 0; i < view->store_count; i++)
+        up += strcmp(view->stores[i].state, "up") == 0 && view->stores[i].capacity_bytes != 0;
+    for (size_t i = 0; i < view->namespace_count; i++)
+        newest = view->namespaces[i].id;
+    pd_describe_rules(pd, view, own, &said);
+    const struct value *rules = value_get(&said, "rules"),
+                       *others = value_get(&said, "other_rules_on");
+    if (rules->count != t->count || (value_get_bool(&said, "in_force", true) && own != t->digest) ||
+        (t->digest != REPORTED && own != REPORTED ? others->count < up : others->count > 0) ||
+        value_get_u64(&said, "namespaces", UINT64_MAX) != (t->count > 0 ? t->number : newest) ||
+        value_get_u64(&said, "namespaces_now", UINT64_MAX) != newest)
+        side_fail(&s->load, "table %" PRIu64 " is described wrongly", t->number);
+    for (size_t i = 0; !has_gap && i < t->count && i < rules->count; i++)
+        check_rule(s, view, &t->rules[i], &rules->items[i]);
+    value_put_nil(&said);
+}
+
+static void check_view(struct rules *s, struct pd *pd)
+{
+    struct pd_view view = view_of(pd);
+    if (view.region_count == 0 || view.store_count == 0)
+        return;
+    for (const struct pd_region_view *r = view.regions; r < view.regions + view.region_count; r++) {
+        struct pd_region_view model = model_view(table_of(s, &view), *r, pd_default_replicas(pd)),
+                              found = { 0 };
+        check_region(s, r, &model);
+        if (pd_find_region(pd, r->id, &found))
+            check_region(s, &found, &model);
+        if (r->to != 0)
+            check_dry_run(s, pd, &view, *r);
+    }
+    check_description(s, pd, &view);
+    for (unsigned i = 0; i < DRY_RUNS; i++)
+        check_dry_run(s, pd, &view, view.regions[draw(s, view.region_count)]);
+    if (s->stage == CHANGING && draw(s, 8) == 0)
+        override(s, pd, &view, view.regions[draw(s, view.region_count)]);
+}
+
+/* Judges a region by its start key, which no split or merge changes. A record does not say if a replica will vote. */
+static void check_decided(struct rules *s, struct pd *pd, const struct pd_decision *d,
+                          const struct pd_proposal_record *p)
+{
+    const struct model_table *t = &s->tables[s->seen.table];
     struct pd_region_view r;
-    if ((p->kind != PD_MOVE && p->kind != PD_ADD && p->kind != PD_SWAP) ||
-        p->to_store != t->store || !pd_find_region(pd, p->region_id, &r) ||
-        bytes_compare(r.start_key, bytes_from(t->from, sizeof t->from)) < 0 ||
-        bytes_compare(r.start_key, bytes_from(t->to, sizeof t->to)) >= 0)
+    char why[128];
+    if ((p->kind != PD_MOVE && p->kind != PD_ADD && p->kind != PD_SWAP) || p->to_store == 0 ||
+        s->forced >> p->region_id % 64 & 1 || !pd_find_region(pd, p->region_id, &r))
+        return;
+    r = (struct pd_region_view){ .id = r.id, .start_key = r.start_key, .end_key = r.start_key };
+    bool votes = p->kind == PD_SWAP || (p->kind == PD_MOVE && strcmp(d->by, "built-in") == 0);
+    if (!model_forbids(t, &r, PD_AS_VOTER, p->to_store, 0, why) ||
+        (!votes && !model_forbids(t, &r, PD_AS_LEARNER, p->to_store, 0, why)))
         return;
     if (p->rc == ERR_OK)
-        side_fail(&s->load, "region %" PRIu64 " moves to the forbidden store %" PRIu64 " (%s)",
-                  r.id, t->store, p->reason);
+        side_fail(&s->load, "region %" PRIu64 " moves (%s), but %s", r.id, p->reason, why);
     s->load.checked++;
 }
 
@@ -183,7 +491,20 @@ static void check_leader(struct rules *s, struct pd *pd, unsigned node)
         if (d->id > s->seen_decision)
             s->seen_decision = d->id;
         for (unsigned i = 0; is_same && i < d->count; i++)
-            check_proposal(s, pd, &d->proposals[i]);
+            check_decided(s, pd, d, &d->proposals[i]);
+    }
+}
+
+/* ---- The load ------------------------------------------------------------------------------------------------ */
+
+static void draw_bounds(struct rules *s)
+{
+    for (size_t i = 0; i < MODEL_BOUNDS; i++) {
+        store_u32_be(s->room[i], 1 + (uint32_t)draw(s, SIDE_NS_TXN + 1));
+        s->bounds[i] =
+            draw(s, 2) == 0
+                ? bytes_from(s->room[i], 4)
+                : tracker_encoded_key(SIDE_NS_TXN, (unsigned)draw(s, TRACKER_KEYS), s->room[i]);
     }
 }
 
@@ -191,6 +512,8 @@ static void act(struct side_load *load)
 {
     struct rules *s = rules_of(load);
     unsigned node;
+    if (s->bounds[0].len == 0)
+        draw_bounds(s);
     if (s->saving != NULL && sim_command_has_ended(s->saving)) {
         if (s->saving->rc == ERR_OK)
             s->saved = s->offered;
@@ -201,21 +524,53 @@ static void act(struct side_load *load)
     if (pd == NULL)
         return;
     check_leader(s, pd, node);
-    if (!s->ending && prng_chance(&load->prng, 3, 4))
+    check_view(s, pd);
+    if (s->stage == CHANGING && draw(s, 200) == 0)
+        s->failures = 1 + (unsigned)draw(s, 20);
+    if (s->stage == CHANGING && s->failures == 0 && draw(s, 2) == 0)
         return;
     restore_built_in_policy(s);
     s->planner = node;
-    if (pd_adopt_rules(pd, &(struct err){ 0 }) == ERR_OK) /* no store reports a digest */
-        pd_set_policy(pd, &(struct pd_policy){ plan, s });
+    pd_set_policy(pd, &(struct pd_policy){ plan, s });
 }
 
-/* Removes the rules, so that all regions can get their replicas. */
+/* True if the table is reported to be in force, and no scope begins or ends inside a region. */
+static bool has_settled(struct rules *s)
+{
+    unsigned node;
+    struct pd *pd = side_find_pd(s->load.cluster, &node);
+    if (pd == NULL)
+        return false;
+    struct pd_view view = view_of(pd);
+    struct value said = { 0 };
+    pd_describe_rules(pd, &view, table_of(s, &view)->digest, &said);
+    bool is_settled = value_get_bool(&said, "in_force", false);
+    for (size_t i = 0; i < view.region_count; i++)
+        is_settled = is_settled && !view.regions[i].straddles;
+    value_put_nil(&said);
+    return is_settled;
+}
+
+/* Lets the last table take effect. Then removes the rules, so that all regions can get their replicas. */
 static void finish(struct side_load *load)
 {
     struct rules *s = rules_of(load);
     uint64_t last = s->newest;
-    s->ending = true;
-    for (unsigned tries = 0; s->saved.table <= last && tries < 60; tries++) {
+    unsigned node, tries;
+    s->failures = 0;
+    s->stage = SETTLING;
+    for (tries = 0; !has_settled(s) && tries < 120; tries++) {
+        act(load);
+        sim_cluster_run(load->cluster, SECOND);
+    }
+    if (!has_settled(s))
+        side_fail(load, "after all faults ended, table %" PRIu64 " takes no effect", s->seen.table);
+    s->stage = ENDING;
+    for (tries = 0; s->saved.table <= last && tries < 60; tries++) {
+        struct pd *pd = side_find_pd(load->cluster, &node);
+        if (pd != NULL && value_get_bool(pd_revisions_in_force(pd), "is_automatic", false))
+            sim_command_free(
+                sim_command_start(load->cluster, node, "policy.rollback", value_new(VALUE_MAP)));
         act(load);
         sim_cluster_run(load->cluster, SECOND);
     }
@@ -230,7 +585,8 @@ static void free_rules(struct side_load *load)
 }
 
 const struct side_ops side_rules = { .size = sizeof(struct rules),
-                                     .pause_ns = 3 * SECOND,
+                                     .pause_ns = 4 * SECOND,
+                                     .dense_pause_ns = SECOND,
                                      .act = act,
                                      .finish = finish,
                                      .free = free_rules };

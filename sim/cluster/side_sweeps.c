@@ -8,7 +8,10 @@
 
 #include <inttypes.h>
 
+#include "base/hlc.h"
 #include "base/must.h"
+#include "region/region.h"
+#include "storage/store.h"
 #include "txn/row.h"
 
 enum { KEPT_MAX = 3, WAIT_SECONDS = 180 };
@@ -29,6 +32,58 @@ static struct sweeps *sweeps_of(struct side_load *load)
 
 /* ---- Stored rows --------------------------------------------------------------------------------------------- */
 
+/* The rows of SIDE_NS_SOLO on one store. No tracker knows them. */
+struct scan {
+    struct storage *store;
+    uint64_t soon; /* a stamp: what expires later may stay */
+    size_t sides;  /* side rows that the versioned rows need, less those that were found */
+    const char *what;
+};
+
+static err_t see_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
+{
+    struct scan *s = user;
+    struct txn_row row, lease;
+    struct buf room = { 0 };
+    (void)key;
+    if (!txn_row_decode(version, stored, &row) || !row.live || row.lock.attempt != 0)
+        s->what = "a lock, a tombstone or a damaged row";
+    else if (row.expires != 0 && row.expires < s->soon)
+        s->what = "an overdue value";
+    else if (row.lease.key.len > 0 &&
+             storage_read(s->store, /* cas */ true, SIDE_NS_SOLO, row.lease.key, ENGINE_READ_DISK,
+                          &version, &room, NULL) == ERR_OK &&
+             txn_row_decode(version, buf_bytes(&room), &lease) && version != row.lease.version)
+        s->what = "a key whose lease was replaced";
+    s->sides += s->what == NULL && (row.expires != 0 || row.lease.key.len > 0);
+    buf_free(&room);
+    return ERR_OK;
+}
+
+static err_t see_side_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
+{
+    (void)key, (void)version, (void)stored;
+    ((struct scan *)user)->sides--;
+    return ERR_OK;
+}
+
+static const char *find_solo_remains(struct node *n)
+{
+    struct scan s = { node_storage(n), region_hlc(node_regions(n)) + hlc_pack(3600 * 1000, 0), 0,
+                      NULL };
+    struct storage_scan all = {
+        .cas = true, .ns = SIDE_NS_SOLO, .limit = UINT32_MAX, .limit_bytes = SIZE_MAX
+    };
+    struct buf next = { 0 };
+    bool more;
+    err_t rc = storage_scan(s.store, &all, see_row, &s, &more, &next, NULL);
+    all.cas = false;
+    if (rc != ERR_OK || storage_scan(s.store, &all, see_side_row, &s, &more, &next, NULL) != ERR_OK)
+        s.what = "rows that cannot be read";
+    buf_free(&next);
+    return s.what == NULL && s.sides != 0 ? "a wrong number of side rows" : s.what;
+}
+
 static err_t check_stores(struct side_load *load, struct sim_cluster *c, struct err *e)
 {
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++)
@@ -40,6 +95,12 @@ static err_t check_stores(struct side_load *load, struct sim_cluster *c, struct 
             if (what != NULL)
                 return err_set(e, ERR_INTERNAL, "n%u keeps %s at key %u", i + 1, what, key);
         }
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
+        const char *what =
+            sim_cluster_is_up(c, i) ? find_solo_remains(sim_cluster_node(c, i)) : NULL;
+        if (what != NULL)
+            return err_set(e, ERR_INTERNAL, "n%u keeps %s in the solo's namespace", i + 1, what);
+    }
     return ERR_OK;
 }
 

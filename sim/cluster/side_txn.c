@@ -1,11 +1,13 @@
-/* Runs three clients and two watchers of the transactional namespace (sim_txn/load.h).
+/* Runs clients and watchers of the transactional namespace (sim_txn/load.h).
  *
- * The clients work in bursts of a few rounds. A burst also begins shortly before faults, and with each backup. */
+ * The clients work in bursts. A burst also begins shortly before faults, and with each backup. In a dense run the seed
+ * decides how many clients and watchers there are, and how long a burst lasts. */
 #include "side_int.h"
 
 #include "sim_cluster/replicas.h"
+#include "sim_storm/limits.h"
 
-enum { CLIENTS = SIDE_REQUESTS_MAX - 1, WATCHERS = 2 };
+enum { CLIENTS_MAX = SIDE_REQUESTS_MAX - 1 };
 
 /* One of the two loads. Its `host` is set at its first step. */
 struct hosted {
@@ -13,7 +15,18 @@ struct hosted {
     struct sim_txn_host host;
     struct sim_txn_clients *clients;
     struct sim_txn_watchers *watchers;
+    unsigned count;       /* of clients or watchers */
+    unsigned burst, left; /* requests: the most of one burst; those that this one may still begin */
 };
+
+static void let_all_act(struct hosted *h)
+{
+    for (unsigned i = 0; i < h->count; i++)
+        if (h->clients != NULL)
+            sim_txn_client_act(h->clients, i);
+        else
+            sim_txn_watcher_poll(h->watchers, i);
+}
 
 static void answered(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
@@ -22,6 +35,8 @@ static void answered(struct side_load *load, size_t item, err_t rc, struct bytes
         sim_txn_clients_answer(h->clients, item, rc, response);
     else
         sim_txn_watchers_answer(h->watchers, item, rc, response);
+    if (h->left > 0 && --h->left > 0)
+        let_all_act(h);
 }
 
 static void send(void *load, size_t item, uint16_t method, struct buf *body)
@@ -49,11 +64,26 @@ static struct hosted *hosted_of(struct side_load *load)
                                    sim_cluster_config(load->cluster)->trace != NULL ? trace : NULL,
                                .self = load,
                                .checked = &load->checked };
+    h->count = (unsigned)prng_range(&load->prng, 2,
+                                    load->kind == SIDE_TXN ? CLIENTS_MAX : SIM_TXN_WATCHERS_MAX);
+    h->burst = (unsigned)limits_random(&load->prng, load->kind == SIDE_TXN ? 128 : 4,
+                                       load->kind == SIDE_TXN ? 2048 : 32);
+    if (!load->all->is_dense) {
+        h->count = load->kind == SIDE_TXN ? 3 : 2;
+        h->burst = 1;
+    }
     if (load->kind == SIDE_TXN)
         h->clients = sim_txn_clients_new(&h->host, (unsigned)prng_below(&load->prng, 4));
     else
         h->watchers = sim_txn_watchers_new(&h->host);
     return h;
+}
+
+static void begin_burst(struct side_load *load)
+{
+    struct hosted *h = hosted_of(load);
+    h->left = (unsigned)prng_below(&load->prng, h->burst);
+    let_all_act(h);
 }
 
 static void free_hosted(struct side_load *load)
@@ -73,14 +103,19 @@ static void act(struct side_load *load)
         unsigned key = (unsigned)prng_below(&load->prng, TRACKER_KEYS);
         (void)replicas_split_at(load->cluster, tracker_encoded_key(SIDE_NS_TXN, key, room));
     }
-    for (unsigned client = 0; client < CLIENTS; client++)
-        sim_txn_client_act(hosted_of(load)->clients, client);
+    if (prng_chance(&load->prng, 1, 10)) {
+        unsigned keys = (unsigned)prng_below(&load->prng, 2 << TRACKER_KEYS);
+        sim_txn_clients_focus(hosted_of(load)->clients, keys >> TRACKER_KEYS ? 0 : keys);
+    }
+    begin_burst(load);
+    side_hurry(load->all->loads[SIDE_WATCH]);
 }
 
 static void burst(struct side_load *load, size_t item)
 {
     (void)item;
     act(load);
+    side_wait(load->all->loads[SIDE_WATCH]);
 }
 
 static void finish(struct side_load *load)
@@ -91,6 +126,8 @@ static void finish(struct side_load *load)
 
 const struct side_ops side_txn = { .size = sizeof(struct hosted),
                                    .pause_ns = 8 * SECOND,
+                                   .dense_pause_ns = 3 * SECOND,
+                                   .overlaps = true,
                                    .act = act,
                                    .finish = finish,
                                    .free = free_hosted };
@@ -100,12 +137,6 @@ const struct side_ops side_txn = { .size = sizeof(struct hosted),
 static void poll_one(struct side_load *load, size_t number)
 {
     sim_txn_watcher_poll(hosted_of(load)->watchers, (unsigned)number);
-}
-
-static void poll_all(struct side_load *load)
-{
-    for (size_t number = 0; number < WATCHERS; number++)
-        poll_one(load, number);
 }
 
 /* The first watcher must get past the last change of each key. */
@@ -120,7 +151,9 @@ static void catch_up(struct side_load *load)
 }
 
 const struct side_ops side_watch = { .size = sizeof(struct hosted),
-                                     .pause_ns = 2 * SECOND,
-                                     .act = poll_all,
+                                     .pause_ns = 4 * SECOND,
+                                     .dense_pause_ns = SECOND,
+                                     .overlaps = true,
+                                     .act = begin_burst,
                                      .finish = catch_up,
                                      .free = free_hosted };
