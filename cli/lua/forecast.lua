@@ -183,6 +183,7 @@ local function check_rules(call, report)
     elseif rule.prefers_none then
       table.insert(report.warnings, ('rule %s: %s gives no allowed store a score above 0'):format(rule.name, rule.prefers_none))
     end
+    if rule.warning then table.insert(report.warnings, ('rule %s: %s'):format(rule.name, rule.warning)) end
   end
 end
 

@@ -47,6 +47,7 @@ local function check_rules(polls)
   if waiting then return cli.warn('its rules are %s', waiting.status) end
   for _, rule in ipairs(rules) do
     if rule.problem then cli.warn('rule %s cannot hold: %s', rule.name, rule.problem) end
+    if rule.warning then cli.warn('rule %s: %s', rule.name, rule.warning) end
     local failure = rule.status:match '^every plan fails[^\n]*'
     if failure then cli.warn('%s', failure) end
   end

@@ -1,11 +1,14 @@
 -- The rules of a user's folder (docs/policies.md), for the node and for the passes of a plan.
 --
---   the node   rules.load() and rules.try() when it loads the scripts; rules.table() before each plan
+--   the node   rules.load() and rules.try() when it loads the scripts; rules.table() before each plan, and
+--              rules.failures() after it
 --   passes     rules.of(view), which placement.lua asks for them
 --
 -- Passes obey the hard rules that are in force, which are the same on every node, and the soft rules of this node.
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
+local hooks = require 'lib.rules.hooks'
+local mistakes = require 'lib.rules.mistakes'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 
@@ -31,9 +34,11 @@ end
 --- file has given under "rules.NAME", as the config names its parameters.
 ---@param modules table<string, table>  "rules.eu" -> what the file returns
 ---@param line_of fun(file: string, field: string): integer
+---@param guard? kv.Guard
 ---@return table
-function rules.load(modules, line_of)
+function rules.load(modules, line_of, guard)
   local list = {}
+  hooks.reset(guard)
   checked, cache = files.check(modules, line_of), {}
   for i, rule in ipairs(checked) do list[i], list['rules.' .. rule.name] = rule, rule.given end
   return list
@@ -72,7 +77,7 @@ end
 --- Returns the table of this node's hard rules: the same Lua table as before, unless a store or a namespace has changed.
 ---@param view kv.View
 ---@param digest kv.U64  the digest of the rules' files and parameters
----@return kv.RuleTable?   nil: there are no rules
+---@return kv.RuleTable|false|nil  nil: there are no rules; false: a hook fails, and the table in force must stay
 function rules.table(view, digest)
   if not checked[1] then return nil end
   local namespaces, stores = view.namespaces, {}
@@ -87,8 +92,18 @@ function rules.table(view, digest)
       append_fields(parts, shown.flags)
     end
   end
-  return cached('table', table.concat(parts, ' '), function() return hard.tabulate(checked, digest, stores, namespaces) end)
+  local input = table.concat(parts, ' ')
+  hooks.begin(view.now, input)
+  return cached('table', hooks.lack_answers() and input .. tostring(view.rules_id) or input, function()
+    local shown = {}
+    for i, store in ipairs(stores) do shown[i] = store.shown end
+    return hooks.make_table(view, digest, function()
+      return mistakes.find(shown, function() return hard.tabulate(checked, digest, stores, namespaces) end)
+    end)
+  end)
 end
+
+rules.failures = hooks.finish
 
 --- Calls every hook of every rule, also if the view has no region in its scope. Raises the first error.
 ---@param view kv.View  the made-up one of the dry run
@@ -106,13 +121,14 @@ function rules.try(view)
     local given, scope, context = rule.given, rule.checked.scope, soft.context(view.now, region)
     context.region.from_key, context.region.to_key = scope.from, scope.to
     for _, store in ipairs(stores) do
-      if given.may_hold then given.may_hold(store, rule.params) end -- rules.table() leaves it out if `isolate` says no
+      if given.may_hold then hooks.allows(rule.checked, 'may_hold', store, rule.params) end -- `isolate` may have kept it from the table
       for _, hook in ipairs { 'prefer_replica', 'prefer_leader' } do
         if given[hook] then soft.score({ rule }, hook, store, context) end
       end
     end
     local prefs = { split_key = { rule }, prefer_replica = {}, prefer_leader = {} }
     if given.split_key then placed:split_key(prefs, scopes.encode(rule.namespace.id, scope.from .. '1')) end
+    warning = warning or mistakes.odd_answer(rule.checked)
     if given.may_learn and not has_learners then
       warning = rule.checked.where 'may_learn' .. ': may_learn has no effect, because no rule has learners: add `learners = 1`'
     end

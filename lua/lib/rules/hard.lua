@@ -2,6 +2,7 @@
 -- leader saves it, and checks every proposal against it, also while scripts fail (runtime/pd/plan/rules.h has the format).
 --
 --   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
+local hooks = require 'lib.rules.hooks'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
@@ -28,6 +29,8 @@ local ENOUGH = 255      -- in `places`
 ---@field reasons string[]
 ---@field problem? string    why the rule cannot hold
 ---@field prefers_none? string  file, line and name of a preference that gives no allowed store a score above 0
+---@field warning? string    a likely mistake in one of its hooks
+---@field keeps_answers? true  a hook fails, so some answers are those of the table before
 ---@field params? table
 ---@field divides? true      its split_key says where the buckets of its namespace may be divided
 
@@ -145,10 +148,10 @@ local function make_row(rule, stores, range)
   row.voter = (given.may_hold or given.isolate) and ask(row, stores, function(store)
     if given.isolate and not store.labels[given.isolate] then return false, 'it has no label ' .. given.isolate end
     if not given.may_hold then return true end
-    return given.may_hold(store, params)
+    return hooks.allows(rule, 'may_hold', store, params)
   end) or nil
-  for role, hook in pairs { learner = given.may_learn or given.may_hold, leader = given.may_lead } do
-    row[role] = ask(row, stores, function(store) return hook(store, params) end)
+  for role, hook in pairs { learner = given.may_learn and 'may_learn' or 'may_hold', leader = 'may_lead' } do
+    row[role] = given[hook] and ask(row, stores, function(store) return hooks.allows(rule, hook, store, params) end)
   end
   return row
 end
@@ -295,7 +298,9 @@ local function check_preferences(row, rule, segments, stores)
       local may_lead, may_hold = not no_voter[i] and not no_leader[i], not no_voter[i] or not no_learner[i]
       if may_lead or name == 'prefer_replica' and may_hold then allowed[#allowed + 1] = store end
     end
-    if soft.prefers_none(hook, values_of(rule.given.params), allowed) then row.prefers_none = ('%s: %s'):format(rule.where(name), name) end
+    if soft.prefers_none(hook, values_of(rule.given.params), allowed, hooks.prober(rule, name)) then
+      row.prefers_none = ('%s: %s'):format(rule.where(name), name)
+    end
   end
 end
 

@@ -1,6 +1,7 @@
 -- Soft rules: preferences, split keys, thresholds and switches. Unlike hard rules they are asked anew in each plan, and
 -- only the passes obey them.
 local files = require 'lib.rules.files'
+local hooks = require 'lib.rules.hooks'
 local scopes = require 'lib.rules.scopes'
 local values_of = require 'lib.values'
 
@@ -94,7 +95,21 @@ end
 ---@return kv.RuleContext
 function soft.context(now, region) return { now = now, hour = now / 3600000 % 24, region = region and with_plain_ids(region) } end
 
--- Returns the sum of the scores that these rules give a store.
+---@param rule kv.PlacedRule
+---@param hook 'prefer_replica'|'prefer_leader'
+---@param store kv.RuleStore
+---@param context kv.RuleContext
+---@return number
+local function score_of(rule, hook, store, context)
+  local score = rule.given[hook](store, rule.params, context) or 0
+  if score == true then return 1 end
+  if type(score) ~= 'number' or score - score ~= 0 then
+    files.fail(rule.checked, hook, ('%s must return a finite number, true or false, not %s'):format(hook, tostring(score)))
+  end
+  return score
+end
+
+-- Returns the sum of the scores that these rules give a store. A hook that fails gives 0.
 ---@param rules kv.PlacedRule[]
 ---@param hook 'prefer_replica'|'prefer_leader'
 ---@param store kv.RuleStore
@@ -102,14 +117,7 @@ function soft.context(now, region) return { now = now, hour = now / 3600000 % 24
 ---@return number
 function soft.score(rules, hook, store, context)
   local sum = 0
-  for _, rule in ipairs(rules) do
-    local score = rule.given[hook](store, rule.params, context) or 0
-    if score == true then score = 1 end
-    if type(score) ~= 'number' or score - score ~= 0 then
-      files.fail(rule.checked, hook, ('%s must return a finite number, true or false, not %s'):format(hook, tostring(score)))
-    end
-    sum = sum + score
-  end
+  for _, rule in ipairs(rules) do sum = sum + (hooks.call(rule.checked, hook, score_of, rule, hook, store, context) or 0) end
   return sum
 end
 
@@ -120,11 +128,12 @@ local NO_CONTEXT = setmetatable({}, { __index = function() error 'there is no co
 ---@param hook function
 ---@param params table
 ---@param stores kv.TableStore[]
+---@param try? function  default: pcall
 ---@return boolean
-function soft.prefers_none(hook, params, stores)
+function soft.prefers_none(hook, params, stores, try)
   local first
   for _, store in ipairs(stores) do
-    local ok, score = pcall(hook, store.shown, params, NO_CONTEXT)
+    local ok, score = (try or pcall)(hook, store.shown, params, NO_CONTEXT)
     score = score or 0
     first = first or score
     if not ok or type(score) ~= 'number' or score > 0 or score ~= first then return false end
@@ -137,7 +146,18 @@ end
 ---@return boolean
 function soft.has_plain_buckets(namespace) return namespace.slots == 1 and namespace.mode:find '^hash:' ~= nil end
 
--- Returns the key on which the split_key hooks of all rules agree; nil if there is none.
+---@param rule kv.PlacedRule
+---@param key string
+---@return string|false|nil
+local function split_key_of(rule, key)
+  local allowed = rule.given.split_key(key, rule.params)
+  if allowed and type(allowed) ~= 'string' then
+    files.fail(rule.checked, 'split_key', ('split_key must return a key or nil, not %s'):format(tostring(allowed)))
+  end
+  return allowed
+end
+
+-- Returns the key on which the split_key hooks of all rules agree; nil if there is none, or if one of them fails.
 ---@param rules kv.PlacedRule[]
 ---@param key string  as clients write it
 ---@return string?
@@ -145,11 +165,8 @@ local function agreed_key(rules, key)
   for _ = 0, #rules do -- until no rule changes the key that another one has chosen
     local before = key
     for _, rule in ipairs(rules) do
-      local allowed = rule.given.split_key(key, rule.params)
+      local allowed = hooks.call(rule.checked, 'split_key', split_key_of, rule, key)
       if not allowed then return nil end
-      if type(allowed) ~= 'string' then
-        files.fail(rule.checked, 'split_key', ('split_key must return a key or nil, not %s'):format(tostring(allowed)))
-      end
       key = allowed
     end
     if key == before or not rules[2] then return key end
@@ -174,22 +191,31 @@ function placed:split_key(prefs, encoded)
   return scopes.encode(namespace, key:sub(1, BUCKET_BYTES) .. (agreed_key(own, key:sub(BUCKET_BYTES + 1)) or ''))
 end
 
+---@param rule kv.PlacedRule
+---@param now number
+---@return string[]  encoded
+local function boundaries_of(rule, now)
+  local list, boundaries = rule.given.split_at(rule.params, soft.context(now)) or {}, {}
+  local function check(holds, message) if not holds then files.fail(rule.checked, 'split_at', message) end end
+  check(type(list) == 'table' and #list <= SPLIT_KEYS_MAX, ('split_at must return a list of at most %d keys'):format(SPLIT_KEYS_MAX))
+  for i, key in ipairs(list) do
+    check(type(key) == 'string' and #key <= 4096, ('split_at must return keys of up to 4096 bytes, not %s'):format(type(key)))
+    check(not rule.namespace.hashed, 'split_at needs a namespace whose keys are in order; this one spreads them over buckets')
+    local encoded = scopes.encode(rule.namespace.id, key)
+    check(encoded >= rule.from and (not rule.to or encoded <= rule.to), ('split_at returns "%s", outside of the scope'):format(key))
+    boundaries[i] = encoded
+  end
+  return boundaries
+end
+
 -- Returns the encoded keys that must be boundaries now, each with the name of its rule.
 ---@param now number
 ---@return table<string, string>
 function placed:boundaries(now)
   local boundaries = {}
   for _, rule in ipairs(self.rules) do
-    local list = rule.given.split_at and rule.given.split_at(rule.params, soft.context(now)) or {}
-    local function check(holds, message) if not holds then files.fail(rule.checked, 'split_at', message) end end
-    check(type(list) == 'table' and #list <= SPLIT_KEYS_MAX, ('split_at must return a list of at most %d keys'):format(SPLIT_KEYS_MAX))
-    for _, key in ipairs(list) do
-      check(type(key) == 'string' and #key <= 4096, ('split_at must return keys of up to 4096 bytes, not %s'):format(type(key)))
-      check(not rule.namespace.hashed, 'split_at needs a namespace whose keys are in order; this one spreads them over buckets')
-      local encoded = scopes.encode(rule.namespace.id, key)
-      check(encoded >= rule.from and (not rule.to or encoded <= rule.to), ('split_at returns "%s", outside of the scope'):format(key))
-      boundaries[encoded] = rule.name
-    end
+    local list = rule.given.split_at and hooks.call(rule.checked, 'split_at', boundaries_of, rule, now)
+    for _, key in ipairs(list or {}) do boundaries[key] = rule.name end
   end
   return boundaries
 end

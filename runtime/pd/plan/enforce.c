@@ -254,7 +254,8 @@ err_t pd_release(struct pd *pd, uint64_t region_id, struct err *e)
 static void describe_rule(const struct pd *pd, const struct pd_view *view,
                           const struct pd_rule *rule, struct value *ret)
 {
-    static const char *const copied[] = { "name", "scope", "problem", "prefers_none", "params" };
+    static const char *const copied[] = { "name",         "scope",   "problem",
+                                          "prefers_none", "warning", "params" };
     const struct pd_rules *t = view->rules;
     const struct pd_region *first =
         pd_regions_find_by_key(&pd->regions, t->segments[rule->first].from);

@@ -1,0 +1,190 @@
+-- flotilla: lib/rules/hooks.lua
+-- Calls the hooks of rules, so that a mistake in one stops only its own rule.
+--
+--   hooks.begin() ... the table is made, the passes run ... hooks.finish() --> the failures, for the PD leader
+--
+-- 1. In a plan, a soft hook that has failed is not asked again for a while, and a hard one keeps its last answers.
+-- 2. Between plans nothing is caught or remembered, so a question such as `region why` cannot turn a hook off.
+local mistakes = require 'lib.rules.mistakes'
+
+local hooks = {}
+
+local RETRY_MS, RETRY_ENDLESS_MS = 60000, 600000 -- a change of stores or namespaces ends both earlier
+local FAILURES_MAX, TEXT_BYTES_MAX = 20, 300     -- that are reported
+
+--- Like pcall(), but also ends a function that needs too much of the plan's budget; then the third result is true.
+---@alias kv.Guard fun(f: function, ...: any): boolean, any, any
+
+---@class kv.HookFailure
+---@field text string      begins with a line of the rule's file
+---@field retry_at number  the time from which the hook is asked again
+
+local guard ---@type kv.Guard?
+local now ---@type number?  nil between plans
+local inputs ---@type string?  of the table, in the last plan
+local failed = {} ---@type table<string, table<string, kv.HookFailure>>  by the names of rule and hook
+local unanswered = {} ---@type table<string, string>  rule -> the error of a hard hook when the table was made
+
+--- Forgets all failures.
+---@param new_guard? kv.Guard  nil: errors are not caught
+function hooks.reset(new_guard) guard, now, inputs, failed, unanswered = new_guard, nil, nil, {}, {} end
+
+--- Begins a plan.
+---@param time number
+---@param new_inputs string  changes with the stores and namespaces
+function hooks.begin(time, new_inputs)
+  if new_inputs ~= inputs then failed = {} end
+  now, inputs = time, new_inputs
+  for _, of_rule in pairs(failed) do
+    for hook, failure in pairs(of_rule) do
+      if time >= failure.retry_at then of_rule[hook] = nil end
+    end
+  end
+end
+
+--- Ends a plan. Returns the error of each rule that it had to do without, and one of them; nothing if there is none.
+---@return table<string, string>?
+---@return string?
+function hooks.finish()
+  local texts, count, first = {}, 0, nil
+  local function add(name, text)
+    if texts[name] or count == FAILURES_MAX then return end
+    texts[name], count, first = text, count + 1, first or text
+  end
+  now = nil
+  for name, text in pairs(unanswered) do add(name, text) end
+  for name, of_rule in pairs(failed) do
+    for _, failure in pairs(of_rule) do add(name, failure.text) end
+  end
+  return first and texts, first
+end
+
+---@param rule kv.CheckedRule
+---@param hook string
+---@param problem any  what the hook has raised
+---@return string
+local function describe(rule, hook, problem)
+  local text = type(problem) == 'table' and rawget(problem, 'message') or problem
+  text = type(text) == 'string' and text:sub(1, TEXT_BYTES_MAX):match '^[^\n]*' or 'an error without a message'
+  if text:sub(1, #rule.file + 1) == rule.file .. ':' then return text end
+  return ('%s: %s: %s'):format(rule.where(hook), hook, text)
+end
+
+---@param rule kv.CheckedRule
+---@param hook string
+---@param problem any
+---@param is_endless? boolean
+local function turn_off(rule, hook, problem, is_endless)
+  failed[rule.name] = failed[rule.name] or {}
+  failed[rule.name][hook] = { text = describe(rule, hook, problem), retry_at = now + (is_endless and RETRY_ENDLESS_MS or RETRY_MS) }
+end
+
+-- ---- Soft hooks ---------------------------------------------------------------------------------------------------
+
+--- Returns the result of f(...), which asks this hook and checks its answer; nil if the hook fails.
+---@param rule kv.CheckedRule
+---@param hook string
+---@param f function
+---@return any
+function hooks.call(rule, hook, f, ...)
+  local of_rule = failed[rule.name]
+  if of_rule and of_rule[hook] then return nil end
+  if not (guard and now) then return (f(...)) end
+  local ok, result, is_endless = guard(f, ...)
+  if ok then return result end
+  turn_off(rule, hook, result, is_endless)
+end
+
+--- Returns a function like pcall() that tries a hook with made-up arguments. An error is no failure then, but a loop is.
+---@param rule kv.CheckedRule
+---@param hook string
+---@return fun(f: function, ...: any): boolean, any
+function hooks.prober(rule, hook)
+  return function(f, ...)
+    if failed[rule.name] and failed[rule.name][hook] then return false end
+    local ok, result, is_endless = mistakes.watch(rule, hook, guard or pcall, f, ...)
+    if not ok and is_endless then turn_off(rule, hook, result, true) end
+    return ok, result
+  end
+end
+
+-- ---- Hard hooks ---------------------------------------------------------------------------------------------------
+
+---@class kv.LastAnswers while a table is made
+---@field view kv.View
+---@field digest kv.U64
+---@field rows? table<string, kv.TableRule>  of the table in force, by name
+---@field columns? table<string, integer>
+---@field is_same? boolean    it was made from the same files and parameters
+---@field is_lacking? boolean a hook has failed, and has no last answers
+
+local last ---@type kv.LastAnswers?
+
+-- Returns the answer of the table in force. Only a hook that has worked in these very rules has last answers, or one that
+-- was failing before they were changed: so a change that breaks a hook loosens nothing.
+---@param answers kv.LastAnswers
+---@param rule kv.CheckedRule
+---@param hook string
+---@param id number|kv.U64
+---@return boolean
+---@return string?
+local function last_answer(answers, rule, hook, id)
+  if not answers.rows then
+    local saved = answers.view.rules or { rules = {}, stores = {} }
+    answers.rows, answers.columns, answers.is_same = {}, {}, saved.digest == answers.digest
+    for _, row in ipairs(saved.rules) do answers.rows[row.name] = row end
+    for column, store in ipairs(saved.stores) do answers.columns[tostring(store)] = column end
+  end
+  local role = hook == 'may_lead' and 'leader' or (hook == 'may_learn' or not rule.given.may_learn) and 'learner' or 'voter'
+  local row, column = answers.rows[rule.name], answers.columns[tostring(u64(id))]
+  if not (row and row[role] and (answers.is_same or row.keeps_answers and row.scope == rule.scope.text)) then
+    answers.is_lacking = true
+    return false
+  end
+  if not column then return false, 'it is not rated yet' end
+  local answer = row[role]:byte(column)
+  return answer == 0, answer ~= 0 and row.reasons[answer]:match '^ %((.*)%)$' or nil
+end
+
+--- Asks a hard hook whether it allows a store.
+---@param rule kv.CheckedRule
+---@param hook 'may_hold'|'may_learn'|'may_lead'
+---@param store kv.RuleStore
+---@param params table
+---@return boolean
+---@return any why
+function hooks.allows(rule, hook, store, params)
+  local f = rule.given[hook]
+  if not (guard and now and last) then
+    local answer, why = mistakes.watch(rule, hook, f, store, params)
+    return mistakes.to_boolean(rule, hook, answer), why
+  end
+  if not (failed[rule.name] and failed[rule.name][hook]) then
+    local ok, answer, why = mistakes.watch(rule, hook, guard, f, store, params)
+    if ok then return mistakes.to_boolean(rule, hook, answer), why end
+    if why then turn_off(rule, hook, answer, true) end
+    unanswered[rule.name] = unanswered[rule.name] or describe(rule, hook, answer)
+  end
+  unanswered[rule.name] = unanswered[rule.name] or failed[rule.name][hook].text
+  return last_answer(last, rule, hook, store.id)
+end
+
+--- Makes a table of hard rules with `tabulate`, which asks hooks.allows().
+---@param view kv.View
+---@param digest kv.U64
+---@param tabulate fun(): kv.RuleTable
+---@return kv.RuleTable|false  false: the table in force must stay
+function hooks.make_table(view, digest, tabulate)
+  local answers = { view = view, digest = digest }
+  last, unanswered = answers, {}
+  local saved = tabulate()
+  last = nil
+  for _, row in ipairs(saved.rules) do row.keeps_answers = unanswered[row.name] and true end
+  return not answers.is_lacking and saved
+end
+
+--- Returns true if the last table depends on the one that was in force then.
+---@return boolean
+function hooks.lack_answers() return next(unanswered) ~= nil end
+
+return hooks
