@@ -200,6 +200,22 @@ static void draw_transaction(struct edges *s, uint32_t ns, struct buf *body)
     else
         (way < 3 ? stretch : spoil)(s, q);
     PB_ENCODE(body, q);
+    if (s->expected == ERR_OK && way == 0 && draw(s, 4) == 0) { /* with a stamp from the future */
+        PB_ENCODE(body, PB(TxnRequest, .context = PB(Context, .hlc = UINT64_C(1) << 61)));
+        s->expected = ERR_HLC_REFUSED;
+    }
+}
+
+/* A batch whose second put is for another mode. */
+static void draw_mixed_batch(struct edges *s, struct buf *body)
+{
+    for (uint32_t ns = SIDE_NS_SOLO; ns > 0; ns = ns > 1) {
+        PbRawPutRequest *put = PB(RawPutRequest, .namespace_id = ns, .key = key_of(s, 0, 0));
+        PbCommand *command =
+            PB(Command, .command_case = FLOTILLA__KV__COMMAND__COMMAND_RAW_PUT, .raw_put = put);
+        PB_ENCODE(body, PB(BatchRequest, .n_commands = 1, .commands = &command));
+    }
+    s->expected = ERR_MODE_MISMATCH;
 }
 
 /* ---- Reads and polls, whose requests begin alike ------------------------------------------------------------- */
@@ -208,7 +224,7 @@ static void draw_range(struct edges *s, uint32_t ns, bool is_poll, struct buf *b
 {
     ProtobufCBinaryData start = key_of(s, 0, 0), end = key_of(s, 1, 0);
     bool has_end = true;
-    switch (ns == SIDE_NS_SOLO ? draw(s, 7) : UINT_MAX) {
+    switch (ns == SIDE_NS_SOLO ? draw(s, 8) : UINT_MAX) {
     case 0:
         start = key_of(s, 0, reach(s, NULL, COMMAND_KEY_MAX));
         break;
@@ -231,6 +247,9 @@ static void draw_range(struct edges *s, uint32_t ns, bool is_poll, struct buf *b
         break;
     case 5:
         start = PB_TEXT("");
+        break;
+    case 6:
+        has_end = false;
         break;
     }
     PB_ENCODE(body, PB(KeyRequest, .namespace_id = ns, .key = start));
@@ -273,22 +292,42 @@ static void answered(struct side_load *load, size_t item, err_t rc, struct bytes
     load->checked += !side_is_passing(rc);
 }
 
+/* Adds to a valid request a route that is mostly wrong, bytes that are no field, or too many bytes. */
+static void add_noise(struct edges *s, uint16_t method, struct buf *body)
+{
+    size_t max = method == NET_WATCH ? 3 * COMMAND_KEY_MAX : TXN_BYTES_MAX;
+    if (draw(s, 3) == 0) {
+        PB_ENCODE(body, PB(KeyRequest, .context = PB(Context, .region_id = 1 + draw(s, 20))));
+    } else if (draw(s, 8) == 0) {
+        must_append(body, BYTES("\xff"));
+        s->expected = ERR_INVALID_ARGUMENT;
+    } else if (method != NET_TXN_READ && draw(s, method == NET_WATCH ? 8 : 100) == 0) {
+        pb_append_bytes(body, PB_KEY_REQUEST_KEY, from_pb(key_of(s, 0, max)));
+        s->expected = ERR_TOO_LARGE;
+    }
+}
+
 static void act(struct side_load *load)
 {
     static const uint16_t methods[] = { NET_TXN, NET_TXN, NET_TXN, NET_TXN_READ, NET_WATCH };
     struct edges *s = container_of(load, struct edges, load);
     struct buf body = { 0 };
-    uint16_t method = methods[draw(s, sizeof methods / sizeof *methods)];
-    uint32_t ns = draw(s, 16) != 0 ? SIDE_NS_SOLO : 1 + draw(s, SIDE_NS_ASSERTIONS);
+    uint16_t method =
+        draw(s, 32) == 0 ? NET_BATCH : methods[draw(s, sizeof methods / sizeof *methods)];
+    uint32_t ns = draw(s, 16) != 0 ? SIDE_NS_SOLO : draw(s, SIDE_NS_SOLO);
     arena_free(&s->arena);
     arena_init(&s->arena, SIZE_MAX, NULL, 0);
     s->limit = NULL;
     s->max = 0;
-    s->expected = ns == SIDE_NS_SOLO ? ERR_OK : ERR_MODE_MISMATCH;
-    if (method == NET_TXN)
+    s->expected = ns == SIDE_NS_SOLO ? ERR_OK : ns == 0 ? ERR_NOT_FOUND : ERR_MODE_MISMATCH;
+    if (method == NET_BATCH)
+        draw_mixed_batch(s, &body);
+    else if (method == NET_TXN)
         draw_transaction(s, ns, &body);
     else
         draw_range(s, ns, method == NET_WATCH, &body);
+    if (method != NET_BATCH && s->expected == ERR_OK && s->limit == NULL)
+        add_noise(s, method, &body);
     side_send(load, side_random_node(load), method, &body, method, answered);
 }
 

@@ -37,13 +37,14 @@ struct rules {
     struct model_table tables[TABLES_MAX + 1];
     uint64_t newest, newest_empty; /* numbers */
     unsigned planner;              /* the only node that may have this load as its policy */
-    unsigned failures;             /* so many of the next plans fail */
+    uint64_t fails_until;          /* true time up to which plans fail */
     enum { CHANGING, SETTLING, ENDING } stage; /* any table; the same one again; an empty one */
     struct sim_command *saving; /* waits until `offered` is durable; NULL: nothing waits */
     struct sighting offered, saved, seen;
     uint64_t seen_decision; /* id of the newest one at the time of `seen` */
-    uint64_t revision;      /* of the last plan that had a table */
-    uint64_t forced;        /* bit id % 64 of each region for which a rule was ever overridden */
+    struct pd_proposal forced_next;
+    uint64_t revision; /* of the last plan that had a table */
+    uint64_t forced;   /* bit id % 64 of each region for which a rule was ever overridden */
 };
 
 static struct rules *rules_of(struct side_load *load)
@@ -157,7 +158,7 @@ static struct pd_assumed assume(struct rules *s, const struct pd_view *view,
     return (struct pd_assumed){ peers, count, r->leader_store };
 }
 
-/* A dry run with `forced` passes if only a rule objects, and names that rule. */
+/* A dry run with `forced` passes if only a rule objects, and names that rule. Some of these changes are then forced. */
 static void check_dry_run(struct rules *s, struct pd *pd, const struct pd_view *view,
                           struct pd_region_view r)
 {
@@ -178,21 +179,35 @@ static void check_dry_run(struct rules *s, struct pd *pd, const struct pd_view *
         side_fail(&s->load, "a %s of region %" PRIu64 " gets \"%s\" instead of \"%s\"",
                   pd_kind_name(p.kind), r.id, e.msg, is_forbidden ? why : "");
     s->load.checked++;
+    p.forced = true;
+    if (is_forbidden && !assumes && p.kind != PD_MERGE && s->forced_next.kind == 0)
+        s->forced_next = p;
 }
 
-/* The administrator forces a change, or releases a region. */
-static void override(struct rules *s, struct pd *pd, const struct pd_view *view,
-                     struct pd_region_view r)
+/* The administrator forces a change, releases a region, or sets a flag that concerns leaders. */
+static void administer(struct rules *s, struct pd *pd, const struct pd_view *view)
 {
-    struct pd_proposal p = draw_proposal(s, view, &r);
+    struct pd_region_view r = view->regions[draw(s, view->region_count)];
     struct err e = { 0 };
-    if (r.forced) {
-        if (pd_release(pd, r.id, &e) != ERR_OK || !pd_find_region(pd, r.id, &r) || r.forced)
+    if (s->forced_next.kind != 0 && draw(s, 3) == 0) {
+        s->forced |= UINT64_C(1) << s->forced_next.region_id % 64;
+        if (pd_propose(pd, &s->forced_next, ADMIN, &e) != ERR_OK ||
+            !pd_find_region(pd, s->forced_next.region_id, &r) || !r.forced)
+            side_fail(&s->load, "a change cannot be forced after its dry run: %s", e.msg);
+    } else if (r.forced) {
+        if (pd_release(pd, r.id, &e) != ERR_OK || !pd_find_region(pd, r.id, &r) || r.forced ||
+            pd_release(pd, UINT64_MAX, &e) != ERR_REGION_NOT_FOUND)
             side_fail(&s->load, "region %" PRIu64 " cannot be released", r.id);
-    } else if (p.kind != PD_MERGE && p.to_store != 0) {
-        p.forced = true;
-        if (pd_propose(pd, &p, ADMIN, &e) == ERR_OK && pd_find_region(pd, r.id, &r))
-            s->forced |= (uint64_t)r.forced << r.id % 64;
+    } else if (draw(s, 30) == 0) {
+        struct value *arguments = value_new(VALUE_MAP), *flags;
+        value_set_u64(arguments, "id", view->stores[draw(s, view->store_count)].id);
+        value_put_map(flags = value_set(arguments, "flags"));
+        if (draw(s, 2) == 0)
+            value_set_bool(flags, "leaders", draw(s, 2) == 0);
+        else
+            value_set_text(flags, "maintenance", "10s");
+        sim_command_free(
+            sim_command_start(s->load.cluster, side_random_node(&s->load), "store.set", arguments));
     }
 }
 
@@ -245,11 +260,12 @@ static enum fate draw_table(struct rules *s, struct pd *pd, const struct pd_view
     t->number = s->newest;
     t->digest = draw(s, DIGESTS);
     struct value *tree = model_tree(t);
-    bool is_spoilt = draw(s, 5) == 0;
+    bool is_spoilt = draw(s, 3) == 0;
     if (is_spoilt && draw(s, 20) == 0) {
-        size_t len = storage_entry_max(node_storage(sim_cluster_node(s->load.cluster, s->planner)));
+        struct storage *store = node_storage(sim_cluster_node(s->load.cluster, s->planner));
+        size_t len = draw(s, 2) == 0 ? storage_entry_max(store) / 2 : PD_RULES_BYTES_MAX;
         uint8_t *zeros = must_calloc(len, 1);
-        value_put_bytes(value_set(tree, "params"), bytes_from(zeros, len / (1 + draw(s, 2))));
+        value_put_bytes(value_set(tree, "params"), bytes_from(zeros, len));
         free(zeros);
     } else if (is_spoilt) {
         model_spoil(&s->load.prng, tree);
@@ -320,6 +336,11 @@ static void check_enforcement(struct rules *s, struct pd *pd, uint64_t since,
         }
 }
 
+static bool fails(const struct rules *s)
+{
+    return sim_cluster_now(s->load.cluster) < s->fails_until;
+}
+
 static void restore_built_in_policy(struct rules *s)
 {
     struct node *n = sim_cluster_node(s->load.cluster, s->planner);
@@ -337,11 +358,10 @@ static void plan(void *self, const struct pd_view *view,
     struct buf row = { 0 };
     enum fate fate = EITHER;
     bool is_ready = view->region_count > 0 && view->store_count > 0;
-    bool offers = is_ready && s->saving == NULL && s->failures == 0 &&
-                  (s->stage == ENDING || (s->stage == CHANGING && draw(s, 4) == 0));
+    bool offers = is_ready && s->saving == NULL && !fails(s) &&
+                  (s->stage == ENDING || (s->stage == CHANGING && draw(s, 5) < 2));
     restore_built_in_policy(s);
-    if (s->failures > 0) {
-        s->failures--;
+    if (fails(s)) {
         result.rc = ERR_INTERNAL;
         result.error = "a hook has failed";
     } else if (offers) {
@@ -450,8 +470,9 @@ static void check_view(struct rules *s, struct pd *pd)
     check_description(s, pd, &view);
     for (unsigned i = 0; i < DRY_RUNS; i++)
         check_dry_run(s, pd, &view, view.regions[draw(s, view.region_count)]);
-    if (s->stage == CHANGING && draw(s, 8) == 0)
-        override(s, pd, &view, view.regions[draw(s, view.region_count)]);
+    if (s->stage == CHANGING)
+        administer(s, pd, &view);
+    s->forced_next.kind = 0;
 }
 
 /* Judges a region by its start key, which no split or merge changes. A record does not say if a replica will vote. */
@@ -525,9 +546,9 @@ static void act(struct side_load *load)
         return;
     check_leader(s, pd, node);
     check_view(s, pd);
-    if (s->stage == CHANGING && draw(s, 200) == 0)
-        s->failures = 1 + (unsigned)draw(s, 20);
-    if (s->stage == CHANGING && s->failures == 0 && draw(s, 2) == 0)
+    if (s->stage == CHANGING && draw(s, 100) == 0)
+        s->fails_until = sim_cluster_now(load->cluster) + draw(s, 2 * PD_ROLLBACK_AFTER_MS) * MS;
+    if (s->stage == CHANGING && !fails(s) && draw(s, 2) == 0)
         return;
     restore_built_in_policy(s);
     s->planner = node;
@@ -557,7 +578,7 @@ static void finish(struct side_load *load)
     struct rules *s = rules_of(load);
     uint64_t last = s->newest;
     unsigned node, tries;
-    s->failures = 0;
+    s->fails_until = 0;
     s->stage = SETTLING;
     for (tries = 0; !has_settled(s) && tries < 120; tries++) {
         act(load);

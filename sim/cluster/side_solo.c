@@ -179,7 +179,7 @@ static void read_keys(struct solo *s)
     PB_ENCODE(&body,
               PB(TxnReadRequest, .namespace_id = SIDE_NS_SOLO, .key = name_of(s, s->group, s->from),
                  .limit = s->limit, .keys_only = s->keys_only,
-                 .reverse = s->reverse && s->method == NET_TXN_READ));
+                 .reverse = s->method == NET_TXN_READ && (way == 0 ? s->from % 2 : s->reverse)));
     if (way > 0)
         pb_append_bytes(&body, PB_RAW_SCAN_REQUEST_END_KEY, from_pb(name_of(s, s->group, s->to)));
     send(s, &body, was_read);
@@ -296,6 +296,20 @@ static bool write_rows(struct solo *s, const PbTxnResponse *r)
     return is_known;
 }
 
+/* Of a versioned put or delete. */
+static bool is_right_conflict(struct solo *s, struct bytes response)
+{
+    const struct row *row = row_of(s, s->txn->writes[0]->key);
+    const PbStatus *status = must_have(
+        PB_DECODE(Status, side_field(response, PB_RESPONSE_STATUS).bytes, &s->arena, NULL));
+    const PbConflict *c = status->conflict;
+    return status->detail_case == FLOTILLA__KV__STATUS__DETAIL_CONFLICT &&
+           c->absent == !row->live &&
+           (!row->live || row->version == 0 || c->current_version == row->version) &&
+           c->has_value == (row->live && s->method == NET_CAS) &&
+           (!c->has_value || bytes_equal(from_pb(c->current_value), value_of(row)));
+}
+
 static void written(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct solo *s = container_of(load, struct solo, load);
@@ -308,6 +322,8 @@ static void written(struct side_load *load, size_t item, err_t rc, struct bytes 
     if (!side_is_passing(rc) && !is_right_result(s, rc, r->failed_check))
         side_fail(load, "write 0x%04x of generation %zu has the wrong result %s (check %u)",
                   s->method, item, err_name(rc), r->failed_check);
+    if (rc == ERR_CONFLICT && s->method != NET_TXN && !is_right_conflict(s, response))
+        side_fail(load, "a conflict of generation %zu does not show the key as it is", item);
     load->checked += !side_is_passing(rc);
     if (rc == ERR_UNDETERMINED || (rc == ERR_OK && !write_rows(s, r)))
         s->clearings_left = 5;
@@ -355,7 +371,7 @@ static void add_check(struct solo *s)
     if (c->kind == TXN_CHECK_RANGE && s->is_local)
         c->kind = TXN_CHECK_VALUE;
     if (c->kind == TXN_CHECK_VERSION)
-        c->version = draw_version(s, row);
+        c->version = draw(s, 4) == 0 ? 0 : draw_version(s, row);
     if (c->kind == TXN_CHECK_VALUE)
         c->value = draw(s, 4) == 0 ? draw_value(s) : pb_copy(&s->arena, value_of(row));
     if (c->kind == TXN_CHECK_RANGE)
@@ -417,8 +433,9 @@ static void draw_plain_write(struct solo *s, struct buf *body)
     if (s->method == NET_CAS || (s->method == NET_CAS_DELETE && c->version != 0))
         PB_ADD(&s->arena, s->txn, checks, c);
     if (s->method == NET_CAS)
-        PB_ENCODE(body, PB(CasRequest, .namespace_id = SIDE_NS_SOLO, .key = w->key,
-                           .expected_version = c->version, .value = w->value));
+        PB_ENCODE(body,
+                  PB(CasRequest, .namespace_id = SIDE_NS_SOLO, .key = w->key,
+                     .expected_version = c->version, .value = w->value, .want_current = true));
     else if (s->method == NET_CAS_DELETE)
         PB_ENCODE(body, PB(CasDeleteRequest, .namespace_id = SIDE_NS_SOLO, .key = w->key,
                            .conditional = c->version != 0, .expected_version = c->version));

@@ -6,13 +6,17 @@
  * A watcher keeps a mark for each key, and polls a range from its lowest mark. */
 #include "load_int.h"
 
+#define UNFINISHED (UINT64_C(1) << 62) /* in the mark of a whole range: its catch-up goes on */
+
 struct watcher {
     uint64_t marks[TRACKER_KEYS]; /* 0: none */
     bool is_polling;
     /* the running poll */
     unsigned from, to;
     uint64_t mark;
+    uint32_t wait_ms;
     bool every_change, want_previous, whole_range;
+    bool resumes;       /* its mark is UNFINISHED */
     bool is_unfinished; /* its response says that the catch-up goes on */
 };
 
@@ -68,7 +72,10 @@ static void check_response(const struct sim_txn_host *host, struct watcher *w,
 {
     unsigned to = r->more ? tracker_key_at(from_pb(r->next_key)) : w->to;
     size_t events = 0;
-    if (r->mark < w->mark || (r->catch_up && w->every_change) || (r->more && w->whole_range))
+    /* after a wait the catch-up may have ended without events, and the new ones are complete */
+    bool lacks_flag = r->n_events > 0 && !r->catch_up && w->wait_ms == 0;
+    if (r->mark < w->mark || (r->catch_up && w->every_change) || (r->more && w->whole_range) ||
+        (w->resumes && (w->every_change || lacks_flag)))
         tracker_fail(host->tracker, "a poll from mark %" PRIu64 " has got what it did not allow",
                      w->mark);
     /* An unchanged mark promises nothing: it may come from another region, whose stamps are ahead. */
@@ -93,16 +100,16 @@ void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc
     struct watcher *w = &all->watchers[item];
     struct arena arena = { 0 };
     PbWatchResponse *r = must_have(PB_DECODE(WatchResponse, response, &arena, NULL));
-    const uint64_t unfinished = UINT64_C(1) << 62;
     w->is_polling = false;
-    w->is_unfinished = w->whole_range && (r->mark & unfinished) != 0;
-    r->mark -= w->is_unfinished ? unfinished : 0;
+    w->is_unfinished = w->whole_range && (r->mark & UNFINISHED) != 0;
+    r->mark -= w->is_unfinished ? UNFINISHED : 0;
     host_trace(host, "watches %zu: keys %u to %u%s, mark %" PRIu64 " to %" PRIu64 ", %zu events%s",
                item, w->from, w->to, w->whole_range ? " as a whole" : "", w->mark, r->mark,
                r->n_events, r->catch_up ? " of a catch-up" : "");
     if (rc == ERR_OK)
         check_response(host, w, r);
-    if (rc == ERR_INVALID_ARGUMENT || (rc == ERR_CHANGES_MISSED && !w->every_change))
+    if (rc == ERR_INVALID_ARGUMENT || (rc == ERR_CHANGES_MISSED && !w->every_change) ||
+        (rc == ERR_MARK_TOO_OLD && r->mark <= w->mark))
         tracker_fail(host->tracker, "a poll was answered with %s", err_name(rc));
     for (unsigned key = w->from; rc == ERR_MARK_TOO_OLD && key < w->to; key++)
         w->marks[key] = 0;
@@ -112,7 +119,8 @@ void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc
 static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsigned number)
 {
     struct buf body = { 0 };
-    w->whole_range = prng_chance(host->prng, 1, 2);
+    w->resumes = w->is_unfinished && number % 2 == 0;
+    w->whole_range = w->resumes || prng_chance(host->prng, 1, 2);
     w->every_change = prng_chance(host->prng, 1, 4);
     w->want_previous = prng_chance(host->prng, 1, 2);
     w->from = 0;
@@ -121,12 +129,15 @@ static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsig
     w->to = prng_chance(host->prng, 3, 4)
                 ? TRACKER_KEYS
                 : (unsigned)prng_range(host->prng, w->from + 1, TRACKER_KEYS);
+    w->wait_ms = 500 * (uint32_t)prng_below(host->prng, 4);
     w->mark = w->marks[w->from];
+    w->resumes = w->resumes && w->mark != 0;
     PB_ENCODE(&body, PB(WatchRequest, .namespace_id = host->ns, .key = to_pb(tracker_name(w->from)),
-                        .mark = w->mark, .every_change = w->every_change,
-                        .want_previous = w->want_previous, .whole_range = w->whole_range,
-                        .wait_ms = 500 * (uint32_t)prng_below(host->prng, 4)));
-    pb_append_bytes(&body, PB_RAW_SCAN_REQUEST_END_KEY, tracker_name(w->to));
+                        .mark = w->mark + (w->resumes ? UNFINISHED : 0),
+                        .every_change = w->every_change, .want_previous = w->want_previous,
+                        .whole_range = w->whole_range, .wait_ms = w->wait_ms));
+    if (w->to < TRACKER_KEYS || prng_chance(host->prng, 1, 2))
+        pb_append_bytes(&body, PB_RAW_SCAN_REQUEST_END_KEY, tracker_name(w->to));
     w->is_polling = true;
     host->send(host->self, number, NET_WATCH, &body);
 }
