@@ -29,7 +29,8 @@ struct caller {
 };
 
 /* Returns RocksDB options with the same memtable, cache and block sizes as the storage library uses
- * (runtime/storage/engine/engine_rocks.c). Options not set here, such as concurrent memtable writes, keep their defaults. */
+ * (runtime/storage/engine/engine_rocks.c). Options not set here, such as concurrent memtable writes, keep their
+ * defaults. */
 static rocksdb_options_t *options_new(void)
 {
     rocksdb_options_t *options = rocksdb_options_create();

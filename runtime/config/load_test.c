@@ -372,8 +372,8 @@ static const struct {
       "cluster.stores: has \"127.0.0.1:7701\" for this node, store 1, but address is" },
     { "return { cluster = { stores = { { id = 1, address = '127.0.0.1:7700' } } } }",
       "init.cluster_id: is not set: it is required with cluster.stores" },
-    /* parameters of policies: only their form is checked here; runtime/script/policy/params.c checks that a script declares
-     * them */
+    /* parameters of policies: only their form is checked here; runtime/script/policy/params.c checks that a script
+     * declares them */
     { "return { policy = { params = 5 } }",
       "policy.params: the number 5 is not a table of named values; write { name = ... }" },
     { "return { policy = { params = { 5 } } }",
