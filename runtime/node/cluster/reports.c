@@ -133,7 +133,8 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
         const struct region_peer_info *p = &info->peers[i];
         bool self = p->id == info->peer_id;
         /* `match` 0: the peer has acknowledged nothing to this leader yet */
-        uint64_t behind = p->match == 0                ? PD_BEHIND_ALL
+        uint64_t behind = p->needs_snapshot            ? PD_BEHIND_SNAPSHOT
+                          : p->match == 0              ? PD_BEHIND_ALL
                           : p->match < info->committed ? info->committed - p->match
                                                        : 0;
         ret->peers[i] = (struct pd_peer_view){ .id = p->id,

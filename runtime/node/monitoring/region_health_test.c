@@ -71,6 +71,13 @@ TEST(region_health_gives_the_right_half_of_a_split_time_to_start)
             struct region_health h = region_health_of(&r, &cluster);
             CHECK_EQ(region_health_is_bad(&h), !starting);
         }
+    const struct pd_peer_view waiting[] = {
+        peers[0], peers[1], { .store = 3, .alive = true, .behind = PD_BEHIND_SNAPSHOT }
+    };
+    const struct pd_region_view moved = {
+        .leader_store = 1, .starting = true, .peers = waiting, .peer_count = 3
+    };
+    CHECK(region_health_of(&moved, &cluster).degraded);
     stores[2].state = "down";
     const struct pd_region_view r = {
         .leader_store = 1, .starting = true, .peers = peers, .peer_count = 3

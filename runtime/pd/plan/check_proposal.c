@@ -74,7 +74,10 @@ static err_t check_transfer(const struct pd_view *view, const struct pd_region_v
     if (r->leader_store == to)
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu leads the region already", ID(to));
     const struct pd_store_view *s = pd_check_find_store(view, to);
-    if (peer->behind >= PD_BEHIND_ALL && s != NULL && strcmp(s->state, "up") == 0)
+    if (peer->alive && peer->behind == PD_BEHIND_SNAPSHOT)
+        return err_set(e, ERR_FAILED_PRECONDITION, "the replica on store %llu waits for a snapshot",
+                       ID(to));
+    if (peer->behind == PD_BEHIND_ALL && s != NULL && strcmp(s->state, "up") == 0)
         return err_set(
             e, ERR_SERVER_IS_BUSY,
             "the leader of the region has not received anything from the replica on store %llu "

@@ -21,6 +21,8 @@
 enum {
     /* pd_peer_view.behind of a replica that has not acknowledged anything to this leader yet */
     PD_BEHIND_ALL = 1 << 30,
+    /* and of one that waits for a snapshot: that takes long, however few entries it lacks */
+    PD_BEHIND_SNAPSHOT = PD_BEHIND_ALL + 1,
     PD_DOWN_MS = 10000, /* a store without a heartbeat for this long is "down" */
     /* time that a new PD leader needs to get the reports of all stores, and so to learn the leaders of all regions */
     PD_REPORTS_MS = 3000,
