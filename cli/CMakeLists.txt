@@ -18,7 +18,11 @@ file(CREATE_LINK ${CMAKE_SOURCE_DIR}/lua ${CMAKE_BINARY_DIR}/share/flotilla/lua 
 file(CREATE_LINK ../../lua ${CMAKE_BINARY_DIR}/share/lua/5.1 SYMBOLIC)
 file(CREATE_LINK ../../lua ${CMAKE_BINARY_DIR}/lib/lua/5.1 SYMBOLIC)
 
-add_executable(flotilla main.c)
+# Only main.c knows the commit, so that a new one changes no library and no test.
+add_custom_target(commit BYPRODUCTS commit.h VERBATIM COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR}
+  -DHEADER=${CMAKE_CURRENT_BINARY_DIR}/commit.h -P ${PROJECT_SOURCE_DIR}/cmake/commit.cmake)
+add_executable(flotilla main.c commit.h)
+target_include_directories(flotilla PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 get_target_property(sight layer_cli INCLUDE_DIRECTORIES)
 target_include_directories(flotilla PRIVATE ${sight})
 target_link_libraries(flotilla PRIVATE layer_cli)

@@ -85,6 +85,7 @@ struct cli {
     /* After this call Ctrl-C sets the returned flag instead of ending the program. With `and_sigterm` the signals
      * SIGTERM and SIGHUP do the same (main.c). */
     volatile sig_atomic_t *(*catch_interrupts)(bool and_sigterm);
+    const char *commit;  /* from which the program was built; NULL or "": not known */
     struct flotilla *db; /* set by cli_connect() */
     uint32_t ns;         /* namespace id, set by cli_namespace() */
 };

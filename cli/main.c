@@ -5,6 +5,7 @@
 #include <stddef.h>
 
 #include "cli.h"
+#include "commit.h"
 
 /* The options of jemalloc; the environment variable MALLOC_CONF overrides them. Huge pages make a large cache faster.
  * There are few arenas, because each keeps freed memory. */
@@ -53,8 +54,10 @@ int main(int argc, char **argv)
     replace_closed_streams();
     /* for the widths of characters in tables; numbers keep the format of the locale C */
     setlocale(LC_CTYPE, "C.UTF-8");
-    struct cli cli = {
-        .in = stdin, .out = stdout, .err = stderr, .catch_interrupts = catch_interrupts
-    };
+    struct cli cli = { .in = stdin,
+                       .out = stdout,
+                       .err = stderr,
+                       .catch_interrupts = catch_interrupts,
+                       .commit = FLOTILLA_COMMIT };
     return cli_main(&cli, argc, argv);
 }

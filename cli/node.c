@@ -112,7 +112,7 @@ static int run_start(struct cli *cli, int argc, char **argv)
     config.accept_panic = cli_given(cli, "accept-panic") != NULL;
     if (code != CLI_OK)
         return code;
-    return node_main(&config, cli->out);
+    return node_main(&config, cli->commit, cli->out);
 }
 
 static const struct cli_option init_options[] = {

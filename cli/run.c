@@ -262,7 +262,10 @@ int cli_apply_global_option(struct cli *cli, int which, const char *argument, bo
         *help = true;
         break;
     case 'v':
-        fprintf(cli->out, "flotilla %s\n", flotilla_version());
+        fprintf(cli->out, "flotilla %s", flotilla_version());
+        if (cli->commit != NULL && cli->commit[0] != '\0')
+            fprintf(cli->out, " (commit %s)", cli->commit);
+        fputc('\n', cli->out);
         return CLI_OK;
     }
     return code;

@@ -319,19 +319,7 @@ static void print_table(struct cli *cli, const struct value *list, bool header,
     value_put_nil(&copy);
 }
 
-/* Returns true if the field is a map that is not empty in some row. */
-static bool has_entries(const struct value *rows, const char *name)
-{
-    for (size_t r = 0; r < rows->count; r++) {
-        const struct value *v = value_get(&rows->items[r], name);
-        if (v != NULL && v->kind == VALUE_MAP && v->count > 0)
-            return true;
-    }
-    return false;
-}
-
-/* Copies the rows into `ret`, but only the fields in `columns`: names that are separated by spaces. A map whose name is
- * followed by "?" is left out if it is empty in all rows. */
+/* Copies the rows into `ret`, but only the fields in `columns`: names that are separated by spaces. */
 static void select_columns(const struct value *rows, const char *columns, struct value *ret)
 {
     value_put_list(ret);
@@ -341,10 +329,9 @@ static void select_columns(const struct value *rows, const char *columns, struct
         for (const char *at = columns; *at != '\0'; at += strspn(at, " ")) {
             char name[32];
             size_t len = strcspn(at, " ");
-            bool optional = at[len - 1] == '?';
-            snprintf(name, sizeof name, "%.*s", (int)(len - optional), at);
+            snprintf(name, sizeof name, "%.*s", (int)len, at);
             const struct value *v = value_get(&rows->items[r], name);
-            if (v != NULL && (!optional || has_entries(rows, name)))
+            if (v != NULL)
                 value_put_copy(value_set(row, name), v);
             at += len;
         }

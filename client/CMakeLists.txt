@@ -42,7 +42,8 @@ add_subdirectory(uv)
 add_subdirectory(assertion)
 configure_package_config_file(flotilla-config.cmake.in flotilla-config.cmake
   INSTALL_DESTINATION ${CMAKE_INSTALL_LIBDIR}/cmake/flotilla)
-write_basic_package_version_file(flotilla-config-version.cmake COMPATIBILITY SameMinorVersion)
+# A project that asks for an earlier version gets this one.
+write_basic_package_version_file(flotilla-config-version.cmake COMPATIBILITY SameMajorVersion)
 install(TARGETS libflotilla EXPORT flotilla LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}
   COMPONENT client NAMELINK_COMPONENT dev)
 install(DIRECTORY include/flotilla DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT dev)

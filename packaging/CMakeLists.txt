@@ -10,12 +10,8 @@ set(here ${CMAKE_CURRENT_SOURCE_DIR})
 install(FILES ${here}/node.lua DESTINATION /etc/flotilla COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/flotilla.service DESTINATION /usr/lib/systemd/system COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/sysusers.conf DESTINATION /usr/lib/sysusers.d RENAME flotilla.conf COMPONENT server EXCLUDE_FROM_ALL)
-install(FILES ../LICENSE DESTINATION share/doc/flotilla RENAME copyright COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES /usr/share/doc/librocksdb-dev/copyright DESTINATION share/doc/flotilla RENAME copyright.rocksdb
   COMPONENT server EXCLUDE_FROM_ALL OPTIONAL) # the program contains RocksDB
-install(FILES ../LICENSE DESTINATION share/doc/libflotilla0 RENAME copyright COMPONENT client EXCLUDE_FROM_ALL)
-install(FILES ../LICENSE DESTINATION share/doc/libflotilla-dev RENAME copyright COMPONENT dev EXCLUDE_FROM_ALL)
-install(FILES ../LICENSE DESTINATION share/doc/python3-flotilla RENAME copyright COMPONENT python EXCLUDE_FROM_ALL)
 install(DIRECTORY ../client/python/flotilla DESTINATION lib/python3/dist-packages COMPONENT python EXCLUDE_FROM_ALL
   PATTERN __pycache__ EXCLUDE)
 
@@ -26,17 +22,30 @@ if(CMAKE_LIBRARY_ARCHITECTURE)
     COMPONENT server EXCLUDE_FROM_ALL)
 endif()
 
+set(CPACK_PACKAGE_CONTACT "The developers of Flotilla <flotilla@example.org>" CACHE STRING "maintainer of the packages")
+string(TIMESTAMP date "%a, %d %b %Y 00:00:00 +0000" UTC)
+configure_file(changelog.in changelog @ONLY)
+execute_process(COMMAND gzip -9nf ${CMAKE_CURRENT_BINARY_DIR}/changelog)
+set(components server client dev python)
+set(names flotilla libflotilla0 libflotilla-dev python3-flotilla)
+foreach(component name IN ZIP_LISTS components names)
+  install(FILES copyright ${CMAKE_CURRENT_BINARY_DIR}/changelog.gz DESTINATION share/doc/${name}
+    COMPONENT ${component} EXCLUDE_FROM_ALL)
+endforeach()
+
 set(CPACK_GENERATOR DEB)
+set(CPACK_PRE_BUILD_SCRIPTS ${here}/compress_manual.cmake)
 set(CPACK_PACKAGE_NAME flotilla)
-set(CPACK_PACKAGE_CONTACT "The developers of Flotilla <flotilla@localhost>")
 set(CPACK_PACKAGE_DIRECTORY ${CMAKE_BINARY_DIR}/packages)
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)
-set(CPACK_COMPONENTS_ALL server client dev python)
+set(CPACK_COMPONENTS_ALL ${components})
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS_PRIVATE_DIRS ${CMAKE_LIBRARY_OUTPUT_DIRECTORY})
+set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
+set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 
 set(CPACK_DEBIAN_SERVER_PACKAGE_NAME flotilla)
 set(CPACK_DEBIAN_SERVER_PACKAGE_SECTION database)
@@ -46,6 +55,7 @@ set(CPACK_DEBIAN_SERVER_PACKAGE_CONTROL_EXTRA
 set(CPACK_DEBIAN_CLIENT_PACKAGE_NAME libflotilla0)
 set(CPACK_DEBIAN_CLIENT_PACKAGE_SECTION libs)
 set(CPACK_DEBIAN_CLIENT_PACKAGE_RECOMMENDS libssl3) # loaded when a program uses certificates
+set(CPACK_DEBIAN_CLIENT_PACKAGE_CONTROL_EXTRA ${here}/triggers)
 set(CPACK_DEBIAN_DEV_PACKAGE_NAME libflotilla-dev)
 set(CPACK_DEBIAN_DEV_PACKAGE_SECTION libdevel)
 set(CPACK_DEBIAN_DEV_PACKAGE_DEPENDS "libflotilla0 (= ${PROJECT_VERSION})")

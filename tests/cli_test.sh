@@ -417,9 +417,12 @@ run 1 "$f" catalog show --version 12345
 case_of 'old names of columns and metrics'
 run 0 "$f" store list
 old='id address state heard_ms regions leaders held starts coming going capacity_bytes available_bytes reads_per_s'
-[ "$(head -n 1 "$tmp/out" | tr -s ' ')" = "$old writes_per_s labels version" ] || failed "the columns have changed: $out"
+[ "$(head -n 1 "$tmp/out" | tr -s ' ')" = "$old writes_per_s labels version flags release commit" ] || failed "the columns have changed: $out"
 run 0 "$f" store list -o raw
 [ "$(cut -f 15 "$tmp/out")" = '[]' ] || failed "the labels are not in column 15: $out"
+run 0 "$f" store list -o json
+program=$(jq -r '.[0] | "flotilla \(.release)" + if .commit == "" then "" else " (commit \(.commit))" end' "$tmp/out")
+[ "$program" = "$("$f" --version)" ] || failed "store list names another program than --version: $program"
 http=$(sed -n 's/.*http on //p' "$node_dir/ready")
 [ -n "$http" ] || die 'the node does not say where it serves HTTP'
 until_says 'flotilla_pd_is_leader 1' curl --noproxy '*' -s "http://$http/metrics"

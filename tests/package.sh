@@ -38,13 +38,18 @@ cp "$tmp"/packages/*.deb "$tmp/root/tmp/"
 run 0 dpkg-deb --field "$tmp"/packages/flotilla_*.deb Depends
 says libjemalloc
 says libprotobuf-c
+version=$("$flotilla" --version | cut -d ' ' -f 2)
+run 0 dpkg --compare-versions "$version" gt 0.1.0 # the version of all packages up to 0.3
+run 0 dpkg-deb --field "$tmp/packages/python3-flotilla_${version}_all.deb" Depends
+says "libflotilla0 (>= $version)"
+run 0 lintian --fail-on error "$tmp"/packages/*.deb
 
 case_of 'installation'
 run 0 inside sh -c 'dpkg -i /tmp/*.deb'
 says '/etc/flotilla/node.lua'
 run 0 inside stat -c '%U %a' /var/lib/flotilla
 is 'flotilla 700'
-run 0 inside test -f /usr/share/man/man1/flotilla.1
+run 0 inside test -f /usr/share/man/man1/flotilla.1.gz
 run 0 as_flotilla flotilla init --config /etc/flotilla/node.lua
 if command -v systemd-analyze >/dev/null; then run 0 inside systemd-analyze verify --man=no /usr/lib/systemd/system/flotilla.service; fi
 

@@ -89,7 +89,8 @@ bool process_serve(int argc, char **argv, int *code)
     c.storage.ballast_bytes = 1 << 20;
     for (int i = 3; i < argc; i++)
         set_option(&c, argv[i]);
-    *code = strcmp(argv[1], "init") == 0 ? node_init_main(&c, stdout) : node_main(&c, stdout);
+    *code = strcmp(argv[1], "init") == 0 ? node_init_main(&c, stdout)
+                                         : node_main(&c, /* commit */ NULL, stdout);
     return true;
 }
 

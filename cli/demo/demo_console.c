@@ -41,9 +41,11 @@ int demo_command(struct cli *cli, const struct cluster *c, const char *line)
 {
     char text[LINE_MAX_BYTES], endpoints[256], program[] = "flotilla",
                                                *words[WORDS_MAX + 1] = { program };
-    struct cli sub = {
-        .in = cli->in, .out = cli->out, .err = cli->err, .catch_interrupts = cli->catch_interrupts
-    };
+    struct cli sub = { .in = cli->in,
+                       .out = cli->out,
+                       .err = cli->err,
+                       .catch_interrupts = cli->catch_interrupts,
+                       .commit = cli->commit };
     snprintf(text, sizeof text, "%s", line);
     cluster_endpoints(c, endpoints, sizeof endpoints);
     setenv("FLOTILLA_ENDPOINT", endpoints, 1);

@@ -37,6 +37,7 @@ struct process {
     struct logger *log;
     const struct config *config;   /* points to `own` */
     struct config own;             /* a copy: use_own_certificates() adds the certificates */
+    const char *commit;            /* as in node_options */
     const struct tls_token *token; /* with which the node joins a cluster; NULL: none */
     bool renews_certificates;      /* the certificates in data_dir are used and renewed */
     uint64_t descriptors;          /* how many files this process may open */
@@ -304,6 +305,7 @@ static struct node_options make_options(struct process *p)
                                   .engine = &engine_rocks,
                                   .config = p->config,
                                   .version = FLOTILLA_VERSION,
+                                  .commit = p->commit,
                                   .descriptors = p->descriptors,
                                   .tls = p->tls,
                                   .cores = (unsigned)sysconf(_SC_NPROCESSORS_ONLN),
@@ -632,10 +634,11 @@ static int run_in_world(struct process *p, int (*body)(struct process *p, FILE *
 }
 
 /* Calls `body` as a process with this config. Returns the exit code. */
-static int with_world(const struct config *config, int (*body)(struct process *p, FILE *out),
-                      FILE *out)
+static int with_world(const struct config *config, const char *commit,
+                      int (*body)(struct process *p, FILE *out), FILE *out)
 {
     struct process p = { .own = *config,
+                         .commit = commit,
                          .descriptors = raise_descriptor_limit(),
                          .lines.output = { -1, -1 },
                          .code = NODE_EXIT_FAILED };
@@ -757,7 +760,7 @@ static int init(struct process *p, FILE *out)
 
 int node_init_main(const struct config *config, FILE *out)
 {
-    return with_world(config, init, out);
+    return with_world(config, /* commit */ NULL, init, out);
 }
 
 /* Returns true if the data directory of a gateway is missing or was not initialised. `flotilla start` may create it,
@@ -769,7 +772,7 @@ static bool gateway_directory_is_missing(const struct config *config)
     return access(path, F_OK) != 0 && errno == ENOENT;
 }
 
-int node_main(const struct config *config, FILE *ready)
+int node_main(const struct config *config, const char *commit, FILE *ready)
 {
     node_main_signals();
     int code = config_is_gateway(config) && gateway_directory_is_missing(config)
@@ -778,10 +781,10 @@ int node_main(const struct config *config, FILE *ready)
     if (code == NODE_EXIT_STORE && gateway_directory_is_missing(config))
         code = NODE_EXIT_FAILED; /* the cluster was not found: a restart may find it */
     if (code == NODE_EXIT_CLEAN)
-        code = with_world(config, run, ready);
+        code = with_world(config, commit, run, ready);
     while (code == START_AGAIN) {
         node_main_signals();
-        code = with_world(config, run, ready);
+        code = with_world(config, commit, run, ready);
     }
     return code;
 }

@@ -28,5 +28,5 @@ void node_main_signals(void);
 int node_init_main(const struct config *config, FILE *out);
 /* Runs a node until SIGTERM or SIGINT, and returns the exit code. When the node serves, prints one line to `ready`:
  *   ready: listening on 127.0.0.1:7700, console at unix:/..., http on 127.0.0.1:7780
- * SIGHUP reloads the policies, reads the certificates again, and reopens the log. */
-int node_main(const struct config *config, FILE *ready);
+ * SIGHUP reloads the policies, reads the certificates again, and reopens the log. `commit`: as in node_options. */
+int node_main(const struct config *config, const char *commit, FILE *ready);

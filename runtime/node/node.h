@@ -31,7 +31,8 @@ struct node_options {
     const _Atomic uint64_t *log_lines_dropped; /* for the metrics; NULL: none are dropped */
     const struct engine_ops *engine;
     const struct config *config; /* copied */
-    const char *version;         /* "0.1.0"; must outlive the node */
+    const char *version;         /* "0.4.0"; must outlive the node */
+    const char *commit; /* from which the program was built, likewise; NULL or "": not known */
     /* 0: a share of memory_bytes. Simulations set small sizes, so that flushes and evictions are frequent. */
     uint64_t memtable_bytes, block_cache_bytes;
     void (*applies_change)(void *user, const struct txn_change *change); /* as in storage_config */

@@ -73,9 +73,17 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .write_rate = (uint64_t)(b->writes_per_s * thousand),
         .read_bytes = (uint64_t)b->read_bytes_per_s, .write_bytes = (uint64_t)b->write_bytes_per_s,
         .cpu = (uint64_t)(b->cpu * thousand), .sync_us = (uint64_t)(b->sync_ms * thousand),
-        .rules_digest = b->rules_digest, .policy_revision = b->policy_revision);
+        .rules_digest = b->rules_digest, .policy_revision = b->policy_revision,
+        .release = to_pb(BYTES(b->program.release)), .commit = to_pb(BYTES(b->program.commit)));
     PB_ENCODE(out, m);
     arena_free(&arena);
+}
+
+/* Copies a text that is only shown to people. One that is too long or not printable is left out. */
+static void read_shown(ProtobufCBinaryData in, char *ret, size_t size)
+{
+    if (!pd_codec_is_printable(from_pb(in)) || !pd_codec_text(in, ret, size))
+        ret[0] = '\0';
 }
 
 static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat *ret, struct err *e)
@@ -105,6 +113,8 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
                               .policy_revision = m->policy_revision };
     if (b.version == 0) /* the first release does not report its version */
         b.version = b.min_version = PD_VERSION_FIRST;
+    read_shown(m->release, b.program.release, sizeof b.program.release);
+    read_shown(m->commit, b.program.commit, sizeof b.program.commit);
     if (!pd_cursor_from_message(m->cursor, &b.cursor))
         return err_set(e, ERR_INVALID_ARGUMENT, "a heartbeat's cursor is malformed");
     if (m->boots.len > 0 && storage_starts_decode(from_pb(m->boots), &b.starts) != ERR_OK)

@@ -38,6 +38,7 @@ struct pd_heartbeat {
     /* `version`: the newest cluster version that its program knows (STORAGE_VERSION). `min_version`: a program must
      * know at least this cluster version to open its data directory. */
     uint32_t version, min_version;
+    struct pd_program program;
     uint64_t uncertainty_ms; /* region_uncertainty_ms(); 0: the store runs an earlier version */
     /* how many writes to eventual namespaces the store has accepted that may not have reached their regions yet */
     uint64_t pending_writes;

@@ -125,6 +125,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->suspect = heartbeat->suspect;
     s->version = heartbeat->version;
     s->min_version = heartbeat->min_version;
+    s->program = heartbeat->program;
     s->pending_writes = heartbeat->pending_writes;
     s->uncertainty_ms = heartbeat->uncertainty_ms;
     s->rules_digest = heartbeat->rules_digest;
@@ -251,6 +252,7 @@ struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t no
         .cpu = s->cpu,
         .sync_ms = s->sync_ms,
         .version = s->version,
+        .program = s->program,
         .uncertainty_ms = s->uncertainty_ms,
     };
 }

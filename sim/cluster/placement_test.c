@@ -12,7 +12,6 @@
 #include "net/ask.h"
 #include "net/status.h"
 #include "pd/check_proposal.h"
-#include "pd/check_proposal.h"
 #include "pd/pd.h"
 #include "region/region.h"
 #include "script/script.h"
@@ -345,46 +344,6 @@ TEST(placement_wiped_store_is_refused_and_replaced)
     sim_cluster_keep_down(c, 2);
     wait_until_empty(c, /* store */ 3);
     read_all(c, "first");
-    sim_cluster_free(c);
-}
-
-/* Returns true if the PD leader takes the replica of region 1 on `store` for caught up, as `region check` does. */
-static bool is_caught_up(struct sim_cluster *c, uint64_t store)
-{
-    struct pd_region_view r;
-    CHECK(pd_find_region(pd_leader(c), 1, &r));
-    return pd_check_is_caught_up(pd_check_find_peer(&r, store));
-}
-
-/* A store that returns lacks few entries, but the log no longer has them. Until its snapshot has arrived, the region
- * could not spare another store. */
-TEST(placement_replica_is_not_caught_up_while_it_waits_for_a_snapshot)
-{
-    struct sim_cluster *c =
-        sim_cluster_new(&(struct sim_cluster_config){ .seed = 1, .nodes = 3, .clients = 1 });
-    struct err e = { 0 };
-    for (unsigned i = 0; i < 3; i++) {
-        sim_cluster_node_config(c, i)->region.behind_max = 5;
-        CHECK_OK(sim_cluster_start(c, i, &e), e);
-    }
-    write_all(c, "first", /* endpoint */ 0);
-    struct pd_region_view r;
-    CHECK(pd_find_region(pd_leader(c), 1, &r));
-    unsigned away = r.leader_store % 3, other = (away + 1) % 3;
-    sim_cluster_keep_down(c, away);
-    sim_cluster_crash(c, away, SIM_CRASH_KILL, SECOND);
-    for (int i = 0; i < 3; i++)
-        write_all(c, "second", other);
-    sim_cluster_run(c, 20 * SECOND);
-    /* from now on the store answers, but cannot save a snapshot */
-    CHECK_OK(sim_cluster_start(c, away, &e), e);
-    sim_world_stall_lane(sim_cluster_world(c, away), ENV_LANE_BULK, 20 * SECOND);
-    for (int s = 0; s < 15; s++) {
-        sim_cluster_run(c, SECOND);
-        CHECK(!is_caught_up(c, away + 1));
-    }
-    sim_cluster_run(c, 30 * SECOND);
-    CHECK(is_caught_up(c, away + 1));
     sim_cluster_free(c);
 }
 

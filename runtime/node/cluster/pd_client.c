@@ -304,6 +304,10 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
     if (heartbeat.store.gateway)
         heartbeat.hlc = 0;
     snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "%s", n->advertised);
+    snprintf(heartbeat.program.release, sizeof heartbeat.program.release, "%s", n->options.version);
+    if (n->options.commit != NULL)
+        snprintf(heartbeat.program.commit, sizeof heartbeat.program.commit, "%s",
+                 n->options.commit);
     /* config_check() has accepted the labels */
     (void)!config_labels_read(n->config.cluster.labels, &heartbeat.store);
     return heartbeat;

@@ -27,6 +27,11 @@ enum {
     /* time that a new PD leader needs to get the reports of all stores, and so to learn the leaders of all regions */
     PD_REPORTS_MS = 3000,
 };
+/* The program that a node runs. An empty text is not known. */
+struct pd_program {
+    char release[16]; /* "0.4.0" */
+    char commit[16];  /* "0123abcd" */
+};
 struct pd_peer_view {
     uint64_t id, store;
     bool learner, leader;
@@ -120,6 +125,7 @@ struct pd_store_view {
     double cpu;       /* cores that its process keeps busy: the mean of about the last minute */
     double sync_ms;   /* usual time to write and sync a batch of its log; 0: not known */
     uint32_t version; /* newest cluster version that its program knows; 0: no heartbeat yet */
+    struct pd_program program;
     /* The store knows the true time within an interval of this length. The interval grows when stamps run ahead of the
      * store's clock. 0: not known. */
     uint64_t uncertainty_ms;
