@@ -10,7 +10,6 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/utf8.h"
-#include "config/labels.h"
 #include "net/status.h"
 #include "join.h"
 #include "node_int.h"
@@ -269,49 +268,6 @@ static uint64_t next_store_to_try(struct node_pd_client *a)
 }
 
 /* ---- Heartbeats --------------------------------------------------------------------------- */
-
-static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
-{
-    const struct node *n = a->node;
-    const struct region_stats *s = region_stats(n->regions);
-    struct pd_heartbeat heartbeat = { .regions = s->regions,
-                                      .leaders = s->leaders,
-                                      .snapshots = s->snapshots_sent + s->snapshots_received,
-                                      .hlc = region_hlc_certain(n->regions),
-                                      .starts = *storage_starts(n->store),
-                                      .synced = storage_synced(n->store),
-                                      .suspect = s->clock_suspect,
-                                      .disk_hangs = n->disk_hangs,
-                                      .uncertainty_ms = region_uncertainty_ms(n->regions),
-                                      .version = STORAGE_VERSION,
-                                      .min_version = a->min_version,
-                                      .rules_digest = script_host_rules_digest(n->scripts),
-                                      .policy_revision = script_host_revision(n->scripts),
-                                      .pending_writes = n->hooks->pending_writes(n),
-                                      .capacity = s->disk_total,
-                                      .available = s->disk_available,
-                                      .reads_per_s = s->reads_per_s,
-                                      .writes_per_s = s->writes_per_s,
-                                      .read_bytes_per_s = s->read_bytes_per_s,
-                                      .write_bytes_per_s = s->write_bytes_per_s,
-                                      .cpu = s->cpu,
-                                      .sync_ms = s->sync_ms,
-                                      .cursor = pd_metadata_cursor(&a->metadata) };
-    heartbeat.store.id = n->node_id;
-    heartbeat.store.incarnation = storage_ident(n->store)->incarnation;
-    heartbeat.store.gateway = config_is_gateway(&n->config);
-    /* A gateway sends no stamp: no store checks its clock, and the PD leader would refuse a stamp that is ahead. */
-    if (heartbeat.store.gateway)
-        heartbeat.hlc = 0;
-    snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "%s", n->advertised);
-    snprintf(heartbeat.program.release, sizeof heartbeat.program.release, "%s", n->options.version);
-    if (n->options.commit != NULL)
-        snprintf(heartbeat.program.commit, sizeof heartbeat.program.commit, "%s",
-                 n->options.commit);
-    /* config_check() has accepted the labels */
-    (void)!config_labels_read(n->config.cluster.labels, &heartbeat.store);
-    return heartbeat;
-}
 
 static void send_heartbeat(struct node_pd_client *a);
 
@@ -626,7 +582,9 @@ static void send_heartbeat(struct node_pd_client *a)
         find_cluster(a);
     if (a->target == 0)
         return;
-    struct pd_heartbeat head = fill_heartbeat(a);
+    struct pd_heartbeat head = node_reports_store(n);
+    head.min_version = a->min_version;
+    head.cursor = pd_metadata_cursor(&a->metadata);
     buf_clear(&a->heartbeat);
     pd_heartbeat_put(&a->heartbeat, &head);
     if (!head.disk_hangs) {

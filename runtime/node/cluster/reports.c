@@ -1,8 +1,11 @@
 #include "reports.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "config/labels.h"
+#include "node_int.h"
 #include "pd/check_proposal.h"
 #include "pd/report.h"
 #include "storage/state.h"
@@ -52,6 +55,48 @@ struct heartbeat_builder {
     /* regions in this heartbeat whose `struct reported` is the same as in their last report; at most UNCHANGED_MAX */
     size_t unchanged;
 };
+
+/* ---- The store ---------------------------------------------------------------------------- */
+
+struct pd_heartbeat node_reports_store(const struct node *n)
+{
+    const struct region_stats *s = region_stats(n->regions);
+    struct pd_heartbeat heartbeat = { .regions = s->regions,
+                                      .leaders = s->leaders,
+                                      .snapshots = s->snapshots_sent + s->snapshots_received,
+                                      .hlc = region_hlc_certain(n->regions),
+                                      .starts = *storage_starts(n->store),
+                                      .synced = storage_synced(n->store),
+                                      .suspect = s->clock_suspect,
+                                      .disk_hangs = n->disk_hangs,
+                                      .uncertainty_ms = region_uncertainty_ms(n->regions),
+                                      .version = STORAGE_VERSION,
+                                      .rules_digest = script_host_rules_digest(n->scripts),
+                                      .policy_revision = script_host_revision(n->scripts),
+                                      .pending_writes = n->hooks->pending_writes(n),
+                                      .capacity = s->disk_total,
+                                      .available = s->disk_available,
+                                      .reads_per_s = s->reads_per_s,
+                                      .writes_per_s = s->writes_per_s,
+                                      .read_bytes_per_s = s->read_bytes_per_s,
+                                      .write_bytes_per_s = s->write_bytes_per_s,
+                                      .cpu = s->cpu,
+                                      .sync_ms = s->sync_ms };
+    heartbeat.store.id = n->node_id;
+    heartbeat.store.incarnation = storage_ident(n->store)->incarnation;
+    heartbeat.store.gateway = config_is_gateway(&n->config);
+    /* A gateway sends no stamp: no store checks its clock, and the PD leader would refuse a stamp that is ahead. */
+    if (heartbeat.store.gateway)
+        heartbeat.hlc = 0;
+    snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "%s", n->advertised);
+    snprintf(heartbeat.program.release, sizeof heartbeat.program.release, "%s", n->options.version);
+    if (n->options.commit != NULL)
+        snprintf(heartbeat.program.commit, sizeof heartbeat.program.commit, "%s",
+                 n->options.commit);
+    /* config_check() has accepted the labels */
+    (void)!config_labels_read(n->config.cluster.labels, &heartbeat.store);
+    return heartbeat;
+}
 
 /* ---- One region --------------------------------------------------------------------------- */
 

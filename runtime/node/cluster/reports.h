@@ -5,6 +5,7 @@
 
 #include "base/map.h"
 #include "pd/heartbeat.h"
+#include "pd/heartbeat.h"
 #include "region/region.h"
 
 struct node_reports {
@@ -28,3 +29,7 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret);
 /* Appends a region to the field `regions` of cluster.overview, in the format of heartbeats: a pd_report as field
  * PD_HEARTBEAT_REPORT. */
 void node_reports_put_view(struct buf *out, const struct pd_region_view *region);
+
+struct node;
+/* Returns what a heartbeat says about the store itself, except `min_version` and `cursor`. */
+struct pd_heartbeat node_reports_store(const struct node *n);
