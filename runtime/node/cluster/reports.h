@@ -5,7 +5,6 @@
 
 #include "base/map.h"
 #include "pd/heartbeat.h"
-#include "pd/heartbeat.h"
 #include "region/region.h"
 
 struct node_reports {
