@@ -95,8 +95,23 @@ rule '('
 preview 1 "$tmp/new"
 errs 'rules/eu.lua:1:'
 
-case_of 'never at rest'
+case_of 'a label that no store has'
+rule "s.labels.zoen ~= 'a'"
+preview 0 "$tmp/new"
+says 'may_hold reads the label "zoen"'
 rm "$tmp/new/rules/eu.lua"
+
+case_of 'at rest, although a leader goes back and forth while other regions change'
+echo "return { api = 1, name = 'pd', version = '1', kind = 'placement', plan = function(view)
+  if view.region_count < 60 or view.region_count > 70 then return {} end
+  local r, other = view:region(4), view:region(view.region_count - 50)
+  if r.busy or other.busy then return {} end
+  return { { kind = 'transfer_leader', region = r, to = r.leader == u64(1) and 2 or 1, reason = 'counts' },
+    { kind = 'split', region = other, key = other.middle_key, reason = 'large' } } end }" >"$tmp/new/pd.lua"
+preview 0 "$tmp/new"
+says 'Comes to rest'
+
+case_of 'never at rest'
 policy() {
     echo "return { api = 1, name = 'pd', version = '1', kind = 'placement', plan = function(view)
       local r = view:region(4); if not r or r.busy or view.region_count < 60 then return {} end

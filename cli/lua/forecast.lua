@@ -80,8 +80,9 @@ local function assume(call, what_if, stores, down_ms)
 end
 
 --- Counts a change, and returns how often the very same one was made. Reasons that differ only in numbers count as one.
+--- Any other change that is new shifts the leaders, so a transfer after it has a new cause, and counts from 1 again.
 ---@param report kv.Forecast
----@param seen { reasons: table, changes: table }
+---@param seen { reasons: table, changes: table, transfers: table }
 ---@param change table
 ---@return integer
 local function count(report, seen, change)
@@ -96,8 +97,10 @@ local function count(report, seen, change)
     report.bytes = report.bytes + (change.to and change.bytes or 0)
   end
   local key = table.concat({ change.kind, tostring(change.region), tostring(change.from), tostring(change.to), change.end_key }, ' ')
-  seen.changes[key] = (seen.changes[key] or 0) + 1
-  return seen.changes[key]
+  local times = change.kind == 'transfer_leader' and seen.transfers or seen.changes
+  times[key] = (times[key] or 0) + 1
+  if times == seen.changes and times[key] == 1 then seen.transfers = {} end
+  return times[key]
 end
 
 --- Names the last two changes of a region, with their reasons.
@@ -143,22 +146,26 @@ local function hurry(call)
   call('replay.hurry', { pace = pace, params = params })
 end
 
---- Advances time until nothing was accepted for `quiet_ms`, or until a problem shows that this will not happen.
+--- Advances time until nothing was accepted for `quiet_ms`, or until a problem shows that this will not happen. If the
+--- placement driver pauses a region whose last change was no repeat, this waits for what follows the pause.
 ---@param call kv.ReplayCall
 ---@param report kv.Forecast
 ---@param quiet_ms number
 ---@param busy_ms number  the quiet cannot begin earlier
 local function run_to_rest(call, report, quiet_ms, busy_ms)
-  local seen, last, changed_ms, ms = { reasons = {}, changes = {}, all = 0 }, { accepted = 0 }, 0, 0
+  local seen, last, changed_ms, ms = { reasons = {}, changes = {}, transfers = {}, all = 0 }, { accepted = 0 }, 0, 0
+  local repeats = {} -- region -> how often its last change was made
   while ms <= busy_ms + math.min(quiet_ms, LIMIT_MS) do
     local now, repeating = call('replay.run', { ms = STEP_MS }, report.moves), nil
     ms = ms + STEP_MS
     for _, change in ipairs(now.changes) do
-      changed_ms, repeating = ms, count(report, seen, change) > REPEATS_MAX and change.region or repeating
+      repeats[change.region] = count(report, seen, change)
+      changed_ms, repeating = ms, repeats[change.region] > REPEATS_MAX and change.region or repeating
       seen.all = seen.all + 1
       if seen.all == CHANGES_IN_FULL then hurry(call) end
     end
     local paused, is_busy = now.paused[1], now.accepted > last.accepted
+    if paused and (repeats[paused.id] or 0) < 2 then paused, busy_ms = nil, math.max(busy_ms, ms) end
     if now.failed > 0 then return add_problem(report, 'plan_fails', 'a plan fails: %s', tostring(plan_error(call))) end
     if paused or repeating or is_busy and (ms > LIMIT_MS or ms > changed_ms + quiet_ms + STALLED_MS) then
       local fight = paused and ('region %s: %s'):format(tostring(paused.id), paused.why) or last_changes(call, repeating)
