@@ -208,6 +208,16 @@ function console.globals(node)
   return shipped
 end
 
+--- Gives an open session the verbs of the scripts that are in force now. Its variables stay.
+---@param node kv.Host
+---@param globals table  of the session
+function console.reload(node, globals)
+  local old = shipped.admin
+  admin = require 'admin'
+  shipped.admin = verbs(without_positions(node))
+  if rawequal(rawget(globals, 'admin'), old) then globals.admin = shipped.admin end
+end
+
 ---Raises an error that lists the choices if `path`, such as '.store.drian', leads nowhere in the table `name`.
 ---@param name string  one of the shipped globals
 ---@param path string

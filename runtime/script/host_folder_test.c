@@ -114,6 +114,24 @@ TEST(own_verbs_run_beside_the_shipped_ones)
     close_host(&f);
 }
 
+TEST(an_open_console_gets_new_verbs_and_keeps_its_variables)
+{
+    struct fixture f = open_folder();
+    struct err e = { 0 };
+    struct script_session *session;
+    CHECK_OK(script_session_open(f.host, "test", &session, &e), e);
+    CHECK_EQ(eval(&f, session, "kept = 40", NULL).rc, ERR_OK);
+    put_file(f.env, "own/verbs/two.lua", "return { doc = 'Two.', run = function() return 2 end }");
+    reload_ok(&f);
+    CHECK_STR(eval(&f, session, "kept + admin.two()", NULL).text, "42\n");
+    CHECK_CONTAINS(eval(&f, session, "help 'two'", NULL).text, "Two.");
+    CHECK_OK(env_remove(f.env, "own/verbs/two.lua", &e), e);
+    reload_ok(&f);
+    CHECK_EQ(eval(&f, session, "admin.two()", NULL).rc, ERR_SCRIPT);
+    script_session_close(session);
+    close_host(&f);
+}
+
 TEST(a_broken_verb_is_refused_with_file_and_line)
 {
     static const struct {

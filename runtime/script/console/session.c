@@ -1,6 +1,6 @@
 /* Runs the statements of a console, returns their output, and cancels them. The first statement or completion of a
- * session creates its Lua state, from the scripts that were active when the session was opened. lua/console.lua defines
- * the globals. Globals that the user sets stay until the session ends. */
+ * session creates its Lua state. lua/console.lua defines the globals. After a reload of the scripts the session gets
+ * their verbs and modules. Globals that the user sets stay until the session ends. */
 #include "session.h"
 
 #include <assert.h>
@@ -21,6 +21,7 @@ enum { SHORTHAND_MAX = 200 }; /* bytes; a longer statement is always Lua */
 struct session_work {
     struct script_task task;
     struct script_session *session;
+    struct script_sources *sources; /* those that were active when it was queued */
     char format[8];
     uint32_t width;
     struct buf text, output, warnings;
@@ -57,6 +58,21 @@ static int fill_globals(lua_State *L)
         lua_pushvalue(L, -2);
         lua_rawset(L, LUA_GLOBALSINDEX);
     }
+    return 0;
+}
+
+/* Makes require() load all modules anew, and calls reload(host, globals) of the session's console.lua. */
+static int reload_verbs(lua_State *L)
+{
+    lua_newtable(L);
+    lua_setfield(L, LUA_REGISTRYINDEX, "script.modules");
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.console");
+    lua_getfield(L, -1, "reload");
+    if (!lua_isfunction(L, -1))
+        return luaL_error(L, "console.lua has no function reload()");
+    lua_getglobal(L, "host");
+    lua_pushvalue(L, LUA_GLOBALSINDEX);
+    lua_call(L, 2, 0);
     return 0;
 }
 
@@ -170,6 +186,29 @@ static err_t make_state(struct script_session *session, const struct script_stop
     return ERR_OK;
 }
 
+/* Gives the session a Lua state with the scripts of `w`. */
+static err_t prepare_state(struct session_work *w, struct err *e)
+{
+    struct script_session *session = w->session;
+    struct script_sources *old = session->sources;
+    struct err why = { 0 };
+    bool is_same = strcmp(script_sources_digest(old), script_sources_digest(w->sources)) == 0;
+    if (!is_same) {
+        session->sources = w->sources;
+        w->sources = old;
+    }
+    if (session->state == NULL)
+        return make_state(session, &w->task.stop, e);
+    session->state->sources = session->sources;
+    if (!is_same &&
+        script_state_run(session->state, &w->task.stop, reload_verbs, NULL, &why) != ERR_OK)
+        must_printf(&w->warnings,
+                    "note: the scripts have changed; open the console again to get their verbs "
+                    "(%.*s)\n",
+                    (int)strcspn(why.msg, "\n"), why.msg);
+    return ERR_OK;
+}
+
 /* Returns advice for an error that comes from the comparison of an id with a number; else "". */
 static const char *advice_for(const struct err *e)
 {
@@ -245,7 +284,7 @@ static void eval_run(struct script_task *task)
     struct err e = { 0 };
     uint64_t begin = env_now(env);
     session->caller.stop = &task->stop;
-    w->rc = session->state != NULL ? ERR_OK : make_state(session, &task->stop, &e);
+    w->rc = prepare_state(w, &e);
     struct script_state *s = session->state;
     if (w->rc == ERR_OK) {
         buf_clear(&session->text);
@@ -278,7 +317,7 @@ static void complete_run(struct script_task *task)
     struct script_session *session = w->session;
     struct err e = { 0 };
     session->caller.stop = &task->stop;
-    w->rc = session->state != NULL ? ERR_OK : make_state(session, &task->stop, &e);
+    w->rc = session->state != NULL ? ERR_OK : prepare_state(w, &e);
     if (w->rc == ERR_OK)
         w->rc = script_state_run(session->state, &task->stop, find_words, w, &e);
     if (w->rc == ERR_OK)
@@ -294,6 +333,7 @@ static void work_free(struct session_work *w)
     buf_free(&w->output);
     buf_free(&w->warnings);
     value_free(w->words);
+    script_sources_release(w->sources);
     free(w);
 }
 
@@ -336,6 +376,7 @@ static struct session_work *make_work(struct script_session *session, struct byt
     struct session_work *w = must_calloc(1, sizeof *w);
     must_append(&w->text, text);
     w->session = session;
+    w->sources = script_sources_retain(session->host->active->sources);
     w->user = user;
     return w;
 }
