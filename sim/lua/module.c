@@ -15,6 +15,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "founding.h"
 #include "load.h"
 #include "node/node.h"
 #include "pd/pd.h"
@@ -26,7 +27,7 @@
 #include "values.h"
 
 #define META "flotilla.simcore"
-enum { LOADS_MAX = 1024, TIMEOUT_S = 30 };
+enum { LOADS_MAX = 1024, TIMEOUT_S = 30, FOUNDERS_MAX = 3 };
 static const uint64_t DISK_BYTES = UINT64_C(1) << 40;
 /* The cluster's clients: one for op(), one for load() without a zone, and one for each zone that loads name. */
 enum { CLIENT_OPS, CLIENT_LOAD, CLIENT_FIRST_ZONE, CLIENTS = SIM_CLUSTER_CLIENTS_MAX };
@@ -37,6 +38,7 @@ struct lua_cluster {
     struct load *loads[LOADS_MAX];
     unsigned load_count;
     struct net_zone zones[CLIENTS]; /* of the clients; empty: not used yet */
+    struct founding founders[FOUNDERS_MAX];
 };
 
 static struct lua_cluster *check_cluster(lua_State *L)
@@ -259,6 +261,17 @@ static int l_start(lua_State *L)
     err_t rc = sim_cluster_start(self->c, node, &e);
     lua_pushboolean(L, 1);
     return rc == ERR_OK ? 1 : values_push_error(L, rc, e.msg);
+}
+
+/* await_stores(node, count): the policy of this founder takes no ids until the cluster has so many stores. */
+static int l_await_stores(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    unsigned node = node_argument(L, 2);
+    struct node *n = sim_cluster_node(self->c, node);
+    luaL_argcheck(L, node < FOUNDERS_MAX && n != NULL, 2, "expected a running founder");
+    founding_await_stores(&self->founders[node], n, (size_t)luaL_checkinteger(L, 3));
+    return 0;
 }
 
 /* kill(node): power cut; the node stays down. */
@@ -593,6 +606,7 @@ static const luaL_Reg methods[] = {
     { "advance_clock", l_advance_clock },
     { "start", l_start },
     { "configure", l_configure },
+    { "await_stores", l_await_stores },
     { "kill", l_kill },
     { "keep_down", l_keep_down },
     { "stop", l_stop },

@@ -84,9 +84,10 @@ local function start(self, stores)
     self.nodes[id] = self:_start_new_node(stores[id])
     local refusal = self:_refusal()
     if refusal then error('the policy is refused: ' .. refusal, 0) end
+    if #stores > founders then self.core:await_stores(id, #stores) end
   end
-  -- Rules would split regions, which take their ids from the same counter as stores. They do not come into force while
-  -- one node has a further file, so the stores get the ids 4, 5 and so on.
+  -- Regions take their ids from the same counter as stores. The policy splits none yet, but the placement driver would, for
+  -- rules. They do not come into force while one node has a further file, so the stores get the ids 4, 5 and so on.
   local has_other_rules = #stores > founders and table.concat(tables.sorted_keys(self.scripts), ' '):find '%f[%w]rules/'
   if has_other_rules then assert(self.core:write(self.nodes[1], FOUNDING, 'return {}')) end
   self:wait(function() return self.core:pd_leader() end, nil, 'there is a PD leader')

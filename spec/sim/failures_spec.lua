@@ -37,6 +37,17 @@ describe('a script that is saved later', function()
     end)
   end
 
+  it('and fails in a plan is printed once while the spec goes on', function()
+    local stderr, lines = io.stderr, {}
+    finally(function() rawset(io, 'stderr', stderr) end)
+    rawset(io, 'stderr', { write = function(_, line) lines[#lines + 1] = line end })
+    c:script('pd.lua', failing)
+    c:run(40)
+    assert.equal(1, #lines)
+    assert.matches('a plan has failed at %d+ s: pd.lua:1: no luck\n$', lines[1])
+    assert.is_truthy(c:decisions())
+  end)
+
   it('and refused raises an error although it was corrected', function()
     c:script('pd.lua', 'return {')
     c:run(1)

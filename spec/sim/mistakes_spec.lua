@@ -9,6 +9,13 @@ local function status_of(c, name)
   end
 end
 
+it('the stores of a new cluster have consecutive ids, whatever the policy splits or adds', function()
+  local c = sim.cluster { stores = 6, params = { repair = { replicas = 4 } },
+    rules = { a = "return { split_at = function() return { 'a/5' } end }" } }
+  for i, store in ipairs(c:stores()) do assert.equal(i, store.id) end
+  c:close()
+end)
+
 describe('a hook', function()
   it('forbids a store with 0, and is named if it reads a label that no store has', function()
     local c = sim.cluster { stores = { us, eu, eu, eu }, rules = {

@@ -26,17 +26,29 @@ local cluster = require 'flotilla.sim.cluster'
 
 local KEPT = 64 -- decisions that a PD leader keeps at least
 local NOT_RECORDED = 0
+local PATIENCE_SECONDS = 15 -- within which a spec that expects a failure is likely to look at it
 
 -- ---- Failures -------------------------------------------------------------------------------------------------
 
 function cluster:_record_failure(what, error_text)
   if not error_text or self.seen[error_text] ~= nil then return end
   self.seen[error_text] = false
-  self.failures[#self.failures + 1] = { what = what, error = error_text }
+  self.failures[#self.failures + 1] = { what = what, error = error_text, report_at = self:now() + PATIENCE_SECONDS }
 end
 
 function cluster:_mark_seen(error_text)
   if error_text then self.seen[error_text] = true end
+end
+
+-- Prints the first failure that the spec has not looked at, once. It is no error yet, because the spec may look later;
+-- but until then it may run for minutes, or wait in vain.
+function cluster:_report_unseen_failure()
+  for _, failure in ipairs(self.has_reported and {} or self.failures) do
+    if not self.seen[failure.error] and self:now() >= failure.report_at then
+      self.has_reported = true
+      return io.stderr:write(('flotilla.sim: the spec goes on, but %s: %s\n'):format(failure.what, failure.error:match '^[^\n]*'))
+    end
+  end
 end
 
 -- Raises the first failure that the spec has not looked at. Each is raised only once.

@@ -23,6 +23,7 @@ function cluster:run(seconds)
     self.core:run(math.min(STEP, deadline - self:now()))
     self:copy_decisions(--[[ limit ]] 8)
     self:_watch_reload()
+    self:_report_unseen_failure()
   end
 end
 
