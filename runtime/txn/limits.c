@@ -20,6 +20,7 @@ const struct txn_limits txn_limits_default = {
                .batch_bytes = 32 << 10,
                .page_bytes = 256 << 10,
                .busy = 8,
-               .lease_reads = 512 },
+               .lease_reads = 512,
+               .pause_ms = 1000 },
     .watch = { .page_bytes = 256 << 10, .woken_bytes = 32 << 10, .extra_rounds = 8 },
 };

@@ -27,6 +27,8 @@ struct txn_limits {
         uint32_t page_bytes;  /* of side rows */
         uint32_t busy;        /* ranges that read or write at a time */
         uint32_t lease_reads; /* at a time, and in a tick */
+        /* Between two scans of a range, and two reads of a lease. A tick is a tenth of it; at least 10. */
+        uint32_t pause_ms;
     } sweep;
     struct {
         uint32_t page_bytes;

@@ -59,6 +59,8 @@ void storm_node_open(struct storm_machine *m)
     config.region.scan_rows_max = (uint32_t)storm_random_scaled(s, 1, 32);
     limits_draw_txn(&s->prng, &m->txn_limits);
     m->txn_limits.watch.page_bytes = s->draw.txn.watch_page_bytes;
+    /* keys are overwritten so soon that few would see the end of their lease otherwise */
+    m->txn_limits.sweep.pause_ms = (uint32_t)storm_random_scaled(s, 30, 1000);
     if (node_bare_open(&options, &m->node, &e) != ERR_OK)
         storm_fail(s, "the node of store %u does not start: %s", (unsigned)m->id, e.msg);
     snprintf(mode, sizeof mode, "txn:%u", s->draw.txn.retention_s);

@@ -264,20 +264,31 @@ static void count_changes(const struct tracker *tr, struct storm_counts *counts)
                 ++*(state[-1].lease_state != 0 ? &counts->ended_leases : &counts->expiries);
 }
 
+/* Sweepers can leave something behind only after the last write of a key. So a run has several last writes. */
+static void write_and_sweep(struct storm *s)
+{
+    uint64_t until_ns = storm_now(s) + WAIT_MAX_NS, committed = s->result->counts.transactions;
+    sim_txn_clients_focus(s->txns->clients, /* all keys */ 0);
+    while (s->result->counts.transactions < committed + TRACKER_KEYS) {
+        for (unsigned i = 0; i < s->draw.txn.clients; i++)
+            sim_txn_client_act(s->txns->clients, i);
+        if (!run_on(s, until_ns))
+            storm_fail(s, "after all faults ended, too few transactions commit");
+    }
+    wait_for_sweepers(s);
+}
+
 void storm_txns_finish(struct storm *s)
 {
+    enum { LAST_WRITES = 6 };
     struct storm_txns *t = s->txns;
     struct sim_net net = sim_world_net_default();
-    uint64_t until_ns = storm_now(s) + WAIT_MAX_NS, committed = s->result->counts.transactions;
     unsigned key;
     sim_world_set_net(s->home, &net);
-    do {
-        sim_txn_client_act(t->clients, 0);
-        if (!run_on(s, until_ns))
-            storm_fail(s, "after all faults ended, no transaction commits");
-    } while (s->result->counts.transactions == committed);
     wait_for_sweepers(s);
-    until_ns = storm_now(s) + WAIT_MAX_NS;
+    for (unsigned i = 0; i < LAST_WRITES; i++)
+        write_and_sweep(s);
+    uint64_t until_ns = storm_now(s) + WAIT_MAX_NS;
     while ((key = sim_txn_watcher_lags_at(t->watchers, 0)) < TRACKER_KEYS) {
         sim_txn_watcher_poll(t->watchers, 0);
         if (!run_on(s, until_ns))

@@ -318,7 +318,7 @@ static void add_write(struct sim_txn_clients *t, struct draft *d, unsigned key, 
         w->kind = TXN_WRITE_PUT;
         w->value = text_of(d, q->number);
         q->puts |= bit;
-        if (draw(t, 2) == 0)
+        if (draw(t, may_attach ? 8 : 2) != 0)
             *(may_attach ? &q->attached : &q->mortal) |= bit;
     }
     if ((q->touches | q->mortal) & bit) {

@@ -16,9 +16,6 @@
 #include "txn/step.h"
 #include "txn_int.h"
 
-#define TICK_NS    (SECOND / 10)
-#define REGIONS_NS (SECOND / 2) /* between two looks at the regions */
-#define PAUSE_NS   SECOND       /* between two scans of a range, and two reads of a lease */
 #define TIMEOUT_NS (3 * SECOND)
 #define REST_NS    (3 * SECOND / 10) /* of each second: must_rest() */
 enum {
@@ -73,6 +70,11 @@ struct node_sweeper {
 };
 
 static void work(struct range *r);
+
+static uint64_t pause_ns(const struct node_sweeper *s)
+{
+    return s->txn->limits->sweep.pause_ms * MS;
+}
 
 /* ---- Ranges ---- */
 
@@ -296,7 +298,7 @@ static void page_read(struct env_job *job)
                     logger_err(&t->write.error));
     r->agenda.reading = false;
     r->scanning = t->write.rc == ERR_OK && t->more;
-    r->scan_at = env_now(n->env) + PAUSE_NS;
+    r->scan_at = env_now(n->env) + pause_ns(r->sweeper);
     buf_free(&r->next);
     r->next = buf_take(&t->next);
     task_end(t, t->write.rc == ERR_OK);
@@ -419,7 +421,7 @@ static void lease_read(void *user, struct bytes response)
                      region_hlc_observe(s->node->regions, m->read_stamp, NULL) == ERR_OK;
     arena_free(&arena);
     s->lease_reads--;
-    agenda_lease_read(lease, has_ended, env_now(s->node->env) + PAUSE_NS);
+    agenda_lease_read(lease, has_ended, env_now(s->node->env) + pause_ns(s));
 }
 
 static void read_leases(struct node_sweeper *s)
@@ -443,12 +445,12 @@ static void tick(struct env_timer *timer)
 {
     struct node_sweeper *s = container_of(timer, struct node_sweeper, timer);
     struct env *env = s->node->env;
-    if (env_now(env) >= s->looked_at + REGIONS_NS)
+    if (env_now(env) >= s->looked_at + pause_ns(s) / 2)
         look_at_regions(s);
     s->now = region_hlc(s->node->regions);
     read_leases(s);
     work_all(s);
-    env_timer_start(env, timer, list_empty(&s->ranges) ? REGIONS_NS : TICK_NS);
+    env_timer_start(env, timer, pause_ns(s) / (list_empty(&s->ranges) ? 2 : 10));
 }
 
 struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
@@ -463,7 +465,7 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     map_init(&s->by_id, seed);
     list_init(&s->ranges);
     region_observe(n->regions, &s->observer);
-    env_timer_start(n->env, &s->timer, REGIONS_NS);
+    env_timer_start(n->env, &s->timer, pause_ns(s) / 2);
     return s;
 }
 
