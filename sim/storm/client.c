@@ -70,7 +70,8 @@ static void add_writes(struct storm_op *op)
         storm_chance(s, 70 * PERCENT) ? 1 : (unsigned)storm_random(s, 2, STORM_BATCH_MAX);
     /* A batch is never an exactly-once write, because it might be repeated for ever: once a split has put its keys into
      * different regions, every try is refused. */
-    op->resend = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 30 * PERCENT));
+    op->resend =
+        op->kind == STORM_CAS || (count == 1 && s->txns == NULL && storm_chance(s, 30 * PERCENT));
     if (op->resend) { /* its sequence number is the time in microseconds, but always grows */
         uint64_t us = storm_now(s) / 1000;
         op->client->seq = us > op->client->seq ? us : op->client->seq + 1;
@@ -88,6 +89,9 @@ static void begin_request(struct storm_client *c)
 {
     struct storm *s = c->storm;
     enum storm_kind kind = (enum storm_kind)storm_random(s, 0, STORM_KINDS - 1);
+    /* With transactions, regions forget clients (draw.c). Then they refuse numbers that are no stamps, as ours. */
+    if (kind == STORM_CAS && s->txns != NULL)
+        kind = STORM_PUT;
     unsigned key = s->first_key + (unsigned)storm_random(s, 0, s->key_count - 1);
     unsigned end = key + 1 + (kind == STORM_SCAN ? (unsigned)storm_random(s, 0, s->draw.keys) : 0);
     end = end < s->draw.keys ? end : s->draw.keys;

@@ -32,6 +32,7 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
 {
     ret->path = "/store";
     ret->engine = &engine_mem;
+    ret->sessions_max = s->draw.sessions_max;
     ret->engine_config.memtable_bytes = storm_random_scaled(s, 1 << 10, 1 << 20);
     /* most segments are small, because filling large ones takes the simulator much time */
     bool large = storm_chance(s, 10 * PERCENT);
@@ -257,7 +258,8 @@ static void draw_transactions(struct storm *s)
         draw_short_faults(s);
     d->clients = 3;
     d->think_max_ns = SECOND;
-    d->exactly_once_every_ns *= 10;
+    d->exactly_once_every_ns = 0; /* it does not expect that a region forgets a client */
+    d->sessions_max = (uint32_t)random_or_zero(s, 75 * PERCENT, 2, 128);
     d->system_write_every_ns *= 10;
 }
 

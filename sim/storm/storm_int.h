@@ -76,7 +76,8 @@ struct storm_draw {
     uint64_t damaged_store;
     uint32_t damage_ppm; /* probability that a start of that store finds a snapshot file damaged */
     struct region_config region;
-    uint64_t length_ns; /* of the phase with faults */
+    uint32_t sessions_max; /* as in storage_config */
+    uint64_t length_ns;    /* of the phase with faults */
     struct {
         uint64_t delay_max_ns, tail_max_ns;
         uint32_t tail_ppm, loss_ppm; /* some messages are much slower (tail), or lost */

@@ -57,6 +57,13 @@ TEST(storm_skips_time_after_stamps_of_the_future_and_passes)
     CHECK_EQ(time_skips, 1);
 }
 
+TEST(storm_with_transactions_commits_and_is_the_same_with_a_trace)
+{
+    struct storm_result r = result_of(1, /* traced */ false);
+    CHECK(r.hash == result_of(1, /* traced */ true).hash);
+    CHECK(r.counts.transactions > 100 && r.counts.watched > 0 && r.counts.expiries > 0);
+}
+
 TEST(storm_damages_and_delays_snapshot_files)
 {
     struct storm_counts counts = result_of(27, /* traced */ false).counts;
