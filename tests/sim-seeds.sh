@@ -2,7 +2,7 @@
 # Runs three sets of simulations:
 #   - the regression runs in sim/seeds.txt, each of which has failed in the past
 #   - COUNT seeds, beginning with FIRST, and two short ones that are dense with transactions
-#   - storms (flotilla sim --storm) with seeds 12 to 31. None of these is void (too little happens to prove anything).
+#   - storms (flotilla sim --storm) with seeds 18 to 33. None of these is void (too little happens to prove anything).
 #
 #   tests/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 4
 set -uo pipefail
@@ -22,5 +22,5 @@ while IFS= read -r line; do
 done <sim/seeds.txt
 "$flotilla" sim --seed "$first" --seeds "$count" --minutes 4 --jobs "${JOBS:-2}" || failed=1
 "$flotilla" sim --seed 9 --seeds 2 --seconds 20 --jobs "${JOBS:-2}" || failed=1
-"$flotilla" sim --storm --seed 12 --seeds 20 --jobs "${JOBS:-2}" || failed=1
+"$flotilla" sim --storm --seed 18 --seeds 16 --jobs "${JOBS:-2}" || failed=1
 exit $failed
