@@ -141,6 +141,10 @@ errs 'given up'
 run 0 lua "db:transaction(function(tx) tx:put('never', ''); return false, 'refused' end); return 1"
 run 1 lua "local l = db:lock 'job'; l:renew(); l:revoke(); db:transaction(function(tx) tx:check_lease(l); tx:put('never', '') end)"
 errs 'the condition on "job" is false'
+run 1 lua "db:transaction(function(tx) tx:check('a\\nb', { exists = true }); tx:put('never', '') end)"
+errs 'the condition on "a\nb" is false'
+run 1 lua "db:lock 'a\\nb'; db:lock('a\\nb', { wait_ms = 0 })"
+errs 'the key "a\nb" is held'
 run 1 lua "db:put('never', '', { ttl = 1 })"
 errs 'only: ttl_ms lease'
 run 0 is_gone never

@@ -79,7 +79,7 @@ return function(host, namespace)
     while true do
       local lease = take(call, key, value, options.ttl_ms or TTL_MS)
       if lease then return lease end
-      if left <= 0 then error(('CONFLICT: the key %q is held'):format(key), 0) end
+      if left <= 0 then error((('CONFLICT: the key %q is held'):format(key):gsub('\n', 'n')), 0) end
       changes = changes or db:watch { key = key }
       if not changes:next(math.min(left, WAIT_SLICE_MS)) then left = left - WAIT_SLICE_MS end
     end
