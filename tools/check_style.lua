@@ -189,7 +189,7 @@ local private_words = {
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
   ['wi' .. 'sh'] = { '^proto/', '^docs/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
-    '^spec/sim/aliases_spec' },
+    '^spec/sim/aliases_spec', '^tests/formats%.txt$' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$' },
   ['unw' .. 'ell'] = { '^docs/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
   ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/own%-policy', '^docs/internals/traps',
