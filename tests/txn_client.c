@@ -24,6 +24,7 @@ enum { LONG_MS = 600000, TIMEOUT_MS = 60000 };
 
 struct test_case *test_cases;
 static struct process node;
+static char dir[600];
 static struct flotilla *db;
 static struct flotilla_txn *tx;
 static struct flotilla_error e;
@@ -221,11 +222,27 @@ TEST(a_lock_is_held_although_stamps_leap_ahead)
     DOES(flotilla_lock(db, ns, T("a"), T(""), FLOTILLA_LEASE_TTL_MIN_MS, 0, &first, &e));
     uint64_t held_until = now_ms() + flotilla_lease_left(first);
     flotilla_lease_close(first);
+    sleep_ms(100); /* so that the leap passes the end of the time to live */
     flotilla_set_seen(db, hlc_pack(wall_ms() + 450, 0));
     other_puts("b", "");
     DOES(flotilla_lock(db, ns, T("a"), T(""), LONG_MS, -1, &second, &e));
     CHECK(now_ms() >= held_until);
     flotilla_lease_close(second);
+}
+
+/* Stamps that are ahead would end the keys from before the crash early. */
+TEST(stamps_are_not_ahead_of_the_clock_after_a_crash)
+{
+    char address[100];
+    snprintf(address, sizeof address, "address=%s", node.endpoint);
+    use_namespace("crashes");
+    for (int i = 0; i < 3; i++) {
+        other_puts("a", "");
+        process_end(&node, SIGKILL);
+        process_start(&node, dir, (const char *[]){ address, NULL });
+        DOES(flotilla_increment(db, ns, T("n"), 1, NULL, &e));
+        CHECK(hlc_physical(flotilla_seen(db)) <= wall_ms());
+    }
 }
 
 TEST(a_lock_without_a_time_limit_outlasts_an_outage)
@@ -273,7 +290,7 @@ int main(int argc, char **argv)
     int code;
     if (process_serve(argc, argv, &code))
         return code;
-    char dir[600], *base = test_dir();
+    char *base = test_dir();
     snprintf(dir, sizeof dir, "%s/store", base);
     free(base);
     process_init(dir);

@@ -19,12 +19,15 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/container.h"
 #include "base/digest.h"
 #include "base/duration.h"
+#include "base/hlc.h"
 #include "node/node.h"
+#include "region/region.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
 #include "tls/token.h"
@@ -535,6 +538,23 @@ static void make_database_private(const struct config *c)
     closedir(dir);
 }
 
+/* After a crash, stamps continue from a bound that was saved ahead of the clock (base/hlc.h). They would make keys
+ * expire early on all stores, so the event loop starts only when the clock has caught up. */
+static void wait_for_stamps(const struct process *p)
+{
+    uint64_t stamp_ms = hlc_physical(region_hlc(node_regions(p->node))),
+             wall_ms = env_wall(p->env) / MS;
+    uint64_t window_ms = p->config->hlc.window_ms, offset_ms = p->config->hlc.max_offset_ms;
+    uint64_t max_ms =
+        window_ms < offset_ms ? window_ms : offset_ms; /* the clock may have been set back */
+    if (stamp_ms <= wall_ms)
+        return;
+    uint64_t ns = ((stamp_ms - wall_ms < max_ms ? stamp_ms - wall_ms : max_ms) + 1) * MS;
+    struct timespec left = { .tv_sec = (time_t)(ns / SECOND), .tv_nsec = (long)(ns % SECOND) };
+    while (nanosleep(&left, &left) != 0 && errno == EINTR)
+        continue;
+}
+
 /* Opens the node, serves until it stops, and closes it. Returns the exit code, or START_AGAIN. */
 static int run(struct process *p, FILE *ready)
 {
@@ -553,6 +573,7 @@ static int run(struct process *p, FILE *ready)
     rc = node_open(&o, &p->node, &code, &e);
     if (rc != ERR_OK)
         return fail(p, code, &e);
+    wait_for_stamps(p);
     if ((rc = world_on_signal(p->world, SIGTERM, on_stop, p, &e)) != ERR_OK ||
         (rc = world_on_signal(p->world, SIGINT, on_stop, p, &e)) != ERR_OK) {
         node_close(p->node);
