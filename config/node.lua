@@ -134,7 +134,7 @@ return {
     connections_max = 10000,
     -- Unanswered requests of one connection. At this number the node stops reading from the connection.
     inflight_max = 1024,
-    -- Size of all unanswered requests; above that clients get SERVER_IS_BUSY. 0: a share of memory_bytes.
+    -- Size of all requests and responses; above that clients get SERVER_IS_BUSY. 0: a share of memory_bytes.
     inflight_bytes_max = 0,
     -- Size of the responses that a client has not read. If it stays above this limit, the connection is closed.
     backlog_max = '64MiB',

@@ -132,7 +132,7 @@ return {
     { name = 'inflight_max', type = 'integer', default = 1024, min = 1, max = 65536,
       doc = 'Unanswered requests of one connection; above that the node stops reading from it.' },
     { name = 'inflight_bytes_max', type = 'size', default = 0, min = 0, max = '1TiB',
-      doc = 'Size of all unanswered requests; above that clients get SERVER_IS_BUSY. 0: a share of memory_bytes.' },
+      doc = 'Size of all requests and responses; above that clients get SERVER_IS_BUSY. 0: a share of memory_bytes.' },
     { name = 'backlog_max', type = 'size', default = '64MiB', min = '1MiB', max = '4GiB',
       doc = 'Maximum size of responses that a client has not read; above that its connection is closed.' },
     { name = 'hello_ms', type = 'duration', default = '5s', min = '100ms', max = '5m',
