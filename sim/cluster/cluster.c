@@ -718,6 +718,7 @@ static void randomize_limits(struct machine *m)
     m->block_cache_bytes = limits_random(&p, 256, 256 << 10);
     m->step_value_bytes = (uint32_t)limits_random(&p, 1, 4096);
     limits_draw_txn(&p, &m->txn_limits);
+    m->txn_limits.sweep.pause_ms = (uint32_t)limits_random(&p, 125, 1000);
     /* A node tells a leader's full page by its own size, so all nodes have the same. */
     m->txn_limits.watch.page_bytes = m->index > 0
                                          ? m->cluster->machines[0].txn_limits.watch.page_bytes

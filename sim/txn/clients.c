@@ -18,6 +18,10 @@ struct draft {
     uint64_t read_stamps[TRACKER_KEYS], versions[TRACKER_KEYS];
     unsigned live,
         mortal; /* sets of keys that are checked to have the state that was read: with a value, an expiry */
+    struct basis {
+        unsigned from, to;
+        uint64_t read_stamp;
+    } bases[READS_MAX]; /* of each check */
     unsigned reads_left, repetitions;
 };
 
@@ -187,6 +191,7 @@ static enum txn_check_kind add_check(struct sim_txn_clients *t, struct client *c
         check->version = row->version;
     if (row != NULL && kind == TXN_CHECK_VALUE)
         check->value = row->value;
+    c->draft.bases[c->draft.message->n_checks] = (struct basis){ c->from, c->to, t->stamp };
     PB_ADD(&c->draft.arena, c->draft.message, checks, check);
     return kind;
 }
@@ -404,6 +409,33 @@ static void encode_plain_write(struct sim_txn_clients *t, struct client *c, PbCo
                     from_pb(text_of(d, q->number)));
 }
 
+/* True if a key has changed since it was read, or has a lock through which a check may see. */
+static bool has_changed(const struct tracker *tr, struct basis b)
+{
+    for (const struct tracker_key *k = tr->keys + b.from; k < tr->keys + b.to; k++)
+        if (k->states[k->count - 1].stamp > b.read_stamp || k->states[k->count - 1].locked != 0)
+            return true;
+    return false;
+}
+
+/* Every check was true when it was made. So one that fails needs a change, or a read stamp below the floor. */
+static bool has_cause(const struct sim_txn_clients *t, const struct draft *d, err_t rc,
+                      const PbTxnResponse *r)
+{
+    enum {
+        LATER_MS = 7000
+    }; /* how far the clock that tests a range may be above the response's stamp */
+    unsigned lease = d->request.lease_key;
+    if (rc == ERR_LEASE_EXPIRED)
+        return d->request.attached != 0 &&
+               has_changed(t->tracker, (struct basis){ lease, lease + 1, d->read_stamps[lease] });
+    if (r->failed_check >= d->message->n_checks)
+        return false;
+    uint64_t stamp = d->message->checks[r->failed_check]->read_stamp;
+    return has_changed(t->tracker, d->bases[r->failed_check]) ||
+           (stamp != 0 && stamp < txn_floor(r->hlc + hlc_pack(LATER_MS, 0), t->host->retention_s));
+}
+
 static void written(struct sim_txn_clients *t, struct client *c, err_t rc, struct bytes response)
 {
     struct tracker_request *q = &t->tracker->requests[c->request];
@@ -415,6 +447,10 @@ static void written(struct sim_txn_clients *t, struct client *c, err_t rc, struc
         q->version = result->version;
         q->sum = (uint64_t)result->sum;
     }
+    if ((rc == ERR_CONFLICT || rc == ERR_LEASE_EXPIRED) && c->method == NET_TXN &&
+        !has_cause(t, &c->draft, rc,
+                   must_have(PB_DECODE(TxnResponse, response, &c->draft.arena, NULL))))
+        tracker_fail(t->tracker, "request %zu gets %s without a cause", c->request, err_name(rc));
     if (c->draft.repetitions > 0 && (rc == ERR_UNDETERMINED || draw(t, 8) == 0)) {
         c->draft.repetitions--;
         c->done = written;
