@@ -26,6 +26,10 @@ errs 'must return a finite number'
 errs $'end }\n(in the dry run' # not in the quoted line
 check 1 "isolate = 'rack', may_learn = function() end, may_hold = function(s) return s.zone end"
 errs 'did you mean store.labels.zone?'
+check 1 'prefer_leader = function() while true do end end'
+errs 'rules/eu.lua:1: a hook may use a quarter of policy.instructions'
+check 0 'may_lead = function() return 0 end'
+says 'may_lead returns a number instead of true or false'
 check 1 'split_key = function() return 1 end'
 errs 'split_key must return a key'
 check 1 "split_at = function() return { 'us/' } end"

@@ -102,5 +102,9 @@ echo "return { api = 1, name = 'pd', version = '1', kind = 'placement',
   plan = function(view) return view:store(1) and not view:store(2) and error 'alone' or {} end }" >"$tmp/pulled/pd.lua"
 run 0 "$f" policy push "$tmp/pulled" --no-preview
 errs 'only urgent repairs go on: pd.lua:2: alone'
+failing=$("$f" policy history -o json | grep -m1 -o '"revision": *[0-9]*' | grep -o '[0-9]*$')
+run 0 "$f" policy rollback --to $((failing - 1))
+run 1 "$f" policy rollback --to "$failing"
+errs 'is saved, but its plans fail'
 
 finish

@@ -34,29 +34,50 @@ local function wait_for_nodes(number)
   return nodes
 end
 
+---@param rule table  a row of the verb policy.rules
+---@return string?
+local function failure_of(rule) return rule.status:match '^every plan fails[^\n]*' end
+
+--- Returns the names of the rules in which plans fail now, or "(policy)".
+---@return table<string, string>
+local function find_failures()
+  local failures = {}
+  for _, rule in ipairs(cli.ask 'policy.rules' or {}) do failures[rule.name] = failure_of(rule) end
+  return failures
+end
+
 --- Waits until the rules of the newest revision are in force. Warns of those that cannot hold, and of a failed plan.
 ---@param polls integer
-local function check_rules(polls)
+---@param known table<string, string>  the failures before the change
+---@return boolean  false: there is a new failure
+local function check_rules(polls, known)
   local rules, waiting
   for _ = 1, polls do
     rules, waiting = cli.ask 'policy.rules' or {}, nil
-    for _, rule in ipairs(rules) do waiting = rule.name == '(other rules)' and rule or waiting end
-    if not waiting then break end
+    local fails = false
+    for _, rule in ipairs(rules) do waiting, fails = rule.name == '(other rules)' and rule or waiting, fails or failure_of(rule) end
+    if not waiting or fails and not waiting.status:find 'first plan' then break end
     cli.sleep(POLL_MS, 'waiting for the rules to come into force')
   end
-  if waiting then return cli.warn('its rules are %s', waiting.status) end
+  if waiting then cli.warn('its rules are %s', waiting.status) end
+  local works = true
   for _, rule in ipairs(rules) do
-    if rule.problem then cli.warn('rule %s cannot hold: %s', rule.name, rule.problem) end
-    if rule.warning then cli.warn('rule %s: %s', rule.name, rule.warning) end
-    local failure = rule.status:match '^every plan fails[^\n]*'
-    if failure then cli.warn('%s', failure) end
+    if rule.problem and not waiting then cli.warn('rule %s cannot hold: %s', rule.name, rule.problem) end
+    if rule.warning and not waiting then cli.warn('rule %s: %s', rule.name, rule.warning) end
+    if failure_of(rule) then
+      cli.warn('%s%s', rule.name == '(policy)' and '' or ('rule %s: '):format(rule.name), failure_of(rule))
+      works = works and known[rule.name] ~= nil
+    end
   end
+  return works
 end
 
---- Makes a new revision, and reports which nodes run it.
+--- Makes a new revision, and reports which nodes run it. Fails if its plans do.
 ---@param verb string
 ---@param arguments table
-local function commit(verb, arguments)
+---@param is_waived? boolean  the user has asked for the change although it may have problems
+local function commit(verb, arguments, is_waived)
+  local known = find_failures()
   local number = cli.call(verb, arguments).revision
   local result, change = wait_for_nodes(number), ''
   for _, row in ipairs(cli.ask 'policy.history' or {}) do change = row.revision == number and ': ' .. row.change or change end
@@ -70,7 +91,9 @@ local function commit(verb, arguments)
   for _, id in ipairs(result.behind) do
     cli.warn('node %s has not loaded it yet: if that node refuses it, its `flotilla policy list` says why', id)
   end
-  check_rules(result.behind[1] and 1 or POLLS)
+  if not check_rules(result.behind[1] and 1 or POLLS, known) and not is_waived then
+    cli.fail(cli.NO, 'revision %d is saved, but its plans fail: correct it, or undo it with `flotilla policy rollback`', number)
+  end
 end
 
 ---@param dir string
@@ -118,7 +141,8 @@ function changes.push(given, words)
   end
   for _, d in ipairs(differences) do cli.note(('%-8s %s\n'):format(d.change, d.file)) end
   confirm(new, given)
-  commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message })
+  commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message },
+    given.yes or given.no_preview)
 end
 
 ---@param given table

@@ -54,14 +54,19 @@ local function list_rules(_, host)
   local why = answer.awaits_plan and 'the newest revision waits for its first plan' or answer.held
     or stores[1] and ('store %s: they come into force when all running stores have them'):format(table.concat(stores, ', '))
   if why then rows[#rows + 1] = { name = '(other rules)', scope = '', holds = false, status = 'not in force: ' .. why } end
-  if answer.error then
-    local name, row = answer.error:match '^rules/(.-)%.lua:' or '(policy)', nil
+  local failures, effect = answer.failed_rules, 'every plan fails to apply it, and goes on with the other rules: '
+  if answer.error and not failures then
+    failures = { [answer.error:match '^rules/(.-)%.lua:' or '(policy)'] = answer.error }
+    effect = 'every plan fails, and only urgent repairs go on: '
+  end
+  for name, failure in pairs(failures or {}) do
+    local row = nil
     for _, rule in ipairs(rows) do row = rule.name == name and rule or row end
     if not row then
       row = { name = name, scope = '' }
       rows[#rows + 1] = row
     end
-    row.holds, row.status = false, 'every plan fails, and only urgent repairs go on: ' .. answer.error
+    row.holds, row.status = false, effect .. failure
   end
   return rows
 end

@@ -28,6 +28,7 @@ local function list_notes(facts, host)
   add(pause.paused and ('the policies are paused until %s, %s, by %s%s; `flotilla policy resume` ends that'):format(pause.ends,
     pause.repairs_paused and 'repairs too' or 'except repairs', pause.by, pause.reason ~= '' and (' (%s)'):format(pause.reason) or ''))
   add(facts.plan_error, 'the policy fails, so only urgent repairs are made: ')
+  add(facts.hook_error, 'plans go on without a hook that fails: ')
   add(facts.policy_error, 'the policy could not give its reasons: ')
   add(facts.held, 'newer rules are not in force: ')
   for _, text in ipairs(facts.notes) do add(text) end

@@ -45,6 +45,7 @@
 #include "namespaces.h"
 #include "node/console.h"
 #include "parts.h"
+#include "pd/revisions.h"
 #include "pd/tso.h"
 #include "pd_requests.h"
 #include "serve.h"
@@ -573,6 +574,7 @@ static err_t open_scripts(struct node *n, struct err *e)
     struct pd_policy policy;
     script_host_policy(n->scripts, &policy);
     pd_set_policy(n->pd, &policy);
+    pd_revisions_try_with(n->pd, &policy);
     return ERR_OK;
 }
 

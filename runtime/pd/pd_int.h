@@ -66,7 +66,8 @@ struct pd_revisions {
     struct buf next_files;
     bool is_writing;  /* `next` is in the write that is under way */
     bool awaits_plan; /* this session has had no plan of the revision in force yet */
-    uint64_t failures, failing_since;   /* its failed plans in a row; env_now() of the first */
+    uint64_t failures, failing_since; /* its failed plans in a row; env_now() of the first */
+    struct value failed_rules; /* as in its last plan; nil: none, or the whole plan has failed */
     struct pd_repair_config configured; /* pd_config.repair without the revision's parameters */
 };
 
@@ -83,7 +84,7 @@ struct pd {
     struct env *env;
     struct logger *log;
     struct pd_system system;
-    struct pd_policy policy;
+    struct pd_policy policy, trials; /* `trials`: as set by pd_revisions_try_with() */
     bool has_policy, stopped;
     struct pd_config config;
     struct pd_store *config_stores; /* copy of config.stores */
@@ -187,6 +188,9 @@ void pd_drop_invalid_split_keys(struct pd *pd, struct pd_report *report);
  * already. */
 void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cursor,
                       struct buf *out);
+
+/* plan.c: returns the view for a plan. It is valid as that of pd_get_view(). */
+struct pd_view pd_view_for_policy(struct pd *pd);
 
 /* revisions.c: returns false if a plan is of another revision than the one in force. Otherwise counts it, and may begin
  * an automatic rollback. */

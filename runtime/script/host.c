@@ -94,8 +94,9 @@ struct plan_task {
     struct view *view;
     struct script_plan plan;
     uint64_t memory_bytes;
-    uint64_t revision;  /* its stamp */
-    struct err refusal; /* why the bundle must not plan; ERR_OK: it may */
+    uint64_t revision;         /* its stamp */
+    struct err refusal;        /* why the bundle must not plan; ERR_OK: it may */
+    const struct value *trial; /* the revision that plans instead of `bundle`; NULL: none */
     void (*done)(void *user, const struct pd_plan *plan);
     void *user;
 };
@@ -115,10 +116,8 @@ static void plan_run(struct script_task *task)
     p->memory_bytes = p->bundle->state->memory;
 }
 
-static void plan_done(struct script_task *task)
+static void count_plan(struct script_stats *stats, const struct plan_task *p)
 {
-    struct plan_task *p = container_of(task, struct plan_task, task);
-    struct script_stats *stats = &task->host->stats;
     stats->plans++;
     stats->plan_errors += p->plan.pd.rc != ERR_OK;
     stats->budget_breaches += p->plan.pd.rc == ERR_BUDGET;
@@ -126,11 +125,36 @@ static void plan_done(struct script_task *task)
     stats->plan_ns_last = p->plan.pd.elapsed_ns;
     stats->plan_instructions_last = p->plan.pd.instructions;
     stats->memory_bytes = p->memory_bytes;
+}
+
+static void plan_done(struct script_task *task)
+{
+    struct plan_task *p = container_of(task, struct plan_task, task);
+    if (p->trial == NULL)
+        count_plan(&task->host->stats, p);
     p->done(p->user, &p->plan.pd);
     script_policy_free(&p->plan);
     script_view_free(task->host->spare);
     task->host->spare = p->view; /* the next plan reuses its memory */
     free(p);
+}
+
+/* Builds a bundle only for this plan. */
+static void trial_run(struct script_task *task)
+{
+    struct plan_task *p = container_of(task, struct plan_task, task);
+    const struct script_build how = { task->host, p->trial, task->host->config.params,
+                                      .stop = &task->stop };
+    struct script_sources *sources = NULL;
+    struct script_bundle *built = NULL;
+    err_t rc = script_revision_sources(&how, &sources, &p->refusal);
+    if (rc == ERR_OK)
+        rc = script_revision_build(&how, sources, &built, &p->refusal);
+    if (rc == ERR_OK || script_revision_build_last_good(&how, &built, &(struct err){ 0 }) == ERR_OK)
+        script_policy_plan(built, &task->stop, p->view, &p->plan);
+    else
+        p->plan.pd = (struct pd_plan){ .rc = rc, .error = p->refusal.msg, .notes = "" };
+    script_bundle_free(built);
 }
 
 /* The function `plan` of struct pd_policy: copies the view, and runs the policy on the policy thread. */
@@ -151,7 +175,8 @@ static void plan(void *self, const struct pd_view *view,
         err_set(&p->refusal, ERR_SCRIPT, "%s", host->active->warning);
     p->done = done;
     p->user = user;
-    p->task.run = plan_run;
+    p->trial = view->trial;
+    p->task.run = p->trial != NULL ? trial_run : plan_run;
     p->task.done = plan_done;
     script_task_start(&p->task, host, host->policy_lane, host->config.policy.deadline_ms);
 }

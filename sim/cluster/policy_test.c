@@ -263,14 +263,35 @@ TEST(an_automatic_rollback_keeps_the_hard_rules_and_the_replicas_until_a_person_
     sim_cluster_free(c);
 }
 
+#define PRICED RULE("p", "prefer_leader = function(store) return 1 - (store.flags.price or 0) end")
+
 TEST(an_automatic_rollback_happens_once)
 {
     struct sim_cluster *c = start(new_cluster(7));
-    change(c, "policy.push", FILES(FRAGILE("a")));
-    change(c, "policy.push", FILES(FRAGILE("a") "," FRAGILE("b")));
+    change(c, "policy.push", FILES(PRICED));
+    change(c, "policy.push", FILES(PRICED "," FRAGILE("b")));
     change(c, "store.set", "{\"id\":1,\"flags\":{\"bad\":true}}");
-    sim_cluster_run(c, 90 * SECOND);
+    sim_cluster_run(c, 30 * SECOND);
+    change(c, "store.set", "{\"id\":1,\"flags\":{\"price\":\"high\"}}");
+    sim_cluster_run(c, 60 * SECOND);
     check_all(c, 3, "pushed", /* rules */ 2);
+    sim_cluster_free(c);
+}
+
+TEST(an_automatic_rollback_happens_only_if_the_revision_before_does_better)
+{
+    struct sim_cluster *c = start(new_cluster(7));
+    change(c, "policy.push", FILES(PRICED));
+    change(c, "policy.set", "{\"name\":\"merge.merges_max\",\"value\":0}");
+    change(c, "store.set", "{\"id\":1,\"flags\":{\"price\":\"high\"}}");
+    sim_cluster_run(c, 60 * SECOND);
+    check_all(c, 2, "pushed", /* rules */ 1);
+    change(c, "policy.push",
+           FILES(PRICED ",{\"name\":\"pd.lua\",\"text\":\"return { api = 1, name = 'pd', "
+                        "version = '1', kind = 'placement', "
+                        "plan = function(view) assert(view.decision_id == u64(1)) end }\"}"));
+    sim_cluster_run(c, 30 * SECOND);
+    check_all(c, 4, "pushed", /* rules */ 1);
     sim_cluster_free(c);
 }
 

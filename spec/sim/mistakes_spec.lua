@@ -28,4 +28,31 @@ describe('a hook', function()
     assert.matches('rules/typo.lua:2: may_lead reads the label "aera".*store.labels.area', status_of(c, 'typo'))
     c:close()
   end)
+
+  -- { the hook, what it does for a store in Asia, the error }
+  for _, case in ipairs {
+    { 'may_hold', "error 'oops'", 'oops' },
+    { 'may_lead', 'while true do pcall(function() while true do end end) end', 'a hook may use a quarter' },
+    { 'prefer_leader', 'while true do end', 'a hook may use a quarter' },
+    { 'prefer_replica', 'local s = "x" while true do s = s .. s end', 'not enough memory' },
+  } do
+    it('that fails stops only its own rule: ' .. case[1], function()
+      local c = sim.cluster { stores = { eu, eu, eu }, limits = { instructions = 4e6, memory_bytes = 8e6 },
+        params = { split = { max_bytes = 4096 } }, rules = {
+          bad = ("return { scope = { prefix = 'bad/' },\n%s = function(store) if store.labels.area == 'asia' then %s end return "
+            .. "%s end }"):format(case[1], case[2], case[1]:find '^may' and 'true' or '0'),
+          good = "return { scope = { prefix = 'good/' }, may_hold = function(store) return store.id ~= 1 end }",
+        } }
+      c:run(10)
+      local new = c:add { labels = { area = 'asia' } }
+      c:run(10)
+      assert.matches('^rules/bad.lua:2: .*' .. case[3], c:decisions()[#c:decisions()].error)
+      c:load { prefix = 'other/', keys = 200, seconds = 2 }
+      c:wait(function() return #c:regions 'other/' > 1 end, 60, 'other regions are split')
+      c:wait(function() return status_of(c, 'good') == 'holds' end, 60, 'the other rule holds')
+      assert.same({ 2, 3, new }, c:holders 'good/')
+      if case[1] == 'may_hold' then assert.same({ 1, 2, 3 }, c:holders 'bad/') end
+      c:close()
+    end)
+  end
 end)

@@ -403,10 +403,14 @@ static void check_policies(struct alerts *a)
     snprintf(text, sizeof text, "The placement policy fails: %.*s", (int)error.len,
              (const char *)error.data);
     text[strcspn(text, "\n")] = '\0'; /* without the quoted line and the traceback */
-    add_alert(a, ERROR, text,
-              "Until it is fixed, only lost and draining stores are handled. See the "
-              "failed plans:",
-              "policy decisions");
+    if (value_get(value_get(a->view->cluster, "rules"), "failed_rules") != NULL)
+        add_alert(a, ERROR, text,
+                  "Until it is fixed, plans go on without that hook:", "policy rules");
+    else
+        add_alert(a, ERROR, text,
+                  "Until it is fixed, only lost and draining stores are handled. See the "
+                  "failed plans:",
+                  "policy decisions");
 }
 
 static void check_rollback(struct alerts *a)

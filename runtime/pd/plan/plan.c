@@ -174,6 +174,11 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways)
                              .rules_id = rules != NULL ? rules->id : 0 };
 }
 
+struct pd_view pd_view_for_policy(struct pd *pd)
+{
+    return make_view(pd, WITHOUT_GATEWAYS);
+}
+
 err_t pd_get_view(struct pd *pd, struct pd_view *ret, struct err *e)
 {
     if (!pd_is_leader(pd))
@@ -623,13 +628,17 @@ static void plan_done(void *user, const struct pd_plan *plan)
     snprintf(d->error, sizeof d->error, "%.*s", (int)error.len, text);
     snprintf(pd->plan_error, sizeof pd->plan_error, "%.*s", (int)strcspn(d->error, "\n"), d->error);
     snprintf(d->notes, sizeof d->notes, "%s", plan->notes != NULL ? plan->notes : "");
-    if (plan->rc != ERR_OK) {
-        pd->stats.failed++;
+    pd->stats.failed += plan->rc != ERR_OK;
+    bool has_proposals = plan->rc == ERR_OK || plan->failed_rules != NULL;
+    if (plan->failed_rules != NULL) {
+        logger_warn(pd->log, "a hook has failed: the policies go on without it",
+                    logger_text("reason", d->error));
+    } else if (plan->rc != ERR_OK) {
         logger_warn(pd->log, "the policies failed: the built-in policy does only urgent repairs",
                     logger_text("error", err_name(plan->rc)), logger_text("reason", d->error));
         run_built_in_policy(pd, d, /* fallback */ true);
     }
-    for (size_t i = 0; plan->rc == ERR_OK && !is_outdated && i < plan->count; i++)
+    for (size_t i = 0; has_proposals && !is_outdated && i < plan->count; i++)
         if (handle_automatic(pd, d, &plan->proposals[i], DAMPED, &e) != ERR_OK)
             repair_instead(pd, d, &plan->proposals[i]);
     /* A policy that ignores the pause may fill every plan with the same dropped proposals, and never repair. */
@@ -673,7 +682,7 @@ void pd_run_policy(struct env_timer *timer)
     pd->plan_id = pd->system.stamp(pd->system.self);
     pd->stats.plans++;
     if (pd->has_policy) {
-        struct pd_view view = make_view(pd, WITHOUT_GATEWAYS);
+        struct pd_view view = pd_view_for_policy(pd);
         view.lent_regions = pd->region_views.items;
         pd->planning = true;
         pd->policy.plan(pd->policy.self, &view, plan_done, pd);

@@ -140,6 +140,7 @@ struct pd_namespace_view {
     struct mode mode;
 };
 struct pd_rules;
+struct value;
 struct pd_view {
     /* physical part of the hybrid logical clock: the only clock of a policy */
     uint64_t now_ms;
@@ -161,6 +162,8 @@ struct pd_view {
      * point to is not lent. */
     struct pd_region_view *lent_regions;
     uint64_t pause_ms; /* time left of a pause of the policies (pause.h); 0: none */
+    /* If not NULL, the plan is only a trial of this revision (revisions.h), which lives until `done` is called. */
+    const struct value *trial;
 };
 
 enum pd_kind {
@@ -190,7 +193,8 @@ struct pd_proposal {
 
 /* The result of a plan. Valid until `done` returns. */
 struct pd_plan {
-    err_t rc; /* not OK: there are no proposals, and `error` says why */
+    err_t
+        rc; /* not OK: `error` says why, and there are no proposals unless `failed_rules` is set */
     const char *error;
     const struct pd_proposal *proposals;
     size_t count;
@@ -199,11 +203,13 @@ struct pd_plan {
     /* The row of the table of this node's hard rules (rules.h); empty: it has none. NULL: it could not be made. */
     const struct buf *rules;
     uint64_t revision; /* the stamp of the revision with which it was made (revisions.h) */
+    /* If only hooks of rules have failed, a map from the names of these rules to their errors. Otherwise NULL. */
+    const struct value *failed_rules;
 };
 
 struct pd_policy {
     /* Begins a plan. Copies what it needs of `view`, and calls `done` exactly once, on the loop thread. The next plan
-     * begins only after that. */
+     * begins only after that. Trials (revisions.h) may overlap with plans. */
     void (*plan)(void *self, const struct pd_view *view,
                  void (*done)(void *user, const struct pd_plan *plan), void *user);
     void *self;

@@ -66,6 +66,7 @@ static void append(struct pd *pd, struct value *revision)
     }
     s->items[s->count++] = revision;
     s->failures = 0;
+    value_put_nil(&s->failed_rules);
     s->awaits_plan = true;
     pd->config.repair = s->configured;
     pd_revision_checks(revision, &pd->config.repair);
@@ -149,6 +150,7 @@ static void end_revisions(struct pd *pd)
     while (s->count > 0)
         value_free(s->items[--s->count]);
     value_free(s->next);
+    value_put_nil(&s->failed_rules);
     buf_free(&s->next_files);
     *s = (struct pd_revisions){ 0 };
 }

@@ -1,6 +1,7 @@
 #include "pd/revisions.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/codec.h"
 #include "base/duration.h"
@@ -238,7 +239,104 @@ err_t pd_revisions_check_confirmed(const struct pd *pd, struct err *e)
                    "confirm that with `flotilla policy rollback`");
 }
 
-/* Restores the revision before the one in force, but not its number of replicas: that could remove some. */
+struct trial {
+    struct pd *pd;
+    struct value *rollback; /* the draft of an automatic one; else NULL, and `done` is called */
+    void (*done)(void *user, err_t rc, const char *why);
+    void *user;
+};
+
+void pd_revisions_try_with(struct pd *pd, const struct pd_policy *policy)
+{
+    pd->trials = *policy;
+}
+
+static void begin_trial(struct trial t, const struct value *draft,
+                        void (*judge)(void *trial, const struct pd_plan *plan))
+{
+    struct trial *copy = must_calloc(1, sizeof *copy);
+    struct pd_view view = pd_view_for_policy(t.pd);
+    *copy = t;
+    view.trial = draft;
+    view.pause_ms = 0; /* a pause would leave out most passes */
+    t.pd->trials.plan(t.pd->trials.self, &view, judge, copy);
+}
+
+/* Returns true if the error says nothing about the scripts: this node is busy, or cannot load what another PD leader
+ * has loaded. */
+static bool is_fault_of_node(err_t rc)
+{
+    return rc == ERR_DEADLINE_EXCEEDED || rc == ERR_CANCELLED || rc == ERR_FAILED_PRECONDITION;
+}
+
+static bool do_whole_plans_fail(const struct pd_revisions *s)
+{
+    return s->failures > 0 && s->failed_rules.kind == VALUE_NIL;
+}
+
+/* Returns an error of the trial that the revision in force does not have; empty if there is none. */
+static struct bytes find_new_error(const struct pd_revisions *s, const struct pd_plan *trial)
+{
+    const struct value *rules = trial->failed_rules, *known = &s->failed_rules;
+    if (trial->rc == ERR_OK || is_fault_of_node(trial->rc) || do_whole_plans_fail(s))
+        return BYTES("");
+    if (rules == NULL)
+        return bytes_from(trial->error, strcspn(trial->error, "\n"));
+    for (size_t i = 0; i < rules->count; i++) {
+        size_t k = 0;
+        while (k < known->count &&
+               !bytes_equal(buf_bytes(&known->keys[k]), buf_bytes(&rules->keys[i])))
+            k++;
+        if (k == known->count)
+            return buf_bytes(&rules->items[i].bytes);
+    }
+    return BYTES("");
+}
+
+static void judge_change(void *user, const struct pd_plan *plan)
+{
+    struct trial *t = user;
+    struct err e = { 0 };
+    struct bytes error = find_new_error(&t->pd->revisions, plan);
+    if (!pd_is_leader(t->pd))
+        err_set(&e, ERR_NOT_LEADER, "another store is the PD leader");
+    else if (error.len > 0)
+        err_set(&e, ERR_SCRIPT,
+                "nothing was changed, because plans would fail on this cluster: %.*s",
+                (int)error.len, (const char *)error.data);
+    t->done(t->user, e.code, e.msg);
+    free(t);
+}
+
+void pd_revisions_try(struct pd *pd, const struct value *draft,
+                      void (*done)(void *user, err_t rc, const char *why), void *user)
+{
+    if (!pd_is_leader(pd))
+        done(user, ERR_NOT_LEADER, "another store is the PD leader");
+    else if (pd->trials.plan == NULL)
+        done(user, ERR_OK, "");
+    else
+        begin_trial((struct trial){ .pd = pd, .done = done, .user = user }, draft, judge_change);
+}
+
+static void judge_rollback(void *user, const struct pd_plan *plan)
+{
+    struct trial *t = user;
+    struct pd *pd = t->pd;
+    bool is_due = pd_is_leader(pd) && pd->revisions.failures > 0;
+    bool is_better =
+        plan->rc == ERR_OK || (plan->failed_rules != NULL && do_whole_plans_fail(&pd->revisions));
+    if (is_due && !is_better)
+        logger_warn(pd->log, "the policy is not rolled back: the revision before fails too",
+                    logger_text("reason", plan->error));
+    else if (is_due && pd_revisions_add(pd, t->rollback, &(struct err){ 0 }) == ERR_OK)
+        logger_error(pd->log, "the pushed policy is rolled back",
+                     logger_bytes("reason", value_get_bytes(t->rollback, "message", BYTES(""))));
+    value_free(t->rollback);
+    free(t);
+}
+
+/* Tries to restore the revision before the one in force, but not its number of replicas: that could remove some. */
 static void roll_back(struct pd *pd, const char *error)
 {
     char text[PD_REVISION_MESSAGE_MAX];
@@ -259,10 +357,11 @@ static void roll_back(struct pd *pd, const char *error)
     value_set_number(draft, "restores", (double)back);
     /* A person's rollback then completes this one, and does not undo a second change. */
     value_set_number(draft, "back", (double)back);
-    if (restore(pd, draft, back, change, &e) == ERR_OK && pd_revisions_add(pd, draft, &e) == ERR_OK)
-        logger_error(pd->log, "the pushed policy is rolled back", logger_text("reason", text));
+    if (pd->trials.plan != NULL && restore(pd, draft, back, change, &e) == ERR_OK)
+        begin_trial((struct trial){ .pd = pd, .rollback = draft }, draft, judge_rollback);
+    else
+        value_free(draft);
     value_free(change);
-    value_free(draft);
 }
 
 bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
@@ -272,16 +371,19 @@ bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
     if (plan->revision != pd_revision_stamp(r))
         return false;
     s->awaits_plan = false;
-    if (plan->rc == ERR_DEADLINE_EXCEEDED || plan->rc == ERR_CANCELLED ||
-        plan->rc == ERR_FAILED_PRECONDITION)
-        return true; /* this node is busy, or cannot load what another PD leader has loaded */
+    value_put_copy(&s->failed_rules,
+                   plan->failed_rules != NULL ? plan->failed_rules : &(struct value){ 0 });
+    if (is_fault_of_node(plan->rc))
+        return true;
     s->failures = plan->rc != ERR_OK ? s->failures + 1 : 0;
     if (s->failures == 1)
         s->failing_since = env_now(pd->env);
     if (s->failures >= PD_ROLLBACK_AFTER_PLANS &&
         env_now(pd->env) - s->failing_since >= PD_ROLLBACK_AFTER_MS * MS &&
-        value_get(r, "digest") != NULL && value_get(r, "restores") == NULL)
+        value_get(r, "digest") != NULL && value_get(r, "restores") == NULL) {
+        s->failing_since = env_now(pd->env); /* the next attempt waits as long again */
         roll_back(pd, plan->error != NULL ? plan->error : "");
+    }
     return true;
 }
 

@@ -16,7 +16,8 @@
  * 1. No node learns of a revision before it is durable, so a crash leaves all with the old one or all with the new one.
  * 2. A draft is added only if no other revision was added since it was made.
  * 3. A plan counts only if it was made with the revision in force.
- * 4. After an automatic rollback the hard rules stay in force, and no other one follows. */
+ * 4. After an automatic rollback the hard rules stay in force, and no other one follows.
+ * 5. An automatic rollback restores only a revision that does better on the cluster as it is now. */
 #pragma once
 
 #include "base/value.h"
@@ -39,6 +40,12 @@ struct pd;
  * ERR_INVALID_ARGUMENT, and the errors of pd_check_version(). */
 MUST_USE err_t pd_revisions_draft(struct pd *pd, const char *action, const struct value *arguments,
                                   struct value **ret, struct err *e);
+/* Sets the policy that knows pd_view.trial. Without one, no change is tried, and no automatic rollback happens. */
+void pd_revisions_try_with(struct pd *pd, const struct pd_policy *policy);
+/* Makes a plan with a draft, and carries nothing out. `done` gets ERR_SCRIPT if something fails in that plan which
+ * does not fail with the revision in force. `draft` must live until then. */
+void pd_revisions_try(struct pd *pd, const struct value *draft,
+                      void (*done)(void *user, err_t rc, const char *why), void *user);
 /* Adds a copy of a draft. ERR_FAILED_PRECONDITION: another revision came first. ERR_NOT_LEADER. */
 MUST_USE err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e);
 /* Returns true while an added draft waits for its write, which may take more than one pd_wait(). */

@@ -268,10 +268,10 @@ static int call_plan(lua_State *L)
 {
     struct planning *p = lua_touserdata(L, 1);
     lua_settop(L, 0);
-    script_rules_tabulate(L, p->bundle);
+    bool has_rules = script_rules_tabulate(L, p->bundle);
     if (buf_append(&p->plan->rules, buf_bytes(&p->bundle->rules)) != ERR_OK)
         luaL_error(L, "no memory for the table of the rules");
-    p->plan->has_rules = true;
+    p->plan->has_rules = has_rules;
     script_bundle_push_policy(L);
     lua_getfield(L, 1, "plan");
     script_object_push_view(L);
@@ -281,6 +281,7 @@ static int call_plan(lua_State *L)
     /* stack: 1 the policy, 2 the proposals, 3 the notes */
     read_proposals(L, 2, p);
     read_notes(L, 3, p);
+    script_rules_raise_failure(L, p->bundle, &p->plan->failed_rules);
     return 0;
 }
 
@@ -311,13 +312,15 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
             must_append(&ret->error, buf_bytes(&s->trace));
         }
     }
+    bool is_made = rc == ERR_OK || ret->failed_rules != NULL;
     ret->pd = (struct pd_plan){ .rc = rc,
                                 .error = rc != ERR_OK ? terminate_text(&ret->error) : NULL,
-                                .proposals = rc == ERR_OK ? ret->proposals : NULL,
-                                .count = rc == ERR_OK ? ret->count : 0,
+                                .proposals = is_made ? ret->proposals : NULL,
+                                .count = is_made ? ret->count : 0,
                                 .notes = terminate_text(&ret->notes),
                                 .instructions = s->instructions,
-                                .rules = ret->has_rules ? &ret->rules : NULL };
+                                .rules = ret->has_rules ? &ret->rules : NULL,
+                                .failed_rules = ret->failed_rules };
 }
 
 void script_policy_free(struct script_plan *plan)
@@ -328,5 +331,6 @@ void script_policy_free(struct script_plan *plan)
     buf_free(&plan->notes);
     buf_free(&plan->error);
     buf_free(&plan->rules);
+    value_free(plan->failed_rules);
     *plan = (struct script_plan){ 0 };
 }

@@ -1,5 +1,5 @@
 /* Runs the placement policy, which reads a view and returns proposals. Their form is checked here. A single malformed
- * proposal, an error or an exceeded limit discards them all. */
+ * proposal, an error or an exceeded limit discards them all. The failure of a rule's hook does not. */
 #pragma once
 
 #include "bundle.h"
@@ -15,10 +15,10 @@ struct script_plan {
     struct buf notes, error;
     struct buf rules; /* a copy, because the bundle may be freed before the plan is handled */
     bool has_rules;
+    struct value *failed_rules;
 };
 
-/* Runs the policy. Sets all fields of `ret` except pd.elapsed_ns. After a failure there are no proposals, and pd.error
- * says why. The caller frees `ret` with script_policy_free(). */
+/* Runs the policy. Sets all fields of `ret` except pd.elapsed_ns. The caller frees `ret` with script_policy_free(). */
 void script_policy_plan(struct script_bundle *b, const struct script_stop *stop, struct view *view,
                         struct script_plan *ret);
 void script_policy_free(struct script_plan *plan);

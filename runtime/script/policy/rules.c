@@ -67,7 +67,8 @@ void script_rules_load(lua_State *L)
     }
     lua_pop(L, 1);
     lua_pushcfunction(L, line_of);
-    lua_call(L, 2, 1);
+    lua_pushcfunction(L, script_limit_guard);
+    lua_call(L, 3, 1);
 }
 
 static void add_text(struct digest_state *state, struct bytes text)
@@ -117,16 +118,20 @@ int script_rules_try(lua_State *L)
     return 0;
 }
 
-void script_rules_tabulate(lua_State *L, struct script_bundle *b)
+bool script_rules_tabulate(lua_State *L, struct script_bundle *b)
 {
     struct pd_rules *checked = NULL;
     struct err e = { 0 };
     if (b->rules_digest == 0)
-        return;
+        return true;
     push_function(L, "table");
     script_object_push_view(L);
     script_u64_push(L, b->rules_digest);
     lua_call(L, 2, 1);
+    if (lua_isboolean(L, -1)) {
+        lua_pop(L, 1);
+        return false;
+    }
     /* Lua returns the same table as long as it is valid. The registry has the one that b->rules was packed from. */
     lua_getfield(L, LUA_REGISTRYINDEX, "script.rules");
     if (!lua_rawequal(L, -1, -2)) {
@@ -143,4 +148,21 @@ void script_rules_tabulate(lua_State *L, struct script_bundle *b)
         lua_setfield(L, LUA_REGISTRYINDEX, "script.rules");
     }
     lua_pop(L, 2);
+    return true;
+}
+
+void script_rules_raise_failure(lua_State *L, struct script_bundle *b, struct value **ret)
+{
+    if (b->rules_digest == 0)
+        return;
+    push_function(L, "failures");
+    if (!lua_isfunction(L, -1))
+        return; /* the folder has an earlier copy of lib/rules.lua */
+    lua_call(L, 0, 2);
+    if (lua_isnil(L, -1))
+        return;
+    script_marshal_read(L, lua_gettop(L) - 1, SCRIPT_MARSHAL_STRICT);
+    if (b->state->value->kind == VALUE_MAP)
+        *ret = script_marshal_take(b->state);
+    lua_error(L);
 }

@@ -11,5 +11,8 @@ void script_rules_load(lua_State *L);
 uint64_t script_rules_digest(const struct script_sources *sources, const struct value *params);
 /* Calls every hook on the view of the dry run, and may set b->warning. For script_state_run(), with the bundle. */
 int script_rules_try(lua_State *L);
-/* Brings b->rules up to date for the view of the running plan. */
-void script_rules_tabulate(lua_State *L, struct script_bundle *b);
+/* Brings b->rules up to date for the running plan. False: a hook fails, and the table in force must stay. */
+bool script_rules_tabulate(lua_State *L, struct script_bundle *b);
+/* Ends the plan. If hooks have failed, sets `ret` to pd_plan.failed_rules, which the caller frees, and raises one of
+ * their errors. */
+void script_rules_raise_failure(lua_State *L, struct script_bundle *b, struct value **ret);

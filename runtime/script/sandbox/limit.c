@@ -22,6 +22,7 @@ enum {
     /* the last 1/16 of the memory is kept for handling the out-of-memory error */
     RESERVE_DIVISOR = 16,
     BYTES_PER_INSTRUCTION = 16, /* work on this many bytes counts as one instruction */
+    GUARDED_DIVISOR = 4,        /* of the budget, for one call of script_limit_guard() */
     /* limit of nested C frames in one run, in bytes; threads have at least 1 MiB */
     C_STACK_MAX = 192 << 10,
 };
@@ -165,6 +166,47 @@ void script_limit_charge(lua_State *L, uint64_t n)
 void script_limit_charge_bytes(lua_State *L, size_t len)
 {
     script_limit_charge(L, len / BYTES_PER_INSTRUCTION);
+}
+
+int script_limit_guard(lua_State *L)
+{
+    struct script_state *s = script_state_of(L);
+    uint64_t budget = s->budget, share = budget / GUARDED_DIVISOR, begin = s->instructions;
+    script_limit_check_depth(L);
+    luaL_checkany(L, 1);
+    lua_pushboolean(L, 1);
+    lua_insert(L, 1);
+    s->budget = begin + share < budget ? begin + share : budget;
+    int status = lua_pcall(L, lua_gettop(L) - 2, LUA_MULTRET, 0);
+    s->budget = budget;
+    if (status == 0 && s->breach == ERR_OK)
+        return lua_gettop(L);
+    err_t breach = s->breach;
+    if (breach == ERR_NOMEM) {
+        lua_gc(L, LUA_GCCOLLECT, 0);
+        s->instructions = begin + share; /* pays for that */
+    }
+    if ((breach == ERR_BUDGET || (breach == ERR_NOMEM && s->memory < s->memory_max / 2)) &&
+        s->instructions <= budget) {
+        s->breach = ERR_OK;
+        script_limit_begin(s);
+    }
+    if (s->breach != ERR_OK)
+        return lua_error(L);
+    if (breach != ERR_OK) {
+        /* the hook's message has a limit that the config does not have; `f` may also have replaced it */
+        const char *text = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "";
+        const char *place_end = strstr(text, ": ");
+        lua_pushlstring(L, text, place_end != NULL ? (size_t)(place_end - text) + 2 : 0);
+        lua_pushstring(L, breach == ERR_BUDGET
+                              ? "a hook may use a quarter of policy.instructions: does it loop?"
+                              : "not enough memory");
+        lua_concat(L, 2);
+    }
+    lua_pushboolean(L, 0);
+    lua_insert(L, -2);
+    lua_pushboolean(L, breach != ERR_OK);
+    return 3;
 }
 
 void script_limit_check_depth(lua_State *L)

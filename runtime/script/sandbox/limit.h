@@ -19,5 +19,9 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
 void script_limit_charge(lua_State *L, uint64_t n);
 /* Charges instructions for work on `len` bytes: one for every 16 bytes. */
 void script_limit_charge_bytes(lua_State *L, size_t len);
+/* The Lua function guard(f, ...): like pcall(), but `f` gets only a quarter of the run's instructions. If it uses them
+ * up, or the memory, the results are false, the error and true, and the run goes on. The limits of the run itself still
+ * end it. */
+int script_limit_guard(lua_State *L);
 /* Raises a Lua error if C calls are nested too deep. C functions must call it before they call Lua. */
 void script_limit_check_depth(lua_State *L);
