@@ -54,7 +54,7 @@ local function check_rules(polls, known)
   local rules, waiting
   for _ = 1, polls do
     rules, waiting = cli.ask 'policy.rules' or {}, nil
-    local fails = false
+    local fails ---@type string?
     for _, rule in ipairs(rules) do waiting, fails = rule.name == '(other rules)' and rule or waiting, fails or failure_of(rule) end
     if not waiting or fails and not waiting.status:find 'first plan' then break end
     cli.sleep(POLL_MS, 'waiting for the rules to come into force')

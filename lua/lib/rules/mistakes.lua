@@ -11,7 +11,7 @@ local BUILT_IN_FLAGS = { leaders = true, weight = true, maintenance = true }
 local SINGULAR = { labels = 'label', flags = 'flag' }
 
 ---@alias kv.NameKind 'labels'|'flags'
----@alias kv.AbsentName { kind: kv.NameKind, name: string, rule: kv.CheckedRule, hook: string }
+---@alias kv.AbsentName { kind: kv.NameKind, name: string, rule: kv.CheckedRule, hook: string? }
 
 local running, running_hook ---@type kv.CheckedRule?, string?
 local odd_answers = {} ---@type table<string, string>  by the name of the rule
