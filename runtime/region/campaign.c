@@ -8,10 +8,9 @@
 #include "region_int.h"
 
 enum {
-    /* this many campaigns may always start in a tick, regardless of UNDECIDED_MAX */
-    CAMPAIGNS_PER_TICK = 16,
-    UNDECIDED_MAX = 256, /* further campaigns may start until this many are undecided */
-    START_TICKS = 100,   /* for this time after a start, other stores may still be starting */
+    /* Beyond limits.campaigns in a tick, campaigns may start until this many times as many are undecided. */
+    UNDECIDED_FACTOR = 16,
+    START_TICKS = 100, /* for this time after a start, other stores may still be starting */
 };
 
 /* Returns true if this replica campaigns, or if it leads but has not applied an entry of its term yet. */
@@ -33,13 +32,13 @@ static bool some_store_is_starting(const struct region_store *rs)
 
 void region_campaign_tick(struct region_store *rs)
 {
-    unsigned undecided = 0;
+    unsigned undecided = 0, per_tick = rs->config.limits.campaigns;
+    unsigned undecided_max = UNDECIDED_FACTOR * per_tick;
     list_for_each(node, &rs->awake)
         undecided += is_undecided(container_of(node, struct region, awake));
-    rs->ticker.campaigns_left =
-        some_store_is_starting(rs) || undecided + CAMPAIGNS_PER_TICK > UNDECIDED_MAX
-            ? CAMPAIGNS_PER_TICK
-            : UNDECIDED_MAX - undecided;
+    rs->ticker.campaigns_left = some_store_is_starting(rs) || undecided + per_tick > undecided_max
+                                    ? per_tick
+                                    : undecided_max - undecided;
 }
 
 bool region_campaign_is_allowed(struct region *r)

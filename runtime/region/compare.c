@@ -16,7 +16,6 @@ enum {
     RANGES_PER_TICK = 256, /* number of ranges that one tick considers */
     /* pause after a comparison, as a multiple of the time that reading the rows took */
     PAUSE_FACTOR = 100,
-    PART_BYTES = 256 << 10, /* size of the rows that are read at once */
 };
 
 /* A job that computes the digest of a region's rows at one index. */
@@ -112,11 +111,12 @@ static void send_comparison(struct region *r, raft_id to, raft_index index, uint
 static err_t compute_digest(struct region_digest *d, struct digest *ret)
 {
     struct buf part = { 0 };
+    size_t part_bytes = d->rs->config.limits.part_bytes / 4 + 1;
     bool end = false;
     err_t rc = ERR_OK;
     while (rc == ERR_OK && !end) {
         buf_clear(&part);
-        rc = storage_export_next(d->rows, PART_BYTES, &part, &end, &d->error);
+        rc = storage_export_next(d->rows, part_bytes, &part, &end, &d->error);
     }
     buf_free(&part);
     if (rc == ERR_OK)

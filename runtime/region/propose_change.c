@@ -17,7 +17,6 @@
 #include "split_entry.h"
 
 enum {
-    BEHIND_MAX = 1024, /* log entries that a caught-up member may lack */
     /* bytes at the end of the log entry for each peer that a change names: its id and its store */
     PEER_BYTES = 16,
 };
@@ -137,7 +136,7 @@ static bool is_voter(const struct raft_status *s, raft_id id)
     return false;
 }
 
-/* Returns true if the member is alive, receives new entries (RAFT_REPLICATE), and lacks at most BEHIND_MAX committed
+/* Returns true if the member is alive, receives new entries (RAFT_REPLICATE), and lacks only a few committed
  * ones. Without the check for RAFT_REPLICATE, a new member without any entries would count as caught up while the log
  * is short. */
 static bool is_caught_up(const struct region *r, const struct raft_status *s, raft_id id)
@@ -147,7 +146,7 @@ static bool is_caught_up(const struct region *r, const struct raft_status *s, ra
     for (unsigned i = 0; i < s->conf.n; i++)
         if (s->conf.id[i] == id)
             return s->peers[i].heard && s->peers[i].state == RAFT_REPLICATE &&
-                   s->peers[i].match + BEHIND_MAX >= s->commit;
+                   s->peers[i].match + r->rs->config.limits.caught_up_entries >= s->commit;
     return false;
 }
 

@@ -26,8 +26,8 @@
 #define BUDGET_NS_PER_S (SECOND / 5) /* time that measuring may take in each second */
 #define CHECK_NS        (15 * SECOND)
 #define SHORTAGE_S      10 /* seconds without measurements after a shortage */
-/* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least GROWTH_MIN bytes */
-enum { GROWTH_MIN = 1 << 20, GROWTH_DIVISOR = 8 };
+/* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least limits.growth_bytes */
+enum { GROWTH_DIVISOR = 8 };
 static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
 static const double QUIET_MAX = 10;    /* a region with fewer writes per second is quiet */
 static const double SHARE_MIN = 0.001; /* of a region's requests; a zone with less is forgotten */
@@ -38,10 +38,10 @@ uint64_t region_load_bytes(const struct region_load *load)
 }
 
 /* Returns the number of bytes by which a region may grow before it is measured again. */
-static uint64_t growth_limit(const struct region_load *load)
+static uint64_t growth_limit(const struct region *r)
 {
-    return load->size.bytes > GROWTH_MIN * GROWTH_DIVISOR ? load->size.bytes / GROWTH_DIVISOR
-                                                          : GROWTH_MIN;
+    uint64_t share = r->load.size.bytes / GROWTH_DIVISOR, least = r->rs->config.limits.growth_bytes;
+    return share > least ? share : least;
 }
 
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown much
@@ -50,9 +50,9 @@ static bool needs_measurement(const struct region *r)
 {
     const struct region_load *load = &r->load;
     bool had_many_writes =
-        load->changed > load->size.keys / GROWTH_DIVISOR || load->grown > growth_limit(load);
+        load->changed > load->size.keys / GROWTH_DIVISOR || load->grown > growth_limit(r);
     return r->role == RAFT_LEADER &&
-           (!load->measured || region_load_bytes(load) - load->size.bytes > growth_limit(load) ||
+           (!load->measured || region_load_bytes(load) - load->size.bytes > growth_limit(r) ||
             (had_many_writes && load->writes_per_s < QUIET_MAX));
 }
 
@@ -61,7 +61,7 @@ static bool needs_measurement(const struct region *r)
 static bool size_may_be_wrong(const struct region *r)
 {
     const struct region_load *load = &r->load;
-    return r->role == RAFT_LEADER && load->grown > GROWTH_MIN &&
+    return r->role == RAFT_LEADER && load->grown > r->rs->config.limits.growth_bytes &&
            load->grown > load->size.bytes / 2 && env_now(r->rs->env) - load->measured_ns > CHECK_NS;
 }
 
@@ -201,9 +201,10 @@ static void divide(double *left, double *right, double share)
 }
 
 /* The writes since the measurement may all be in one half, so they count for both. */
-static void divide_size(struct region_load *left, struct bytes key, struct region_load *right)
+static void divide_size(struct region *r, struct bytes key, struct region_load *right)
 {
-    bool is_recent = region_load_bytes(left) - left->size.bytes <= growth_limit(left) / 2;
+    struct region_load *left = &r->load;
+    bool is_recent = region_load_bytes(left) - left->size.bytes <= growth_limit(r) / 2;
     if (is_recent && storage_size_split(&left->size, key, &right->size)) {
         right->measured = left->measured;
         right->measured_ns = left->measured_ns;
@@ -222,7 +223,7 @@ static void divide_size(struct region_load *left, struct bytes key, struct regio
 void region_load_split(struct region *r, struct region *right)
 {
     struct region_load *load = &r->load;
-    divide_size(load, buf_bytes(&right->meta.start), &right->load);
+    divide_size(r, buf_bytes(&right->meta.start), &right->load);
     /* without samples, as on a follower, each half gets half */
     double in_left = region_stats_samples_in(r), in_right = region_stats_samples_in(right);
     double share = (in_right + 0.5) / (in_left + in_right + 1);

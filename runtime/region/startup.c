@@ -72,7 +72,7 @@ static bool work_once(struct region_store *rs)
 static bool visit_entries(struct region *r, raft_index after,
                           void (*visit)(const struct raft_ent *ent, void *user), void *user)
 {
-    enum { READ_ENTRIES_MAX = 256, READ_BYTES_MAX = 1 << 20 };
+    enum { READ_ENTRIES_MAX = 256 };
     struct raft_ent ents[READ_ENTRIES_MAX];
     struct err e = { 0 };
     /* the newest entries are in memory, and may not be in the log on disk yet */
@@ -82,8 +82,9 @@ static bool visit_entries(struct region *r, raft_index after,
     while (rc == ERR_OK && next < end) {
         struct buf bytes = { 0 };
         uint32_t n = 0;
-        rc = storage_entries(r->rs->store, r->meta.id, next, end, READ_BYTES_MAX, READ_ENTRIES_MAX,
-                             &bytes, ents, &n, &e);
+        rc = storage_entries(r->rs->store, r->meta.id, next, end,
+                             r->rs->config.limits.window_bytes / 4, READ_ENTRIES_MAX, &bytes, ents,
+                             &n, &e);
         for (uint32_t i = 0; i < n; i++)
             visit(&ents[i], user);
         buf_free(&bytes);

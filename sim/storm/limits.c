@@ -40,6 +40,12 @@ void limits_draw(struct prng *prng, struct region_limits *ret)
     ret->asleep_ticks = (uint32_t)prng_range(&p, 10, 30) * ret->quiet_ticks;
     ret->busy_entries = (uint32_t)limits_random(&p, 1, 32);
     ret->announce_bytes = (uint32_t)limits_random(&p, 64, 1 << 20);
+    draw(&p, &ret->first_inflight_bytes, 64, 64 << 10);
+    draw(&p, &ret->batch_bytes, 256, 64 << 10);
+    draw(&p, &ret->caught_up_entries, 1, 256);
+    draw(&p, &ret->beside_sync_bytes, 16, 4096);
+    draw(&p, &ret->growth_bytes, 256, 256 << 10);
+    draw(&p, &ret->campaigns, 1, 4);
 }
 
 void limits_draw_storage(struct prng *prng, struct storage_limits *ret)
