@@ -431,9 +431,10 @@ static bool has_cause(const struct sim_txn_clients *t, const struct draft *d, er
                has_changed(t->tracker, (struct basis){ lease, lease + 1, d->read_stamps[lease] });
     if (r->failed_check >= d->message->n_checks)
         return false;
-    uint64_t stamp = d->message->checks[r->failed_check]->read_stamp;
+    const PbTxnCheck *check = d->message->checks[r->failed_check];
     return has_changed(t->tracker, d->bases[r->failed_check]) ||
-           (stamp != 0 && stamp < txn_floor(r->hlc + hlc_pack(LATER_MS, 0), t->host->retention_s));
+           ((check->kind == TXN_CHECK_RANGE || check->kind == TXN_CHECK_UNCHANGED) &&
+            check->read_stamp < txn_floor(r->hlc + hlc_pack(LATER_MS, 0), t->host->retention_s));
 }
 
 static void written(struct sim_txn_clients *t, struct client *c, err_t rc, struct bytes response)
