@@ -168,9 +168,14 @@ static int rate_base64(struct bytes coded, struct bytes decoded)
     /* No capitals, or no small letters: a sign of text. It weighs more the longer the field is. */
     if (count[0] == 0 || count[1] == 0)
         sum -= (int)(count[0] + count[1] + count[2]) / 2;
-    /* A readable result of decoding is a strong sign of base64: plain text almost always decodes to garbage. */
+    /* A value that is filled with one byte repeats four characters, such as "AQEB" or "qqqq": no sign of text. */
+    if (sum < 0 && coded.len >= 12 && memcmp(coded.data, coded.data + 4, coded.len - 4) == 0)
+        sum = 0;
+    /* A readable result of decoding is a strong sign of base64: plain text almost always decodes to garbage. Short
+     * codes such as "U001" or "U0010400" are the exception. */
+    bool may_be_code = coded.len == 4 || (count[1] == 0 && coded.len < RATING_MAX);
     if (count[0] > 0 && is_readable(decoded))
-        sum += (int)(coded.len < RATING_MAX ? coded.len / 4 * 6 : RATING_MAX * 2);
+        sum += (int)(may_be_code ? coded.len / 4 * 6 : RATING_MAX * 2);
     return sum > RATING_MAX ? RATING_MAX : sum < -RATING_MAX ? -RATING_MAX : sum;
 }
 

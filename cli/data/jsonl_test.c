@@ -143,6 +143,7 @@ TEST(jsonl_guess_tells_text_from_base64)
           JSONL_UNSURE },
         /* Sorted text without spaces has the form of a dump. */
         { { "{\"key\":\"A100\",\"value\":\"1990\"}" }, JSONL_UNSURE },
+        { { "{\"key\":\"U0010400\",\"value\":\"1990\"}" }, JSONL_UNSURE },
         { { "{\"key\":\"A100\",\"value\":\"1990\"}", "{\"key\":\"B007\",\"value\":\"1250\"}" },
           JSONL_UNSURE },
         { { "{\"key\":\"city\",\"value\":\"Rome\"}", "{\"key\":\"sort\",\"value\":\"date\"}",
@@ -154,6 +155,40 @@ TEST(jsonl_guess_tells_text_from_base64)
     for (size_t i = 0; i < sizeof files / sizeof *files; i++)
         if (coding_of(files[i].lines) != files[i].want)
             fail_msg("%s: not %d", files[i].lines[0], files[i].want);
+}
+
+/* Returns the guess for a dump of 100 rows. The last two bytes of `key` count the rows in decimal digits. */
+static enum jsonl_coding coding_of_dump(struct bytes key, struct bytes value)
+{
+    struct jsonl_guess guess = { 0 };
+    struct buf line = { 0 };
+    uint8_t numbered[16];
+    memcpy(numbered, key.data, key.len);
+    for (int i = 0; i < 100; i++) {
+        numbered[key.len - 2] = (uint8_t)('0' + i / 10);
+        numbered[key.len - 1] = (uint8_t)('0' + i % 10);
+        buf_clear(&line);
+        CHECK_EQ(jsonl_write(bytes_from(numbered, key.len), value, false, 0, &line), ERR_OK);
+        CHECK_EQ(jsonl_guess_add(&guess, bytes_from(line.data, line.len - 1)), ERR_OK);
+    }
+    enum jsonl_coding coding = jsonl_guess_coding(&guess);
+    jsonl_guess_free(&guess);
+    buf_free(&line);
+    return coding;
+}
+
+/* Keys and values of 3n bytes have no padding that would prove base64. */
+TEST(jsonl_guess_knows_dumps_whose_values_look_like_text)
+{
+    uint8_t value[48];
+    for (int byte = 0; byte < 256; byte++) {
+        memset(value, byte, sizeof value);
+        CHECK_EQ(coding_of_dump(BYTES("k00"), bytes_from(value, sizeof value)), JSONL_BASE64);
+    }
+    value[0] = 0x01;
+    memset(value + 1, 0xaa, sizeof value - 1); /* "Aaqqqqqq..." */
+    CHECK_EQ(coding_of_dump(BYTES("key000"), bytes_from(value, sizeof value)), JSONL_BASE64);
+    CHECK_EQ(coding_of_dump(BYTES("000000"), bytes_from(value, sizeof value)), JSONL_BASE64);
 }
 
 TEST(jsonl_guess_is_proven_only_by_the_keys)
