@@ -76,11 +76,10 @@ static err_t check_founding(struct node_store_check *w, uint64_t store, uint64_t
     if (known == 0 || incarnation == 0 || known == incarnation)
         return ERR_OK;
     w->foreign_count++;
+    /* The text is short, so that the refused store logs all of it (net_peer_status.why). */
     return err_set(
         e, ERR_FAILED_PRECONDITION,
-        "the cluster was founded twice: the two sides know different data directories of store %llu. "
-        "Stop the stores that have run flotilla init again, and keep all directories "
-        "(docs/troubleshooting.md, \"The cluster was founded twice\")",
+        "the cluster was founded twice, with two directories of store %llu: keep all directories, and see docs/troubleshooting.md",
         (unsigned long long)store);
 }
 
