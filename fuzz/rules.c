@@ -5,9 +5,10 @@
 
 static void ask(const struct pd_rules *rules, struct bytes start, struct bytes end)
 {
-    const struct pd_peer_view peers[] = {
-        { .store = 1 }, { .store = 2 }, { .store = 3 }, { .store = 4, .learner = true }
-    };
+    const struct pd_peer_view peers[] = { { .store = 1 },
+                                          { .store = 2, .alive = true },
+                                          { .store = 3 },
+                                          { .store = 4, .learner = true } };
     struct pd_region_view r = { .start_key = start,
                                 .end_key = end,
                                 .end_unbounded = end.len == 0,
@@ -19,9 +20,14 @@ static void ask(const struct pd_rules *rules, struct bytes start, struct bytes e
     pd_rules_of_region(rules, &r);
     FUZZ_CHECK(r.replicas >= 1);
     FUZZ_CHECK(!r.misled || pd_rules_allow(rules, &r, PD_AS_LEADER, 1, 0, &e) != ERR_OK);
-    for (uint64_t store = 1; store <= 5; store++)
+    FUZZ_CHECK(r.learners <= PD_REPLICAS_MAX);
+    for (uint64_t store = 0; store <= 5; store++) {
+        const struct pd_store_view from = { .id = 2, .state = "up" };
         for (int duty = 0; duty < PD_DUTIES; duty++)
-            (void)!pd_rules_allow(rules, &r, (enum pd_duty)duty, store, /* leaving */ 2, &e);
+            (void)!pd_rules_allow(rules, &r, (enum pd_duty)duty, store, from.id, &e);
+        FUZZ_CHECK(pd_rules_let_leave(rules, &r, &from, store, &e) == ERR_OK ||
+                   pd_rules_need(rules, &r, from.id, 0));
+    }
     for (size_t i = 0; i < rules->count; i++)
         (void)pd_rules_are_kept(rules, &rules->items[i], &r);
 }

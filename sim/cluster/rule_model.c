@@ -3,15 +3,42 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "pd/replica_counts.h"
+#include "base/must.h"
+#include "pd/check_proposal.h"
+#include "pd/version.h"
 #include "region/meta.h"
 
 static const char *const duties[PD_DUTIES] = { "voter", "learner", "leader" };
 static const char *const labels[MODEL_LABELS] = { "zone", "rack", "host" };
+static const char *const group_names[MODEL_GROUPS] = { "zone=a", "zone=b" };
 static const char *const reasons[] = { "", " (too far)", " (too slow)" };
 enum { REASONS = sizeof reasons / sizeof *reasons };
 
 /* ---- Drawing ------------------------------------------------------------------------------------------------- */
+
+static void draw_gap(struct prng *prng, const struct bytes bounds[MODEL_BOUNDS],
+                     struct model_rule *rule)
+{
+    struct bytes from = bounds[prng_below(prng, MODEL_BOUNDS)],
+                 to = bounds[prng_below(prng, MODEL_BOUNDS)];
+    if (rule->has_scope && bytes_compare(rule->from, from) < 0 && bytes_compare(from, to) < 0 &&
+        (rule->to.len == 0 || bytes_compare(to, rule->to) < 0))
+        rule->gap_from = from, rule->gap_to = to;
+}
+
+static void draw_counts(struct prng *prng, struct model_rule *rule)
+{
+    for (size_t label = 0; label < MODEL_LABELS; label++)
+        rule->max_per[label] = prng_chance(prng, 1, 10) ? (uint8_t)prng_range(prng, 1, 2) : 0;
+    if (prng_chance(prng, 1, 8))
+        rule->learners = PD_ALL_LEARNERS;
+    if (prng_chance(prng, 2, 3))
+        return;
+    for (size_t group = 0; group < MODEL_GROUPS; group++)
+        rule->minimums[group] = (uint8_t)prng_range(prng, 1, 2);
+    for (size_t i = 0; i < MODEL_STORES_MAX; i++)
+        rule->groups[i] = (uint8_t)prng_below(prng, MODEL_GROUPS + 1);
+}
 
 static void draw_rule(struct prng *prng, const struct bytes bounds[MODEL_BOUNDS],
                       struct model_rule *ret)
@@ -30,6 +57,8 @@ static void draw_rule(struct prng *prng, const struct bytes bounds[MODEL_BOUNDS]
         ret->learners = (int)prng_range(prng, 0, prng_chance(prng, 3, 4) ? 1 : PD_REPLICAS_MAX);
     if (prng_chance(prng, 1, 3))
         ret->isolate = (int)prng_below(prng, MODEL_LABELS);
+    draw_gap(prng, bounds, ret);
+    draw_counts(prng, ret);
     for (int duty = 0; duty < PD_DUTIES; duty++) {
         ret->restricts[duty] = prng_chance(prng, 2, 5);
         for (size_t i = 0; ret->restricts[duty] && i < MODEL_STORES_MAX; i++)
@@ -52,12 +81,41 @@ void model_draw(struct prng *prng, const struct pd_view *view,
     for (size_t label = 0; label < MODEL_LABELS; label++)
         for (size_t i = 0; i < ret->store_count; i++)
             ret->labels[label][i] = (uint8_t)prng_below(prng, 4);
+    for (size_t i = 0; i < ret->store_count; i++)
+        ret->usable[i] = prng_chance(prng, 5, 6);
     ret->place_count = prng_below(prng, sizeof ret->places + 1);
     for (size_t i = 0; i < ret->place_count; i++)
         ret->places[i] = prng_chance(prng, 1, 2) ? UINT8_MAX : (uint8_t)prng_below(prng, 3);
 }
 
 /* ---- The row ------------------------------------------------------------------------------------------------- */
+
+/* Appends a key of `gaps`. */
+static void put_gap_key(struct buf *gaps, struct bytes before, struct bytes key)
+{
+    uint8_t shared = 0;
+    while (shared < before.len && before.data[shared] == key.data[shared])
+        shared++;
+    must_append(gaps, bytes_from((uint8_t[]){ shared, 0, (uint8_t)(key.len - shared) }, 3));
+    must_append(gaps, bytes_from(key.data + shared, key.len - shared));
+}
+
+static void put_counts(const struct model_table *t, const struct model_rule *rule, struct value *v)
+{
+    struct value *max_per = value_set(v, "max_per");
+    value_put_map(max_per);
+    for (size_t label = 0; label < MODEL_LABELS; label++)
+        if (rule->max_per[label] != 0)
+            value_set_number(max_per, labels[label], rule->max_per[label]);
+    if (rule->minimums[0] == 0)
+        return;
+    value_put_bytes(value_set(v, "minimums"), bytes_from(rule->minimums, MODEL_GROUPS));
+    value_put_bytes(value_set(v, "groups"), bytes_from(rule->groups, t->store_count));
+    struct value *names = value_set(v, "min_per");
+    value_put_list(names);
+    for (size_t group = 0; group < MODEL_GROUPS; group++)
+        value_put_text(value_add(names), group_names[group]);
+}
 
 static void put_rule(const struct model_table *t, const struct model_rule *rule, struct value *v)
 {
@@ -72,7 +130,17 @@ static void put_rule(const struct model_table *t, const struct model_rule *rule,
         value_set_text(v, "problem", "it cannot hold");
     if (rule->voters >= 0)
         value_set_number(v, "voters", rule->voters);
-    if (rule->learners >= 0)
+    if (rule->gap_to.len > 0) {
+        struct buf gaps = { 0 };
+        put_gap_key(&gaps, rule->from, rule->gap_from);
+        put_gap_key(&gaps, rule->gap_from, rule->gap_to);
+        value_put_bytes(value_set(v, "gaps"), buf_bytes(&gaps));
+        buf_free(&gaps);
+    }
+    put_counts(t, rule, v);
+    if (rule->learners == PD_ALL_LEARNERS)
+        value_set_text(v, "learners", "all");
+    else if (rule->learners >= 0)
         value_set_number(v, "learners", rule->learners);
     if (rule->isolate >= 0)
         value_set_text(v, "isolate", labels[rule->isolate]);
@@ -92,6 +160,8 @@ struct value *model_tree(const struct model_table *t)
     bool isolates = false;
     value_set_u64(tree, "number", t->number);
     value_set_u64(tree, "digest", t->digest);
+    value_set_number(tree, "version", PD_VERSION_COUNTS);
+    value_put_bytes(value_set(tree, "usable"), bytes_from(t->usable, t->store_count));
     value_set_number(tree, "namespaces", (double)t->number);
     value_put_bytes(value_set(tree, "places"), bytes_from(t->places, t->place_count));
     value_put_list(list = value_set(tree, "stores"));
@@ -101,6 +171,8 @@ struct value *model_tree(const struct model_table *t)
     for (const struct model_rule *rule = t->rules; rule < t->rules + t->count; rule++) {
         put_rule(t, rule, value_add(list));
         isolates |= rule->isolate >= 0;
+        for (size_t label = 0; label < MODEL_LABELS; label++)
+            isolates |= rule->max_per[label] != 0;
     }
     struct value *values = value_set(tree, "values");
     (isolates ? value_put_map : value_put_list)(values); /* as Lua packs an empty table */
@@ -140,7 +212,7 @@ void model_spoil(struct prng *prng, struct value *tree)
     const char *duty = duties[prng_below(prng, PD_DUTIES)];
     uint8_t answers[MODEL_STORES_MAX] = { 0 };
     bool or_else = prng_chance(prng, 1, 2);
-    switch (prng_below(prng, 10)) {
+    switch (prng_below(prng, 13)) {
     case 0:
         value_set_number(tree, needed[prng_below(prng, 3)], 1);
         break;
@@ -176,6 +248,15 @@ void model_spoil(struct prng *prng, struct value *tree)
     case 8:
         value_set_text(rule, or_else ? "isolate" : "reasons", "unknown");
         break;
+    case 9:
+        value_put_bytes(value_set(rule, "gaps"), bytes_from(zeros, or_else ? 2 : 6));
+        break;
+    case 10:
+        value_set_number(rule, or_else ? "max_per" : "min_per", 1);
+        break;
+    case 11:
+        value_put_bytes(value_set(tree, "usable"), bytes_from(zeros, stores->count + 1));
+        break;
     default: /* one label too many */
         put_row_label(tree, rule, stores->count);
         struct value *values = field(tree, "values");
@@ -198,7 +279,8 @@ static int column_of(const struct model_table *t, uint64_t store)
 static bool has_key(const struct model_rule *rule, struct bytes key)
 {
     return rule->has_scope && bytes_compare(rule->from, key) <= 0 &&
-           (rule->to.len == 0 || bytes_compare(key, rule->to) < 0);
+           (rule->to.len == 0 || bytes_compare(key, rule->to) < 0) &&
+           (bytes_compare(key, rule->gap_from) < 0 || bytes_compare(key, rule->gap_to) >= 0);
 }
 
 static bool is_inside(const struct pd_region_view *r, struct bytes key)
@@ -209,13 +291,14 @@ static bool is_inside(const struct pd_region_view *r, struct bytes key)
 
 bool model_covers(const struct model_rule *rule, const struct pd_region_view *r)
 {
-    return has_key(rule, r->start_key) || is_inside(r, rule->from);
+    return has_key(rule, r->start_key) || is_inside(r, rule->from) || is_inside(r, rule->gap_to);
 }
 
-/* Each rule has two bounds. An empty one is none. */
+/* Each rule has MODEL_RULE_BOUNDS. An empty one is none. */
 static struct bytes bound_at(const struct model_table *t, size_t i)
 {
-    return i % 2 == 0 ? t->rules[i / 2].from : t->rules[i / 2].to;
+    const struct model_rule *r = &t->rules[i / MODEL_RULE_BOUNDS];
+    return (struct bytes[]){ r->from, r->to, r->gap_from, r->gap_to }[i % MODEL_RULE_BOUNDS];
 }
 
 static bool is_among_bounds(const struct model_table *t, size_t count, struct bytes key)
@@ -228,21 +311,34 @@ static bool is_among_bounds(const struct model_table *t, size_t count, struct by
 
 bool model_is_bound(const struct model_table *t, struct bytes key)
 {
-    return is_among_bounds(t, 2 * t->count, key);
+    return is_among_bounds(t, MODEL_RULE_BOUNDS * t->count, key);
 }
 
-static bool has_twin(const struct model_table *t, const struct model_rule *rule,
-                     const struct pd_region_view *r, uint64_t store, uint64_t leaving)
+/* `label`: -1 gives 0. */
+static unsigned count_twins(const struct model_table *t, int label, const struct pd_region_view *r,
+                            uint64_t store, uint64_t leaving)
 {
     int own = column_of(t, store);
-    for (size_t i = 0; rule->isolate >= 0 && own >= 0 && i < r->peer_count; i++) {
-        const uint8_t *values = t->labels[rule->isolate];
+    unsigned twins = 0;
+    for (size_t i = 0; label >= 0 && own >= 0 && i < r->peer_count; i++) {
+        const uint8_t *values = t->labels[label];
         int other = column_of(t, r->peers[i].store);
         if (other >= 0 && other != own && r->peers[i].store != leaving && !r->peers[i].learner &&
             values[own] != 0 && values[own] == values[other])
-            return true;
+            twins++;
     }
-    return false;
+    return twins;
+}
+
+/* Returns the first label of which a voter on the store would be one too many; -1: none. */
+static int find_excess(const struct model_table *t, const struct model_rule *rule,
+                       const struct pd_region_view *r, uint64_t store, uint64_t leaving)
+{
+    for (int label = 0; label < MODEL_LABELS; label++)
+        if (rule->max_per[label] != 0 &&
+            count_twins(t, label, r, store, leaving) >= rule->max_per[label])
+            return label;
+    return -1;
 }
 
 static uint8_t answer_of(const struct model_table *t, const struct model_rule *rule,
@@ -256,13 +352,84 @@ static bool is_misplaced(const struct model_table *t, const struct model_rule *r
                          const struct pd_region_view *r, const struct pd_peer_view *p)
 {
     return answer_of(t, rule, p->learner ? PD_AS_LEARNER : PD_AS_VOTER, p->store) != 0 ||
-           (!p->learner && has_twin(t, rule, r, p->store, 0));
+           (!p->learner && (count_twins(t, rule->isolate, r, p->store, 0) > 0 ||
+                            find_excess(t, rule, r, p->store, 0) >= 0));
 }
 
 static bool is_misled(const struct model_table *t, const struct model_rule *rule,
                       const struct pd_region_view *r, const struct pd_peer_view *p)
 {
     return p->store == r->leader_store && answer_of(t, rule, PD_AS_LEADER, p->store) != 0;
+}
+
+/* Returns true if the store is usable, and all rules of the key allow it the duty. */
+static bool can_serve(const struct model_table *t, struct bytes key, enum pd_duty duty,
+                      uint64_t store)
+{
+    bool can = column_of(t, store) >= 0 && t->usable[column_of(t, store)];
+    for (const struct model_rule *rule = t->rules; rule < t->rules + t->count; rule++)
+        can = can && !(has_key(rule, key) && answer_of(t, rule, duty, store) != 0);
+    return can;
+}
+
+static bool has_voter(const struct pd_region_view *r, uint64_t store)
+{
+    const struct pd_peer_view *p = pd_check_find_peer(r, store);
+    return p != NULL && !p->learner;
+}
+
+/* Returns the rule whose minimums apply to a region with its counts; NULL: none. */
+static const struct model_rule *minimum_of(const struct model_table *t,
+                                           const struct pd_region_view *r)
+{
+    const struct model_rule *last = NULL;
+    for (const struct model_rule *rule = t->rules; rule < t->rules + t->count; rule++)
+        last = rule->minimums[0] != 0 && has_key(rule, r->start_key) ? rule : last;
+    return last != NULL && !r->straddles &&
+                   (unsigned)last->minimums[0] + last->minimums[1] <= r->replicas
+               ? last
+               : NULL;
+}
+
+static unsigned group_of(const struct model_table *t, const struct model_rule *rule,
+                         const struct pd_region_view *r, uint64_t store)
+{
+    return can_serve(t, r->start_key, PD_AS_VOTER, store) ? rule->groups[column_of(t, store)] : 0;
+}
+
+/* Returns true if a group has too few voters other than on `without`, and a store for a further one. */
+static bool is_short(const struct model_table *t, const struct model_rule *rule,
+                     const struct pd_region_view *r, unsigned group, uint64_t without)
+{
+    unsigned stores = 0, voters = 0;
+    for (const uint64_t *store = t->stores; store < t->stores + t->store_count; store++)
+        if (group_of(t, rule, r, *store) == group)
+            stores++, voters += *store != without && has_voter(r, *store);
+    return group != 0 && voters < stores && voters < rule->minimums[group - 1];
+}
+
+static bool misses_minimum(const struct model_table *t, const struct model_rule *rule,
+                           const struct pd_region_view *r)
+{
+    return rule == minimum_of(t, r) && r->peer_count > 0 &&
+           (is_short(t, rule, r, 1, 0) || is_short(t, rule, r, 2, 0));
+}
+
+bool model_holds_back(const struct model_table *t, const struct pd_region_view *r,
+                      const struct pd_store_view *from, uint64_t to, char why[128])
+{
+    const struct model_rule *rule = minimum_of(t, r);
+    if (rule == NULL || from == NULL || strcmp(from->state, "up") != 0 || !has_voter(r, from->id) ||
+        !pd_check_find_peer(r, from->id)->alive)
+        return false;
+    unsigned group = group_of(t, rule, r, from->id);
+    if (group == group_of(t, rule, r, to) || !is_short(t, rule, r, group, from->id))
+        return false;
+    snprintf(why, 128,
+             "rule %c keeps the voter of store %" PRIu64 " in %s (min_per asks for %u there)",
+             (char)('a' + (rule - t->rules)), from->id, group_names[group - 1],
+             rule->minimums[group - 1]);
+    return true;
 }
 
 /* Raises the region's counts to those that one of its keys needs. */
@@ -276,6 +443,12 @@ static void raise_counts(const struct model_table *t, struct bytes key, unsigned
         if (key.len == 0 && rule->has_scope && rule->voters > (int)r->replicas)
             r->replicas = (unsigned)rule->voters;
     }
+    if (learners == PD_ALL_LEARNERS) {
+        learners = 0;
+        for (const uint64_t *store = t->stores; store < t->stores + t->store_count; store++)
+            learners += replicas + learners < PD_REPLICAS_MAX &&
+                        can_serve(t, key, PD_AS_LEARNER, *store) && !has_voter(r, *store);
+    }
     r->replicas = replicas > r->replicas ? replicas : r->replicas;
     r->learners = learners > r->learners ? learners : r->learners;
 }
@@ -287,7 +460,7 @@ struct pd_region_view model_view(const struct model_table *t, struct pd_region_v
     r.replicas = r.learners = 0;
     r.straddles = r.misplaced = r.misled = false;
     raise_counts(t, r.start_key, replicas, &r);
-    for (size_t i = 0; i < 2 * t->count; i++) {
+    for (size_t i = 0; i < MODEL_RULE_BOUNDS * t->count; i++) {
         struct bytes bound = bound_at(t, i);
         segment += bytes_compare(bound, r.start_key) <= 0 && !is_among_bounds(t, i, bound);
         r.straddles |= is_inside(&r, bound);
@@ -296,7 +469,7 @@ struct pd_region_view model_view(const struct model_table *t, struct pd_region_v
     }
     for (const struct model_rule *rule = t->rules; rule < t->rules + t->count; rule++)
         for (size_t i = 0; model_covers(rule, &r) && i < r.peer_count; i++) {
-            r.misplaced |= is_misplaced(t, rule, &r, &r.peers[i]);
+            r.misplaced |= is_misplaced(t, rule, &r, &r.peers[i]) || misses_minimum(t, rule, &r);
             r.misled |= is_misled(t, rule, &r, &r.peers[i]);
         }
     r.is_short = segment < t->place_count && t->places[segment] != UINT8_MAX;
@@ -312,8 +485,17 @@ bool model_forbids(const struct model_table *t, const struct pd_region_view *r, 
         const char *reason = answer != 0 ? reasons[answer - 1] : NULL;
         if (rule->restricts[duty] && column_of(t, store) < 0)
             reason = " (it is not rated yet)";
-        if (reason == NULL && duty == PD_AS_VOTER && has_twin(t, rule, r, store, leaving))
+        if (reason == NULL && duty == PD_AS_VOTER &&
+            count_twins(t, rule->isolate, r, store, leaving) > 0)
             reason = " (it shares the isolated label with another voter)";
+        int label =
+            reason == NULL && duty == PD_AS_VOTER ? find_excess(t, rule, r, store, leaving) : -1;
+        char excess[48];
+        if (label >= 0) {
+            snprintf(excess, sizeof excess, " (max_per allows %u in its %s)", rule->max_per[label],
+                     labels[label]);
+            reason = excess;
+        }
         if (reason == NULL || !model_covers(rule, r))
             continue;
         snprintf(why, 128, "rule %c forbids %s %s on store %" PRIu64 "%s",
@@ -336,6 +518,7 @@ bool model_is_kept(const struct model_table *t, const struct model_rule *rule,
         voters += !p->learner;
         learners += p->learner;
     }
-    return !r->straddles && (rule->voters < 0 || voters == r->replicas) &&
+    return !r->straddles && !misses_minimum(t, rule, r) &&
+           (rule->voters < 0 || voters == r->replicas) &&
            (rule->learners < 0 || learners == r->learners);
 }

@@ -6,12 +6,16 @@
 #include "pd/rules.h"
 
 enum { MODEL_RULES_MAX = 4, MODEL_STORES_MAX = 16, MODEL_LABELS = 3, MODEL_BOUNDS = 6 };
+enum { MODEL_GROUPS = 2, MODEL_RULE_BOUNDS = 4 };
 
 struct model_rule {
     bool has_scope, has_problem;
-    struct bytes from, to; /* empty: the first key; no end */
-    int voters, learners;  /* -1: not set */
-    int isolate;           /* a label; -1: none */
+    struct bytes from, to;                                    /* empty: the first key; no end */
+    struct bytes gap_from, gap_to;                            /* empty: the scope has no gap */
+    int voters, learners;                                     /* -1: not set */
+    uint8_t max_per[MODEL_LABELS];                            /* 0: no limit */
+    uint8_t minimums[MODEL_GROUPS], groups[MODEL_STORES_MAX]; /* all 0: it has no `min_per` */
+    int isolate;                                              /* a label; -1: none */
     bool restricts[PD_DUTIES];
     uint8_t answers[PD_DUTIES][MODEL_STORES_MAX];
 };
@@ -23,7 +27,8 @@ struct model_table {
     struct model_rule rules[MODEL_RULES_MAX];
     uint64_t stores[MODEL_STORES_MAX];
     uint8_t labels[MODEL_LABELS][MODEL_STORES_MAX]; /* 0: the store has no such label */
-    uint8_t places[2 * MODEL_RULES_MAX + 1];
+    uint8_t usable[MODEL_STORES_MAX];
+    uint8_t places[MODEL_RULE_BOUNDS * MODEL_RULES_MAX + 1];
 };
 
 /* Draws all but `number` and `digest`. Scopes begin and end at `bounds`, which must outlive the table. */
@@ -42,6 +47,9 @@ struct pd_region_view model_view(const struct model_table *t, struct pd_region_v
 /* Returns true if a rule forbids the store this duty. `why` gets the refusal of the first such rule. */
 bool model_forbids(const struct model_table *t, const struct pd_region_view *r, enum pd_duty duty,
                    uint64_t store, uint64_t leaving, char why[128]);
+/* Returns true if `min_per` forbids the replica on `from`, which may be NULL, to go to `to`. `r`: from model_view(). */
+bool model_holds_back(const struct model_table *t, const struct pd_region_view *r,
+                      const struct pd_store_view *from, uint64_t to, char why[128]);
 /* Returns true if a region in the rule's scope is as the rule wants it. `r`: from model_view(). */
 bool model_is_kept(const struct model_table *t, const struct model_rule *rule,
                    const struct pd_region_view *r);

@@ -124,6 +124,14 @@ static bool may_stay(const struct model_table *t, const struct pd_view *view,
            !forbids_leader(t, store, r, why);
 }
 
+static bool forbids_move(const struct model_table *t, const struct pd_view *view,
+                         const struct pd_region_view *r, uint64_t from, uint64_t to, bool learner,
+                         char why[128])
+{
+    return (to != 0 && model_forbids(t, r, learner ? PD_AS_LEARNER : PD_AS_VOTER, to, from, why)) ||
+           model_holds_back(t, r, pd_check_find_store(view, from), to, why);
+}
+
 /* For a proposal that passes all other checks. */
 static bool forbids(const struct model_table *t, const struct pd_view *view,
                     const struct pd_region_view *r, const struct pd_proposal *p, char why[128])
@@ -136,9 +144,10 @@ static bool forbids(const struct model_table *t, const struct pd_view *view,
     if (p->kind == PD_TRANSFER_LEADER)
         return may_stay(t, view, r) &&
                forbids_leader(t, pd_check_find_store(view, p->to_store), r, why);
-    return p->to_store != 0 && (is_move || !r->forced) &&
-           model_forbids(t, r, (is_move ? p->learner : r->to_learner) ? PD_AS_LEARNER : PD_AS_VOTER,
-                         p->to_store, is_move ? p->from_store : r->from, why);
+    if (is_move)
+        return forbids_move(t, view, r, p->from_store, p->to_store, p->learner, why);
+    return p->to_store != 0 && !r->forced &&
+           forbids_move(t, view, r, r->from, r->to, r->to_learner, why);
 }
 
 /* Places the region's replicas at random, since real regions have few of the possible places. */
@@ -172,7 +181,7 @@ static void check_dry_run(struct rules *s, struct pd *pd, const struct pd_view *
     if (pd_dry_run(pd, &p, assumes ? &assumed : NULL, &e) != ERR_OK)
         return;
     bool is_forbidden = forbids(table_of(s, view), view, &r, &p, why);
-    p.forced = p.to_store == 0; /* a removal may need it for another reason */
+    p.forced = p.to_store == 0 && !is_forbidden; /* a removal may need it for another reason */
     if (strcmp(e.msg, is_forbidden ? why : "") != 0 ||
         (pd_dry_run(pd, &p, assumes ? &assumed : NULL, &(struct err){ 0 }) != ERR_OK) !=
             is_forbidden)
@@ -216,8 +225,8 @@ static void administer(struct rules *s, struct pd *pd, const struct pd_view *vie
 static bool has_hard_rule(const struct model_table *t)
 {
     for (const struct model_rule *r = t->rules; r < t->rules + t->count; r++)
-        if (r->voters >= 0 || r->learners >= 0 || r->restricts[PD_AS_VOTER] ||
-            r->restricts[PD_AS_LEARNER] || r->restricts[PD_AS_LEADER])
+        if (r->voters >= 0 || r->learners >= 0 || r->minimums[0] != 0 ||
+            r->restricts[PD_AS_VOTER] || r->restricts[PD_AS_LEARNER] || r->restricts[PD_AS_LEADER])
             return true;
     return false;
 }
@@ -297,12 +306,13 @@ static void check_offer(struct rules *s, struct pd *pd, bool is_empty, enum fate
     s->saving = sim_command_wait_for_pd(s->load.cluster, s->planner);
 }
 
-static bool has_forbidden_target(const struct model_table *t, const struct pd_region_view *r)
+static bool has_forbidden_target(const struct model_table *t, const struct pd_view *view,
+                                 const struct pd_region_view *r)
 {
     const struct pd_peer_view *target = pd_check_find_peer(r, r->to);
     char why[128];
     return r->to != 0 && !r->forced && (target == NULL || target->learner) &&
-           model_forbids(t, r, r->to_learner ? PD_AS_LEARNER : PD_AS_VOTER, r->to, r->from, why);
+           forbids_move(t, view, r, r->from, r->to, r->to_learner, why);
 }
 
 /* Checks what the PD leader has proposed by itself in a plan. `before`: the regions without their keys and peers. */
@@ -314,7 +324,7 @@ static void check_enforcement(struct rules *s, struct pd *pd, uint64_t since,
     const struct pd_decision *d;
     struct pd_region_view r;
     for (size_t i = 0; view.pause_ms == 0 && i < view.region_count; i++)
-        if (has_forbidden_target(t, &view.regions[i]))
+        if (has_forbidden_target(t, &view, &view.regions[i]))
             side_fail(&s->load, "region %" PRIu64 " keeps moving to a forbidden store",
                       view.regions[i].id);
     for (unsigned back = 0; (d = pd_decision(pd, back)) != NULL && d->id > since; back++)
@@ -327,7 +337,7 @@ static void check_enforcement(struct rules *s, struct pd *pd, uint64_t since,
             if (was == before + count || !pd_find_region(pd, p->region_id, &r))
                 continue;
             r.from = was->from, r.to = was->to, r.to_learner = was->to_learner;
-            if (p->kind == PD_CANCEL ? !has_forbidden_target(t, &r)
+            if (p->kind == PD_CANCEL ? !has_forbidden_target(t, &view, &r)
                                      : !model_is_bound(t, key) || p->rc == ERR_INVALID_ARGUMENT ||
                                            was->busy || was->from != 0 || was->to != 0)
                 side_fail(&s->load, "the rules make a needless %s of region %" PRIu64,

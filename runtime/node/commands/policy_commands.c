@@ -5,6 +5,7 @@
 #include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "pd/revisions.h"
+#include "pd/version.h"
 
 node_command_start node_policy_change;
 
@@ -41,11 +42,14 @@ static void write_ended(struct pd_wait *w)
     value_put_nil(&saved);
 }
 
-static void check_ended(void *user, err_t rc, const char *why)
+static void check_ended(void *user, err_t rc, const char *why, uint32_t version)
 {
     struct change *c = user;
     struct err *e = &c->request->error;
-    rc = rc == ERR_OK ? pd_revisions_add(c->node->pd, c->draft, e) : err_set(e, rc, "%s", why);
+    rc = rc == ERR_OK ? pd_check_version_of_rules(c->node->pd, version, e)
+                      : err_set(e, rc, "%s", why);
+    if (rc == ERR_OK)
+        rc = pd_revisions_add(c->node->pd, c->draft, e);
     if (rc == ERR_OK)
         pd_wait(c->node->pd, &c->wait);
     else
@@ -65,7 +69,7 @@ void node_policy_change(struct node *n, const struct value *arguments,
     else if (n->scripts != NULL)
         script_host_try_revision(n->scripts, c->draft, check_ended, c);
     else
-        check_ended(c, ERR_OK, "");
+        check_ended(c, ERR_OK, "", /* version */ 0);
 }
 
 NODE_CLUSTER_COMMAND(history)

@@ -20,7 +20,8 @@ static bool has_split_rule(const struct pd_rules *rules, struct bytes key)
     size_t segment = pd_rules_find(rules, key);
     for (size_t i = 0; i < rules->count; i++) {
         const struct pd_rule *r = &rules->items[i];
-        if (r->first <= segment && segment < r->end && value_get_bool(r->fields, "divides", false))
+        if (pd_rules_cover(rules, r, segment, segment + 1) &&
+            value_get_bool(r->fields, "divides", false))
             return true;
     }
     return false;

@@ -102,8 +102,10 @@ err_t pd_dry_run_drain(struct pd *pd, const uint64_t *stores, size_t count, stru
     err_t rc = pd_get_view(pd, &d.view, e);
     if (rc != ERR_OK)
         return rc;
-    for (size_t i = 0; i < d.view.store_count; i++)
-        pd->store_views[i].incoming = pd->store_views[i].outgoing = 0;
+    for (struct pd_store_view *s = pd->store_views; s < pd->store_views + d.view.store_count; s++) {
+        s->incoming = s->outgoing = 0;
+        s->state = is_leaving(&d, s->id) ? "draining" : s->state;
+    }
     for (size_t i = 0; i < d.view.region_count; i++)
         drain_region(&d, &d.view.regions[i]);
     *ret = d.result;

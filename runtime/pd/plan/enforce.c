@@ -37,16 +37,20 @@ static bool has_hard_rule(const struct pd_rules *table)
     for (size_t i = 0; table != NULL && i < table->count; i++) {
         const struct pd_rule *rule = &table->items[i];
         for (int duty = 0; duty < PD_DUTIES; duty++)
-            if (rule->answers[duty].len > 0 || rule->voters >= 0 || rule->learners >= 0)
+            if (rule->answers[duty].len > 0 || rule->voters >= 0 || rule->learners >= 0 ||
+                rule->minimums.len > 0)
                 return true;
     }
     return false;
 }
 
-/* Checks whether a table with this digest may replace the one in force. */
-static err_t check_replacement(struct pd *pd, uint64_t digest, struct err *e)
+/* Checks whether a table may replace the one in force. */
+static err_t check_replacement(struct pd *pd, const struct pd_rules *table, struct err *e)
 {
+    uint64_t digest = digest_of_table(table);
     err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
+    if (rc == ERR_OK && table != NULL)
+        rc = pd_check_version_of_rules(pd, table->version, e);
     if (rc != ERR_OK || pd->rules.adopt || digest == digest_of_table(pd->rules.table))
         return rc;
     if (pd_revisions_was_rolled_back(pd) && has_hard_rule(pd->rules.table))
@@ -76,7 +80,7 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
                      "storage.segment_bytes, or use fewer rules",
                      row.len, room);
     if (is_new && rc == ERR_OK)
-        rc = check_replacement(pd, digest_of_table(table), &e);
+        rc = check_replacement(pd, table, &e);
     snprintf(s->held, sizeof s->held, "%s", rc != ERR_OK ? e.msg : "");
     s->adopt = false;
     s->offered = true;
@@ -159,15 +163,25 @@ static bool must_hand_over(const struct pd_view *view, const struct pd_region_vi
            check_leader(view, r, s, NULL) != ERR_OK;
 }
 
+/* Checks the end of a move. `source`: the store `from`; NULL if it is 0 or unknown. */
+static err_t check_end(const struct pd_rules *t, const struct pd_region_view *r, uint64_t from,
+                       const struct pd_store_view *source, uint64_t to, bool learner, struct err *e)
+{
+    err_t rc =
+        to != 0 ? pd_rules_allow(t, r, learner ? PD_AS_LEARNER : PD_AS_VOTER, to, from, e) : ERR_OK;
+    return rc == ERR_OK ? pd_rules_let_leave(t, r, source, to, e) : rc;
+}
+
 err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
                        const struct pd_region_view *r, const struct pd_proposal *p, struct err *e)
 {
     const struct pd_rules *t = view->rules;
-    if (p->kind == PD_MOVE && p->to_store != 0)
-        return pd_rules_allow(t, r, p->learner ? PD_AS_LEARNER : PD_AS_VOTER, p->to_store,
-                              p->from_store, e);
+    if (p->kind == PD_MOVE)
+        return check_end(t, r, p->from_store, pd_check_find_store(view, p->from_store), p->to_store,
+                         p->learner, e);
     if ((p->kind == PD_ADD || p->kind == PD_SWAP) && p->to_store != 0 && !r->forced)
-        return pd_rules_allow(t, r, r->to_learner ? PD_AS_LEARNER : PD_AS_VOTER, r->to, r->from, e);
+        return check_end(t, r, r->from, pd_check_find_store(view, r->from), r->to, r->to_learner,
+                         e);
     if (p->kind == PD_TRANSFER_LEADER && !must_hand_over(view, r, pd->config.repair.free_min))
         return check_leader(view, r, pd_check_find_store(view, p->to_store), e);
     if (p->kind == PD_MERGE && t != NULL && !r->end_unbounded &&
@@ -185,11 +199,14 @@ static bool cancel_if_forbidden(struct pd *pd, const struct pd_directive *d,
     struct err e = { 0 };
     if (d->state == PD_DIRECTIVE_ENDED || d->to == 0 || region == NULL || region->forced)
         return false;
-    const struct pd_region_view *r = &region->view;
+    const struct pd_region_view view = pd_view_region(pd, region), *r = &view;
+    const struct pd_store_status *status = pd_stores_find(&pd->stores, d->from);
+    const struct pd_store_view source =
+        status != NULL ? pd_stores_view(status, env_now(pd->env)) : (struct pd_store_view){ 0 };
     const struct pd_peer_view *target = pd_check_find_peer(r, d->to);
     if ((target != NULL && !target->learner) ||
-        pd_rules_allow(pd->rules.table, r, d->learner ? PD_AS_LEARNER : PD_AS_VOTER, d->to, d->from,
-                       &e) == ERR_OK)
+        check_end(pd->rules.table, r, d->from, status != NULL ? &source : NULL, d->to, d->learner,
+                  &e) == ERR_OK)
         return false;
     *ret = (struct pd_proposal){
         .kind = PD_CANCEL, .region_id = r->id, .conf_ver = r->conf_ver, .version = r->version
@@ -230,8 +247,10 @@ size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)
              cancel_if_forbidden(pd, container_of(node, struct pd_directive, node), &ret[n]);
     for (size_t i = 1; i < t->segment_count && n < max; i++) {
         struct pd_region *r = pd_regions_find_by_key(&pd->regions, t->segments[i].from);
-        if (r != NULL && !bytes_equal(r->view.start_key, t->segments[i].from))
-            n += split_at_boundary(pd, r, &ret[n]);
+        if (r == NULL || bytes_equal(r->view.start_key, t->segments[i].from))
+            continue;
+        n += split_at_boundary(pd, r, &ret[n]);
+        i = pd_rules_end(t, i, &r->view) - 1; /* passes over its other boundaries */
     }
     return n;
 }
@@ -250,6 +269,16 @@ err_t pd_release(struct pd *pd, uint64_t region_id, struct err *e)
 
 /* ---- For people --------------------------------------------------------------------------- */
 
+/* For a region between the first and the last key of the scope. */
+static bool is_in_scope(const struct pd_rules *t, const struct pd_rule *rule,
+                        const struct pd_region_view *r)
+{
+    if (rule->gap_keys == 0)
+        return true;
+    size_t first = pd_rules_find(t, r->start_key);
+    return pd_rules_cover(t, rule, first, pd_rules_end(t, first, r));
+}
+
 /* Describes a rule, with the number of regions that break it, and the first of them. */
 static void describe_rule(const struct pd *pd, const struct pd_view *view,
                           const struct pd_rule *rule, struct value *ret)
@@ -267,7 +296,7 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view,
         if (rule->end < t->segment_count &&
             bytes_compare(r->start_key, t->segments[rule->end].from) >= 0)
             break;
-        if (pd_rules_are_kept(t, rule, r))
+        if (!is_in_scope(t, rule, r) || pd_rules_are_kept(t, rule, r))
             continue;
         forced += r->forced;
         example = broken++ == 0 ? r->id : example;

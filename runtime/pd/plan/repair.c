@@ -90,15 +90,16 @@ bool pd_repair_has_room(const struct pd_store_view *s, const struct pd_region_vi
            (double)(s->available_bytes - r->approx_bytes) >= free_min * (double)s->capacity_bytes;
 }
 
-/* Returns the best store for a new replica, which replaces the one on store `from` (0: none). The best location is the
- * one that is least similar to those of the other replicas. Among equals, the store with the fewest replicas is chosen,
- * then the one with the most free space. NULL: no store can take the replica. `stores`: as in pd_repair(). */
+/* Returns the best store for a new replica, which replaces the one on store `from` (0: none). The best location is one
+ * that `min_per` needs, then the least similar to those of the other replicas. Among equals, the store with the fewest
+ * replicas is chosen, then the one with the most free space. NULL: no store can take the replica. `stores`: as in
+ * pd_repair(). */
 static struct pd_store_view *best_store(const struct pd_view *view, struct pd_store_view *stores,
                                         const struct pd_region_view *r, uint64_t from,
                                         double free_min)
 {
     struct pd_store_view *best = NULL;
-    unsigned best_shared = 0;
+    uint64_t best_shared = 0;
     for (size_t i = 0; i < view->store_count; i++) {
         struct pd_store_view *s = &stores[i];
         const struct pd_peer_view *there =
@@ -109,7 +110,8 @@ static struct pd_store_view *best_store(const struct pd_view *view, struct pd_st
             s->incoming + s->outgoing >= 2 * PD_STORE_MOVES_MAX || s->maintenance_ms > 0 ||
             pd_rules_allow(view->rules, r, PD_AS_VOTER, s->id, from, NULL) != ERR_OK)
             continue;
-        unsigned shared = shared_with_peers(view, r, s, from);
+        uint64_t is_spare = !pd_rules_need(view->rules, r, s->id, from);
+        uint64_t shared = is_spare << 32 | shared_with_peers(view, r, s, from);
         bool better =
             best == NULL || shared < best_shared ||
             (shared == best_shared && replicas_after_moves(s) < replicas_after_moves(best)) ||
@@ -276,8 +278,9 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
         /* a replica on a draining store still works, so one on a lost store is replaced first */
         if (why != NULL && (h.lost == 0 || strcmp(h.why, "draining") == 0))
             h.lost = p->store, h.why = why;
-        if (p->leader || s == NULL) /* not a candidate for h.surplus */
-            continue;
+        if (p->leader || s == NULL ||
+            pd_rules_let_leave(view->rules, r, s, NO_STORE, NULL) != ERR_OK)
+            continue; /* not a candidate for h.surplus */
         uint64_t store_replicas = replicas_after_moves(s);
         if (h.surplus == 0 || (surplus_alive && !p->alive) ||
             (surplus_alive == p->alive && store_replicas > surplus_store_replicas))

@@ -1,16 +1,20 @@
 #include "pd/rules.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/codec.h"
 #include "base/digest.h"
 #include "base/must.h"
-#include "pd/replica_counts.h"
+#include "pd/check_proposal.h"
+#include "pd/version.h"
 #include "region/meta.h"
 
-enum { ISOLATED_MAX = 32 }; /* labels: the bits of pd_segment.isolated */
-#define NONE   ((struct bytes){ 0 })
-#define ABSENT SIZE_MAX /* the column of a store that is not in the table */
+enum { GAP_KEYS_MAX = 100000 }; /* of all rules */
+enum { WHY_BYTES = 128 };
+#define TEXT_OF(b) (int)(b).len, (b).len > 0 ? (const char *)(b).data : "" /* for %.*s */
+#define NONE       ((struct bytes){ 0 })
+#define ABSENT     SIZE_MAX /* the column of a store that is not in the table */
 
 size_t pd_rules_find(const struct pd_rules *t, struct bytes key)
 {
@@ -34,6 +38,23 @@ size_t pd_rules_end(const struct pd_rules *t, size_t first, const struct pd_regi
     return end;
 }
 
+bool pd_rules_cover(const struct pd_rules *t, const struct pd_rule *rule, size_t first, size_t end)
+{
+    if (end <= rule->first || rule->end <= first)
+        return false;
+    size_t low = 0,
+           high = rule->gap_keys; /* finds the first key after the segment `first` begins */
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (bytes_compare(buf_bytes(&rule->gaps[middle]), t->segments[first].from) <= 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low % 2 == 0 ||
+           bytes_compare(buf_bytes(&rule->gaps[low]), t->segments[end - 1].from) <= 0;
+}
+
 /* A binary search without branches: a view calls it for every replica. */
 static size_t column_of(const struct pd_rules *t, uint64_t store)
 {
@@ -41,6 +62,20 @@ static size_t column_of(const struct pd_rules *t, uint64_t store)
     for (size_t left = t->stores->count; left > 1; left -= left / 2)
         low += t->stores->items[low + left / 2].u64 <= store ? left / 2 : 0;
     return low < t->stores->count && t->stores->items[low].u64 == store ? low : ABSENT;
+}
+
+/* Returns true if the store of this column is usable, and may have the duty in the segment. */
+static bool can_serve(const struct pd_rules *t, const struct pd_segment *s, size_t column,
+                      enum pd_duty duty)
+{
+    return column != ABSENT && (t->usable.len == 0 || t->usable.data[column] != 0) &&
+           (s->forbidden == NULL || (s->forbidden[column] >> duty & 1) == 0);
+}
+
+/* Returns the minimum to which a voter on the store of this column counts, from 1; 0: none. */
+static unsigned group_of(const struct pd_rules *t, const struct pd_segment *s, size_t column)
+{
+    return can_serve(t, s, column, PD_AS_VOTER) ? s->minimum->groups.data[column] : 0;
 }
 
 /* ---- Reading a row ------------------------------------------------------------------------ */
@@ -61,13 +96,60 @@ static bool read_count(const struct value *fields, const char *name, int min, in
     return *ret == count;
 }
 
-/* Returns the values of the label that a rule isolates; NULL: none. */
-static const struct value *find_isolated(const struct pd_rules *t, struct bytes label)
+/* Returns a label's value on each store; NULL: the table has no such list. */
+static const struct value *find_label(const struct pd_rules *t, struct bytes label)
 {
-    for (size_t i = 0; t->values->kind == VALUE_MAP && i < t->values->count; i++)
+    for (size_t i = 0; t->values->kind == VALUE_MAP && i < t->values->count; i++) {
+        const struct value *list = &t->values->items[i];
         if (bytes_equal(buf_bytes(&t->values->keys[i]), label))
-            return &t->values->items[i];
+            return list->count == t->stores->count && is_list_of(list, VALUE_BYTES) ? list : NULL;
+    }
     return NULL;
+}
+
+static bool read_counts_per_label(const struct pd_rules *t, struct pd_rule *rule)
+{
+    const struct value *max = rule->max_per = value_get(rule->fields, "max_per"),
+                       *names = value_get(rule->fields, "min_per");
+    bool good = max == NULL || max->kind == VALUE_MAP;
+    for (size_t i = 0; good && max != NULL && i < max->count; i++)
+        good = find_label(t, buf_bytes(&max->keys[i])) != NULL &&
+               max->items[i].kind == VALUE_NUMBER && max->items[i].number >= 1 &&
+               max->items[i].number <= PD_REPLICAS_MAX;
+    if (names == NULL)
+        return good;
+    rule->minimums = value_get_bytes(rule->fields, "minimums", NONE);
+    rule->groups = value_get_bytes(rule->fields, "groups", NONE);
+    good = good && is_list_of(names, VALUE_BYTES) && names->count <= PD_REPLICAS_MAX &&
+           rule->minimums.len == names->count && rule->groups.len == t->stores->count;
+    for (size_t i = 0; good && i < rule->groups.len; i++)
+        good = rule->groups.data[i] <= names->count;
+    return good;
+}
+
+/* `*left`: how many more keys of gaps the table may have. */
+static bool read_gaps(struct pd_rule *rule, size_t *left)
+{
+    struct bytes in = value_get_bytes(rule->fields, "gaps", NONE), rest,
+                 last = value_get_bytes(rule->fields, "from", NONE),
+                 to = value_get_bytes(rule->fields, "to", NONE);
+    for (size_t cap = 0; in.len > 0; --*left) {
+        uint8_t shared;
+        uint16_t len;
+        if (*left == 0 || !take_u8(&in, &shared) || !take_u16_be(&in, &len) ||
+            !take_bytes(&in, len, &rest) || shared > last.len)
+            return false;
+        must_grow(rule->gaps, cap, rule->gap_keys + 1);
+        struct buf *key = &rule->gaps[rule->gap_keys++];
+        *key = (struct buf){ 0 };
+        must_append(key, bytes_from(last.data, shared));
+        must_append(key, rest);
+        if (bytes_compare(last, buf_bytes(key)) >= 0)
+            return false;
+        last = buf_bytes(key);
+    }
+    return rule->gap_keys % 2 == 0 &&
+           (rule->gap_keys == 0 || to.len == 0 || bytes_compare(last, to) < 0);
 }
 
 static bool read_rule(const struct pd_rules *t, const struct value *fields, struct pd_rule *ret)
@@ -75,13 +157,14 @@ static bool read_rule(const struct pd_rules *t, const struct value *fields, stru
     static const char *const duties[PD_DUTIES] = { "voter", "learner", "leader" };
     const struct value *reasons = value_get(fields, "reasons");
     struct bytes label = value_get_bytes(fields, "isolate", NONE);
-    *ret = (struct pd_rule){ .fields = fields, .isolated = find_isolated(t, label) };
-    bool good =
-        read_count(fields, "voters", 1, &ret->voters) &&
-        read_count(fields, "learners", 0, &ret->learners) && is_list_of(reasons, VALUE_BYTES) &&
-        (label.len == 0 ||
-         (is_list_of(ret->isolated, VALUE_BYTES) && ret->isolated->count == t->stores->count));
-    ret->isolated = label.len > 0 ? ret->isolated : NULL;
+    *ret = (struct pd_rule){ .fields = fields,
+                             .isolated = label.len > 0 ? find_label(t, label) : NULL };
+    bool good = read_count(fields, "voters", 1, &ret->voters) &&
+                read_count(fields, "learners", 0, &ret->learners) &&
+                is_list_of(reasons, VALUE_BYTES) && (label.len == 0 || ret->isolated != NULL) &&
+                read_counts_per_label(t, ret);
+    if (bytes_equal(value_get_bytes(fields, "learners", NONE), BYTES("all")))
+        ret->learners = PD_ALL_LEARNERS;
     for (int duty = 0; good && duty < PD_DUTIES; duty++) {
         struct bytes answers = ret->answers[duty] = value_get_bytes(fields, duties[duty], NONE);
         good = answers.len == 0 || answers.len == t->stores->count;
@@ -98,22 +181,64 @@ static int compare_segments(const void *a, const void *b)
 }
 
 /* Makes a segment for each boundary of a scope. False: a boundary is no key at which a region can be split. */
-static bool make_segments(struct pd_rules *t)
+static bool make_segments(struct pd_rules *t, size_t gap_keys)
 {
     size_t count = 1; /* the first segment begins at "" */
-    t->segments = must_calloc(2 * t->count + 2, sizeof *t->segments);
-    for (size_t i = 0; i < 2 * t->count; i++) {
-        struct bytes key = value_get_bytes(t->items[i / 2].fields, i % 2 ? "to" : "from", NONE);
-        if (key.len > 0 && (key.len < 4 || key.len > REGION_KEY_MAX))
-            return false;
-        t->segments[count++].from = key;
-    }
+    t->segments = must_calloc(2 * t->count + gap_keys + 2, sizeof *t->segments);
+    for (const struct pd_rule *rule = t->items; rule < t->items + t->count; rule++)
+        for (size_t i = 0; i < 2 + rule->gap_keys; i++) {
+            struct bytes key = i < 2 ? value_get_bytes(rule->fields, i ? "to" : "from", NONE)
+                                     : buf_bytes(&rule->gaps[i - 2]);
+            if (key.len > 0 && (key.len < 4 || key.len > REGION_KEY_MAX))
+                return false;
+            t->segments[count++].from = key;
+        }
     qsort(t->segments, count, sizeof *t->segments, compare_segments);
     for (size_t i = 0; i < count; i++)
         if (i == 0 || !bytes_equal(t->segments[i].from, t->segments[t->segment_count - 1].from))
             t->segments[t->segment_count++] =
                 (struct pd_segment){ .from = t->segments[i].from, .voters = -1, .learners = -1 };
     return true;
+}
+
+static void limit(const struct pd_rules *t, struct pd_segment *s, const struct value *label,
+                  unsigned most)
+{
+    ptrdiff_t i = label - t->values->items;
+    s->limited |= UINT32_C(1) << i;
+    if (s->max_per[i] == 0 || most < s->max_per[i])
+        s->max_per[i] = (uint8_t)most;
+}
+
+static void add_to_segment(const struct pd_rules *t, const struct pd_rule *rule,
+                           struct pd_segment *s)
+{
+    s->voters = rule->voters >= 0 ? rule->voters : s->voters;
+    s->learners = rule->learners >= 0 ? rule->learners : s->learners;
+    s->minimum = rule->minimums.len > 0 ? rule : s->minimum;
+    if (rule->isolated != NULL)
+        limit(t, s, rule->isolated, 1);
+    for (size_t i = 0; rule->max_per != NULL && i < rule->max_per->count; i++)
+        limit(t, s, find_label(t, buf_bytes(&rule->max_per->keys[i])),
+              (unsigned)rule->max_per->items[i].number);
+    for (int duty = 0; duty < PD_DUTIES; duty++) {
+        if ((rule->answers[duty].len > 0 || s->limited != 0) && s->forbidden == NULL)
+            s->forbidden = must_calloc(t->stores->count, 1);
+        for (size_t i = 0; i < rule->answers[duty].len; i++)
+            s->forbidden[i] |= (uint8_t)((rule->answers[duty].data[i] != 0) << duty);
+    }
+}
+
+/* Sets the fields of a segment that depend on all its rules. */
+static void count_stores(const struct pd_rules *t, struct pd_segment *s)
+{
+    for (size_t i = 0; s->learners == PD_ALL_LEARNERS && i < t->stores->count; i++)
+        s->learner_stores += can_serve(t, s, i, PD_AS_LEARNER);
+    for (size_t i = 0; s->minimum != NULL && i < t->stores->count; i++) {
+        unsigned group = group_of(t, s, i);
+        if (group != 0 && s->needs[group - 1] < s->minimum->minimums.data[group - 1])
+            s->needs[group - 1]++;
+    }
 }
 
 /* Adds a rule to the segments of its scope. */
@@ -125,42 +250,41 @@ static void cover_segments(struct pd_rules *t, struct pd_rule *rule)
     rule->first = pd_rules_find(t, value_get_bytes(rule->fields, "from", NONE));
     rule->end = to.len > 0 ? pd_rules_find(t, to) : t->segment_count;
     t->voters_max = rule->voters > t->voters_max ? rule->voters : t->voters_max;
-    for (struct pd_segment *s = &t->segments[rule->first]; s < &t->segments[rule->end]; s++) {
-        s->voters = rule->voters >= 0 ? rule->voters : s->voters;
-        s->learners = rule->learners >= 0 ? rule->learners : s->learners;
-        if (rule->isolated != NULL)
-            s->isolated |= UINT32_C(1) << (rule->isolated - t->values->items);
-        for (int duty = 0; duty < PD_DUTIES; duty++) {
-            if ((rule->answers[duty].len > 0 || rule->isolated != NULL) && s->forbidden == NULL)
-                s->forbidden = must_calloc(t->stores->count, 1);
-            for (size_t i = 0; i < rule->answers[duty].len; i++)
-                s->forbidden[i] |= (uint8_t)((rule->answers[duty].data[i] != 0) << duty);
-        }
-    }
+    for (size_t i = rule->first; i < rule->end; i++)
+        if (pd_rules_cover(t, rule, i, i + 1))
+            add_to_segment(t, rule, &t->segments[i]);
 }
 
 static bool read_tree(struct pd_rules *t)
 {
     const struct value *rules = value_get(t->tree, "rules");
     t->digest = value_get_u64(t->tree, "digest", 0);
+    uint64_t version = value_get_u64(t->tree, "version", PD_VERSION_RULES);
+    size_t gap_keys_left = GAP_KEYS_MAX;
+    t->version = version < UINT32_MAX ? (uint32_t)version : UINT32_MAX;
+    t->usable = value_get_bytes(t->tree, "usable", NONE);
     t->stores = value_get(t->tree, "stores");
     t->values = value_get(t->tree, "values"); /* an empty Lua table is a list */
     bool good = is_list_of(rules, VALUE_MAP) && is_list_of(t->stores, VALUE_U64) &&
                 t->values != NULL &&
                 (t->values->kind == VALUE_MAP || t->values->kind == VALUE_LIST) &&
-                t->values->count <= ISOLATED_MAX;
+                t->values->count <= PD_RULES_LABELS_MAX &&
+                (t->usable.len == 0 || t->usable.len == t->stores->count);
     for (size_t i = 1; good && i < t->stores->count; i++)
         good = t->stores->items[i - 1].u64 < t->stores->items[i].u64;
     if (good)
         t->items = must_calloc(rules->count, sizeof *t->items);
     for (; good && t->count < rules->count; t->count++)
-        good = read_rule(t, &rules->items[t->count], &t->items[t->count]);
-    good = good && make_segments(t);
+        good = read_rule(t, &rules->items[t->count], &t->items[t->count]) &&
+               read_gaps(&t->items[t->count], &gap_keys_left);
+    good = good && make_segments(t, GAP_KEYS_MAX - gap_keys_left);
     for (size_t i = 0; good && i < t->count; i++)
         cover_segments(t, &t->items[i]);
     struct bytes places = value_get_bytes(t->tree, "places", NONE);
-    for (size_t i = 0; i < t->segment_count; i++)
+    for (size_t i = 0; i < t->segment_count; i++) {
         t->segments[i].places = i < places.len ? places.data[i] : UINT8_MAX;
+        count_stores(t, &t->segments[i]);
+    }
     return good;
 }
 
@@ -195,6 +319,11 @@ void pd_rules_free(struct pd_rules *t)
         return;
     for (size_t i = 0; i < t->segment_count; i++)
         free(t->segments[i].forbidden);
+    for (struct pd_rule *rule = t->items; rule != NULL && rule < t->items + t->count; rule++) {
+        for (size_t i = 0; i < rule->gap_keys; i++)
+            buf_free(&rule->gaps[i]);
+        free(rule->gaps);
+    }
     free(t->segments);
     free(t->items);
     value_free(t->tree);
@@ -204,12 +333,13 @@ void pd_rules_free(struct pd_rules *t)
 
 /* ---- Regions ------------------------------------------------------------------------------ */
 
-/* Returns a store other than `store` and `leaving` that has a voter of the region, and the same value in `values` as
- * `store`; 0: there is none. */
-static uint64_t find_twin(const struct pd_rules *t, const struct value *values,
-                          const struct pd_region_view *r, uint64_t store, uint64_t leaving)
+/* Counts the voters of the region on other stores than `store` and `leaving` that have the same value in `values` as
+ * `store`. */
+static unsigned count_twins(const struct pd_rules *t, const struct value *values,
+                            const struct pd_region_view *r, uint64_t store, uint64_t leaving)
 {
     size_t own = column_of(t, store);
+    unsigned twins = 0;
     for (size_t i = 0; own != ABSENT && i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
         size_t other = p->learner || p->store == store || p->store == leaving
@@ -218,9 +348,49 @@ static uint64_t find_twin(const struct pd_rules *t, const struct value *values,
         if (other != ABSENT && values->items[own].bytes.len > 0 &&
             bytes_equal(buf_bytes(&values->items[own].bytes),
                         buf_bytes(&values->items[other].bytes)))
-            return p->store;
+            twins++;
     }
-    return 0;
+    return twins;
+}
+
+/* Returns the segment of a region to which minimums apply; NULL for any other. `r->replicas` and `r->straddles` are
+ * set. */
+static const struct pd_segment *with_minimums(const struct pd_segment *s,
+                                              const struct pd_region_view *r)
+{
+    unsigned sum = 0;
+    for (size_t i = 0; s->minimum != NULL && i < s->minimum->minimums.len; i++)
+        sum += s->minimum->minimums.data[i];
+    return s->minimum != NULL && sum <= r->replicas && !r->straddles ? s : NULL;
+}
+
+/* Returns bit n for each minimum n, from 1, that the region's voters miss without those on two stores (0: none). */
+static unsigned missed_minimums(const struct pd_rules *t, const struct pd_segment *s,
+                                const struct pd_region_view *r, uint64_t without, uint64_t leaving)
+{
+    unsigned voters[1 + PD_REPLICAS_MAX] = { 0 }, missed = 0;
+    for (size_t i = 0; s != NULL && i < r->peer_count; i++) {
+        const struct pd_peer_view *p = &r->peers[i];
+        if (!p->learner && p->store != without && p->store != leaving)
+            voters[group_of(t, s, column_of(t, p->store))]++;
+    }
+    for (unsigned n = 1; s != NULL && n <= s->minimum->minimums.len; n++)
+        missed |= (unsigned)(voters[n] < s->needs[n - 1]) << n;
+    return missed;
+}
+
+/* Returns how many learners the region should have for a segment. */
+static int count_learners(const struct pd_rules *t, const struct pd_segment *s,
+                          const struct pd_region_view *r)
+{
+    if (s->learners != PD_ALL_LEARNERS)
+        return s->learners;
+    size_t stores = s->learner_stores;
+    int room = PD_REPLICAS_MAX - (s->voters >= 0 ? s->voters : (int)r->replicas);
+    for (size_t i = 0; stores > 0 && i < r->peer_count; i++)
+        stores -=
+            !r->peers[i].learner && can_serve(t, s, column_of(t, r->peers[i].store), PD_AS_LEARNER);
+    return (int)stores < room ? (int)stores : room;
 }
 
 static void find_violations(const struct pd_rules *t, const struct pd_segment *s,
@@ -233,9 +403,9 @@ static void find_violations(const struct pd_rules *t, const struct pd_segment *s
         r->misplaced |= forbidden >> (p->learner ? PD_AS_LEARNER : PD_AS_VOTER) & 1;
         r->misled |= p->store == r->leader_store && forbidden >> PD_AS_LEADER & 1;
         /* the first peer needs no turn: one of the others finds it */
-        for (unsigned bit = 0; i > 0 && !p->learner && (uint64_t)s->isolated >> bit != 0; bit++)
-            r->misplaced |=
-                (s->isolated >> bit & 1) && find_twin(t, &t->values->items[bit], r, p->store, 0);
+        for (unsigned bit = 0; i > 0 && !p->learner && (uint64_t)s->limited >> bit != 0; bit++)
+            r->misplaced |= s->max_per[bit] != 0 && count_twins(t, &t->values->items[bit], r,
+                                                                p->store, 0) >= s->max_per[bit];
     }
 }
 
@@ -258,7 +428,8 @@ void pd_rules_of_next_region(const struct pd_rules *t, size_t *segment, struct p
     for (const struct pd_segment *s = &t->segments[first]; s < &t->segments[end]; s++) {
         int wanted = s->voters >= 0 ? s->voters : (int)r->replicas;
         voters = wanted > voters ? wanted : voters;
-        learners = s->learners > learners ? s->learners : learners;
+        wanted = count_learners(t, s, r);
+        learners = wanted > learners ? wanted : learners;
         find_violations(t, s, r);
     }
     r->replicas = (uint32_t)voters;
@@ -266,6 +437,24 @@ void pd_rules_of_next_region(const struct pd_rules *t, size_t *segment, struct p
     r->straddles = end > first + 1;
     r->places = t->segments[first].places;
     r->is_short = r->places != UINT8_MAX;
+    if (t->segments[first].minimum != NULL && r->peer_count > 0)
+        r->misplaced |= missed_minimums(t, with_minimums(&t->segments[first], r), r, 0, 0) != 0;
+}
+
+/* Returns true if a voter on `store` would exceed the rule's `max_per`. Then `why` says so. */
+static bool exceeds_max_per(const struct pd_rules *t, const struct pd_rule *rule,
+                            const struct pd_region_view *r, uint64_t store, uint64_t leaving,
+                            char why[WHY_BYTES])
+{
+    for (size_t i = 0; rule->max_per != NULL && i < rule->max_per->count; i++) {
+        struct bytes label = buf_bytes(&rule->max_per->keys[i]);
+        unsigned most = (unsigned)rule->max_per->items[i].number;
+        if (count_twins(t, find_label(t, label), r, store, leaving) >= most) {
+            snprintf(why, WHY_BYTES, " (max_per allows %u in its %.*s)", most, TEXT_OF(label));
+            return true;
+        }
+    }
+    return false;
 }
 
 static err_t allow_by_rule(const struct pd_rules *t, const struct pd_rule *rule,
@@ -275,6 +464,7 @@ static err_t allow_by_rule(const struct pd_rules *t, const struct pd_rule *rule,
     static const char *const duties[PD_DUTIES] = { "a voter", "a learner", "the leader" };
     struct bytes name = value_get_bytes(rule->fields, "name", BYTES("")), why;
     size_t column = column_of(t, store);
+    char text[WHY_BYTES];
     uint8_t answer =
         column != ABSENT && rule->answers[duty].len > 0 ? rule->answers[duty].data[column] : 0;
     if (column == ABSENT && rule->answers[duty].len > 0)
@@ -282,14 +472,14 @@ static err_t allow_by_rule(const struct pd_rules *t, const struct pd_rule *rule,
     else if (answer != 0)
         why = buf_bytes(&value_get(rule->fields, "reasons")->items[answer - 1].bytes);
     else if (duty == PD_AS_VOTER && rule->isolated != NULL &&
-             find_twin(t, rule->isolated, r, store, leaving) != 0)
+             count_twins(t, rule->isolated, r, store, leaving) != 0)
         why = BYTES(" (it shares the isolated label with another voter)");
+    else if (duty == PD_AS_VOTER && exceeds_max_per(t, rule, r, store, leaving, text))
+        why = BYTES(text);
     else
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION, "rule %.*s forbids %s on store %llu%.*s",
-                   (int)name.len, name.len > 0 ? (const char *)name.data : "", duties[duty],
-                   (unsigned long long)store, (int)why.len,
-                   why.len > 0 ? (const char *)why.data : "");
+                   TEXT_OF(name), duties[duty], (unsigned long long)store, TEXT_OF(why));
 }
 
 err_t pd_rules_allow(const struct pd_rules *t, const struct pd_region_view *r, enum pd_duty duty,
@@ -300,16 +490,53 @@ err_t pd_rules_allow(const struct pd_rules *t, const struct pd_region_view *r, e
     size_t first = pd_rules_find(t, r->start_key), end = pd_rules_end(t, first, r);
     err_t rc = ERR_OK;
     for (const struct pd_rule *rule = t->items; rc == ERR_OK && rule < t->items + t->count; rule++)
-        if (rule->first < end && first < rule->end)
+        if (pd_rules_cover(t, rule, first, end))
             rc = allow_by_rule(t, rule, r, duty, store, leaving, e);
     return rc;
+}
+
+static const struct pd_segment *find_minimums(const struct pd_rules *t,
+                                              const struct pd_region_view *r)
+{
+    return t != NULL ? with_minimums(&t->segments[pd_rules_find(t, r->start_key)], r) : NULL;
+}
+
+bool pd_rules_need(const struct pd_rules *t, const struct pd_region_view *r, uint64_t store,
+                   uint64_t leaving)
+{
+    const struct pd_segment *s = find_minimums(t, r);
+    return s != NULL &&
+           (missed_minimums(t, s, r, store, leaving) >> group_of(t, s, column_of(t, store)) & 1);
+}
+
+err_t pd_rules_let_leave(const struct pd_rules *t, const struct pd_region_view *r,
+                         const struct pd_store_view *from, uint64_t to, struct err *e)
+{
+    const struct pd_peer_view *peer = from != NULL ? pd_check_find_peer(r, from->id) : NULL;
+    if (peer == NULL || peer->learner || !peer->alive || strcmp(from->state, "up") != 0 ||
+        !pd_rules_need(t, r, from->id, 0))
+        return ERR_OK;
+    const struct pd_segment *s = find_minimums(t, r);
+    unsigned group = group_of(t, s, column_of(t, from->id));
+    if (group == group_of(t, s, column_of(t, to)))
+        return ERR_OK;
+    struct bytes name = value_get_bytes(s->minimum->fields, "name", NONE),
+                 value =
+                     buf_bytes(&value_get(s->minimum->fields, "min_per")->items[group - 1].bytes);
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "rule %.*s keeps the voter of store %llu in %.*s (min_per asks for %u there)",
+                   TEXT_OF(name), (unsigned long long)from->id, TEXT_OF(value),
+                   s->minimum->minimums.data[group - 1]);
 }
 
 bool pd_rules_are_kept(const struct pd_rules *t, const struct pd_rule *rule,
                        const struct pd_region_view *r)
 {
     unsigned voters = 0, learners = 0;
-    bool kept = !r->straddles;
+    const struct pd_segment *s =
+        r->misplaced && rule->minimums.len > 0 ? find_minimums(t, r) : NULL;
+    bool kept =
+        !r->straddles && (s == NULL || s->minimum != rule || missed_minimums(t, s, r, 0, 0) == 0);
     for (size_t i = 0; kept && i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
         if (p->learner && (p->store == r->from || p->store == r->to))

@@ -6,19 +6,32 @@
  *                          leader  .  x  x  x
  *
  * The row !pd|rules is a packed map (base/value.h): `digest`; `stores`, their ids in ascending order; `values`, for
- * each isolated label its value on each store; and `rules`, in which a rule comes after those whose scopes contain its
- * scope. kv.TableRule in hard.lua lists the fields of a rule.
+ * each limited label its value on each store; and `rules`, in which a rule comes after those whose scopes contain its
+ * scope. kv.TableRule in hard.lua lists the fields of a rule. A table that needs a later cluster version than
+ * PD_VERSION_RULES has its `version`, and `usable`: a byte for each store, 0 if it drains or is lost.
+ *
+ * A scope is [from, to) without its `gaps`. These are pairs of keys in ascending order, each written as
+ *
+ *   u8 bytes that it shares with the key before | u16, big endian: length of the rest | the rest
  *
  * 1. All rules that cover a key of a region hold for the region. Of the counts, the last rule's counts.
- * 2. A store that is not in the table gets nothing that a rule restricts, but what it has is no violation. */
+ * 2. A store that is not in the table gets nothing that a rule restricts, but what it has is no violation.
+ * 3. Minimums (`min_per`) are counts too. They apply if their sum is at most the region's voters, count only voters on
+ *    usable and allowed stores, and ask for no more than there are such stores. */
 #pragma once
 
 #include "base/value.h"
 #include "pd/policy.h"
+#include "pd/replica_counts.h"
 
 enum {
     PD_RULES_BYTES_MAX = 512 << 10
 }; /* of the row, which must fit into a log entry beside others */
+
+enum {
+    PD_RULES_LABELS_MAX = 32,             /* items of `values` */
+    PD_ALL_LEARNERS = PD_REPLICAS_MAX + 1 /* one on each usable and allowed store without a voter */
+};
 
 enum pd_duty { PD_AS_VOTER, PD_AS_LEARNER, PD_AS_LEADER, PD_DUTIES };
 
@@ -26,8 +39,14 @@ struct pd_rule {
     const struct value *fields;      /* as in the row */
     struct bytes answers[PD_DUTIES]; /* empty: the rule does not restrict this duty */
     const struct value *isolated; /* for each store its value of the isolated label; NULL: none */
-    int voters, learners;         /* -1: not set */
-    size_t first, end; /* the segments that it covers; none if its scope does not exist */
+    const struct value *max_per;  /* label -> most voters with one value; NULL: none */
+    /* At least minimums[n - 1] voters are on the stores whose byte in `groups` is n. Empty: it has no `min_per`. */
+    struct bytes minimums, groups;
+    int voters, learners; /* -1: not set */
+    size_t first,
+        end; /* the segments that it covers, but for gaps; none if its scope does not exist */
+    struct buf *gaps; /* the key at which each begins, and that at which it ends */
+    size_t gap_keys;
 };
 
 /* The keys from one boundary of a scope to the next. */
@@ -36,7 +55,11 @@ struct pd_segment {
     int voters, learners; /* -1: not set */
     uint8_t *forbidden;   /* for each store a bit for each duty; NULL: no rule restricts anything */
     uint8_t places;       /* the most voters that usable stores can hold; UINT8_MAX: enough */
-    uint32_t isolated;    /* a bit for each item of `values` */
+    uint32_t limited;     /* a bit for each item of `values` that has a limit in `max_per` */
+    uint8_t max_per[PD_RULES_LABELS_MAX];
+    const struct pd_rule *minimum;  /* the rule whose `min_per` counts; NULL: none */
+    uint8_t needs[PD_REPLICAS_MAX]; /* its minimums, as far as there are stores for them */
+    size_t learner_stores;          /* that are usable and allowed; only with PD_ALL_LEARNERS */
 };
 
 /* Never changes after pd_rules_read(). Functions that take a pointer to it accept NULL for "no rules". */
@@ -45,7 +68,9 @@ struct pd_rules {
     uint64_t id;     /* hash of the row; not 0 */
     uint64_t digest; /* of the files and parameters from which it was made */
     struct value *tree;
+    uint32_t version; /* of the cluster, at least */
     const struct value *stores, *values;
+    struct bytes usable; /* empty: all are */
     struct pd_rule *items;
     struct pd_segment *segments; /* in the order of their keys; the first one begins at "" */
     size_t count, segment_count;
@@ -61,6 +86,9 @@ size_t pd_rules_find(const struct pd_rules *rules, struct bytes key);
 /* Returns the index after the last segment that the region reaches into. `first`: the segment of its start key. */
 size_t pd_rules_end(const struct pd_rules *rules, size_t first,
                     const struct pd_region_view *region);
+/* Returns true if the rule's scope has one of the segments [first, end). */
+bool pd_rules_cover(const struct pd_rules *rules, const struct pd_rule *rule, size_t first,
+                    size_t end);
 
 /* Sets `learners`, and the fields after it, and `replicas` if a rule sets the voters. */
 void pd_rules_of_region(const struct pd_rules *rules, struct pd_region_view *region);
@@ -68,10 +96,18 @@ void pd_rules_of_region(const struct pd_rules *rules, struct pd_region_view *reg
  * region, and becomes that of the region's start key. */
 void pd_rules_of_next_region(const struct pd_rules *rules, size_t *segment,
                              struct pd_region_view *region);
-/* Checks that the store may have this duty for the region. A voter replaces that on `leaving` (0: none), and must share
- * no isolated label with the others. ERR_FAILED_PRECONDITION names the rule; `e` may be NULL. */
+/* Checks that the store may have this duty for the region. A voter replaces that on `leaving` (0: none), and must keep
+ * `isolate` and `max_per` with the others. ERR_FAILED_PRECONDITION names the rule; `e` may be NULL. */
 MUST_USE err_t pd_rules_allow(const struct pd_rules *rules, const struct pd_region_view *region,
                               enum pd_duty duty, uint64_t store, uint64_t leaving, struct err *e);
+/* Returns true if `min_per` needs a voter on the store, beside those that the region has on other stores than that and
+ * `leaving` (0: none). */
+bool pd_rules_need(const struct pd_rules *rules, const struct pd_region_view *region,
+                   uint64_t store, uint64_t leaving);
+/* Checks that `min_per` lets the replica on `from` move to store `to` (0: be removed). It holds back only a live voter
+ * on a store that is up, so no repair waits for it. `from` may be NULL. Errors as of pd_rules_allow(). */
+MUST_USE err_t pd_rules_let_leave(const struct pd_rules *rules, const struct pd_region_view *region,
+                                  const struct pd_store_view *from, uint64_t to, struct err *e);
 /* Returns true if a region in the rule's scope is as the rule wants it. */
 bool pd_rules_are_kept(const struct pd_rules *rules, const struct pd_rule *rule,
                        const struct pd_region_view *region);

@@ -98,6 +98,64 @@ TEST(pd_rules_judge_isolation_by_the_end_of_a_move)
     pd_rules_free(t);
 }
 
+TEST(pd_rules_limit_the_voters_of_a_value)
+{
+    struct pd_rules *t;
+    struct err e = { 0 };
+    CHECK_EQ(
+        read_table("{\"from\":\"\",\"max_per\":{\"zone\":2},\"reasons\":[]},"
+                   "{\"name\":\"z\",\"from\":\"1000m\",\"max_per\":{\"zone\":1},\"reasons\":[]}",
+                   &t),
+        ERR_OK);
+    struct pd_region_view two = region(t, "1000a", "1000b"), one = region(t, "1000m", "1000n");
+    CHECK(!two.misplaced && one.misplaced && pd_rules_are_kept(t, &t->items[0], &one));
+    CHECK_EQ(pd_rules_allow(t, &one, PD_AS_VOTER, 2, /* leaving */ 3, &e), ERR_FAILED_PRECONDITION);
+    CHECK_STR(e.msg, "rule z forbids a voter on store 2 (max_per allows 1 in its zone)");
+    pd_rules_free(t);
+}
+
+TEST(pd_rules_keep_a_minimum_but_hold_back_no_repair)
+{
+    static const struct pd_peer_view peers[] = { { .store = 1, .alive = true },
+                                                 { .store = 3, .alive = true } };
+    struct pd_region_view r = {
+        .end_unbounded = true, .peers = peers, .peer_count = 2, .replicas = 2
+    };
+    struct pd_store_view first = { .id = 1, .state = "up" }, third = { .id = 3, .state = "up" };
+    struct pd_rules *t;
+    struct err e = { 0 };
+    CHECK_EQ(read_table("{\"name\":\"m\",\"from\":\"\",\"min_per\":[\"zone=a\",\"zone=c\"],"
+                        "\"minimums\":\"\\u0001\\u0001\",\"reasons\":[],"
+                        "\"groups\":\"\\u0001\\u0001\\u0000\\u0002\"}",
+                        &t),
+             ERR_OK);
+    pd_rules_of_region(t, &r);
+    CHECK(r.misplaced && !pd_rules_are_kept(t, &t->items[0], &r));
+    CHECK(pd_rules_need(t, &r, 4, /* leaving */ 3) && !pd_rules_need(t, &r, 2, /* leaving */ 3));
+    CHECK_EQ(pd_rules_let_leave(t, &r, &third, 4, &e), ERR_OK);
+    CHECK_EQ(pd_rules_let_leave(t, &r, &first, 2, &e), ERR_OK);
+    CHECK_EQ(pd_rules_let_leave(t, &r, &first, 4, &e), ERR_FAILED_PRECONDITION);
+    CHECK_STR(e.msg, "rule m keeps the voter of store 1 in zone=a (min_per asks for 1 there)");
+    CHECK_EQ(pd_rules_let_leave(t, &r, &first, /* to */ 0, &e), ERR_FAILED_PRECONDITION);
+    first.state = "down";
+    CHECK_EQ(pd_rules_let_leave(t, &r, &first, 4, &e), ERR_OK);
+    pd_rules_free(t);
+}
+
+TEST(pd_rules_leave_out_the_gaps_of_a_scope)
+{
+    struct pd_rules *t;
+    CHECK_EQ(
+        read_table("{\"from\":\"1000a\",\"gaps\":\"\\u0004\\u0000\\u0001m\\u0004\\u0000\\u0001n\","
+                   "\"learners\":\"all\",\"reasons\":[]}",
+                   &t),
+        ERR_OK);
+    CHECK(region(t, "1000l", "1000m").learners == 1 && region(t, "1000n", "1000o").learners == 1);
+    CHECK(region(t, "1000m", "1000n").learners == 0 && region(t, "1000m", "1000na").straddles);
+    CHECK(!pd_rules_cover(t, &t->items[0], 2, 3) && pd_rules_cover(t, &t->items[0], 2, 4));
+    pd_rules_free(t);
+}
+
 TEST(pd_rules_are_not_broken_by_a_store_that_is_not_rated)
 {
     static const struct pd_peer_view peers[] = { { .store = 1 }, { .store = 2 }, { .store = 5 } };
@@ -123,6 +181,11 @@ TEST(pd_rules_refuse_malformed_tables)
         "{\"reasons\":[],\"voter\":\"\\u0000\\u0000\\u0000\\u0001\"}",
         "{\"reasons\":[],\"isolate\":\"rack\"}",
         "{\"reasons\":[],\"from\":\"ab\"}",
+        "{\"reasons\":[],\"max_per\":{\"rack\":1}}",
+        "{\"reasons\":[],\"max_per\":{\"zone\":0}}",
+        "{\"reasons\":[],\"min_per\":[\"zone=a\"],\"minimums\":\"\\u0001\",\"groups\":\"\"}",
+        "{\"reasons\":[],\"from\":\"1000a\",\"gaps\":\"\\u0004\\u0000\\u0001m\"}",
+        "{\"reasons\":[],\"from\":\"1000a\",\"gaps\":\"\\u0006\\u0000\\u0001m\"}",
     };
     struct pd_rules *t;
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)

@@ -21,7 +21,7 @@ static void add_once(struct value *texts, const char *text)
 
 static bool covers(const struct question *q, const struct pd_rule *rule)
 {
-    return rule->first < q->end_segment && q->first_segment < rule->end;
+    return pd_rules_cover(q->view->rules, rule, q->first_segment, q->end_segment);
 }
 
 /* The check of the rules stops at the first refusal. So it is repeated with each rule alone. */

@@ -144,6 +144,17 @@ err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e)
     return err_set(e, ERR_SERVER_IS_BUSY, "the version of the cluster is being saved");
 }
 
+err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e)
+{
+    err_t rc = version >= PD_VERSION_COUNTS ? pd_check_version(pd, version, e) : ERR_OK;
+    return rc == ERR_OK
+               ? rc
+               : err_wrap(
+                     e, rc,
+                     "a rule has a field that needs cluster version %u, such as min_per, exclusive or except",
+                     version);
+}
+
 static err_t check_is_upgraded(const struct pd *pd, const struct pd_store_status *s,
                                uint32_t target, struct err *e)
 {

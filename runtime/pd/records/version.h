@@ -40,12 +40,15 @@ enum {
         3,                   /* earlier stores cannot scan a bucket that lies in several regions */
     PD_VERSION_TXN = 3,      /* namespaces of the mode "txn" */
     PD_VERSION_REQUESTS = 3, /* log entries say which of their commands are one request */
+    PD_VERSION_COUNTS = 4,   /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,
  * or finalize the upgrade. ERR_SERVER_IS_BUSY: try again soon, because a store has sent no heartbeat yet, or the new
  * version is being saved. ERR_NOT_LEADER. */
 MUST_USE err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e);
+/* The same for the version that a table of rules needs; the error names the fields of rules that need it. */
+MUST_USE err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e);
 /* Returns the version of the cluster; 0: another store is the PD leader. */
 uint32_t pd_version(struct pd *pd);
 /* The same, or the version of a running gateway if that is lower: an upgrade is finalized without the gateways. */

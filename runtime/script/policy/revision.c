@@ -10,6 +10,7 @@
 #include "host_int.h"
 #include "last_good.h"
 #include "pd/revisions.h"
+#include "pd/rules.h"
 
 /* Returns "rules.eu" for "rules.eu.zones". */
 static struct bytes script_of(struct bytes param)
@@ -134,7 +135,8 @@ struct trial {
     struct script_build how;
     err_t rc;
     struct err e;
-    void (*done)(void *user, err_t rc, const char *why);
+    uint32_t version;
+    void (*done)(void *user, err_t rc, const char *why, uint32_t version);
     void *user;
 };
 
@@ -143,24 +145,30 @@ static void trial_run(struct script_task *task)
     struct trial *t = container_of(task, struct trial, task);
     struct script_sources *sources = NULL;
     struct script_bundle *built = NULL;
+    struct pd_rules *rules = NULL;
     t->rc = script_revision_sources(&t->how, &sources, &t->e);
     if (t->rc == ERR_OK)
         t->rc = script_revision_build(&t->how, sources, &built, &t->e);
     if (t->rc != ERR_OK &&
         script_revision_build_last_good(&t->how, &built, &(struct err){ 0 }) == ERR_OK)
         t->rc = ERR_OK;
+    if (t->rc == ERR_OK && pd_rules_read(buf_bytes(&built->rules), &rules, &t->e) == ERR_OK &&
+        rules != NULL)
+        t->version = rules->version;
+    pd_rules_free(rules);
     script_bundle_free(built);
 }
 
 static void trial_done(struct script_task *task)
 {
     struct trial *t = container_of(task, struct trial, task);
-    t->done(t->user, t->rc, t->e.msg);
+    t->done(t->user, t->rc, t->e.msg, t->version);
     free(t);
 }
 
 void script_host_try_revision(struct script_host *host, const struct value *revision,
-                              void (*done)(void *user, err_t rc, const char *why), void *user)
+                              void (*done)(void *user, err_t rc, const char *why, uint32_t version),
+                              void *user)
 {
     struct trial *t = must_calloc(1, sizeof *t);
     *t = (struct trial){ .task = { .run = trial_run, .done = trial_done },
