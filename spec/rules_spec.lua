@@ -21,6 +21,14 @@ describe('a file of rules/', function()
     ['voters must be a whole number from 1 to 9, not 2.5'] = { voters = 2.5 },
     ['may_hold must be a function, not true'] = { may_hold = true },
     ['a region has at most 9 voters and learners together'] = { voters = 7, learners = 3 },
+    ['the counts of min_per add up to 4, but there are at most 3 voters'] = { voters = 3, min_per = { zone = { a = 2, b = 2 } } },
+    ['min_per asks for 2 in zone=a, but the rule allows only 1 there'] = { isolate = 'zone', min_per = { zone = { a = 2 } } },
+    ['max_per must be labels with counts from 1 to 9, such as { zone = 2 }, not a table'] = { max_per = { 'zone' } },
+    ['exclusive needs a scope, and may_hold to say which stores are reserved for it'] = { exclusive = true, may_hold = print },
+    ['learners must be a whole number from 0 to 8 or \'all\', not "every"'] = { learners = 'every' },
+    ['prefixes must be a list of one or more keys of 1 to 1024 bytes, not a table'] = { scope = { prefixes = { 'a', nil, 'b' } } },
+    ['the scope is empty: except leaves none of its keys'] = { scope = { prefix = 'ab' }, except = { prefix = 'a' } },
+    ['split_key needs a scope in one namespace'] = { scope = { { namespace = 'a' }, { namespace = 'b' } }, split_key = print },
     ['rule 2 of the list needs a name'] = { { name = 'x' }, {} },
     ['there is a rule "x" already, in rules/a.lua:7'] = { { name = 'x' }, { name = 'x' } },
     ['a list of rules has no field "voters": put it into each rule'] = { { name = 'x' }, voters = 3 },
@@ -37,6 +45,12 @@ describe('a file of rules/', function()
     for _, other in ipairs { voters(3, 'b', 'd'), voters(5, 'c', 'd'), voters(5, 'b', 'c'), voters(5, 'a'), { voters = 5 } } do
       assert.equal(2, #check(voters(3, 'a', 'c'), other))
     end
+  end)
+
+  it('may disagree with one whose scope lies in its gaps, but not with one that reaches into them', function()
+    local most = { voters = 3, scope = { prefix = 't' }, except = { prefixes = { 't1/', 't2/' } } }
+    assert.equal(2, #check(most, { voters = 5, scope = { prefixes = { 't1/', 't2/', 'u' } } }))
+    assert.error_matches(function() check(most, { voters = 5, scope = { prefix = 't1' } }) end, 'voters = 5 contradicts voters = 3')
   end)
 end)
 

@@ -60,6 +60,13 @@ local no_leader = { name = 'no_leader', why = function(c)
   return ('with store %s instead of store %s, no voter may lead'):format(tostring(c.store.id), tostring(c.other.id))
 end }
 
+--- 1 if the region has a `min_per`, and that needs no further voter where the store is.
+---@type kv.Criterion
+local spare = { name = 'spare', why = function(c)
+  return ('min_per of rule %s needs a voter where store %s is, not where store %s is'):format(
+    c.stores.rules:at(c.region).terms.minimum.name, tostring(c.other.id), tostring(c.store.id))
+end }
+
 --- How many other replicas are in its zone and on its host: placement.crowd().
 ---@type kv.Criterion
 local crowd = { name = 'crowd', why = function(c, number, other_number)
@@ -84,7 +91,7 @@ end }
 
 --- The criteria of placement.replica_rank(), the weightiest first.
 ---@type kv.Criterion[]
-ranks.REPLICA = { forbidden, no_leader, crowd, score_of { 'prefer_replica', 'prefer_leader' }, scatter }
+ranks.REPLICA = { forbidden, no_leader, spare, crowd, score_of { 'prefer_replica', 'prefer_leader' }, scatter }
 
 --- The criteria of placement.leader_rank().
 ---@type kv.Criterion[]

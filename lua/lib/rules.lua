@@ -5,10 +5,12 @@
 --   passes     rules.of(view), which placement.lua asks for them
 --
 -- Passes obey the hard rules that are in force, which are the same on every node, and the soft rules of this node.
+local counts = require 'lib.rules.counts'
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local hooks = require 'lib.rules.hooks'
 local mistakes = require 'lib.rules.mistakes'
+local ranges = require 'lib.rules.ranges'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 
@@ -188,14 +190,16 @@ end
 ---@return kv.PlacedRule[]
 function of_plan:list() return self.soft and self.soft.rules or {} end
 
--- Returns why a store may not vote beside the voters `others`, because it shares an isolated label with one; else nil.
+-- Returns why a store may not vote beside the voters `others`, because of `isolate` or `max_per`; else nil.
 ---@param terms kv.Terms
 ---@param id kv.U64
 ---@param others { id: kv.U64 }[]
 ---@return string?
 function of_plan:why_too_close(terms, id, others)
   for _, rule in ipairs(terms.isolating) do
-    local value = self.hard:label(rule.isolate, id)
+    local why = rule.max_per and counts.why_too_many(self.hard, rule, id, others)
+    if why then return why end
+    local value = rule.isolate and self.hard:label(rule.isolate, id)
     for _, other in ipairs(others) do
       if value and other.id ~= id and self.hard:label(rule.isolate, other.id) == value then
         return ('forbidden by rule %s (it shares its %s with a voter)'):format(rule.name, rule.isolate)
@@ -227,7 +231,7 @@ end
 function of_plan:scattered(region)
   local rule = self:at(region).prefs.scatter
   if not rule then return nil end
-  self.counts[rule] = self.counts[rule] or self.view:counts { start_key = rule.from, end_key = rule.to }
+  self.counts[rule] = self.counts[rule] or ranges.count(self.view, rule)
   return self.counts[rule]
 end
 

@@ -56,7 +56,7 @@ keys = {}
 ---@field to_key? string `end_key` likewise; also nil if the region reaches the end of its namespace
 ---@field learners number learners that the rules want it to have
 ---@field to_learner boolean the replica that its directive adds stays a learner
----@field misplaced boolean one of its replicas is on a store that a hard rule forbids
+---@field misplaced boolean one of its replicas is on a store that a hard rule forbids, or `min_per` needs a voter elsewhere
 ---@field misled boolean its leader is on a store that a hard rule forbids to lead it
 ---@field straddles boolean the scope of a rule begins or ends inside it: the placement driver is about to split it
 ---@field forced boolean an administrator has overridden a rule, and has not released the region yet

@@ -14,6 +14,7 @@
 ---@class kv.RuleScope
 ---@field namespace? string default: 'default'
 ---@field prefix? string
+---@field prefixes? string[]
 ---@field from? string the first key
 ---@field to? string the first key after the scope
 
@@ -22,14 +23,18 @@
 
 ---@class kv.Rule what a file of rules/ returns, alone or in a list (docs/policies.md)
 ---@field name? string default: the name of the file; required in a list
----@field scope? kv.RuleScope nil: the whole cluster
+---@field scope? kv.RuleScope|kv.RuleScope[] nil: the whole cluster
+---@field except? kv.RuleScope|kv.RuleScope[] keys that are left out of the scope
 ---@field params? table<string, kv.Param>
 ---@field may_hold? kv.Allows hard: stores that may have replicas
 ---@field may_lead? kv.Allows hard: stores that may lead
 ---@field may_learn? kv.Allows hard: stores that may have the learners, instead of this rule's may_hold
 ---@field voters? integer hard
----@field learners? integer hard: replicas that do not vote
+---@field learners? integer|'all' hard: replicas that do not vote; 'all': on every allowed store without a voter
 ---@field isolate? string hard: no two voters have the same value of this label
+---@field max_per? table<string, integer> hard: the most voters with the same value of each label
+---@field min_per? table<string, table<string, integer>> hard: the fewest voters for some values of one label
+---@field exclusive? boolean hard: the stores that it allows hold no other keys
 ---@field prefer_replica? kv.Prefers
 ---@field prefer_leader? kv.Prefers
 ---@field split_at? fun(params: table, context: kv.RuleContext): string[]? keys that must be boundaries now

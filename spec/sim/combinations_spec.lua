@@ -1,24 +1,42 @@
--- Random combinations of the examples in examples/placement, while stores are killed and added. The cluster must come to
--- rest, and no replica may ever be added to a forbidden store. SEEDS=200 runs so many seeds, from SEED on.
+-- Random combinations of the examples in examples/placement, while stores and zones are killed and added. The cluster must
+-- come to rest, and no replica may ever be added to a forbidden store. SEEDS=200 runs so many seeds, from SEED on.
 local sim = require 'flotilla.sim'
 
 local ZONES, AREAS = { 'fra', 'ams', 'par', 'nyc', 'syd' }, { fra = 'eu', ams = 'eu', par = 'eu', nyc = 'us', syd = 'au' }
 local RULES = { 'pin_prefix', 'preferred_leaders', 'whole_tenants', 'freeze', 'strict_zones', 'scatter', 'read_replicas',
-  'follow_requests', 'follow_the_sun', 'split_before_peak' }
-local PREFIXES = { 'eu/', 'shop/', 'tenant/a/', 'tenant/b/', 'invoice/2025/', 'catalog/', 'ticket/' }
+  'follow_requests', 'follow_the_sun', 'two_two_one', 'no_zone_majority', 'dedicated', 'everywhere', 'tenant_lists',
+  'split_before_peak' }
+local PREFIXES = { 'eu/', 'shop/', 'tenant/a/', 'tenant/b/', 'invoice/2025/', 'catalog/', 'ticket/',
+  'orders/', 'pay/', 'vip/', 'settings/', 'customer/anna/', 'customer/bob/' }
 
-local function store_in(zone) return { zone = zone, labels = { area = AREAS[zone] } } end
+local function store_in(zone, tenant) return { zone = zone, labels = { area = AREAS[zone], tenant = tenant } } end
+
+local function store_of(c, id)
+  for _, store in ipairs(c:stores()) do
+    if store.id == id then return store end
+  end
+end
+
+-- Counts the voters of a region in a zone, without that on a store.
+local function voters_in(region, zone, without)
+  local count = 0
+  for _, peer in ipairs(region.peers) do
+    if peer.role == 'voter' and peer.store ~= without and (not zone or peer.zone == zone) then count = count + 1 end
+  end
+  return count
+end
 
 -- Says without the product's rule engine why a store must not get a replica of a region; nil if it may.
-local function why_forbidden(chosen, region, peer)
+local function why_forbidden(chosen, region, peer, store)
   local key, zone = region.start_key:sub(5), peer.zone
   if chosen.pin_prefix and key:find '^eu/' and AREAS[zone] ~= 'eu' then return 'eu/ has left Europe' end
   if chosen.read_replicas and key:find '^catalog/' and zone == 'syd' and peer.role == 'voter' then return 'Sydney votes' end
-  for _, other in ipairs(chosen.strict_zones and peer.role == 'voter' and region.peers or {}) do
-    if other ~= peer and other.role == 'voter' and other.store ~= region.from and other.zone == zone then
-      return 'two voters share a zone'
-    end
-  end
+  if chosen.dedicated and (key:find '^vip/' ~= nil) ~= (store.labels.tenant == 'vip') then return 'a tenant shares a store' end
+  if chosen.tenant_lists and key:find '^customer/anna/' and AREAS[zone] ~= 'eu' then return 'Anna has left Europe' end
+  if chosen.tenant_lists and key:find '^customer/anna0' and zone == 'fra' then return 'Bob is in Frankfurt' end
+  local in_zone = peer.role == 'voter' and voters_in(region, zone, region.from) or 0
+  if chosen.strict_zones and in_zone > 1 then return 'two voters share a zone' end
+  if chosen.no_zone_majority and key:find '^pay/' and in_zone > 2 then return 'a zone has three voters' end
 end
 
 -- Makes the cluster check after every second each replica that has appeared, or has got its vote. A new region has those
@@ -33,7 +51,7 @@ local function watch(c, chosen)
         for _, peer in ipairs(region.peers) do
           now[peer.store] = peer.role
           local is_new = before and (not before[peer.store] or peer.role == 'voter' and before[peer.store] ~= 'voter')
-          local why = is_new and why_forbidden(chosen, region, peer)
+          local why = is_new and why_forbidden(chosen, region, peer, store_of(c, peer.store))
           assert(not why, ('region %d, store %d: %s'):format(region.id, peer.store, tostring(why)))
         end
         known[region.id] = now
@@ -42,17 +60,30 @@ local function watch(c, chosen)
   end
 end
 
+-- Returns the running stores of the victim's zone if every region can spare them; else only the victim.
+local function with_its_zone(c, victim)
+  local stores = {}
+  for _, region in ipairs(c:regions()) do
+    if region.to or 2 * voters_in(region, victim.zone) >= voters_in(region) then return { victim } end
+  end
+  for _, store in ipairs(c:stores()) do stores[#stores + 1] = store.up and store.zone == victim.zone and store or nil end
+  return stores
+end
+
 local function combination(seed)
   math.randomseed(seed)
   local function any(list) return list[math.random(#list)] end
   local chosen, files, stores = {}, {}, {}
   for _, name in ipairs(RULES) do
     chosen[name] = math.random() < 0.5 or not files[1] and name == RULES[#RULES]
+    if name == 'two_two_one' and chosen.strict_zones then chosen[name] = false end -- they contradict each other
     files[#files + 1] = chosen[name] and ('examples/placement/rules/%s.lua'):format(name) or nil
   end
   for _, zone in ipairs { 'fra', 'ams', 'par', 'nyc', 'syd', any(ZONES) } do
     table.insert(stores, math.random(#stores + 1), store_in(zone))
   end
+  for _, zone in ipairs(chosen.two_two_one and { 'fra', 'ams' } or {}) do stores[#stores + 1] = store_in(zone) end
+  for _, zone in ipairs(chosen.dedicated and { 'fra', 'ams', 'par' } or {}) do stores[#stores + 1] = store_in(zone, 'vip') end
   local c = sim.cluster { seed = seed, stores = stores, rules = files, time_of_day = any { '03:00', '10:00', '17:01' },
     params = { split = { max_bytes = 12000 }, merge = { cooldown_ms = any { 3600000, 30000 } } } }
   c:wait(function() return c:ask('policy.rules').in_force end, 30, 'the rules are in force')
@@ -64,20 +95,26 @@ local function combination(seed)
   if math.random(2) == 1 then c:admin('store.set', { id = any(c:stores()).id, flags = { weight = 2 } }) end
   local evicted = math.random(2) == 1 and any(c:stores()).id
   if evicted then c:admin('store.set', { id = evicted, flags = { leaders = false } }) end
-  for _ = 1, 2 do
+  for turn = 1, 2 do
     c:run(math.random(20))
     local victim = any(c:stores())
     if victim.up then
-      c:kill(victim.id)
+      local victims = turn == 2 and with_its_zone(c, victim) or { victim }
+      for _, store in ipairs(victims) do c:kill(store.id) end
       c:run(math.random(90))
-      c:add(store_in(victim.zone))
-      c:wait(function() return #c:regions_on(victim.id) == 0 end, 600, 'the replicas of the killed store are replaced')
+      for _, store in ipairs(victims) do c:add(store_in(store.zone, store.labels.tenant)) end
+      for _, store in ipairs(victims) do
+        c:wait(function() return #c:regions_on(store.id) == 0 end, 600, 'the replicas of the killed store are replaced')
+      end
     end
   end
   c:add(store_in(any(ZONES)))
   c:settle(nil, 1800)
   c:assert_rules_hold()
   c:assert_at_rest(300)
+  for _, region in ipairs(chosen.two_two_one and c:regions 'orders/' or {}) do
+    assert.same({ 2, 2, 1 }, { voters_in(region, 'fra'), voters_in(region, 'ams'), voters_in(region, 'par') })
+  end
   if evicted then assert.is_falsy(table.concat(c:leaders '', ' '):find('%f[%d]' .. evicted .. '%f[%D]')) end
   assert.is_not_nil(c:get 'eu/000001')
   c:close()

@@ -8,7 +8,7 @@ local sim = require 'flotilla.sim'
 package.loaded['lib.replay'] = dofile 'lua/lib/replay.lua'
 local forecast = dofile 'cli/lua/forecast.lua'
 
-local FIRST, SEEDS = tonumber(os.getenv 'SEED') or 1, tonumber(os.getenv 'SEEDS') or 5
+local FIRST, SEEDS = tonumber(os.getenv 'SEED') or 1, tonumber(os.getenv 'SEEDS') or 8
 
 local function random_cluster(seed)
   local c = sim.cluster {
@@ -43,6 +43,16 @@ local changes = {
       :format(math.random(0, 1), store.zone))
   end },
   { 'a rule wants five voters', function(c) return rule_change(c, "return { scope = { prefix = 'user' }, voters = 5 }") end },
+  { 'a rule counts voters by zone', function(c)
+    return rule_change(c, "return { except = { prefix = 'user0001' }, min_per = { zone = { a = 2 } }, max_per = { zone = 2 } }")
+  end },
+  { 'a rule reserves a store', function(c, store)
+    return rule_change(c, ("return { scope = { prefixes = { 'user0000', 'user0002' } }, voters = 1, exclusive = true, "
+      .. 'may_hold = function(s) return s.id == %d end }'):format(store.id))
+  end },
+  { 'a rule wants a copy on every store', function(c)
+    return rule_change(c, "return { scope = { prefix = 'user0001' }, learners = 'all' }")
+  end },
 }
 
 local function predict(c, asked)

@@ -1,21 +1,30 @@
 -- Checks what the files in rules/ return. An error names file, line and cause, and the node refuses the scripts.
-local scopes = require 'lib.rules.scopes'
+local counts = require 'lib.rules.counts'
+local keys_of = require 'lib.rules.keys_of'
+local ranges = require 'lib.rules.ranges'
 
 local files = {}
 
 local RULES_MAX, KEY_BYTES_MAX, PEERS_MAX = 2000, 1024, 9
+local PIECES_MAX = 20000 -- ranges of keys in the scopes of all rules
+local COUNTED_PIECES_MAX = 100 -- in a scope whose regions each plan counts
+local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except' }
 
 ---@class kv.Scope a checked scope
 ---@field namespace? string  nil: the whole cluster
 ---@field from string        the first key, as clients write it
 ---@field to? string         nil: up to the end of the namespace
 ---@field text string        for people
+---@field bounds kv.Bounds    of its keys, as lib/rules/keys_of.lua writes them
+--- Only if it is more than one range; the fields above are then those of the first part. Of the whole cluster: what is left out.
+---@field parts? kv.ScopePart[]
 
 ---@class kv.CheckedRule
 ---@field name string
 ---@field file string
 ---@field scope kv.Scope
 ---@field given kv.Rule  as the file has returned it
+---@field version? integer  of the cluster, which it needs at least
 ---@field where fun(field: string): string  "rules/eu.lua:3": the line that sets the field
 
 ---@param value any
@@ -50,16 +59,53 @@ local function text(max, what)
     fits = function(value) return type(value) == 'string' and #value >= 1 and #value <= max end }
 end
 
+-- Returns true for a list that is not empty, and whose items all fit.
+---@param value any
+---@param fits fun(item: any): boolean
+---@return boolean
+local function is_list(value, fits)
+  if type(value) ~= 'table' then return false end
+  local count = 0
+  for _ in pairs(value) do count = count + 1 end
+  for i = 1, count do
+    if not fits(value[i]) then return false end
+  end
+  return count > 0
+end
+
+-- Returns true for a table of 1 to `max` names whose values all fit.
+---@param value any
+---@param max integer
+---@param fits fun(item: any): boolean
+---@return boolean
+local function is_map(value, max, fits)
+  local count = 0
+  for name, item in pairs(type(value) == 'table' and value or {}) do
+    count = count + 1
+    if type(name) ~= 'string' or #name < 1 or #name > 63 or not fits(item) then return false end
+  end
+  return count >= 1 and count <= max
+end
+
+local voters, learners = number(1, PEERS_MAX), number(0, PEERS_MAX - 1)
 local hook, switch, key = of_type('function', 'a function'), of_type('boolean', 'true or false'), text(KEY_BYTES_MAX, 'a key')
 local FIELDS = {
   name = text(100, 'a text'), scope = of_type('table', "a table such as { prefix = 'eu/' }"), params = of_type('table', 'a schema'),
   may_hold = hook, may_lead = hook, may_learn = hook, prefer_replica = hook, prefer_leader = hook, split_at = hook, split_key = hook,
-  voters = number(1, PEERS_MAX), learners = number(0, PEERS_MAX - 1), isolate = text(63, "a label's name"),
+  voters = voters, isolate = text(63, "a label's name"), exclusive = switch,
+  except = of_type('table', "a table such as { prefix = 'eu/' }"),
+  learners = { what = learners.what .. " or 'all'", fits = function(value) return value == 'all' or learners.fits(value) end },
+  min_per = { what = 'one label with counts from 1 to 9 for its values, such as { zone = { a = 2, b = 1 } }',
+    fits = function(value) return is_map(value, 1, function(of_value) return is_map(of_value, PEERS_MAX, voters.fits) end) end },
+  max_per = { what = 'labels with counts from 1 to 9, such as { zone = 2 }',
+    fits = function(value) return is_map(value, 8, voters.fits) end },
   merge = switch, balance = switch, scatter = switch,
   split = { what = 'false, or a table such as { max_bytes = 1e8 }',
     fits = function(value) return value == false or type(value) == 'table' end },
 }
-local SCOPE_FIELDS = { namespace = text(64, "a namespace's name"), prefix = key, from = key, to = key }
+local SCOPE_FIELDS = { namespace = text(64, "a namespace's name"), prefix = key, from = key, to = key,
+  prefixes = { what = ('a list of one or more keys of 1 to %d bytes'):format(KEY_BYTES_MAX),
+    fits = function(value) return is_list(value, key.fits) end } }
 local SPLIT_FIELDS = { max_bytes = number(1024), max_ops = number(1) }
 
 -- Returns how many characters must be added, removed or replaced to turn `a` into `b`.
@@ -83,13 +129,14 @@ end
 ---@param fields table<string, kv.Field>
 ---@return string
 local function suggest(name, fields)
-  local names = {}
-  for known in pairs(fields) do
-    if files.distance(name:sub(1, 40):lower(), known) <= 2 then return ('did you mean "%s"?'):format(known) end
-    names[#names + 1] = known
-  end
+  local names, nearest, least = {}, nil, 3
+  for known in pairs(fields) do names[#names + 1] = known end
   table.sort(names)
-  return 'there are ' .. table.concat(names, ', ')
+  for _, known in ipairs(names) do
+    local distance = files.distance(name:sub(1, 40):lower(), known)
+    if distance < least then nearest, least = known, distance end
+  end
+  return nearest and ('did you mean "%s"?'):format(nearest) or 'there are ' .. table.concat(names, ', ')
 end
 
 ---@param rule kv.CheckedRule
@@ -110,22 +157,58 @@ local function check_fields(rule, owner, given, fields)
   end
 end
 
+-- Returns the scopes in `scope` or `except` as a list.
 ---@param rule kv.CheckedRule
----@return kv.Scope
-local function check_scope(rule)
-  local given = rule.given.scope
-  if not given then return { from = '', text = 'the whole cluster' } end
-  check_fields(rule, 'a scope', given, SCOPE_FIELDS)
-  if next(given) == nil then files.fail(rule, 'scope', 'the scope is empty: name a namespace or keys, or leave it out for all keys') end
-  if given.prefix and (given.from or given.to) then files.fail(rule, 'scope', 'a scope has either prefix, or from and to') end
-  local scope = { namespace = given.namespace or 'default', from = given.prefix or given.from or '', to = given.to }
-  if scope.to and scope.to <= scope.from then
-    files.fail(rule, 'scope', ('the scope is empty: from %s is not before to %s'):format(show(scope.from), show(scope.to)))
+---@param field string
+---@return kv.RuleScope[]
+local function check_scopes(rule, field)
+  local value = rule.given[field]
+  local list = value and value[1] ~= nil and value or { value }
+  if value and not is_list(list, function(item) return type(item) == 'table' end) then
+    files.fail(rule, field, field .. " must be a table such as { prefix = 'eu/' } or { prefixes = { 'a/', 'b/' } }, or a list of such")
   end
-  scope.to = given.prefix and scopes.after(given.prefix) or scope.to
-  scope.text = scope.namespace .. (given.prefix and ', prefix ' .. show(given.prefix) or '')
-    .. (given.from and ', from ' .. show(given.from) or '') .. (given.to and ', to ' .. show(given.to) or '')
-  return scope
+  for _, given in ipairs(list) do
+    check_fields(rule, 'a scope', given, SCOPE_FIELDS)
+    if next(given) == nil then
+      files.fail(rule, field, ('the scope is empty: name a namespace or keys, or leave it out%s'):format(
+        field == 'scope' and ' for all keys' or ''))
+    end
+    if given.prefix and (given.from or given.to) then files.fail(rule, field, 'a scope has either prefix, or from and to') end
+    if given.prefixes and (given.prefix or given.from or given.to) then
+      files.fail(rule, field, 'a scope with prefixes has no prefix, from or to: make a list of scopes')
+    end
+    if given.to and given.to <= (given.from or '') then
+      files.fail(rule, field, ('the scope is empty: from %s is not before to %s'):format(show(given.from), show(given.to)))
+    end
+  end
+  return list
+end
+
+-- Checks the fields that need or contradict others.
+---@param rule kv.CheckedRule
+local function check_combinations(rule)
+  local given, scope = rule.given, rule.scope
+  local function check(holds, field, message, ...) if not holds then files.fail(rule, field, message:format(...)) end end
+  check((given.voters or 0) + (tonumber(given.learners) or 0) <= PEERS_MAX, 'learners',
+    'a region has at most %d voters and learners together', PEERS_MAX)
+  if given.min_per then
+    local names, minimums, sum = counts.minimums(given.min_per)
+    local most = counts.limits(given)[next(given.min_per)] or PEERS_MAX
+    check(sum <= (given.voters or PEERS_MAX), 'min_per', 'the counts of min_per add up to %d, but there are at most %d voters', sum,
+      given.voters or PEERS_MAX)
+    for i, name in ipairs(names) do
+      check(minimums[i] <= most, 'min_per', 'min_per asks for %d in %s, but the rule allows only %d there', minimums[i], name, most)
+    end
+  end
+  check(not given.exclusive or given.may_hold and (given.scope or given.except), 'exclusive',
+    'exclusive needs a scope, and may_hold to say which stores are reserved for it')
+  for _, field in ipairs { 'scatter' } do
+    check(not given[field] or #scope.bounds <= 2 * COUNTED_PIECES_MAX, field, '%s needs a scope of at most %d ranges', field,
+      COUNTED_PIECES_MAX)
+  end
+  for _, field in ipairs { 'split_at', 'split_key' } do
+    check(not (given[field] and scope.namespace and scope.parts and scope.parts[2]), field, '%s needs a scope in one namespace', field)
+  end
 end
 
 ---@param given any
@@ -135,26 +218,41 @@ end
 ---@return kv.CheckedRule
 local function check_rule(given, name, file, line_of)
   local function where(field) return ('%s:%d'):format(file, line_of(file, field)) end
-  local rule = { name = name, file = file, given = given, where = where, scope = { from = '', text = '' } }
+  local rule = { name = name, file = file, given = given, where = where, scope = { from = '', text = '', bounds = {} } }
   if type(given) ~= 'table' then files.fail(rule, '', ('a rule must be a table, not %s'):format(show(given))) end
   check_fields(rule, 'a rule', given, FIELDS)
   check_fields(rule, 'split', given.split or {}, SPLIT_FIELDS)
-  if (given.voters or 0) + (given.learners or 0) > PEERS_MAX then
-    files.fail(rule, 'learners', ('a region has at most %d voters and learners together'):format(PEERS_MAX))
-  end
-  rule.name, rule.scope = given.name or name, check_scope(rule)
+  local scope = keys_of(check_scopes(rule, 'scope'), check_scopes(rule, 'except'), show)
+  if not scope then files.fail(rule, 'except', 'the scope is empty: except leaves none of its keys') end
+  rule.name, rule.scope = given.name or name, assert(scope)
+  check_combinations(rule)
   return rule
 end
 
 -- Returns the counts, thresholds and switches that a rule sets. Of each, the narrowest scope decides.
 ---@param given kv.Rule
----@return table<string, number|boolean>
+---@return table<string, number|boolean|string>
 function files.settings(given)
   local limits = given.split or {}
   local settings = { voters = given.voters, learners = given.learners, merge = given.merge, balance = given.balance,
     scatter = given.scatter, max_bytes = limits.max_bytes, max_ops = limits.max_ops }
   if given.split ~= nil then settings.split = given.split ~= false end
+  if given.min_per then
+    local names, minimums = counts.minimums(given.min_per)
+    for i, name in ipairs(names) do names[i] = ('%d in %s'):format(minimums[i], name) end
+    settings.min_per = table.concat(names, ', ')
+  end
   return settings
+end
+
+-- Returns true if a rule has a field that programs of cluster version 3 do not know.
+---@param given kv.Rule
+---@return boolean
+local function is_of_version_4(given)
+  for _, field in ipairs(VERSION_4_FIELDS) do
+    if given[field] ~= nil then return true end
+  end
+  return given.learners == 'all' or given.scope ~= nil and (given.scope.prefixes or given.scope[1]) ~= nil
 end
 
 -- Orders scopes so that one comes after all that contain it.
@@ -162,11 +260,8 @@ end
 ---@param b kv.CheckedRule
 ---@return boolean
 local function is_before(a, b)
-  local x, y = a.scope, b.scope
-  if x.namespace ~= y.namespace then return (x.namespace or '') < (y.namespace or '') end
-  if x.from ~= y.from then return x.from < y.from end
-  if x.to ~= y.to then return not x.to or y.to ~= nil and x.to > y.to end
-  return a.name < b.name
+  local before = ranges.is_before(a.scope.bounds, b.scope.bounds)
+  return before or before == nil and a.name < b.name
 end
 
 -- Raises an error if two rules disagree about a setting, and neither scope is narrower than the other.
@@ -174,14 +269,14 @@ end
 local function check_agreement(rules)
   local open = {} -- setting -> the earlier rules with it, of which later scopes may be a part
   for _, rule in ipairs(rules) do
-    local scope = rule.scope
+    local inner = rule.scope.bounds
     for name, value in pairs(files.settings(rule.given)) do
       local still_open = { { rule = rule, value = value } }
       for _, earlier in ipairs(open[name] or {}) do
-        local outer = earlier.rule.scope
-        if outer.namespace == scope.namespace and (not outer.to or outer.to > scope.from) then
-          local is_inside = not outer.to or scope.to ~= nil and scope.to <= outer.to
-          if earlier.value ~= value and (not is_inside or outer.from == scope.from and outer.to == scope.to) then
+        local outer = earlier.rule.scope.bounds
+        if outer[#outer] > inner[1] then
+          if earlier.value ~= value and (ranges.is_before(outer, inner) == nil
+            or ranges.minus(inner, outer)[1] and ranges.overlap(inner, outer)) then
             files.fail(rule, name, ('%s = %s contradicts %s = %s in %s: the scopes overlap, and neither is narrower'):format(
               name, tostring(value), name, tostring(earlier.value), earlier.rule.where(name)))
           end
@@ -198,16 +293,18 @@ end
 ---@param line_of fun(file: string, field: string): integer
 ---@return kv.CheckedRule[]
 function files.check(modules, line_of)
-  local rules, by_name = {}, {}
+  local rules, by_name, pieces = {}, {}, 0
   for module, returned in pairs(modules) do
-    local file, is_list = module:gsub('%.', '/') .. '.lua', returned[1] ~= nil
-    for i, given in pairs(is_list and returned or { returned }) do
+    local file, are_several = module:gsub('%.', '/') .. '.lua', returned[1] ~= nil
+    for i, given in pairs(are_several and returned or { returned }) do
       local rule = check_rule(type(i) == 'number' and given or {}, module:sub(#'rules.' + 1), file, line_of)
       if type(i) ~= 'number' then files.fail(rule, tostring(i), ('a list of rules has no field "%s": put it into each rule'):format(i)) end
-      if is_list and not given.name then files.fail(rule, '', ('rule %d of the list needs a name'):format(i)) end
+      if are_several and not given.name then files.fail(rule, '', ('rule %d of the list needs a name'):format(i)) end
       local twin = by_name[rule.name]
       if twin then files.fail(rule, 'name', ('there is a rule "%s" already, in %s'):format(rule.name, twin.where 'name')) end
       if #rules == RULES_MAX then files.fail(rule, '', ('there are more than %d rules'):format(RULES_MAX)) end
+      pieces, rule.version = pieces + #rule.scope.bounds / 2, is_of_version_4(given) and 4 or nil
+      if pieces > PIECES_MAX then files.fail(rule, 'scope', ('the scopes of all rules have more than %d ranges'):format(PIECES_MAX)) end
       rules[#rules + 1], by_name[rule.name] = rule, rule
     end
   end

@@ -2,7 +2,10 @@
 -- leader saves it, and checks every proposal against it, also while scripts fail (runtime/pd/plan/rules.h has the format).
 --
 --   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
+local counts = require 'lib.rules.counts'
+local exclusive = require 'lib.rules.exclusive'
 local hooks = require 'lib.rules.hooks'
+local ranges = require 'lib.rules.ranges'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
@@ -12,17 +15,22 @@ local hard = {}
 local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one byte
 local PROBLEMS_MAX = 20 -- that are spelt out, so that the loss of a store hardly lengthens the table
 local ENOUGH = 255      -- in `places`
+local PEERS_MAX = 9
 
 ---@alias kv.Role 'voter'|'learner'|'leader'
 
----@class kv.TableRule
+---@class kv.TableRule: kv.GappedRange
 ---@field name string
 ---@field scope string       for people
 ---@field from? string       nil: the scope does not exist in this cluster
 ---@field to? string
 ---@field voters? integer
----@field learners? integer
+---@field learners? integer|'all'
 ---@field isolate? string
+---@field max_per? table<string, integer>
+---@field min_per? string[]  such as "zone=a"
+---@field minimums? string   a byte for each of these
+---@field groups? string     a byte for each store. n: it counts for min_per[n]; 0: for none
 ---@field voter? string      a byte for each store. 0: it may have this role; n: it may not, for reasons[n]
 ---@field learner? string
 ---@field leader? string
@@ -37,10 +45,12 @@ local ENOUGH = 255      -- in `places`
 ---@class kv.RuleTable
 ---@field digest kv.U64
 ---@field stores kv.U64[]
----@field values table<string, string[]>  for each label that a rule isolates: its value on each store
+---@field values table<string, string[]>  for each label that a rule limits: its value on each store
 ---@field rules kv.TableRule[]
 ---@field places? string  for each segment a byte: the most voters that usable stores can hold for it, if that is too few
 ---@field namespaces integer  the greatest id of the namespaces that it was made for
+---@field version? integer  of the cluster, if it needs more than 3
+---@field usable? string    with `version`: a byte for each store, 1 if it is usable
 
 ---@class kv.TableStore what the table depends on
 ---@field id kv.U64
@@ -53,7 +63,7 @@ local ENOUGH = 255      -- in `places`
 ---@field saved kv.RuleTable
 ---@field segments kv.Segment[]
 ---@field columns table<kv.U64, integer>
----@field terms table<kv.Segment, kv.Terms>
+---@field terms table<kv.TableRule[], kv.Terms>  by the rules of a segment
 local reader = {}
 reader.__index = reader
 
@@ -61,14 +71,15 @@ reader.__index = reader
 ---@field voter table<kv.U64, string|false>  why a store may not have this role; false: it may
 ---@field learner table<kv.U64, string|false>
 ---@field leader table<kv.U64, string|false>
----@field isolating kv.TableRule[]
+---@field isolating kv.TableRule[]  those with `isolate` or `max_per`
+---@field minimum? kv.TableRule     the one whose `min_per` counts
 
 ---@param saved kv.RuleTable
 ---@return kv.HardRules
 function hard.read(saved)
   local columns = {}
   for i, id in ipairs(saved.stores) do columns[id] = i end
-  return setmetatable({ saved = saved, segments = scopes.index(saved.rules), columns = columns, terms = {} }, reader)
+  return setmetatable({ saved = saved, segments = ranges.index(saved.rules), columns = columns, terms = {} }, reader)
 end
 
 -- Returns a table that says for each store why it may not have the role. It computes each answer when it is needed.
@@ -96,17 +107,20 @@ end
 ---@param segment kv.Segment
 ---@return kv.Terms
 function reader:terms_of(segment)
-  local terms = self.terms[segment]
+  local terms = self.terms[segment.rules]
   if terms then return terms end
   local rules, columns = segment.rules, self.columns
   terms = { voter = answers(rules, 'voter', columns), learner = answers(rules, 'learner', columns),
     leader = answers(rules, 'leader', columns), isolating = {} }
-  for _, rule in ipairs(rules) do terms.isolating[#terms.isolating + 1] = rule.isolate and rule or nil end
-  if self.segments[scopes.find(self.segments, segment.from)] == segment then self.terms[segment] = terms end
+  for _, rule in ipairs(rules) do
+    terms.isolating[#terms.isolating + 1] = (rule.isolate or rule.max_per) and rule or nil
+    terms.minimum = rule.min_per and rule or terms.minimum
+  end
+  if self.segments[scopes.find(self.segments, segment.from)] == segment then self.terms[rules] = terms end
   return terms
 end
 
--- Returns the value of a label that a rule isolates, as the table has it; nil if the store has none.
+-- Returns the value of a label that a rule limits, as the table has it; nil if the store has none.
 ---@param label string
 ---@param id kv.U64
 ---@return string?
@@ -143,10 +157,15 @@ end
 local function make_row(rule, stores, range)
   local given, params = rule.given, values_of(rule.given.params)
   local row = { name = rule.name, scope = rule.scope.text, from = range and range.from, to = range and range.to, reasons = {},
-    voters = given.voters, learners = given.learners, isolate = given.isolate, params = given.params and params }
+    voters = given.voters, learners = given.learners, isolate = given.isolate, params = given.params and params,
+    max_per = given.max_per, gaps = range and range.gaps }
+  local limits = counts.limits(given)
+  if given.min_per then counts.add_minimums(row, given.min_per, stores) end
   row.divides = range and given.split_key and soft.has_plain_buckets(range.namespace) or nil
-  row.voter = (given.may_hold or given.isolate) and ask(row, stores, function(store)
-    if given.isolate and not store.labels[given.isolate] then return false, 'it has no label ' .. given.isolate end
+  row.voter = (given.may_hold or next(limits)) and ask(row, stores, function(store)
+    for label in pairs(limits) do
+      if not store.labels[label] then return false, 'it has no label ' .. label end
+    end
     if not given.may_hold then return true end
     return hooks.allows(rule, 'may_hold', store, params)
   end) or nil
@@ -181,60 +200,103 @@ local function forbidden(rules, role)
   return columns
 end
 
--- Counts the usable stores that may have each role in a segment. `places`: how many voters they can hold, if no two
--- may share the value of an isolated label. `replicas`: the stores that may be a voter or a learner.
----@param saved kv.RuleTable
+-- Counts the usable stores that may have each role in a segment. `voters`: the columns of those that may vote.
+-- `replicas`: the stores that may be a voter or a learner.
 ---@param rules kv.TableRule[]  those of the segment
 ---@param stores kv.TableStore[]
----@return { usable: integer, places: integer, leaders: integer, learners: integer, replicas: integer }
-local function count_stores(saved, rules, stores)
-  local count, voters = { usable = 0, leaders = 0, learners = 0, replicas = 0 }, {}
+---@return { usable: integer, voters: integer[], leaders: integer, learners: integer, replicas: integer }
+local function count_stores(rules, stores)
+  local count = { usable = 0, voters = {}, leaders = 0, learners = 0, replicas = 0 }
   local no_voter, no_learner, no_leader = forbidden(rules, 'voter'), forbidden(rules, 'learner'), forbidden(rules, 'leader')
   for column, store in ipairs(stores) do
     if store.usable then
       local votes, learns = not no_voter[column], not no_learner[column]
-      voters[#voters + 1] = votes and column or nil
+      count.voters[#count.voters + 1] = votes and column or nil
       count.usable, count.leaders = count.usable + 1, count.leaders + (votes and not no_leader[column] and 1 or 0)
       count.learners, count.replicas = count.learners + (learns and 1 or 0), count.replicas + ((votes or learns) and 1 or 0)
     end
   end
-  count.places = #voters
-  for _, rule in ipairs(having(rules, 'isolate')) do
-    local seen, values = {}, 0
-    for _, column in ipairs(voters) do
-      local value = saved.values[rule.isolate][column]
-      values, seen[value] = values + (seen[value] and 0 or 1), true
-    end
-    count.places = math.min(count.places, values)
-  end
   return count
+end
+
+-- Returns why the `min_per` that counts in a segment cannot hold, and its rule. It yields to a narrower scope that has
+-- too few voters for it.
+---@param saved kv.RuleTable
+---@param rules kv.TableRule[]  those of the segment
+---@param columns integer[]     the usable stores that may vote
+---@param replicas integer      voters, unless a rule sets their number
+---@return string? why
+---@return kv.TableRule? culprit
+local function find_missed_minimum(saved, rules, columns, replicas)
+  local row, is_narrower
+  for _, rule in ipairs(rules) do
+    row, replicas = rule.min_per and rule or row, rule.voters or replicas
+    if rule.min_per or rule.voters then is_narrower = row and (rule.from ~= row.from or rule.to ~= row.to or rule.gaps ~= row.gaps) end
+  end
+  if not row or is_narrower and counts.sum(row) > replicas then return nil end
+  if counts.sum(row) > replicas then
+    return ('the counts of min_per add up to %d, but there are %d voters: add `voters = %d`, or lower them'):format(counts.sum(row),
+      replicas, counts.sum(row)), row
+  end
+  local why = counts.why_short(saved, rules, row, columns)
+  return why and why .. ': add such a store. Meanwhile other stores have these voters', row
 end
 
 -- Returns why the rules of a segment cannot hold with these stores, the field at fault, and the rules that have a part
 -- in it; nil if they can hold.
 ---@param saved kv.RuleTable
 ---@param segment kv.Segment
----@param stores kv.TableStore[]
+---@param count table  of count_stores()
 ---@param replicas integer  voters, unless a rule sets their number
 ---@return string? why
 ---@return string? field
 ---@return kv.TableRule[]? culprits
 ---@return integer? places  if there are too few for the voters
-local function find_shortage(saved, segment, stores, replicas)
-  local count, isolating = count_stores(saved, segment.rules, stores), having(segment.rules, 'isolate')
+local function find_shortage(saved, segment, count, replicas)
+  local places, limit = counts.places(saved, segment.rules, count.voters)
   local counting, learning = having(segment.rules, 'voters'), having(segment.rules, 'learners')
   local voters = counting[1] and counting[#counting].voters or math.min(replicas, count.usable)
   local learners = learning[1] and learning[#learning].learners or 0
-  if count.places < voters then
-    local what = isolating[1] and ('stores with different values of "%s"'):format(isolating[1].isolate) or 'stores'
-    return ('%d voters are needed, but only %d usable %s are allowed'):format(voters, count.places, what), 'may_hold',
-      having(segment.rules, 'voter', 'voters'), count.places
+  if places < voters then
+    return ('%d voters are needed, but only %d usable stores %sare allowed'):format(voters, places, limit and limit .. ' ' or ''),
+      'may_hold', having(segment.rules, 'voter', 'voters'), places
   elseif count.leaders == 0 then
     return 'no usable store may both hold and lead the keys', 'may_lead', having(segment.rules, 'leader')
+  elseif learners == 'all' then
+    if count.learners == 0 then return 'no usable store may have a learner', 'learners', learning end
   elseif math.min(count.learners, count.replicas - voters) < learners then
     return ('%d learners are needed, but only %d further usable stores are allowed'):format(learners,
       math.min(count.learners, count.replicas - voters)), 'learners', learning
   end
+end
+
+-- Reports the rules of a segment that cannot hold. Returns its byte of `places`.
+---@param saved kv.RuleTable
+---@param segment kv.Segment
+---@param stores kv.TableStore[]
+---@param replicas integer  voters, unless a rule sets their number
+---@param report fun(rule: kv.TableRule, field: string, why: string)
+---@return string
+local function check_segment(saved, segment, stores, replicas, report)
+  if not having(segment.rules, 'voter', 'leader', 'voters', 'learners', 'min_per')[1] then return string.char(ENOUGH) end
+  local count, names = count_stores(segment.rules, stores), {}
+  local counting, learning = table.remove(having(segment.rules, 'voters')), table.remove(having(segment.rules, 'learners'))
+  local why, field, culprits, places = find_shortage(saved, segment, count, replicas)
+  for k, rule in ipairs(culprits or {}) do names[k] = k <= 5 and rule.name or nil end
+  local together = names[2] and (' by the rules %s together%s'):format(table.concat(names, ', '),
+    places and counting and (' (voters = %d is in rule %s)'):format(counting.voters, counting.name) or '')
+  for _, rule in ipairs(culprits or {}) do
+    report(rule, assert(field), ('%s%s: add such a store, or relax %s'):format(why, together or '',
+      together and 'one of them' or 'the rule'))
+  end
+  local why_missed, minimum = find_missed_minimum(saved, segment.rules, count.voters, replicas)
+  if why_missed and minimum then report(minimum, 'min_per', why_missed) end
+  local copies = count.learners + math.min(counting and counting.voters or replicas, count.replicas - count.learners)
+  if learning and learning.learners == 'all' and copies > PEERS_MAX then
+    report(learning, 'learners', ("learners = 'all' needs up to %d replicas, but a region has at most %d: allow fewer stores"):format(
+      copies, PEERS_MAX))
+  end
+  return string.char(places or ENOUGH)
 end
 
 -- Returns the greatest number of replicas of the namespaces that have keys in a range; that of `default` if none has.
@@ -259,24 +321,13 @@ end
 ---@param namespaces table<string, kv.Namespace>
 ---@param report fun(rule: kv.TableRule, field: string, why: string)
 local function find_shortages(saved, segments, stores, namespaces, report)
-  local by_id, bytes = {}, {}
+  local by_id, bytes, known = {}, {}, {} -- known: the rules of a segment -> its replicas -> its byte
   for _, namespace in pairs(namespaces) do by_id[namespace.id] = namespace end
   for i, segment in ipairs(segments) do
-    local why, field, culprits, places
-    if having(segment.rules, 'voter', 'leader', 'voters', 'learners')[1] then
-      local to = segments[i + 1] and segments[i + 1].from
-      why, field, culprits, places = find_shortage(saved, segment, stores, replicas_in(namespaces, by_id, segment.from, to))
-    end
-    local names = {}
-    for k, rule in ipairs(culprits or {}) do names[k] = k <= 5 and rule.name or nil end
-    local counting = table.remove(places and having(segment.rules, 'voters') or {})
-    local together = names[2] and (' by the rules %s together%s'):format(table.concat(names, ', '),
-      counting and (' (voters = %d is in rule %s)'):format(counting.voters, counting.name) or '')
-    for _, rule in ipairs(culprits or {}) do
-      report(rule, assert(field), ('%s%s: add such a store, or relax %s'):format(why, together or '',
-        together and 'one of them' or 'the rule'))
-    end
-    bytes[i] = string.char(places or ENOUGH)
+    local replicas = replicas_in(namespaces, by_id, segment.from, segments[i + 1] and segments[i + 1].from)
+    local alike = known[segment.rules] or {}
+    bytes[i] = alike[replicas] or check_segment(saved, segment, stores, replicas, report)
+    known[segment.rules], alike[replicas] = alike, bytes[i]
   end
   saved.places = table.concat(bytes)
 end
@@ -291,7 +342,8 @@ local function check_preferences(row, rule, segments, stores)
   for name, hook in pairs { prefer_leader = rule.given.prefer_leader, prefer_replica = rule.given.prefer_replica } do
     local covering, allowed = {}, {}
     for _, other in ipairs(row.from and segments[scopes.find(segments, row.from)].rules or {}) do
-      covering[#covering + 1] = (not other.to or row.to and row.to <= other.to) and other or nil
+      local covers = (not other.to or row.to and row.to <= other.to) and (not other.gaps or other == row)
+      covering[#covering + 1] = covers and other or nil
     end
     local no_voter, no_learner, no_leader = forbidden(covering, 'voter'), forbidden(covering, 'learner'), forbidden(covering, 'leader')
     for i, store in ipairs(stores) do
@@ -312,31 +364,44 @@ end
 ---@return kv.RuleTable
 function hard.tabulate(rules, digest, stores, namespaces)
   local saved = { digest = digest, stores = {}, values = {}, rules = {}, namespaces = 0 }
-  local checked, problems, ranges_of = {}, 0, scopes.resolver(namespaces)
+  local checked, problems, ranges_of, reserving, usable = {}, 0, ranges.resolver(namespaces), {}, {}
   local function report(row, field, why)
     if row.problem then return end
     local rule = checked[row]
-    local line = rule.given[field] ~= nil and field or rule.given.isolate and 'isolate' or 'voters'
+    local given = rule.given
+    local line = row.name ~= rule.name and 'exclusive' or given[field] ~= nil and field or given.isolate and 'isolate'
+      or given.max_per and 'max_per' or 'voters'
     problems = problems + 1
     row.problem = problems <= PROBLEMS_MAX and ('%s: %s'):format(rule.where(line), why) or 'see above'
   end
   for _, namespace in pairs(namespaces) do saved.namespaces = math.max(saved.namespaces, namespace.id) end
-  for i, store in ipairs(stores) do saved.stores[i] = store.id end
+  for i, store in ipairs(stores) do saved.stores[i], usable[i] = store.id, store.usable and '\1' or '\0' end
   for _, rule in ipairs(rules) do
-    local label, ranges, why = rule.given.isolate, ranges_of(rule.scope)
-    for i = 1, math.max(#ranges, 1) do -- the hooks of a rule without a range run too, so that their errors show at once
-      local row = make_row(rule, stores, ranges[i])
+    local covered, why = ranges_of(rule.scope)
+    for i = 1, math.max(#covered, 1) do -- the hooks of a rule without a range run too, so that their errors show at once
+      local row = make_row(rule, stores, covered[i])
       saved.rules[#saved.rules + 1], checked[row] = row, rule
-      if why then report(row, 'scope', why) end
+      if why then report(row, rule.scope.namespace and 'scope' or 'except', why) end
     end
-    if label and not saved.values[label] then
-      saved.values[label] = {}
-      for k, store in ipairs(stores) do saved.values[label][k] = store.shown.labels[label] or '' end
+    if rule.given.exclusive then
+      local row = exclusive.row(saved.rules[#saved.rules], covered)
+      saved.rules[#saved.rules + 1], reserving[#reserving + 1], checked[row] = row, row, rule
     end
+    for label in pairs(counts.limits(rule.given)) do
+      if not saved.values[label] then
+        saved.values[label] = {}
+        for k, store in ipairs(stores) do saved.values[label][k] = store.shown.labels[label] or '' end
+      end
+    end
+    saved.version = rule.version or saved.version
   end
-  local segments = scopes.index(saved.rules)
+  saved.usable = saved.version and table.concat(usable)
+  local segments = ranges.index(saved.rules)
+  exclusive.find_rivals(reserving, stores, checked, report)
   find_shortages(saved, segments, stores, namespaces, report)
-  for _, row in ipairs(saved.rules) do check_preferences(row, checked[row], segments, stores) end
+  for _, row in ipairs(saved.rules) do
+    if row.name == checked[row].name then check_preferences(row, checked[row], segments, stores) end
+  end
   return saved
 end
 

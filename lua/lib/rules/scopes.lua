@@ -8,7 +8,7 @@ local scopes = {}
 
 local RESTORING_NAME_BYTES = 45 -- of the final name, in a temporary one (cli/backup/restore.c)
 
----@class kv.Range
+---@class kv.Range: kv.GappedRange
 ---@field from string  the first encoded key
 ---@field to? string   the first encoded key after the range; nil: the range has no end
 ---@field namespace kv.Namespace  that of its keys; `default` for the whole cluster

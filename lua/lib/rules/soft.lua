@@ -2,6 +2,7 @@
 -- only the passes obey them.
 local files = require 'lib.rules.files'
 local hooks = require 'lib.rules.hooks'
+local ranges = require 'lib.rules.ranges'
 local scopes = require 'lib.rules.scopes'
 local values_of = require 'lib.values'
 
@@ -30,7 +31,7 @@ local BUCKET_BYTES = 2
 ---@class kv.SoftRules
 ---@field rules kv.PlacedRule[]
 ---@field segments kv.Segment[]
----@field prefs table<kv.Segment, kv.Prefs>
+---@field prefs table<kv.PlacedRule[], kv.Prefs>  by the rules of a segment
 ---@field ordered table<integer, boolean>  ids of the namespaces whose regions have keys as clients write them
 local placed = {}
 placed.__index = placed
@@ -39,22 +40,22 @@ placed.__index = placed
 ---@param namespaces table<string, kv.Namespace>
 ---@return kv.SoftRules
 function soft.place(rules, namespaces)
-  local list, ordered, ranges_of = {}, {}, scopes.resolver(namespaces)
+  local list, ordered, ranges_of = {}, {}, ranges.resolver(namespaces)
   for _, namespace in pairs(namespaces) do ordered[namespace.id] = not namespace.hashed end
   for _, rule in ipairs(rules) do
     for _, range in ipairs((ranges_of(rule.scope))) do
       list[#list + 1] = { checked = rule, name = rule.name, given = rule.given, params = values_of(rule.given.params),
-        from = range.from, to = range.to, namespace = range.namespace }
+        from = range.from, to = range.to, gaps = range.gaps, namespace = range.namespace }
     end
   end
-  return setmetatable({ rules = list, segments = scopes.index(list), prefs = {}, ordered = ordered }, placed)
+  return setmetatable({ rules = list, segments = ranges.index(list), prefs = {}, ordered = ordered }, placed)
 end
 
 ---@param key string  encoded
 ---@return kv.Prefs
 function placed:prefs_at(key)
   local segment = self.segments[scopes.find(self.segments, key)]
-  local prefs = self.prefs[segment]
+  local prefs = self.prefs[segment.rules]
   if prefs then return prefs end
   prefs = { prefer_replica = {}, prefer_leader = {}, split_key = {} }
   for _, rule in ipairs(segment.rules) do -- the narrowest scope is the last
@@ -63,7 +64,7 @@ function placed:prefs_at(key)
       if rule.given[hook] then table.insert(prefs[hook], rule) end
     end
   end
-  self.prefs[segment] = prefs
+  self.prefs[segment.rules] = prefs
   return prefs
 end
 

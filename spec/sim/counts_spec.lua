@@ -1,0 +1,100 @@
+-- Counts per label, reserved stores and scopes with gaps, on whole clusters. examples/placement/spec has the examples.
+local sim = require 'flotilla.sim'
+
+local ONE_IN_D = "return { scope = { prefix = 'k/' }, min_per = { zone = { d = 1 } } }"
+
+local function cluster(zones, rules)
+  local stores = {}
+  for zone in zones:gmatch '%a' do stores[#stores + 1] = { zone = zone } end
+  return sim.cluster { stores = stores, rules = rules }
+end
+
+local function statuses(c)
+  local status = {}
+  for _, rule in ipairs(c:admin 'policy.rules') do status[rule.name] = rule.status end
+  return status
+end
+
+local function reserve(prefix, allows)
+  return ("return { scope = { prefix = '%s' }, may_hold = function(s) return %s end,\n exclusive = true }"):format(prefix, allows)
+end
+
+describe('min_per', function()
+  it('binds an operator and shows in `region why`, but holds back no drain', function()
+    local c = cluster('abcd', { d = ONE_IN_D })
+    c:settle(20)
+    local region, why = c:regions('k/')[1], c:why(c:regions('k/')[1])
+    local spare = why.stores[4]
+    assert.equal('min_per', why.rules[1].says)
+    assert.are_not.equal(4, spare.from)
+    assert.error_matches(function() c:admin('region.move', { id = region.id, from = 4, to = spare.id }) end,
+      'rule d keeps the voter of store 4 in zone=d')
+    assert.equal(0, c:admin('store.drain', { id = 4, dry_run = true }).stuck)
+    c:admin('store.drain', { id = 4 })
+    c:settle(20)
+    assert.same({ 1, 2, 3 }, c:holders 'k/')
+    c:close()
+  end)
+
+  it('guides the fallback repair, and never stops it', function()
+    local c = cluster('abcddef', { d = ONE_IN_D:gsub('d = 1', 'a = 1, d = 2') })
+    c:settle(20)
+    local spare = c:add { zone = 'd' }
+    c:run(5)
+    c:script('pd.lua', "return { api = 1, name = 'own', version = '1', kind = 'placement', plan = function(v) assert(not v.rules_id) end }")
+    for _, lost in ipairs { c:holders('k/')[2], 1 } do
+      c:kill(lost)
+      c:wait(function() return not table.concat(c:holders 'k/'):find(lost) end, 400, 'the replica is replaced')
+      if lost ~= 1 then assert.same({ 'a', 'd' }, c:holders('k/', 'zone')) end
+    end
+    assert.equal(spare, c:holders('k/')[3])
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
+  it('yields to a narrower scope with fewer voters, and is reported if its own has too few', function()
+    local c = cluster('aabbc', { all = "return { scope = { prefix = 'k/' }, voters = 5, min_per = { zone = { a = 2, b = 2 } } }",
+      cache = "return { scope = { prefix = 'k/cache/' }, voters = 1 }",
+      short = "return { scope = { prefix = 's/' },\n min_per = { zone = { a = 2, b = 2 } } }" })
+    c:settle(20)
+    local status = statuses(c)
+    assert.same({ 'holds', 'holds', 1, 3 }, { status.all, status.cache, #c:holders 'k/cache/', #c:holders 's/' })
+    assert.matches('rules/short.lua:2: the counts of min_per add up to 4, but there are 3 voters', status.short)
+    c:close()
+  end)
+end)
+
+describe('exclusive', function()
+  it('is reported if it leaves the rest no room, and costs no replica', function()
+    local c = cluster('abcd', { vip = reserve('vip/', 's.id >= 2') })
+    c:settle(20)
+    assert.matches('rules/vip.lua:2: 3 voters are needed, but only 1 usable', statuses(c)['vip (exclusive)'])
+    for _, region in ipairs(c:regions()) do assert.equal(3, #region.peers) end
+    c:close()
+  end)
+
+  it('is reported if two rules reserve one store, which gets nothing', function()
+    local c = cluster('abcabcabcd', { one = reserve('1/', 's.id >= 4 and s.id <= 6 or s.id == 10'), two = reserve('2/', 's.id >= 7') })
+    c:settle(20)
+    assert.matches('rules/two.lua:2: store 10 is also reserved for rule one %(rules/one.lua:2%)', statuses(c)['two (exclusive)'])
+    assert.same({}, c:regions_on(10))
+    c:close()
+  end)
+end)
+
+describe('a scope with gaps', function()
+  it('has no boundary between neighbours, and may leave out a namespace', function()
+    local c = cluster('abcd', { three = "return { scope = { prefixes = { 't2', 't1', 't5' } }, voters = 1 }",
+      rest = "return { except = { namespace = 'logs' }, may_hold = function(s) return s.id ~= 4 end }",
+      logs = "return { scope = { namespace = 'logs' }, learners = 1 }" })
+    c:run(10)
+    assert.matches('there is no namespace "logs"', statuses(c).rest)
+    c:namespace 'logs'
+    c:settle(20)
+    assert.same({ 1, 3, 1 }, { #c:holders 't2', #c:holders 't4', #c:holders 't5' })
+    assert.equal(c:regions('t1')[1].id, c:regions('t2')[1].id)
+    assert.same({ { 1, 2, 3 }, { 1, 2, 3, 4 } }, { c:holders 'a', c:holders('', nil, 'logs') })
+    assert.equal(1, #c:why(c:regions('t4')[1]).rules)
+    c:close()
+  end)
+end)
