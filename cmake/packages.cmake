@@ -29,6 +29,10 @@ if(missing)
   message(FATAL_ERROR "Flotilla needs these, with their headers:${missing}\n"
     "Install them. If they are installed in another prefix, name it in the environment variable CMAKE_PREFIX_PATH.")
 endif()
+if(rocksdb_VERSION MATCHES "^8\\.[45]\\.") # see engine_rocks_options.c
+  message(FATAL_ERROR "With RocksDB ${rocksdb_VERSION} a node would not free the space of deleted keys. "
+    "Install RocksDB 7.8 to 8.3, or 8.6 or later.")
+endif()
 find_package(Threads REQUIRED)
 
 # Debian's static RocksDB reads a fifth faster than its shared one, in which no exported function is inlined.

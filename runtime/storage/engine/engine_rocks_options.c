@@ -24,9 +24,6 @@ static const char more_options[] =
     /* else a compaction filter would have all files rewritten each month */
     "periodic_compaction_seconds=0;"
     "ttl=0;" /* else files are compacted after a month, even without room */
-    /* Nothing is ingested. But without this option, the release of any snapshot makes RocksDB 7.8 rewrite every
-     * bottommost file that has sequence numbers, such as all that were loaded in order, even without room. */
-    "allow_ingest_behind=true;"
     "memtable_whole_key_filtering=true";
 /* A memtable searches the place of a key from that of the last key that has the same first bytes. */
 #define INSERT_HINTS(bytes) "memtable_insert_with_hint_prefix_extractor=capped:" #bytes
@@ -111,6 +108,18 @@ static rocksdb_options_t *options_with(const rocksdb_options_t *base, const char
     return NULL;
 }
 
+/* The release of any snapshot makes RocksDB rewrite every bottommost file that has sequence numbers, such as all that
+ * were loaded in order, even without room. Returns a copy of `base` that prevents this. NULL: an error.
+ *
+ * RocksDB 8.6 and later have an option for it. Up to 8.3, allow_ingest_behind has the same effect. It must not be set
+ * later: from 8.4 on it hinders compactions into the last level, and from 10.6 on it keeps all tombstones. */
+static rocksdb_options_t *options_without_rewrites(const rocksdb_options_t *base, struct err *e)
+{
+    rocksdb_options_t *options =
+        options_with(base, "bottommost_file_compaction_delay=4294967295" /* s */, NULL);
+    return options != NULL ? options : options_with(base, "allow_ingest_behind=true", e);
+}
+
 /* Returns the options that all families have in common. NULL: an error. `atomic`: see engine_rocks_options_init(). */
 static rocksdb_options_t *options_new(const struct engine_config *config, bool atomic,
                                       rocksdb_cache_t *cache, struct err *e)
@@ -144,7 +153,9 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     rocksdb_options_set_info_log_level(base, LOG_FATAL);
     rocksdb_options_set_keep_log_file_num(base, 2);
     set_table_options(base, cache);
-    rocksdb_options_t *options = options_with(base, more_options, e);
+    rocksdb_options_t *more = options_with(base, more_options, e);
+    rocksdb_options_t *options = more != NULL ? options_without_rewrites(more, e) : NULL;
+    rocksdb_options_destroy(more);
     rocksdb_options_destroy(base);
     return options;
 }

@@ -148,6 +148,23 @@ TEST(deleted_and_shrunk_rows_free_their_space_in_any_level)
         }
 }
 
+TEST(rows_free_their_space_through_a_level_above_the_last)
+{
+    struct db db = db_new();
+    char *error = NULL;
+    fill(&db, ROCKS_LEVEL0_FILES);
+    /* as in a large store: the last level exceeds this size, so level 0 goes to the one above */
+    rocksdb_set_options(db.engine->db, 1, (const char *const[]){ "max_bytes_for_level_base" },
+                        (const char *const[]){ "4194304" }, &error);
+    CHECK(error == NULL);
+    CHECK_EQ(engine_rocks_property(db.engine, "rocksdb.base-level"), ROCKS_LEVELS - 2);
+    write_keys(&db, 0, 16 * ROCKS_LEVEL0_FILES, 1, /* len */ 0);
+    flush(&db);
+    run_seconds(&db, 5);
+    CHECK(file_bytes(&db) < LARGE);
+    db_free(&db);
+}
+
 TEST(a_few_large_rows_among_many_small_ones_are_freed_after_a_restart)
 {
     struct db db = db_new();
