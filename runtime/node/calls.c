@@ -150,14 +150,30 @@ err_t node_call_hold(const struct node_call *c, size_t bytes, struct err *e)
                    "soon, or raise memory_bytes");
 }
 
+/* REPEAT_SAFE is not enough: a write that may be repeated has still been done, and its repetition may report less. */
+static bool only_reads(const struct node_method *m)
+{
+    switch (m->need) {
+    case NEEDS_USER:
+    case NEEDS_SOME_KEY:
+    case NEEDS_READ_KEY:
+    case NEEDS_READ_KEYS:
+    case NEEDS_READ_RANGE:
+    case NEEDS_READ_ALL:
+        return true;
+    default:
+        return m->number == NET_BACKUP_READ;
+    }
+}
+
 /* The size of a response is known only now: a value has grown, or a change has woken thousands of watches. Replaces a
- * response without room by a refusal if the client may ask again. Returns the status. */
+ * response without room by a refusal if the request has changed nothing. Returns the status. */
 static err_t refuse_without_room(const struct node_call *c, err_t rc, struct buf *response)
 {
     enum { BACKOFF_MS = 50 };
     const struct node_method *m = c->served->method;
     struct err e;
-    bool may_refuse = m->need != NEEDS_NODE && (m->repeat == REPEAT_SAFE || rc == ERR_CONFLICT);
+    bool may_refuse = only_reads(m) || (rc == ERR_CONFLICT && m->need != NEEDS_NODE);
     if (!may_refuse || node_call_hold(c, response->len, &e) == ERR_OK)
         return rc;
     buf_free(response);

@@ -97,7 +97,7 @@ void node_calls_ask(struct node_calls *calls, const struct net_request *request,
                     void (*answer)(void *user, struct bytes response), void *user);
 
 /* Sends the response `body`, whose status is `rc`. Afterwards `body` is empty, but may still have memory: use it again,
- * or free it. If there is no room for a large response, and the request may be repeated, sends SERVER_IS_BUSY. */
+ * or free it. If there is no room for a large response, and the request has changed nothing, sends SERVER_IS_BUSY. */
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body);
 /* For a handler that keeps `bytes` of its response while it waits. ERR_SERVER_IS_BUSY: there is no room for them. */
 MUST_USE err_t node_call_hold(const struct node_call *c, size_t bytes, struct err *e);

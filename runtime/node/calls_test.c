@@ -44,6 +44,8 @@ static const struct node_method methods[] = {
                 AUDIT_NEVER),
     NODE_METHOD(NET_RAW_GET, "RawGet", keep_call, NEEDS_READ_KEY, GATEWAY_ALLOWED, REPEAT_SAFE,
                 AUDIT_NEVER),
+    NODE_METHOD(NET_APPEND_ASSERTION, "AppendAssertion", keep_call, NEEDS_WRITE_ALL,
+                GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER),
     NODE_METHOD(NET_ADMIN, "Admin", keep_call, NEEDS_VERB, GATEWAY_REFUSED, REPEAT_UNSAFE,
                 AUDIT_NEVER, .may_wait = true),
 };
@@ -124,6 +126,7 @@ TEST(a_response_without_room_is_refused_unless_it_reports_a_write)
     CHECK_EQ(status_without_room(NET_RAW_GET, ERR_OK), ERR_SERVER_IS_BUSY);
     CHECK_EQ(status_without_room(NET_RAW_PUT, ERR_CONFLICT), ERR_SERVER_IS_BUSY);
     CHECK_EQ(status_without_room(NET_RAW_PUT, ERR_OK), ERR_OK);
+    CHECK_EQ(status_without_room(NET_APPEND_ASSERTION, ERR_OK), ERR_OK);
 }
 
 /* If the leader is not known, the response suggests a pause. */
