@@ -70,6 +70,18 @@ fill_pipe
 node_stop || failed 'the node did not stop cleanly'
 exec {reader}>&-
 
+case_of 'a log file that takes no lines, as on a full disk'
+: >"$tmp/ready"
+"$f" start --config "$tmp/n/node.lua" >"$tmp/ready" 2<"$tmp/log" &
+pid=$!
+until_says ready cat "$tmp/ready"
+endpoint=$(sed -n 's/^ready.* listening on \([^ ,]*\).*/\1/p' "$tmp/ready")
+sleep 1.5 # the node looks for dropped lines every second
+notices() { "$f" admin -e "$endpoint" log.tail lines=256 -o raw | grep -c 'log lines were dropped'; }
+run 0 notices
+is 1
+node_kill
+
 case_of 'more memory_bytes than the machine has, and a log in /dev/stderr'
 too_much='memory_bytes is more than this machine has'
 node_new "$tmp/large" "memory_bytes = '16TiB', storage = { ballast_bytes = 0 }, log = { file = '/dev/stderr' }," &&

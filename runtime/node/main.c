@@ -54,6 +54,7 @@ struct process {
         struct stat file;         /* that `output` leads to, with log.file */
         _Atomic uint64_t dropped; /* by any thread */
         uint64_t reported;        /* the part of `dropped` that the log has */
+        atomic_bool is_stuck;     /* no line was written since that report failed */
     } lines;
     struct env_timer second_timer;
     uint64_t watchdog_us; /* after which systemd expects a message; 0: never */
@@ -92,15 +93,19 @@ static void log_write(void *user, struct bytes line)
     _Static_assert(LOGGER_LINE_MAX <= PIPE_BUF, "output takes a line as a whole");
     if (write(p->lines.output.fd, line.data, line.len) != (ssize_t)line.len)
         p->lines.dropped++;
+    else
+        p->lines.is_stuck = false;
 }
 
-/* Says in the log how many lines it lacks, if it takes lines again. */
+/* Says in the log how many lines it lacks, if it takes lines again. poll() does not show a full disk, and a report each
+ * second would push all other lines out of log.tail. So after a failed report, another line must get through first. */
 static void log_dropped_lines(struct process *p)
 {
     uint64_t dropped = p->lines.dropped;
     struct pollfd out = { .fd = p->lines.output.fd, .events = POLLOUT };
-    if (dropped == p->lines.reported || poll(&out, 1, /* ms */ 0) != 1)
+    if (dropped == p->lines.reported || p->lines.is_stuck || poll(&out, 1, /* ms */ 0) != 1)
         return;
+    p->lines.is_stuck = true; /* until log_write() succeeds */
     logger_error(p->log, "log lines were dropped, because nobody read them or their disk was full",
                  logger_u64("lines", dropped - p->lines.reported));
     if (p->lines.dropped == dropped)
