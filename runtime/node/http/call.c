@@ -321,6 +321,7 @@ static void hand_back(struct http_call *call, unsigned code, err_t rc, const cha
 void http_calls_expire(struct node_http *h)
 {
     uint64_t now = env_now(h->env);
+    post_queued(h); /* responses of the main port free memory too, and do not tell */
     for (struct list *link = h->suspended.next, *next; link != &h->suspended; link = next) {
         struct http_call *call = container_of(link, struct http_call, link);
         next = link->next;
