@@ -295,6 +295,23 @@ TEST(an_automatic_rollback_happens_only_if_the_revision_before_does_better)
     sim_cluster_free(c);
 }
 
+TEST(a_parameter_is_refused_if_it_makes_more_fail_on_this_cluster)
+{
+    struct sim_cluster *c = start(new_cluster(7));
+    change(c, "policy.push",
+           FILES(PRICED "," RULE("q", "params = { n = { type = 'map', default = {}, doc = 'n' } }, "
+                                      "prefer_leader = function(store, params) "
+                                      "return store.flags.price and params.n.score end")));
+    change(c, "policy.set", "{\"name\":\"rules.q.n\",\"value\":{\"score\":1}}");
+    change(c, "store.set", "{\"id\":1,\"flags\":{\"price\":\"high\"}}");
+    sim_cluster_run(c, 6 * SECOND);
+    run(c, "policy.set", "{\"name\":\"rules.q.n\",\"value\":{\"score\":\"high\"}}",
+        "plans would fail on this cluster: rules/q.lua:1:");
+    change(c, "policy.set", "{\"name\":\"rules.q.n\",\"value\":{\"score\":2}}");
+    check_all(c, 3, "pushed", /* rules */ 2);
+    sim_cluster_free(c);
+}
+
 TEST(the_wrong_config_of_a_pd_leader_does_not_roll_back_the_policy_of_all)
 {
     struct sim_cluster *c = start(new_cluster(8));

@@ -51,6 +51,8 @@ describe('a hook', function()
       c:wait(function() return #c:regions 'other/' > 1 end, 60, 'other regions are split')
       c:wait(function() return status_of(c, 'good') == 'holds' end, 60, 'the other rule holds')
       assert.same({ 2, 3, new }, c:holders 'good/')
+      assert.matches('goes on with the other rules: rules/bad.lua:2:', status_of(c, 'bad'))
+      assert.matches('without a hook that fails', c:admin('region.why', { id = c:regions('bad/')[1].id, text = true }))
       if case[1] == 'may_hold' then assert.same({ 1, 2, 3 }, c:holders 'bad/') end
       c:close()
     end)

@@ -42,18 +42,30 @@ static void write_ended(struct pd_wait *w)
     value_put_nil(&saved);
 }
 
+static void save_change(void *user, err_t rc, const char *why)
+{
+    struct change *c = user;
+    struct err *e = &c->request->error;
+    rc = rc == ERR_OK ? pd_revisions_add(c->node->pd, c->draft, e) : err_set(e, rc, "%s", why);
+    if (rc == ERR_OK)
+        pd_wait(c->node->pd, &c->wait);
+    else
+        end_change(c, rc);
+}
+
+/* A push has a preview, and a rollback must always be possible. So only a parameter gets a trial plan. */
 static void check_ended(void *user, err_t rc, const char *why, uint32_t version)
 {
     struct change *c = user;
     struct err *e = &c->request->error;
     rc = rc == ERR_OK ? pd_check_version_of_rules(c->node->pd, version, e)
                       : err_set(e, rc, "%s", why);
-    if (rc == ERR_OK)
-        rc = pd_revisions_add(c->node->pd, c->draft, e);
-    if (rc == ERR_OK)
-        pd_wait(c->node->pd, &c->wait);
-    else
+    if (rc != ERR_OK)
         end_change(c, rc);
+    else if (strcmp(c->request->command->name, "policy.set") == 0)
+        pd_revisions_try(c->node->pd, c->draft, save_change, c);
+    else
+        save_change(c, ERR_OK, "");
 }
 
 /* Runs policy.push, policy.set and policy.rollback. */

@@ -336,6 +336,8 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
                         value_get_bytes(pd_revisions_in_force(pd), "message", BYTES("")));
     if (pd->plan_error[0] != '\0')
         value_set_text(ret, "error", pd->plan_error);
+    if (pd->revisions.failed_rules.kind != VALUE_NIL)
+        value_put_copy(value_set(ret, "failed_rules"), &pd->revisions.failed_rules);
     /* A store that has the rules of the PD leader is not the reason why they are not in force. */
     struct value *list = value_set(ret, "other_rules_on");
     value_put_list(list);

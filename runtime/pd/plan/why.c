@@ -143,7 +143,9 @@ void pd_why(const struct pd *pd, const struct pd_view *view, const struct pd_reg
     if (pd->rules.held[0] != '\0')
         value_set_text(ret, "held", pd->rules.held);
     if (pd->plan_error[0] != '\0')
-        value_set_text(ret, "plan_error", pd->plan_error);
+        value_set_text(ret,
+                       pd->revisions.failed_rules.kind != VALUE_NIL ? "hook_error" : "plan_error",
+                       pd->plan_error);
     q.changes = value_set(ret, "changes");
     value_put_list(q.changes);
     for (size_t i = 0; i < view->store_count; i++) {

@@ -274,11 +274,12 @@ static bool do_whole_plans_fail(const struct pd_revisions *s)
     return s->failures > 0 && s->failed_rules.kind == VALUE_NIL;
 }
 
-/* Returns an error of the trial that the revision in force does not have; empty if there is none. */
+/* Returns an error of the trial that the revision in force does not have; empty: none, or it is not known yet. */
 static struct bytes find_new_error(const struct pd_revisions *s, const struct pd_plan *trial)
 {
     const struct value *rules = trial->failed_rules, *known = &s->failed_rules;
-    if (trial->rc == ERR_OK || is_fault_of_node(trial->rc) || do_whole_plans_fail(s))
+    if (trial->rc == ERR_OK || is_fault_of_node(trial->rc) || s->awaits_plan ||
+        do_whole_plans_fail(s))
         return BYTES("");
     if (rules == NULL)
         return bytes_from(trial->error, strcspn(trial->error, "\n"));
