@@ -15,6 +15,7 @@
 -- After a change of its range, a region has only an estimated size until it is measured. Until then it is not merged.
 
 local placement = require 'placement'
+local relations = require 'lib.rules.relations'
 
 local merge = {
   api = 1,
@@ -121,6 +122,8 @@ function merge.decide(left, right, stores, params, limits)
   if left.bytes < right.bytes then small, other = left, right end
   local move, why = next_move(small, other, stores)
   if why and not move then return nil, why end
+  obstacle = move and relations.why_no_move(stores, small)
+  if obstacle then return nil, obstacle end
   local reason = ('with region %s it has %.0f bytes and %.0f operations per second'):format(tostring(other.id), bytes, ops)
   if move then return { kind = 'move', region = small, from = move.from, to = move.to, reason = reason } end
   local leader = stores.by_id[other.leader]

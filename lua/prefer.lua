@@ -1,10 +1,12 @@
--- Moves leaders and replicas to the stores that rules prefer (`prefer_leader`, `prefer_replica`), and spreads the
--- regions of a scope evenly (`scatter`). Each move leads to a better rank (placement.lua), so moves end when the scores
--- are steady, and no other pass undoes them.
+-- Moves leaders and replicas to the stores that rules prefer (`prefer_leader`, `prefer_replica`), spreads the
+-- regions of a scope evenly (`scatter`), and obeys `together`, `apart_from` and `max_leaders`. Each move leads to a better
+-- rank (placement.lua), so moves end when the scores are steady, and no other pass undoes them.
 
 local choose = require 'lib.choose'
 local placement = require 'placement'
+local ranges = require 'lib.rules.ranges'
 local ranks = require 'lib.ranks'
+local relations = require 'lib.rules.relations'
 
 local prefer = {
   api = 1,
@@ -47,13 +49,24 @@ local function reason(prefs, rules, from, to, rank, rank_now)
     names[2] and 'prefer' or 'prefers', tostring(to.id), tostring(from.id))
 end
 
+--- Returns true if it is for a relation that a store of `rank` is preferred to one of `rank_now`.
+---@param prefs kv.Prefs
+---@param rank kv.Rank
+---@param rank_now kv.Rank
+---@return boolean
+local function is_for_relation(prefs, rank, rank_now)
+  if not prefs.related then return false end
+  return ranks.relation(rank) < ranks.relation(rank_now) or prefs.related.together ~= nil and not ranks.scores_higher(rank, rank_now)
+end
+
 --- Proposes to transfer the region's leadership to a store that its rules clearly prefer.
 ---@param region kv.Region
 ---@param stores kv.Stores
 ---@return table? proposal
 function prefer.leader(region, stores)
   local prefs = stores.rules:at(region).prefs
-  if not (prefs.prefer_leader[1] or prefs.scatter and region.id ~= u64(1)) or not is_movable(region, stores) then return nil end
+  local counts = prefs.scatter or prefs.related and (prefs.related.together or prefs.related.max_leaders)
+  if not (prefs.prefer_leader[1] or counts and region.id ~= u64(1)) or not is_movable(region, stores) then return nil end
   local from = stores.by_id[region.leader]
   local rank_now = placement.leader_rank(stores, region, from)
   local to, rank = choose.leader(stores, region, from.id, function(store)
@@ -61,7 +74,8 @@ function prefer.leader(region, stores)
   end)
   if not to or not rank or not placement.is_preferred(rank, rank_now) then return nil end
   if stores.unsure > 0 and not ranks.scores_higher(rank, rank_now) then return nil end -- the counts of `scatter` are incomplete
-  return { kind = 'transfer_leader', to = to.id, reason = reason(prefs, prefs.prefer_leader, from, to, rank, rank_now) }
+  local why = is_for_relation(prefs, rank, rank_now) and placement.why_leads_worse(stores, region, from, rank_now, to, rank)
+  return { kind = 'transfer_leader', to = to.id, reason = why or reason(prefs, prefs.prefer_leader, from, to, rank, rank_now) }
 end
 
 --- Proposes to move one of the region's replicas to a store that its rules clearly prefer, for a replica or the leader.
@@ -76,7 +90,9 @@ function prefer.replica(region, stores)
       if hook == 'prefer_replica' or not rule.given.prefer_replica then rules[#rules + 1] = rule end
     end
   end
-  if not (rules[1] or prefs.scatter) or not is_movable(region, stores) or not placement.is_whole(region) then return nil end
+  local counts = prefs.scatter or prefs.related and (prefs.related.together or prefs.related.apart[1])
+  if not (rules[1] or counts) or not is_movable(region, stores) or not placement.is_whole(region) then return nil end
+  if relations.why_no_move(stores, region) then return nil end
   local best, best_rank, worst_now
   for _, peer in ipairs(region.peers) do
     local from = stores.by_id[peer.store]
@@ -88,7 +104,9 @@ function prefer.replica(region, stores)
       if to and rank and placement.is_preferred(rank, rank_now) then
         local order = best and placement.compare(rank, best_rank) or -1
         if order < 0 or order == 0 and placement.compare(rank_now, worst_now) > 0 then
-          best, best_rank, worst_now = placement.move(region, from, to, reason(prefs, rules, from, to, rank, rank_now)), rank, rank_now
+          local why = is_for_relation(prefs, rank, rank_now) and placement.why_holds_worse(stores, region, from, rank_now, to, rank)
+            or reason(prefs, rules, from, to, rank, rank_now)
+          best, best_rank, worst_now = placement.move(region, from, to, why), rank, rank_now
         end
       end
     end
@@ -114,13 +132,15 @@ function prefer.regions(view, stores, params, preferred)
     if region and view.now - since >= params.lasting_ms and #regions < params.regions_per_pass / 2 then add(region) end
   end
   for _, rule in ipairs(stores.rules:list()) do
-    rules[#rules + 1] = (rule.given.prefer_leader or rule.given.prefer_replica or rule.given.scatter) and rule or nil
+    local given = rule.given
+    rules[#rules + 1] = (given.prefer_leader or given.prefer_replica or given.scatter or relations.ranks(rule)) and rule or nil
   end
   local count = math.min(#rules, RULES_PER_PASS)
   local first, limit = count < #rules and math.random(#rules) or 1, math.ceil((params.regions_per_pass - #regions) / math.max(count, 1))
   for i = first, first + count - 1 do
     local rule = rules[(i - 1) % #rules + 1]
-    for region in view:regions { start_key = rule.from, end_key = rule.to, moving = false, quorum = true, sampled = true, limit = limit } do
+    local from, to = ranges.any_piece(rule)
+    for region in view:regions { start_key = from, end_key = to, moving = false, quorum = true, sampled = true, limit = limit } do
       add(region)
     end
   end

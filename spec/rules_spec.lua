@@ -29,6 +29,9 @@ describe('a file of rules/', function()
     ['prefixes must be a list of one or more keys of 1 to 1024 bytes, not a table'] = { scope = { prefixes = { 'a', nil, 'b' } } },
     ['the scope is empty: except leaves none of its keys'] = { scope = { prefix = 'ab' }, except = { prefix = 'a' } },
     ['split_key needs a scope in one namespace'] = { scope = { { namespace = 'a' }, { namespace = 'b' } }, split_key = print },
+    ['together contradicts scatter'] = { together = true, scatter = true },
+    ['apart_from names the rule "xx", which does not exist: did you mean "x"?'] = { { name = 'x' }, { name = 'other', apart_from = 'xx' } },
+    ['apart_from names the rule "a", but their scopes overlap: leave the shared keys out with `except`'] = { apart_from = 'a' },
     ['rule 2 of the list needs a name'] = { { name = 'x' }, {} },
     ['there is a rule "x" already, in rules/a.lua:7'] = { { name = 'x' }, { name = 'x' } },
     ['a list of rules has no field "voters": put it into each rule'] = { { name = 'x' }, voters = 3 },
@@ -95,6 +98,8 @@ describe('soft rules', function()
   end)
 
   it('name the line of a hook that returns nonsense', function()
+    assert.equal('rules/a.lua:7: moves must return a number of at least 0, or nil, not -1',
+      error_of(require('lib.rules.relations').moves_max, placed({ moves = function() return -1 end }).rules[1], {}))
     local rules = placed { scope = { prefix = 'a' }, prefer_leader = function() return 0 / 0 end, split_at = function() return { 'c' } end }
     assert.matches('^rules/a.lua:7: prefer_leader must return a finite', error_of(soft.score, rules.rules, 'prefer_leader', {}, {}))
     assert.equal('rules/a.lua:7: split_at returns "c", outside of the scope', error_of(rules.boundaries, rules, 0))

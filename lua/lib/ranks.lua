@@ -82,16 +82,37 @@ local crowd = { name = 'crowd', why = function(c, number, other_number)
   return ('store %s is nearer to the other replicas than store %s'):format(id, other_id)
 end }
 
---- How many other regions of a scope with `scatter` it holds, or leads.
+--- How many regions it holds of the scopes that `apart_from` keeps this one from.
+---@type kv.Criterion
+local near = { name = 'near', why = function(c, number, other_number)
+  return ('it is to stay apart from rule %s: of its regions, store %s has %d, store %s has %d'):format(
+    c.stores.rules:at(c.region).prefs.related.apart[1].name, tostring(c.store.id), math.floor(number), tostring(c.other.id),
+    math.floor(other_number))
+end }
+
+--- How many regions of the scope it would lead beyond `max_leaders`.
+---@type kv.Criterion
+local excess = { name = 'excess', why = function(c, number)
+  local rule = c.stores.rules:at(c.region).prefs.related.max_leaders
+  return ('rule %s has max_leaders = %d: with this region, store %s leads %d'):format(rule.name, rule.given.max_leaders,
+    tostring(c.store.id), rule.given.max_leaders + number)
+end }
+
+--- How many other regions of a scope with `scatter` it holds, or leads. With `together`, minus that number.
 ---@type kv.Criterion
 local scatter = { name = 'scatter', why = function(c, number, other_number)
+  local related = c.stores.rules:at(c.region).prefs.related
+  if related and related.together then
+    return ('rule %s keeps its regions together: of the others, store %s has %d, store %s has %d'):format(related.together.name,
+      tostring(c.store.id), 0 - number, tostring(c.other.id), 0 - other_number)
+  end
   return ('rule %s scatters its regions: of the others, store %s has %d, store %s has %d'):format(
     c.stores.rules:at(c.region).prefs.scatter.name, tostring(c.store.id), number, tostring(c.other.id), other_number)
 end }
 
 --- The criteria of placement.replica_rank(), the weightiest first.
 ---@type kv.Criterion[]
-ranks.REPLICA = { forbidden, no_leader, spare, crowd, score_of { 'prefer_replica', 'prefer_leader' }, scatter }
+ranks.REPLICA = { forbidden, no_leader, spare, crowd, near, score_of { 'prefer_replica', 'prefer_leader' }, scatter }
 
 --- The criteria of placement.leader_rank().
 ---@type kv.Criterion[]
@@ -100,6 +121,7 @@ ranks.LEADER = {
   flaw_of_leader('maintenance', 'in maintenance'),
   flaw_of_leader('may_not_lead'),
   flaw_of_leader('slow', 'slow: its syncs take longer than those of others, or did lately (slow.factor, slow.well_ms)'),
+  excess,
   score_of { 'prefer_leader' },
   scatter,
 }
@@ -118,6 +140,10 @@ function ranks.score(rank) return -rank[#rank - 1] end
 ---@param rank kv.Rank  of either kind
 ---@return number       other regions of the scattered scope on the store
 function ranks.scatter(rank) return rank[#rank] end
+
+---@param rank kv.Rank  of either kind
+---@return number       `near` or `excess`
+function ranks.relation(rank) return rank[#rank - 2] end
 
 --- Returns true if the preferences give rank `a` a clearly higher score than `b`.
 ---@param a kv.Rank

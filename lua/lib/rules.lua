@@ -11,6 +11,7 @@ local hard = require 'lib.rules.hard'
 local hooks = require 'lib.rules.hooks'
 local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
+local relations = require 'lib.rules.relations'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 
@@ -128,6 +129,7 @@ function rules.try(view)
         if given[hook] then soft.score({ rule }, hook, store, context) end
       end
     end
+    if given.moves then relations.moves_max(rule, soft.context(view.now)) end
     local prefs = { split_key = { rule }, prefer_replica = {}, prefer_leader = {} }
     if given.split_key then placed:split_key(prefs, scopes.encode(rule.namespace.id, scope.from .. '1')) end
     warning = warning or mistakes.odd_answer(rule.checked)
@@ -147,6 +149,9 @@ end
 ---@field regions table<kv.U64, kv.RegionRules>
 ---@field shown table<kv.U64, kv.RuleStore>
 ---@field counts table<kv.PlacedRule, table<kv.U64, kv.Counts>>
+---@field related table<kv.PlacedRule, table<kv.U64, kv.Counts>>  for lib/rules/relations.lua, like the next one
+---@field moving? table<kv.CheckedRule, integer>
+---@field moves table<kv.PlacedRule, number>
 ---@field split_at? table<string, string>
 local of_plan = {}
 of_plan.__index = of_plan
@@ -165,7 +170,7 @@ local NO_RULES = { terms = { voter = {}, learner = {}, leader = {}, isolating = 
 ---@param view kv.View
 ---@return kv.Rules
 function rules.of(view)
-  local self = setmetatable({ view = view, regions = {}, shown = {}, counts = {} }, of_plan)
+  local self = setmetatable({ view = view, regions = {}, shown = {}, counts = {}, related = {}, moves = {} }, of_plan)
   if view.rules_id then self.hard = cached('hard', view.rules_id, function() return hard.read(view.rules) end) end
   if checked[1] then
     local namespaces = view.namespaces
@@ -233,6 +238,14 @@ function of_plan:scattered(region)
   if not rule then return nil end
   self.counts[rule] = self.counts[rule] or ranges.count(self.view, rule)
   return self.counts[rule]
+end
+
+-- Returns how many replicas of the scope of a rule with `moves` may move at a time.
+---@param rule kv.PlacedRule
+---@return number
+function of_plan:moves_max(rule)
+  self.moves[rule] = self.moves[rule] or relations.moves_max(rule, soft.context(self.view.now))
+  return self.moves[rule]
 end
 
 -- Turns a key into one at which the rules allow a split of the region; nil if they allow none.

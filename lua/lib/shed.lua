@@ -10,6 +10,7 @@
 
 local load = require 'load'
 local placement = require 'placement'
+local relations = require 'lib.rules.relations'
 
 local shed = { leaves_state_alone = true } -- unlike its earlier versions: see ALIASES in lib/round.lua
 shed.__index = shed
@@ -39,6 +40,7 @@ local PD_REGION = u64(1) -- its leader is the PD leader, which would have to lea
 ---@field holds table<kv.Standing, kv.Peer>
 ---@field peers kv.Standing[]  the stores in `holds`
 ---@field allowed table<kv.Standing, boolean>  results of may_take_lead()
+---@field waits? string  why a rule lets none of its replicas move now
 ---@field ranks? table<kv.Standing, table>     results of may_take_replica(), by the store that the replica leaves
 ---@field movable boolean  false: it can only be split
 ---@field cools_down? boolean  it is no hot spot, and will be movable within the cooldown
@@ -73,7 +75,7 @@ function shed:new_piece(region)
     return false
   end
   local piece = { region = region, leader = stores.by_id[region.leader], holds = {}, peers = {}, allowed = {},
-    movable = not round:is_cooling_down(region) and region.id ~= PD_REGION }
+    movable = not round:is_cooling_down(region) and region.id ~= PD_REGION, waits = relations.why_no_move(stores, region) }
   piece.reads, piece.writes = load.of(stores, region)
   piece.cools_down = round.state.moved[tostring(region.id)] and region.id ~= PD_REGION and piece.reads <= stores.load.hot
   for _, peer in ipairs(region.peers) do
@@ -138,6 +140,7 @@ end
 ---@param from kv.Standing
 ---@param to kv.Standing
 function shed:may_take_replica(piece, from, to)
+  if piece.waits then return false end
   piece.ranks = piece.ranks or {}
   if not piece.ranks[from] then
     local rank_of = placement.replica_ranks(self.stores, piece.region, from.id)
@@ -366,7 +369,8 @@ function shed:propose(steps)
   local round, stores, leads = self.round, self.stores, self.stores.load.state.leads
   for _, step in ipairs(steps) do
     local region, to, from = step.piece.region, step.to, step.from
-    if from and (round.directives >= stores.load.params.moves_max or placement.is_busy(stores, from) or placement.is_busy(stores, to)) then
+    if from and (round.directives >= stores.load.params.moves_max or placement.is_busy(stores, from) or placement.is_busy(stores, to)
+      or relations.why_no_move(stores, region)) then
       return
     end
     local has = step.giver == steps[1].giver and 'has' or 'would have' -- its load includes earlier steps of this plan

@@ -9,7 +9,7 @@
 ---@class kv.RuleContext
 ---@field now number milliseconds since 1970
 ---@field hour number the time of day in UTC, from 0 to 24: 17.5 is 17:30
----@field region kv.Region with plain numbers for ids; split_at() gets none
+---@field region kv.Region with plain numbers for ids; split_at() and moves() get none
 
 ---@class kv.RuleScope
 ---@field namespace? string default: 'default'
@@ -43,3 +43,7 @@
 ---@field merge? boolean
 ---@field balance? boolean
 ---@field scatter? boolean
+---@field together? boolean its regions share their stores and their leader
+---@field apart_from? string the name of a rule: the two scopes avoid each other's stores
+---@field max_leaders? integer of its regions, on one store
+---@field moves? fun(params: table, context: kv.RuleContext): number? how many of its replicas may move at a time; nil: any number

@@ -5,9 +5,9 @@ local sim = require 'flotilla.sim'
 local ZONES, AREAS = { 'fra', 'ams', 'par', 'nyc', 'syd' }, { fra = 'eu', ams = 'eu', par = 'eu', nyc = 'us', syd = 'au' }
 local RULES = { 'pin_prefix', 'preferred_leaders', 'whole_tenants', 'freeze', 'strict_zones', 'scatter', 'read_replicas',
   'follow_requests', 'follow_the_sun', 'two_two_one', 'no_zone_majority', 'dedicated', 'everywhere', 'tenant_lists',
-  'split_before_peak' }
+  'together', 'apart', 'few_leaders', 'quiet_hours', 'split_before_peak' }
 local PREFIXES = { 'eu/', 'shop/', 'tenant/a/', 'tenant/b/', 'invoice/2025/', 'catalog/', 'ticket/',
-  'orders/', 'pay/', 'vip/', 'settings/', 'customer/anna/', 'customer/bob/' }
+  'orders/', 'pay/', 'vip/', 'settings/', 'customer/anna/', 'customer/bob/', 'account/', 'checkout/', 'report/', 'queue/', 'trade/' }
 
 local function store_in(zone, tenant) return { zone = zone, labels = { area = AREAS[zone], tenant = tenant } } end
 

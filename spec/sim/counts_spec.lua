@@ -1,4 +1,4 @@
--- Counts per label, reserved stores and scopes with gaps, on whole clusters. examples/placement/spec has the examples.
+-- Counts per label, reserved stores, scopes with gaps, and relations, on whole clusters. examples/placement/spec has the examples.
 local sim = require 'flotilla.sim'
 
 local ONE_IN_D = "return { scope = { prefix = 'k/' }, min_per = { zone = { d = 1 } } }"
@@ -95,6 +95,39 @@ describe('a scope with gaps', function()
     assert.equal(c:regions('t1')[1].id, c:regions('t2')[1].id)
     assert.same({ { 1, 2, 3 }, { 1, 2, 3, 4 } }, { c:holders 'a', c:holders('', nil, 'logs') })
     assert.equal(1, #c:why(c:regions('t4')[1]).rules)
+    c:close()
+  end)
+end)
+
+describe('relations', function()
+  local function with_regions(zones, keys)
+    local c = cluster(zones)
+    for key in keys:gmatch '%S+' do c:split(key) end
+    c:settle()
+    return c
+  end
+
+  it('join the pieces of a scope, and say so in `region why`', function()
+    local c = with_regions('abcabc', 'a b c d e f g h')
+    c:script('rules/join.lua', "return { scope = { prefixes = { 'a', 'c', 'd', 'g' } }, together = true }")
+    c:settle()
+    for prefix in ('cdg'):gmatch '.' do assert.same({ c:holders 'a', c:leaders 'a' }, { c:holders(prefix), c:leaders(prefix) }) end
+    for _, store in ipairs { unpack(c:why(c:regions('a')[1]).stores, 2) } do
+      assert.matches('rule join keeps its regions together', store.reasons[1])
+    end
+    c:close()
+  end)
+
+  it('let only so many replicas move at a time', function()
+    local c = with_regions('abc', 'a b c d e f g h')
+    c:script('rules/slowly.lua', 'return { moves = function() return 1 end }')
+    for zone in ('abc'):gmatch '.' do c:add { zone = zone } end
+    c:wait(function()
+      local moving = 0
+      for _, region in ipairs(c:regions()) do moving = moving + (region.to and 1 or 0) end
+      assert.is_true(moving <= 1)
+      return c:moves() >= 6
+    end, 200)
     c:close()
   end)
 end)

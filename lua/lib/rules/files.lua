@@ -8,7 +8,7 @@ local files = {}
 local RULES_MAX, KEY_BYTES_MAX, PEERS_MAX = 2000, 1024, 9
 local PIECES_MAX = 20000 -- ranges of keys in the scopes of all rules
 local COUNTED_PIECES_MAX = 100 -- in a scope whose regions each plan counts
-local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except' }
+local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except', 'together', 'apart_from', 'max_leaders', 'moves' }
 
 ---@class kv.Scope a checked scope
 ---@field namespace? string  nil: the whole cluster
@@ -24,6 +24,7 @@ local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except' }
 ---@field file string
 ---@field scope kv.Scope
 ---@field given kv.Rule  as the file has returned it
+---@field apart? table<string, true>  the rules that its `apart_from` names, or whose `apart_from` names it
 ---@field version? integer  of the cluster, which it needs at least
 ---@field where fun(field: string): string  "rules/eu.lua:3": the line that sets the field
 
@@ -99,6 +100,7 @@ local FIELDS = {
     fits = function(value) return is_map(value, 1, function(of_value) return is_map(of_value, PEERS_MAX, voters.fits) end) end },
   max_per = { what = 'labels with counts from 1 to 9, such as { zone = 2 }',
     fits = function(value) return is_map(value, 8, voters.fits) end },
+  together = switch, apart_from = text(100, "a rule's name"), max_leaders = number(1, 1000000), moves = hook,
   merge = switch, balance = switch, scatter = switch,
   split = { what = 'false, or a table such as { max_bytes = 1e8 }',
     fits = function(value) return value == false or type(value) == 'table' end },
@@ -126,7 +128,7 @@ function files.distance(a, b)
 end
 
 ---@param name string
----@param fields table<string, kv.Field>
+---@param fields table<string, any>
 ---@return string
 local function suggest(name, fields)
   local names, nearest, least = {}, nil, 3
@@ -202,7 +204,8 @@ local function check_combinations(rule)
   end
   check(not given.exclusive or given.may_hold and (given.scope or given.except), 'exclusive',
     'exclusive needs a scope, and may_hold to say which stores are reserved for it')
-  for _, field in ipairs { 'scatter' } do
+  check(not (given.together and given.scatter), 'together', 'together contradicts scatter')
+  for _, field in ipairs { 'scatter', 'together', 'max_leaders', 'apart_from' } do
     check(not given[field] or #scope.bounds <= 2 * COUNTED_PIECES_MAX, field, '%s needs a scope of at most %d ranges', field,
       COUNTED_PIECES_MAX)
   end
@@ -235,7 +238,8 @@ end
 function files.settings(given)
   local limits = given.split or {}
   local settings = { voters = given.voters, learners = given.learners, merge = given.merge, balance = given.balance,
-    scatter = given.scatter, max_bytes = limits.max_bytes, max_ops = limits.max_ops }
+    scatter = given.scatter, max_bytes = limits.max_bytes, max_ops = limits.max_ops, together = given.together,
+    max_leaders = given.max_leaders }
   if given.split ~= nil then settings.split = given.split ~= false end
   if given.min_per then
     local names, minimums = counts.minimums(given.min_per)
@@ -288,6 +292,22 @@ local function check_agreement(rules)
   end
 end
 
+-- Sets `apart` of a rule with `apart_from`, and of the one that it names.
+---@param rule kv.CheckedRule
+---@param by_name table<string, kv.CheckedRule>
+local function link_apart(rule, by_name)
+  local name = rule.given.apart_from
+  local other = by_name[name]
+  local function check(holds, message, ...) if not holds then files.fail(rule, 'apart_from', message:format(show(name), ...)) end end
+  check(other, 'apart_from names the rule %s, which does not exist: %s', not other and suggest(name, by_name):sub(1, 200))
+  check(#other.scope.bounds <= 2 * COUNTED_PIECES_MAX, 'apart_from names the rule %s, whose scope has more than %d ranges',
+    COUNTED_PIECES_MAX)
+  check(not ranges.overlap(rule.scope.bounds, other.scope.bounds),
+    'apart_from names the rule %s, but their scopes overlap: leave the shared keys out with `except`')
+  rule.apart, other.apart = rule.apart or {}, other.apart or {}
+  rule.apart[name], other.apart[rule.name] = true, true
+end
+
 --- Returns the rules of all files; a rule comes after those whose scopes contain its scope.
 ---@param modules table<string, table>  "rules.eu" -> what the file returns: a rule, or a list of rules with names
 ---@param line_of fun(file: string, field: string): integer
@@ -310,6 +330,9 @@ function files.check(modules, line_of)
   end
   table.sort(rules, is_before)
   check_agreement(rules)
+  for _, rule in ipairs(rules) do
+    if rule.given.apart_from then link_apart(rule, by_name) end
+  end
   return rules
 end
 

@@ -11,6 +11,7 @@ local ranges = {}
 ranges.END = ('\255'):rep(5) -- in bounds: after all keys
 
 local SHARED_BYTES_MAX = 255
+local FEW_GAPS_BYTES = 256
 
 ---@alias kv.Bounds string[]
 
@@ -104,6 +105,18 @@ function ranges.join(list)
     for i, key in ipairs(ranges.bounds(range)) do table.insert(i % 2 == 1 and starts or ends, key) end
   end
   return ranges.union(starts, ends)
+end
+
+--- Returns the keys between which a plan takes its sample of a range's regions. If the range has a few pieces, that is a
+--- random one, so that large gaps do not hide them. If it has many, they would each wait too long for their turn.
+---@param range kv.GappedRange
+---@return string? from
+---@return string? to
+function ranges.any_piece(range)
+  if not range.gaps or #range.gaps > FEW_GAPS_BYTES then return range.from, range.to end
+  local bounds = ranges.bounds(range)
+  local last = 2 * math.random(#bounds / 2)
+  return bounds[last - 1], bounds[last] ~= ranges.END and bounds[last] or nil
 end
 
 --- The same as view:counts(), for a range with gaps.

@@ -3,6 +3,7 @@
 local files = require 'lib.rules.files'
 local hooks = require 'lib.rules.hooks'
 local ranges = require 'lib.rules.ranges'
+local relations = require 'lib.rules.relations'
 local scopes = require 'lib.rules.scopes'
 local values_of = require 'lib.values'
 
@@ -22,6 +23,7 @@ local BUCKET_BYTES = 2
 ---@field prefer_leader kv.PlacedRule[]
 ---@field split_key kv.PlacedRule[]
 ---@field scatter? kv.PlacedRule
+---@field related? kv.Relations
 ---@field split? boolean
 ---@field merge? boolean
 ---@field balance? boolean
@@ -64,6 +66,8 @@ function placed:prefs_at(key)
       if rule.given[hook] then table.insert(prefs[hook], rule) end
     end
   end
+  prefs.related = relations.of(segment.rules, self.rules)
+  if prefs.related and prefs.related.together then prefs.scatter = nil end -- of a wider scope
   self.prefs[segment.rules] = prefs
   return prefs
 end
