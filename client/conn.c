@@ -36,12 +36,23 @@ enum {
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
 
+/* Returns true if a ping may need long on a slow link, because it follows so many bytes of requests. */
+static bool is_uploading(const struct client_conn *c)
+{
+    enum { UPLOAD_BYTES = 32 * 1024 };
+    size_t bytes = 0;
+    list_for_each(node, &c->in_flight)
+        bytes += container_of(node, struct client_op, link)->size;
+    return bytes >= UPLOAD_BYTES;
+}
+
 /* Returns how long the server may take to answer a hello or a ping. Servers that responses have named count as
- * alternatives, except to connecting to the only endpoint: they may be out of the client's reach. */
+ * alternatives, except to connecting to the only endpoint (they may be out of the client's reach) and to an upload. */
 static uint32_t answer_limit_ms(const struct client_conn *c)
 {
     const struct flotilla *f = c->f;
-    size_t servers = c->seed && c->state != CLIENT_READY ? f->seed_count : f->conn_count;
+    bool is_patient = c->state == CLIENT_READY ? is_uploading(c) : c->seed;
+    size_t servers = is_patient ? f->seed_count : f->conn_count;
     return f->connect_ms != 0 ? f->connect_ms
            : servers > 1      ? CLIENT_MANY_CONNECT_MS
                               : CLIENT_CONNECT_MS;

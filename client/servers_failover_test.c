@@ -410,6 +410,31 @@ TEST(cluster_frozen_leader_is_left_as_soon_with_one_endpoint_as_with_several)
     }
 }
 
+/* On a slow link, the ping reaches a healthy leader only after the request before it. */
+TEST(cluster_leader_gets_the_long_limit_behind_a_large_request_with_one_endpoint)
+{
+    enum { SIZE = 40000 };
+    void *value = calloc(1, SIZE);
+    struct cluster *cluster = start(answer_not_leader, freeze, NULL);
+    struct flotilla_op write = {
+        .kind = FLOTILLA_OP_RAW_PUT, .ns = FLOTILLA_NAMESPACE, .key = KEY, .value = { value, SIZE }
+    };
+    cluster->s[0].user = cluster->s[1].endpoint;
+    *strchr(cluster->endpoints, ',') = '\0';
+    struct flotilla *db = open_lazy(cluster);
+    CHECK_EQ(flotilla_submit(db, &write, ignore_result, NULL, NULL), FLOTILLA_OK);
+    while (requests(cluster, 1) == 0)
+        flotilla_wait(db, 20);
+    struct client_conn *leader = db->conns[1];
+    uint64_t now = client_now();
+    leader->probe_until = 0;
+    client_conn_probe(leader, now);
+    CHECK_EQ(leader->probe_until, now + CLIENT_CONNECT_MS * UINT64_C(1000000));
+    flotilla_close(db);
+    stop(cluster);
+    free(value);
+}
+
 /* A server of another cluster: accepts only clients whose hello names no cluster. */
 static void serve_another_cluster(struct fake *s)
 {
