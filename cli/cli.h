@@ -77,7 +77,8 @@ struct cli {
     bool namespace_given;
     enum cli_format format;
     uint32_t timeout_ms; /* of each call; 0: the default of libflotilla */
-    uint32_t wait_ms;    /* how long cli_connect() waits until a node answers; 0: one attempt */
+    /* How much longer cli_connect() and cli_namespace() wait through an outage; 0: one attempt; or CLI_WAIT_FOREVER. */
+    uint32_t wait_ms;
     /* Arguments of the command's options, in the order of command->options. "": given without an
      * argument; NULL: not given. */
     const char *given[CLI_OPTIONS_MAX];
@@ -119,11 +120,15 @@ bool cli_number(struct cli *cli, const char *what, const char *text, uint64_t ma
 
 /* ---- connect.c: connections to a node ---- */
 
+#define CLI_WAIT_FOREVER UINT32_MAX
+
 /* Opens cli->db, unless it is open. Returns CLI_OK, or prints an error and returns the exit
  * code. */
 int cli_connect(struct cli *cli);
 /* Connects, and sets cli->ns to the id of the namespace that --namespace names. Returns like cli_connect(). */
 int cli_namespace(struct cli *cli);
+/* Returns true if a call that has returned `rc` may succeed when the cluster is available again. */
+bool cli_is_outage(int rc);
 /* Prints the error of a failed call, and returns the exit code for it. */
 int cli_error(struct cli *cli, const struct flotilla_error *error);
 /* Returns the endpoint of the node's console, a Unix socket. Asks the node for it, unless --socket or --endpoint

@@ -10,6 +10,7 @@
 #include "base/value.h"
 #include "cli.h"
 #include "password.h"
+#include "progress.h"
 
 /* Returns true if `error` says that the node's scripts lack the admin verb that the command needs. Always false
  * for `flotilla admin VERB`: there the user types the verb, so an unknown verb is probably a typo. */
@@ -93,28 +94,36 @@ static int use_password(struct cli *cli, char password[PASSWORD_MAX + 1],
     return password_to_log_in(cli, password);
 }
 
-/* Opens cli->db. While no node answers, tries again until cli->wait_ms have passed or Ctrl-C is
- * pressed. */
-static int open_handle(struct cli *cli, const struct flotilla_options *options,
-                       struct flotilla_error *error)
+bool cli_is_outage(int rc)
+{
+    return rc == FLOTILLA_DEADLINE_EXCEEDED ||
+           (rc != FLOTILLA_OK && flotilla_error_class(rc) != FLOTILLA_CLASS_FINAL);
+}
+
+struct outage {
+    uint64_t counted_ms;                /* the time up to here is taken from cli->wait_ms */
+    volatile sig_atomic_t *interrupted; /* NULL: the notice is not printed yet */
+};
+
+/* Pauses after a call that has met an outage. Returns false if cli->wait_ms is used up, or after Ctrl-C. */
+static bool tries_again(struct cli *cli, struct outage *o, const struct flotilla_error *error)
 {
     enum { PAUSE_MS = 200 };
-    const struct timespec pause = { .tv_nsec = PAUSE_MS * 1000000L };
-    volatile sig_atomic_t *interrupted = NULL;
-    int rc = flotilla_open(options, &cli->db, error);
-    for (uint32_t waited = 0; rc == FLOTILLA_UNAVAILABLE && waited < cli->wait_ms;
-         waited += PAUSE_MS) {
-        if (interrupted == NULL) { /* first retry: print the notice once */
-            interrupted = cli->catch_interrupts(/* and_sigterm */ false);
-            cli_fail(cli, /* code */ 0, "%s\nwaiting for %u s until a node answers", error->message,
-                     (cli->wait_ms + 999) / 1000);
-        }
-        if (*interrupted)
-            break;
-        nanosleep(&pause, NULL);
-        rc = flotilla_open(options, &cli->db, error);
+    if (!cli_is_outage(error->code) || cli->wait_ms == 0)
+        return false;
+    if (o->interrupted == NULL) {
+        char limit[32] = "without a time limit";
+        if (cli->wait_ms != CLI_WAIT_FOREVER)
+            snprintf(limit, sizeof limit, "for %u s", (cli->wait_ms + 999) / 1000);
+        o->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
+        cli_warn(cli, "%s\nwaiting %s until a node answers", error->message, limit);
     }
-    return rc;
+    nanosleep(&(struct timespec){ .tv_nsec = PAUSE_MS * 1000000L }, NULL);
+    uint64_t spent_ms = progress_now() - o->counted_ms;
+    o->counted_ms += spent_ms;
+    if (cli->wait_ms != CLI_WAIT_FOREVER)
+        cli->wait_ms -= spent_ms < cli->wait_ms ? (uint32_t)spent_ms : cli->wait_ms;
+    return !*o->interrupted;
 }
 
 int cli_connect(struct cli *cli)
@@ -143,7 +152,11 @@ int cli_connect(struct cli *cli)
             cli->certs);
     if (code != CLI_OK)
         return code;
-    int rc = open_handle(cli, &options, &error);
+    struct outage outage = { .counted_ms = progress_now() };
+    int rc;
+    do
+        rc = flotilla_open(&options, &cli->db, &error);
+    while (rc != FLOTILLA_OK && tries_again(cli, &outage, &error));
     explicit_bzero(password, sizeof password);
     if (rc == FLOTILLA_OK)
         return CLI_OK;
@@ -164,7 +177,11 @@ int cli_namespace(struct cli *cli)
     if (strcmp(cli->namespace_name, "default") == 0)
         return CLI_OK;
     struct flotilla_error error;
-    int rc = flotilla_namespace_find(cli->db, cli->namespace_name, &cli->ns, &error);
+    struct outage outage = { .counted_ms = progress_now() };
+    int rc;
+    do
+        rc = flotilla_namespace_find(cli->db, cli->namespace_name, &cli->ns, &error);
+    while (rc != FLOTILLA_OK && tries_again(cli, &outage, &error));
     if (rc == FLOTILLA_NOT_FOUND)
         return cli_fail(
             cli, CLI_FAILED,

@@ -123,6 +123,31 @@ kill -CONT "${cluster_pids[1]}"
 run 0 app lease revoke leader
 run 0 wait $!
 
+case_of 'Ctrl-C ends a wait for a node that hangs'
+run 0 app lease grant active --ttl 1h
+"$f" -n app lock active --timeout 600000 -- true 2>"$tmp/hung" &
+until_does grep 'is held' "$tmp/hung"
+kill -STOP "${cluster_pids[1]}"
+sleep 0.6 # so that it is in a call that the node has not answered
+kill -INT $!
+until_does has_ended $!
+kill -CONT "${cluster_pids[1]}"
+run 130 wait $!
+
+case_of 'a standby starts while the cluster is down'
+cluster_kill 1
+"$f" -n app elect early one -- true 2>"$tmp/one" &
+one=$!
+"$f" -n app elect early two -- true 2>"$tmp/two" &
+until_does grep 'waiting without a time limit' "$tmp/one"
+until_does grep 'waiting without a time limit' "$tmp/two"
+kill -INT $!
+run 130 wait $!
+run 4 app lock early --wait 200ms -- true
+errs 'until a node answers'
+cluster_start 1 || die 'the node did not start'
+run 0 wait $one
+
 case_of 'the console'
 run 0 lua "return db:transaction(function(tx)
   tx:put('b', 1); tx:add('b', 2); tx:delete 'text'; tx:add('zoe', 1)

@@ -6,6 +6,8 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -23,16 +25,16 @@ struct holder {
     const char *name, *value;
     uint64_t ttl_ms, wait_ms;
     volatile sig_atomic_t *interrupted;
+    atomic_bool is_waiting;
     struct flotilla_lease *lease;
     char token[24];
     bool is_lost;
     int lifeline[2]; /* a pipe whose writing end closes when this process dies */
 };
 
-static int take(struct cli *cli, struct holder *h)
+static int take(struct cli *cli, struct holder *h, uint64_t began)
 {
     struct flotilla_error error;
-    uint64_t began = progress_now();
     bool was_held = false;
     for (uint64_t slice_ms = 0;;) {
         int rc = flotilla_lock(cli->db, cli->ns, FLOTILLA_TEXT(h->name), FLOTILLA_TEXT(h->value),
@@ -43,10 +45,8 @@ static int take(struct cli *cli, struct holder *h)
             return CLI_OK;
         uint64_t waited_ms = progress_now() - began,
                  left_ms = waited_ms < h->wait_ms ? h->wait_ms - waited_ms : 0;
-        bool is_held = rc == FLOTILLA_CONFLICT,
-             is_outage = rc == FLOTILLA_DEADLINE_EXCEEDED ||
-                         flotilla_error_class(rc) != FLOTILLA_CLASS_FINAL;
-        if (!is_held && (!is_outage || left_ms == 0))
+        bool is_held = rc == FLOTILLA_CONFLICT;
+        if (!is_held && (!cli_is_outage(rc) || left_ms == 0))
             return cli_error(cli, &error);
         if (left_ms == 0)
             return cli_fail(cli, CLI_NO, "could not take \"%s\": %s", h->name, error.message);
@@ -55,6 +55,40 @@ static int take(struct cli *cli, struct holder *h)
         was_held = is_held;
         slice_ms = left_ms < SLICE_MS ? left_ms : SLICE_MS;
     }
+}
+
+/* In an outage a call lasts for the whole --timeout, and signals do not end it. So this thread ends the process, a
+ * moment after Ctrl-C. If the call has created the key meanwhile, that expires, as it would after the timeout. */
+static void *end_if_call_hangs(void *holder)
+{
+    enum { PATIENCE_MS = 2000 };
+    struct holder *h = holder;
+    for (unsigned waited_ms = 0; h->is_waiting; waited_ms += *h->interrupted ? POLL_MS : 0) {
+        if (waited_ms >= PATIENCE_MS)
+            _exit(CLI_INTERRUPTED);
+        usleep(POLL_MS * 1000);
+    }
+    return NULL;
+}
+
+static int connect_and_take(struct cli *cli, struct holder *h)
+{
+    uint64_t began = progress_now();
+    pthread_t thread;
+    sigset_t all, before;
+    h->is_waiting = true;
+    sigfillset(&all); /* signals must interrupt this thread, not the new one */
+    pthread_sigmask(SIG_BLOCK, &all, &before);
+    bool has_thread = pthread_create(&thread, NULL, end_if_call_hangs, h) == 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    cli->wait_ms = h->wait_ms <= DAY_MS ? (uint32_t)h->wait_ms : CLI_WAIT_FOREVER;
+    int code = cli_namespace(cli);
+    if (code == CLI_OK && !*h->interrupted)
+        code = take(cli, h, began);
+    h->is_waiting = false;
+    if (has_thread)
+        pthread_join(thread, NULL);
+    return *h->interrupted ? CLI_INTERRUPTED : code;
 }
 
 /* Returns true, once, when the holder has to stop. */
@@ -211,11 +245,8 @@ static int hold(struct cli *cli, const char *name, const char *value, char **com
     if (expiry_duration(cli, "ttl", FLOTILLA_LEASE_TTL_MIN_MS, DAY_MS, &h.ttl_ms) != CLI_OK ||
         expiry_duration(cli, "wait", 0, DAY_MS, &h.wait_ms) != CLI_OK)
         return CLI_USAGE;
-    int code = cli_namespace(cli);
-    if (code != CLI_OK)
-        return code;
     h.interrupted = cli->catch_interrupts(/* and_sigterm */ true);
-    code = take(cli, &h);
+    int code = connect_and_take(cli, &h);
     if (code == CLI_OK && !notices_loss(cli, &h)) {
         snprintf(h.token, sizeof h.token, "%" PRIu64, flotilla_lease_token(h.lease));
         code = command != NULL ? run_command(cli, &h, command) : hold_until_interrupted(cli, &h);
