@@ -213,6 +213,13 @@ struct sim_cluster *side_cluster_for(struct side_load *load, const struct side_b
     return c;
 }
 
+static void was_read_early(struct side_load *load, size_t item, err_t rc, struct bytes response)
+{
+    (void)item, (void)response;
+    if (rc == ERR_OK)
+        side_fail(load, "a transactional namespace is served before its restore has ended");
+}
+
 bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows, bool slowly)
 {
     struct backups b = { .load = *s->loads[SIDE_BACKUPS], .unrestored = rows };
@@ -222,6 +229,13 @@ bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows
     while (ok && b.unrestored.len > 0) {
         ok = side_insist(&b.load, restore_next_rows, slowly ? 1 : RESTORED_AT_ONCE);
         sim_cluster_run(c, slowly ? SECOND : 0);
+    }
+    if (ok) {
+        struct sim_client_op get = { .kind = SIM_CLIENT_GET,
+                                     .ns = SIDE_NS_TXN,
+                                     .key = tracker_name(0) };
+        side_send_op(&b.load, 0, &get, NULL, 0, was_read_early);
+        side_wait(&b.load);
     }
     return ok && side_insist(&b.load, end_restore, 0);
 }

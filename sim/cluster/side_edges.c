@@ -298,6 +298,8 @@ static void add_noise(struct edges *s, uint16_t method, struct buf *body)
     size_t max = method == NET_WATCH ? 3 * COMMAND_KEY_MAX : TXN_BYTES_MAX;
     if (draw(s, 3) == 0) {
         PB_ENCODE(body, PB(KeyRequest, .context = PB(Context, .region_id = 1 + draw(s, 20))));
+    } else if (method == NET_TXN_READ && draw(s, 4) == 0) {
+        PB_ENCODE(body, PB(KeyRequest, .context = PB(Context, .at = 1)));
     } else if (draw(s, 8) == 0) {
         must_append(body, BYTES("\xff"));
         s->expected = ERR_INVALID_ARGUMENT;

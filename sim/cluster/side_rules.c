@@ -231,6 +231,11 @@ static bool has_hard_rule(const struct model_table *t)
     return false;
 }
 
+static bool is_rolled_back(const struct pd *pd)
+{
+    return value_get_bool(pd_revisions_in_force(pd), "is_automatic", false);
+}
+
 enum fate { REFUSED, ACCEPTED, EITHER };
 
 /* What becomes of a well-formed table. */
@@ -248,7 +253,7 @@ static enum fate fate_of(const struct rules *s, struct pd *pd, const struct pd_v
         return ACCEPTED;
     if (pd_revision_stamp(pd_revisions_in_force(pd)) != s->revision)
         return EITHER; /* a push adopts the next table */
-    if (value_get_bool(pd_revisions_in_force(pd), "is_automatic", false) && has_hard_rule(old))
+    if (is_rolled_back(pd) && has_hard_rule(old))
         return REFUSED;
     return digest == REPORTED ? (have_all_reported ? ACCEPTED : EITHER)
            : is_one_up        ? REFUSED
@@ -453,7 +458,9 @@ static void check_description(struct rules *s, struct pd *pd, const struct pd_vi
     pd_describe_rules(pd, view, own, &said);
     const struct value *rules = value_get(&said, "rules"),
                        *others = value_get(&said, "other_rules_on");
-    if (rules->count != t->count || (value_get_bool(&said, "in_force", true) && own != t->digest) ||
+    if (rules->count != t->count ||
+        (value_get(&said, "rolled_back") != NULL) != is_rolled_back(pd) ||
+        (value_get_bool(&said, "in_force", true) && own != t->digest) ||
         (t->digest != REPORTED && own != REPORTED ? others->count < up : others->count > 0) ||
         value_get_u64(&said, "namespaces", UINT64_MAX) != (t->count > 0 ? t->number : newest) ||
         value_get_u64(&said, "namespaces_now", UINT64_MAX) != newest)
@@ -556,8 +563,11 @@ static void act(struct side_load *load)
         return;
     check_leader(s, pd, node);
     check_view(s, pd);
-    if (s->stage == CHANGING && draw(s, 100) == 0)
+    if (s->stage == CHANGING && draw(s, 100) == 0) {
         s->fails_until = sim_cluster_now(load->cluster) + draw(s, 2 * PD_ROLLBACK_AFTER_MS) * MS;
+        /* a new revision would prevent the automatic rollback, or end its effect */
+        load->all->loads[SIDE_POLICY]->next_at = s->fails_until + 10 * SECOND;
+    }
     if (s->stage == CHANGING && !fails(s) && draw(s, 2) == 0)
         return;
     restore_built_in_policy(s);
@@ -599,7 +609,7 @@ static void finish(struct side_load *load)
     s->stage = ENDING;
     for (tries = 0; s->saved.table <= last && tries < 60; tries++) {
         struct pd *pd = side_find_pd(load->cluster, &node);
-        if (pd != NULL && value_get_bool(pd_revisions_in_force(pd), "is_automatic", false))
+        if (pd != NULL && is_rolled_back(pd))
             sim_command_free(
                 sim_command_start(load->cluster, node, "policy.rollback", value_new(VALUE_MAP)));
         act(load);
