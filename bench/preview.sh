@@ -12,6 +12,17 @@ luajit -e "io.write(require 'spec.sim.made_up_capture' { regions = ${1:-10000}, 
 mkdir -p "$tmp/rule/rules"
 echo "return { scope = { prefix = 'user001' }, may_hold = function(s) return s.labels.zone ~= 'a' end }" >"$tmp/rule/rules/not_a.lua"
 
+mkdir -p "$tmp/tenants/rules"
+cat >"$tmp/tenants/rules/tenants.lua" <<'LUA'
+local rules = {} -- 10,000 tenants in three rules, which each forbid a store
+for n = 1, 3 do
+  local prefixes = {}
+  for i = n, 10000, 3 do prefixes[#prefixes + 1] = ('user%06d'):format(i) end
+  rules[n] = { name = 'not_' .. n, scope = { prefixes = prefixes }, may_hold = function(s) return s.id ~= n end }
+end
+return rules
+LUA
+
 TIMEFORMAT='  %1U s user, %1S s system, %1R s elapsed'
 measure() {
     echo "policy preview ${*#"$tmp/"}"
@@ -22,3 +33,4 @@ measure --drain 3
 measure --add zone=d
 measure --lose zone=b
 measure "$tmp/rule"
+measure "$tmp/tenants"

@@ -22,6 +22,7 @@ case_of 'what if'
 made_up 60
 preview 0
 says 'Nothing would move.'
+says 'Survives the loss of a zone: all keys, region 1.'
 preview 0 --drain 3
 says '30 moves (1.4 GiB to copy)'
 says '3      draining  30 -> 0'
@@ -39,6 +40,16 @@ says '60 splits'
 sed -i '3s/"id"/"maintenance_ms":3600000,"id"/' "$tmp/six"
 preview 0 --lose 1
 says '30 moves'
+
+case_of 'keys that would survive less'
+made_up 6
+mkdir -p "$tmp/less/rules"
+echo "return { scope = { prefixes = { 'user000003', 'user000005' } }, voters = 1 }" >"$tmp/less/rules/cache.lua"
+preview 0 "$tmp/less"
+says 'Survives no loss: some keys, rule cache.'
+says 'warning: the keys from 1:user000003 to 1:user000004, and 1 more range, would'
+preview 1 "$tmp/less" --strict
+preview 0 --set repair.replicas=5 --strict
 
 case_of 'many moves are counted like few'
 made_up 1200

@@ -191,6 +191,7 @@ case_of 'policy, rules, zones and namespaces in a browser'
 until_says "The scripts in $tmp/policy" text_of '#policy'
 until_says '\tholds' text_of '#rules tbody'
 says apart
+says 'a zone'
 until_does "$f" policy pause --for 1h --reason 'new disks'
 until_says 'new disks' text_of '#policy'
 until_says 'z3 2 replicas' text_of '#zones'

@@ -8,11 +8,14 @@ local admin = require 'admin'
 
 local cli = { OK = 0, NO = 1, USAGE = 2, INTERRUPTED = 130 }
 
+local is_quiet = false
+
 --- Calls a primitive, and returns its value.
 ---@param name string
 ---@param arguments table?
 ---@return any
 local function primitive(name, arguments)
+  if is_quiet and arguments then arguments.is_quiet = true end
   local result = host.call(name, arguments)
   if result.code ~= cli.OK then error(result) end
   return result.value
@@ -46,6 +49,17 @@ function cli.progress(rows, bytes) primitive('progress', { rows = rows, bytes = 
 function cli.size(bytes) return primitive('size', { bytes = bytes }) end
 function cli.read_line() return primitive 'read_line' end
 function cli.is_interactive() return primitive 'is_interactive' end
+--- Returns the result of f(...); nil if it fails, and then no error is printed.
+---@param f function
+---@return any
+function cli.quietly(f, ...)
+  is_quiet = true
+  local ok, result = pcall(f, ...)
+  is_quiet = false
+  if not ok and (type(result) ~= 'table' or result.code == cli.INTERRUPTED) then error(result, 0) end
+  return ok and result or nil
+end
+
 function cli.read_policy(dir) return primitive('read_policy', { dir = dir }) end
 function cli.write_policy(dir, files) primitive('write_policy', { dir = dir, files = files }) end
 function cli.read_function(kind, file) return primitive('read_function', { kind = kind, file = file }) end

@@ -2,6 +2,7 @@
 -- sim/replay/README.md.
 
 local replay = require 'lib.replay'
+local survival = require 'survival'
 
 local forecast = {}
 
@@ -36,6 +37,8 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field stores { id: any, labels: table, state: string, before: table?, after: table }[]
 ---@field problems { kind: string, text: string }[]
 ---@field warnings string[]
+---@field survives { scope: string, survives: string }[] at rest
+---@field lowered string[] the warnings of keys that survive less than before
 
 ---@param n number
 ---@return string
@@ -130,12 +133,14 @@ local function plan_error(call)
 end
 
 --- Lets each plan do as much as several, in proportion to the size of the cluster. At four moves a plan, a large
---- cluster would need thousands of them.
+--- cluster would need thousands of them. A further call raises the pace if the regions have doubled meanwhile.
 ---@param call kv.ReplayCall
-local function hurry(call)
+---@param so_far { pace: number, policies: table[]? }  with the parameters before the first call
+local function hurry(call, so_far)
   local pace, params = math.min(call('replay.describe').regions / REGIONS_PER_PACE, PACE_MAX), {}
-  if pace < 2 then return end
-  for _, policy in ipairs(call('policy.list').policies) do
+  if pace < 2 * so_far.pace then return end
+  so_far.policies = so_far.policies or call('policy.list').policies
+  for _, policy in ipairs(so_far.policies) do
     local raised = {}
     for name, part in pairs(RATES) do
       local value = tonumber(policy.params[name])
@@ -143,7 +148,8 @@ local function hurry(call)
     end
     params[policy.file:gsub('%.lua$', '')] = next(raised) and raised
   end
-  call('replay.hurry', { pace = pace, params = params })
+  call('replay.hurry', { pace = pace / so_far.pace, params = params })
+  so_far.pace = pace
 end
 
 --- Advances time until nothing was accepted for `quiet_ms`, or until a problem shows that this will not happen. If the
@@ -155,6 +161,7 @@ end
 local function run_to_rest(call, report, quiet_ms, busy_ms)
   local seen, last, changed_ms, ms = { reasons = {}, changes = {}, transfers = {}, all = 0 }, { accepted = 0 }, 0, 0
   local repeats = {} -- region -> how often its last change was made
+  local hurried, splits = { pace = 1 }, nil -- splits: until the last call of hurry()
   while ms <= busy_ms + math.min(quiet_ms, LIMIT_MS) do
     local now, repeating = call('replay.run', { ms = STEP_MS }, report.moves), nil
     ms = ms + STEP_MS
@@ -162,7 +169,10 @@ local function run_to_rest(call, report, quiet_ms, busy_ms)
       repeats[change.region] = count(report, seen, change)
       changed_ms, repeating = ms, repeats[change.region] > REPEATS_MAX and change.region or repeating
       seen.all = seen.all + 1
-      if seen.all == CHANGES_IN_FULL then hurry(call) end
+    end
+    if seen.all >= CHANGES_IN_FULL and (not splits or report.splits >= splits + REGIONS_PER_PACE) then
+      splits = report.splits
+      hurry(call, hurried)
     end
     local paused, is_busy = now.paused[1], now.accepted > last.accepted
     if paused and (repeats[paused.id] or 0) < 2 then paused, busy_ms = nil, math.max(busy_ms, ms) end
@@ -248,7 +258,8 @@ function forecast.run(call, what_if)
   local scripts, before = call 'policy.list', list_stores(call)
   ---@type kv.Forecast
   local report = { ok = false, at_rest = false, moves = 0, bytes = 0, transfers = 0, splits = 0, merges = 0, reasons = {}, stores = {},
-    problems = {}, warnings = { scripts.warning } }
+    problems = {}, warnings = { scripts.warning }, survives = {}, lowered = {} }
+  local survived = call('policy.rules', { by_key = true }).by_key
   local quiet_ms, down_ms = replay.delays(scripts.policies)
   assume(call, what_if, before, down_ms)
   local start = call 'replay.describe'
@@ -257,7 +268,12 @@ function forecast.run(call, what_if)
       start.leaderless, regions(start.regions), start.has_pd_leader and '' or ', and without region 1 no other is repaired')
   end
   if start.has_pd_leader then run_to_rest(call, report, quiet_ms, start.cooldown_ms) end
-  if report.at_rest then check_rest(call, report, start.leaderless) end
+  if report.at_rest then
+    check_rest(call, report, start.leaderless)
+    local answer = call('policy.rules', { by_key = true })
+    report.survives, report.lowered = survival.by_scope(answer), survival.lowered(survived, answer.by_key)
+    for _, text in ipairs(report.lowered) do table.insert(report.warnings, text) end
+  end
   table.sort(report.reasons, function(a, b) return a.moves > b.moves or a.moves == b.moves and a.example < b.example end)
   report.stores, report.ok = compare_stores(before, list_stores(call)), #report.problems == 0
   return report

@@ -1,6 +1,7 @@
 -- The report of a preview, for people.
 
 local cli = require 'cli'
+local survival = require 'survival'
 
 local WIDTH, REASONS_MAX = 80, 5
 
@@ -86,6 +87,7 @@ end
 ---@return string
 return function(report)
   local notes = {}
+  for i, line in ipairs(survival.lines(report.survives)) do notes[i] = wrap('', line) end
   for _, warning in ipairs(report.warnings) do notes[#notes + 1] = wrap('warning: ', warning) end
   for _, problem in ipairs(report.problems) do notes[#notes + 1] = wrap('problem: ', problem.text) end
   return table.concat({ summary(report), table_of(report.stores), notes[1] and table.concat(notes) }, '\n')

@@ -7,6 +7,8 @@ local revisions = require 'lib.revisions'
 local changes = {}
 
 local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
+local LOWER_SURVIVAL = 'keys would survive less than now, so nothing was %s; leave out --strict if you want that'
+local UNKNOWN_SURVIVAL = 'no preview shows what the keys would survive, so nothing was %s; `flotilla policy preview` says why'
 local POLL_MS, POLLS = 200, 75
 
 --- Returns the revision in force. While nothing is pushed, it gets the files of the node's lua_dir.
@@ -108,22 +110,32 @@ local function read_pushable(dir)
   return files
 end
 
+--- Ends the command unless the user answers yes.
+---@param question string
+---@param refusal string
+local function ask(question, refusal)
+  cli.note(question .. ' [y/N] ')
+  local answer = cli.read_line():lower()
+  if answer ~= 'y' and answer ~= 'yes' then cli.fail(cli.NO, refusal) end
+end
+
 --- Shows what a push will do, and ends the command unless the user wants that.
 ---@param new kv.Revision
 ---@param given table
 local function confirm(new, given)
-  local is_sound = true
+  local is_sound, lowers = true, false
+  if given.strict and given.no_preview then cli.usage('--strict needs the preview: leave out --no-preview') end
   if not given.no_preview then
     local preview = require 'preview'
     local report = preview.run { files = new.files }
     cli.note('\n' .. preview.text(report) .. '\n')
-    is_sound = report.ok
+    is_sound, lowers = report.ok, report.lowered[1] ~= nil
+    if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
   end
+  if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
   if given.yes then return end
   if cli.is_interactive() then
-    cli.note(('Push this to %s? [y/N] '):format(cli.endpoint))
-    local answer = cli.read_line():lower()
-    if answer ~= 'y' and answer ~= 'yes' then cli.fail(cli.NO, 'nothing was pushed') end
+    ask(('Push this to %s%s?'):format(cli.endpoint, lowers and ', although keys will survive less' or ''), 'nothing was pushed')
   elseif not is_sound then
     cli.fail(cli.NO, 'the preview has found a problem, so nothing was pushed; --yes pushes all the same')
   end
@@ -145,9 +157,26 @@ function changes.push(given, words)
     given.yes or given.no_preview)
 end
 
+--- Warns if keys would survive less with this value of a parameter, and ends the command unless the user wants that.
+--- Only the parameters that say where replicas belong are previewed.
+---@param given table
+---@param value any
+local function confirm_parameter(given, value)
+  local script, name = given.name:match '^(.+)%.([^.]+)$'
+  if not (given.name == 'repair.replicas' or given.name == 'placement.labels' or script and script:find '^rules%.') then return end
+  local report = cli.quietly(require('preview').run, { params = { [script] = { [name] = value } } }) -- the change reports a wrong value
+  if given.strict and not (report and report.at_rest) then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'set') end
+  if not (report and report.lowered[1]) then return end
+  for _, text in ipairs(report.lowered) do cli.warn('%s', text) end
+  if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'set') end
+  if cli.is_interactive() and not given.yes then ask(('Set this on %s?'):format(cli.endpoint), 'nothing was set') end
+end
+
 ---@param given table
 function changes.set(given)
-  commit('policy.set', { name = given.name, value = parse_value(given.name, given.value), message = given.message })
+  local value = parse_value(given.name, given.value)
+  if not given.no_preview or given.strict then confirm_parameter(given, value) end
+  commit('policy.set', { name = given.name, value = value, message = given.message })
 end
 
 ---@param given table

@@ -90,7 +90,7 @@ function preview.show(report)
   if cli.format == 'table' then
     cli.print(preview.text(report))
   else
-    cli.show(cli.record('ok at_rest moves bytes transfers splits merges problems warnings reasons stores', report))
+    cli.show(cli.record('ok at_rest moves bytes transfers splits merges problems warnings reasons stores survives lowered', report))
   end
   return report.ok and cli.OK or cli.NO
 end
@@ -107,7 +107,9 @@ function preview.command(given, dir)
     given.params[script] = given.params[script] or {}
     given.params[script][name] = parse_value(name, value)
   end
-  return preview.show(preview.run(given))
+  local report = preview.run(given)
+  local code = preview.show(report)
+  return given.strict and report.lowered[1] and cli.NO or code
 end
 
 --- Runs `flotilla policy capture`.

@@ -125,7 +125,8 @@ line, and the command exits with 1.
   {
     name = 'policy.rules', doc = 'The rules in force, and whether each one holds.', run = list_rules,
     command = {
-      summary = 'show the rules in force, and whether each one holds', columns = 'name scope status', columns_on_terminal = true,
+      summary = 'show the rules in force, and whether each one holds', columns = 'name scope status survives',
+      columns_on_terminal = true,
     },
   },
   {

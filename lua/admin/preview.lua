@@ -24,7 +24,7 @@ FILE must not exist yet; - is the standard output.
 Runs the scripts in DIR, or else those in force, on a copy of the cluster's state until it comes to rest. Changes
 nothing. Exits with 1 if it finds a problem, such as a rule that cannot be met, or a policy that never comes to rest.
 
-STORES are ids (3 or 3,4), or labels that a store must all have (zone=b,rack=2). Options but --from can be repeated.
+STORES are ids (3 or 3,4), or labels that a store must all have (zone=b,rack=2). The first four options can be repeated.
 ]],
       options = {
         { name = 'lose', argument = 'STORES', repeats = true, doc = 'as if these stores had failed for good' },
@@ -32,6 +32,7 @@ STORES are ids (3 or 3,4), or labels that a store must all have (zone=b,rack=2).
         { name = 'add', argument = 'LABELS', repeats = true, doc = 'as if an empty store with these labels had joined' },
         { name = 'set', argument = 'NAME=VALUE', repeats = true, doc = 'as if this parameter were set' },
         { name = 'from', argument = 'FILE', doc = 'start from a file of `policy capture`, without a node' },
+        { name = 'strict', doc = 'also exit with 1 if keys would survive less than now' },
       },
       examples = {
         'flotilla policy preview policy', 'flotilla policy preview --lose zone=b', 'flotilla policy preview --add zone=d --drain 3',

@@ -5,6 +5,7 @@ local MESSAGE = { name = 'message', type = 'string', doc = 'why, for the history
 local BASE = { name = 'base', type = 'integer', min = 0, doc = 'only if this revision is in force' }
 local NAME = { name = 'name', type = 'string', required = true, doc = 'the script or rule, a dot, and the parameter' }
 local MESSAGE_OPTION = { name = 'message', letter = 'm', argument = 'TEXT', doc = MESSAGE.doc }
+local STRICT = { name = 'strict', doc = 'change nothing if keys would survive less than now' }
 
 --- Returns the `run` of a command. Only the program has its module.
 ---@param name string
@@ -39,7 +40,7 @@ return {
       summary = "make a folder the cluster's policy", arguments = 'DIR', run = in_program 'push',
       options = {
         MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask, and push even if the preview finds a problem' },
-        { name = 'no-preview', doc = 'do not work out what will move' },
+        { name = 'no-preview', doc = 'do not work out what will move' }, STRICT,
       },
       detail = [[
 Shows what differs and what will move, and asks on a terminal. Then every node loads the folder's scripts instead of
@@ -53,7 +54,11 @@ those in its lua_dir. Parameters that were set stay. A refused push changes noth
     example = 'policy.set name=repair.replicas value=5',
     args = { NAME, { name = 'value', type = 'any', required = true, doc = 'its value' }, MESSAGE },
     command = {
-      summary = 'set a parameter for the whole cluster', options = { MESSAGE_OPTION }, run = in_program 'set',
+      summary = 'set a parameter for the whole cluster', run = in_program 'set',
+      options = {
+        MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now' },
+        { name = 'no-preview', doc = 'do not work that out' }, STRICT,
+      },
       detail = [[
 The value replaces that in the nodes' configs. It is a number, true, false, a text, or a list or map in JSON. A name that
 ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o json` show the values in force.

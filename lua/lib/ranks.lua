@@ -93,7 +93,7 @@ end }
 --- How many regions of the scope it would lead beyond `max_leaders`.
 ---@type kv.Criterion
 local excess = { name = 'excess', why = function(c, number)
-  local rule = c.stores.rules:at(c.region).prefs.related.max_leaders
+  local rule = assert(c.stores.rules:at(c.region).prefs.related.max_leaders)
   return ('rule %s has max_leaders = %d: with this region, store %s leads %d'):format(rule.name, rule.given.max_leaders,
     tostring(c.store.id), rule.given.max_leaders + number)
 end }

@@ -131,3 +131,22 @@ describe('relations', function()
     c:close()
   end)
 end)
+
+it('a scope survives the worst loss that leaves its regions a majority', function()
+  local function on(name, stores)
+    return ("return { scope = { prefix = '%s/' }, voters = %d, may_hold = function(s) return ('%s'):find(s.id) ~= nil end }")
+      :format(name, #stores, stores)
+  end
+  local c = sim.cluster { rules = { zone = on('zone', '145'), host = on('host', '134'), store = on('store', '124'),
+    nothing = on('nothing', '45') }, stores = { { zone = 'a', host = 'x' }, { zone = 'a', host = 'x' }, { zone = 'a', host = 'y' },
+    { zone = 'b', host = 'z' }, { zone = 'c', host = 'w' } } }
+  c:settle()
+  for _, rule in ipairs(c:admin 'policy.rules') do
+    assert.same({ rule.name, rule.name }, { rule.survives, c:survives(rule.name .. '/') })
+  end
+  assert.same({ 'nothing', 'zone' }, { c:survives(), c:survives 'a' })
+  c:kill(5)
+  c:run(15)
+  assert.same({ 'nothing', 'host' }, { c:survives 'zone/', c:survives 'host/' })
+  c:close()
+end)

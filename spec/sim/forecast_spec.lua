@@ -6,6 +6,8 @@ local folder = require 'flotilla.sim.folder'
 local sim = require 'flotilla.sim'
 
 package.loaded['lib.replay'] = dofile 'lua/lib/replay.lua'
+package.loaded['lib.readable_key'] = dofile 'lua/lib/readable_key.lua'
+package.loaded.survival = dofile 'cli/lua/survival.lua'
 local forecast = dofile 'cli/lua/forecast.lua'
 
 local FIRST, SEEDS = tonumber(os.getenv 'SEED') or 1, tonumber(os.getenv 'SEEDS') or 8
@@ -84,6 +86,7 @@ describe('a preview is within 20 %, or two moves, of what happens:', function()
       if os.getenv 'VERBOSE' then print(numbers) end
       assert.same({}, report.problems)
       assert(math.abs(report.moves - moves) <= math.max(2, 0.2 * moves), numbers)
+      assert.same({ scope = 'all keys', survives = c:survives() }, report.survives[1])
       c:close()
     end)
   end

@@ -6,7 +6,7 @@ describe('the rule eu', function()
   it('keeps eu/ in Europe, and its leaders in Frankfurt', function()
     local c = sim.cluster {
       policies = '.',
-      stores = { store('us', 'nyc'), store('us', 'sfo'), store('eu', 'ams'), store('eu', 'par'), store('eu', 'fra') },
+      stores = { store('us', 'nyc'), store('eu', 'ams'), store('eu', 'par'), store('eu', 'fra'), store('eu', 'lon') },
     }
     c:load { prefix = 'eu/', keys = 100 }
     c:settle()
@@ -14,6 +14,7 @@ describe('the rule eu', function()
     c:assert_rules_hold()
     assert.same({ 'eu' }, c:holders('eu/', 'area'))
     assert.same({ 'fra' }, c:leaders('eu/', 'zone'))
+    assert.equal('zone', c:survives()) -- all keys, and region 1: a rule whose scope was forgotten fails here
     c:assert_at_rest()
     c:close()
   end)

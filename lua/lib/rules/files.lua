@@ -296,7 +296,7 @@ end
 ---@param rule kv.CheckedRule
 ---@param by_name table<string, kv.CheckedRule>
 local function link_apart(rule, by_name)
-  local name = rule.given.apart_from
+  local name = assert(rule.given.apart_from)
   local other = by_name[name]
   local function check(holds, message, ...) if not holds then files.fail(rule, 'apart_from', message:format(show(name), ...)) end end
   check(other, 'apart_from names the rule %s, which does not exist: %s', not other and suggest(name, by_name):sub(1, 200))

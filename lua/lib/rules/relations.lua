@@ -37,12 +37,12 @@ function relations.ranks(rule) return rule.given.together or (rule.given.max_lea
 function relations.of(covering, all)
   local found = { apart = {}, moves = {}, counted = {} }
   for _, rule in ipairs(covering) do
-    local given, apart = rule.given, rule.checked.apart
+    local given, apart = rule.given, rule.checked.apart or {}
     if given.together ~= nil or given.scatter then found.together = given.together and rule or nil end
     found.max_leaders, found.yields = given.max_leaders and rule or found.max_leaders, found.yields or given.apart_from ~= nil
     found.moves[#found.moves + 1] = given.moves and rule or nil
     found.counted[#found.counted + 1] = relations.ranks(rule) and rule or nil
-    for _, other in ipairs(apart and all or {}) do found.apart[#found.apart + 1] = apart[other.name] and other or nil end
+    for _, other in ipairs(next(apart) and all or {}) do found.apart[#found.apart + 1] = apart[other.name] and other or nil end
   end
   return (found.counted[1] or found.moves[1]) and found or nil
 end

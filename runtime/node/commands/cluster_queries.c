@@ -15,6 +15,7 @@
 #include "pd/align.h"
 #include "pd/check_proposal.h"
 #include "pd/flags.h"
+#include "pd/survival.h"
 
 /* ROWS_MAX is so large because scripts of the first release request up to that many regions at once, and never a second
  * page. With three peers each, that many regions fit into a script's memory. */
@@ -415,9 +416,11 @@ NODE_CLUSTER_COMMAND(catalog)
 NODE_CLUSTER_COMMAND(rules)
 {
     struct pd_view view;
-    (void)arguments, (void)durable;
+    (void)durable;
     err_t rc = pd_get_view(n->pd, &view, e);
     if (rc == ERR_OK)
         pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), ret);
+    if (rc == ERR_OK && value_get_bool(arguments, "by_key", false))
+        pd_survival_by_key(&view, value_set(ret, "by_key"));
     return rc;
 }

@@ -14,6 +14,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "pd/check_proposal.h"
+#include "pd/survival.h"
 
 #define ID(x)          ((unsigned long long)(x))
 #define SPLIT_RETRY_NS (5000 * MS) /* pause after a split at a boundary that did not happen */
@@ -279,8 +280,9 @@ static bool is_in_scope(const struct pd_rules *t, const struct pd_rule *rule,
     return pd_rules_cover(t, rule, first, pd_rules_end(t, first, r));
 }
 
-/* Describes a rule, with the number of regions that break it, and the first of them. */
-static void describe_rule(const struct pd *pd, const struct pd_view *view,
+/* Describes a rule, with the number of regions that break it, and the first of them. `losses`: what each
+ * region survives. */
+static void describe_rule(const struct pd *pd, const struct pd_view *view, const uint8_t *losses,
                           const struct pd_rule *rule, struct value *ret)
 {
     static const char *const copied[] = { "name",         "scope",   "problem",
@@ -290,13 +292,17 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view,
         pd_regions_find_by_key(&pd->regions, t->segments[rule->first].from);
     uint64_t example = first != NULL && rule->end > 0 ? first->view.id : 0;
     size_t broken = 0, forced = 0;
+    enum pd_loss survives = PD_LOSS_UNKNOWN;
     for (size_t i = first != NULL ? pd_regions_index(&pd->regions, first) : 0;
          rule->end > 0 && i < view->region_count; i++) {
         const struct pd_region_view *r = &view->regions[i];
         if (rule->end < t->segment_count &&
             bytes_compare(r->start_key, t->segments[rule->end].from) >= 0)
             break;
-        if (!is_in_scope(t, rule, r) || pd_rules_are_kept(t, rule, r))
+        if (!is_in_scope(t, rule, r))
+            continue;
+        survives = losses[i] < survives ? losses[i] : survives;
+        if (pd_rules_are_kept(t, rule, r))
             continue;
         forced += r->forced;
         example = broken++ == 0 ? r->id : example;
@@ -311,6 +317,7 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view,
     value_set_number(ret, "forced", (double)forced);
     if (!holds && example != 0)
         value_set_u64(ret, "example", example);
+    pd_survival_set(ret, survives);
 }
 
 void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t digest,
@@ -348,6 +355,8 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
             value_put_u64(value_add(list), pd->stores.items[i]->store.id);
     list = value_set(ret, "rules");
     value_put_list(list);
+    uint8_t *losses = s->table != NULL ? pd_survival_of_regions(view) : NULL;
     for (size_t i = 0; s->table != NULL && i < s->table->count; i++)
-        describe_rule(pd, view, &s->table->items[i], value_add(list));
+        describe_rule(pd, view, losses, &s->table->items[i], value_add(list));
+    free(losses);
 }

@@ -133,6 +133,24 @@ static bool take_step(struct pd_replay *r, const struct pd_directive *d)
     return true;
 }
 
+/* Splits regions at the boundaries of scopes, which a plan does only for a few. Returns false if none was split. */
+static bool split_at_boundaries(struct pd_replay *r)
+{
+    enum { BATCH = 4096 };
+    struct pd_proposal *proposals = must_calloc(BATCH, sizeof *proposals);
+    bool has_split = false;
+    for (size_t i = 0, count = pd_enforce_proposals(r->pd, proposals, BATCH); i < count; i++) {
+        struct pd_proposal *p = &proposals[i];
+        if (p->kind == PD_SPLIT && pd_propose(r->pd, p, "preview", NULL) == ERR_OK) {
+            pd_replay_carry_out(r, pd_operators_find(&r->pd->operators, p->region_id));
+            has_split = true;
+        }
+        buf_free(&p->split_key);
+    }
+    free(proposals);
+    return has_split;
+}
+
 static void carry_out_operators(struct env_timer *timer)
 {
     struct pd_replay *r = container_of(timer, struct pd_replay, operator_timer);
@@ -143,6 +161,8 @@ static void carry_out_operators(struct env_timer *timer)
     list_for_each(node, &r->pd->directives.items)
         while (r->hurries && take_step(r, container_of(node, struct pd_directive, node)))
             continue;
+    while (r->hurries && split_at_boundaries(r))
+        continue;
     pd_schedule_save(r->pd);
     send_heartbeats(&r->heartbeat_timer);
 }

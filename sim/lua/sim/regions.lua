@@ -117,6 +117,21 @@ function cluster:leaders(prefix, label, namespace)
   return places(self, prefix, label, namespace, function(region, peer) return peer.store == region.leader end)
 end
 
+local LOSSES = { nothing = 1, store = 2, host = 3, zone = 4 }
+
+--- Returns the worst loss that leaves a majority to all regions with such keys; to all regions without arguments.
+---@param prefix? string
+---@param namespace? string
+---@return 'nothing'|'store'|'host'|'zone'
+function cluster:survives(prefix, namespace)
+  local wanted, least = (prefix or namespace) and encode(self, prefix, namespace) or '', 'zone'
+  local by_key = self:ask('policy.rules', { by_key = true }).by_key
+  for i, loss in ipairs(by_key.losses) do
+    if overlaps({ start_key = by_key.keys[i], end_key = by_key.keys[i + 1] }, wanted) and LOSSES[loss] < LOSSES[least] then least = loss end
+  end
+  return least
+end
+
 --- Makes a region begin at `key`, and waits until it does. Does nothing if one begins there already.
 ---@param key string
 ---@param namespace? string

@@ -60,6 +60,7 @@ export async function showRules() {
     { text: rule.scope, className: 'key', title: rule.scope },
     { text: rule.status, link: whyLink(rule.example),
       className: 'prose ' + (rule.status === 'holds' ? 'good' : rule.problem ? 'bad' : 'weak') },
+    rule.survives === 'nothing' ? { text: 'nothing', className: 'bad' } : { text: rule.survives ? `a ${rule.survives}` : '' },
     { text: pairs(rule.params), className: 'wide' },
   ])
 }

@@ -1,0 +1,21 @@
+/* What regions survive: the worst loss that leaves a majority of their voters, on the stores that they have now.
+ *
+ *   voters in the zones   a b c   a a b b c   a a b   a b (c is down)
+ *   survives              zone    zone        store   nothing          "host" for a a b on three hosts
+ *
+ * Stores without the label "zone" may all be in one zone. Those without "host" may share a host with all others of
+ * their zone. */
+#pragma once
+
+#include "base/value.h"
+#include "pd/policy.h"
+
+/* Each includes those before it. */
+enum pd_loss { PD_LOSS_NOTHING, PD_LOSS_STORE, PD_LOSS_HOST, PD_LOSS_ZONE, PD_LOSS_UNKNOWN };
+
+/* Returns an enum pd_loss for each region of the view; unknown before its first report. The caller frees the result. */
+uint8_t *pd_survival_of_regions(const struct pd_view *view);
+/* Sets the key "survives" of a map to "nothing", "store", "host" or "zone", unless it is unknown. */
+void pd_survival_set(struct value *map, enum pd_loss loss);
+/* Sets `ret` to a map of two lists: from `keys`[i] up to the next key, all regions survive `losses`[i]. */
+void pd_survival_by_key(const struct pd_view *view, struct value *ret);
