@@ -7,6 +7,7 @@ files['lua/types'] = { ignore = { '' } }
 files['examples'] = { read_globals = sandbox, std = 'lua51' }
 files['examples/lua'] = { std = 'luajit' }
 files['examples/placement/spec'] = { std = 'luajit+busted' }
+files['examples/operations/spec'] = { std = 'luajit+busted' }
 files['cli/policy_template/spec'] = { std = '+busted' }
 files['spec'] = { std = '+busted', read_globals = sandbox }
 files['spec/helper.lua'] = { globals = sandbox }

@@ -7,6 +7,7 @@
 local args = require 'lib.args'
 local region_pages = require 'lib.region_pages'
 local verb_files = require 'lib.verb_files'
+local verb_host = require 'lib.verb_host'
 
 local admin = { api = 1, name = 'admin', version = '1.0.0', kind = 'admin', verbs = {}, regions = region_pages.regions }
 
@@ -99,7 +100,7 @@ function admin.call(name, given, host)
   if not v then error(("there is no verb '%s': see help"):format(name), 0) end
   local arguments, why, advice = args.check(v.args, given)
   if not arguments then error(('%s: %s%s'):format(name, why, advice and '; ' .. advice or ''), 0) end
-  local ok, result = pcall(v.run, arguments, host)
+  local ok, result = pcall(v.run, arguments, verb_host(host or {}, admin.call))
   if ok then return result end
   -- removes the position that Lua puts before an error of the node: "admin.lua:70: NOT_FOUND: ..."
   if type(result) == 'string' then result = result:gsub('^[^:]+%.lua:%d+: ([%u_]+: )', '%1') end

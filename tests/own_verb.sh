@@ -95,6 +95,43 @@ says 'ams 9 nil'
 run 0 "$f" console --eval 'help zone.move_out'
 says operate
 
+case_of 'a verb calls verbs, and waits'
+cat >"$own/verbs/mark.lua" <<'LUA'
+local function flag(host) return host.verb('store.show', { id = 1 }).flags.mark end
+return {
+  { name = 'mark.set', doc = 'Sets.', run = function(_, host) host.verb('store.set', { id = 1, flags = { mark = 'on' } }) end },
+  { name = 'mark.await', doc = 'Waits.', run = function(_, host) return host.wait('it is set', function() return flag(host) end) end },
+  { name = 'mark.wrong', doc = 'Fails.', run = function(_, host) host.verb('store.set', { di = 1 }) end },
+  { name = 'mark.again', doc = 'Recurses.', run = function(_, host) host.verb 'mark.again' end },
+  { name = 'mark.nap', doc = 'Sleeps.', run = function(_, host) host.sleep(9e5) end },
+}
+LUA
+run 0 "$f" policy reload
+run 1 "$f" mark await --timeout 2000
+errs 'cannot wait until it is set: the time is up'
+"$f" mark await --timeout 60000 >"$tmp/awaited" &
+run 0 "$f" mark set
+run 0 wait $!
+run 0 cat "$tmp/awaited"
+is on
+until_says 'store.set' "$f" audit list
+run 1 "$f" mark wrong
+errs "verbs/mark.lua:5: store.set: there is no argument 'di'"
+run 1 "$f" mark again
+errs 'verbs/mark.lua:6: verbs call each other more than 16 deep'
+
+case_of 'few verbs may wait, and they end with their commands'
+naps=()
+for _ in 1 2 3 4 5 6 7 8 9; do
+    "$f" mark nap --timeout 3600000 2>>"$tmp/naps" &
+    naps+=($!)
+done
+until_says 'too many verbs wait' cat "$tmp/naps"
+run 0 "$f" status
+kill "${naps[@]}" 2>/dev/null
+run 0 "$f" store unset 1 mark
+until_says 'the time is up' sh -c "'$f' mark await --timeout 1000 2>&1"
+
 case_of 'a list of many pages, which together are more than a node lets a script return'
 mkdir "$own/admin"
 cat >"$own/admin/region.lua" <<'LUA'

@@ -8,6 +8,9 @@ function modules(folder) end
 
 ---@class kv.Host
 ---@field call fun(name: string, arguments: table?): any sends a request to the node; raises an error if it fails
+---@field verb fun(name: string, arguments: table?): any runs another verb, with the same rights
+---@field sleep fun(ms: number)
+---@field wait fun(what: string, condition: fun(): any): any repeats `condition` until it returns a true value, and returns that
 
 ---@class kv.VerbArgument
 ---@field name string

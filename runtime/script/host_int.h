@@ -26,6 +26,7 @@ void script_task_stop(struct script_task *task, err_t reason);
 enum {
     SCRIPT_WATCHES = 32,      /* how many folders can be watched */
     SCRIPT_ADMIN_LANES = 16,  /* how many admin verbs run at the same time; further ones wait */
+    SCRIPT_SLEEPERS = 8,      /* how many of them may wait */
     SCRIPT_DEBOUNCE_MS = 100, /* a reload starts when no file has changed for this time */
     SCRIPT_CHANGES_MS = 1000, /* if files change all the time, a reload starts after this time */
     /* A reload that has exceeded its deadline, or could not save its scripts, is retried after this pause. It doubles
@@ -60,6 +61,7 @@ struct script_host {
     struct env_lock *lock; /* protects `calls`, and wakes the scripts that wait for replies */
     /* `calls`: requests of scripts to the node that are not answered yet (api.c) */
     struct list calls, tasks, sessions;
+    unsigned sleepers;     /* running verbs that have slept; protected by `lock` */
     const void *loop_mark; /* what script_host_thread() returns on the loop thread */
     bool closing;
     struct value revision; /* the newest one that the node knows; nil: revision 0 */
@@ -102,6 +104,13 @@ MUST_USE err_t script_revision_build(const struct script_build *how, struct scri
 MUST_USE err_t script_revision_build_last_good(const struct script_build *how,
                                                struct script_bundle **ret, struct err *e);
 
+/* A task on an admin thread. It has the deadline of verbs, which begins anew after each sleep of `caller`. */
+struct script_waiting_task {
+    struct script_task task;
+    struct script_caller caller;
+    uint64_t began; /* env_now() */
+};
+void script_waiting_task_start(struct script_waiting_task *t, struct script_host *host);
 /* Returns the admin thread with the least work. Call it on the loop thread. */
 struct env_lane *script_host_admin_lane(struct script_host *host);
 /* Identifies the calling thread: returns an address that is different in every thread. */

@@ -5,9 +5,11 @@
 
 #include "access/access.h"
 #include "answer.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "net/trace.h"
 #include "proto/adminpb.h"
+#include "script/verb.h"
 
 struct node_admin {
     struct script_host *host;
@@ -38,6 +40,11 @@ static void verb_done(void *user, err_t rc, struct bytes result)
         node_answer(&op->call, rc, &PB(AdminResponse, .status = PB_STATUS(rc, result))->base);
     op->owner->running--;
     free(op);
+}
+
+static void abandon_verb(void *verb)
+{
+    script_verb_abandon(verb);
 }
 
 /* `q` is NULL if the request is malformed. */
@@ -72,8 +79,13 @@ static void begin_verb(struct node_admin *a, const struct node_call *call, const
     if (!call->request->caller->follows_redirects && bytes_equal(verb, BYTES("policy.export")))
         verb = BYTES("policy.backup");
     a->running++;
-    script_admin(a->host, verb, q->arguments.len > 0 ? from_pb(q->arguments) : BYTES("{}"), op->who,
-                 trace, verb_done, op);
+    /* A wait ends a little before the client gives up, so that the client learns what it was for. */
+    uint64_t deadline = call->request->deadline, margin = 500 * MS;
+    struct script_verb *running =
+        script_verb_start(a->host, verb, q->arguments.len > 0 ? from_pb(q->arguments) : BYTES("{}"),
+                          op->who, trace, deadline > margin ? deadline - margin : 0, verb_done, op);
+    if (call->net != NULL)
+        net_call_on_cancel(call->net, abandon_verb, running);
 }
 
 static void run_verb(void *user, const struct node_call *call)

@@ -1,18 +1,20 @@
 /* Admin verbs: each call runs lua/admin.lua in a new Lua state, with JSON as input and output. Up to
  * SCRIPT_ADMIN_LANES calls run at the same time, each on its own thread, so a call that waits for another store
  * does not delay the others. */
+#include "verb.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "host_int.h"
 #include "sandbox/marshal.h"
 
-struct admin_work {
-    struct script_task task;
+struct script_verb {
+    struct script_waiting_task run;
     struct script_sources *sources;
-    struct script_caller caller;
     struct buf verb, arguments_json, result;
     struct value *arguments; /* parsed by verb_run(): too slow for the loop thread */
     err_t rc;
@@ -20,10 +22,38 @@ struct admin_work {
     void *user;
 };
 
+/* Ends a script that has been awake for too long, or that waits although it is abandoned. */
+static void watch_task(struct env_timer *timer)
+{
+    enum { CHECK_MS = 100 };
+    struct script_waiting_task *t = container_of(timer, struct script_waiting_task, task.deadline);
+    struct script_host *host = t->task.host;
+    uint64_t wakes_at = t->caller.wakes_at, limit_ms = host->config.session.deadline_ms;
+    uint64_t end = (wakes_at != 0 ? wakes_at : t->began) + limit_ms * MS, now = env_now(host->env);
+    if (limit_ms == 0)
+        end = UINT64_MAX;
+    if (wakes_at != 0 && t->caller.is_abandoned)
+        script_task_stop(&t->task, ERR_CANCELLED);
+    else if (now >= end)
+        script_task_stop(&t->task, ERR_DEADLINE_EXCEEDED);
+    else
+        env_timer_start(host->env, timer, end - now < CHECK_MS * MS ? end - now : CHECK_MS * MS);
+}
+
+void script_waiting_task_start(struct script_waiting_task *t, struct script_host *host)
+{
+    t->began = env_now(host->env);
+    t->caller.host = host;
+    t->caller.stop = &t->task.stop;
+    script_task_start(&t->task, host, script_host_admin_lane(host), /* deadline_ms */ 0);
+    t->task.deadline.fire = watch_task;
+    watch_task(&t->task.deadline);
+}
+
 /* Runs require("admin").call(verb, arguments, host), and leaves the result in script_state.value. */
 static int call_verb(lua_State *L)
 {
-    struct admin_work *work = lua_touserdata(L, 1);
+    struct script_verb *work = lua_touserdata(L, 1);
     lua_settop(L, 0);
     script_api_open(L);
     lua_getglobal(L, "require");
@@ -41,7 +71,7 @@ static int call_verb(lua_State *L)
 /* Runs the verb on a script thread, in a Lua state of its own. */
 static void verb_run(struct script_task *task)
 {
-    struct admin_work *work = container_of(task, struct admin_work, task);
+    struct script_verb *work = container_of(task, struct script_verb, run.task);
     const struct script_limits *limits = &task->host->config.session;
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
                                                 .instructions = limits->instructions };
@@ -55,7 +85,7 @@ static void verb_run(struct script_task *task)
         work->rc = script_state_open(&config, &s, &e);
     if (work->rc == ERR_OK) {
         s->sources = work->sources;
-        s->caller = &work->caller;
+        s->caller = &work->run.caller;
         work->rc = script_state_run(s, &task->stop, call_verb, work, &e);
     }
     if (work->rc == ERR_OK && value_to_json(s->value, /* pretty */ false, &work->result) != ERR_OK)
@@ -68,7 +98,10 @@ static void verb_run(struct script_task *task)
 
 static void verb_done(struct script_task *task)
 {
-    struct admin_work *work = container_of(task, struct admin_work, task);
+    struct script_verb *work = container_of(task, struct script_verb, run.task);
+    env_lock_enter(task->host->lock);
+    task->host->sleepers -= work->run.caller.has_place;
+    env_lock_leave(task->host->lock);
     work->done(work->user, work->rc, buf_bytes(&work->result));
     script_sources_release(work->sources);
     buf_free(&work->verb);
@@ -90,22 +123,36 @@ static bool replaces_policy(struct bytes verb)
     return false;
 }
 
+struct script_verb *script_verb_start(
+    struct script_host *host, struct bytes verb, struct bytes arguments_json, const char *who,
+    const char *trace, uint64_t waits_until,
+    void (*done)(void *user, err_t rc, struct bytes result_json_or_error), void *user)
+{
+    struct script_verb *work = must_calloc(1, sizeof *work);
+    must_append(&work->verb, verb);
+    must_append(&work->arguments_json, arguments_json);
+    work->sources = replaces_policy(verb) ? NULL : script_sources_retain(host->active->sources);
+    work->run.caller.waits_until = waits_until;
+    work->run.caller.needs_place = true;
+    snprintf(work->run.caller.who, sizeof work->run.caller.who, "admin:%s", who);
+    snprintf(work->run.caller.trace, sizeof work->run.caller.trace, "%s", trace);
+    work->done = done;
+    work->user = user;
+    work->run.task.run = verb_run;
+    work->run.task.done = verb_done;
+    script_waiting_task_start(&work->run, host);
+    return work;
+}
+
+void script_verb_abandon(struct script_verb *verb)
+{
+    verb->run.caller.is_abandoned = true;
+}
+
 void script_admin(struct script_host *host, struct bytes verb, struct bytes arguments_json,
                   const char *who, const char *trace,
                   void (*done)(void *user, err_t rc, struct bytes result_json_or_error), void *user)
 {
-    struct admin_work *work = must_calloc(1, sizeof *work);
-    must_append(&work->verb, verb);
-    must_append(&work->arguments_json, arguments_json);
-    work->sources = replaces_policy(verb) ? NULL : script_sources_retain(host->active->sources);
-    work->caller.host = host;
-    work->caller.stop = &work->task.stop;
-    snprintf(work->caller.who, sizeof work->caller.who, "admin:%s", who);
-    snprintf(work->caller.trace, sizeof work->caller.trace, "%s", trace);
-    work->done = done;
-    work->user = user;
-    work->task.run = verb_run;
-    work->task.done = verb_done;
-    script_task_start(&work->task, host, script_host_admin_lane(host),
-                      host->config.session.deadline_ms);
+    (void)script_verb_start(host, verb, arguments_json, who, trace, /* waits_until */ 0, done,
+                            user);
 }

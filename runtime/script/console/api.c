@@ -333,6 +333,45 @@ static int l_call(lua_State *L)
     return 1;
 }
 
+/* Returns why the script may not sleep until `end`; NULL: it may. The caller holds the lock. */
+static const char *admit_sleeper(struct script_caller *caller, uint64_t end)
+{
+    struct script_host *host = caller->host;
+    if (host->loop_mark == script_host_thread())
+        return "a simulated node has no thread that could wait";
+    if (end > caller->waits_until)
+        return "the time is up (for a command, --timeout gives more)";
+    if (!caller->needs_place || caller->has_place)
+        return NULL;
+    if (host->sleepers == SCRIPT_SLEEPERS)
+        return "too many verbs wait on this node: try again later, or on another node";
+    host->sleepers++;
+    caller->has_place = true;
+    return NULL;
+}
+
+/* host.sleep(ms): returns true, or false and the reason why it has not slept. */
+static int l_sleep(lua_State *L)
+{
+    struct script_caller *caller = script_state_of(L)->caller;
+    double ms = luaL_checknumber(L, 1);
+    luaL_argcheck(L, caller != NULL && ms >= 0, 1, "not a time that a script can wait here");
+    struct script_host *host = caller->host;
+    uint64_t now = env_now(host->env), end = now + (uint64_t)((ms < 1e12 ? ms : 1e12) * 1e6);
+    env_lock_enter(host->lock);
+    const char *why = admit_sleeper(caller, end);
+    if (why == NULL)
+        caller->wakes_at = end;
+    for (; why == NULL && now < end && !stopped(caller); now = env_now(host->env))
+        env_lock_wait(host->lock, end - now < 100000000 ? end - now : 100000000);
+    env_lock_leave(host->lock);
+    script_limit_charge(
+        L, /* instructions */ 10000); /* so that the budget ends a loop of short sleeps */
+    lua_pushboolean(L, why == NULL);
+    lua_pushstring(L, why);
+    return 2;
+}
+
 void script_api_open(lua_State *L)
 {
     const char *name = "";
@@ -349,5 +388,7 @@ void script_api_open(lua_State *L)
     lua_pushcfunction(L, l_call);
     lua_call(L, 1, 1);
     lua_setfield(L, -2, "call");
+    lua_pushcfunction(L, l_sleep);
+    lua_setfield(L, -2, "sleep");
     lua_setglobal(L, "host");
 }

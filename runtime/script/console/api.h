@@ -22,6 +22,12 @@ struct script_caller {
     /* trace id of the admin request; "": none. Each request gets it as the argument `trace` */
     char trace[33];
     bool is_remote; /* a console on the node's port (script_session_open_remote) */
+    /* For host.sleep(), as times of env_now(): how long the script may sleep, and when its last sleep ends. */
+    uint64_t waits_until;
+    _Atomic uint64_t wakes_at;
+    bool is_abandoned; /* it is cancelled once it has slept; only for the loop thread */
+    /* Its thread is shared with other verbs, so it needs one of the host's `sleepers` to sleep. */
+    bool needs_place, has_place;
 };
 
 /* Sends a request and waits for the reply. Takes ownership of `arguments` (a map, or NULL). On ERR_OK the caller frees
@@ -34,5 +40,5 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
 /* Detaches the unanswered calls from the host; those of script_call_node() end with ERR_CANCELLED. Call it on the loop
  * thread after all script threads have ended. */
 void script_api_close(struct script_host *host);
-/* Sets the global `host` = { call = function(name, arguments) }. May raise a Lua error. */
+/* Sets the global `host` = { call = function(name, arguments), sleep = function(ms) }. May raise a Lua error. */
 void script_api_open(lua_State *L);

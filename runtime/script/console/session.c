@@ -446,6 +446,7 @@ static err_t open_session(struct script_host *host, const char *who, bool is_rem
     session->sources = script_sources_retain(host->active->sources);
     session->caller.host = host;
     session->caller.is_remote = is_remote;
+    session->caller.waits_until = UINT64_MAX; /* the deadline of the statement ends a sleep */
     snprintf(session->caller.who, sizeof session->caller.who, "%s:%s",
              is_remote ? "admin" : "console", who);
     list_push_back(&host->sessions, &session->link);

@@ -6,6 +6,7 @@ local tables = require 'flotilla.sim.tables'
 local cluster = require 'flotilla.sim.cluster'
 
 cluster.LUA_DIR = '/lua' -- folder on the nodes' disks
+local VERB_WAIT_SECONDS = 600
 local RELOAD_SECONDS = 2 -- so long after a script was saved, every node has accepted or refused it
 
 -- ---- Files ----------------------------------------------------------------------------------------------------
@@ -94,10 +95,23 @@ local function load_verbs(files)
   return scope.require 'admin'
 end
 
+-- Returns the `host` for one verb. Its sleeps advance the time of the cluster.
+local function host_of(self)
+  local deadline = self:now() + VERB_WAIT_SECONDS
+  return {
+    call = function(name, given) return self:ask(name, given) end,
+    sleep = function(ms)
+      if self:now() + ms / 1000 > deadline then return false, ('a spec waits at most %d s'):format(VERB_WAIT_SECONDS) end
+      self:run(ms / 1000)
+      return true
+    end,
+  }
+end
+
 --- Runs a verb, for example c:admin('store.drain', { id = 2 }): one of `flotilla admin help`, or of the spec's scripts.
 ---@param verb string
 ---@param arguments? table
 function cluster:admin(verb, arguments)
   self.verbs = self.verbs or load_verbs(self.scripts)
-  return self.verbs.call(verb, arguments, { call = function(name, given) return self:ask(name, given) end })
+  return self.verbs.call(verb, arguments, host_of(self))
 end
