@@ -136,7 +136,7 @@ static bool take_step(struct pd_replay *r, const struct pd_directive *d)
 /* Splits regions at the boundaries of scopes, which a plan does only for a few. Returns false if none was split. */
 static bool split_at_boundaries(struct pd_replay *r)
 {
-    enum { BATCH = 4096 };
+    enum { BATCH = 256 };
     struct pd_proposal *proposals = must_calloc(BATCH, sizeof *proposals);
     bool has_split = false;
     for (size_t i = 0, count = pd_enforce_proposals(r->pd, proposals, BATCH); i < count; i++) {
@@ -144,6 +144,8 @@ static bool split_at_boundaries(struct pd_replay *r)
         if (p->kind == PD_SPLIT && pd_propose(r->pd, p, "preview", NULL) == ERR_OK) {
             pd_replay_carry_out(r, pd_operators_find(&r->pd->operators, p->region_id));
             has_split = true;
+        } else { /* the ids have run out: it need not wait for longer than the write that brings more */
+            pd_regions_find(&r->pd->regions, p->region_id)->split_version = 0;
         }
         buf_free(&p->split_key);
     }
