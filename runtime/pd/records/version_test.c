@@ -13,13 +13,15 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "store 1 runs an earlier version");
     CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "store 1 runs an earlier version (1 of 3)");
+    CHECK_CONTAINS(e.msg, "store 1 runs an earlier version (1 of 4)");
     /* all stores run a new program, but the earlier one can still open their data directories */
     r->version = STORAGE_VERSION;
     r->min_version = 1;
     fixture_run(r, SECOND);
     CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
+    CHECK_EQ(pd_check_version_of_rules(r->pd, PD_VERSION_COUNTS, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_CONTAINS(e.msg, "a rule has a field that needs cluster version 4");
     CHECK_EQ(r->stores[1].require_version, 0);
     /* the upgrade cannot be finalized while a store is down */
     r->stores[2].up = false;
