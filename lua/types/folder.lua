@@ -32,3 +32,14 @@ function modules(folder) end
 ---@field example? string
 ---@field alias? string a second name
 ---@field role? 'viewer'|'operator'|'author'|'auditor'|'admin' only shown by help: the node checks each request of `run`
+
+---@class kv.Job what a file of jobs/ returns
+---@field every string the pause between two runs, such as '5m'
+---@field rights? ('operate'|'policy'|'audit')[]
+---@field run fun(host: kv.Host, state: table, now_ms: number): string? `flotilla policy jobs` shows its result
+---@field doc? string
+
+---@class kv.Alert what a file of alerts/ returns
+---@field severity 'note'|'warning'|'error'
+---@field check fun(cluster: table): { text: string, help: string, command: string? }[]?
+---@field doc? string

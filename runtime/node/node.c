@@ -47,6 +47,8 @@
 #include "parts.h"
 #include "pd/revisions.h"
 #include "pd/tso.h"
+#include "pd/pause.h"
+#include "script/periodic.h"
 #include "pd_requests.h"
 #include "serve.h"
 #include "tso.h"
@@ -267,6 +269,21 @@ static void count_region_problems(struct node *n)
     n->parts->problems_counted = now;
 }
 
+/* Lets the PD leader run jobs and alerts. Jobs wait during a pause, and while this node has older scripts than those in
+ * force. A new PD leader first waits for the reports of the stores. */
+static void run_periodic_scripts(struct node *n)
+{
+    struct node_parts *p = n->parts;
+    uint64_t now = env_now(n->env);
+    bool leads = n->pd != NULL && n->state == NODE_SERVING && pd_is_leader(n->pd);
+    if (!leads || p->not_leading_at == 0)
+        p->not_leading_at = now;
+    script_periodic_tick(
+        n->scripts, leads,
+        leads && now - p->not_leading_at >= PD_REPORTS_MS * MS && pd_pause_left_ms(n->pd) == 0 &&
+            script_host_revision(n->scripts) == pd_revision_number(pd_revisions_in_force(n->pd)));
+}
+
 /* Fires once a second. Runs the periodic tasks, and passes the metrics and the readiness to the HTTP thread. */
 static void publish_fired(struct env_timer *timer)
 {
@@ -277,6 +294,7 @@ static void publish_fired(struct env_timer *timer)
     node_latency_tick(&p->latency, &p->node.calls, node_wall_ms(&p->node));
     count_region_problems(n);
     node_misuse_tick(n);
+    run_periodic_scripts(n);
     if (p->http != NULL) {
         char not_ready[512];
         node_why_not_ready(n, not_ready, sizeof not_ready);

@@ -42,7 +42,8 @@ struct node_parts {
     struct buf metrics_text;                     /* for the HTTP thread: node_http_publish() */
     struct region_health_counts region_problems; /* all 0 if another store is the PD leader */
     uint64_t problems_counted;                   /* env_now() when they were counted */
-    uint64_t loop_delay_due;                     /* env_now() when loop_delay_timer should fire */
+    uint64_t not_leading_at; /* env_now() when this node was last seen not to be the PD leader */
+    uint64_t loop_delay_due; /* env_now() when loop_delay_timer should fire */
     struct histogram loop_delay_us;
     struct node_latency latency;
 

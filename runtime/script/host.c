@@ -658,6 +658,7 @@ void script_host_close(struct script_host *host)
     if (host == NULL)
         return;
     host->closing = true;
+    script_periodic_clear(host);
     stop_watches(host);
     env_timer_stop(host->env, &host->debounce);
     while (!list_empty(&host->sessions))

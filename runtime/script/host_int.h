@@ -46,6 +46,14 @@ struct script_watched { /* a folder whose changes start a reload */
     struct script_host *host;
     bool on; /* false: this slot is free */
 };
+struct script_periodic {            /* periodic.c */
+    struct script_sources *sources; /* NULL: this node runs no jobs, and `files` is not set */
+    struct list files;
+    unsigned running[2]; /* how many jobs and alerts */
+    bool starts_jobs;
+    struct value *facts; /* the newest ones for alerts */
+    uint64_t facts_due;  /* env_now(); UINT64_MAX: they are requested */
+};
 struct script_host {
     struct env *env;
     struct logger *log;
@@ -79,7 +87,16 @@ struct script_host {
     uint64_t generation, reloads, failures, loaded_at_ms;
     char last_error[512];
     struct script_stats stats;
+    struct script_periodic periodic;
 };
+
+/* periodic.c. Cancels the running jobs and alerts, and forgets all. */
+void script_periodic_clear(struct script_host *host);
+/* Loads the jobs and alerts without running them. Blocks. `report` gets a line for each file; it may be NULL. */
+MUST_USE err_t script_periodic_check(struct script_sources *sources,
+                                     const struct script_limits *limits,
+                                     const struct script_stop *stop, struct buf *report,
+                                     struct err *e);
 
 /* revision.c. These functions block, and read only what never changes in the host. */
 struct script_build {

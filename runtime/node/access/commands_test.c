@@ -87,7 +87,7 @@ static const struct {
     { "region.why", "aoy" },       { "policy.capture", "ay" },    { "policy.history", "aoy" },
     { "policy.revision", "ayb" },  { "policy.push", "a" },        { "policy.rollback", "a" },
     { "policy.set", "ay" },        { "store.latency", "ao" },     { "watch.poll", "awrp" },
-    { "txn.read", "awrp" },        { "txn.commit", "awp" },
+    { "txn.read", "awrp" },        { "txn.commit", "awp" },       { "policy.jobs", "aoy" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)

@@ -8,6 +8,8 @@
 #include "node_int.h"
 #include "pd/damping.h"
 #include "pd/flags.h"
+#include "script/periodic.h"
+#include "web/alerts.h"
 
 enum {
     REGIONS_BYTES = 128 << 10, /* in a page: about 2,000 regions, encoded in half a millisecond */
@@ -31,6 +33,8 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     value_set_number(v, "available_bytes", (double)s->available_bytes);
     value_set_number(v, "reads_per_s", s->reads_per_s);
     value_set_number(v, "writes_per_s", s->writes_per_s);
+    value_set_number(v, "cpu", s->cpu);
+    value_set_number(v, "sync_ms", s->sync_ms);
     if (s->version != 0)
         value_set_number(v, "version", s->version);
     struct value *labels = value_set(v, "labels");
@@ -70,7 +74,8 @@ static size_t first_after(const struct pd_view *view, const struct value *after)
 }
 
 /* Returns one page of the overview. Only the first page has the stores, moves, namespaces and decisions. A further page
- * has only regions: those whose start keys are greater than the argument `after`. */
+ * has only regions: those whose start keys are greater than the argument `after`. With `for_alerts` there is one
+ * page, which has the problems of the regions instead of the regions. */
 NODE_CLUSTER_COMMAND(overview)
 {
     struct pd_view view;
@@ -80,7 +85,10 @@ NODE_CLUSTER_COMMAND(overview)
     if (rc != ERR_OK)
         return rc;
     value_put_map(ret);
-    size_t i = first_after(&view, after);
+    bool is_for_alerts = value_get_bool(arguments, "for_alerts", false);
+    if (is_for_alerts)
+        web_alerts_of_regions(&view, pd_default_replicas(n->pd), value_set(ret, "region_problems"));
+    size_t i = is_for_alerts ? view.region_count : first_after(&view, after);
     for (; i < view.region_count && regions.len < REGIONS_BYTES; i++)
         if (view.regions[i].peer_count > 0)
             node_reports_put_view(&regions, &view.regions[i]);
@@ -100,6 +108,7 @@ NODE_CLUSTER_COMMAND(overview)
         put_store(value_add(stores), &view.stores[s]);
     put_moves(value_set(ret, "moves"), &view);
     pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), value_set(ret, "rules"));
+    script_periodic_describe(n->scripts, value_set(ret, "periodic"));
     pd_damping_describe(n->pd, PAUSED_MAX, value_set(ret, "paused"));
     rc = node_cluster_namespaces(n, NULL, value_set(ret, "namespaces"), durable, e);
     if (rc == ERR_OK)

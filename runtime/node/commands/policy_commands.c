@@ -4,8 +4,10 @@
 #include "base/must.h"
 #include "dispatcher/dispatcher.h"
 #include "node_int.h"
+#include "pd/pause.h"
 #include "pd/revisions.h"
 #include "pd/version.h"
+#include "script/periodic.h"
 
 node_command_start node_policy_change;
 
@@ -88,6 +90,16 @@ NODE_CLUSTER_COMMAND(history)
 {
     (void)arguments, (void)durable, (void)e;
     pd_revisions_describe(n->pd, ret);
+    return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(jobs)
+{
+    (void)arguments, (void)durable, (void)e;
+    value_put_map(ret);
+    value_set_number(ret, "now_ms", (double)node_wall_ms(n));
+    value_set_bool(ret, "is_paused", pd_pause_left_ms(n->pd) > 0);
+    script_periodic_describe(n->scripts, value_set(ret, "files"));
     return ERR_OK;
 }
 

@@ -83,6 +83,7 @@ COMMAND("policy.rules",       ON_PD,            answer,   node_cluster_rules,   
 COMMAND("policy.pause",       ON_PD,            answer,   node_cluster_pause,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("policy.resume",      ON_PD,            answer,   node_cluster_resume,          OPERATE,   ALWAYS,      ONCE)
 COMMAND("policy.paused",      ON_PD,            answer,   node_cluster_paused,          USER,      NEVER,       AGAIN)
+COMMAND("policy.jobs",        ON_PD,            answer,   node_cluster_jobs,            INSIGHT,   NEVER,       AGAIN)
 COMMAND("policy.history",     ON_PD,            answer,   node_cluster_history,         INSIGHT,   NEVER,       AGAIN)
 COMMAND("policy.revision",    ON_PD,            answer,   node_cluster_revision,        SCRIPTS,   NEVER,       AGAIN)
 COMMAND("policy.push",        ON_PD,            start,    node_policy_change,           ADMIN,     ALWAYS,      ONCE)

@@ -20,6 +20,7 @@
 #include "node/command.h"
 #include "node_int.h"
 #include "script/direct_call.h"
+#include "script/periodic.h"
 
 enum { LINES_MAX = 200 };
 
@@ -166,11 +167,38 @@ static void run_command(void *user, const char *name, const struct value *argume
 
 /* ---- Rights ------------------------------------------------------------------------------- */
 
+/* Checks a command of a job, also in a cluster without users. `given`: the names of the job's rights. */
+static err_t check_job(const struct node_command *c, struct bytes given, struct err *e)
+{
+    static const uint32_t possible[] = { PD_RIGHT_OPERATE, PD_RIGHT_POLICY, PD_RIGHT_AUDIT };
+    const char *lacking = NULL;
+    if (c == NULL || (c->rights == 0 && c->grant == NULL))
+        return ERR_OK;
+    for (size_t i = 0; i < sizeof possible / sizeof *possible; i++) {
+        const char *right = pd_right_name(possible[i]);
+        if ((c->rights & possible[i]) == 0)
+            continue;
+        if (given.len > 0 && memmem(given.data, given.len, right, strlen(right)) != NULL)
+            return ERR_OK;
+        lacking = lacking != NULL ? lacking : right;
+    }
+    if (lacking == NULL)
+        return err_set(e, ERR_PERMISSION_DENIED, "%s needs a right that no job can have", c->name);
+    return err_set(e, ERR_PERMISSION_DENIED,
+                   "%s needs the right \"%s\": add it to the `rights` of the job", c->name,
+                   lacking);
+}
+
 /* Called before a command of a script runs: checks that its sender may run it. */
 static err_t check_rights(void *user, const char *name, const struct value *arguments,
                           struct err *e)
 {
-    return node_access_check_command(user, name, arguments, e);
+    const struct node *n = user;
+    err_t rc = ERR_OK;
+    if (value_get(arguments, SCRIPT_JOB_RIGHTS_ARG) != NULL)
+        rc = check_job(node_command_find(n->commands, BYTES(name)),
+                       value_get_bytes(arguments, SCRIPT_JOB_RIGHTS_ARG, BYTES("")), e);
+    return rc == ERR_OK ? node_access_check_command(n, name, arguments, e) : rc;
 }
 
 /* Called when a command of a script has ended. Writes it to the audit log if it was refused, or if commands of its

@@ -5,11 +5,13 @@
 
 #include "access/misuse.h"
 #include "assertions/assertions.h"
+#include "base/must.h"
 #include "eventual/eventual.h"
 #include "parts.h"
 #include "txn/txn.h"
 #include "pd/pause.h"
 #include "pd/tso.h"
+#include "script/periodic.h"
 #include "status.h"
 #include "tls/tls.h"
 #include "config/budget.h"
@@ -287,6 +289,34 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_moves", "old name of flotilla_pd_directives", (double)p.directives);
 }
 
+static void add_script_problems(const struct node *n, const struct metrics_sink *s)
+{
+    const struct metric problems = {
+        "flotilla_script_problems",
+        "problems that an alert has found; 1 while a job or alert fails", METRIC_GAUGE
+    };
+    struct value files = { 0 };
+    script_periodic_describe(n->scripts, &files);
+    for (size_t i = 0; i < files.count; i++) {
+        const struct value *row = &files.items[i], *result = value_get(row, "result");
+        struct bytes name = value_get_bytes(row, "file", BYTES(""));
+        struct buf labels = { 0 };
+        must_printf(&labels, "file=\"");
+        for (size_t k = 0; k < name.len;
+             k++) { /* as in a URL, so that any name fits into a label */
+            uint8_t c = name.data[k];
+            must_printf(&labels, c < ' ' || c > '~' || strchr("\"\\%", c) != NULL ? "%%%02X" : "%c",
+                        c);
+        }
+        must_append(&labels, bytes_from("\"", 2));
+        s->sample(s->user, &problems, (const char *)labels.data,
+                  result != NULL && result->kind == VALUE_LIST ? (double)result->count
+                                                               : value_get(row, "error") != NULL);
+        buf_free(&labels);
+    }
+    value_put_nil(&files);
+}
+
 static void add_scripts(const struct node *n, const struct metrics_sink *s)
 {
     if (n->scripts == NULL)
@@ -311,6 +341,7 @@ static void add_scripts(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_script_reload_failures_total", "reloads refused", b.failures);
     gauge(s, "flotilla_script_refused", "1 while the scripts in lua_dir are refused",
           b.last_error[0] != '\0');
+    add_script_problems(n, s);
 }
 
 static void add_certificates(const struct node *n, const struct metrics_sink *s)

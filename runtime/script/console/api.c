@@ -8,6 +8,7 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "host_int.h"
+#include "periodic.h"
 #include "sandbox/limit.h"
 #include "sandbox/marshal.h"
 #include "script/direct_call.h"
@@ -258,6 +259,8 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
     struct script_call *call = make_call(host, caller->who, name, arguments);
     if (caller->trace[0] != '\0')
         value_put_text(value_set(call->arguments, "trace"), caller->trace);
+    if (caller->job_rights[0] != '\0')
+        value_put_text(value_set(call->arguments, SCRIPT_JOB_RIGHTS_ARG), caller->job_rights);
     call->job.done = handle_call;
     /* true in simulations, which have no other thread */
     bool on_the_loop = host->loop_mark == script_host_thread();

@@ -21,7 +21,8 @@ struct script_caller {
     char who[176];
     /* trace id of the admin request; "": none. Each request gets it as the argument `trace` */
     char trace[33];
-    bool is_remote; /* a console on the node's port (script_session_open_remote) */
+    char job_rights[64]; /* for SCRIPT_JOB_RIGHTS_ARG; "": the script is no job */
+    bool is_remote;      /* a console on the node's port (script_session_open_remote) */
     /* For host.sleep(), as times of env_now(): how long the script may sleep, and when its last sleep ends. */
     uint64_t waits_until;
     _Atomic uint64_t wakes_at;

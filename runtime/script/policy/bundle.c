@@ -86,10 +86,7 @@ static size_t find_word(struct bytes text, size_t from, struct bytes word)
     return from;
 }
 
-/* A script that checks the table from another file knows that file, but no line. It raises an error such as
- * "verbs/a.lua: verb 'drain': unknown field 'rnu'". This function adds the line: it follows the quoted words through
- * the file. It leaves other errors as they are. */
-static void add_line(struct script_bundle *b, err_t rc, struct err *e)
+void script_bundle_add_line(const struct script_sources *sources, err_t rc, struct err *e)
 {
     char file[sizeof e->msg];
     struct bytes text;
@@ -99,7 +96,7 @@ static void add_line(struct script_bundle *b, err_t rc, struct err *e)
         return;
     what[strlen(".lua")] = '\0';
     what += strlen(".lua: ");
-    if (!script_sources_find(b->sources, file, &text))
+    if (!script_sources_find(sources, file, &text))
         return;
     size_t at = 0, len;
     for (const char *open = strchr(what, '\''), *close;
@@ -710,7 +707,7 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
     if (rc == ERR_OK)
         rc = carry_state(b, stop, old, e);
     if (rc != ERR_OK)
-        add_line(b, rc, e);
+        script_bundle_add_line(b->sources, rc, e);
     return rc;
 }
 

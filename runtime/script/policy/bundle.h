@@ -63,5 +63,9 @@ void script_bundle_free(struct script_bundle *b); /* NULL is allowed */
 
 /* Returns the number of the first line that sets `field`, such as "kind = ..."; 1 if no line does. */
 unsigned script_bundle_line_that_sets(struct bytes text, const char *field);
+/* A script that checks the table from another file knows that file, but no line. It raises an error such as
+ * "verbs/a.lua: verb 'drain': unknown field 'rnu'". This function adds the line: it follows the quoted words through
+ * the file. It leaves other errors as they are. */
+void script_bundle_add_line(const struct script_sources *sources, err_t rc, struct err *e);
 /* Pushes the table of the placement policy. May raise a Lua error. */
 void script_bundle_push_policy(lua_State *L);

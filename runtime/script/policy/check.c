@@ -4,6 +4,7 @@
 
 #include "base/must.h"
 #include "bundle.h"
+#include "host_int.h"
 #include "lint.h"
 #include "script.h"
 
@@ -28,8 +29,14 @@ static bool find_shipped(const char *file, struct bytes *ret)
 
 /* ---- A folder ------------------------------------------------------------------------------ */
 
+static bool is_periodic(const char *name)
+{
+    return bytes_starts_with(BYTES(name), BYTES("jobs/")) ||
+           bytes_starts_with(BYTES(name), BYTES("alerts/"));
+}
+
 /* What an own file is. The last three have the name of a shipped file. */
-enum role { RULES, VERBS, MODULE, NAMESAKE, REPLACES, SAME };
+enum role { RULES, VERBS, PERIODIC, MODULE, NAMESAKE, REPLACES, SAME };
 
 static enum role role_of(const struct script_sources *s, size_t i)
 {
@@ -41,6 +48,8 @@ static enum role role_of(const struct script_sources *s, size_t i)
         return bytes_equal(shipped, text) ? SAME : REPLACES;
     if (bytes_starts_with(BYTES(name), BYTES("rules/")))
         return RULES;
+    if (is_periodic(name) && !script_sources_is_full_copy(s))
+        return PERIODIC;
     return bytes_starts_with(BYTES(name), BYTES("verbs/")) ? VERBS : MODULE;
 }
 
@@ -175,7 +184,7 @@ static const char *name_in_bundle(const char *path)
     while (folder > path && folder[-1] != '/')
         folder--;
     bool has_folder = bytes_starts_with(BYTES(folder), BYTES("rules/")) ||
-                      bytes_starts_with(BYTES(folder), BYTES("verbs/")) ||
+                      bytes_starts_with(BYTES(folder), BYTES("verbs/")) || is_periodic(folder) ||
                       find_shipped(folder, &unused);
     return has_folder ? folder : slash + 1;
 }
@@ -238,12 +247,20 @@ err_t script_check(struct env *env, const char *path, const struct script_limits
     if (rc == ERR_OK)
         rc = script_bundle_build(sources, limits, /* stop */ NULL, /* generation */ 1, file, params,
                                  /* old */ NULL, &b, e);
-    if (rc != ERR_OK)
+    struct buf periodic = { 0 };
+    if (rc == ERR_OK)
+        rc = script_periodic_check(b->sources, limits, /* stop */ NULL, &periodic, e);
+    if (rc != ERR_OK) {
+        buf_free(&periodic);
+        script_bundle_free(b);
         return rc;
+    }
     if (file != NULL)
         describe_file(b, file, report);
     else
         describe_folder(b, path, report);
+    must_append(report, buf_bytes(&periodic));
+    buf_free(&periodic);
     if (b->warning[0] != '\0')
         must_printf(report, "warning: %s\n", b->warning);
     lint_ids(b->sources, file, report);

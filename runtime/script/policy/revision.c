@@ -152,6 +152,11 @@ static void trial_run(struct script_task *task)
     if (t->rc != ERR_OK &&
         script_revision_build_last_good(&t->how, &built, &(struct err){ 0 }) == ERR_OK)
         t->rc = ERR_OK;
+    /* Only a push is refused for a wrong job: a rollback must always be possible. */
+    if (t->rc == ERR_OK && script_revision_is_pushed(t->how.revision) &&
+        bytes_equal(value_get_bytes(t->how.revision, "action", BYTES("")), BYTES("push")))
+        t->rc = script_periodic_check(built->sources, &task->host->config.policy, &task->stop,
+                                      /* report */ NULL, &t->e);
     if (t->rc == ERR_OK && pd_rules_read(buf_bytes(&built->rules), &rules, &t->e) == ERR_OK &&
         rules != NULL)
         t->version = rules->version;

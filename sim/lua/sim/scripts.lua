@@ -71,9 +71,9 @@ local function to_id(x)
   return assert(id and id % 1 == 0 and id >= 0 and id, 'an id must be a whole number')
 end
 
--- Loads admin.lua, which implements the verbs of `flotilla admin`. A verb waits for its requests, and a simulated node
+-- Returns the require() for verbs and jobs. A verb waits for its requests, and a simulated node
 -- has no thread that could wait. So verbs run in the spec's Lua state, with stand-ins for the globals of the sandbox.
-local function load_verbs(files)
+local function loader_of(files)
   local scope, loaded = setmetatable({ u64 = to_id, keys = { INF = {} } }, { __index = _G }), {}
   function scope.require(name)
     local path = name:gsub('%.', '/') .. '.lua'
@@ -92,14 +92,18 @@ local function load_verbs(files)
     end
     return tables.sorted_keys(names)
   end
-  return scope.require 'admin'
+  return scope.require
 end
 
--- Returns the `host` for one verb. Its sleeps advance the time of the cluster.
-local function host_of(self)
+-- Returns the `host` for one run of a verb, or of a job with these rights. Its sleeps advance the time of the cluster.
+local function host_of(self, job_rights)
   local deadline = self:now() + VERB_WAIT_SECONDS
   return {
-    call = function(name, given) return self:ask(name, given) end,
+    call = function(name, given)
+      local arguments = { job_rights = job_rights }
+      for field, value in pairs(given or {}) do arguments[field] = arguments[field] or value end
+      return self:ask(name, job_rights and arguments or given)
+    end,
     sleep = function(ms)
       if self:now() + ms / 1000 > deadline then return false, ('a spec waits at most %d s'):format(VERB_WAIT_SECONDS) end
       self:run(ms / 1000)
@@ -112,6 +116,19 @@ end
 ---@param verb string
 ---@param arguments? table
 function cluster:admin(verb, arguments)
-  self.verbs = self.verbs or load_verbs(self.scripts)
-  return self.verbs.call(verb, arguments, host_of(self))
+  self.verbs = self.verbs or loader_of(self.scripts)
+  return self.verbs('admin').call(verb, arguments, host_of(self))
+end
+
+--- Runs the job jobs/NAME.lua once, with its rights and the state of its last run, and returns its result.
+---@param name string
+---@return string?
+function cluster:job(name)
+  self.verbs, self.job_states = self.verbs or loader_of(self.scripts), self.job_states or {}
+  local file, periodic = 'jobs/' .. name .. '.lua', self.verbs 'lib.periodic'
+  local about = periodic.describe(file, rawget(self.scripts, file) or error(("there is no script '%s'"):format(file), 2))
+  if about.plain then error(('%s is %s'):format(file, about.summary), 2) end
+  local output = periodic.run(file, self.job_states[name], host_of(self, about.rights), self:now() * 1000)
+  self.job_states[name] = output.state
+  return output.result
 end

@@ -1,0 +1,277 @@
+-- flotilla: lib/alerts.lua
+--
+-- The shipped alerts: what is wrong now, and which command helps. The web page runs the shipped file on its own thread, so that
+-- it also works while a user's scripts are broken or hang (runtime/node/web/alerts.c). There it cannot require other modules.
+
+local ENDPOINT_DEFAULT = '127.0.0.1:7700'
+local RULES_SHOWN = 5
+-- Limits for the free fraction of a disk. Below FREE_LOW, the placement policy moves replicas away; below FREE_TOO_LOW, the store
+-- refuses writes. These are the defaults of `free_min` (placement policy) and of storage.disk_reserve_percent.
+local FREE_LOW, FREE_TOO_LOW = 0.1, 0.05
+
+--- Adds an alert. `text` says what is wrong, `help` what to do. `command`: the arguments of a `flotilla` command to suggest.
+---@alias kv.AddAlert fun(severity: 'note'|'warning'|'error', text: string, help: string, command: string?)
+
+---@param ms number
+---@return string
+local function duration(ms)
+  if ms < 120e3 then return ('%.0f s'):format(ms / 1e3) end
+  if ms < 7200e3 then return ('%.0f min'):format(ms / 60e3) end
+  if ms < 2 * 86400e3 then return ('%.0f h'):format(ms / 3600e3) end
+  return ('%.0f days'):format(ms / 86400e3)
+end
+
+---@param bytes number
+---@return string
+local function size(bytes)
+  local units, i = { 'B', 'KiB', 'MiB', 'GiB', 'TiB' }, 1
+  while bytes >= 1024 and units[i + 1] do bytes, i = bytes / 1024, i + 1 end
+  return (i == 1 and '%.0f %s' or '%.1f %s'):format(bytes, units[i])
+end
+
+---@param text string?
+---@return boolean
+local function is_set(text) return text ~= nil and text ~= '' end
+
+---@param text string
+---@return string  without the quoted line and the traceback of an error
+local function first_line(text) return text:match '^[^\n]*' end
+
+-- ---- This node ----
+
+--- Says that the PD leader does not answer, or runs a version that does not know the page.
+---@param add kv.AddAlert
+---@param node table
+---@param age_ms number?  of what the node knows of the cluster
+local function check_pd_leader(add, node, age_ms)
+  if node.pd_too_old then
+    return add('note', ('Store %s, the PD leader, runs an earlier version without this page.'):format(tostring(node.pd_leader or 0)),
+      'Upgrade it too. Until then, the stores as it sees them:', 'store list')
+  end
+  local cut_off = {}
+  for _, store in ipairs(node.stores or {}) do
+    if store.connected == false then cut_off[#cut_off + 1] = ('store %s (%s)'):format(tostring(store.id), store.address or '') end
+  end
+  add('error', ('This node gets no answer from a PD leader (%s).%s %s'):format(node.pd_error,
+    cut_off[1] and ' It has no connection to ' .. table.concat(cut_off, ', ') .. '.' or '',
+    age_ms and ('The cluster is shown as it was %s ago.'):format(duration(age_ms)) or 'Only what this node knows is shown.'),
+    'Nothing is repaired or balanced, and regions without a majority serve nothing. More than half of the stores must run and '
+    .. 'reach each other: start their nodes. Only if their data is lost for good:', 'help recover')
+end
+
+---@param add kv.AddAlert
+---@param node table  has the time at which a certificate expires only if that is soon
+local function check_certificates(add, node)
+  local function check(expires_ms, what, help, command)
+    if not expires_ms then return end
+    local left_ms = expires_ms - node.now_ms
+    if left_ms <= 0 then return add('error', what .. ' has expired.', help, command) end
+    add('warning', ('%s expires in %s.'):format(what, duration(left_ms)), help, command)
+  end
+  check(node.certificate_expires_ms, 'The certificate of this node', 'Make a new one, and replace the files:', 'help cert node')
+  check(node.authority_expires_ms, 'The authority of the certificates',
+    'After that, all TLS connections fail. Replace it in time (see docs/deploy.md):', 'help cert authority')
+  check(node.client_certificate_expires_ms, ('The certificate of the client "%s"'):format(node.client_certificate or ''),
+    'Then it cannot connect any more. Make a new one with the same name, and replace its files:', 'help cert user')
+end
+
+---@param add kv.AddAlert
+---@param node table
+local function check_node(add, node)
+  if is_set(node.not_ready) and not is_set(node.pd_error) then
+    add('error', ('This node serves nothing: %s.'):format(node.not_ready), 'Its log says more:', 'admin log.tail lines=50 -o raw')
+  end
+  if is_set(node.scripts_refused) then
+    add('warning', ('This node refuses the scripts in its lua_dir, and runs the %s ones: %s'):format(
+      node.scripts_from == 'embedded' and 'embedded' or 'last good', node.scripts_refused), 'Correct them, and load them:', 'policy reload')
+  end
+  check_certificates(add, node)
+  if node.called_by_other_cluster then
+    add('error', 'Another cluster keeps calling this node. The log has its addresses.',
+      'Stores whose disks were replaced have founded a cluster of their own, and what clients write there is missing in the real '
+      .. 'one. Save that, stop those stores, and keep all data directories (docs/troubleshooting.md). Then let them join:', 'help join')
+  end
+  if is_set(node.user_as_node) then
+    add('error', ([[The certificate of the user "%s" counts as a node's, so the user's rights do not limit it.]]):format(node.user_as_node),
+      'Set tls.node_names on all nodes to the names in their own certificates.')
+  end
+end
+
+-- ---- Stores ----
+
+---@param add kv.AddAlert
+---@param store table
+local function check_store(add, store)
+  local id, state, replicas = tostring(store.id), store.state, store.replicas or 0
+  if (store.maintenance_ms or 0) > 0 and (state == 'up' or state == 'down') then
+    add('note', ('Store %s is %s maintenance, which ends in %s.'):format(id, state == 'up' and 'in' or 'down for',
+      duration(store.maintenance_ms)), 'To end it now:', ('store unset %s maintenance'):format(id))
+  elseif state == 'down' then
+    add('error', ('Store %s (%s) is down: no heartbeat for %s.'):format(id, store.address or '', duration(store.last_heartbeat_ms or 0)),
+      'Start its node again. Its replicas are replaced after a while (max_down_ms). Only if its data is lost for good:',
+      'store remove ' .. id)
+  elseif state == 'suspect' then
+    add('error', ('The clock of store %s is wrong, so it serves nothing.'):format(id),
+      'Correct the time service of its machine. The store continues by itself.')
+  elseif state == 'draining' and replicas > 0 then
+    add('note', ('Store %s is being drained: %.0f replicas are left.'):format(id, replicas), 'To cancel the drain:', 'store undrain ' .. id)
+  elseif state == 'draining' then
+    add('note', ('Store %s is drained.'):format(id), 'It may leave the cluster:', 'store remove ' .. id)
+  end
+  local capacity, available = store.capacity_bytes or 0, store.available_bytes or 0
+  if state ~= 'removed' and state ~= 'gateway' and capacity > 0 and available <= FREE_LOW * capacity then
+    add(available > FREE_TOO_LOW * capacity and 'warning' or 'error',
+      ('The disk of store %s has %s left, %.0f %% of it.'):format(id, size(available), 100 * available / capacity),
+      'Its leaders and replicas move to other stores. Add a store, or free space: a full disk refuses writes.')
+  end
+end
+
+--- Adds a note while an upgrade is not finalized. Until it is, the stores use no new features, and can be downgraded.
+---@param add kv.AddAlert
+---@param stores table[]
+---@param in_use number  the version of the cluster
+local function check_versions(add, stores, in_use)
+  local lowest, highest = math.huge, 0
+  for _, store in ipairs(stores) do
+    if (store.version or 0) > 0 and store.state ~= 'removed' then -- a store has no version before its first heartbeat
+      lowest, highest = math.min(lowest, store.version), math.max(highest, store.version)
+    end
+  end
+  if in_use == 0 or highest <= in_use then return end
+  if lowest < highest then
+    add('note', ('Stores run different versions, %.0f to %.0f.'):format(lowest, highest),
+      'Upgrade the others. Until then, new features stay disabled.')
+  else
+    add('note', ('All stores run version %.0f, and the cluster still uses %.0f.'):format(highest, in_use),
+      'If you will not downgrade any store, finalize the upgrade:', 'cluster finalize')
+  end
+end
+
+-- ---- Regions ----
+
+local AFTER_SPLIT = 'This is normal just after a split or merge. If it persists:'
+-- Regions with the same problem share an alert. Its command is `region show` for the first one, unless another is named.
+local REGION_PROBLEMS = {
+  { group = 'no_leader', severity = 'error', one = 'has no leader: its keys cannot be read or written',
+    many = 'have no leader, so their keys cannot be read or written',
+    help = 'A majority of its replicas must be running. Start the stores that are down. If their data is lost for good, see flotilla '
+      .. 'help recover.' },
+  { group = 'differs', severity = 'error', one = 'has a replica with other data than its leader',
+    many = 'have a replica with other data than its leader',
+    help = 'Back the region up, then replace the replica (troubleshooting: replicas that differ).' },
+  { group = 'degraded', severity = 'warning', one = 'lacks a replica that is up to date', many = 'lack a replica that is up to date',
+    help = 'Missing replicas are replaced when there is a store for them:', command = 'policy decisions' },
+  { group = 'stuck', severity = 'warning', one = 'cannot leave a store that is being drained',
+    many = 'cannot leave a store that is being drained', command = 'store list',
+    help = 'Too few other stores are up. Add one, or lower the number of replicas (see docs/operations.md):' },
+  { group = 'gaps', severity = 'warning', one = 'does not begin where the one before it ends',
+    many = 'do not begin where the one before them ends', help = AFTER_SPLIT, command = 'region check' },
+}
+
+---@param add kv.AddAlert
+---@param found table  by group: `count`, and the first `ids`
+local function check_regions(add, found)
+  for _, problem in ipairs(REGION_PROBLEMS) do
+    local group, ids = found[problem.group], {}
+    for i, id in ipairs(group and group.ids or {}) do ids[i] = tostring(id) end
+    if ids[1] then
+      local text = group.count == 1 and ('Region %s %s.'):format(ids[1], problem.one)
+        or ('%d regions %s: %s%s'):format(group.count, problem.many, table.concat(ids, ', '), group.count > #ids and ', ...' or '.')
+      add(problem.severity, text, problem.help, problem.command or ('region show ' .. ids[1]))
+    end
+  end
+  if found.lacks_last_keys then add('warning', 'The last keys belong to no region.', AFTER_SPLIT, 'region check') end
+end
+
+-- ---- Policies ----
+
+---@param add kv.AddAlert
+---@param cluster table
+local function check_policy(add, cluster)
+  local newest, rules, pause = (cluster.decisions or {})[1], cluster.rules or {}, cluster.pause or {}
+  if newest and newest.ok == false then
+    local text = 'The placement policy fails: ' .. first_line(newest.error or '')
+    if rules.failed_rules then
+      add('error', text, 'Until it is fixed, plans go on without that hook:', 'policy rules')
+    else
+      add('error', text, 'Until it is fixed, only lost and draining stores are handled. See the failed plans:', 'policy decisions')
+    end
+  end
+  if pause.paused then
+    add(pause.repairs_paused and 'warning' or 'note',
+      ('The policies are paused for another %s%s.'):format(duration(pause.left_ms or 0),
+        is_set(pause.reason) and ': ' .. pause.reason or ''),
+      pause.repairs_paused and 'Lost replicas are not replaced either. To end the pause:' or 'Repairs go on. To end the pause:',
+      'policy resume')
+  end
+  if is_set(rules.rolled_back) then
+    add('error', ('The policy was rolled back, because %s.'):format(rules.rolled_back),
+      'Push a corrected policy, or confirm the rollback:', 'policy rollback')
+  end
+  for _, region in ipairs(cluster.paused or {}) do
+    add('warning', ('Region %s goes back and forth, and waits %s: %s.'):format(tostring(region.id), duration(region.pause_ms or 0),
+      region.why or ''), 'Two policies or rules work against each other. Change one of them:', 'policy decisions')
+  end
+end
+
+--- Adds alerts for rules that cannot hold, and for nodes whose rules are not those in force.
+---@param add kv.AddAlert
+---@param all table  the result of policy.rules
+local function check_rules(add, all)
+  local other, shown = (all.other_rules_on or {})[1], 0
+  if is_set(all.held) then
+    add('warning', ('New rules are not in force: %s.'):format(all.held), 'The earlier rules hold meanwhile:', 'policy rules')
+  elseif other then
+    add('warning', ('Store %s has other rules than those in force.'):format(tostring(other)),
+      'Give all nodes the same files and parameters:', 'policy rules')
+  end
+  for _, rule in ipairs(all.rules or {}) do
+    if is_set(rule.problem) and shown < RULES_SHOWN then
+      local example = tostring(rule.example or 0)
+      add('warning', ('Rule %s cannot hold%s: %s.'):format(rule.name, example ~= '0' and ' for region ' .. example or '', rule.problem),
+        'No replica moves to a store that a rule forbids:', 'policy rules')
+      shown = shown + 1
+    end
+  end
+end
+
+--- Adds what a user's alerts have found, and the failures of those and of jobs.
+---@param add kv.AddAlert
+---@param files table[]  as in runtime/script/periodic.h
+local function check_own(add, files)
+  table.sort(files, function(a, b) return a.file < b.file end)
+  for _, row in ipairs(files) do
+    local is_job = row.file:find '^jobs/'
+    if row.error then
+      add('warning', (is_job and 'A job fails: ' or 'An alert fails: ') .. first_line(row.error),
+        'Correct the file. The other scripts go on.', is_job and 'policy jobs' or nil)
+    end
+    for _, problem in ipairs(not is_job and row.result or {}) do add(problem.severity, problem.text, problem.help, problem.command) end
+  end
+end
+
+--- A report as in runtime/script/policy/report.h, with one row of facts.
+---@param facts fun(i: integer): table, table?, table?, number?  the node, the cluster, its problems with regions, and its age in ms
+---@param record fun(keys: string[], map: table): table  gives the fields of a map their order
+---@return { severity: string, text: string, help: string, command: string? }[]
+return function(_, facts, record)
+  local alerts, node, cluster, regions, age_ms = {}, facts(1)
+  local endpoint = node.address and node.address ~= ENDPOINT_DEFAULT and ' -e ' .. node.address or ''
+  ---@type kv.AddAlert
+  local function add(severity, text, help, command)
+    alerts[#alerts + 1] = record({ 'severity', 'text', 'help', command and 'command' or nil },
+      { severity = severity, text = text, help = help, command = command and 'flotilla ' .. command .. endpoint })
+  end
+  check_node(add, node)
+  if is_set(node.pd_error) then -- no other alerts about the cluster: what the node knows of it may be old
+    check_pd_leader(add, node, cluster and age_ms)
+  elseif cluster then
+    for _, store in ipairs(cluster.stores or {}) do check_store(add, store) end
+    check_versions(add, cluster.stores or {}, node.cluster_version or 0)
+    check_regions(add, regions or {})
+    check_policy(add, cluster)
+    check_rules(add, cluster.rules or {})
+    check_own(add, cluster.periodic or {})
+  end
+  return alerts
+end
