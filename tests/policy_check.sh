@@ -55,14 +55,14 @@ check 0 'prefer_leader = function() end'
 says 'pd.lua must call round:preferences()'
 
 case_of 'own files that have the names of newer shipped ones'
-rm -r "$own" && mkdir -p "$own/lib" "$own/passes" "$own/rules"
+rm -r "$own" && mkdir -p "$own/lib/rules" "$own/passes" "$own/rules"
 echo "return { voters = 3 }" >"$own/rules/all.lua"
-for file in slow load prefer lib/rules lib/ranks passes/splits; do
+for file in slow load prefer lib/rules lib/rules/counts lib/ranks passes/splits; do
     echo "require 'lib.round' return { mine = true, run = function() error 'mine has run' end }" >"$own/$file.lua"
-    echo "assert(require('${file/\//.}').mine)"
+    echo "assert(require('${file//\//.}').mine)"
 done | cat - lua/pd.lua >"$own/pd.lua"
 run 0 "$flotilla" policy check "$own"
-says 'do not replace them: lib/ranks.lua lib/rules.lua load.lua passes/splits.lua prefer.lua slow.lua'
+says 'do not replace them: lib/ranks.lua lib/rules.lua lib/rules/counts.lua load.lua passes/splits.lua prefer.lua slow.lua'
 says "begin yours with the line \`-- flotilla: NAME.lua\`"
 sed -i "1s|.*|-- flotilla: passes/splits.lua\nreturn { mine = true, run = function() error 'mine has run' end }|" "$own/passes/splits.lua"
 run 1 "$flotilla" policy check "$own"
@@ -82,6 +82,13 @@ if git cat-file -e 8ff4508a 2>/dev/null; then
         run 0 "$flotilla" policy check "$own"
         says "differ from them: $file"
     done
+
+    case_of 'a copy that would ignore a newer field of a rule'
+    rm -r "$own" && mkdir -p "$own/lib/rules" "$own/rules"
+    git show 8ff4508a:lua/lib/rules/hard.lua >"$own/lib/rules/hard.lua"
+    check 0 'voters = 3'
+    check 1 'max_per = { zone = 1 }'
+    errs 'rules/eu.lua:1: your lib/rules/hard.lua'
 
     case_of 'the advice for a full copy'
     for release in c9a489a 48b6aeb3 8ff4508a; do

@@ -43,7 +43,12 @@ function rules.load(modules, line_of, guard)
   local list = {}
   hooks.reset(guard)
   checked, cache = files.check(modules, line_of), {}
-  for i, rule in ipairs(checked) do list[i], list['rules.' .. rule.name] = rule, rule.given end
+  for i, rule in ipairs(checked) do
+    if (rule.version or 0) > (hard.version or 3) then
+      files.fail(rule, '', "your lib/rules/hard.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
+    end
+    list[i], list['rules.' .. rule.name] = rule, rule.given
+  end
   return list
 end
 

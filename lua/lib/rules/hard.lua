@@ -10,7 +10,7 @@ local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
 
-local hard = {}
+local hard = { version = 4 } -- of the cluster: it knows the fields of rules up to that
 
 local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one byte
 local PROBLEMS_MAX = 20 -- that are spelt out, so that the loss of a store hardly lengthens the table

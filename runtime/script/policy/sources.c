@@ -42,7 +42,8 @@ enum { MAIN_FILES = sizeof main_files / sizeof *main_files };
 static const char *const replaced_by_name =
     "admin.lua admin/ balance.lua console.lua merge.lua move.lua pd.lua placement.lua repair.lua "
     "split.lua lib/answer.lua lib/args.lua lib/border.lua lib/decisions.lua lib/readable_key.lua "
-    "lib/region_check.lua lib/region_pages.lua lib/round.lua lib/rules/ lib/values.lua "
+    "lib/region_check.lua lib/region_pages.lua lib/round.lua lib/values.lua "
+    "lib/rules/files.lua lib/rules/hard.lua lib/rules/scopes.lua lib/rules/soft.lua "
     "lib/verb_files.lua lib/why_report.lua lib/why_text.lua ";
 enum { WORDS_MAX = 3 };
 /* Folders are older than these. A replacement has the words without which it could not do the file's job. */
