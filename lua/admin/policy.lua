@@ -58,6 +58,8 @@ local function list_rules(_, host)
   if answer.error and not failures then
     failures = { [answer.error:match '^rules/(.-)%.lua:' or '(policy)'] = answer.error }
     effect = 'every plan fails, and only urgent repairs go on: '
+  elseif not answer.in_force and not why then
+    effect = 'every plan fails to apply it, so no change of the hard rules is in force: '
   end
   for name, failure in pairs(failures or {}) do
     local row = nil

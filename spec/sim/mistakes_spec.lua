@@ -29,6 +29,44 @@ describe('a hook', function()
     c:close()
   end)
 
+  it('that fails allows no voter where it has forbidden one, also if may_learn is deleted', function()
+    local rule = [[return { scope = { prefix = 'eu/' }, %s
+      may_hold = function(store) return not assert(not store.flags.odd) or store.labels.area == 'eu' end }]]
+    local c = sim.cluster { stores = { eu, eu, eu, us },
+      rules = { eu = rule:format 'learners = 1, may_learn = function() return true end,' } }
+    c:settle(20)
+    c:admin('store.set', { id = 4, flags = { odd = true } })
+    c:run(10)
+    c:script('rules/eu.lua', rule:format '')
+    c:run(20)
+    assert.error_matches(function() c:admin('region.move', { id = c:regions('eu/')[1].id, from = 1, to = 4 }) end,
+      'rule eu forbids a voter')
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
+  it('that fails for a new store keeps other keys from it, if it may turn out to be reserved', function()
+    local c = sim.cluster { stores = { us, us, us, eu }, rules = { eu = [[return { scope = { prefix = 'eu/' }, voters = 1, learners = 0,
+      exclusive = true, may_hold = function(store) return store.labels.area == 'eu' end,
+      may_learn = function(store) assert(store.labels.area ~= 'asia') end }]] } }
+    c:settle(20)
+    local new = c:add { labels = { area = 'asia' } }
+    c:run(10)
+    assert.error_matches(function() c:admin('region.move', { id = 1, from = 1, to = new }) end, 'it is reserved')
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
+  it('that fails from the start does not claim that other new rules are in force', function()
+    local c = sim.cluster { stores = { eu, eu, us }, rules = { good = "return { scope = { prefix = 'good/' }, voters = 1 }",
+      bad = "return { may_lead = function(store) return assert(store.labels.area ~= 'us') end }" } }
+    c:run(10)
+    assert.is_nil(status_of(c, 'good'))
+    assert.matches('no change of the hard rules is in force: rules/bad.lua:1:', status_of(c, 'bad'))
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
   -- { the hook, what it does for a store in Asia, the error }
   for _, case in ipairs {
     { 'may_hold', "error 'oops'", 'oops' },

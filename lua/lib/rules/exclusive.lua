@@ -18,9 +18,8 @@ local NOT_RATED = ' (it is not rated yet)' -- by a hook that fails: it may turn 
 function exclusive.row(row, covered)
   local bounds, answers = ranges.minus({ '', ranges.END }, ranges.join(covered)), {}
   local voter, learner = assert(row.voter), assert(row.learner)
-  for i = 1, #voter do
-    answers[i] = (voter:byte(i) == 0 or learner:byte(i) == 0 or row.reasons[voter:byte(i)] == NOT_RATED) and '\1' or '\0'
-  end
+  local function reserves(answer) return answer == 0 or row.reasons[answer] == NOT_RATED end
+  for i = 1, #voter do answers[i] = (reserves(voter:byte(i)) or reserves(learner:byte(i))) and '\1' or '\0' end
   local outside, reserved = bounds[1] and ranges.of_bounds(bounds) or {}, table.concat(answers)
   return { name = row.name .. ' (exclusive)', scope = 'all other keys', from = outside.from, to = outside.to, gaps = outside.gaps,
     voter = reserved, learner = reserved, reasons = { ' (it is reserved)' } }

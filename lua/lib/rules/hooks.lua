@@ -135,7 +135,9 @@ local function last_answer(answers, rule, hook, id)
     for _, row in ipairs(saved.rules) do answers.rows[row.name] = row end
     for column, store in ipairs(saved.stores) do answers.columns[tostring(store)] = column end
   end
-  local role = hook == 'may_lead' and 'leader' or (hook == 'may_learn' or not rule.given.may_learn) and 'learner' or 'voter'
+  -- The answers for learners are purely those of may_hold, unless the rule had may_learn when the table was made.
+  local is_pure = answers.is_same and not rule.given.may_learn
+  local role = hook == 'may_lead' and 'leader' or (hook == 'may_learn' or is_pure) and 'learner' or 'voter'
   local row, column = answers.rows[rule.name], answers.columns[tostring(u64(id))]
   if not (row and row[role] and (answers.is_same or row.keeps_answers and row.scope == rule.scope.text)) then
     answers.is_lacking = true
