@@ -68,7 +68,7 @@ static const char *hex(struct bytes id, char out[36])
     return out;
 }
 
-/* Checks a store or gateway. It must say to which cluster it belongs, and must not have the id of this node. A store
+/* Checks a store or gateway. It must say to which cluster it belongs, and must not have the id of this node. It
  * must also be accepted by config.check_store. */
 static err_t check_store(const struct net_conn *c, const struct hello *h, char *why, size_t size)
 {
@@ -76,6 +76,8 @@ static err_t check_store(const struct net_conn *c, const struct hello *h, char *
     struct net_store_hello store = { h->node_id, h->incarnation, h->starts, h->address,
                                      h->directories };
     struct err e = { 0 };
+    if (c->gateway)
+        store = (struct net_store_hello){ .directories = h->directories };
     if (h->cluster_id.len == 0)
         snprintf(why, size, "store %llu does not say to which cluster it belongs",
                  (unsigned long long)h->node_id);
@@ -84,8 +86,7 @@ static err_t check_store(const struct net_conn *c, const struct hello *h, char *
             why, size,
             "you say that you are store %llu, which is this node; was a data directory copied?",
             (unsigned long long)h->node_id);
-    else if (c->gateway || s->check_store == NULL ||
-             s->check_store(s->check_store_user, &store, &e) == ERR_OK)
+    else if (s->check_store == NULL || s->check_store(s->check_store_user, &store, &e) == ERR_OK)
         return ERR_OK;
     else
         snprintf(why, size, "%s", e.msg);

@@ -133,8 +133,8 @@ struct net_server_config {
      * strict limits as a stranger (net_handler). Called with `authorize_user` whenever bytes of the client have
      * arrived. NULL: all have rights. */
     bool (*has_no_rights)(void *user, struct net_caller *caller);
-    /* Checks a store that sends a hello. Any code but ERR_OK refuses the store, with the text of `e`. Not called for
-     * gateways, which only `check_peer` checks. NULL: all stores are accepted. */
+    /* Checks a store that sends a hello. Any code but ERR_OK refuses the store, with the text of `e`. Of a peer with a
+     * gateway certificate it gets only `directories`, and `store` is 0. NULL: all stores are accepted. */
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
     void *check_store_user;
     /* Handles a push from a store, never from a gateway; `body` is borrowed until the callback returns. Any code but

@@ -4,6 +4,8 @@
 
 #include "base/duration.h"
 #include "base/test.h"
+#include "env/env_ops.h"
+#include "pd/pd.h"
 #include "storage/store.h"
 
 /* A set of nodes is a text with their numbers: "02". */
@@ -116,6 +118,57 @@ TEST(founding_of_three_new_disks_leaves_two_old_stores_alone)
 TEST(founding_with_a_store_that_had_never_started_is_refused)
 {
     check_two_foundings("01", "12", "0", /* restarts */ 1);
+}
+
+enum { GATEWAY = 3 };
+#define GATEWAY_HOST "10.0.0.4"
+static const struct env_ops *plain_ops;
+
+/* Replaces env_stream_peer(): the gateway seems to have the certificate of a gateway. */
+static void peer_with_certificate(struct env_stream *stream, struct env_peer *ret)
+{
+    plain_ops->stream_peer(stream, ret);
+    ret->is_gateway = bytes_starts_with(BYTES(ret->address), BYTES(GATEWAY_HOST));
+}
+
+/* Starts the stores 1 and 2. Returns true if their PD leader gets heartbeats of the gateway. */
+static bool accept_gateway(struct sim_cluster *c)
+{
+    static struct env_ops ops;
+    struct err e = { 0 };
+    struct pd_view view;
+    for (unsigned i = 1; i <= 2; i++) {
+        CHECK_OK(sim_cluster_start(c, i, &e), e);
+        struct env *env = sim_world_env(sim_cluster_world(c, i));
+        plain_ops = env->ops;
+        ops = *plain_ops;
+        ops.stream_peer = peer_with_certificate;
+        env->ops = &ops;
+    }
+    sim_cluster_run(c, 30 * SECOND);
+    if (pd_get_view(node_pd(sim_cluster_node(c, 1)), &view, NULL) != ERR_OK)
+        CHECK_OK(pd_get_view(node_pd(sim_cluster_node(c, 2)), &view, &e), e);
+    for (size_t i = 0; i < view.store_count; i++)
+        if (strcmp(view.stores[i].state, "gateway") == 0 && view.stores[i].heartbeat_age_ms < 3000)
+            return true;
+    return false;
+}
+
+TEST(founding_of_two_new_disks_refuses_an_old_gateway)
+{
+    struct sim_cluster *c = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = 4, .joiners = 1, .clients = 1 });
+    strcpy(sim_cluster_node_config(c, GATEWAY)->role, "gateway");
+    start(c, "0123");
+    sim_world_set_host(sim_cluster_world(c, GATEWAY), GATEWAY_HOST);
+    stop(c, "012");
+    CHECK(accept_gateway(c));
+    stop(c, "12");
+    sim_cluster_replace_disk(c, 1);
+    sim_cluster_replace_disk(c, 2);
+    CHECK(!accept_gateway(c));
+    CHECK(sim_cluster_is_up(c, GATEWAY));
+    sim_cluster_free(c);
 }
 
 TEST_MAIN()

@@ -75,7 +75,8 @@ err_t node_stores_handle_hello(void *user, const struct net_store_hello *hello, 
     struct node *n = user;
     struct storage_starts starts;
     err_t rc = node_store_check_hello(n->store_check, hello, e);
-    if (rc == ERR_OK && storage_starts_decode(hello->starts, &starts) == ERR_OK)
+    if (rc == ERR_OK && hello->store != 0 &&
+        storage_starts_decode(hello->starts, &starts) == ERR_OK)
         node_pd_client_store_moved(n->pd_client, hello->store, &starts, hello->address);
     return rc;
 }

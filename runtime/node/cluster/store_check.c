@@ -164,7 +164,7 @@ err_t node_store_check_hello(struct node_store_check *w, const struct net_store_
     struct storage_starts starts;
     /* This comes first: the errors below end the other store, which may have the last copy of the data. */
     err_t rc = check_directories(w, hello->directories, e);
-    if (rc != ERR_OK)
+    if (rc != ERR_OK || store == 0) /* nothing is learned from a peer with a gateway certificate */
         return rc;
     if (storage_starts_decode(hello->starts, &starts) != ERR_OK)
         return err_set(e, ERR_INVALID_ARGUMENT, "the start counters of store %llu are malformed",
