@@ -70,6 +70,7 @@ local HOT = 2            -- a region with this many times the load of the averag
 ---@field over table<string, { since: number, peak: number, tried: number? }> the overloaded stores
 ---@field leads table<string, { store: string, tries: integer, since: number? }> region -> its heir, the transfers that
 --- were proposed, and the time since which the heir has a replica
+---@field looks? table<string, kv.Look> the busy regions of overloaded stores (lib/trend.lua)
 
 --- Returns the load of the reads and of the writes of a region, or of `expected` of a store.
 ---@param stores kv.Stores
@@ -158,8 +159,10 @@ function load.measure(view, stores, params, state)
     local reads, writes = load.of(stores, expected)
     standing.load, standing.lead = (reads + writes) / standing.share, expected.leaders / standing.share
     standing.ops, standing.reads = expected.reads_per_s + expected.writes_per_s, reads / standing.share
-    reads_sum, writes_sum, replicas = reads_sum + reads, writes_sum + writes, replicas + expected.regions
-    holding = holding + (standing.serves and standing.share or 0)
+    reads_sum = reads_sum + reads
+    if standing.serves then -- a store that is down does no writes, and no other store does them for it
+      writes_sum, replicas, holding = writes_sum + writes, replicas + expected.regions, holding + standing.share
+    end
     leading = leading + (may_lead(standing) and standing.share or 0)
   end
   local is_active = state.began and view.now - state.began < ACTIVE_MS

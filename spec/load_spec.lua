@@ -38,6 +38,21 @@ describe('balancing of load', function()
   end)
 end)
 
+describe('the mean load', function()
+  it('leaves out the writes of a store that is down', function()
+    local stores, reported = { by_id = {}, params = { weigh_ops = 1000 } }, {}
+    for id = 1, 3 do
+      stores.by_id[u64(id)] = { share = 1, serves = id < 3 }
+      reported[id] = { id = u64(id), expected = { reads_per_s = 0, writes_per_s = 6000, regions = 1, leaders = 0 } }
+    end
+    local view = { now = 7, region_count = 1, stores = function() return coroutine.wrap(function()
+      for _, each in ipairs(reported) do coroutine.yield(each) end
+    end) end }
+    load.measure(view, stores, values_of(load.params), { over = {}, leads = {} })
+    assert.equal(6000, stores.load.mean)
+  end)
+end)
+
 describe('balancing of counts', function()
   it('leaves the PD leader its replica of region 1', function()
     local stores = stores_with(false)

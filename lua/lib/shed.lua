@@ -7,10 +7,13 @@
 --
 -- Steps are first tried on the loads of the stores, and are proposed only if the busiest of the stores involved ends
 -- clearly below the load that the overloaded store has now. No step leads to a store of a worse rank (placement.lua).
+-- If only `scatter` stands in its way, it becomes a trade: a less busy region of the scope goes the other way.
 
 local load = require 'load'
 local placement = require 'placement'
 local relations = require 'lib.rules.relations'
+local scatter = require 'lib.scatter'
+local trend = require 'lib.trend'
 
 local shed = { leaves_state_alone = true } -- unlike its earlier versions: see ALIASES in lib/round.lua
 shed.__index = shed
@@ -20,6 +23,7 @@ local REGIONS_LISTED = 4 * REGIONS_READ    -- the view lists so many, from which
 local STEPS_MAX = 16    -- of one attempt
 local EXCHANGES_MAX = 3 -- the busiest regions of a store that are tried for an exchange
 local RANKS_MAX = 2000 -- stores whose rank one plan may ask for
+local PIECE_RANKS = 2  -- to look at a region costs about as much as so many ranks
 local MOVE_WORTH = 0.7 -- a move copies data, so its gain counts less than that of a transfer
 local SAMPLES_MIN = 8  -- sampled keys that are needed to choose where to split
 local SAMPLES_MAX = 32 -- a store reports so many of a busy region
@@ -40,7 +44,10 @@ local PD_REGION = u64(1) -- its leader is the PD leader, which would have to lea
 ---@field holds table<kv.Standing, kv.Peer>
 ---@field peers kv.Standing[]  the stores in `holds`
 ---@field allowed table<kv.Standing, boolean>  results of may_take_lead()
----@field waits? string  why a rule lets none of its replicas move now
+---@field waits boolean  none of its replicas may move now
+---@field scatter? kv.PlacedRule  the rule that scatters it
+---@field shares? table<kv.U64, kv.Counts>  of the scope of that rule, with the steps that are being tried
+---@field trend? kv.Trend  nil: not known yet
 ---@field ranks? table<kv.Standing, table>     results of may_take_replica(), by the store that the replica leaves
 ---@field movable boolean  false: it can only be split
 ---@field cools_down? boolean  it is no hot spot, and will be movable within the cooldown
@@ -52,12 +59,16 @@ local PD_REGION = u64(1) -- its leader is the PD leader, which would have to lea
 ---@field from? kv.Standing  the replica on this store moves to `to`
 ---@field leads boolean      `to` becomes the leader
 ---@field giver kv.Standing  the store that the step helps
----@field gain number
+---@field gain? number
+---@field back? kv.Step    the next step of a trade
 
 --- Begins the searches of one plan.
 ---@param round kv.Round
 function shed.begin(round)
-  return setmetatable({ round = round, stores = round.stores, pieces = {}, by_store = {}, ranks = 0 }, shed)
+  local state = round.stores.load.state
+  state.looks = state.looks or {}
+  trend.forget(state.looks, round.view.now)
+  return setmetatable({ round = round, stores = round.stores, pieces = {}, by_store = {}, by_share = {}, ranks = 0 }, shed)
 end
 
 -- ---- The busy regions of a store ----------------------------------------------------------------------------------
@@ -66,24 +77,51 @@ end
 ---@param store kv.Standing
 local function load_on(piece, store) return piece.writes + (piece.leader == store and piece.reads or 0) end
 
+--- Returns true if a replica is silent or left over, so that a repair may follow. None follows during maintenance.
+---@param stores kv.Stores
+---@param region kv.Region
+---@return boolean
+local function awaits_repair(stores, region)
+  local learners = 0
+  for _, peer in ipairs(region.peers) do
+    if not peer.alive and not stores.by_id[peer.store].maintenance then return true end
+    if peer.learner then learners = learners + 1 end
+  end
+  return learners > (region.learners or 0)
+end
+
 ---@param region kv.Region
 ---@return kv.Piece|false  false: balance must leave the region alone
 function shed:new_piece(region)
   local stores, round = self.stores, self.round
-  if placement.leaderless(stores, region) or not placement.may_balance(stores, region) or not placement.is_whole(region)
-    or round.result:has(region) or round:is_joining(region) or stores.load.heirs[region.id] then
+  if placement.leaderless(stores, region) or not placement.may_balance(stores, region) or round.result:has(region)
+    or round:is_joining(region) or stores.load.heirs[region.id] then
     return false
   end
   local piece = { region = region, leader = stores.by_id[region.leader], holds = {}, peers = {}, allowed = {},
-    movable = not round:is_cooling_down(region) and region.id ~= PD_REGION, waits = relations.why_no_move(stores, region) }
-  piece.reads, piece.writes = load.of(stores, region)
-  piece.cools_down = round.state.moved[tostring(region.id)] and region.id ~= PD_REGION and piece.reads <= stores.load.hot
+    scatter = stores.rules:at(region).prefs.scatter, shares = stores.rules:scattered(region) }
   for _, peer in ipairs(region.peers) do
     local store = stores.by_id[peer.store]
     if not store then return false end
     piece.holds[store], piece.peers[#piece.peers + 1] = peer, store
   end
+  local reads, writes = load.of(stores, region)
+  local known, factor = 'steady', 1 ---@type kv.Trend?, number
+  if reads + writes >= stores.load.cold then known, factor = trend.of(stores.load.state.looks, region, round.view.now) end
+  if known == 'fading' then return false end
+  piece.reads, piece.writes, piece.trend = factor * reads, factor * writes, known
+  piece.movable = known ~= nil and not round:is_cooling_down(region) and region.id ~= PD_REGION
+  piece.waits = awaits_repair(stores, region) or relations.why_no_move(stores, region) ~= nil
+  piece.cools_down = round.state.moved[tostring(region.id)] and region.id ~= PD_REGION and piece.reads <= stores.load.hot
   return piece
+end
+
+--- Returns the one piece that a plan has for the region; nil if balance must leave the region alone.
+---@param region kv.Region
+---@return kv.Piece?
+function shed:piece_of(region)
+  if self.pieces[region.id] == nil then self.pieces[region.id] = self:new_piece(region) end
+  return self.pieces[region.id] or nil
 end
 
 --- Returns the regions that put the most load on the store, the busiest first.
@@ -101,16 +139,41 @@ function shed:pieces_of(store)
   end
   table.sort(found, function(a, b) return a.amount > b.amount end)
   for i = 1, math.min(#found, REGIONS_READ) do
-    local id = found[i].region.id
-    if self.pieces[id] == nil then self.pieces[id] = self:new_piece(found[i].region) end
-    pieces[#pieces + 1] = self.pieces[id] or nil
+    pieces[#pieces + 1] = self:piece_of(found[i].region)
     if #pieces == REGIONS_KEPT then break end
   end
   self.by_store[store] = pieces
   return pieces
 end
 
+--- Returns regions of the store's share of a scattered scope, the least busy first.
+---@param store kv.Standing
+---@param rule kv.PlacedRule
+---@return kv.Piece[]
+function shed:share_of(store, rule)
+  local shares = self.by_share[rule] or {}
+  if not shares[store] then
+    self.by_share[rule], shares[store] = shares, {}
+    for _, region in ipairs(scatter.regions(self.round, rule, { on = store.id })) do
+      shares[store][#shares[store] + 1], self.ranks = self:piece_of(region), self.ranks + PIECE_RANKS
+    end
+  end
+  return shares[store]
+end
+
 -- ---- Where a region may go ----------------------------------------------------------------------------------------
+
+--- Returns true if `rank` is as good as `rank_now`. The shares of `scatter` change with each step that is tried, so they
+--- are left to scatter.can_spare().
+---@param stores kv.Stores
+---@param region kv.Region
+---@param rank kv.Rank
+---@param rank_now kv.Rank
+---@return boolean
+local function is_as_good(stores, region, rank, rank_now)
+  if stores.rules:at(region).prefs.scatter then return scatter.is_otherwise_as_good(rank, rank_now) end
+  return placement.compare(rank, rank_now) <= 0
+end
 
 --- Returns true if the store is as good a leader of the region as the present one.
 ---@param stores kv.Stores
@@ -120,7 +183,7 @@ end
 function shed.may_lead(stores, region, store)
   if not store.serves or not store.online or store.late or store.slow or not placement.has_room_to_lead(store) then return false end
   local rank_now = placement.leader_rank(stores, region, stores.by_id[region.leader])
-  return placement.compare(placement.leader_rank(stores, region, store), rank_now) <= 0
+  return is_as_good(stores, region, placement.leader_rank(stores, region, store), rank_now)
 end
 
 ---@param piece kv.Piece
@@ -129,7 +192,7 @@ function shed:may_take_lead(piece, store)
   if piece.allowed[store] == nil then
     local peer = piece.holds[store]
     self.ranks = self.ranks + 2
-    piece.allowed[store] = not (peer and (peer.learner or peer.behind > self.stores.params.behind_max))
+    piece.allowed[store] = not (peer and (peer.learner or not peer.alive or peer.behind > self.stores.params.behind_max))
       and shed.may_lead(self.stores, piece.region, store)
   end
   return piece.allowed[store]
@@ -140,7 +203,7 @@ end
 ---@param from kv.Standing
 ---@param to kv.Standing
 function shed:may_take_replica(piece, from, to)
-  if piece.waits then return false end
+  if piece.waits or piece.holds[to] or to.closed or to.slow or piece.region.bytes > to.room - to.reserve then return false end
   piece.ranks = piece.ranks or {}
   if not piece.ranks[from] then
     local rank_of = placement.replica_ranks(self.stores, piece.region, from.id)
@@ -149,7 +212,7 @@ function shed:may_take_replica(piece, from, to)
   local known = piece.ranks[from]
   if known[to] == nil then
     local rank, forbidden = known.of(to)
-    known[to], self.ranks = not forbidden and placement.compare(rank, known.now) <= 0, self.ranks + 1
+    known[to], self.ranks = not forbidden and is_as_good(self.stores, piece.region, rank, known.now), self.ranks + 1
   end
   return known[to]
 end
@@ -162,17 +225,79 @@ end
 ---@param leads boolean
 ---@return kv.Standing?
 function shed:replica_for(piece, giver, to, leads)
-  if piece.holds[to] or to.closed or to.slow or piece.region.bytes > to.room - to.reserve
-    or leads and not self:may_take_lead(piece, to) then
-    return nil
-  end
-  if (not leads or piece.writes > piece.reads / READS_PER_WRITE) and self:may_take_replica(piece, giver, to) then return giver end
+  if leads and not (scatter.can_spare(piece.shares, 'leaders', giver, to) and self:may_take_lead(piece, to)) then return nil end
+  local function may_leave(from) return scatter.can_spare(piece.shares, 'regions', from, to) and self:may_take_replica(piece, from, to) end
+  if (not leads or piece.writes > piece.reads / READS_PER_WRITE) and may_leave(giver) then return giver end
   local best
   for _, from in ipairs(leads and piece.peers or {}) do
     local is_better = not piece.holds[from].learner and (not best or from.weight > best.weight)
-    if is_better and self:may_take_replica(piece, from, to) then best = from end
+    if is_better and may_leave(from) then best = from end
   end
   return best
+end
+
+--- Returns the step by which `to` takes the place of `giver` in the region, as half of a trade; nil if it may not.
+---@param piece kv.Piece
+---@param giver kv.Standing
+---@param to kv.Standing
+---@return kv.Step?
+function shed:half_trade(piece, giver, to)
+  local leads, from = piece.leader == giver, not piece.holds[to] and giver or nil
+  if piece.holds[giver].learner or not (leads or from) then return nil end
+  if leads and not self:may_take_lead(piece, to) or from and not self:may_take_replica(piece, from, to) then return nil end
+  return { piece = piece, giver = giver, from = from, to = to, leads = leads }
+end
+
+--- Returns the step by which the taker of `step` gives the least busy region that it can to another store; nil if it has
+--- none that is less busy than the one that it gets.
+---@param step kv.Step
+---@param to kv.Standing
+---@param leads boolean  it gives a leader
+---@param moves boolean  it gives a replica
+---@return kv.Step?
+function shed:step_back(step, to, leads, moves)
+  for _, other in ipairs(self:share_of(step.to, step.piece.scatter)) do
+    local fits = (other.leader == step.to) == leads and (other.holds[to] == nil) == moves and other.movable and not other.used
+    local back = fits and load_on(other, step.to) < load_on(step.piece, step.giver) and self:half_trade(other, step.to, to)
+    if back then return back end
+  end
+end
+
+--- Returns the step by which two stores change places in the region, and in a less busy one of its scattered scope. So
+--- both keep their shares of the replicas and of the leaders. Returns nil if there is no such region.
+---@param piece kv.Piece
+---@param giver kv.Standing
+---@param to kv.Standing
+---@return kv.Step?
+function shed:trade(piece, giver, to)
+  local step = piece.scatter and self.ranks <= RANKS_MAX and self:half_trade(piece, giver, to)
+  if not step then return nil end
+  step.back = self:step_back(step, giver, step.leads, step.from ~= nil)
+  return step.back and step
+end
+
+--- The same for a new leader that takes the replica of a third store, as it must in another zone. The giver gets a
+--- leader back, and the third store a replica, unless they can spare one.
+---@param piece kv.Piece
+---@param giver kv.Standing
+---@param to kv.Standing
+---@return kv.Step?
+function shed:trade_of_three(piece, giver, to)
+  if not piece.scatter or self.ranks > RANKS_MAX or not self:may_take_lead(piece, to) then return nil end
+  for _, from in ipairs(piece.peers) do
+    if from ~= giver and not piece.holds[from].learner and self:may_take_replica(piece, from, to) then
+      local step = { piece = piece, giver = giver, from = from, to = to, leads = true }
+      local last = step ---@type kv.Step?
+      if not scatter.can_spare(piece.shares, 'leaders', giver, to) then
+        step.back = self:step_back(step, giver, --[[ leads ]] true, --[[ moves ]] false)
+        last = step.back
+      end
+      if not last then return nil end
+      if scatter.can_spare(piece.shares, 'regions', from, to) then return step end
+      last.back = self:step_back(step, from, --[[ leads ]] false, --[[ moves ]] true)
+      if last.back then return step end
+    end
+  end
 end
 
 --- Returns the load that the store would have with `amount` more requests per second.
@@ -189,10 +314,12 @@ function shed:transfer(piece, giver)
   local best
   if piece.leader ~= giver or piece.reads < self.stores.load.cold then return nil end
   for _, store in ipairs(piece.peers) do
-    local is_better = not best or load_with(store, piece.reads) < load_with(best, piece.reads)
-    if store ~= giver and is_better and self:may_take_lead(piece, store) then best = store end
+    if store ~= giver and (not best or load_with(store, piece.reads) < load_with(best.to, piece.reads)) then
+      local is_free = scatter.can_spare(piece.shares, 'leaders', giver, store) and self:may_take_lead(piece, store)
+      best = is_free and { piece = piece, giver = giver, to = store, leads = true } or self:trade(piece, giver, store) or best
+    end
   end
-  return best and { piece = piece, giver = giver, to = best, leads = true }
+  return best
 end
 
 --- The same for the stores that have no replica. `self.lightest` must be sorted.
@@ -206,21 +333,33 @@ function shed:move(piece, giver)
   if all.params.moves_max == 0 or amount < all.small then return nil end
   for _, to in ipairs(self.lightest) do
     if to.load >= math.min(giver.load, least) or self.ranks > RANKS_MAX then break end
-    local from = load_with(to, amount) < least and self:replica_for(piece, giver, to, leads)
-    if from then best, least = { piece = piece, giver = giver, from = from, to = to, leads = leads }, load_with(to, amount) end
+    if load_with(to, amount) < least and not piece.holds[to] then
+      local from = self:replica_for(piece, giver, to, leads)
+      local step = from and { piece = piece, giver = giver, from = from, to = to, leads = leads }
+        or self:trade(piece, giver, to) or leads and self:trade_of_three(piece, giver, to)
+      if step then best, least = step, load_with(to, amount) end
+    end
   end
   return best
 end
 
 -- ---- Trying steps -------------------------------------------------------------------------------------------------
 
---- Changes the loads of the stores as the step would. `sign` -1 undoes that.
+--- Changes the loads and the shares of the stores as the step would. `sign` -1 undoes that.
 ---@param step kv.Step
 ---@param sign 1|-1
 local function apply(step, sign)
-  if step.from then load.shift(sign * step.piece.writes, step.from, step.to) end
-  if step.leads then load.shift(sign * step.piece.reads, step.piece.leader, step.to) end
-  step.piece.used = sign > 0
+  local piece = step.piece
+  if step.from then
+    load.shift(sign * piece.writes, step.from, step.to)
+    scatter.shift(piece.shares, 'regions', sign, step.from, step.to)
+  end
+  if step.leads then
+    load.shift(sign * piece.reads, piece.leader, step.to)
+    scatter.shift(piece.shares, 'leaders', sign, piece.leader, step.to)
+  end
+  piece.used = sign > 0
+  if step.back then apply(step.back, sign) end
 end
 
 function shed:sort_stores()
@@ -341,10 +480,10 @@ function shed:split(giver, reason)
     local least = PIECE_GAINS * clear
     local part = math.max(least, math.min(giver.load - all.mean, all.mean - lightest))
     local has_taker = giver.load - lightest >= 2 * least -- which does not end up busier than the giver
-    if has_taker and not piece.used and not round.result:has(region) then
+    if has_taker and piece.trend ~= 'advancing' and not piece.used and not round.result:has(region) then
       local fits = amount < math.min(all.limit, giver.load - lightest - clear) and region.id ~= PD_REGION
       if fits and not piece.movable then return true end -- it can go as a whole when it has cooled down
-      if region.age_ms < SETTLE_MS or not region.measured then return true end
+      if region.age_ms < SETTLE_MS or not region.measured or not piece.trend then return true end
       local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).prefs.split ~= false
       local attempt = ('%s %s'):format(tostring(region.id), tostring(region.version))
       -- a piece that cannot be split again must fit any store, even if the sample is far off
@@ -363,28 +502,46 @@ end
 
 -- ---- Proposals ----------------------------------------------------------------------------------------------------
 
---- Proposes the steps, as far as the limits of the plan allow.
+--- Proposes a step. Returns false if the limits of the plan do not allow it.
+---@param step kv.Step
+---@param reason string
+---@return boolean
+function shed:take(step, reason)
+  local round, stores, leads = self.round, self.stores, self.stores.load.state.leads
+  local region, to, from = step.piece.region, step.to, step.from
+  if from and (round.directives >= stores.load.params.moves_max or placement.is_busy(stores, from) or placement.is_busy(stores, to)
+    or relations.why_no_move(stores, region)) then
+    return false
+  end
+  local proposal = from and placement.move(region, from, to, reason) or { kind = 'transfer_leader', to = to.id, reason = reason }
+  if not round:take(region, proposal) then return false end
+  step.piece.used = true
+  if step.leads and from then
+    load.record_step(stores, step.giver, to)
+    leads[tostring(region.id)] = { store = tostring(to.id), tries = 0 }
+    load.shift(step.piece.reads, step.piece.leader, to)
+    scatter.shift(step.piece.shares, 'leaders', 1, step.piece.leader, to)
+  elseif step.leads then
+    leads[tostring(region.id)] = { store = tostring(to.id), tries = 1, since = 0 }
+  end
+  return true
+end
+
+--- Proposes the steps, as far as the limits of the plan allow. If they cut a trade short, `scatter` ends it later.
 ---@param steps kv.Step[]
 function shed:propose(steps)
-  local round, stores, leads = self.round, self.stores, self.stores.load.state.leads
   for _, step in ipairs(steps) do
-    local region, to, from = step.piece.region, step.to, step.from
-    if from and (round.directives >= stores.load.params.moves_max or placement.is_busy(stores, from) or placement.is_busy(stores, to)
-      or relations.why_no_move(stores, region)) then
-      return
-    end
-    local has = step.giver == steps[1].giver and 'has' or 'would have' -- its load includes earlier steps of this plan
-    local reason = ('store %s %s a load of %.0f, store %s of %.0f; the region brings %.0f'):format(tostring(step.giver.id), has,
-      step.giver.load, tostring(to.id), to.load, (step.leads and step.piece.reads or 0) + (from and step.piece.writes or 0))
-    local proposal = from and placement.move(region, from, to, reason) or { kind = 'transfer_leader', to = to.id, reason = reason }
-    if not round:take(region, proposal) then return end
-    step.piece.used = true
-    if step.leads and from then
-      load.record_step(stores, step.giver, to)
-      leads[tostring(region.id)] = { store = tostring(to.id), tries = 0 }
-      load.shift(step.piece.reads, step.piece.leader, to)
-    elseif step.leads then
-      leads[tostring(region.id)] = { store = tostring(to.id), tries = 1, since = 0 }
+    local piece, giver, to = step.piece, step.giver, step.to
+    local has = giver == steps[1].giver and 'has' or 'would have' -- its load includes earlier steps of this plan
+    local reason = ('store %s %s a load of %.0f, store %s of %.0f; the region brings %.0f'):format(tostring(giver.id), has,
+      giver.load, tostring(to.id), to.load, (step.leads and piece.reads or 0) + (step.from and piece.writes or 0))
+    if not self:take(step, reason) then return end
+    local back = step.back
+    while back do
+      reason = ('rule %s scatters its regions: store %s gets region %s for its load, and gives this one'):format(piece.scatter.name,
+        tostring(to.id), tostring(piece.region.id))
+      if not self:take(back, reason) then return end
+      back = back.back
     end
   end
 end
@@ -402,7 +559,10 @@ function shed:finish_moves()
         leads[id] = nil
       elseif not stores.load.newcomers[region.id] and placement.leader(stores, region, region.leader, function(s) return s == to end) then
         local proposal = { kind = 'transfer_leader', to = to.id, reason = ('store %s is to serve its reads'):format(lead.store) }
-        if round:take(region, proposal) then lead.tries = lead.tries + 1 end
+        if round:take(region, proposal) then
+          lead.tries = lead.tries + 1
+          scatter.shift(stores.rules:scattered(region), 'leaders', -1, stores.by_id[region.leader], to) -- it was counted as an heir
+        end
       elseif not stores.load.newcomers[region.id] and not round:is_cooling_down(region) then
         leads[id] = nil -- the replica has not caught up
       end

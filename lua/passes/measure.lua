@@ -7,6 +7,7 @@
 -- Parameters: those of load.lua and slow.lua.
 
 local load = require 'load'
+local scatter = require 'lib.scatter'
 local slow = require 'slow'
 local values_of = require 'lib.values'
 
@@ -22,6 +23,7 @@ function pass.run(round, _, state)
   state.load, state.slow = state.load or { over = {}, leads = {} }, state.slow or {}
   slow.measure(round.view, round.stores, values_of(slow.params), state.slow)
   load.measure(round.view, round.stores, values_of(load.params), state.load)
+  scatter.count_heirs(round)
   round.slowness = state.slow
 end
 

@@ -8,12 +8,32 @@
 
 local balance = require 'balance'
 local prefer = require 'prefer'
+local scatter = require 'lib.scatter'
 local values_of = require 'lib.values'
 
 local pass = { name = 'preferences', params = prefer.params }
 
 ---@class kv.PreferencesState
 ---@field since? table<string, number>  region -> time since which another store is preferred for its leader or a replica
+---@field chained? table<string, number>  rule -> time since which only a chain of transfers can even out its shares
+
+--- Evens out the leaders of one scattered scope, where no single transfer can.
+---@param round kv.Round
+---@param params table
+---@param state kv.PreferencesState
+local function pass_leaders_on(round, params, state)
+  local now, rules, chained = round.view.now, {}, {}
+  for _, rule in ipairs(round.stores.rules:list()) do
+    if rule.given.scatter then rules[#rules + 1], chained[rule.name] = rule, state.chained and state.chained[rule.name] end
+  end
+  state.chained = chained
+  if not rules[1] or round.stores.unsure > 0 then return end
+  local rule = rules[math.random(#rules)]
+  local link, reason = scatter.chain(round, rule)
+  chained[rule.name] = link and link.before and (chained[rule.name] or now)
+  if now - (chained[rule.name] or math.huge) < params.lasting_ms then return end
+  while link and round:take(link.region, { kind = 'transfer_leader', to = link.to.id, reason = reason }) do link = link.before end
+end
 
 ---@param round kv.Round
 ---@param params table
@@ -21,7 +41,9 @@ local pass = { name = 'preferences', params = prefer.params }
 function pass.run(round, params, state)
   local now, since, moves_max = round.view.now, state.since or {}, values_of(balance.params).moves_max
   state.since = since
-  for region in prefer.regions(round.view, round.stores, params, since) do
+  local regions = {}
+  for region in prefer.regions(round.view, round.stores, params, since) do regions[#regions + 1] = region end
+  for _, region in ipairs(scatter.idlest_first(regions)) do
     if round:is_full() then return end
     if not round.result:has(region) and not round:is_joining(region) then
       local id, may_move = tostring(region.id), round.directives < moves_max
@@ -38,6 +60,7 @@ function pass.run(round, params, state)
       end
     end
   end
+  pass_leaders_on(round, params, state)
 end
 
 return pass

@@ -8,7 +8,7 @@ after_each(function() c:close() end)
 local function start(stores, regions, options)
   options = options or {}
   options.stores, options.policies = stores, 'lua'
-  options.params = { placement = { weigh_ops = 1 }, split = { min_bytes = 1000 } }
+  options.params = { placement = { weigh_ops = 1, max_down_ms = 300000 }, split = { min_bytes = 1000 } }
   c = sim.cluster(options)
   for i = 1, regions do c:split('k' .. i) end
   c:settle()
@@ -136,11 +136,84 @@ describe('load', function()
     assert.not_equal(leader_of(hot[1]), leader_of(hot[2]))
   end)
 
+  it('is spread within a scattered scope, whose shares stay equal', function()
+    start(3, 9, { rules = { even = "return { scope = { prefix = 'k' }, scatter = true }" } })
+    local hot = of_one_store(3)
+    for _, prefix in ipairs(hot) do steady(prefix, 5) end
+    for i = 1, 9 do steady('k' .. i, 1) end
+    c:run(200)
+    local leaders, shares = { leader_of(hot[1]), leader_of(hot[2]), leader_of(hot[3]) }, { 0, 0, 0 }
+    table.sort(leaders)
+    assert.same({ 1, 2, 3 }, leaders)
+    for _, region in ipairs(c:regions 'k') do shares[region.leader] = shares[region.leader] + 1 end
+    table.sort(shares)
+    assert.same({ 3, 3, 4 }, shares)
+    c:assert_at_rest(100)
+  end)
+
+  -- Stops a follower of the region k1, and returns the other stores.
+  local function stop_follower(flags)
+    local region, others, down = c:regions('k10')[1], {}, nil
+    for _, peer in ipairs(region.peers) do
+      if peer.store ~= region.leader and peer.store ~= c:regions()[1].leader then down = peer.store end
+    end
+    c:admin('store.set', { id = down, flags = flags })
+    c:stop(down)
+    for _, store in ipairs(c:stores()) do others[#others + 1] = store.id ~= down and store.id or nil end
+    return others
+  end
+
+  it('reaches all other stores while one is down for maintenance', function()
+    start(4, 1, { zones = 4 })
+    c:load { prefix = 'k1', keys = 200, seconds = 5 }
+    local others = stop_follower { maintenance = '1h' }
+    steady('k1', 20, { keys = 200, zipf = 1e-9 })
+    c:wait(function() return #c:leaders 'k1' == #others end, 240)
+  end)
+
+  it('moves leaders, but no replica of a region that may soon need a repair', function()
+    start(4, 1, { zones = 4 })
+    c:load { prefix = 'k1', keys = 200, seconds = 5 }
+    stop_follower { weight = 1 }
+    local began = c:now()
+    steady('k1', 20, { keys = 200, zipf = 1e-9 })
+    c:run(150)
+    assert.equal(2, #c:leaders 'k1')
+    assert.equal(0, changes('move', began))
+  end)
+
+  it('of ascending keys is not chased', function()
+    start(6, 1)
+    steady('k1', 10, { reads = 0, keys = 100000 })
+    c:run(120)
+    c:assert_at_rest(200)
+  end)
+
   it('never takes a leader from the store that a rule prefers', function()
     start(3, 3, { rules = { home = "return { prefer_leader = function(store) return store.id == 2 and 1 or 0 end }" } })
     for i = 1, 3 do steady('k' .. i, 5) end
     c:assert_at_rest(200)
     assert.same({ 2 }, c:leaders 'k')
+  end)
+end)
+
+describe('a scattered scope', function()
+  it('gets equal shares of leaders also where that takes a chain of transfers', function()
+    c = sim.cluster { stores = 3, policies = 'lua', rules = { all = [[return {
+      { name = 'even', scope = { from = 'k1' }, scatter = true, balance = false }, -- so that counts do not help
+      { name = 'first', scope = { from = 'k1', to = 'k3' }, may_lead = function(store) return store.id ~= 1 end },
+      { name = 'last', scope = { from = 'k3' }, may_lead = function(store) return store.id ~= 3 end },
+    }]] } }
+    c:wait(function() return pcall(c.split, c, 'k2') end)
+    c:settle()
+    for i, to in ipairs { 3, 3, 2 } do
+      local region = c:regions('k' .. i .. '0')[1]
+      if region.leader ~= to then c:admin('region.transfer_leader', { id = region.id, store = to }) end
+    end
+    c:run(5)
+    assert.same({ 3, 3, 2 }, { leader_of 'k1', leader_of 'k2', leader_of 'k3' })
+    for _, region in ipairs(c:regions 'k') do c:admin('region.release', { id = region.id }) end
+    c:wait(function() return leader_of 'k3' == 1 and leader_of 'k1' ~= leader_of 'k2' end, 120)
   end)
 end)
 

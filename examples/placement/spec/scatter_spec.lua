@@ -11,7 +11,7 @@ it('gives every store the same share of the events', function()
     for _, peer in ipairs(region.peers) do replicas[peer.store] = (replicas[peer.store] or 0) + 1 end
   end
   assert.same({ 6, 6, 6, 6, 6, 6 }, replicas)
-  for store = 1, 6 do assert.near(2, leaders[store], 1) end
+  assert.same({ 2, 2, 2, 2, 2, 2 }, leaders)
   c:assert_at_rest(300) -- small regions would have been merged by now
   assert.equal(12, #c:regions('', 'events'))
   c:close()
