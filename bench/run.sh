@@ -186,12 +186,17 @@ raft_part() {
 }
 
 # Prints the scorecard of today's policies, and of the released ones if this clone has them in its history.
+# That release has neither rules nor flags, so it runs only the first cases.
 scorecard_part() {
-    local release=48b6aeb3 folders=(today=lua)
+    local release=48b6aeb3
+    scorecard today=lua
     if git cat-file -e $release 2>/dev/null && git archive $release lua | tar -x -C "$dir"; then
-        folders+=("$release=$dir/lua")
+        scorecard "$release=$dir/lua" hot-regions hot-range zipf hot-writes moving-spot slow-store added-stores
     fi
-    LUA_PATH="$bin/../lua/?.lua;;" LUA_CPATH="$bin/../lua/?.so;;" luajit bench/scorecard.lua "${folders[@]}" ||
+}
+
+scorecard() {
+    LUA_PATH="$bin/../lua/?.lua;;" LUA_CPATH="$bin/../lua/?.so;;" luajit bench/scorecard.lua "$@" ||
         die "the scorecard failed"
 }
 

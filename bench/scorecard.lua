@@ -18,6 +18,7 @@ local PARAMS = {
   split = { max_ops = 20000 / SCALE, max_bytes = 2 ^ 26 / SCALE, min_bytes = MIN_BYTES },
 }
 local UNIFORM = 1e-9 -- as an exponent of Zipf's law: all keys are drawn equally often
+local SCATTER = { scatter = "return { scope = { prefix = 'k' }, scatter = true }" }
 local SETTLE_SECONDS, REST_SECONDS = 300, 600
 local BUSIEST_MAX, COST_MAX = 1.2, 1.1
 
@@ -32,6 +33,8 @@ local function key(number) return ('k%06d'):format(number) end
 ---@field loads table[]                  those that are running
 ---@field filled table<integer, boolean> the ranges, from 0, that have enough data to be split
 ---@field slow? integer                  the slow store
+---@field down? integer                  the store that is down for maintenance
+---@field appended? number               writes per second to ascending keys, after all others
 local run = {}
 run.__index = run
 
@@ -63,6 +66,17 @@ function run:ranges_of_one_store(count)
   error('no store leads so many regions')
 end
 
+--- Stops a store for maintenance that has a replica of the range, but leads neither it nor region 1.
+function run:maintain_follower_of(range)
+  local region, pd_leader = self.c:regions(key(range * KEYS_EACH))[1], self.c:regions()[1].leader
+  for _, peer in ipairs(region.peers) do
+    if peer.store ~= region.leader and peer.store ~= pd_leader then self.down = peer.store end
+  end
+  self.c:admin('store.set', { id = self.down, flags = { maintenance = '2h' } })
+  self.c:wait(function() return self:leaders(self.down) == 0 end)
+  self.c:stop(self.down)
+end
+
 --- Returns the reads and the writes per second of each key, by its number.
 function run:rates()
   local reads, writes = {}, {}
@@ -82,27 +96,31 @@ end
 function run:busiest()
   local reads, writes = self:rates()
   local regions, at, loads, busiest = self.c:regions 'k', 1, {}, 0
+  for _, peer in ipairs(table.remove(self.c:regions()).peers) do loads[peer.store] = self.appended end
   for number = 0, #reads do
     while regions[at].end_key and regions[at].end_key:sub(5) <= key(number) do at = at + 1 end
     for _, peer in ipairs(regions[at].peers) do
       loads[peer.store] = (loads[peer.store] or 0) + writes[number] + (peer.store == regions[at].leader and reads[number] or 0)
-      busiest = math.max(busiest, loads[peer.store])
+      if peer.store ~= self.down then busiest = math.max(busiest, loads[peer.store]) end
     end
   end
   return busiest
 end
 
 --- Returns the load of the busiest store after a greedy assignment, heaviest first, of the loads that cannot be
---- divided: single keys, and regions that are too small to split. A slow store gets no reads.
+--- divided: single keys, ascending keys, and regions that are too small to split. A slow store gets no reads, and one
+--- that is down nothing.
 function run:reference()
   local reads, writes = self:rates()
-  local units, stores = {}, {}
+  local units, stores = { self.appended and { reads = 0, writes = self.appended } }, {}
   for number = 0, #reads do
     if number % KEYS_EACH == 0 or self.filled[math.floor(number / KEYS_EACH)] then units[#units + 1] = { reads = 0, writes = 0 } end
     units[#units].reads, units[#units].writes = units[#units].reads + reads[number], units[#units].writes + writes[number]
   end
   table.sort(units, function(a, b) return a.reads + REPLICAS * a.writes > b.reads + REPLICAS * b.writes end)
-  for i, store in ipairs(self.c:stores()) do stores[i] = { load = 0, slow = store.id == self.slow } end
+  for _, store in ipairs(self.c:stores()) do
+    if store.id ~= self.down then stores[#stores + 1] = { load = 0, slow = store.id == self.slow } end
+  end
   local function by_load(a, b) return a.load < b.load end
   for _, unit in ipairs(units) do
     table.sort(stores, by_load)
@@ -114,12 +132,13 @@ function run:reference()
   return stores[#stores].load
 end
 
---- Returns how many transfers, moves, splits and merges the policies have begun since a time.
-function run:changes(since)
+--- Returns how many transfers, moves, splits and merges the policies have begun since a time. With `pattern`, only those
+--- whose reason matches it.
+function run:changes(since, pattern)
   local count = 0
   for _, p in ipairs(self.c:proposals { accepted = true }) do
     local is_step = p.kind == 'add' or p.kind == 'swap' or p.kind == 'remove'
-    if p.at >= since and not is_step then count = count + 1 end
+    if p.at >= since and not is_step and p.reason:find(pattern or '') then count = count + 1 end
   end
   return count
 end
@@ -133,16 +152,33 @@ end
 
 -- ---- The cases ----------------------------------------------------------------------------------------------------
 
+local function hot_regions(r)
+  r:load(0, REGIONS, 0.3 * RATE, 1)
+  for _, range in ipairs(r:ranges_of_one_store(5)) do r:load(range, 1, 0.14 * RATE, 1) end
+end
+
+local function hot_range(r)
+  r:fill(7)
+  r:load(7, 1, RATE, 1)
+end
+
+-- The figure of a case with `scatter`: by how much the stores' shares of the leaders, or of the replicas, differ.
+local function shares(r)
+  local leaders, replicas = { 0, 0, 0, 0, 0, 0 }, { 0, 0, 0, 0, 0, 0 }
+  for _, region in ipairs(r.c:regions 'k') do
+    leaders[region.leader] = leaders[region.leader] + 1
+    for _, peer in ipairs(region.peers) do replicas[peer.store] = replicas[peer.store] + 1 end
+  end
+  local function spread(counts) return math.max(unpack(counts)) - math.min(unpack(counts)) end
+  local most = math.max(spread(leaders), spread(replicas))
+  return ('shares differ by %d'):format(most), most <= 1, most
+end
+
 -- `begin` starts the load. The five minutes count from its return. `finish` returns a further figure, and if it is good.
+-- Where the data grows, regions must be split and their counts evened out: `late` matches the reasons of other changes.
 local CASES = {
-  { name = 'hot-regions', begin = function(r)
-    r:load(0, REGIONS, 0.3 * RATE, 1)
-    for _, range in ipairs(r:ranges_of_one_store(5)) do r:load(range, 1, 0.14 * RATE, 1) end
-  end },
-  { name = 'hot-range', begin = function(r)
-    r:fill(7)
-    r:load(7, 1, RATE, 1)
-  end },
+  { name = 'hot-regions', begin = hot_regions },
+  { name = 'hot-range', begin = hot_range },
   { name = 'zipf', begin = function(r)
     r:fill(0)
     r:load(0, REGIONS, RATE, 0.95, 0.99)
@@ -183,6 +219,21 @@ local CASES = {
     local cost = r.c:moves(r.added_at) / fewest
     return ('%.2f times the fewest moves'):format(cost), cost <= COST_MAX, cost
   end },
+  { name = 'scatter', rules = SCATTER, begin = hot_regions, finish = shares },
+  { name = 'scatter-range', rules = SCATTER, begin = hot_range, finish = shares },
+  { name = 'maintenance', begin = function(r)
+    hot_range(r)
+    r:maintain_follower_of(7)
+  end },
+  { name = 'ascending', late = 'a load of', begin = function(r)
+    r:load(0, REGIONS, 0.3 * RATE, 1)
+    r.appended = 0.3 * RATE
+    r.c:load { prefix = 'z', keys = 900000, rate = r.appended, seconds = math.huge, background = true }
+  end, finish = function(r)
+    local since = r.c:now() - REST_SECONDS
+    local moves, splits = r.c:moves(since), r:changes(since, 'over max_bytes')
+    return ('later %d moves for %d splits by size'):format(moves, splits), moves <= REPLICAS * splits, moves / splits
+  end },
 }
 
 ---@class Scorecard.Score
@@ -195,7 +246,7 @@ local CASES = {
 
 ---@return Scorecard.Score
 local function measure(case, folder, seed)
-  local c = sim.cluster { stores = 6, seed = seed, policies = folder, params = PARAMS }
+  local c = sim.cluster { stores = 6, seed = seed, policies = folder, params = PARAMS, rules = case.rules }
   local r = setmetatable({ c = c, loads = {}, filled = {} }, run)
   for range = 0, REGIONS - 1 do c:split(key(range * KEYS_EACH)) end
   c:settle()
@@ -204,7 +255,7 @@ local function measure(case, folder, seed)
   c:run(SETTLE_SECONDS)
   local score = { busiest = r:busiest() / r:reference(), changes = r:changes(began), good = true }
   c:run(REST_SECONDS)
-  score.late = r:changes(began + SETTLE_SECONDS)
+  score.late = r:changes(began + SETTLE_SECONDS, case.late)
   if case.finish then score.text, score.good, score.badness = case.finish(r) end
   score.good = score.good and score.busiest <= BUSIEST_MAX and score.late == 0
   for _, p in ipairs(os.getenv 'VERBOSE' and c:proposals() or {}) do
