@@ -60,7 +60,7 @@ void storage_compact(struct storage *store);
 struct storage_compaction {
     bool was_requested;   /* since the store was opened */
     bool running;         /* a requested compaction has not ended */
-    uint64_t lacks_bytes; /* as in struct engine_reclaim */
+    uint64_t lacks_bytes; /* `full_lacks_bytes` of struct engine_reclaim */
 };
 struct storage_compaction storage_compaction(struct storage *store); /* any thread */
 

@@ -22,7 +22,7 @@ void storage_reclaim(struct storage *store, bool disk_full)
                     "the space of deleted keys cannot be freed, because the disk has no room for a "
                     "compaction: delete the ballast file, or free space in another way",
                     logger_u64("missing_bytes", r->lacks_bytes));
-    atomic_store(&store->space.lacks_bytes, r->lacks_bytes);
+    atomic_store(&store->space.lacks_bytes, r->full_lacks_bytes);
     if (r->full == ENGINE_FULL_NONE)
         atomic_store(&store->space.ended, store->space.begun);
 }

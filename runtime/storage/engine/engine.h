@@ -70,6 +70,8 @@ struct engine_reclaim {
     enum { ENGINE_FULL_NONE, ENGINE_FULL_BEGIN, ENGINE_FULL_RUNNING } full;
     uint64_t
         lacks_bytes; /* a compaction was left out, because it needs this much more free space */
+    uint64_t
+        full_lacks_bytes; /* the same for the latest full compaction; kept until the next one begins */
 };
 
 struct engine_ops {

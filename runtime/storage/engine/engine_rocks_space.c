@@ -563,6 +563,7 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
         s->full.newest = 0;
         s->full.level = 0;
         r->full = ENGINE_FULL_RUNNING;
+        r->full_lacks_bytes = 0;
     } else if (s->pause > 0) {
         s->pause--;
         return;
@@ -580,6 +581,8 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
         s->full.newest = s->full.newest_before = newest_file(all);
     /* A level is done when it has none of its files any more. Then these rows are in files of the next levels. */
     while (!examine(engine, &surveyed, r, &flush) && moves_files) {
+        if (r->lacks_bytes > r->full_lacks_bytes)
+            r->full_lacks_bytes = r->lacks_bytes;
         moves_files = ++s->full.level < ROCKS_LEVELS;
         s->full.newest = moves_files ? newest_file(all) : 0;
         r->full = moves_files ? ENGINE_FULL_RUNNING : ENGINE_FULL_NONE;

@@ -216,6 +216,20 @@ static void compact_fully(struct db *db)
     }
 }
 
+TEST(a_full_compaction_that_lacked_room_says_so_after_its_end)
+{
+    struct db db = db_new();
+    fill(&db, 4);
+    free_bytes = MIB;
+    compact_fully(&db);
+    run_seconds(&db, 2);
+    CHECK(db.reclaim.full_lacks_bytes > 0);
+    free_bytes = UINT64_C(1) << 40;
+    compact_fully(&db);
+    CHECK_EQ(db.reclaim.full_lacks_bytes, 0);
+    db_free(&db);
+}
+
 TEST(the_end_of_a_snapshot_rewrites_no_live_file)
 {
     struct db db = db_new();
