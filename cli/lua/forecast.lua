@@ -200,7 +200,11 @@ local function check_rules(call, report)
     elseif rule.prefers_none then
       table.insert(report.warnings, ('rule %s: %s gives no allowed store a score above 0'):format(rule.name, rule.prefers_none))
     end
-    if rule.warning then table.insert(report.warnings, ('rule %s: %s'):format(rule.name, rule.warning)) end
+    if rule.warning then
+      local first = report.warnings[1] -- the check of the scripts may have found the same
+      if first and rule.warning:find(first, 1, true) then table.remove(report.warnings, 1) end
+      table.insert(report.warnings, ('rule %s: %s'):format(rule.name, rule.warning))
+    end
   end
 end
 

@@ -71,6 +71,14 @@ local function predict(c, asked)
   return report
 end
 
+it('a preview warns once of a hook that returns a number', function()
+  local c = sim.cluster {}
+  local report = predict(c, (rule_change(c, 'return { may_hold = function() return 1 end }')))
+  assert.equal(1, #report.warnings)
+  assert.matches('^rule new: rules/new.lua:1: may_hold returns a number', report.warnings[1])
+  c:close()
+end)
+
 describe('a preview is within 20 %, or two moves, of what happens:', function()
   for seed = FIRST, FIRST + SEEDS - 1 do
     local what, make = unpack(changes[seed % #changes + 1])
