@@ -222,14 +222,11 @@ static void end_early(int signum)
     _exit(NODE_EXIT_CLEAN);
 }
 
-static const struct output *_Atomic log_of_process; /* for on_abort(); NULL: none */
-
-/* A failed assertion, or systemd's watchdog: the queued lines of the log may explain it. */
+/* A failed assertion, or systemd's watchdog. The last lines of the log may explain it, so its thread gets a moment to
+ * write them. */
 static void on_abort(int signum)
 {
-    const struct output *output = log_of_process;
-    if (output != NULL)
-        output_finish(output, READER_MS);
+    (void)poll(NULL, 0, /* ms */ 100);
     signal(signum, SIG_DFL);
     raise(signum);
 }
@@ -672,9 +669,7 @@ static int with_world(const struct config *config, const char *commit,
     /* Other users of the machine must not read RocksDB's files, which contain keys and the hashes of passwords. The
      * mode of the directory db/ is not enough protection: db/ can be a separate volume that is open to all users. */
     p.umask = umask(077);
-    log_of_process = &p.lines.output;
     int code = run_in_world(&p, body, out);
-    log_of_process = NULL;
     /* A recovery (recover_commands.h) wants the node to be reopened, but a signal has requested the end of the process.
      * The next start continues the recovery. */
     if (code == START_AGAIN && p.must_end)

@@ -18,7 +18,7 @@ MUST_USE err_t output_open(int target, struct output *ret, struct err *e);
 /* Sends later lines to another target. `fd` keeps its number, so other threads may write meanwhile. After an error,
  * lines go where they went before. */
 MUST_USE err_t output_redirect(struct output *o, int target, struct err *e);
-/* Refuses further lines, and waits until the queued ones are written, for at most `ms`. May run in a signal handler. */
+/* Refuses further lines, and waits until the queued ones are written, for at most `ms`. */
 void output_finish(const struct output *o, int ms);
 /* The same, and closes the descriptors, which no thread may use any more. */
 void output_close(struct output *o, int ms);
