@@ -213,7 +213,7 @@ run 1 "$f" restore "$tmp/all"
 case_of 'the scripts of a node'
 run 0 "$f" backup create "$tmp/own"
 run 0 "$f" restore "$tmp/own" --scripts "$tmp/scripts"
-diff -r --exclude types --exclude .luarc.json lua "$tmp/scripts" || failed 'the scripts differ'
+diff -r --exclude types --exclude .luarc.json --exclude README.md lua "$tmp/scripts" || failed 'the scripts differ'
 run 2 "$f" restore "$tmp/own" --scripts "$tmp/scripts"
 errs 'File exists'
 run 1 "$f" restore "$tmp/all" --scripts "$tmp/none"
