@@ -209,8 +209,7 @@ static bool is_settled(struct storm *s, struct reason *why)
     return true;
 }
 
-/* Returns how many snapshots the stores that are up have installed since their starts. */
-static uint64_t count_snapshots(const struct storm *s)
+uint64_t storm_check_count_snapshots(const struct storm *s)
 {
     uint64_t count = 0;
     for (unsigned i = 0; i < s->draw.stores; i++)
@@ -232,7 +231,7 @@ void storm_check_settles(struct storm *s, const char *when)
     /* a store may have noticed a disk failure late, and stopped since the last update: restarts it */
     storm_machines_update(s);
     while (!is_settled(s, &why)) {
-        uint64_t now = storm_now(s), snapshots = count_snapshots(s);
+        uint64_t now = storm_now(s), snapshots = storm_check_count_snapshots(s);
         if (strcmp(why.text, previous_why.text) != 0 || snapshots != previous_snapshots)
             progress_at = now;
         previous_why = why;

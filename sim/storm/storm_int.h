@@ -653,6 +653,8 @@ bool storm_accepts_changes(const struct storm_leader *l);
 /* Runs until the regions have settled: they cover all keys, their replicas are in place and up to date, and no change
  * is under way. Fails the run if that takes too long; `when` is part of the failure's text. */
 void storm_check_settles(struct storm *s, const char *when);
+/* Returns how many snapshots the stores that are up have installed since their starts. */
+uint64_t storm_check_count_snapshots(const struct storm *s);
 /* Checks that all replicas of each region have the same rows. */
 void storm_check_replicas(struct storm *s, const char *when);
 /* Fails the run if a store has more files open than an idle store needs. The limit does not grow with the number of

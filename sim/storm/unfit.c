@@ -14,7 +14,9 @@
 #include "storage/log.h"
 
 #define SERVES_WITHIN_NS (120 * SECOND)
-#define HANGS_NS         (160 * SECOND) /* longer than the changes and the check together */
+#define CATCH_UP_NS      (170 * SECOND) /* the same, while snapshots are being installed ... */
+#define SNAPSHOT_NS      (30 * SECOND)  /* ... at least this often */
+#define HANGS_NS         (200 * SECOND) /* longer than the changes and the check together */
 
 /* ---- Faults ---------------------------------------------------------------------------------- */
 
@@ -355,12 +357,18 @@ static void check_declines(struct storm *s, struct storm_machine *m)
 
 void storm_unfit_check(struct storm *s)
 {
-    uint64_t began = storm_now(s), region = 0;
+    uint64_t began = storm_now(s), region = 0, snapshots = 0, installed_at = began;
     for (const char *why; (why = probe_regions(s, &region)) != NULL;) {
-        if (storm_now(s) - began > SERVES_WITHIN_NS)
+        /* A fit store may need slow snapshots of many regions, one after the other. */
+        if (storm_check_count_snapshots(s) != snapshots)
+            installed_at = storm_now(s);
+        snapshots = storm_check_count_snapshots(s);
+        bool catches_up =
+            storm_now(s) - installed_at < SNAPSHOT_NS && storm_now(s) - began < CATCH_UP_NS;
+        if (storm_now(s) - began > SERVES_WITHIN_NS && !catches_up)
             storm_fail(s, "region %llu %s, after %llu s with an unfit store",
                        (unsigned long long)region, why,
-                       (unsigned long long)(SERVES_WITHIN_NS / SECOND));
+                       (unsigned long long)((storm_now(s) - began) / SECOND));
         storm_run_for(s, 500 * MS);
         storm_machines_update(s);
         storm_check_ranges(s);
