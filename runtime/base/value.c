@@ -81,6 +81,17 @@ struct value *value_set(struct value *map, const char *key)
     return value_set_bytes(map, BYTES(key));
 }
 
+/* Adds a key that the map does not have. */
+static struct value *add_key(struct value *map, struct bytes key)
+{
+    size_t i = map->count;
+    struct value *v = add_item(map);
+    map->keys[i] = (struct buf){ 0 };
+    if (buf_append(&map->keys[i], key) != ERR_OK)
+        abort();
+    return v;
+}
+
 struct value *value_set_bytes(struct value *map, struct bytes key)
 {
     assert(map->kind == VALUE_MAP);
@@ -89,11 +100,7 @@ struct value *value_set_bytes(struct value *map, struct bytes key)
         reset(&map->items[i]);
         return &map->items[i];
     }
-    struct value *v = add_item(map);
-    map->keys[i] = (struct buf){ 0 };
-    if (buf_append(&map->keys[i], key) != ERR_OK)
-        abort();
-    return v;
+    return add_key(map, key);
 }
 
 void value_put_nil(struct value *v)
@@ -161,9 +168,8 @@ void value_put_copy(struct value *v, const struct value *from)
     case VALUE_MAP:
         copy.kind = from->kind;
         for (size_t i = 0; i < from->count; i++) {
-            struct value *to = from->kind == VALUE_LIST
-                                   ? add_item(&copy)
-                                   : value_set_bytes(&copy, buf_bytes(&from->keys[i]));
+            struct value *to = from->kind == VALUE_LIST ? add_item(&copy)
+                                                        : add_key(&copy, buf_bytes(&from->keys[i]));
             value_put_copy(to, &from->items[i]);
         }
         break;

@@ -1,6 +1,7 @@
 #include "base/value.h"
 
 #include <math.h>
+#include <time.h>
 
 #include "base/test.h"
 
@@ -278,6 +279,24 @@ TEST(value_packed_from_outside_is_limited)
     CHECK_EQ(value_unpack(bytes_from(deep, sizeof deep), &back, NULL), ERR_TOO_LARGE);
     CHECK_EQ(value_unpack(bytes_from(many, sizeof many), &back, NULL), ERR_TOO_LARGE);
     CHECK_EQ(value_unpack(bytes_from(twice, sizeof twice), &back, NULL), ERR_INVALID_ARGUMENT);
+}
+
+TEST(a_copy_of_a_map_searches_no_keys)
+{
+    struct value map = { 0 }, copy = { 0 };
+    char key[16];
+    value_put_map(&map);
+    clock_t began = clock();
+    for (int i = 0; i < VALUE_KEYS_MAX; i++) { /* this searches all earlier keys */
+        snprintf(key, sizeof key, "key%06d", i);
+        value_set_number(&map, key, i);
+    }
+    clock_t built = clock();
+    value_put_copy(&copy, &map);
+    CHECK(clock() - built < (built - began) / 2);
+    CHECK(value_get_number(&copy, key, 0) == VALUE_KEYS_MAX - 1);
+    value_put_nil(&map);
+    value_put_nil(&copy);
 }
 
 TEST_MAIN()

@@ -16,7 +16,7 @@
 /* Limits for the requests of a remote console, so that a user cannot fill the node's memory. */
 enum {
     /* Limit for the number of values in the arguments of a request. The script's memory limit does not cover the copy
-     * that the loop thread makes of them, and copying a map takes quadratic time. */
+     * that the loop thread makes of them. */
     ARGUMENT_VALUES_MAX = 1000,
     /* Limit for the requests that still run after their scripts have ended. Without it a user could pile up requests:
      * start a statement, cancel it at once, and repeat. */
