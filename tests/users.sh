@@ -124,6 +124,22 @@ until_says $'bob\t10.99.0.1' sh -c "'$f' --certs '$tmp/anna' audit list -o raw |
 run 0 local_ console --eval '#admin.user.list()' # without a certificate: the Unix socket
 is 2
 
+case_of 'a job has the rights that an administrator has pushed, and a nested verb those of its caller'
+mkdir -p "$tmp/policy/"{jobs,verbs}
+grant="host.verb('user.grant', { name = 'bob', right = 'admin' })"
+echo "return { doc = 'Nests.', run = function(_, host) $grant end }" >"$tmp/policy/verbs/nest.lua"
+echo "return { every = '1h', rights = { 'operate' }, run = function(host)
+  host.verb('store.set', { id = 1, flags = { job = true } }) $grant end }" >"$tmp/policy/jobs/grant.lua"
+run 0 anna user grant bob policy
+until_says 'needs the right "admin"' sh -c "'$f' --certs '$tmp/bob' policy push '$tmp/policy' --yes --no-preview 2>&1"
+run 0 anna policy push "$tmp/policy" --yes --no-preview
+until_says 'user.grant needs a right that no job can have' bob policy jobs
+until_says 'store.set' sh -c "'$f' --certs '$tmp/anna' audit list -o raw | grep -a job:grant"
+until_says 'user "bob" needs the right "admin"' sh -c "'$f' --certs '$tmp/bob' nest 2>&1"
+until_says 'needs the right "admin"' sh -c "'$f' --certs '$tmp/bob' policy rollback 2>&1"
+run 0 anna policy rollback
+run 0 anna user revoke bob policy
+
 case_of 'a password instead of a certificate'
 mkdir "$tmp/public" && cp "$tmp/ca/ca.crt" "$tmp/public"
 echo 'first one' >"$tmp/password"
