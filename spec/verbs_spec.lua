@@ -21,7 +21,7 @@ describe('a shipped verb', function()
 
   it('sends only requests that the node knows', function()
     local count = 0
-    for _, module in ipairs(modules 'admin') do
+    for _, module in ipairs { 'lib.verbs.periodic', unpack(modules 'admin') } do
       local text = read('lua/' .. module:gsub('%.', '/') .. '.lua')
       for _, pattern in ipairs { "host%.call[(,] ?'(.-)'", "run = ask_%a+ '(.-)'" } do
         for name in text:gmatch(pattern) do

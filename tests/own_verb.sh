@@ -95,6 +95,22 @@ says 'ams 9 nil'
 run 0 "$f" console --eval 'help zone.move_out'
 says operate
 
+case_of 'own verbs and files keep their names when an upgrade ships the same ones'
+mkdir "$own/admin"
+mine() { echo "{ name = '$1', doc = 'Mine.', args = { { name = 'x', type = 'string', required = true } }, run = function(a) return a.x end },"; }
+echo "return { $(mine mine.periodic) }" >"$own/admin/periodic.lua"
+run 0 "$f" policy reload
+run 0 "$f" policy jobs
+echo "return { $(mine policy.jobs) $(mine policy.backup) $(mine cluster.alerts.send) }" >"$own/verbs/old.lua"
+run 0 "$f" policy reload
+for command in 'mine periodic' 'policy backup' 'cluster alerts-send'; do
+    # shellcheck disable=SC2086 # two words
+    run 0 "$f" $command kept
+    is kept
+done
+until_says kept "$f" policy jobs kept
+rm -r "$own/admin" "$own/verbs/old.lua"
+
 case_of 'a verb calls verbs, and waits'
 cat >"$own/verbs/mark.lua" <<'LUA'
 local function flag(host) return host.verb('store.show', { id = 1 }).flags.mark end

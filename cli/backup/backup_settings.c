@@ -124,7 +124,7 @@ size_t backup_user_count(const struct backup_head *head)
     return n;
 }
 
-/* Like parse_list(), but without the file that the verb policy.backup makes up if there are no scripts. */
+/* Like parse_list(), but without the file that policy.export_with_revision makes up if there are no scripts. */
 static struct value *parse_scripts(const struct backup_head *head)
 {
     struct value *list = parse_list(head->scripts);
@@ -141,7 +141,7 @@ size_t backup_script_count(const struct backup_head *head)
     return n;
 }
 
-/* Returns the revision that the verb policy.backup has added to the scripts. NULL: there is none. */
+/* Returns the revision that the verb policy.export_with_revision has added to the scripts. NULL: there is none. */
 static struct value *parse_revision_of_scripts(const struct backup_head *head)
 {
     struct value *list = parse_list(head->scripts), *policy = NULL;

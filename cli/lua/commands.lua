@@ -185,13 +185,15 @@ function commands.add_from_node(words, is_brief)
   end
   local rows = host.call('connect_early', options).code == cli.OK and cli.ask 'help'
   for _, row in ipairs(named_items(rows, 'verb')) do
-    if not admin.find(row.verb) then
+    local shipped = admin.find(row.verb)
+    if not shipped or shipped.gives_way and shipped.doc ~= row.doc then
       local args = {}
       for word in line_of(row.arguments):gmatch '%S+' do
         local bracket, name, kind = word:match '^(%[?)([%w_.-]+)=(%w+)'
         args[#args + 1] = name and { name = name, type = kind, required = bracket == '' }
       end
-      commands.add(command_of({ name = row.verb, doc = line_of(row.doc), args = args }, { is_from_node = true }))
+      local c = command_of({ name = row.verb, doc = line_of(row.doc), args = args }, { is_from_node = true })
+      if shipped then by_name[c.name] = c else commands.add(c) end
     end
   end
   return type(rows) == 'table'

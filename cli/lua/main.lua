@@ -17,10 +17,18 @@ local function named_by(words)
   return words[2] and commands.find(words[1] .. ' ' .. words[2]), 2
 end
 
+--- Returns true if the words name a shipped command whose name a verb of the node may have taken.
+---@param words string[]
+---@return boolean?
+local function may_give_way(words)
+  local c = named_by(words)
+  return c and c.verb and c.verb.gives_way
+end
+
 --- Prints the help for the whole program, a command, or a group of commands.
 ---@param words string[]
 local function show_help(words)
-  if not named_by(words) then commands.add_from_node({}, true) end
+  if not named_by(words) or may_give_way(words) then commands.add_from_node({}, true) end
   local c = named_by(words)
   if c then return cli.print(help.command(commands.in_full(c))) end
   if not words[1] then return cli.print(help.all()) end
@@ -170,6 +178,7 @@ local function dispatch(words, wants_help)
     return cli.USAGE
   end
   local is_group_help = (words[2] == '--help' or words[2] == '-h') and not commands.find(words[1])
+  if may_give_way(words) then commands.add_from_node(words, true) end
   local has_node = not named_by(words) and commands.add_from_node(words, is_group_help or looks_like_mistake(words))
   local c, name_words = named_by(words)
   if c then return run(commands.in_full(c), name_words, words) end

@@ -29,7 +29,7 @@ local function list_scripts(_, host)
   return answer
 end
 
---- Runs policy.backup. The program of release 0.2 saves the list of scripts as it is, and nothing else of the policy.
+--- The program of release 0.2 saves the list of scripts as it is, and nothing else of the policy.
 ---@param host kv.Host
 ---@return table[]
 local function export_with_revision(_, host)
@@ -106,7 +106,7 @@ return {
   },
   { name = 'policy.export', doc = "The pushed files, or those of the node's lua_dir; none if the embedded scripts run.", command = false },
   {
-    name = 'policy.backup', request = 'policy.export', run = export_with_revision, command = false,
+    name = 'policy.export_with_revision', request = 'policy.export', run = export_with_revision, command = false,
     doc = 'Like policy.export, with the revision in force in the first file; for backups by release 0.2.',
   },
   {

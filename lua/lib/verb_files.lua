@@ -13,6 +13,9 @@ local args = require 'lib.args'
 
 local verb_files = {}
 
+-- The shipped verbs that are newer than some users' folders. A user's verb may have the name of one: then that one is left out.
+local GIVING_WAY = { 'lib.verbs.periodic' }
+
 -- The fields of a verb and of an argument, with their Lua types.
 local VERB = {
   name = 'string', alias = 'string', role = 'string', doc = 'string', example = 'string', args = 'table', request = 'string',
@@ -119,7 +122,7 @@ local function verb_modules()
   return names
 end
 
---- Returns the verbs of all files in admin/ and verbs/. Raises an error if one is wrong.
+--- Returns the verbs of all files in admin/ and verbs/, and those of GIVING_WAY. Raises an error if one is wrong.
 ---@param others kv.Verb[] the verbs that exist already
 ---@return kv.Verb[]
 function verb_files.load(others)
@@ -139,6 +142,15 @@ function verb_files.load(others)
         error(("%s: verb '%s': %s"):format(file, tostring(type(verb) == 'table' and verb.name or default_name or i), problem), 0)
       end
       verbs[#verbs + 1] = verb
+    end
+  end
+  for _, module in ipairs(modules and GIVING_WAY or {}) do
+    for _, verb in ipairs(require(module)) do
+      local is_taken = reserve(setmetatable({}, { __index = names }), verb.name)
+      if not is_taken then
+        assert(not complete(verb, names, nil, true), verb.name)
+        verbs[#verbs + 1], verb.gives_way = verb, true
+      end
     end
   end
   return verbs

@@ -31,6 +31,7 @@ function modules(folder) end
 ---@field command? kv.Command|kv.Command[]|false only for shipped verbs; false: it is no command of its own
 ---@field example? string
 ---@field alias? string a second name
+---@field gives_way? boolean set when a shipped verb is loaded whose name a user's verb may take
 ---@field role? 'viewer'|'operator'|'author'|'auditor'|'admin' only shown by help: the node checks each request of `run`
 
 ---@class kv.Job what a file of jobs/ returns

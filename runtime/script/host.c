@@ -33,12 +33,43 @@ static void task_run(struct env_job *job)
     task->run(task);
 }
 
+/* Returns an idle admin thread, and starts another one only if all before it are busy. NULL: there is none. */
+static struct env_lane *idle_admin_lane(struct script_host *host)
+{
+    for (size_t i = 0; i < SCRIPT_ADMIN_LANES; i++) {
+        struct env_lane **lane = &host->admin_lanes[i];
+        if (*lane == NULL &&
+            env_lane_open(host->env, ENV_LANE_SCRIPT, "admin", lane, &(struct err){ 0 }) != ERR_OK)
+            return NULL;
+        if (env_lane_depth(*lane) == 0)
+            return *lane;
+    }
+    return NULL;
+}
+
+/* Gives the idle admin threads to the oldest tasks that lack one. No task is queued behind another, which may sleep for
+ * an hour, unless all are cancelled. */
+static void assign_admin_lanes(struct script_host *host)
+{
+    list_for_each(link, &host->tasks) {
+        struct script_task *task = container_of(link, struct script_task, link);
+        if (!task->lacks_lane)
+            continue;
+        struct env_lane *lane = host->closing ? host->admin_lanes[0] : idle_admin_lane(host);
+        if (lane == NULL)
+            return;
+        task->lacks_lane = false;
+        env_work(lane, &task->job);
+    }
+}
+
 static void task_done(struct env_job *job)
 {
     struct script_task *task = container_of(job, struct script_task, job);
     env_timer_stop(task->host->env, &task->deadline);
     list_remove(&task->link);
     list_init(&task->link);
+    assign_admin_lanes(task->host);
     task->done(task);
 }
 
@@ -68,22 +99,11 @@ void script_task_start(struct script_task *task, struct script_host *host, struc
     list_push_back(&host->tasks, &task->link);
     if (deadline_ms > 0)
         env_timer_start(host->env, &task->deadline, deadline_ms * MS);
-    env_work(lane, &task->job);
-}
-
-struct env_lane *script_host_admin_lane(struct script_host *host)
-{
-    struct env_lane *best = host->admin_lanes[0];
-    /* stops at the first idle thread, and starts another thread only if all before it are busy */
-    for (size_t i = 1; i < SCRIPT_ADMIN_LANES && env_lane_depth(best) > 0; i++) {
-        struct env_lane **lane = &host->admin_lanes[i];
-        if (*lane == NULL &&
-            env_lane_open(host->env, ENV_LANE_SCRIPT, "admin", lane, &(struct err){ 0 }) != ERR_OK)
-            return best; /* no further thread can be started, so the least busy one is shared */
-        if (env_lane_depth(*lane) < env_lane_depth(best))
-            best = *lane;
-    }
-    return best;
+    task->lacks_lane = lane == NULL;
+    if (lane != NULL)
+        env_work(lane, &task->job);
+    else
+        assign_admin_lanes(host);
 }
 
 /* ---- Plans --------------------------------------------------------------------------------- */
@@ -665,6 +685,7 @@ void script_host_close(struct script_host *host)
         script_session_close(container_of(host->sessions.next, struct script_session, link));
     for (struct list *l = host->tasks.next; l != &host->tasks; l = l->next)
         script_task_stop(container_of(l, struct script_task, link), ERR_CANCELLED);
+    assign_admin_lanes(host);
     for (size_t i = 0; i < SCRIPT_ADMIN_LANES; i++)
         env_lane_close(host->admin_lanes[i]);
     env_lane_close(host->policy_lane);

@@ -13,10 +13,12 @@ struct script_task {
     struct script_stop stop;
     struct script_host *host;
     struct list link; /* in host->tasks until done() */
+    bool lacks_lane;  /* it waits for an idle admin thread */
     void (*run)(struct script_task *task);
     void (*done)(struct script_task *task);
 };
-/* Queues a task for the thread of `lane`. Call it on the loop thread. deadline_ms 0: no deadline. */
+/* Queues a task for the thread of `lane`; NULL: for the first admin thread that is idle. Call it on the loop thread.
+ * deadline_ms 0: no deadline. */
 void script_task_start(struct script_task *task, struct script_host *host, struct env_lane *lane,
                        uint32_t deadline_ms);
 /* Tells the task's script to end with the error `reason`, and returns at once. A script that has not started yet ends
@@ -128,8 +130,6 @@ struct script_waiting_task {
     uint64_t began; /* env_now() */
 };
 void script_waiting_task_start(struct script_waiting_task *t, struct script_host *host);
-/* Returns the admin thread with the least work. Call it on the loop thread. */
-struct env_lane *script_host_admin_lane(struct script_host *host);
 /* Identifies the calling thread: returns an address that is different in every thread. */
 const void *script_host_thread(void);
 /* Handles the requests policy.list, policy.export and policy.reload, on the loop thread. Returns false if `name` is

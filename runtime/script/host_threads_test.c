@@ -270,6 +270,29 @@ TEST(threads_admin_verbs_run_side_by_side)
     close_host(f);
 }
 
+TEST(threads_a_queued_verb_takes_the_first_thread_that_is_free)
+{
+    enum { THREADS = 16 };
+    struct fixture *f = open_host();
+    struct answer waiting[THREADS] = { 0 }, status = { 0 }, last = { 0 };
+    for (int i = 0; i < THREADS; i++) {
+        script_admin(f->host, BYTES("store.list"), BYTES(""), "test", "", on_admin, &waiting[i]);
+        for (int k = 0; k < 60000 && f->held_count == i; k++)
+            world_run(f->world);
+    }
+    script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &status);
+    script_call_reply(f->held[--f->held_count], ERR_UNAVAILABLE, NULL, NULL);
+    for (int i = 0; i < 10000 && !status.received; i++)
+        world_run(f->world);
+    CHECK(status.received);
+    CHECK_EQ(status.rc, ERR_OK);
+    /* one that still has no thread ends with the host */
+    script_admin(f->host, BYTES("store.list"), BYTES(""), "test", "", on_admin, &status);
+    script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &last);
+    close_host(f);
+    CHECK_EQ(last.rc, ERR_CANCELLED);
+}
+
 TEST(threads_close_during_all_kinds_of_work)
 {
     for (int round = 0; round < 5; round++) {

@@ -77,7 +77,7 @@ static void begin_verb(struct node_admin *a, const struct node_call *call, const
     struct bytes verb = from_pb(q->verb);
     /* A client that follows no redirects is older than revisions, so its backups ask only for the scripts. */
     if (!call->request->caller->follows_redirects && bytes_equal(verb, BYTES("policy.export")))
-        verb = BYTES("policy.backup");
+        verb = BYTES("policy.export_with_revision");
     a->running++;
     /* A wait ends a little before the client gives up, so that the client learns what it was for. */
     uint64_t deadline = call->request->deadline, margin = 500 * MS;

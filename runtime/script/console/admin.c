@@ -45,7 +45,7 @@ void script_waiting_task_start(struct script_waiting_task *t, struct script_host
     t->began = env_now(host->env);
     t->caller.host = host;
     t->caller.stop = &t->task.stop;
-    script_task_start(&t->task, host, script_host_admin_lane(host), /* deadline_ms */ 0);
+    script_task_start(&t->task, host, /* lane */ NULL, /* deadline_ms */ 0);
     t->task.deadline.fire = watch_task;
     watch_task(&t->task.deadline);
 }
@@ -114,9 +114,10 @@ static void verb_done(struct script_task *task)
  * them. */
 static bool replaces_policy(struct bytes verb)
 {
-    static const char *const verbs[] = { "policy.history", "policy.nodes",    "policy.revision",
-                                         "policy.push",    "policy.rollback", "policy.set",
-                                         "policy.unset",   "policy.backup" };
+    static const char *const verbs[] = { "policy.history",  "policy.nodes",
+                                         "policy.revision", "policy.push",
+                                         "policy.rollback", "policy.set",
+                                         "policy.unset",    "policy.export_with_revision" };
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
         if (bytes_equal(verb, BYTES(verbs[i])))
             return true;

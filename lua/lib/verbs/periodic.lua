@@ -1,4 +1,4 @@
--- flotilla: admin/periodic.lua
+-- flotilla: lib/verbs/periodic.lua
 --
 -- Verbs that show jobs and alerts.
 
