@@ -46,7 +46,7 @@ run 0 "$f" store list
 says '{"tier":"hdd","weight":2}'
 run 0 "$f" store unset 1 weight tier
 run 0 "$f" store list
-[[ $out != *flags* ]] || failed "without flags, a pipe gets a new column: $out"
+[[ $out != *hdd* ]] || failed "the flags are still shown: $out"
 
 case_of 'shorthands, and ids'
 run 0 "$f" console --eval help
