@@ -14,8 +14,9 @@ failed=0
 while IFS= read -r line; do
     options=${line%%#*}
     [ -n "${options// /}" ] || continue
+    [[ $options = *--storm* ]] || options+=' --no-shrink'
     # shellcheck disable=SC2086 # options are words
-    "$flotilla" sim $options --no-shrink || {
+    "$flotilla" sim $options || {
         echo "repeat: flotilla sim $options"
         failed=1
     }

@@ -266,16 +266,18 @@ void fan_out_part_end(struct fan_out_part *p)
 static void round_begin(struct fan_out *s)
 {
     s->running = 1; /* so that the round does not end while parts are still being started */
+    struct fan_out_part *part = NULL;
     for (uint32_t i = 0; i < s->count; i++) {
         err_t rc = ERR_UNAVAILABLE;
         if (!fan_out_may_repeat(s, i))
             continue;
         size_t weight = s->ops->item_bytes != NULL ? s->ops->item_bytes(s, i) : 0;
-        struct fan_out_part *p = s->ops->slot != NULL
-                                     ? part_with_room(s, s->ops->slot(s, i), weight, &rc)
-                                     : part_for_key(s, i);
-        if (p != NULL)
-            part_add(p, i, weight);
+        if (s->ops->slot != NULL)
+            part = part_with_room(s, s->ops->slot(s, i), weight, &rc);
+        else if (s->ops->joins_previous == NULL || !s->ops->joins_previous(s, i))
+            part = part_for_key(s, i);
+        if (part != NULL)
+            part_add(part, i, weight);
         else
             fan_out_refuse(s, i, rc);
     }

@@ -41,6 +41,8 @@ struct fan_out_ops {
      * those of one region are always one part, so that they can be one log entry. False: the route is not known. */
     uint16_t (*slot)(struct fan_out *s, uint32_t item);
     bool (*find_route)(struct fan_out *s, uint32_t item, struct kv_route *ret);
+    /* Returns true if an item must be in the same part as the one before it. NULL: none must. */
+    bool (*joins_previous)(struct fan_out *s, uint32_t item);
     /* Returns how many bytes an item adds to the request of its part. NULL: none. */
     size_t (*item_bytes)(struct fan_out *s, uint32_t item);
     /* Called for a part whose region this store leads. Runs the operation, settles or refuses each item, and then calls

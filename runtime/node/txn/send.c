@@ -173,6 +173,13 @@ static bool find_route(struct fan_out *fan, uint32_t item, struct kv_route *ret)
     return node_routes_find_row(fan->node, s->ns, s->ops[item].key, ret);
 }
 
+/* The check of a key holds for its write only if both are in one log entry. */
+static bool has_previous_key(struct fan_out *fan, uint32_t item)
+{
+    const struct txn_send *s = container_of(fan, struct txn_send, fan);
+    return item > 0 && bytes_equal(s->ops[item].key, s->ops[item - 1].key);
+}
+
 static void encode_request(const struct fan_out_part *part, struct buf *request)
 {
     const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
@@ -239,6 +246,7 @@ void txn_send(struct node_txn *t, struct txn_send *s)
                                             .writes = true,
                                             .is_eager = true,
                                             .find_route = find_route,
+                                            .joins_previous = has_previous_key,
                                             .run_here = txn_ask_this_store,
                                             .encode_request = encode_request,
                                             .decode_response = decode_response,
