@@ -62,8 +62,8 @@ TEST(seeds_run_in_parallel_and_are_summed)
 TEST(seeds_shrink_a_failure_to_one_command)
 {
     char bad[32];
-    struct seeds_plan plan = { .first = { .seed = 28, .nodes = 1, .seconds = 120 },
-                               .count = 10,
+    struct seeds_plan plan = { .first = { .seed = 1, .nodes = 1, .seconds = 120 },
+                               .count = 4,
                                .jobs = 1,
                                .shrink = true,
                                .output.log = LOGGER_ERROR };

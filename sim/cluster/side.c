@@ -19,7 +19,7 @@ const char *side_kind_name(enum side_kind kind)
     static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
                                          "settings",     "users",    "rules",      "policy",
                                          "transactions", "watches",  "solo",       "edges",
-                                         "sweeps",       "backups" };
+                                         "waits",        "sweeps",   "backups" };
     return names[kind];
 }
 
@@ -236,7 +236,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_
                                                   &side_drops,   &side_settings, &side_users,
                                                   &side_rules,   &side_policy,   &side_txn,
                                                   &side_watch,   &side_solo,     &side_edges,
-                                                  &side_sweeps,  &side_backups };
+                                                  &side_waits,   &side_sweeps,   &side_backups };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);

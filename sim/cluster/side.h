@@ -12,6 +12,7 @@
  *   watches      a watcher gets every change between its marks, or is told                     side_watch.c
  *   solo         a client that has its keys to itself gets exactly the results that it expects side_solo.c
  *   edges        requests at a limit are served; larger and malformed ones are refused         side_edges.c
+ *   waits        polls and requests for locked keys wait as long as they should                side_waits.c
  *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *
@@ -43,6 +44,7 @@ enum side_kind {
     SIDE_WATCH,
     SIDE_SOLO,
     SIDE_EDGES,
+    SIDE_WAITS,
     SIDE_SWEEPS,
     SIDE_BACKUPS,
     SIDE_KINDS

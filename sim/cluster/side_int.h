@@ -48,7 +48,7 @@ struct side_ops {
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_watch, side_solo, side_edges,
-    side_sweeps, side_backups;
+    side_waits, side_sweeps, side_backups;
 
 struct side_load {
     const struct side_ops *ops;

@@ -363,6 +363,14 @@ static void restore_built_in_policy(struct rules *s)
         pd_set_policy(node_pd(n), NULL);
 }
 
+/* The revision before a failing one always works. */
+static void try_revision(void *self, const struct pd_view *view,
+                         void (*done)(void *user, const struct pd_plan *plan), void *user)
+{
+    (void)self, (void)view;
+    done(user, &(struct pd_plan){ 0 });
+}
+
 static void plan(void *self, const struct pd_view *view,
                  void (*done)(void *user, const struct pd_plan *plan), void *user)
 {
@@ -394,7 +402,9 @@ static void plan(void *self, const struct pd_view *view,
     for (size_t i = 0; i < count; i++)
         before[i] = view->regions[i];
     s->revision = result.rules != NULL ? result.revision : s->revision;
+    pd_revisions_try_with(pd, &(struct pd_policy){ .plan = try_revision });
     done(user, &result);
+    pd_revisions_try_with(pd, &(struct pd_policy){ 0 });
     if (offers && pd_is_leader(pd))
         check_offer(s, pd, row.len == 0, fate);
     check_enforcement(s, pd, view->decision_id, before, count);
@@ -563,7 +573,8 @@ static void act(struct side_load *load)
         return;
     check_leader(s, pd, node);
     check_view(s, pd);
-    if (s->stage == CHANGING && draw(s, 100) == 0) {
+    if (s->stage == CHANGING && !fails(s) &&
+        value_get(pd_revisions_in_force(pd), "digest") != NULL && draw(s, 60) == 0) {
         s->fails_until = sim_cluster_now(load->cluster) + draw(s, 2 * PD_ROLLBACK_AFTER_MS) * MS;
         /* a new revision would prevent the automatic rollback, or end its effect */
         load->all->loads[SIDE_POLICY]->next_at = s->fails_until + 10 * SECOND;

@@ -64,6 +64,10 @@ static struct hosted *hosted_of(struct side_load *load)
                                    sim_cluster_config(load->cluster)->trace != NULL ? trace : NULL,
                                .self = load,
                                .checked = &load->checked };
+    for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
+        uint64_t bytes = sim_cluster_node_config(load->cluster, i)->watch.buffer_bytes;
+        h->host.buffer_bytes = bytes > h->host.buffer_bytes ? bytes : h->host.buffer_bytes;
+    }
     h->count = (unsigned)prng_range(&load->prng, 2,
                                     load->kind == SIDE_TXN ? CLIENTS_MAX : SIM_TXN_WATCHERS_MAX);
     h->burst = (unsigned)limits_random(&load->prng, load->kind == SIDE_TXN ? 128 : 4,

@@ -277,6 +277,40 @@ static void read_keys(struct sim_txn_clients *t, struct client *c)
     call(t, c, &q, was_read);
 }
 
+/* A watcher knows the keys as they were at its mark, so a check may have a mark in place of a read stamp. */
+static void was_polled(struct sim_txn_clients *t, struct client *c, err_t rc, struct bytes response)
+{
+    struct draft *d = &c->draft;
+    const PbWatchResponse *r = must_have(PB_DECODE(WatchResponse, response, &d->arena, NULL));
+    d->reads_left--;
+    if (rc != ERR_OK)
+        return;
+    c->to = r->more ? tracker_key_at(from_pb(r->next_key)) : c->to;
+    bool is_range = c->to != c->from + 1 || draw(t, 2) == 0;
+    PbTxnCheck *check =
+        PB_NEW(&d->arena, TxnCheck, .kind = is_range ? TXN_CHECK_RANGE : TXN_CHECK_UNCHANGED,
+               .key = to_pb(tracker_name(c->from)), .read_stamp = r->mark);
+    if (is_range)
+        check->end_key = to_pb(tracker_name(c->to));
+    d->bases[d->message->n_checks] = (struct basis){ c->from, c->to, r->mark };
+    PB_ADD(&d->arena, d->message, checks, check);
+    for (unsigned key = c->from; key < c->to; key++)
+        if (d->request.seen[key] == TRACKER_NONE)
+            d->request.seen[key] = tracker_seal(t->tracker, key, r->mark);
+    go_on(t, c);
+}
+
+static void poll_keys(struct sim_txn_clients *t, struct client *c)
+{
+    struct tracker_request q = tracker_blank();
+    draw_range(t, c);
+    c->method = NET_WATCH;
+    PB_ENCODE(&c->body,
+              PB(WatchRequest, .namespace_id = t->host->ns, .key = to_pb(tracker_name(c->from))));
+    pb_append_bytes(&c->body, PB_RAW_SCAN_REQUEST_END_KEY, tracker_name(c->to));
+    call(t, c, &q, was_polled);
+}
+
 /* ---- Writes -------------------------------------------------------------------------------------------------- */
 
 /* Returns a random key of the set; of all keys if it is empty. */
@@ -500,7 +534,7 @@ static void go_on(struct sim_txn_clients *t, struct client *c)
     if (begins && draw(t, 4) == 0)
         read_plainly(t, c);
     else if (d->reads_left > 0)
-        read_keys(t, c);
+        (draw(t, 6) == 0 ? poll_keys : read_keys)(t, c);
     else
         write_keys(t, c);
 }

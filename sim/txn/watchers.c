@@ -14,6 +14,7 @@ struct watcher {
     /* the running poll */
     unsigned from, to;
     uint64_t mark;
+    size_t known[TRACKER_KEYS]; /* the last state of each key when it was sent */
     uint32_t wait_ms;
     bool every_change, want_previous, whole_range;
     bool resumes;       /* its mark is UNFINISHED */
@@ -67,6 +68,29 @@ static size_t check_key(const struct sim_txn_host *host, const struct watcher *w
     return count;
 }
 
+/* Compares a response for the keys up to `to` with the changes that were applied before its poll was sent. */
+static void check_backlog(const struct sim_txn_host *host, const struct watcher *w,
+                          const PbWatchResponse *r, unsigned to)
+{
+    enum { CHANGE_BYTES_MIN = 96 }; /* of memory for a change in a node's buffer */
+    uint64_t changes = 0;
+    for (unsigned key = w->from; key < to; key++) {
+        const struct tracker_state *s = &host->tracker->keys[key].states[w->known[key]];
+        if (r->n_events == 0 && !w->is_unfinished && s->stamp > r->mark)
+            tracker_fail(host->tracker,
+                         "the mark %" PRIu64
+                         " comes without events, and is before an old change of key %u",
+                         r->mark, key);
+        for (; w->mark != 0 && s->stamp > w->mark; s--)
+            changes++;
+    }
+    if (!r->catch_up && !w->whole_range && host->buffer_bytes != 0 &&
+        changes * CHANGE_BYTES_MIN > host->buffer_bytes)
+        tracker_fail(host->tracker,
+                     "a node has %" PRIu64 " changes in a buffer of %" PRIu64 " bytes", changes,
+                     host->buffer_bytes);
+}
+
 static void check_response(const struct sim_txn_host *host, struct watcher *w,
                            const PbWatchResponse *r)
 {
@@ -90,6 +114,7 @@ static void check_response(const struct sim_txn_host *host, struct watcher *w,
         if (r->events[i]->stamp < r->events[i - 1]->stamp)
             tracker_fail(host->tracker, "the events up to mark %" PRIu64 " are out of order",
                          r->mark);
+    check_backlog(host, w, r, to);
     *host->checked += 1 + events;
 }
 
@@ -138,20 +163,22 @@ static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsig
                         .whole_range = w->whole_range, .wait_ms = w->wait_ms));
     if (w->to < TRACKER_KEYS || prng_chance(host->prng, 1, 2))
         pb_append_bytes(&body, PB_RAW_SCAN_REQUEST_END_KEY, tracker_name(w->to));
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        w->known[key] = host->tracker->keys[key].count - 1;
     w->is_polling = true;
     host->send(host->self, number, NET_WATCH, &body);
 }
 
-/* Sets the marks to the stamp of a recent change. Returns false if that is surely too old. */
+/* Sets the marks to the stamp of a recent change, or to "now". Returns false if that is surely too old. */
 static bool go_back(const struct sim_txn_host *host, struct watcher *w)
 {
     unsigned from = (unsigned)prng_below(host->prng, TRACKER_KEYS);
     const struct tracker_key *k = &host->tracker->keys[prng_below(host->prng, TRACKER_KEYS)];
     size_t state = prng_range(host->prng, k->count > 3 ? k->count - 3 : 0, k->count - 1);
-    uint64_t stamp = k->states[state].stamp;
+    uint64_t stamp = prng_chance(host->prng, 1, 8) ? 0 : k->states[state].stamp;
     for (unsigned key = 0; key < TRACKER_KEYS; key++)
         w->marks[key] = key >= from ? stamp : UINT64_MAX;
-    return stamp + hlc_pack(host->retention_s * UINT64_C(1000), 0) > k->sealed;
+    return stamp == 0 || stamp + hlc_pack(host->retention_s * UINT64_C(1000), 0) > k->sealed;
 }
 
 void sim_txn_watcher_poll(struct sim_txn_watchers *all, unsigned number)
