@@ -6,7 +6,7 @@
 #
 #   tests/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 4
 set -uo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit 2
 flotilla=${FLOTILLA:-build/release/bin/flotilla}
 first=${1:-1}
 count=${2:-4}

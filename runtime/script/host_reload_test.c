@@ -141,6 +141,7 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
     size_t count = 0;
     make_folder(f, "lua/lib");
     make_folder(f, "lua/lib/rules");
+    make_folder(f, "lua/lib/verbs");
     make_folder(f, "lua/admin");
     make_folder(f, "lua/passes");
     for (; script_embedded(count, &name, &text); count++) {
