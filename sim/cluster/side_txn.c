@@ -143,12 +143,15 @@ static void poll_one(struct side_load *load, size_t number)
     sim_txn_watcher_poll(hosted_of(load)->watchers, (unsigned)number);
 }
 
-/* The first watcher must get past the last change of each key. */
+/* The first watcher must get past the last change of each key. A page may have room for only one change. */
 static void catch_up(struct side_load *load)
 {
-    unsigned key, polls = 0;
+    unsigned key;
+    size_t polls_left = 200;
+    for (key = 0; key < TRACKER_KEYS; key++)
+        polls_left += hosted_of(load)->host.tracker->keys[key].count;
     while ((key = sim_txn_watcher_lags_at(hosted_of(load)->watchers, 0)) < TRACKER_KEYS)
-        if (++polls > 200 || !side_insist(load, poll_one, 0)) {
+        if (polls_left-- == 0 || !side_insist(load, poll_one, 0)) {
             side_fail(load, "after all faults ended, the mark of key %u stays behind", key);
             return;
         }
