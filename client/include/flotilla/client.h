@@ -132,7 +132,7 @@ FLOTILLA_API enum flotilla_class flotilla_error_class(int code);
 /* Returns the name of a code, such as "CONFLICT", as a static string; "UNKNOWN" for an unknown
  * code. */
 FLOTILLA_API const char *flotilla_code_name(int code);
-FLOTILLA_API const char *flotilla_version(void); /* "0.1.0"; a static string */
+FLOTILLA_API const char *flotilla_version(void); /* "0.4.0"; a static string */
 
 /* ---- Bytes ---- */
 
@@ -251,7 +251,7 @@ FLOTILLA_API void flotilla_set_exactly_once(struct flotilla *db, bool on);
 FLOTILLA_API bool flotilla_set_trace(struct flotilla *db, const char *traceparent);
 
 struct flotilla_server {
-    char identity[64]; /* "flotilla/0.1.0" */
+    char identity[64]; /* "flotilla/0.4.0" */
     char cluster_id[33];
     uint64_t node_id;
     /* version of the protocol; the server's limits: bytes in a frame, unanswered requests on a connection */
