@@ -193,6 +193,8 @@ static void check_matches(struct member *m, const struct raft_status *s)
 static void check_lease(struct member *m, const struct raft_status *s)
 {
     struct group *g = m->g;
+    if (member_has_ticks_due(m))
+        group_fail(g, "the simulator has run %lu without its due ticks (raft.h, duty 6)", U(m->id));
     if (!raft_lease_valid(m->r))
         return;
     g->ret->counts.leases++;

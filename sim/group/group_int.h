@@ -152,6 +152,8 @@ bool member_stalled(const struct member *m);
 /* In runs with leases, passes the elapsed ticks to the core. Call it before any other function on the member (raft.h,
  * duty 6). */
 void member_update_clock(struct member *m);
+/* In runs with leases: true if the member's clock has counted ticks that the core has not got yet. */
+bool member_has_ticks_due(const struct member *m);
 void member_create(struct group *g, raft_id id, const struct raft_conf *conf);
 void member_free(struct member *m);
 void member_open(struct member *m);

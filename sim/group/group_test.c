@@ -35,4 +35,14 @@ TEST(group_runs_pass_and_repeat)
     CHECK(sum.elections > 60 && sum.changes > 0 && sum.reads_served > 60 && sum.committed > 10000);
 }
 
+/* In this run a leader is still stalled when the faults end. It had a lease when the stall began, and another member
+ * was elected since. It must get the ticks that it has missed before it does anything else (raft.h, duty 6). */
+TEST(a_stall_that_ends_with_the_run_counts_against_the_lease)
+{
+    struct group_result result;
+    group_run(&(struct group_plan){ .seed = 71000665321, .events = 50000 }, NULL, &result);
+    if (result.failed)
+        fail_msg("%s", result.why);
+}
+
 TEST_MAIN()

@@ -433,6 +433,11 @@ static uint64_t clock_of(const struct member *m)
     return (m->g->now + m->phase) / m->period;
 }
 
+bool member_has_ticks_due(const struct member *m)
+{
+    return clock_of(m) != m->ticks_reported;
+}
+
 void member_update_clock(struct member *m)
 {
     if (!m->up || !(m->cfg.flags & RAFT_LEASE_READ))

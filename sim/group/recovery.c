@@ -212,6 +212,8 @@ void recovery_check(struct group *g)
         g->members[i].stalled_until = 0;
         if (!g->members[i].up)
             member_open(&g->members[i]);
+        /* run_until_idle() passes no ticks, so a member gets those here that it has missed, as in a stall */
+        member_update_clock(&g->members[i]);
     }
     check_progress(g);
     if (!group_failed(g))
