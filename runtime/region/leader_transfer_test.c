@@ -1,4 +1,5 @@
 /* Tests that a leadership transfer does not keep requests waiting, also if it cannot succeed. */
+#include "merge.h"
 #include "testing/fixture_change.inc"
 
 #define SHORT_NS (200 * MS) /* much less than an election timeout */
@@ -298,6 +299,37 @@ TEST(transfer_right_half_without_a_term_does_not_vote_just_after_a_restart)
     deliver(f, m->id, &request);
     CHECK(is_sent_soon(f, m->id, 20, RAFT_MSG_PREVOTE_RESP, &response));
     cluster_free(c);
+}
+
+/* A policy wants the two leaders on different stores, and asks for that more often than a merge takes its steps. It
+ * moves the leader of the right region, or of the left one. The merge must still end. Found by flotilla sim. */
+TEST(transfers_do_not_keep_a_merge_from_ending)
+{
+    for (unsigned moves_left = 0; moves_left < 2; moves_left++) {
+        struct cluster *c = cluster_new(1715);
+        put_many(leader(c), 10);
+        run_for(c, 3 * SECOND);
+        split_at(c, 1, "k5", 20);
+        run_for(c, 3 * SECOND);
+        struct machine *m = leader_of(c, 1), *f = follower(c, 1);
+        merge_start(c, 1, 20);
+        (void)!region_transfer(m->regions, 20, f->id, NULL); /* as an election would */
+        for (int i = 0; i < 30 * 100 && info_of(m, 20).id != 0; i++) {
+            run_for(c, 10 * MS);
+            for (uint64_t id = 1; id <= MEMBERS; id++) {
+                struct machine *both = machine(c, id);
+                uint64_t region = moves_left ? 1 : 20, to = id % MEMBERS + 1;
+                if (info_of(both, 1).leads && info_of(both, 20).leads &&
+                    region_merge_check_transfer(both->regions, region, to, NULL) == ERR_OK)
+                    (void)!region_transfer(both->regions, region, to, NULL);
+                env_timer_start(both->env, &both->kick, 0);
+            }
+        }
+        CHECK_EQ(info_of(m, 20).id, 0);
+        CHECK_EQ(region_merge_check_transfer(m->regions, 1, f->id, NULL), ERR_OK);
+        CHECK_EQ(put_now(c, leader_of(c, 1), "k7", "new"), ERR_OK);
+        cluster_free(c);
+    }
 }
 
 TEST_MAIN()

@@ -47,3 +47,10 @@ MUST_USE err_t region_merge_decode(struct bytes in, struct region_merge *ret); /
 const char *region_merge_refused(const struct region_meta *meta, const struct region_merge *m);
 /* Adds the right region's range to the left region. After ERR_NOMEM nothing has changed. */
 MUST_USE err_t region_merge_apply(struct region_meta *meta, const struct region_merge *m);
+
+struct region_store;
+/* To be called before region_transfer() for an operator. A merge takes one step a second, on the store that leads both
+ * regions. If a policy could move the leaders apart between two steps, the merge would neither be done nor given up,
+ * and the right region would stay fenced. ERR_FAILED_PRECONDITION: a transfer of region `id` to `store` would do so. */
+MUST_USE err_t region_merge_check_transfer(struct region_store *rs, uint64_t id, uint64_t store,
+                                           struct err *e);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "pd/version.h"
+#include "region/merge.h"
 #include "reports.h"
 
 /* How long a region is watched for the effect of an operator: TRANSFER_NS for a leader transfer, which Raft gives up
@@ -45,12 +46,19 @@ static err_t do_change_peers(struct node_operators *o, const struct pd_operator 
                                op->peer_count, e);
 }
 
+static err_t start_transfer(struct node_operators *o, uint64_t region, uint64_t store,
+                            struct err *e)
+{
+    err_t rc = region_merge_check_transfer(o->regions, region, store, e);
+    return rc == ERR_OK ? region_transfer(o->regions, region, store, e) : rc;
+}
+
 static err_t do_transfer(struct node_operators *o, const struct pd_operator *op,
                          const struct region_info *info, struct err *e)
 {
     if (info->conf_ver != op->conf_ver || info->version != op->version)
         return err_set(e, ERR_EPOCH_NOT_MATCH, "the region has changed");
-    return region_transfer(o->regions, op->region, op->store, e);
+    return start_transfer(o, op->region, op->store, e);
 }
 
 static err_t run_operator(struct node_operators *o, const struct pd_operator *op,
@@ -109,8 +117,7 @@ static void repeat_declined_transfer(struct node_operators *o, struct node_opera
 {
     if (w->transfer == 0 || w->repeat_at == 0 || now < w->repeat_at || now + REPEAT_NS > w->until)
         return;
-    bool repeated =
-        !info->transferring && region_transfer(o->regions, w->region, w->to, NULL) == ERR_OK;
+    bool repeated = !info->transferring && start_transfer(o, w->region, w->to, NULL) == ERR_OK;
     w->repeat_at = repeated ? now + REPEAT_NS : 0;
 }
 
