@@ -208,10 +208,8 @@ is none
 run 2 "$f" -n sums kv load --base64 --text "$tmp/sums.jsonl"
 run 0 "$f" -n sums kv dump
 grep '"key":"d41d' "$tmp/out" >"$tmp/one-sum.jsonl"
-run 3 "$f" -n sums kv load "$tmp/one-sum.jsonl"
-errs 'nothing was stored'
-errs '--text if they are text, --base64'
-run 0 "$f" -n sums kv load --base64 "$tmp/one-sum.jsonl"
+run 0 "$f" -n sums kv load "$tmp/one-sum.jsonl"
+errs 'are decoded as base64'
 run 0 "$f" namespace create words
 printf '{"key": "user", "value": "name"}\n' >"$tmp/words.jsonl"
 run 3 "$f" -n words kv load "$tmp/words.jsonl"
@@ -225,11 +223,21 @@ is name
 
 case_of 'load of a dump whose base64 looks like text'
 run 0 "$f" namespace create dumped
-printf '{"key":"user","value":"name"}\n' >"$tmp/dumped.jsonl"
+printf '{"key":"%s","value":"%s"}\n' city Rome sort date user name >"$tmp/dumped.jsonl"
 run 0 "$f" -n dumped kv load "$tmp/dumped.jsonl"
-errs 'are taken as base64, as in a dump; if they are text, give --text'
+errs 'warning: "key" and "value" are decoded as base64'
+errs 'load the file with --text'
 run 0 "$f" -n dumped kv dump
-is '{"key":"user","value":"name"}'
+cmp -s "$tmp/dumped.jsonl" "$tmp/out" || failed 'a dump of words is different'
+run 0 "$f" namespace create numbers
+printf '{"key":"%s","value":"%s"}\n' A100 1990 A101 4500 B007 1250 >"$tmp/numbers.jsonl"
+run 3 "$f" -n numbers kv load "$tmp/numbers.jsonl"
+errs '--text if they are text, --base64'
+run 0 "$f" -n numbers kv load --base64 "$tmp/numbers.jsonl"
+"$f" -n numbers kv dump >"$tmp/numbers.dump" || failed 'a dump of numbers'
+run 0 "$f" -n dumped kv load "$tmp/numbers.dump"
+run 0 "$f" -n dumped kv get --base64 B007
+is 1250
 
 case_of 'load of files with a byte order mark, CRLF, UTF-16 or long lines'
 printf '\xef\xbb\xbf{"key_text":"bom","value_text":"1"}\r\n\r\n{"key_text":"crlf","value_text":"2"}\r\n' >"$tmp/bom.jsonl"

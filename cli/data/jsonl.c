@@ -125,6 +125,9 @@ void jsonl_row_free(struct jsonl_row *row)
  * other fields. */
 enum { RATING_MAX = 20 };
 
+/* So many characters of the base64 of random bytes are all digits once in 4 * 10^9 cases. */
+enum { NUMBER_DIGITS = 12 };
+
 /* Returns true if the text is UTF-8 and has only visible characters. */
 static bool is_readable(struct bytes text)
 {
@@ -163,19 +166,12 @@ static int rate_base64(struct bytes coded, struct bytes decoded)
         else if (i > 0)
             sum += pairs[class_of(before)][class_of(c)];
     }
-    if (count[2] == coded.len) /* a number */
-        return -RATING_MAX;
     /* No capitals, or no small letters: a sign of text. It weighs more the longer the field is. */
     if (count[0] == 0 || count[1] == 0)
         sum -= (int)(count[0] + count[1] + count[2]) / 2;
-    /* A value that is filled with one byte repeats four characters, such as "AQEB" or "qqqq": no sign of text. */
-    if (sum < 0 && coded.len >= 12 && memcmp(coded.data, coded.data + 4, coded.len - 4) == 0)
-        sum = 0;
-    /* A readable result of decoding is a strong sign of base64: plain text almost always decodes to garbage. Short
-     * codes such as "U001" or "U0010400" are the exception. */
-    bool may_be_code = coded.len == 4 || (count[1] == 0 && coded.len < RATING_MAX);
+    /* A readable result of decoding is a strong sign of base64: plain text almost always decodes to garbage. */
     if (count[0] > 0 && is_readable(decoded))
-        sum += (int)(may_be_code ? coded.len / 4 * 6 : RATING_MAX * 2);
+        sum += (int)(coded.len < RATING_MAX ? coded.len / 4 * 6 : RATING_MAX * 2);
     return sum > RATING_MAX ? RATING_MAX : sum < -RATING_MAX ? -RATING_MAX : sum;
 }
 
@@ -198,6 +194,14 @@ static bool is_checksum(struct bytes text)
     }
     return text.len >= 32 && different_digits >= 8 && highest_count <= text.len / 2 &&
            (capitals == 0 || capitals == letters);
+}
+
+static bool is_number(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++)
+        if (!isdigit(text.data[i]))
+            return false;
+    return text.len > 0;
 }
 
 /* Sets `*ret` to true if kv dump would write this row exactly as `line`. */
@@ -239,6 +243,7 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
     struct jsonl_row as_text = { 0 }, as_base64 = { 0 };
     struct err ignored = { 0 };
     bool dumped = false;
+    guess->is_marked |= line.len == 0 && guess->rows == 0;
     err_t rc = jsonl_read(line, /* is_text */ true, &as_text, &ignored);
     if (rc != ERR_OK)
         return rc == ERR_NOMEM ? rc : ERR_OK;
@@ -258,6 +263,8 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
         guess->proven_keys +=
             !as_text.key_is_text && is_base64 &&
             (as_base64.key.len % 3 != 0 || is_readable(buf_bytes(&as_base64.key)));
+        guess->has_other_values |= as_text.versioned || !is_number(buf_bytes(&as_text.value));
+        guess->value_bytes += as_text.value.len;
         guess->base64_rating +=
             rate_field(as_text.key_is_text, &as_text.key, is_base64 ? &as_base64.key : NULL) +
             rate_field(as_text.value_is_text, &as_text.value, is_base64 ? &as_base64.value : NULL);
@@ -267,30 +274,40 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
     return rc;
 }
 
-/* If all keys look like hexadecimal checksums, a file is taken for a dump only if it has at least this many keys, and
- * all of them ascend by their decoded bytes. That order tells a dump from sorted text: it puts letters before digits,
- * while text order puts digits first. With fewer keys, the two orders could agree by chance. */
-enum { ORDERED_CHECKSUMS = 16 };
-
-/* What the form of a dump adds to the rating. Other programs write that form too, with sorted keys. It outweighs
- * a few short fields that look like words by chance, but no more. */
-enum { DUMP_RATING = RATING_MAX };
+/* Returns true while the lines may be a table of numbers, such as prices by article: every value is a number, and
+ * nothing shows base64. */
+static bool may_be_numbers(const struct jsonl_guess *guess)
+{
+    return !guess->has_other_values && guess->proven_keys == 0 && !guess->is_marked;
+}
 
 enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess)
 {
     /* In a dump the keys ascend. Up to 1 in 8 keys may be out of order all the same, because the file may be several
      * dumps joined together. In unsorted text about every second key is out of order. */
     bool is_dump = !guess->differs_from_dump && guess->out_of_order <= guess->rows / 8;
-    /* If all keys look like hexadecimal checksums, they are text: real base64 practically never looks so. The exception
-     * is a dump. If checksums were once loaded as base64, their dump shows the same checksums again. */
-    if (guess->keys > 0 && guess->checksums == guess->keys) {
-        if (!is_dump)
-            return JSONL_TEXT;
-        if (guess->out_of_order > 0 || guess->keys < ORDERED_CHECKSUMS)
-            return JSONL_UNSURE;
-        return JSONL_BASE64;
-    }
-    return guess->base64_rating + (is_dump ? DUMP_RATING : 0) >= 0 ? JSONL_BASE64 : JSONL_UNSURE;
+    /* Real base64 practically never looks like hexadecimal checksums. But if checksums were once loaded as base64,
+     * their dump shows them again. Only the order tells it from sorted text: it has letters before digits. */
+    if (guess->keys > 0 && guess->checksums == guess->keys && (!is_dump || guess->out_of_order > 0))
+        return is_dump ? JSONL_UNSURE : JSONL_TEXT;
+    if (is_dump && may_be_numbers(guess) && guess->value_bytes >= NUMBER_DIGITS)
+        return JSONL_UNSURE;
+    return is_dump || guess->base64_rating >= 0 ? JSONL_BASE64 : JSONL_UNSURE;
+}
+
+err_t jsonl_mark(struct jsonl_guess *guess, struct buf *out, size_t line_at)
+{
+    if (!may_be_numbers(guess))
+        return ERR_OK;
+    err_t rc = jsonl_guess_add(guess, bytes_from(out->data + line_at, out->len - line_at - 1));
+    if (rc != ERR_OK || jsonl_guess_coding(guess) == JSONL_BASE64)
+        return rc;
+    guess->is_marked = true;
+    if (buf_reserve(out, 1) == NULL)
+        return ERR_NOMEM;
+    memmove(out->data + 1, out->data, out->len++);
+    out->data[0] = '\n';
+    return ERR_OK;
 }
 
 bool jsonl_guess_is_proven(const struct jsonl_guess *guess)

@@ -10,7 +10,8 @@
  * Files from other programs may have plain text in "key" and "value". Some text is valid base64 too: "abcd", or any
  * hexadecimal checksum. So struct jsonl_guess guesses whether a file has base64 or text. A dump always has base64. A
  * dump has no header, so it is recognised by two signs: its lines are formatted exactly as above, and its keys ascend.
- * Text can have both signs too, so they do not outweigh many fields that look like text.
+ * Such a file is base64, although text can have both signs too. The only exception is a table of numbers, such as
+ * {"key":"A100","value":"1990"}; a dump that looks like one begins with an empty line (jsonl_mark()).
  * If the guess is unsure, the user has to choose (kv load --text or --base64). */
 #pragma once
 
@@ -43,6 +44,9 @@ struct jsonl_guess {
     /* number of lines with "key", and how many of these keys are hexadecimal checksums */
     size_t keys, checksums;
     size_t proven_keys; /* keys that end with the padding of base64, or decode to readable text */
+    size_t value_bytes; /* of all values, as they are written */
+    bool has_other_values;  /* some value is no number, or has a version */
+    bool is_marked;         /* an empty line comes before the first row */
     bool differs_from_dump; /* some line differs from what kv dump writes */
     int base64_rating;      /* greater than 0: base64 is more likely; less than 0: text is */
 };
@@ -56,4 +60,8 @@ MUST_USE err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line);
 enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess);
 /* For JSONL_BASE64. False: it is only the more likely coding, so the user must be told of it. */
 bool jsonl_guess_is_proven(const struct jsonl_guess *guess);
+/* For kv dump, after each jsonl_write(), whose line begins at `line_at` in `out`. If the rows so far would be refused
+ * as a table of numbers, puts an empty line before them, which all releases skip. That happens only within the first
+ * three rows, of which the earlier ones are short: `out` must still have them. Returns ERR_OK or ERR_NOMEM. */
+MUST_USE err_t jsonl_mark(struct jsonl_guess *guess, struct buf *out, size_t line_at);
 void jsonl_guess_free(struct jsonl_guess *guess);

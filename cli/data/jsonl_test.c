@@ -124,14 +124,14 @@ TEST(jsonl_guess_tells_text_from_base64)
         { { "{\"key\": \"azE=\", \"value\": \"djE=\"}" }, JSONL_BASE64 },
         { { "{\"value\":\"name\",\"key\":\"dXNlcjoxMjM0\"}" }, JSONL_BASE64 },
         /* All keys are hexadecimal checksums. If the format of the lines or the order of the keys rules out a dump, the
-         * guess is text. Otherwise it is unsure, because one or two keys may be in a dump's order by chance. */
+         * guess is text. Otherwise they may be a dump. */
         { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"abcd\"}",
             "{\"key\":\"d41d8cd98f00b204e9800998ecf8427e\",\"value\":\"none\"}" },
           JSONL_TEXT },
         { { "{\"key\":\"d41d8cd98f00b204e9800998ecf8427e\",\"value\":\"none\"}",
             "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"abcd\"}" },
-          JSONL_UNSURE },
-        { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_UNSURE },
+          JSONL_BASE64 },
+        { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_BASE64 },
         { { "{\"key\": \"900150983CD24FB0D6963F7D28E17F72\", \"value\": \"a b\"}" }, JSONL_TEXT },
         /* Text that may be base64 too, in files that are not dumps: the first has spaces, the second has its fields in
          * another order, the third has keys that do not ascend, the fourth has a key that is not valid base64. */
@@ -141,15 +141,22 @@ TEST(jsonl_guess_tells_text_from_base64)
           JSONL_UNSURE },
         { { "{\"key\":\"city\",\"value\":\"Rome\"}", "{\"key\":\"k1\",\"value\":\"v1\"}" },
           JSONL_UNSURE },
-        /* Sorted text without spaces has the form of a dump. */
-        { { "{\"key\":\"A100\",\"value\":\"1990\"}" }, JSONL_UNSURE },
-        { { "{\"key\":\"U0010400\",\"value\":\"1990\"}" }, JSONL_UNSURE },
-        { { "{\"key\":\"A100\",\"value\":\"1990\"}", "{\"key\":\"B007\",\"value\":\"1250\"}" },
-          JSONL_UNSURE },
+        { { "{\"key\": \"A100\", \"value\": \"1990\"}" }, JSONL_UNSURE },
+        /* What may be a dump is one, whatever its base64 spells. */
+        { { "{\"key\":\"A100\",\"value\":\"1990\"}" }, JSONL_BASE64 },
         { { "{\"key\":\"city\",\"value\":\"Rome\"}", "{\"key\":\"sort\",\"value\":\"date\"}",
             "{\"key\":\"user\",\"value\":\"name\"}" },
+          JSONL_BASE64 },
+        /* The exception is a table of numbers, unless a key, a version or another value speaks against it. */
+        { { "{\"key\":\"A100\",\"value\":\"19904500\"}", "{\"key\":\"B007\",\"value\":\"1250\"}" },
           JSONL_UNSURE },
+        { { "{\"key\":\"A100\",\"value\":\"199045001250\"}",
+            "{\"key\":\"B007\",\"value\":\"none\"}" },
+          JSONL_BASE64 },
+        { { "{\"key\":\"azE=\",\"value\":\"199045001250\"}" }, JSONL_BASE64 },
+        { { "{\"key\":\"A100\",\"value\":\"199045001250\",\"version\":1}" }, JSONL_BASE64 },
         /* No field "key" or "value" at all. */
+        { { "{\"key_text\":\"k\",\"value_text\":\"199045001250\"}" }, JSONL_BASE64 },
         { { "{\"key_text\":\"user\",\"value_text\":\"name\"}", "no row" }, JSONL_BASE64 },
     };
     for (size_t i = 0; i < sizeof files / sizeof *files; i++)
@@ -189,6 +196,29 @@ TEST(jsonl_guess_knows_dumps_whose_values_look_like_text)
     memset(value + 1, 0xaa, sizeof value - 1); /* "Aaqqqqqq..." */
     CHECK_EQ(coding_of_dump(BYTES("key000"), bytes_from(value, sizeof value)), JSONL_BASE64);
     CHECK_EQ(coding_of_dump(BYTES("000000"), bytes_from(value, sizeof value)), JSONL_BASE64);
+}
+
+TEST(jsonl_marks_only_a_dump_that_looks_like_a_table_of_numbers)
+{
+    static const char *const third[] = { "1250", "none" };
+    for (size_t i = 0; i < 2; i++) {
+        struct jsonl_guess guess = { 0 };
+        struct buf out = { 0 };
+        for (int row = 0; row < 5; row++) {
+            size_t at = out.len;
+            CHECK_EQ(buf_printf(&out, "{\"key\":\"A10%d\",\"value\":\"%s\"}\n", row,
+                                row == 2 ? third[i] : "1990"),
+                     ERR_OK);
+            CHECK_EQ(jsonl_mark(&guess, &out, at), ERR_OK);
+            struct bytes want = BYTES(i == 0 && row >= 2 ? "\n{\"key\":\"A100" : "{\"key\":\"A100");
+            CHECK_BYTES(bytes_from(out.data, want.len), want);
+        }
+        jsonl_guess_free(&guess);
+        buf_free(&out);
+    }
+    const char *row = "{\"key\":\"A100\",\"value\":\"199045001250\"}";
+    CHECK_EQ(coding_of((const char *const[]){ "", row, NULL }), JSONL_BASE64);
+    CHECK_EQ(coding_of((const char *const[]){ row, "", NULL }), JSONL_UNSURE);
 }
 
 TEST(jsonl_guess_is_proven_only_by_the_keys)
@@ -294,10 +324,9 @@ TEST(jsonl_guess_takes_checksums_for_base64_only_in_the_order_of_a_dump)
     prng_seed(&prng, 7);
     for (int file = 0; file < 1000; file++) {
         size_t n = 1 + prng_below(&prng, 64);
-        /* 16: ORDERED_CHECKSUMS of jsonl.c */
-        CHECK_EQ(coding_of_checksums(&prng, n, /* sorted_as_text */ false),
-                 n < 16 ? JSONL_UNSURE : JSONL_BASE64);
-        CHECK(coding_of_checksums(&prng, n, /* sorted_as_text */ true) != JSONL_BASE64);
+        CHECK_EQ(coding_of_checksums(&prng, n, /* sorted_as_text */ false), JSONL_BASE64);
+        /* few keys may be in both orders by chance */
+        CHECK(n < 24 || coding_of_checksums(&prng, n, /* sorted_as_text */ true) != JSONL_BASE64);
     }
 }
 

@@ -27,6 +27,7 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
     struct flotilla_error error = { 0 };
     struct flotilla_row row;
     struct buf out = { 0 };
+    struct jsonl_guess guess = { 0 };
     struct progress progress;
     uint64_t rows = 0, bytes = 0;
     int code = CLI_OK;
@@ -36,7 +37,8 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
         size_t before = out.len;
         if (jsonl_write(bytes_from(row.key.data, row.key.len),
                         bytes_from(row.value.data, row.value.len), cas, row.version,
-                        &out) != ERR_OK)
+                        &out) != ERR_OK ||
+            jsonl_mark(&guess, &out, before) != ERR_OK)
             code = cli_fail(cli, CLI_FAILED, "out of memory");
         rows++;
         bytes += out.len - before;
@@ -47,6 +49,7 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
         flush_out(cli, &out, &code);
     uint64_t ms = progress_end(&progress);
     buf_free(&out);
+    jsonl_guess_free(&guess);
     if (code == CLI_OK && *interrupted)
         return cli_fail(cli, CLI_INTERRUPTED,
                         "interrupted: %" PRIu64 " rows were written, the dump is incomplete", rows);

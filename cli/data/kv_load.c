@@ -379,11 +379,17 @@ static void decide_coding(struct loader *l)
     /* If the base64 may be text, put --base64 into the printed resume command. A resumed load sees only the
      * remaining lines, so it might guess wrongly. */
     l->base64 = coding == JSONL_BASE64 && !jsonl_guess_is_proven(&l->guess);
-    if (l->text || l->base64)
-        fprintf(l->cli->err, "flotilla kv load: \"key\" and \"value\" are taken as %s\n",
-                l->text ? "text, because the keys look like checksums; if they are base64, give "
-                          "--base64"
-                        : "base64, as in a dump; if they are text, give --text");
+    if (l->text)
+        fputs("flotilla kv load: \"key\" and \"value\" are taken as text, because the keys look "
+              "like checksums; if they are base64, give --base64\n",
+              l->cli->err);
+    if (l->base64)
+        fputs(
+            "flotilla kv load: warning: \"key\" and \"value\" are decoded as base64, as in a "
+            "dump, but they may be text\n"
+            "if they are text, other bytes are stored: delete these keys (kv delete --base64 KEY), "
+            "and load the file with --text\n",
+            l->cli->err);
     for (size_t at = 0; at < l->kept.len && l->code == CLI_OK && !*l->interrupted;) {
         const uint8_t *line = l->kept.data + at, *end = memchr(line, '\n', l->kept.len - at);
         struct err e = { 0 };
