@@ -39,6 +39,9 @@ static bool leads(void *self, raft_term *term)
     raft_term leader_term;
     if (!region_leads(s->regions, REGION_SYSTEM, &leader_term))
         return false;
+    /* stamp() never goes back, so it must not read a clock that may be far ahead */
+    if (region_doubts_clock(s->regions))
+        return false;
     if (s->uncertain_index != 0 && s->uncertain_term == leader_term &&
         (region_info(s->regions, REGION_SYSTEM, &info) != ERR_OK ||
          info.applied < s->uncertain_index))

@@ -23,8 +23,8 @@ struct pd_write {
 };
 struct storage_namespace;
 struct pd_system {
-    /* Returns true while this store leads region 1 and has applied everything that was committed before. Sets `term` to
-     * the term of its leadership. */
+    /* Returns true while this store leads region 1, has applied everything that was committed before, and trusts its
+     * clock. Sets `term` to the term of its leadership. */
     bool (*leads)(void *self, raft_term *term);
     const struct mvcc *rows; /* for reading only */
     /* Calls w->done once: before it returns if the write is refused, else later. */

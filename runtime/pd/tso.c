@@ -254,10 +254,13 @@ static void proof_ended(struct region_barrier *b)
         refuse(t, &t->being_proved, b->rc, &b->hint, b->error.msg);
     } else if (t->closing) {
         refuse(t, &t->being_proved, ERR_UNAVAILABLE, NULL, "the node is stopping");
-    } else if (!proof_holds(t, &term)) {
+    } else if (!proof_holds(t, &term) || region_awaits_clocks(t->regions)) {
         t->term = 0;
         wait_for_next_proof(t);
         env_timer_start(t->env, &t->timer, AGAIN_NS);
+    } else if (region_doubts_clock(t->regions)) {
+        refuse(t, &t->being_proved, ERR_UNAVAILABLE, NULL,
+               "the clock of this machine is far ahead of those of other stores: correct it");
     } else if (term == t->term || t->saving_ms == 0) {
         /* the oracle runs in this term already, or can be started, because no window is being saved */
         err_t rc = term == t->term ? ERR_OK : start_oracle(t, term, &b->error);

@@ -236,7 +236,7 @@ static bool is_contradicted(const struct region_store *rs, uint64_t ms)
     return region_offset_count_behind(rs, ms) > region_offset_survey(rs, ms).near;
 }
 
-/* Logs a warning when this store begins to withhold stamps although it is not suspect (must_wait_for_clock()). */
+/* Logs a warning when this store begins to withhold stamps although it is not suspect (region_doubts_clock()). */
 static void log_contradiction(struct region_store *rs)
 {
     struct region_clock *c = &rs->clock;
@@ -336,7 +336,7 @@ bool region_awaits_clocks(const struct region_store *rs)
  *
  * A single-store cluster ignores stores whose stamps are behind. Otherwise one joining store with a late clock would
  * stop that cluster. */
-static bool must_wait_for_clock(struct region_store *rs)
+bool region_doubts_clock(struct region_store *rs)
 {
     if (rs->clock.confirmed)
         return false;
@@ -355,7 +355,7 @@ void region_clock_save_again(struct region_store *rs)
 
 bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
 {
-    if (must_wait_for_clock(rs))
+    if (region_doubts_clock(rs))
         return false;
     uint64_t now = stamp_clock_ms(rs), bound = hlc_bound_wanted(&rs->clock.hlc, now);
     if (bound != 0) {
@@ -429,8 +429,8 @@ err_t region_hlc_observe(struct region_store *rs, uint64_t stamp, struct err *e)
 {
     uint64_t now = limit_clock_ms(rs);
     /* A write to an eventual namespace has a stamp of this store's own wall clock, which may be wrong. Raising the HLC
-     * to that stamp would get around must_wait_for_clock(). */
-    if (must_wait_for_clock(rs) && stamp > hlc_last(&rs->clock.hlc) && !is_far(rs, stamp, now) &&
+     * to that stamp would get around region_doubts_clock(). */
+    if (region_doubts_clock(rs) && stamp > hlc_last(&rs->clock.hlc) && !is_far(rs, stamp, now) &&
         is_contradicted(rs, hlc_physical(stamp)))
         return err_set(e, ERR_UNAVAILABLE,
                        "the clock of this machine may be wrong: try another node");

@@ -3,7 +3,6 @@
 
 #include "base/duration.h"
 #include "base/must.h"
-#include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "sim_storm/limits.h"
 
@@ -563,27 +562,9 @@ static void step_depose(struct nemesis *n, struct attack *a)
 
 /* ---- The PD leader ------------------------------------------------------------------------------------------- */
 
-/* Returns true if another node, which is up, is a voter of region 1. */
-static bool has_other_voter(struct nemesis *n, unsigned node)
-{
-    struct region_info info;
-    for (unsigned i = 0; i < node_count(n); i++) {
-        if (i == node || !sim_cluster_is_up(n->c, i) ||
-            region_info(node_regions(sim_cluster_node(n->c, i)), REGION_SYSTEM, &info) != ERR_OK)
-            continue;
-        for (size_t p = 0; p < info.peer_count; p++)
-            if (info.peers[p].id == info.peer_id && info.peers[p].voter)
-                return true;
-    }
-    return false;
-}
-
-/* Sets the wall clock ahead by a second to a year. The other stores' clocks show that it is wrong. The only voter of
- * region 1 is spared: if it restarts, it believes its own clock (docs/troubleshooting.md, "Clocks"). */
+/* Sets the wall clock ahead by a second to a year. The other stores' clocks show that it is wrong. */
 static bool begin_ahead(struct nemesis *n, struct attack *a)
 {
-    if (!has_other_voter(n, a->node))
-        return false;
     uint64_t seconds = limits_random(&a->prng, 1, 365 * 24 * 3600);
     sim_cluster_set_wall_offset(n->c, a->node, (int64_t)(seconds * SECOND));
     return true;

@@ -155,4 +155,58 @@ TEST(d43_tso_ignores_a_jump_of_one_clock)
     check_with_wrong_clock(-HOUR);
 }
 
+/* Removes the other replicas of region 1, faster than the repair adds new ones. */
+static void keep_region_1_on(struct sim_cluster *c, unsigned node)
+{
+    struct region_store *regions = node_regions(sim_cluster_node(c, node));
+    for (int tries = 0;; tries++, sim_cluster_run(c, MS)) {
+        struct region_info info;
+        CHECK(tries < 1000);
+        CHECK_EQ(region_info(regions, REGION_SYSTEM, &info), ERR_OK);
+        if (info.peer_count == 1)
+            return;
+        unsigned other = info.peers[0].id == info.peer_id ? 1 : 0;
+        struct region_peer_change change = {
+            .kind = info.peers[other].learner ? RAFT_CC_REMOVE : RAFT_CC_LEARNER,
+            .peer = info.peers[other].id,
+        };
+        (void)!region_change_peers(regions, info.id,
+                                   (struct region_epoch){ info.conf_ver, info.version }, &change,
+                                   /* count */ 1, NULL);
+    }
+}
+
+/* The only voter of region 1 leads as soon as it has started, before it has compared its clock with others. This clock
+ * is an hour ahead, and is corrected a second later. Nothing may remain of the wrong time: neither in the window of
+ * the timestamps, nor in the stamps of the PD leader, whose responses to heartbeats the stores would refuse. */
+TEST(tso_and_pd_leader_do_not_use_a_clock_before_it_is_compared)
+{
+    struct sim_cluster *c = start(1);
+    struct request request;
+    struct err e = { 0 };
+    unsigned leader = find_leader(c), other = (leader + 1) % 3;
+    keep_region_1_on(c, leader);
+    sim_cluster_keep_down(c, leader);
+    sim_cluster_stop_gracefully(c, leader);
+    for (int i = 0; i < 1000 && sim_cluster_is_up(c, leader); i++)
+        sim_cluster_run(c, 10 * MS);
+    sim_cluster_set_wall_offset(c, leader, HOUR);
+    for (unsigned i = 1; i < 3; i++)
+        sim_cluster_cut_link(c, (leader + i) % 3, leader);
+    CHECK_OK(sim_cluster_start(c, leader, &e), e);
+    send(c, /* client */ 1, &request, SIM_CLIENT_TSO, (struct bytes){ 0 }, leader);
+    sim_cluster_run(c, SECOND);
+    CHECK(leads_region_1(c, leader) && !request.done);
+    sim_cluster_set_wall_offset(c, leader, 0);
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 5 * SECOND);
+    CHECK(request.done && request.op.outcome == SIM_CLIENT_DONE);
+    CHECK(llabs(ahead_ms(c, leader)) < 1000);
+    struct region_store *regions = node_regions(sim_cluster_node(c, other));
+    uint64_t refused = region_stats(regions)->refused_hlc;
+    sim_cluster_run(c, 5 * SECOND);
+    CHECK_EQ(region_stats(regions)->refused_hlc, refused);
+    sim_cluster_free(c);
+}
+
 TEST_MAIN()
