@@ -89,6 +89,10 @@ if git cat-file -e 8ff4508a 2>/dev/null; then
     check 0 'voters = 3'
     check 1 'max_per = { zone = 1 }'
     errs 'rules/eu.lua:1: your lib/rules/hard.lua'
+    git show 8ff4508a:lua/lib/rules.lua >"$own/lib/rules.lua"
+    check 0 'voters = 3'
+    check 1 'max_per = { zone = 1 }'
+    errs 'rules/eu.lua:1: your lib/rules/hard.lua'
 
     case_of 'the advice for a full copy'
     for release in c9a489a 48b6aeb3 8ff4508a; do

@@ -43,12 +43,7 @@ function rules.load(modules, line_of, guard)
   local list = {}
   hooks.reset(guard)
   checked, cache = files.check(modules, line_of), {}
-  for i, rule in ipairs(checked) do
-    if (rule.version or 0) > (hard.version or 3) then
-      files.fail(rule, '', "your lib/rules/hard.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
-    end
-    list[i], list['rules.' .. rule.name] = rule, rule.given
-  end
+  for i, rule in ipairs(checked) do list[i], list['rules.' .. rule.name] = rule, rule.given end
   return list
 end
 
@@ -102,7 +97,7 @@ function rules.table(view, digest)
   end
   local input = table.concat(parts, ' ')
   hooks.begin(view.now, input)
-  return cached('table', hooks.lack_answers() and input .. tostring(view.rules_id) or input, function()
+  return cached('table', input .. hooks.other_inputs(view), function()
     local shown = {}
     for i, store in ipairs(stores) do shown[i] = store.shown end
     return hooks.make_table(view, digest, function()

@@ -31,7 +31,7 @@ for _, subject in ipairs { 'time', 'stores', 'regions', 'scripts', 'decisions', 
   require('flotilla.sim.' .. subject)
 end
 
-local FOUNDING = cluster.LUA_DIR .. '/founding.lua'
+local FOUNDING = 'founding.lua'
 local FOUNDERS = 3 -- stores that found the cluster; the others join it
 
 local sim = {}
@@ -89,13 +89,16 @@ local function start(self, stores)
   -- Regions take their ids from the same counter as stores. The policy splits none yet, but the placement driver would, for
   -- rules. They do not come into force while one node has a further file, so the stores get the ids 4, 5 and so on.
   local has_other_rules = #stores > founders and table.concat(tables.sorted_keys(self.scripts), ' '):find '%f[%w]rules/'
-  if has_other_rules then assert(self.core:write(self.nodes[1], FOUNDING, 'return {}')) end
+  if has_other_rules then assert(self.core:write(self.nodes[1], cluster.LUA_DIR .. '/' .. FOUNDING, 'return {}')) end
   self:wait(function() return self.core:pd_leader() end, nil, 'there is a PD leader')
   for id = 1, founders do
     self:wait(function() return self:has_heartbeat(id) end, nil, 'the PD leader has heartbeats of every store')
   end
   for i = founders + 1, #stores do self:add(stores[i]) end
-  if has_other_rules then assert(self.core:remove(self.nodes[1], FOUNDING)) end
+  if has_other_rules then
+    assert(self.core:remove(self.nodes[1], cluster.LUA_DIR .. '/' .. FOUNDING))
+    self.deleted[FOUNDING] = true -- a power cut may bring the file back
+  end
   self:wait(self.is_healthy, nil, 'every region has its replicas')
 end
 

@@ -73,6 +73,18 @@ describe('exclusive', function()
     c:close()
   end)
 
+  it('is reported if it leaves region 1 too few stores for the voters of its scope', function()
+    local c = cluster('abcabcab', { vip = reserve('vip/', 's.id >= 4'):gsub('true }', 'true, voters = 5 }') })
+    c:run(30)
+    assert.matches('rules/vip.lua:2: region 1 needs 5 voters, as many as rule vip, but only 3', statuses(c)['vip (exclusive)'])
+    c:add { zone = 'a' }
+    c:add { zone = 'b' }
+    c:script('rules/vip.lua', (reserve('vip/', 's.id >= 4 and s.id <= 8'):gsub('true }', 'true, voters = 5 }')))
+    c:settle(20)
+    c:assert_rules_hold()
+    c:close()
+  end)
+
   it('is reported if two rules reserve one store, which gets nothing', function()
     local c = cluster('abcabcabcd', { one = reserve('1/', 's.id >= 4 and s.id <= 6 or s.id == 10'), two = reserve('2/', 's.id >= 7') })
     c:settle(20)

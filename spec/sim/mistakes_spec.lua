@@ -16,6 +16,17 @@ it('the stores of a new cluster have consecutive ids, whatever the policy splits
   c:close()
 end)
 
+it('a changed rule comes into force after a power cut of the first store', function()
+  local c = sim.cluster { stores = 4, rules = { a = 'return {}' } }
+  c:kill(1)
+  c:run(15)
+  c:start(1)
+  c:script('rules/b.lua', 'return {}')
+  c:run(20)
+  assert.equal('holds', status_of(c, 'b') or 'not in force')
+  c:close()
+end)
+
 describe('a hook', function()
   it('forbids a store with 0, and is named if it reads a label that no store has', function()
     local c = sim.cluster { stores = { us, eu, eu, eu }, rules = {
@@ -53,6 +64,26 @@ describe('a hook', function()
     local new = c:add { labels = { area = 'asia' } }
     c:run(10)
     assert.error_matches(function() c:admin('region.move', { id = 1, from = 1, to = new }) end, 'it is reserved')
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
+  it('that loops for some stores still answers for the others', function()
+    local c = sim.cluster { stores = 5, limits = { instructions = 4e6 }, rules = { a = [[return { may_hold = function(store)
+      while store.flags.odd do end
+      return not store.flags.out
+    end }]] } }
+    c:wait(function() return status_of(c, 'a') end, 20, 'the rule is in force')
+    for id = 1, 2 do c:admin('store.set', { id = id, flags = { odd = true } }) end
+    c:run(15)
+    c:admin('store.set', { id = 4, flags = { out = true } })
+    local new = c:add {}
+    c:run(1)
+    assert.error_matches(function() c:admin('region.move', { id = 1, from = 1, to = 4 }) end, 'rule a forbids a voter')
+    c:admin('region.move', { id = 1, from = 1, to = new })
+    assert.matches('rules/a.lua:2: a hook may use a quarter', status_of(c, 'a'))
+    for id = 1, 2 do c:admin('store.set', { id = id, flags = { odd = '' } }) end
+    c:wait(function() return status_of(c, 'a'):find '^holds' end, 20, 'the hook works again')
     assert.is_truthy(c:decisions())
     c:close()
   end)

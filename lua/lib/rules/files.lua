@@ -314,6 +314,7 @@ end
 ---@return kv.CheckedRule[]
 function files.check(modules, line_of)
   local rules, by_name, pieces = {}, {}, 0
+  local obeyed = require('lib.rules.hard').version or 3 -- any other file may be a user's copy of an earlier one
   for module, returned in pairs(modules) do
     local file, are_several = module:gsub('%.', '/') .. '.lua', returned[1] ~= nil
     for i, given in pairs(are_several and returned or { returned }) do
@@ -324,6 +325,9 @@ function files.check(modules, line_of)
       if twin then files.fail(rule, 'name', ('there is a rule "%s" already, in %s'):format(rule.name, twin.where 'name')) end
       if #rules == RULES_MAX then files.fail(rule, '', ('there are more than %d rules'):format(RULES_MAX)) end
       pieces, rule.version = pieces + #rule.scope.bounds / 2, is_of_version_4(given) and 4 or nil
+      if (rule.version or 0) > obeyed then
+        files.fail(rule, '', "your lib/rules/hard.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
+      end
       if pieces > PIECES_MAX then files.fail(rule, 'scope', ('the scopes of all rules have more than %d ranges'):format(PIECES_MAX)) end
       rules[#rules + 1], by_name[rule.name] = rule, rule
     end

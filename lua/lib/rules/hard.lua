@@ -314,6 +314,28 @@ local function replicas_in(namespaces, by_id, from, to)
   return most or namespaces.default.replicas
 end
 
+-- Region 1 has as many voters as any scope, also one whose stores it may not use. Reports the rules that leave it too
+-- few stores, and then returns its byte of `places`.
+---@param saved kv.RuleTable
+---@param segment kv.Segment  the first one
+---@param stores kv.TableStore[]
+---@param report fun(rule: kv.TableRule, field: string, why: string)
+---@return string?
+local function check_first_region(saved, segment, stores, report)
+  local largest, limiting = nil, having(segment.rules, 'voter')
+  for _, rule in ipairs(saved.rules) do
+    if rule.from and rule.voters and not (largest and largest.voters >= rule.voters) then largest = rule end
+  end
+  if not (largest and limiting[1]) then return nil end
+  local places, limit = counts.places(saved, segment.rules, count_stores(segment.rules, stores).voters)
+  if places >= largest.voters then return nil end
+  local why = 'region 1 needs %d voters, as many as rule %s, but only %d usable stores %sare allowed: add such a store, or relax a rule'
+  for _, rule in ipairs(limiting) do
+    report(rule, 'may_hold', why:format(largest.voters, largest.name, places, limit and limit .. ' ' or ''))
+  end
+  return string.char(places)
+end
+
 -- Sets `places` of the table, and reports the rules that cannot hold.
 ---@param saved kv.RuleTable
 ---@param segments kv.Segment[]
@@ -329,6 +351,7 @@ local function find_shortages(saved, segments, stores, namespaces, report)
     bytes[i] = alike[replicas] or check_segment(saved, segment, stores, replicas, report)
     known[segment.rules], alike[replicas] = alike, bytes[i]
   end
+  bytes[1] = check_first_region(saved, segments[1], stores, report) or bytes[1]
   saved.places = table.concat(bytes)
 end
 

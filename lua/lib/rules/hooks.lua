@@ -24,10 +24,12 @@ local now ---@type number?  nil between plans
 local inputs ---@type string?  of the table, in the last plan
 local failed = {} ---@type table<string, table<string, kv.HookFailure>>  by the names of rule and hook
 local unanswered = {} ---@type table<string, string>  rule -> the error of a hard hook when the table was made
+local loops = {} ---@type table<string, string>  the questions for which hard hooks have exceeded a limit then -> the error
+local loops_found = 0 -- in all tables so far
 
 --- Forgets all failures.
 ---@param new_guard? kv.Guard  nil: errors are not caught
-function hooks.reset(new_guard) guard, now, inputs, failed, unanswered = new_guard, nil, nil, {}, {} end
+function hooks.reset(new_guard) guard, now, inputs, failed, unanswered, loops = new_guard, nil, nil, {}, {}, {} end
 
 --- Begins a plan.
 ---@param time number
@@ -117,6 +119,8 @@ end
 ---@field columns? table<string, integer>
 ---@field is_same? boolean    it was made from the same files and parameters
 ---@field is_lacking? boolean a hook has failed, and has no last answers
+---@field loops table<string, string>  `loops` of the table before
+---@field stopped table<string, true>  the rules that have had their one new loop
 
 local last ---@type kv.LastAnswers?
 
@@ -148,7 +152,21 @@ local function last_answer(answers, rule, hook, id)
   return answer == 0, answer ~= 0 and row.reasons[answer]:match '^ %((.*)%)$' or nil
 end
 
---- Asks a hard hook whether it allows a store.
+-- Returns a text that is the same whenever a hard hook must give the same answer.
+---@param rule kv.CheckedRule
+---@param hook string
+---@param store kv.RuleStore
+---@return string
+local function question_of(rule, hook, store)
+  local parts = { rule.name, hook, tostring(store.id) }
+  for _, map in ipairs { store.labels, store.flags } do
+    for name, value in pairs(map) do parts[#parts + 1] = ('%s=%s'):format(tostring(name), tostring(value)) end
+  end
+  return table.concat(parts, '\0')
+end
+
+--- Asks a hard hook whether it allows a store. A loop costs much of the plan's budget, so the rule's other questions wait
+--- for the next table, which leaves out the one that has looped.
 ---@param rule kv.CheckedRule
 ---@param hook 'may_hold'|'may_learn'|'may_lead'
 ---@param store kv.RuleStore
@@ -161,13 +179,17 @@ function hooks.allows(rule, hook, store, params)
     local answer, why = mistakes.watch(rule, hook, f, store, params)
     return mistakes.to_boolean(rule, hook, answer), why
   end
-  if not (failed[rule.name] and failed[rule.name][hook]) then
+  local question = (next(last.loops) or next(loops)) and question_of(rule, hook, store) or ''
+  local text = last.loops[question] or loops[question]
+  if text then
+    loops[question] = text
+  elseif not last.stopped[rule.name] then
     local ok, answer, why = mistakes.watch(rule, hook, guard, f, store, params)
     if ok then return mistakes.to_boolean(rule, hook, answer), why end
-    if why then turn_off(rule, hook, answer, true) end
-    unanswered[rule.name] = unanswered[rule.name] or describe(rule, hook, answer)
+    text = describe(rule, hook, answer)
+    if why then loops[question_of(rule, hook, store)], last.stopped[rule.name], loops_found = text, true, loops_found + 1 end
   end
-  unanswered[rule.name] = unanswered[rule.name] or failed[rule.name][hook].text
+  unanswered[rule.name] = unanswered[rule.name] or text
   return last_answer(last, rule, hook, store.id)
 end
 
@@ -177,16 +199,17 @@ end
 ---@param tabulate fun(): kv.RuleTable
 ---@return kv.RuleTable|false  false: the table in force must stay
 function hooks.make_table(view, digest, tabulate)
-  local answers = { view = view, digest = digest }
-  last, unanswered = answers, {}
+  local answers = { view = view, digest = digest, loops = loops, stopped = {} }
+  last, unanswered, loops = answers, {}, {}
   local saved = tabulate()
   last = nil
   for _, row in ipairs(saved.rules) do row.keeps_answers = unanswered[row.name] and true end
   return not answers.is_lacking and saved
 end
 
---- Returns true if the last table depends on the one that was in force then.
----@return boolean
-function hooks.lack_answers() return next(unanswered) ~= nil end
+--- Returns a text for what else a table depends on while a hard hook fails: the table in force, and the known loops.
+---@param view kv.View
+---@return string
+function hooks.other_inputs(view) return next(unanswered) and (' %s %d'):format(tostring(view.rules_id), loops_found) or '' end
 
 return hooks
