@@ -78,9 +78,23 @@ says $'file="jobs/count.lua"\t0'
 run 0 "$f" policy jobs
 says paused
 
-case_of 'a rollback ends the jobs, and a node stops while a job sleeps'
+case_of 'a change of other scripts does not make a job due'
 run 0 "$f" policy resume
-run 0 "$f" policy rollback
+rm "$own"/{jobs,alerts}/*
+echo "return { every = '1h', run = function(_, _, now_ms) return 'at ' .. now_ms end }" | tee "$own/jobs/edited.lua" >"$own/jobs/hourly.lua"
+result_of() { "$f" policy jobs | grep "^$1" | grep -o '[a-z]* [0-9]\{13\}'; }
+run 0 push
+until_says 'at ' result_of hourly
+first=$out
+until_says 'at ' result_of edited
+sed -i 's/at /anew /' "$own/jobs/edited.lua"
+run 0 push
+until_says 'anew ' result_of edited
+run 0 result_of hourly
+is "$first"
+
+case_of 'a rollback ends the jobs, and a node stops while a job sleeps'
+run 0 "$f" policy rollback --to 0
 until_says '[]' "$f" policy jobs -o json
 job nap '' 'host.sleep(1e6)'
 run 0 push

@@ -120,6 +120,7 @@ return {
   { name = 'mark.wrong', doc = 'Fails.', run = function(_, host) host.verb('store.set', { di = 1 }) end },
   { name = 'mark.again', doc = 'Recurses.', run = function(_, host) host.verb 'mark.again' end },
   { name = 'mark.nap', doc = 'Sleeps.', run = function(_, host) host.sleep(9e5) end },
+  { name = 'mark.typo', doc = 'Misspells.', run = function(_, host) return host.verb 'store.lst' end },
 }
 LUA
 run 0 "$f" policy reload
@@ -133,6 +134,8 @@ is on
 until_says 'store.set' "$f" audit list
 run 1 "$f" mark wrong
 errs "verbs/mark.lua:5: store.set: there is no argument 'di'"
+run 1 "$f" mark typo
+errs "host.verb: there is no verb 'store.lst'"
 run 1 "$f" mark again
 errs 'verbs/mark.lua:6: verbs call each other more than 16 deep'
 

@@ -228,8 +228,15 @@ cat >"$tmp/failing/rules/city.lua" <<'END'
 -- The error has a name in UTF-8 and in Latin-1.
 return { may_hold = function(store) return store.labels.zone ~= 'z3' or error 'K\195\182ln K\246ln' end }
 END
+mkdir "$tmp/failing/alerts"
+cat >"$tmp/failing/alerts/latin.lua" <<'END'
+return { severity = 'note', check = function() return { { text = 'Z\252rich', help = 'Gen\232ve', command = 'B\226le' } } end }
+END
 until_does "$f" policy push "$tmp/failing" --yes -m "$markup"
 until_says 'Pushed scripts' text_of '#policy'
+until_says 'Z\\xfcrich' text_of '#alerts'
+says 'Gen\\xe8ve'
+says 'B\\xe2le'
 until_says 'The policy was rolled back' text_of '#alerts'
 says $'K\xc3\xb6ln K\\\\xf6ln'
 until_says true browser_js "return document.querySelector('#history:not([hidden]) tbody').textContent.includes(\"push$markup\")"

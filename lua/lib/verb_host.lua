@@ -27,6 +27,8 @@ return function(node, run_verb)
     local ok, result = pcall(run_verb, name, arguments, host)
     depth = depth - 1
     if ok then return result end
+    -- a tail call leaves no line to name, and the command line would take the bare text for a lack of its own verb
+    if type(result) == 'string' and result:find '^there is no verb' then result = 'host.verb: ' .. result end
     error(result, type(result) == 'string' and result:find '^[^:]+%.lua:%d+: ' and 0 or 2)
   end
 

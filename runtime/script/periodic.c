@@ -312,25 +312,54 @@ void script_periodic_clear(struct script_host *host)
     p->facts = NULL;
 }
 
+/* Returns true for a job whose last run has succeeded, and that is the same in `sources`. */
+static bool can_go_on(const struct file *f, const struct script_sources *sources, size_t i)
+{
+    return !f->is_alert && !f->is_running && value_get(&f->row, "at_ms") != NULL &&
+           value_get(&f->row, "error") == NULL &&
+           strcmp(name_of(f), script_sources_name(sources, i)) == 0 &&
+           bytes_equal(script_sources_text(f->sources, f->index), script_sources_text(sources, i));
+}
+
+/* Takes file number `i` of `sources` out of the list, if it can go on. Else makes a new one. */
+static struct file *take_file(struct script_periodic *p, const struct script_sources *sources,
+                              size_t i, bool is_alert)
+{
+    for (struct list *l = p->files.next; p->sources != NULL && l != &p->files; l = l->next) {
+        struct file *f = container_of(l, struct file, link);
+        if (can_go_on(f, sources, i)) {
+            list_remove(l);
+            script_sources_release(f->sources);
+            return f;
+        }
+    }
+    struct file *f = must_calloc(1, sizeof *f);
+    f->is_alert = is_alert;
+    f->due = is_alert ? UINT64_MAX : 0;
+    value_put_map(&f->row);
+    value_set_text(&f->row, "file", script_sources_name(sources, i));
+    return f;
+}
+
 static void find_files(struct script_host *host, struct script_sources *sources)
 {
     struct script_periodic *p = &host->periodic;
+    struct list found;
     bool is_alert;
-    script_periodic_clear(host);
-    list_init(&p->files);
-    p->sources = script_sources_retain(sources);
+    list_init(&found);
     for (size_t i = 0; i < script_sources_count(sources); i++) {
         if (!is_candidate(sources, i, &is_alert))
             continue;
-        struct file *f = must_calloc(1, sizeof *f);
+        struct file *f = take_file(p, sources, i, is_alert);
         f->sources = script_sources_retain(sources);
         f->index = i;
-        f->is_alert = is_alert;
-        f->due = is_alert ? UINT64_MAX : 0;
-        value_put_map(&f->row);
-        value_set_text(&f->row, "file", name_of(f));
-        list_push_back(&p->files, &f->link);
+        list_push_back(&found, &f->link);
     }
+    script_periodic_clear(host);
+    list_init(&p->files);
+    p->sources = script_sources_retain(sources);
+    while (!list_empty(&found))
+        list_push_back(&p->files, list_pop_front(&found));
 }
 
 void script_periodic_tick(struct script_host *host, bool leads, bool starts_jobs)

@@ -5,7 +5,8 @@
  *
  * 1. A file never runs twice at a time, and its failure ends only its own run.
  * 2. A request of a job has the rights that the file names. An alert can send no request.
- * 3. Nothing is durable: with another PD leader, or other scripts, all files are due and have no state. */
+ * 3. Nothing is durable: with another PD leader all files are due and have no state. So they are with other scripts,
+ *    except the jobs that wait after a successful run and have the same text. */
 #pragma once
 
 #include "script.h"

@@ -35,7 +35,7 @@ return {
       columns_on_terminal = true,
       detail = [[
 Jobs are the files of jobs/ in the policy folder. last_run_ms: milliseconds since the last run began. The counts begin anew
-with other scripts, and with another PD leader.
+with another PD leader, and when a change of the scripts restarts the job.
 ]],
     },
   },
