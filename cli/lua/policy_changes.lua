@@ -157,38 +157,61 @@ function changes.push(given, words)
     given.yes or given.no_preview)
 end
 
---- Warns if keys would survive less with this value of a parameter, and ends the command unless the user wants that.
---- Only the parameters that say where replicas belong are previewed.
+--- Warns if keys would survive less after a change, and ends the command unless the user wants that. A preview that
+--- fails stops nothing without --strict: the change reports a wrong value, and a rollback must always be possible.
 ---@param given table
----@param value any
-local function confirm_parameter(given, value)
-  local script, name = given.name:match '^(.+)%.([^.]+)$'
-  if not (given.name == 'repair.replicas' or given.name == 'placement.labels' or script and script:find '^rules%.') then return end
-  local report = cli.quietly(require('preview').run, { params = { [script] = { [name] = value } } }) -- the change reports a wrong value
-  if given.strict and not (report and report.at_rest) then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'set') end
+---@param candidate fun(): kv.Candidate
+---@param question string  with %s for the endpoint
+---@param done string      as in "nothing was set"
+local function confirm_survival(given, candidate, question, done)
+  if given.no_preview and not given.strict then return end
+  local report = cli.quietly(function() return require('preview').run(candidate()) end)
+  if given.strict and not (report and report.at_rest) then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
   if not (report and report.lowered[1]) then return end
   for _, text in ipairs(report.lowered) do cli.warn('%s', text) end
-  if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'set') end
-  if cli.is_interactive() and not given.yes then ask(('Set this on %s?'):format(cli.endpoint), 'nothing was set') end
+  if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, done) end
+  if cli.is_interactive() and not given.yes then ask(question:format(cli.endpoint), 'nothing was ' .. done) end
+end
+
+--- Returns true for the parameters that say where replicas belong. Only their changes are previewed.
+---@param name string
+---@return boolean
+local function places_replicas(name) return name == 'repair.replicas' or name == 'placement.labels' or name:find '^rules%..+%.' ~= nil end
+
+--- Returns a function that asks what would run after a change with these arguments.
+---@param arguments table
+---@return fun(): kv.Candidate
+local function outcome_of(arguments)
+  return function()
+    local draft = cli.call('policy.revision', { after = arguments })
+    return { files = draft.files, all_params = draft.params }
+  end
 end
 
 ---@param given table
 function changes.set(given)
-  local value = parse_value(given.name, given.value)
-  if not given.no_preview or given.strict then confirm_parameter(given, value) end
+  local value, script, name = parse_value(given.name, given.value), given.name:match '^(.+)%.([^.]+)$'
+  if script and places_replicas(given.name) then
+    confirm_survival(given, function() return { params = { [script] = { [name] = value } } } end, 'Set this on %s?', 'set')
+  end
   commit('policy.set', { name = given.name, value = value, message = given.message })
 end
 
 ---@param given table
-function changes.unset(given) commit('policy.unset', given) end
+function changes.unset(given)
+  local arguments = { name = given.name, message = given.message }
+  if places_replicas(given.name) then confirm_survival(given, outcome_of(arguments), 'Unset this on %s?', 'unset') end
+  commit('policy.unset', arguments)
+end
 
 ---@param given table
 function changes.rollback(given)
   if given.to and given.folders then cli.usage('give --to or --folders, not both') end
   local old = cli.call 'policy.revision'
-  if not given.folders then return commit('policy.rollback', { to = given.to, base = old.revision, message = given.message }) end
-  if not old.files then cli.fail(cli.NO, "nothing is pushed: the nodes' folders are in force") end
-  commit('policy.push', { params = old.params, base = old.revision, message = given.message })
+  if given.folders and not old.files then cli.fail(cli.NO, "nothing is pushed: the nodes' folders are in force") end
+  local arguments = { to = given.to, params = given.folders and old.params or nil, base = old.revision, message = given.message }
+  confirm_survival(given, outcome_of(arguments), 'Roll back on %s?', 'rolled back')
+  commit(given.folders and 'policy.push' or 'policy.rollback', arguments)
 end
 
 ---@param words string[]

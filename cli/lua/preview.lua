@@ -10,6 +10,7 @@ local preview = { text = require 'forecast_text' }
 ---@class kv.Candidate
 ---@field files? { name: string, text: string }[] default: the scripts in force
 ---@field params? table<string, table> laid over those in force
+---@field all_params? table<string, table> instead of those in force
 ---@field lose? string[] as the options of the command
 ---@field drain? string[]
 ---@field add? string[]
@@ -70,7 +71,7 @@ end
 ---@return kv.Forecast
 function preview.run(candidate)
   local capture = candidate.from and cli.primitive('read_capture', { file = candidate.from }) or replay.capture(cli.call, cli.sleep)
-  cli.primitive('open_replay', { capture = capture, files = candidate.files, params = candidate.params })
+  cli.primitive('open_replay', { capture = capture, files = candidate.files, params = candidate.params, all_params = candidate.all_params })
   if candidate.request then call(candidate.request.name, candidate.request.arguments) end
   local report = forecast.run(call, what_if_of(candidate))
   local paused = not candidate.from and (cli.ask 'policy.list' or {}).paused

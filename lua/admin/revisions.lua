@@ -6,6 +6,10 @@ local BASE = { name = 'base', type = 'integer', min = 0, doc = 'only if this rev
 local NAME = { name = 'name', type = 'string', required = true, doc = 'the script or rule, a dot, and the parameter' }
 local MESSAGE_OPTION = { name = 'message', letter = 'm', argument = 'TEXT', doc = MESSAGE.doc }
 local STRICT = { name = 'strict', doc = 'change nothing if keys would survive less than now' }
+local SURVIVAL_OPTIONS = {
+  MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now' },
+  { name = 'no-preview', doc = 'do not work that out' }, STRICT,
+}
 
 --- Returns the `run` of a command. Only the program has its module.
 ---@param name string
@@ -54,11 +58,7 @@ those in its lua_dir. Parameters that were set stay. A refused push changes noth
     example = 'policy.set name=repair.replicas value=5',
     args = { NAME, { name = 'value', type = 'any', required = true, doc = 'its value' }, MESSAGE },
     command = {
-      summary = 'set a parameter for the whole cluster', run = in_program 'set',
-      options = {
-        MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now' },
-        { name = 'no-preview', doc = 'do not work that out' }, STRICT,
-      },
+      summary = 'set a parameter for the whole cluster', run = in_program 'set', options = SURVIVAL_OPTIONS,
       detail = [[
 The value replaces that in the nodes' configs. It is a number, true, false, a text, or a list or map in JSON. A name that
 ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o json` show the values in force.
@@ -72,7 +72,7 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
   {
     name = 'policy.unset', request = 'policy.set', doc = "Returns a parameter to its value in the nodes' configs, or its default.",
     example = 'policy.unset name=repair.replicas', args = { NAME, MESSAGE }, run = set,
-    command = { summary = 'return a parameter to its configured value', options = { MESSAGE_OPTION }, run = in_program 'unset' },
+    command = { summary = 'return a parameter to its configured value', options = SURVIVAL_OPTIONS, run = in_program 'unset' },
   },
   {
     name = 'policy.rollback', doc = 'Undoes the last change of the policy, or restores a revision.',
@@ -81,7 +81,7 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
       summary = 'undo the last change of the policy', run = in_program 'rollback',
       options = {
         { name = 'to', argument = 'N', doc = 'restore this revision; 0: as before the first one' },
-        { name = 'folders', doc = "return to the scripts in the nodes' lua_dir" }, MESSAGE_OPTION,
+        { name = 'folders', doc = "return to the scripts in the nodes' lua_dir" }, unpack(SURVIVAL_OPTIONS),
       },
       detail = 'Restores scripts and parameters, as a new revision. Each further rollback goes one more change back.\n',
       examples = { 'flotilla policy rollback', 'flotilla policy rollback --to 7', 'flotilla policy rollback --folders' },
@@ -121,8 +121,15 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
   },
   {
     name = 'policy.revision', doc = 'A revision of the policy, with its files and parameters.',
-    args = { { name = 'revision', type = 'integer', min = 0, doc = 'an earlier revision' } },
+    args = {
+      { name = 'revision', type = 'integer', min = 0, doc = 'an earlier revision' },
+      { name = 'after', type = 'table', doc = 'the arguments of policy.unset or policy.rollback: only what would run after that' },
+    },
+    run = function(arguments, host)
+      return arguments.after and host.call('policy.draft', arguments.after) or host.call('policy.revision', arguments)
+    end,
     command = {
+      options = { { name = 'revision', argument = 'N', doc = 'an earlier revision' } },
       name = 'policy pull', summary = "write the cluster's policy into a folder", arguments = 'DIR', formats = false,
       run = in_program 'pull',
       detail = "Overwrites no file. While nothing is pushed, the scripts are those of the node's lua_dir.\n",

@@ -276,7 +276,8 @@ err_t sim_replay_open(const struct value *options, struct sim_replay **ret, stru
     r->limits.memory_bytes = limit_of(options, head, "memory_bytes", 64 << 20);
     r->world = sim_world_new(value_get_u64(options, "seed", 1), /* disk */ NULL);
     r->env = sim_world_env(r->world);
-    add_params(r, value_get(head, "params"));
+    const struct value *all_params = value_get(options, "all_params");
+    add_params(r, all_params != NULL ? all_params : value_get(head, "params"));
     add_params(r, value_get(options, "params"));
     open_cluster(r, head);
     err_t rc = pd_replay_load(r->cluster, capture, captured, e);

@@ -8,9 +8,10 @@ struct sim_replay;
 
 /* `options` is a map. Only the first field is required:
  *
- *   capture   the text of a capture
- *   files     a list of { name, text } that replaces the captured scripts
- *   params    script -> name -> value, laid over the captured parameters
+ *   capture     the text of a capture
+ *   files       a list of { name, text } that replaces the captured scripts
+ *   params      script -> name -> value, laid over the captured parameters
+ *   all_params  the same, but instead of the captured ones
  *   seed, instructions, memory_bytes
  *
  * ERR_INVALID_ARGUMENT: the capture is damaged; ERR_SCRIPT: a node would refuse the scripts or their parameters. */

@@ -88,6 +88,7 @@ static const struct {
     { "policy.revision", "ayb" },  { "policy.push", "a" },        { "policy.rollback", "a" },
     { "policy.set", "ay" },        { "store.latency", "ao" },     { "watch.poll", "awrp" },
     { "txn.read", "awrp" },        { "txn.commit", "awp" },       { "policy.jobs", "aoy" },
+    { "policy.draft", "ay" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)

@@ -9,12 +9,13 @@
 #include "pd/version.h"
 #include "script/periodic.h"
 
-node_command_start node_policy_change;
+node_command_start node_policy_change, node_policy_draft;
 
 struct change {
     struct node *node;
     struct node_cluster_request *request;
     struct value *draft;
+    struct value content; /* the answer to policy.draft */
     struct pd_wait wait;
 };
 
@@ -81,9 +82,41 @@ void node_policy_change(struct node *n, const struct value *arguments,
     if (rc != ERR_OK)
         end_change(c, rc);
     else if (n->scripts != NULL)
-        script_host_try_revision(n->scripts, c->draft, check_ended, c);
+        script_host_try_revision(n->scripts, c->draft, /* content */ NULL, check_ended, c);
     else
         check_ended(c, ERR_OK, "", /* version */ 0);
+}
+
+static void end_draft(void *user, err_t rc, const char *why, uint32_t version)
+{
+    struct change *c = user;
+    (void)version;
+    value_put_copy(c->request->result, &c->content);
+    node_cluster_end(c->request, rc == ERR_OK ? rc : err_set(&c->request->error, rc, "%s", why));
+    value_put_nil(&c->content);
+    value_free(c->draft);
+    free(c);
+}
+
+/* Says what would run after a change. Only the PD leader knows that: it lays the change over its config and folder. */
+void node_policy_draft(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request)
+{
+    const char *action = value_get(arguments, "name") != NULL     ? "set"
+                         : value_get(arguments, "params") != NULL ? "push"
+                                                                  : "rollback";
+    struct value *draft = NULL;
+    err_t rc = n->scripts == NULL || value_get(arguments, "files") != NULL
+                   ? err_set(&request->error, ERR_INVALID_ARGUMENT,
+                             "a draft takes no files, and needs a node with scripts")
+                   : pd_revisions_draft(n->pd, action, arguments, &draft, &request->error);
+    if (rc != ERR_OK) {
+        node_cluster_end(request, rc);
+        return;
+    }
+    struct change *c = must_calloc(1, sizeof *c);
+    *c = (struct change){ .node = n, .request = request, .draft = draft };
+    script_host_try_revision(n->scripts, draft, &c->content, end_draft, c);
 }
 
 NODE_CLUSTER_COMMAND(history)

@@ -89,6 +89,7 @@ COMMAND("policy.revision",    ON_PD,            answer,   node_cluster_revision,
 COMMAND("policy.push",        ON_PD,            start,    node_policy_change,           ADMIN,     ALWAYS,      ONCE)
 COMMAND("policy.rollback",    ON_PD,            start,    node_policy_change,           ADMIN,     ALWAYS,      ONCE)
 COMMAND("policy.set",         ON_PD,            start,    node_policy_change,           POLICY,    ALWAYS,      ONCE)
+COMMAND("policy.draft",       ON_PD,            start,    node_policy_draft,            POLICY,    NEVER,       AGAIN)
 COMMAND("policy.adopt",       ON_PD,            answer,   node_cluster_adopt,           POLICY,    ALWAYS,      AGAIN)
 COMMAND("plan.last",          ON_PD,            answer,   node_cluster_plan,            INSIGHT,   NEVER,       AGAIN)
 

@@ -136,6 +136,7 @@ struct trial {
     err_t rc;
     struct err e;
     uint32_t version;
+    struct value *content;
     void (*done)(void *user, err_t rc, const char *why, uint32_t version);
     void *user;
 };
@@ -160,6 +161,11 @@ static void trial_run(struct script_task *task)
     if (t->rc == ERR_OK && pd_rules_read(buf_bytes(&built->rules), &rules, &t->e) == ERR_OK &&
         rules != NULL)
         t->version = rules->version;
+    if (t->rc == ERR_OK && t->content != NULL) {
+        value_put_map(t->content);
+        value_put_copy(value_set(t->content, "params"), built->given);
+        script_sources_export(built->sources, value_set(t->content, "files"));
+    }
     pd_rules_free(rules);
     script_bundle_free(built);
 }
@@ -172,6 +178,7 @@ static void trial_done(struct script_task *task)
 }
 
 void script_host_try_revision(struct script_host *host, const struct value *revision,
+                              struct value *content,
                               void (*done)(void *user, err_t rc, const char *why, uint32_t version),
                               void *user)
 {
@@ -179,6 +186,7 @@ void script_host_try_revision(struct script_host *host, const struct value *revi
     *t = (struct trial){ .task = { .run = trial_run, .done = trial_done },
                          .how = { host, revision, host->config.params, .stop = &t->task.stop,
                                   .new_param = value_get(revision, "sets") },
+                         .content = content,
                          .done = done,
                          .user = user };
     script_task_start(&t->task, host, host->policy_lane, host->config.policy.deadline_ms * 4);
