@@ -1,8 +1,11 @@
 -- Random combinations of the examples in examples/placement, while stores and zones are killed and added. The cluster must
 -- come to rest, and no replica may ever be added to a forbidden store. SEEDS=200 runs so many seeds, from SEED on.
+-- VERBOSE=1 prints the losses.
 local sim = require 'flotilla.sim'
 
-local ZONES, AREAS = { 'fra', 'ams', 'par', 'nyc', 'syd' }, { fra = 'eu', ams = 'eu', par = 'eu', nyc = 'us', syd = 'au' }
+local ZONES, LATER_ZONES = { 'fra', 'ams', 'par', 'nyc', 'syd' }, { 'mad', 'sfo' }
+local AREAS = { fra = 'eu', ams = 'eu', par = 'eu', mad = 'eu', nyc = 'us', sfo = 'us', syd = 'au' }
+local ORDERS_MIN = { fra = 2, ams = 2, par = 1 }
 local RULES = { 'pin_prefix', 'preferred_leaders', 'whole_tenants', 'freeze', 'strict_zones', 'scatter', 'read_replicas',
   'follow_requests', 'follow_the_sun', 'two_two_one', 'no_zone_majority', 'dedicated', 'everywhere', 'tenant_lists',
   'together', 'apart', 'few_leaders', 'quiet_hours', 'split_before_peak' }
@@ -26,8 +29,9 @@ local function voters_in(region, zone, without)
   return count
 end
 
--- Says without the product's rule engine why a store must not get a replica of a region; nil if it may.
-local function why_forbidden(chosen, region, peer, store)
+-- Says without the product's rule engine why a store must not get a replica of a region; nil if it may. `source`: the
+-- store that gives its replica away, if the region is still moving.
+local function why_forbidden(chosen, region, peer, store, source)
   local key, zone = region.start_key:sub(5), peer.zone
   if chosen.pin_prefix and key:find '^eu/' and AREAS[zone] ~= 'eu' then return 'eu/ has left Europe' end
   if chosen.read_replicas and key:find '^catalog/' and zone == 'syd' and peer.role == 'voter' then return 'Sydney votes' end
@@ -37,6 +41,12 @@ local function why_forbidden(chosen, region, peer, store)
   local in_zone = peer.role == 'voter' and voters_in(region, zone, region.from) or 0
   if chosen.strict_zones and in_zone > 1 then return 'two voters share a zone' end
   if chosen.no_zone_majority and key:find '^pay/' and in_zone > 2 then return 'a zone has three voters' end
+  if peer.role ~= 'voter' then return nil end
+  if chosen.everywhere and key:find '^settings/' and AREAS[zone] ~= 'eu' then return 'the settings have a voter abroad' end
+  local left = source and source.up and not source.labels.tenant and source.zone ~= zone and source.zone
+  if chosen.two_two_one and key:find '^orders/' and left and voters_in(region, left, source.id) < (ORDERS_MIN[left] or 0) then
+    return 'a zone has lost a voter of 2+2+1'
+  end
 end
 
 -- Makes the cluster check after every second each replica that has appeared, or has got its vote. A new region has those
@@ -51,7 +61,7 @@ local function watch(c, chosen)
         for _, peer in ipairs(region.peers) do
           now[peer.store] = peer.role
           local is_new = before and (not before[peer.store] or peer.role == 'voter' and before[peer.store] ~= 'voter')
-          local why = is_new and why_forbidden(chosen, region, peer, store_of(c, peer.store))
+          local why = is_new and why_forbidden(chosen, region, peer, store_of(c, peer.store), store_of(c, region.from))
           assert(not why, ('region %d, store %d: %s'):format(region.id, peer.store, tostring(why)))
         end
         known[region.id] = now
@@ -60,14 +70,18 @@ local function watch(c, chosen)
   end
 end
 
+local function running_in(c, zone)
+  local stores = {}
+  for _, store in ipairs(c:stores()) do stores[#stores + 1] = store.up and store.zone == zone and store or nil end
+  return stores
+end
+
 -- Returns the running stores of the victim's zone if every region can spare them; else only the victim.
 local function with_its_zone(c, victim)
-  local stores = {}
   for _, region in ipairs(c:regions()) do
     if region.to or 2 * voters_in(region, victim.zone) >= voters_in(region) then return { victim } end
   end
-  for _, store in ipairs(c:stores()) do stores[#stores + 1] = store.up and store.zone == victim.zone and store or nil end
-  return stores
+  return running_in(c, victim.zone)
 end
 
 local function combination(seed)
@@ -101,14 +115,21 @@ local function combination(seed)
     if victim.up then
       local victims = turn == 2 and with_its_zone(c, victim) or { victim }
       for _, store in ipairs(victims) do c:kill(store.id) end
+      if os.getenv 'VERBOSE' then
+        print(('seed %d: %s loses %d stores, and keeps %d'):format(seed, victim.zone, #victims, #running_in(c, victim.zone)))
+      end
       c:run(math.random(90))
-      for _, store in ipairs(victims) do c:add(store_in(store.zone, store.labels.tenant)) end
+      for _, store in ipairs(victims) do -- no rule needs New York, so that zone may be lost for good
+        c:add(store_in(store.zone == 'nyc' and 'sfo' or store.zone, store.labels.tenant))
+      end
       for _, store in ipairs(victims) do
         c:wait(function() return #c:regions_on(store.id) == 0 end, 600, 'the replicas of the killed store are replaced')
       end
     end
   end
-  c:add(store_in(any(ZONES)))
+  local zone, count = any(any { ZONES, LATER_ZONES }), math.random(2)
+  if chosen.everywhere and chosen.two_two_one then count = 1 end -- a region has at most nine replicas
+  for _ = 1, count do c:add(store_in(zone)) end
   c:settle(nil, 1800)
   c:assert_rules_hold()
   c:assert_at_rest(300)

@@ -10,7 +10,7 @@ package.loaded['lib.readable_key'] = dofile 'lua/lib/readable_key.lua'
 package.loaded.survival = dofile 'cli/lua/survival.lua'
 local forecast = dofile 'cli/lua/forecast.lua'
 
-local FIRST, SEEDS = tonumber(os.getenv 'SEED') or 1, tonumber(os.getenv 'SEEDS') or 8
+local FIRST, SEEDS = tonumber(os.getenv 'SEED') or 1, tonumber(os.getenv 'SEEDS') or 12
 
 local function random_cluster(seed)
   local c = sim.cluster {
@@ -54,6 +54,25 @@ local changes = {
   end },
   { 'a rule wants a copy on every store', function(c)
     return rule_change(c, "return { scope = { prefix = 'user0001' }, learners = 'all' }")
+  end },
+  { 'a rule keeps regions together', function(c) return rule_change(c, "return { scope = { prefix = 'user0001' }, together = true }") end },
+  { 'a rule keeps two scopes apart', function(c)
+    return rule_change(c, "return { { name = 'one', scope = { prefix = 'user00000' } }, "
+      .. "{ name = 'other', scope = { prefix = 'user0001' }, apart_from = 'one' } }")
+  end },
+  { 'a rule limits the leaders on a preferred store', function(c, store)
+    return rule_change(c, ("return { scope = { prefix = 'user0001' }, max_leaders = 2, "
+      .. 'prefer_leader = function(s) return s.id == %d end }'):format(store.id))
+  end },
+  { 'a store joins, and a rule holds moves back', function(c)
+    local labels = { zone = 'a', host = 'new' }
+    local asked, add_rule = rule_change(c, ("return { scope = { to = 'user0003' }, moves = function() return %d end }")
+      :format(math.random(0, 1)))
+    asked.add = { labels }
+    return asked, function()
+      add_rule()
+      c:add { labels = labels }
+    end
   end },
 }
 
