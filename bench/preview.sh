@@ -12,16 +12,21 @@ luajit -e "io.write(require 'spec.sim.made_up_capture' { regions = ${1:-10000}, 
 mkdir -p "$tmp/rule/rules"
 echo "return { scope = { prefix = 'user001' }, may_hold = function(s) return s.labels.zone ~= 'a' end }" >"$tmp/rule/rules/not_a.lua"
 
-mkdir -p "$tmp/tenants/rules"
-cat >"$tmp/tenants/rules/tenants.lua" <<'LUA'
-local rules = {} -- 10,000 tenants in three rules, which each forbid a store
+# Makes the folder $1, with 10,000 tenants in three rules, which each forbid a store. $2 is the format of a prefix.
+tenants() {
+    mkdir -p "$tmp/$1/rules"
+    cat >"$tmp/$1/rules/tenants.lua" <<LUA
+local rules = {}
 for n = 1, 3 do
   local prefixes = {}
-  for i = n, 10000, 3 do prefixes[#prefixes + 1] = ('user%06d'):format(i) end
+  for i = n, 10000, 3 do prefixes[#prefixes + 1] = ('$2'):format(i) end
   rules[n] = { name = 'not_' .. n, scope = { prefixes = prefixes }, may_hold = function(s) return s.id ~= n end }
 end
 return rules
 LUA
+}
+tenants tenants 'user%06d'       # each has its region
+tenants new-tenants 'web/%06d/'  # each needs one, and so does each gap between two
 
 TIMEFORMAT='  %1U s user, %1S s system, %1R s elapsed'
 measure() {
@@ -34,3 +39,4 @@ measure --add zone=d
 measure --lose zone=b
 measure "$tmp/rule"
 measure "$tmp/tenants"
+measure "$tmp/new-tenants"

@@ -1,5 +1,7 @@
 local balance = require 'balance'
 local cluster = require 'spec.cluster'
+local placement = require 'placement'
+local values_of = require 'lib.values'
 
 -- Returns the proposal as text, such as "move 1 -> 4", or why there is none.
 local function text(proposal, why)
@@ -109,5 +111,19 @@ describe('balance.next_replica', function()
     end
     -- over the 200 calls, every overloaded store was tried
     for i = 1, 300 do assert.is_true(tried[tostring(u64(i))], i) end
+  end)
+
+  it('continues in a plan where it has ended, unless the caller holds other regions back', function()
+    local c = cluster.new({ 'a', 'b', 'c', 'a' }, 30)
+    local view, taken, asked = c:view(), {}, 0
+    local stores, params = placement.stores(view, values_of(placement.params)), values_of(balance.params)
+    params.regions_per_pass = 90
+    local function is_taken(region)
+      asked = asked + 1
+      return taken[region.id]
+    end
+    for _ = 1, 20 do taken[balance.next_replica(view, stores, params, is_taken).id] = true end
+    assert.is_true(asked <= 3 * 30 + 40, asked) -- each replica once, and a region that was found once more
+    assert.is_true(taken[balance.next_replica(view, stores, params, function(region) return not taken[region.id] end).id])
   end)
 end)

@@ -6,14 +6,15 @@ local survival = require 'survival'
 
 local forecast = {}
 
-local STEP_MS = 1000
+local STEP_MS, HURRIED_STEP_MS = 1000, 5000
 local LIMIT_MS = 24 * 3600000
 local STALLED_MS = 3600000 -- for so long proposals may be accepted without a change that is completed
 local REPEATS_MAX = 10     -- of the very same change
 local CHANGES_IN_FULL = 100 -- after so many, a large cluster hurries
-local REGIONS_PER_PACE, PACE_MAX = 200, 50
+local REGIONS_PER_PACE, PACE_MAX, PACE_GROWTH = 200, 100, 1.5
 -- The parameters that only limit how much happens at a time, and by which part of the pace they grow.
-local RATES = { proposals_max = 1, moves_max = 1, traffic_max = 1, merges_max = 1, regions_per_pass = 1 / 8 }
+local RATES = { proposals_max = 1, moves_max = 1, traffic_max = 1, merges_max = 1, regions_per_pass = 1 / 16 }
+local BALANCE_RATES = { regions_per_pass = 1 / 2 } -- it finds all its moves in a sample
 local RATE_MAX = 1000
 local STEPS = { add = true, swap = true, remove = true }
 local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits', merge = 'merges' }
@@ -133,17 +134,18 @@ local function plan_error(call)
 end
 
 --- Lets each plan do as much as several, in proportion to the size of the cluster. At four moves a plan, a large
---- cluster would need thousands of them. A further call raises the pace if the regions have doubled meanwhile.
+--- cluster would need thousands of them. A further call raises the pace if the regions have grown by half meanwhile.
 ---@param call kv.ReplayCall
 ---@param so_far { pace: number, policies: table[]? }  with the parameters before the first call
 local function hurry(call, so_far)
   local pace, params = math.min(call('replay.describe').regions / REGIONS_PER_PACE, PACE_MAX), {}
-  if pace < 2 * so_far.pace then return end
+  if pace < math.max(2, PACE_GROWTH * so_far.pace) then return end
   so_far.policies = so_far.policies or call('policy.list').policies
   for _, policy in ipairs(so_far.policies) do
     local raised = {}
     for name, part in pairs(RATES) do
       local value = tonumber(policy.params[name])
+      part = policy.kind == 'balance' and BALANCE_RATES[name] or part
       raised[name] = value and math.max(value, math.min(math.floor(value * pace * part), RATE_MAX))
     end
     params[policy.file:gsub('%.lua$', '')] = next(raised) and raised
@@ -163,8 +165,9 @@ local function run_to_rest(call, report, quiet_ms, busy_ms)
   local repeats = {} -- region -> how often its last change was made
   local hurried, splits = { pace = 1 }, nil -- splits: until the last call of hurry()
   while ms <= busy_ms + math.min(quiet_ms, LIMIT_MS) do
-    local now, repeating = call('replay.run', { ms = STEP_MS }, report.moves), nil
-    ms = ms + STEP_MS
+    local step_ms = hurried.policies and HURRIED_STEP_MS or STEP_MS
+    local now, repeating = call('replay.run', { ms = step_ms }, report.moves), nil
+    ms = ms + step_ms
     for _, change in ipairs(now.changes) do
       repeats[change.region] = count(report, seen, change)
       changed_ms, repeating = ms, repeats[change.region] > REPEATS_MAX and change.region or repeating

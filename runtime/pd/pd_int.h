@@ -123,8 +123,9 @@ struct pd {
 
     struct env_timer timer; /* for the next plan */
     bool planning;
-    bool plan_again;  /* something has changed since the view for the plan was made */
-    uint64_t plan_id; /* of the plan under way, or of the last one */
+    bool plan_again;     /* something has changed since the view for the plan was made */
+    bool keeps_interval; /* changes do not bring the next plan forward: pd_replay_hurry() */
+    uint64_t plan_id;    /* of the plan under way, or of the last one */
     /* the first line of the last plan's error; "": it has not failed */
     char plan_error[PD_TEXT_MAX];
     /* memory for the views of stores and regions, used again for each pd_view */

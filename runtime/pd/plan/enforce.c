@@ -246,8 +246,13 @@ size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)
     list_for_each(node, &pd->directives.items)
         n += n < max &&
              cancel_if_forbidden(pd, container_of(node, struct pd_directive, node), &ret[n]);
-    for (size_t i = 1; i < t->segment_count && n < max; i++) {
+    for (size_t i = 1, next = 0; i < t->segment_count && n < max; i++) {
+        /* with many boundaries, the next region mostly begins at the next one, which saves the search */
+        if (next < pd->regions.count &&
+            bytes_equal(pd->regions.items[next++]->view.start_key, t->segments[i].from))
+            continue;
         struct pd_region *r = pd_regions_find_by_key(&pd->regions, t->segments[i].from);
+        next = r != NULL ? pd_regions_index(&pd->regions, r) + 1 : next;
         if (r == NULL || bytes_equal(r->view.start_key, t->segments[i].from))
             continue;
         n += split_at_boundary(pd, r, &ret[n]);

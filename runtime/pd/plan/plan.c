@@ -35,11 +35,14 @@ enum { NOT_DAMPED = false, DAMPED = true };
 /* Whether a view has the gateways. */
 enum { WITHOUT_GATEWAYS = false, WITH_GATEWAYS = true };
 
+/* Whether its stores have `incoming` and `outgoing`, which take a walk over all directives. */
+enum { WITH_MOVES = true };
+
 /* ---- Views -------------------------------------------------------------------------------- */
 
 /* Fills pd.store_views and returns the number of stores. Policies get them without gateways, which
  * cannot have replicas. */
-static size_t view_stores(struct pd *pd, bool with_gateways)
+static size_t view_stores(struct pd *pd, bool with_gateways, bool with_moves)
 {
     size_t n = 0;
     must_grow(pd->store_views, pd->store_cap, pd->stores.count);
@@ -52,7 +55,8 @@ static size_t view_stores(struct pd *pd, bool with_gateways)
         struct pd_store_load load = pd_regions_store_load(&pd->regions, v->id);
         v->region_count = load.regions;
         v->leader_count = load.leaders;
-        pd_directives_count_moves(&pd->directives, v);
+        if (with_moves)
+            pd_directives_count_moves(&pd->directives, v);
     }
     return n;
 }
@@ -140,9 +144,9 @@ static void view_namespace(void *user, const struct storage_namespace *ns)
 }
 
 /* Returns a view with only what checks need: the stores and the rules. */
-static struct pd_view make_view_of_stores(struct pd *pd, bool with_gateways)
+static struct pd_view make_view_of_stores(struct pd *pd, bool with_gateways, bool with_moves)
 {
-    size_t stores = view_stores(pd, with_gateways);
+    size_t stores = view_stores(pd, with_gateways, with_moves);
     return (struct pd_view){ .stores = pd->store_views,
                              .store_count = stores,
                              .rules = pd->rules.table };
@@ -151,7 +155,7 @@ static struct pd_view make_view_of_stores(struct pd *pd, bool with_gateways)
 static struct pd_view make_view(struct pd *pd, bool with_gateways)
 {
     const struct pd_rules *rules = pd->rules.table;
-    size_t stores = view_stores(pd, with_gateways);
+    size_t stores = view_stores(pd, with_gateways, WITH_MOVES);
     const struct pd_region_view *regions = view_regions(pd);
     pd->namespace_count = 0;
     if (pd->system.each_namespace != NULL)
@@ -298,7 +302,8 @@ static err_t check_aligned(struct pd *pd, const struct pd_proposal *p,
 {
     const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     struct pd_region_view region = { 0 }, right = { 0 };
-    struct pd_view view = make_view_of_stores(pd, WITH_GATEWAYS);
+    bool has_quota = !pd->config.repair.has_no_quota; /* no other check reads the moves */
+    struct pd_view view = make_view_of_stores(pd, WITH_GATEWAYS, has_quota);
     e->msg[0] = '\0';
     if (r != NULL)
         region = pd_view_region(pd, r);
@@ -499,7 +504,7 @@ static void schedule_next_plan(struct pd *pd)
     uint64_t ms = pd->config.interval_ms;
     /* while replicas move, plan at least every second: the next step is due when a learner has caught up, or when an
      * operator has timed out */
-    if (under_way && (ms == 0 || ms > 1000))
+    if (under_way && !pd->keeps_interval && (ms == 0 || ms > 1000))
         ms = 1000;
     if (pd->plan_again)
         start_timer(pd, SOON_NS);
@@ -510,6 +515,8 @@ static void schedule_next_plan(struct pd *pd)
 
 void pd_schedule_plan(struct pd *pd)
 {
+    if (pd->keeps_interval)
+        return;
     bool due_soon =
         env_timer_active(&pd->timer) && pd->timer.node.due <= env_now(pd->env) + SOON_NS;
     pd->plan_again = pd->planning; /* during a plan, schedule_next_plan() starts the timer */
@@ -560,7 +567,7 @@ static void continue_idle_directives(struct pd *pd, struct pd_decision *d)
         directive->last_step = env_now(pd->env);
         /* Rebuild the view of the stores in each iteration: handle_proposal() overwrites pd->store_views with a list
          * that includes the gateways. */
-        struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS);
+        struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS, WITH_MOVES);
         if (!region.busy && pd_repair_step(&view, &region, &pd->config.repair, &step))
             (void)handle_proposal(pd, d, &step, NOT_DAMPED, &e);
     }
@@ -588,7 +595,7 @@ static void repair_instead(struct pd *pd, struct pd_decision *d, const struct pd
     if (r == NULL || refused->kind != PD_MOVE)
         return;
     struct pd_region_view region = pd_view_region(pd, r);
-    struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS);
+    struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS, WITH_MOVES);
     struct pd_repair_config config = pd->config.repair;
     struct pd_proposal repair;
     struct err e = { 0 };

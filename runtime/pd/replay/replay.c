@@ -207,7 +207,7 @@ bool pd_replay_is_planning(const struct pd_replay *r)
 
 void pd_replay_hurry(struct pd_replay *r)
 {
-    r->hurries = r->pd->config.repair.has_no_quota = true;
+    r->hurries = r->pd->config.repair.has_no_quota = r->pd->keeps_interval = true;
 }
 
 /* ---- Results ------------------------------------------------------------------------------ */

@@ -37,7 +37,8 @@ bool pd_replay_is_planning(const struct pd_replay *r);
 /* Sets the digest of the rules that all stores report. */
 void pd_replay_set_rules(struct pd_replay *r, uint64_t digest);
 /* From now on, any number of replicas may move at a time. The steps of a move that need no choice, and the splits at
- * the boundaries of scopes, are checked and taken without a plan for each. */
+ * the boundaries of scopes, are checked and taken without a plan for each. Plans come only at their interval, so that
+ * each has much to do. */
 void pd_replay_hurry(struct pd_replay *r);
 
 /* Sets `ret` to a map: `stores`, a list of { id, up, bytes }; `leaderless`, the number of regions without a majority;

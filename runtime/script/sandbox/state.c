@@ -111,10 +111,14 @@ static int enter(lua_State *L)
     /* garbage of earlier runs must not count for the memory limit of this run */
     if (s->memory > s->memory_max / 2)
         lua_gc(L, LUA_GCCOLLECT, 0);
+    /* with a gigabyte to spare, as in the preview of a large cluster, the collector need not be so eager */
+    int usual_pause = s->memory_max > s->memory + (1u << 30) ? lua_gc(L, LUA_GCSETPAUSE, 500) : 0;
     lua_pushcfunction(L, on_error);
     lua_pushcfunction(L, entry->body);
     lua_pushlightuserdata(L, entry->arg);
     entry->status = lua_pcall(L, 1, 0, /* index of on_error */ 1);
+    if (usual_pause != 0)
+        lua_gc(L, LUA_GCSETPAUSE, usual_pause);
     if (entry->status == 0)
         return 0;
     static const char no_message[] = "an error without a message";
