@@ -1,0 +1,31 @@
+/* A write that is computed from the rows. Its owner has the region for itself meanwhile, so nothing can conflict.
+ *
+ *   queue   [w][w][hold][w][w]     1. the writes before it are proposed and applied; those behind it wait
+ *                 [hold][w][w]     2. granted: the engine has the region's whole log, and any thread may read it
+ *   entry   [commands w w]         3. region_hold_propose(), or region_hold_release()
+ *
+ * Splits, merges and changes of peers do not wait for a hold, and neither does a new leader. They break it: what was
+ * read is then void, and no command is proposed. */
+#pragma once
+
+#include "region/region.h"
+
+struct region_hold {
+    /* The caller sets `deadline` and `done`. That is called once, unless the hold is released: with the result of the
+     * commands, or with an error at any earlier time. ERR_EPOCH_NOT_MATCH: the hold was broken. */
+    struct region_write write;
+    void (*granted)(struct region_hold *h);
+
+    size_t bytes_max; /* set before `granted`: of all commands, each with STORAGE_COMMAND_HEADER */
+
+    struct region *region; /* the rest is private to region/ */
+    struct list link;      /* until it is granted */
+    raft_index last;
+    raft_term term;
+};
+
+void region_hold(struct region_store *rs, uint64_t region, struct region_hold *h);
+/* These two end a granted hold whose `done` was not called. The caller sets the commands of `write` for the first; all
+ * their keys must be in the region. The second returns false if the hold was broken. */
+void region_hold_propose(struct region_hold *h);
+bool region_hold_release(struct region_hold *h);
