@@ -53,7 +53,13 @@
     X(35, CHANGES_MISSED) /* a watch that wants every change cannot get them */                    \
     X(36, LEASE_EXPIRED)                                                                           \
     X(37, NOT_A_NUMBER) /* the value that is to be incremented */                                  \
-    X(64, SHORT)        /* a decoder needs more bytes; not a fault */                              \
+    X(38, CALL_REFUSED) /* a procedure has returned nil and a reason */                            \
+    X(39, CALL_FAILED)  /* a procedure has raised an error */                                      \
+    X(40, CALL_OVER_BUDGET)                                                                        \
+    X(41, CALL_WAITS)     /* what a procedure waits for has not happened yet */                    \
+    X(42, CALL_ELSEWHERE) /* the response names the key to which the call belongs */               \
+    X(43, RESULT_LOST)    /* a call was done, but its result is no longer known */                 \
+    X(64, SHORT)          /* a decoder needs more bytes; not a fault */                            \
     X(65, NOMEM)                                                                                   \
     X(66, IO)                                                                                      \
     X(67, CLOSED) /* this process or the remote one has closed the stream */                       \

@@ -11,6 +11,7 @@ enum txn_check_kind {
     TXN_CHECK_VALUE = 4,
     TXN_CHECK_RANGE = 5,
     TXN_CHECK_UNCHANGED = 6,
+    TXN_CHECK_TIMER = 7, /* only in steps */
 };
 /* As the `version` of a check with a read stamp: that stamp is from a read of these keys, and is no mark of a watch. */
 enum { TXN_STAMP_OF_READ = 1 };
@@ -19,6 +20,7 @@ enum txn_write_kind {
     TXN_WRITE_DELETE = 2,
     TXN_WRITE_ADD = 3,
     TXN_WRITE_TOUCH = 4,
+    TXN_WRITE_KEEP = 5, /* only in steps */
 };
 enum watch_event_kind { WATCH_EVENT_PUT = 1, WATCH_EVENT_DELETE = 2, WATCH_EVENT_EXPIRE = 3 };
 

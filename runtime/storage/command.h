@@ -119,6 +119,8 @@ struct storage_result {
     bool has_value; /* `value` is set; it may be empty */
     /* CONFLICT with want_current: `value` was left out, because of the limit on such values per batch (apply.c) */
     bool no_room;
+    bool
+        is_repeat; /* an exactly-once write that was not new: this is its recorded result, or SESSION_EXPIRED */
     bool committed;   /* TXN; txn/step.h also says what the other fields mean for it */
     struct buf value; /* CONFLICT with want_current: the key's current value */
 };

@@ -1,4 +1,4 @@
 # Namespaces of the mode txn: their rows, and the steps that change them.
 add_layer(txn USES base
-  FACE row.h step.h change.h batch.h limits.h
-  SOURCES row.c step.c batch.c apply.c limits.c)
+  FACE row.h step.h change.h batch.h draft.h limits.h span.h
+  SOURCES row.c step.c batch.c apply.c draft.c draft_read.c limits.c table.c)

@@ -6,6 +6,8 @@
  *   any of them  -- LOCK -->  locked  -- FINISH -->  the pending write is done
  *                                     -- RELEASE, RESOLVE -->  as before
  *
+ * A timer stays through all of these, until an op replaces it.
+ *
  * Nothing else changes a locked key, so a write that was possible at LOCK is possible at FINISH. */
 #include "batch_int.h"
 
@@ -67,6 +69,9 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
 {
     if (kind != TXN_CHANGE_SILENT)
         row.changed = r->stamp;
+    row.timer = s->row.timer;
+    if (kind == TXN_CHANGE_SILENT && row.changed == 0) /* a stored row needs a version */
+        row.version = row.lock.attempt != 0 || row.timer.id != 0;
     struct txn_change change = { .kind = kind,
                                  .ns = r->ns,
                                  .key = s->key,
@@ -74,8 +79,9 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
                                  .stamp = r->stamp,
                                  .lock = row.lock,
                                  .due = txn_row_due(&row, r->step.retention_s),
-
-                                 .lease = row.lease };
+                                 .lease = row.lease,
+                                 .timer_due = row.timer.due,
+                                 .is_of_batch = r->step.kind == TXN_CALL };
     if (kind != TXN_CHANGE_SILENT) {
         change.value = row.value;
         change.existed = s->row.live;
@@ -90,9 +96,9 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
     txn_slot_mark_changed(r->batch, s);
 }
 
-static void expire(const struct run *r, struct txn_slot *s)
+static void expire(const struct run *r, struct txn_slot *s, uint64_t now)
 {
-    uint64_t version = greater(s->row.version + 1, r->stamp);
+    uint64_t version = greater(s->row.version + 1, now);
     set_row(r, s, TXN_CHANGE_EXPIRE, (struct txn_row){ .version = version, .expired = true });
 }
 
@@ -123,7 +129,7 @@ static const struct txn_row *with_number(const struct run *r, struct txn_slot *s
 static bool row_after(const struct txn_row *old, const struct txn_op *op, uint64_t version,
                       uint64_t stamp, char text[TXN_SUM_ROOM], struct txn_row *ret)
 {
-    uint64_t expires = op->ttl_ms != 0 ? stamp + hlc_pack(op->ttl_ms, 0) : 0;
+    uint64_t expires = op->ttl_ms != 0 ? stamp + hlc_pack(op->ttl_ms, 0) : op->expires;
     int64_t sum;
     *ret = (struct txn_row){
         .version = version, .live = true, .expires = expires, .lease = op->lease, .value = op->value
@@ -153,6 +159,11 @@ static void write_key(const struct run *r, struct txn_slot *s, const struct txn_
     char text[TXN_SUM_ROOM];
     struct txn_row row;
     bool adds = op->write == TXN_WRITE_ADD;
+    if (op->sets_timer && op->timer.id != s->row.timer.id) {
+        s->had_side = s->had_side || txn_row_has_side(&s->row);
+        s->row.timer = op->timer;
+        set_row(r, s, TXN_CHANGE_SILENT, s->row);
+    }
     if (!row_after(adds ? with_number(r, s) : &s->row, op, version, r->stamp, text, &row))
         return;
     if (adds)
@@ -173,6 +184,7 @@ bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t 
         return false;
     row->lock = (struct txn_lock){ 0 };
     if (row_after(row, &op, version, stamp, room, &next)) {
+        next.timer = row->timer;
         next.changed = op.write == TXN_WRITE_TOUCH ? row->changed : version;
         *row = next;
     }
@@ -247,7 +259,7 @@ static struct verdict test_step(const struct run *r)
         return v;
     for (struct cursor c = ops_of(r); next_op(r, &c);) {
         if (txn_row_is_overdue(&c.slot->row, r->stamp))
-            expire(r, c.slot);
+            expire(r, c.slot, r->stamp);
         if (!check_holds(r, &c) && (v.rc == ERR_OK || c.op.index < v.index))
             v = (struct verdict){ .rc = ERR_CONFLICT, .index = c.op.index };
     }
@@ -290,11 +302,35 @@ static struct txn_result apply_sweep(const struct run *r)
         if (s->damaged || s->row.lock.attempt != 0)
             continue;
         if (s->row.live && (is_due || (c.op.check != 0 && check_holds(r, &c))))
-            expire(r, s);
+            expire(r, s, r->stamp);
         else if (is_due)
             set_row(r, s, TXN_CHANGE_SILENT, (struct txn_row){ 0 });
     }
     return (struct txn_result){ 0 };
+}
+
+static bool has_writes(const struct run *r)
+{
+    struct bytes ops = r->step.ops;
+    struct txn_op op;
+    return txn_take_op(&ops, &op) && op.write != 0;
+}
+
+/* Values expire as the procedure has seen it, however late its entry is stamped. */
+static struct txn_result apply_call(const struct run *r)
+{
+    struct txn_result result = { .rc = r->step.outcome, .value = r->step.result };
+    if (!has_writes(r))
+        return result;
+    err_t rc = test_locks(r);
+    if (rc != ERR_OK)
+        return (struct txn_result){ .rc = rc };
+    for (struct cursor c = ops_of(r); next_op(r, &c);) {
+        if (txn_row_is_overdue(&c.slot->row, r->step.number))
+            expire(r, c.slot, r->step.number);
+        write_key(r, c.slot, &c.op, greater(r->step.version, c.slot->row.version + 1));
+    }
+    return result;
 }
 
 /* ---- Steps with locks ---- */
@@ -320,7 +356,6 @@ static struct txn_result apply_lock(const struct run *r)
         struct txn_row row = c.slot->row;
         if (c.op.write == 0)
             continue;
-        row.version = greater(row.version, 1); /* a stored row needs one */
         row.lock = r->step.lock;
         set_row(r, c.slot, TXN_CHANGE_SILENT, row);
         c.slot->pending = txn_batch_copy_write(r->batch, &c.op);
@@ -344,7 +379,8 @@ static struct txn_result apply_decide(const struct run *r)
     }
     return (struct txn_result){ .rc = r->step.outcome,
                                 .number = r->step.number,
-                                .committed = is_committed(r, s) };
+                                .committed = is_committed(r, s),
+                                .value = r->step.result };
 }
 
 static struct txn_result apply_finish(const struct run *r)
@@ -407,6 +443,7 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes
         [TXN_RAW] = apply_plain,       [TXN_CAS] = apply_plain,       [TXN_COMMIT] = apply_commit,
         [TXN_LOCK] = apply_lock,       [TXN_DECIDE] = apply_decide,   [TXN_FINISH] = apply_finish,
         [TXN_RELEASE] = apply_release, [TXN_RESOLVE] = apply_resolve, [TXN_SWEEP] = apply_sweep,
+        [TXN_CALL] = apply_call,
     };
     struct run r = run_of(b, ns, step, stamp);
     return r.step.kind == TXN_TICK ? (struct txn_result){ 0 } : steps[r.step.kind](&r);
@@ -415,7 +452,8 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes
 bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step)
 {
     struct run r = run_of(b, ns, step, 0);
-    return r.step.kind <= TXN_LOCK && test_locks(&r) == ERR_KEY_LOCKED;
+    bool needs_keys = r.step.kind == TXN_CALL ? has_writes(&r) : r.step.kind <= TXN_LOCK;
+    return needs_keys && test_locks(&r) == ERR_KEY_LOCKED;
 }
 
 bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, struct bytes step)

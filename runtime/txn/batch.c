@@ -147,6 +147,7 @@ struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key)
     s->row = read_row(b, s);
     s->row.lease.key = txn_batch_copy(b, s->row.lease.key);
     s->row.lock.primary = txn_batch_copy(b, s->row.lock.primary);
+    s->row.timer.call = txn_batch_copy(b, s->row.timer.call);
     /* a small entry can name thousands of large values */
     b->kept_bytes += s->row.value.len;
     s->row.value.data =

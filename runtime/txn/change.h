@@ -4,7 +4,7 @@
 #include "txn/row.h"
 
 enum txn_change_kind {
-    TXN_CHANGE_SILENT, /* no event: a lock came or went, or the expiry was extended */
+    TXN_CHANGE_SILENT, /* no event: a lock or timer came or went, or the expiry was extended */
     TXN_CHANGE_PUT,
     TXN_CHANGE_DELETE,
     TXN_CHANGE_EXPIRE, /* also at the end of a lease */
@@ -23,4 +23,6 @@ struct txn_change {
     struct txn_lock lock;
     uint64_t due; /* txn_row_due() */
     struct txn_lease lease;
+    uint64_t timer_due; /* 0: it has no timer */
+    bool is_of_batch;   /* a TXN_CALL has made it */
 };

@@ -36,5 +36,16 @@ struct txn_limits {
         uint32_t woken_bytes;
         uint32_t extra_rounds; /* of a catch-up over several regions */
     } watch;
+    struct {
+        /* A batch takes no further call when it has reached one of these four. */
+        uint32_t batch_calls, batch_instructions, batch_entry_bytes, batch_memory_bytes;
+        uint32_t page_rows;  /* of the first page that a batch reads from the engine */
+        uint32_t conflicts;  /* after which a call over regions reserves what it reads */
+        uint32_t reserve_ms; /* for which a reservation lasts without a further request */
+        uint32_t polls; /* of calls that wait over regions; further ones look again after a pause */
+        uint32_t timers;      /* that a store runs at a time */
+        uint32_t retry_ms;    /* after the first failure of a timer */
+        uint32_t worker_apps; /* that a worker keeps loaded */
+    } call;
 };
 extern const struct txn_limits txn_limits_default;

@@ -4,30 +4,36 @@
 #include "sized.h"
 
 enum { FORMAT = 1 };
-enum { STATE_DELETED = 0, STATE_LIVE = 1, STATE_EXPIRED = 2 };
+enum { STATE_DELETED = 0, STATE_LIVE = 1, STATE_EXPIRED = 2, HAS_TIMER = 4 };
 
 static void append_head(struct buf *out, const struct txn_row *row)
 {
     txn_put_number(out, FORMAT);
-    txn_put_number(out, row->live ? STATE_LIVE : row->expired ? STATE_EXPIRED : STATE_DELETED);
+    unsigned state = row->live ? STATE_LIVE : row->expired ? STATE_EXPIRED : STATE_DELETED;
+    txn_put_number(out, row->timer.id != 0 ? state | HAS_TIMER : state);
     txn_put_number(out, row->changed);
     txn_put_number(out, row->expires);
     txn_put_lease(out, &row->lease);
     txn_put_lock(out, &row->lock);
+    if (row->timer.id != 0)
+        txn_put_timer(out, &row->timer);
 }
 
 static bool take_head(struct bytes *in, uint64_t version, struct txn_row *ret)
 {
     uint8_t format, state;
     if (version == 0 || !take_u8(in, &format) || format != FORMAT || !take_u8(in, &state) ||
-        state > STATE_EXPIRED)
+        (state & ~HAS_TIMER) > STATE_EXPIRED)
         return false;
+    bool has_timer = (state & HAS_TIMER) != 0;
+    state &= HAS_TIMER - 1;
     *ret = (struct txn_row){ .version = version,
                              .live = state == STATE_LIVE,
                              .expired = state == STATE_EXPIRED };
     return take_varint(in, &ret->changed) && take_varint(in, &ret->expires) &&
            txn_take_lease(in, &ret->lease) && txn_take_lock(in, &ret->lock) &&
-           (ret->lock.attempt == 0 || ret->lock.primary.len > 0);
+           (ret->lock.attempt == 0 || ret->lock.primary.len > 0) &&
+           (!has_timer || (txn_take_timer(in, &ret->timer) && ret->timer.id != 0));
 }
 
 void txn_row_encode(const struct txn_row *row, struct buf *out)
@@ -46,8 +52,10 @@ bool txn_row_decode(uint64_t version, struct bytes stored, struct txn_row *ret)
 
 void txn_side_encode(const struct txn_side *side, struct buf *out)
 {
-    txn_put_number(out, side->row.version);
-    append_head(out, &side->row);
+    struct txn_row row = side->row;
+    row.timer.call.len = 0;
+    txn_put_number(out, row.version);
+    append_head(out, &row);
     txn_put_sized(out, side->pending);
     txn_put_sized(out, side->keys);
 }
@@ -62,8 +70,8 @@ bool txn_side_decode(struct bytes stored, struct txn_side *ret)
 
 bool txn_row_has_side(const struct txn_row *row)
 {
-    return row->version != 0 &&
-           (!row->live || row->expires != 0 || row->lease.key.len > 0 || row->lock.attempt != 0);
+    return row->version != 0 && (!row->live || row->expires != 0 || row->lease.key.len > 0 ||
+                                 row->lock.attempt != 0 || row->timer.id != 0);
 }
 
 bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp)
@@ -81,7 +89,7 @@ uint64_t txn_row_due(const struct txn_row *row, uint32_t retention_s)
 {
     if (row->lock.attempt != 0)
         return row->lock.deadline;
-    if (row->live || row->version == 0)
+    if (row->live || row->version == 0 || (row->changed == 0 && row->timer.id != 0))
         return row->expires != 0 ? row->expires : UINT64_MAX;
     uint64_t since = row->version > row->changed ? row->version : row->changed, due;
     return __builtin_add_overflow(since, retention_in_stamps(retention_s), &due) ? UINT64_MAX : due;
@@ -91,6 +99,12 @@ uint64_t txn_floor(uint64_t stamp, uint32_t retention_s)
 {
     uint64_t retention = retention_in_stamps(retention_s);
     return stamp > retention ? stamp - retention : 0;
+}
+
+bool txn_timer_call(const struct txn_timer *timer, struct bytes *procedure, struct bytes *arguments)
+{
+    *arguments = timer->call;
+    return txn_take_key(arguments, procedure);
 }
 
 void txn_put_key(struct buf *list, struct bytes key)

@@ -2,10 +2,11 @@
  *
  *   versioned row   head | value                              stored with its version, like any versioned key
  *   raw row         version | head | pending write | keys     the *side row*
- *   head            1 | state | changed | expires | lease key [version] | attempt [deadline, commit, primary]
+ *   head            1 | state | changed | expires | lease key [version] | attempt [deadline, commit, primary] | [timer]
+ *   timer           id | due | failures | call                 if the state has the bit 4; cluster version 4
  *
- * The side row exists while the key has a lock, an expiry or a lease, or is a tombstone. So the sweeper finds its work
- * without reading other keys. Readers need only the versioned row. Decoded bytes point into the input. */
+ * The side row exists while the key has a lock, an expiry, a lease or a timer, or is a tombstone. So the sweeper finds
+ * its work without reading other keys. Readers need only the versioned row. Decoded bytes point into the input. */
 #pragma once
 
 #include "base/buf.h"
@@ -23,15 +24,25 @@ struct txn_lock {
     struct bytes primary;
 };
 
+enum { TXN_TIMER_CALL_MAX = 8 << 10 };
+/* A call that is to be made later. It is independent of the key's value, and only procedures see it. */
+struct txn_timer {
+    uint64_t id;  /* 0: none. Another timer of the key has another id */
+    uint64_t due; /* a stamp */
+    uint32_t failures;
+    struct bytes call; /* for txn_timer_call(); empty in a side row */
+};
+
 struct txn_row {
     uint64_t version; /* 0: there is no row */
-    /* stamp of the entry that last wrote or deleted the value; 0: the row exists only for its lock */
+    /* stamp of the entry that last wrote or deleted the value; 0: the row exists only for its lock or timer */
     uint64_t changed;
     uint64_t expires; /* a stamp; 0: never */
     bool live;        /* false: a tombstone, or no row */
     bool expired;     /* a tombstone that an expiry or the end of a lease has left */
     struct txn_lease lease;
     struct txn_lock lock;
+    struct txn_timer timer;
     struct bytes value;
 };
 
@@ -52,10 +63,14 @@ bool txn_row_has_side(const struct txn_row *row);
 /* True if the value's time is over at `stamp`. A reader then proposes TXN_SWEEP for the key, and reads again. */
 bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp);
 /* Returns the stamp from which the sweeper resolves the lock, expires the value or removes the tombstone. UINT64_MAX:
- * never. */
+ * never. A timer does not count. */
 uint64_t txn_row_due(const struct txn_row *row, uint32_t retention_s);
 /* Returns the floor: an entry with this stamp removes no tombstone whose `changed` is above the result. */
 uint64_t txn_floor(uint64_t stamp, uint32_t retention_s);
+
+/* False: the call is malformed. */
+MUST_USE bool txn_timer_call(const struct txn_timer *timer, struct bytes *procedure,
+                             struct bytes *arguments);
 
 /* A list of keys. txn_take_key() advances `list`; false: it has ended, or is malformed. */
 void txn_put_key(struct buf *list, struct bytes key);

@@ -55,3 +55,23 @@ static inline bool txn_take_lock(struct bytes *in, struct txn_lock *ret)
             (take_varint(in, &ret->deadline) && take_varint(in, &ret->commit) &&
              txn_take_sized(in, KEYS_LEN_MAX, &ret->primary)));
 }
+
+static inline void txn_put_timer(struct buf *out, const struct txn_timer *timer)
+{
+    txn_put_number(out, timer->id);
+    if (timer->id == 0)
+        return;
+    txn_put_number(out, timer->due);
+    txn_put_number(out, timer->failures);
+    txn_put_sized(out, timer->call);
+}
+
+static inline bool txn_take_timer(struct bytes *in, struct txn_timer *ret)
+{
+    uint64_t failures = 0;
+    bool is_valid = take_varint(in, &ret->id) &&
+                    (ret->id == 0 || (take_varint(in, &ret->due) && take_varint(in, &failures) &&
+                                      txn_take_sized(in, TXN_TIMER_CALL_MAX, &ret->call)));
+    ret->failures = (uint32_t)failures;
+    return is_valid;
+}

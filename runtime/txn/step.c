@@ -4,13 +4,16 @@
 
 /* the length of a key takes at most two bytes */
 enum { KEY_LIST_BYTES_MAX = TXN_KEY_BYTES_MAX + 2 * TXN_WRITES_MAX };
+/* in the kind of a step or write: the fields of cluster version 4 follow the others */
+enum { IS_LONG = 0x40 };
 
 void txn_put_op(struct buf *ops, const struct txn_op *op)
 {
+    bool is_long = op->write != 0 && (op->expires != 0 || op->sets_timer);
     txn_put_sized(ops, op->key);
     txn_put_number(ops, op->index);
     txn_put_number(ops, op->check);
-    txn_put_number(ops, op->write);
+    txn_put_number(ops, is_long ? op->write | IS_LONG : op->write);
     if (op->check != 0) {
         txn_put_number(ops, op->number);
         txn_put_sized(ops, op->expected);
@@ -21,16 +24,22 @@ void txn_put_op(struct buf *ops, const struct txn_op *op)
         txn_put_number(ops, op->ttl_ms);
         txn_put_lease(ops, &op->lease);
     }
+    if (is_long) {
+        txn_put_number(ops, op->expires);
+        txn_put_number(ops, op->sets_timer);
+        txn_put_timer(ops, &op->timer);
+    }
 }
 
 bool txn_take_op(struct bytes *ops, struct txn_op *ret)
 {
     uint64_t index, delta = 0;
-    uint8_t check, write;
+    uint8_t check, write, sets_timer = 0;
     *ret = (struct txn_op){ 0 };
     if (!txn_take_sized(ops, KEYS_LEN_MAX, &ret->key) || !take_varint(ops, &index) ||
-        index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_UNCHANGED ||
-        check == TXN_CHECK_RANGE || !take_u8(ops, &write) || write > TXN_WRITE_TOUCH)
+        index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_TIMER ||
+        check == TXN_CHECK_RANGE || !take_u8(ops, &write) || write == IS_LONG ||
+        (write & ~IS_LONG) > TXN_WRITE_KEEP)
         return false;
     if (check != 0 &&
         !(take_varint(ops, &ret->number) && txn_take_sized(ops, SIZE_MAX, &ret->expected)))
@@ -38,21 +47,31 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
     if (write != 0 && !(txn_take_sized(ops, SIZE_MAX, &ret->value) && take_varint(ops, &delta) &&
                         take_varint(ops, &ret->ttl_ms) && txn_take_lease(ops, &ret->lease)))
         return false;
+    if ((write & IS_LONG) != 0 && !(take_varint(ops, &ret->expires) && take_u8(ops, &sets_timer) &&
+                                    txn_take_timer(ops, &ret->timer)))
+        return false;
+    ret->sets_timer = sets_timer != 0;
     ret->index = (uint32_t)index;
     ret->check = check;
-    ret->write = write;
+    ret->write = write & (IS_LONG - 1);
     ret->delta = (int64_t)delta;
-    return ret->ttl_ms <= TXN_TTL_MS_MAX && (write != TXN_WRITE_TOUCH || ret->ttl_ms != 0);
+    return ret->ttl_ms <= TXN_TTL_MS_MAX &&
+           (ret->write != TXN_WRITE_TOUCH || ret->ttl_ms != 0 || ret->expires != 0);
 }
 
 void txn_step_encode(const struct txn_step *step, struct buf *out)
 {
-    txn_put_number(out, step->kind);
+    bool is_long = step->version != 0 || step->result.len > 0;
+    txn_put_number(out, is_long ? step->kind | IS_LONG : step->kind);
     txn_put_number(out, step->retention_s);
     txn_put_lock(out, &step->lock);
     txn_put_sized(out, step->keys);
     txn_put_number(out, step->outcome);
     txn_put_number(out, step->number);
+    if (is_long) {
+        txn_put_number(out, step->version);
+        txn_put_sized(out, step->result);
+    }
     must_append(out, step->ops);
 }
 
@@ -61,12 +80,15 @@ bool txn_step_decode(struct bytes in, struct txn_step *ret)
     uint8_t kind, outcome;
     uint64_t retention_s;
     *ret = (struct txn_step){ 0 };
-    if (!take_u8(&in, &kind) || kind < TXN_RAW || kind > TXN_TICK ||
+    if (!take_u8(&in, &kind) || (kind & ~IS_LONG) < TXN_RAW || (kind & ~IS_LONG) > TXN_CALL ||
         !take_varint(&in, &retention_s) || retention_s > UINT32_MAX ||
         !txn_take_lock(&in, &ret->lock) || !txn_take_sized(&in, KEY_LIST_BYTES_MAX, &ret->keys) ||
         !take_u8(&in, &outcome) || !err_is_wire(outcome) || !take_varint(&in, &ret->number))
         return false;
-    ret->kind = kind;
+    if ((kind & IS_LONG) != 0 &&
+        !(take_varint(&in, &ret->version) && txn_take_sized(&in, TXN_RESULT_MAX, &ret->result)))
+        return false;
+    ret->kind = kind & (IS_LONG - 1);
     ret->retention_s = (uint32_t)retention_s;
     ret->outcome = outcome;
     ret->ops = in;
@@ -91,7 +113,8 @@ static bool is_complete(const struct txn_step *step, unsigned count)
     case TXN_RESOLVE:
         return count == 1 && lock->deadline != 0;
     default:
-        return count == 1 || step->kind == TXN_COMMIT || step->kind == TXN_SWEEP;
+        return count == 1 || step->kind == TXN_COMMIT || step->kind == TXN_SWEEP ||
+               step->kind == TXN_CALL;
     }
 }
 
@@ -142,6 +165,8 @@ bool txn_check_holds(const struct txn_op *op, const struct txn_row *row, uint64_
         return row->live && bytes_equal(row->value, op->expected);
     case TXN_CHECK_UNCHANGED:
         return (row->changed != 0 ? row->changed : floor) <= op->number;
+    case TXN_CHECK_TIMER:
+        return row->timer.id == op->number;
     default:
         return op->check == 0;
     }

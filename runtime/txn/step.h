@@ -13,13 +13,14 @@ enum {
     TXN_OPS_MAX = 4096, /* of a step */
     /* bytes of the present values of the keys that one step locks or touches: these rows are written again */
     TXN_REWRITE_BYTES_MAX = 4 << 20,
+    TXN_RESULT_MAX = 64 << 10, /* bytes of a call's result that are recorded */
 };
 
 /* The numbers are on disk.
  *
  * Results are a struct storage_result, whose `version` is called *the number* here. RAW, CAS, COMMIT and LOCK do all or
  * nothing, and get ERR_KEY_LOCKED if one of their keys has a lock; so do all commands of the same request. That and
- * ERR_ABORTED are never recorded for an exactly-once write. Only RAW, CAS, COMMIT and DECIDE may be such writes. */
+ * ERR_ABORTED are never recorded for an exactly-once write. Only RAW, CAS, COMMIT, DECIDE and CALL may be one. */
 enum txn_step_kind {
     TXN_RAW = 1, /* one op, with the result of a raw put or delete */
     TXN_CAS = 2, /* one op, with the result of a versioned put or delete */
@@ -49,11 +50,18 @@ enum txn_step_kind {
      * value if that holds: its lease has ended. */
     TXN_SWEEP = 9,
     TXN_TICK = 10, /* only advances the region's stamp. One op, whose key may be empty */
+    /* The effect of a procedure that has run at the stamp `number`, on the rows as they are now. Its writes get
+     * `version`. Without writes it has one op, which only names the region. The result is `outcome`, with `result` as
+     * its `value`. The calls of a batch are one request, and depend on each other: if one of them is a repeat, the new
+     * ones get ERR_ABORTED and do nothing. Cluster version 4. */
+    TXN_CALL = 11,
 };
 
 /* A check of a key, a write, or both.
  *
  *   TXN_CHECK_UNCHANGED   also fails if the key has no row and the read stamp is below the floor
+ *   TXN_CHECK_TIMER       the id of the key's timer is `number`
+ *   TXN_WRITE_KEEP        leaves the value as it is: to lock the key, or to change only its timer
  *   TXN_WRITE_PUT         replaces value, expiry and lease
  *   TXN_WRITE_ADD         keeps expiry and lease, unless the op has one of them
  *   TXN_WRITE_TOUCH       only postpones an expiry that the key has; keeps the version, and makes no event */
@@ -68,6 +76,10 @@ struct txn_op {
     int64_t delta;
     uint64_t ttl_ms; /* 0: none */
     struct txn_lease lease;
+    /* These need a write, and cluster version 4. */
+    uint64_t expires; /* a stamp, instead of `ttl_ms` */
+    bool sets_timer;
+    struct txn_timer timer;
 };
 
 struct txn_step {
@@ -75,9 +87,12 @@ struct txn_step {
     uint32_t retention_s; /* of the namespace; every step needs it */
     struct txn_lock lock;
     struct bytes keys; /* LOCK: all written keys of the attempt (txn_put_key()) */
-    err_t outcome;     /* DECIDE: a code of the wire */
-    uint64_t number;   /* DECIDE */
-    struct bytes ops;  /* txn_put_op() */
+    err_t outcome;     /* DECIDE, CALL: a code of the wire */
+    uint64_t number;   /* DECIDE, CALL */
+    uint64_t version;  /* CALL */
+    /* CALL, and DECIDE of a call: the `value` of the result, which is recorded for repeats. Cluster version 4 */
+    struct bytes result;
+    struct bytes ops; /* txn_put_op() */
 };
 
 void txn_put_op(struct buf *ops, const struct txn_op *op);

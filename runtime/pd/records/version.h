@@ -40,7 +40,8 @@ enum {
         3,                   /* earlier stores cannot scan a bucket that lies in several regions */
     PD_VERSION_TXN = 3,      /* namespaces of the mode "txn" */
     PD_VERSION_REQUESTS = 3, /* log entries say which of their commands are one request */
-    PD_VERSION_COUNTS = 4,   /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
+    PD_VERSION_PROCEDURES = 4, /* apps, the steps of calls, timers and recorded results */
+    PD_VERSION_COUNTS = 4, /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

@@ -1,0 +1,338 @@
+#include "draft_int.h"
+
+#include <inttypes.h>
+
+#include "base/decimal.h"
+#include "base/hlc.h"
+#include "base/map.h"
+#include "base/must.h"
+
+enum { OP_BYTES = 64 }; /* of an encoded op, besides its bytes */
+
+struct txn_draft *txn_draft_new(struct txn_source source)
+{
+    struct txn_draft *d = must_malloc(sizeof *d);
+    *d = (struct txn_draft){ .source = source };
+    txn_table_init(&d->table);
+    return d;
+}
+
+void txn_draft_free(struct txn_draft *d)
+{
+    if (d == NULL)
+        return;
+    txn_table_free(&d->table);
+    free(d->edits);
+    free(d->reads);
+    free(d->items);
+    free(d->ops);
+    free(d);
+}
+
+size_t txn_draft_bytes(const struct txn_draft *d)
+{
+    return d->table.memory.used;
+}
+
+void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call)
+{
+    txn_draft_undo(d);
+    d->call = *call;
+    d->calls++;
+    d->first = NULL;
+    d->read_count = 0;
+    d->used.rows = d->used.read_bytes = 0;
+}
+
+const struct txn_draft_call *txn_draft_call(const struct txn_draft *d)
+{
+    return &d->call;
+}
+
+struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM])
+{
+    snprintf(room, TXN_UNIQUE_ROOM, "%016" PRIx64 "%08" PRIx32 "%" PRIx64, d->call.now,
+             d->call.number++, d->call.store);
+    return BYTES(room);
+}
+
+/* ---- Writes ---- */
+
+static err_t check_room(const struct txn_draft *d, const struct txn_op *op, bool is_new,
+                        size_t bytes, struct err *e)
+{
+    if (is_new && d->edit_count == TXN_DRAFT_KEYS_MAX)
+        return err_set(e, ERR_TOO_LARGE,
+                       "too many %s: a call writes at most %d keys and timers; continue in "
+                       "another call",
+                       op->sets_timer ? "timers" : "writes", TXN_DRAFT_KEYS_MAX);
+    if (is_new && d->used.key_bytes + op->key.len > TXN_DRAFT_KEY_BYTES_MAX)
+        return err_set(e, ERR_TOO_LARGE,
+                       "the written keys have more than %d bytes together: write fewer in one call",
+                       TXN_DRAFT_KEY_BYTES_MAX);
+    if (d->used.write_bytes + bytes > d->call.write_bytes_max)
+        return err_set(e, ERR_TOO_LARGE,
+                       "the call writes more than %zu bytes: continue in another call",
+                       d->call.write_bytes_max);
+    return ERR_OK;
+}
+
+/* Checks that the call may do this write, and notes it. The caller then changes the row. */
+static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn_entry **ret,
+                        struct err *e)
+{
+    err_t rc = txn_draft_check_key(op->key, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct txn_entry *entry = *ret = txn_draft_entry(d, op->key);
+    bool is_new = entry->edit == 0;
+    size_t bytes = op->value.len + op->lease.key.len + op->timer.call.len +
+                   (is_new ? OP_BYTES + op->key.len : 0);
+    struct txn_op write = *op;
+    write.key = entry->key;
+    rc = check_room(d, op, is_new, bytes, e);
+    if (rc == ERR_OK && d->source.will_write != NULL)
+        rc = d->source.will_write(d->source.self, d, &write, entry->is_whole, e);
+    else if (rc == ERR_OK && d->source.load == NULL)
+        entry->is_known = entry->is_whole = true;
+    if (rc == ERR_OK)
+        rc = txn_draft_check_lock(d, entry, e);
+    if (rc != ERR_OK)
+        return rc;
+    if (is_new) {
+        must_grow(d->edits, d->edit_cap, d->edit_count + 1);
+        d->edits[d->edit_count] =
+            (struct txn_edit){ entry, entry->row, entry->is_known, .write = TXN_WRITE_KEEP };
+        entry->edit = ++d->edit_count;
+        d->used.key_bytes += op->key.len;
+    }
+    d->used.write_bytes += bytes;
+    struct txn_edit *edit = &d->edits[entry->edit - 1];
+    edit->sets_timer = edit->sets_timer || op->sets_timer;
+    if (op->write < TXN_WRITE_TOUCH || edit->write == TXN_WRITE_KEEP)
+        edit->write = op->write;
+    return ERR_OK;
+}
+
+static err_t replace(struct txn_draft *d, const struct txn_op *op, struct err *e)
+{
+    struct txn_entry *entry;
+    if (op->value.len > TXN_VALUE_MAX)
+        return err_set(e, ERR_TOO_LARGE, "a value has %zu bytes: at most %d", op->value.len,
+                       TXN_VALUE_MAX);
+    err_t rc = begin_edit(d, op, &entry, e);
+    if (rc != ERR_OK)
+        return rc;
+    entry->is_known = true;
+    entry->row =
+        (struct txn_row){ .version = entry->row.version,
+                          .live = op->write == TXN_WRITE_PUT,
+                          .value = txn_table_copy(&d->table, op->value),
+                          .expires = op->expires,
+                          .lease = { txn_table_copy(&d->table, op->lease.key), op->lease.version },
+                          .timer = entry->row.timer };
+    return ERR_OK;
+}
+
+/* Sets `ret` to the stamp at which `ms` have passed on all clocks. */
+static err_t stamp_after(const struct txn_draft *d, uint64_t ms, uint64_t *ret, struct err *e)
+{
+    if (ms > TXN_TTL_MS_MAX)
+        return err_set(e, ERR_TOO_LARGE, "a time to live or a delay is at most ten years");
+    *ret = d->call.now + hlc_pack(ms != 0 ? ms + d->call.ahead_ms : 0, 0);
+    return ERR_OK;
+}
+
+static err_t check_lease(struct txn_draft *d, const struct txn_op *op, struct err *e)
+{
+    struct txn_item lease;
+    if (bytes_equal(op->key, op->lease.key))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "a key cannot be its own lease: give it a time to live");
+    err_t rc = txn_draft_get(d, op->lease.key, /* before */ true, &lease, e);
+    if (rc == ERR_OK && (!lease.found || lease.version != op->lease.version))
+        return err_set(e, ERR_LEASE_EXPIRED, "the lease has expired or was revoked: get a new one");
+    return rc;
+}
+
+err_t txn_draft_put(struct txn_draft *d, struct bytes key, struct bytes value,
+                    const struct txn_expiry *expiry, struct err *e)
+{
+    struct txn_op op = { .key = key,
+                         .write = TXN_WRITE_PUT,
+                         .value = value,
+                         .expires = expiry->expires,
+                         .lease = expiry->lease };
+    struct txn_entry *old;
+    err_t rc = ERR_OK;
+    if (expiry->ttl_ms != 0) {
+        rc = stamp_after(d, expiry->ttl_ms, &op.expires, e);
+    } else if (expiry->lease.key.len > 0) {
+        rc = check_lease(d, &op, e);
+    } else if (expiry->is_kept &&
+               (rc = txn_draft_read(d, key, /* whole */ false, &old, e)) == ERR_OK) {
+        op.expires = old->row.expires;
+        op.lease = old->row.lease;
+    }
+    if (op.expires != 0 && op.expires <= d->call.now && rc == ERR_OK)
+        return txn_draft_delete(d, key, e);
+    return rc == ERR_OK ? replace(d, &op, e) : rc;
+}
+
+err_t txn_draft_delete(struct txn_draft *d, struct bytes key, struct err *e)
+{
+    return replace(d, &(struct txn_op){ .key = key, .write = TXN_WRITE_DELETE }, e);
+}
+
+err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta, int64_t *sum,
+                       struct err *e)
+{
+    struct txn_entry *entry;
+    char text[TXN_SUM_ROOM];
+    int64_t old = 0;
+    err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
+    if (rc != ERR_OK)
+        return rc;
+    const struct txn_row *row = &entry->row;
+    if (row->live && (row->value.len >= TXN_SUM_ROOM || !decimal_parse(row->value, &old)))
+        return err_set(e, ERR_NOT_A_NUMBER,
+                       "the key's value is not a decimal number of 64 bits: put a number first");
+    if (__builtin_add_overflow(old, delta, sum))
+        return err_set(e, ERR_OVERFLOW, "the sum does not fit into 64 bits");
+    snprintf(text, sizeof text, "%" PRId64, *sum);
+    struct txn_op op = { .key = key,
+                         .write = TXN_WRITE_PUT,
+                         .value = BYTES(text),
+                         .expires = row->expires,
+                         .lease = row->lease };
+    return replace(d, &op, e);
+}
+
+err_t txn_draft_touch(struct txn_draft *d, struct bytes key, uint64_t ttl_ms, struct err *e)
+{
+    struct txn_entry *entry;
+    uint64_t expires = 0;
+    err_t rc = stamp_after(d, ttl_ms, &expires, e);
+    if (rc == ERR_OK)
+        rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
+    if (rc == ERR_OK && !entry->row.live)
+        return err_set(e, ERR_NOT_FOUND, "the key whose life was to be extended is absent");
+    if (rc != ERR_OK || entry->row.expires == 0 || entry->row.expires >= expires)
+        return rc;
+    rc = begin_edit(d, &(struct txn_op){ .key = key, .write = TXN_WRITE_TOUCH }, &entry, e);
+    if (rc == ERR_OK)
+        entry->row.expires = expires;
+    return rc;
+}
+
+/* ---- Timers ---- */
+
+static err_t set_timer(struct txn_draft *d, struct bytes key, struct txn_timer timer, struct err *e)
+{
+    struct txn_entry *entry;
+    struct txn_op op = { .key = key, .write = TXN_WRITE_KEEP, .sets_timer = true, .timer = timer };
+    err_t rc = begin_edit(d, &op, &entry, e);
+    if (rc == ERR_OK) {
+        entry->row.timer = timer;
+        entry->row.timer.call = txn_table_copy(&d->table, timer.call);
+    }
+    return rc;
+}
+
+err_t txn_draft_timer(struct txn_draft *d, struct bytes key, struct txn_timer *ret, struct err *e)
+{
+    struct txn_entry *entry;
+    err_t rc = txn_draft_read(d, key, /* whole */ true, &entry, e);
+    if (rc == ERR_OK)
+        *ret = entry->row.timer;
+    return rc;
+}
+
+err_t txn_draft_schedule(struct txn_draft *d, struct bytes key, uint64_t delay_ms,
+                         struct bytes procedure, struct bytes arguments, uint32_t failures,
+                         struct err *e)
+{
+    char room[TXN_UNIQUE_ROOM];
+    struct buf call = { 0 };
+    struct txn_timer timer = { .id = map_hash_bytes(txn_draft_unique(d, room), 0) | 1,
+                               .failures = failures };
+    if (procedure.len + arguments.len + 2 > TXN_TIMER_CALL_MAX)
+        return err_set(e, ERR_TOO_LARGE,
+                       "the arguments of a timer have %zu bytes: at most %d with its procedure's "
+                       "name; put the data into a key",
+                       arguments.len, TXN_TIMER_CALL_MAX - 2);
+    txn_put_key(&call, procedure);
+    must_append(&call, arguments);
+    timer.call = buf_bytes(&call);
+    err_t rc = stamp_after(d, delay_ms, &timer.due, e);
+    if (rc == ERR_OK)
+        rc = set_timer(d, key, timer, e);
+    buf_free(&call);
+    return rc;
+}
+
+err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed, struct err *e)
+{
+    struct txn_timer timer;
+    err_t rc = txn_draft_timer(d, key, &timer, e);
+    *existed = rc == ERR_OK && timer.id != 0;
+    return *existed ? set_timer(d, key, (struct txn_timer){ 0 }, e) : rc;
+}
+
+/* ---- The end of a call ---- */
+
+static int compare_ops(const void *left, const void *right)
+{
+    return bytes_compare(((const struct txn_op *)left)->key, ((const struct txn_op *)right)->key);
+}
+
+const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)
+{
+    must_grow(d->ops, d->op_cap, d->edit_count);
+    for (uint32_t i = 0; i < d->edit_count; i++) {
+        const struct txn_edit *edit = &d->edits[i];
+        const struct txn_row *row = &edit->entry->row;
+        bool puts = edit->write == TXN_WRITE_PUT;
+        d->ops[i] =
+            (struct txn_op){ .key = edit->entry->key,
+                             .write = edit->write,
+                             .value = puts ? row->value : BYTES(""),
+                             .lease = puts ? row->lease : (struct txn_lease){ 0 },
+                             .expires = edit->write != TXN_WRITE_KEEP ? row->expires : 0,
+                             .sets_timer = edit->sets_timer,
+                             .timer = edit->sets_timer ? row->timer : (struct txn_timer){ 0 } };
+    }
+    if (d->edit_count > 1)
+        qsort(d->ops, d->edit_count, sizeof *d->ops, compare_ops);
+    *count = d->edit_count;
+    return d->ops;
+}
+
+static void forget_edits(struct txn_draft *d)
+{
+    while (d->edit_count > 0)
+        d->edits[--d->edit_count].entry->edit = 0;
+    d->used.key_bytes = d->used.write_bytes = 0;
+}
+
+uint64_t txn_draft_keep(struct txn_draft *d)
+{
+    uint64_t version = d->call.now;
+    for (uint32_t i = 0; i < d->edit_count; i++)
+        if (d->edits[i].before.version >= version)
+            version = d->edits[i].before.version + 1;
+    for (uint32_t i = 0; i < d->edit_count; i++)
+        if (d->edits[i].write < TXN_WRITE_TOUCH)
+            d->edits[i].entry->row.version = version;
+    forget_edits(d);
+    return version;
+}
+
+void txn_draft_undo(struct txn_draft *d)
+{
+    for (uint32_t i = 0; i < d->edit_count; i++) {
+        d->edits[i].entry->row = d->edits[i].before;
+        d->edits[i].entry->is_known = d->edits[i].was_known;
+    }
+    forget_edits(d);
+}

@@ -1,0 +1,126 @@
+/* What procedures read and write: the rows that calls have met so far, with the changes of the running call on top.
+ *
+ *   txn_draft_begin --> get, scan, put ... --> txn_draft_ops --> txn_draft_keep: the next call sees the changes
+ *                          | a row is missing               '--> txn_draft_undo
+ *                          '--> the source: the engine, or rows that were fetched from other regions
+ *
+ * A draft has no I/O and no clock. One thread at a time may use it. Bytes that it returns are valid until it is freed,
+ * and it copies what it is given. */
+#pragma once
+
+#include "txn/span.h"
+#include "txn/step.h"
+
+enum {
+    TXN_DRAFT_KEYS_MAX = 1000,          /* that a call writes, with those of its timers */
+    TXN_DRAFT_KEY_BYTES_MAX = 28 << 10, /* of these keys together; an attempt also locks the home */
+    TXN_DRAFT_READS_MAX = 2000,         /* different keys that a call gets, and its scans */
+};
+
+struct txn_draft;
+struct txn_source {
+    /* Adds the key with txn_draft_add(), or a page of the range and then txn_draft_cover(). An error is returned by the
+     * function that needed the rows; see txn_draft_must_leave(). */
+    err_t (*load)(void *self, struct txn_draft *d, const struct txn_span *span, struct err *e);
+    /* Called before a call writes a key. May add its row. `op` has the key, the kind of write and the lease. */
+    err_t (*will_write)(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
+                        struct err *e);
+    void *self;
+};
+
+/* `source` {0}: there are no rows but those that calls write. */
+struct txn_draft *txn_draft_new(struct txn_source source);
+void txn_draft_free(struct txn_draft *d);          /* NULL is allowed */
+size_t txn_draft_bytes(const struct txn_draft *d); /* of memory */
+
+/* ---- For sources. Rows that the draft has already are not replaced. ---- */
+
+/* `is_whole`: the row was read by its key, so it is right also without a value, and has its timer. */
+void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *row, bool is_whole);
+/* All rows of the range that have a value or a lock were added. */
+void txn_draft_cover(struct txn_draft *d, struct bytes start, struct bytes end);
+
+/* ---- A call ---- */
+
+struct txn_draft_call {
+    uint64_t now;    /* a stamp that this store uses for no other draft */
+    uint64_t store;  /* for txn_draft_unique() */
+    uint32_t number; /* of ids that earlier calls with this stamp have taken */
+    uint32_t
+        ahead_ms; /* is added to times to live and delays: how far the fastest clock is ahead */
+    uint32_t rows_max;
+    size_t read_bytes_max, write_bytes_max;
+};
+void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);
+const struct txn_draft_call *txn_draft_call(const struct txn_draft *d); /* `number` grows */
+
+/* The functions below fail without effect, and their messages are for the author of the procedure:
+ * ERR_INVALID_ARGUMENT; ERR_TOO_LARGE; ERR_CALL_OVER_BUDGET, it has read too much; those that they name; and those of
+ * the source. True for the errors after which the call cannot go on here, so Lua must not catch them. */
+static inline bool txn_draft_must_leave(err_t rc)
+{
+    return rc != ERR_OK && rc != ERR_INVALID_ARGUMENT && rc != ERR_TOO_LARGE &&
+           rc != ERR_NOT_FOUND && rc != ERR_NOT_A_NUMBER && rc != ERR_OVERFLOW &&
+           rc != ERR_LEASE_EXPIRED;
+}
+
+struct txn_item {
+    struct bytes key, value;
+    bool found;
+    uint64_t version; /* 0: absent, or written by this call */
+    uint64_t expires; /* a stamp; 0: never */
+};
+/* `before`: as the key was before the call's own writes. */
+MUST_USE err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before,
+                             struct txn_item *ret, struct err *e);
+/* The array is valid until the next scan. */
+MUST_USE err_t txn_draft_scan(struct txn_draft *d, const struct txn_span *range,
+                              const struct txn_item **ret, size_t *count, struct err *e);
+
+/* At most one of these is set. */
+struct txn_expiry {
+    uint64_t ttl_ms;
+    uint64_t expires;       /* a stamp */
+    bool is_kept;           /* the key keeps its expiry or lease */
+    struct txn_lease lease; /* ERR_LEASE_EXPIRED */
+};
+MUST_USE err_t txn_draft_put(struct txn_draft *d, struct bytes key, struct bytes value,
+                             const struct txn_expiry *expiry, struct err *e);
+MUST_USE err_t txn_draft_delete(struct txn_draft *d, struct bytes key, struct err *e);
+/* ERR_NOT_A_NUMBER; ERR_OVERFLOW. */
+MUST_USE err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta, int64_t *sum,
+                                struct err *e);
+/* ERR_NOT_FOUND: the key is absent. */
+MUST_USE err_t txn_draft_touch(struct txn_draft *d, struct bytes key, uint64_t ttl_ms,
+                               struct err *e);
+
+/* `id` is 0 if the key has no timer. */
+MUST_USE err_t txn_draft_timer(struct txn_draft *d, struct bytes key, struct txn_timer *ret,
+                               struct err *e);
+/* Replaces the key's timer. `procedure` and `arguments` are as in a CallRequest; see txn_timer_call(). */
+MUST_USE err_t txn_draft_schedule(struct txn_draft *d, struct bytes key, uint64_t delay_ms,
+                                  struct bytes procedure, struct bytes arguments, uint32_t failures,
+                                  struct err *e);
+/* `*existed`: the key had a timer. */
+MUST_USE err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed,
+                                struct err *e);
+
+/* Returns hex digits that never repeat in a cluster. They ascend with the calls of a region. */
+enum { TXN_UNIQUE_ROOM = 41 };
+struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM]);
+
+/* ---- The end of a call ---- */
+
+/* Returns the call's writes in the order of their keys, valid until the next call begins. */
+const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count);
+/* Gives the written keys their version, and returns it. */
+uint64_t txn_draft_keep(struct txn_draft *d);
+void txn_draft_undo(struct txn_draft *d); /* the call may go on */
+/* Returns what the call has read, valid until the next one begins. A range ends behind the last row that was needed. */
+const struct txn_span *txn_draft_reads(const struct txn_draft *d, uint32_t *count);
+/* Returns a hash of these spans and of their rows. Call it after txn_draft_undo(). */
+uint64_t txn_draft_digest(const struct txn_draft *d, uint64_t seed);
+/* Returns the first key that the call has used, or the start of that range. Data NULL: none. */
+struct bytes txn_draft_first_key(const struct txn_draft *d);
+/* Returns the key whose lock has caused ERR_KEY_LOCKED. */
+struct bytes txn_draft_locked_key(const struct txn_draft *d, struct txn_lock *lock);

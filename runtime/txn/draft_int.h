@@ -1,0 +1,39 @@
+/* Shared by the reads (draft_read.c) and the writes (draft.c) of a draft. */
+#pragma once
+
+#include "table.h"
+#include "txn/draft.h"
+
+/* What the running call has done to a key. */
+struct txn_edit {
+    struct txn_entry *entry;
+    struct txn_row before;
+    bool was_known, sets_timer;
+    enum txn_write_kind write;
+};
+
+struct txn_draft {
+    struct txn_source source;
+    struct txn_table table;
+    struct txn_draft_call call;
+    struct txn_edit *edits;
+    struct txn_span *reads;
+    struct txn_item *items;
+    struct txn_op *ops;
+    uint32_t edit_count, edit_cap, read_count, read_cap, item_cap, op_cap;
+    struct {
+        size_t rows, read_bytes, key_bytes, write_bytes;
+    } used; /* by the running call */
+    uint32_t calls;
+    const struct txn_entry *first, *locked;
+};
+
+/* Returns the entry of a key that the call uses. */
+struct txn_entry *txn_draft_entry(struct txn_draft *d, struct bytes key);
+MUST_USE err_t txn_draft_check_key(struct bytes key, struct err *e);
+/* ERR_KEY_LOCKED. */
+MUST_USE err_t txn_draft_check_lock(struct txn_draft *d, const struct txn_entry *entry,
+                                    struct err *e);
+/* Finds the entry of a key, with its value or, if `whole`, with all of its row. Counts as a read. */
+MUST_USE err_t txn_draft_read(struct txn_draft *d, struct bytes key, bool whole,
+                              struct txn_entry **ret, struct err *e);

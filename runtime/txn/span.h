@@ -1,0 +1,31 @@
+/* A key, or a range of keys, that a call reads. */
+#pragma once
+
+#include "base/codec.h"
+
+struct txn_span {
+    struct bytes start, end; /* `end` is exclusive; data NULL: the range has none */
+    bool is_key;             /* only `start` */
+    bool is_whole;           /* with its timer */
+    bool down;
+    uint32_t limit; /* of rows with a value; 0: none */
+};
+
+static inline bool txn_span_has(const struct txn_span *s, struct bytes key)
+{
+    if (s->is_key)
+        return bytes_equal(key, s->start);
+    return bytes_compare(key, s->start) >= 0 &&
+           (s->end.data == NULL || bytes_compare(key, s->end) < 0);
+}
+
+/* Returns a copy whose keys are in `room`, which has as many bytes as both. */
+static inline struct txn_span txn_span_copy(const struct txn_span *s, uint8_t *room)
+{
+    struct txn_span copy = *s;
+    copy.start.data = room;
+    put_bytes(&room, s->start);
+    copy.end.data = s->end.data != NULL ? room : NULL;
+    put_bytes(&room, s->end);
+    return copy;
+}
