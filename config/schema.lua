@@ -210,4 +210,16 @@ return {
     { name = 'session_deadline_ms', type = 'duration', default = '10s', min = '10ms', max = '24h',
       doc = 'Time limit for one console statement or admin verb.' },
   } },
+  { name = 'procedures', type = 'table', doc = 'Calls of procedures, and their limits.', options = {
+    { name = 'instructions', type = 'integer', default = 1000000, min = 10000, max = 1000000000,
+      doc = 'Maximum Lua instructions of one call. Other writes of its region wait while it runs.' },
+    { name = 'memory_bytes', type = 'size', default = '32MiB', min = '1MiB', max = '1GiB',
+      doc = 'Memory limit for the Lua state of an app, and for the rows that one call reads.' },
+    { name = 'rows', type = 'integer', default = 10000, min = 10, max = 1000000,
+      doc = 'Maximum rows that one call reads.' },
+    { name = 'waiters', type = 'integer', default = 10000, min = 0, max = 1000000,
+      doc = 'Maximum calls that are in tx:wait() on this node.' },
+    { name = 'threads', type = 'integer', default = 2, min = 1, max = 64,
+      doc = 'Threads that run procedures. The calls of one region use one at a time.' },
+  } },
 }

@@ -48,6 +48,8 @@ enum net_method {
     NET_WATCH = 0x0903,
     NET_TXN_STEP = 0x0904,  /* only nodes may call this */
     NET_TXN_RANGE = 0x0905, /* only nodes may call this */
+    NET_CALL = 0x0906,
+    NET_TXN_FETCH = 0x0907, /* only nodes may call this */
     NET_RAFT = 0x0501,      /* push: RaftBatch */
     NET_WAKE = 0x0502,      /* push: the PD leader requests a heartbeat from the store */
 };

@@ -5,6 +5,9 @@
 #include "base/must.h"
 #include "kv/forward.h"
 #include "parts.h"
+#include "procedure/apps.h"
+#include "procedure/procedures.h"
+#include "procedure/stats.h"
 #include "serve.h"
 #include "txn/sweeper.h"
 #include "txn/txn.h"
@@ -24,6 +27,9 @@ static void make_handlers(struct node *n)
     p->txn = node_txn_new(n, p->kv, kv_refuse);
     p->sweeper = node_sweeper_new(n, p->txn);
     p->watches = node_watches_new(n, p->kv, p->txn);
+    p->apps = node_apps_new(n);
+    p->procedure_stats = procedure_stats_new(n);
+    p->procedures = node_procedures_new(n, p->txn, p->apps, p->procedure_stats);
     p->modes = node_modes(n, /* hashed */ NULL, /* eventual */ NULL, p->txn);
 }
 
@@ -89,6 +95,8 @@ void node_bare_stop(struct node *n)
     if (n == NULL)
         return;
     node_sweeper_stop(n->parts->sweeper);
+    node_procedures_stop(n->parts->procedures);
+    node_apps_stop(n->parts->apps);
     node_watches_stop(n->parts->watches);
     node_forwards_stop(n->parts->forwards);
     node_txn_stop(n->parts->txn);
@@ -100,6 +108,9 @@ void node_bare_close(struct node *n)
         return;
     struct node_parts *p = n->parts;
     net_server_close(n->server);
+    node_procedures_free(p->procedures);
+    procedure_stats_free(p->procedure_stats);
+    node_apps_free(p->apps);
     node_watches_free(p->watches);
     node_txn_free(p->txn);
     node_routes_free(n->routes);

@@ -52,6 +52,9 @@
 #include "pd_requests.h"
 #include "serve.h"
 #include "tso.h"
+#include "procedure/apps.h"
+#include "procedure/procedures.h"
+#include "procedure/stats.h"
 #include "txn/sweeper.h"
 #include "txn/txn.h"
 #include "watch/watch.h"
@@ -456,6 +459,9 @@ static void make_handlers(struct node *n)
     p->txn = node_txn_new(n, p->kv, kv_refuse);
     p->sweeper = node_sweeper_new(n, p->txn);
     p->watches = node_watches_new(n, p->kv, p->txn);
+    p->apps = node_apps_new(n);
+    p->procedure_stats = procedure_stats_new(n);
+    p->procedures = node_procedures_new(n, p->txn, p->apps, p->procedure_stats);
     p->modes = node_modes(n, p->hashed, p->eventual, p->txn);
     p->backups = node_backups_new(n, p->eventual, p->drops);
     node_eventual_serve(p->eventual);
@@ -775,6 +781,8 @@ static err_t close_all(struct node *n, bool clean)
     node_cluster_stop(n);
     node_enroll_stop(p->enroll);
     node_logins_stop(p->logins);
+    node_procedures_stop(p->procedures);
+    node_apps_stop(p->apps);
     node_watches_stop(p->watches);
     node_forwards_stop(p->forwards);
     node_backups_stop(p->backups);
@@ -797,6 +805,9 @@ static err_t close_all(struct node *n, bool clean)
     node_assertions_free(p->assertions);
     node_backups_free(p->backups);
     node_hashed_free(p->hashed);
+    node_procedures_free(p->procedures);
+    procedure_stats_free(p->procedure_stats);
+    node_apps_free(p->apps);
     node_watches_free(p->watches);
     node_txn_free(p->txn);
     node_sharding_close(p->sharding);

@@ -27,6 +27,9 @@ struct node_parts {
     struct node_assertions *assertions;
     struct node_backups *backups;
     struct node_watches *watches;
+    struct node_apps *apps;
+    struct node_procedures *procedures;
+    struct procedure_stats *procedure_stats;
     struct node_tso *tso; /* handles requests for timestamps */
     struct node_admin *admin;
     struct node_enroll *enroll;

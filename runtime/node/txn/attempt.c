@@ -9,6 +9,8 @@
  * "absent", "exists" and "has this value" can become true again. These are *pinned*: tested first, and then replaced by
  * "unchanged since that test".
  *
+ * A call of a procedure runs again after a failed check, so only its final result is recorded.
+ *
  * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. */
 #include "commit.h"
 
@@ -41,6 +43,7 @@ struct attempt {
     uint64_t failed_index;
     struct txn_op primary;
     struct txn_result decision;
+    struct buf recorded; /* its `value` */
     union {
         struct txn_send send;
         struct txn_range range;
@@ -58,6 +61,7 @@ static struct txn_commit *attempt_free(struct attempt *a)
 {
     struct txn_commit *c = a->commit;
     buf_free(&a->keys);
+    buf_free(&a->recorded);
     free(a);
     return c;
 }
@@ -124,6 +128,7 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
                                  .ops = list.ops,
                                  .count = list.count,
                                  .above = c->newest,
+                                 .since = c->since,
                                  .deadline = a->deadline,
                                  .trace = c->call.request->trace,
                                  .applied = note_result,
@@ -136,9 +141,12 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
 static bool note_decision(struct txn_send *s, const struct fan_out_part *part,
                           const struct txn_result *r)
 {
+    struct attempt *a = attempt_of(s);
     (void)part;
-    attempt_of(s)->decision = *r;
-    attempt_of(s)->commit->newest = r->hlc;
+    must_append(&a->recorded, r->value);
+    a->decision = *r;
+    a->decision.value = buf_bytes(&a->recorded);
+    a->commit->newest = r->hlc;
     return true;
 }
 
@@ -150,6 +158,7 @@ static void decided(struct txn_send *s, err_t rc)
         a->lock.commit = a->version;
         r.rc = ERR_OK;
         r.number = s->step.number;
+        r.is_repeat = false;
     }
     /* The lost DECIDE may still commit, or has done so, and a sweeper has removed the locks since. */
     if (s->doubtful && (rc != ERR_OK || r.rc == ERR_ABORTED || r.rc == ERR_SESSION_EXPIRED)) {
@@ -160,7 +169,8 @@ static void decided(struct txn_send *s, err_t rc)
         abandon(a, rc != ERR_OK ? rc : r.rc, s->fan.why);
     } else {
         unlock(a);
-        txn_commit_answer(attempt_free(a), r.rc, r.number, r.hlc);
+        txn_commit_answer(a->commit, &r);
+        attempt_free(a);
     }
 }
 
@@ -170,18 +180,30 @@ static void decide(struct attempt *a)
 {
     struct txn_commit *c = a->commit;
     const PbContext *context = c->request.message->context;
-    err_t outcome = a->failure;
-    uint64_t number = outcome != ERR_OK    ? a->failed_index
+    const struct txn_call *call = c->procedure;
+    if (call != NULL && a->failure != ERR_OK) {
+        unlock(a);
+        txn_commit_fail(c, a->failure, NULL);
+        attempt_free(a);
+        return;
+    }
+    err_t outcome = call != NULL ? call->outcome : a->failure;
+    uint64_t number = call != NULL         ? 0
+                      : outcome != ERR_OK  ? a->failed_index
                       : c->request.has_add ? a->sum
                                            : a->version;
     if (outcome != ERR_OK)
         unlock(a);
     if (a->keys.len == 0 && context->client_id == 0) {
-        txn_commit_answer(attempt_free(a), outcome, number, c->newest);
+        txn_commit_answer(attempt_free(a),
+                          &(struct txn_result){ outcome, number, .hlc = c->newest });
         return;
     }
     a->primary.key = a->lock.primary;
-    struct txn_send *s = step(a, TXN_DECIDE, (struct op_list){ &a->primary, 1 }, decided);
+    enum txn_step_kind kind = call != NULL && a->keys.len == 0 ? TXN_CALL : TXN_DECIDE;
+    struct txn_send *s = step(a, kind, (struct op_list){ &a->primary, 1 }, decided);
+    if (call != NULL)
+        s->step.result = call->result;
     s->step.lock = a->lock;
     s->step.lock.commit = a->version;
     s->step.outcome = outcome;

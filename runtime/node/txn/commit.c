@@ -6,6 +6,7 @@
 #include "base/must.h"
 #include "queues.h"
 #include "read.h"
+#include "reserve.h"
 #include "stuck.h"
 
 static void commit_free(struct txn_commit *c)
@@ -45,8 +46,15 @@ static const char *text_of(err_t rc)
     }
 }
 
-void txn_commit_answer(struct txn_commit *c, err_t rc, uint64_t number, uint64_t hlc)
+void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
 {
+    err_t rc = result->rc;
+    uint64_t number = result->number, hlc = result->hlc;
+    if (c->procedure != NULL) {
+        c->procedure->ended(c->procedure, result, rc, text_of(rc));
+        commit_free(c);
+        return;
+    }
     if (rc == ERR_CONFLICT && number >= TXN_LEASE_INDEX)
         rc = ERR_LEASE_EXPIRED;
     PbTxnResponse *m = PB(TxnResponse, .status = PB_STATUS(rc, BYTES(text_of(rc))), .hlc = hlc);
@@ -62,7 +70,11 @@ void txn_commit_answer(struct txn_commit *c, err_t rc, uint64_t number, uint64_t
 
 void txn_commit_fail(struct txn_commit *c, err_t rc, const char *why)
 {
-    node_call_fail(&c->call, rc, why, txn_backoff_ms(rc));
+    why = why != NULL ? why : text_of(rc);
+    if (c->procedure != NULL)
+        c->procedure->ended(c->procedure, NULL, rc, why);
+    else
+        node_call_fail(&c->call, rc, why, txn_backoff_ms(rc));
     commit_free(c);
 }
 
@@ -135,7 +147,7 @@ static void written(struct region_write *w)
     else if (r != NULL && r->rc == ERR_KEY_LOCKED)
         wait_for_keys(c);
     else if (r != NULL)
-        txn_commit_answer(c, r->rc, r->version, w->hlc);
+        txn_commit_answer(c, &(struct txn_result){ r->rc, r->version, .hlc = w->hlc });
     else if (w->rc == ERR_UNDETERMINED && c->request.message->n_writes == 0)
         txn_commit_fail(c, ERR_UNAVAILABLE, "no quorum has answered in time: try again");
     else
@@ -171,7 +183,10 @@ static void propose(struct txn_commit *c, const struct region_info *region)
     /* also if this store does not lead: the write may wait for an election that it wins */
     if (rc == ERR_OK)
         rc = txn_check_leases(c->txn, &c->command, &w->error);
-    if (rc == ERR_OK)
+    c->pause.awaits_release = rc == ERR_OK && txn_is_reserved(c->txn, &c->command, c->since);
+    if (c->pause.awaits_release)
+        txn_commit_retry(c);
+    else if (rc == ERR_OK)
         region_propose(c->txn->node->regions, w);
     else if (rc == ERR_RESOURCE_EXHAUSTED && !region->leads)
         refuse_as_follower(c, region); /* the leader may have room */
@@ -203,7 +218,8 @@ static bool is_one_step(const struct txn_request *r, const struct region_info *r
 static void attempt_in_turn(struct txn_commit *c)
 {
     struct err e;
-    if ((c->request.message->n_checks > 0 && c->pause.count < c->txn->limits->tries_without_turn) ||
+    bool has_checks = c->request.message->n_checks > 0 || c->procedure != NULL;
+    if ((has_checks && c->pause.count < c->txn->limits->tries_without_turn) ||
         txn_turn_take(c->txn, &c->request, &c->pause, &c->turn))
         txn_attempt(c);
     else if (txn_pause_long(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
@@ -236,22 +252,10 @@ static void try_once(struct txn_pause *pause)
         attempt_in_turn(c);
 }
 
-static void note_offset(void *user, const struct region_offset *offset)
-{
-    int64_t *ahead_us = user;
-    *ahead_us = offset->ahead_us > *ahead_us ? offset->ahead_us : *ahead_us;
-}
-
-/* Stamps follow the fastest clock of the cluster, but they lag behind it until the next message of its store. So a time
- * to live counts from the time of that clock. */
 static void extend_ttls(struct txn_commit *c)
 {
-    const struct node *n = c->txn->node;
     struct txn_request *r = &c->request;
-    int64_t ahead_us = 0;
-    region_offsets(n->regions, note_offset, &ahead_us);
-    uint64_t ahead_ms = (uint64_t)ahead_us / 1000, max_ms = n->config.hlc.max_offset_ms;
-    ahead_ms = ahead_ms < max_ms ? ahead_ms : max_ms;
+    uint64_t ahead_ms = txn_ahead_ms(c->txn);
     for (struct txn_op *op = r->ops; op < r->ops + r->count; op++)
         if (op->ttl_ms != 0 && op->ttl_ms + ahead_ms <= TXN_TTL_MS_MAX)
             op->ttl_ms += ahead_ms;
@@ -264,6 +268,7 @@ void txn_handle_commit(void *self, const struct node_call *call)
     struct err e;
     c->txn = self;
     c->call = *call;
+    c->since = region_hlc(c->txn->node->regions);
     c->pause.resume = try_once;
     arena_init(&c->arena, PB_ARENA_BYTES_MAX, c->room, sizeof c->room);
     err_t rc = txn_request_decode(call->request->body, &c->arena, r, &e);
@@ -280,4 +285,23 @@ void txn_handle_commit(void *self, const struct node_call *call)
     } else {
         txn_commit_fail(c, rc, e.msg);
     }
+}
+
+static void try_call(struct txn_pause *pause)
+{
+    attempt_in_turn(container_of(pause, struct txn_commit, pause));
+}
+
+void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retention_s)
+{
+    struct txn_commit *c = must_malloc(sizeof *c);
+    *c = (struct txn_commit){ .txn = t,
+                              .call.request = call->origin,
+                              .procedure = call,
+                              .since = call->since,
+                              .request = call->request,
+                              .retention_s = retention_s,
+                              .newest = call->newest,
+                              .pause = { .resume = try_call, .awaits_release = true } };
+    attempt_in_turn(c);
 }

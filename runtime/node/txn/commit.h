@@ -7,9 +7,30 @@
 #include "request.h"
 #include "txn_int.h"
 
+struct txn_result;
+
+/* The effect of a procedure that has read from several regions. The caller owns it, and all that it points to, until
+ * `ended`. */
+struct txn_call {
+    /* `ops` has the writes and the checks of single keys, and `message` those of ranges. The primary is the call's
+     * home, and must be locked if any key is. */
+    struct txn_request request;
+    const struct net_request *origin; /* its deadline and trace id count */
+    uint64_t since, newest;           /* as below */
+    err_t outcome;                    /* these two are recorded if the checks hold */
+    struct bytes result;
+    /* `recorded` NULL: this request has recorded nothing, unless `rc` is ERR_UNDETERMINED. ERR_CONFLICT: a check has
+     * failed. */
+    void (*ended)(struct txn_call *call, const struct txn_result *recorded, err_t rc,
+                  const char *why);
+};
+void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retention_s);
+
 struct txn_commit {
     struct node_txn *txn;
-    struct node_call call;
+    struct node_call call;      /* of a procedure: only `request` */
+    struct txn_call *procedure; /* NULL: it is a client's transaction */
+    uint64_t since;             /* the stamp at which it began, for reserve.h */
     struct txn_request request;
     uint32_t retention_s;
     uint64_t newest;       /* the greatest stamp of the client, and of all steps so far */
@@ -29,9 +50,9 @@ struct txn_commit {
 /* Makes one attempt, which ends with one of the three functions below. */
 void txn_attempt(struct txn_commit *c);
 
-/* Sends the final result. `rc` and `number` are those of a TXN_COMMIT. */
-void txn_commit_answer(struct txn_commit *c, err_t rc, uint64_t number, uint64_t hlc);
-/* Sends an error that says nothing about other copies of the request. */
+/* Sends the final result, whose `rc` and `number` are those of a TXN_COMMIT. */
+void txn_commit_answer(struct txn_commit *c, const struct txn_result *result);
+/* Sends an error that says nothing about other copies of the request. `why` NULL: the text of a step's result. */
 void txn_commit_fail(struct txn_commit *c, err_t rc, const char *why);
 /* Nothing was done: tries again after a pause. */
 void txn_commit_retry(struct txn_commit *c);

@@ -82,13 +82,16 @@ static void finish_primary(struct txn_send *s, err_t rc)
 
 static void unlock(struct finish *f)
 {
-    uint32_t count;
+    uint32_t count, others = 0;
     f->ops = txn_ops_of_keys(buf_bytes(&f->keys), &count);
+    for (uint32_t i = 0; i < count && f->send.step.lock.commit != 0; i++)
+        if (!bytes_equal(f->ops[i].key, f->primary_op.key))
+            f->ops[others++] = f->ops[i];
     f->send.applied = note_unlocked;
     if (count == 0)
         finish_free(&f->send, ERR_CORRUPTION);
-    else if (f->send.step.lock.commit != 0) /* the primary is the lowest key */
-        send_step(f, TXN_FINISH, f->ops + 1, count - 1, finish_primary);
+    else if (f->send.step.lock.commit != 0)
+        send_step(f, TXN_FINISH, f->ops, others, finish_primary);
     else
         send_step(f, TXN_RELEASE, f->ops, count, finish_free);
 }

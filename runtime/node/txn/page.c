@@ -3,7 +3,6 @@
 
 #include "answer.h"
 #include "base/container.h"
-#include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/txnpb.h"
@@ -55,14 +54,11 @@ static void ticked(void *page, err_t rc)
     read_page(page);
 }
 
-/* A check fails once its stamp is older than the retention, so a read leaves it nine tenths of that time. */
 static bool needs_tick(const struct page *p)
 {
     const struct txn_read *r = &p->read;
     bool is_stale_read = r->context.stale_ms != 0 || r->context.at != 0;
-    uint64_t now_ms = hlc_physical(region_hlc(p->txn->node->regions));
-    return !p->has_ticked && !is_stale_read &&
-           hlc_physical(r->stamp) + r->retention_s * UINT64_C(100) < now_ms;
+    return !p->has_ticked && !is_stale_read && txn_read_stamp_is_old(r);
 }
 
 static void read_ended(struct txn_read *r, err_t rc, const struct err *e,

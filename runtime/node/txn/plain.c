@@ -5,6 +5,7 @@
 #include "base/must.h"
 #include "pd/version.h"
 #include "queues.h"
+#include "reserve.h"
 #include "stuck.h"
 
 /* ---- Writes: each command becomes a step -------------------------------------------------- */
@@ -13,6 +14,7 @@ struct plain_write {
     struct node_txn *txn;
     struct region_write *request, region;
     struct txn_pause pause;
+    uint64_t since;                 /* the stamp at its arrival */
     struct buf *encoded;            /* the step of each command */
     struct arena arena;             /* the arrays with an item for each command */
     _Alignas(16) uint8_t room[512]; /* enough for one command */
@@ -37,7 +39,14 @@ static void write_end(struct plain_write *p, err_t rc)
 static void propose(struct txn_pause *pause)
 {
     struct plain_write *p = container_of(pause, struct plain_write, pause);
-    region_propose(p->txn->node->regions, &p->region);
+    struct region_write *w = &p->region;
+    pause->awaits_release = false;
+    for (uint32_t i = 0; i < w->count && !pause->awaits_release; i++)
+        pause->awaits_release = txn_is_reserved(p->txn, &w->commands[i], p->since);
+    if (!pause->awaits_release)
+        region_propose(p->txn->node->regions, w);
+    else if (txn_pause(p->txn, pause, w->deadline, &w->error) != ERR_OK)
+        write_end(p, w->error.code);
 }
 
 static void written(struct region_write *w)
@@ -83,6 +92,7 @@ void node_txn_write(void *self, struct region_write *w)
     p->encoded = must_have(arena_zalloc(&p->arena, w->count, sizeof *p->encoded));
     p->txn = self;
     p->request = w;
+    p->since = region_hlc(p->txn->node->regions);
     p->pause = (struct txn_pause){ .resume = propose };
     p->region = (struct region_write){ .commands = commands,
                                        .bodies = bodies,

@@ -103,10 +103,15 @@ void txn_waiter_add(struct txn_pause *p, uint32_t ns, struct bytes key)
     join(&p->txn->waiters, ns, key, p, &p->places);
 }
 
-void txn_waiter_remove(struct txn_pause *p)
+void txn_waiter_keep(struct node_txn *t, struct txn_pause *p, uint32_t ns, struct bytes key)
+{
+    join(&t->waiters, ns, key, p, &p->places);
+}
+
+void txn_waiter_remove(struct node_txn *t, struct txn_pause *p)
 {
     while (p->places != NULL)
-        leave(&p->txn->waiters, &p->places);
+        leave(&t->waiters, &p->places);
 }
 
 bool txn_overtakes_waiter(const struct node_txn *t, const struct command *command)

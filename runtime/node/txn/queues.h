@@ -12,7 +12,9 @@ void txn_queues_free(struct node_txn *t);
 
 /* Makes a running pause wait for a key. It may wait for several, and ends when one of them is unlocked. */
 void txn_waiter_add(struct txn_pause *p, uint32_t ns, struct bytes key);
-void txn_waiter_remove(struct txn_pause *p);
+/* Keeps new locks away from a key until the request has had its turn, after its pause has ended. */
+void txn_waiter_keep(struct node_txn *t, struct txn_pause *p, uint32_t ns, struct bytes key);
+void txn_waiter_remove(struct node_txn *t, struct txn_pause *p);
 /* Returns true if the command is a TXN_LOCK of a key that has a waiter. */
 bool txn_overtakes_waiter(const struct node_txn *t, const struct command *command);
 

@@ -1,6 +1,7 @@
 #include "read.h"
 
 #include "base/container.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "base/txn_wire.h"
 #include "queues.h"
@@ -214,4 +215,10 @@ void txn_read(struct node_txn *t, struct txn_read *r)
         start(r);
     else
         end(r, rc, &e, (struct region_hint){ 0 });
+}
+
+bool txn_read_stamp_is_old(const struct txn_read *r)
+{
+    uint64_t now_ms = hlc_physical(region_hlc(r->txn->node->regions));
+    return hlc_physical(r->stamp) + r->retention_s * UINT64_C(100) < now_ms;
 }

@@ -45,6 +45,9 @@ struct txn_read {
     };
 };
 void txn_read(struct node_txn *t, struct txn_read *r);
+/* A check fails once its stamp is older than the retention, so a read should leave it nine tenths of that time. True if
+ * this one does not: read again after node_txn_tick(). */
+bool txn_read_stamp_is_old(const struct txn_read *r);
 
 /* Returns the pause that a client should make after this error. */
 static inline uint32_t txn_backoff_ms(err_t rc)

@@ -6,6 +6,7 @@
 #include "proto/txnpb.h"
 #include "queues.h"
 #include "recheck.h"
+#include "reserve.h"
 
 enum { SMALL_MESSAGE = 1024 }; /* bytes on the stack, in which most messages are decoded */
 
@@ -42,7 +43,8 @@ struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count)
 bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        if (ops[i].write == TXN_WRITE_PUT || ops[i].write == TXN_WRITE_ADD)
+        if (ops[i].write == TXN_WRITE_PUT || ops[i].write == TXN_WRITE_ADD ||
+            (ops[i].timer.id != 0 && ops[i].timer.failures == 0))
             return true;
     return false;
 }
@@ -88,7 +90,7 @@ static void proposed_ended(struct region_write *w)
     }
     if (r != NULL) {
         NODE_ANSWER(&p->call, TxnStepResponse, .hlc = w->hlc, .code = err_to_wire(r->rc),
-                    .number = r->version, .committed = r->committed,
+                    .number = r->version, .committed = r->committed, .is_repeat = r->is_repeat,
                     .value = to_pb(buf_bytes(&r->value)));
     } else if (w->rc == ERR_KEY_LOCKED) {
         NODE_ANSWER(&p->call, TxnStepResponse, .code = ERR_KEY_LOCKED);
@@ -124,7 +126,8 @@ void txn_handle_step(void *self, const struct node_call *call)
     }
     if (w->rc == ERR_OK)
         w->rc = txn_check_leases(self, &p->command, &w->error);
-    if (w->rc == ERR_OK && txn_overtakes_waiter(self, &p->command))
+    if (w->rc == ERR_OK &&
+        (txn_overtakes_waiter(self, &p->command) || txn_is_reserved(self, &p->command, q->since)))
         w->rc = ERR_KEY_LOCKED;
     if (w->rc == ERR_OK)
         region_propose(regions, w);
@@ -188,15 +191,18 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
     };
     struct txn_step step = s->step;
     struct buf ops = { 0 }, body = { 0 };
-    for (uint32_t i = 0; i < part->count; i++)
-        txn_put_op(&ops, &s->ops[part->items[i]]);
+    step.keys = (struct bytes){ 0 }; /* only the primary's lock has them */
+    for (uint32_t i = 0; i < part->count; i++) {
+        const struct txn_op *op = &s->ops[part->items[i]];
+        txn_put_op(&ops, op);
+        step.keys = bytes_equal(op->key, step.lock.primary) ? s->step.keys : step.keys;
+    }
     step.ops = buf_bytes(&ops);
-    if (part->items[0] != 0) /* only the primary's lock has them */
-        step.keys = (struct bytes){ 0 };
     /* A step that is made of damaged rows may be invalid. Its leader then refuses the empty request. */
     if (command_make_txn(&command, &step, &body, NULL) == ERR_OK)
-        PB_ENCODE(request, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
-                              .when_full = !txn_ops_need_space(s->ops, s->count)));
+        PB_ENCODE(request,
+                  PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
+                     .since = s->since, .when_full = !txn_ops_need_space(s->ops, s->count)));
     buf_free(&ops);
     buf_free(&body);
 }
@@ -211,8 +217,8 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     bool is_valid = m != NULL && err_is_wire(m->code);
     fan_out_record(part, is_valid ? ERR_OK : ERR_UNDETERMINED);
     if (is_valid && s->applied != NULL) {
-        struct txn_result r = { (err_t)m->code, m->number, m->committed, from_pb(m->value),
-                                m->hlc };
+        struct txn_result r = { (err_t)m->code,    m->number, m->committed,
+                                from_pb(m->value), m->hlc,    m->is_repeat };
         s->is_needless = !s->applied(s, part, &r) || s->is_needless;
     }
     arena_free(&arena);

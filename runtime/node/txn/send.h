@@ -15,6 +15,7 @@ struct txn_result {
     bool committed;
     struct bytes value;
     uint64_t hlc; /* stamp of the log entry */
+    bool is_repeat;
 };
 
 /* The caller owns it, and all that it points to, until `done`. */
@@ -25,6 +26,7 @@ struct txn_send {
     uint32_t count;                    /* may be 0 */
     uint64_t client_id, seq, answered; /* of an exactly-once write */
     uint64_t above;                    /* the log entries get greater stamps */
+    uint64_t since;                    /* for reserve.h */
     uint64_t deadline;                 /* 0, or later than TXN_SEND_NS from now: that limit */
     struct bytes trace;
     /* A region has applied the ops part->items. Returns false if the other ops are no longer needed. May be NULL. */

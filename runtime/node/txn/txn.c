@@ -8,6 +8,7 @@
 #include "base/restore_mark.h"
 #include "buckets/fan_out.h"
 #include "queues.h"
+#include "reserve.h"
 
 enum { PAUSE_DOUBLINGS = 6 };
 
@@ -62,13 +63,28 @@ err_t txn_check_leases(const struct node_txn *t, const struct command *command, 
     return ERR_OK;
 }
 
+/* ---- Time --------------------------------------------------------------------------------- */
+
+static void note_offset(void *user, const struct region_offset *offset)
+{
+    int64_t *ahead_us = user;
+    *ahead_us = offset->ahead_us > *ahead_us ? offset->ahead_us : *ahead_us;
+}
+
+uint32_t txn_ahead_ms(const struct node_txn *t)
+{
+    int64_t ahead_us = 0, max_ms = t->node->config.hlc.max_offset_ms;
+    region_offsets(t->node->regions, note_offset, &ahead_us);
+    return (uint32_t)(ahead_us / 1000 < max_ms ? ahead_us / 1000 : max_ms);
+}
+
 /* ---- Pauses ------------------------------------------------------------------------------- */
 
 static void pause_ended(struct env_timer *timer)
 {
     struct txn_pause *p = container_of(timer, struct txn_pause, timer);
     list_remove(&p->link);
-    txn_waiter_remove(p);
+    txn_waiter_remove(p->txn, p);
     p->txn = NULL;
     p->resume(p);
 }
@@ -121,6 +137,8 @@ static const struct node_method methods[] = {
                 REPEAT_UNSAFE, AUDIT_NEVER, .fans_out = true),
     NODE_METHOD(NET_TXN_RANGE, "TxnRange", txn_handle_range, NEEDS_NODE, GATEWAY_REFUSED,
                 REPEAT_SAFE, AUDIT_NEVER, .fans_out = true),
+    NODE_METHOD(NET_TXN_FETCH, "TxnFetch", txn_handle_fetch, NEEDS_NODE, GATEWAY_REFUSED,
+                REPEAT_SAFE, AUDIT_NEVER, .fans_out = true),
 };
 
 struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refuse)
@@ -132,6 +150,7 @@ struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refus
     list_init(&t->fan_outs);
     list_init(&t->resolving);
     list_init(&t->finishing);
+    list_init(&t->reservations);
     txn_queues_init(t);
     NODE_CALLS_ADD(&n->calls, methods, t);
     return t;
@@ -143,6 +162,7 @@ void node_txn_stop(struct node_txn *t)
         return;
     t->stopped = true;
     t->finished = NULL;
+    txn_release_expired(t);
     while (!list_empty(&t->pauses)) {
         struct txn_pause *p = container_of(t->pauses.next, struct txn_pause, link);
         env_timer_stop(t->node->env, &p->timer);

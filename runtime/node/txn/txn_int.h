@@ -22,6 +22,11 @@ struct node_txn {
     struct map waiters, turns;        /* of queues.c */
     struct region_observer observer;
     const struct agenda *agenda; /* set by the sweeper */
+    /* Set by procedure/: runs the key's timer if that is due, which may fail silently. Copies `key`. False: too many
+     * timers are running. */
+    bool (*run_timer)(void *procedures, uint32_t ns, struct bytes key);
+    void *procedures;
+    struct list reservations; /* of reserve.c */
     bool stopped;
     struct node_txn_stats stats;
 };
@@ -34,10 +39,16 @@ MUST_USE err_t txn_check_key(const struct node_txn *t, uint32_t ns, struct bytes
 MUST_USE err_t txn_check_leases(const struct node_txn *t, const struct command *command,
                                 struct err *e);
 
+/* Returns the time that is added to a time to live: stamps follow the fastest clock of the cluster, but they lag behind
+ * it until the next message of its store. */
+uint32_t txn_ahead_ms(const struct node_txn *t);
+
 /* The pauses of a request that has met a lock. They grow, and are random, so that rivals do not meet again. */
 struct txn_pause {
-    void (*resume)(struct txn_pause *p); /* the other fields are private, and 0 at first */
-    struct node_txn *txn;                /* NULL between two pauses */
+    void (*resume)(
+        struct txn_pause *p); /* and the next one; the other fields are private, and 0 at first */
+    bool awaits_release;      /* it ends when a reservation does (reserve.h) */
+    struct node_txn *txn;     /* NULL between two pauses */
     struct txn_place *places;
     struct list link;
     struct env_timer timer;
@@ -55,4 +66,5 @@ MUST_USE err_t txn_pause_long(struct node_txn *t, struct txn_pause *p, uint64_t 
 void txn_handle_commit(void *self, const struct node_call *call);
 void txn_handle_page(void *self, const struct node_call *call);
 void txn_handle_step(void *self, const struct node_call *call);
+void txn_handle_fetch(void *self, const struct node_call *call);
 void txn_handle_range(void *self, const struct node_call *call);

@@ -1,0 +1,221 @@
+#include "batch.h"
+
+#include "base/container.h"
+#include "base/must.h"
+#include "storage/log.h"
+#include "txn/stuck.h"
+
+enum { COMMAND_BYTES = 160 }; /* of a command, besides its key, ops and result */
+
+void procedure_batch_init(struct procedure_batch *b, struct procedure_waiters *waiters,
+                          const struct txn_limits *limits)
+{
+    *b = (struct procedure_batch){ .waiters = waiters, .limits = limits };
+    list_init(&b->ran);
+    list_init(&b->left);
+    map_init(&b->by_id, waiters->by_prefix.seed);
+}
+
+void procedure_batch_reset(struct procedure_batch *b)
+{
+    procedure_stage_close(&b->stage);
+    procedure_rows_close(&b->rows);
+    while (b->count > 0)
+        buf_free(&b->encoded[--b->count]);
+    b->bytes = 0;
+}
+
+void procedure_batch_free(struct procedure_batch *b)
+{
+    procedure_batch_reset(b);
+    map_free(&b->by_id);
+    buf_free(&b->ops);
+    free(b->commands);
+    free(b->bodies);
+    free(b->encoded);
+}
+
+/* ---- Commands ---- */
+
+static struct bytes id_of(const struct procedure_call *c)
+{
+    return bytes_from(c->id, sizeof c->id);
+}
+
+/* `step` gets the ops in `b->ops`. `c` NULL: it is of no call. */
+static void add_command(struct procedure_batch *b, struct procedure_call *c, struct txn_step step)
+{
+    if (b->count == b->cap) {
+        b->cap = 2 * b->cap + 4;
+        b->commands = must_realloc(b->commands, b->cap * sizeof *b->commands);
+        b->bodies = must_realloc(b->bodies, b->cap * sizeof *b->bodies);
+        b->encoded = must_realloc(b->encoded, b->cap * sizeof *b->encoded);
+    }
+    struct command *command = &b->commands[b->count];
+    struct buf *encoded = &b->encoded[b->count];
+    *command = (struct command){ .namespace_id = b->rows.ns };
+    *encoded = (struct buf){ 0 };
+    if (c != NULL && c->id[0] != 0) {
+        command->client_id = c->id[0];
+        command->seq = c->id[1];
+        command->answered = c->message->context->answered;
+        must(map_put(&b->by_id, id_of(c), c, NULL));
+    }
+    step.kind = TXN_CALL;
+    step.retention_s = b->retention_s;
+    step.number = b->stage.limits.now;
+    step.ops = buf_bytes(&b->ops);
+    must(command_make_txn(command, &step, encoded, NULL));
+    b->bodies[b->count++] = buf_bytes(encoded);
+    b->bytes += STORAGE_COMMAND_HEADER + encoded->len;
+    if (c != NULL)
+        c->command = b->count;
+}
+
+/* Encodes the ops of a command. False: the entry has no room for it. */
+static bool prepare(struct procedure_batch *b, const struct txn_op *ops, uint32_t count,
+                    struct bytes result)
+{
+    buf_clear(&b->ops);
+    for (uint32_t i = 0; i < count; i++)
+        txn_put_op(&b->ops, &ops[i]);
+    return b->bytes + COMMAND_BYTES + ops[0].key.len + b->ops.len + result.len <= b->bytes_max;
+}
+
+/* Adds the command with the call's result, and keeps its writes. False: there is no room. */
+static bool record(struct procedure_batch *b, struct procedure_call *c)
+{
+    uint32_t count;
+    const struct txn_op *ops = txn_draft_ops(b->stage.draft, &count), home = { .key = c->home };
+    struct txn_step step = { .outcome = c->last.rc, .result = procedure_recorded_result(c) };
+    if (count == 0 && (c->id[0] == 0 || c->last.is_read_only))
+        return true;
+    if (!prepare(b, count > 0 ? ops : &home, count > 0 ? count : 1, step.result))
+        return false;
+    if (count > 0)
+        step.version = txn_draft_keep(b->stage.draft);
+    add_command(b, c, step);
+    for (uint32_t i = 0; i < count; i++)
+        procedure_waiters_wake(b->waiters, ops[i].key);
+    return true;
+}
+
+/* A repeat of a call that has taken the last item must not wait for the next one. ERR_ABORTED is not recorded, so this
+ * command only asks for an earlier result. */
+static void probe(struct procedure_batch *b, struct procedure_call *c)
+{
+    if (c->id[0] == 0 || c->last.is_read_only || c->wait.is_probed || c->command != 0)
+        return;
+    if (prepare(b, &(struct txn_op){ .key = c->home }, 1, BYTES("")))
+        add_command(b, c, (struct txn_step){ .outcome = ERR_ABORTED });
+}
+
+/* ---- Calls ---- */
+
+static void move_to(struct list *list, struct procedure_call *c)
+{
+    list_remove(&c->link);
+    list_push_back(list, &c->link);
+}
+
+/* Notes where a call goes that has no result. */
+static void leave(struct procedure_batch *b, struct procedure_call *c)
+{
+    const struct txn_draft *d = b->stage.draft;
+    struct bytes key = b->rows.reserved_key, first = txn_draft_first_key(d);
+    struct txn_lock lock = { 0 };
+    buf_clear(&c->locked_key);
+    if (c->last.rc == ERR_KEY_LOCKED && key.data == NULL)
+        key = txn_draft_locked_key(d, &lock);
+    if (c->last.rc == ERR_KEY_LOCKED && !txn_is_stuck(c->owner->txn, &lock, b->stage.limits.now)) {
+        must_append(&c->locked_key, key);
+    } else if (c->last.rc == ERR_CALL_ELSEWHERE && !c->home_is_final && c->wait.digest == 0 &&
+               !txn_span_has(&b->rows.range, first)) {
+        must_append(&c->locked_key, first);
+    } else if (c->last.rc == ERR_CALL_ELSEWHERE || c->last.rc == ERR_KEY_LOCKED) {
+        c->last.rc = ERR_SHORT; /* a fetch also sees through a stuck key */
+        procedure_note_keys(d, &c->locked_key);
+    }
+}
+
+/* Returns the digest of what the call has read. */
+static uint64_t fall_asleep(struct procedure_batch *b, struct procedure_call *c)
+{
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(b->stage.draft, &count);
+    uint64_t digest = txn_draft_digest(b->stage.draft, b->by_id.seed) | 1;
+    if (digest != c->wait.digest)
+        procedure_waiters_add(b->waiters, c, reads, count);
+    probe(b, c);
+    return c->wait.digest = digest;
+}
+
+/* False: the entry is full, and the call has to run again. `*present` is a digest of rows as they are now, or 0. */
+static bool take_turn(struct procedure_batch *b, struct procedure_call *c, uint64_t *present)
+{
+    bool sleeps = c->last.rc == ERR_CALL_WAITS && b->began < c->wait.until;
+    *present = sleeps ? fall_asleep(b, c) : 0;
+    if (!sleeps && procedure_is_result(c->last.rc) && !record(b, c)) {
+        if (b->count > 0)
+            return false;
+        procedure_set_error(c, ERR_RESOURCE_EXHAUSTED,
+                            "the call does not fit into a log entry: nothing was done");
+    }
+    if (!procedure_is_result(c->last.rc))
+        leave(b, c);
+    if (!sleeps) {
+        procedure_waiters_remove(b->waiters, c);
+        c->wait.digest = 0;
+    }
+    move_to(procedure_is_result(c->last.rc) ? &b->ran : &b->left, c);
+    return true;
+}
+
+static bool has_room(const struct procedure_batch *b, uint32_t runs, uint64_t instructions)
+{
+    return runs == 0 || (runs < b->limits->call.batch_calls &&
+                         instructions < b->limits->call.batch_instructions &&
+                         b->bytes < b->limits->call.batch_entry_bytes &&
+                         txn_draft_bytes(b->stage.draft) < b->limits->call.batch_memory_bytes);
+}
+
+void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
+{
+    struct heap *turns = b->waiters->turns;
+    uint64_t instructions = 0, present = 0;
+    struct bytes home = { 0 };
+    b->stage.draft = txn_draft_new(procedure_rows_source(&b->rows));
+    for (uint32_t runs = 0; turns->count > 0 && has_room(b, runs, instructions);) {
+        struct procedure_call *c = container_of(heap_top(turns), struct procedure_call, turn);
+        const struct procedure_call *twin = c->id[0] != 0 ? map_get(&b->by_id, id_of(c)) : NULL;
+        if (twin != NULL && twin != c)
+            break; /* a repeat, which the next batch finds in the records */
+        heap_pop(turns);
+        /* Of many waiters for one item, only the first two run: the second shows that it is gone again. */
+        if (present != 0 && c->wait.digest == present)
+            continue;
+        runs++;
+        b->rows.call = c;
+        b->rows.reserved_key = (struct bytes){ 0 };
+        if (c->deadline <= b->began) {
+            procedure_set_error(c, ERR_DEADLINE_EXCEEDED,
+                                "the deadline passed before the call has run: nothing was done");
+        } else if (!txn_span_has(&b->rows.range, c->home)) {
+            procedure_set_error(c, ERR_EPOCH_NOT_MATCH, "the region was split");
+        } else {
+            home = c->home;
+            instructions += procedure_run(w, &b->stage, c);
+            b->stage.limits.number = txn_draft_call(b->stage.draft)->number;
+        }
+        if (!take_turn(b, c, &present)) {
+            c->wait.digest = 0;
+            must(heap_push(turns, &c->turn));
+            break;
+        }
+    }
+    /* Without a stamp in the log, a leader with a slower clock could show the hidden values again. */
+    if (b->count == 0 && b->rows.has_hidden_values &&
+        prepare(b, &(struct txn_op){ .key = home }, 1, BYTES("")))
+        add_command(b, NULL, (struct txn_step){ 0 });
+    map_clear(&b->by_id);
+}

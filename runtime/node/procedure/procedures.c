@@ -1,0 +1,164 @@
+#include "call.h"
+
+#include <assert.h>
+
+#include "base/codec.h"
+#include "base/duration.h"
+#include "base/must.h"
+#include "txn/queues.h"
+
+enum { NO_ROOM_BACKOFF_MS = 100 };
+#define TIMER_NS (10 * SECOND) /* deadline of a timer's call */
+
+/* ---- Calls ---- */
+
+struct procedure_call *procedure_call_new(struct node_procedures *p)
+{
+    struct procedure_call *c = must_malloc(sizeof *c);
+    memset(c, 0, offsetof(struct procedure_call, room));
+    c->owner = p;
+    c->turn.due = ++p->arrivals;
+    c->since = region_hlc(p->node->regions);
+    list_init(&c->arrival);
+    list_init(&c->link);
+    arena_init(&c->arena, PB_ARENA_BYTES_MAX, c->room, sizeof c->room);
+    return c;
+}
+
+/* The home of a timer's call follows its namespace in memory. */
+static struct bytes timer_name(const struct procedure_call *c)
+{
+    return bytes_from(c->home.data - sizeof c->ns, sizeof c->ns + c->home.len);
+}
+
+void procedure_call_free(struct procedure_call *c)
+{
+    struct node_procedures *p = c->owner;
+    assert(c->queue == NULL && c->wait.places == NULL && !list_linked(&c->link));
+    if (c->request.request == NULL)
+        map_remove(&p->timers, timer_name(c));
+    p->waiters -= c->wait.began != 0;
+    env_timer_stop(p->node->env, &c->wait.timer);
+    txn_waiter_remove(p->txn, &c->pause);
+    buf_free(&c->last.result);
+    buf_free(&c->last.log);
+    buf_free(&c->locked_key);
+    arena_free(&c->arena);
+    free(c);
+}
+
+/* ---- Waiters ---- */
+
+static void cancelled(void *call)
+{
+    struct procedure_call *c = call;
+    c->is_cancelled = true;
+    env_timer_start(c->owner->node->env, &c->wait.timer, 0);
+}
+
+bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer))
+{
+    struct node_procedures *p = c->owner;
+    const struct node *n = p->node;
+    uint64_t now = env_now(n->env);
+    struct err e;
+    if (c->wait.began == 0 && p->waiters >= n->config.procedures.waiters) {
+        err_set(&e, ERR_RESOURCE_EXHAUSTED,
+                "too many calls are in tx:wait() on this node (procedures.waiters is %u): nothing "
+                "was done; let fewer wait, or raise the option",
+                n->config.procedures.waiters);
+        procedure_set_error(c, e.code, e.msg);
+        return false;
+    }
+    c->wait.timer.fire = wake;
+    if (c->wait.began == 0) {
+        p->waiters++;
+        c->wait.began = now;
+        if (c->request.net != NULL && !net_call_park(c->request.net)) {
+            c->wait.until = 0;
+            c->wait.backoff_ms = NO_ROOM_BACKOFF_MS;
+        }
+        if (c->request.net != NULL)
+            net_call_on_cancel(c->request.net, cancelled, c);
+    }
+    if (n->state != NODE_SERVING || c->is_cancelled)
+        c->wait.until = 0;
+    env_timer_start(n->env, &c->wait.timer, c->wait.until > now ? c->wait.until - now : 0);
+    return true;
+}
+
+uint32_t node_procedures_waiters(const struct node_procedures *p)
+{
+    return p->waiters;
+}
+
+/* ---- Timers ---- */
+
+static bool run_timer(void *self, uint32_t ns, struct bytes key)
+{
+    struct node_procedures *p = self;
+    uint32_t retention_s;
+    if (p->timers.count >= p->txn->limits->call.timers)
+        return false;
+    if (p->stopped || node_txn_check_namespace(p->txn, ns, &retention_s, NULL) != ERR_OK)
+        return true;
+    struct procedure_call *c = procedure_call_new(p);
+    uint8_t *at = must_have(arena_alloc(&c->arena, sizeof ns + key.len));
+    put_u32(&at, ns);
+    c->home = bytes_from(at, key.len);
+    put_bytes(&at, key);
+    if (map_get(&p->timers, timer_name(c)) != NULL) {
+        arena_free(&c->arena);
+        free(c);
+        return true;
+    }
+    must(map_put(&p->timers, timer_name(c), c, NULL));
+    c->ns = ns;
+    c->retention_s = retention_s;
+    c->home_is_final = true;
+    c->deadline = env_now(p->node->env) + TIMER_NS;
+    procedure_enqueue(c);
+    return true;
+}
+
+/* ---- Opening and closing ---- */
+
+static const struct node_method methods[] = {
+    NODE_METHOD(NET_CALL, "Call", procedure_handle_call, NEEDS_WRITE_ALL, GATEWAY_ALLOWED,
+                REPEAT_UNSAFE, AUDIT_NEVER, .may_wait = true),
+};
+
+struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn,
+                                            struct node_apps *apps, struct procedure_stats *stats)
+{
+    struct node_procedures *p = must_malloc(sizeof *p);
+    *p = (struct node_procedures){ .node = n, .txn = txn, .apps = apps, .stats = stats };
+    map_init(&p->timers, storage_ident(n->store)->incarnation); /* unknown to clients */
+    list_init(&p->spreads);
+    procedure_workers_init(&p->workers, n, txn->limits->call.worker_apps);
+    procedure_queues_open(p);
+    txn->run_timer = run_timer;
+    txn->procedures = p;
+    NODE_CALLS_ADD(&n->calls, methods, p);
+    return p;
+}
+
+void node_procedures_stop(struct node_procedures *p)
+{
+    if (p == NULL)
+        return;
+    p->stopped = true;
+    procedure_workers_close(&p->workers);
+    procedure_queues_stop(p);
+    procedure_spreads_stop(p);
+}
+
+void node_procedures_free(struct node_procedures *p)
+{
+    if (p == NULL)
+        return;
+    assert(p->queues.count == 0 && p->timers.count == 0 && p->waiters == 0);
+    map_free(&p->queues);
+    map_free(&p->timers);
+    free(p);
+}

@@ -1,0 +1,24 @@
+/* Calls of procedures. docs/internals/procedures.md explains the design.
+ *
+ *   request.c, a timer --> batch.c: the calls of one region, which has no other writes meanwhile --> one log entry
+ *                            |  '--> waiters.c: until a key changes
+ *                            '--> spread.c: a call over regions fetches rows, and commits by an attempt (txn/commit.h)
+ *
+ * Both run the Lua code by run.c, on the threads of workers.c. */
+#pragma once
+
+#include <stdint.h>
+
+struct node;
+struct node_apps;
+struct node_txn;
+struct node_procedures;
+struct procedure_stats;
+
+struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn,
+                                            struct node_apps *apps, struct procedure_stats *stats);
+/* Call it before node_txn_stop() and region_store_stop(), which end the last calls. NULL is allowed, here and below. */
+void node_procedures_stop(struct node_procedures *p);
+void node_procedures_free(struct node_procedures *p);
+/* Returns the number of calls in tx:wait(). */
+uint32_t node_procedures_waiters(const struct node_procedures *p);

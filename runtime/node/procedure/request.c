@@ -1,0 +1,215 @@
+/* A CallRequest becomes a call; the end of a call becomes a CallResponse. */
+#include "call.h"
+
+#include "answer.h"
+#include "base/codec.h"
+#include "base/duration.h"
+#include "base/must.h"
+#include "net/status.h"
+#include "pd/version.h"
+#include "txn/read.h"
+
+#define CALL_NS (60 * SECOND) /* the longest that a node works on one request */
+
+/* ---- Responses ---- */
+
+static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+{
+    bool has_values = rc == ERR_OK || rc == ERR_CALL_REFUSED;
+    struct bytes message = !has_values ? result
+                           : rc != ERR_OK
+                               ? BYTES("the procedure has refused the call: nothing was done")
+                               : BYTES("");
+    PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
+                           .result = to_pb(has_values ? result : BYTES("")));
+    if (rc == ERR_CALL_WAITS)
+        m->status->backoff_ms = c->wait.backoff_ms;
+    node_answer(&c->request, rc, &m->base);
+}
+
+void procedure_answer(struct procedure_call *c, uint64_t hlc)
+{
+    struct procedure_report *report = &c->report;
+    uint64_t now = env_now(c->owner->node->env);
+    err_t rc = err_to_wire(c->last.rc);
+    report->ns = c->ns;
+    report->rc = rc;
+    report->home = c->home;
+    report->log = buf_bytes(&c->last.log);
+    report->message =
+        rc != ERR_OK && rc != ERR_CALL_REFUSED ? buf_bytes(&c->last.result) : BYTES("");
+    report->request = c->message != NULL ? &c->request : NULL;
+    report->total_ns = c->message == NULL   ? report->run_ns
+                       : c->wait.began != 0 ? c->wait.began - c->request.began
+                                            : now - c->request.began;
+    procedure_stats_add(c->owner->stats, report);
+    if (c->message != NULL)
+        reply(c, rc, buf_bytes(&c->last.result), hlc);
+    procedure_call_free(c);
+}
+
+void procedure_answer_repeat(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
+{
+    if (rc == ERR_SESSION_EXPIRED) {
+        result = BYTES("the call's sequence number is older than what the region remembers: "
+                       "nothing was done now, but an earlier attempt may have been applied");
+    } else if (rc == ERR_OK && result.len == 0) {
+        rc = ERR_RESULT_LOST;
+        result = BYTES("the call was done, but its response did not arrive, and its result was "
+                       "too large or too old to be kept: do not call it again");
+    } else if (rc != ERR_CALL_REFUSED && result.len == 0) {
+        result = BYTES("nothing was done; the message of the error is no longer known");
+    }
+    reply(c, rc, result, hlc);
+    procedure_call_free(c);
+}
+
+static void passed_on(void *call, struct bytes response)
+{
+    struct procedure_call *c = call;
+    struct buf copy = { 0 };
+    must_append(&copy, response);
+    node_call_reply(&c->request, net_status_of(response).code, &copy);
+    buf_free(&copy);
+    procedure_call_free(c);
+}
+
+/* A request is forwarded with the bytes that it has. So this node asks itself again, with those that the leader needs.
+ * It does so as a client, because a request of another node would not be forwarded. */
+static void pass_on(struct procedure_call *c)
+{
+    static const struct env_peer this_node = { .has_credentials = true };
+    struct net_request request = *c->request.request;
+    struct net_caller caller = { .peer = &this_node };
+    PbCallRequest m = *c->message;
+    struct buf body = { 0 };
+    m.key = to_pb(c->home);
+    m.home_is_final = c->home_is_final;
+    m.user = to_pb(c->user);
+    PB_ENCODE(&body, &m);
+    if (request.caller->store != 0)
+        request.caller = &caller;
+    node_calls_ask(&c->owner->node->calls, &request, &body, passed_on, c);
+}
+
+void procedure_refuse(struct procedure_call *c, err_t rc, const char *why, struct region_hint hint)
+{
+    const struct node_txn *t = c->owner->txn;
+    const PbCallRequest *q = c->message;
+    if (q == NULL) { /* the sweeper finds the timer again */
+        procedure_call_free(c);
+        return;
+    }
+    if (c->wait.began != 0 && c->request.net != NULL) {
+        net_call_on_cancel(c->request.net, NULL, NULL);
+        env_timer_stop(t->node->env, &c->wait.timer);
+    }
+    bool may_forward = rc == ERR_NOT_LEADER || rc == ERR_REGION_NOT_FOUND;
+    if (may_forward && !c->owner->stopped &&
+        !(bytes_equal(c->home, from_pb(q->key)) && bytes_equal(c->user, from_pb(q->user)))) {
+        pass_on(c);
+        return;
+    }
+    struct command asked = { .region_id = q->context->region_id,
+                             .namespace_id = c->ns,
+                             .key = c->home };
+    t->refuse(t->kv, &c->request, err_to_wire(rc), why, txn_backoff_ms(rc), &hint, &asked, 1);
+    procedure_call_free(c);
+}
+
+void procedure_send_home(struct procedure_call *c, struct bytes home)
+{
+    home = home.len > 0 ? home : PROCEDURE_FIRST_HOME;
+    if (c->id[0] == 0 && c->message->key.len == 0) {
+        uint8_t *at = must_have(arena_alloc(&c->arena, home.len));
+        c->home = bytes_from(at, home.len);
+        put_bytes(&at, home);
+        c->home_is_final = true;
+        procedure_enqueue(c);
+        return;
+    }
+    struct bytes why = BYTES("the call belongs to another key: nothing was done; send it there");
+    PbCallResponse *m =
+        PB(CallResponse, .status = PB_STATUS(ERR_CALL_ELSEWHERE, why), .home = to_pb(home));
+    node_answer(&c->request, ERR_CALL_ELSEWHERE, &m->base);
+    procedure_call_free(c);
+}
+
+/* ---- Requests ---- */
+
+static err_t check_request(const PbCallRequest *q, struct err *e)
+{
+    const PbContext *context = q->context;
+    if (q->base.n_unknown_fields > 0)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "the call has an unknown field: is the client newer than the node?");
+    if (q->arguments.len > SCRIPT_APP_VALUES_MAX)
+        return err_set(e, ERR_TOO_LARGE,
+                       "the arguments have %zu bytes: at most %d; put large data into keys first",
+                       q->arguments.len, SCRIPT_APP_VALUES_MAX);
+    if (q->key.len > COMMAND_KEY_MAX)
+        return err_set(e, ERR_TOO_LARGE, "the call's home has %zu bytes: a key has at most %d",
+                       q->key.len, COMMAND_KEY_MAX);
+    if (q->procedure.len == 0 || q->procedure.len > SCRIPT_APP_NAME_MAX)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the name of a procedure has 1 to %d bytes",
+                       SCRIPT_APP_NAME_MAX);
+    if ((context->client_id == 0) != (context->seq == 0) || context->answered > context->seq)
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "an exactly-once write needs a client_id, and a seq that is not below answered");
+    return ERR_OK;
+}
+
+/* Only nodes may name another user than the one who is connected. */
+static struct bytes user_of(const struct node_call *call, const PbCallRequest *q)
+{
+    const struct net_caller *caller = call->request->caller;
+    if (caller->store != 0 || (call->net == NULL && q->user.len > 0))
+        return from_pb(q->user);
+    return BYTES(caller->peer->has_certificate && !caller->peer->is_node ? caller->peer->name : "");
+}
+
+static void take_request(struct procedure_call *c, const PbCallRequest *q)
+{
+    uint64_t began = c->request.began, deadline = c->request.request->deadline;
+    struct bytes user = user_of(&c->request, q);
+    c->message = q;
+    c->ns = q->namespace_id;
+    c->home = from_pb(q->key);
+    c->home_is_final = q->home_is_final;
+    c->user = user;
+    c->report.procedure = from_pb(q->procedure);
+    c->id[0] = q->context->client_id;
+    c->id[1] = q->context->seq;
+    c->deadline = deadline < began + CALL_NS ? deadline : began + CALL_NS;
+    uint64_t left_ns = c->deadline > began ? c->deadline - began : 0, wait_ns = q->wait_ms * MS;
+    left_ns -= left_ns / 4 < SECOND ? left_ns / 4 : SECOND; /* to record the end of the wait */
+    c->wait.until = began + (wait_ns < left_ns ? wait_ns : left_ns);
+}
+
+void procedure_handle_call(void *self, const struct node_call *call)
+{
+    struct node_procedures *p = self;
+    struct node *n = p->node;
+    struct procedure_call *c = procedure_call_new(p);
+    struct err e;
+    c->request = *call;
+    PbCallRequest *q = PB_DECODE_REQUEST(CallRequest, call->request->body, &c->arena, &e);
+    if (q != NULL && q->context == NULL)
+        q->context = PB_NEW(&c->arena, Context);
+    err_t rc = q != NULL ? check_request(q, &e) : e.code;
+    if (rc == ERR_OK)
+        rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES, "a procedure", &e);
+    if (rc == ERR_OK)
+        rc = node_txn_check_namespace(p->txn, q->namespace_id, &c->retention_s, &e);
+    if (rc != ERR_OK) {
+        node_call_fail(call, rc, e.msg, txn_backoff_ms(rc));
+        procedure_call_free(c);
+        return;
+    }
+    take_request(c, q);
+    if (c->home.len == 0 && !config_is_gateway(&n->config))
+        procedure_spread(c, BYTES(""));
+    else
+        procedure_enqueue(c);
+}

@@ -1,0 +1,29 @@
+/* The source of a batch's draft: the rows of its region, in the engine.
+ *
+ * Errors of the draft: ERR_CALL_ELSEWHERE, a key of another region; ERR_KEY_LOCKED, also for a reserved key;
+ * ERR_DISK_FULL; ERR_RESOURCE_EXHAUSTED, too many leases; those of the engine. */
+#pragma once
+
+#include "call.h"
+
+struct procedure_rows {
+    struct storage *store;
+    uint32_t ns;
+    struct txn_span range; /* the keys of the namespace that the region has */
+    uint64_t now;
+    uint32_t page_rows;
+    bool is_disk_full, has_many_leases;
+    struct list reservations; /* copies */
+    struct arena memory;
+    struct buf stored;
+
+    const struct procedure_call *call; /* that is running */
+    struct bytes reserved_key;         /* at which it has ended; data NULL: none */
+    bool has_hidden_values;            /* because they are overdue */
+};
+
+/* On the loop, while the region is held. */
+void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32_t ns,
+                         const struct region_info *region, uint64_t now);
+void procedure_rows_close(struct procedure_rows *rows); /* {0} is allowed */
+struct txn_source procedure_rows_source(struct procedure_rows *rows);

@@ -1,0 +1,473 @@
+/* A call that reaches into other regions than that of its home.
+ *
+ *   fetch --> run --a row is missing--> fetch it, and run again from the start, with the same time and random numbers
+ *     ^        |----a result----------> an attempt checks all that was fetched, commits, and records the result
+ *     |        '----tx:wait()---------> watches all that was fetched
+ *     '--- a new try, with an empty draft: after a conflict, or a change that it has waited for
+ *
+ * So no Lua state waits for the network. An error counts only after the checks too: its cause may be rows that were
+ * never true together. */
+#include "call.h"
+
+#include "access/access.h"
+#include "base/container.h"
+#include "base/duration.h"
+#include "base/must.h"
+#include "net/status.h"
+#include "txn/commit.h"
+#include "txn/fetch.h"
+#include "txn/reserve.h"
+
+enum {
+    FETCHES_MAX =
+        TXN_DRAFT_READS_MAX + 64, /* with the writes and their timers, they fit into a step */
+    AT_ONCE_MAX = 64,             /* keys that a try begins with; polls of one call */
+    POLL_MS = 1000,
+};
+#define PAUSE_NS (100 * MS) /* before a waiter without polls looks again */
+
+struct fetched {
+    struct txn_fetch fetch;
+    struct spread *spread;
+    struct fetched *next;
+};
+
+/* Polls cannot be cancelled, so they may outlive their wait. */
+struct polls {
+    struct node_procedures *owner;
+    struct spread *spread; /* NULL: the wait has ended */
+    uint32_t count;
+};
+
+struct spread {
+    struct procedure_call *call;
+    struct list link; /* while it waits */
+    uint32_t conflicts;
+    struct buf reserved; /* a key of each region with a reservation (txn_put_key()) */
+
+    /* A try. */
+    struct procedure_stage stage;
+    struct arena memory;
+    struct fetched *fetched;
+    uint32_t fetches, running;
+    struct err failure; /* of a fetch */
+    struct txn_span missing;
+    struct procedure_job job;
+    struct txn_call commit;
+    struct net_request origin;
+    struct polls *polls;
+    struct env_timer pause;
+};
+
+static void begin_try(struct spread *s, struct bytes keys);
+
+static void end_try(struct spread *s)
+{
+    for (struct fetched *f = s->fetched; f != NULL; f = f->next)
+        buf_free(&f->fetch.next);
+    procedure_stage_close(&s->stage);
+    arena_reset(&s->memory);
+    s->fetched = NULL;
+    s->fetches = 0;
+}
+
+static void released(struct txn_fetch *f, err_t rc)
+{
+    (void)rc; /* reservations also end by themselves */
+    free(f);
+}
+
+static void release(struct spread *s)
+{
+    struct procedure_call *c = s->call;
+    struct bytes keys = buf_bytes(&s->reserved), key;
+    while (txn_take_key(&keys, &key)) {
+        struct txn_fetch *f = must_malloc(sizeof *f + key.len);
+        *f = (struct txn_fetch){ .ns = c->ns,
+                                 .span = txn_span_copy(&(struct txn_span){ key, .is_key = true },
+                                                       (uint8_t *)(f + 1)),
+                                 .since = c->since,
+                                 .done = released };
+        txn_fetch(c->owner->txn, f);
+    }
+    buf_free(&s->reserved);
+}
+
+/* Frees `s`, and returns its call. */
+static struct procedure_call *spread_end(struct spread *s)
+{
+    struct procedure_call *c = s->call;
+    release(s);
+    end_try(s);
+    env_timer_stop(c->owner->node->env, &c->wait.timer);
+    c->spread = NULL;
+    free(s);
+    return c;
+}
+
+/* An error of another region must not look as if the client had asked the wrong store. */
+static void fail(struct spread *s, err_t rc, const char *why)
+{
+    struct err e;
+    bool is_passing = rc != ERR_UNDETERMINED && rc != ERR_UNAVAILABLE && leader_call_may_repeat(rc);
+    err_set(&e, is_passing ? ERR_SERVER_IS_BUSY : rc, "%s",
+            why[0] != '\0' ? why : "a region of the call does not answer: nothing was done");
+    procedure_refuse(spread_end(s), e.code, e.msg, (struct region_hint){ 0 });
+}
+
+static void try_again(struct spread *s)
+{
+    struct buf keys = { 0 };
+    procedure_note_keys(s->stage.draft, &keys);
+    end_try(s);
+    begin_try(s, buf_bytes(&keys));
+    buf_free(&keys);
+}
+
+/* ---- Committing ---- */
+
+static void committed(struct txn_call *commit, const struct txn_result *recorded, err_t rc,
+                      const char *why)
+{
+    struct spread *s = container_of(commit, struct spread, commit);
+    if (recorded != NULL && recorded->is_repeat) {
+        procedure_answer_repeat(spread_end(s), rc, recorded->value, recorded->hlc);
+    } else if (recorded != NULL) {
+        procedure_answer(spread_end(s), recorded->hlc);
+    } else if (rc == ERR_CONFLICT) {
+        s->conflicts++;
+        try_again(s);
+    } else {
+        fail(s, rc, why);
+    }
+}
+
+static void *allocate(struct spread *s, size_t count, size_t size)
+{
+    return must_have(arena_zalloc(&s->memory, count, size));
+}
+
+static bool has_read_timer(const struct txn_draft *draft, struct bytes key)
+{
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(draft, &count);
+    for (uint32_t i = 0; i < count; i++)
+        if (reads[i].is_whole && bytes_equal(reads[i].start, key))
+            return true;
+    return false;
+}
+
+/* A timer can come and go without a trace, so it is checked under a lock. */
+static void add_checks(struct spread *s, PbTxnRequest *m, struct txn_request *r)
+{
+    for (const struct fetched *f = s->fetched; f != NULL; f = f->next) {
+        struct txn_span span = txn_fetch_covered(&f->fetch);
+        uint64_t stamp = f->fetch.read_stamp;
+        s->commit.newest = stamp > s->commit.newest ? stamp : s->commit.newest;
+        if (!span.is_key) {
+            PbTxnCheck *check = m->checks[m->n_checks++] = PB_NEW(&s->memory, TxnCheck);
+            check->kind = TXN_CHECK_RANGE;
+            check->key = to_pb(span.start);
+            check->end_key = to_pb(span.end);
+            check->read_stamp = stamp;
+            check->version = TXN_STAMP_OF_READ;
+            continue;
+        }
+        r->ops[r->count++] = (struct txn_op){ .key = span.start,
+                                              .check = TXN_CHECK_UNCHANGED,
+                                              .number = stamp,
+                                              .expected = TXN_SEEN_BY_READ };
+        if (has_read_timer(s->stage.draft, span.start))
+            r->ops[r->count++] = (struct txn_op){ .key = span.start,
+                                                  .check = TXN_CHECK_TIMER,
+                                                  .number = f->fetch.timer,
+                                                  .write = TXN_WRITE_KEEP };
+    }
+}
+
+/* Locks the home if any key is locked, and leaves each key one write. */
+static void order_ops(struct txn_request *r)
+{
+    bool locks = false;
+    for (uint32_t i = 0; i < r->count; i++)
+        locks = locks || r->ops[i].write != 0;
+    if (locks)
+        r->ops[r->count++] = (struct txn_op){ .key = r->primary, .write = TXN_WRITE_KEEP };
+    txn_ops_sort(r->ops, r->count);
+    for (uint32_t first = 0, i = 1; i < r->count; i++) {
+        struct txn_op *writer = &r->ops[first], *op = &r->ops[i];
+        if (!bytes_equal(op->key, writer->key)) {
+            first = i;
+        } else if (op->write != 0) {
+            bool is_real = op->write != TXN_WRITE_KEEP || op->sets_timer;
+            struct txn_op other = is_real ? *writer : *op;
+            *writer = is_real ? *op : *writer;
+            *op = other;
+            op->write = 0;
+        }
+    }
+}
+
+static void commit(struct spread *s)
+{
+    struct procedure_call *c = s->call;
+    uint32_t count;
+    const struct txn_op *writes = txn_draft_ops(s->stage.draft, &count);
+    PbTxnRequest *m = PB_NEW(&s->memory, TxnRequest);
+    m->namespace_id = c->ns;
+    m->context =
+        c->id[0] != 0 && !c->last.is_read_only ? c->message->context : PB_NEW(&s->memory, Context);
+    m->checks = allocate(s, s->fetches, sizeof(void *));
+    s->origin = (struct net_request){ .deadline = c->deadline };
+    if (c->message != NULL)
+        s->origin.trace = c->request.request->trace;
+    s->commit = (struct txn_call){
+        .request = { .message = m,
+                     .ops = allocate(s, count + 2 * s->fetches + 1, sizeof *writes),
+                     .primary = c->home },
+        .origin = &s->origin,
+        .since = c->since,
+        .newest = s->stage.limits.now,
+        .outcome = c->message != NULL ? c->last.rc : ERR_OK, /* a timer that fails writes too */
+        .result = procedure_recorded_result(c),
+        .ended = committed
+    };
+    struct txn_request *r = &s->commit.request;
+    while (r->count < count) {
+        r->ops[r->count] = writes[r->count];
+        r->count++;
+    }
+    add_checks(s, m, r);
+    order_ops(r);
+    txn_commit_call(c->owner->txn, &s->commit, c->retention_s);
+}
+
+/* ---- Waiting ---- */
+
+static void wake(struct spread *s)
+{
+    if (s->polls != NULL)
+        s->polls->spread = NULL;
+    s->polls = NULL;
+    env_timer_stop(s->call->owner->node->env, &s->pause);
+    list_remove(&s->link);
+    try_again(s);
+}
+
+static void pause_ended(struct env_timer *timer)
+{
+    wake(container_of(timer, struct spread, pause));
+}
+
+static void wait_ended(struct env_timer *timer)
+{
+    struct spread *s = container_of(timer, struct procedure_call, wait.timer)->spread;
+    if (s != NULL && list_linked(&s->link))
+        wake(s);
+}
+
+static void polled(void *user, struct bytes response)
+{
+    struct polls *polls = user;
+    struct spread *s = polls->spread;
+    if (s != NULL) {
+        s->polls = NULL;
+        polls->spread = NULL;
+        env_timer_start(polls->owner->node->env, &s->pause,
+                        net_status_of(response).code == ERR_OK ? 0 : PAUSE_NS);
+    }
+    polls->owner->polls--;
+    if (--polls->count == 0)
+        free(polls);
+}
+
+static void poll(struct spread *s, struct polls *polls, const struct txn_fetch *f)
+{
+    struct node *n = polls->owner->node;
+    struct txn_span span = txn_fetch_covered(f);
+    uint8_t room[KEYS_LEN_MAX];
+    struct bytes end = span.is_key ? keys_after(span.start, room) : span.end;
+    struct buf body = { 0 };
+    PbWatchRequest *m = PB(WatchRequest, .namespace_id = s->call->ns, .key = to_pb(span.start),
+                           .mark = f->read_stamp, .wait_ms = POLL_MS);
+    m->end_case = end.data != NULL ? FLOTILLA__TXN__WATCH_REQUEST__END_END_KEY
+                                   : FLOTILLA__TXN__WATCH_REQUEST__END_UNBOUNDED;
+    if (end.data != NULL)
+        m->end_key = to_pb(end);
+    else
+        m->unbounded = true;
+    PB_ENCODE(&body, m);
+    node_access_ask(n, NULL, NET_WATCH, &body, env_now(n->env) + 2 * POLL_MS * MS, polled, polls);
+}
+
+static void wait_for_change(struct spread *s)
+{
+    struct node_procedures *p = s->call->owner;
+    if (!procedure_begin_wait(s->call, wait_ended)) {
+        procedure_answer(spread_end(s), /* hlc */ 0);
+        return;
+    }
+    release(s);
+    list_push_back(&p->spreads, &s->link);
+    if (s->fetches == 0 || s->fetches > AT_ONCE_MAX ||
+        p->polls + s->fetches > p->txn->limits->call.polls) {
+        env_timer_start(p->node->env, &s->pause, PAUSE_NS);
+        return;
+    }
+    struct polls *polls = s->polls = must_malloc(sizeof *polls);
+    *polls = (struct polls){ p, s, s->fetches };
+    p->polls += s->fetches;
+    for (const struct fetched *f = s->fetched; f != NULL; f = f->next)
+        poll(s, polls, &f->fetch);
+}
+
+void procedure_spreads_stop(struct node_procedures *p)
+{
+    while (!list_empty(&p->spreads))
+        wake(container_of(p->spreads.next, struct spread, link));
+}
+
+/* ---- Running ---- */
+
+static err_t note_missing(void *self, struct txn_draft *d, const struct txn_span *span,
+                          struct err *e)
+{
+    (void)d;
+    ((struct spread *)self)->missing = *span; /* its keys are the draft's */
+    return err_set(e, ERR_CALL_ELSEWHERE, "a row has to be fetched");
+}
+
+static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
+                        struct err *e)
+{
+    const struct spread *s = self;
+    (void)d;
+    (void)op;
+    (void)is_loaded;
+    return s->call->home.len > 0 ? ERR_OK : err_set(e, ERR_CALL_ELSEWHERE, "the call has no home");
+}
+
+static void run(struct procedure_job *job, struct procedure_worker *w)
+{
+    struct spread *s = container_of(job, struct spread, job);
+    procedure_run(w, &s->stage, s->call);
+}
+
+/* Runs the call when the last fetch has ended. */
+static void fetch_ended(struct spread *s)
+{
+    if (--s->running > 0)
+        return;
+    if (s->call->owner->stopped)
+        fail(s, ERR_UNAVAILABLE, "the node is stopping: try another");
+    else if (s->failure.code != ERR_OK)
+        fail(s, s->failure.code, s->failure.msg);
+    else
+        procedure_work(&s->call->owner->workers, &s->job);
+}
+
+static void fetch_done(struct txn_fetch *f, err_t rc)
+{
+    struct spread *s = container_of(f, struct fetched, fetch)->spread;
+    if (rc != ERR_OK)
+        err_set(&s->failure, rc == ERR_UNDETERMINED ? ERR_SERVER_IS_BUSY : rc, "%s", f->fan.why);
+    fetch_ended(s);
+}
+
+static void note_reservation(struct spread *s, const struct txn_span *span)
+{
+    uint8_t room[KEYS_LEN_MAX];
+    struct bytes key = span->down ? keys_before(span->end, room) : span->start;
+    struct bytes keys = buf_bytes(&s->reserved), other;
+    key = key.len > 0 ? key : PROCEDURE_FIRST_HOME;
+    while (txn_take_key(&keys, &other))
+        if (bytes_equal(key, other))
+            return;
+    txn_put_key(&s->reserved, key);
+}
+
+static void fetch(struct spread *s, const struct txn_span *span)
+{
+    struct procedure_call *c = s->call;
+    bool reserves = s->conflicts >= c->owner->txn->limits->call.conflicts;
+    struct fetched *f = allocate(s, 1, sizeof *f + span->start.len + span->end.len);
+    *f = (struct fetched){ .fetch = { .ns = c->ns,
+                                      .span = txn_span_copy(span, (uint8_t *)(f + 1)),
+                                      .since = reserves ? c->since : 0,
+                                      .draft = s->stage.draft,
+                                      .deadline = c->deadline,
+                                      .done = fetch_done },
+                           .spread = s,
+                           .next = s->fetched };
+    s->fetched = f;
+    s->fetches++;
+    s->running++;
+    if (reserves)
+        note_reservation(s, span);
+    txn_fetch(c->owner->txn, &f->fetch);
+}
+
+static void ran(struct procedure_job *job)
+{
+    struct spread *s = container_of(job, struct spread, job);
+    struct procedure_call *c = s->call;
+    err_t rc = c->last.rc;
+    if (c->owner->stopped) {
+        fail(s, ERR_UNAVAILABLE, "the node is stopping: try another");
+    } else if (c->is_cancelled || rc == ERR_CANCELLED) {
+        fail(s, ERR_CANCELLED, "nothing was done");
+    } else if (c->home.len == 0 && rc == ERR_CALL_ELSEWHERE) {
+        must_append(&c->locked_key, txn_draft_first_key(s->stage.draft));
+        procedure_send_home(spread_end(s), buf_bytes(&c->locked_key));
+    } else if (rc == ERR_CALL_ELSEWHERE && s->fetches < FETCHES_MAX) {
+        fetch(s, &s->missing);
+    } else if (rc == ERR_CALL_ELSEWHERE) {
+        fail(s, ERR_CALL_OVER_BUDGET, "the call has fetched too many pages: nothing was done");
+    } else if (rc == ERR_CALL_WAITS && env_now(c->owner->node->env) < c->wait.until) {
+        wait_for_change(s);
+    } else if (c->home.len == 0 || !procedure_is_result(rc)) {
+        procedure_answer(spread_end(s), /* hlc */ 0);
+    } else {
+        commit(s);
+    }
+}
+
+static void begin_try(struct spread *s, struct bytes keys)
+{
+    struct procedure_call *c = s->call;
+    struct bytes key;
+    struct err e;
+    if (c->deadline <= env_now(c->owner->node->env)) {
+        fail(s, ERR_DEADLINE_EXCEEDED,
+             "the deadline passed before the call could commit: nothing was done");
+        return;
+    }
+    if (procedure_stage_open(c->owner, c->ns, &s->stage, &e) != ERR_OK) {
+        fail(s, e.code, e.msg);
+        return;
+    }
+    s->stage.draft = txn_draft_new((struct txn_source){ note_missing, will_write, s });
+    s->running = 1;
+    while (txn_take_key(&keys, &key))
+        fetch(s, &(struct txn_span){ key, .is_key = true });
+    fetch_ended(s);
+}
+
+void procedure_note_keys(const struct txn_draft *draft, struct buf *keys)
+{
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(draft, &count);
+    for (uint32_t i = 0; i < count && i < AT_ONCE_MAX; i++)
+        if (reads[i].is_key)
+            txn_put_key(keys, reads[i].start);
+}
+
+void procedure_spread(struct procedure_call *c, struct bytes keys)
+{
+    struct spread *s = c->spread = must_malloc(sizeof *s);
+    *s = (struct spread){ .call = c, .job = { run, ran }, .pause.fire = pause_ended };
+    list_init(&s->link);
+    arena_init(&s->memory, SIZE_MAX, NULL, 0);
+    c->report.is_over_regions = c->home.len > 0;
+    begin_try(s, keys);
+}

@@ -1,0 +1,29 @@
+/* The calls of a region that are in tx:wait(), by what they have read.
+ *
+ * All keys of a span begin alike, so a span is filed under that beginning. A changed key looks up each of its own
+ * beginnings whose length is in use. So a change costs little beside waiters for other keys, however many they are. */
+#pragma once
+
+#include "call.h"
+
+enum { PROCEDURE_PREFIX_MAX = 63 };
+
+struct procedure_waiters {
+    struct map by_prefix;
+    struct list prefixes;
+    uint32_t of_length[PROCEDURE_PREFIX_MAX + 1]; /* numbers of prefixes */
+    struct heap *turns;                           /* gets the calls that wake */
+};
+
+void procedure_waiters_init(struct procedure_waiters *all, struct heap *turns, uint64_t seed);
+void procedure_waiters_free(struct procedure_waiters *all); /* it must be empty */
+
+/* Replaces what the call waits for. Copies the spans. */
+void procedure_waiters_add(struct procedure_waiters *all, struct procedure_call *c,
+                           const struct txn_span *spans, uint32_t count);
+void procedure_waiters_remove(struct procedure_waiters *all, struct procedure_call *c);
+
+/* A call that wakes stays a waiter until it is removed. */
+void procedure_waiters_wake(struct procedure_waiters *all, struct bytes key);
+/* After this they all run again, even if their rows seem unchanged. */
+void procedure_waiters_wake_all(struct procedure_waiters *all);

@@ -1,0 +1,146 @@
+#include "workers.h"
+
+#include "base/container.h"
+#include "base/must.h"
+#include "node_int.h"
+
+enum { JOBS_MAX = 64 }; /* that a worker takes at a time */
+
+struct loaded_app {
+    struct list link; /* the one that was used last is first */
+    uint32_t ns;
+    struct script_app_files *files;
+    struct script_app *app;
+};
+
+struct procedure_worker {
+    struct procedure_workers *all;
+    struct env_lane *lane;
+    struct env_job job;
+    struct list jobs; /* empty: it is idle */
+    struct list apps;
+};
+
+/* ---- Apps ---- */
+
+static void unload(struct loaded_app *a)
+{
+    list_remove(&a->link);
+    script_app_close(a->app);
+    free(a);
+}
+
+err_t procedure_worker_app(struct procedure_worker *w, uint32_t ns, struct script_app_files *files,
+                           struct script_app **ret, struct err *e)
+{
+    uint32_t others = 0;
+    list_for_each_safe(node, &w->apps) {
+        struct loaded_app *a = container_of(node, struct loaded_app, link);
+        if (a->files == files) {
+            list_remove(node);
+            list_push_front(&w->apps, node);
+            *ret = a->app;
+            return ERR_OK;
+        }
+        if (a->ns == ns || (++others >= w->all->apps_max && node->next == &w->apps))
+            unload(a);
+    }
+    err_t rc = script_app_open(files, &w->all->limits, ret, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct loaded_app *a = must_malloc(sizeof *a);
+    *a = (struct loaded_app){ .ns = ns, .files = files, .app = *ret };
+    list_init(&a->link);
+    list_push_front(&w->apps, &a->link);
+    return ERR_OK;
+}
+
+/* ---- Jobs ---- */
+
+static void hand_out(struct procedure_workers *all)
+{
+    for (uint32_t i = 0; i < all->count && all->waiting_count > 0; i++) {
+        struct procedure_worker *w = &all->all[i];
+        uint32_t share = (all->waiting_count + all->count - 1) / all->count;
+        if (!list_empty(&w->jobs) || w->lane == NULL)
+            continue;
+        for (uint32_t k = 0; k < share && k < JOBS_MAX; k++, all->waiting_count--)
+            list_push_back(&w->jobs, list_pop_front(&all->waiting));
+        env_work(w->lane, &w->job);
+    }
+}
+
+static void run_jobs(struct env_job *job)
+{
+    struct procedure_worker *w = container_of(job, struct procedure_worker, job);
+    list_for_each(node, &w->jobs) {
+        struct procedure_job *next = container_of(node, struct procedure_job, link);
+        next->run(next, w);
+    }
+}
+
+static void jobs_done(struct env_job *job)
+{
+    struct procedure_worker *w = container_of(job, struct procedure_worker, job);
+    struct list done;
+    list_init(&done);
+    list_splice(&done, &w->jobs);
+    hand_out(w->all);
+    while (!list_empty(&done)) {
+        struct procedure_job *next =
+            container_of(list_pop_front(&done), struct procedure_job, link);
+        next->done(next);
+    }
+}
+
+void procedure_work(struct procedure_workers *all, struct procedure_job *job)
+{
+    list_init(&job->link);
+    list_push_back(&all->waiting, &job->link);
+    all->waiting_count++;
+    hand_out(all);
+}
+
+/* ---- Opening and closing ---- */
+
+void procedure_workers_init(struct procedure_workers *all, const struct node *n, uint32_t apps_max)
+{
+    const struct config *config = &n->config;
+    *all = (struct procedure_workers){ .env = n->env,
+                                       .limits = { config->procedures.instructions,
+                                                   config->procedures.memory_bytes },
+                                       .apps_max = apps_max,
+                                       .count = config->procedures.threads };
+    list_init(&all->waiting);
+}
+
+err_t procedure_workers_start(struct procedure_workers *all, struct err *e)
+{
+    err_t rc = ERR_OK;
+    if (all->all != NULL)
+        return ERR_OK;
+    all->all = must_calloc(all->count, sizeof *all->all);
+    for (struct procedure_worker *w = all->all; w < all->all + all->count; w++) {
+        *w = (struct procedure_worker){ .all = all, .job = { .run = run_jobs, .done = jobs_done } };
+        list_init(&w->jobs);
+        list_init(&w->apps);
+        if (rc == ERR_OK)
+            rc = env_lane_open(all->env, ENV_LANE_READ, "procedures", &w->lane, e);
+    }
+    if (rc != ERR_OK)
+        procedure_workers_close(all);
+    return rc;
+}
+
+void procedure_workers_close(struct procedure_workers *all)
+{
+    for (uint32_t i = 0; all->all != NULL && i < all->count; i++) {
+        struct procedure_worker *w = &all->all[i];
+        env_lane_close(w->lane);
+        w->lane = NULL;
+        list_for_each_safe(node, &w->apps)
+            unload(container_of(node, struct loaded_app, link));
+    }
+    free(all->all);
+    all->all = NULL;
+}

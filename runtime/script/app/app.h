@@ -1,0 +1,59 @@
+/* An app: the procedures of one namespace, loaded into a Lua state. docs/procedures.md has what they can do.
+ *
+ * A call reads and writes only through its draft, and leaves nothing in the state that a later call can see. So it may
+ * run any number of times, in any state with the same files. One thread at a time may use an app. */
+#pragma once
+
+#include "base/value.h"
+#include "txn/draft.h"
+
+enum {
+    SCRIPT_APP_NAME_MAX = 128,      /* bytes of a procedure's name */
+    SCRIPT_APP_VALUES_MAX = 1 << 20 /* bytes of the arguments of a call, and of its results */
+};
+
+/* The files of an app, which never change. Any thread may use them; the last release frees them. */
+struct script_app_files;
+/* `files`: a list of { name, text }, such as "procedures/reserve.lua" and "lib/stock.lua". ERR_DATA_LOSS. */
+MUST_USE err_t script_app_files_new(const struct value *files, struct script_app_files **ret,
+                                    struct err *e);
+struct script_app_files *script_app_files_retain(struct script_app_files *files);
+void script_app_files_release(struct script_app_files *files); /* NULL is allowed */
+
+struct script_app_limits {
+    uint64_t instructions; /* of one run of a call */
+    uint64_t memory_bytes; /* of the state */
+};
+
+struct script_app;
+/* Loads all procedures, and retains `files`. ERR_SCRIPT, ERR_BUDGET: the message has file and line. */
+MUST_USE err_t script_app_open(struct script_app_files *files,
+                               const struct script_app_limits *limits, struct script_app **ret,
+                               struct err *e);
+void script_app_close(struct script_app *app); /* NULL is allowed */
+
+struct script_app_call {
+    struct bytes procedure;
+    struct bytes arguments;  /* a MessagePack array, not checked yet; empty: none */
+    struct bytes user;       /* empty: none */
+    struct txn_draft *draft; /* after txn_draft_begin(); the caller keeps or undoes the writes */
+    uint64_t seed;           /* of math.random */
+    struct buf *result;      /* is replaced */
+    struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
+
+    bool is_known;     /* set by the call: the app has this procedure */
+    bool is_read_only; /* the procedure is declared so */
+    uint64_t instructions;
+};
+/* Runs a procedure. After ERR_OK and ERR_CALL_REFUSED `result` is a MessagePack array: the results, or the reason.
+ * After the other errors it is a message, with file and line where there are any:
+ *
+ *   ERR_CALL_WAITS         it has returned tx:wait()
+ *   ERR_CALL_FAILED        it has raised an error, or returned what cannot be sent, such as a cycle
+ *   ERR_CALL_OVER_BUDGET   instructions, memory, depth of calls, or rows
+ *   ERR_NOT_FOUND          there is no such procedure
+ *   ERR_INVALID_ARGUMENT   the arguments are malformed
+ *   ERR_CONFLICT           a tx:check() has failed
+ *   any other              an error of the draft that the procedure has not caught, or txn_draft_must_leave(). Its
+ *                          ERR_INVALID_ARGUMENT and ERR_NOT_FOUND become ERR_CALL_FAILED */
+MUST_USE err_t script_app_call(struct script_app *app, struct script_app_call *call);
