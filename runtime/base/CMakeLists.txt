@@ -25,6 +25,7 @@ add_layer(base
     logger.h
     map.h
     mode.h
+    msgpack.h
     must.h
     name_list.h
     nearest.h
@@ -60,6 +61,7 @@ add_layer(base
     logger.c
     map.c
     mode.c
+    msgpack.c
     nearest.c
     password.c
     pb.c
@@ -93,6 +95,7 @@ add_layer(base
     map_hash_test.c
     map_test.c
     mode_test.c
+    msgpack_test.c
     must_test.c
     name_list_test.c
     nearest_test.c
