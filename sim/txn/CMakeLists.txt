@@ -1,5 +1,5 @@
 # The load and the checks of a transactional namespace, for both simulators.
 add_layer(sim_txn USES base env fields proto decode net mvcc raft txn storage sim_check
-  FACE load.h tracker.h
-  SOURCES clients.c remains.c tracker.c tracker_check.c watchers.c
+  FACE call.h load.h tracker.h
+  SOURCES call.c clients.c remains.c tracker.c tracker_check.c watchers.c
   TESTS tracker_test.c)
