@@ -13,7 +13,7 @@
 #include "kv/backend.h"
 #include "pd/version.h"
 #include "proto/backuppb.h"
-#include "txn/row.h"
+#include "txn/step.h"
 
 /* how long a client waits before it retries, if this node has not learned the cluster's version yet */
 enum { VERSION_BACKOFF_MS = 100 };
@@ -60,6 +60,27 @@ static bool is_being_restored(const struct storage_namespace *ns)
 
 /* ---- RestoreRows -------------------------------------------------------------------------- */
 
+static bool decode_txn_row(const struct command *c, struct txn_side *ret)
+{
+    *ret = (struct txn_side){ 0 };
+    return c->kind == COMMAND_RAW_PUT || c->fill == COMMAND_FILL_RAW
+               ? txn_side_decode(c->value, ret)
+               : txn_row_decode(c->expected_version, c->value, &ret->row);
+}
+
+/* True if the row has a timer, or a pending write that only procedures make. */
+static bool is_of_procedures(struct node *n, const struct command *c)
+{
+    const struct storage_namespace *ns =
+        node_pd_client_namespace_by_id(n->pd_client, c->namespace_id);
+    struct txn_side side;
+    struct txn_op op;
+    return ns != NULL && ns->mode.kind == MODE_TXN && decode_txn_row(c, &side) &&
+           (side.row.timer.id != 0 ||
+            (txn_take_op(&side.pending, &op) &&
+             (op.sets_timer || op.expires != 0 || op.write == TXN_WRITE_KEEP)));
+}
+
 void node_restore_write(void *self, struct region_write *w)
 {
     const struct node_modes *modes = self;
@@ -69,6 +90,11 @@ void node_restore_write(void *self, struct region_write *w)
         version = w->commands[i].fill != COMMAND_FILL_NONE ? PD_VERSION_FILL : version;
     /* RestoreBegin tells the client the version, but a client may skip that request */
     w->rc = node_pd_client_check_version(n->pd_client, version, "restore", &w->error);
+    bool is_old = node_pd_client_version(n->pd_client) < PD_VERSION_PROCEDURES;
+    for (uint32_t i = 0; is_old && i < w->count && w->rc == ERR_OK; i++)
+        if (is_of_procedures(n, &w->commands[i]))
+            w->rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES,
+                                                 "the timers and calls in this backup", &w->error);
     if (w->rc == ERR_OK) {
         node_hashed_write_rows(modes->self[MODE_HASH], w);
         return;
@@ -108,11 +134,9 @@ static bool may_fill(struct mode mode, enum command_fill fill)
 static err_t check_txn_row(const struct storage_namespace *ns, struct command *c)
 {
     struct txn_side side;
-    bool is_side = c->kind == COMMAND_RAW_PUT || c->fill == COMMAND_FILL_RAW;
     if (!ns->restoring || c->fill > COMMAND_FILL_VERSIONED)
         return ERR_FAILED_PRECONDITION;
-    if (is_side ? !txn_side_decode(c->value, &side)
-                : !txn_row_decode(c->expected_version, c->value, &side.row))
+    if (!decode_txn_row(c, &side))
         return ERR_INVALID_ARGUMENT;
     c->client_hlc = side.row.version > side.row.changed ? side.row.version : side.row.changed;
     return ERR_OK;

@@ -13,6 +13,7 @@
 #include "node_int.h"
 #include "proto/txnpb.h"
 #include "region/changes.h"
+#include "timers.h"
 #include "txn/step.h"
 #include "txn_int.h"
 
@@ -32,6 +33,7 @@ struct range {
     uint32_t ns, retention_s;
     struct buf start, end; /* user keys; an empty end: none */
     struct agenda_part agenda;
+    struct txn_timers_part timers;
     uint64_t until; /* entries that are due up to this stamp are being swept */
     bool busy;      /* with a struct task */
     bool is_behind; /* its last batch was full */
@@ -61,6 +63,7 @@ struct node_sweeper {
     struct env_timer timer;
     struct env_lane *lane; /* NULL until there is a range */
     struct agenda agenda;
+    struct txn_timers timers;
     struct map by_id;
     struct list ranges; /* the one that has waited longest for a task is first */
     uint64_t looked_at; /* env_now() */
@@ -98,6 +101,7 @@ static void range_end(struct range *r)
     map_remove(&r->sweeper->by_id, bytes_from(r->id, sizeof r->id));
     list_remove(&r->link);
     agenda_part_free(&r->agenda);
+    txn_timers_part_free(&r->timers);
     if (!r->busy)
         range_free(r);
 }
@@ -124,6 +128,7 @@ static struct range *range_new(struct node_sweeper *s, const struct region_info 
     if (!region->end_unbounded)
         append_boundary(&r->end, region->end, ns->id);
     agenda_part_init(&r->agenda, &s->agenda);
+    txn_timers_part_init(&r->timers, &s->timers, ns->id);
     list_init(&r->link);
     list_push_back(&s->ranges, &r->link);
     must(map_put(&s->by_id, bytes_from(r->id, sizeof r->id), r, NULL));
@@ -187,8 +192,10 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
 {
     struct range *r =
         range_find(container_of(o, struct node_sweeper, observer), region, change->ns);
-    if (r != NULL)
-        agenda_changed(&r->agenda, change, change->stamp);
+    if (r == NULL)
+        return;
+    agenda_changed(&r->agenda, change, change->stamp);
+    txn_timers_note(&r->timers, change, /* is_found */ false, change->stamp);
 }
 
 /* ---- Tasks ---- */
@@ -264,7 +271,7 @@ static void read_page(struct env_job *job)
 static void note_page(struct range *r, struct bytes page)
 {
     struct node *n = r->sweeper->node;
-    uint64_t damaged = 0;
+    uint64_t damaged = 0, now = region_hlc(n->regions);
     struct bytes key, row;
     struct txn_side side;
     uint32_t len;
@@ -278,8 +285,10 @@ static void note_page(struct range *r, struct bytes page)
                                     .version = side.row.version,
                                     .lock = side.row.lock,
                                     .due = txn_row_due(&side.row, r->retention_s),
-                                    .lease = side.row.lease };
+                                    .lease = side.row.lease,
+                                    .timer_due = side.row.timer.due };
         agenda_found(&r->agenda, &state, r->until);
+        txn_timers_note(&r->timers, &state, /* is_found */ true, now);
     }
     if (damaged > 0)
         logger_error(n->log, "keys with damaged rows are not swept: write them again",
@@ -296,7 +305,7 @@ static void page_read(struct env_job *job)
     if (t->write.rc != ERR_OK)
         logger_warn(n->log, "the keys that may expire could not be read",
                     logger_err(&t->write.error));
-    r->agenda.reading = false;
+    r->agenda.reading = r->timers.agenda.reading = false;
     r->scanning = t->write.rc == ERR_OK && t->more;
     r->scan_at = env_now(n->env) + pause_ns(r->sweeper);
     buf_free(&r->next);
@@ -307,16 +316,18 @@ static void page_read(struct env_job *job)
 static void scan_if_needed(struct range *r, uint64_t now)
 {
     struct node_sweeper *s = r->sweeper;
-    if (!r->scanning && r->agenda.rescan <= now && r->scan_at <= env_now(s->node->env)) {
+    bool is_needed = r->agenda.rescan <= now || txn_timers_need_scan(&r->timers, now);
+    if (!r->scanning && is_needed && r->scan_at <= env_now(s->node->env)) {
         r->scanning = true;
-        r->agenda.rescan = UINT64_MAX;
+        r->agenda.rescan = r->timers.agenda.rescan = UINT64_MAX;
         buf_clear(&r->next);
         must_append(&r->next, buf_bytes(&r->start));
     }
-    if (!r->scanning || !agenda_has_room_for_page(&s->agenda))
+    if (!r->scanning || !agenda_has_room_for_page(&s->agenda) ||
+        !txn_timers_have_room_for_page(&r->timers, now))
         return;
     struct task *t = task_new(r);
-    r->agenda.reading = true;
+    r->agenda.reading = r->timers.agenda.reading = true;
     t->job = (struct env_job){ .run = read_page, .done = page_read };
     env_work(s->lane, &t->job);
 }
@@ -462,6 +473,7 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     };
     agenda_init(&s->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
     txn->agenda = &s->agenda;
+    txn_timers_init(&s->timers, txn, seed);
     map_init(&s->by_id, seed);
     list_init(&s->ranges);
     region_observe(n->regions, &s->observer);
@@ -486,6 +498,7 @@ void node_sweeper_free(struct node_sweeper *s)
         return;
     assert(s->busy == 0 && s->lease_reads == 0);
     agenda_free(&s->agenda);
+    txn_timers_free(&s->timers);
     map_free(&s->by_id);
     free(s);
 }

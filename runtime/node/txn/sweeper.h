@@ -3,6 +3,7 @@
  *   a value is overdue, or a tombstone is older than the retention   TXN_SWEEP
  *   a key's lease has ended; each lease is read once a second        TXN_SWEEP, if the key still has its version
  *   a lock is past its deadline                                      node_txn_resolve()
+ *   a timer is due                                                   timers.h
  *
  * It scans the side rows when it begins to lead a range, and then follows the applied changes (agenda.h). It has no
  * durable state. It leaves a namespace alone while that is restored: a primary or a lease may not have arrived yet. */

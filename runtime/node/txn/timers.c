@@ -1,0 +1,122 @@
+#include "timers.h"
+
+#include "base/duration.h"
+#include "base/hlc.h"
+#include "base/must.h"
+
+enum { FULL_PAUSE_MS = 5 }; /* after run_timer has said that too many are running */
+
+static struct txn_timers *owner_of(const struct txn_timers_part *p)
+{
+    return container_of(p->agenda.agenda, struct txn_timers, agenda);
+}
+
+static bool is_full(const struct txn_timers *t)
+{
+    return t->agenda.timed_bytes >= t->agenda.bytes_max;
+}
+
+static void reorder(struct txn_timers *t, struct txn_timers_part *p)
+{
+    const struct heap_node *first = heap_top(&p->agenda.entries);
+    heap_remove(&t->parts, &p->node);
+    if (first == NULL)
+        return;
+    p->node.due = first->due;
+    must(heap_push(&t->parts, &p->node));
+}
+
+/* Stamps can leap, so it wakes at least as often as the sweeper ticks. */
+static void set_wake(struct txn_timers *t, uint64_t now)
+{
+    const struct heap_node *first = heap_top(&t->parts);
+    if (first == NULL || (env_timer_active(&t->wake) && t->wake_at <= first->due))
+        return;
+    uint64_t ms = first->due > now ? hlc_physical(first->due - now) + 1 : 0;
+    uint64_t ms_max = t->txn->limits->sweep.pause_ms / 10;
+    t->wake_at = first->due;
+    env_timer_start(t->txn->node->env, &t->wake, (ms < ms_max ? ms : ms_max) * MS);
+}
+
+/* False: too many are running. */
+static bool start_first(struct txn_timers *t, struct txn_timers_part *p, uint64_t now)
+{
+    struct agenda_entry *entry = agenda_due(&p->agenda, now);
+    uint64_t again = now + hlc_pack(t->txn->limits->sweep.pause_ms, 0);
+    bool is_timer = entry->action != AGENDA_NOTHING;
+    if (is_timer && !t->txn->run_timer(t->txn->procedures, p->ns, entry->key))
+        return false;
+    if (is_timer && !is_full(t)) {
+        agenda_postpone(entry, again);
+    } else {
+        free(agenda_take(entry));
+        if (is_timer && again < p->agenda.rescan)
+            p->agenda.rescan = again;
+    }
+    reorder(t, p);
+    return true;
+}
+
+static void wake(struct env_timer *timer)
+{
+    struct txn_timers *t = container_of(timer, struct txn_timers, wake);
+    uint64_t now = region_hlc(t->txn->node->regions);
+    uint32_t left = t->txn->limits->call.timers; /* of this turn of the loop */
+    for (struct heap_node *top; (top = heap_top(&t->parts)) != NULL && top->due <= now; left--) {
+        if (left == 0 || !start_first(t, container_of(top, struct txn_timers_part, node), now)) {
+            t->wake_at = 0;
+            env_timer_start(t->txn->node->env, timer, FULL_PAUSE_MS * MS);
+            return;
+        }
+    }
+    set_wake(t, now);
+}
+
+void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bool is_found,
+                     uint64_t now)
+{
+    if (key->timer_due == 0 && (is_found || (p->agenda.keys.count == 0 && !p->agenda.reading)))
+        return;
+    struct txn_change timer = { .key = key->key,
+                                .due = key->timer_due != 0 ? key->timer_due : UINT64_MAX };
+    (is_found ? agenda_found : agenda_changed)(&p->agenda, &timer, now);
+    reorder(owner_of(p), p);
+    set_wake(owner_of(p), now);
+}
+
+bool txn_timers_need_scan(const struct txn_timers_part *p, uint64_t now)
+{
+    return p->agenda.rescan <= now + hlc_pack(p->agenda.agenda->soon_ms / 4, 0);
+}
+
+bool txn_timers_have_room_for_page(const struct txn_timers_part *p, uint64_t now)
+{
+    return !is_full(owner_of(p)) || agenda_due(&p->agenda, now) == NULL;
+}
+
+void txn_timers_part_init(struct txn_timers_part *p, struct txn_timers *t, uint32_t ns)
+{
+    *p = (struct txn_timers_part){ .ns = ns };
+    agenda_part_init(&p->agenda, &t->agenda);
+}
+
+void txn_timers_part_free(struct txn_timers_part *p)
+{
+    struct txn_timers *t = owner_of(p);
+    heap_remove(&t->parts, &p->node);
+    agenda_part_free(&p->agenda);
+    if (t->parts.count == 0)
+        env_timer_stop(t->txn->node->env, &t->wake);
+}
+
+void txn_timers_init(struct txn_timers *t, struct node_txn *txn, uint64_t seed)
+{
+    *t = (struct txn_timers){ .txn = txn, .wake.fire = wake };
+    agenda_init(&t->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
+}
+
+void txn_timers_free(struct txn_timers *t)
+{
+    agenda_free(&t->agenda);
+    heap_free(&t->parts);
+}

@@ -1,0 +1,35 @@
+/* Starts the timers of the sweeper's ranges when they are due. They have an agenda of their own, because a key may have
+ * a timer besides all else.
+ *
+ * A timer's entry stays until a change removes or replaces the timer. So a run that has failed silently is repeated. */
+#pragma once
+
+#include "agenda.h"
+#include "txn_int.h"
+
+struct txn_timers {
+    struct node_txn *txn;
+    struct agenda agenda;
+    struct heap parts; /* those with entries, by their first one */
+    struct env_timer wake;
+    uint64_t wake_at; /* the stamp for which `wake` is set; 0: it ends a pause */
+};
+
+struct txn_timers_part {
+    struct agenda_part agenda;
+    struct heap_node node;
+    uint32_t ns;
+};
+
+void txn_timers_init(struct txn_timers *t, struct node_txn *txn, uint64_t seed);
+void txn_timers_free(struct txn_timers *t); /* after its parts */
+void txn_timers_part_init(struct txn_timers_part *p, struct txn_timers *t, uint32_t ns);
+void txn_timers_part_free(struct txn_timers_part *p);
+
+/* Takes a key's state, like agenda_changed() or, if it `is_found`, like agenda_found(). */
+void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bool is_found,
+                     uint64_t now);
+/* True a while before the first timer without an entry is due, so that the scan does not make it late. */
+bool txn_timers_need_scan(const struct txn_timers_part *p, uint64_t now);
+/* False while the memory is used up, and timers of this part wait for their start. */
+bool txn_timers_have_room_for_page(const struct txn_timers_part *p, uint64_t now);
