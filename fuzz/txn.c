@@ -45,12 +45,13 @@ static err_t write_row(void *keys, const struct txn_stored *row, struct err *e)
 static void compare(const struct key *a, const struct key *b)
 {
     struct txn_row row = { 0 };
-    struct txn_side side;
+    struct txn_side side = { 0 };
     FUZZ_CHECK(a->version == b->version);
     for (int i = 0; i < 2; i++)
         FUZZ_CHECK(bytes_equal(buf_bytes(&a->rows[i]), buf_bytes(&b->rows[i])));
     FUZZ_CHECK(a->version == 0 || txn_row_decode(a->version, buf_bytes(&a->rows[0]), &row));
     FUZZ_CHECK(txn_side_decode(buf_bytes(&a->rows[1]), &side) == txn_row_has_side(&row));
+    FUZZ_CHECK(side.row.timer.id == row.timer.id && side.row.timer.due == row.timer.due);
 }
 
 static void free_keys(struct map *keys)
@@ -80,10 +81,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
             FUZZ_CHECK(txn_row_has_side(&side.row) || txn_row_due(&side.row, 1) == UINT64_MAX);
         if (txn_step_check(step, &first, &last, NULL) != ERR_OK)
             continue;
+        bool call_fails = txn_step_is_call(step) && txn_batch_is_blocked(whole, 1, step);
         struct txn_result a = txn_batch_apply(whole, 1, step, hlc_pack(ms, 0));
         struct txn_result b = txn_batch_apply(single, 1, step, hlc_pack(ms, 0));
         FUZZ_CHECK(a.rc == b.rc && a.rc != ERR_CORRUPTION && a.number == b.number &&
                    a.committed == b.committed && bytes_equal(a.value, b.value));
+        FUZZ_CHECK(!call_fails || a.rc == ERR_KEY_LOCKED);
         must(txn_batch_flush(single, NULL));
         txn_batch_reset(single);
     }

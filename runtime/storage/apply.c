@@ -801,8 +801,8 @@ static err_t add_current_value(struct apply *apply, const struct command *comman
 }
 
 /* Sets `c->is_new`. If that is false, `c->result` is the recorded result, or ERR_SESSION_EXPIRED. */
-static err_t recall(struct apply *apply, uint64_t region, struct command_with_result *c,
-                    struct err *e)
+err_t apply_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
+                   struct err *e)
 {
     c->is_new = c->command.client_id == 0;
     if (c->is_new)
@@ -810,13 +810,11 @@ static err_t recall(struct apply *apply, uint64_t region, struct command_with_re
     err_t rc = sessions_check(apply->sessions, region, &c->command, &c->is_new, &c->result, e);
     if (rc != ERR_OK || c->is_new)
         return rc;
-    if (c->command.kind == COMMAND_TXN) {
-        c->result.committed =
-            txn_batch_is_committed(apply->steps, c->command.namespace_id, c->command.value);
-        apply_step_add_value(apply, &c->command, &c->result);
-    } else if (c->result.rc == ERR_CONFLICT && c->command.want_current) {
+    c->result.is_repeat = true;
+    if (c->command.kind == COMMAND_TXN)
+        rc = apply_step_recall(apply, region, c, e);
+    else if (c->result.rc == ERR_CONFLICT && c->command.want_current)
         rc = add_current_value(apply, &c->command, &c->result, e);
-    }
     return rc;
 }
 
@@ -825,14 +823,17 @@ static err_t apply_new(struct apply *apply, uint64_t region, struct command_with
                        uint64_t hlc, struct err *e)
 {
     /* The request may name a number twice. A floor that its own earlier writes have raised does not count. */
-    err_t rc = c->command.continues ? recall(apply, region, c, e) : ERR_OK;
+    err_t rc = c->command.continues ? apply_recall(apply, region, c, e) : ERR_OK;
     if (rc != ERR_OK || (!c->is_new && c->result.rc != ERR_SESSION_EXPIRED))
         return rc;
     rc = apply_command(apply, &c->command, hlc, &c->result, e);
     bool is_final = c->result.rc != ERR_KEY_LOCKED && c->result.rc != ERR_ABORTED;
     if (rc != ERR_OK || c->command.client_id == 0 || !is_final)
         return rc;
-    return sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
+    rc = sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
+    if (rc == ERR_OK && c->command.kind == COMMAND_TXN)
+        rc = apply_step_record(apply, region, &c->command, hlc, e);
+    return rc;
 }
 
 err_t apply_request(struct apply *apply, uint64_t region, struct command_with_result *commands,
@@ -840,8 +841,10 @@ err_t apply_request(struct apply *apply, uint64_t region, struct command_with_re
 {
     bool expired = false, blocked = false;
     err_t rc = ERR_OK;
+    if (commands->command.kind == COMMAND_TXN && txn_step_is_call(commands->command.value))
+        return apply_calls(apply, region, commands, count, hlc, e);
     for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
-        rc = recall(apply, region, &commands[i], e);
+        rc = apply_recall(apply, region, &commands[i], e);
         expired = expired || (!commands[i].is_new && commands[i].result.rc == ERR_SESSION_EXPIRED);
         const struct command *command = &commands[i].command;
         if (command->kind == COMMAND_TXN && count > 1 && commands[i].is_new && !blocked)

@@ -58,7 +58,7 @@ struct command_with_result {
  * applied before changes no row, and gets its recorded result. A recorded conflict includes the key's value only if the
  * key has not changed since. If the region no longer knows whether it has applied one of the writes, the request
  * changes no row, and all of its commands without a recorded result get ERR_SESSION_EXPIRED. Likewise with
- * ERR_KEY_LOCKED, if one of them meets a lock. */
+ * ERR_KEY_LOCKED, if one of them meets a lock. TXN_CALL has rules of its own (txn/step.h). */
 MUST_USE err_t apply_request(struct apply *apply, uint64_t region,
                              struct command_with_result *commands, uint32_t count, uint64_t hlc,
                              struct err *e);

@@ -64,6 +64,8 @@ struct current {
 };
 
 /* apply.c */
+err_t apply_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
+                   struct err *e);
 err_t apply_read_current(struct apply *apply, const struct command *command, struct current *ret,
                          struct err *e);
 err_t apply_read_raw(struct apply *apply, const struct command *command, struct current *ret,
@@ -78,5 +80,12 @@ err_t apply_purge(struct apply *apply, const struct command *command, struct err
 /* apply_steps.c */
 err_t apply_step(struct apply *apply, const struct command *command, uint64_t hlc,
                  struct storage_result *result, struct err *e);
-void apply_step_add_value(struct apply *apply, const struct command *command,
-                          struct storage_result *result);
+/* Completes the recorded result of a repeated step. */
+err_t apply_step_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
+                        struct err *e);
+/* Records the bytes that a step has returned, if it has any. */
+err_t apply_step_record(struct apply *apply, uint64_t region, const struct command *command,
+                        uint64_t hlc, struct err *e);
+/* apply_request() for a request that begins with a TXN_CALL. */
+err_t apply_calls(struct apply *apply, uint64_t region, struct command_with_result *commands,
+                  uint32_t count, uint64_t hlc, struct err *e);

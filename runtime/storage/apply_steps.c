@@ -6,6 +6,7 @@
 
 #include "base/codec.h"
 #include "base/must.h"
+#include "results.h"
 #include "txn/batch.h"
 
 static err_t read_for_step(void *self, struct txn_stored *row, struct err *e)
@@ -62,8 +63,8 @@ struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes)
 }
 
 /* Adds the key's value to a conflict, if the command wants it and the key still has the result's version. */
-void apply_step_add_value(struct apply *apply, const struct command *command,
-                          struct storage_result *result)
+static void add_value(struct apply *apply, const struct command *command,
+                      struct storage_result *result)
 {
     if (result->rc != ERR_CONFLICT || !command->want_current)
         return;
@@ -85,6 +86,125 @@ err_t apply_step(struct apply *apply, const struct command *command, uint64_t hl
                                        .has_value = r.value.len > 0 };
     if (result->has_value && buf_append(&result->value, r.value) != ERR_OK)
         return err_set(e, ERR_NOMEM, "no memory to apply a command");
-    apply_step_add_value(apply, command, result);
+    add_value(apply, command, result);
     return ERR_OK;
+}
+
+/* ---- Calls of procedures ---- */
+
+/* Returns {0} for any other command. */
+static struct txn_step step_of(const struct command *command)
+{
+    struct txn_step step;
+    return command->kind == COMMAND_TXN && txn_step_decode(command->value, &step)
+               ? step
+               : (struct txn_step){ 0 };
+}
+
+err_t apply_step_recall(struct apply *apply, uint64_t region, struct command_with_result *c,
+                        struct err *e)
+{
+    struct bytes recorded;
+    c->result.committed =
+        txn_batch_is_committed(apply->steps, c->command.namespace_id, c->command.value);
+    add_value(apply, &c->command, &c->result);
+    err_t rc = sessions_recorded_bytes(apply->sessions, region, &c->command, &recorded, e);
+    if (rc != ERR_OK || recorded.len == 0 || c->result.has_value ||
+        c->result.rc == ERR_SESSION_EXPIRED)
+        return rc;
+    c->result.no_room = apply->conflict_bytes + recorded.len > CONFLICT_BYTES_MAX;
+    c->result.has_value = !c->result.no_room;
+    if (c->result.has_value) {
+        apply->conflict_bytes += recorded.len;
+        must_append(&c->result.value, recorded);
+    }
+    return ERR_OK;
+}
+
+err_t apply_step_record(struct apply *apply, uint64_t region, const struct command *command,
+                        uint64_t hlc, struct err *e)
+{
+    struct bytes result = step_of(command).result;
+    if (result.len == 0)
+        return ERR_OK;
+    buf_clear(&apply->value);
+    results_put(&apply->value, command->client_id, command->seq, result);
+    return sessions_record_bytes(apply->sessions, region, hlc, buf_bytes(&apply->value),
+                                 apply->batch, e);
+}
+
+/* A call whose result is to be recorded. */
+struct final_call {
+    uint64_t client, seq;
+    struct bytes result;
+    const struct command_with_result *c;
+};
+
+static int compare_calls(const void *left, const void *right)
+{
+    const struct final_call *a = left, *b = right;
+    if (a->client != b->client)
+        return a->client < b->client ? -1 : 1;
+    return (a->seq > b->seq) - (a->seq < b->seq);
+}
+
+static bool ascend(const struct final_call *calls, uint32_t count)
+{
+    for (uint32_t i = 1; i < count; i++)
+        if (compare_calls(&calls[i - 1], &calls[i]) >= 0)
+            return false;
+    return true;
+}
+
+static err_t record_calls(struct apply *apply, uint64_t region, const struct final_call *calls,
+                          uint32_t count, uint64_t hlc, struct err *e)
+{
+    err_t rc = ERR_OK;
+    buf_clear(&apply->value);
+    for (const struct final_call *f = calls; f < calls + count && rc == ERR_OK; f++) {
+        rc = sessions_record(apply->sessions, region, &f->c->command, &f->c->result, apply->batch,
+                             e);
+        if (f->result.len > 0)
+            results_put(&apply->value, f->client, f->seq, f->result);
+    }
+    if (rc != ERR_OK || apply->value.len == 0)
+        return rc;
+    return sessions_record_bytes(apply->sessions, region, hlc, buf_bytes(&apply->value),
+                                 apply->batch, e);
+}
+
+/* The calls are recorded in the order of their numbers, because only then equal results form one run. */
+err_t apply_calls(struct apply *apply, uint64_t region, struct command_with_result *commands,
+                  uint32_t count, uint64_t hlc, struct err *e)
+{
+    struct final_call *finals = must_calloc(count, sizeof *finals);
+    uint32_t final_count = 0;
+    bool has_repeat = false, is_blocked = false;
+    err_t rc = ERR_OK;
+    for (struct command_with_result *c = commands; c < commands + count && rc == ERR_OK; c++) {
+        const struct command *command = &c->command;
+        struct txn_step step = step_of(command);
+        rc = apply_recall(apply, region, c, e);
+        has_repeat = has_repeat || !c->is_new;
+        is_blocked = is_blocked || step.kind != TXN_CALL ||
+                     txn_batch_is_blocked(apply->steps, command->namespace_id, command->value);
+        if (command->client_id != 0 && step.outcome != ERR_ABORTED)
+            finals[final_count++] =
+                (struct final_call){ command->client_id, command->seq, step.result, c };
+    }
+    if (!ascend(finals, final_count)) {
+        qsort(finals, final_count, sizeof *finals, compare_calls);
+        is_blocked = is_blocked || !ascend(finals, final_count); /* a number has two results */
+    }
+    err_t refusal = has_repeat ? ERR_ABORTED : is_blocked ? ERR_KEY_LOCKED : ERR_OK;
+    for (struct command_with_result *c = commands; c < commands + count && rc == ERR_OK; c++) {
+        if (refusal == ERR_OK)
+            rc = apply_step(apply, &c->command, hlc, &c->result, e);
+        else if (c->is_new)
+            c->result = (struct storage_result){ .rc = refusal };
+    }
+    if (rc == ERR_OK && refusal == ERR_OK)
+        rc = record_calls(apply, region, finals, final_count, hlc, e);
+    free(finals);
+    return rc;
 }

@@ -4,6 +4,8 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/prng.h"
+#include "storage/rows.h"
+#include "store_int.h"
 #include "txn/change.h"
 #include "txn/step.h"
 
@@ -12,9 +14,10 @@ enum { REGION = 5, NS = 1, RETENTION_S = 1 };
 struct replica {
     struct fixture fixture;
     struct storage_apply *apply;
-    raft_index index;
-    uint64_t ms;  /* of the next entry's stamp */
-    uint64_t seq; /* of the next command; 0: it is no exactly-once write */
+    unsigned side;       /* entries are for the region REGION + `side` */
+    raft_index index[2]; /* by side */
+    uint64_t ms;         /* of the next entry's stamp */
+    uint64_t seq;        /* of the next command; 0: it is no exactly-once write */
     struct buf entry, read;
     bool with_meta; /* each batch also sets metadata of the region */
 };
@@ -45,11 +48,11 @@ static void apply_entries(struct replica *r, const struct buf *entries, uint32_t
     storage_apply_reset(r->apply);
     for (uint32_t i = 0, slot; i < count; i++) {
         struct raft_ent ent = { .term = 1,
-                                .index = ++r->index,
+                                .index = ++r->index[r->side],
                                 .len = (uint32_t)entries[i].len,
                                 .type = RAFT_ENT_NORMAL,
                                 .data = entries[i].data };
-        must(storage_apply_entry(r->apply, REGION, &ent, /* version */ 1, &slot));
+        must(storage_apply_entry(r->apply, REGION + r->side, &ent, /* version */ 1, &slot));
     }
     if (r->with_meta)
         must(storage_apply_meta(r->apply, REGION, BYTES("meta")));
@@ -305,6 +308,274 @@ TEST(a_request_that_meets_a_lock_does_nothing_and_may_be_repeated)
     replica_close(&r);
 }
 
+/* ---- Timers and calls ---- */
+
+#define TIMER(n) .sets_timer = true, .timer = { n, hlc_pack(9000, n), 0, BYTES("\1p") }
+#define KEEP(k)  KEY(k), .write = TXN_WRITE_KEEP
+#define CALL(r, ...)                                                                               \
+    RUN(r,                                                                                         \
+        ((struct txn_step){                                                                        \
+            .kind = TXN_CALL, .number = hlc_pack((r)->ms, 0), .version = hlc_pack((r)->ms, 0) }),  \
+        __VA_ARGS__)
+
+static struct txn_change last_change(const struct replica *r)
+{
+    uint32_t count;
+    const struct txn_change *changes = storage_apply_changes(r->apply, 0, &count);
+    CHECK(count > 0);
+    return changes[count - 1];
+}
+
+TEST(a_timer_outlasts_value_lock_and_tombstone_and_makes_no_event)
+{
+    struct replica r = replica_open();
+    CALL(&r, { KEEP("a"), TIMER(1) });
+    struct txn_change change = last_change(&r);
+    CHECK(change.kind == TXN_CHANGE_SILENT && change.due == UINT64_MAX);
+    CHECK(!row_of(&r, "a").live && row_of(&r, "a").changed == 0);
+    CHECK_EQ(COMMIT(&r, { PUT("a", "1"), .check = TXN_CHECK_ABSENT, .ttl_ms = 5 }).rc, ERR_OK);
+    RUN(&r, step_of(TXN_LOCK, 1), { KEEP("a"), TIMER(2) });
+    RUN(&r, step_of(TXN_RELEASE, 1), { KEY("a") });
+    for (int sweeps = 0; sweeps < 2; sweeps++) {
+        r.ms += 1000;
+        SWEEP(&r, { KEY("a") });
+        CHECK_EQ(last_change(&r).timer_due, hlc_pack(9000, 1));
+        CHECK_EQ(row_of(&r, "a").expired, sweeps == 0);
+    }
+    CHECK_BYTES(row_of(&r, "a").timer.call, BYTES("\1p"));
+    CALL(&r, { KEEP("a"), .sets_timer = true });
+    CHECK(last_change(&r).timer_due == 0 && row_of(&r, "a").version == 0);
+    replica_close(&r);
+}
+
+TEST(an_attempt_replaces_only_the_timer_that_it_has_read)
+{
+    struct replica r = replica_open();
+    struct buf side = { 0 };
+    char room[TXN_SUM_ROOM];
+    CALL(&r, { PUT("a", "1"), TIMER(1) });
+    uint64_t version = row_of(&r, "a").version;
+    for (uint64_t id = 0; id < 2; id++)
+        CHECK_EQ(RUN(&r, step_of(TXN_LOCK, 1),
+                     { KEEP("a"), TIMER(2), .check = TXN_CHECK_TIMER, .number = id })
+                     .rc,
+                 id == 1 ? ERR_OK : ERR_CONFLICT);
+    RUN(&r, step_of(TXN_DECIDE, 1), { KEY("a") });
+    struct txn_row row = row_of(&r, "a");
+    must(storage_get_raw(r.fixture.store, NS, BYTES("a"), &side, NULL));
+    CHECK(row.timer.id == 1 && txn_preview_finish(&row, buf_bytes(&side), 0, room) &&
+          row.timer.id == 2);
+    RUN(&r, step_of(TXN_FINISH, 1), { KEY("a") });
+    row = row_of(&r, "a");
+    CHECK(row.timer.id == 2 && row.version == version && bytes_equal(row.value, BYTES("1")));
+    buf_free(&side);
+    replica_close(&r);
+}
+
+TEST(values_expire_at_the_time_of_a_call_and_not_of_its_entry)
+{
+    struct replica r = replica_open();
+    CALL(&r, { PUT("a", "1"), .expires = hlc_pack(5100, 0) });
+    r.ms = 5200;
+    for (uint64_t ms = 5099; ms <= 5100; ms++) {
+        struct txn_step step = { .kind = TXN_CALL, .number = hlc_pack(ms, 0) };
+        RUN(&r, step, { KEEP("a"), TIMER(ms) });
+        CHECK_EQ(row_of(&r, "a").live, ms == 5099);
+    }
+    replica_close(&r);
+}
+
+struct call {
+    uint64_t seq;
+    const char *result, *key;  /* NULL: a probe; it writes nothing */
+    uint64_t answered, client; /* the client's id is one more */
+};
+
+static void add_calls(struct replica *r, const struct call *calls, uint16_t count)
+{
+    struct buf ops = { 0 }, body = { 0 };
+    for (const struct call *call = calls; call < calls + count; call++) {
+        struct command c = { .namespace_id = NS,
+                             .client_id = call->client + 1,
+                             .seq = call->seq,
+                             .answered = call->answered };
+        buf_clear(&ops);
+        txn_put_op(&ops, call->key != NULL ? &(struct txn_op){ ADD(call->key, 1) }
+                                           : &(struct txn_op){ KEY("home") });
+        struct txn_step step = { .kind = TXN_CALL,
+                                 .retention_s = RETENTION_S,
+                                 .outcome = call->result != NULL ? ERR_OK : ERR_ABORTED,
+                                 .result = BYTES(call->result != NULL ? call->result : ""),
+                                 .ops = buf_bytes(&ops) };
+        must(command_make_txn(&c, &step, &body, NULL));
+        must((call == calls ? storage_entry_add : storage_entry_continue)(&r->entry, c.kind,
+                                                                          buf_bytes(&body)));
+    }
+    buf_free(&ops);
+    buf_free(&body);
+}
+
+/* Returns a letter for each code, and for a repeat "=" and its bytes. */
+static const char *run_calls(struct replica *r, const struct call *calls, uint16_t count)
+{
+    begin_entry(r);
+    add_calls(r, calls, count);
+    end_entry(r, count);
+    buf_clear(&r->read);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct storage_result *result = storage_apply_result(r->apply, 0, i, NULL);
+        err_t rc = result->rc;
+        must_printf(&r->read, "%s%s",
+                    rc == ERR_OK                ? "O"
+                    : rc == ERR_ABORTED         ? "A"
+                    : rc == ERR_KEY_LOCKED      ? "L"
+                    : rc == ERR_SESSION_EXPIRED ? "E"
+                                                : "?",
+                    result->is_repeat ? "=" : "");
+        must_append(&r->read, buf_bytes(&result->value));
+    }
+    must_append(&r->read, bytes_from("", 1));
+    return (const char *)r->read.data;
+}
+
+#define CALLS(r, ...)                                                                              \
+    run_calls(r, (struct call[]){ __VA_ARGS__ },                                                   \
+              sizeof(struct call[]){ __VA_ARGS__ } / sizeof(struct call))
+
+static unsigned rows_of_results(struct replica *r)
+{
+    const struct engine_ops *ops = r->fixture.store->ops;
+    struct engine_iter *iter;
+    struct bytes key, value;
+    unsigned count = 0;
+    must(ops->scan(r->fixture.store->engine, ENGINE_SESSIONS, BYTES(""), (struct bytes){ 0 }, &iter,
+                   NULL));
+    while (ops->iter_next(iter, &key, &value))
+        count += key.len > SESSIONS_KEY;
+    must(ops->iter_error(iter, NULL));
+    ops->iter_close(iter);
+    return count;
+}
+
+TEST(a_batch_of_calls_is_applied_whole_or_not_at_all)
+{
+    struct replica r = replica_open();
+    CHECK_STR(CALLS(&r, { .seq = 5 }, { 6, "six", "a", .answered = 4 }, { 5, "five", .key = "a" },
+                    { .seq = 7 }),
+              "AOOA");
+    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { .seq = 5 }, { 6, "x", .key = "a" }),
+              "AO=fiveO=six");
+    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 3, "x", .key = "a" }), "AE=");
+    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 7, "y", .key = "a" }), "LL");
+    RUN(&r, step_of(TXN_LOCK, 1), { PUT("b", "1") });
+    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 8, "x", .key = "b" }), "LL");
+    begin_entry(&r);
+    fixture_add(&r.entry, &(struct command){ .kind = COMMAND_ROW,
+                                             .namespace_id = NS,
+                                             KEY("c"),
+                                             .expected_version = 1,
+                                             .value = BYTES("damaged") });
+    end_entry(&r, 1);
+    CHECK_STR(CALLS(&r, { 7, "x", .key = "a" }, { 8, "x", .key = "c" }), "LL");
+    CHECK_STR(CALLS(&r, { 8, "x", .key = "c" }), "L");
+    CHECK_BYTES(row_of(&r, "a").value, BYTES("2"));
+    CHECK_STR(CALLS(&r, { 7, "seven", .key = "a" }, { 8, .result = "" }), "OO");
+    CHECK_STR(CALLS(&r, { .seq = 7 }, { .seq = 8 }), "O=sevenO=");
+    replica_close(&r);
+}
+
+TEST(a_thousand_calls_in_any_order_keep_their_results_until_they_are_answered)
+{
+    enum { COUNT = 1000 };
+    struct replica r = replica_open();
+    struct call calls[COUNT];
+    char texts[COUNT][8], want[16];
+    for (unsigned i = 0; i < COUNT; i++) {
+        calls[i] = (struct call){ COUNT - i * 7 % COUNT, texts[i], .key = "a" };
+        snprintf(texts[i], sizeof texts[i], "%u", (unsigned)calls[i].seq);
+    }
+    CHECK_EQ(strspn(run_calls(&r, calls, COUNT), "O"), COUNT);
+    for (unsigned i = 0; i < COUNT; i += 9) {
+        snprintf(want, sizeof want, "O=%s", texts[i]);
+        CHECK_STR(CALLS(&r, { .seq = calls[i].seq }), want);
+    }
+    CALLS(&r, { COUNT + 1, "", .answered = COUNT });
+    CHECK_EQ(rows_of_results(&r), 1);
+    CALLS(&r, { COUNT + 2, "", .answered = COUNT + 1 });
+    CHECK_EQ(rows_of_results(&r), 0);
+    replica_close(&r);
+}
+
+TEST(a_region_drops_its_oldest_results)
+{
+    struct replica r = replica_open();
+    char *large = memset(must_calloc(1, SESSIONS_RESULT_BYTES), 'v', SESSIONS_RESULT_BYTES - 30);
+    apply_set_sessions_max(r.fixture.store->apply, 1, 0);
+    for (uint64_t seq = 1; seq <= SESSIONS_RESULT_ROWS + 1; seq++)
+        CALLS(&r, { seq, .result = "r" });
+    CHECK_STR(CALLS(&r, { .seq = 1 }, { .seq = 2 }), "O=O=r");
+    CALLS(&r, { 9, .result = large });
+    CHECK_EQ(rows_of_results(&r), 1);
+    CHECK_STR(CALLS(&r, { .seq = 9 }) + 2, large);
+    free(large);
+    replica_close(&r);
+}
+
+TEST(a_repeat_gets_the_bytes_of_a_decision)
+{
+    struct replica r = replica_open();
+    struct txn_step step = step_of(TXN_DECIDE, 1);
+    RUN(&r, step_of(TXN_LOCK, 1), { PUT("a", "1") });
+    step.result = BYTES("first");
+    for (int times = 0; times < 2; times++, step.result = BYTES("second")) {
+        r.seq = 3;
+        struct storage_result result = RUN(&r, step, { KEY("a") });
+        CHECK_EQ(result.is_repeat, times == 1);
+        CHECK_BYTES(buf_bytes(&result.value), BYTES(times == 1 ? "first" : ""));
+    }
+    CHECK_STR(CALLS(&r, { 3, "third", .key = "a" }), "O=first");
+    replica_close(&r);
+}
+
+/* Applies the split of `right` from the replica's region, or its merge. */
+static void split_or_merge(struct replica *r, uint64_t right, bool merges)
+{
+    struct err e = { 0 };
+    struct raft_ent ent = { .term = 1, .index = ++r->index[r->side], .type = RAFT_ENT_NORMAL };
+    uint32_t slot;
+    storage_apply_reset(r->apply);
+    must(storage_apply_entry(r->apply, REGION + r->side, &ent, /* version */ 1, &slot));
+    (merges ? storage_apply_merge : storage_apply_split)(r->apply, right);
+    CHECK_OK(storage_apply_run(r->fixture.store, r->apply, &e), e);
+}
+
+TEST(results_follow_splits_merges_and_snapshots)
+{
+    struct replica r = replica_open(), copy = replica_open();
+    struct storage_range range = { .region = REGION, .start = BYTES("\1"), .end_unbounded = true };
+    struct storage_export *export;
+    struct buf chunk = { 0 };
+    bool has_ended;
+    CALLS(&r, { 1, .result = "both" });
+    split_or_merge(&r, REGION + 1, /* merges */ false);
+    CALLS(&r, { 2, .result = "left" });
+    r.side = 1;
+    r.ms--; /* the same stamp */
+    CALLS(&r, { 3, .result = "right" });
+    CHECK_STR(CALLS(&r, { .seq = 1 }, { .seq = 2 }), "O=bothA");
+    r.side = 0;
+    split_or_merge(&r, REGION + 1, /* merges */ true);
+    CHECK_EQ(rows_of_results(&r), 3);
+    must(storage_export_open(r.fixture.store, &range, &export, NULL));
+    must(storage_export_next(export, SIZE_MAX, &chunk, &has_ended, NULL));
+    must(storage_import(copy.fixture.store, &range, buf_bytes(&chunk), NULL));
+    CHECK_STR(CALLS(&copy, { .seq = 1 }, { .seq = 2 }, { .seq = 3 }), "O=bothO=leftO=right");
+    storage_export_close(export);
+    buf_free(&chunk);
+    replica_close(&r);
+    replica_close(&copy);
+}
+
 /* ---- Batch sizes ---- */
 
 static struct txn_op random_op(struct prng *p, const char *key, uint64_t ms)
@@ -313,7 +584,9 @@ static struct txn_op random_op(struct prng *p, const char *key, uint64_t ms)
     op.check = prng_chance(p, 1, 3) ? prng_range(p, TXN_CHECK_ABSENT, TXN_CHECK_RANGE) : 0;
     op.check = op.check == TXN_CHECK_RANGE ? TXN_CHECK_UNCHANGED : op.check;
     op.number = hlc_pack(ms - prng_below(p, 2000), 0);
-    op.write = prng_range(p, 0, TXN_WRITE_TOUCH);
+    op.write = prng_range(p, 0, TXN_WRITE_KEEP);
+    op.sets_timer = prng_chance(p, 1, 4);
+    op.timer = (struct txn_timer){ prng_below(p, 3), op.number, 0, BYTES("\1p") };
     op.value = BYTES(prng_chance(p, 3, 4) ? "1" : "");
     op.ttl_ms = prng_below(p, 2) * 700;
     return op;
@@ -334,7 +607,14 @@ static bool add_random_command(struct replica *r, struct prng *p)
                                                                       7) });
         return true;
     }
-    struct txn_step step = step_of(prng_range(p, TXN_RAW, TXN_TICK), 1);
+    if (prng_chance(p, 1, 3)) {
+        struct call call = { r->ms / 100 + prng_below(p, 9), key, key,
+                             r->ms / 100 - prng_below(p, 40), prng_below(p, 4) };
+        add_calls(r, &call, 1);
+        return true;
+    }
+    struct txn_step step = step_of(prng_range(p, TXN_RAW, TXN_CALL), 1);
+    step.result = BYTES(step.kind == TXN_DECIDE ? key : "");
     struct txn_op ops[3] = { random_op(p, key, r->ms) };
     if (prng_chance(p, 1, 2))
         ops[1] = random_op(p, "c", r->ms);
@@ -364,6 +644,8 @@ TEST(rows_results_and_changes_do_not_depend_on_batch_sizes)
     struct replica single = replica_open(), batched = replica_open();
     struct prng p;
     prng_seed(&p, 1);
+    apply_set_sessions_max(single.fixture.store->apply, 3, /* in_memory */ 1);
+    apply_set_sessions_max(batched.fixture.store->apply, 3, 0);
     for (unsigned round = 0; round < ROUNDS; round++) {
         struct buf entries[ENTRIES_MAX] = { 0 }, want = { 0 }, have = { 0 };
         struct digest digests[2];

@@ -11,6 +11,7 @@
 
 #include "base/must.h"
 #include "range.h"
+#include "results.h"
 #include "store_int.h"
 
 /* Limits one engine batch, as limits.batch_rows does: other regions cannot apply entries while it is written. A single
@@ -276,7 +277,7 @@ static bool take_row(struct bytes *in, struct row *ret)
 }
 
 /* Checks the length of a key. In `default`, `cas` and tombstones, a user key of at least one byte follows the
- * namespace. A key in `sessions` is two numbers. All other keys have at least one byte. */
+ * namespace. A key in `sessions` is two or three numbers. All other keys have at least one byte. */
 static bool has_complete_key(const struct row *row)
 {
     size_t head = 0;
@@ -285,7 +286,7 @@ static bool has_complete_key(const struct row *row)
     else if (row->family == ENGINE_META && row->key.len > 0 && row->key.data[0] == LAYOUT_TOMBSTONE)
         head = LAYOUT_TOMBSTONE_HEAD;
     else if (row->family == ENGINE_SESSIONS)
-        return row->key.len == SESSIONS_KEY;
+        return row->key.len == SESSIONS_KEY || row->key.len == RESULTS_KEY;
     return row->key.len > head;
 }
 

@@ -10,15 +10,18 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "results.h"
 
 /* The most records in memory, of all regions together. If there are more, all of them are dropped, and read again when
  * they are needed. */
 enum { IN_MEMORY_MAX = 1 << 16 };
+enum { OBJECTS_PER_RECORD = 16 }; /* so many rows and pins of results.h count as one record */
 
 struct row {
     struct session session;
     struct list dirty; /* position in the list sessions->dirty, if the record has changed */
     uint64_t region;
+    struct heap pins; /* results.h */
 };
 
 /* The records of one region, sorted by client. The first one, with client 0, has no results: its
@@ -27,6 +30,7 @@ struct table {
     uint64_t region;
     struct row **rows;
     uint32_t count, cap;
+    struct results results;
 };
 
 struct sessions {
@@ -38,6 +42,7 @@ struct sessions {
     size_t in_memory; /* records in all tables */
     size_t in_memory_max;
     struct buf scratch;
+    struct results_store results;
 };
 
 void sessions_key(uint64_t region, uint64_t client, uint8_t out[SESSIONS_KEY])
@@ -73,6 +78,18 @@ static struct row *find_record(const struct table *t, uint64_t client)
     return at < t->count && t->rows[at]->session.client == client ? t->rows[at] : NULL;
 }
 
+static struct heap *pins_of(struct results *r, uint64_t client, uint64_t seq)
+{
+    struct row *row = find_record(container_of(r, struct table, results), client);
+    return row != NULL && seq > row->session.floor ? &row->pins : NULL;
+}
+
+static void trim_results(const struct sessions *s, struct table *t, struct engine_batch *batch)
+{
+    results_trim(&t->results, (size_t)s->max * SESSIONS_RESULT_ROWS,
+                 (size_t)s->max * SESSIONS_RESULT_BYTES, batch);
+}
+
 /* Returns the first record: its floor is that of all clients without a record. */
 static struct session *floor_record(const struct table *t)
 {
@@ -105,6 +122,7 @@ static void remove_at(struct sessions *s, struct table *t, uint32_t at)
     struct row *row = t->rows[at];
     list_remove(&row->dirty);
     session_free(&row->session);
+    heap_free(&row->pins);
     free(row);
     t->count--;
     memmove(t->rows + at, t->rows + at + 1, (t->count - at) * sizeof *t->rows);
@@ -121,6 +139,7 @@ static void table_free(struct sessions *s, struct table *t)
 {
     if (t == NULL)
         return;
+    results_trim(&t->results, 0, 0, /* only from memory */ NULL);
     while (t->count > 0)
         remove_at(s, t, t->count - 1);
     free(t->rows);
@@ -129,13 +148,16 @@ static void table_free(struct sessions *s, struct table *t)
 
 /* ---- Rows ---- */
 
-/* Adds a row of the engine to the region's table: the record of a client, or the floor of all clients without one. */
+/* Adds a row of the engine to the region's table: the record of a client, or the floor of all clients without one. Rows
+ * of results come after all these. */
 static err_t load_row(struct sessions *s, struct table *t, struct bytes key, struct bytes value,
                       struct err *e)
 {
     uint64_t region, client;
+    if (results_load(&t->results, key, value))
+        return ERR_OK;
     if (!take_u64_be(&key, &region) || !take_u64_be(&key, &client) || key.len != 0)
-        return err_set(e, ERR_CORRUPTION, "a key of family sessions is damaged");
+        return err_set(e, ERR_CORRUPTION, "a row of family sessions is damaged");
     struct row *row = client == 0 ? t->rows[0] : add_record(s, t, client);
     err_t rc = row != NULL ? session_decode(value, &row->session) : ERR_NOMEM;
     if (rc == ERR_CORRUPTION)
@@ -175,6 +197,8 @@ static err_t find_or_load_table(struct sessions *s, uint64_t region, struct tabl
     if (t == NULL)
         return no_memory(e);
     t->region = region;
+    t->results = (struct results){ .store = &s->results, .region = region, .pins_of = pins_of };
+    list_init(&t->results.rows);
     err_t rc = add_record(s, t, /* client */ 0) != NULL ? load_rows(s, t, e) : no_memory(e);
     if (rc == ERR_OK && map_put_u64(&s->tables, region, t, NULL) != ERR_OK)
         rc = no_memory(e);
@@ -193,6 +217,7 @@ static void delete_record(struct sessions *s, struct table *t, uint32_t at,
     uint8_t key[SESSIONS_KEY];
     sessions_key(t->region, t->rows[at]->session.client, key);
     s->ops->del(batch, ENGINE_SESSIONS, bytes_from(key, sizeof key));
+    results_release(&t->results, &t->rows[at]->pins, UINT64_MAX, batch);
     remove_at(s, t, at);
 }
 
@@ -262,9 +287,34 @@ err_t sessions_record(struct sessions *s, uint64_t region, const struct command 
     if (session_add(&row->session, &run) != ERR_OK)
         return no_memory(e);
     mark_dirty(s, row);
+    results_release(&t->results, &row->pins, row->session.floor, batch);
     if (is_new_client)
         evict_oldest(s, t, batch);
     return ERR_OK;
+}
+
+err_t sessions_record_bytes(struct sessions *s, uint64_t region, uint64_t stamp,
+                            struct bytes results, struct engine_batch *batch, struct err *e)
+{
+    struct table *t;
+    err_t rc = find_or_load_table(s, region, &t, e);
+    if (rc != ERR_OK)
+        return rc;
+    results_add(&t->results, stamp, results);
+    trim_results(s, t, batch);
+    return ERR_OK;
+}
+
+err_t sessions_recorded_bytes(struct sessions *s, uint64_t region, const struct command *command,
+                              struct bytes *ret, struct err *e)
+{
+    struct table *t;
+    err_t rc = find_or_load_table(s, region, &t, e);
+    const struct row *row = rc == ERR_OK ? find_record(t, command->client_id) : NULL;
+    *ret = BYTES("");
+    return row != NULL
+               ? results_find(&t->results, &row->pins, command->client_id, command->seq, ret, e)
+               : rc;
 }
 
 /* ---- Splits and merges ---- */
@@ -272,8 +322,8 @@ err_t sessions_record(struct sessions *s, uint64_t region, const struct command 
 /* Adds all records of `from` to `t`. If a client has a record in only one table, the other table may have evicted its
  * record, and refuses its writes up to that table's floor. These writes must stay refused, so the client's floor is
  * raised to the floor of the other table. This needs the old floors of both tables, so these two are merged last. */
-static err_t merge_tables(struct sessions *s, struct table *t, const struct table *from,
-                          struct err *e)
+static err_t merge_tables(struct sessions *s, struct table *t, struct table *from,
+                          struct engine_batch *batch, struct err *e)
 {
     struct session *ours = floor_record(t), *theirs = floor_record(from);
     for (uint32_t i = 1; i < t->count; i++) {
@@ -296,13 +346,16 @@ static err_t merge_tables(struct sessions *s, struct table *t, const struct tabl
         ours->floor = theirs->floor;
         mark_dirty(s, t->rows[0]);
     }
-    return ERR_OK;
+    for (uint32_t i = 1; i < t->count; i++)
+        results_release(&t->results, &t->rows[i]->pins, t->rows[i]->session.floor, batch);
+    return results_copy(&t->results, &from->results, e);
 }
 
 /* Deletes all records of the region, and its floor. */
 static void delete_all_records(struct sessions *s, struct table *t, struct engine_batch *batch)
 {
     uint8_t key[SESSIONS_KEY];
+    results_trim(&t->results, 0, 0, batch);
     while (t->count > 1)
         delete_record(s, t, t->count - 1, batch);
     floor_record(t)->floor = 0;
@@ -327,7 +380,7 @@ err_t sessions_split(struct sessions *s, uint64_t region, uint64_t right_id,
     if (rc != ERR_OK)
         return rc;
     delete_all_records(s, right, batch);
-    return merge_tables(s, right, left, e);
+    return merge_tables(s, right, left, batch, e);
 }
 
 err_t sessions_merge(struct sessions *s, uint64_t region, uint64_t right_id,
@@ -336,10 +389,11 @@ err_t sessions_merge(struct sessions *s, uint64_t region, uint64_t right_id,
     struct table *left, *right;
     err_t rc = find_or_load_both(s, region, right_id, &left, &right, e);
     if (rc == ERR_OK)
-        rc = merge_tables(s, left, right, e);
+        rc = merge_tables(s, left, right, batch, e);
     if (rc != ERR_OK)
         return rc;
     evict_oldest(s, left, batch);
+    trim_results(s, left, batch);
     delete_all_records(s, right, batch);
     return ERR_OK;
 }
@@ -365,7 +419,8 @@ err_t sessions_flush(struct sessions *s, struct engine_batch *batch, struct err 
         s->ops->put(batch, ENGINE_SESSIONS, bytes_from(key, sizeof key), buf_bytes(&s->scratch));
         list_remove(&row->dirty);
     }
-    if (s->in_memory > s->in_memory_max)
+    results_flush(&s->results, batch);
+    if (s->in_memory + s->results.objects / OBJECTS_PER_RECORD > s->in_memory_max)
         free_tables(s);
     return ERR_OK;
 }
@@ -389,6 +444,8 @@ struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engin
     s->in_memory_max = IN_MEMORY_MAX;
     map_init(&s->tables, seed);
     list_init(&s->dirty);
+    s->results = (struct results_store){ .ops = ops, .engine = engine };
+    list_init(&s->results.held);
     return s;
 }
 

@@ -17,6 +17,7 @@
  *    region that has its key.
  * 4. The floors are looked at once for each request, before its first write (apply_request()). So a batch is never
  *    applied in part, wherever its numbers lie, and whichever records its own writes displace.
+ * 5. The bytes that calls have returned are in further rows (results.h). They may be gone before the rest of a result.
  *
  * A region's records are read at its first exactly-once write. They stay in memory until all regions together have too
  * many. Changes are written with the engine batch that causes them. Only the apply thread may call these functions. */
@@ -28,6 +29,8 @@
 
 /* the most clients of which a region keeps records */
 enum { SESSIONS_MAX = 1024 };
+/* For each of them a region may have so many rows and bytes of results.h: 4,096 rows and 8 MiB in all. */
+enum { SESSIONS_RESULT_ROWS = 4, SESSIONS_RESULT_BYTES = 8 << 10 };
 
 struct sessions;
 struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engine, uint64_t seed);
@@ -47,6 +50,14 @@ MUST_USE err_t sessions_check(struct sessions *sessions, uint64_t region,
 MUST_USE err_t sessions_record(struct sessions *sessions, uint64_t region,
                                const struct command *command, const struct storage_result *result,
                                struct engine_batch *batch, struct err *e);
+/* Records the bytes that writes have returned (results_put()), after sessions_record() of these writes. */
+MUST_USE err_t sessions_record_bytes(struct sessions *sessions, uint64_t region, uint64_t stamp,
+                                     struct bytes results, struct engine_batch *batch,
+                                     struct err *e);
+/* Gets these bytes, which are valid until the next call; empty: there are none, or no longer. */
+MUST_USE err_t sessions_recorded_bytes(struct sessions *sessions, uint64_t region,
+                                       const struct command *command, struct bytes *ret,
+                                       struct err *e);
 /* Copies all records of `region` to `right`. */
 MUST_USE err_t sessions_split(struct sessions *sessions, uint64_t region, uint64_t right,
                               struct engine_batch *batch, struct err *e);

@@ -183,6 +183,8 @@ bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t 
         !txn_take_op(&side.pending, &op))
         return false;
     row->lock = (struct txn_lock){ 0 };
+    if (op.sets_timer)
+        row->timer = op.timer;
     if (row_after(row, &op, version, stamp, room, &next)) {
         next.timer = row->timer;
         next.changed = op.write == TXN_WRITE_TOUCH ? row->changed : version;
@@ -316,15 +318,22 @@ static bool has_writes(const struct run *r)
     return txn_take_op(&ops, &op) && op.write != 0;
 }
 
+static bool is_call_blocked(const struct run *r)
+{
+    for (struct cursor c = ops_of(r); next_op(r, &c);)
+        if (c.slot->damaged || c.slot->row.lock.attempt != 0 || c.slot->row.version == UINT64_MAX)
+            return true;
+    return false;
+}
+
 /* Values expire as the procedure has seen it, however late its entry is stamped. */
 static struct txn_result apply_call(const struct run *r)
 {
-    struct txn_result result = { .rc = r->step.outcome, .value = r->step.result };
+    struct txn_result result = { .rc = r->step.outcome };
     if (!has_writes(r))
         return result;
-    err_t rc = test_locks(r);
-    if (rc != ERR_OK)
-        return (struct txn_result){ .rc = rc };
+    if (is_call_blocked(r))
+        return (struct txn_result){ .rc = ERR_KEY_LOCKED };
     for (struct cursor c = ops_of(r); next_op(r, &c);) {
         if (txn_row_is_overdue(&c.slot->row, r->step.number))
             expire(r, c.slot, r->step.number);
@@ -379,8 +388,7 @@ static struct txn_result apply_decide(const struct run *r)
     }
     return (struct txn_result){ .rc = r->step.outcome,
                                 .number = r->step.number,
-                                .committed = is_committed(r, s),
-                                .value = r->step.result };
+                                .committed = is_committed(r, s) };
 }
 
 static struct txn_result apply_finish(const struct run *r)
@@ -452,8 +460,14 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes
 bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step)
 {
     struct run r = run_of(b, ns, step, 0);
-    bool needs_keys = r.step.kind == TXN_CALL ? has_writes(&r) : r.step.kind <= TXN_LOCK;
-    return needs_keys && test_locks(&r) == ERR_KEY_LOCKED;
+    if (r.step.kind == TXN_CALL)
+        return has_writes(&r) && is_call_blocked(&r);
+    return r.step.kind <= TXN_LOCK && test_locks(&r) == ERR_KEY_LOCKED;
+}
+
+bool txn_step_is_call(struct bytes step)
+{
+    return run_of(NULL, 0, step, 0).step.kind == TXN_CALL;
 }
 
 bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, struct bytes step)

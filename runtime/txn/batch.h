@@ -47,8 +47,9 @@ void txn_batch_reset(struct txn_batch *b);
  * txn_batch_flush() returns that error. */
 struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, struct bytes step,
                                   uint64_t stamp);
-/* True if applying the step would give ERR_KEY_LOCKED because of a lock. */
+/* True if applying the step would give ERR_KEY_LOCKED because of a lock, or if it is a TXN_CALL that would fail. */
 bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, struct bytes step);
+bool txn_step_is_call(struct bytes step);
 /* True if the step is a TXN_DECIDE whose attempt has a committed lock. */
 bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, struct bytes step);
 
