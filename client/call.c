@@ -18,9 +18,9 @@ static void finish(struct client_op *op, const struct client_reply *reply)
               flotilla_bytes(reply->body.data, reply->body.len));
 }
 
-int flotilla_call(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
-                  uint32_t timeout_ms, flotilla_answered *done, void *user,
-                  struct flotilla_error *error)
+int flotilla_request(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
+                     uint32_t timeout_ms, flotilla_answered *done, void *user,
+                     struct flotilla_error *error)
 {
     client_error_clear(error);
     struct call *call = malloc(sizeof *call);

@@ -13,9 +13,9 @@ typedef void flotilla_answered(void *user, int code, const char *message,
 /* Sends a request that any server can answer. The library repeats it until it is answered, or `timeout_ms` have passed
  * (0: the timeout of the handle). So the request must be idempotent. If the function returns an error, `done`
  * is not called. */
-int flotilla_call(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
-                  uint32_t timeout_ms, flotilla_answered *done, void *user,
-                  struct flotilla_error *error);
+int flotilla_request(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
+                     uint32_t timeout_ms, flotilla_answered *done, void *user,
+                     struct flotilla_error *error);
 
 /* flotilla_delete_range() or, with `cas`, flotilla_cas_delete_range(). Calls `goes_on` after each batch, with the
  * number of deleted keys so far, and ends with FLOTILLA_CANCELLED if that returns false. `goes_on` may be NULL. */

@@ -12,7 +12,7 @@
  *   regions.c        the cached regions                  find_region.c  asks a server for the region of a key
  *   exactly_once.c   exactly-once writes                 batch_split.c  batches over several regions
  *   tls.c revoked.c  encryption, revocation lists        queue.c        completion queues, instead of callbacks
- *   one_cluster.c    endpoints of two clusters
+ *   one_cluster.c    endpoints of two clusters           procedure.c    calls: their homes and waits
  *   kv.c scan.c batch.c assertion.c admin.c              the functions of client.h, by subject
  *
  * No function of the library aborts the process or has global state: the process belongs to the embedding program. */
@@ -89,6 +89,9 @@ enum client_keys {
     CLIENT_KEYS_MANY,  /* a batch: split by region */
 };
 
+/* Where the key of a call comes from. The last two are final. */
+enum client_home { CLIENT_HOME_NONE, CLIENT_HOME_GUESSED, CLIENT_HOME_NAMED, CLIENT_HOME_FOUND };
+
 /* A region's id and epoch. Id 0: the region is not known, and the server finds it. */
 struct client_epoch {
     uint64_t id, conf_ver, version;
@@ -134,6 +137,10 @@ struct client_op {
     bool doubtful;    /* EXACTLY_ONCE: an earlier attempt may have been done */
     struct bytes end; /* RANGE: end key, in the memory of the scan; NULL: none */
     bool clipped;     /* RANGE: the request covers only the keys up to its region's end */
+    struct {
+        enum client_home home;
+        uint64_t wait_until; /* 0: the call has not waited yet */
+    } call;
     /* Called once with the result. The library frees the operation afterwards. */
     void (*finish)(struct client_op *op, const struct client_reply *reply);
     void *user;
@@ -292,6 +299,8 @@ struct flotilla {
     struct prng prng;
     struct client_keeper *keeper; /* renews leases; NULL: there was none yet */
     struct list names;            /* struct client_name; the eventual namespaces come first */
+    struct list guesses;          /* the last home of each procedure; the oldest comes first */
+    size_t guess_count;
 };
 
 /* ---- handle.c ---- */
@@ -312,6 +321,8 @@ void client_error_clear(struct flotilla_error *error);
 /* Allocates an operation. The caller writes the body, which has `size` bytes, to client_op_body(). `tail`: space to
  * reserve for the end key of a scan, which is encoded later. NULL: no memory, or the body does not fit into a frame. */
 struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, size_t tail);
+/* Moves an operation that is in no list to memory with room for `tail`. NULL: no memory; it is unchanged. */
+struct client_op *client_op_grow(struct client_op *op, size_t tail);
 void client_op_free(struct client_op *op);
 /* Starts an operation without counting it in `pending`. `deadline`: a time of client_now(). */
 void client_op_start(struct flotilla *f, struct client_op *op, uint64_t deadline);
@@ -449,6 +460,23 @@ bool client_once_retry(struct flotilla *f, struct client_op *op, const struct cl
 /* Returns true if the response is the definite result of the write. False: an earlier attempt may have done the write,
  * and the response does not show whether it has. */
 bool client_once_is_definite(const struct client_op *op, const struct client_reply *reply);
+
+/* ---- procedure.c ---- */
+
+/* Like client_message_request(), for FLOTILLA_OP_CALL. */
+struct client_op *client_call_request(struct flotilla *f, const struct flotilla_op *call,
+                                      struct flotilla_error *error);
+/* Called for each call that is about to be sent. */
+void client_call_encode_tail(struct client_op *op, uint64_t now);
+/* Handles the responses that only calls have. True: the call was sent again, or has ended. May change the
+ * code of `reply`. */
+bool client_call_continue(struct flotilla *f, struct client_op *op, struct client_reply *reply);
+/* Called for any operation, not in `in_flight`, that the region of its key does not serve now. True: that key was the
+ * guess of a call, which now has none, and must be routed again. */
+bool client_call_drop_guess(struct flotilla *f, struct client_op *op);
+/* The same for an operation that cannot go elsewhere: later calls do not try its guess. */
+void client_call_forget_guess(struct flotilla *f, struct client_op *op);
+void client_call_free_guesses(struct flotilla *f);
 
 /* ---- regions.c ---- */
 

@@ -520,6 +520,8 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
         if (client_once_block(c->f, op))
             continue;
         client_once_assign_seq(c->f, op);
+        if (op->method == NET_CALL)
+            client_call_encode_tail(op, now);
         if (op->has_trace)
             put_trace(c, op);
         if (client_op_wire_size(op) > c->frame_max) {

@@ -43,8 +43,13 @@ enum flotilla_class flotilla_error_class(int code)
     case FLOTILLA_CHANGES_MISSED:
     case FLOTILLA_LEASE_EXPIRED:
     case FLOTILLA_NOT_A_NUMBER:
+    case FLOTILLA_CALL_REFUSED:
+    case FLOTILLA_CALL_FAILED:
+    case FLOTILLA_CALL_OVER_BUDGET:
+    case FLOTILLA_CALL_WAITS:
+    case FLOTILLA_CALL_ELSEWHERE:
         return FLOTILLA_CLASS_FINAL;
-    /* UNDETERMINED, and codes of newer servers: the request may or may not have been executed */
+    /* UNDETERMINED, RESULT_LOST, and codes of newer servers: the request may have been executed */
     default:
         return FLOTILLA_CLASS_UNDETERMINED;
     }

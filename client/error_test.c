@@ -25,8 +25,9 @@ TEST(flotilla_error_class_is_cautious)
         if (err_is_wire((unsigned)code))
             count[flotilla_error_class(code)]++;
     CHECK_EQ(count[FLOTILLA_CLASS_OK], 1);
-    /* of the known codes only UNDETERMINED itself is in this class */
-    CHECK_EQ(count[FLOTILLA_CLASS_UNDETERMINED], 1);
+    /* of the known codes only UNDETERMINED itself and RESULT_LOST are in this class */
+    CHECK_EQ(count[FLOTILLA_CLASS_UNDETERMINED], 2);
+    CHECK_EQ(flotilla_error_class(FLOTILLA_RESULT_LOST), FLOTILLA_CLASS_UNDETERMINED);
     CHECK_EQ(count[FLOTILLA_CLASS_RETRY_SAME], 4);
     CHECK_EQ(count[FLOTILLA_CLASS_RETRY_ROUTE], 3);
     /* unknown numbers, which a newer server may send */

@@ -191,7 +191,9 @@ void client_once_inherit(struct client_op *part, struct client_op *from)
 
 void client_once_mark_doubtful(struct flotilla *f, struct client_op *op)
 {
-    op->doubtful = f->in_doubt = true;
+    if (op->flags & CLIENT_WRITE) /* a call without a home is none */
+        op->doubtful = f->in_doubt = true;
+    client_call_forget_guess(f, op);
 }
 
 /* Returns true if the operation has to wait for a doubtful write to the same region. If the region of the operation's
@@ -215,9 +217,12 @@ static bool must_wait_for_doubtful(struct flotilla *f, struct client_op *op)
 bool client_once_block(struct flotilla *f, struct client_op *op)
 {
     if (!f->in_doubt || !(op->flags & CLIENT_EXACTLY_ONCE) || op->seq != 0 ||
-        !must_wait_for_doubtful(f, op))
+        op->keys == CLIENT_KEYS_NONE || !must_wait_for_doubtful(f, op))
         return false;
-    list_push_back(&f->blocked, &op->link);
+    if (client_call_drop_guess(f, op))
+        client_route(f, op);
+    else
+        list_push_back(&f->blocked, &op->link);
     return true;
 }
 
@@ -258,6 +263,8 @@ static uint64_t stamp_of(const struct client_op *op, const struct client_reply *
         return client_message_u64(reply->body, PB_CAS_GET_RESPONSE_HLC);
     case NET_TXN:
         return client_message_u64(reply->body, PB_TXN_RESPONSE_HLC);
+    case NET_CALL:
+        return client_message_u64(reply->body, PB_CALL_RESPONSE_HLC);
     case NET_TXN_READ:
     case NET_RAW_SCAN:
     case NET_CAS_SCAN:

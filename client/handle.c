@@ -182,6 +182,7 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
     list_init(&f->delayed);
     list_init(&f->lookup_waiters);
     list_init(&f->names);
+    list_init(&f->guesses);
     list_init(&f->exactly_once);
     list_init(&f->blocked);
     f->pid = getpid();
@@ -303,6 +304,7 @@ void flotilla_close(struct flotilla *f)
     client_keeper_stop(f);
     end_operations(f, /* forked */ false);
     client_regions_free(f);
+    client_call_free_guesses(f);
     client_servers_free(f);
     while (!list_empty(&f->names))
         free(container_of(list_pop_front(&f->names), struct client_name, link));

@@ -1,7 +1,15 @@
-/* Puts, gets, deletes, batches and timestamps: with a callback, or blocking. */
+/* Puts, gets, deletes, batches, timestamps and calls: with a callback, or blocking. */
 #include "client_int.h"
 
 #include <stdlib.h>
+
+#include "flotilla/procedure.h"
+
+/* Returns true if a response with this code has more than a message. */
+static bool has_result(int code)
+{
+    return code == FLOTILLA_OK || code == FLOTILLA_CONFLICT || code == FLOTILLA_CALL_REFUSED;
+}
 
 /* ---- With a callback ---- */
 
@@ -12,8 +20,7 @@ static void finish_public(struct client_op *op, const struct client_reply *reply
                                  .backoff_ms = reply->backoff_ms,
                                  .message = reply->message };
     bool answered = reply->body.len > 0;
-    if (answered && (r.code == FLOTILLA_OK || r.code == FLOTILLA_CONFLICT) &&
-        !client_message_result(op, reply, &r)) {
+    if (answered && has_result(r.code) && !client_message_result(op, reply, &r)) {
         r = (struct flotilla_result){
             .code = op->flags & CLIENT_WRITE ? FLOTILLA_UNDETERMINED : FLOTILLA_INTERNAL,
             .message = "the server's response is missing required fields",
@@ -27,10 +34,11 @@ static void finish_public(struct client_op *op, const struct client_reply *reply
 }
 
 /* Encodes the request of an operation. Makes a write exactly-once if that is switched on. NULL: `error` says why. */
-static struct client_op *make_request(const struct flotilla *f, const struct flotilla_op *op,
+static struct client_op *make_request(struct flotilla *f, const struct flotilla_op *op,
                                       struct flotilla_error *error)
 {
-    struct client_op *request = client_message_request(op, error);
+    struct client_op *request = op->kind == FLOTILLA_OP_CALL ? client_call_request(f, op, error)
+                                                             : client_message_request(op, error);
     if (request != NULL && f->once_enabled && op->kind == FLOTILLA_OP_BATCH &&
         !client_batch_fits_exactly_once(op->batch)) {
         client_error(error, FLOTILLA_TOO_LARGE,
@@ -80,6 +88,7 @@ struct call {
     struct client_wait wait; /* first member: finish_blocking() gets a pointer to it as `user` */
     uint64_t version, first_timestamp;
     struct flotilla_value *value; /* where to copy the value; NULL: the caller does not want it */
+    bool is_procedure;
 };
 
 /* Copies `found`, the version and the value of a result. False: no memory for the value; the rest was copied. */
@@ -105,10 +114,11 @@ static void finish_blocking(void *user, const struct flotilla_result *r)
     struct call *c = user;
     c->version = r->version;
     c->first_timestamp = r->first;
-    bool wanted = c->value != NULL && (r->code == FLOTILLA_OK || r->code == FLOTILLA_CONFLICT);
+    bool wanted = c->value != NULL && has_result(r->code);
     if (wanted && !copy_value(c->value, r) && r->code == FLOTILLA_OK)
-        client_wait_end(&c->wait, FLOTILLA_RESOURCE_EXHAUSTED, CLIENT_NO_BACKOFF,
-                        "no memory for the value");
+        client_wait_end(&c->wait,
+                        c->is_procedure ? FLOTILLA_RESULT_LOST : FLOTILLA_RESOURCE_EXHAUSTED,
+                        CLIENT_NO_BACKOFF, "no memory for the value");
     else
         client_wait_end(&c->wait, r->code, r->backoff_ms, r->message);
 }
@@ -207,4 +217,14 @@ int flotilla_batch_commit(struct flotilla *f, struct flotilla_batch *batch,
 {
     struct flotilla_op op = { .kind = FLOTILLA_OP_BATCH, .batch = batch };
     return run_blocking(f, &op, &(struct call){ 0 }, error);
+}
+
+int flotilla_call(struct flotilla *f, uint32_t ns, const char *procedure,
+                  struct flotilla_bytes arguments, struct flotilla_bytes home,
+                  struct flotilla_value *results, struct flotilla_error *error)
+{
+    struct flotilla_op op = {
+        .kind = FLOTILLA_OP_CALL, .ns = ns, .key = home, .value = arguments, .procedure = procedure
+    };
+    return run_blocking(f, &op, &(struct call){ .value = results, .is_procedure = true }, error);
 }

@@ -6,6 +6,7 @@
 
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
+#include "fields/txnpb.h"
 #include "net/method.h"
 
 enum { TSO_COUNT_MAX = 1 << 18 };
@@ -62,6 +63,8 @@ static uint16_t method_of(enum flotilla_op_kind kind)
         return NET_BATCH;
     case FLOTILLA_OP_GET_TSO:
         return NET_GET_TSO;
+    case FLOTILLA_OP_CALL:
+        return NET_CALL;
     }
     return 0;
 }
@@ -212,6 +215,9 @@ static struct response_fields response_fields_of(enum flotilla_op_kind kind)
         return (struct response_fields){ .hlc = PB_BATCH_RESPONSE_HLC };
     case FLOTILLA_OP_GET_TSO:
         return (struct response_fields){ .first = PB_GET_TSO_RESPONSE_FIRST };
+    case FLOTILLA_OP_CALL:
+        return (struct response_fields){ .value = PB_CALL_RESPONSE_RESULT,
+                                         .hlc = PB_CALL_RESPONSE_HLC };
     }
     return (struct response_fields){ 0 };
 }
@@ -245,6 +251,12 @@ bool client_message_result(const struct client_op *op, const struct client_reply
             ret->hlc = f.value;
         else if (f.number == fields.first)
             ret->first = f.value;
+    }
+    if (op->kind == FLOTILLA_OP_CALL) {
+        ret->found = true;
+        if (ret->value.len == 0 && reply->code == FLOTILLA_CALL_REFUSED)
+            ret->value = flotilla_bytes("\x90", 1); /* the reason is lost: an empty array */
+        return ret->value.len > 0;
     }
     if (ret->found && ret->value.data == NULL)
         ret->value = flotilla_bytes("", 0); /* NULL would mean that there is no value */

@@ -49,14 +49,18 @@ int client_error(struct flotilla_error *error, int code, const char *fmt, ...)
     return code;
 }
 
+static size_t memory_of(size_t size, size_t tail)
+{
+    return sizeof(struct client_op) + CLIENT_CONTEXT_MAX + size + tail + NET_TRACE_BYTES;
+}
+
 struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, size_t tail)
 {
     if (size > NET_FRAME_MAX - NET_FRAME_HEADER)
         return NULL;
     /* The tail is the part of the request after the body: the end key of a scan. It is encoded when the server is
      * chosen, because the request must not go beyond the region. */
-    struct client_op *op =
-        malloc(sizeof *op + CLIENT_CONTEXT_MAX + NET_FRAME_HEADER + size + tail + NET_TRACE_BYTES);
+    struct client_op *op = malloc(memory_of(NET_FRAME_HEADER + size, tail));
     if (op == NULL)
         return NULL;
     /* The body is not cleared: it may be a megabyte, and the caller writes it next. */
@@ -66,6 +70,16 @@ struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, si
     op->method = method;
     op->flags = flags;
     op->size = NET_FRAME_HEADER + size;
+    return op;
+}
+
+struct client_op *client_op_grow(struct client_op *op, size_t tail)
+{
+    op = realloc(op, memory_of(op->size, tail));
+    if (op != NULL) {
+        list_init(&op->link);
+        list_init(&op->exactly_once);
+    }
     return op;
 }
 
@@ -161,6 +175,8 @@ static void finish(struct flotilla *f, struct client_op *op, const struct client
         doubt.message = text;
         reply = &doubt;
     }
+    if (reply->body.len == 0)
+        client_call_forget_guess(f, op);
     list_remove(&op->exactly_once);
     f->doubt_ended = f->doubt_ended || op->doubtful;
     if (!(op->flags & CLIENT_INNER)) {
@@ -275,7 +291,8 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
                  (const char *)s->message.data);
         reply.message = text[0] != '\0' ? text : flotilla_code_name(reply.code);
     }
-    if (client_once_retry(f, op, &reply) ||
+    if ((op->method == NET_CALL && client_call_continue(f, op, &reply)) ||
+        client_once_retry(f, op, &reply) ||
         (reply.code != FLOTILLA_OK && client_retry(f, op, &reply)))
         return;
     finish(f, op, &reply, FREE_OP);
@@ -298,6 +315,7 @@ void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
     } else { /* the request was not done, or a repetition is safe: send it again */
         if (whole && (op->flags & CLIENT_EXACTLY_ONCE))
             client_once_mark_doubtful(f, op);
+        client_call_drop_guess(f, op);
         op->unanswered = op->unanswered || whole;
         op->attempts++;
         list_remove(&op->link);

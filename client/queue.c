@@ -14,9 +14,9 @@ struct entry {
     struct list link;             /* in `running` or `completed` */
     struct flotilla_queue *queue; /* NULL: the queue was closed, so the result will be dropped */
     struct flotilla_completion c;
-    struct client_op *op; /* the operation; valid while it runs */
-    bool reads;           /* a get: it fails if its value cannot be copied */
-    void *copy;           /* copy of the value, followed by the message */
+    struct client_op *op; /* the operation; valid while it runs, if it is a batch */
+    enum flotilla_op_kind kind;
+    void *copy; /* copy of the value, followed by the message */
 };
 
 struct flotilla_queue {
@@ -58,7 +58,8 @@ void flotilla_queue_close(struct flotilla_queue *q)
     while (!list_empty(&q->running)) {
         struct entry *e = container_of(list_pop_front(&q->running), struct entry, link);
         e->queue = NULL;
-        e->op->batch = NULL; /* the caller may free the batch now */
+        if (e->kind == FLOTILLA_OP_BATCH)
+            e->op->batch = NULL; /* the caller may free the batch now */
     }
     while (!list_empty(&q->completed))
         entry_free(container_of(q->completed.next, struct entry, link));
@@ -80,8 +81,9 @@ static void copy_result(struct entry *e, const struct flotilla_result *r)
     char *at = e->copy = malloc(value_size + message_len + 1);
     if (at == NULL) {
         c->message = r->code != FLOTILLA_OK ? flotilla_code_name(r->code) : "";
-        if (e->reads && r->code == FLOTILLA_OK) {
-            c->code = FLOTILLA_RESOURCE_EXHAUSTED;
+        if (r->code == FLOTILLA_OK) {
+            c->code =
+                e->kind == FLOTILLA_OP_CALL ? FLOTILLA_RESULT_LOST : FLOTILLA_RESOURCE_EXHAUSTED;
             c->message = "no memory for the value";
         }
         return;
@@ -126,7 +128,7 @@ int flotilla_queue_submit(struct flotilla_queue *q, const struct flotilla_op *op
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for an entry");
     e->queue = q;
     e->c.tag = tag;
-    e->reads = op->kind == FLOTILLA_OP_GET || op->kind == FLOTILLA_OP_CAS_GET;
+    e->kind = op->kind;
     list_init(&e->link);
     int rc = client_submit(q->f, op, store_result, e, &e->op, error);
     if (rc != FLOTILLA_OK) {

@@ -154,6 +154,10 @@ bool client_retry(struct flotilla *f, struct client_op *op, const struct client_
     }
     if (another_server_may_help && !has_new_route)
         client_route_try_next(f, op->conn, now);
+    if (client_call_drop_guess(f, op)) {
+        client_route(f, op);
+        return true;
+    }
     uint64_t due = now + pause_of(f, op, reply);
     if (due >= op->deadline)
         return false;

@@ -80,7 +80,7 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     size_t size = pb_u64_size(PB_CONTEXT_HLC, seen) + pb_u64_size(PB_CONTEXT_STALE_MS, stale_ms) +
                   pb_u64_size(PB_CONTEXT_AT, at_stamp);
     /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
-    bool exactly_once = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;
+    bool exactly_once = op->seq != 0 && op->keys != CLIENT_KEYS_MANY;
     /* Sent as `answered`: tells the server that the client has the results of all writes with a lower number. */
     uint64_t lowest_pending = exactly_once ? client_once_lowest_pending(f, op->client) : 0;
     if (region.id != 0)
@@ -181,8 +181,11 @@ void client_route_lost(struct flotilla *f, struct client_conn *c, bool idle, uin
     struct list waiting;
     list_init(&waiting);
     list_splice(&waiting, &c->queue);
-    while (!list_empty(&waiting))
-        client_route(f, container_of(list_pop_front(&waiting), struct client_op, link));
+    while (!list_empty(&waiting)) {
+        struct client_op *op = container_of(list_pop_front(&waiting), struct client_op, link);
+        client_call_drop_guess(f, op);
+        client_route(f, op);
+    }
 }
 
 /* Returns true if the last attempt to connect to this server has failed. */

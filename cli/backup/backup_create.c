@@ -505,8 +505,8 @@ static void send_next_request(struct row_request *q)
     PB_ENCODE(&body, PB(BackupReadRequest, .id = b->head.id, .store = q->part->store,
                         .region = q->region, .after = to_pb(buf_bytes(&q->after))));
     q->part->last_request = progress_now();
-    q->busy = flotilla_call(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
-                            READ_MS, on_read_response, q, &error) == FLOTILLA_OK;
+    q->busy = flotilla_request(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
+                               READ_MS, on_read_response, q, &error) == FLOTILLA_OK;
     buf_free(&body);
     if (!q->busy)
         b->code = cli_error(b->cli, &error);
@@ -532,8 +532,8 @@ static void keep_alive(struct backup *b)
         p->last_request = progress_now();
         PB_ENCODE(&body,
                   PB(BackupReadRequest, .id = b->head.id, .store = p->store, .bytes_max = 1));
-        (void)flotilla_call(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
-                            READ_MS, ignore_response, NULL, NULL);
+        (void)flotilla_request(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
+                               READ_MS, ignore_response, NULL, NULL);
         buf_free(&body);
     }
 }
@@ -560,8 +560,8 @@ static void end_backup_on_stores(struct backup *b)
     if (b->head.id == 0 || *b->interrupted)
         return;
     PB_ENCODE(&body, PB(BackupEndRequest, .id = b->head.id));
-    if (flotilla_call(b->cli->db, NET_BACKUP_END, flotilla_bytes(body.data, body.len),
-                      /* ms */ 2000, ignore_response, NULL, NULL) == FLOTILLA_OK)
+    if (flotilla_request(b->cli->db, NET_BACKUP_END, flotilla_bytes(body.data, body.len),
+                         /* ms */ 2000, ignore_response, NULL, NULL) == FLOTILLA_OK)
         wait_for_answers(b);
     buf_free(&body);
 }
@@ -638,8 +638,8 @@ static void attempt(struct backup *b)
     struct flotilla_error error;
     struct err e = { 0 };
     attempt_reset(b);
-    if (flotilla_call(b->cli->db, NET_BACKUP_BEGIN, FLOTILLA_NONE, BEGIN_MS, on_begin_response, b,
-                      &error) != FLOTILLA_OK) {
+    if (flotilla_request(b->cli->db, NET_BACKUP_BEGIN, FLOTILLA_NONE, BEGIN_MS, on_begin_response,
+                         b, &error) != FLOTILLA_OK) {
         b->code = cli_error(b->cli, &error);
         return;
     }

@@ -82,8 +82,8 @@ static void on_response(void *user, int code, const char *message, struct flotil
  * the namespaces have their names. Returns CLI_OK, or prints an error and returns the exit code. */
 static int call_and_wait(struct restore *r, uint16_t method, const struct buf *body)
 {
-    if (flotilla_call(r->cli->db, method, flotilla_bytes(body->data, body->len), WRITE_MS,
-                      on_response, r, &r->request.error) != FLOTILLA_OK ||
+    if (flotilla_request(r->cli->db, method, flotilla_bytes(body->data, body->len), WRITE_MS,
+                         on_response, r, &r->request.error) != FLOTILLA_OK ||
         wait_for_request(r, /* may_cancel */ method != NET_RESTORE_END) != FLOTILLA_OK)
         r->code = cli_error(r->cli, &r->request.error);
     return r->code;

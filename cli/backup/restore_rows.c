@@ -23,8 +23,9 @@ static void send_batch(struct batch *b)
 {
     struct restore *r = b->restore;
     struct flotilla_error error;
-    b->busy = flotilla_call(r->cli->db, NET_RESTORE_ROWS, flotilla_bytes(b->body.data, b->body.len),
-                            WRITE_MS, batch_done, b, &error) == FLOTILLA_OK;
+    b->busy =
+        flotilla_request(r->cli->db, NET_RESTORE_ROWS, flotilla_bytes(b->body.data, b->body.len),
+                         WRITE_MS, batch_done, b, &error) == FLOTILLA_OK;
     if (!b->busy)
         r->code = cli_error(r->cli, &error);
 }

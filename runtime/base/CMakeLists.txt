@@ -43,7 +43,7 @@ add_layer(base
     txn_wire.h
     units.h
     utf8.h
-    value.h
+    value.h value_msgpack.h
   SOURCES
     arena.c
     base64.c
@@ -74,7 +74,7 @@ add_layer(base
     units.c
     utf8.c
     value.c
-    value_json.c value_pack.c
+    value_json.c value_msgpack.c value_pack.c
   TESTS
     arena_test.c
     array_test.c

@@ -110,6 +110,13 @@ enum flotilla_code {
     FLOTILLA_CHANGES_MISSED = 35,
     FLOTILLA_LEASE_EXPIRED = 36,
     FLOTILLA_NOT_A_NUMBER = 37,
+    /* calls of procedures: procedure.h */
+    FLOTILLA_CALL_REFUSED = 38,
+    FLOTILLA_CALL_FAILED = 39,
+    FLOTILLA_CALL_OVER_BUDGET = 40,
+    FLOTILLA_CALL_WAITS = 41,
+    FLOTILLA_CALL_ELSEWHERE = 42, /* the library handles it */
+    FLOTILLA_RESULT_LOST = 43,    /* the call was done */
 };
 
 enum flotilla_class {
@@ -510,6 +517,8 @@ enum flotilla_op_kind {
     FLOTILLA_OP_CAS_DELETE,
     FLOTILLA_OP_BATCH,
     FLOTILLA_OP_GET_TSO,
+    /* like flotilla_call() in procedure.h: `key` is the home, `value` the arguments, the result's value the results */
+    FLOTILLA_OP_CALL,
 };
 struct flotilla_op {
     enum flotilla_op_kind kind;
@@ -520,8 +529,9 @@ struct flotilla_op {
     bool want_current; /* CAS_PUT: on CONFLICT return the current value too */
     /* BATCH: the caller keeps it until `done` is called; then it has the results of its writes */
     struct flotilla_batch *batch;
-    uint32_t count;      /* GET_TSO: number of timestamps */
-    uint32_t timeout_ms; /* 0: the timeout of the handle */
+    uint32_t count;        /* GET_TSO: number of timestamps */
+    uint32_t timeout_ms;   /* 0: the timeout of the handle */
+    const char *procedure; /* CALL: its name. The other kinds do not read this field */
 };
 /* The result of an operation. Everything in it is valid only during the callback. */
 struct flotilla_result {

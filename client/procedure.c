@@ -1,0 +1,286 @@
+/* Calls of procedures: exactly-once writes whose key, the home, is found on the way (proto/txnpb.proto).
+ *
+ *   no home <-- its region does not serve it, and it is not doubtful -- guessed: that of the procedure's last call
+ *      '-- CALL_ELSEWHERE --> final: named by the caller or a node <-- CALL_ELSEWHERE --'
+ *
+ * 1. Without a home a request has no effect, so it is no CLIENT_WRITE, and is repeated like a read.
+ * 2. A doubtful call keeps its home and its number, and sends the home as final. It does not wait in tx:wait(), because
+ *    it holds up other writes (exactly_once.c).
+ * 3. A wait is a series of requests, each with a new number: a pending number keeps the regions from forgetting later
+ *    results.
+ *
+ * The home is in the tail of the request, so the arguments stay where they are when it changes. */
+#include "flotilla/procedure.h"
+
+#include <stdlib.h>
+
+#include "base/duration.h"
+#include "client_int.h"
+#include "fields/txnpb.h"
+#include "net/method.h"
+
+enum {
+    NAME_BYTES_MAX = 128,
+    GUESSES_MAX = 64,
+    HOME_ROOM = 128,  /* a longer home moves the request to larger memory */
+    TAIL_FIELDS = 16, /* bytes of the tail besides the home */
+    SLICE_MS = 3000,
+    GRACE_MS = 2000, /* after the timeout of a wait, for the response that says so */
+    ENDED = 1,       /* `wait_until` after flotilla_end_waits() */
+};
+
+/* ---- Guesses ---- */
+
+struct guess {
+    struct list link;
+    uint32_t ns, name_len, home_len;
+    uint8_t bytes[]; /* the procedure's name, then the home */
+};
+
+static struct guess *find_guess(struct flotilla *f, uint32_t ns, struct bytes name)
+{
+    list_for_each(node, &f->guesses) {
+        struct guess *g = container_of(node, struct guess, link);
+        if (g->ns == ns && bytes_equal(bytes_from(g->bytes, g->name_len), name))
+            return g;
+    }
+    return NULL;
+}
+
+static void free_guess(struct flotilla *f, struct guess *g)
+{
+    list_remove(&g->link);
+    free(g);
+    f->guess_count--;
+}
+
+void client_call_free_guesses(struct flotilla *f)
+{
+    while (f->guess_count > 0)
+        free_guess(f, container_of(f->guesses.next, struct guess, link));
+}
+
+static struct bytes name_of(struct client_op *op)
+{
+    return client_message_bytes(bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER),
+                                PB_CALL_REQUEST_PROCEDURE);
+}
+
+static void forget_guess(struct flotilla *f, struct client_op *op)
+{
+    struct guess *g = find_guess(f, op->ns, name_of(op));
+    if (g != NULL)
+        free_guess(f, g);
+}
+
+static void remember_home(struct flotilla *f, struct client_op *op)
+{
+    struct bytes name = name_of(op);
+    forget_guess(f, op);
+    if (f->guess_count == GUESSES_MAX)
+        free_guess(f, container_of(f->guesses.next, struct guess, link));
+    struct guess *g = malloc(sizeof *g + name.len + op->key_len);
+    if (g == NULL)
+        return;
+    *g = (struct guess){ .ns = op->ns, .name_len = (uint32_t)name.len, .home_len = op->key_len };
+    uint8_t *at = g->bytes;
+    put_bytes(&at, name);
+    put_bytes(&at, client_op_key(op));
+    list_init(&g->link);
+    list_push_back(&f->guesses, &g->link);
+    f->guess_count++;
+}
+
+/* ---- Requests ---- */
+
+static void set_home(struct client_op *op, enum client_home how, struct bytes home)
+{
+    uint8_t *at = client_op_tail(op);
+    pb_put_bytes(&at, PB_CALL_REQUEST_KEY, home);
+    op->call.home = how;
+    op->key_len = (uint32_t)home.len;
+    op->key_at = (uint32_t)(at - client_op_body(op)) - op->key_len;
+    op->keys = home.len > 0 ? CLIENT_KEYS_ONE : CLIENT_KEYS_NONE;
+    op->flags = CLIENT_EXACTLY_ONCE | (home.len > 0 ? CLIENT_WRITE : 0);
+}
+
+static int check_call(const struct flotilla_op *call, struct bytes name,
+                      struct flotilla_error *error)
+{
+    if (name.len == 0 || name.len > NAME_BYTES_MAX)
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT,
+                            "the name of a procedure has 1 to %d bytes", NAME_BYTES_MAX);
+    if (call->key.len > CLIENT_KEY_MAX)
+        return client_error(error, FLOTILLA_TOO_LARGE,
+                            "the call's home has %zu bytes: a key has at most %d", call->key.len,
+                            CLIENT_KEY_MAX);
+    if (call->value.len > CLIENT_VALUE_MAX)
+        return client_error(
+            error, FLOTILLA_TOO_LARGE,
+            "the arguments have %zu bytes: at most %d; put large data into keys first",
+            call->value.len, CLIENT_VALUE_MAX);
+    return FLOTILLA_OK;
+}
+
+struct client_op *client_call_request(struct flotilla *f, const struct flotilla_op *call,
+                                      struct flotilla_error *error)
+{
+    struct bytes name = BYTES(call->procedure != NULL ? call->procedure : "");
+    if (check_call(call, name, error) != FLOTILLA_OK)
+        return NULL;
+    const struct guess *g = call->key.len == 0 ? find_guess(f, call->ns, name) : NULL;
+    struct bytes home =
+        g != NULL ? bytes_from(g->bytes + g->name_len, g->home_len) : client_bytes(call->key);
+    size_t size = pb_u64_size(PB_CALL_REQUEST_NAMESPACE_ID, call->ns) +
+                  pb_bytes_size(PB_CALL_REQUEST_PROCEDURE, name.len) +
+                  pb_bytes_size(PB_CALL_REQUEST_ARGUMENTS, call->value.len);
+    struct client_op *op = client_op_new(
+        NET_CALL, /* flags */ 0, size, (home.len > HOME_ROOM ? home.len : HOME_ROOM) + TAIL_FIELDS);
+    if (op == NULL) {
+        client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a call");
+        return NULL;
+    }
+    uint8_t *at = client_op_body(op);
+    pb_put_u64(&at, PB_CALL_REQUEST_NAMESPACE_ID, call->ns);
+    pb_put_bytes(&at, PB_CALL_REQUEST_PROCEDURE, name);
+    pb_put_bytes(&at, PB_CALL_REQUEST_ARGUMENTS, client_bytes(call->value));
+    op->kind = FLOTILLA_OP_CALL;
+    op->ns = call->ns;
+    set_home(op,
+             g != NULL      ? CLIENT_HOME_GUESSED
+             : home.len > 0 ? CLIENT_HOME_NAMED
+                            : CLIENT_HOME_NONE,
+             home);
+    return op;
+}
+
+void client_call_encode_tail(struct client_op *op, uint64_t now)
+{
+    /* Until the call is known to wait, half of its time is kept for the response. */
+    uint64_t until = op->call.wait_until != 0 ? op->call.wait_until : (now + op->deadline) / 2;
+    uint64_t wait_ms = op->doubtful || until <= now ? 0 : (until - now + MS - 1) / MS;
+    uint8_t *at = client_op_body(op) + op->key_at + op->key_len;
+    pb_put_u64(&at, PB_CALL_REQUEST_HOME_IS_FINAL,
+               op->doubtful || op->call.home > CLIENT_HOME_GUESSED);
+    pb_put_u64(&at, PB_CALL_REQUEST_WAIT_MS, wait_ms < SLICE_MS ? wait_ms : SLICE_MS);
+    op->tail_len = (uint32_t)(at - client_op_tail(op));
+}
+
+/* ---- Sending again ---- */
+
+static void drop_number(struct client_op *op)
+{
+    op->seq = 0;
+    list_remove(&op->exactly_once);
+}
+
+void client_call_forget_guess(struct flotilla *f, struct client_op *op)
+{
+    if (op->call.home == CLIENT_HOME_GUESSED)
+        forget_guess(f, op);
+}
+
+bool client_call_drop_guess(struct flotilla *f, struct client_op *op)
+{
+    client_call_forget_guess(f, op);
+    if (op->call.home != CLIENT_HOME_GUESSED || op->doubtful)
+        return false;
+    drop_number(op);
+    set_home(op, CLIENT_HOME_NONE, BYTES(""));
+    return true;
+}
+
+static void go_home(struct flotilla *f, struct client_op *op, struct bytes home)
+{
+    if (op->call.home > CLIENT_HOME_GUESSED || op->doubtful || home.len == 0 ||
+        home.len > CLIENT_KEY_MAX) {
+        client_op_fail(f, op, FLOTILLA_INTERNAL, CLIENT_NO_BACKOFF,
+                       "the server names a home that the call cannot have");
+        return;
+    }
+    drop_number(op);
+    struct client_op *moved =
+        home.len > HOME_ROOM ? client_op_grow(op, home.len + TAIL_FIELDS) : op;
+    if (moved == NULL) {
+        client_op_fail(f, op, FLOTILLA_RESOURCE_EXHAUSTED, CLIENT_NO_BACKOFF,
+                       "no memory for the call's home; nothing was done");
+        return;
+    }
+    set_home(moved, CLIENT_HOME_FOUND, home);
+    moved->attempts = moved->redirects = 0;
+    client_route(f, moved);
+}
+
+/* `is_recorded`: the region has recorded the result, so no earlier attempt was done, or will be. */
+static void go_on_waiting(struct flotilla *f, struct client_op *op, bool is_recorded,
+                          uint32_t backoff_ms)
+{
+    uint64_t now = client_now(), due = now + backoff_ms * MS;
+    if (op->call.wait_until == 0) {
+        op->call.wait_until = op->deadline;
+        op->deadline += GRACE_MS * MS;
+    }
+    if (op->doubtful && !is_recorded) {
+        client_op_delay(f, op, due + CLIENT_ROUTE_MOST_MS * MS);
+        return;
+    }
+    f->doubt_ended = f->doubt_ended || op->doubtful;
+    op->doubtful = op->unanswered = false;
+    if (now >= op->call.wait_until) {
+        client_op_fail(f, op, FLOTILLA_CALL_WAITS, CLIENT_NO_BACKOFF,
+                       "the procedure was still waiting when its time was over: nothing was done");
+        return;
+    }
+    drop_number(op);
+    client_op_delay(f, op, due < op->call.wait_until ? due : op->call.wait_until);
+    op->attempts = op->redirects = 0;
+}
+
+bool client_call_continue(struct flotilla *f, struct client_op *op, struct client_reply *reply)
+{
+    if (reply->code == FLOTILLA_UNDETERMINED && op->call.home == CLIENT_HOME_NONE)
+        reply->code = FLOTILLA_UNAVAILABLE;
+    if (reply->code == FLOTILLA_CANCELLED && op->call.wait_until == ENDED)
+        reply->code = FLOTILLA_CALL_WAITS;
+    bool has_stamp = client_message_u64(reply->body, PB_CALL_RESPONSE_HLC) != 0;
+    if (has_stamp && op->call.home == CLIENT_HOME_FOUND)
+        remember_home(f, op);
+    if (reply->code == FLOTILLA_CALL_ELSEWHERE) {
+        go_home(f, op, client_message_bytes(reply->body, PB_CALL_RESPONSE_HOME));
+    } else if (reply->code == FLOTILLA_CALL_WAITS) {
+        go_on_waiting(f, op, has_stamp, reply->backoff_ms);
+    } else if (reply->code == FLOTILLA_UNIMPLEMENTED) {
+        client_op_fail(f, op, reply->code, CLIENT_NO_BACKOFF,
+                       "%s is too old to run procedures (%s): nothing was done; upgrade all nodes, "
+                       "then run flotilla cluster finalize",
+                       op->conn->endpoint, reply->message);
+    } else if (reply->code == FLOTILLA_DEADLINE_EXCEEDED && client_call_drop_guess(f, op)) {
+        client_route(f, op);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void end_waits_in(struct list *ops, struct client_conn *sent_to)
+{
+    list_for_each(node, ops) {
+        struct client_op *op = container_of(node, struct client_op, link);
+        if (op->method != NET_CALL || op->delivered)
+            continue;
+        op->call.wait_until = ENDED;
+        if (sent_to != NULL)
+            client_conn_cancel(sent_to, op->id);
+    }
+}
+
+void flotilla_end_waits(struct flotilla *f)
+{
+    client_check_fork(f);
+    for (size_t i = 0; i < f->conn_count; i++) {
+        end_waits_in(&f->conns[i]->queue, NULL);
+        end_waits_in(&f->conns[i]->in_flight, f->conns[i]);
+    }
+    end_waits_in(&f->delayed, NULL);
+    end_waits_in(&f->blocked, NULL);
+}
