@@ -6,9 +6,11 @@
 --   a trade   a busy region goes to another store, and an idle one comes back (lib/shed.lua)
 --   a chain   store 1 leads three regions and store 3 one, but none of the three has a replica on store 3. So store 1
 --             gives one to store 2, which gives another to store 3 (passes/preferences.lua)
+--   a vote    store 3 has its share of the replicas, but they are learners. So one of them gets a vote first
 
 local placement = require 'placement'
 local ranges = require 'lib.rules.ranges'
+local relations = require 'lib.rules.relations'
 
 local scatter = {}
 
@@ -100,20 +102,29 @@ local function fullest(stores, counts)
   return most - fewest >= UNEVEN and list[math.random(#list)] or nil
 end
 
---- Returns true if only `scatter` may speak against a transfer of the region to this store.
+--- Returns true if only `scatter` may speak against this store as the region's leader, once it has a voter.
 ---@param round kv.Round
 ---@param region kv.Region
 ---@param store kv.Standing
 ---@return boolean
-local function may_pass(round, region, store)
+local function may_lead(round, region, store)
   local stores = round.stores
   if region.id == PD_REGION or region.forced or region.straddles or round:must_wait(region) or placement.leaderless(stores, region)
     or stores.load and stores.load.heirs[region.id] or store.late or not placement.has_room_to_lead(store) then
     return false
   end
   local rank_now = placement.leader_rank(stores, region, stores.by_id[region.leader])
-  return placement.leader(stores, region, region.leader, function(each) return each == store end) ~= nil
-    and scatter.is_otherwise_as_good(placement.leader_rank(stores, region, store), rank_now)
+  return scatter.is_otherwise_as_good(placement.leader_rank(stores, region, store), rank_now)
+end
+
+--- Returns true if only `scatter` may speak against a transfer of the region to this store.
+---@param round kv.Round
+---@param region kv.Region
+---@param store kv.Standing
+---@return boolean
+local function may_pass(round, region, store)
+  return may_lead(round, region, store)
+    and placement.leader(round.stores, region, region.leader, function(each) return each == store end) ~= nil
 end
 
 --- Searches for the shortest chain of transfers from a store with the largest share of the leaders to one that has
@@ -140,6 +151,58 @@ function scatter.chain(round, rule)
               rule.name, tostring(giver.id), most, tostring(to.id), counts[to.id].leaders)
           end
         end
+      end
+    end
+  end
+end
+
+-- ---- Votes --------------------------------------------------------------------------------------------------------
+
+--- Returns a store that can give its vote in the region to the learner on `to`, and be a learner instead; nil if none can.
+---@param stores kv.Stores
+---@param region kv.Region
+---@param to kv.Standing
+---@return kv.Standing?
+local function spare_voter(stores, region, to)
+  if to.closed or placement.is_busy(stores, to) or not placement.is_whole(region) or relations.why_no_move(stores, region) then
+    return nil
+  end
+  local found
+  for _, from in ipairs(placement.others(stores, region)) do
+    local rank_of = placement.replica_ranks(stores, region, from.id)
+    local rank, why_not = rank_of(to)
+    local may_learn = not from.closed and not stores.rules:at(region).terms.learner[from.id]
+    if not why_not and may_learn and not placement.is_busy(stores, from) and scatter.is_otherwise_as_good(rank, (rank_of(from))) then
+      found = found and from.id == region.leader and found or from
+    end
+  end
+  return found
+end
+
+--- Proposes a vote for a store that leads clearly fewer regions than one with the largest share, and has only learners
+--- of the regions that this one leads.
+---@param round kv.Round
+---@param rule kv.PlacedRule
+---@return kv.Region?
+---@return table? proposal
+function scatter.vote(round, rule)
+  local stores, any = round.stores, scatter.regions(round, rule, {})[1]
+  local counts = any and (any.learners or 0) > 0 and stores.rules:scattered(any)
+  local giver = counts and fullest(stores, counts)
+  if not counts or not giver then return nil end
+  local regions, votes, most = scatter.regions(round, rule, { store = giver.id }), {}, counts[giver.id].leaders
+  for _, region in ipairs(regions) do
+    for _, store in ipairs(placement.others(stores, region)) do votes[store] = true end
+  end
+  for _, region in ipairs(regions) do
+    for _, peer in ipairs(region.peers) do
+      local to = stores.by_id[peer.store]
+      local is_short = to and not votes[to] and most - counts[to.id].leaders >= UNEVEN
+      local from = is_short and may_lead(round, region, to) and spare_voter(stores, region, to)
+      if from then
+        local reason = ('rule %s scatters its regions: store %s leads %d, store %s leads %d, and needs a vote'):format(
+          rule.name, tostring(giver.id), most, tostring(to.id), counts[to.id].leaders)
+        return region, placement.move(region, from, to, reason)
       end
     end
   end

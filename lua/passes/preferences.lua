@@ -15,7 +15,7 @@ local pass = { name = 'preferences', params = prefer.params }
 
 ---@class kv.PreferencesState
 ---@field since? table<string, number>  region -> time since which another store is preferred for its leader or a replica
----@field chained? table<string, number>  rule -> time since which only a chain of transfers can even out its shares
+---@field chained? table<string, number>  rule -> time since which only a chain of transfers, or a vote, can even out its shares
 
 --- Evens out the leaders of one scattered scope, where no single transfer can.
 ---@param round kv.Round
@@ -30,8 +30,11 @@ local function pass_leaders_on(round, params, state)
   if not rules[1] or round.stores.unsure > 0 then return end
   local rule = rules[math.random(#rules)]
   local link, reason = scatter.chain(round, rule)
-  chained[rule.name] = link and link.before and (chained[rule.name] or now)
+  local region, vote
+  if not link and round.directives < values_of(balance.params).moves_max then region, vote = scatter.vote(round, rule) end
+  chained[rule.name] = (vote or link and link.before) and (chained[rule.name] or now)
   if now - (chained[rule.name] or math.huge) < params.lasting_ms then return end
+  if region and round:take(region, vote) then chained[rule.name] = nil end
   while link and round:take(link.region, { kind = 'transfer_leader', to = link.to.id, reason = reason }) do link = link.before end
 end
 

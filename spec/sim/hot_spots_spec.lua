@@ -198,6 +198,18 @@ describe('load', function()
 end)
 
 describe('a scattered scope', function()
+  it('is also led by a store that had only its learners', function()
+    c = sim.cluster { stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' }, { zone = 'a' } }, rules = { even = [[return {
+      scope = { prefix = 'k' }, scatter = true, learners = 1, isolate = 'zone',
+      split_at = function() return { 'k1', 'k2', 'k3', 'k4', 'k5', 'k6', 'k7' } end }]] } }
+    c:settle()
+    local led = { 0, 0, 0, 0 }
+    for _, region in ipairs(c:regions 'k') do led[region.leader] = led[region.leader] + 1 end
+    assert.same({ 2, 2, 2, 2 }, led)
+    c:assert_rules_hold()
+    c:assert_at_rest(120)
+  end)
+
   it('gets equal shares of leaders also where that takes a chain of transfers', function()
     c = sim.cluster { stores = 3, policies = 'lua', rules = { all = [[return {
       { name = 'even', scope = { from = 'k1' }, scatter = true, balance = false }, -- so that counts do not help
