@@ -56,20 +56,32 @@ describe('the hooks of rules', function()
     assert.is_nil(row_of({ may_hold = function(s) return s.labels.area == 'eu' and not s.flags.maintenance end }, { 'eu', false }).warning)
   end)
 
+  it('cannot change a store for other rules', function()
+    local function is_european(store) return store.labels.area == 'eu' end
+    local function assumes(store)
+      store.labels.area, store.flags.price = 'eu', nil
+      return true
+    end
+    load { ['rules.a'] = { may_hold = assumes, isolate = 'area' },
+      ['rules.b'] = { may_hold = is_european, may_lead = function(store) return store.flags.price == 1 end } }
+    local saved = plan { 'eu', 'us', false }
+    assert.same({ '\0\1\1', '\0\0\0', { 'eu', 'us', '' } }, { saved.rules[2].voter, saved.rules[2].leader, saved.values.area })
+  end)
+
   describe('that are hard, and fail,', function()
     local eu = { may_hold = function(store) return store.labels.area:lower() == 'eu', 'abroad' end }
     local other = { may_lead = function() return true end }
 
-    it('keep their last answers, while other stores and other rules get new ones', function()
+    it('keep their refusals and allow nothing, while other stores and other rules get new ones', function()
       load { ['rules.a'] = eu, ['rules.b'] = other }
       local saved = plan({ false, false, false, 'eu' }, (plan { 'eu', 'us' }))
       local row = saved.rules[1]
-      assert.same({ '\0\1\2\0', ' (abroad)', ' (it is not rated yet)' }, { row.voter, row.reasons[1], row.reasons[2] })
+      assert.same({ '\1\2\1\0', ' (it is not rated yet)', ' (abroad)' }, { row.voter, row.reasons[1], row.reasons[2] })
       assert.equal('\0\0\0\0', saved.rules[2].leader)
       local failures = rules.failures()
       assert.matches('^rules/a.lua:7: may_hold: .*attempt to index', failures.a)
       assert.is_nil(failures.b)
-      assert.equal('\0\1\2\0', plan({ false, false, false, 'eu' }, saved, 2).rules[1].voter) -- another rule was changed
+      assert.equal('\1\2\1\0', plan({ false, false, false, 'eu' }, saved, 2).rules[1].voter) -- another rule was changed
       plan({ 'eu', 'us' }, saved)
       assert.is_nil(rules.failures())
     end)

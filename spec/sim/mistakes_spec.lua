@@ -27,6 +27,23 @@ it('a changed rule comes into force after a power cut of the first store', funct
   c:close()
 end)
 
+it('a rule cancels a move that it has come to forbid, also of a region whose leader was forced', function()
+  local c = sim.cluster { stores = 4, rules = { a = [[return { may_hold = function(store) return not store.flags.out end,
+    may_lead = function(store) return store.id ~= 2 end, scope = { prefix = 'a/' }, balance = false }]] } }
+  c:settle(20)
+  local id = c:regions('a/')[1].id
+  assert.same({ 1, 2, 3 }, c:holders 'a/')
+  c:admin('region.transfer_leader', { id = id, store = 2, force = true })
+  c:kill(4)
+  c:admin('region.move', { id = id, from = 3, to = 4 })
+  c:admin('store.set', { id = 4, flags = { out = true } })
+  c:run(8)
+  c:start(4)
+  c:run(30)
+  assert.same({ 1, 2, 3 }, c:holders 'a/')
+  c:close()
+end)
+
 describe('a hook', function()
   it('forbids a store with 0, and is named if it reads a label that no store has', function()
     local c = sim.cluster { stores = { us, eu, eu, eu }, rules = {
@@ -64,6 +81,23 @@ describe('a hook', function()
     local new = c:add { labels = { area = 'asia' } }
     c:run(10)
     assert.error_matches(function() c:admin('region.move', { id = 1, from = 1, to = new }) end, 'it is reserved')
+    assert.is_truthy(c:decisions())
+    c:close()
+  end)
+
+  it('that fails for a store that has changed sends no replica there, and takes none away', function()
+    local c = sim.cluster { stores = 5, params = { placement = { max_down_ms = 20000 } }, rules = { eu = [[
+      local SITES = { fra = { eu = true } }
+      return { may_hold = function(store) return SITES[store.flags.site or 'fra'].eu end }]] } }
+    c:wait(function() return status_of(c, 'eu') and c:is_healthy() end, 30, 'the rule is in force')
+    assert.same({ 1, 2, 3 }, c:holders '')
+    for _, id in ipairs { 1, 2, 4 } do c:admin('store.set', { id = id, flags = { site = 'nyc' } }) end
+    c:run(10)
+    assert.error_matches(function() c:admin('region.move', { id = 1, from = 3, to = 4 }) end, 'not rated yet')
+    assert.same({ 1, 2, 3 }, c:holders '')
+    c:kill(3)
+    c:wait(function() return #c:regions_on(3) == 0 end, 60, 'the lost replica is replaced')
+    assert.same({ 1, 2, 5 }, c:holders '')
     assert.is_truthy(c:decisions())
     c:close()
   end)

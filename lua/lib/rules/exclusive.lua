@@ -5,11 +5,10 @@
 --                                        store 1  2  3  4
 --   vip                    [ vip/ )      voter x  x  .  .
 --   vip (exclusive)   .....)      [.....  voter .  .  x  x
+local hooks = require 'lib.rules.hooks'
 local ranges = require 'lib.rules.ranges'
 
 local exclusive = {}
-
-local NOT_RATED = ' (it is not rated yet)' -- by a hook that fails: it may turn out to be reserved
 
 --- Returns the row for the keys outside of a rule's scope.
 ---@param row kv.TableRule  one of the rule's own
@@ -18,7 +17,7 @@ local NOT_RATED = ' (it is not rated yet)' -- by a hook that fails: it may turn 
 function exclusive.row(row, covered)
   local bounds, answers = ranges.minus({ '', ranges.END }, ranges.join(covered)), {}
   local voter, learner = assert(row.voter), assert(row.learner)
-  local function reserves(answer) return answer == 0 or row.reasons[answer] == NOT_RATED end
+  local function reserves(answer) return answer == 0 or row.reasons[answer] == hooks.NOT_RATED end -- it may turn out to be allowed
   for i = 1, #voter do answers[i] = (reserves(voter:byte(i)) or reserves(learner:byte(i))) and '\1' or '\0' end
   local outside, reserved = bounds[1] and ranges.of_bounds(bounds) or {}, table.concat(answers)
   return { name = row.name .. ' (exclusive)', scope = 'all other keys', from = outside.from, to = outside.to, gaps = outside.gaps,

@@ -95,7 +95,7 @@ local function answers(rules, role, columns)
     for _, rule in ipairs(asked) do
       local answer = columns[id] and rule[role]:byte(columns[id])
       if answer ~= 0 then
-        why = ('forbidden by rule %s%s'):format(rule.name, not answer and ' (it is not rated yet)' or rule.reasons[answer])
+        why = ('forbidden by rule %s%s'):format(rule.name, not answer and hooks.NOT_RATED or rule.reasons[answer])
         break
       end
     end
@@ -170,7 +170,8 @@ local function make_row(rule, stores, range)
     return hooks.allows(rule, 'may_hold', store, params)
   end) or nil
   for role, hook in pairs { learner = given.may_learn and 'may_learn' or 'may_hold', leader = 'may_lead' } do
-    row[role] = given[hook] and ask(row, stores, function(store) return hooks.allows(rule, hook, store, params) end)
+    local as_voters = hook == 'may_hold' and not next(limits) and row.voter
+    row[role] = as_voters or given[hook] and ask(row, stores, function(store) return hooks.allows(rule, hook, store, params) end)
   end
   return row
 end
@@ -188,14 +189,16 @@ local function having(rules, ...)
   return some
 end
 
--- Returns the columns of the stores to which one of the rules forbids the role.
+-- Returns the columns of the stores to which one of the rules forbids the role. One that is not rated may keep its replicas.
 ---@param rules kv.TableRule[]
 ---@param role kv.Role
 ---@return table<integer, true>
 local function forbidden(rules, role)
   local columns = {}
   for _, rule in ipairs(having(rules, role)) do
-    for column in rule[role]:gmatch '()%Z' do columns[column] = true end
+    for column in rule[role]:gmatch '()%Z' do
+      if rule.reasons[rule[role]:byte(column)] ~= hooks.NOT_RATED then columns[column] = true end
+    end
   end
   return columns
 end

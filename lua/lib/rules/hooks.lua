@@ -3,11 +3,14 @@
 --
 --   hooks.begin() ... the table is made, the passes run ... hooks.finish() --> the failures, for the PD leader
 --
--- 1. In a plan, a soft hook that has failed is not asked again for a while, and a hard one keeps its last answers.
+-- 1. In a plan, a soft hook that has failed is not asked again for a while, and a hard one keeps only its refusals.
 -- 2. Between plans nothing is caught or remembered, so a question such as `region why` cannot turn a hook off.
 local mistakes = require 'lib.rules.mistakes'
 
 local hooks = {}
+
+local NOT_RATED = 'it is not rated yet'
+hooks.NOT_RATED = (' (%s)'):format(NOT_RATED) -- as a reason in the table: the store gets nothing, and may keep what it has
 
 local RETRY_MS, RETRY_ENDLESS_MS = 60000, 600000 -- a change of stores or namespaces ends both earlier
 local FAILURES_MAX, TEXT_BYTES_MAX = 20, 300     -- that are reported
@@ -124,8 +127,9 @@ end
 
 local last ---@type kv.LastAnswers?
 
--- Returns the answer of the table in force. Only a hook that has worked in these very rules has last answers, or one that
--- was failing before they were changed: so a change that breaks a hook loosens nothing.
+-- Returns the refusal of the table in force. If that allows the store, it is not rated: the answer was for other labels or
+-- flags. Only a hook that has worked in these very rules has last answers, or one that was failing before they were
+-- changed: so a change that breaks a hook loosens nothing.
 ---@param answers kv.LastAnswers
 ---@param rule kv.CheckedRule
 ---@param hook string
@@ -147,9 +151,16 @@ local function last_answer(answers, rule, hook, id)
     answers.is_lacking = true
     return false
   end
-  if not column then return false, 'it is not rated yet' end
-  local answer = row[role]:byte(column)
-  return answer == 0, answer ~= 0 and row.reasons[answer]:match '^ %((.*)%)$' or nil
+  local answer = column and row[role]:byte(column) or 0
+  return false, answer == 0 and NOT_RATED or row.reasons[answer]:match '^ %((.*)%)$'
+end
+
+---@param map table
+---@return table
+local function copy_of(map)
+  local copy = {}
+  for name, value in pairs(map) do copy[name] = value end
+  return setmetatable(copy, getmetatable(map))
 end
 
 -- Returns a text that is the same whenever a hard hook must give the same answer.
@@ -174,9 +185,10 @@ end
 ---@return boolean
 ---@return any why
 function hooks.allows(rule, hook, store, params)
-  local f = rule.given[hook]
+  local f, own = rule.given[hook], copy_of(store) -- what a hook writes there must not reach other rules
+  own.labels, own.flags = copy_of(store.labels), copy_of(store.flags)
   if not (guard and now and last) then
-    local answer, why = mistakes.watch(rule, hook, f, store, params)
+    local answer, why = mistakes.watch(rule, hook, f, own, params)
     return mistakes.to_boolean(rule, hook, answer), why
   end
   local question = (next(last.loops) or next(loops)) and question_of(rule, hook, store) or ''
@@ -184,7 +196,7 @@ function hooks.allows(rule, hook, store, params)
   if text then
     loops[question] = text
   elseif not last.stopped[rule.name] then
-    local ok, answer, why = mistakes.watch(rule, hook, guard, f, store, params)
+    local ok, answer, why = mistakes.watch(rule, hook, guard, f, own, params)
     if ok then return mistakes.to_boolean(rule, hook, answer), why end
     text = describe(rule, hook, answer)
     if why then loops[question_of(rule, hook, store)], last.stopped[rule.name], loops_found = text, true, loops_found + 1 end

@@ -32,7 +32,8 @@ struct pd_directive {
     uint64_t last_step;
     /* ENDED: done or given up; its row is not deleted yet */
     enum { PD_DIRECTIVE_NEW, PD_DIRECTIVE_SAVED, PD_DIRECTIVE_ENDED } state;
-    bool in_write; /* a write that saves the present `state` is in flight */
+    bool was_allowed; /* by an earlier table of rules, so nobody has forced it. Not saved */
+    bool in_write;    /* a write that saves the present `state` is in flight */
 };
 struct pd_directives {
     struct list items; /* struct pd_directive.node, the oldest first */

@@ -67,6 +67,39 @@ static err_t check_replacement(struct pd *pd, const struct pd_rules *table, stru
     return ERR_OK;
 }
 
+/* Checks the end of a move. `source`: the store `from`; NULL if it is 0 or unknown. */
+static err_t check_end(const struct pd_rules *t, const struct pd_region_view *r, uint64_t from,
+                       const struct pd_store_view *source, uint64_t to, bool learner, struct err *e)
+{
+    err_t rc =
+        to != 0 ? pd_rules_allow(t, r, learner ? PD_AS_LEARNER : PD_AS_VOTER, to, from, e) : ERR_OK;
+    return rc == ERR_OK ? pd_rules_let_leave(t, r, source, to, e) : rc;
+}
+
+/* Checks the end of a directive against the table in force. */
+static err_t check_directive(struct pd *pd, const struct pd_directive *d,
+                             const struct pd_region_view *r, struct err *e)
+{
+    const struct pd_store_status *status = pd_stores_find(&pd->stores, d->from);
+    const struct pd_store_view source =
+        status != NULL ? pd_stores_view(status, env_now(pd->env)) : (struct pd_store_view){ 0 };
+    return check_end(pd->rules.table, r, d->from, status != NULL ? &source : NULL, d->to,
+                     d->learner, e);
+}
+
+/* Before the table changes: finds the directives of forced regions that override no rule themselves. */
+static void note_allowed_directives(struct pd *pd)
+{
+    list_for_each(node, &pd->directives.items) {
+        struct pd_directive *d = container_of(node, struct pd_directive, node);
+        const struct pd_region *region = pd_regions_find(&pd->regions, d->region);
+        if (region == NULL || !region->forced)
+            continue;
+        const struct pd_region_view r = pd_view_region(pd, region);
+        d->was_allowed = d->was_allowed || check_directive(pd, d, &r, NULL) == ERR_OK;
+    }
+}
+
 bool pd_enforce_offer(struct pd *pd, struct bytes row)
 {
     struct pd_rules_state *s = &pd->rules;
@@ -89,6 +122,7 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
         pd_rules_free(table);
         return false;
     }
+    note_allowed_directives(pd);
     pd_rules_free(s->table);
     s->table = table;
     s->unsaved = true;
@@ -164,15 +198,6 @@ static bool must_hand_over(const struct pd_view *view, const struct pd_region_vi
            check_leader(view, r, s, NULL) != ERR_OK;
 }
 
-/* Checks the end of a move. `source`: the store `from`; NULL if it is 0 or unknown. */
-static err_t check_end(const struct pd_rules *t, const struct pd_region_view *r, uint64_t from,
-                       const struct pd_store_view *source, uint64_t to, bool learner, struct err *e)
-{
-    err_t rc =
-        to != 0 ? pd_rules_allow(t, r, learner ? PD_AS_LEARNER : PD_AS_VOTER, to, from, e) : ERR_OK;
-    return rc == ERR_OK ? pd_rules_let_leave(t, r, source, to, e) : rc;
-}
-
 err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
                        const struct pd_region_view *r, const struct pd_proposal *p, struct err *e)
 {
@@ -198,16 +223,12 @@ static bool cancel_if_forbidden(struct pd *pd, const struct pd_directive *d,
 {
     const struct pd_region *region = pd_regions_find(&pd->regions, d->region);
     struct err e = { 0 };
-    if (d->state == PD_DIRECTIVE_ENDED || d->to == 0 || region == NULL || region->forced)
+    if (d->state == PD_DIRECTIVE_ENDED || d->to == 0 || region == NULL ||
+        (region->forced && !d->was_allowed))
         return false;
     const struct pd_region_view view = pd_view_region(pd, region), *r = &view;
-    const struct pd_store_status *status = pd_stores_find(&pd->stores, d->from);
-    const struct pd_store_view source =
-        status != NULL ? pd_stores_view(status, env_now(pd->env)) : (struct pd_store_view){ 0 };
     const struct pd_peer_view *target = pd_check_find_peer(r, d->to);
-    if ((target != NULL && !target->learner) ||
-        check_end(pd->rules.table, r, d->from, status != NULL ? &source : NULL, d->to, d->learner,
-                  &e) == ERR_OK)
+    if ((target != NULL && !target->learner) || check_directive(pd, d, r, &e) == ERR_OK)
         return false;
     *ret = (struct pd_proposal){
         .kind = PD_CANCEL, .region_id = r->id, .conf_ver = r->conf_ver, .version = r->version

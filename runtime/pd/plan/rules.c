@@ -14,6 +14,7 @@ enum { GAP_KEYS_MAX = 100000 }; /* of all rules */
 enum { WHY_BYTES = 128 };
 #define TEXT_OF(b) (int)(b).len, (b).len > 0 ? (const char *)(b).data : "" /* for %.*s */
 #define NONE       ((struct bytes){ 0 })
+#define NOT_RATED  BYTES(" (it is not rated yet)")
 #define ABSENT     SIZE_MAX /* the column of a store that is not in the table */
 
 size_t pd_rules_find(const struct pd_rules *t, struct bytes key)
@@ -210,9 +211,16 @@ static void limit(const struct pd_rules *t, struct pd_segment *s, const struct v
         s->max_per[i] = (uint8_t)most;
 }
 
+/* Returns true if a replica or leader breaks a rule that has this answer for its store. */
+static bool is_violation(const struct value *reasons, uint8_t answer)
+{
+    return answer != 0 && !bytes_equal(buf_bytes(&reasons->items[answer - 1].bytes), NOT_RATED);
+}
+
 static void add_to_segment(const struct pd_rules *t, const struct pd_rule *rule,
                            struct pd_segment *s)
 {
+    const struct value *reasons = value_get(rule->fields, "reasons");
     s->voters = rule->voters >= 0 ? rule->voters : s->voters;
     s->learners = rule->learners >= 0 ? rule->learners : s->learners;
     s->minimum = rule->minimums.len > 0 ? rule : s->minimum;
@@ -225,7 +233,8 @@ static void add_to_segment(const struct pd_rules *t, const struct pd_rule *rule,
         if ((rule->answers[duty].len > 0 || s->limited != 0) && s->forbidden == NULL)
             s->forbidden = must_calloc(t->stores->count, 1);
         for (size_t i = 0; i < rule->answers[duty].len; i++)
-            s->forbidden[i] |= (uint8_t)((rule->answers[duty].data[i] != 0) << duty);
+            s->forbidden[i] |=
+                (uint8_t)(is_violation(reasons, rule->answers[duty].data[i]) << duty);
     }
 }
 
@@ -468,7 +477,7 @@ static err_t allow_by_rule(const struct pd_rules *t, const struct pd_rule *rule,
     uint8_t answer =
         column != ABSENT && rule->answers[duty].len > 0 ? rule->answers[duty].data[column] : 0;
     if (column == ABSENT && rule->answers[duty].len > 0)
-        why = BYTES(" (it is not rated yet)");
+        why = NOT_RATED;
     else if (answer != 0)
         why = buf_bytes(&value_get(rule->fields, "reasons")->items[answer - 1].bytes);
     else if (duty == PD_AS_VOTER && rule->isolated != NULL &&

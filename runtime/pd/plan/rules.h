@@ -15,7 +15,8 @@
  *   u8 bytes that it shares with the key before | u16, big endian: length of the rest | the rest
  *
  * 1. All rules that cover a key of a region hold for the region. Of the counts, the last rule's counts.
- * 2. A store that is not in the table gets nothing that a rule restricts, but what it has is no violation.
+ * 2. A store that is not in the table gets nothing that a rule restricts, but what it has is no violation. So it is
+ *    with the reason " (it is not rated yet)", which a hook that fails leaves.
  * 3. Minimums (`min_per`) are counts too. They apply if their sum is at most the region's voters, count only voters on
  *    usable and allowed stores, and ask for no more than there are such stores. */
 #pragma once
