@@ -1,12 +1,92 @@
-#include "script/app.h"
+/* Loads an app, and runs its calls.
+ *
+ * Files are compiled once. A call runs the compiled file of its procedure, and then the function that this returns. So
+ * it gets new upvalues and new modules, and cannot leave anything behind but garbage. A function without upvalues has
+ * nothing to renew, and is kept. */
+#include "app_int.h"
 
 #include <stdatomic.h>
 
 #include "base/must.h"
+#include "base/utf8.h"
+#include "policy/lint.h"
+#include "policy/sources.h"
+#include "sandbox/sandbox.h"
+
+enum { PATH_BYTES = 200, ARGUMENTS_MAX = 4000, MESSAGE_MAX = 900 };
+enum { HANDLER = 1, RUN, COLLECT, DESCRIBE }; /* the stack between calls */
+/* a list for each procedure; it has the function only if the file need not run again */
+enum { PROCEDURE_FILE = 1, PROCEDURE_READ_ONLY, PROCEDURE_LINE, PROCEDURE_FUNCTION };
+static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
+
+/* ---- Files ---- */
 
 struct script_app_files {
     atomic_uint references;
+    size_t count;
+    struct file {
+        char *name, *module; /* "lib/stock.lua", "lib.stock" */
+        struct buf text;
+    } list[];
 };
+
+static bool is_file_name(struct bytes name)
+{
+    size_t stem = name.len - strlen(SUFFIX);
+    if (name.len <= strlen(SUFFIX) || name.len > PATH_BYTES || !utf8_is_valid(name) ||
+        memcmp(name.data + stem, SUFFIX, strlen(SUFFIX)) != 0 || name.data[stem - 1] == '/')
+        return false;
+    for (size_t i = 0; i < stem; i++)
+        if (name.data[i] < ' ' || strchr(".:\\", name.data[i]) != NULL ||
+            (name.data[i] == '/' && (i == 0 || name.data[i - 1] == '/')))
+            return false;
+    return true;
+}
+
+static err_t add_file(struct script_app_files *files, const struct value *item, struct err *e)
+{
+    struct bytes name = value_get_bytes(item, "name", BYTES(""));
+    char path[PATH_BYTES + 1] = "";
+    snprintf(path, sizeof path, "%.*s", (int)name.len, name.len > 0 ? (const char *)name.data : "");
+    if (!is_file_name(name))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "\"%s\" cannot be a file of an app: use a path such as lib/stock.lua, with "
+                       "no other dot and at most %d bytes",
+                       path, PATH_BYTES);
+    for (size_t i = 0; i < files->count; i++)
+        if (strcmp(files->list[i].name, path) == 0)
+            return err_set(e, ERR_INVALID_ARGUMENT, "the app has \"%s\" twice", path);
+    struct file *file = &files->list[files->count++];
+    *file = (struct file){ .name = must_strdup(path), .module = must_strdup(path) };
+    file->module[name.len - strlen(SUFFIX)] = '\0';
+    for (char *slash = file->module; (slash = strchr(slash, '/')) != NULL;)
+        *slash = '.';
+    must_append(&file->text, value_get_bytes(item, "text", BYTES("")));
+    return ERR_OK;
+}
+
+err_t script_app_files_new(const struct value *list, struct script_app_files **ret, struct err *e)
+{
+    if (list == NULL || list->kind != VALUE_LIST)
+        return err_set(e, ERR_DATA_LOSS, "the list of the app's files is damaged");
+    size_t bytes = 0;
+    for (size_t i = 0; i < list->count; i++)
+        bytes += value_get_bytes(&list->items[i], "text", BYTES("")).len;
+    if (list->count > SCRIPT_FILES_MAX || bytes > SCRIPT_BUNDLE_MAX)
+        return err_set(e, ERR_TOO_LARGE, "an app has at most %d files and %d bytes",
+                       SCRIPT_FILES_MAX, SCRIPT_BUNDLE_MAX);
+    struct script_app_files *files =
+        must_calloc(1, sizeof *files + list->count * sizeof files->list[0]);
+    atomic_init(&files->references, 1);
+    err_t rc = ERR_OK;
+    for (size_t i = 0; rc == ERR_OK && i < list->count; i++)
+        rc = add_file(files, &list->items[i], e);
+    if (rc == ERR_OK)
+        *ret = files;
+    else
+        script_app_files_release(files);
+    return rc;
+}
 
 struct script_app_files *script_app_files_retain(struct script_app_files *files)
 {
@@ -16,27 +96,410 @@ struct script_app_files *script_app_files_retain(struct script_app_files *files)
 
 void script_app_files_release(struct script_app_files *files)
 {
-    if (files != NULL && --files->references == 0)
-        free(files);
+    if (files == NULL || --files->references > 0)
+        return;
+    for (size_t i = 0; i < files->count; i++) {
+        free(files->list[i].name);
+        free(files->list[i].module);
+        buf_free(&files->list[i].text);
+    }
+    free(files);
+}
+
+static bool is_procedure(const struct file *file)
+{
+    return strncmp(file->name, PROCEDURES, strlen(PROCEDURES)) == 0;
+}
+
+/* ---- A call ---- */
+
+/* Replaces what a procedure's file has returned, on top of the stack, with its function. */
+static void take_function(lua_State *L)
+{
+    if (!lua_istable(L, -1))
+        return;
+    lua_getfield(L, -1, "run");
+    lua_remove(L, -2);
+}
+
+static bool push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call)
+{
+    script_app_push_bytes(L, call->procedure);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
+    lua_pushvalue(L, 1);
+    lua_rawget(L, 2);
+    call->is_known = !lua_isnil(L, 3);
+    if (!call->is_known)
+        return false;
+    lua_rawgeti(L, 3, PROCEDURE_READ_ONLY);
+    call->is_read_only = lua_toboolean(L, -1);
+    lua_rawgeti(L, 3, PROCEDURE_LINE);
+    app->run.line = (int)lua_tointeger(L, -1);
+    lua_rawgeti(L, 3, PROCEDURE_FUNCTION);
+    if (lua_isnil(L, -1)) {
+        lua_rawgeti(L, 3, PROCEDURE_FILE);
+        lua_call(L, 0, 1);
+        take_function(L);
+    }
+    lua_replace(L, 1);
+    lua_settop(L, 1);
+    return true;
+}
+
+static void push_arguments(lua_State *L, struct script_app *app, struct bytes in)
+{
+    struct msgpack_token list;
+    uint32_t count = 0;
+    app->run.rc = ERR_TOO_LARGE;
+    if (in.len > SCRIPT_APP_VALUES_MAX)
+        script_app_raise(L, "the arguments have %zu bytes: at most %d", in.len,
+                         SCRIPT_APP_VALUES_MAX);
+    app->run.rc = ERR_INVALID_ARGUMENT;
+    if (in.len > 0 &&
+        (msgpack_check_list(in, &count, &app->error) != ERR_OK || !msgpack_next(&in, &list)))
+        script_app_raise(L, "the arguments are malformed: %.200s", app->error.msg);
+    if (count > ARGUMENTS_MAX)
+        script_app_raise(L, "a call has at most %d arguments: pass a list", ARGUMENTS_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        script_app_unpack(L, &in);
+    app->run.rc = ERR_CALL_FAILED;
+}
+
+static err_t conclude(lua_State *L, struct script_app *app, struct buf *result)
+{
+    if (lua_touserdata(L, 1) == app)
+        return ERR_CALL_WAITS;
+    app->run.has_returned = true;
+    if (app->run.waits)
+        script_app_raise(L, "tx:wait() works only as `return tx:wait()`");
+    if (lua_gettop(L) == 0)
+        lua_pushboolean(L, true);
+    bool is_refused = !lua_toboolean(L, 1) && !lua_isnoneornil(L, 2);
+    script_app_pack(L, is_refused ? 2 : 1, is_refused ? 1 : lua_gettop(L), result);
+    return is_refused ? ERR_CALL_REFUSED : ERR_OK;
+}
+
+static int l_run(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    struct script_app_call *call = app->run.call;
+    if (call->procedure.len > SCRIPT_APP_NAME_MAX || !push_procedure(L, app, call)) {
+        struct bytes name = utf8_cut(call->procedure, SCRIPT_APP_NAME_MAX);
+        app->run.rc = err_set(&app->error, ERR_NOT_FOUND,
+                              "the app has no procedure \"%.*s\": check the name, or push the app",
+                              (int)name.len, name.len > 0 ? (const char *)name.data : "");
+        app->run.has_left = true;
+        return 0;
+    }
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.tx);
+    push_arguments(L, app, call->arguments);
+    lua_call(L, lua_gettop(L) - 1, LUA_MULTRET);
+    app->run.rc = conclude(L, app, call->result);
+    return 0;
+}
+
+/* The message handler: notes the line while the stack still exists. */
+static int l_locate(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    if (!app->run.has_left)
+        script_app_locate(L, app);
+    return 1;
+}
+
+static int l_describe(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    if (lua_istable(L, 1)) {
+        app->run.rc = script_app_tx_code(L, 1);
+        lua_pushliteral(L, "message");
+        lua_rawget(L, 1);
+    }
+    script_sandbox_tostring(L, lua_isstring(L, -1) ? -1 : 1);
+    return 1;
+}
+
+static bool ends_with(struct bytes text, const char *end)
+{
+    size_t len = strlen(end);
+    return text.len >= len && memcmp(text.data + text.len - len, end, len) == 0;
+}
+
+static bool has_place(struct bytes text)
+{
+    const uint8_t *colon = text.len > 0 ? memchr(text.data, ':', text.len) : NULL;
+    return colon != NULL && ends_with(bytes_from(text.data, (size_t)(colon - text.data)), SUFFIX);
+}
+
+/* Sets the message of a call that has not returned, or has exceeded a limit. The error is on top of the stack. */
+static err_t explain(struct script_app *app, int status)
+{
+    struct script_state *s = app->state;
+    struct script_app_call *call = app->run.call;
+    char limit[96];
+    const char *advice = "";
+    struct bytes text = BYTES("an error without a message");
+    if (status == LUA_ERRMEM && s->breach == ERR_OK)
+        s->breach = ERR_NOMEM;
+    if (s->breach == ERR_OK && !app->run.has_left) {
+        lua_pushvalue(s->L, DESCRIBE);
+        lua_insert(s->L, -2);
+        (void)lua_pcall(s->L, 1, 1, 0);
+        if (lua_type(s->L, -1) == LUA_TSTRING)
+            text = script_app_bytes(s->L, -1);
+    }
+    err_t rc = app->run.rc;
+    if (app->run.has_left) {
+        text = BYTES(app->error.msg);
+    } else if (s->breach != ERR_OK) {
+        rc = ERR_CALL_OVER_BUDGET;
+        text = BYTES(script_limit_text(s, limit, sizeof limit));
+        advice = s->breach == ERR_NOMEM ? " (procedures.memory_bytes): hold less data at once"
+                                        : " (procedures.instructions): do less in one call";
+    } else if (ends_with(text, "stack overflow") || ends_with(text, "calls are nested too deep")) {
+        rc = ERR_CALL_OVER_BUDGET;
+        advice = ": does a function call itself without end?";
+    }
+    buf_clear(call->result);
+    if (!has_place(text) && app->place[0] != '\0')
+        must_append(call->result, BYTES(app->place));
+    else if (!has_place(text) && call->is_known)
+        must_printf(call->result, "%s%.*s%s:%d: %s", PROCEDURES, (int)call->procedure.len,
+                    (const char *)call->procedure.data, SUFFIX, app->run.line,
+                    app->run.has_returned ? "in its result: " : "");
+    must_append(call->result, utf8_cut(text, MESSAGE_MAX));
+    must_append(call->result, BYTES(advice));
+    return rc;
+}
+
+static void forget_modules(struct script_app *app)
+{
+    if (!app->run.has_modules)
+        return;
+    lua_pushboolean(app->state->L, false);
+    lua_rawseti(app->state->L, LUA_REGISTRYINDEX, app->refs.modules);
+    app->run.has_modules = false;
+}
+
+/* Each cycle only halves Lua's stack and buffers, so it takes several. */
+static int l_collect(lua_State *L)
+{
+    const struct script_state *s = script_state_of(L);
+    for (uint64_t before = UINT64_MAX; s->memory < before - before / 16;) {
+        before = s->memory;
+        lua_gc(L, LUA_GCCOLLECT, 0);
+    }
+    return 0;
+}
+
+err_t script_app_call(struct script_app *app, struct script_app_call *call)
+{
+    struct script_state *s = app->state;
+    app->run = (struct script_app_run){ .call = call, .rc = ERR_CALL_FAILED };
+    app->place[0] = '\0';
+    call->is_known = call->is_read_only = false;
+    buf_clear(call->result);
+    prng_seed(&s->prng, call->seed);
+    lua_pushvalue(s->L, RUN);
+    int status = script_state_call(s, HANDLER);
+    err_t rc = app->run.rc;
+    if (status != 0 || s->breach != ERR_OK || app->run.has_left)
+        rc = explain(app, status);
+    else if (rc == ERR_CALL_WAITS)
+        must_append(call->result, BYTES("the procedure waits, and has done nothing"));
+    call->instructions = s->instructions;
+    lua_settop(s->L, DESCRIBE);
+    forget_modules(app);
+    app->run.call = NULL;
+    /* garbage counts for the limit, so the next call must not find much */
+    if (s->memory > app->loaded_bytes + (s->memory_max - app->loaded_bytes) / 8 ||
+        s->breach == ERR_NOMEM) {
+        lua_pushvalue(s->L, COLLECT);
+        (void)lua_pcall(s->L, 0, 0, 0);
+        lua_settop(s->L, DESCRIBE);
+    }
+    return rc;
+}
+
+/* ---- Loading ---- */
+
+static int keep(lua_State *L)
+{
+    return luaL_ref(L, LUA_REGISTRYINDEX);
+}
+
+static int l_prepare(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    script_app_globals_open(L, app);
+    script_app_tx_open(L, app);
+    app->refs.tx = keep(L);
+    lua_newtable(L);
+    app->refs.procedures = keep(L);
+    lua_pushboolean(L, false);
+    app->refs.modules = keep(L);
+    lua_newtable(L);
+    for (size_t i = 0; i < app->files->count; i++) {
+        const struct file *file = &app->files->list[i];
+        if (script_sources_compile(L, buf_bytes(&file->text),
+                                   lua_pushfstring(L, "@%s", file->name)) != 0)
+            return lua_error(L);
+        lua_setfield(L, -3, file->module);
+        lua_pop(L, 1);
+    }
+    app->refs.chunks = keep(L);
+    lua_createtable(L, DESCRIBE, 0);
+    const lua_CFunction entries[] = {
+        [HANDLER] = l_locate, [RUN] = l_run, [COLLECT] = l_collect, [DESCRIBE] = l_describe
+    };
+    for (int i = HANDLER; i <= DESCRIBE; i++) {
+        lua_pushcfunction(L, entries[i]);
+        lua_rawseti(L, -2, i);
+    }
+    app->refs.entries = keep(L);
+    return 0;
+}
+
+/* Returns whether the table at `index` says read_only. */
+static bool read_declaration(lua_State *L, int index, const struct file *file)
+{
+    bool is_read_only = false;
+    for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1)) {
+        const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
+        if (strcmp(key, "read_only") == 0 && lua_isboolean(L, -1))
+            is_read_only = lua_toboolean(L, -1);
+        else if (strcmp(key, "run") != 0)
+            script_app_raise(L, "%s:1: a procedure's table has only `run` and `read_only = true`",
+                             file->name);
+    }
+    return is_read_only;
+}
+
+static int l_load(lua_State *L)
+{
+    enum { CHUNK = 3, RESULT, ENTRY };
+    struct script_app *app = script_app_of(L);
+    const struct file *file = lua_touserdata(L, 1);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.chunks);
+    lua_getfield(L, -1, file->module);
+    lua_pushvalue(L, CHUNK);
+    lua_call(L, 0, 1);
+    if (!is_procedure(file))
+        return 0;
+    bool is_read_only = lua_istable(L, RESULT) && read_declaration(L, RESULT, file);
+    take_function(L);
+    struct bytes name = bytes_from(file->name + strlen(PROCEDURES),
+                                   strlen(file->name) - strlen(PROCEDURES) - strlen(SUFFIX));
+    if (!lua_isfunction(L, RESULT))
+        script_app_raise(L,
+                         "%s:1: the file must return a function, or { read_only = true, run = "
+                         "function }; shared code belongs in lib/",
+                         file->name);
+    if (name.len > SCRIPT_APP_NAME_MAX)
+        script_app_raise(L, "%s:1: a procedure's name has at most %d bytes", file->name,
+                         SCRIPT_APP_NAME_MAX);
+    lua_Debug function;
+    lua_pushvalue(L, RESULT);
+    lua_getinfo(L, ">Su", &function);
+    bool is_here = strcmp(function.source + 1, file->name) == 0;
+    lua_createtable(L, PROCEDURE_FUNCTION, 0);
+    lua_pushvalue(L, CHUNK);
+    lua_rawseti(L, ENTRY, PROCEDURE_FILE);
+    lua_pushboolean(L, is_read_only);
+    lua_rawseti(L, ENTRY, PROCEDURE_READ_ONLY);
+    lua_pushinteger(L, is_here ? function.linedefined : 1);
+    lua_rawseti(L, ENTRY, PROCEDURE_LINE);
+    function.nups == 0 ? lua_pushvalue(L, RESULT) : lua_pushnil(L);
+    lua_rawseti(L, ENTRY, PROCEDURE_FUNCTION);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
+    script_app_push_bytes(L, name);
+    lua_pushvalue(L, ENTRY);
+    lua_rawset(L, -3);
+    return 0;
+}
+
+static err_t load(struct script_app *app, uint64_t instructions, struct err *e)
+{
+    struct script_state *s = app->state;
+    s->app = app;
+    err_t rc = script_state_run(s, NULL, l_prepare, NULL, e);
+    s->budget = instructions;
+    for (size_t i = 0; rc == ERR_OK && i < app->files->count; i++) {
+        struct file *file = &app->files->list[i];
+        rc = script_state_run(s, NULL, l_load, file, e);
+        if (rc != ERR_OK && !has_place(buf_bytes(&s->error_text)))
+            err_wrap(e, rc, "%s:1", file->name);
+        forget_modules(app);
+    }
+    return rc == ERR_OK ? script_state_run(s, NULL, l_collect, NULL, e) : rc;
 }
 
 err_t script_app_open(struct script_app_files *files, const struct script_app_limits *limits,
                       struct script_app **ret, struct err *e)
 {
-    (void)files;
-    (void)limits;
-    (void)ret;
-    return err_set(e, ERR_UNIMPLEMENTED, "this program cannot load apps");
+    struct script_state_config config = { .memory_bytes = limits->memory_bytes,
+                                          .instructions = UINT64_MAX,
+                                          .charges_memory = true };
+    struct script_app *app = must_calloc(1, sizeof *app);
+    app->files = script_app_files_retain(files);
+    err_t rc = script_state_open(&config, &app->state, e);
+    if (rc == ERR_OK)
+        rc = load(app, limits->instructions, e);
+    if (rc != ERR_OK) {
+        script_app_close(app);
+        return rc;
+    }
+    lua_State *L = app->state->L;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.entries);
+    for (int i = HANDLER; i <= DESCRIBE; i++)
+        lua_rawgeti(L, 1, i);
+    lua_remove(L, 1);
+    app->loaded_bytes = app->state->memory;
+    *ret = app;
+    return ERR_OK;
 }
 
 void script_app_close(struct script_app *app)
 {
-    (void)app;
+    if (app == NULL)
+        return;
+    script_state_close(app->state);
+    script_app_files_release(app->files);
+    buf_free(&app->packed);
+    buf_free(&app->text);
+    free(app);
 }
 
-err_t script_app_call(struct script_app *app, struct script_app_call *call)
+/* ---- Checking ---- */
+
+static bool is_global(struct bytes name)
 {
-    (void)app;
-    (void)call;
-    return ERR_UNIMPLEMENTED;
+    static const char *const changed[] = { "json", "log", "i64", "host", "modules", "keys" };
+    bool is_changed = false;
+    for (size_t i = 0; i < sizeof changed / sizeof changed[0]; i++)
+        is_changed = is_changed || bytes_equal(name, BYTES(changed[i]));
+    return script_sandbox_has_global(name) != is_changed;
+}
+
+err_t script_app_check(struct script_app_files *files, const struct script_app_limits *limits,
+                       struct err *e)
+{
+    struct script_app *app = NULL;
+    struct script_finding found;
+    bool has_procedure = false;
+    err_t rc = script_app_open(files, limits, &app, e);
+    script_app_close(app);
+    for (size_t i = 0; rc == ERR_OK && i < files->count; i++) {
+        struct bytes text = buf_bytes(&files->list[i].text);
+        has_procedure = has_procedure || is_procedure(&files->list[i]);
+        rc = utf8_check_text(&text, e); /* skips a byte order mark */
+        if (rc == ERR_OK && script_lint_with(text, is_global, &found))
+            rc = err_set(e, ERR_SCRIPT,
+                         "%s:%u: global '%s' does not exist for procedures (declare it local, or "
+                         "see docs/procedures.md for what there is)",
+                         files->list[i].name, found.line, found.name);
+    }
+    if (rc == ERR_OK && !has_procedure)
+        return err_set(e, ERR_SCRIPT, "the app has no procedure: add a file procedures/NAME.lua");
+    return rc;
 }

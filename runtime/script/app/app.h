@@ -14,7 +14,8 @@ enum {
 
 /* The files of an app, which never change. Any thread may use them; the last release frees them. */
 struct script_app_files;
-/* `files`: a list of { name, text }, such as "procedures/reserve.lua" and "lib/stock.lua". ERR_DATA_LOSS. */
+/* `files`: a list of { name, text }, such as "procedures/reserve.lua" and "lib/stock.lua".
+ * ERR_DATA_LOSS: it is no list; ERR_INVALID_ARGUMENT: a name is bad, or occurs twice; ERR_TOO_LARGE. */
 MUST_USE err_t script_app_files_new(const struct value *files, struct script_app_files **ret,
                                     struct err *e);
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
@@ -31,6 +32,10 @@ MUST_USE err_t script_app_open(struct script_app_files *files,
                                const struct script_app_limits *limits, struct script_app **ret,
                                struct err *e);
 void script_app_close(struct script_app *app); /* NULL is allowed */
+
+/* Loads the files like script_app_open(), and also refuses unknown globals and an app without procedures. */
+MUST_USE err_t script_app_check(struct script_app_files *files,
+                                const struct script_app_limits *limits, struct err *e);
 
 struct script_app_call {
     struct bytes procedure;
@@ -53,6 +58,7 @@ struct script_app_call {
  *   ERR_CALL_OVER_BUDGET   instructions, memory, depth of calls, or rows
  *   ERR_NOT_FOUND          there is no such procedure
  *   ERR_INVALID_ARGUMENT   the arguments are malformed
+ *   ERR_TOO_LARGE          the arguments, or what it writes
  *   ERR_CONFLICT           a tx:check() has failed
  *   any other              an error of the draft that the procedure has not caught, or txn_draft_must_leave(). Its
  *                          ERR_INVALID_ARGUMENT and ERR_NOT_FOUND become ERR_CALL_FAILED */

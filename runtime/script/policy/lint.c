@@ -214,6 +214,12 @@ static void declare_all(struct bytes text, struct names *names)
 
 bool script_lint(struct bytes text, struct script_finding *ret)
 {
+    return script_lint_with(text, script_sandbox_has_global, ret);
+}
+
+bool script_lint_with(struct bytes text, bool (*is_global)(struct bytes name),
+                      struct script_finding *ret)
+{
     struct names names = { .count = 0 };
     struct lexer l = { text.data, text.data + text.len, 1 };
     char open_brackets[NESTING_MAX]; /* the brackets around the token `t` */
@@ -235,7 +241,7 @@ bool script_lint(struct bytes text, struct script_finding *ret)
             depth > 0 && open_brackets[depth - 1] == '{' && token_is(&next, "=") &&
             (token_is(&previous, "{") || token_is(&previous, ",") || token_is(&previous, ";"));
         if (t.kind != NAME || is_field_or_label || is_table_key || is_declared(&names, t.text) ||
-            script_sandbox_has_global(t.text) || token_is(&t, "self") || token_is(&t, "goto"))
+            is_global(t.text) || token_is(&t, "self") || token_is(&t, "goto"))
             continue;
         snprintf(ret->name, sizeof ret->name, "%.*s", (int)t.text.len, (const char *)t.text.data);
         ret->line = t.line;

@@ -14,6 +14,9 @@ struct script_finding {
  * everywhere. So some mistakes are missed, but nothing correct is reported. In a file that declares 1,024 different
  * names or more, nothing is found. */
 bool script_lint(struct bytes text, struct script_finding *ret);
+/* The same for a state with other globals. */
+bool script_lint_with(struct bytes text, bool (*is_global)(struct bytes name),
+                      struct script_finding *ret);
 
 /* Appends a line to `report` for each of the first ten comparisons of an id with a number literal, such as
  * `region.leader == 1`: an id is a u64, which never equals a number. Ids are recognised by the names of their fields,

@@ -203,14 +203,28 @@ err_t script_state_continue(struct script_state *s, lua_CFunction body, void *ar
     return run_result(s, cpcall_status != 0 ? cpcall_status : entry.status, e);
 }
 
-err_t script_state_run(struct script_state *s, const struct script_stop *stop, lua_CFunction body,
-                       void *arg, struct err *e)
+static void renew_budget(struct script_state *s, const struct script_stop *stop)
 {
     s->instructions = 0;
     s->unchecked_bytes = 0;
     s->breach = ERR_OK;
     s->stop = stop;
+}
+
+err_t script_state_run(struct script_state *s, const struct script_stop *stop, lua_CFunction body,
+                       void *arg, struct err *e)
+{
+    renew_budget(s, stop);
     return script_state_continue(s, body, arg, e);
+}
+
+int script_state_call(struct script_state *s, int handler)
+{
+    renew_budget(s, NULL);
+    s->heavy = false;
+    s->stack = __builtin_frame_address(0);
+    script_limit_begin(s);
+    return lua_pcall(s->L, 0, 0, handler);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------- */

@@ -28,6 +28,7 @@ struct script_stop {
 
 struct script_sources; /* sources.h */
 struct script_caller;  /* api.h */
+struct script_app;     /* app.h */
 struct view;           /* view.h */
 
 /* A Lua state with its limits; used by one thread at a time. C functions that Lua calls get it with script_state_of().
@@ -66,6 +67,7 @@ struct script_state {
     struct view *view;
     /* number of the current plan; view objects of an earlier plan are refused */
     uint64_t plan_number;
+    struct script_app *app; /* whose procedures run in this state */
 };
 
 struct script_state_config {
@@ -92,6 +94,11 @@ MUST_USE err_t script_state_run(struct script_state *s, const struct script_stop
 /* Like script_state_run(), but continues the last run: with the rest of its budget, and with the same `stop`. */
 MUST_USE err_t script_state_continue(struct script_state *s, lua_CFunction body, void *arg,
                                      struct err *e);
+
+/* For many short runs: calls the function on top of the stack with a new budget. It has no arguments. Returns
+ * the status of lua_pcall(), whose message handler is at `handler`. The caller must look at s->breach, describe
+ * errors, and collect garbage. */
+int script_state_call(struct script_state *s, int handler);
 
 /* ---- For C functions called from Lua -------------------------------------------------------- */
 

@@ -5,6 +5,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "base/decimal.h"
 #include "limit.h"
 #include "u64.h"
 
@@ -191,6 +192,12 @@ static void add_integer(lua_State *L, luaL_Buffer *out, struct format_item *item
         if (item->conversion == 'd' || item->conversion == 'i')
             item->conversion = 'u';
         add_printed(out, item, "ll", (unsigned long long)x);
+        return;
+    }
+    int64_t exact; /* a negative i64 has become text, and a number could round it */
+    if (lua_type(L, index) == LUA_TSTRING &&
+        decimal_parse(bytes_from(lua_tostring(L, index), lua_objlen(L, index)), &exact)) {
+        add_printed(out, item, "ll", (long long)exact);
         return;
     }
     lua_Number number = luaL_checknumber(L, index);

@@ -1,0 +1,120 @@
+---@meta
+-- Type annotations of what a procedure can use, for editors. A node does not load this file.
+
+--- An integer of 64 bits. The node gives one only where a number would not be exact: beyond 2^53. Equal values are the
+--- same object, so == and table keys work. `<` and `==` need such an integer on both sides.
+---@class flotilla.I64
+---@operator add(flotilla.I64|number): flotilla.I64
+---@operator sub(flotilla.I64|number): flotilla.I64
+---@operator mul(flotilla.I64|number): flotilla.I64
+---@operator div(flotilla.I64|number): flotilla.I64
+---@operator mod(number): number
+---@operator unm: flotilla.I64
+---@operator concat(string): string
+
+---@alias flotilla.Integer integer|flotilla.I64
+
+---@param x string|flotilla.Integer decimal digits, or a whole number within 2^53
+---@return flotilla.I64
+function i64(x) end
+
+--- Writes a line to the log of the node that runs the call.
+---@param ... any
+function log(...) end
+
+---@class flotilla.Json
+---@field null lightuserdata stands for null, also in lists
+---@field encode fun(value: any): string
+---@field decode fun(text: string): any
+json = {}
+
+---@class flotilla.TxLease
+---@field key string
+---@field token flotilla.Integer
+
+---@class flotilla.TxExpiry at most one of these
+---@field ttl_ms? integer
+---@field expires_ms? integer milliseconds since 1970, like tx.now
+---@field lease? flotilla.TxLease the key ends with this lease
+---@field keep? boolean the key keeps its expiry or lease
+
+---@class flotilla.TxRange
+---@field prefix? string
+---@field from? string
+---@field to? string exclusive
+---@field limit? integer
+---@field reverse? boolean
+
+---@class flotilla.TxRow
+---@field key string
+---@field value string
+---@field version flotilla.Integer
+
+--- The first argument of a procedure. Its methods raise their errors.
+---@class flotilla.Tx
+---@field now integer the time of the call, in milliseconds since 1970
+---@field user? string the caller
+local Tx = {}
+
+---@param key string
+---@return string?
+function Tx:get(key) end
+
+---@param key string
+---@return string? value
+---@return flotilla.Integer version 0: absent, or written by this call
+function Tx:cas_get(key) end
+
+---@param key string
+---@return integer? ms when the key expires, like tx.now; nil: never, or it is absent
+function Tx:expiry(key) end
+
+---@param range? flotilla.TxRange
+---@return flotilla.TxRow[]
+function Tx:scan(range) end
+
+---@param key string
+---@param value string|number|flotilla.I64
+---@param expiry? flotilla.TxExpiry
+function Tx:put(key, value, expiry) end
+
+---@param key string
+function Tx:delete(key) end
+
+--- Adds to a decimal number. An absent key counts as 0.
+---@param key string
+---@param delta flotilla.Integer
+---@return flotilla.Integer sum
+function Tx:add(key, delta) end
+
+--- Extends the life of a key that expires.
+---@param key string
+---@param ttl_ms integer
+function Tx:touch(key, ttl_ms) end
+
+--- Ends the call with CONFLICT unless the condition held before the call's writes.
+---@param key string
+---@param condition { version: flotilla.Integer?, value: string?, exists: boolean? } exactly one of them
+function Tx:check(key, condition) end
+
+--- Ends the call with CONFLICT unless the lease or lock is held.
+---@param lease flotilla.TxLease
+function Tx:check_lease(lease) end
+
+--- Replaces the timer of a key. When it is due, the procedure is called once with these arguments.
+---@param key string
+---@param delay number|string milliseconds, or a duration such as '10m'
+---@param procedure string
+---@param ... any
+function Tx:schedule(key, delay, procedure, ...) end
+
+---@param key string
+---@return boolean existed the key had a timer
+function Tx:cancel(key) end
+
+--- `return tx:wait()` drops the call's writes, and runs it again when something that it has read changes.
+---@return any
+function Tx:wait() end
+
+---@return string id it never repeats, and ascends with the calls of a region
+function Tx:unique() end

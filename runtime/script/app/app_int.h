@@ -1,0 +1,93 @@
+/* Shared by the files of an app's Lua state. */
+#pragma once
+
+#include "base/msgpack.h"
+#include "sandbox/limit.h"
+#include "script/app.h"
+
+struct script_app {
+    struct script_state *state;
+    struct script_app_files *files;
+    uint64_t loaded_bytes; /* memory of the state between calls, without garbage */
+    struct {
+        int chunks;     /* module's name -> its compiled file */
+        int procedures; /* name -> what app.c knows about it */
+        int modules;    /* module's name -> what it has returned during this call */
+        int tx, entries;
+    } refs; /* in the registry */
+    const void *tx;
+    lua_CFunction tonumber; /* of the sandbox */
+    struct buf packed, text;
+
+    struct script_app_run {
+        struct script_app_call *call; /* NULL: the files are being loaded */
+        err_t rc;                     /* the outcome, also of a Lua error that is on its way */
+        bool has_left;                /* it has ended with `rc`, and the message in `error` */
+        bool has_modules, waits, has_returned;
+        int line; /* where the procedure's function begins */
+        size_t logged_bytes;
+    } run;
+    char place[LUA_IDSIZE + 16]; /* of the error: "file:line: ", or empty */
+    struct err error;
+};
+
+static inline struct script_app *script_app_of(lua_State *L)
+{
+    return script_state_of(L)->app;
+}
+static inline struct bytes script_app_bytes(lua_State *L, int index)
+{
+    size_t len;
+    const char *text = lua_tolstring(L, index, &len);
+    return bytes_from(text, len);
+}
+static inline void script_app_push_bytes(lua_State *L, struct bytes b)
+{
+    lua_pushlstring(L, b.len > 0 ? (const char *)b.data : "", b.len);
+}
+
+/* ---- globals.c ---- */
+
+/* Replaces the sandbox's globals with the read-only ones of an app. */
+void script_app_globals_open(lua_State *L, struct script_app *app);
+/* Replaces the table on top of the stack with an object that has its fields, and cannot be changed. */
+void script_app_seal(lua_State *L, const char *name);
+/* Sets app->place to the line of Lua that is running. Allocates nothing. */
+void script_app_locate(lua_State *L, struct script_app *app);
+/* Raises an error that begins with that line. Unlike luaL_error(), it also finds it behind pcall(). */
+_Noreturn void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LIKE(2, 3);
+
+/* ---- tx.c ---- */
+
+void script_app_tx_open(lua_State *L, struct script_app *app); /* pushes `tx` */
+/* Returns the code of the error table at `index` if a method of `tx` has raised it, else ERR_CALL_FAILED. */
+err_t script_app_tx_code(lua_State *L, int index);
+
+/* ---- i64.c: whole numbers from -2^63 to 2^64 - 1 ---- */
+
+__extension__ typedef __int128 script_integer;
+enum { SCRIPT_INTEGER_ROOM = 24 };
+/* Adds i64 and tonumber to the table on top of the stack. */
+void script_integer_open(lua_State *L, struct script_app *app);
+/* True for an i64, a u64, and a whole number within 2^53. */
+bool script_integer_from(lua_State *L, int index, script_integer *ret);
+/* Pushes a number if `x` is within 2^53. */
+void script_integer_push(lua_State *L, script_integer x);
+struct bytes script_integer_text(script_integer x, char room[SCRIPT_INTEGER_ROOM]);
+
+/* ---- values.c. All may raise Lua errors ---- */
+
+/* Replaces `out` with the MessagePack array of the `count` values from the index `first` on. */
+void script_app_pack(lua_State *L, int first, int count, struct buf *out);
+/* Pushes the first value of `in`, which msgpack_skip() has accepted, and advances `in`. */
+void script_app_unpack(lua_State *L, struct bytes *in);
+/* Marks the empty table on top of the stack as a map. Other empty tables are lists. */
+void script_app_mark_map(lua_State *L);
+/* Pushes a list of { key, value, version }. */
+void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t count);
+
+/* ---- json.c ---- */
+
+void script_app_json_open(lua_State *L); /* pushes the table `json` */
+/* Appends a finite number as text that is read back as the same number. */
+void script_app_number_text(double x, struct buf *out);

@@ -1,0 +1,441 @@
+/* Runs procedures on a draft without a source. Most tests are Lua that asserts. */
+#include <dirent.h>
+#include <time.h>
+
+#include "base/hlc.h"
+#include "base/must.h"
+#include "base/test.h"
+#include "script/app.h"
+
+#define RAW(text) bytes_from(text, sizeof(text) - 1)
+#define NOW_MS    1800000000000ULL
+
+static const struct script_app_limits LIMITS = { .instructions = 1000000,
+                                                 .memory_bytes = 32 << 20 };
+
+struct fixture {
+    struct script_app *app;
+    struct txn_draft *draft;
+    struct buf result, log;
+    struct script_app_call call;
+    uint64_t calls;
+    uint32_t writes;
+};
+
+/* `texts`: names and contents, up to a NULL. */
+static err_t files_of(const char *const *texts, struct script_app_files **ret, struct err *e)
+{
+    struct value *list = value_new(VALUE_LIST);
+    for (; *texts != NULL; texts += 2) {
+        struct value *file = value_add(list);
+        value_put_map(file);
+        value_set_text(file, "name", texts[0]);
+        value_set_text(file, "text", texts[1]);
+    }
+    err_t rc = script_app_files_new(list, ret, e);
+    value_free(list);
+    return rc;
+}
+#define FILES(...) ((const char *const[]){ __VA_ARGS__, NULL })
+
+static void finish(struct fixture *f)
+{
+    script_app_close(f->app);
+    txn_draft_free(f->draft);
+    buf_free(&f->result);
+    buf_free(&f->log);
+}
+
+/* Replaces the app. The rows stay. */
+static err_t try_load(struct fixture *f, const struct script_app_limits *limits,
+                      const char *const *texts, struct err *e)
+{
+    struct script_app_files *files;
+    script_app_close(f->app);
+    f->app = NULL;
+    if (f->draft == NULL)
+        f->draft = txn_draft_new((struct txn_source){ 0 });
+    CHECK_OK(files_of(texts, &files, e), *e);
+    err_t rc = script_app_open(files, limits, &f->app, e);
+    script_app_files_release(files);
+    return rc;
+}
+
+static void load(struct fixture *f, const char *const *texts)
+{
+    struct err e;
+    CHECK_OK(try_load(f, &LIMITS, texts, &e), e);
+}
+
+static err_t call(struct fixture *f, const char *procedure, struct bytes arguments)
+{
+    txn_draft_begin(f->draft,
+                    &(struct txn_draft_call){ .now = hlc_pack(NOW_MS, 0) + ++f->calls % 60000,
+                                              .store = 1,
+                                              .rows_max = 10000,
+                                              .read_bytes_max = 16 << 20,
+                                              .write_bytes_max = 4 << 20 });
+    f->call = (struct script_app_call){ .procedure = BYTES(procedure),
+                                        .arguments = arguments,
+                                        .user = BYTES("ann"),
+                                        .draft = f->draft,
+                                        .seed = 7,
+                                        .result = &f->result,
+                                        .log = &f->log };
+    err_t rc = script_app_call(f->app, &f->call);
+    if (rc != ERR_OK)
+        txn_draft_undo(f->draft);
+    txn_draft_ops(f->draft, &f->writes);
+    txn_draft_keep(f->draft);
+    return rc;
+}
+
+static const char *text_of(struct buf *b)
+{
+    must_append(b, bytes_from("", 1));
+    b->len--;
+    return (const char *)b->data;
+}
+
+/* Runs `body` as the procedure p; it begins on line 2. */
+static err_t run_with(struct fixture *f, const char *body, struct bytes arguments)
+{
+    struct buf text = { 0 };
+    must_printf(&text, "return function(tx, ...)\n%s\nend", body);
+    load(f, FILES("procedures/p.lua", text_of(&text)));
+    buf_free(&text);
+    return call(f, "p", arguments);
+}
+
+static void expect(struct fixture *f, const char *body, err_t want, const char *message)
+{
+    err_t rc = run_with(f, body, BYTES(""));
+    if (rc != want || strstr(text_of(&f->result), message) == NULL)
+        fail_msg("%s\ngives %s \"%s\", not %s \"%s\"", body, err_name(rc), text_of(&f->result),
+                 err_name(want), message);
+}
+
+static void ok(struct fixture *f, const char *body)
+{
+    expect(f, body, ERR_OK, "");
+}
+
+static void fails(struct fixture *f, const char *body, const char *message)
+{
+    expect(f, body, ERR_CALL_FAILED, message);
+    CHECK_CONTAINS(text_of(&f->result), "procedures/p.lua:");
+}
+
+TEST(results_follow_the_conventions_of_transactions)
+{
+    struct fixture f = { 0 };
+    ok(&f, "tx:put('a', '1')");
+    CHECK_BYTES(buf_bytes(&f.result), RAW("\x91\xc3"));
+    ok(&f, "tx:put('a', '2') return nil");
+    CHECK_BYTES(buf_bytes(&f.result), RAW("\x91\xc0"));
+    CHECK_EQ(f.writes, 1);
+    expect(&f, "tx:put('a', '3') return nil, 'no', 5", ERR_CALL_REFUSED, "\x91\xa2no");
+    expect(&f, "return false, { why = 1 }", ERR_CALL_REFUSED, "\x91\x81\xa3why\1");
+    ok(&f, "return tx:get('a'), nil, -1.5, '\\255', {}");
+    CHECK_BYTES(buf_bytes(&f.result),
+                RAW("\x95\xa1\x32\xc0\xcb\xbf\xf8\0\0\0\0\0\0\xc4\1\xff\x90"));
+    expect(&f, "tx:get('a') return tx:wait()", ERR_CALL_WAITS, "waits");
+    fails(&f, "tx:wait()", "return tx:wait()");
+    fails(&f, "error('bad')", "p.lua:2: bad");
+    fails(&f, "\nerror('bad', 0)", "p.lua:3: bad");
+    fails(&f, "error({ message = 'bad' })", "p.lua:2: bad");
+    CHECK_EQ(call(&f, "q", BYTES("")), ERR_NOT_FOUND);
+    CHECK(!f.call.is_known);
+    CHECK_CONTAINS(text_of(&f.result), "no procedure \"q\"");
+    finish(&f);
+}
+
+TEST(keys_are_read_and_written)
+{
+    struct fixture f = { 0 };
+    ok(&f,
+       "assert(tx:get('a') == nil and select(2, tx:cas_get('a')) == 0)"
+       "tx:put('a', '') tx:put('b', 2^53) tx:put('c', 0.1) tx:put('d', i64(-7)) tx:put('e', 'x')"
+       "assert(tx:get('a') == '' and select(2, tx:cas_get('a')) == 0)"
+       "assert(tx:get('b') == '9007199254740992' and tx:get('c') == '0.1')"
+       "assert(tx:add('d', 2) == -5 and tx:add('b', 1) == i64('9007199254740993'))"
+       "tx:delete('c') assert(tx:get('c') == nil)"
+       "assert(tx.now == 1800000000000 and tx.user == 'ann' and tx:unique() < tx:unique())");
+    ok(&f, "local _, v = tx:cas_get('a') assert(v > u64(0))"
+           "tx:put('a', 'new') tx:check('a', { version = v }) tx:check('a', { value = '' })"
+           "tx:check('a', { exists = true }) tx:check('c', { exists = false })");
+    expect(&f, "pcall(tx.check, tx, 'a', { version = 1 })", ERR_CONFLICT, "p.lua:2: a check");
+    expect(&f, "tx:check('c', { value = '' })", ERR_CONFLICT, "value");
+    expect(&f, "tx:check('c', { exists = true })", ERR_CONFLICT, "absent");
+    expect(&f, "tx:add('e', 1)", ERR_NOT_A_NUMBER, "p.lua:2: the key's value");
+    expect(&f, "tx:add('b', i64('9223372036854775807'))", ERR_OVERFLOW, "p.lua:2:");
+    ok(&f, "local _, e = pcall(tx.add, tx, 'e', 1)"
+           "assert(e.code == 'NOT_A_NUMBER' and tostring(e):find('^NOT_A_NUMBER: procedures/p'))");
+    fails(&f, "tx:check('a', {})", "exactly one");
+    fails(&f, "tx:get(1)", "p.lua:2: key must be a string, not number");
+    fails(&f, "\nreturn tx:get('')", "the key is empty");
+    fails(&f, "tx.get('a')", "with a colon");
+    fails(&f, "tx:put('a', {})", "value must be");
+    fails(&f, "tx:put('a', 0/0)", "finite");
+    fails(&f, "tx:add('a', 0.5)", "delta must be");
+    finish(&f);
+}
+
+TEST(scans_take_the_options_of_the_client)
+{
+    struct fixture f = { 0 };
+    ok(&f, "for k in ('a b1 b2 b3 c'):gmatch('%S+') do tx:put(k, k:upper()) end");
+    ok(&f, "local function keys(o) local s = ''"
+           "  for _, r in ipairs(tx:scan(o)) do s = s .. r.key end return s end\n"
+           "assert(keys() == 'ab1b2b3c' and keys{ prefix = 'b' } == 'b1b2b3')\n"
+           "assert(keys{ prefix = 'b', from = 'b2', to = 'z' } == 'b2b3')\n"
+           "assert(keys{ prefix = 'b', from = 'x' } == '' and keys{ to = '' } == '')\n"
+           "assert(keys{ limit = 2, reverse = true } == 'cb3' and keys{ limit = 1/0 } == keys())\n"
+           "local rows, _, v = tx:scan{ to = 'b2' }, tx:cas_get('a')\n"
+           "tx:put('a', 'x') rows[1].key = 'renamed'\n"
+           "assert(rows[1].value == 'A' and rows[1].version == v and rows[1].other == nil)\n"
+           "assert(json.decode(json.encode(rows))[2].version == v and tx:scan()[1].version == 0)");
+    fails(&f, "tx:scan{ prefx = 'a' }", "the options are prefix, from");
+    fails(&f, "tx:scan{ limit = -1 }", "limit must be");
+    fails(&f, "tx:scan{ from = 'b', to = 'a' }", "swap");
+    fails(&f, "tx:scan('a')", "table of options");
+    finish(&f);
+}
+
+TEST(keys_expire_or_belong_to_leases)
+{
+    struct fixture f = { 0 };
+    ok(&f,
+       "tx:put('l', '', { ttl_ms = 50 }) assert(tx:expiry('l') == tx.now + 50)\n"
+       "tx:touch('l', 70) tx:put('l', 'x', { keep = true }) assert(tx:expiry('l') == tx.now + 70)\n"
+       "tx:put('a', '', { expires_ms = tx.now + 9 }) assert(tx:expiry('a') == tx.now + 9)\n"
+       "tx:put('a', '') assert(tx:expiry('a') == nil and tx:expiry('none') == nil)\n"
+       "tx:put('a', '', { expires_ms = 0 }) assert(tx:get('a') == nil)");
+    ok(&f, "local lease = { key = 'l', token = select(2, tx:cas_get('l')) }"
+           "tx:check_lease(lease) tx:put('b', '', { lease = lease })");
+    expect(&f, "tx:check_lease{ key = 'l', token = 1 }", ERR_CONFLICT, "lease");
+    expect(&f, "tx:put('b', '', { lease = { key = 'l', token = 1 } })", ERR_LEASE_EXPIRED, ":2:");
+    fails(&f, "tx:touch('none', 5)", "absent");
+    fails(&f, "tx:put('b', '', { ttl_ms = 1, keep = true })", "only one of");
+    fails(&f, "tx:put('b', '', { expires_ms = 2^53 })", "ten years");
+    finish(&f);
+}
+
+TEST(timers_are_set_and_cancelled)
+{
+    struct fixture f = { 0 };
+    struct txn_timer timer;
+    struct bytes procedure, arguments;
+    struct err e;
+    ok(&f, "tx:schedule('t', '10m', 'p', 'x', nil) tx:schedule('u', 0.5, 'p')");
+    CHECK_OK(txn_draft_timer(f.draft, BYTES("t"), &timer, &e), e);
+    CHECK_EQ(hlc_physical(timer.due), NOW_MS + 600000);
+    CHECK(txn_timer_call(&timer, &procedure, &arguments));
+    CHECK_BYTES(procedure, BYTES("p"));
+    CHECK_BYTES(arguments, RAW("\x92\xa1x\xc0"));
+    ok(&f, "assert(tx:get('u') == nil and tx:cancel('u') == true and tx:cancel('u') == false)");
+    fails(&f, "tx:schedule('t', 1, 'gone')", "p.lua:2: schedule: the app has no procedures/gone");
+    fails(&f, "tx:schedule('t', '10 minutes', 'p')", "delay");
+    fails(&f, "tx:schedule('t', -1, 'p')", "delay");
+    expect(&f, "tx:schedule('t', 1, 'p', ('x'):rep(9000))", ERR_TOO_LARGE, "p.lua:2:");
+    expect(&f, "for i = 1, 1e9 do tx:schedule('t' .. i, 1, 'p') end", ERR_TOO_LARGE,
+           "p.lua:2: too many timers");
+    finish(&f);
+}
+
+TEST(a_read_only_procedure_cannot_write)
+{
+    struct fixture f = { 0 };
+    load(&f, FILES("procedures/p.lua", "return { read_only = true, run = function(tx, m)\n"
+                                       "tx[m](tx, 'k', 1, m == 'schedule' and 'p' or nil) end }"));
+    CHECK_EQ(call(&f, "p", BYTES("\x91\xa3get")), ERR_OK);
+    CHECK(f.call.is_read_only);
+    const char *writes[] = { "\x91\xa3put",   "\x91\243add",    "\x91\246delete",
+                             "\x91\xa5touch", "\x91\246cancel", "\x91\xa8schedule" };
+    for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
+        CHECK_EQ(call(&f, "p", BYTES(writes[i])), ERR_CALL_FAILED);
+        CHECK_CONTAINS(text_of(&f.result), "p.lua:2: a read-only procedure cannot write");
+    }
+    finish(&f);
+}
+
+static err_t refuse_load(void *self, struct txn_draft *d, const struct txn_span *span,
+                         struct err *e)
+{
+    (void)d, (void)span;
+    ++*(int *)self;
+    return err_set(e, ERR_CALL_ELSEWHERE, "another region");
+}
+
+TEST(pcall_cannot_catch_a_missing_row)
+{
+    int loads = 0;
+    struct fixture f = { .draft = txn_draft_new((struct txn_source){ refuse_load, NULL, &loads }) };
+    expect(&f, "while true do pcall(tx.get, tx, 'a') end", ERR_CALL_ELSEWHERE, "another region");
+    expect(&f, "return pcall(tx.scan, tx)", ERR_CALL_ELSEWHERE, "another region");
+    expect(&f, "coroutine.resume(coroutine.create(tx.get), tx, 'a') tx:get('b')",
+           ERR_CALL_ELSEWHERE, "another region");
+    CHECK_EQ(loads, 3);
+    finish(&f);
+}
+
+TEST(arguments_come_back_unchanged_or_are_refused)
+{
+    struct fixture f = { 0 };
+    struct bytes all =
+        RAW("\x98\1\xc0\x80\x90\xd3\x80\0\0\0\0\0\0\0\xcf\xff\xff\xff\xff\xff\xff\xff\xff"
+            "\x83\2\xc2\xa1\x61\x91\xff\xa1\x62\x80\xc4\2\0\xff");
+    CHECK_EQ(run_with(&f, "return ...", all), ERR_OK);
+    CHECK_BYTES(buf_bytes(&f.result), all);
+    const struct bytes bad[] = { RAW("\1"), RAW("\x92\1"), RAW("\x91\x81\xc0\1"),
+                                 RAW("\x91\x81\x90\1"), RAW("\x91\x81\xca\x7f\xc0\0\0\1") };
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
+        CHECK_EQ(call(&f, "p", bad[i]), ERR_INVALID_ARGUMENT);
+    uint8_t *large = must_calloc(1, SCRIPT_APP_VALUES_MAX + 1);
+    CHECK_EQ(call(&f, "p", bytes_from(large, SCRIPT_APP_VALUES_MAX + 1)), ERR_TOO_LARGE);
+    large[0] = 0xdc, large[1] = 0x40;
+    CHECK_EQ(call(&f, "p", bytes_from(large, 3 + 0x4000)), ERR_INVALID_ARGUMENT);
+    CHECK_CONTAINS(text_of(&f.result), "pass a list");
+    free(large);
+    fails(&f, "local t = {} t.t = { t } return t",
+          "p.lua:1: in its result: a table contains itself");
+    fails(&f, "local t = {} for _ = 1, 40 do t = { t } end return t", "nested more than 31");
+    fails(&f, "return ('x'):rep(2^10):rep(2^10)", "more than 1048576 bytes");
+    fails(&f, "return { print }", "a function is not data");
+    finish(&f);
+}
+
+TEST(integers_have_64_bits)
+{
+    struct fixture f = { 0 };
+    ok(&f, "local min, max = i64('-9223372036854775808'), i64('9223372036854775807')\n"
+           "assert(min + max == i64(-1) and min < max and min <= min and i64(5) == u64(5))\n"
+           "assert(i64(3) - 5 == i64(-2) and -i64(2) * 3 == i64(-6) and i64(-7) / 2 == i64(-3))\n"
+           "assert(i64(7) % 4 == 3 and tonumber(i64(-7)) == -7 and tonumber(min) == nil)\n"
+           "assert(tostring(min) == '-9223372036854775808' and 'a' .. i64(-1) .. 2 == 'a-12')\n"
+           "assert(('%d'):format(min + 1) == '-9223372036854775807' and ({ [min] = 1 })[min + 0])");
+    fails(&f, "return i64('-9223372036854775808') - 1", "64 bits");
+    fails(&f, "local x = i64(2^53) * 2^53", "p.lua:2: the result does not fit");
+    fails(&f, "i64(i64('9223372036854775807') + 1)", "above 2^63 - 1");
+    fails(&f, "i64('1.5')", "not a decimal");
+    fails(&f, "local x = i64(1) / 0", "division by zero");
+    finish(&f);
+}
+
+TEST(json_keeps_what_it_reads)
+{
+    struct fixture f = { 0 };
+    ok(&f,
+       "local text = [[{\"a\":[1,-2.5,null,true,false,{},[] ],\"b\":\"\\n\\\"\xc3\xa9\",\"c\":"
+       "-9223372036854775807,\"d\":18446744073709551615}]]\n"
+       "local t = json.decode(' ' .. text .. '\\n')\n"
+       "assert(t.a[3] == json.null and t.c == -i64('9223372036854775807') and #t.b == 4)\n"
+       "assert(json.encode(t) == text:gsub(' ', ''), json.encode(t))\n"
+       "assert(json.encode({ [5] = 0.1 }) == '{\"5\":0.1}' and json.decode('\"\\\\u0041\"') == 'A')\n"
+       "for _, bad in ipairs{ '', '01', '-', '[1,]', '{1:2}', '{\"a\" 1}', '\"a', '\"\\\\', '1 2',"
+       "    '\"\\255\"', '1\\0', 'nul', '1e999', ('['):rep(99) } do\n"
+       "  assert(not pcall(json.decode, bad), bad) end");
+    fails(&f, "json.decode('[1 2]')", "p.lua:2: json.decode, byte 4: expected a comma");
+    fails(&f, "json.encode('\\255')", "not UTF-8");
+    fails(&f, "json.encode(1/0)", "infinity");
+    finish(&f);
+}
+
+TEST(the_log_is_limited)
+{
+    struct fixture f = { 0 };
+    ok(&f, "log('a\\nb', 1, nil) print(i64(-2))");
+    CHECK_STR(text_of(&f.log), "a b 1 nil\n-2\n");
+    ok(&f, "for i = 1, 5000 do log('line', i) end");
+    CHECK(f.log.len < 4200);
+    CHECK_CONTAINS(text_of(&f.log), "is omitted)\n");
+    finish(&f);
+}
+
+TEST(a_call_leaves_nothing_for_the_next)
+{
+    struct fixture f = { 0 };
+    load(&f, FILES("lib/m.lua", "return { n = 0 }", "procedures/p.lua",
+                   "local m, n, kept = require 'lib.m', 0\n"
+                   "return function(tx) assert(not kept and m == require 'lib.m')\n"
+                   "kept, n, m.n = tx, n + 1, m.n + 1 return n, m.n, math.random(100) end"));
+    CHECK_EQ(call(&f, "p", BYTES("")), ERR_OK);
+    struct buf first = buf_take(&f.result);
+    CHECK_EQ(call(&f, "p", BYTES("")), ERR_OK);
+    CHECK_BYTES(buf_bytes(&f.result), buf_bytes(&first));
+    buf_free(&first);
+    fails(&f, "x = 1", "p.lua:2: cannot set 'x'");
+    fails(&f, "pairs = nil", "read-only");
+    fails(&f, "string.rep = nil", "read-only");
+    fails(&f, "_G.x = 1", "read-only");
+    fails(&f, "tx.x = 1", "read-only");
+    fails(&f, "rawset(math, 'x', 1)", "table expected");
+    fails(&f, "table.insert(json, 1)", "table expected");
+    fails(&f, "require 'lib.round'", "no such file");
+    finish(&f);
+}
+
+TEST(a_call_over_its_budget_does_not_harm_the_next)
+{
+    static const char *const cases[][2] = {
+        { "while true do end", "instructions" },
+        { "local function f() return 1 + f() end f()", "without end" },
+        { "local s = 'x' while true do s = s .. s end", "memory" },
+        { "local t = {} for i = 1, 1e9 do t[i] = {} end", "memory" },
+        { "tx:put('a', '') while true do pcall(tx.scan, tx) end", "gets and scans" },
+    };
+    struct fixture f = { 0 };
+    struct buf text = { 0 };
+    struct err e;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++, buf_clear(&text)) {
+        must_printf(&text, "return function(tx)\n%s end", cases[i][0]);
+        CHECK_OK(try_load(&f,
+                          &(struct script_app_limits){ .instructions = 1000000,
+                                                       .memory_bytes = 2 << 20 },
+                          FILES("procedures/p.lua", text_of(&text), "procedures/q.lua",
+                                "return function() return #('x'):rep(300):rep(1000) end"),
+                          &e),
+                 e);
+        for (int round = 0; round < 3; round++) {
+            CHECK_EQ(call(&f, "p", BYTES("")), ERR_CALL_OVER_BUDGET);
+            CHECK_CONTAINS(text_of(&f.result), cases[i][1]);
+            CHECK_CONTAINS(text_of(&f.result), "procedures/p.lua:");
+            CHECK_EQ(call(&f, "q", BYTES("")), ERR_OK);
+        }
+    }
+    buf_free(&text);
+    finish(&f);
+}
+
+TEST(check_names_file_and_line)
+{
+    static const char *const cases[][3] = {
+        { "procedures/p.lua", "return function() log(json, i64) end", NULL },
+        { "procedures/p.lua", "\nreturn function(", "procedures/p.lua:2:" },
+        { "procedures/p.lua", "return 1", "procedures/p.lua:1: the file must return" },
+        { "procedures/p.lua", "return { readonly = true, run = print }", "only `run` and" },
+        { "procedures/p.lua", "return function()\nreturn os.time() end", "p.lua:2: global 'os'" },
+        { "procedures/p.lua", "return function() return host end", "global 'host'" },
+        { "procedures/p.lua", "\nrequire 'lib.x'", "p.lua:2: require 'lib.x'" },
+        { "procedures/p.lua", "error({})", "procedures/p.lua:1: " },
+        { "lib/x.lua", "\nwhile true do end", "lib/x.lua:2: the budget" },
+        { "lib/x.lua", "local x = require 'lib.x'", "requires itself" },
+        { "lib/x.lua", "return {}", "no procedure" },
+        { "../x.lua", "", "cannot be a file" },
+        { "/x.lua", "", "cannot be a file" },
+        { "x.txt", "", "cannot be a file" },
+        { "lib/y.lua", "", "twice" },
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct script_app_files *files = NULL;
+        struct err e = { 0 };
+        err_t rc = files_of(FILES(cases[i][0], cases[i][1], "lib/y.lua", "return {}"), &files, &e);
+        if (rc == ERR_OK)
+            rc = script_app_check(files, &LIMITS, &e);
+        CHECK_EQ(rc == ERR_OK, cases[i][2] == NULL);
+        CHECK_CONTAINS(e.msg, cases[i][2] != NULL ? cases[i][2] : "");
+        script_app_files_release(files);
+    }
+}
+
+TEST_MAIN()

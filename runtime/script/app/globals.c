@@ -1,0 +1,163 @@
+/* The globals of an app: those of the sandbox without the ones for policies, and json, i64 and log.
+ *
+ * Nothing that outlives a call can be changed by it. The globals and the libraries are sealed, and require() runs a
+ * module's compiled file again in each call that needs it. */
+#include "app_int.h"
+
+#include <stdio.h>
+
+#include "base/must.h"
+#include "base/utf8.h"
+#include "sandbox/sandbox.h"
+
+enum { LOG_BYTES_MAX = 4096, RAISE_COST = 1000, LOG_COST = 20 };
+
+void script_app_locate(lua_State *L, struct script_app *app)
+{
+    enum { LEVELS_MAX = 20 }; /* lua_getstack() takes time in proportion to the level */
+    lua_Debug frame;
+    app->place[0] = '\0';
+    for (int level = 0; level < LEVELS_MAX && lua_getstack(L, level, &frame); level++) {
+        if (lua_getinfo(L, "Sl", &frame) && frame.currentline > 0) {
+            snprintf(app->place, sizeof app->place, "%s:%d: ", frame.short_src, frame.currentline);
+            return;
+        }
+    }
+}
+
+void script_app_raise(lua_State *L, const char *format, ...)
+{
+    struct script_app *app = script_app_of(L);
+    char text[400];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    script_limit_charge(L, RAISE_COST);
+    script_app_locate(L, app);
+    lua_pushfstring(L, "%s%s", app->place, text);
+    lua_error(L);
+    abort();
+}
+
+static int l_refuse_change(lua_State *L)
+{
+    script_app_raise(L, "cannot set '%.60s': %s is read-only; use a local variable, or a key",
+                     lua_isstring(L, 2) ? lua_tostring(L, 2) : "?",
+                     lua_tostring(L, lua_upvalueindex(1)));
+}
+
+/* The stack has the table of fields, and above it the object that gets them. Only the object stays. */
+static void guard(lua_State *L, const char *name)
+{
+    lua_createtable(L, 0, 3);
+    lua_pushvalue(L, -3);
+    lua_setfield(L, -2, "__index");
+    lua_pushstring(L, name);
+    lua_pushcclosure(L, l_refuse_change, 1);
+    lua_setfield(L, -2, "__newindex");
+    lua_pushliteral(L, "locked");
+    lua_setfield(L, -2, "__metatable");
+    lua_setmetatable(L, -2);
+    lua_remove(L, -2);
+}
+
+/* The object is a userdata, because rawset() and table.insert() could change a table. */
+void script_app_seal(lua_State *L, const char *name)
+{
+    lua_newuserdata(L, 1);
+    guard(L, name);
+}
+
+static int l_require(lua_State *L)
+{
+    enum { NAME = 1, MODULES, RESULT };
+    struct script_app *app = script_app_of(L);
+    luaL_checkstring(L, NAME);
+    lua_settop(L, NAME);
+    if (!app->run.has_modules) {
+        lua_newtable(L);
+        lua_rawseti(L, LUA_REGISTRYINDEX, app->refs.modules);
+        app->run.has_modules = true;
+    }
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.modules);
+    lua_pushvalue(L, NAME);
+    lua_rawget(L, MODULES);
+    if (lua_toboolean(L, RESULT))
+        return 1;
+    if (!lua_isnil(L, RESULT))
+        script_app_raise(L, "require '%s': it requires itself, maybe through others, or has failed",
+                         lua_tostring(L, NAME));
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.chunks);
+    lua_pushvalue(L, NAME);
+    lua_rawget(L, -2);
+    if (lua_isnil(L, -1))
+        script_app_raise(L, "require '%.100s': the app has no such file; lib/x.lua is 'lib.x'",
+                         lua_tostring(L, NAME));
+    lua_pushvalue(L, NAME);
+    lua_pushboolean(L, false);
+    lua_rawset(L, MODULES);
+    script_limit_check_depth(L);
+    lua_call(L, 0, 1);
+    if (!lua_toboolean(L, -1))
+        script_app_raise(L, "require '%s': the file must return something, such as a table",
+                         lua_tostring(L, NAME));
+    lua_pushvalue(L, NAME);
+    lua_pushvalue(L, -2);
+    lua_rawset(L, MODULES);
+    return 1;
+}
+
+/* log() and print(): one line, with spaces between the values. */
+static int l_log(lua_State *L)
+{
+    struct script_app_run *run = &script_app_of(L)->run;
+    int count = lua_gettop(L);
+    for (int i = 1; i <= count; i++) {
+        script_limit_charge(L, LOG_COST);
+        script_sandbox_tostring(L, i);
+        lua_replace(L, i);
+    }
+    if (run->call == NULL || run->call->log == NULL || run->logged_bytes >= LOG_BYTES_MAX)
+        return 0;
+    struct buf *log = run->call->log;
+    size_t begin = log->len, end = begin + LOG_BYTES_MAX - run->logged_bytes;
+    for (int i = 1; i <= count && log->len < end; i++) {
+        must_append(log, BYTES(i > 1 ? " " : ""));
+        struct bytes text = script_app_bytes(L, i), part = utf8_cut(text, end - log->len);
+        must_append(log, part);
+        end = part.len < text.len ? log->len : end;
+    }
+    for (size_t i = begin; i < log->len; i++)
+        log->data[i] = log->data[i] == '\n' ? ' ' : log->data[i];
+    bool is_full = log->len + 1 >= end;
+    must_append(log, BYTES(is_full ? " (the rest of this call's log is omitted)\n" : "\n"));
+    run->logged_bytes = is_full ? LOG_BYTES_MAX : run->logged_bytes + log->len - begin;
+    return 0;
+}
+
+void script_app_globals_open(lua_State *L, struct script_app *app)
+{
+    static const char *const libraries[] = { "bit",    "coroutine", "json", "math",
+                                             "string", "table",     "_G" };
+    static const luaL_Reg functions[] = {
+        { "require", l_require }, { "log", l_log }, { "print", l_log }, { 0 }
+    };
+    lua_pushvalue(L, LUA_GLOBALSINDEX);
+    luaL_setfuncs(L, functions, 0);
+    script_integer_open(L, app);
+    script_app_json_open(L);
+    lua_setglobal(L, "json");
+    lua_pushnil(L);
+    lua_setglobal(L, "modules");
+    lua_pushnil(L);
+    lua_setglobal(L, "keys");
+    for (size_t i = 0; i < sizeof libraries / sizeof libraries[0]; i++) {
+        lua_getglobal(L, libraries[i]);
+        script_app_seal(L, libraries[i]);
+        lua_setglobal(L, libraries[i]);
+    }
+    lua_newtable(L); /* the environment of functions must be a table, but no script can get it */
+    guard(L, "the table of globals");
+    lua_replace(L, LUA_GLOBALSINDEX);
+}

@@ -1,0 +1,418 @@
+/* The `tx` of a procedure: checks the arguments of its methods, and passes them to the draft. It follows the LuaJIT
+ * client's transaction: wrong arguments raise a text, and the draft's errors a table { code, message }.
+ *
+ * A state has one `tx`, which stands for the running call. No call can keep it (globals.c). */
+#include "app_int.h"
+
+#include <math.h>
+
+#include "base/duration.h"
+#include "base/hlc.h"
+#include "base/keys.h"
+#include "base/units.h"
+
+enum { METHOD_COST = 40, ERROR_COST = 1000 }; /* instructions */
+
+/* ---- Errors ---- */
+
+/* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
+static void leave(lua_State *L, struct script_app *app, err_t rc)
+{
+    script_app_locate(L, app);
+    app->run.rc = app->state->breach = rc;
+    app->run.has_left = true;
+    script_limit_charge(L, 0);
+}
+
+static int l_error_text(lua_State *L)
+{
+    lua_getfield(L, 1, "code");
+    lua_pushliteral(L, ": ");
+    lua_getfield(L, 1, "message");
+    lua_concat(L, 3);
+    return 1;
+}
+
+static void raise_unless_ok(lua_State *L, struct script_app *app, err_t rc)
+{
+    if (rc == ERR_OK)
+        return;
+    if (txn_draft_must_leave(rc))
+        leave(L, app, rc);
+    script_limit_charge(L, ERROR_COST);
+    script_app_locate(L, app);
+    lua_createtable(L, 0, 2);
+    lua_pushstring(L, err_name(rc));
+    lua_setfield(L, -2, "code");
+    lua_pushfstring(L, "%s%s", app->place, app->error.msg);
+    lua_setfield(L, -2, "message");
+    lua_createtable(L, 0, 1);
+    lua_pushinteger(L, rc);
+    lua_pushcclosure(L, l_error_text, 1);
+    lua_setfield(L, -2, "__tostring");
+    lua_setmetatable(L, -2);
+    lua_error(L);
+}
+
+err_t script_app_tx_code(lua_State *L, int index)
+{
+    int top = lua_gettop(L);
+    err_t rc = ERR_CALL_FAILED;
+    if (luaL_getmetafield(L, index, "__tostring") && lua_tocfunction(L, -1) == l_error_text &&
+        lua_getupvalue(L, -1, 1) != NULL)
+        rc = (err_t)lua_tointeger(L, -1);
+    lua_settop(L, top);
+    return rc == ERR_INVALID_ARGUMENT || rc == ERR_NOT_FOUND ? ERR_CALL_FAILED : rc;
+}
+
+/* ---- Arguments ---- */
+
+static struct script_app *begin(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    script_limit_charge(L, METHOD_COST);
+    if (lua_touserdata(L, 1) != app->tx)
+        script_app_raise(L, "call the methods of tx with a colon, as in tx:get(key)");
+    return app;
+}
+
+static struct script_app *begin_write(lua_State *L)
+{
+    struct script_app *app = begin(L);
+    if (app->run.call->is_read_only)
+        script_app_raise(L, "a read-only procedure cannot write: remove its `read_only = true`");
+    return app;
+}
+
+static struct bytes text_at(lua_State *L, int index, const char *what)
+{
+    if (lua_type(L, index) != LUA_TSTRING)
+        script_app_raise(L, "%s must be a string, not %s", what, luaL_typename(L, index));
+    return script_app_bytes(L, index);
+}
+
+static uint64_t unsigned_at(lua_State *L, int index, const char *what)
+{
+    script_integer x;
+    if (!script_integer_from(L, index, &x) || x < 0)
+        script_app_raise(L, "%s must be a whole number from 0 to 2^53, or a u64", what);
+    return (uint64_t)x;
+}
+
+/* A number becomes text that tonumber() reads back exactly. */
+static struct bytes value_at(lua_State *L, struct script_app *app, int index,
+                             char room[SCRIPT_INTEGER_ROOM])
+{
+    script_integer x;
+    if (lua_type(L, index) == LUA_TSTRING)
+        return script_app_bytes(L, index);
+    if (script_integer_from(L, index, &x))
+        return script_integer_text(x, room);
+    if (lua_type(L, index) != LUA_TNUMBER || !isfinite(lua_tonumber(L, index)))
+        script_app_raise(L, "value must be a string or a finite number, not this %s",
+                         luaL_typename(L, index));
+    script_limit_charge(L, 8 * (uint64_t)METHOD_COST);
+    buf_clear(&app->text);
+    script_app_number_text(lua_tonumber(L, index), &app->text);
+    return buf_bytes(&app->text);
+}
+
+/* Makes the table of options at `index` the last argument, and pushes the option of each name after it. `names` are
+ * separated by ", ". Returns how many are set. */
+static int push_options(lua_State *L, int index, const char *method, const char *names)
+{
+    int given = 0, known = 0;
+    lua_settop(L, index);
+    bool has_table = lua_istable(L, index);
+    if (!has_table && !lua_isnil(L, index))
+        script_app_raise(L, "%s takes a table of options, not a %s", method,
+                         luaL_typename(L, index));
+    for (const char *name = names; *name != '\0'; name += strspn(name, ", ")) {
+        size_t len = strcspn(name, ",");
+        has_table ? (lua_pushlstring(L, name, len), lua_rawget(L, index)) : lua_pushnil(L);
+        known += !lua_isnil(L, -1);
+        name += len;
+    }
+    for (lua_pushnil(L); has_table && lua_next(L, index) != 0; lua_pop(L, 1))
+        if (++given > known)
+            script_app_raise(L, "%s: an option is unknown; the options are %s", method, names);
+    return known;
+}
+
+/* Reads { key, token }. The key stays on the stack. */
+static struct txn_lease lease_at(lua_State *L, int index)
+{
+    if (!lua_istable(L, index))
+        script_app_raise(L, "a lease is a table { key = ..., token = ... }");
+    lua_getfield(L, index, "key");
+    lua_getfield(L, index, "token");
+    struct txn_lease lease = { text_at(L, -2, "a lease's key"),
+                               unsigned_at(L, -1, "a lease's token") };
+    if (lease.key.len == 0)
+        script_app_raise(L, "a lease's key is empty");
+    return lease;
+}
+
+/* ---- Reads ---- */
+
+static struct txn_item read_key(lua_State *L, struct script_app *app, struct bytes key, bool before)
+{
+    struct txn_item item;
+    raise_unless_ok(L, app, txn_draft_get(app->run.call->draft, key, before, &item, &app->error));
+    return item;
+}
+
+static struct txn_item push_value(lua_State *L)
+{
+    struct script_app *app = begin(L);
+    struct txn_item item = read_key(L, app, text_at(L, 2, "key"), /* before */ false);
+    item.found ? script_app_push_bytes(L, item.value) : lua_pushnil(L);
+    return item;
+}
+
+static int l_get(lua_State *L)
+{
+    push_value(L);
+    return 1;
+}
+
+static int l_cas_get(lua_State *L)
+{
+    script_integer_push(L, push_value(L).version);
+    return 2;
+}
+
+static int l_expiry(lua_State *L)
+{
+    struct script_app *app = begin(L);
+    uint64_t expires = read_key(L, app, text_at(L, 2, "key"), /* before */ false).expires;
+    expires != 0 ? script_integer_push(L, hlc_physical(expires)) : lua_pushnil(L);
+    return 1;
+}
+
+static void narrow_to_prefix(struct txn_span *range, struct bytes prefix, uint8_t *room)
+{
+    struct bytes end = prefix.len <= KEYS_LEN_MAX ? keys_prefix_end(prefix, room) : prefix;
+    if (bytes_compare(range->start, prefix) < 0)
+        range->start = prefix;
+    if (end.data != NULL && (range->end.data == NULL || bytes_compare(range->end, end) > 0))
+        range->end = end;
+    if (range->end.data != NULL && bytes_compare(range->start, range->end) > 0)
+        range->start = range->end;
+}
+
+static int l_scan(lua_State *L)
+{
+    enum { PREFIX = 3, FROM, TO, LIMIT, REVERSE };
+    struct script_app *app = begin(L);
+    uint8_t room[KEYS_LEN_MAX];
+    const struct txn_item *items = NULL;
+    size_t count = 0;
+    push_options(L, 2, "scan", "prefix, from, to, limit, reverse");
+    struct txn_span range = { .start = lua_isnil(L, FROM) ? BYTES("") : text_at(L, FROM, "from"),
+                              .down = lua_toboolean(L, REVERSE) };
+    if (!lua_isnil(L, TO))
+        range.end = text_at(L, TO, "to");
+    if (!lua_isnil(L, PREFIX))
+        narrow_to_prefix(&range, text_at(L, PREFIX, "prefix"), room);
+    if (lua_type(L, LIMIT) == LUA_TNUMBER && lua_tonumber(L, LIMIT) >= 0)
+        range.limit = (uint32_t)fmin(lua_tonumber(L, LIMIT), UINT32_MAX);
+    else if (!lua_isnil(L, LIMIT))
+        range.limit = (uint32_t)fmin((double)unsigned_at(L, LIMIT, "limit"), UINT32_MAX);
+    raise_unless_ok(L, app,
+                    txn_draft_scan(app->run.call->draft, &range, &items, &count, &app->error));
+    script_app_push_rows(L, items, count);
+    return 1;
+}
+
+static int conflict_unless(lua_State *L, struct script_app *app, bool holds, const char *why)
+{
+    if (!holds)
+        leave(L, app, err_set(&app->error, ERR_CONFLICT, "a check has failed: %s", why));
+    return 0;
+}
+
+static int l_check(lua_State *L)
+{
+    enum { VERSION = 4, VALUE, EXISTS };
+    struct script_app *app = begin(L);
+    char room[SCRIPT_INTEGER_ROOM];
+    if (push_options(L, 3, "check", "version, value, exists") != 1)
+        script_app_raise(L, "check takes exactly one of version, value and exists");
+    struct txn_item item = read_key(L, app, text_at(L, 2, "key"), /* before */ true);
+    if (!lua_isnil(L, VERSION))
+        return conflict_unless(L, app, item.version == unsigned_at(L, VERSION, "version"),
+                               "the key has another version");
+    if (!lua_isnil(L, VALUE))
+        return conflict_unless(L, app,
+                               bytes_equal(item.value, value_at(L, app, VALUE, room)) && item.found,
+                               "the key does not have this value");
+    return conflict_unless(L, app, item.found == lua_toboolean(L, EXISTS),
+                           item.found ? "the key exists" : "the key is absent");
+}
+
+static int l_check_lease(lua_State *L)
+{
+    struct script_app *app = begin(L);
+    struct txn_lease lease = lease_at(L, 2);
+    struct txn_item item = read_key(L, app, lease.key, /* before */ true);
+    return conflict_unless(L, app, item.found && item.version == lease.version,
+                           "the lease has expired or was revoked");
+}
+
+/* ---- Writes ---- */
+
+static struct txn_expiry expiry_at(lua_State *L, struct script_app *app)
+{
+    enum { OPTIONS = 4, TTL, EXPIRES, LEASE, KEEP };
+    int count = push_options(L, OPTIONS, "put", "ttl_ms, expires_ms, lease, keep");
+    struct txn_expiry expiry = { .is_kept = lua_toboolean(L, KEEP) };
+    if (count - (!expiry.is_kept && !lua_isnil(L, KEEP)) > 1)
+        script_app_raise(L, "put takes only one of ttl_ms, expires_ms, lease and keep");
+    if (!lua_isnil(L, TTL))
+        expiry.ttl_ms = unsigned_at(L, TTL, "ttl_ms");
+    if (!lua_isnil(L, LEASE))
+        expiry.lease = lease_at(L, LEASE);
+    if (!lua_isnil(L, EXPIRES)) {
+        uint64_t ms = unsigned_at(L, EXPIRES, "expires_ms");
+        if (ms > hlc_physical(txn_draft_call(app->run.call->draft)->now) + TXN_TTL_MS_MAX)
+            script_app_raise(L, "expires_ms is more than ten years after tx.now");
+        expiry.expires = hlc_pack(ms, ms == 0); /* the stamp 0 would mean never */
+    }
+    return expiry;
+}
+
+static int l_put(lua_State *L)
+{
+    struct script_app *app = begin_write(L);
+    char room[SCRIPT_INTEGER_ROOM];
+    struct txn_expiry expiry = lua_isnoneornil(L, 4) ? (struct txn_expiry){ 0 } : expiry_at(L, app);
+    struct bytes key = text_at(L, 2, "key"), value = value_at(L, app, 3, room);
+    script_limit_charge_bytes(L, value.len);
+    raise_unless_ok(L, app, txn_draft_put(app->run.call->draft, key, value, &expiry, &app->error));
+    return 0;
+}
+
+static int l_delete(lua_State *L)
+{
+    struct script_app *app = begin_write(L);
+    raise_unless_ok(L, app,
+                    txn_draft_delete(app->run.call->draft, text_at(L, 2, "key"), &app->error));
+    return 0;
+}
+
+static int l_add(lua_State *L)
+{
+    struct script_app *app = begin_write(L);
+    struct bytes key = text_at(L, 2, "key");
+    script_integer delta;
+    int64_t sum = 0;
+    if (!script_integer_from(L, 3, &delta) || delta > INT64_MAX)
+        script_app_raise(L, "delta must be a whole number within 2^53, or an i64");
+    raise_unless_ok(L, app,
+                    txn_draft_add_to(app->run.call->draft, key, (int64_t)delta, &sum, &app->error));
+    script_integer_push(L, sum);
+    return 1;
+}
+
+static int l_touch(lua_State *L)
+{
+    struct script_app *app = begin_write(L);
+    struct bytes key = text_at(L, 2, "key");
+    uint64_t ttl_ms = unsigned_at(L, 3, "ttl_ms");
+    if (ttl_ms == 0)
+        script_app_raise(L, "ttl_ms must be above 0");
+    raise_unless_ok(L, app, txn_draft_touch(app->run.call->draft, key, ttl_ms, &app->error));
+    return 0;
+}
+
+/* ---- Timers, waiting, ids ---- */
+
+static uint64_t delay_at(lua_State *L, struct script_app *app, int index)
+{
+    uint64_t ns;
+    if (lua_type(L, index) == LUA_TNUMBER && lua_tonumber(L, index) >= 0)
+        return (uint64_t)fmin(ceil(lua_tonumber(L, index)), 0x1p53);
+    if (lua_type(L, index) != LUA_TSTRING)
+        script_app_raise(L, "a delay is milliseconds from 0 up, or a duration such as '10m'");
+    if (units_parse_ns(lua_tostring(L, index), &ns, &app->error) != ERR_OK)
+        script_app_raise(L, "delay: %.300s", app->error.msg);
+    return ns / MS + (ns % MS != 0);
+}
+
+static int l_schedule(lua_State *L)
+{
+    enum { KEY = 2, DELAY, PROCEDURE };
+    struct script_app *app = begin_write(L);
+    struct bytes key = text_at(L, KEY, "key");
+    uint64_t delay_ms = delay_at(L, app, DELAY);
+    struct bytes procedure = text_at(L, PROCEDURE, "a procedure's name");
+    script_app_pack(L, PROCEDURE + 1, lua_gettop(L) - PROCEDURE, &app->packed);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
+    lua_pushvalue(L, PROCEDURE);
+    lua_rawget(L, -2);
+    if (lua_isnil(L, -1))
+        script_app_raise(L, "schedule: the app has no procedures/%.128s.lua",
+                         lua_tostring(L, PROCEDURE));
+    raise_unless_ok(L, app,
+                    txn_draft_schedule(app->run.call->draft, key, delay_ms, procedure,
+                                       buf_bytes(&app->packed), /* failures */ 0, &app->error));
+    return 0;
+}
+
+static int l_cancel(lua_State *L)
+{
+    struct script_app *app = begin_write(L);
+    bool existed = false;
+    raise_unless_ok(
+        L, app,
+        txn_draft_cancel(app->run.call->draft, text_at(L, 2, "key"), &existed, &app->error));
+    lua_pushboolean(L, existed);
+    return 1;
+}
+
+static int l_wait(lua_State *L)
+{
+    struct script_app *app = begin(L);
+    app->run.waits = true;
+    lua_pushlightuserdata(L, app);
+    return 1;
+}
+
+static int l_unique(lua_State *L)
+{
+    char room[TXN_UNIQUE_ROOM];
+    script_app_push_bytes(L, txn_draft_unique(begin(L)->run.call->draft, room));
+    return 1;
+}
+
+static int l_field(lua_State *L)
+{
+    const struct script_app_call *call = script_app_of(L)->run.call;
+    struct bytes name = script_app_bytes(L, 2);
+    if (bytes_equal(name, BYTES("now")))
+        script_integer_push(L, hlc_physical(txn_draft_call(call->draft)->now));
+    else if (bytes_equal(name, BYTES("user")) && call->user.len > 0)
+        script_app_push_bytes(L, call->user);
+    else
+        lua_pushnil(L);
+    return 1;
+}
+
+void script_app_tx_open(lua_State *L, struct script_app *app)
+{
+    static const luaL_Reg methods[] = {
+        { "get", l_get },     { "cas_get", l_cas_get },   { "expiry", l_expiry },
+        { "scan", l_scan },   { "check", l_check },       { "check_lease", l_check_lease },
+        { "put", l_put },     { "delete", l_delete },     { "add", l_add },
+        { "touch", l_touch }, { "schedule", l_schedule }, { "cancel", l_cancel },
+        { "wait", l_wait },   { "unique", l_unique },     { 0 },
+    };
+    lua_newtable(L);
+    luaL_setfuncs(L, methods, 0);
+    lua_newtable(L);
+    luaL_setfuncs(L, (const luaL_Reg[]){ { "__index", l_field }, { 0 } }, 0);
+    lua_setmetatable(L, -2);
+    script_app_seal(L, "tx");
+    app->tx = lua_touserdata(L, -1);
+}

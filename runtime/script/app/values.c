@@ -1,0 +1,222 @@
+/* Values between Lua and MessagePack.
+ *
+ *   integer    a number if it is within 2^53, else an i64 or u64. A whole number is sent as an integer
+ *   list       a table with exactly the keys 1..n, or an empty one that is not marked as a map
+ *   map        any other table, in the order of pairs()
+ *   nil        also json.null, which can stand in a list */
+#include "app_int.h"
+
+#include <math.h>
+
+enum { VALUE_COST = 4 }; /* instructions */
+
+/* ---- Rows ---- */
+
+/* The __index of a scan's rows: a u64 costs more than the rest of a row, so it is made when it is read. The upvalues
+ * are the versions, and the index of each row. */
+static int l_row_version(lua_State *L)
+{
+    const uint64_t *versions = lua_touserdata(L, lua_upvalueindex(1));
+    lua_settop(L, 2);
+    lua_pushvalue(L, 1);
+    lua_rawget(L, lua_upvalueindex(2));
+    lua_pushliteral(L, "version");
+    if (lua_isnil(L, 3) || !lua_rawequal(L, 2, 4))
+        return 0;
+    script_integer_push(L, versions[lua_tointeger(L, 3)]);
+    lua_rawset(L, 1);
+    lua_pushvalue(L, 1); /* a version that the script removes stays away */
+    lua_pushnil(L);
+    lua_rawset(L, lua_upvalueindex(2));
+    lua_settop(L, 2);
+    lua_rawget(L, 1);
+    return 1;
+}
+
+void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t count)
+{
+    lua_createtable(L, (int)count, 0);
+    if (count == 0)
+        return;
+    int list = lua_gettop(L), indexes = list + 1, meta = list + 2, key = list + 3, value = list + 4;
+    lua_createtable(L, 0, (int)count);
+    lua_createtable(L, 0, 1);
+    uint64_t *versions = lua_newuserdata(L, count * sizeof *versions);
+    lua_pushvalue(L, indexes);
+    lua_pushcclosure(L, l_row_version, 2);
+    lua_setfield(L, meta, "__index");
+    lua_pushliteral(L, "key");
+    lua_pushliteral(L, "value");
+    for (size_t i = 0; i < count; i++) {
+        script_limit_charge(L, VALUE_COST);
+        versions[i] = items[i].version;
+        lua_createtable(L, 0, 2);
+        lua_pushvalue(L, key);
+        script_app_push_bytes(L, items[i].key);
+        lua_rawset(L, -3);
+        lua_pushvalue(L, value);
+        script_app_push_bytes(L, items[i].value);
+        lua_rawset(L, -3);
+        lua_pushvalue(L, meta);
+        lua_setmetatable(L, -2);
+        lua_pushvalue(L, -1);
+        lua_pushinteger(L, (lua_Integer)i);
+        lua_rawset(L, indexes);
+        lua_rawseti(L, list, (int)i + 1);
+    }
+    lua_settop(L, list);
+}
+
+/* ---- From Lua ---- */
+
+struct packer {
+    struct msgpack_writer w;
+    const void *tables[MSGPACK_DEPTH_MAX]; /* around the current value */
+};
+
+static void pack(lua_State *L, struct packer *p, int index, int depth);
+
+/* Returns the number of keys. */
+static size_t survey(lua_State *L, int index, bool *is_list)
+{
+    int top = lua_gettop(L);
+    size_t count = 0;
+    lua_Number highest = 0;
+    if (luaL_getmetafield(L, index, "__index") && lua_tocfunction(L, -1) == l_row_version)
+        lua_getfield(L, index, "version");
+    for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1), count++) {
+        lua_Number key = lua_type(L, -2) == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
+        highest = key >= 1 && key == floor(key) ? fmax(highest, key) : INFINITY;
+    }
+    *is_list = count > 0 ? highest == (lua_Number)count : !luaL_getmetafield(L, index, "__map");
+    lua_settop(L, top);
+    script_limit_charge(L, count);
+    return count;
+}
+
+static void pack_table(lua_State *L, struct packer *p, int index, int depth)
+{
+    int top = lua_gettop(L);
+    bool is_list;
+    for (int i = 1; i < depth; i++)
+        if (p->tables[i] == lua_topointer(L, index))
+            script_app_raise(L, "a table contains itself");
+    if (depth == MSGPACK_DEPTH_MAX)
+        script_app_raise(L, "tables are nested more than %d deep", MSGPACK_DEPTH_MAX - 1);
+    p->tables[depth] = lua_topointer(L, index);
+    luaL_checkstack(L, 12, "a value");
+    size_t count = survey(L, index, &is_list);
+    if (is_list) {
+        msgpack_put_list(&p->w, count);
+        for (size_t i = 1; i <= count; i++, lua_settop(L, top)) {
+            lua_rawgeti(L, index, (int)i);
+            pack(L, p, top + 1, depth + 1);
+        }
+        return;
+    }
+    msgpack_put_map(&p->w, count);
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.pairs");
+    lua_pushvalue(L, index);
+    lua_call(L, 1, 1);
+    for (size_t i = 0; i < count; i++, lua_settop(L, top + 1)) {
+        lua_pushvalue(L, top + 1);
+        lua_call(L, 0, 2);
+        pack(L, p, top + 2, depth + 1);
+        pack(L, p, top + 3, depth + 1);
+    }
+    lua_settop(L, top);
+}
+
+static void pack(lua_State *L, struct packer *p, int index, int depth)
+{
+    script_integer x;
+    int type = lua_type(L, index);
+    size_t len = type == LUA_TSTRING ? lua_objlen(L, index) : 0;
+    script_limit_charge(L, VALUE_COST + len / 8);
+    if (type == LUA_TSTRING && len <= SCRIPT_APP_VALUES_MAX)
+        msgpack_put_string(&p->w, script_app_bytes(L, index));
+    else if (type == LUA_TTABLE)
+        pack_table(L, p, index, depth);
+    else if (type == LUA_TBOOLEAN)
+        msgpack_put_bool(&p->w, lua_toboolean(L, index));
+    else if (type == LUA_TNIL || (type == LUA_TLIGHTUSERDATA && lua_touserdata(L, index) == NULL))
+        msgpack_put_nil(&p->w);
+    else if (script_integer_from(L, index, &x))
+        x < 0 ? msgpack_put_int(&p->w, (int64_t)x) : msgpack_put_uint(&p->w, (uint64_t)x);
+    else if (type == LUA_TNUMBER)
+        msgpack_put_double(&p->w, lua_tonumber(L, index));
+    else if (type != LUA_TSTRING)
+        script_app_raise(L, "a %s is not data: use nil, booleans, numbers, i64, strings and tables",
+                         luaL_typename(L, index));
+    if (len > SCRIPT_APP_VALUES_MAX || p->w.out->len > SCRIPT_APP_VALUES_MAX || p->w.rc != ERR_OK)
+        script_app_raise(L, "the values have more than %d bytes", SCRIPT_APP_VALUES_MAX);
+}
+
+void script_app_pack(lua_State *L, int first, int count, struct buf *out)
+{
+    struct packer p;
+    p.w = (struct msgpack_writer){ .out = out };
+    buf_clear(out);
+    luaL_checkstack(L, 8, "a value");
+    msgpack_put_list(&p.w, (size_t)count);
+    for (int i = 0; i < count; i++)
+        pack(L, &p, first + i, 1);
+}
+
+/* ---- To Lua ---- */
+
+void script_app_mark_map(lua_State *L)
+{
+    lua_createtable(L, 0, 1);
+    lua_pushboolean(L, true);
+    lua_setfield(L, -2, "__map");
+    lua_setmetatable(L, -2);
+}
+
+static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)
+{
+    lua_createtable(L, is_map ? 0 : (int)count, is_map ? (int)count : 0);
+    if (is_map && count == 0)
+        script_app_mark_map(L);
+    for (uint32_t i = 1; i <= count; i++) {
+        if (is_map)
+            script_app_unpack(L, in);
+        else
+            lua_pushinteger(L, i);
+        if (lua_isnil(L, -1) || lua_istable(L, -1) || !lua_rawequal(L, -1, -1))
+            script_app_raise(L, "a key of a map is nil, NaN, a list or a map");
+        script_app_unpack(L, in);
+        lua_rawset(L, -3);
+    }
+}
+
+void script_app_unpack(lua_State *L, struct bytes *in)
+{
+    struct msgpack_token t = { .kind = MSGPACK_NIL };
+    (void)!msgpack_next(in, &t);
+    luaL_checkstack(L, 8, "a value");
+    script_limit_charge(L, VALUE_COST);
+    switch (t.kind) {
+    case MSGPACK_NIL:
+        lua_pushnil(L);
+        break;
+    case MSGPACK_BOOL:
+        lua_pushboolean(L, t.boolean);
+        break;
+    case MSGPACK_INT:
+    case MSGPACK_UINT:
+        script_integer_push(L, t.kind == MSGPACK_INT ? (script_integer)t.i64 : t.u64);
+        break;
+    case MSGPACK_DOUBLE:
+        lua_pushnumber(L, t.number);
+        break;
+    case MSGPACK_STR:
+    case MSGPACK_BIN:
+        script_app_push_bytes(L, t.bytes);
+        break;
+    case MSGPACK_LIST:
+    case MSGPACK_MAP:
+        unpack_table(L, in, t.kind == MSGPACK_MAP, t.count);
+        break;
+    }
+}
