@@ -1,7 +1,7 @@
 # The program `flotilla`: commands over libflotilla, and a node.
 include(GNUInstallDirs)
 add_subdirectory(import)
-add_layer(cli USES base import assert backup recover env uv fields proto decode client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
+add_layer(cli USES base import txn assert backup recover env uv fields proto decode client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
   LINKS PkgConfig::libedit
   FACE cli.h
   SOURCES run.c primitives.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c editor.c
@@ -9,8 +9,9 @@ add_layer(cli USES base import assert backup recover env uv fields proto decode 
           data/expiry.c data/lock.c data/txn.c
   TESTS backup/backup_create_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
-embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua preview.lua forecast.lua forecast_text.lua survival.lua policy_changes.lua param_value.lua)
+embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua preview.lua forecast.lua forecast_text.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua)
 embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)
+embed_files(layer_cli app_template ${CMAKE_CURRENT_SOURCE_DIR}/app_template procedures/count.lua spec/count_spec.lua)
 
 # `policy new` and `policy test` look beside the program, so the build directory gets the layout of an installation.
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/share/flotilla ${CMAKE_BINARY_DIR}/share/lua ${CMAKE_BINARY_DIR}/lib/lua)

@@ -365,6 +365,16 @@ PRIMITIVE(read_policy)
     return policy_files_read(r->cli, field(r, in, "dir"), ret);
 }
 
+PRIMITIVE(read_app)
+{
+    return policy_files_read_app(r->cli, field(r, in, "dir"), ret);
+}
+
+PRIMITIVE(check_app)
+{
+    return policy_files_check_app(r->cli, value_get(in, "files"), /* config */ NULL);
+}
+
 PRIMITIVE(write_policy)
 {
     return policy_files_write(r->cli, value_get(in, "files"), field(r, in, "dir"));
@@ -534,6 +544,8 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "read_line", read_line },
         { "is_interactive", is_interactive },
         { "read_policy", read_policy },
+        { "read_app", read_app },
+        { "check_app", check_app },
         { "write_policy", write_policy },
         { "read_function", read_function },
         { "hash_new_password", hash_new_password },

@@ -653,8 +653,11 @@ static void attempt(struct backup *b)
     b->head.users = buf_bytes(&b->settings.users);
     b->head.scripts = buf_bytes(&b->settings.scripts);
     b->head.policy = buf_bytes(&b->settings.policy);
+    b->code =
+        backup_settings_read_apps(b->cli, &b->settings, b->namespaces, b->head.namespace_count);
     /* An incremental backup reads all rows twice: first to find the changes, then to write them. */
-    bool has_all_rows = (b->since == NULL || find_changes(b)) && begin_file(b) && read_rows(b);
+    bool has_all_rows =
+        b->code == CLI_OK && (b->since == NULL || find_changes(b)) && begin_file(b) && read_rows(b);
     end_backup_on_stores(b);
     if (!has_all_rows)
         return;

@@ -37,6 +37,7 @@ static void put_namespaces(struct value *list, const struct backup_head *head)
         value_put_u64(value_set(row, "versioned"), ns->versioned);
         value_put_u64(value_set(row, "deleted"), ns->deleted);
         value_put_u64(value_set(row, "bytes"), ns->bytes);
+        value_set_bool(row, "app", ns->app.len > 0);
     }
 }
 

@@ -1,4 +1,5 @@
-/* Users and the policy in backups: what user.export, policy.export and policy.revision return, as JSON. */
+/* Users, the policy and apps in backups: what user.export, policy.export, policy.revision and app.export return, as
+ * JSON. */
 #include "backup_settings.h"
 
 #include <inttypes.h>
@@ -7,6 +8,7 @@
 #include <time.h>
 
 #include "admin.h"
+#include "base/mode.h"
 #include "base/must.h"
 #include "progress.h"
 #include "policy/policy_files.h"
@@ -42,12 +44,12 @@ static bool is_temporary(struct flotilla_error *error)
 
 /* Runs an admin command that changes nothing. `*text`: its result, which the caller frees. Repeats the command after
  * temporary errors, for RETRY_MS at most. Returns a code of libflotilla. */
-static int run_with_retries(const struct cli *cli, const char *verb, char **text,
-                            struct flotilla_error *error)
+static int run_with_retries(const struct cli *cli, const char *verb, const char *arguments,
+                            char **text, struct flotilla_error *error)
 {
     const struct timespec pause = { .tv_nsec = PAUSE_MS * 1000000L };
     uint64_t began = progress_now();
-    while (flotilla_admin(cli->db, verb, "{}", text, error) != FLOTILLA_OK) {
+    while (flotilla_admin(cli->db, verb, arguments, text, error) != FLOTILLA_OK) {
         if (!is_temporary(error) || progress_now() - began >= RETRY_MS)
             return error->code;
         nanosleep(&pause, NULL);
@@ -68,7 +70,7 @@ static int append_admin_result(struct cli *cli, const char *verb, const char *wh
 {
     struct flotilla_error error;
     char *text;
-    if (run_with_retries(cli, verb, &text, &error) != FLOTILLA_OK) {
+    if (run_with_retries(cli, verb, "{}", &text, &error) != FLOTILLA_OK) {
         if (error.code != FLOTILLA_PERMISSION_DENIED && error.code != FLOTILLA_INVALID_ARGUMENT)
             return cli_error(cli, &error);
         if (strcmp(verb, "policy.revision") == 0 && is_unknown(&error))
@@ -94,8 +96,36 @@ int backup_settings_read(struct cli *cli, struct backup_settings *ret)
                           : code;
 }
 
+int backup_settings_read_apps(struct cli *cli, struct backup_settings *s,
+                              struct backup_namespace *all, size_t count)
+{
+    value_put_list(&s->apps);
+    for (struct backup_namespace *ns = all; ns < all + count; ns++) {
+        struct flotilla_error error;
+        struct value *app = NULL;
+        char arguments[40], *text;
+        if (mode_parse(ns->mode).kind != MODE_TXN)
+            continue;
+        snprintf(arguments, sizeof arguments, "{\"namespace_id\":%u}", ns->id);
+        if (run_with_retries(cli, "app.export", arguments, &text, &error) != FLOTILLA_OK)
+            return is_unknown(&error)
+                       ? cli_fail(cli, /* warning only */ 0,
+                                  "the backup has no apps: a node runs a version without them")
+                       : cli_error(cli, &error);
+        if (value_from_json(BYTES(text), &app, NULL) == ERR_OK && value_get(app, "files") != NULL) {
+            struct value *copy = value_add(&s->apps);
+            value_put_text(copy, text);
+            ns->app = buf_bytes(&copy->bytes);
+        }
+        value_free(app);
+        flotilla_free(text);
+    }
+    return CLI_OK;
+}
+
 void backup_settings_free(struct backup_settings *s)
 {
+    value_put_nil(&s->apps);
     buf_free(&s->users);
     buf_free(&s->scripts);
     buf_free(&s->policy);
@@ -234,6 +264,25 @@ int backup_restore_policy(struct cli *cli, const struct backup_head *head)
     value_free(answer);
     value_free(arguments);
     value_free(policy);
+    return code;
+}
+
+int backup_restore_app(struct cli *cli, const struct backup_namespace *source, const char *name)
+{
+    struct value *app = NULL, *answer = NULL;
+    if (source->app.len == 0)
+        return CLI_OK;
+    if (value_from_json(source->app, &app, NULL) != ERR_OK || value_get(app, "files") == NULL) {
+        value_free(app);
+        return cli_fail(cli, CLI_NO, "an app in the backup is damaged");
+    }
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "namespace", name);
+    value_put_copy(value_set(arguments, "files"), value_get(app, "files"));
+    int code = admin_call(cli, "app.import", arguments, &answer);
+    value_free(answer);
+    value_free(arguments);
+    value_free(app);
     return code;
 }
 

@@ -1,17 +1,22 @@
-/* Users and scripts in backups (backup_settings.c). */
+/* Users, scripts and apps in backups (backup_settings.c). */
 #pragma once
 
 #include "backup/file.h"
+#include "base/value.h"
 #include "cli.h"
 
 /* JSON texts for backup_head.users, .scripts and .policy. */
 struct backup_settings {
     struct buf users, scripts, policy;
+    struct value apps; /* a list that owns the texts of backup_namespace.app */
 };
 /* Reads the users of the cluster, and the scripts of the connected node. Leaves out users or scripts, with a
  * warning, if the caller has no permission to read them or they are too large. Returns CLI_OK, or prints an error and
  * returns the exit code. */
 int backup_settings_read(struct cli *cli, struct backup_settings *ret);
+/* Sets `app` in these namespaces. Returns the exit code. */
+int backup_settings_read_apps(struct cli *cli, struct backup_settings *s,
+                              struct backup_namespace *all, size_t count);
 void backup_settings_free(struct backup_settings *s);
 
 /* Numbers of users and of scripts in a backup. */
@@ -23,6 +28,8 @@ void backup_mention_settings(const struct cli *cli, const struct backup_head *he
 int backup_restore_users(struct cli *cli, const struct backup_head *head);
 /* Pushes the policy of the backup, with its parameters. Returns the exit code. */
 int backup_restore_policy(struct cli *cli, const struct backup_head *head);
+/* Pushes the app of a namespace of the backup to the namespace `name`, unless that has one. Returns the exit code. */
+int backup_restore_app(struct cli *cli, const struct backup_namespace *source, const char *name);
 /* Writes the scripts into `folder`, and creates it if necessary. Fails if one of the files exists already. Returns the
  * exit code. */
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder);

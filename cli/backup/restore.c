@@ -1,6 +1,6 @@
 /* flotilla restore: writes the rows of a backup into namespaces.
  *
- *   RestoreBegin --> namespaces "restoring-orders-1a2b3c4d" --> their rows, in parallel batches --> RestoreEnd
+ *   RestoreBegin --> namespaces "restoring-orders-1a2b3c4d" --> their apps, then their rows --> RestoreEnd
  *
  * 1. A new namespace has a temporary name, and its property `restoring` is true: backups leave it out. RestoreEnd gives
  *    all new namespaces their final names at once. So a namespace with its final name is complete.
@@ -589,6 +589,8 @@ static void restore_namespaces(struct restore *r)
     if (call_and_wait(r, NET_RESTORE_BEGIN, &nothing) != CLI_OK)
         return;
     prepare_namespaces(r);
+    for (size_t i = 0; i < r->target_count && r->code == CLI_OK && !r->all_written; i++)
+        r->code = backup_restore_app(r->cli, r->targets[i].source, r->targets[i].temporary_name);
     if (r->code != CLI_OK)
         return;
     if (!r->all_written)

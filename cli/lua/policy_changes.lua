@@ -1,15 +1,14 @@
 -- The commands of the verbs in lua/admin/revisions.lua.
 
 local cli = require 'cli'
+local history = require 'history'
 local parse_value = require 'param_value'
 local revisions = require 'lib.revisions'
 
 local changes = {}
 
-local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
 local LOWER_SURVIVAL = 'keys would survive less than now, so nothing was %s; leave out --strict if you want that'
 local UNKNOWN_SURVIVAL = 'no preview shows what the keys would survive, so nothing was %s; `flotilla policy preview` says why'
-local POLL_MS, POLLS = 200, 75
 
 --- Returns the revision in force. While nothing is pushed, it gets the files of the node's lua_dir.
 ---@return kv.Revision
@@ -19,22 +18,8 @@ local function in_force()
   return revision
 end
 
---- Waits until all running nodes have a revision.
----@param number integer
----@return { loaded: any[], behind: any[], down: any[], too_old: any[] }  ids of nodes
-local function wait_for_nodes(number)
-  local nodes
-  for _ = 1, POLLS do
-    nodes = { loaded = {}, behind = {}, down = {}, too_old = {} }
-    for _, node in ipairs(cli.ask 'policy.nodes' or {}) do
-      local state = node.revision >= number and 'loaded' or node.is_too_old and 'too_old' or node.is_up and 'behind' or 'down'
-      table.insert(nodes[state], node.id)
-    end
-    if nodes.loaded[1] and not nodes.behind[1] then break end
-    cli.sleep(POLL_MS, ('Revision %d is saved; %d nodes have loaded it'):format(number, #nodes.loaded))
-  end
-  return nodes
-end
+---@type kv.Subject
+local POLICY = { noun = 'policy', read = cli.read_policy, in_force = in_force }
 
 ---@param rule table  a row of the verb policy.rules
 ---@return string?
@@ -59,7 +44,7 @@ local function check_rules(polls, known)
     local fails ---@type string?
     for _, rule in ipairs(rules) do waiting, fails = rule.name == '(other rules)' and rule or waiting, fails or failure_of(rule) end
     if not waiting or fails and not waiting.status:find 'first plan' then break end
-    cli.sleep(POLL_MS, 'waiting for the rules to come into force')
+    cli.sleep(history.POLL_MS, 'waiting for the rules to come into force')
   end
   if waiting then cli.warn('its rules are %s', waiting.status) end
   local works = true
@@ -80,43 +65,14 @@ end
 ---@param is_waived? boolean  the user has asked for the change although it may have problems
 local function commit(verb, arguments, is_waived)
   local known = find_failures()
-  local number = cli.call(verb, arguments).revision
-  local result, change = wait_for_nodes(number), ''
-  for _, row in ipairs(cli.ask 'policy.history' or {}) do change = row.revision == number and ': ' .. row.change or change end
-  if cli.format == 'table' then
-    cli.print(('Revision %d is in force on %d node%s%s\n'):format(number, #result.loaded, #result.loaded == 1 and '' or 's', change))
-  else
-    cli.show { revision = number, loaded = result.loaded, behind = result.behind, down = result.down, too_old = result.too_old }
-  end
-  for _, id in ipairs(result.down) do cli.warn('node %s is down, and loads it when it is back', id) end
+  local number, result = history.commit(POLICY, verb, arguments)
   for _, id in ipairs(result.too_old) do cli.warn('gateway %s runs an earlier version, and loads it when you upgrade it', id) end
   for _, id in ipairs(result.behind) do
     cli.warn('node %s has not loaded it yet: if that node refuses it, its `flotilla policy list` says why', id)
   end
-  if not check_rules(result.behind[1] and 1 or POLLS, known) and not is_waived then
+  if not check_rules(result.behind[1] and 1 or history.POLLS, known) and not is_waived then
     cli.fail(cli.NO, 'revision %d is saved, but its plans fail: correct it, or undo it with `flotilla policy rollback`', number)
   end
-end
-
----@param dir string
----@return table[]
-local function read_pushable(dir)
-  local files, bytes = cli.read_policy(dir), 0
-  for _, file in ipairs(files) do bytes = bytes + #file.name + #file.text end
-  if bytes > BYTES_MAX then
-    cli.fail(cli.NO, '%s has %s of scripts, and a pushed policy may have %d KiB: leave out unchanged copies of the shipped scripts',
-      dir, cli.size(bytes), BYTES_MAX / 1024)
-  end
-  return files
-end
-
---- Ends the command unless the user answers yes.
----@param question string
----@param refusal string
-local function ask(question, refusal)
-  cli.note(question .. ' [y/N] ')
-  local answer = cli.read_line():lower()
-  if answer ~= 'y' and answer ~= 'yes' then cli.fail(cli.NO, refusal) end
 end
 
 --- Shows what a push will do, and ends the command unless the user wants that.
@@ -135,7 +91,7 @@ local function confirm(new, given)
   if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
   if given.yes then return end
   if cli.is_interactive() then
-    ask(('Push this to %s%s?'):format(cli.endpoint, lowers and ', although keys will survive less' or ''), 'nothing was pushed')
+    history.ask(('Push this to %s%s?'):format(cli.endpoint, lowers and ', although keys will survive less' or ''), 'nothing was pushed')
   elseif not is_sound then
     cli.fail(cli.NO, 'the preview has found a problem, so nothing was pushed; --yes pushes all the same')
   end
@@ -144,14 +100,10 @@ end
 ---@param given table
 ---@param words string[]
 function changes.push(given, words)
-  local files, old = read_pushable(words[1]), in_force()
+  local files = history.read_pushable(POLICY, words[1], 'leave out unchanged copies of the shipped scripts')
+  local old = in_force()
   local new = { files = files, params = old.params }
-  local differences = revisions.compare(old, new)
-  if old.digest and not old.is_automatic and not differences[1] then
-    if cli.format ~= 'table' then return cli.show { revision = old.revision, is_unchanged = true } end
-    return cli.print(('Nothing to push: revision %d has these files\n'):format(old.revision))
-  end
-  for _, d in ipairs(differences) do cli.note(('%-8s %s\n'):format(d.change, d.file)) end
+  if not history.announce(old, new, old.digest and not old.is_automatic) then return end
   confirm(new, given)
   commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message },
     given.yes or given.no_preview)
@@ -170,7 +122,7 @@ local function confirm_survival(given, candidate, question, done)
   if not (report and report.lowered[1]) then return end
   for _, text in ipairs(report.lowered) do cli.warn('%s', text) end
   if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, done) end
-  if cli.is_interactive() and not given.yes then ask(question:format(cli.endpoint), 'nothing was ' .. done) end
+  if cli.is_interactive() and not given.yes then history.ask(question:format(cli.endpoint), 'nothing was ' .. done) end
 end
 
 --- Returns true for the parameters that say where replicas belong. Only their changes are previewed.
@@ -217,21 +169,11 @@ end
 ---@param words string[]
 ---@return integer exit_code
 function changes.diff(_, words)
-  local now = cli.call 'policy.revision'
-  local function is_number(word) return word:find '^%d+$' end
-  local function read(word)
-    return is_number(word) and cli.call('policy.revision', { revision = word }) or { files = cli.read_policy(word), params = now.params }
-  end
-  local first = words[1] or tostring(math.max(now.revision - 1, 0))
-  local old, new = read(first), words[2] and read(words[2]) or now
-  if not words[2] and not is_number(first) then old, new = in_force(), old end
+  local old, new = history.sides(POLICY, words)
   if (old.files == nil) ~= (new.files == nil) then
     cli.note(("Revision %d runs the nodes' own folders, which are not compared.\n"):format((old.files and new or old).revision))
   end
-  local differences = revisions.compare(old, new)
-  if cli.format ~= 'table' then cli.show(differences) end
-  for _, difference in ipairs(cli.format == 'table' and differences or {}) do cli.print(difference.text) end
-  return differences[1] and cli.NO or cli.OK
+  return history.show_diff(old, new)
 end
 
 ---@param given table
@@ -241,8 +183,7 @@ function changes.pull(given, words)
   if not revision.files or not revision.files[1] then
     cli.fail(cli.NO, 'revision %d has no scripts of its own: flotilla policy new writes some', revision.revision)
   end
-  cli.write_policy(words[1], revision.files)
-  for _, file in ipairs(revision.files) do cli.print(('%s/%s\n'):format(words[1], file.name)) end
+  history.write(words[1], revision.files)
   for _, difference in ipairs(revisions.compare({ params = {} }, { params = revision.params })) do
     cli.note('set for the cluster, and not in these files: ' .. difference.param .. '\n')
   end

@@ -1,4 +1,4 @@
-/* flotilla policy check: checks scripts as a node would, but without a node. */
+/* flotilla policy check and app check: check scripts as a node would, but without a node. */
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -6,6 +6,7 @@
 
 #include "config/load.h"
 #include "config_file.h"
+#include "policy_files.h"
 #include "script/script.h"
 #include "text.h"
 #include "uv/world.h"
@@ -55,6 +56,28 @@ static int run_check(struct cli *cli, int argc, char **argv)
     return check(cli, path, &config);
 }
 
+static int run_app_check(struct cli *cli, int argc, char **argv)
+{
+    const char *config_path = cli_given(cli, "config"), *dir = argc > 0 ? argv[0] : ".";
+    struct value files = { 0 };
+    struct config config;
+    config_defaults(&config);
+    int code = config_path != NULL ? config_file_read(cli, config_path, &config) : CLI_OK;
+    if (code == CLI_OK)
+        code = policy_files_read_app(cli, dir, &files);
+    if (code == CLI_OK)
+        code = policy_files_check_app(cli, &files, &config);
+    if (code == CLI_OK)
+        fprintf(cli->out, "%s loads: %zu file%s\n", dir, files.count, files.count == 1 ? "" : "s");
+    value_put_nil(&files);
+    return code;
+}
+
+static const struct cli_option app_check_options[] = {
+    { "config", 'c', "FILE", "a node's config: its limits for procedures apply" },
+    { 0 },
+};
+
 static const struct cli_option check_options[] = {
     { "config", 'c', "FILE", "a node's config: its policy.params and limits apply" },
     { 0 },
@@ -76,5 +99,15 @@ const struct cli_command cli_policy_commands[] = {
       .options = check_options,
       .most = 1,
       .run = run_check },
+    { .name = "app check",
+      .arguments = "[DIR]",
+      .summary = "check an app without a node",
+      .detail =
+          "Loads the procedures in DIR (default: the current folder) as a node does, and calls none. Exits with 1 if a node would\n"
+          "refuse them, and says where and why.\n",
+      .examples = "flotilla app check shop\n",
+      .options = app_check_options,
+      .most = 1,
+      .run = run_app_check },
     { 0 },
 };

@@ -1,12 +1,16 @@
 #include "policy_files.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/must.h"
+#include "config/load.h"
 #include "new_file.h"
+#include "script/app.h"
 #include "script/script.h"
 #include "uv/world.h"
 
@@ -19,6 +23,39 @@ int policy_files_read(struct cli *cli, const char *folder, struct value *ret)
     err_t rc = script_read_files(world_env(world), folder, ret, &e);
     world_close(world);
     return rc == ERR_OK ? CLI_OK : cli_fail(cli, CLI_USAGE, "%s", e.msg);
+}
+
+int policy_files_read_app(struct cli *cli, const char *folder, struct value *ret)
+{
+    char *path = must_format("%s/procedures", folder);
+    DIR *dir = opendir(path);
+    const char *why = dir != NULL ? "it has no Lua file" : strerror(errno);
+    const struct dirent *entry = NULL;
+    while (dir != NULL && (entry = readdir(dir)) != NULL &&
+           (entry->d_name[0] == '.' || strstr(entry->d_name, ".lua") == NULL))
+        continue;
+    int code = entry != NULL ? policy_files_read(cli, folder, ret)
+                             : cli_fail(cli, CLI_USAGE,
+                                        "%s: %s; `flotilla app new` writes an example", path, why);
+    if (dir != NULL)
+        closedir(dir);
+    free(path);
+    return code;
+}
+
+int policy_files_check_app(struct cli *cli, const struct value *list, const struct config *config)
+{
+    struct config defaults;
+    struct script_app_files *files = NULL;
+    struct err e = { 0 };
+    config_defaults(&defaults);
+    config = config != NULL ? config : &defaults;
+    const struct script_app_limits limits = { config->procedures.instructions,
+                                              config->procedures.memory_bytes };
+    bool loads = script_app_files_new(list, &files, &e) == ERR_OK &&
+                 script_app_check(files, &limits, &e) == ERR_OK;
+    script_app_files_release(files);
+    return loads ? CLI_OK : cli_fail(cli, CLI_NO, "the app does not load: %s", e.msg);
 }
 
 /* Guards against path traversal. Returns true if a script's name is a relative path, like "lib/args.lua", in which no

@@ -1,5 +1,6 @@
-/* flotilla policy new and policy test: write a folder for a user's rules, and run its specs. Both find Flotilla's Lua
- * files beside the program, so no variable has to be set. The build directory has the same layout (CMakeLists.txt):
+/* flotilla policy new, app new, policy test and app test: write a folder for a user's rules or procedures, and run its
+ * specs. They find Flotilla's Lua files beside the program, so no variable has to be set. The build directory has the
+ * same layout (CMakeLists.txt):
  *
  *   PREFIX/bin/flotilla   PREFIX/share/flotilla/lua   PREFIX/share/lua/5.1/flotilla   PREFIX/lib/lua/5.1/flotilla */
 #include <dirent.h>
@@ -15,8 +16,14 @@
 #include "cli.h"
 #include "new_file.h"
 
-extern const struct embedded_file policy_template[]; /* the files of policy_template/ */
-extern const size_t policy_template_count;
+extern const struct embedded_file policy_template[],
+    app_template[]; /* the files of these folders */
+extern const size_t policy_template_count, app_template_count;
+
+static bool is_for_app(const struct cli *cli)
+{
+    return strncmp(cli->command->name, "app ", strlen("app ")) == 0;
+}
 
 /* Finds the prefix of the installation to which this program belongs. Returns CLI_OK, or prints an error. */
 static int find_prefix(struct cli *cli, char ret[PATH_MAX])
@@ -29,7 +36,7 @@ static int find_prefix(struct cli *cli, char ret[PATH_MAX])
     return CLI_OK;
 }
 
-/* ---- policy new ---- */
+/* ---- New folders ---- */
 
 /* Appends the text with `prefix` in place of each @PREFIX@, escaped for a string of Lua or JSON. */
 static void fill_in(const char *text, const char *prefix, struct buf *ret)
@@ -68,40 +75,54 @@ static int check_unused(struct cli *cli, const char *dir)
     return code;
 }
 
+static int write_file(struct cli *cli, const char *dir, const struct embedded_file *file,
+                      const char *prefix)
+{
+    struct buf text = { 0 };
+    int code = CLI_OK;
+    char *path = must_format("%s%s%s", dir, dir[strlen(dir) - 1] == '/' ? "" : "/", file->name);
+    fill_in(file->begin, prefix, &text);
+    int error = new_file_make_folders(AT_FDCWD, path);
+    if (error == 0)
+        error = new_file_write(AT_FDCWD, path, 0644, buf_bytes(&text));
+    if (error != 0)
+        code = cli_fail(cli, CLI_FAILED, "could not write %s: %s", path, strerror(error));
+    else
+        fprintf(cli->out, "%s\n", path);
+    buf_free(&text);
+    free(path);
+    return code;
+}
+
 static int run_new(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
     const char *dir = argv[0];
     char prefix[PATH_MAX];
+    bool is_app = is_for_app(cli);
     if (dir[0] == '\0')
         return cli_usage(cli, "the name of the folder is empty");
     int code = check_unused(cli, dir);
     if (code == CLI_OK)
         code = find_prefix(cli, prefix);
-    for (size_t i = 0; code == CLI_OK && i < policy_template_count; i++) {
-        struct buf text = { 0 };
-        char *path = must_format("%s%s%s", dir, dir[strlen(dir) - 1] == '/' ? "" : "/",
-                                 policy_template[i].name);
-        fill_in(policy_template[i].begin, prefix, &text);
-        int error = new_file_make_folders(AT_FDCWD, path);
-        if (error == 0)
-            error = new_file_write(AT_FDCWD, path, 0644, buf_bytes(&text));
-        if (error != 0)
-            code = cli_fail(cli, CLI_FAILED, "could not write %s: %s", path, strerror(error));
-        else
-            fprintf(cli->out, "%s\n", path);
-        buf_free(&text);
-        free(path);
-    }
+    for (size_t i = 0; code == CLI_OK && is_app && i < app_template_count; i++)
+        code = write_file(cli, dir, &app_template[i], prefix);
+    for (size_t i = 0; code == CLI_OK && i < policy_template_count; i++)
+        if (!is_app || policy_template[i].name[0] == '.') /* an app has the same settings */
+            code = write_file(cli, dir, &policy_template[i], prefix);
     fflush(cli->out);
     if (code == CLI_OK)
-        fputs("\nEdit the rule and its spec, and run `flotilla policy test` in the folder.\n"
-              "To use the rule, give the folder to `flotilla policy push`.\n",
-              cli->err);
+        fputs(
+            is_app
+                ? "\nEdit the procedure and its spec, and run `flotilla app test` in the folder.\n"
+                  "To use the app, give the folder to `flotilla app push -n NAMESPACE`.\n"
+                : "\nEdit the rule and its spec, and run `flotilla policy test` in the folder.\n"
+                  "To use the rule, give the folder to `flotilla policy push`.\n",
+            cli->err);
     return code;
 }
 
-/* ---- policy test ---- */
+/* ---- Specs ---- */
 
 /* Runs busted in LuaJIT. The program `busted` would begin in whatever Lua is the machine's default. */
 static const char runner[] =
@@ -110,7 +131,7 @@ static const char runner[] =
     "package.cpath = prefix .. '/lib/lua/5.1/?.so;' .. package.cpath\n"
     "local found, run = pcall(require, 'busted.runner')\n"
     "if not found then\n"
-    "  io.stderr:write('flotilla policy test: LuaJIT cannot load busted (', run:match '[^\\n]*',\n"
+    "  io.stderr:write('flotilla: LuaJIT cannot load busted (', run:match '[^\\n]*',\n"
     "    ') Install it: apt-get install lua-busted, or luarocks --lua-version 5.1 install busted\\n')\n"
     "  os.exit(3)\n"
     "end\n"
@@ -131,7 +152,8 @@ static int run_test(struct cli *cli, int argc, char **argv)
         return cli_fail(cli, CLI_FAILED, "could not open the folder %s: %s", dir, strerror(errno));
     if (access("spec", F_OK) != 0 && access(".busted", F_OK) != 0)
         return cli_fail(cli, CLI_FAILED,
-                        "%s has no folder spec/; `flotilla policy new` writes an example", dir);
+                        "%s has no folder spec/; `flotilla %s new` writes an example", dir,
+                        is_for_app(cli) ? "app" : "policy");
     char **words = must_calloc(FIXED + (size_t)argc + 1, sizeof *words);
     if (setenv("FLOTILLA_PREFIX", prefix, /* overwrite */ 1) != 0)
         abort();
@@ -163,6 +185,24 @@ const struct cli_command cli_policy_folder_commands[] = {
           "node: they simulate clusters. Exits with 1 if a spec fails.\n",
       .examples =
           "flotilla policy test policy\nflotilla policy test policy -- --filter Frankfurt\n",
+      .most = -1,
+      .run = run_test },
+    { .name = "app new",
+      .arguments = "DIR",
+      .summary = "write a folder with a procedure and its spec",
+      .detail =
+          "Also writes the settings with which busted and editors (LuaLS) find this installation. DIR must be new or empty.\n",
+      .examples = "flotilla app new shop\n",
+      .least = 1,
+      .most = 1,
+      .run = run_new },
+    { .name = "app test",
+      .arguments = "[DIR] [-- ARGUMENT...]",
+      .summary = "run the specs of an app",
+      .detail =
+          "Runs busted with LuaJIT in DIR (default: the current folder), and passes it the arguments after --. Specs need no\n"
+          "node: they run procedures alone, or on simulated clusters. Exits with 1 if a spec fails.\n",
+      .examples = "flotilla app test shop\nflotilla app test shop -- --filter dies\n",
       .most = -1,
       .run = run_test },
     { 0 },

@@ -4,10 +4,10 @@ local user = { name = 'name', type = 'string', required = true, doc = 'the user 
 local rights = {
   user,
   {
-    name = 'right', type = 'string', required = true, choices = { 'read', 'write', 'policy', 'operate', 'audit', 'backup', 'admin' },
-    doc = 'what the user may do',
+    name = 'right', type = 'string', required = true, doc = 'what the user may do',
+    choices = { 'read', 'write', 'call', 'push', 'policy', 'operate', 'audit', 'backup', 'admin' },
   },
-  { name = 'namespace', type = 'string', default = '', doc = 'for read and write: the namespace; * for all' },
+  { name = 'namespace', type = 'string', default = '', doc = 'for read, write, call and push: the namespace; * for all' },
   { name = 'prefix', type = 'bytes', default = '', doc = 'for read and write: only keys with this prefix' },
 }
 local right_options = {
@@ -16,12 +16,13 @@ local right_options = {
   { name = 'base64', doc = 'the prefix is base64' },
 }
 local RIGHTS = [[
-RIGHT is read or write, for the keys of a namespace (-n NAME; -n '*': all namespaces, also later ones), or
-policy, operate, audit, backup or admin, for the whole cluster. docs/users.md says what each allows.
+RIGHT is read or write, for the keys of a namespace (-n NAME; -n '*': all namespaces, also later ones);
+call or push, for the procedures of a namespace; or policy, operate, audit, backup or admin, for the whole cluster.
+docs/users.md says what each allows.
 ]]
 
---- Returns the `run` of `user grant` or `user revoke`. Only the rights read and write have a namespace. With another right,
---- -n is a mistake: it is sent anyway, so that the node reports it.
+--- Returns the `run` of `user grant` or `user revoke`. With a right over the whole cluster, -n is a mistake: it is sent anyway, so
+--- that the node reports it.
 ---@param verb string
 ---@return fun(cli: kv.Cli, given: table): integer?
 local function change_right(verb)
@@ -68,6 +69,7 @@ then on every node checks what its clients may do. If you have a certificate, cr
         'flotilla user grant shop write -n orders',
         'flotilla user grant shop read -n default --prefix price/',
         'flotilla user grant shop read --hex --prefix 00ff   # user list shows \\x00\\xff',
+        'flotilla user grant web call -n shop',
         'flotilla user grant bob operate',
       },
     },

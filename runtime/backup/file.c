@@ -17,7 +17,7 @@ enum {
     COMPRESSION_LEVEL = 1,
 };
 static const uint8_t magic[4] = { 'F', 'K', 'B', '1' };
-enum block_kind { BLOCK_HEAD = 1, BLOCK_ROWS = 2, BLOCK_END = 3, BLOCK_SUMS = 4 };
+enum block_kind { BLOCK_HEAD = 1, BLOCK_ROWS = 2, BLOCK_END = 3, BLOCK_SUMS = 4, BLOCK_APP };
 
 /* ---- Namespaces and their numbers of rows ---- */
 
@@ -37,6 +37,8 @@ struct contents {
     struct arena arena;
     size_t last_namespace; /* index of the namespace of the last row */
     uint64_t rows;
+    uint32_t apps_left; /* APP blocks that a reader has yet to read */
+    struct arena apps;
     struct digest_state digest; /* of all bytes so far */
 };
 
@@ -65,6 +67,7 @@ static uint64_t contents_begin(struct contents *c, uint64_t id, struct bytes blo
                                     .policy = from_pb(m->policy),
                                     .namespaces = c->namespaces,
                                     .namespace_count = m->n_namespaces };
+    c->apps_left = m->apps;
     digest_begin(&c->digest);
     return m->format;
 }
@@ -73,6 +76,7 @@ static void contents_free(struct contents *c)
 {
     free(c->namespaces);
     arena_free(&c->arena);
+    arena_free(&c->apps);
 }
 
 /* Returns the namespace with this id; NULL: there is none. Most rows are of the same namespace as the row before, so
@@ -114,19 +118,21 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
 static void put_head(struct buf *b, const struct backup_head *head)
 {
     struct arena arena = { 0 };
-    PbBackupFileHead *m = PB(BackupFileHead, .format = BACKUP_FORMAT, .stamp = head->stamp,
-                             .created_ms = head->created_ms, .cluster = to_pb(head->cluster),
-                             .program = to_pb(head->program), .sums_key = to_pb(head->sums_key),
-                             .since = head->since, .since_stamp = head->since_stamp,
-                             .changed = to_pb(head->changed), .users = to_pb(head->users),
-                             .scripts = to_pb(head->scripts), .policy = to_pb(head->policy));
+    PbBackupFileHead *m = PB(BackupFileHead, .stamp = head->stamp, .created_ms = head->created_ms,
+                             .cluster = to_pb(head->cluster), .program = to_pb(head->program),
+                             .sums_key = to_pb(head->sums_key), .since = head->since,
+                             .since_stamp = head->since_stamp, .changed = to_pb(head->changed),
+                             .users = to_pb(head->users), .scripts = to_pb(head->scripts),
+                             .policy = to_pb(head->policy));
     for (size_t i = 0; i < head->namespace_count; i++) {
         const struct backup_namespace *ns = &head->namespaces[i];
         PB_ADD(&arena, m, namespaces,
                PB_NEW(&arena, BackupNamespace, .id = ns->id, .name = to_pb(ns->name),
                       .mode = to_pb(ns->mode), .function = to_pb(ns->function),
                       .replicas = ns->replicas));
+        m->apps += ns->app.len > 0;
     }
+    m->format = m->apps > 0 ? BACKUP_FORMAT : BACKUP_FORMAT_WITHOUT_APPS;
     PB_ENCODE(b, m);
     arena_free(&arena);
 }
@@ -247,6 +253,16 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
     err_t rc = contents_begin(&w->contents, head->id, buf_bytes(&message)) != 0
                    ? write_block(w, BLOCK_HEAD, buf_bytes(&message), e)
                    : err_set(e, ERR_NOMEM, "no memory for a head of %zu bytes", message.len);
+    for (size_t i = 0; rc == ERR_OK && i < head->namespace_count; i++) {
+        uint8_t id[4];
+        if (head->namespaces[i].app.len == 0)
+            continue;
+        store_u32(id, head->namespaces[i].id);
+        buf_clear(&message);
+        must_append(&message, bytes_from(id, sizeof id));
+        must_append(&message, head->namespaces[i].app);
+        rc = write_block(w, BLOCK_APP, buf_bytes(&message), e);
+    }
     buf_free(&message);
     if (rc == ERR_OK)
         *ret = w;
@@ -356,8 +372,9 @@ static err_t take_header(const struct backup_reader *r, struct header *ret, stru
         return err_set(e, ERR_INVALID_ARGUMENT, "this is not a Flotilla backup file");
     bool is_first = r->number == 0;
     bool is_next_block = number == r->number && (is_first || id == r->contents.head.id);
-    bool has_good_kind =
-        kind >= BLOCK_HEAD && kind <= BLOCK_SUMS && (kind == BLOCK_HEAD) == is_first;
+    bool has_good_kind = kind >= BLOCK_HEAD && kind <= BLOCK_APP &&
+                         (kind == BLOCK_HEAD) == is_first &&
+                         (kind == BLOCK_APP) == (r->contents.apps_left > 0);
     bool fits = raw_len <= BACKUP_BLOCK_MAX && len <= ZSTD_compressBound(BACKUP_BLOCK_MAX);
     if (memcmp(found_magic.data, magic, sizeof magic) != 0 || !is_next_block || !has_good_kind ||
         !fits)
@@ -419,6 +436,26 @@ static void finish_block(struct backup_reader *r)
     r->number++;
 }
 
+static err_t read_app(struct backup_reader *r, struct err *e)
+{
+    struct header h;
+    uint32_t id;
+    err_t rc = read_block(r, &h, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct bytes in = buf_bytes(&r->content);
+    struct backup_namespace *ns = take_u32(&in, &id) ? find_namespace(&r->contents, id) : NULL;
+    if (ns == NULL || ns->app.len > 0 || in.len == 0 || in.len > BACKUP_APP_MAX)
+        return err_set(e, ERR_CORRUPTION, "the block of an app is malformed");
+    uint8_t *copy = arena_alloc(&r->contents.apps, in.len);
+    if (copy == NULL)
+        return err_set(e, ERR_NOMEM, "no memory for an app of %zu bytes", in.len);
+    ns->app = bytes_from(memcpy(copy, in.data, in.len), in.len);
+    r->contents.apps_left--;
+    finish_block(r);
+    return ERR_OK;
+}
+
 static err_t read_head(struct backup_reader *r, struct err *e)
 {
     struct header h;
@@ -432,6 +469,9 @@ static err_t read_head(struct backup_reader *r, struct err *e)
         r->has_head = true;
         finish_block(r);
     }
+    arena_init(&r->contents.apps, (size_t)BACKUP_NAMESPACES_MAX << 20, NULL, 0);
+    while (rc == ERR_OK && r->contents.apps_left > 0)
+        rc = read_app(r, e);
     return rc;
 }
 

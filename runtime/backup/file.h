@@ -1,6 +1,6 @@
 /* The file of a backup: a stream of blocks.
  *
- *   HEAD | ROWS | ROWS | ... | SUMS | END
+ *   HEAD | APP | APP | ... | ROWS | ROWS | ... | SUMS | END
  *
  *   block   "FKB1" | kind u32 | backup u64 | number u32 | raw length u32 | length u64 | crc32c u32 | content
  *
@@ -10,6 +10,9 @@
  *
  * Rows are divided into groups, each with a checksum (row_sums.h). An incremental backup has only the groups that have
  * changed since the previous backup. It has all rows of these groups, and they replace the groups' earlier rows.
+ *
+ * APP has the id of a namespace (u32) and its app. Only a file with such blocks has format 3, so that an earlier
+ * version restores no namespace without its app.
  *
  * HEAD and END are protobuf messages (proto/backuppb.proto); ROWS has rows (row.h). SUMS has the checksums of all
  * rows of the cluster, also of those that an incremental backup leaves out; a file of format 1 has no SUMS. END has the
@@ -21,7 +24,9 @@
 #include "backup/row_sums.h"
 
 enum {
-    BACKUP_FORMAT = 2,
+    BACKUP_FORMAT = 3,
+    BACKUP_FORMAT_WITHOUT_APPS = 2,
+    BACKUP_APP_MAX = 4 << 20,
     /* bytes of a block's content before the compression; afterwards it may be a little longer */
     BACKUP_BLOCK_MAX = 16 << 20,
     BACKUP_NAMESPACES_MAX = 1001,
@@ -33,6 +38,7 @@ struct backup_namespace {
     struct bytes mode;     /* as `flotilla namespace create` takes it: "hash:64" */
     struct bytes function; /* the merge or shard function in Lua; empty: none */
     uint32_t replicas;     /* of its regions; 0: as many as the cluster's config says */
+    struct bytes app;      /* JSON: what the command app.export has returned; empty: it has none */
     /* of the rows written or read so far: their number by kind, and the bytes of their keys and values */
     uint64_t raw, versioned, deleted, bytes;
 };

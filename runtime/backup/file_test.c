@@ -42,7 +42,8 @@ static const struct backup_namespace namespaces[] = {
     { .id = 7,
       .name = { (const uint8_t *)"carts", 5 },
       .mode = { (const uint8_t *)"eventual", 8 },
-      .function = { (const uint8_t *)"return f", 8 } },
+      .function = { (const uint8_t *)"return f", 8 },
+      .app = { (const uint8_t *)"{\"files\":[]}", 12 } },
 };
 
 static void put_row(struct buf *rows, enum backup_row_kind kind, uint32_t ns, const char *key,
@@ -118,6 +119,7 @@ static err_t read_all(struct bytes file, size_t read_max, uint64_t *rows)
         const struct backup_head *head = backup_reader_head(r);
         CHECK(head->stamp == 99 && head->created_ms == 5 && head->namespace_count == 2);
         CHECK_BYTES(head->namespaces[1].function, BYTES("return f"));
+        CHECK_BYTES(head->namespaces[1].app, namespaces[1].app);
         CHECK_BYTES(head->users, BYTES("[{\"name\":\"anna\"}]"));
         CHECK_BYTES(head->scripts, BYTES("[]"));
         CHECK(head->namespaces[0].raw == BLOCKS && head->namespaces[0].deleted == BLOCKS);

@@ -31,10 +31,11 @@ enum node_need {
     NEEDS_WRITE_BATCH, /* to write the key of each command */
     NEEDS_READ_KEYS,   /* NEEDS_READ_RANGE if it has field 4 or 5, else NEEDS_READ_KEY */
     NEEDS_TXN,         /* to write its written keys, and to read its checked keys and its leases */
-    NEEDS_SOME_KEY, /* to read at least one key of the namespace whose id is at the start of field 1 */
-    NEEDS_READ_ALL,  /* to read the whole namespace */
-    NEEDS_WRITE_ALL, /* to write to the whole namespace */
-    NEEDS_NODE,      /* the server accepts it only from stores and gateways of this cluster */
+    NEEDS_SOME_KEY,    /* any right for the namespace whose id is at the start of field 1 */
+    NEEDS_READ_ALL,    /* to read the whole namespace */
+    NEEDS_WRITE_ALL,   /* to write to the whole namespace */
+    NEEDS_CALL,        /* the right `call` for the namespace */
+    NEEDS_NODE,        /* the server accepts it only from stores and gateways of this cluster */
 };
 
 /* A gateway checks the rights of its clients, and forwards what they may do. Stores refuse the methods with which a

@@ -238,6 +238,8 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
     if (heartbeat.version < PD_VERSION_REVISIONS)
         heartbeat.cursor.records[PD_RECORD_REVISIONS] =
             pd_revision_stamp(pd_revisions_in_force(pd));
+    if (heartbeat.store.gateway) /* it runs no procedures */
+        heartbeat.cursor.records[PD_RECORD_APPS] = pd->apps.stamp;
     pd_fill_response(pd, heartbeat.store.id, &heartbeat.cursor, response);
     pd_schedule_save(pd);
     return ERR_OK;

@@ -6,6 +6,7 @@
  *   users         name -> password, rights
  *   revoked       certificates that this node refuses
  *   revision      the pushed scripts, and the parameters that were set (revisions.h)
+ *   apps          namespace -> the revision of its app, without the files. They are not saved
  *   catalog       key -> region, versioned (catalog/engine.h)
  *   locations     region -> epoch, peers, leader
  *
@@ -22,6 +23,12 @@
 #include "pd/user_record.h"
 #include "storage/store.h"
 
+/* The revision of an app that is in force. */
+struct pd_app {
+    uint32_t ns;
+    uint64_t revision, since;
+};
+
 struct pd_metadata {
     raft_term term;          /* of the latest PD leader whose response was applied */
     struct pd_cursor cursor; /* as in the last applied response */
@@ -36,7 +43,12 @@ struct pd_metadata {
     uint64_t users_changes;
     struct pd_revoked revoked;
     struct value *revision; /* NULL: none has arrived */
-    struct map locations;   /* by region id */
+    struct pd_app *apps;
+    size_t app_count;
+    uint64_t apps_stamp; /* the version of `apps`: no `since` is larger */
+    /* `apps_stamp` when the node last had all their files. While the two differ, every response has the list. */
+    uint64_t loaded_apps_stamp;
+    struct map locations; /* by region id */
     struct catalog_engine *catalog;
     struct catalog_reader *reader; /* the event loop's handle for reading `catalog` */
     struct buf parts;              /* parts of a long catalog snapshot received so far */

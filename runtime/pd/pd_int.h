@@ -58,13 +58,26 @@ struct pd_rules_state {
     char held[256]; /* why the last one that a plan has brought is not in force; "": it is */
 };
 
-/* The history of the policy (revisions.h). */
-struct pd_revisions {
+/* The revisions of the policy, or of an app (revisions.h). */
+struct pd_history {
+    uint32_t app;
     struct value *items[PD_REVISIONS_KEPT]; /* durable, without files; the last one is in force */
     size_t count;
     struct value *next; /* not durable yet; NULL: there is none */
     struct buf next_files;
-    bool is_writing;  /* `next` is in the write that is under way */
+    bool is_writing; /* `next`, or else the removal, is in the write that is under way */
+    bool is_dropped; /* its rows are to be removed */
+};
+
+struct pd_apps {
+    struct pd_history *items;
+    size_t count, cap;
+    uint64_t stamp; /* the largest `since` of their revisions */
+};
+
+/* The policy. */
+struct pd_revisions {
+    struct pd_history history;
     bool awaits_plan; /* this session has had no plan of the revision in force yet */
     uint64_t failures, failing_since; /* its failed plans in a row; env_now() of the first */
     struct value failed_rules; /* as in its last plan; nil: none, or the whole plan has failed */
@@ -108,6 +121,7 @@ struct pd {
     struct pd_replicas replicas;
     struct pd_rules_state rules;
     struct pd_revisions revisions;
+    struct pd_apps apps;
     struct catalog catalog;
     struct catalog_identity head; /* identifies the last saved version of the catalog */
     /* To find the routes that need an update, the catalog is compared with all regions once in a session. True: that is
@@ -192,6 +206,21 @@ void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cur
 
 /* plan.c: returns the view for a plan. It is valid as that of pd_get_view(). */
 struct pd_view pd_view_for_policy(struct pd *pd);
+
+/* revision_record.c: returns the history of an app, or of the policy; an empty one if there is none. */
+const struct pd_history *pd_history_of(const struct pd *pd, uint32_t app);
+/* The same, to add a revision. The result is valid until the next call. */
+struct pd_history *pd_history_to_change(struct pd *pd, uint32_t app);
+/* Returns the revision in force; NULL: revision 0. */
+static inline const struct value *pd_history_last(const struct pd_history *h)
+{
+    return h->count > 0 ? h->items[h->count - 1] : NULL;
+}
+/* Returns the word in the commands that show and change this history. */
+static inline const char *pd_history_noun(uint32_t app)
+{
+    return app != PD_POLICY ? "app" : "policy";
+}
 
 /* revisions.c: returns false if a plan is of another revision than the one in force. Otherwise counts it, and may begin
  * an automatic rollback. */

@@ -37,6 +37,7 @@ struct pd_store_status {
     uint64_t capacity, available;
     uint64_t replicas, snapshots;
     uint64_t pending_writes, uncertainty_ms, rules_digest, policy_revision;
+    uint64_t apps_stamp;           /* its pd_metadata.loaded_apps_stamp */
     uint32_t version, min_version; /* as in struct pd_heartbeat; 0: no heartbeat in this session */
     struct pd_program program;
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;

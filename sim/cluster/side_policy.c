@@ -75,7 +75,7 @@ static void act(struct side_load *load)
 static bool has_change(const struct pd *pd, const struct change *x)
 {
     struct value r = { 0 };
-    bool has = pd_revisions_get(pd, x->revision, &r, &(struct err){ 0 }) == ERR_OK;
+    bool has = pd_revisions_get(pd, PD_POLICY, x->revision, &r, &(struct err){ 0 }) == ERR_OK;
     const struct value *files = value_get(&r, "files");
     struct bytes message = value_get_bytes(&r, "message", BYTES("")), content = message;
     if (x->action == PUSH)

@@ -141,7 +141,7 @@ static void list_prefixes(const struct refusal *r, const struct pd_user *user, u
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++) {
         bool is_for_namespace = g->ns == ns || g->ns == 0; /* 0: every namespace */
         bool is_short_text = utf8_is_valid(g->prefix) && g->prefix.len <= 60;
-        if (!is_for_namespace || !is_short_text)
+        if (g->kind != PD_GRANT_KEYS || !is_for_namespace || !is_short_text)
             continue;
         if (listed++ == 4 || len >= r->size)
             return;
@@ -168,6 +168,17 @@ static err_t refuse_keys(const struct refusal *r, const struct pd_user *user, en
              name, r->name, write ? "write" : "read", name);
     if (need == NEEDS_READ_RANGE)
         list_prefixes(r, user, ns);
+    return ERR_PERMISSION_DENIED;
+}
+
+/* Refuses the right `call` or `push` for the namespace with this name. */
+static err_t refuse_app(const struct refusal *r, enum pd_grant_kind kind, const char *name)
+{
+    snprintf(
+        r->why, r->size,
+        "user \"%s\" may not %s of namespace \"%s\": an administrator allows it with flotilla user grant %s %s -n %s",
+        r->name, kind == PD_GRANT_CALL ? "call the procedures" : "see or change the app", name,
+        r->name, pd_grant_name(&(struct pd_grant){ .kind = kind }), name);
     return ERR_PERMISSION_DENIED;
 }
 
@@ -252,7 +263,7 @@ static err_t check_batch(const struct refusal *r, const struct pd_user *user, st
     return in.len == 0 ? ERR_OK : refuse_malformed(r);
 }
 
-/* Checks a request for the region of a key: the user needs a right to some keys of its namespace. */
+/* Checks a request for the region of a key: the user needs some right for its namespace. */
 static err_t check_route(const struct refusal *r, const struct pd_user *user, struct bytes in)
 {
     struct pb_field f;
@@ -268,10 +279,18 @@ static err_t check_route(const struct refusal *r, const struct pd_user *user, st
     return in.len == 0 ? ERR_OK : refuse_malformed(r);
 }
 
-/* Size limit of an admin request from a user without PD_RIGHT_OPERATE. It is enough for the longest key as JSON. The
- * limit is needed because the arguments are parsed before the rights for the verb's commands are checked, and parsed
- * arguments can take a hundred times as much memory as their text. */
+/* Size limit of an admin request from a user who may neither operate nor push. It is enough for the longest key as
+ * JSON. The limit is needed because the arguments are parsed before the rights for the verb's commands are checked, and
+ * parsed arguments can take a hundred times as much memory as their text. */
 enum { SMALL_VERB_MAX = 32 << 10 };
+
+static bool may_send_large_verbs(const struct pd_user *user)
+{
+    for (size_t i = 0; i < user->grant_count; i++)
+        if (user->grants[i].kind == PD_GRANT_PUSH)
+            return true;
+    return (user->rights & PD_RIGHT_OPERATE) != 0;
+}
 
 /* Checks whether a user who is not an administrator may send a request. */
 static err_t check_user(const struct refusal *r, const struct pd_user *user, enum node_need need,
@@ -288,7 +307,7 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
     case NEEDS_USER:
         return ERR_OK;
     case NEEDS_VERB:
-        return body.len <= SMALL_VERB_MAX || (user->rights & PD_RIGHT_OPERATE) != 0
+        return body.len <= SMALL_VERB_MAX || may_send_large_verbs(user)
                    ? ERR_OK
                    : refuse_right(r, "send a command of more than 32 KiB", "operate");
     case NEEDS_OPERATE:
@@ -311,6 +330,7 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
         return check_route(r, user, body);
     case NEEDS_TXN:
         return check_txn(r, user, body);
+    case NEEDS_CALL:
     case NEEDS_READ_KEYS:
     case NEEDS_READ_KEY:
     case NEEDS_WRITE_KEY:
@@ -321,6 +341,10 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
     }
     if (!read_target(body, last_field, &t))
         return refuse_malformed(r);
+    if (need == NEEDS_CALL)
+        return pd_user_may_use_app(user, t.ns, PD_GRANT_CALL)
+                   ? ERR_OK
+                   : refuse_app(r, PD_GRANT_CALL, namespace_name(r->node, t.ns));
     if (need == NEEDS_READ_KEYS)
         need = t.is_range ? NEEDS_READ_RANGE : NEEDS_READ_KEY;
     return check_target(r, user, need, &t);
@@ -551,6 +575,24 @@ void node_access_ask(struct node *n, const struct value *arguments, uint16_t met
     node_calls_ask(&n->calls, &request, body, answer, user);
 }
 
+/* Checks the right `push` for the argument `namespace`. */
+static err_t check_app(const struct node *n, const struct pd_user *user,
+                       const struct value *arguments, struct err *e)
+{
+    struct bytes given = value_get_bytes(arguments, "namespace", BYTES("NAME"));
+    struct storage_namespace ns = { 0 };
+    char name[PD_USER_NAME_MAX + 1], why[sizeof e->msg];
+    if (value_get(arguments, "namespace") == NULL ||
+        !node_pd_client_namespace_by_name(n->pd_client, given, &ns))
+        snprintf(ns.name, sizeof ns.name, "%.*s", (int)given.len, (const char *)given.data);
+    if (pd_user_may_use_app(user, ns.id, PD_GRANT_PUSH))
+        return ERR_OK;
+    snprintf(name, sizeof name, "%.*s", (int)user->name.len, (const char *)user->name.data);
+    return err_set(
+        e, refuse_app(&(struct refusal){ n, name, why, sizeof why }, PD_GRANT_PUSH, ns.name), "%s",
+        why);
+}
+
 /* Checks whether the sender of a command has the rights that its row names. */
 static err_t check_sender(const struct node *n, const struct node_command *row,
                           const struct value *arguments, struct err *e)
@@ -566,7 +608,11 @@ static err_t check_sender(const struct node *n, const struct node_command *row,
     if (arguments->count > ARGUMENTS_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT, "a command has at most %d arguments",
                        (int)ARGUMENTS_MAX);
-    if (row->rights == 0 || (user->rights & (row->rights | PD_RIGHT_ADMIN)) != 0)
+    if ((user->rights & (row->rights | PD_RIGHT_ADMIN)) != 0)
+        return ERR_OK;
+    if (row->is_for_app)
+        return check_app(n, user, arguments, e);
+    if (row->rights == 0)
         return ERR_OK;
     /* if several rights would do, the message names only one */
     uint32_t right = (row->rights & PD_RIGHT_OPERATE) != 0  ? PD_RIGHT_OPERATE

@@ -88,7 +88,8 @@ static const struct {
     { "policy.revision", "ayb" },  { "policy.push", "a" },        { "policy.rollback", "a" },
     { "policy.set", "ay" },        { "store.latency", "ao" },     { "watch.poll", "awrp" },
     { "txn.read", "awrp" },        { "txn.commit", "awp" },       { "policy.jobs", "aoy" },
-    { "policy.draft", "ay" },
+    { "policy.draft", "ay" },      { "app.push", "a" },           { "app.rollback", "a" },
+    { "app.revision", "a" },       { "app.history", "aoy" },      { "app.export", "ab" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)
@@ -173,7 +174,7 @@ static err_t check_command_of(struct fixture *f, char letter, const char *name, 
     snprintf(sent_by, sizeof sent_by, "admin:%s", who);
     value_put_text(value_set(&arguments, "who"), sent_by);
     const struct node_command *row = node_command_find(node_commands, BYTES(name));
-    err_t rc = row != NULL && row->grant != NULL
+    err_t rc = row != NULL && row->grant != NULL && !row->is_for_app
                    ? run_key_command(f, name, &arguments)
                    : node_access_check_command(f->node, name, &arguments, &e);
     value_put_nil(&arguments);
@@ -204,6 +205,59 @@ TEST(access_of_every_command_for_every_right)
         }
     }
     CHECK_EQ(declared, count + 1); /* and audit.add, which no script may run */
+    fixture_free(f);
+}
+
+static err_t authorize_in(struct fixture *f, char letter, uint16_t method, uint8_t ns)
+{
+    struct net_caller caller = caller_of(letter);
+    struct buf body = { 0 };
+    char why[600];
+    if (method == NET_GET_REGION)
+        pb_append_bytes(&body, /* key */ 1, bytes_from((uint8_t[]){ 0, 0, 0, ns }, 4));
+    else
+        pb_append_u64(&body, /* namespace */ 2, ns);
+    err_t rc = node_access_authorize(f->node, &caller, method, buf_bytes(&body), why, sizeof why);
+    buf_free(&body);
+    return rc;
+}
+
+TEST(the_rights_call_and_push_are_for_one_namespace_and_give_no_keys)
+{
+    enum { SHOP = 2, OTHER };
+    static const char *const names[] = { "app.push", "app.rollback", "app.history",
+                                         "app.revision" };
+    static const uint16_t for_keys[] = { NET_RAW_GET, NET_RAW_PUT, NET_RAW_SCAN, NET_TXN_READ,
+                                         NET_WATCH };
+    struct fixture *f = fixture_new();
+    make_users(f);
+    CHECK_EQ(run_command(f, "namespace.create", "name=shop mode=txn"), ERR_OK);
+    CHECK_EQ(run_command(f, "namespace.create", "name=other mode=txn"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.grant", "name=auditor right=call namespace=shop"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.grant", "name=backup right=push namespace=shop"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.grant", "name=writer right=write namespace=shop"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.grant", "name=writer right=call namespace=default"),
+             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(run_command(f, "user.grant", "name=writer right=call namespace=shop prefix=a"),
+             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(authorize_in(f, 'u', NET_CALL, SHOP), ERR_OK);
+    CHECK_EQ(authorize_in(f, 'u', NET_GET_REGION, SHOP), ERR_OK);
+    CHECK_EQ(authorize_in(f, 'u', NET_CALL, OTHER), ERR_PERMISSION_DENIED);
+    CHECK_EQ(authorize_in(f, 'b', NET_CALL, SHOP), ERR_PERMISSION_DENIED);
+    CHECK_EQ(authorize_in(f, 'w', NET_CALL, SHOP), ERR_PERMISSION_DENIED);
+    for (size_t i = 0; i < sizeof for_keys / sizeof *for_keys; i++) {
+        CHECK_EQ(authorize_in(f, 'u', for_keys[i], SHOP), ERR_PERMISSION_DENIED);
+        CHECK_EQ(authorize_in(f, 'b', for_keys[i], SHOP), ERR_PERMISSION_DENIED);
+    }
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        CHECK_EQ(check_command_of(f, 'b', names[i], "namespace=shop"), ERR_OK);
+        CHECK_EQ(check_command_of(f, 'b', names[i], "namespace=other"), ERR_PERMISSION_DENIED);
+        CHECK_EQ(check_command_of(f, 'b', names[i], ""), ERR_PERMISSION_DENIED);
+        CHECK_EQ(check_command_of(f, 'u', names[i], "namespace=shop"), ERR_PERMISSION_DENIED);
+    }
+    CHECK_EQ(run_command(f, "user.revoke", "name=writer right=call namespace=shop"), ERR_NOT_FOUND);
+    CHECK_EQ(run_command(f, "user.revoke", "name=auditor right=call namespace=shop"), ERR_OK);
+    CHECK_EQ(authorize_in(f, 'u', NET_CALL, SHOP), ERR_PERMISSION_DENIED);
     fixture_free(f);
 }
 

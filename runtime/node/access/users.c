@@ -54,7 +54,8 @@ static void describe_user(const struct node *n, const struct pd_user *user, stru
         if (node_pd_client_is_dropped(n->pd_client, g->ns))
             continue;
         must_append(&text, BYTES(text.len > 0 ? ", " : ""));
-        must_append(&text, BYTES(g->write ? "write " : "read "));
+        must_append(&text, BYTES(pd_grant_name(g)));
+        must_append(&text, BYTES(" "));
         must_append(&text, BYTES(namespace_name(n, g->ns)));
         if (g->prefix.len > 0) {
             must_append(&text, BYTES(" "));
@@ -101,8 +102,7 @@ static void change_ended(struct pd_change *c)
     node_cluster_end(request, rc);
 }
 
-/* Reads the arguments `right`, `namespace` and `prefix` into `c`. Only the rights to keys, read and write, have a
- * namespace and a prefix. */
+/* Reads the arguments `right`, `namespace` and `prefix` into `c`. Only the rights of grants have a namespace. */
 static err_t read_right(const struct node *n, const struct value *arguments, struct pd_change *c,
                         struct err *e)
 {
@@ -111,7 +111,6 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
                  ns_name = value_get_bytes(arguments, "namespace", none);
     struct storage_namespace ns;
     c->right = pd_right_of(right);
-    c->grant.write = bytes_equal(right, BYTES("write"));
     c->grant.prefix = value_get_bytes(arguments, "prefix", BYTES(""));
     if (c->right != 0 && (ns_name.len > 0 || c->grant.prefix.len > 0))
         return err_set(e, ERR_INVALID_ARGUMENT,
@@ -119,12 +118,14 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
                        pd_right_name(c->right));
     if (c->right != 0)
         return ERR_OK; /* a right over the whole cluster */
-    if (!c->grant.write && !bytes_equal(right, BYTES("read")))
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the right must be read, write, policy, operate, audit, backup or admin");
+    if (!pd_grant_parse(right, &c->grant))
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "the right must be read, write, call, push, policy, operate, audit, backup or admin");
     if (ns_name.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the rights read and write need a namespace: -n NAME, or -n '*' for all");
+                       "the rights %s need a namespace: -n NAME, or -n '*' for all",
+                       c->grant.kind == PD_GRANT_KEYS ? "read and write" : "call and push");
     if (bytes_equal(ns_name, BYTES("*")))
         return ERR_OK; /* c->grant.ns stays 0: all namespaces */
     if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
@@ -135,6 +136,11 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
             e, ERR_INVALID_ARGUMENT,
             "namespace \"%s\" is for assertions, which have no keys: leave out the prefix",
             ns.name);
+    if (ns.mode.kind != MODE_TXN && c->grant.kind != PD_GRANT_KEYS)
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "namespace \"%s\" has the mode %s, and apps need txn: name another one with -n",
+            ns.name, ns.mode.text);
     c->grant.ns = ns.id;
     return ERR_OK;
 }
@@ -237,6 +243,8 @@ void node_users_change(struct node *n, const struct value *arguments,
         rc = read_right(n, arguments, c, &request->error);
     if (rc == ERR_OK && c->right == PD_RIGHT_BACKUP)
         rc = pd_check_version(n->pd, PD_VERSION_BACKUP_RIGHT, &request->error);
+    if (rc == ERR_OK && c->grant.kind != PD_GRANT_KEYS)
+        rc = pd_check_version(n->pd, PD_VERSION_PROCEDURES, &request->error);
     if (rc != ERR_OK) {
         buf_free(&op->imported);
         free(op);

@@ -1,8 +1,9 @@
 /* The commands user.export and user.import copy all users into a backup and back. Each user is
  *
- *   { name, rights, keys = { { namespace, write, prefix } }, password_hash }
+ *   { name, rights, keys = { { namespace, write, prefix } }, password_hash, apps = { { namespace, right } } }
  *
- * Namespaces are copied by name, because their ids differ in another cluster. */
+ * Namespaces are copied by name, because their ids differ in another cluster. `apps` is apart from `keys`, where an
+ * earlier version would take its rights for `read`. */
 #include "users_copy.h"
 
 #include "access.h"
@@ -15,7 +16,7 @@
 
 /* ---- Writing ---- */
 
-/* Appends { namespace, write, prefix } to the list `keys` of a user. ERR_UNAVAILABLE: this node does not know the
+/* Appends a grant to the list `keys` or `apps` of a user. ERR_UNAVAILABLE: this node does not know the
  * namespace yet, because it was created a moment ago. */
 static err_t put_grant(const struct node *n, const struct pd_grant *g, struct value *keys,
                        struct err *e)
@@ -29,6 +30,10 @@ static err_t put_grant(const struct node *n, const struct pd_grant *g, struct va
     struct value *one = value_add(keys);
     value_put_map(one);
     value_put_text(value_set(one, "namespace"), ns != NULL ? ns->name : ALL);
+    if (g->kind != PD_GRANT_KEYS) {
+        value_set_text(one, "right", pd_grant_name(g));
+        return ERR_OK;
+    }
     value_put_bool(value_set(one, "write"), g->write);
     value_put_bytes(value_set(one, "prefix"), g->prefix);
     return ERR_OK;
@@ -47,9 +52,14 @@ static err_t put_user(const struct node *n, const struct pd_user *user, struct v
             value_put_text(value_add(rights), pd_right_name(right));
     struct value *keys = value_set(ret, "keys");
     value_put_list(keys);
+    struct value apps = { .kind = VALUE_LIST };
     for (size_t i = 0; i < user->grant_count && rc == ERR_OK; i++)
-        rc = put_grant(n, &user->grants[i], keys, e);
+        rc =
+            put_grant(n, &user->grants[i], user->grants[i].kind == PD_GRANT_KEYS ? keys : &apps, e);
     value_put_bytes(value_set(ret, "password_hash"), user->password);
+    if (apps.count > 0)
+        value_put_copy(value_set(ret, "apps"), &apps);
+    value_put_nil(&apps);
     return rc;
 }
 
@@ -94,6 +104,12 @@ static err_t add_grant(const struct node *n, struct pd_users *users, struct byte
     struct pd_grant g = { .write = value_get_bool(grant, "write", false),
                           .prefix = value_get_bytes(grant, "prefix", BYTES("")) };
     struct storage_namespace ns;
+    if (value_get(grant, "right") != NULL &&
+        !pd_grant_parse(value_get_bytes(grant, "right", BYTES("")), &g))
+        return err_set(e, ERR_INVALID_ARGUMENT, "user \"%.*s\" has an unknown right",
+                       (int)user_name.len, (const char *)user_name.data);
+    if (g.kind != PD_GRANT_KEYS && pd_check_version(n->pd, PD_VERSION_PROCEDURES, e) != ERR_OK)
+        return e->code;
     if (!bytes_equal(ns_name, BYTES(ALL))) {
         if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
             return err_set(e, ERR_NOT_FOUND,
@@ -112,7 +128,8 @@ static err_t add_rights(const struct node *n, struct pd_users *users, const stru
 {
     struct bytes name = value_get_bytes(user, "name", BYTES("")),
                  password = value_get_bytes(user, "password_hash", BYTES(""));
-    const struct value *rights = list_of(user, "rights"), *keys = list_of(user, "keys");
+    const struct value *rights = list_of(user, "rights"), *keys = list_of(user, "keys"),
+                       *apps = list_of(user, "apps");
     err_t rc = ERR_OK;
     for (size_t i = 0; i < rights->count && rc == ERR_OK; i++) {
         const struct value *v = &rights->items[i];
@@ -123,6 +140,8 @@ static err_t add_rights(const struct node *n, struct pd_users *users, const stru
     }
     for (size_t i = 0; i < keys->count && rc == ERR_OK; i++)
         rc = add_grant(n, users, name, &keys->items[i], e);
+    for (size_t i = 0; i < apps->count && rc == ERR_OK; i++)
+        rc = add_grant(n, users, name, &apps->items[i], e);
     return rc == ERR_OK && password.len > 0 ? pd_users_set_password(users, name, password, e) : rc;
 }
 

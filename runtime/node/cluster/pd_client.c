@@ -76,7 +76,22 @@ struct node_pd_client {
     err_t version_rc;      /* result of `version_job` */
     struct env_lane *lane; /* writes the files STORES and IDENT */
     struct stores_file stores_file;
+    void (*heard)(void *user);
+    void *heard_user;
 };
+
+void node_pd_client_observe(struct node_pd_client *a, void (*heard)(void *user), void *user)
+{
+    a->heard = heard;
+    a->heard_user = user;
+}
+
+void node_pd_client_has_apps(struct node_pd_client *a)
+{
+    if (a->metadata.loaded_apps_stamp != a->metadata.apps_stamp)
+        node_pd_client_heartbeat_now(a);
+    a->metadata.loaded_apps_stamp = a->metadata.apps_stamp;
+}
 
 uint32_t node_pd_client_version(const struct node_pd_client *a)
 {
@@ -458,6 +473,8 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
         return; /* the steps below need to write to the disk, or to send reports */
+    if (a->heard != NULL)
+        a->heard(a->heard_user);
     require_version(a, answer.require_version);
     run_operators(a, in);
     a->send_again = a->send_again || a->reports.more;

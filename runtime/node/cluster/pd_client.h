@@ -69,6 +69,10 @@ bool node_pd_client_leader_is_old(const struct node_pd_client *a);
 uint32_t node_pd_client_min_version(const struct node_pd_client *a);
 /* Returns why the last plan of the policies has failed, as of the last heartbeat; "": it has not. */
 const char *node_pd_client_policy_error(const struct node_pd_client *a);
+/* Has `heard` called after each response to a heartbeat; NULL: no longer. */
+void node_pd_client_observe(struct node_pd_client *a, void (*heard)(void *user), void *user);
+/* Tells the PD leader that this store has the files of all apps in its metadata. */
+void node_pd_client_has_apps(struct node_pd_client *a);
 /* Returns the cached cluster metadata. */
 const struct pd_metadata *node_pd_client_metadata(const struct node_pd_client *a);
 /* Checks that a namespace exists. ERR_NOT_FOUND: it does not. ERR_SERVER_IS_BUSY: this store is still finding out, so

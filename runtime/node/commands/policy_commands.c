@@ -1,15 +1,17 @@
-/* Commands for the revisions of the policy (pd/revisions.h). The PD leader loads a change once before it saves it. */
+/* Commands for the revisions of the policy and of apps (pd/revisions.h). The PD leader loads a change once before it
+ * saves it. */
 #include <stdlib.h>
 
 #include "base/must.h"
 #include "dispatcher/dispatcher.h"
-#include "node_int.h"
+#include "parts.h"
 #include "pd/pause.h"
 #include "pd/revisions.h"
 #include "pd/version.h"
+#include "procedure/apps.h"
 #include "script/periodic.h"
 
-node_command_start node_policy_change, node_policy_draft;
+node_command_start node_policy_change, node_policy_draft, node_app_change;
 
 struct change {
     struct node *node;
@@ -32,16 +34,18 @@ static void write_ended(struct pd_wait *w)
 {
     struct change *c = container_of(w, struct change, wait);
     uint64_t number = pd_revision_number(c->draft);
+    uint32_t app = pd_revision_app(c->draft);
     struct value saved = { 0 };
     if (w->rc == ERR_OK && pd_revisions_is_saving(c->node->pd, c->draft))
         pd_wait(c->node->pd, w);
-    else if (pd_revisions_get(c->node->pd, number, &saved, &(struct err){ 0 }) == ERR_OK &&
+    else if (pd_revisions_get(c->node->pd, app, number, &saved, &(struct err){ 0 }) == ERR_OK &&
              pd_revision_stamp(&saved) == pd_revision_stamp(c->draft))
         end_change(c, ERR_OK);
     else
         end_change(c, err_set(&c->request->error, ERR_UNDETERMINED,
-                              "the PD leader has changed: `flotilla policy history` shows whether "
-                              "the change was made"));
+                              "the PD leader has changed: `flotilla %s history` shows whether "
+                              "the change was made",
+                              app != PD_POLICY ? "app" : "policy"));
     value_put_nil(&saved);
 }
 
@@ -77,8 +81,8 @@ void node_policy_change(struct node *n, const struct value *arguments,
 {
     struct change *c = must_calloc(1, sizeof *c);
     *c = (struct change){ .node = n, .request = request, .wait.done = write_ended };
-    err_t rc = pd_revisions_draft(n->pd, request->command->name + strlen("policy."), arguments,
-                                  &c->draft, &request->error);
+    err_t rc = pd_revisions_draft(n->pd, PD_POLICY, request->command->name + strlen("policy."),
+                                  arguments, &c->draft, &request->error);
     if (rc != ERR_OK)
         end_change(c, rc);
     else if (n->scripts != NULL)
@@ -106,10 +110,11 @@ void node_policy_draft(struct node *n, const struct value *arguments,
                          : value_get(arguments, "params") != NULL ? "push"
                                                                   : "rollback";
     struct value *draft = NULL;
-    err_t rc = n->scripts == NULL || value_get(arguments, "files") != NULL
-                   ? err_set(&request->error, ERR_INVALID_ARGUMENT,
-                             "a draft takes no files, and needs a node with scripts")
-                   : pd_revisions_draft(n->pd, action, arguments, &draft, &request->error);
+    err_t rc =
+        n->scripts == NULL || value_get(arguments, "files") != NULL
+            ? err_set(&request->error, ERR_INVALID_ARGUMENT,
+                      "a draft takes no files, and needs a node with scripts")
+            : pd_revisions_draft(n->pd, PD_POLICY, action, arguments, &draft, &request->error);
     if (rc != ERR_OK) {
         node_cluster_end(request, rc);
         return;
@@ -122,7 +127,7 @@ void node_policy_draft(struct node *n, const struct value *arguments,
 NODE_CLUSTER_COMMAND(history)
 {
     (void)arguments, (void)durable, (void)e;
-    pd_revisions_describe(n->pd, ret);
+    pd_revisions_describe(n->pd, PD_POLICY, ret);
     return ERR_OK;
 }
 
@@ -138,7 +143,84 @@ NODE_CLUSTER_COMMAND(jobs)
 
 NODE_CLUSTER_COMMAND(revision)
 {
-    uint64_t in_force = pd_revision_number(pd_revisions_in_force(n->pd));
     (void)durable;
-    return pd_revisions_get(n->pd, value_get_u64(arguments, "revision", in_force), ret, e);
+    return pd_revisions_get(n->pd, PD_POLICY, value_get_u64(arguments, "revision", PD_IN_FORCE),
+                            ret, e);
+}
+
+/* ---- Apps ---- */
+
+/* Finds the namespace that the argument `namespace` names. */
+static err_t find_app(const struct node *n, const struct value *arguments, uint32_t *ret,
+                      struct err *e)
+{
+    struct bytes name = value_get_bytes(arguments, "namespace", BYTES(""));
+    struct storage_namespace ns;
+    if (!node_pd_client_namespace_by_name(n->pd_client, name, &ns))
+        return err_set(
+            e, ERR_NOT_FOUND,
+            "there is no namespace \"%.*s\": create it with flotilla namespace create NAME --mode txn",
+            (int)(name.len < 80 ? name.len : 80), (const char *)name.data);
+    if (ns.mode.kind != MODE_TXN)
+        return err_set(
+            e, ERR_FAILED_PRECONDITION,
+            "namespace \"%s\" has the mode %s, and apps need txn: create one with flotilla namespace create NAME --mode txn",
+            ns.name, ns.mode.text);
+    *ret = ns.id;
+    return ERR_OK;
+}
+
+/* Runs app.push and app.rollback. */
+void node_app_change(struct node *n, const struct value *arguments,
+                     struct node_cluster_request *request)
+{
+    const char *action = request->command->name + strlen("app.");
+    struct change *c = must_calloc(1, sizeof *c);
+    uint32_t app = 0;
+    *c = (struct change){ .node = n, .request = request, .wait.done = write_ended };
+    err_t rc = find_app(n, arguments, &app, &request->error);
+    if (rc == ERR_OK && strcmp(action, "push") == 0 && value_get(arguments, "files") == NULL)
+        rc = err_set(&request->error, ERR_INVALID_ARGUMENT, "files is missing");
+    if (rc == ERR_OK)
+        rc = pd_revisions_draft(n->pd, app, action, arguments, &c->draft, &request->error);
+    if (rc != ERR_OK)
+        end_change(c, rc);
+    else if (value_get(c->draft, "files") != NULL)
+        node_apps_check(n->parts->apps, value_get(c->draft, "files"), save_change, c);
+    else
+        save_change(c, ERR_OK, "");
+}
+
+NODE_CLUSTER_COMMAND(app_history)
+{
+    uint32_t app = 0;
+    err_t rc = find_app(n, arguments, &app, e);
+    (void)durable;
+    if (rc == ERR_OK)
+        pd_revisions_describe(n->pd, app, ret);
+    return rc;
+}
+
+NODE_CLUSTER_COMMAND(app_revision)
+{
+    uint32_t app = 0;
+    err_t rc =
+        pd_check_version(n->pd, PD_VERSION_PROCEDURES, e); /* before a push creates a namespace */
+    (void)durable;
+    if (rc == ERR_OK)
+        rc = find_app(n, arguments, &app, e);
+    return rc == ERR_OK ? pd_revisions_get(
+                              n->pd, app, value_get_u64(arguments, "revision", PD_IN_FORCE), ret, e)
+                        : rc;
+}
+
+/* For stores and backups, which know a namespace by its id. */
+NODE_CLUSTER_COMMAND(app_export)
+{
+    uint32_t app = (uint32_t)value_get_u64(arguments, "namespace_id", 0);
+    (void)durable;
+    return app != PD_POLICY
+               ? pd_revisions_get(n->pd, app, value_get_u64(arguments, "revision", PD_IN_FORCE),
+                                  ret, e)
+               : err_set(e, ERR_INVALID_ARGUMENT, "namespace_id is missing");
 }

@@ -93,6 +93,13 @@ COMMAND("policy.draft",       ON_PD,            start,    node_policy_draft,    
 COMMAND("policy.adopt",       ON_PD,            answer,   node_cluster_adopt,           POLICY,    ALWAYS,      AGAIN)
 COMMAND("plan.last",          ON_PD,            answer,   node_cluster_plan,            INSIGHT,   NEVER,       AGAIN)
 
+/* apps */
+COMMAND("app.push",           ON_PD,            start,    node_app_change,              PUSH,      ALWAYS,      ONCE)
+COMMAND("app.rollback",       ON_PD,            start,    node_app_change,              PUSH,      ALWAYS,      ONCE)
+COMMAND("app.history",        ON_PD,            answer,   node_cluster_app_history,     PUSH_OR_INSIGHT, NEVER, AGAIN)
+COMMAND("app.revision",       ON_PD,            answer,   node_cluster_app_revision,    PUSH,      NEVER,       AGAIN)
+COMMAND("app.export",         ON_PD,            answer,   node_cluster_app_export,      BACKUP,    NEVER,       AGAIN)
+
 /* users, certificates, join tokens and the audit log */
 COMMAND("user.list",          ON_PD,            answer,   node_cluster_users,           ADMIN,     NEVER,       AGAIN)
 COMMAND("user.export",        ON_PD,            answer,   node_cluster_user_export,     BACKUP,    ALWAYS,      AGAIN)

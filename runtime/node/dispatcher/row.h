@@ -47,8 +47,11 @@ struct node_command {
     node_command_reply *reply;
 
     uint32_t rights; /* PD_RIGHT_*: one of these is enough; 0: every user may run it */
-    /* For help: "read" or "write", if it sends requests for keys, whose rows have the rule (node_access_ask()). */
+    /* For help: "read", "write" or "call", if it sends requests whose rows have the rule (node_access_ask()); or
+     * "push". */
     const char *grant;
+    bool
+        is_for_app; /* it needs one of `rights`, or the right `push` for its argument `namespace` */
     bool is_for_nodes; /* nodes send it to each other; a script may not run it */
     /* A further check on the sender's node, after that of the rights. NULL: there is none. */
     err_t (*check)(const struct node *n, const struct value *arguments, struct err *e);

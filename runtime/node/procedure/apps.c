@@ -1,43 +1,228 @@
 #include "apps.h"
 
+#include "base/container.h"
+#include "base/duration.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "dispatcher/dispatcher.h"
 #include "node_int.h"
+#include "pd/revisions.h"
 
-struct node_apps {
-    struct map by_namespace; /* struct node_app */
+/* The margin is for a former PD leader, which may answer until it notices that it was replaced. */
+#define LEASE_NS ((PD_DOWN_MS - 2000) * MS)
+#define FRESH_NS (2 * SECOND) /* a store says that there is no app only if it has heard so lately */
+#define RETRY_NS (200 * MS)
+
+struct entry {
+    struct node_app app;  /* without files: the revision has none */
+    uint64_t since;       /* of `app`; 0: none was fetched yet */
+    uint64_t valid_until; /* env_now() */
+    struct pd_app listed; /* in the last response */
+    uint64_t heard_at;    /* of that response */
 };
 
-static void app_free(struct node_app *app)
-{
-    if (app != NULL)
-        script_app_files_release(app->files);
-    free(app);
-}
+struct node_apps {
+    struct node *node;
+    struct map by_namespace; /* struct entry */
+    uint64_t heard_at;       /* env_now() when the last answered heartbeat was sent; 0: none was */
+    bool is_assumed, is_fetching, stopped;
+    struct pd_app fetched;
+    struct value arguments;
+    struct node_cluster_request request;
+    struct env_timer timer; /* for the next fetch */
+    struct env_lane *lane;  /* for checks; NULL until there is one */
+};
 
 err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, struct err *e)
 {
-    const struct node_app *app = map_get_u64(&apps->by_namespace, ns);
-    if (app == NULL)
+    const struct node *n = apps->node;
+    const struct entry *x = map_get_u64(&apps->by_namespace, ns);
+    uint64_t now = env_now(n->env);
+    if (x != NULL && x->app.files != NULL && now < x->valid_until) {
+        *ret = x->app;
+        return ERR_OK;
+    }
+    bool has_none = x == NULL || (x->app.files == NULL && x->since == x->listed.since);
+    if (has_none && (apps->is_assumed || (apps->heard_at != 0 && now - apps->heard_at < FRESH_NS)))
         return err_set(e, ERR_NOT_FOUND,
                        "the namespace has no app: push one with flotilla app push");
-    *ret = *app;
-    return ERR_OK;
+    return err_set(e, ERR_SERVER_IS_BUSY,
+                   "store %llu has to learn from the PD leader which revision of the app is in "
+                   "force: nothing was done, try again",
+                   (unsigned long long)n->node_id);
+}
+
+/* ---- Following the PD leader ---- */
+
+static struct entry *entry_of(struct node_apps *apps, uint32_t ns)
+{
+    struct entry *x = map_get_u64(&apps->by_namespace, ns);
+    if (x == NULL)
+        must(map_put_u64(&apps->by_namespace, ns, x = must_calloc(1, sizeof *x), NULL));
+    return x;
+}
+
+static void entry_free(struct entry *x)
+{
+    if (x != NULL)
+        script_app_files_release(x->app.files);
+    free(x);
+}
+
+/* Removes the entries that the last response has not listed. */
+static void remove_unlisted(struct node_apps *apps)
+{
+    uint32_t *gone = must_calloc(apps->by_namespace.count, sizeof *gone), count = 0;
+    map_for_each(at, &apps->by_namespace) {
+        const struct entry *x = at->value;
+        if (x->heard_at != apps->heard_at)
+            gone[count++] = x->listed.ns;
+    }
+    while (count > 0)
+        entry_free(map_remove_u64(&apps->by_namespace, gone[--count]));
+    free(gone);
+}
+
+static void heard(void *user)
+{
+    struct node_apps *apps = user;
+    struct node *n = apps->node;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    size_t count = 0;
+    apps->heard_at = env_now(n->env) - node_pd_client_heartbeat_age(n->pd_client);
+    for (size_t i = 0; i < m->app_count; i++) {
+        if (node_pd_client_is_dropped(n->pd_client, m->apps[i].ns)) {
+            pd_revisions_drop(n->pd, m->apps[i].ns);
+            continue;
+        }
+        struct entry *x = entry_of(apps, m->apps[i].ns);
+        x->listed = m->apps[i];
+        x->heard_at = apps->heard_at;
+        if (x->since == x->listed.since)
+            x->valid_until = x->heard_at + LEASE_NS;
+        count++;
+    }
+    if (apps->by_namespace.count > count)
+        remove_unlisted(apps);
+    if (m->loaded_apps_stamp != m->apps_stamp && !apps->is_fetching)
+        env_timer_start(n->env, &apps->timer, 0);
+}
+
+static void fetch_ended(struct node_cluster_request *request)
+{
+    struct node_apps *apps = container_of(request, struct node_apps, request);
+    struct entry *x = map_get_u64(&apps->by_namespace, apps->fetched.ns);
+    const struct value *files = value_get(request->result, "files");
+    struct node_app app = { .revision = apps->fetched.revision };
+    bool is_wanted = x != NULL && pd_revision_since(request->result) == x->listed.since;
+    err_t rc = is_wanted && files != NULL ? script_app_files_new(files, &app.files, &request->error)
+                                          : request->rc;
+    if (rc == ERR_DATA_LOSS)
+        logger_error(apps->node->log, "could not fetch the files of an app",
+                     logger_u64("namespace", apps->fetched.ns), logger_err(&request->error));
+    if (is_wanted && rc == ERR_OK) {
+        script_app_files_release(x->app.files);
+        x->app = app;
+        x->since = x->listed.since;
+        x->valid_until = x->heard_at + LEASE_NS;
+    }
+    value_free(request->result);
+    apps->is_fetching = false;
+    if (!apps->stopped)
+        env_timer_start(apps->node->env, &apps->timer, rc == ERR_OK && is_wanted ? 0 : RETRY_NS);
+}
+
+/* Apps take turns, so that one whose files cannot be read holds up no other. */
+static void fetch_next(struct env_timer *timer)
+{
+    struct node_apps *apps = container_of(timer, struct node_apps, timer);
+    const struct pd_app *next = NULL;
+    uint32_t first = apps->fetched.ns + 1;
+    map_for_each(at, &apps->by_namespace) {
+        const struct entry *x = at->value;
+        if (x->since != x->listed.since &&
+            (next == NULL || x->listed.ns - first < next->ns - first))
+            next = &x->listed;
+    }
+    if (next == NULL) {
+        node_pd_client_has_apps(apps->node->pd_client);
+        return;
+    }
+    apps->fetched = *next;
+    apps->is_fetching = true;
+    value_put_map(&apps->arguments);
+    value_set_u64(&apps->arguments, "namespace_id", next->ns);
+    value_set_u64(&apps->arguments, "revision", next->revision);
+    apps->request = (struct node_cluster_request){ .done = fetch_ended };
+    node_cluster_run(apps->node, "app.export", &apps->arguments, &apps->request);
 }
 
 void node_apps_assume(struct node_apps *apps, uint32_t ns, const struct node_app *app)
 {
-    struct node_app *copy = must_malloc(sizeof *copy);
-    void *old = NULL;
-    *copy = (struct node_app){ script_app_files_retain(app->files), app->revision };
-    must(map_put_u64(&apps->by_namespace, ns, copy, &old));
-    app_free(old);
+    struct entry *x = entry_of(apps, ns);
+    struct script_app_files *old = x->app.files;
+    x->app = (struct node_app){ script_app_files_retain(app->files), app->revision };
+    x->valid_until = UINT64_MAX;
+    apps->is_assumed = true;
+    script_app_files_release(old);
 }
+
+/* ---- Checks ---- */
+
+struct check {
+    struct env_job job;
+    const struct value *files;
+    struct script_app_limits limits;
+    struct err error;
+    void (*done)(void *user, err_t rc, const char *why);
+    void *user;
+};
+
+static void run_check(struct env_job *job)
+{
+    struct check *c = container_of(job, struct check, job);
+    struct script_app_files *files = NULL;
+    if (script_app_files_new(c->files, &files, &c->error) != ERR_OK ||
+        script_app_check(files, &c->limits, &c->error) != ERR_OK)
+        err_wrap(&c->error, ERR_INVALID_ARGUMENT, "the app does not load, so nothing was changed");
+    script_app_files_release(files);
+}
+
+static void check_ended(struct env_job *job)
+{
+    struct check *c = container_of(job, struct check, job);
+    c->done(c->user, c->error.code, c->error.msg);
+    free(c);
+}
+
+void node_apps_check(struct node_apps *apps, const struct value *files,
+                     void (*done)(void *user, err_t rc, const char *why), void *user)
+{
+    const struct config *config = &apps->node->config;
+    struct check *c = must_malloc(sizeof *c);
+    *c = (struct check){ .job = { .run = run_check, .done = check_ended },
+                         .files = files,
+                         .limits = { config->procedures.instructions,
+                                     config->procedures.memory_bytes },
+                         .done = done,
+                         .user = user };
+    if (apps->stopped)
+        err_set(&c->error, ERR_UNAVAILABLE, "the node is stopping");
+    else if (apps->lane != NULL || env_lane_open(apps->node->env, ENV_LANE_READ, "app-checks",
+                                                 &apps->lane, &c->error) == ERR_OK)
+        env_work(apps->lane, &c->job);
+    if (apps->stopped || apps->lane == NULL)
+        check_ended(&c->job);
+}
+
+/* ---- Opening and closing ---- */
 
 struct node_apps *node_apps_new(struct node *n)
 {
     struct node_apps *apps = must_malloc(sizeof *apps);
+    *apps = (struct node_apps){ .node = n, .timer.fire = fetch_next };
     map_init(&apps->by_namespace, n->node_id);
+    node_pd_client_observe(n->pd_client, heard, apps);
     return apps;
 }
 
@@ -45,14 +230,21 @@ void node_apps_stop(struct node_apps *apps)
 {
     if (apps == NULL)
         return;
-    map_for_each(entry, &apps->by_namespace)
-        app_free(entry->value);
+    apps->stopped = true;
+    node_pd_client_observe(apps->node->pd_client, NULL, NULL);
+    env_timer_stop(apps->node->env, &apps->timer);
+    env_lane_close(apps->lane);
+    apps->lane = NULL;
+    map_for_each(at, &apps->by_namespace)
+        entry_free(at->value);
     map_clear(&apps->by_namespace);
 }
 
 void node_apps_free(struct node_apps *apps)
 {
-    if (apps != NULL)
-        map_free(&apps->by_namespace);
+    if (apps == NULL)
+        return;
+    map_free(&apps->by_namespace);
+    value_put_nil(&apps->arguments);
     free(apps);
 }

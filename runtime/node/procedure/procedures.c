@@ -124,8 +124,8 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
 /* ---- Opening and closing ---- */
 
 static const struct node_method methods[] = {
-    NODE_METHOD(NET_CALL, "Call", procedure_handle_call, NEEDS_WRITE_ALL, GATEWAY_ALLOWED,
-                REPEAT_UNSAFE, AUDIT_NEVER, .may_wait = true),
+    NODE_METHOD(NET_CALL, "Call", procedure_handle_call, NEEDS_CALL, GATEWAY_ALLOWED, REPEAT_UNSAFE,
+                AUDIT_NEVER, .may_wait = true),
 };
 
 struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn,

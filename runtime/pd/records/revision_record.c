@@ -1,4 +1,5 @@
-/* How revisions of the policy (revisions.h) are loaded, saved and sent. */
+/* How revisions of the policy and of apps (revisions.h) are loaded, saved and sent. */
+#include "base/codec.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "codec.h"
@@ -18,7 +19,7 @@ static err_t read_revision(struct bytes in, struct value **ret, struct err *e)
     const struct value *params = value_unpack(in, &v, e) == ERR_OK ? value_get(v, "params") : NULL;
     if (params == NULL || params->kind != VALUE_MAP) {
         value_free(v);
-        return err_set(e, ERR_CORRUPTION, "a revision of the policy is damaged");
+        return err_set(e, ERR_CORRUPTION, "a revision of the policy or of an app is damaged");
     }
     *ret = v;
     return ERR_OK;
@@ -38,43 +39,76 @@ static err_t add_files(const struct pd *pd, struct value *revision, struct err *
     return rc == ERR_OK ? rc : err_wrap(e, ERR_DATA_LOSS, "could not read the pushed scripts");
 }
 
-err_t pd_revisions_get(const struct pd *pd, uint64_t number, struct value *ret, struct err *e)
+const struct pd_history *pd_history_of(const struct pd *pd, uint32_t app)
 {
-    const struct pd_revisions *s = &pd->revisions;
+    static const struct pd_history empty;
+    for (size_t i = 0; app != PD_POLICY && i < pd->apps.count; i++)
+        if (pd->apps.items[i].app == app)
+            return &pd->apps.items[i];
+    return app != PD_POLICY ? &empty : &pd->revisions.history;
+}
+
+struct pd_history *pd_history_to_change(struct pd *pd, uint32_t app)
+{
+    struct pd_apps *all = &pd->apps;
+    if (app == PD_POLICY)
+        return &pd->revisions.history;
+    for (size_t i = all->count; i > 0; i--)
+        if (all->items[i - 1].app == app)
+            return &all->items[i - 1];
+    must_grow(all->items, all->cap, all->count + 1);
+    all->items[all->count] = (struct pd_history){ .app = app };
+    return &all->items[all->count++];
+}
+
+err_t pd_revisions_get(const struct pd *pd, uint32_t app, uint64_t number, struct value *ret,
+                       struct err *e)
+{
+    const struct pd_history *h = pd_history_of(pd, app);
+    number = number != PD_IN_FORCE ? number : pd_revision_number(pd_history_last(h));
     value_put_map(ret);
     value_set_number(ret, "revision", 0);
     value_put_map(value_set(ret, "params"));
-    for (size_t i = 0; i < s->count; i++)
-        if (pd_revision_number(s->items[i]) == number)
-            value_put_copy(ret, s->items[i]);
+    for (size_t i = 0; i < h->count; i++)
+        if (pd_revision_number(h->items[i]) == number)
+            value_put_copy(ret, h->items[i]);
     if (pd_revision_number(ret) != number)
         return err_set(e, ERR_NOT_FOUND,
-                       "there is no revision %llu: `flotilla policy history` shows the last %d",
-                       (unsigned long long)number, PD_REVISIONS_KEPT);
+                       "there is no revision %llu: `flotilla %s history` shows the last %d",
+                       (unsigned long long)number, pd_history_noun(app), PD_REVISIONS_KEPT);
     return digest_in(ret) != 0 ? add_files(pd, ret, e) : ERR_OK;
 }
 
-/* ---- Rows ---- */
+/* ---- Rows of any history ---- */
+
+static const char *row_kind(const struct pd_history *h)
+{
+    return h->app != PD_POLICY ? pd_app_record.row : pd_revision_record.row;
+}
+
+static uint64_t row_id(const struct value *revision)
+{
+    return (uint64_t)pd_revision_app(revision) << 32 | pd_revision_number(revision);
+}
 
 /* Takes over a durable revision, which is in force from now on. */
-static void append(struct pd *pd, struct value *revision)
+static void append(struct pd *pd, struct pd_history *h, struct value *revision)
 {
     struct pd_revisions *s = &pd->revisions;
-    if (s->count == PD_REVISIONS_KEPT) {
-        value_free(s->items[0]);
-        memmove(s->items, s->items + 1, --s->count * sizeof(struct value *));
+    if (h->count == PD_REVISIONS_KEPT) {
+        value_free(h->items[0]);
+        memmove(h->items, h->items + 1, --h->count * sizeof(struct value *));
     }
-    s->items[s->count++] = revision;
+    h->items[h->count++] = revision;
+    if (pd_revision_since(revision) > pd->apps.stamp)
+        pd->apps.stamp = pd_revision_since(revision);
+    if (h->app != PD_POLICY)
+        return;
     s->failures = 0;
     value_put_nil(&s->failed_rules);
     s->awaits_plan = true;
     pd->config.repair = s->configured;
     pd_revision_checks(revision, &pd->config.repair);
-}
-
-static void begin_revisions(struct pd *pd)
-{
-    pd->revisions.configured = pd->config.repair;
 }
 
 static err_t load_revision(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
@@ -83,63 +117,105 @@ static err_t load_revision(struct pd *pd, uint64_t id, struct bytes row, struct 
     err_t rc = read_revision(row, &revision, e);
     (void)id;
     if (rc == ERR_OK)
-        append(pd, revision);
+        append(pd, pd_history_to_change(pd, pd_revision_app(revision)), revision);
     return rc;
 }
 
-static bool is_revision_unsaved(const struct pd *pd)
+static bool is_unsaved(const struct pd_history *h)
 {
-    return pd->revisions.next != NULL && !pd->revisions.is_writing;
+    return (h->next != NULL || h->is_dropped) && !h->is_writing;
 }
 
 /* Returns true if a revision in the history has these files, not counting the first `skipped` ones. */
-static bool has_files(const struct pd_revisions *s, size_t skipped, uint64_t digest)
+static bool has_files(const struct pd_history *h, size_t skipped, uint64_t digest)
 {
-    for (size_t i = skipped; i < s->count; i++)
-        if (digest_in(s->items[i]) == digest)
+    for (size_t i = skipped; i < h->count; i++)
+        if (digest_in(h->items[i]) == digest)
             return true;
     return false;
 }
 
+/* Also removes its files, unless a later revision has them. */
+static void remove_revision(const struct pd_history *h, size_t index, struct pd_rows *rows)
+{
+    uint64_t digest = digest_in(h->items[index]);
+    pd_rows_remove(rows, row_kind(h), row_id(h->items[index]));
+    if (digest != 0 && digest != digest_in(h->next) && !has_files(h, index + 1, digest))
+        pd_rows_remove(rows, files_row, digest);
+}
+
+static void save_history(struct pd *pd, struct pd_history *h, struct pd_rows *rows)
+{
+    uint64_t digest = digest_in(h->next);
+    bool adds_files = digest != 0 && !has_files(h, 0, digest);
+    struct buf row = { 0 };
+    if ((adds_files || h->app != PD_POLICY) && rows->bytes > PD_REGIONS_BYTES / 2)
+        return; /* the write is too full: the next one takes it */
+    h->is_writing = true;
+    if (h->next == NULL) {
+        for (size_t i = 0; i < h->count; i++)
+            remove_revision(h, i, rows);
+        return;
+    }
+    if (h->app != PD_POLICY)
+        value_set_u64(h->next, "since", pd->system.stamp(pd->system.self));
+    if (adds_files)
+        pd_rows_put(rows, files_row, digest, buf_bytes(&h->next_files));
+    must(value_pack(h->next, &row));
+    pd_rows_put(rows, row_kind(h), row_id(h->next), buf_bytes(&row));
+    buf_free(&row);
+    if (h->count == PD_REVISIONS_KEPT)
+        remove_revision(h, 0, rows);
+}
+
+static void put_in_force(struct pd *pd, struct pd_history *h)
+{
+    append(pd, h, h->next);
+    h->next = NULL;
+    h->is_writing = false;
+    buf_free(&h->next_files);
+    for (size_t i = 0; i < pd->stores.count && pd->config.wake != NULL; i++)
+        if (pd_stores_is_up(pd->stores.items[i], env_now(pd->env)))
+            pd->config.wake(pd->config.user, pd->stores.items[i]->store.id);
+}
+
+static void free_history(struct pd_history *h)
+{
+    while (h->count > 0)
+        value_free(h->items[--h->count]);
+    value_free(h->next);
+    buf_free(&h->next_files);
+}
+
+/* ---- Rows of the policy ---- */
+
+static void begin_revisions(struct pd *pd)
+{
+    pd->revisions.configured = pd->config.repair;
+}
+
+static bool is_revision_unsaved(const struct pd *pd)
+{
+    return is_unsaved(&pd->revisions.history);
+}
+
 static void save_revision(struct pd *pd, struct pd_rows *rows)
 {
-    struct pd_revisions *s = &pd->revisions;
-    uint64_t digest = digest_in(s->next), oldest = digest_in(s->items[0]);
-    bool adds_files = digest != 0 && !has_files(s, 0, digest);
-    struct buf row = { 0 };
-    if (adds_files && rows->bytes > PD_REGIONS_BYTES / 2)
-        return; /* the write is too full for them: the next one takes them */
-    if (adds_files)
-        pd_rows_put(rows, files_row, digest, buf_bytes(&s->next_files));
-    must(value_pack(s->next, &row));
-    pd_rows_put(rows, pd_revision_record.row, pd_revision_number(s->next), buf_bytes(&row));
-    buf_free(&row);
-    s->is_writing = true;
-    if (s->count < PD_REVISIONS_KEPT)
-        return;
-    pd_rows_remove(rows, pd_revision_record.row, pd_revision_number(s->items[0]));
-    if (oldest != 0 && oldest != digest && !has_files(s, 1, oldest))
-        pd_rows_remove(rows, files_row, oldest);
+    save_history(pd, &pd->revisions.history, rows);
 }
 
 static void revision_saved(struct pd *pd)
 {
-    struct pd_revisions *s = &pd->revisions;
-    if (!s->is_writing)
+    struct pd_history *h = &pd->revisions.history;
+    if (!h->is_writing)
         return;
     logger_info(pd->log, "a new revision of the policy is in force",
-                logger_u64("revision", pd_revision_number(s->next)),
-                logger_bytes("who", value_get_bytes(s->next, "who", BYTES(""))));
+                logger_u64("revision", pd_revision_number(h->next)),
+                logger_bytes("who", value_get_bytes(h->next, "who", BYTES(""))));
     /* Pushed rules need not wait until the other stores have them. */
-    pd->rules.adopt = digest_in(s->next) != 0 && !value_get_bool(s->next, "is_automatic", false);
+    pd->rules.adopt = digest_in(h->next) != 0 && !value_get_bool(h->next, "is_automatic", false);
     pd->plan_error[0] = '\0';
-    append(pd, s->next);
-    s->next = NULL;
-    s->is_writing = false;
-    buf_free(&s->next_files);
-    for (size_t i = 0; i < pd->stores.count && pd->config.wake != NULL; i++)
-        if (pd_stores_is_up(pd->stores.items[i], env_now(pd->env)))
-            pd->config.wake(pd->config.user, pd->stores.items[i]->store.id);
+    put_in_force(pd, h);
     pd_schedule_plan(pd);
 }
 
@@ -147,15 +223,62 @@ static void end_revisions(struct pd *pd)
 {
     struct pd_revisions *s = &pd->revisions;
     pd->config.repair = s->configured;
-    while (s->count > 0)
-        value_free(s->items[--s->count]);
-    value_free(s->next);
+    free_history(&s->history);
     value_put_nil(&s->failed_rules);
-    buf_free(&s->next_files);
     *s = (struct pd_revisions){ 0 };
 }
 
-/* ---- Nodes ---- */
+/* ---- Rows of apps ---- */
+
+void pd_revisions_drop(struct pd *pd, uint32_t app)
+{
+    if (!pd->leads || pd_history_of(pd, app)->count == 0)
+        return;
+    pd_history_to_change(pd, app)->is_dropped = true;
+    pd_schedule_save(pd);
+}
+
+static bool are_apps_unsaved(const struct pd *pd)
+{
+    for (size_t i = 0; i < pd->apps.count; i++)
+        if (is_unsaved(&pd->apps.items[i]))
+            return true;
+    return false;
+}
+
+static void save_apps(struct pd *pd, struct pd_rows *rows)
+{
+    for (size_t i = 0; i < pd->apps.count; i++)
+        if (is_unsaved(&pd->apps.items[i]))
+            save_history(pd, &pd->apps.items[i], rows);
+}
+
+static void apps_saved(struct pd *pd)
+{
+    for (size_t i = pd->apps.count; i > 0; i--) {
+        struct pd_history *h = &pd->apps.items[i - 1];
+        if (h->is_writing && h->next == NULL) {
+            free_history(h);
+            *h = pd->apps.items[--pd->apps.count];
+        } else if (h->is_writing) {
+            logger_info(pd->log, "a new revision of an app is in force",
+                        logger_u64("namespace", h->app),
+                        logger_u64("revision", pd_revision_number(h->next)),
+                        logger_bytes("who", value_get_bytes(h->next, "who", BYTES(""))));
+            put_in_force(pd, h);
+        }
+    }
+}
+
+static void end_apps(struct pd *pd)
+{
+    for (size_t i = 0; i < pd->apps.count; i++)
+        free_history(&pd->apps.items[i]);
+    free(pd->apps.items);
+    pd->apps = (struct pd_apps){ 0 };
+}
+
+/* ---- The policy on nodes ---- */
 
 static void put_item(struct buf *out, const struct value *revision)
 {
@@ -172,7 +295,7 @@ static uint64_t send_revision(struct pd *pd, uint64_t known, struct buf *out)
         return 0;
     struct value whole = { 0 };
     struct err e = { 0 };
-    if (pd_revisions_get(pd, pd_revision_number(in_force), &whole, &e) == ERR_OK)
+    if (pd_revisions_get(pd, PD_POLICY, PD_IN_FORCE, &whole, &e) == ERR_OK)
         put_item(out, &whole);
     else
         logger_error(pd->log, "could not send the policy to a node", logger_err(&e));
@@ -223,4 +346,76 @@ const struct pd_record pd_revision_record = {
     .put_cached = put_cached_revision,
     .free_cached = free_cached_revision,
     .cached_version = cached_version,
+};
+
+/* ---- Apps on nodes ---- */
+
+enum { APP_BYTES = 4 + 8 + 8 };
+
+static uint64_t send_apps(struct pd *pd, uint64_t known, struct buf *out)
+{
+    if (known == pd->apps.stamp)
+        return 0;
+    uint8_t *list = must_calloc(pd->apps.count + 1, APP_BYTES), *at = list;
+    put_u64(&at, pd->apps.stamp);
+    for (const struct pd_history *h = pd->apps.items;
+         h != NULL && h < pd->apps.items + pd->apps.count; h++) {
+        if (h->count == 0)
+            continue;
+        put_u32(&at, h->app);
+        put_u64(&at, pd_revision_number(pd_history_last(h)));
+        put_u64(&at, pd_revision_since(pd_history_last(h)));
+    }
+    pb_append_item(out, pd_app_record.field, bytes_from(list, (size_t)(at - list)));
+    free(list);
+    return 0;
+}
+
+static void free_cached_apps(struct pd_metadata *m)
+{
+    free(m->apps);
+    m->apps = NULL;
+    m->app_count = 0;
+}
+
+static err_t receive_apps(struct pd_metadata *m, const struct bytes *items, size_t count,
+                          struct err *e)
+{
+    struct bytes in = items[0];
+    struct pd_app app;
+    (void)count;
+    if (in.len % APP_BYTES != 8 || !take_u64(&in, &m->apps_stamp))
+        return err_set(e, ERR_CORRUPTION, "the list of apps is damaged");
+    free_cached_apps(m);
+    m->apps = must_calloc(in.len / APP_BYTES + 1, sizeof app);
+    while (take_u32(&in, &app.ns) && take_u64(&in, &app.revision) && take_u64(&in, &app.since))
+        m->apps[m->app_count++] = app;
+    return ERR_OK;
+}
+
+/* A store that starts must not rely on what it knew. */
+static void put_no_apps(const struct pd_metadata *m, struct buf *out)
+{
+    (void)m, (void)out;
+}
+
+static uint64_t cached_apps_stamp(const struct pd_metadata *m)
+{
+    return m->loaded_apps_stamp;
+}
+
+const struct pd_record pd_app_record = {
+    .row = "!pd|app|",
+    .load = load_revision,
+    .is_unsaved = are_apps_unsaved,
+    .save = save_apps,
+    .saved = apps_saved,
+    .end = end_apps,
+    .field = PB_STORE_HEARTBEAT_RESPONSE_APPS,
+    .cursor_field = PB_FOLLOW_CURSOR_APPS,
+    .send = send_apps,
+    .receive = receive_apps,
+    .put_cached = put_no_apps,
+    .free_cached = free_cached_apps,
+    .cached_version = cached_apps_stamp,
 };

@@ -19,9 +19,19 @@ uint64_t pd_revision_stamp(const struct value *revision)
     return value_get_u64(revision, "stamp", 0);
 }
 
+uint64_t pd_revision_since(const struct value *revision)
+{
+    return value_get_u64(revision, "since", 0);
+}
+
+uint32_t pd_revision_app(const struct value *revision)
+{
+    return (uint32_t)value_get_u64(revision, "app", PD_POLICY);
+}
+
 const struct value *pd_revisions_in_force(const struct pd *pd)
 {
-    return pd->revisions.count > 0 ? pd->revisions.items[pd->revisions.count - 1] : NULL;
+    return pd_history_last(&pd->revisions.history);
 }
 
 /* The schemas of the shipped scripts keep these limits too, but a user's scripts may replace them. */
@@ -116,6 +126,9 @@ static err_t check_size(const struct pd *pd, const struct value *draft, struct e
                        "parameters may have %d KiB together, and %d levels: put large tables into "
                        "a script",
                        PD_REVISION_PARAMS_BYTES_MAX >> 10, LEVELS_MAX);
+    if (packed_size(draft) > room && pd_revision_app(draft) != PD_POLICY)
+        return err_set(e, ERR_TOO_LARGE, "an app may have at most %zu KiB: keep data in keys",
+                       room >> 10);
     if (packed_size(draft) > room)
         return err_set(e, ERR_TOO_LARGE,
                        "a pushed policy may have at most %zu KiB: leave out unchanged copies of "
@@ -124,22 +137,31 @@ static err_t check_size(const struct pd *pd, const struct value *draft, struct e
     return ERR_OK;
 }
 
-static err_t check_base(const struct pd *pd, uint64_t base, struct err *e)
+static err_t check_base(struct pd *pd, uint32_t app, uint64_t base, struct err *e)
 {
-    const struct value *next = pd->revisions.next;
-    uint64_t newest = pd_revision_number(next != NULL ? next : pd_revisions_in_force(pd));
-    if (next == NULL && base == newest)
+    err_t rc =
+        pd_check_version(pd, app != PD_POLICY ? PD_VERSION_PROCEDURES : PD_VERSION_REVISIONS, e);
+    const struct pd_history *h = pd_history_of(pd, app);
+    uint64_t newest = pd_revision_number(h->next != NULL ? h->next : pd_history_last(h));
+    if (rc != ERR_OK)
+        return rc;
+    if (h->is_dropped)
+        return err_set(e, ERR_NOT_FOUND, "the namespace was dropped");
+    if (h->next == NULL && base == newest)
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION,
-                   "the policy was changed meanwhile, to revision %llu, so this change was not "
-                   "made: see `flotilla policy history`, and try again",
-                   (unsigned long long)newest);
+                   "the %s was changed meanwhile, to revision %llu, so this change was not "
+                   "made: see `flotilla %s history`, and try again",
+                   pd_history_noun(app), (unsigned long long)newest, pd_history_noun(app));
 }
 
-static struct value *new_draft(struct pd *pd, const char *action, const struct value *arguments)
+static struct value *new_draft(struct pd *pd, uint32_t app, const char *action,
+                               const struct value *arguments)
 {
     struct value *draft = value_new(VALUE_MAP);
-    double in_force = (double)pd_revision_number(pd_revisions_in_force(pd));
+    double in_force = (double)pd_revision_number(pd_history_last(pd_history_of(pd, app)));
+    if (app != PD_POLICY)
+        value_set_u64(draft, "app", app);
     value_set_number(draft, "revision", in_force + 1);
     value_set_number(draft, "back", in_force);
     value_set_u64(draft, "stamp", pd->system.stamp(pd->system.self));
@@ -155,7 +177,7 @@ static err_t restore(const struct pd *pd, struct value *draft, uint64_t number,
                      const struct value *change, struct err *e)
 {
     struct value old = { 0 };
-    err_t rc = pd_revisions_get(pd, number, &old, e);
+    err_t rc = pd_revisions_get(pd, pd_revision_app(draft), number, &old, e);
     put_content(draft, &old, change);
     if (change == NULL) {
         value_set_number(draft, "restores", (double)number);
@@ -165,27 +187,29 @@ static err_t restore(const struct pd *pd, struct value *draft, uint64_t number,
     return rc;
 }
 
-err_t pd_revisions_draft(struct pd *pd, const char *action, const struct value *arguments,
-                         struct value **ret, struct err *e)
+err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
+                         const struct value *arguments, struct value **ret, struct err *e)
 {
-    err_t rc = pd_check_version(pd, PD_VERSION_REVISIONS, e);
-    const struct value *in_force = pd_revisions_in_force(pd);
+    const struct value *in_force =
+        pd_is_leader(pd) ? pd_history_last(pd_history_of(pd, app)) : NULL;
     uint64_t number = pd_revision_number(in_force),
              to = value_get_u64(arguments, "to", value_get_u64(in_force, "back", UINT64_MAX));
-    if (rc == ERR_OK)
-        rc = check_base(pd, value_get_u64(arguments, "base", number), e);
+    err_t rc = check_base(pd, app, value_get_u64(arguments, "base", number), e);
     if (rc != ERR_OK)
         return rc;
-    struct value *draft = new_draft(pd, action, arguments);
+    struct value *draft = new_draft(pd, app, action, arguments);
     if (strcmp(action, "push") == 0) {
         put_content(draft, arguments, /* change */ NULL);
+        if (app != PD_POLICY)
+            value_put_map(value_set(draft, "params"));
     } else if (strcmp(action, "set") == 0) {
         rc = pd_revisions_check_confirmed(pd, e);
         if (rc == ERR_OK)
             rc = restore(pd, draft, number, arguments, e);
     } else if (to == UINT64_MAX) {
-        rc = err_set(e, ERR_FAILED_PRECONDITION,
-                     "there is no change to undo: the nodes run their own folders and parameters");
+        rc = err_set(e, ERR_FAILED_PRECONDITION, "there is no change to undo: %s",
+                     app != PD_POLICY ? "the namespace has no app"
+                                      : "the nodes run their own folders and parameters");
     } else {
         value_put_nil(value_set(draft, "back"));
         rc = restore(pd, draft, to, /* change */ NULL, e);
@@ -201,18 +225,18 @@ err_t pd_revisions_draft(struct pd *pd, const char *action, const struct value *
 
 err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e)
 {
-    struct pd_revisions *s = &pd->revisions;
-    err_t rc = pd_check_version(pd, PD_VERSION_REVISIONS, e);
-    if (rc == ERR_OK)
-        rc = check_base(pd, pd_revision_number(draft) - 1, e);
+    uint32_t app = pd_revision_app(draft);
+    err_t rc = check_base(pd, app, pd_revision_number(draft) - 1, e);
     if (rc != ERR_OK)
         return rc;
+    struct pd_history *s = pd_history_to_change(pd, app);
     s->next = value_new(VALUE_NIL);
     copy_without(s->next, draft, BYTES("files"));
     if (value_get(draft, "files") != NULL) {
         must(value_pack(value_get(draft, "files"), &s->next_files));
         struct digest hash = digest_of(buf_bytes(&s->next_files));
-        value_set_u64(s->next, "digest", load_u64_be(hash.bytes) | 1);
+        /* Apps with the same files get different rows, so that each can remove its own. */
+        value_set_u64(s->next, "digest", (load_u64_be(hash.bytes) | 1) ^ (uint64_t)app << 1);
     }
     pd_schedule_save(pd);
     return ERR_OK;
@@ -220,7 +244,8 @@ err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e)
 
 bool pd_revisions_is_saving(const struct pd *pd, const struct value *draft)
 {
-    return pd_revision_stamp(pd->revisions.next) == pd_revision_stamp(draft);
+    return pd_revision_stamp(pd_history_of(pd, pd_revision_app(draft))->next) ==
+           pd_revision_stamp(draft);
 }
 
 /* ---- Plans, and the automatic rollback ---- */
@@ -344,7 +369,8 @@ static void roll_back(struct pd *pd, const char *error)
     const struct value *failed = pd_revisions_in_force(pd);
     const struct value *replicas = value_get(value_get(failed, "params"), "repair.replicas");
     uint64_t back = value_get_u64(failed, "back", 0);
-    struct value *draft = new_draft(pd, "rollback", NULL), *change = value_new(VALUE_MAP);
+    struct value *draft = new_draft(pd, PD_POLICY, "rollback", NULL),
+                 *change = value_new(VALUE_MAP);
     struct err e = { 0 };
     snprintf(text, sizeof text, "the plans of revision %llu kept failing: %.*s",
              (unsigned long long)pd_revision_number(failed),
@@ -390,24 +416,29 @@ bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
 
 /* ---- For people ---- */
 
-void pd_revisions_describe(const struct pd *pd, struct value *ret)
+void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret)
 {
+    const struct pd_history *h = pd_history_of(pd, app);
     value_put_map(ret);
     struct value *list = value_set(ret, "revisions");
     value_put_list(list);
-    for (size_t i = pd->revisions.count; i > 0; i--)
-        copy_without(value_add(list), pd->revisions.items[i - 1], BYTES("params"));
+    for (size_t i = h->count; i > 0; i--)
+        copy_without(value_add(list), h->items[i - 1], BYTES("params"));
     list = value_set(ret, "nodes");
     value_put_list(list);
     for (size_t i = 0; i < pd->stores.count; i++) {
         const struct pd_store_status *s = pd->stores.items[i];
-        if (s->saved_state == PD_STORE_REMOVED)
+        if (s->saved_state == PD_STORE_REMOVED || (app != PD_POLICY && s->store.gateway))
             continue;
+        uint64_t revision = app != PD_POLICY ? 0 : s->policy_revision;
+        for (size_t k = 0; app != PD_POLICY && k < h->count; k++)
+            if (pd_revision_since(h->items[k]) <= s->apps_stamp)
+                revision = pd_revision_number(h->items[k]);
         struct value *node = value_add(list);
         value_put_map(node);
         value_set_u64(node, "id", s->store.id);
         value_set_bool(node, "is_up", pd_stores_is_up(s, env_now(pd->env)));
-        value_set_number(node, "revision", (double)s->policy_revision);
+        value_set_number(node, "revision", (double)revision);
         if (s->has_reported && s->version < PD_VERSION_REVISIONS)
             value_set_bool(node, "is_too_old", true);
     }

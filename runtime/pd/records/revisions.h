@@ -1,4 +1,4 @@
-/* Revisions of the cluster's policy: the pushed scripts, and the parameters that were set for all nodes.
+/* Revisions of the cluster's policy (the pushed scripts, and the parameters that were set for all nodes), and of apps.
  *
  *   draft --checked by the caller--> next --one write--> in force --heartbeat responses--> every node, and its STORES
  *
@@ -13,6 +13,12 @@
  *   digest        names the row !pd|scripts|DIGEST with its files; none: the nodes' folders are in force
  *   files         that list of { name, text }: in drafts and on nodes, not in the row of the revision
  *
+ * Each app has a history of its own, in the rows !pd|app|NAMESPACE,NUMBER. Its revisions have no parameters, and no
+ * files if the namespace has no app. Responses only list them, and stores fetch the files (node/procedure/apps.h).
+ *
+ *   app           the id of the namespace
+ *   since         a stamp from the time of its write: later writes have larger ones
+ *
  * 1. No node learns of a revision before it is durable, so a crash leaves all with the old one or all with the new one.
  * 2. A draft is added only if no other revision was added since it was made.
  * 3. A plan counts only if it was made with the revision in force.
@@ -22,6 +28,10 @@
 
 #include "base/value.h"
 #include "pd/repair.h"
+
+/* An argument `app` is the id of a namespace, or this. */
+enum { PD_POLICY = 0 };
+#define PD_IN_FORCE UINT64_MAX /* in place of the number of a revision */
 
 enum {
     PD_REVISIONS_KEPT = 50,
@@ -35,11 +45,11 @@ enum {
 
 struct pd;
 
-/* Makes the next revision, which the caller frees. `action` and `arguments`: those of the request policy.ACTION
- * (script/README.md). ERR_FAILED_PRECONDITION: `base` is not in force; ERR_NOT_FOUND, ERR_TOO_LARGE,
+/* Makes the next revision, which the caller frees. `action` and `arguments`: those of the request policy.ACTION or
+ * app.ACTION (script/README.md). ERR_FAILED_PRECONDITION: `base` is not in force; ERR_NOT_FOUND, ERR_TOO_LARGE,
  * ERR_INVALID_ARGUMENT, and the errors of pd_check_version(). */
-MUST_USE err_t pd_revisions_draft(struct pd *pd, const char *action, const struct value *arguments,
-                                  struct value **ret, struct err *e);
+MUST_USE err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
+                                  const struct value *arguments, struct value **ret, struct err *e);
 /* Sets the policy that knows pd_view.trial. Without one, no change is tried, and no automatic rollback happens. */
 void pd_revisions_try_with(struct pd *pd, const struct pd_policy *policy);
 /* Makes a plan with a draft, and carries nothing out. `done` gets ERR_SCRIPT if something fails in that plan which
@@ -50,16 +60,20 @@ void pd_revisions_try(struct pd *pd, const struct value *draft,
 MUST_USE err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e);
 /* Returns true while an added draft waits for its write, which may take more than one pd_wait(). */
 bool pd_revisions_is_saving(const struct pd *pd, const struct value *draft);
-/* Returns the revision in force, without its files; NULL: revision 0. */
+/* Returns the revision of the policy in force, without its files; NULL: revision 0. */
 const struct value *pd_revisions_in_force(const struct pd *pd);
 /* Sets `ret` to a revision with its files. ERR_NOT_FOUND: it is not in the history. */
-MUST_USE err_t pd_revisions_get(const struct pd *pd, uint64_t number, struct value *ret,
-                                struct err *e);
-/* Sets `ret` to the result of the request policy.history. */
-void pd_revisions_describe(const struct pd *pd, struct value *ret);
+MUST_USE err_t pd_revisions_get(const struct pd *pd, uint32_t app, uint64_t number,
+                                struct value *ret, struct err *e);
+/* Sets `ret` to the result of the request policy.history or app.history. */
+void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret);
+/* Removes all revisions of the app of a dropped namespace, if this is the PD leader. */
+void pd_revisions_drop(struct pd *pd, uint32_t app);
 
 /* These functions accept NULL for revision 0. */
 uint64_t pd_revision_number(const struct value *revision);
 uint64_t pd_revision_stamp(const struct value *revision);
+uint64_t pd_revision_since(const struct value *revision);
+uint32_t pd_revision_app(const struct value *revision);
 /* Replaces the values in `checks` for which the revision has parameters. */
 void pd_revision_checks(const struct value *revision, struct pd_repair_config *checks);

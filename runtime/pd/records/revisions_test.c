@@ -5,15 +5,20 @@
 #include "pd/version.h"
 
 /* Frees `arguments`. */
-static void change(struct fixture *f, const char *action, struct value *arguments)
+static void change_app(struct fixture *f, uint32_t app, const char *action, struct value *arguments)
 {
     struct value *draft = NULL;
     struct err e = { 0 };
-    CHECK_OK(pd_revisions_draft(f->pd, action, arguments, &draft, &e), e);
+    CHECK_OK(pd_revisions_draft(f->pd, app, action, arguments, &draft, &e), e);
     CHECK_OK(pd_revisions_add(f->pd, draft, &e), e);
     fixture_run(f, SECOND);
     value_free(draft);
     value_free(arguments);
+}
+
+static void change(struct fixture *f, const char *action, struct value *arguments)
+{
+    change_app(f, PD_POLICY, action, arguments);
 }
 
 static void push(struct fixture *f, unsigned content)
@@ -43,10 +48,55 @@ TEST(old_revisions_are_deleted_with_the_files_that_no_other_one_has)
     CHECK_OK(pd_rows_each(&f->rows, "!pd|scripts|", count_row, &files, &e), e);
     CHECK_EQ(revisions, PD_REVISIONS_KEPT);
     CHECK_EQ(files, PD_REVISIONS_KEPT / 2 + 1);
-    CHECK_EQ(pd_revisions_get(f->pd, 10, &oldest, &e), ERR_NOT_FOUND);
-    CHECK_OK(pd_revisions_get(f->pd, 11, &oldest, &e), e);
+    CHECK_EQ(pd_revisions_get(f->pd, PD_POLICY, 10, &oldest, &e), ERR_NOT_FOUND);
+    CHECK_OK(pd_revisions_get(f->pd, PD_POLICY, 11, &oldest, &e), e);
     CHECK_EQ(value_get_u64(&oldest, "files", 0), 5);
     value_put_nil(&oldest);
+    fixture_free(f);
+}
+
+static unsigned count_rows(struct fixture *f, const char *kind)
+{
+    unsigned count = 0;
+    struct err e = { 0 };
+    CHECK_OK(pd_rows_each(&f->rows, kind, count_row, &count, &e), e);
+    return count;
+}
+
+TEST(a_dropped_app_leaves_no_rows_and_takes_no_files_of_another)
+{
+    struct fixture *f = fixture_new(/* seed */ 4, /* stores */ 3);
+    const struct pd_metadata *m = &f->stores[1].metadata;
+    struct value kept = { 0 };
+    struct err e = { 0 };
+    fixture_run(f, 3 * SECOND);
+    for (unsigned i = 0; i < 12; i++) {
+        struct value *arguments = value_new(VALUE_MAP);
+        value_set_number(arguments, "files", i % 2);
+        change_app(f, /* app */ (uint32_t[]){ PD_POLICY, 2, 3 }[i % 3], "push", arguments);
+    }
+    CHECK_EQ(count_rows(f, "!pd|app|"), 8);
+    CHECK_EQ(count_rows(f, "!pd|scripts|"), 6);
+    pd_revisions_drop(f->pd, 3);
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(count_rows(f, "!pd|app|"), 4);
+    CHECK_EQ(count_rows(f, "!pd|scripts|"), 4);
+    CHECK_OK(pd_revisions_get(f->pd, 2, 3, &kept, &e), e);
+    CHECK_EQ(value_get_u64(&kept, "files", 0), 1);
+    CHECK(m->app_count == 1 && m->apps[0].ns == 2 && m->apps[0].revision == 4);
+    value_put_nil(&kept);
+    fixture_free(f);
+}
+
+TEST(apps_are_refused_before_their_version)
+{
+    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 3);
+    struct value *draft = NULL;
+    struct err e = { 0 };
+    f->min_version = PD_VERSION_PROCEDURES - 1;
+    fixture_run(f, 3 * SECOND);
+    CHECK_EQ(pd_revisions_draft(f->pd, 2, "push", NULL, &draft, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
     fixture_free(f);
 }
 
@@ -65,7 +115,7 @@ TEST(another_node_can_read_a_history_of_long_parameters)
         value_set_text(arguments, "name", "rules.a.list");
         change(f, "set", arguments);
     }
-    pd_revisions_describe(f->pd, &history);
+    pd_revisions_describe(f->pd, PD_POLICY, &history);
     CHECK_EQ(value_pack(&history, &packed), ERR_OK);
     CHECK_OK(value_unpack(buf_bytes(&packed), &read, &e), e);
     CHECK_EQ(value_get(read, "revisions")->count, PD_REVISIONS_KEPT);
@@ -90,7 +140,7 @@ TEST(a_gateway_gets_the_policy_only_if_its_version_can_keep_it)
         f->min_version = f->version;
         CHECK_OK(fixture_heartbeat(f, gateway, &e), e);
         CHECK_EQ(gateway->metadata.revision == NULL, is_too_old);
-        pd_revisions_describe(f->pd, &history);
+        pd_revisions_describe(f->pd, PD_POLICY, &history);
         CHECK_EQ(value_get_bool(&value_get(&history, "nodes")->items[3], "is_too_old", false),
                  is_too_old);
         value_put_nil(&history);

@@ -36,6 +36,23 @@ uint32_t pd_right_of(struct bytes name)
     return 0;
 }
 
+const char *pd_grant_name(const struct pd_grant *g)
+{
+    return g->kind == PD_GRANT_CALL   ? "call"
+           : g->kind == PD_GRANT_PUSH ? "push"
+           : g->write                 ? "write"
+                                      : "read";
+}
+
+bool pd_grant_parse(struct bytes name, struct pd_grant *ret)
+{
+    ret->write = bytes_equal(name, BYTES("write"));
+    ret->kind = bytes_equal(name, BYTES("call"))   ? PD_GRANT_CALL
+                : bytes_equal(name, BYTES("push")) ? PD_GRANT_PUSH
+                                                   : PD_GRANT_KEYS;
+    return bytes_equal(name, BYTES(pd_grant_name(ret)));
+}
+
 bool pd_user_name_is_valid(struct bytes name)
 {
     if (name.len == 0 || name.len > PD_USER_NAME_MAX)
@@ -108,16 +125,17 @@ static size_t user_index(const struct pd_users *u, struct bytes name, bool *foun
     return lo;
 }
 
-/* Returns the index of the user's grant with the namespace and prefix of `g`, or, with `*found` false, the index at
- * which to insert one. */
+/* Returns the index of the user's grant with the namespace, kind and prefix of `g`, or, with `*found` false, the index
+ * at which to insert one. */
 static size_t grant_index(const struct pd_user *user, const struct pd_grant *g, bool *found)
 {
     size_t at = 0;
     int order = -1;
     for (; at < user->grant_count; at++) {
         const struct pd_grant *other = &user->grants[at];
-        order = other->ns != g->ns ? (other->ns > g->ns) - (other->ns < g->ns)
-                                   : bytes_compare(other->prefix, g->prefix);
+        order = other->ns != g->ns       ? (other->ns > g->ns) - (other->ns < g->ns)
+                : other->kind != g->kind ? (int)other->kind - (int)g->kind
+                                         : bytes_compare(other->prefix, g->prefix);
         if (order >= 0)
             break;
     }
@@ -158,7 +176,7 @@ static void add_grant(struct pd_users *u, struct pd_user *user, const struct pd_
         return;
     }
     user->grants = make_room(u, user->grants, user->grant_count, at, sizeof *user->grants);
-    user->grants[at] = (struct pd_grant){ g->ns, g->write, copy(u, g->prefix) };
+    user->grants[at] = (struct pd_grant){ g->ns, g->write, copy(u, g->prefix), g->kind };
     user->grant_count++;
 }
 
@@ -171,7 +189,7 @@ static PbUser *to_message(const struct pd_user *user, struct arena *arena)
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++)
         PB_ADD(arena, m, grants,
                PB_NEW(arena, Grant, .namespace_id = g->ns, .prefix = to_pb(g->prefix),
-                      .write = g->write));
+                      .write = g->write, .kind = g->kind));
     return m;
 }
 
@@ -197,8 +215,10 @@ static bool read_user(struct pd_users *u, const PbUser *m)
     for (size_t i = 0; i < m->n_grants; i++) {
         const PbGrant *g = m->grants[i];
         /* A field of a later version may restrict the grant, so a grant that has one is left out. */
-        if (g->base.n_unknown_fields == 0 && g->prefix.len <= PD_PREFIX_MAX)
-            add_grant(u, user, &(struct pd_grant){ g->namespace_id, g->write, from_pb(g->prefix) });
+        if (g->base.n_unknown_fields == 0 && g->prefix.len <= PD_PREFIX_MAX &&
+            g->kind < PD_GRANT_KINDS)
+            add_grant(u, user,
+                      &(struct pd_grant){ g->namespace_id, g->write, from_pb(g->prefix), g->kind });
     }
     return is_new;
 }
@@ -387,6 +407,10 @@ err_t pd_users_grant(struct pd_users *u, struct bytes name, uint32_t right,
     if (grant->prefix.len > PD_PREFIX_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "the key prefix of a right can have at most %d bytes", (int)PD_PREFIX_MAX);
+    if (grant->kind != PD_GRANT_KEYS && grant->prefix.len > 0)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "\"%s\" is a right for a whole namespace: leave out the prefix",
+                       pd_grant_name(grant));
     (void)grant_index(user, grant, &found);
     if (!found && user->grant_count == PD_GRANTS_MAX)
         return err_set(e, ERR_RESOURCE_EXHAUSTED,
@@ -465,7 +489,7 @@ bool pd_user_may_use_key(const struct pd_user *user, uint32_t ns, struct bytes k
         if (g->ns > ns) /* grants are sorted by namespace */
             return false;
         /* namespace 0 in a grant: every namespace */
-        if ((g->ns == ns || g->ns == 0) && (g->write || !write) &&
+        if (g->kind == PD_GRANT_KEYS && (g->ns == ns || g->ns == 0) && (g->write || !write) &&
             bytes_starts_with(key, g->prefix))
             return true;
     }
@@ -494,8 +518,8 @@ bool pd_user_may_read_range(const struct pd_user *user, uint32_t ns, struct byte
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return true;
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++)
-        if ((g->ns == ns || g->ns == 0) && bytes_compare(start, g->prefix) >= 0 &&
-            ends_within_prefix(end, g->prefix))
+        if (g->kind == PD_GRANT_KEYS && (g->ns == ns || g->ns == 0) &&
+            bytes_compare(start, g->prefix) >= 0 && ends_within_prefix(end, g->prefix))
             return true;
     return false;
 }
@@ -504,6 +528,14 @@ bool pd_user_may_use_all(const struct pd_user *user, uint32_t ns, bool write)
 {
     /* only a grant without a prefix covers the empty key, and such a grant covers all keys */
     return pd_user_may_use_key(user, ns, bytes_from("", 0), write);
+}
+
+bool pd_user_may_use_app(const struct pd_user *user, uint32_t ns, enum pd_grant_kind kind)
+{
+    for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++)
+        if (g->kind == kind && (g->ns == ns || g->ns == 0))
+            return true;
+    return (user->rights & PD_RIGHT_ADMIN) != 0;
 }
 
 bool pd_user_may_use_some(const struct pd_user *user, uint32_t ns)

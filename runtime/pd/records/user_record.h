@@ -29,17 +29,21 @@ enum {
     PD_USERS_BYTES_MAX = 64 * 1024, /* of the row with all users */
 };
 
-/* A right to keys. A user has at most one grant for each namespace and prefix. */
+/* The numbers are saved. */
+enum pd_grant_kind { PD_GRANT_KEYS, PD_GRANT_CALL, PD_GRANT_PUSH, PD_GRANT_KINDS };
+
+/* A right to keys, or to an app. A user has at most one grant for each namespace, kind and prefix. */
 struct pd_grant {
     uint32_t ns;         /* 0: every namespace, also later ones */
     bool write;          /* may write as well as read */
     struct bytes prefix; /* of the keys; empty: all */
+    enum pd_grant_kind kind;
 };
 struct pd_user {
     struct bytes name;
     struct bytes password;   /* its hash (base/password.h); empty: the user has none */
     uint32_t rights;         /* enum pd_right */
-    struct pd_grant *grants; /* sorted by namespace, then by prefix */
+    struct pd_grant *grants; /* sorted by namespace, kind and prefix */
     size_t grant_count;
 };
 /* {0} is empty. */
@@ -73,6 +77,10 @@ bool pd_user_name_is_valid(struct bytes name);
 const char *pd_right_name(uint32_t right);
 /* Returns the right over the cluster that has this name; 0: there is none. */
 uint32_t pd_right_of(struct bytes name);
+/* Returns "read", "write", "call" or "push". */
+const char *pd_grant_name(const struct pd_grant *grant);
+/* Sets `kind` and `write` from such a name. False: it is none. */
+bool pd_grant_parse(struct bytes name, struct pd_grant *ret);
 
 /* ---- Changes. After an error the users are unchanged ---- */
 
@@ -106,5 +114,7 @@ bool pd_user_may_read_range(const struct pd_user *user, uint32_t ns, struct byte
                             const struct bytes *end);
 /* Returns true if the user may read all keys of the namespace; with `write`, if the user may also write them. */
 bool pd_user_may_use_all(const struct pd_user *user, uint32_t ns, bool write);
-/* Returns true if the user may use some key of the namespace. */
+/* Returns true if the user may call the procedures of the namespace, or push them, as `kind` says. */
+bool pd_user_may_use_app(const struct pd_user *user, uint32_t ns, enum pd_grant_kind kind);
+/* Returns true if the user has any right for the namespace. */
 bool pd_user_may_use_some(const struct pd_user *user, uint32_t ns);

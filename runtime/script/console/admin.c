@@ -110,14 +110,15 @@ static void verb_done(struct script_task *task)
     free(work);
 }
 
-/* Returns true for the verbs that save or replace a pushed policy. They run on the shipped scripts, so it cannot break
- * them. */
+/* Returns true for the verbs that save or replace a pushed policy, and for those of backups. They run on the shipped
+ * scripts, so a policy cannot break them. */
 static bool replaces_policy(struct bytes verb)
 {
     static const char *const verbs[] = { "policy.history",  "policy.nodes",
                                          "policy.revision", "policy.push",
                                          "policy.rollback", "policy.set",
-                                         "policy.unset",    "policy.export_with_revision" };
+                                         "policy.unset",    "policy.export_with_revision",
+                                         "app.export",      "app.import" };
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
         if (bytes_equal(verb, BYTES(verbs[i])))
             return true;

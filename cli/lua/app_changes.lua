@@ -1,0 +1,82 @@
+-- The commands of the verbs in lua/lib/verbs/apps.lua.
+
+local cli = require 'cli'
+local history = require 'history'
+
+local changes = {}
+
+---@param given table
+---@return kv.Subject
+local function app_of(given)
+  if not given.namespace then cli.usage('name the namespace of the app: -n NAME') end
+  return {
+    noun = 'app', namespace = given.namespace,
+    read = function(dir) return cli.primitive('read_app', { dir = dir }) end,
+    in_force = function() return cli.call('app.revision', { namespace = given.namespace }) end,
+  }
+end
+
+--- Makes a new revision. Fails unless every store that is up runs it.
+---@param app kv.Subject
+---@param verb string
+---@param arguments table
+local function commit(app, verb, arguments)
+  local number, nodes = history.commit(app, verb, arguments)
+  for _, id in ipairs(nodes.behind) do cli.warn('store %s has not loaded it yet: its log may say why', id) end
+  if nodes.behind[1] or not nodes.loaded[1] then
+    cli.fail(cli.NO, 'revision %d is saved, but stores may still run the one before: see flotilla app nodes -n %s', number, app.namespace)
+  end
+end
+
+---@param given table
+---@param words string[]
+function changes.push(given, words)
+  local app = app_of(given)
+  local files = history.read_pushable(app, words[1], 'keep data in keys')
+  local old = cli.call('app.revision', { namespace = app.namespace, may_be_new = true })
+  if old.is_new then cli.primitive('check_app', { files = files }) end -- a refused push must leave no namespace
+  if not history.announce(old, { files = files, params = {} }, true) then return end
+  if cli.is_interactive() and not given.yes then
+    local question = old.is_new and 'Create the namespace %s on %s, and push this?' or 'Push this to the namespace %s on %s?'
+    history.ask(question:format(app.namespace, cli.endpoint), 'nothing was pushed')
+  end
+  if old.is_new then
+    cli.call('namespace.create', { name = app.namespace, mode = 'txn' })
+    cli.note(('created  the namespace %s, with the mode txn\n'):format(app.namespace))
+  end
+  commit(app, 'app.push', { namespace = app.namespace, files = files, base = old.revision, message = given.message })
+end
+
+---@param given table
+function changes.rollback(given)
+  local app = app_of(given)
+  local old = app.in_force()
+  if not given.to and old.back == 0 and old.files then
+    cli.fail(cli.NO, 'there is no earlier app to return to; --to 0 leaves the namespace without one')
+  end
+  commit(app, 'app.rollback', { namespace = app.namespace, to = given.to, base = old.revision, message = given.message })
+end
+
+---@param given table
+---@param words string[]
+---@return integer exit_code
+function changes.diff(given, words) return history.show_diff(history.sides(app_of(given), words)) end
+
+---@param given table
+---@param words string[]
+function changes.pull(given, words)
+  local revision = cli.call('app.revision', { namespace = app_of(given).namespace, revision = given.revision })
+  if not revision.files then cli.fail(cli.NO, 'revision %d has no app: flotilla app new writes one', revision.revision) end
+  history.write(words[1], revision.files)
+end
+
+--- Returns the `run` of a command that only shows the result of a verb.
+---@param verb string
+---@return fun(given: table): integer?
+local function showing(verb)
+  return function(given) return cli.run(verb, { namespace = app_of(given).namespace }) end
+end
+
+changes.history, changes.nodes = showing 'app.history', showing 'app.nodes'
+
+return changes

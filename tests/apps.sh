@@ -1,0 +1,82 @@
+#!/usr/bin/env bash
+# The commands for apps, their rights, and apps in backups, on one node that encrypts.
+# shellcheck disable=SC2119 # node_start needs no arguments
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+unset FLOTILLA_CERTS
+shop=$tmp/shop
+
+"$f" cert authority "$tmp/ca" >/dev/null
+"$f" cert node "$tmp/ca" "$tmp/certs" >/dev/null
+for user in anna dev web; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
+node_new "$tmp/node" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },
+  tls = { cert_file = '$tmp/certs/node.crt', key_file = '$tmp/certs/node.key', ca_file = '$tmp/certs/ca.crt' }," || die 'init failed'
+node_start || die 'the node did not start'
+anna() { "$f" --certs "$tmp/anna" "$@"; }
+dev() { "$f" --certs "$tmp/dev" "$@"; }
+web() { "$f" --certs "$tmp/web" "$@"; }
+version() { echo "return function() return $1 end" >"$shop/procedures/version.lua"; }
+
+case_of 'an app that does not load is refused, and leaves no namespace'
+run 0 "$f" app new "$shop"
+version '1 +'
+run 1 "$f" app check "$shop"
+errs 'procedures/version.lua:1:'
+run 1 anna app push "$shop" -n shop
+errs 'procedures/version.lua:1:'
+run 1 anna app history -n shop
+errs 'there is no namespace "shop"'
+run 2 "$f" app check "$tmp"
+errs 'flotilla app new'
+
+case_of 'the first push'
+version 1
+run 0 "$f" app check "$shop"
+run 2 anna app push "$shop"
+errs '-n NAME'
+run 1 anna app push "$shop" -n default
+errs 'apps need txn'
+run 0 anna app push "$shop" -n shop -m first
+says 'Revision 1 is in force on 1 node'
+run 0 anna app push "$shop" -n shop
+says 'Nothing to push'
+run 1 anna app rollback -n shop
+errs '--to 0'
+
+case_of 'rights'
+run 0 anna namespace create other --mode txn
+for user in anna dev web; do run 0 anna user create $user; done
+run 0 anna user grant dev push -n shop
+run 0 anna user grant web call -n shop
+says 'call shop'
+until_does dev app history -n shop
+for words in "push $shop" "diff $shop" "pull $tmp/no" history rollback nodes; do
+    # shellcheck disable=SC2086 # several words
+    run 1 dev app $words -n other
+    errs 'flotilla user grant dev push -n other'
+done
+run 1 web app pull "$tmp/no" -n shop
+
+case_of 'a user who may only push changes the app'
+version '2 +'
+run 1 dev app push "$shop" -n shop
+errs 'procedures/version.lua:1:'
+version 2
+mkdir "$shop/lib"
+printf 'return [[%100000s]]\n' '' >"$shop/lib/large.lua"
+run 1 dev app diff "$shop" -n shop
+says '+return function() return 2 end'
+run 0 dev app push "$shop" -n shop -m second
+errs 'changed  procedures/version.lua'
+says 'Revision 2'
+run 0 dev app rollback -n shop
+says 'Revision 3 is in force on 1 node: rollback to 1'
+run 0 dev app diff 1 3 -n shop
+run 0 dev app pull "$tmp/second" -n shop --revision 2
+run 0 dev app diff "$tmp/second" "$shop" -n shop
+run 0 dev app history -n shop
+says 'user:dev'
+until_says 'app.push' anna audit list
+says 'message=second'
+
+finish
