@@ -214,4 +214,17 @@ return {
     session_instructions = 500000000,
     session_deadline_ms = '10s',
   },
+
+  procedures = {
+    -- Limits of one call: Lua instructions, which end endless loops, and the rows that it reads. Other writes of its
+    -- region wait while it runs.
+    instructions = 1000000,
+    rows = 10000,
+    -- Memory for the Lua state of an app. A call may read half as many bytes.
+    memory_bytes = '32MiB',
+    -- Calls that may be in tx:wait() on this node.
+    waiters = 10000,
+    -- Threads that run procedures. The calls of one region use one at a time.
+    threads = 2,
+  },
 }

@@ -344,7 +344,9 @@ static void advance(struct procedure_queue *q)
 static struct procedure_queue *queue_new(struct node_procedures *p, uint64_t region, uint32_t ns)
 {
     struct procedure_queue *q = must_malloc(sizeof *q);
-    *q = (struct procedure_queue){ .owner = p, .id = { region, ns }, .job = { run, ran } };
+    *q = (struct procedure_queue){ .owner = p,
+                                   .id = { region, ns },
+                                   .job = { .run = run, .done = ran } };
     list_init(&q->arrivals);
     list_init(&q->link);
     list_push_back(&p->queue_order, &q->link);

@@ -465,7 +465,8 @@ void procedure_note_keys(const struct txn_draft *draft, struct buf *keys)
 void procedure_spread(struct procedure_call *c, struct bytes keys)
 {
     struct spread *s = c->spread = must_malloc(sizeof *s);
-    *s = (struct spread){ .call = c, .job = { run, ran }, .pause.fire = pause_ended };
+    *s =
+        (struct spread){ .call = c, .job = { .run = run, .done = ran }, .pause.fire = pause_ended };
     list_init(&s->link);
     arena_init(&s->memory, SIZE_MAX, NULL, 0);
     c->report.is_over_regions = c->home.len > 0;
