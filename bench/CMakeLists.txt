@@ -19,6 +19,12 @@ get_target_property(face layer_client FACES)
 target_include_directories(loadgen PRIVATE ${face})
 target_link_libraries(loadgen PRIVATE layer_client m)
 
+# Calls of procedures, in Flotilla and in its peers, for bench/procedures.sh.
+add_executable(callgen callgen.c callgen_flotilla.c callgen_peers.c latencies.c)
+get_target_property(face layer_client FACES)
+target_include_directories(callgen PRIVATE ${face})
+target_link_libraries(callgen PRIVATE layer_client m)
+
 # Keys that expire together, for bench/expiry.sh.
 add_executable(expiry_bench expiry_bench.c)
 get_target_property(face layer_client FACES)

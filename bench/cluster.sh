@@ -11,6 +11,8 @@
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
+# shellcheck source=peers/start.sh
+. "$(dirname "$0")/peers/start.sh"
 need_program
 bin=$(dirname "$flotilla")
 [ -x "$bin/loadgen" ] || die "there is no $bin/loadgen: run make build-all first"
@@ -73,24 +75,6 @@ etcd_start() {
     done
     tail -1 "$dir/etcdload.log" >&2
     return 1
-}
-
-# Starts a master and two replicas.
-tarantool_start() {
-    local i tries port master=''
-    for i in 1 2 3; do
-        port=$(free_port) || return 1
-        : >"$dir/tarantool$i.log"
-        tarantool bench/peers/tarantoolnode.lua "$i" "$dir/tarantool$i" "$port" ${master:+"$master"} >"$dir/tarantool$i.log" 2>&1 &
-        pids[tarantool]+=${pids[tarantool]:+,}$!
-        for ((tries = 0; tries < 200; tries++)); do
-            grep -qx ready "$dir/tarantool$i.log" && break
-            sleep 0.1
-        done
-        [ $tries -lt 200 ] || { tail -3 "$dir/tarantool$i.log" >&2; return 1; }
-        master=${master:-$port}
-    done
-    tarantool_port=$master
 }
 
 # load SYSTEM OP BYTES CALLERS SECONDS: prints the result of the system's load generator. OP is one of loadgen's, new

@@ -15,6 +15,39 @@ if id == 1 then
   local space = box.schema.space.create('kv')
   space:format { { 'k', 'string' }, { 'v', 'string' } }
   space:create_index('pk', { parts = { 'k' } })
+  box.schema.space.create('counters'):create_index('pk', { parts = { 1, 'string' } })
+end
+
+-- For bench/procedures.sh: a counter, whose increment can wait until a replica has synced it too. A synchronous space
+-- would do that, but in Debian's Tarantool 2.6.0 its writes soon stall. So the replicas report what they have synced.
+local fiber = require 'fiber'
+local synced, has_grown = 0, fiber.cond()
+
+function report_synced(n)
+  synced = math.max(synced, n)
+  has_grown:broadcast()
+end
+
+function increment(waits)
+  local key = waits and 'replicated' or 'local'
+  local row = box.space.counters:get(key)
+  local n = (row and row[2] or 0) + 1
+  box.space.counters:replace { key, n } -- no other call has run since the read
+  while waits and synced < n do has_grown:wait() end
+  return n
+end
+
+if master then
+  local connection = require('net.box').connect('127.0.0.1:' .. master)
+  box.space.counters:on_replace(function(_, row)
+    if row[1] == 'replicated' then box.on_commit(function() report_synced(row[2]) end) end
+  end)
+  fiber.create(function()
+    while true do
+      has_grown:wait()
+      connection:call('report_synced', { synced }, { is_async = true })
+    end
+  end)
 end
 print 'ready'
 io.stdout:flush()
