@@ -27,8 +27,10 @@ enum cli_exit {
     CLI_USAGE = 2, /* a mistake in the command line or the config */
     /* refused, or a local failure; nothing was written, except by commands that write in parts, such as kv load */
     CLI_FAILED = 3,
-    CLI_UNREACHABLE = 4,  /* no node answered in time; nothing was written */
-    CLI_UNDETERMINED = 5, /* a write was sent and not answered: its result is unknown */
+    CLI_UNREACHABLE = 4,   /* no node answered in time; nothing was written */
+    CLI_UNDETERMINED = 5,  /* a write was sent and not answered: its result is unknown */
+    CLI_STILL_WAITING = 6, /* a procedure was in tx:wait() until the timeout */
+    CLI_RESULT_LOST = 7,   /* a call was done, but its result is not known */
     CLI_INTERRUPTED = 130,
 };
 
@@ -137,7 +139,8 @@ char *cli_console_endpoint(struct cli *cli, int *code);
 
 /* ---- The commands, one file per group ---- */
 
-extern const struct cli_command cli_txn_commands[], cli_lease_commands[], cli_lock_commands[];
+extern const struct cli_command cli_txn_commands[], cli_lease_commands[], cli_lock_commands[],
+    cli_call_commands[];
 extern const struct cli_command cli_node_commands[], cli_kv_commands[], cli_kv_load_commands[],
     cli_kv_dump_commands[], cli_backup_commands[], cli_restore_commands[], cli_assert_commands[],
     cli_assertion_read_commands[], cli_tso_commands[], cli_recover_commands[],

@@ -8,11 +8,13 @@ local ABOUT = 'a distributed, ordered key-value store with policies written in L
 
 local EXIT_CODES = { -- enum cli_exit
   { 0, 'done' },
-  { 1, 'the answer is no: key not found, conflict, failed check, refused admin command, error in a script' },
+  { 1, 'the answer is no: key not found, conflict, failed check, refused call or admin command, error in a script' },
   { 2, 'a mistake in the command line or the config' },
   { 3, 'the request was refused or failed; nothing was written (by kv load and restore: only a part)' },
   { 4, 'no node answered in time; nothing was written' },
   { 5, 'a write was sent and not answered: it may have happened; read the key before you repeat it' },
+  { 6, 'a procedure was still waiting when the time was over; nothing was written' },
+  { 7, 'a call was done, but its result is lost: do not repeat it' },
   { 130, 'interrupted by Ctrl-C' },
 }
 
