@@ -39,7 +39,7 @@ typedef struct {
 typedef struct { flotilla_bytes_t key, value; uint64_t version; } flotilla_row_t;
 typedef struct {
     int kind; uint32_t ns; flotilla_bytes_t key, value; uint64_t expected; bool conditional, want_current;
-    flotilla_batch_t *batch; uint32_t count, timeout_ms;
+    flotilla_batch_t *batch; uint32_t count, timeout_ms; const char *procedure;
 } flotilla_op_t;
 typedef struct {
     uint64_t tag; int code; uint32_t backoff_ms; const char *message; bool found;
@@ -188,6 +188,7 @@ error_meta.__index = error_meta
 ---@field code string such as 'CONFLICT'
 ---@field class string
 ---@field message string
+---@field reason any of a call that was refused
 
 ---@return flotilla.Error
 local function new_error(code, message, backoff_ms)
@@ -290,6 +291,7 @@ local function lazy(part, name) return function(...) return require('flotilla.' 
 local handle_index = {
   transaction = lazy('txn', 'transaction'), increment = lazy('txn', 'increment'), leader = lazy('txn', 'leader'),
   watch = lazy('watch', 'open'), lease = lazy('lease', 'grant'), lock = lazy('lease', 'lock'), elect = lazy('lease', 'elect'),
+  call = lazy('procedure', 'call'),
 }
 local handle_meta = { __index = handle_index }
 

@@ -12,7 +12,7 @@ from .client import Client, connect
 from .errors import (
     Aborted, AlreadyExists, ChangesMissed, Conflict, DeadlineExceeded, Error, InvalidArgument,
     LeaseExpired, ModeMismatch, NotFound, PermissionDenied, ResourceExhausted, TooLarge,
-    Unavailable, Undetermined,
+    Unavailable, Undetermined, CallFailed, OverBudget, Refused, ResultLost, StillWaiting,
 )
 from .lease import Lease
 from .scan import Row, VersionedRow
@@ -24,4 +24,5 @@ __all__ = [
     "Aborted", "AlreadyExists", "ChangesMissed", "Conflict", "DeadlineExceeded", "Error",
     "InvalidArgument", "LeaseExpired", "ModeMismatch", "NotFound", "PermissionDenied",
     "ResourceExhausted", "TooLarge", "Unavailable", "Undetermined",
+    "CallFailed", "OverBudget", "Refused", "ResultLost", "StillWaiting",
 ]

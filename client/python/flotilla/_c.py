@@ -8,7 +8,8 @@ from ctypes import c_uint32 as u32
 from ctypes import c_uint64 as u64
 from typing import Any
 
-OP_GET = 1
+OK = 0
+OP_GET, OP_CALL = 1, 8
 CHECK_VERSION, CHECK_ABSENT, CHECK_EXISTS, CHECK_VALUE = range(4)
 WATCH_EVERY_CHANGE, WATCH_PREVIOUS, WATCH_KEY = 1, 2, 4
 EVENT_PUT, EVENT_DELETE, EVENT_EXPIRE = 1, 2, 3
@@ -61,7 +62,7 @@ class Op(Structure):
     _fields_ = [
         ("kind", c_int), ("ns", u32), ("key", Bytes), ("value", Bytes), ("expected", u64),
         ("conditional", c_bool), ("want_current", c_bool), ("batch", c_void_p), ("count", u32),
-        ("timeout_ms", u32),
+        ("timeout_ms", u32), ("procedure", c_char_p),
     ]
 
 
@@ -141,6 +142,10 @@ FUNCTIONS: dict[str, list[Any]] = {
     "queue_close": [None, _OBJECT],
     "queue_submit": [c_int, _OBJECT, POINTER(Op), u64, _ERROR],
     "queue_next": [c_bool, _OBJECT, c_int, POINTER(Completion)],
+    "fd": [c_int, _OBJECT],
+    "events": [ctypes.c_short, _OBJECT],
+    "timeout": [c_int, _OBJECT],
+    "end_waits": [None, _OBJECT],
     "get_tso": [c_int, _OBJECT, u32, POINTER(u64), _ERROR],
     "admin": [c_int, _OBJECT, c_char_p, c_char_p, POINTER(c_char_p), _ERROR],
     "txn_begin": [c_int, _OBJECT, u32, _NEW, _ERROR],

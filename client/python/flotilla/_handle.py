@@ -4,7 +4,8 @@
 
 A C handle has no lock, and its calls do not end at a signal. So callers only wait for a job, in
 Python: they may be on any thread, and Ctrl-C reaches them at once. A job that has begun always
-runs to its end, so no C object is left half made.
+runs to its end, so no C object is left half made. Between jobs, the worker serves the running calls
+of procedures.
 """
 
 import math
@@ -20,7 +21,8 @@ from typing import NamedTuple, TypeVar
 
 from . import _c
 from ._c import lib
-from .errors import Error, checked
+from ._call import Calls
+from .errors import Error, StillWaiting, checked
 
 T = TypeVar("T")
 SLICE_MS = 250
@@ -53,17 +55,20 @@ class Worker:
         self.objects: dict[int, Callable[[], None]] = {}  # functions that close them
         self._options = options
         self._db = c_void_p()
+        self._calls: Calls | None = None
         self._settings: Settings | None = None
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self.thread = threading.Thread(target=self._work, name="flotilla", daemon=True)
         self.thread.start()
 
-    def post(self, job: Callable[[], None]) -> None:
+    def post(self, job: Callable[[], None] | None) -> None:
         self._jobs.put(job)
+        if self._calls:
+            self._calls.wake()
 
     def stop(self) -> None:
         self.stopping = True
-        self._jobs.put(None)
+        self.post(None)
 
     def prepare(self, settings: Settings) -> c_void_p:
         """Returns the C handle, open and with these settings."""
@@ -83,10 +88,28 @@ class Worker:
         if close := self.objects.pop(key, None):
             close()
 
+    def submit(self, op: _c.Op, future: Future[bytes]) -> None:
+        self._calls = self._calls or Calls(self._db)
+        self._calls.submit(op, future)
+
+    def end_waits(self) -> None:
+        if self._calls:
+            lib.flotilla_end_waits(self._db)
+
+    def _next_job(self) -> Callable[[], None] | None:
+        while calls := self._calls:
+            calls.deliver()
+            if not calls.running or not self._jobs.empty():
+                break
+            calls.wait()
+        return self._jobs.get()
+
     def _work(self) -> None:
-        while job := self._jobs.get():
+        while job := self._next_job():
             job()
             del job  # it would keep its client from the garbage collector
+        if self._calls:
+            self._calls.close()
         for close in reversed(self.objects.values()):
             close()
         lib.flotilla_close(self._db)
@@ -166,6 +189,22 @@ class Scope(NamedTuple):
     def call(self, function: Callable[..., int], *arguments: object) -> None:
         """Calls function(db, *arguments, error)."""
         self.run(lambda db: checked(function, db, *arguments))
+
+    def call_procedure(self, op: _c.Op) -> bytes:
+        """Returns the encoded results."""
+        worker, end = self.handle.worker, time.monotonic() + op.timeout_ms / 1000
+        while True:
+            future: Future[bytes] = Future()
+            try:
+                self.run(lambda _: worker.submit(op, future))
+                return future.result()
+            except StillWaiting:  # too early, if Ctrl-C has ended the wait of another thread
+                op.timeout_ms = max(int((end - time.monotonic()) * 1000), 0)
+                if op.timeout_ms < SLICE_MS or worker.stopping:
+                    raise
+            except (KeyboardInterrupt, SystemExit):
+                worker.post(worker.end_waits)
+                raise
 
     def clone(self) -> "Scope":
         return self._replace(handle=self.handle.clone())

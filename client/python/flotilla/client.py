@@ -7,7 +7,7 @@ from ctypes import POINTER, c_char_p, c_int64, c_size_t, c_uint32, c_uint64, c_v
 from itertools import chain, islice
 from typing import Any, TypeVar
 
-from . import _c
+from . import _c, _msgpack
 from ._c import lib
 from ._convert import Data, c_bytes, c_range, c_text, copy, integer, milliseconds, take
 from ._handle import Handle, Object, Scope, Settings
@@ -218,6 +218,21 @@ class Client:
         total = c_int64()
         self._call(lib.flotilla_increment, key, integer("delta", delta, -2**63, 2**63 - 1), total)
         return total.value
+
+    def call(self, procedure: str, /, *arguments: object, home: Data = b"",
+             timeout: float | None = None, text: bool = False) -> Any:
+        """Calls a procedure, exactly once. Returns None, its result, or a tuple of its results.
+
+        Strings in them are bytes, or str with `text`. `home` is the first key that the procedure
+        uses, and saves a round trip. Raises Refused, CallFailed, StillWaiting or ResultLost.
+        """
+        op = _c.Op(_c.OP_CALL, self._scope.ns, c_bytes("home", home),
+                   c_bytes("arguments", _msgpack.pack(arguments)),
+                   procedure=c_text("procedure", procedure))
+        op.timeout_ms = (self._scope.settings.timeout_ms if timeout is None
+                         else milliseconds("timeout", timeout))
+        results = _msgpack.unpack(self._scope.call_procedure(op), text)
+        return tuple(results) if len(results) > 1 else results[0] if results else None
 
     def lease(self, ttl: float = 10, *, key: Data = b"") -> Lease:
         """Creates a lease, which outlasts a dead client by `ttl` seconds at most."""

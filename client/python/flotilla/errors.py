@@ -1,6 +1,7 @@
-"""The exceptions of failed calls. Unless it is Undetermined, the failed request wrote nothing."""
+"""The exceptions of failed calls. Unless it is Undetermined, the request wrote nothing."""
 
 from collections.abc import Callable
+from typing import Any
 
 from . import _c
 
@@ -70,9 +71,35 @@ class ChangesMissed(Error):
     """The cluster no longer has the changes that a watch needs. Watch anew, and read all keys."""
 
 
+class Refused(Error):
+    """A procedure has returned nil and `reason`, whose strings are str. None: it is lost."""
+
+    reason: Any = None
+
+
+class CallFailed(Error):
+    """A procedure has raised an error. The message has its file and line."""
+
+
+class OverBudget(CallFailed):
+    """A procedure has used too many instructions, too much memory, or too many rows."""
+
+
+class StillWaiting(Error, TimeoutError):
+    """A procedure was in tx:wait() until the timeout."""
+
+
+class ResultLost(Undetermined):
+    """The call was done, but its result is not known. Do not repeat it."""
+
+
 _BY_CODE: dict[str, type[Error]] = {
     "ABORTED": Aborted,
     "ALREADY_EXISTS": AlreadyExists,
+    "CALL_FAILED": CallFailed,
+    "CALL_OVER_BUDGET": OverBudget,
+    "CALL_REFUSED": Refused,
+    "CALL_WAITS": StillWaiting,
     "CHANGES_MISSED": ChangesMissed,
     "CONFLICT": Conflict,
     "DEADLINE_EXCEEDED": DeadlineExceeded,
@@ -85,6 +112,7 @@ _BY_CODE: dict[str, type[Error]] = {
     "NOT_FOUND": NotFound,
     "PERMISSION_DENIED": PermissionDenied,
     "RESOURCE_EXHAUSTED": ResourceExhausted,
+    "RESULT_LOST": ResultLost,
     "TOO_LARGE": TooLarge,
 }
 _BY_CLASS = (Error, Unavailable, Unavailable, Error, Undetermined)  # enum flotilla_class
