@@ -4,7 +4,8 @@
 local txn = require 'lib.txn'
 local watch = require 'lib.watch'
 
-local TTL_MS, WAIT_MS, WAIT_SLICE_MS = 60000, 5000, 250
+local TTL_MS, WAIT_MS, WAIT_SLICE_MS, CALL_SLICE_MS = 60000, 5000, 250, 1000
+local DEPTH_MAX, HOLES_FREE = 32, 8
 
 ---@class ConsoleLease
 ---@field key string
@@ -41,6 +42,34 @@ local function results(_, ...)
   return ...
 end
 
+---Appends an argument of a procedure, in the form that txn.call takes. A table that is mostly holes is a map.
+---@param tokens table[]
+---@param x any
+---@param depth integer
+local function add_tokens(tokens, x, depth)
+  local token, count, last = {}, 0, 0
+  tokens[#tokens + 1] = token
+  if type(x) ~= 'table' then
+    token.value = x
+    return
+  end
+  if depth == DEPTH_MAX then error('an argument contains itself, or has too many levels of tables', 0) end
+  for key in pairs(x) do
+    count = count + 1
+    last = type(key) == 'number' and key >= 1 and key % 1 == 0 and math.max(last, key) or math.huge
+  end
+  if last <= 2 * count + HOLES_FREE then
+    token.list = last
+    for i = 1, last do add_tokens(tokens, x[i], depth + 1) end
+    return
+  end
+  token.map = count
+  for key, value in pairs(x) do
+    add_tokens(tokens, key, depth + 1)
+    add_tokens(tokens, value, depth + 1)
+  end
+end
+
 ---@param host { call: fun(name: string, arguments: table): any }
 ---@param namespace string
 ---@return table
@@ -68,6 +97,26 @@ return function(host, namespace)
   function db.increment(_, key, delta)
     local sum = txn.run(call, function(tx) tx:add(key, delta or 1) end).sum
     return math.abs(sum + 0) < 2 ^ 53 and sum + 0 or sum
+  end
+
+  ---Returns the results of a procedure. A refusal, or a wait whose time is over, is nil and { code, reason }.
+  ---@param procedure string|{ [1]: string, home: string?, timeout_ms: number? }
+  function db.call(self, procedure, ...)
+    if self ~= db then error('write db:call, with a colon', 0) end
+    local options = type(procedure) == 'table' and procedure or { procedure }
+    for name in pairs(options) do
+      if name ~= 1 and name ~= 'home' and name ~= 'timeout_ms' then error(('call has no option %s'):format(tostring(name)), 0) end
+    end
+    local values, tokens, left = { ... }, { { list = select('#', ...) } }, options.timeout_ms or WAIT_MS
+    for i = 1, select('#', ...) do add_tokens(tokens, values[i], 1) end
+    local answer
+    repeat
+      local wait_ms = math.ceil(math.min(left, CALL_SLICE_MS))
+      answer = call('txn.call', { procedure = options[1], home = options.home, tokens = tokens, wait_ms = wait_ms })
+      left = left - CALL_SLICE_MS
+    until answer.code ~= 'CALL_WAITS' or left <= 0
+    if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end
+    return nil, { code = answer.code, reason = answer.values and answer.values[1] }
   end
 
   function db.watch(_, options) return watch({ call = call }, options or {}) end

@@ -121,10 +121,9 @@ local function take(s, at)
   if kind == 'string' then return at + x, s:sub(at, at + x - 1) end
   local t = {}
   for i = 1, x do
-    local key, value = i, nil
+    local key = i
     if kind == 'map' then at, key = take(s, at) end
-    at, value = take(s, at)
-    t[key] = value
+    at, t[key] = take(s, at)
   end
   return at, t, kind == 'list' and x or nil
 end

@@ -87,9 +87,10 @@ static const struct {
     { "region.why", "aoy" },       { "policy.capture", "ay" },    { "policy.history", "aoy" },
     { "policy.revision", "ayb" },  { "policy.push", "a" },        { "policy.rollback", "a" },
     { "policy.set", "ay" },        { "store.latency", "ao" },     { "watch.poll", "awrp" },
-    { "txn.read", "awrp" },        { "txn.commit", "awp" },       { "policy.jobs", "aoy" },
-    { "policy.draft", "ay" },      { "app.push", "a" },           { "app.rollback", "a" },
-    { "app.revision", "a" },       { "app.history", "aoy" },      { "app.export", "ab" },
+    { "txn.read", "awrp" },        { "txn.commit", "awp" },       { "txn.call", "a" },
+    { "policy.jobs", "aoy" },      { "policy.draft", "ay" },      { "app.push", "a" },
+    { "app.rollback", "a" },       { "app.revision", "a" },       { "app.history", "aoy" },
+    { "app.export", "ab" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)

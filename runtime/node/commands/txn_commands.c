@@ -1,11 +1,13 @@
-/* The commands txn.read and txn.commit, from which lua/lib/txn.lua makes transactions. Each becomes a request to the
- * handler that clients reach, which checks its rights and limits. */
+/* The commands txn.read and txn.commit, from which lua/lib/txn.lua makes transactions, and txn.call. Each becomes
+ * a request to the handler that clients reach, which checks its rights and limits. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "access/access.h"
 #include "base/decimal.h"
 #include "base/duration.h"
+#include "base/msgpack.h"
+#include "base/value_msgpack.h"
 #include "cluster/pd_client.h"
 #include "decode/message.h"
 #include "dispatcher/dispatcher.h"
@@ -15,7 +17,7 @@
 /* Longer than the locks of a dead coordinator last. */
 #define TIMEOUT_NS (8 * SECOND)
 
-node_command_start node_txn_command_read, node_txn_command_commit;
+node_command_start node_txn_command_read, node_txn_command_commit, node_txn_command_call;
 
 static ProtobufCBinaryData bytes_of(const struct value *map, const char *name)
 {
@@ -171,4 +173,68 @@ void node_txn_command_commit(struct node *n, const struct value *arguments,
     arena_free(&arena);
     node_access_ask(n, arguments, NET_TXN, &body, env_now(n->env) + TIMEOUT_NS, commit_answered,
                     request);
+}
+
+/* ---- txn.call ---- */
+
+static void call_answered(void *user, struct bytes response)
+{
+    struct node_cluster_request *request = user;
+    struct arena arena = { 0 };
+    struct value *result = NULL, *values = NULL;
+    const PbCallResponse *r = PB_DECODE(CallResponse, response, &arena, NULL);
+    err_t rc = pb_status(r != NULL ? r->status : NULL, &request->error);
+    if (r != NULL && (rc == ERR_OK || rc == ERR_CALL_REFUSED || rc == ERR_CALL_WAITS)) {
+        result = value_new(VALUE_MAP);
+        value_set_text(result, "code", err_name(rc));
+        if (value_msgpack_decode(from_pb(r->result), &values, NULL) == ERR_OK) {
+            value_set_number(result, "count", (double)values->count);
+            value_put_copy(value_set(result, "values"), values);
+        }
+    }
+    value_free(values);
+    arena_free(&arena);
+    end(request, result != NULL ? ERR_OK : rc, result);
+}
+
+/* The arguments come as tokens, because a value tree from Lua has no nil in lists and no numbers as keys. The handler
+ * checks that they make an array. */
+static err_t pack(const struct value *tokens, struct buf *out, struct err *e)
+{
+    struct msgpack_writer w = { .out = out };
+    size_t count = tokens != NULL && tokens->kind == VALUE_LIST ? tokens->count : 0;
+    for (size_t i = 0; w.rc == ERR_OK && i < count; i++) {
+        const struct value *t = &tokens->items[i], *scalar = value_get(t, "value");
+        if (scalar != NULL)
+            w.rc = value_msgpack_encode(scalar, out, e);
+        else if (value_get(t, "list") != NULL)
+            msgpack_put_list(&w, u32_of(t, "list"));
+        else if (value_get(t, "map") != NULL)
+            msgpack_put_map(&w, u32_of(t, "map"));
+        else
+            msgpack_put_nil(&w);
+    }
+    return w.rc;
+}
+
+void node_txn_command_call(struct node *n, const struct value *arguments,
+                           struct node_cluster_request *request)
+{
+    struct buf packed = { 0 }, body = { 0 };
+    PbCallRequest *q =
+        PB(CallRequest, .key = bytes_of(arguments, "home"),
+           .procedure = bytes_of(arguments, "procedure"), .wait_ms = u32_of(arguments, "wait_ms"));
+    if (!find_namespace(n, arguments, &q->namespace_id, request))
+        return;
+    err_t rc = pack(value_get(arguments, "tokens"), &packed, &request->error);
+    q->home_is_final = q->key.len > 0;
+    q->arguments = to_pb(buf_bytes(&packed));
+    if (rc == ERR_OK) {
+        PB_ENCODE(&body, q);
+        node_access_ask(n, arguments, NET_CALL, &body, env_now(n->env) + TIMEOUT_NS, call_answered,
+                        request);
+    } else {
+        end(request, rc, NULL);
+    }
+    buf_free(&packed);
 }

@@ -240,6 +240,11 @@ static bool is_watch(const struct http_call *call)
     return call->endpoint == HTTP_DATA && call->data.op == DATA_WATCH;
 }
 
+static bool may_wait(const struct http_call *call)
+{
+    return is_watch(call) || (call->endpoint == HTTP_DATA && call->data.wait_ms > 0);
+}
+
 static bool is_data_write(const struct http_call *call)
 {
     return call->endpoint == HTTP_DATA && http_data_writes(call->data.op);
@@ -264,12 +269,12 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     struct node_http *h = call->http;
     const char *why = NULL;
     env_lock_enter(h->lock);
-    bool too_many_watches = is_watch(call) && count_asked(h, is_watch) == WATCHES_MAX;
+    bool too_many_watches = may_wait(call) && count_asked(h, may_wait) == WATCHES_MAX;
     if (h->closing)
         why = "the node is stopping";
     else if (too_many_watches)
         why =
-            "too many watches wait on this node: watch a common prefix, or use another node or a client library";
+            "too many watches and calls wait on this node: watch a common prefix, or use another node or a client library";
     else if (h->suspended_count == SUSPENDED_MAX ||
              (call->endpoint == HTTP_DATA && h->suspended_count >= DATA_CALLS_MAX) ||
              (is_verb(call) && state == ASKED && count_asked(h, is_verb) == VERBS_MAX))
@@ -425,6 +430,11 @@ static bool watch_goes_on(struct http_call *call, struct bytes response)
     return true;
 }
 
+static bool call_goes_on(const struct http_call *call, err_t rc)
+{
+    return rc == ERR_CALL_WAITS && wait_left_ms(call) > 0 && !http_conn_has_ended(call->fd);
+}
+
 /* Retries what the client library would retry, except writes whose result is unknown. */
 static void data_answered(void *user, struct bytes response)
 {
@@ -441,6 +451,8 @@ static void data_answered(void *user, struct bytes response)
         env_timer_start(env, &call->retry, pause);
     else if (is_watch(call) && watch_goes_on(call, response))
         env_timer_start(env, &call->retry, 0);
+    else if (call_goes_on(call, net_status_of(response).code))
+        env_timer_start(env, &call->retry, net_status_of(response).backoff_ms * MS);
     else if (fits)
         answered(call, response);
     else
@@ -453,7 +465,7 @@ static void ask_for_data(struct http_call *call)
     uint64_t wait_ms = wait_left_ms(call);
     must_append(&copy, buf_bytes(&call->message));
     if (wait_ms > 0)
-        pb_append_u64(&copy, PB_WATCH_REQUEST_WAIT_MS,
+        pb_append_u64(&copy, is_watch(call) ? PB_WATCH_REQUEST_WAIT_MS : PB_CALL_REQUEST_WAIT_MS,
                       wait_ms < WATCH_STEP_MS ? wait_ms : WATCH_STEP_MS);
     http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL, call->data.method,
                     bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),

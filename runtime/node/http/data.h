@@ -1,4 +1,4 @@
-/* Keys, transactions and watches over HTTP (docs/http.md, docs/openapi.json). Each request becomes one request of the
+/* Keys, transactions, watches and calls over HTTP (docs/http.md, docs/openapi.json). Each request becomes one of the
  * wire protocol, whose handler checks rights and limits. These functions only convert, and may run on any thread.
  *
  *   URL, body --data_request.c--> message --the method's handler--> response --data_answer.c--> JSON */
@@ -7,9 +7,19 @@
 #include "base/value.h"
 #include "net/method.h"
 
-#define HTTP_DATA_KEY_PATH "/v1/keys/" /* the key follows */
+#define HTTP_DATA_KEY_PATH  "/v1/keys/" /* the key follows */
+#define HTTP_DATA_CALL_PATH "/v1/call/" /* the name of the procedure follows */
 
-enum http_data_op { DATA_GET, DATA_PUT, DATA_DELETE, DATA_SCAN, DATA_TXN, DATA_WATCH, DATA_OPS };
+enum http_data_op {
+    DATA_GET,
+    DATA_PUT,
+    DATA_DELETE,
+    DATA_SCAN,
+    DATA_TXN,
+    DATA_WATCH,
+    DATA_CALL,
+    DATA_OPS
+};
 
 struct http_data_route {
     const char *method, *path;
@@ -24,7 +34,7 @@ enum http_data_op http_data_find(const char *method, const char *path,
 
 static inline bool http_data_writes(enum http_data_op op)
 {
-    return op == DATA_PUT || op == DATA_DELETE || op == DATA_TXN;
+    return op == DATA_PUT || op == DATA_DELETE || op == DATA_TXN || op == DATA_CALL;
 }
 
 struct http_data {
@@ -33,11 +43,11 @@ struct http_data {
     bool is_txn_mode;
     /* set by http_data_make_request() */
     enum net_method method;
-    uint32_t wait_ms; /* how long a watch may wait; not in its message */
+    uint32_t wait_ms; /* how long a watch or call may wait; not in its message */
     bool raw, keys_only, has_add;
 };
 
-/* Appends the message for d->method to `out`. `key`: the rest of the path after HTTP_DATA_KEY_PATH. `arguments`: those
+/* Appends the message for d->method to `out`. `key`: the rest of the path after that of the route. `arguments`: those
  * of the URL as a map of texts, with nil for a repeated one. After an error `out` must not be sent. */
 MUST_USE err_t http_data_make_request(struct http_data *d, struct bytes key,
                                       const struct value *arguments, struct bytes body,

@@ -9,6 +9,7 @@
 #include "base/must.h"
 #include "base/txn_wire.h"
 #include "base/utf8.h"
+#include "base/value_msgpack.h"
 #include "decode/message.h"
 #include "net/status.h"
 #include "proto/txnpb.h"
@@ -28,6 +29,8 @@ unsigned http_data_status(err_t rc)
         [ERR_MODE_MISMATCH] = 400,
         [ERR_PERMISSION_DENIED] = 403,
         [ERR_NOT_FOUND] = 404,
+        [ERR_CALL_WAITS] = 408,
+        [ERR_CALL_REFUSED] = 409,
         [ERR_CONFLICT] = 409,
         [ERR_FAILED_PRECONDITION] = 409,
         [ERR_LEASE_EXPIRED] = 409,
@@ -37,6 +40,8 @@ unsigned http_data_status(err_t rc)
         [ERR_MARK_TOO_OLD] = 410,
         [ERR_CHANGES_MISSED] = 410,
         [ERR_TOO_LARGE] = 413,
+        [ERR_CALL_FAILED] = 422,
+        [ERR_CALL_OVER_BUDGET] = 422,
         [ERR_RESOURCE_EXHAUSTED] = 429,
         [ERR_DEADLINE_EXCEEDED] = 503,
         [ERR_HLC_REFUSED] = 503,
@@ -195,6 +200,22 @@ static void answer_watch(struct answer *a)
     value_set_bool(a->json, "catch_up", r->catch_up);
 }
 
+/* Sets the field `name` to the results of a call; with `is_one` to the first. */
+static void set_results(struct answer *a, const char *name, bool is_one)
+{
+    const PbCallResponse *r = DECODE(CallResponse, a);
+    struct value *list = NULL;
+    if (r == NULL || value_msgpack_decode(from_pb(r->result), &list, NULL) != ERR_OK) {
+        if (!is_one)
+            err_set(&a->error, ERR_RESULT_LOST, "the call was done, but its result is malformed");
+        return;
+    }
+    struct value *from = is_one && list->count > 0 ? &list->items[0] : list;
+    *value_set(a->json, name) = *from;
+    *from = (struct value){ 0 };
+    value_free(list);
+}
+
 /* ---- All responses ---- */
 
 static void answer_error(struct answer *a, const struct net_status *status)
@@ -209,6 +230,25 @@ static void answer_error(struct answer *a, const struct net_status *status)
         status->code == ERR_CONFLICT && a->request->op == DATA_TXN ? DECODE(TxnResponse, a) : NULL;
     if (r != NULL)
         value_set_number(a->json, "failed_check", r->failed_check);
+    if (status->code == ERR_CALL_REFUSED)
+        set_results(a, "reason", /* is_one */ true);
+    if (status->code == ERR_CALL_WAITS)
+        err_set(
+            &a->error, ERR_CALL_WAITS,
+            "the procedure was still waiting when its time was over: nothing was done; \"wait\" "
+            "in the URL gives it up to 60s");
+}
+
+/* Converts each member by itself: the results of a call may be as deep as value_to_json() allows. */
+static void put_object(const struct value *map, struct buf *out)
+{
+    must_append(out, BYTES("{"));
+    for (size_t i = 0; i < map->count; i++) {
+        must_printf(out, "%s\"%.*s\":", i > 0 ? "," : "", (int)map->keys[i].len,
+                    (const char *)map->keys[i].data);
+        must(value_to_json(&map->items[i], /* pretty */ false, out));
+    }
+    must_append(out, BYTES("}"));
 }
 
 unsigned http_data_answer(const struct http_data *d, struct bytes response, struct buf *out)
@@ -223,6 +263,8 @@ unsigned http_data_answer(const struct http_data *d, struct bytes response, stru
         answer_scan(&a);
     else if (d->op == DATA_WATCH)
         answer_watch(&a);
+    else if (d->op == DATA_CALL)
+        set_results(&a, "results", /* is_one */ false);
     else
         answer_write(&a);
     arena_free(&a.arena);
@@ -233,7 +275,7 @@ unsigned http_data_answer(const struct http_data *d, struct bytes response, stru
     if (a.json->kind == VALUE_BYTES) {
         must_append(out, buf_bytes(&a.json->bytes));
     } else {
-        must(value_to_json(a.json, /* pretty */ false, out));
+        put_object(a.json, out);
         must_append(out, BYTES("\n"));
     }
     value_free(a.json);

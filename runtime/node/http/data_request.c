@@ -10,10 +10,12 @@
 #include "base/txn_wire.h"
 #include "base/units.h"
 #include "base/utf8.h"
+#include "base/value_msgpack.h"
 #include "decode/message.h"
 #include "proto/txnpb.h"
 
 enum { ROWS_DEFAULT = 100, WAIT_MS_DEFAULT = 30000, WAIT_MS_MAX = 60000, FIELDS_MAX = 16 };
+enum { CALL_KEYS_MAX = 1000 }; /* of one object, because parsing it takes quadratic time */
 
 const struct http_data_route *http_data_route(enum http_data_op op)
 {
@@ -26,6 +28,7 @@ const struct http_data_route *http_data_route(enum http_data_op op)
         [DATA_TXN] = { "POST", "/v1/txn", "namespace" },
         [DATA_WATCH] = { "GET", "/v1/watch",
                          "namespace, key, prefix, from, to, mark, wait, previous, every_change" },
+        [DATA_CALL] = { "POST", HTTP_DATA_CALL_PATH, "namespace, home, wait" },
     };
     return &routes[op];
 }
@@ -36,6 +39,8 @@ enum http_data_op http_data_find(const char *method, const char *path,
     enum http_data_op found = DATA_OPS;
     if (bytes_starts_with(BYTES(path), BYTES(HTTP_DATA_KEY_PATH)))
         path = HTTP_DATA_KEY_PATH;
+    if (bytes_starts_with(BYTES(path), BYTES(HTTP_DATA_CALL_PATH)))
+        path = HTTP_DATA_CALL_PATH;
     allowed[0] = '\0';
     for (enum http_data_op op = 0; op < DATA_OPS; op++) {
         const struct http_data_route *route = http_data_route(op);
@@ -363,14 +368,20 @@ static void make_scan(struct http_data *d, const struct fields *f, struct buf *o
     PB_ENCODE(out, q);
 }
 
+static uint32_t read_wait(const struct fields *f, uint32_t default_ms)
+{
+    uint64_t wait_ms = has(f, "wait") ? read_ms(f, "wait") : default_ms;
+    if (wait_ms > WAIT_MS_MAX)
+        FAIL(f, "\"wait\" is at most %ds", WAIT_MS_MAX / 1000);
+    return (uint32_t)wait_ms;
+}
+
 static void make_watch(struct http_data *d, const struct fields *f, struct buf *out)
 {
     struct range range = read_range(f);
-    uint64_t wait_ms = has(f, "wait") ? read_ms(f, "wait") : WAIT_MS_DEFAULT;
-    if (wait_ms > WAIT_MS_MAX)
-        FAIL(f, "\"wait\" is at most %ds", WAIT_MS_MAX / 1000);
+    uint32_t wait_ms = read_wait(f, WAIT_MS_DEFAULT);
     uint64_t mark = read_u64(f, "mark");
-    d->wait_ms = mark != 0 ? (uint32_t)wait_ms : 0;
+    d->wait_ms = mark != 0 ? wait_ms : 0;
     d->method = NET_WATCH;
     PbWatchRequest *q =
         PB(WatchRequest, .namespace_id = d->ns, .key = to_pb(range.start), .mark = mark,
@@ -382,6 +393,28 @@ static void make_watch(struct http_data *d, const struct fields *f, struct buf *
         q->end_key = to_pb(range.end);
     }
     PB_ENCODE(out, q);
+}
+
+static void make_call(struct http_data *d, const struct fields *f, struct bytes procedure,
+                      struct bytes body, struct buf *out)
+{
+    struct bytes home = read_bytes(f, "home");
+    struct value *json = NULL;
+    struct buf arguments = { 0 };
+    d->wait_ms = read_wait(f, 0);
+    d->method = NET_CALL;
+    if (f->e->code == ERR_OK && body.len > 0 &&
+        value_from_json_limited(body, CALL_KEYS_MAX, &json, f->e) == ERR_OK) {
+        if (json->kind != VALUE_LIST)
+            FAIL(f, "the body must be an array of the arguments, such as [\"apple\", 3]");
+        else
+            (void)!value_msgpack_encode(json, &arguments, f->e);
+    }
+    PB_ENCODE(out, PB(CallRequest, .namespace_id = d->ns, .key = to_pb(home),
+                      .home_is_final = home.len > 0, .procedure = to_pb(procedure),
+                      .arguments = to_pb(buf_bytes(&arguments))));
+    buf_free(&arguments);
+    value_free(json);
 }
 
 err_t http_data_make_request(struct http_data *d, struct bytes key, const struct value *arguments,
@@ -401,6 +434,8 @@ err_t http_data_make_request(struct http_data *d, struct bytes key, const struct
         make_txn(d, &f, body, out);
     else if (d->op == DATA_WATCH)
         make_watch(d, &f, out);
+    else if (d->op == DATA_CALL)
+        make_call(d, &f, key, body, out);
     else
         make_write(d, &f, key, body, out);
     arena_free(&arena);

@@ -49,8 +49,9 @@ TEST(openapi_has_exactly_the_routes_and_their_arguments)
     CHECK_EQ(operations, DATA_OPS);
     for (enum http_data_op op = 0; op < DATA_OPS; op++) {
         const struct http_data_route *route = http_data_route(op);
-        const char *path =
-            strcmp(route->path, HTTP_DATA_KEY_PATH) == 0 ? HTTP_DATA_KEY_PATH "{key}" : route->path;
+        const char *path = strcmp(route->path, HTTP_DATA_KEY_PATH) == 0 ? HTTP_DATA_KEY_PATH "{key}"
+                           : op == DATA_CALL ? HTTP_DATA_CALL_PATH "{procedure}"
+                                             : route->path;
         char method[8] = "";
         for (size_t i = 0; route->method[i] != '\0'; i++)
             method[i] = (char)(route->method[i] - 'A' + 'a');

@@ -337,8 +337,9 @@ static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
         return refuse(c, MHD_HTTP_FORBIDDEN, "PERMISSION_DENIED", why);
     head.op = http_data_find(method, head.path, allowed);
     if (allowed[0] == '\0')
-        return refuse(c, MHD_HTTP_NOT_FOUND, "NOT_FOUND",
-                      "the paths are /v1/keys/KEY, /v1/keys, /v1/txn and /v1/watch");
+        return refuse(
+            c, MHD_HTTP_NOT_FOUND, "NOT_FOUND",
+            "the paths are /v1/keys/KEY, /v1/keys, /v1/txn, /v1/watch and /v1/call/PROCEDURE");
     if (head.op == DATA_OPS)
         return refuse_method(c, &head, allowed);
     if (http_data_writes(head.op) && has_restricting_header(c))
@@ -348,15 +349,13 @@ static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
     return begin_call(c, &head, call);
 }
 
-/* Returns the key at the end of the request's path; empty: it has none. */
+/* Returns the key or procedure at the end of the request's path; empty: it has none. */
 static struct bytes key_of(const struct http_call *call)
 {
     const struct buf *whole = &http_conn_of(call->connection)->path;
-    if (!bytes_starts_with(BYTES(call->request.path), BYTES(HTTP_DATA_KEY_PATH)))
-        return BYTES("");
+    const char *route = http_data_route(call->data.op)->path;
     /* request.path lacks the scheme and host of a whole URL, and ends at the first NUL */
-    size_t at =
-        strlen((const char *)whole->data) - strlen(call->request.path) + strlen(HTTP_DATA_KEY_PATH);
+    size_t at = strlen((const char *)whole->data) - strlen(call->request.path) + strlen(route);
     return at <= whole->len ? bytes_from(whole->data + at, whole->len - at) : BYTES("");
 }
 
