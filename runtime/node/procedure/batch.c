@@ -122,10 +122,10 @@ static void move_to(struct list *list, struct procedure_call *c)
 static void leave(struct procedure_batch *b, struct procedure_call *c)
 {
     const struct txn_draft *d = b->stage.draft;
-    struct bytes key = b->rows.reserved_key, first = txn_draft_first_key(d);
+    struct bytes key = BYTES(""), first = txn_draft_first_key(d);
     struct txn_lock lock = { 0 };
     buf_clear(&c->locked_key);
-    if (c->last.rc == ERR_KEY_LOCKED && key.data == NULL)
+    if (c->last.rc == ERR_KEY_LOCKED && b->rows.reserved_key.data == NULL)
         key = txn_draft_locked_key(d, &lock);
     if (c->last.rc == ERR_KEY_LOCKED && !txn_is_stuck(c->owner->txn, &lock, b->stage.limits.now)) {
         must_append(&c->locked_key, key);
@@ -165,6 +165,7 @@ static bool take_turn(struct procedure_batch *b, struct procedure_call *c, uint6
         leave(b, c);
     if (!sleeps) {
         procedure_waiters_remove(b->waiters, c);
+        heap_remove(b->waiters->turns, &c->turn); /* its own writes may have woken it */
         c->wait.digest = 0;
     }
     move_to(procedure_is_result(c->last.rc) ? &b->ran : &b->left, c);

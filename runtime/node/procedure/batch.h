@@ -21,7 +21,8 @@ struct procedure_batch {
     uint64_t began; /* env_now() */
 
     /* Set by the run. Calls in `left` have done nothing, and their `locked_key` says where they go next: it is the
-     * locked key; or the new home after ERR_CALL_ELSEWHERE; or keys for procedure_spread() after ERR_SHORT. */
+     * locked key, or empty for a reserved one; or the new home after ERR_CALL_ELSEWHERE; or keys for procedure_spread()
+     * after ERR_SHORT. */
     struct list ran, left;
     struct command *commands;
     struct bytes *bodies;

@@ -12,6 +12,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "region/hold.h"
+#include "storage/state.h"
 #include "txn/queues.h"
 #include "txn/stuck.h"
 
@@ -107,10 +108,12 @@ static void refuse_all(struct procedure_queue *q, const struct err *e, struct re
 static void unlocked(struct txn_pause *pause)
 {
     struct procedure_call *c = container_of(pause, struct procedure_call, pause);
-    txn_waiter_keep(c->owner->txn, pause, c->ns, buf_bytes(&c->locked_key));
+    if (c->locked_key.len > 0)
+        txn_waiter_keep(c->owner->txn, pause, c->ns, buf_bytes(&c->locked_key));
     procedure_enqueue(c);
 }
 
+/* A call that waits for a reservation takes no place at the key: that would keep its holder from locking it. */
 static void wait_for_lock(struct procedure_call *c)
 {
     struct node_txn *t = c->owner->txn;
@@ -118,10 +121,11 @@ static void wait_for_lock(struct procedure_call *c)
     c->pause.resume = unlocked;
     c->pause.awaits_release = true;
     if (txn_pause(t, &c->pause, c->deadline, &e) == ERR_OK) {
-        txn_waiter_add(&c->pause, c->ns, buf_bytes(&c->locked_key));
+        if (c->locked_key.len > 0)
+            txn_waiter_add(&c->pause, c->ns, buf_bytes(&c->locked_key));
         return;
     }
-    if (e.code == ERR_SERVER_IS_BUSY)
+    if (e.code == ERR_SERVER_IS_BUSY && c->locked_key.len > 0)
         txn_explain_lock(t, c->ns, buf_bytes(&c->locked_key), &e);
     procedure_refuse(c, e.code, e.msg, (struct region_hint){ 0 });
 }
@@ -284,6 +288,13 @@ static void check_basis(struct procedure_queue *q, struct region_info *region)
     q->basis = now;
 }
 
+/* False after a split that has left all of its keys in the other half. */
+static bool has_namespace(const struct region_info *region, uint32_t ns)
+{
+    return storage_key_compare(ns + 1, BYTES(""), region->start) > 0 &&
+           (region->end_unbounded || storage_key_compare(ns, BYTES(""), region->end) < 0);
+}
+
 static void granted(struct region_hold *h)
 {
     struct procedure_queue *q = container_of(h, struct procedure_queue, hold);
@@ -302,6 +313,8 @@ static void granted(struct region_hold *h)
     admit_arrivals(q);
     check_basis(q, &region);
     procedure_rows_open(&b->rows, p->txn, ns, &region, b->stage.limits.now);
+    if (!has_namespace(&region, ns))
+        b->rows.range = (struct txn_span){ PROCEDURE_FIRST_HOME, .end = PROCEDURE_FIRST_HOME };
     b->bytes_max = h->bytes_max;
     b->began = env_now(p->node->env);
     q->state = RUNNING;

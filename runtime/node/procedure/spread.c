@@ -57,6 +57,9 @@ struct spread {
     struct net_request origin;
     struct polls *polls;
     struct env_timer pause;
+    struct txn_send probe;
+    struct txn_op home;
+    struct txn_result probed; /* its `value` is in the call's last result */
 };
 
 static void begin_try(struct spread *s, struct bytes keys);
@@ -321,6 +324,51 @@ static void wait_for_change(struct spread *s)
         poll(s, polls, &f->fetch);
 }
 
+static bool note_probed(struct txn_send *send, const struct fan_out_part *part,
+                        const struct txn_result *r)
+{
+    struct spread *s = container_of(send, struct spread, probe);
+    (void)part;
+    s->probed = *r;
+    buf_clear(&s->call->last.result);
+    must_append(&s->call->last.result, r->value);
+    return true;
+}
+
+static void probed(struct txn_send *send, err_t rc)
+{
+    struct spread *s = container_of(send, struct spread, probe);
+    struct procedure_call *c = s->call;
+    struct txn_result r = s->probed;
+    c->wait.is_probed = true;
+    if (rc != ERR_OK || c->owner->stopped)
+        fail(s, ERR_SERVER_IS_BUSY, "");
+    else if (r.is_repeat)
+        procedure_answer_repeat(spread_end(s), r.rc, buf_bytes(&c->last.result), r.hlc);
+    else
+        wait_for_change(s);
+}
+
+/* As in a batch, a repeat must not wait for what its original has taken. */
+static void probe(struct spread *s)
+{
+    const struct procedure_call *c = s->call;
+    s->home.key = c->home;
+    s->probe = (struct txn_send){
+        .ns = c->ns,
+        .step = { .kind = TXN_CALL, .retention_s = c->retention_s, .outcome = ERR_ABORTED },
+        .ops = &s->home,
+        .count = 1,
+        .client_id = c->id[0],
+        .seq = c->id[1],
+        .answered = c->message->context->answered,
+        .deadline = c->deadline,
+        .applied = note_probed,
+        .done = probed
+    };
+    txn_send(c->owner->txn, &s->probe);
+}
+
 void procedure_spreads_stop(struct node_procedures *p)
 {
     while (!list_empty(&p->spreads))
@@ -424,7 +472,8 @@ static void ran(struct procedure_job *job)
     } else if (rc == ERR_CALL_ELSEWHERE) {
         fail(s, ERR_CALL_OVER_BUDGET, "the call has fetched too many pages: nothing was done");
     } else if (rc == ERR_CALL_WAITS && env_now(c->owner->node->env) < c->wait.until) {
-        wait_for_change(s);
+        bool may_be_repeat = c->id[0] != 0 && c->home.len > 0 && !c->last.is_read_only;
+        (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(s);
     } else if (c->home.len == 0 || !procedure_is_result(rc)) {
         procedure_answer(spread_end(s), /* hlc */ 0);
     } else {
