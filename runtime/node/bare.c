@@ -84,6 +84,14 @@ void node_bare_heartbeat(struct node *n, struct bytes records)
     node_pd_client_assume(n->pd_client, records);
 }
 
+void node_bare_push(struct node *n, uint32_t ns, const struct value *files, uint64_t revision)
+{
+    struct node_app app = { .revision = revision };
+    must(script_app_files_new(files, &app.files, NULL));
+    node_apps_assume(n->parts->apps, ns, &app);
+    script_app_files_release(app.files);
+}
+
 void node_bare_ask(struct node *n, uint16_t method, struct buf *body, uint64_t deadline,
                    void (*answer)(void *user, struct bytes response), void *user)
 {

@@ -9,6 +9,8 @@
 #include "node/node.h"
 #include "region/region.h"
 
+struct value;
+
 struct node_bare_options {
     struct node_options node;
     struct storage *store;
@@ -23,6 +25,8 @@ MUST_USE err_t node_bare_open(const struct node_bare_options *options, struct no
                               struct err *e);
 /* Stands for the response to a heartbeat. `records`: those of its fields that have changed, such as the namespaces. */
 void node_bare_heartbeat(struct node *n, struct bytes records);
+/* Puts these files in force as the app of a namespace: a list of { name, text }. */
+void node_bare_push(struct node *n, uint32_t ns, const struct value *files, uint64_t revision);
 /* Handles the request of a client, as node_calls_ask() does. */
 void node_bare_ask(struct node *n, uint16_t method, struct buf *body, uint64_t deadline,
                    void (*answer)(void *user, struct bytes response), void *user);

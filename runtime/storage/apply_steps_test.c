@@ -339,12 +339,12 @@ TEST(a_timer_outlasts_value_lock_and_tombstone_and_makes_no_event)
     for (int sweeps = 0; sweeps < 2; sweeps++) {
         r.ms += 1000;
         SWEEP(&r, { KEY("a") });
-        CHECK_EQ(last_change(&r).timer_due, hlc_pack(9000, 1));
+        CHECK_EQ(last_change(&r).timer.due, hlc_pack(9000, 1));
         CHECK_EQ(row_of(&r, "a").expired, sweeps == 0);
     }
     CHECK_BYTES(row_of(&r, "a").timer.call, BYTES("\1p"));
     CALL(&r, { KEEP("a"), .sets_timer = true });
-    CHECK(last_change(&r).timer_due == 0 && row_of(&r, "a").version == 0);
+    CHECK(last_change(&r).timer.due == 0 && row_of(&r, "a").version == 0);
     replica_close(&r);
 }
 

@@ -80,7 +80,7 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
                                  .lock = row.lock,
                                  .due = txn_row_due(&row, r->step.retention_s),
                                  .lease = row.lease,
-                                 .timer_due = row.timer.due,
+                                 .timer = row.timer,
                                  .is_of_batch = r->step.kind == TXN_CALL };
     if (kind != TXN_CHANGE_SILENT) {
         change.value = row.value;

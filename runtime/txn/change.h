@@ -23,6 +23,6 @@ struct txn_change {
     struct txn_lock lock;
     uint64_t due; /* txn_row_due() */
     struct txn_lease lease;
-    uint64_t timer_due; /* 0: it has no timer */
-    bool is_of_batch;   /* a TXN_CALL has made it */
+    struct txn_timer timer;
+    bool is_of_batch; /* a TXN_CALL has made it */
 };

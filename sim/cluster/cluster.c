@@ -723,6 +723,13 @@ static void randomize_limits(struct machine *m)
     m->txn_limits.watch.page_bytes = m->index > 0
                                          ? m->cluster->machines[0].txn_limits.watch.page_bytes
                                          : (uint32_t)limits_random(&p, 16, 4096);
+    limits_draw_procedures(&p, config);
+}
+
+void sim_cluster_give_time(struct sim_cluster *c)
+{
+    for (unsigned i = 0; i < c->config.nodes; i++)
+        limits_give_time(&c->machines[i].txn_limits);
 }
 
 static void machine_new(struct sim_cluster *c, unsigned i)

@@ -75,6 +75,9 @@ struct txn_change;
 void sim_cluster_observe(struct sim_cluster *c,
                          void (*changed)(void *user, const struct txn_change *change), void *user);
 
+/* Calls limits_give_time() (sim_storm/limits.h) for all nodes. */
+void sim_cluster_give_time(struct sim_cluster *c);
+
 /* ---- Nodes, numbered from 0 ---- */
 
 bool sim_cluster_is_up(const struct sim_cluster *c, unsigned node);

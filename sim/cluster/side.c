@@ -18,8 +18,8 @@ const char *side_kind_name(enum side_kind kind)
 {
     static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
                                          "settings",     "users",    "rules",      "policy",
-                                         "transactions", "watches",  "solo",       "edges",
-                                         "waits",        "sweeps",   "backups" };
+                                         "transactions", "calls",    "watches",    "solo",
+                                         "edges",        "waits",    "sweeps",     "backups" };
     return names[kind];
 }
 
@@ -102,7 +102,9 @@ void side_send(struct side_load *load, unsigned node, uint16_t method, struct bu
     q->ask = (struct net_ask){ .address = sim_cluster_address(load->cluster, node),
                                .method = method,
                                .body = buf_bytes(&q->body),
-                               .timeout_ns = prng_range(&load->prng, 1 * SECOND, 8 * SECOND),
+                               .timeout_ns = load->timeout_ns != 0
+                                                 ? load->timeout_ns
+                                                 : prng_range(&load->prng, 1 * SECOND, 8 * SECOND),
                                .done = request_ended };
     load->running++;
     net_ask(sim_cluster_client_env(load->cluster, client), &q->ask);
@@ -232,11 +234,11 @@ static void record_change(void *user, const struct txn_change *change)
 
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense)
 {
-    static const struct side_ops *const ops[] = { &side_batches, &side_eventual, &side_assertions,
-                                                  &side_drops,   &side_settings, &side_users,
-                                                  &side_rules,   &side_policy,   &side_txn,
-                                                  &side_watch,   &side_solo,     &side_edges,
-                                                  &side_waits,   &side_sweeps,   &side_backups };
+    static const struct side_ops *const ops[] = {
+        &side_batches, &side_eventual, &side_assertions, &side_drops,  &side_settings, &side_users,
+        &side_rules,   &side_policy,   &side_txn,        &side_calls,  &side_watch,    &side_solo,
+        &side_edges,   &side_waits,    &side_sweeps,     &side_backups
+    };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
@@ -251,6 +253,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_
     s->slots =
         prng_chance(&prng, 1, 3) ? (struct slots){ SIDE_BUCKETS, 0 } : (struct slots){ 2, 2 };
     s->retention_s = 1u << prng_below(&prng, 7);
+    s->has_calls = prng_chance(&prng, 3, 4);
     tracker_init(&s->tracker);
     sim_cluster_observe(c, record_change, &s->tracker);
     if (!side_create_namespaces(s, c, /* restoring */ false))
@@ -281,6 +284,7 @@ void side_loads_before_fault(struct side_loads *s)
 {
     struct side_load *load = s->loads[SIDE_TXN];
     side_hurry(load);
+    side_hurry(s->loads[SIDE_CALLS]);
     sim_cluster_run(load->cluster, prng_below(&load->prng, 10 * MS));
 }
 

@@ -9,6 +9,7 @@
  *   rules        hard rules are durable, and the PD leader reads and obeys them as a model does side_rules.c
  *   policy       pushes and rollbacks are durable, and reach every node                        side_policy.c
  *   transactions strictly serializable, done once, and nothing expires early                   side_txn.c
+ *   calls        the same for procedures; timers run once, and waiters wake                    side_calls.c
  *   watches      a watcher gets every change between its marks, or is told                     side_watch.c
  *   solo         a client that has its keys to itself gets exactly the results that it expects side_solo.c
  *   edges        requests at a limit are served; larger and malformed ones are refused         side_edges.c
@@ -41,6 +42,7 @@ enum side_kind {
     SIDE_RULES,
     SIDE_POLICY,
     SIDE_TXN,
+    SIDE_CALLS,
     SIDE_WATCH,
     SIDE_SOLO,
     SIDE_EDGES,

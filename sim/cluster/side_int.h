@@ -47,8 +47,8 @@ struct side_ops {
     void (*free)(struct side_load *load); /* frees what the load's fields own; may be NULL */
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
-    side_settings, side_users, side_rules, side_policy, side_txn, side_watch, side_solo, side_edges,
-    side_waits, side_sweeps, side_backups;
+    side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
+    side_edges, side_waits, side_sweeps, side_backups;
 
 struct side_load {
     const struct side_ops *ops;
@@ -57,15 +57,16 @@ struct side_load {
     struct sim_cluster *cluster;
     struct prng prng;
     struct side_request requests[SIDE_REQUESTS_MAX];
-    unsigned running; /* requests */
-    uint64_t next_at; /* true time of the next `act` */
-    uint64_t checked; /* results */
+    unsigned running;    /* requests */
+    uint64_t next_at;    /* true time of the next `act` */
+    uint64_t checked;    /* results */
+    uint64_t timeout_ns; /* of its requests; 0: a random one */
 };
 
 struct side_loads {
     struct side_load *loads[SIDE_KINDS];
     struct workload *workload;
-    bool is_dense;
+    bool is_dense, has_calls;
     bool
         hashes_batches; /* SIDE_NS_BATCHES is a hash namespace with a shard function; else it is strong */
     struct slots slots;   /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
@@ -99,6 +100,10 @@ bool side_insist(struct side_load *load, void (*send)(struct side_load *load, si
                  size_t item);
 /* Returns the last field `number` of a message; {0}: it has none. */
 struct pb_field side_field(struct bytes message, uint32_t number);
+/* Returns what the clients, callers or watchers of SIDE_NS_TXN need. `sends` gets the load. */
+struct sim_txn_host side_txn_host(struct side_load *load,
+                                  void (*sends)(void *load, size_t item, uint16_t method,
+                                                struct buf *body));
 /* Lets a load act now, if it may. */
 void side_hurry(struct side_load *load);
 /* Returns a new cluster of one node for a restore, with the time of the backup. */

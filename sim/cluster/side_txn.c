@@ -49,21 +49,27 @@ static void trace(void *load, const char *line)
     sim_cluster_trace(((struct side_load *)load)->cluster, "side", "%s", line);
 }
 
+struct sim_txn_host side_txn_host(struct side_load *load,
+                                  void (*sends)(void *load, size_t item, uint16_t method,
+                                                struct buf *body))
+{
+    return (struct sim_txn_host){ .tracker = &load->all->tracker,
+                                  .prng = &load->prng,
+                                  .ns = SIDE_NS_TXN,
+                                  .retention_s = load->all->retention_s,
+                                  .send = sends,
+                                  .trace = sim_cluster_config(load->cluster)->trace != NULL ? trace
+                                                                                            : NULL,
+                                  .self = load,
+                                  .checked = &load->checked };
+}
+
 static struct hosted *hosted_of(struct side_load *load)
 {
     struct hosted *h = container_of(load, struct hosted, load);
     if (h->host.send != NULL)
         return h;
-    h->host =
-        (struct sim_txn_host){ .tracker = &load->all->tracker,
-                               .prng = &load->prng,
-                               .ns = SIDE_NS_TXN,
-                               .retention_s = load->all->retention_s,
-                               .send = send,
-                               .trace =
-                                   sim_cluster_config(load->cluster)->trace != NULL ? trace : NULL,
-                               .self = load,
-                               .checked = &load->checked };
+    h->host = side_txn_host(load, send);
     for (unsigned i = 0; i < sim_cluster_config(load->cluster)->nodes; i++) {
         uint64_t bytes = sim_cluster_node_config(load->cluster, i)->watch.buffer_bytes;
         h->host.buffer_bytes = bytes > h->host.buffer_bytes ? bytes : h->host.buffer_bytes;

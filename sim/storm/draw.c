@@ -254,6 +254,10 @@ static void draw_transactions(struct storm *s)
     d->txn.think_max_ns = storm_random_scaled(s, 2 * MS, 30 * MS);
     d->txn.watch_page_bytes = (uint32_t)storm_random_scaled(s, 16, 4096);
     d->txn.timeout_max_ns = 5 * SECOND;
+    if (s->seed / 7 % 4 != 3) { /* they take the places of some of the clients */
+        d->txn.callers = (unsigned)storm_random(s, 3, SIM_TXN_CLIENTS_MAX);
+        d->txn.clients = (unsigned)storm_random(s, 1, 1 + d->txn.clients / 2);
+    }
     if (storm_chance(s, 85 * PERCENT))
         draw_short_faults(s);
     d->clients = 3;

@@ -1,5 +1,7 @@
 #include "sim_storm/limits.h"
 
+#include "config/config.h"
+
 uint64_t limits_random(struct prng *prng, uint64_t lo, uint64_t hi)
 {
     uint64_t top = lo;
@@ -84,4 +86,33 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(prng, &ret->sweep.lease_reads, 1, 4);
     draw(prng, &ret->watch.woken_bytes, 16, 1024);
     draw(prng, &ret->watch.extra_rounds, 1, 4);
+    struct prng p = prng_fork(prng, /* stream */ 0);
+    draw(&p, &ret->call.batch_calls, 1, 64);
+    /* Nothing in between: allocations count as instructions, and LuaJIT's differ a little from run to run. */
+    ret->call.batch_instructions = prng_chance(&p, 1, 8) ? 1 : UINT32_MAX;
+    draw(&p, &ret->call.batch_entry_bytes, 64, 64 << 10);
+    draw(&p, &ret->call.batch_memory_bytes, 1 << 10, 1 << 20);
+    draw(&p, &ret->call.page_rows, 1, 4);
+    draw(&p, &ret->call.conflicts, 1, 4);
+    draw(&p, &ret->call.reserve_ms, 4, 1000);
+    draw(&p, &ret->call.polls, 1, 16);
+    draw(&p, &ret->call.timers, 1, 4);
+    draw(&p, &ret->call.retry_ms, 4, 1000);
+    draw(&p, &ret->call.worker_apps, 1, 2);
+}
+
+void limits_draw_procedures(struct prng *prng, struct config *config)
+{
+    config->procedures.instructions = (uint32_t)limits_random(prng, 150000, 300000);
+    config->procedures.memory_bytes = limits_random(prng, 1 << 20, 8 << 20);
+    config->procedures.rows = (uint32_t)limits_random(prng, 64, 512);
+    config->procedures.waiters = (uint32_t)limits_random(prng, 1, 256);
+    config->procedures.threads = (uint32_t)prng_range(prng, 1, 3);
+}
+
+void limits_give_time(struct txn_limits *limits)
+{
+    limits->lock_ms = txn_limits_default.lock_ms;
+    limits->wait_ms = txn_limits_default.wait_ms;
+    limits->call.reserve_ms = txn_limits_default.call.reserve_ms;
 }

@@ -21,3 +21,7 @@ void limits_draw_storage(struct prng *prng, struct storage_limits *ret);
 /* The same for transactions and watches, except for watch.page_bytes. That must be equal on all nodes of a run, because
  * a node recognizes a full page of another one by its size. */
 void limits_draw_txn(struct prng *prng, struct txn_limits *ret);
+struct config;
+void limits_draw_procedures(struct prng *prng, struct config *config);
+/* Gives locks, reservations and waits for them their default times. With shorter ones a call may never get through. */
+void limits_give_time(struct txn_limits *limits);

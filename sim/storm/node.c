@@ -58,6 +58,7 @@ void storm_node_open(struct storm_machine *m)
     config.watch.buffer_bytes = storm_random_scaled(s, 512, 64 << 10);
     config.region.scan_rows_max = (uint32_t)storm_random_scaled(s, 1, 32);
     limits_draw_txn(&s->prng, &m->txn_limits);
+    limits_draw_procedures(&s->prng, &config);
     m->txn_limits.watch.page_bytes = s->draw.txn.watch_page_bytes;
     /* keys are overwritten so soon that few would see the end of their lease otherwise */
     m->txn_limits.sweep.pause_ms = (uint32_t)storm_random_scaled(s, 30, 1000);
@@ -69,6 +70,7 @@ void storm_node_open(struct storm_machine *m)
     pb_append_bytes(&ns, PB_NAMESPACE_MODE, BYTES(mode));
     pb_append_item(&records, PB_STORE_HEARTBEAT_RESPONSE_NAMESPACES, buf_bytes(&ns));
     node_bare_heartbeat(m->node, buf_bytes(&records));
+    storm_txns_push(m);
     buf_free(&ns);
     buf_free(&records);
     m->cut_links = 0;

@@ -115,6 +115,7 @@ struct storm_draw {
     uint32_t away_ppm;
     struct {
         unsigned clients, watchers; /* `clients` 0: the run has no transactions (txn.c) */
+        unsigned callers;           /* of procedures; 0: none */
         unsigned values;            /* as in sim_txn_clients_new() */
         uint32_t retention_s;
         uint32_t watch_page_bytes; /* the same on all nodes (limits.h) */
@@ -134,6 +135,7 @@ struct storm_machine {
     struct region_store *regions;
     struct node *node; /* NULL: it has none (node.c) */
     struct txn_limits txn_limits;
+    uint64_t revision;  /* of its node's app */
     unsigned cut_links; /* a bit for each store to which its node's link is blocked */
     struct logger *log; /* NULL without a trace */
     struct env_timer wake;
@@ -486,6 +488,8 @@ void storm_node_open(struct storm_machine *m); /* its store has just started */
 /* Blocks and restores the links between nodes, and tells those without blocked links that they are in touch. */
 void storm_nodes_update(struct storm *s);
 void storm_txns_begin(struct storm *s);
+/* Gives the machine's node the newest revision of the app. */
+void storm_txns_push(struct storm_machine *m);
 /* Makes a store report the changes that it applies. */
 void storm_txns_observe(struct storm *s, struct storage_config *config);
 /* Ends the load, and checks it. All faults must have ended. */

@@ -1,4 +1,4 @@
-/* Runs clients and watchers of a transactional namespace (sim_txn/load.h) on the nodes of node.c.
+/* Runs clients, callers and watchers of a transactional namespace (sim_txn/load.h) on the nodes of node.c.
  *
  *   a request:  sent --delay--> at a random node --response, delay--> answered
  *                                       '--timeout, crash, loss--> answered with UNDETERMINED; the node may go on
@@ -9,8 +9,10 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "base/value.h"
 #include "net/status.h"
 #include "node/bare.h"
+#include "sim_storm/limits.h"
 #include "sim_txn/load.h"
 
 #define WAIT_MAX_NS (240 * SECOND) /* for each of the final checks */
@@ -18,19 +20,22 @@
 struct storm_txns {
     struct storm *storm;
     struct tracker tracker;
-    struct sim_txn_host client_host, watcher_host;
+    struct sim_txn_host client_host, caller_host, watcher_host;
     struct sim_txn_clients *clients;
+    struct sim_txn_callers *callers;
     struct sim_txn_watchers *watchers;
     struct env_timer timer;
     uint64_t wake_ns[SIM_TXN_CLIENTS_MAX], watcher_wake_ns[SIM_TXN_WATCHERS_MAX];
+    uint64_t caller_wake_ns[SIM_TXN_CLIENTS_MAX];
     uint64_t focus_until_ns;
+    uint64_t revision; /* the newest one of the app */
     unsigned requests; /* that their senders wait for */
 };
 
 struct request {
     struct storm_txns *owner;
     struct env_timer timer; /* on the clients' machine: the arrival, the timeout, then the answer */
-    bool of_watcher;
+    enum sender { CLIENT, CALLER, WATCHER } sender;
     size_t item;
     uint16_t method;
     struct buf body; /* of the request, then of the response */
@@ -51,13 +56,15 @@ static void after_delay(struct request *q, void (*fire)(struct env_timer *timer)
 
 static void answer(struct request *q, err_t rc, struct bytes response)
 {
+    static const char *const names[] = { "transactions", "calls", "watches" };
     struct storm_txns *t = q->owner;
-    storm_trace(t->storm, "txn", "%s %zu: method 0x%04x at s%u -> %s",
-                q->of_watcher ? "watches" : "transactions", q->item, q->method,
-                q->machine != NULL ? (unsigned)q->machine->id : 0, err_name(rc));
+    storm_trace(t->storm, "txn", "%s %zu: method 0x%04x at s%u -> %s", names[q->sender], q->item,
+                q->method, q->machine != NULL ? (unsigned)q->machine->id : 0, err_name(rc));
     t->requests--;
-    if (q->of_watcher)
+    if (q->sender == WATCHER)
         sim_txn_watchers_answer(t->watchers, q->item, rc, response);
+    else if (q->sender == CALLER)
+        sim_txn_callers_answer(t->callers, q->item, rc, response);
     else
         sim_txn_clients_answer(t->clients, q->item, rc, response);
 }
@@ -111,19 +118,20 @@ static void request_arrives(struct env_timer *timer)
         return;
     }
     uint64_t max_ns = s->calm ? 60 * SECOND : s->draw.txn.timeout_max_ns;
-    uint64_t deadline = env_now(m->env) + storm_random_scaled(s, max_ns / 32, 2 * max_ns);
+    uint64_t min_ns = s->calm && q->sender == CALLER ? max_ns : max_ns / 32;
+    uint64_t deadline = env_now(m->env) + storm_random_scaled(s, min_ns, 2 * max_ns);
     q->timer.fire = times_out;
-    env_timer_start(sim_world_env(s->home), &q->timer, storm_random_scaled(s, max_ns / 32, max_ns));
+    env_timer_start(sim_world_env(s->home), &q->timer, storm_random_scaled(s, min_ns, max_ns));
     node_bare_ask(m->node, q->method, &q->body, deadline, node_responds, q);
     storm_machine_wake(m);
 }
 
-static void send(struct storm_txns *t, bool of_watcher, size_t item, uint16_t method,
+static void send(struct storm_txns *t, enum sender sender, size_t item, uint16_t method,
                  struct buf *body)
 {
     struct request *q = must_malloc(sizeof *q);
     *q = (struct request){
-        .owner = t, .of_watcher = of_watcher, .item = item, .method = method, .body = buf_take(body)
+        .owner = t, .sender = sender, .item = item, .method = method, .body = buf_take(body)
     };
     t->requests++;
     after_delay(q, request_arrives);
@@ -131,17 +139,50 @@ static void send(struct storm_txns *t, bool of_watcher, size_t item, uint16_t me
 
 static void client_sends(void *txns, size_t item, uint16_t method, struct buf *body)
 {
-    send(txns, /* of_watcher */ false, item, method, body);
+    send(txns, CLIENT, item, method, body);
+}
+
+static void caller_sends(void *txns, size_t item, uint16_t method, struct buf *body)
+{
+    send(txns, CALLER, item, method, body);
 }
 
 static void watcher_sends(void *txns, size_t item, uint16_t method, struct buf *body)
 {
-    send(txns, /* of_watcher */ true, item, method, body);
+    send(txns, WATCHER, item, method, body);
 }
 
 static void trace(void *txns, const char *line)
 {
     storm_trace(((struct storm_txns *)txns)->storm, "txn", "%s", line);
+}
+
+/* ---- Revisions of the app ---- */
+
+void storm_txns_push(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    struct value files = { 0 };
+    unsigned tags = 0;
+    if (s->draw.txn.callers == 0)
+        return;
+    m->revision = s->txns->revision;
+    sim_txn_app_files((unsigned)(m->revision % SIM_TXN_TAGS), &files);
+    node_bare_push(m->node, STORM_TXN_NS, &files, m->revision);
+    value_put_nil(&files);
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        if (s->machines[i].node != NULL)
+            tags |= 1u << s->machines[i].revision % SIM_TXN_TAGS;
+    sim_txn_callers_allow(s->txns->callers, tags);
+}
+
+/* There is a new one every few seconds, which the nodes get one after the other. */
+static void change_revisions(struct storm *s)
+{
+    struct storm_machine *m = storm_machine_random(s);
+    s->txns->revision += prng_below(&s->prng, 6 * SECOND) < s->draw.txn.think_max_ns;
+    if (m != NULL && m->revision != s->txns->revision)
+        storm_txns_push(m);
 }
 
 /* ---- The load -------------------------------------------------------------------------------- */
@@ -168,9 +209,12 @@ static void choose_keys(struct storm_txns *t)
     t->focus_until_ns = storm_now(s) + storm_random_scaled(s, 200 * MS, 4 * SECOND);
     unsigned keys = (unsigned)storm_random(s, 0, (1u << TRACKER_KEYS) - 1);
     sim_txn_clients_focus(t->clients, storm_chance(s, 60 * PERCENT) ? keys : 0);
-    if (storm_chance(s, 10 * PERCENT))
-        for (unsigned i = 0; i < s->draw.txn.clients; i++)
-            t->wake_ns[i] = t->focus_until_ns;
+    bool all_pause = storm_chance(s, 10 * PERCENT);
+    bool callers_pause = all_pause || storm_chance(s, 15 * PERCENT); /* they have no focus */
+    for (unsigned i = 0; i < SIM_TXN_CLIENTS_MAX; i++) {
+        t->wake_ns[i] = all_pause ? t->focus_until_ns : t->wake_ns[i];
+        t->caller_wake_ns[i] = callers_pause ? t->focus_until_ns : t->caller_wake_ns[i];
+    }
 }
 
 static void tick(struct env_timer *timer)
@@ -185,6 +229,11 @@ static void tick(struct env_timer *timer)
     for (unsigned i = 0; acts && i < s->draw.txn.clients; i++)
         if (is_due(s, &t->wake_ns[i]))
             sim_txn_client_act(t->clients, i);
+    if (acts)
+        change_revisions(s);
+    for (unsigned i = 0; acts && i < s->draw.txn.callers; i++)
+        if (is_due(s, &t->caller_wake_ns[i]))
+            sim_txn_caller_act(t->callers, i);
     for (unsigned i = 0; acts && i < s->draw.txn.watchers; i++)
         if (is_due(s, &t->watcher_wake_ns[i]))
             sim_txn_watcher_poll(t->watchers, i);
@@ -219,7 +268,11 @@ void storm_txns_begin(struct storm *s)
                                             .trace = s->trace != NULL ? trace : NULL,
                                             .self = t,
                                             .checked = &s->result->counts.transactions };
-    t->watcher_host = t->client_host;
+    t->caller_host = t->watcher_host = t->client_host;
+    t->caller_host.send = caller_sends;
+    t->caller_host.checked = &s->result->counts.calls;
+    t->callers = sim_txn_callers_new(&t->caller_host, s->draw.txn.callers);
+    t->revision = 1;
     t->watcher_host.send = watcher_sends;
     t->watcher_host.checked = &s->result->counts.watched;
     t->clients = sim_txn_clients_new(&t->client_host, s->draw.txn.values);
@@ -262,6 +315,8 @@ static void count_changes(const struct tracker *tr, struct storm_counts *counts)
              state++)
             if (state->kind == TXN_CHANGE_EXPIRE)
                 ++*(state[-1].lease_state != 0 ? &counts->ended_leases : &counts->expiries);
+    for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++)
+        counts->timers += q->call.is_timer && tracker_has_written(q);
 }
 
 /* Sweepers can leave something behind only after the last write of a key. So a run has several last writes. */
@@ -278,6 +333,22 @@ static void write_and_sweep(struct storm *s)
     wait_for_sweepers(s);
 }
 
+/* Regions go on changing, because waiters must follow them. */
+static void finish_calls(struct storm *s)
+{
+    s->draw.scene_every_ns = s->draw.aim_ppm = 0; /* these bring faults with the changes */
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        limits_give_time(&s->machines[i].txn_limits);
+    while (!sim_txn_callers_finish(s->txns->callers, storm_now(s))) {
+        if (storm_chance(s, 10 * PERCENT))
+            storm_change_step(s);
+        storm_run_for(s, 50 * MS);
+        storm_machines_update(s);
+    }
+    check_tracker(s->txns);
+    storm_check_settles(s, "after the calls");
+}
+
 void storm_txns_finish(struct storm *s)
 {
     enum { LAST_WRITES = 6 };
@@ -285,6 +356,8 @@ void storm_txns_finish(struct storm *s)
     struct sim_net net = sim_world_net_default();
     unsigned key;
     sim_world_set_net(s->home, &net);
+    if (s->draw.txn.callers > 0)
+        finish_calls(s);
     wait_for_sweepers(s);
     for (unsigned i = 0; i < LAST_WRITES; i++)
         write_and_sweep(s);
@@ -306,6 +379,7 @@ void storm_txns_end(struct storm *s)
     struct storm_txns *t = s->txns;
     check_tracker(t);
     sim_txn_clients_free(t->clients);
+    sim_txn_callers_free(t->callers);
     sim_txn_watchers_free(t->watchers);
     tracker_free(&t->tracker);
     free(t);

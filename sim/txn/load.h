@@ -10,6 +10,7 @@
 #include "sim_txn/tracker.h"
 
 struct storage;
+struct value;
 
 enum { SIM_TXN_CLIENTS_MAX = 12, SIM_TXN_WATCHERS_MAX = 4 };
 
@@ -40,6 +41,26 @@ void sim_txn_client_act(struct sim_txn_clients *t, unsigned client);
 void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys);
 void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc,
                             struct bytes response);
+
+/* ---- app.c, callers.c ---- */
+
+enum { SIM_TXN_TAGS = 10 };
+/* Sets `ret` to the files of the callers' app, as a list of { name, text }. Revisions differ only in their tag. */
+void sim_txn_app_files(unsigned tag, struct value *ret);
+
+struct sim_txn_callers;
+/* `count`: from 2 to SIM_TXN_CLIENTS_MAX. One more request than that may run at a time. */
+struct sim_txn_callers *sim_txn_callers_new(const struct sim_txn_host *host, unsigned count);
+void sim_txn_callers_free(struct sim_txn_callers *t); /* NULL is allowed */
+/* Sets the revisions that nodes may have from now on: a bit for each tag. */
+void sim_txn_callers_allow(struct sim_txn_callers *t, unsigned tags);
+/* Lets a caller make a few calls, or go on with its call, unless it has a running request. */
+void sim_txn_caller_act(struct sim_txn_callers *t, unsigned caller);
+void sim_txn_callers_answer(struct sim_txn_callers *t, size_t item, err_t rc,
+                            struct bytes response);
+/* Checks that waiters wake, that no call starves beside a hot key, and that timers run. Call it about every 50 ms until
+ * it returns true. All faults must have ended, requests must have a minute, and locks their default time. */
+bool sim_txn_callers_finish(struct sim_txn_callers *t, uint64_t now_ns);
 
 /* ---- watchers.c ---- */
 

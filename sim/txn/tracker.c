@@ -25,8 +25,10 @@ void tracker_init(struct tracker *tr)
 
 void tracker_free(struct tracker *tr)
 {
-    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
         free(tr->keys[key].states);
+        free(tr->keys[key].timers);
+    }
     free(tr->requests);
     free(tr->open);
     free(tr->previews);
@@ -71,11 +73,19 @@ struct tracker_request tracker_blank(void)
     return q;
 }
 
+bool tracker_has_written(const struct tracker_request *q)
+{
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        if (q->made[key] != 0)
+            return true;
+    return false;
+}
+
 /* Returns the keys at which the request may still put its value. */
 static unsigned open_puts(const struct tracker_request *q)
 {
     bool is_refused = q->conflicts || (q->running == 0 && q->returned == 0 && !q->doubtful);
-    unsigned keys = is_refused ? 0 : q->puts;
+    unsigned keys = is_refused || q->call.is_call ? 0 : q->puts; /* a call's value is its own */
     for (unsigned key = 0; key < TRACKER_KEYS; key++)
         if (q->made[key] != 0)
             keys &= ~(1u << key);
@@ -136,8 +146,9 @@ void tracker_answer(struct tracker *tr, size_t request, err_t rc)
 
 /* ---- Changes ------------------------------------------------------------------------------------------------- */
 
-/* Finds the request that has made the key's next state `s`, and takes expiry and lease from it. */
-static void trace_put(struct tracker *tr, unsigned key, struct tracker_state *s)
+/* Finds the request that has made the key's next state `s`, and takes expiry and lease from it. The time to live of a
+ * call counts from its run, which only its report tells. Until then `due`, the row's own expiry, stands for that. */
+static void trace_put(struct tracker *tr, unsigned key, struct tracker_state *s, uint64_t due)
 {
     const struct tracker_key *k = &tr->keys[key];
     const struct tracker_state *old = &k->states[k->count - 1];
@@ -156,7 +167,7 @@ static void trace_put(struct tracker *tr, unsigned key, struct tracker_state *s)
             s->lease_key = old->lease_key;
             s->lease_state = old->lease_state;
         } else if (q->mortal >> key & 1) {
-            s->expires = s->stamp + hlc_pack(q->ttl_ms, 0);
+            s->expires = q->call.is_call ? due : s->stamp + hlc_pack(q->ttl_ms, 0);
         } else if (q->attached >> key & 1) {
             s->lease_key = q->lease_key;
             s->lease_state = q->seen[q->lease_key];
@@ -195,8 +206,10 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
                                .value = tracker_number(change->value),
                                .applied = ++tr->now,
                                .request = TRACKER_NONE };
-    if (s.version == 0 && s.stamp > k->dropped)
+    bool has_only_timer = s.version == 1 && change->lock.attempt == 0;
+    if ((s.version == 0 || has_only_timer) && s.stamp > k->dropped)
         k->dropped = s.stamp;
+    tracker_apply_timer(tr, key, change);
     if (change->lock.attempt != 0 && bytes_equal(change->lock.primary, change->key)) {
         struct tracker_state *locked = &k->states[state_at(k, s.stamp)];
         locked->locked = locked->locked != 0 ? locked->locked : s.applied;
@@ -213,8 +226,10 @@ void tracker_apply(struct tracker *tr, const struct txn_change *change)
         tracker_fail(
             tr, "key %u changes at %" PRIu64 ", after a client got the mark or read stamp %" PRIu64,
             key, s.stamp, k->sealed);
+    if (s.kind == TXN_CHANGE_PUT && s.value == 0)
+        tracker_fail(tr, "%.*s", (int)change->value.len, (const char *)change->value.data);
     if (s.kind == TXN_CHANGE_PUT)
-        trace_put(tr, key, &s);
+        trace_put(tr, key, &s, change->due);
     add_state(k, s);
 }
 

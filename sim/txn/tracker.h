@@ -29,11 +29,37 @@ struct tracker_state {
     size_t lease_state; /* 0: it has no lease */
 };
 
+struct tracker_timer {
+    uint64_t id, set,
+        ended;      /* stamps; `ended` 0: it is still there, or the next one has replaced it */
+    size_t request; /* its run */
+    uint32_t failures;
+};
+
 struct tracker_key {
     struct tracker_state *states;
     size_t count, cap;
     uint64_t sealed;  /* a client was told that it knows all changes up to this stamp */
     uint64_t dropped; /* stamp of the newest entry that has left the key without a row */
+    struct tracker_timer *timers;
+    size_t timer_count, timer_cap;
+    uint64_t newest; /* stamp of its last change, also a silent one */
+};
+
+/* What is special about a request that is the call of a procedure, or the run of a timer. */
+struct tracker_call {
+    bool is_call, is_timer;
+    unsigned home;   /* its primary; TRACKER_KEYS: not known */
+    unsigned either; /* it puts only one of these two keys */
+    /* Only its report tells whether there was a value or a timer. That clears the first two. */
+    unsigned may_delete, may_cancel, cancels;
+    size_t schedules;            /* the request of its timer, plus 1; 0: none */
+    bool was_set, has_successor; /* of a timer; the successor is the next request */
+    bool writes_nothing;         /* it has ended in a refusal or an error, or must do so */
+    err_t expected, rc;
+    uint64_t ended, waited; /* the client's numbers that have got `rc`, and ERR_CALL_WAITS */
+    uint64_t report, unique,
+        now; /* hashes of its report and of its id; a stamp before its time. 0: not known */
 };
 
 /* A transaction or a plain request, with all its repetitions. Sets of keys have a bit for each. */
@@ -52,6 +78,7 @@ struct tracker_request {
     uint64_t number, delta, ttl_ms; /* `number`: the value of its puts */
     uint64_t touched_after;         /* a stamp before that of its touch */
     uint64_t stamp, version, sum;   /* in its response; 0: none */
+    struct tracker_call call;
 };
 
 /* What a read has shown of a key's next state, before any replica had to have it. */
@@ -114,6 +141,13 @@ bool tracker_see_next(struct tracker *tr, size_t request, unsigned key, size_t s
                       uint64_t version, struct bytes value);
 /* True if the state has this version and value; `version` 0: if it has no value. */
 bool tracker_shows(const struct tracker_state *state, uint64_t version, struct bytes value);
+
+/* True if a replica has applied one of its puts or adds. */
+bool tracker_has_written(const struct tracker_request *q);
+
+/* tracker_timers.c: the parts of tracker_apply() and tracker_check() that concern timers. */
+void tracker_apply_timer(struct tracker *tr, unsigned key, const struct txn_change *change);
+void tracker_check_timers(struct tracker *tr, unsigned key);
 
 /* The final checks (tracker_check.c). Call it once, when no key is locked. */
 void tracker_check(struct tracker *tr);

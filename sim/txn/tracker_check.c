@@ -3,15 +3,19 @@
 
 #include <inttypes.h>
 
+#include "base/array.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "sim_check/serial.h"
 
-static bool is_done(const struct tracker_request *q)
+static bool has_scheduled(const struct tracker *tr, const struct tracker_request *q)
 {
-    for (unsigned key = 0; key < TRACKER_KEYS; key++)
-        if (q->made[key] != 0)
-            return true;
-    return q->returned != 0;
+    return q->call.schedules != 0 && tr->requests[q->call.schedules - 1].call.was_set;
+}
+
+static bool is_done(const struct tracker *tr, const struct tracker_request *q)
+{
+    return q->returned != 0 || tracker_has_written(q) || has_scheduled(tr, q);
 }
 
 /* ---- Requests that are done ---------------------------------------------------------------------------------- */
@@ -27,7 +31,7 @@ static void claim_delete(struct tracker *tr, size_t request, unsigned key)
     }
 }
 
-/* `primary`: the new state of the lowest written key; NULL: that key was only touched. */
+/* `primary`: the new state of the lowest written key, or of a call's home; NULL: that key has none. */
 static void check_write(struct tracker *tr, size_t request, unsigned key,
                         const struct tracker_state *primary)
 {
@@ -43,10 +47,38 @@ static void check_write(struct tracker *tr, size_t request, unsigned key,
                      key);
 }
 
+/* Leaves the call only the writes that it must have made. Returns the new state of its home, or NULL. */
+static const struct tracker_state *check_call(struct tracker *tr, size_t request)
+{
+    struct tracker_request *q = &tr->requests[request];
+    const struct tracker_call *call = &q->call;
+    if (call->writes_nothing && (tracker_has_written(q) || has_scheduled(tr, q)))
+        tracker_fail(tr, "call %zu has ended without success, but has written", request);
+    if (call->writes_nothing) {
+        q->puts = q->adds = q->deletes = q->touches = 0;
+        return NULL;
+    }
+    if (call->is_timer ? !call->was_set : call->schedules != 0 && !has_scheduled(tr, q))
+        tracker_fail(tr, "call %zu is done, but its timer was never set", request);
+    unsigned made = 0;
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
+        struct tracker_state *s = &tr->keys[key].states[q->made[key]];
+        uint64_t expires = call->now + hlc_pack(q->ttl_ms, 0);
+        made |= (unsigned)(q->made[key] != 0) << key;
+        if (q->made[key] != 0 && (q->mortal >> key & 1) && s->expires < expires)
+            s->expires = expires;
+    }
+    if (call->either != 0 && (made & call->either) == call->either)
+        tracker_fail(tr, "call %zu has written the keys of two of its runs", request);
+    if ((made & call->either) != 0)
+        q->puts &= made | ~call->either;
+    return made >> call->home & 1 ? &tr->keys[call->home].states[q->made[call->home]] : NULL;
+}
+
 static void check_effects(struct tracker *tr, size_t request)
 {
     const struct tracker_request *q = &tr->requests[request];
-    const struct tracker_state *primary = NULL;
+    const struct tracker_state *primary = q->call.is_call ? check_call(tr, request) : NULL;
     unsigned changes = q->puts | q->adds | q->deletes;
     if (q->conflicts || (q->returned == 0 && !q->doubtful))
         tracker_fail(tr, "request %zu was %s, but is done", request,
@@ -54,13 +86,14 @@ static void check_effects(struct tracker *tr, size_t request)
     for (unsigned key = 0; key < TRACKER_KEYS; key++) {
         struct tracker_state *states = tr->keys[key].states;
         uint64_t expires = q->touched_after + hlc_pack(q->ttl_ms, 0);
-        if ((q->touches >> key & 1) && states[q->seen[key]].expires < expires)
+        if ((q->touches >> key & 1) && states[q->seen[key]].expires != 0 &&
+            states[q->seen[key]].expires < expires)
             states[q->seen[key]].expires = expires;
         if (q->deletes >> key & 1)
             claim_delete(tr, request, key);
         if (!(changes >> key & 1))
             continue;
-        if ((changes | q->touches) % (1u << key) == 0)
+        if (!q->call.is_call && (changes | q->touches) % (1u << key) == 0)
             primary = &states[q->made[key]];
         check_write(tr, request, key, primary);
     }
@@ -72,10 +105,35 @@ static void check_effects(struct tracker *tr, size_t request)
 static bool may_be_deleted(const struct tracker *tr, unsigned key, size_t state)
 {
     for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++)
-        if ((q->deletes >> key & 1) && q->seen[key] == state && q->doubtful && !q->conflicts &&
-            (q->puts | q->adds) == 0)
+        if ((q->deletes >> key & 1) && q->seen[key] == state && q->doubtful && !q->call.is_call &&
+            !q->conflicts && (q->puts | q->adds) == 0)
             return true;
     return false;
+}
+
+/* True if the call has written another key with this version. */
+static bool has_version(const struct tracker *tr, const struct tracker_request *q, uint64_t version)
+{
+    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+        if (q->made[key] != 0 && tr->keys[key].states[q->made[key]].version == version)
+            return true;
+    return false;
+}
+
+/* Finds a call without a report that explains a delete, and explains no other one of this key. */
+static bool is_deleted_by_call(struct tracker *tr, unsigned key, const struct tracker_state *s)
+{
+    struct tracker_request *found = NULL;
+    for (struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++) {
+        if (!(q->call.may_delete >> key & 1) || q->call.writes_nothing || q->called > s->applied)
+            continue;
+        if ((q->puts | q->adds) != 0 ? has_version(tr, q, s->version)
+                                     : found == NULL && (q->doubtful || q->returned != 0))
+            found = q;
+    }
+    if (found != NULL)
+        found->call.may_delete &= ~(1u << key);
+    return found != NULL;
 }
 
 static bool may_expire(const struct tracker *tr, const struct tracker_state *value,
@@ -100,7 +158,7 @@ static void check_causes(struct tracker *tr, unsigned key)
                          "key %u has expired at %" PRIu64 ", before its time or its lease ended",
                          key, s->stamp);
         if (s->kind == TXN_CHANGE_DELETE && s->request == TRACKER_NONE &&
-            !may_be_deleted(tr, key, i - 1))
+            !may_be_deleted(tr, key, i - 1) && !is_deleted_by_call(tr, key, s))
             tracker_fail(tr, "key %u was deleted at %" PRIu64 " by no request", key, s->stamp);
     }
 }
@@ -123,7 +181,7 @@ static void check_order(struct tracker *tr)
     struct buf why = { 0 };
     for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++) {
         size_t txn = serial_add(serial, q->called, ordered_by(tr, q));
-        for (unsigned key = 0; key < TRACKER_KEYS && is_done(q); key++)
+        for (unsigned key = 0; key < TRACKER_KEYS && is_done(tr, q); key++)
             if (q->seen[key] == SERIAL_PRESENT && q->seen_value[key] != 0)
                 serial_read_value(serial, txn, key, q->seen_value[key]);
             else if (q->seen[key] != TRACKER_NONE)
@@ -150,6 +208,20 @@ static bool has_come_true(const struct tracker *tr, const struct tracker_preview
            (p->version == 0 || p->version == s->version);
 }
 
+static void check_unique_ids(struct tracker *tr)
+{
+    uint64_t *ids = must_calloc(tr->count + 1, sizeof *ids);
+    size_t count = 0;
+    for (const struct tracker_request *q = tr->requests; q < tr->requests + tr->count; q++)
+        if (q->call.unique != 0)
+            ids[count++] = q->call.unique;
+    qsort(ids, count, sizeof *ids, array_compare_u64);
+    for (size_t i = 1; i < count; i++)
+        if (ids[i] == ids[i - 1])
+            tracker_fail(tr, "tx:unique() has given two calls the same id");
+    free(ids);
+}
+
 void tracker_check(struct tracker *tr)
 {
     for (size_t i = 0; i < tr->preview_count; i++)
@@ -159,9 +231,12 @@ void tracker_check(struct tracker *tr)
             return; /* requests may name a state that does not exist */
         }
     for (size_t request = 0; request < tr->count; request++)
-        if (is_done(&tr->requests[request]))
+        if (is_done(tr, &tr->requests[request]))
             check_effects(tr, request);
-    for (unsigned key = 0; key < TRACKER_KEYS; key++)
+    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
         check_causes(tr, key);
+        tracker_check_timers(tr, key);
+    }
+    check_unique_ids(tr);
     check_order(tr);
 }

@@ -286,7 +286,7 @@ static void note_page(struct range *r, struct bytes page)
                                     .lock = side.row.lock,
                                     .due = txn_row_due(&side.row, r->retention_s),
                                     .lease = side.row.lease,
-                                    .timer_due = side.row.timer.due };
+                                    .timer = side.row.timer };
         agenda_found(&r->agenda, &state, r->until);
         txn_timers_note(&r->timers, &state, /* is_found */ true, now);
     }

@@ -75,10 +75,10 @@ static void wake(struct env_timer *timer)
 void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bool is_found,
                      uint64_t now)
 {
-    if (key->timer_due == 0 && (is_found || (p->agenda.keys.count == 0 && !p->agenda.reading)))
+    if (key->timer.due == 0 && (is_found || (p->agenda.keys.count == 0 && !p->agenda.reading)))
         return;
     struct txn_change timer = { .key = key->key,
-                                .due = key->timer_due != 0 ? key->timer_due : UINT64_MAX };
+                                .due = key->timer.due != 0 ? key->timer.due : UINT64_MAX };
     (is_found ? agenda_found : agenda_changed)(&p->agenda, &timer, now);
     reorder(owner_of(p), p);
     set_wake(owner_of(p), now);

@@ -1,0 +1,131 @@
+/* A write that holds its region while it is computed. */
+#include "testing/fixture_change.inc"
+
+#include "region/hold.h"
+
+struct holder {
+    struct region_hold hold;
+    struct machine *machine;
+    bool is_granted, is_done;
+    struct command command;
+    struct bytes body;
+};
+
+static void granted(struct region_hold *h)
+{
+    container_of(h, struct holder, hold)->is_granted = true;
+}
+
+static void ended(struct region_write *w)
+{
+    container_of(w, struct holder, hold.write)->is_done = true;
+}
+
+static void hold(struct machine *m, struct holder *h, uint64_t timeout_ns)
+{
+    *h = (struct holder){ .machine = m, .hold.granted = granted };
+    h->hold.write =
+        (struct region_write){ .deadline = env_now(m->env) + timeout_ns, .done = ended };
+    region_hold(m->regions, 1, &h->hold);
+}
+
+static void hold_now(struct cluster *c, struct holder *h)
+{
+    hold(leader(c), h, 60 * SECOND);
+    run_for(c, 100 * MS);
+    CHECK(h->is_granted && !h->is_done);
+}
+
+/* Puts "held" at the key "k", unless the hold has ended. Returns the result. */
+static err_t propose(struct cluster *c, struct holder *h)
+{
+    struct region_write *w = &h->hold.write;
+    h->body = BYTES("\x10\x01\x1a\x01k\x22\x04held");
+    CHECK_EQ(command_decode(COMMAND_RAW_PUT, h->body, &h->command, NULL), ERR_OK);
+    if (h->is_done)
+        return w->rc;
+    w->commands = &h->command;
+    w->bodies = &h->body;
+    w->count = 1;
+    region_hold_propose(&h->hold);
+    env_timer_start(h->machine->env, &h->machine->kick, 0);
+    run_for(c, 3 * SECOND);
+    CHECK(h->is_done);
+    return w->rc;
+}
+
+TEST(hold_begins_after_earlier_writes_and_keeps_later_ones_waiting)
+{
+    struct cluster *c = cluster_new(1);
+    struct machine *m = leader(c);
+    struct put before, after;
+    struct holder h;
+    put_start(m, &before, "k", "before", 10 * SECOND);
+    hold(m, &h, 10 * SECOND);
+    put_start(m, &after, "k", "after", 10 * SECOND);
+    for (int i = 0; i < 10000 && !h.is_granted; i++)
+        run_for(c, MS / 100);
+    CHECK(h.is_granted && before.done);
+    run_for(c, SECOND);
+    CHECK(!after.done);
+    CHECK_STR(get_now(c, m, "k"), "before");
+    CHECK_EQ(propose(c, &h), ERR_OK);
+    CHECK(after.done && after.write.hlc == h.hold.write.hlc); /* they share an entry */
+    CHECK_STR(get_now(c, m, "k"), "after");
+    cluster_free(c);
+}
+
+TEST(hold_that_is_released_adds_no_entry)
+{
+    struct cluster *c = cluster_new(2);
+    struct holder h;
+    struct put after;
+    hold_now(c, &h);
+    raft_index last = info_of(h.machine, 1).last;
+    put_start(h.machine, &after, "k", "after", 10 * SECOND);
+    CHECK(region_hold_release(&h.hold));
+    wait_for(c, &after);
+    CHECK(!h.is_done);
+    CHECK_EQ(info_of(h.machine, 1).last, last + 1);
+    cluster_free(c);
+}
+
+TEST(hold_is_broken_by_a_split)
+{
+    struct cluster *c = cluster_new(3);
+    struct holder h;
+    CHECK_EQ(put_now(c, leader(c), "k", "old"), ERR_OK);
+    hold_now(c, &h);
+    split_at(c, 1, "x", 20);
+    CHECK_EQ(propose(c, &h), ERR_EPOCH_NOT_MATCH);
+    CHECK_STR(get_now(c, leader(c), "k"), "old");
+    cluster_free(c);
+}
+
+TEST(hold_is_broken_by_another_leader_even_if_the_first_returns)
+{
+    struct cluster *c = cluster_new(4);
+    struct holder h;
+    hold_now(c, &h);
+    hand_over(c, 1, follower(c, 1));
+    CHECK_EQ(put_now(c, leader(c), "k", "other"), ERR_OK);
+    hand_over(c, 1, h.machine);
+    err_t rc = propose(c, &h);
+    CHECK(rc == ERR_NOT_LEADER || rc == ERR_EPOCH_NOT_MATCH);
+    CHECK_STR(get_now(c, h.machine, "k"), "other");
+    cluster_free(c);
+}
+
+TEST(hold_ends_at_its_deadline_and_is_refused_by_a_follower)
+{
+    struct cluster *c = cluster_new(5);
+    struct holder h;
+    hold(leader(c), &h, SECOND);
+    CHECK_EQ(put_now(c, h.machine, "k", "after"), ERR_OK);
+    CHECK(h.is_granted && h.is_done && h.hold.write.rc == ERR_DEADLINE_EXCEEDED);
+    hold(follower(c, 1), &h, SECOND);
+    CHECK(!h.is_granted && h.is_done && h.hold.write.rc == ERR_NOT_LEADER);
+    cluster_free(c);
+}
+
+TEST_MAIN()

@@ -1,0 +1,126 @@
+/* The app of the callers. Its procedures carry out a plan, which is a list of steps, and report what they have seen:
+ *
+ *   <2 2 1700000000000 18f3a2 r 4 77 1234 d 4>     the tags of two files, tx.now, tx:unique(), then the notes
+ *
+ *   r KEY VALUE VERSION   it has read this; 0 0: the key is absent       t KEY   it has touched the key
+ *   d KEY                 it has deleted the value that it has read      c KEY   it has cancelled a timer
+ *
+ * What only a procedure can check ends in an error without a report, or in a value that is no number. */
+#include "load_int.h"
+
+#include "base/value.h"
+
+static const char steps[] =
+    "local steps = {}\n"
+    "local function text(n) return n < 9 and ('012345678'):sub(n + 1, n + 1) or ('%.0f'):format(n) end\n"
+    "local function note(run, ...) run[#run + 1] = table.concat({ ... }, ' ') end\n"
+    "local function saw(run, key, value, version)\n"
+    "  if run.own[key] ~= nil then return assert(run.own[key] == (value or false), 'not its own write') end\n"
+    "  note(run, 'r', key, value or 0, value and tostring(version):match '%d+' or 0)\n"
+    "end\n"
+    "local function get(tx, run, key)\n"
+    "  local value, version = tx:cas_get(text(key))\n"
+    "  saw(run, key, value, version)\n"
+    "  return value\n"
+    "end\n"
+    "local function scan(tx, run, from, to, limit, reverse)\n"
+    "  local rows = tx:scan { from = text(from), to = to < 8 and text(to) or nil, limit = limit, reverse = reverse == 1 }\n"
+    "  local at = 1\n"
+    "  for i = from, to - 1 do\n"
+    "    local key = reverse == 1 and from + to - 1 - i or i\n"
+    "    local row = rows[at] and tonumber(rows[at].key) == key and rows[at] or {}\n"
+    "    saw(run, key, row.value, row.version)\n"
+    "    at = at + (row.value and 1 or 0)\n"
+    "    if at > limit then break end\n"
+    "  end\n"
+    "  assert(at == #rows + 1, 'a row too many')\n"
+    "  return rows\n"
+    "end\n"
+    "local function delete(tx, run, key, existed)\n"
+    "  tx:delete(text(key))\n"
+    "  run.own[key] = false\n"
+    "  if existed then note(run, 'd', key) end\n"
+    "end\n"
+    "local function put(tx, run, key, value, expiry)\n"
+    "  tx:put(text(key), text(value), expiry)\n"
+    "  run.own[key] = text(value)\n"
+    "end\n"
+    "function steps.get(...) get(...) end\n"
+    "function steps.scan(...) scan(...) end\n"
+    "function steps.check(tx, _, key, version) tx:check(text(key), { version = version }) end\n"
+    "function steps.put(tx, run, key, value, ttl_ms) put(tx, run, key, value, ttl_ms and { ttl_ms = ttl_ms }) end\n"
+    "function steps.either(tx, run, a, b, value) put(tx, run, tx.now % 2 == 0 and a or b, value) end\n"
+    "function steps.attach(tx, run, key, value, lease, token)\n"
+    "  put(tx, run, key, value, { lease = { key = text(lease), token = token } })\n"
+    "end\n"
+    "function steps.add(tx, run, key, delta)\n"
+    "  tx:add(text(key), delta)\n"
+    "  run.own[key] = tx:get(text(key))\n"
+    "end\n"
+    "function steps.delete(tx, run, key) delete(tx, run, key, get(tx, run, key)) end\n"
+    "function steps.touch(tx, run, key, ttl_ms)\n"
+    "  if get(tx, run, key) then tx:touch(text(key), ttl_ms) note(run, 't', key) end\n"
+    "end\n"
+    "function steps.take(tx, run, from, to, reverse)\n"
+    "  local row = to == from + 1 and reverse == 0 and { key = get(tx, run, from) and from }\n"
+    "    or scan(tx, run, from, to, 1, reverse)[1] or {}\n"
+    "  if not row.key then return 'wait' end\n"
+    "  delete(tx, run, tonumber(row.key), true)\n"
+    "end\n"
+    "function steps.schedule(tx, _, request, key, delay_ms, ...)\n"
+    "  tx:schedule(text(key), text(delay_ms) .. 'ms', 'ring', request, tx.now + delay_ms, key, delay_ms, ...)\n"
+    "end\n"
+    "function steps.cancel(tx, run, key) if tx:cancel(text(key)) then note(run, 'c', key) end end\n"
+    "function steps.pad(_, run, bytes) run.padding = ('x'):rep(bytes) end\n"
+    "function steps.refuse() return 'refuse' end\n"
+    "function steps.fail() return 'fail' end\n"
+    "function steps.loop() while true do end end\n"
+    "function steps.devour(tx) while true do tx:get '0' end end\n"
+    "function steps.run(tag, tx, ...)\n"
+    "  local run, ending = { tag, TAG, text(tx.now), tx:unique(), own = {} }, nil\n"
+    "  for _, step in ipairs { ... } do ending = ending or steps[step[1]](tx, run, unpack(step, 2)) end\n"
+    "  local report = '<' .. table.concat(run, ' ') .. '>'\n"
+    "  if ending == 'wait' then return tx:wait() end\n"
+    "  if ending == 'fail' then error(report) end\n"
+    "  if ending == 'refuse' then return nil, report end\n"
+    "  return report, run.padding\n"
+    "end\n"
+    "return steps\n";
+
+static const char plan[] = "local steps = require 'lib.steps'\n"
+                           "return function(...) return steps.run(TAG, ...) end\n";
+
+static const char look[] =
+    "local steps = require 'lib.steps'\n"
+    "return { read_only = true, run = function(...) return steps.run(TAG, ...) end }\n";
+
+/* Each run of a periodic timer is a request of its own, with the next number. */
+static const char ring[] =
+    "local steps = require 'lib.steps'\n"
+    "return function(tx, request, due, key, delay_ms, runs, fails_ms, refuses, adds, target, number)\n"
+    "  if tx.now < due then return tx:put(tostring(target), 'a timer runs early') end\n"
+    "  steps[adds == 1 and 'add' or 'put'](tx, { own = {} }, target, number)\n"
+    "  if runs > 1 then\n"
+    "    steps.schedule(tx, nil, request + 1, key, delay_ms, runs - 1, 0, 0, adds, target, number + 1)\n"
+    "  end\n"
+    "  if tx.now < due + fails_ms then error 'not yet' end\n"
+    "  if refuses == 1 then return nil, 'no' end\n"
+    "end\n";
+
+void sim_txn_app_files(unsigned tag, struct value *ret)
+{
+    static const char *const files[][2] = { { "lib/steps.lua", steps },
+                                            { "procedures/look.lua", look },
+                                            { "procedures/plan.lua", plan },
+                                            { "procedures/ring.lua", ring } };
+    value_put_list(ret);
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        struct value *file = value_add(ret);
+        struct buf text = { 0 };
+        must_printf(&text, "local TAG = %u %s", tag, files[i][1]);
+        value_put_map(file);
+        value_set_text(file, "name", files[i][0]);
+        value_put_bytes(value_set(file, "text"), buf_bytes(&text));
+        buf_free(&text);
+    }
+}
