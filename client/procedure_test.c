@@ -17,6 +17,7 @@ struct request {
 struct play {
     int codes[8];
     const char *home;
+    atomic_bool answers_without_home;
     struct request got[STEPS_MAX];
     unsigned count, next;
     struct fake server;
@@ -63,6 +64,8 @@ static void serve(struct fake *s)
         int step = p->codes[p->next];
         p->next += p->codes[p->next + 1] != END;
         record(r, f.body);
+        if (p->answers_without_home && r->home[0] == '\0')
+            step = ERR_OK;
         if (step == (ERR_CALL_WAITS | STAMPED) && p->codes[p->next] == step)
             poll(NULL, 0, (int)r->wait_ms);
         is_open = step != CLOSE;
@@ -177,6 +180,23 @@ TEST(wait_ends_with_the_timeout)
 static void note_code(void *user, const struct flotilla_result *r)
 {
     *(int *)user = r->code;
+}
+
+TEST(guess_does_not_wait_for_a_doubtful_write)
+{
+    struct play *p = PLAY(ERR_CALL_ELSEWHERE, ERR_OK | STAMPED, ERR_UNDETERMINED);
+    struct flotilla_op op = {
+        .kind = FLOTILLA_OP_CALL, .ns = 2, .key = FLOTILLA_TEXT("stock"), .procedure = "other"
+    };
+    int doubtful = END;
+    CHECK_EQ(call(p, ""), FLOTILLA_OK);
+    CHECK_EQ(flotilla_submit(p->db, &op, note_code, &doubtful, NULL), FLOTILLA_OK);
+    while (atomic_load(&p->server.requests) < 4)
+        flotilla_wait(p->db, 10);
+    p->answers_without_home = true;
+    CHECK_EQ(call(p, ""), FLOTILLA_OK);
+    CHECK_EQ(doubtful, END);
+    stop(p, NULL);
 }
 
 TEST(wait_can_be_ended_early)

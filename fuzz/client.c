@@ -19,7 +19,7 @@
 #include "net/frame.h"
 #include "net/method.h"
 
-enum { OPS = 8, REQUESTS_MAX = 32 };
+enum { OPS = 9, REQUESTS_MAX = 32 };
 
 /* ---- The server ---- */
 
@@ -149,7 +149,8 @@ static struct flotilla *submit_all(unsigned end_counts[OPS], struct flotilla_bat
                                   .conditional = true,
                                   .want_current = true,
                                   .batch = batch,
-                                  .count = 3 };
+                                  .count = 3,
+                                  .procedure = "p" };
         FUZZ_CHECK(flotilla_submit(db, &op, check_result, &end_counts[i], &e) == 0);
     }
     return db;

@@ -20,8 +20,9 @@ class Calls:
     def __init__(self, db: c_void_p) -> None:
         self.running: dict[int, Future[bytes]] = {}
         self._db, self._queue, self._tags = db, c_void_p(), count()
-        self._wake = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        weakref.finalize(self, os.close, self._wake).atexit = False
+        self._woken, self._wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        for fd in self._woken, self._wake:
+            weakref.finalize(self, os.close, fd).atexit = False
         checked(lib.flotilla_queue_open, db, self._queue)
 
     def submit(self, op: _c.Op, future: Future[bytes]) -> None:
@@ -32,7 +33,8 @@ class Calls:
     def wake(self) -> None:
         """Ends wait()."""
         if self.running:
-            os.eventfd_write(self._wake, 1)
+            with contextlib.suppress(BlockingIOError):
+                os.write(self._wake, b".")
 
     def deliver(self) -> None:
         done = _c.Completion()
@@ -51,11 +53,11 @@ class Calls:
     def wait(self) -> None:
         """Waits until deliver() may have something to do."""
         poll = select.poll()
-        poll.register(self._wake, select.POLLIN)
+        poll.register(self._woken, select.POLLIN)
         if (fd := lib.flotilla_fd(self._db)) >= 0:
             poll.register(fd, lib.flotilla_events(self._db))
-        if any(ready == self._wake for ready, _ in poll.poll(lib.flotilla_timeout(self._db))):
-            os.eventfd_read(self._wake)
+        if any(ready == self._woken for ready, _ in poll.poll(lib.flotilla_timeout(self._db))):
+            os.read(self._woken, 4096)
 
     def close(self) -> None:
         """Gives each call its result first: it may just have taken a job."""
