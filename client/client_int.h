@@ -299,7 +299,8 @@ struct flotilla {
     struct prng prng;
     struct client_keeper *keeper; /* renews leases; NULL: there was none yet */
     struct list names;            /* struct client_name; the eventual namespaces come first */
-    struct list guesses;          /* the last home of each procedure; the oldest comes first */
+    struct list
+        guesses; /* for the homes of calls, one for each procedure; the oldest comes first */
     size_t guess_count;
 };
 

@@ -1,6 +1,6 @@
 /* Calls of procedures: exactly-once writes whose key, the home, is found on the way (proto/txnpb.proto).
  *
- *   no home <-- its region does not serve it, and it is not doubtful -- guessed: that of the procedure's last call
+ *   no home <-- its region does not serve it, and it is not doubtful -- guessed: from the procedure's earlier calls
  *      '-- CALL_ELSEWHERE --> final: named by the caller or a node <-- CALL_ELSEWHERE --'
  *
  * 1. Without a home a request has no effect, so it is no CLIENT_WRITE, and is repeated like a read.
@@ -12,9 +12,12 @@
  * The home is in the tail of the request, so the arguments stay where they are when it changes. */
 #include "flotilla/procedure.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/duration.h"
+#include "base/msgpack.h"
 #include "client_int.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
@@ -22,6 +25,8 @@
 enum {
     NAME_BYTES_MAX = 128,
     GUESSES_MAX = 64,
+    PLACES_MAX = 16, /* arguments that are looked for in a home */
+    DIGITS_ROOM = 24,
     HOME_ROOM = 128,  /* a longer home moves the request to larger memory */
     TAIL_FIELDS = 16, /* bytes of the tail besides the home */
     SLICE_MS = 3000,
@@ -31,10 +36,13 @@ enum {
 
 /* ---- Guesses ---- */
 
+/* The last home that a node has named, and which argument of that call was part of it. The next call has its own
+ * argument in that place: after "stock/apple" for reserve("apple"), reserve("pear") tries "stock/pear". */
 struct guess {
     struct list link;
     uint32_t ns, name_len, home_len;
-    uint8_t bytes[]; /* the procedure's name, then the home */
+    uint32_t argument, at, len; /* `len` 0: none was */
+    uint8_t bytes[];            /* the procedure's name, then the home */
 };
 
 static struct guess *find_guess(struct flotilla *f, uint32_t ns, struct bytes name)
@@ -60,22 +68,71 @@ void client_call_free_guesses(struct flotilla *f)
         free_guess(f, container_of(f->guesses.next, struct guess, link));
 }
 
-static struct bytes name_of(struct client_op *op)
+static struct bytes field_of(struct client_op *op, uint32_t number)
 {
     return client_message_bytes(bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER),
-                                PB_CALL_REQUEST_PROCEDURE);
+                                number);
+}
+
+/* Returns a string or integer of the array as text; empty: it has none at `index`. */
+static struct bytes argument_at(struct bytes array, uint32_t index, char digits[DIGITS_ROOM])
+{
+    struct msgpack_token t;
+    bool found = msgpack_next(&array, &t) && t.kind == MSGPACK_LIST && index < t.count;
+    while (found && index-- > 0)
+        found = msgpack_skip(&array, NULL) == ERR_OK;
+    found = found && msgpack_next(&array, &t);
+    if (found && t.kind == MSGPACK_INT)
+        return bytes_from(digits, (size_t)snprintf(digits, DIGITS_ROOM, "%" PRId64, t.i64));
+    return found && (t.kind == MSGPACK_STR || t.kind == MSGPACK_BIN) ? t.bytes : BYTES("");
+}
+
+/* Finds the longest argument in the home. Its last place counts, because keys begin with their fixed part. */
+static void find_argument(struct guess *g, struct bytes home, struct bytes arguments)
+{
+    char digits[DIGITS_ROOM];
+    for (uint32_t i = 0; i < PLACES_MAX; i++) {
+        struct bytes text = argument_at(arguments, i, digits);
+        for (size_t end = home.len; text.len > g->len && end >= text.len; end--) {
+            if (memcmp(home.data + end - text.len, text.data, text.len) != 0)
+                continue;
+            g->argument = i;
+            g->at = (uint32_t)(end - text.len);
+            g->len = (uint32_t)text.len;
+        }
+    }
+}
+
+/* Returns the guess for a call with these arguments; empty: there is none. */
+static struct bytes guess_home(const struct guess *g, struct bytes arguments,
+                               uint8_t room[CLIENT_KEY_MAX])
+{
+    char digits[DIGITS_ROOM];
+    if (g == NULL)
+        return BYTES("");
+    const uint8_t *last = g->bytes + g->name_len;
+    if (g->len == 0)
+        return bytes_from(last, g->home_len);
+    struct bytes text = argument_at(arguments, g->argument, digits);
+    uint8_t *at = room;
+    if (text.len == 0 || g->home_len - g->len + text.len > CLIENT_KEY_MAX)
+        return BYTES("");
+    put_bytes(&at, bytes_from(last, g->at));
+    put_bytes(&at, text);
+    put_bytes(&at, bytes_from(last + g->at + g->len, g->home_len - g->at - g->len));
+    return bytes_from(room, (size_t)(at - room));
 }
 
 static void forget_guess(struct flotilla *f, struct client_op *op)
 {
-    struct guess *g = find_guess(f, op->ns, name_of(op));
+    struct guess *g = find_guess(f, op->ns, field_of(op, PB_CALL_REQUEST_PROCEDURE));
     if (g != NULL)
         free_guess(f, g);
 }
 
 static void remember_home(struct flotilla *f, struct client_op *op)
 {
-    struct bytes name = name_of(op);
+    struct bytes name = field_of(op, PB_CALL_REQUEST_PROCEDURE);
     forget_guess(f, op);
     if (f->guess_count == GUESSES_MAX)
         free_guess(f, container_of(f->guesses.next, struct guess, link));
@@ -86,6 +143,7 @@ static void remember_home(struct flotilla *f, struct client_op *op)
     uint8_t *at = g->bytes;
     put_bytes(&at, name);
     put_bytes(&at, client_op_key(op));
+    find_argument(g, client_op_key(op), field_of(op, PB_CALL_REQUEST_ARGUMENTS));
     list_init(&g->link);
     list_push_back(&f->guesses, &g->link);
     f->guess_count++;
@@ -128,9 +186,10 @@ struct client_op *client_call_request(struct flotilla *f, const struct flotilla_
     struct bytes name = BYTES(call->procedure != NULL ? call->procedure : "");
     if (check_call(call, name, error) != FLOTILLA_OK)
         return NULL;
-    const struct guess *g = call->key.len == 0 ? find_guess(f, call->ns, name) : NULL;
-    struct bytes home =
-        g != NULL ? bytes_from(g->bytes + g->name_len, g->home_len) : client_bytes(call->key);
+    uint8_t room[CLIENT_KEY_MAX];
+    struct bytes home = call->key.len > 0 ? client_bytes(call->key)
+                                          : guess_home(find_guess(f, call->ns, name),
+                                                       client_bytes(call->value), room);
     size_t size = pb_u64_size(PB_CALL_REQUEST_NAMESPACE_ID, call->ns) +
                   pb_bytes_size(PB_CALL_REQUEST_PROCEDURE, name.len) +
                   pb_bytes_size(PB_CALL_REQUEST_ARGUMENTS, call->value.len);
@@ -147,9 +206,9 @@ struct client_op *client_call_request(struct flotilla *f, const struct flotilla_
     op->kind = FLOTILLA_OP_CALL;
     op->ns = call->ns;
     set_home(op,
-             g != NULL      ? CLIENT_HOME_GUESSED
-             : home.len > 0 ? CLIENT_HOME_NAMED
-                            : CLIENT_HOME_NONE,
+             call->key.len > 0 ? CLIENT_HOME_NAMED
+             : home.len > 0    ? CLIENT_HOME_GUESSED
+                               : CLIENT_HOME_NONE,
              home);
     return op;
 }

@@ -117,6 +117,28 @@ TEST(call_finds_its_home_and_guesses_it_next_time)
     CHECK_STR(p->got[3].home, long_home);
 }
 
+static void call_with(struct play *p, const char *arguments)
+{
+    CHECK_EQ(
+        flotilla_call(p->db, 2, "reserve", FLOTILLA_TEXT(arguments), FLOTILLA_NONE, NULL, NULL),
+        FLOTILLA_OK);
+}
+
+TEST(guess_has_the_argument_that_was_in_the_last_home)
+{
+    struct play *p = PLAY(ERR_CALL_ELSEWHERE, ERR_OK | STAMPED);
+    static char long_item[3 + 3 + FLOTILLA_KEY_MAX] = "\x92\x01\xda\x0f\xff";
+    p->home = "st/st/t";
+    call_with(p, "\x93\xa1t\xa2st\xa2st"); /* "t", "st", "st" */
+    call_with(p, "\x92\x91\x01\xa4pear");  /* [1], "pear" */
+    call_with(p, "\x92\x01\xfb");          /* 1, -5 */
+    call_with(p, "\x91\x01");
+    memset(long_item + 5, 'x', FLOTILLA_KEY_MAX - 1);
+    call_with(p, long_item);
+    stop(p, "- st/st! st/pe st/-5 - -");
+    CHECK_STR(p->got[2].home, "st/pear/t");
+}
+
 TEST(doubtful_call_keeps_its_guess_and_number_and_does_not_wait)
 {
     struct play *p =

@@ -16,8 +16,8 @@ extern "C" {
 #endif
 
 /* Calls a procedure, exactly once. `arguments`: at most 1 MiB; empty: none. `home`: the first key that the procedure
- * uses. If it is empty the library finds it, which takes a second round trip unless it is in the same region as at the
- * procedure's last call. The caller frees `*results` (may be NULL).
+ * uses. If it is empty the library guesses it from earlier calls and the arguments; a wrong guess costs a second round
+ * trip. The caller frees `*results` (may be NULL).
  *
  *     OK                  `*results` is the array of what the procedure has returned
  *     CALL_REFUSED        it has returned nil and a reason: `*results` is an array with the reason, or with nothing
