@@ -79,4 +79,22 @@ says 'user:dev'
 until_says 'app.push' anna audit list
 says 'message=second'
 
+case_of 'a backup has the apps, and the rights to them'
+run 0 dev app rollback -n shop --to 2
+run 0 anna backup create "$tmp/backup"
+run 0 anna namespace drop shop --yes
+run 0 anna restore "$tmp/backup" --namespace shop
+run 0 anna restore "$tmp/backup" --namespace shop --as copy
+for name in shop copy; do
+    run 0 anna app diff "$shop" -n $name
+    run 0 anna app history -n $name
+    says 'restored from a backup'
+done
+for user in dev web anna; do run 0 anna user remove $user; done
+run 0 anna restore "$tmp/backup" --users
+run 0 anna user list
+says 'push shop'
+says 'call shop'
+until_does dev app history -n shop
+
 finish

@@ -50,8 +50,8 @@ int policy_files_check_app(struct cli *cli, const struct value *list, const stru
     struct err e = { 0 };
     config_defaults(&defaults);
     config = config != NULL ? config : &defaults;
-    const struct script_app_limits limits = { config->procedures.instructions,
-                                              config->procedures.memory_bytes };
+    const struct script_app_limits limits = { .instructions = config->procedures.instructions,
+                                              .memory_bytes = config->procedures.memory_bytes };
     bool loads = script_app_files_new(list, &files, &e) == ERR_OK &&
                  script_app_check(files, &limits, &e) == ERR_OK;
     script_app_files_release(files);

@@ -10,7 +10,8 @@
 
 /* The margin is for a former PD leader, which may answer until it notices that it was replaced. */
 #define LEASE_NS ((PD_DOWN_MS - 2000) * MS)
-#define FRESH_NS (2 * SECOND) /* a store says that there is no app only if it has heard so lately */
+#define FRESH_NS                                                                                   \
+    (2 * SECOND) /* a store says that there is no app only after so recent a response */
 #define RETRY_NS (200 * MS)
 
 struct entry {
@@ -18,13 +19,13 @@ struct entry {
     uint64_t since;       /* of `app`; 0: none was fetched yet */
     uint64_t valid_until; /* env_now() */
     struct pd_app listed; /* in the last response */
-    uint64_t heard_at;    /* of that response */
+    uint64_t known_at;    /* of that response */
 };
 
 struct node_apps {
     struct node *node;
     struct map by_namespace; /* struct entry */
-    uint64_t heard_at;       /* env_now() when the last answered heartbeat was sent; 0: none was */
+    uint64_t known_at;       /* env_now() when the last answered heartbeat was sent; 0: none was */
     bool is_assumed, is_fetching, stopped;
     struct pd_app fetched;
     struct value arguments;
@@ -43,7 +44,7 @@ err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, 
         return ERR_OK;
     }
     bool has_none = x == NULL || (x->app.files == NULL && x->since == x->listed.since);
-    if (has_none && (apps->is_assumed || (apps->heard_at != 0 && now - apps->heard_at < FRESH_NS)))
+    if (has_none && (apps->is_assumed || (apps->known_at != 0 && now - apps->known_at < FRESH_NS)))
         return err_set(e, ERR_NOT_FOUND,
                        "the namespace has no app: push one with flotilla app push");
     return err_set(e, ERR_SERVER_IS_BUSY,
@@ -75,7 +76,7 @@ static void remove_unlisted(struct node_apps *apps)
     uint32_t *gone = must_calloc(apps->by_namespace.count, sizeof *gone), count = 0;
     map_for_each(at, &apps->by_namespace) {
         const struct entry *x = at->value;
-        if (x->heard_at != apps->heard_at)
+        if (x->known_at != apps->known_at)
             gone[count++] = x->listed.ns;
     }
     while (count > 0)
@@ -83,13 +84,13 @@ static void remove_unlisted(struct node_apps *apps)
     free(gone);
 }
 
-static void heard(void *user)
+static void response_arrived(void *user)
 {
     struct node_apps *apps = user;
     struct node *n = apps->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     size_t count = 0;
-    apps->heard_at = env_now(n->env) - node_pd_client_heartbeat_age(n->pd_client);
+    apps->known_at = env_now(n->env) - node_pd_client_heartbeat_age(n->pd_client);
     for (size_t i = 0; i < m->app_count; i++) {
         if (node_pd_client_is_dropped(n->pd_client, m->apps[i].ns)) {
             pd_revisions_drop(n->pd, m->apps[i].ns);
@@ -97,9 +98,9 @@ static void heard(void *user)
         }
         struct entry *x = entry_of(apps, m->apps[i].ns);
         x->listed = m->apps[i];
-        x->heard_at = apps->heard_at;
+        x->known_at = apps->known_at;
         if (x->since == x->listed.since)
-            x->valid_until = x->heard_at + LEASE_NS;
+            x->valid_until = x->known_at + LEASE_NS;
         count++;
     }
     if (apps->by_namespace.count > count)
@@ -124,7 +125,7 @@ static void fetch_ended(struct node_cluster_request *request)
         script_app_files_release(x->app.files);
         x->app = app;
         x->since = x->listed.since;
-        x->valid_until = x->heard_at + LEASE_NS;
+        x->valid_until = x->known_at + LEASE_NS;
     }
     value_free(request->result);
     apps->is_fetching = false;
@@ -202,8 +203,8 @@ void node_apps_check(struct node_apps *apps, const struct value *files,
     struct check *c = must_malloc(sizeof *c);
     *c = (struct check){ .job = { .run = run_check, .done = check_ended },
                          .files = files,
-                         .limits = { config->procedures.instructions,
-                                     config->procedures.memory_bytes },
+                         .limits = { .instructions = config->procedures.instructions,
+                                     .memory_bytes = config->procedures.memory_bytes },
                          .done = done,
                          .user = user };
     if (apps->stopped)
@@ -222,7 +223,7 @@ struct node_apps *node_apps_new(struct node *n)
     struct node_apps *apps = must_malloc(sizeof *apps);
     *apps = (struct node_apps){ .node = n, .timer.fire = fetch_next };
     map_init(&apps->by_namespace, n->node_id);
-    node_pd_client_observe(n->pd_client, heard, apps);
+    node_pd_client_observe(n->pd_client, response_arrived, apps);
     return apps;
 }
 
