@@ -1,5 +1,7 @@
 #include "draft_int.h"
 
+#include <assert.h>
+
 #include "base/keys.h"
 #include "base/map.h"
 #include "base/must.h"
@@ -12,6 +14,8 @@ void txn_draft_add(struct txn_draft *d, struct bytes key, const struct txn_row *
     struct txn_entry *entry = txn_table_at(t, txn_table_place(t, key));
     if (entry->is_whole || (entry->is_known && !is_whole))
         return;
+    assert(entry->edit ==
+           0); /* a source that lets a call write unread keys adds rows only between runs */
     entry->is_known = true;
     entry->is_whole = is_whole;
     entry->row = *row;

@@ -1,0 +1,322 @@
+/* Random calls on a draft, compared with a plain array of rows. The source gives pages of one to three rows. */
+#include "base/hlc.h"
+#include "base/must.h"
+#include "base/prng.h"
+#include "base/test.h"
+#include "txn/draft.h"
+
+enum { KEYS = 12, SEEDS = 3000, CALLS = 8, STEPS = 6 };
+/* in order; some are direct neighbours */
+static const struct {
+    const char *data;
+    size_t len;
+} NAMES[KEYS] = { { "a", 1 }, { "a\0", 2 }, { "a\0\0", 3 }, { "b", 1 }, { "c", 1 }, { "c\0", 2 },
+                  { "d", 1 }, { "e", 1 },   { "f", 1 },     { "g", 1 }, { "h", 1 }, { "i", 1 } };
+
+struct cell {
+    bool live, has_timer;
+    char value[TXN_SUM_ROOM];
+    uint64_t version, expires;
+};
+
+struct model {
+    struct prng prng;
+    struct txn_draft *draft;
+    struct cell stored[KEYS], before[KEYS], now[KEYS]; /* in the source; before and in the call */
+    bool is_written[KEYS], is_put[KEYS], is_replaced[KEYS], is_seen[KEYS];
+    /* like a batch; else like a call over regions, which runs again after each fetch */
+    bool loads_for_writes;
+    bool is_missing;
+    struct txn_span missing;
+    uint64_t stamp;
+};
+
+static struct bytes key_of(size_t k)
+{
+    return bytes_from(NAMES[k].data, NAMES[k].len);
+}
+
+static size_t number_of(struct bytes key)
+{
+    size_t k = 0;
+    while (k + 1 < KEYS && !bytes_equal(key_of(k), key))
+        k++;
+    CHECK_BYTES(key_of(k), key);
+    return k;
+}
+
+static size_t below(struct model *m, size_t n)
+{
+    return prng_below(&m->prng, n);
+}
+
+static void add_stored(struct model *m, size_t k, bool is_whole)
+{
+    const struct cell *c = &m->stored[k];
+    struct txn_row row = { .version = c->version,
+                           .live = c->live,
+                           .expires = c->expires,
+                           .value = BYTES(c->value),
+                           .timer.id = c->has_timer };
+    txn_draft_add(m->draft, key_of(k), &row, is_whole);
+}
+
+static err_t load(void *self, struct txn_draft *d, const struct txn_span *span, struct err *e)
+{
+    struct model *m = self;
+    struct txn_span page = *span;
+    size_t left = 1 + below(m, 3);
+    (void)e;
+    if (span->is_key) {
+        add_stored(m, number_of(span->start), /* is_whole */ true);
+        return ERR_OK;
+    }
+    CHECK(span->limit > 0);
+    left = left < span->limit ? left : span->limit;
+    for (size_t i = 0; i < KEYS; i++) {
+        size_t k = span->down ? KEYS - 1 - i : i;
+        if (!txn_span_has(span, key_of(k)) || !m->stored[k].live)
+            continue;
+        if (!span->down && left == 0) {
+            page.end = key_of(k);
+            break;
+        }
+        add_stored(m, k, /* is_whole */ false);
+        if (--left == 0 && span->down) {
+            page.start = key_of(k);
+            break;
+        }
+        if (left == 0 && below(m, 2) == 0) { /* the source has not looked further */
+            page.end = bytes_from(NAMES[k].data, NAMES[k].len + 1);
+            break;
+        }
+    }
+    txn_draft_cover(d, page.start, page.end);
+    return ERR_OK;
+}
+
+static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
+                        struct err *e)
+{
+    struct model *m = self;
+    (void)d, (void)e;
+    if (!is_loaded)
+        add_stored(m, number_of(op->key), /* is_whole */ true);
+    return ERR_OK;
+}
+
+static err_t note_missing(void *self, struct txn_draft *d, const struct txn_span *span,
+                          struct err *e)
+{
+    struct model *m = self;
+    (void)d, (void)e;
+    m->missing = *span;
+    m->is_missing = true;
+    return ERR_CALL_ELSEWHERE;
+}
+
+#define TRY(call, want)                                                                            \
+    do {                                                                                           \
+        err_t rc = (call);                                                                         \
+        CHECK_EQ(rc, m->is_missing ? ERR_CALL_ELSEWHERE : (want));                                 \
+        if (m->is_missing)                                                                         \
+            return;                                                                                \
+    } while (0)
+
+static void check_item(struct model *m, const struct txn_item *item, size_t k, bool before)
+{
+    const struct cell *c = before ? &m->before[k] : &m->now[k];
+    CHECK_BYTES(item->key, key_of(k));
+    CHECK_EQ(item->found, c->live);
+    CHECK_BYTES(item->value, BYTES(c->live ? c->value : ""));
+    CHECK_EQ(item->version, c->live && (before || !m->is_put[k]) ? c->version : 0);
+    CHECK_EQ(item->expires, c->live ? c->expires : 0);
+}
+
+static void scan(struct model *m)
+{
+    size_t from = below(m, KEYS), to = from + below(m, KEYS - from + 1), count, found = 0;
+    struct txn_span range = { .start = from > 0 ? key_of(from) : BYTES(""),
+                              .end = to < KEYS ? key_of(to) : (struct bytes){ 0 },
+                              .down = below(m, 2),
+                              .limit = (uint32_t)below(m, 5) };
+    const struct txn_item *items;
+    struct err e;
+    TRY(txn_draft_scan(m->draft, &range, &items, &count, &e), ERR_OK);
+    for (size_t i = from; i < to && (range.limit == 0 || found < range.limit); i++) {
+        size_t k = range.down ? to - 1 - (i - from) : i;
+        m->is_seen[k] = true;
+        if (m->now[k].live) {
+            CHECK(found < count);
+            check_item(m, &items[found++], k, /* before */ false);
+        }
+    }
+    CHECK_EQ(count, found);
+}
+
+static void write_cell(struct model *m, size_t k, bool live, long value, uint64_t expires)
+{
+    m->now[k].live = m->is_put[k] = live;
+    m->now[k].expires = expires;
+    snprintf(m->now[k].value, sizeof m->now[k].value, "%ld", value);
+    m->is_written[k] = m->is_replaced[k] = true;
+}
+
+static void step(struct model *m)
+{
+    size_t k = below(m, KEYS), ttl_ms = 100 * below(m, 3);
+    struct cell *c = &m->now[k];
+    uint64_t expires = ttl_ms > 0 ? m->stamp + hlc_pack(ttl_ms, 0) : 0;
+    struct txn_item item;
+    struct err e;
+    int64_t sum;
+    bool flag = below(m, 3) == 0;
+    switch (below(m, 10)) {
+    case 0:
+    case 1:
+        TRY(txn_draft_get(m->draft, key_of(k), flag, &item, &e), ERR_OK);
+        check_item(m, &item, k, flag);
+        m->is_seen[k] = true;
+        break;
+    case 2:
+        write_cell(m, k, true, (long)below(m, 1000), flag ? c->expires : expires);
+        TRY(txn_draft_put(m->draft, key_of(k), BYTES(c->value),
+                          &(struct txn_expiry){ .ttl_ms = flag ? 0 : ttl_ms, .is_kept = flag }, &e),
+            ERR_OK);
+        break;
+    case 3:
+        write_cell(m, k, false, 0, 0);
+        TRY(txn_draft_delete(m->draft, key_of(k), &e), ERR_OK);
+        break;
+    case 4:
+        write_cell(m, k, true, (c->live ? atol(c->value) : 0) + 3, c->expires);
+        TRY(txn_draft_add_to(m->draft, key_of(k), 3, &sum, &e), ERR_OK);
+        CHECK_EQ(sum, atol(c->value));
+        break;
+    case 5:
+        TRY(txn_draft_touch(m->draft, key_of(k), ttl_ms, &e), c->live ? ERR_OK : ERR_NOT_FOUND);
+        if (c->expires != 0 && c->expires < expires)
+            c->expires = expires, m->is_written[k] = true;
+        break;
+    case 6:
+        TRY(txn_draft_schedule(m->draft, key_of(k), 5, BYTES("p"), BYTES(""), 0, &e), ERR_OK);
+        c->has_timer = m->is_written[k] = true;
+        break;
+    case 7:
+        TRY(txn_draft_cancel(m->draft, key_of(k), &flag, &e), ERR_OK);
+        CHECK_EQ(flag, c->has_timer);
+        m->is_written[k] |= flag;
+        c->has_timer = false;
+        break;
+    default:
+        scan(m);
+    }
+}
+
+/* The ops must turn the rows before the call into those after it. */
+static void check_ops(struct model *m)
+{
+    uint32_t count, at = 0;
+    const struct txn_op *ops = txn_draft_ops(m->draft, &count);
+    for (size_t k = 0; k < KEYS; k++) {
+        if (!m->is_written[k])
+            continue;
+        CHECK(at < count);
+        const struct txn_op *op = &ops[at++];
+        const struct cell *before = &m->before[k], *now = &m->now[k];
+        CHECK_BYTES(op->key, key_of(k));
+        CHECK_EQ(op->write == TXN_WRITE_PUT, m->is_put[k]);
+        CHECK_EQ(op->write == TXN_WRITE_DELETE, m->is_replaced[k] && !m->is_put[k]);
+        CHECK_BYTES(op->value, BYTES(m->is_put[k] ? now->value : ""));
+        CHECK_EQ(op->write == TXN_WRITE_KEEP ? before->expires : op->expires, now->expires);
+        CHECK_EQ(op->sets_timer ? op->timer.id != 0 : before->has_timer, now->has_timer);
+    }
+    CHECK_EQ(at, count);
+}
+
+static void check_reads(struct model *m)
+{
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(m->draft, &count);
+    for (size_t k = 0; k < KEYS; k++) {
+        bool is_noted = false;
+        for (uint32_t i = 0; i < count; i++)
+            is_noted = is_noted || txn_span_has(&reads[i], key_of(k));
+        CHECK(is_noted || !m->is_seen[k]);
+    }
+}
+
+static void run_steps(struct model *m)
+{
+    m->is_missing = false;
+    txn_draft_begin(m->draft, &(struct txn_draft_call){ .now = m->stamp,
+                                                        .rows_max = 1000,
+                                                        .read_bytes_max = 1 << 20,
+                                                        .write_bytes_max = 1 << 20 });
+    memcpy(m->now, m->before, sizeof m->now);
+    for (size_t k = 0; k < KEYS; k++)
+        m->is_written[k] = m->is_put[k] = m->is_replaced[k] = m->is_seen[k] = false;
+    for (size_t i = below(m, STEPS); i < STEPS && !m->is_missing; i++)
+        step(m);
+}
+
+static void run_call(struct model *m)
+{
+    struct prng choices = m->prng;
+    int runs = 0;
+    m->stamp += hlc_pack(1, 0);
+    for (run_steps(m); m->is_missing; run_steps(m)) {
+        CHECK(++runs <= 4 * KEYS); /* each fetch is progress */
+        txn_draft_undo(m->draft);
+        CHECK_EQ(load(m, m->draft, &m->missing, NULL), ERR_OK);
+        m->prng = choices;
+    }
+    check_ops(m);
+    check_reads(m);
+    if (!m->loads_for_writes || below(m, 3) == 0) {
+        txn_draft_undo(m->draft);
+        return;
+    }
+    uint64_t version = txn_draft_keep(m->draft);
+    for (size_t k = 0; k < KEYS; k++) {
+        CHECK(!m->is_replaced[k] || version > m->before[k].version);
+        m->now[k].version = m->is_replaced[k] ? version : m->now[k].version;
+    }
+    memcpy(m->before, m->now, sizeof m->before);
+}
+
+static void run_seeds(bool loads_for_writes)
+{
+    for (uint64_t seed = 0; seed < SEEDS; seed++) {
+        struct model m = { .loads_for_writes = loads_for_writes, .stamp = hlc_pack(1000, 0) };
+        prng_seed(&m.prng, seed);
+        for (size_t k = 0; k < KEYS; k++) {
+            struct cell *c = &m.stored[k];
+            /* some versions are ahead of the clock */
+            *c = (struct cell){ .live = below(&m, 2),
+                                .has_timer = below(&m, 3) == 0,
+                                .version = hlc_pack(995 + below(&m, 10), 0) };
+            c->expires = c->live && below(&m, 2) ? hlc_pack(1150, 0) : 0;
+            if (c->live)
+                snprintf(c->value, sizeof c->value, "%zu", k);
+        }
+        memcpy(m.before, m.stored, sizeof m.before);
+        m.draft = txn_draft_new(loads_for_writes ? (struct txn_source){ load, will_write, &m }
+                                                 : (struct txn_source){ note_missing, NULL, &m });
+        for (int i = 0; i < CALLS; i++)
+            run_call(&m);
+        txn_draft_free(m.draft);
+    }
+}
+
+TEST(calls_of_a_batch_agree_with_the_model)
+{
+    run_seeds(/* loads_for_writes */ true);
+}
+
+TEST(calls_with_blind_writes_agree_with_the_model)
+{
+    run_seeds(/* loads_for_writes */ false);
+}
+
+TEST_MAIN()
