@@ -1,6 +1,7 @@
 /* Most functions of env.h: each calls its implementation through the environment's function table. The turn hooks are
  * the same in all environments. */
 #include "env/env_ops.h"
+#include "env/thread_cpu.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -65,6 +66,11 @@ uint64_t env_wall(struct env *env)
 uint64_t env_cpu(struct env *env)
 {
     return env->ops->cpu(env);
+}
+
+uint64_t env_thread_cpu(struct env *env)
+{
+    return env->ops->thread_cpu != NULL ? env->ops->thread_cpu(env) : 0;
 }
 
 void env_random(struct env *env, void *out, size_t len)

@@ -59,6 +59,12 @@ static uint64_t ops_cpu(struct env *env)
     return world_clock(CLOCK_PROCESS_CPUTIME_ID);
 }
 
+static uint64_t ops_thread_cpu(struct env *env)
+{
+    (void)env;
+    return world_clock(CLOCK_THREAD_CPUTIME_ID);
+}
+
 static void ops_random(struct env *env, void *out, size_t len)
 {
     (void)env;
@@ -323,6 +329,7 @@ static const struct env_ops ops = {
     .now = ops_now,
     .wall = ops_wall,
     .cpu = ops_cpu,
+    .thread_cpu = ops_thread_cpu,
     .random = ops_random,
     .lane_open = world_lane_open,
     .work = world_lane_work,

@@ -204,7 +204,8 @@ void node_apps_check(struct node_apps *apps, const struct value *files,
     *c = (struct check){ .job = { .run = run_check, .done = check_ended },
                          .files = files,
                          .limits = { .instructions = config->procedures.instructions,
-                                     .memory_bytes = config->procedures.memory_bytes },
+                                     .memory_bytes = config->procedures.memory_bytes,
+                                     .env = apps->node->env },
                          .done = done,
                          .user = user };
     if (apps->stopped)

@@ -107,8 +107,9 @@ void procedure_workers_init(struct procedure_workers *all, const struct node *n,
 {
     const struct config *config = &n->config;
     *all = (struct procedure_workers){ .env = n->env,
-                                       .limits = { config->procedures.instructions,
-                                                   config->procedures.memory_bytes },
+                                       .limits = { .instructions = config->procedures.instructions,
+                                                   .memory_bytes = config->procedures.memory_bytes,
+                                                   .env = n->env },
                                        .apps_max = apps_max,
                                        .count = config->procedures.threads };
     list_init(&all->waiting);

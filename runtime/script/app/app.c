@@ -14,6 +14,14 @@
 #include "sandbox/sandbox.h"
 
 enum { PATH_BYTES = 200, ARGUMENTS_MAX = 4000, MESSAGE_MAX = 900 };
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+enum { INSTRUCTION_NS = 100 };
+#else
+enum { INSTRUCTION_NS = 10 };
+#endif
+enum {
+    TIMED_MIN = 500000
+}; /* a smaller budget has the CPU time of this one, because of the collector */
 enum { HANDLER = 1, RUN, COLLECT, DESCRIBE }; /* the stack between calls */
 /* a list for each procedure; it has the function only if the file need not run again */
 enum { PROCEDURE_FILE = 1, PROCEDURE_READ_ONLY, PROCEDURE_LINE, PROCEDURE_FUNCTION };
@@ -284,7 +292,8 @@ static void forget_modules(struct script_app *app)
 /* Each cycle only halves Lua's stack and buffers, so it takes several. */
 static int l_collect(lua_State *L)
 {
-    const struct script_state *s = script_state_of(L);
+    struct script_state *s = script_state_of(L);
+    s->heavy = false;
     for (uint64_t before = UINT64_MAX; s->memory < before - before / 16;) {
         before = s->memory;
         lua_gc(L, LUA_GCCOLLECT, 0);
@@ -312,7 +321,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     forget_modules(app);
     app->run.call = NULL;
     /* garbage counts for the limit, so the next call must not find much */
-    if (s->memory > app->loaded_bytes + (s->memory_max - app->loaded_bytes) / 8 ||
+    if (s->memory > app->loaded_bytes + (s->memory_max - app->loaded_bytes) / 8 || s->heavy ||
         s->breach == ERR_NOMEM) {
         lua_pushvalue(s->L, COLLECT);
         (void)lua_pcall(s->L, 0, 0, 0);
@@ -418,12 +427,14 @@ static int l_load(lua_State *L)
     return 0;
 }
 
-static err_t load(struct script_app *app, uint64_t instructions, struct err *e)
+static err_t load(struct script_app *app, const struct script_app_limits *limits, struct err *e)
 {
     struct script_state *s = app->state;
     s->app = app;
     err_t rc = script_state_run(s, NULL, l_prepare, NULL, e);
-    s->budget = instructions;
+    s->budget = limits->instructions;
+    s->clock.env = limits->env;
+    s->clock.cpu_max_ns = INSTRUCTION_NS * (s->budget > TIMED_MIN ? s->budget : TIMED_MIN);
     for (size_t i = 0; rc == ERR_OK && i < app->files->count; i++) {
         struct file *file = &app->files->list[i];
         rc = script_state_run(s, NULL, l_load, file, e);
@@ -444,7 +455,7 @@ err_t script_app_open(struct script_app_files *files, const struct script_app_li
     app->files = script_app_files_retain(files);
     err_t rc = script_state_open(&config, &app->state, e);
     if (rc == ERR_OK)
-        rc = load(app, limits->instructions, e);
+        rc = load(app, limits, e);
     if (rc != ERR_OK) {
         script_app_close(app);
         return rc;
@@ -455,6 +466,10 @@ err_t script_app_open(struct script_app_files *files, const struct script_app_li
         lua_rawgeti(L, 1, i);
     lua_remove(L, 1);
     app->loaded_bytes = app->state->memory;
+    /* The sandbox's collector is eager, because garbage counts for the limit. No call can reach this one. */
+    if (limits->instructions <= limits->memory_bytes / 2 / SCRIPT_BYTES_PER_INSTRUCTION &&
+        app->loaded_bytes <= limits->memory_bytes / 4)
+        lua_gc(L, LUA_GCSETPAUSE, 500);
     *ret = app;
     return ERR_OK;
 }

@@ -21,9 +21,12 @@ MUST_USE err_t script_app_files_new(const struct value *files, struct script_app
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed */
 
+struct env;
 struct script_app_limits {
     uint64_t instructions; /* of one run of a call */
     uint64_t memory_bytes; /* of the state */
+    struct env *
+        env; /* if set, a run also ends after 10 ns of CPU time for each instruction; reads do not count */
 };
 
 struct script_app;

@@ -26,6 +26,7 @@ struct script_app {
         bool has_modules, waits, has_returned;
         int line; /* where the procedure's function begins */
         size_t logged_bytes;
+        uint64_t paused_at; /* script_limit_pause(), while the draft works */
     } run;
     char place[LUA_IDSIZE + 16]; /* of the error: "file:line: ", or empty */
     struct err error;
@@ -81,7 +82,7 @@ struct bytes script_integer_text(script_integer x, char room[SCRIPT_INTEGER_ROOM
 void script_app_pack(lua_State *L, int first, int count, struct buf *out);
 /* Pushes the first value of `in`, which msgpack_skip() has accepted, and advances `in`. */
 void script_app_unpack(lua_State *L, struct bytes *in);
-/* Marks the empty table on top of the stack as a map. Other empty tables are lists. */
+/* Marks the table on top of the stack as a map, though it may look like a list. */
 void script_app_mark_map(lua_State *L);
 /* Pushes a list of { key, value, version }. */
 void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t count);

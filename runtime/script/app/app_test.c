@@ -5,6 +5,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/test.h"
+#include "env/env_ops.h"
 #include "script/app.h"
 
 #define RAW(text) bytes_from(text, sizeof(text) - 1)
@@ -13,7 +14,14 @@
 static const struct script_app_limits LIMITS = { .instructions = 1000000,
                                                  .memory_bytes = 32 << 20 };
 
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+enum { HOSTILE_MS_MAX = 2500 };
+#else
+enum { HOSTILE_MS_MAX = 250 };
+#endif
+
 struct fixture {
+    struct env env;
     struct script_app *app;
     struct txn_draft *draft;
     struct buf result, log;
@@ -287,6 +295,9 @@ TEST(arguments_come_back_unchanged_or_are_refused)
             "\x83\2\xc2\xa1\x61\x91\xff\xa1\x62\x80\xc4\2\0\xff");
     CHECK_EQ(run_with(&f, "return ...", all), ERR_OK);
     CHECK_BYTES(buf_bytes(&f.result), all);
+    struct bytes sparse = RAW("\x93\x93\1\xc0\3\x81\7\xc3\x81\1\1");
+    CHECK_EQ(call(&f, "p", sparse), ERR_OK);
+    CHECK_BYTES(buf_bytes(&f.result), sparse);
     const struct bytes bad[] = { RAW("\1"), RAW("\x92\1"), RAW("\x91\x81\xc0\1"),
                                  RAW("\x91\x81\x90\1"), RAW("\x91\x81\xca\x7f\xc0\0\0\1") };
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
@@ -314,6 +325,9 @@ TEST(integers_have_64_bits)
            "assert(i64(7) % 4 == 3 and tonumber(i64(-7)) == -7 and tonumber(min) == nil)\n"
            "assert(tostring(min) == '-9223372036854775808' and 'a' .. i64(-1) .. 2 == 'a-12')\n"
            "assert(('%d'):format(min + 1) == '-9223372036854775807' and ({ [min] = 1 })[min + 0])");
+    ok(&f,
+       "assert(json.encode{ [i64(1)] = 3, [i64(-1)] = 2, [i64(-2)] = 1 } == [[{\"-2\":1,\"-1\":2,\"1\":3}]])"
+       "assert(i64(-1) ~= u64('18446744073709551615'))");
     fails(&f, "return i64('-9223372036854775808') - 1", "64 bits");
     fails(&f, "local x = i64(2^53) * 2^53", "p.lua:2: the result does not fit");
     fails(&f, "i64(i64('9223372036854775807') + 1)", "above 2^63 - 1");
@@ -331,13 +345,31 @@ TEST(json_keeps_what_it_reads)
        "local t = json.decode(' ' .. text .. '\\n')\n"
        "assert(t.a[3] == json.null and t.c == -i64('9223372036854775807') and #t.b == 4)\n"
        "assert(json.encode(t) == text:gsub(' ', ''), json.encode(t))\n"
-       "assert(json.encode({ [5] = 0.1 }) == '{\"5\":0.1}' and json.decode('\"\\\\u0041\"') == 'A')\n"
+       "assert(json.encode({ [50] = 0.1 }) == '{\"50\":0.1}' and json.decode('\"\\\\u0041\"') == 'A')\n"
        "for _, bad in ipairs{ '', '01', '-', '[1,]', '{1:2}', '{\"a\" 1}', '\"a', '\"\\\\', '1 2',"
        "    '\"\\255\"', '1\\0', 'nul', '1e999', ('['):rep(99) } do\n"
        "  assert(not pcall(json.decode, bad), bad) end");
     fails(&f, "json.decode('[1 2]')", "p.lua:2: json.decode, byte 4: expected a comma");
     fails(&f, "json.encode('\\255')", "not UTF-8");
     fails(&f, "json.encode(1/0)", "infinity");
+    finish(&f);
+}
+
+TEST(pairs_allows_that_the_collector_empties_a_weak_table)
+{
+    struct fixture f = { 0 };
+    struct err e;
+    CHECK_OK(
+        try_load(&f,
+                 &(struct script_app_limits){ .instructions = 100000000, .memory_bytes = 32 << 20 },
+                 FILES("procedures/p.lua",
+                       "return function() for round = 1, 100 do\n"
+                       "local t, last = setmetatable({}, { __mode = 'v' }), ''\n"
+                       "for i = 1, 20 * round do t['k' .. i] = {} end\n"
+                       "for key in pairs(t) do assert(key > last) last = key end end end"),
+                 &e),
+        e);
+    CHECK_EQ(call(&f, "p", BYTES("")), ERR_OK);
     finish(&f);
 }
 
@@ -436,6 +468,160 @@ TEST(check_names_file_and_line)
         CHECK_CONTAINS(e.msg, cases[i][2] != NULL ? cases[i][2] : "");
         script_app_files_release(files);
     }
+}
+
+static uint64_t read_clock(clockid_t clock)
+{
+    struct timespec t;
+    clock_gettime(clock, &t);
+    return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
+}
+
+static uint64_t steady_ns(struct env *env)
+{
+    (void)env;
+    return read_clock(CLOCK_MONOTONIC);
+}
+
+static uint64_t cpu_ns(struct env *env)
+{
+    (void)env;
+    return read_clock(CLOCK_THREAD_CPUTIME_ID);
+}
+
+static void load_timed(struct fixture *f, const char *const *texts, err_t want)
+{
+    static const struct env_ops clocks = { .now = steady_ns, .thread_cpu = cpu_ns };
+    struct script_app_limits limits = LIMITS;
+    struct err e;
+    f->env.ops = &clocks;
+    limits.env = &f->env;
+    CHECK_EQ(try_load(f, &limits, texts, &e), want);
+}
+
+static err_t load_slowly(void *self, struct txn_draft *d, const struct txn_span *span,
+                         struct err *e)
+{
+    (void)self, (void)e;
+    for (uint64_t end = cpu_ns(NULL) + 500000; cpu_ns(NULL) < end;)
+        continue;
+    txn_draft_add(d, span->start, &(struct txn_row){ 0 }, /* is_whole */ true);
+    return ERR_OK;
+}
+
+TEST(cpu_time_is_limited_but_reads_do_not_count)
+{
+#define SLOW "local a = ('x'):rep(1000):rep(1000) local b = a .. 'b' while a < b do end"
+    struct fixture f = { .draft = txn_draft_new((struct txn_source){ .load = load_slowly }) };
+    load_timed(&f, FILES("lib/slow.lua", SLOW), ERR_BUDGET);
+    load_timed(&f,
+               FILES("procedures/p.lua", "return function()\n" SLOW " end", "procedures/q.lua",
+                     "return function(tx) for i = 1, 60 do tx:get('k' .. i) end end"),
+               ERR_OK);
+    CHECK_EQ(call(&f, "p", BYTES("")), ERR_CALL_OVER_BUDGET);
+    CHECK_CONTAINS(text_of(&f.result), "ms of CPU time");
+    CHECK_CONTAINS(text_of(&f.result), "procedures/p.lua:2:");
+    CHECK_EQ(call(&f, "q", BYTES("")), ERR_OK);
+    finish(&f);
+}
+
+/* Runs the file as the body of a procedure. */
+static void run_hostile(struct fixture *f, const char *path, const char *name)
+{
+    static char script[64 << 10];
+    struct buf text = { 0 };
+    FILE *file = fopen(path, "rb");
+    CHECK(file != NULL);
+    script[fread(script, 1, sizeof script - 1, file)] = '\0';
+    fclose(file);
+    must_printf(&text, "return function(...) %s\nend", script);
+    bool loads = strstr(name, "syntax_") == NULL;
+    load_timed(f,
+               FILES("procedures/p.lua", text_of(&text), "procedures/q.lua",
+                     "return function() return ('x'):rep(3) end"),
+               loads ? ERR_OK : ERR_SCRIPT);
+    buf_free(&text);
+    if (!loads)
+        return;
+    uint64_t began = cpu_ns(NULL);
+    err_t rc = call(f, "p", BYTES(""));
+    uint64_t ms = (cpu_ns(NULL) - began) / 1000000;
+    if (getenv("VERBOSE") != NULL)
+        print_message("%4d ms %s: %s %.100s\n", (int)ms, name, err_name(rc),
+                      rc != ERR_OK ? text_of(&f->result) : "");
+    if (rc != ERR_OK)
+        CHECK_CONTAINS(text_of(&f->result), "procedures/p.lua:");
+    CHECK(rc == ERR_CALL_FAILED || rc == ERR_CALL_OVER_BUDGET ||
+          (rc == ERR_OK && strstr(script, "expect: ERR_OK") != NULL));
+    CHECK(ms <= HOSTILE_MS_MAX);
+    CHECK_EQ(call(f, "q", BYTES("")), ERR_OK);
+    CHECK_BYTES(buf_bytes(&f->result), BYTES("\x91\xa3xxx"));
+}
+
+TEST(hostile_scripts_end_soon_as_procedures)
+{
+    char dir[512], path[1024];
+    struct fixture f = { 0 };
+    struct dirent **entries;
+    const char *source = getenv("FLOTILLA_SOURCE");
+    snprintf(dir, sizeof dir, "%s/runtime/script/hostile", source != NULL ? source : ".");
+    int count = scandir(dir, &entries, NULL, alphasort);
+    CHECK(count >= 40);
+    for (int i = 0; i < count; i++) {
+        snprintf(path, sizeof path, "%s/%s", dir, entries[i]->d_name);
+        if (strstr(entries[i]->d_name, ".lua") != NULL)
+            run_hostile(&f, path, entries[i]->d_name);
+        free(entries[i]);
+    }
+    free(entries);
+    finish(&f);
+}
+
+TEST(the_budget_suffices_for_all_rows_that_a_call_may_read)
+{
+    struct fixture f = { 0 };
+    for (int i = 0; i < 10; i++)
+        ok(&f, "for i = 1, 999 do tx:put(tx:unique(), ('v'):rep(60) .. i) end");
+    load(&f, FILES("procedures/p.lua",
+                   "return function(tx) local n = 0\n"
+                   "for _, row in ipairs(tx:scan()) do n = n + #row.value end end"));
+    for (int i = 0; i < 3; i++) {
+        uint64_t began = cpu_ns(NULL);
+        CHECK_EQ(call(&f, "p", BYTES("")), ERR_OK);
+        if (getenv("VERBOSE") != NULL)
+            print_message("scan: %d us, %d instructions\n", (int)((cpu_ns(NULL) - began) / 1000),
+                          (int)f.call.instructions);
+    }
+    expect(&f, "tx:scan() tx:scan()", ERR_CALL_OVER_BUDGET,
+           "p.lua:2: the call has read more than 10000 rows");
+    finish(&f);
+}
+
+/* With VERBOSE, prints what a call costs together with its draft. */
+TEST(many_calls_count_exactly)
+{
+    struct fixture f = { 0 };
+    int count = getenv("VERBOSE") != NULL ? 300000 : 3000;
+    load_timed(&f,
+               FILES("procedures/p.lua",
+                     "return function(tx, k) tx:put(k, tonumber(tx:get(k) or 0) + 1) end",
+                     "procedures/q.lua",
+                     "local m = require 'lib.m' return function(tx, k) return m.up(tx, k) end",
+                     "lib/m.lua",
+                     "local M = {} function M.up(tx, k) return tx:add(k, 1) end return M"),
+               ERR_OK);
+    for (const char *const *name = FILES("p", "q"); *name != NULL; name++) {
+        uint64_t began = cpu_ns(NULL);
+        for (int i = 0; i < count; i++)
+            CHECK_EQ(call(&f, *name, BYTES("\x91\xa3hot")), ERR_OK);
+        if (getenv("VERBOSE") != NULL)
+            print_message("%s: %d ns a call\n", *name,
+                          (int)((cpu_ns(NULL) - began) / (uint64_t)count));
+    }
+    char body[80];
+    snprintf(body, sizeof body, "assert(tx:get('hot') == '%d')", 2 * count);
+    ok(&f, body);
+    finish(&f);
 }
 
 TEST_MAIN()

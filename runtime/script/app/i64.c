@@ -6,8 +6,6 @@
 #include "base/decimal.h"
 #include "sandbox/u64.h"
 
-static const char NEGATIVE[] = "script.i64", POOL[] = "script.i64.pool";
-
 static bool is_exact(script_integer x)
 {
     return x >= -(script_integer)SCRIPT_U64_EXACT && x <= (script_integer)SCRIPT_U64_EXACT;
@@ -18,23 +16,7 @@ static int push_object(lua_State *L, script_integer x)
     if (x < INT64_MIN || x > UINT64_MAX)
         script_app_raise(L, "the result does not fit into 64 bits");
     script_limit_charge(L, 20);
-    if (x >= 0) {
-        script_u64_push(L, (uint64_t)x);
-        return 1;
-    }
-    int64_t narrow = (int64_t)x;
-    lua_getfield(L, LUA_REGISTRYINDEX, POOL);
-    lua_pushlstring(L, (const char *)&narrow, sizeof narrow);
-    lua_rawget(L, -2);
-    if (lua_isnil(L, -1)) {
-        lua_pop(L, 1);
-        *(int64_t *)lua_newuserdata(L, sizeof narrow) = narrow;
-        luaL_setmetatable(L, NEGATIVE);
-        lua_pushlstring(L, (const char *)&narrow, sizeof narrow);
-        lua_pushvalue(L, -2);
-        lua_rawset(L, -4);
-    }
-    lua_remove(L, -2);
+    x >= 0 ? script_u64_push(L, (uint64_t)x) : script_negative_push(L, (int64_t)x);
     return 1;
 }
 
@@ -58,7 +40,7 @@ bool script_integer_from(lua_State *L, int index, script_integer *ret)
         *ret = positive;
         return true;
     }
-    const int64_t *negative = luaL_testudata(L, index, NEGATIVE);
+    const int64_t *negative = script_negative_at(L, index);
     *ret = negative != NULL ? *negative : 0;
     return negative != NULL;
 }
@@ -163,7 +145,7 @@ void script_integer_open(lua_State *L, struct script_app *app)
         { "__div", "/" },   { "__mod", "%" },     { "__lt", "<" },  { "__le", "=" },
         { "__concat", "" }, { "__tostring", "" },
     };
-    luaL_newmetatable(L, NEGATIVE);
+    luaL_newmetatable(L, SCRIPT_NEGATIVE_META);
     lua_pushliteral(L, "i64");
     lua_setfield(L, -2, "__metatable");
     script_u64_push(L, 0);
@@ -177,13 +159,8 @@ void script_integer_open(lua_State *L, struct script_app *app)
     }
     lua_pop(L, 3);
 
-    luaL_newmetatable(L, POOL); /* has weak values, and is its own metatable */
-    lua_pushliteral(L, "v");
-    lua_setfield(L, -2, "__mode");
-    lua_pushvalue(L, -1);
-    lua_setmetatable(L, -2);
-    lua_getfield(L, -2, "tonumber");
+    lua_getfield(L, -1, "tonumber");
     app->tonumber = lua_tocfunction(L, -1);
-    lua_pop(L, 2);
+    lua_pop(L, 1);
     luaL_setfuncs(L, (const luaL_Reg[]){ { "i64", l_new }, { "tonumber", l_tonumber }, { 0 } }, 0);
 }

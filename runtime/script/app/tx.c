@@ -33,8 +33,16 @@ static int l_error_text(lua_State *L)
     return 1;
 }
 
+/* Pauses the limit on CPU time until raise_unless_ok(). */
+static struct txn_draft *draft_of(struct script_app *app)
+{
+    app->run.paused_at = script_limit_pause(app->state);
+    return app->run.call->draft;
+}
+
 static void raise_unless_ok(lua_State *L, struct script_app *app, err_t rc)
 {
+    script_limit_resume(app->state, app->run.paused_at);
     if (rc == ERR_OK)
         return;
     if (txn_draft_must_leave(rc))
@@ -158,7 +166,7 @@ static struct txn_lease lease_at(lua_State *L, int index)
 static struct txn_item read_key(lua_State *L, struct script_app *app, struct bytes key, bool before)
 {
     struct txn_item item;
-    raise_unless_ok(L, app, txn_draft_get(app->run.call->draft, key, before, &item, &app->error));
+    raise_unless_ok(L, app, txn_draft_get(draft_of(app), key, before, &item, &app->error));
     return item;
 }
 
@@ -219,9 +227,11 @@ static int l_scan(lua_State *L)
         range.limit = (uint32_t)fmin(lua_tonumber(L, LIMIT), UINT32_MAX);
     else if (!lua_isnil(L, LIMIT))
         range.limit = (uint32_t)fmin((double)unsigned_at(L, LIMIT, "limit"), UINT32_MAX);
-    raise_unless_ok(L, app,
-                    txn_draft_scan(app->run.call->draft, &range, &items, &count, &app->error));
+    raise_unless_ok(L, app, txn_draft_scan(draft_of(app), &range, &items, &count, &app->error));
+    uint64_t paused_at = script_limit_pause(app->state); /* rows have their own limit */
     script_app_push_rows(L, items, count);
+    script_limit_resume(app->state, paused_at);
+    script_limit_charge(L, count);
     return 1;
 }
 
@@ -289,15 +299,14 @@ static int l_put(lua_State *L)
     struct txn_expiry expiry = lua_isnoneornil(L, 4) ? (struct txn_expiry){ 0 } : expiry_at(L, app);
     struct bytes key = text_at(L, 2, "key"), value = value_at(L, app, 3, room);
     script_limit_charge_bytes(L, value.len);
-    raise_unless_ok(L, app, txn_draft_put(app->run.call->draft, key, value, &expiry, &app->error));
+    raise_unless_ok(L, app, txn_draft_put(draft_of(app), key, value, &expiry, &app->error));
     return 0;
 }
 
 static int l_delete(lua_State *L)
 {
     struct script_app *app = begin_write(L);
-    raise_unless_ok(L, app,
-                    txn_draft_delete(app->run.call->draft, text_at(L, 2, "key"), &app->error));
+    raise_unless_ok(L, app, txn_draft_delete(draft_of(app), text_at(L, 2, "key"), &app->error));
     return 0;
 }
 
@@ -310,7 +319,7 @@ static int l_add(lua_State *L)
     if (!script_integer_from(L, 3, &delta) || delta > INT64_MAX)
         script_app_raise(L, "delta must be a whole number within 2^53, or an i64");
     raise_unless_ok(L, app,
-                    txn_draft_add_to(app->run.call->draft, key, (int64_t)delta, &sum, &app->error));
+                    txn_draft_add_to(draft_of(app), key, (int64_t)delta, &sum, &app->error));
     script_integer_push(L, sum);
     return 1;
 }
@@ -322,7 +331,7 @@ static int l_touch(lua_State *L)
     uint64_t ttl_ms = unsigned_at(L, 3, "ttl_ms");
     if (ttl_ms == 0)
         script_app_raise(L, "ttl_ms must be above 0");
-    raise_unless_ok(L, app, txn_draft_touch(app->run.call->draft, key, ttl_ms, &app->error));
+    raise_unless_ok(L, app, txn_draft_touch(draft_of(app), key, ttl_ms, &app->error));
     return 0;
 }
 
@@ -355,7 +364,7 @@ static int l_schedule(lua_State *L)
         script_app_raise(L, "schedule: the app has no procedures/%.128s.lua",
                          lua_tostring(L, PROCEDURE));
     raise_unless_ok(L, app,
-                    txn_draft_schedule(app->run.call->draft, key, delay_ms, procedure,
+                    txn_draft_schedule(draft_of(app), key, delay_ms, procedure,
                                        buf_bytes(&app->packed), /* failures */ 0, &app->error));
     return 0;
 }
@@ -364,9 +373,8 @@ static int l_cancel(lua_State *L)
 {
     struct script_app *app = begin_write(L);
     bool existed = false;
-    raise_unless_ok(
-        L, app,
-        txn_draft_cancel(app->run.call->draft, text_at(L, 2, "key"), &existed, &app->error));
+    raise_unless_ok(L, app,
+                    txn_draft_cancel(draft_of(app), text_at(L, 2, "key"), &existed, &app->error));
     lua_pushboolean(L, existed);
     return 1;
 }

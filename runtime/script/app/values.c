@@ -1,14 +1,18 @@
 /* Values between Lua and MessagePack.
  *
  *   integer    a number if it is within 2^53, else an i64 or u64. A whole number is sent as an integer
- *   list       a table with exactly the keys 1..n, or an empty one that is not marked as a map
+ *   list       a table whose keys are whole numbers from 1, with few holes, unless it is marked as a map
  *   map        any other table, in the order of pairs()
  *   nil        also json.null, which can stand in a list */
 #include "app_int.h"
 
 #include <math.h>
 
-enum { VALUE_COST = 4 }; /* instructions */
+enum {
+    VALUE_COST = 4, /* instructions */
+    HOLES_MORE =
+        8, /* a list may have so many more holes than values; the LuaJIT client has the same rule */
+};
 
 /* ---- Rows ---- */
 
@@ -48,7 +52,6 @@ void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t cou
     lua_pushliteral(L, "key");
     lua_pushliteral(L, "value");
     for (size_t i = 0; i < count; i++) {
-        script_limit_charge(L, VALUE_COST);
         versions[i] = items[i].version;
         lua_createtable(L, 0, 2);
         lua_pushvalue(L, key);
@@ -76,7 +79,7 @@ struct packer {
 
 static void pack(lua_State *L, struct packer *p, int index, int depth);
 
-/* Returns the number of keys. */
+/* Returns the length of a list, or the number of keys of a map. */
 static size_t survey(lua_State *L, int index, bool *is_list)
 {
     int top = lua_gettop(L);
@@ -88,10 +91,11 @@ static size_t survey(lua_State *L, int index, bool *is_list)
         lua_Number key = lua_type(L, -2) == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
         highest = key >= 1 && key == floor(key) ? fmax(highest, key) : INFINITY;
     }
-    *is_list = count > 0 ? highest == (lua_Number)count : !luaL_getmetafield(L, index, "__map");
+    *is_list =
+        highest <= (lua_Number)(2 * count + HOLES_MORE) && !luaL_getmetafield(L, index, "__map");
     lua_settop(L, top);
     script_limit_charge(L, count);
-    return count;
+    return *is_list ? (size_t)highest : count;
 }
 
 static void pack_table(lua_State *L, struct packer *p, int index, int depth)
@@ -176,8 +180,7 @@ void script_app_mark_map(lua_State *L)
 static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)
 {
     lua_createtable(L, is_map ? 0 : (int)count, is_map ? (int)count : 0);
-    if (is_map && count == 0)
-        script_app_mark_map(L);
+    bool looks_like_list = is_map;
     for (uint32_t i = 1; i <= count; i++) {
         if (is_map)
             script_app_unpack(L, in);
@@ -185,9 +188,13 @@ static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t c
             lua_pushinteger(L, i);
         if (lua_isnil(L, -1) || lua_istable(L, -1) || !lua_rawequal(L, -1, -1))
             script_app_raise(L, "a key of a map is nil, NaN, a list or a map");
+        bool is_name = lua_type(L, -1) != LUA_TNUMBER;
         script_app_unpack(L, in);
+        looks_like_list = looks_like_list && !(is_name && !lua_isnil(L, -1));
         lua_rawset(L, -3);
     }
+    if (looks_like_list)
+        script_app_mark_map(L);
 }
 
 void script_app_unpack(lua_State *L, struct bytes *in)

@@ -12,17 +12,20 @@
 
 #include <stdio.h>
 
+#include "base/duration.h"
+#include "env/thread_cpu.h"
+
 enum {
     HOOK_INTERVAL = 100,
     HOOK_INTERVAL_HEAVY = 8,
+    LOOK_INTERVAL = 200, /* instructions between two looks at the clock */
     /* bytes: after a string or table of this size, the hook runs more often */
     HEAVY_BYTES = 256 << 10,
     /* after this many allocated bytes without a call of the hook, the allocator reads stop_reason() */
     UNCHECKED_BYTES_MAX = 1 << 20,
     /* the last 1/16 of the memory is kept for handling the out-of-memory error */
     RESERVE_DIVISOR = 16,
-    BYTES_PER_INSTRUCTION = 16, /* work on this many bytes counts as one instruction */
-    GUARDED_DIVISOR = 4,        /* of the budget, for one call of script_limit_guard() */
+    GUARDED_DIVISOR = 4, /* of the budget, for one call of script_limit_guard() */
     /* limit of nested C frames in one run, in bytes; threads have at least 1 MiB */
     C_STACK_MAX = 192 << 10,
 };
@@ -107,6 +110,10 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
         return "cancelled";
     case ERR_DEADLINE_EXCEEDED:
         return "the deadline of the script has passed";
+    case ERR_CALL_OVER_BUDGET:
+        snprintf(out, size, "the budget of %llu ms of CPU time is used up",
+                 (unsigned long long)(s->clock.cpu_max_ns / MS));
+        return out;
     case ERR_NOMEM:
         snprintf(out, size, "not enough memory (the cap is %llu bytes)",
                  (unsigned long long)s->memory_max);
@@ -118,12 +125,42 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
     }
 }
 
+/* Most runs are too short to look at a clock. The others read the CPU time once in a millisecond, and the first one is
+ * free. */
+static bool is_out_of_time(struct script_state *s)
+{
+    struct script_clock *c = &s->clock;
+    if (c->env == NULL || (!s->heavy && s->instructions < c->next_look + LOOK_INTERVAL))
+        return false;
+    c->next_look = s->instructions;
+    uint64_t now = env_now(c->env), due = c->next_reading;
+    if (now < due)
+        return false;
+    c->next_reading = now + MS;
+    if (due == 0)
+        return false;
+    uint64_t cpu = env_thread_cpu(c->env);
+    c->cpu_end = c->cpu_end != 0 ? c->cpu_end : cpu + c->cpu_max_ns;
+    return cpu > c->cpu_end;
+}
+
+uint64_t script_limit_pause(const struct script_state *s)
+{
+    return s->clock.cpu_end != 0 ? env_now(s->clock.env) : 0;
+}
+
+void script_limit_resume(struct script_state *s, uint64_t paused_at)
+{
+    if (paused_at != 0)
+        s->clock.cpu_end += env_now(s->clock.env) - paused_at;
+}
+
 /* Charges `n` instructions to the budget. If s->charges_memory, also charges the bytes allocated since the last call.
  * Returns false if a limit is exceeded, or another thread has ended the run. */
 static bool spend(struct script_state *s, uint64_t n)
 {
     if (s->charges_memory)
-        n += s->unchecked_bytes / BYTES_PER_INSTRUCTION;
+        n += s->unchecked_bytes / SCRIPT_BYTES_PER_INSTRUCTION;
     s->unchecked_bytes = 0;
     if (s->breach != ERR_OK)
         return false;
@@ -132,6 +169,8 @@ static bool spend(struct script_state *s, uint64_t n)
         s->breach = (err_t)stop_reason(s);
     else if (s->instructions > s->budget)
         s->breach = ERR_BUDGET;
+    else if (is_out_of_time(s))
+        s->breach = ERR_CALL_OVER_BUDGET;
     return s->breach == ERR_OK;
 }
 
@@ -165,7 +204,7 @@ void script_limit_charge(lua_State *L, uint64_t n)
 
 void script_limit_charge_bytes(lua_State *L, size_t len)
 {
-    script_limit_charge(L, len / BYTES_PER_INSTRUCTION);
+    script_limit_charge(L, len / SCRIPT_BYTES_PER_INSTRUCTION);
 }
 
 int script_limit_guard(lua_State *L)

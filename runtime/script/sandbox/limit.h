@@ -3,6 +3,8 @@
 
 #include "state.h"
 
+enum { SCRIPT_BYTES_PER_INSTRUCTION = 16 }; /* work on this many bytes counts as one instruction */
+
 /* ---- For state.c ---- */
 
 /* The allocator of a state (lua_Alloc). `user` is its struct script_state. */
@@ -19,6 +21,9 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
 void script_limit_charge(lua_State *L, uint64_t n);
 /* Charges instructions for work on `len` bytes: one for every 16 bytes. */
 void script_limit_charge_bytes(lua_State *L, size_t len);
+/* The time between these two calls, such as that of a read, does not count for struct script_clock. */
+uint64_t script_limit_pause(const struct script_state *s);
+void script_limit_resume(struct script_state *s, uint64_t paused_at);
 /* The Lua function guard(f, ...): like pcall(), but `f` gets only a quarter of the run's instructions. If it uses them
  * up, or the memory, the results are false, the error and true, and the run goes on. The limits of the run itself still
  * end it. */

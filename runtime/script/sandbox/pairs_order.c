@@ -7,7 +7,7 @@
 #include "limit.h"
 #include "u64.h"
 
-enum rank { RANK_NUMBER, RANK_STRING, RANK_U64, RANK_BOOLEAN };
+enum rank { RANK_NUMBER, RANK_STRING, RANK_NEGATIVE, RANK_U64, RANK_BOOLEAN };
 
 struct key {
     enum rank rank;
@@ -51,10 +51,12 @@ static struct key read_key(lua_State *L, int index)
         return key;
     default:
         key.rank = RANK_U64;
-        if (!script_u64_is(L, index, &key.u64))
+        if (script_u64_is(L, index, &key.u64))
+            return key;
+        if (script_negative_at(L, index) == NULL)
             luaL_error(L, "keys of type %s have no order: use a number, a string or a u64",
                        luaL_typename(L, index));
-        return key;
+        return (struct key){ RANK_NEGATIVE, .u64 = (uint64_t)*script_negative_at(L, index) };
     }
 }
 
@@ -66,6 +68,9 @@ static void push_key(lua_State *L, const struct key *key)
         return;
     case RANK_STRING:
         lua_pushlstring(L, key->s, key->len);
+        return;
+    case RANK_NEGATIVE:
+        script_negative_push(L, (int64_t)key->u64);
         return;
     case RANK_U64:
         script_u64_push(L, key->u64);
@@ -183,6 +188,7 @@ static int l_pairs(lua_State *L)
     size_t i = 0;
     for (lua_pushnil(L); lua_next(L, 1) != 0; lua_pop(L, 1))
         keys[i++] = read_key(L, -2);
+    n = i; /* the allocations above may have let the collector empty a weak table */
     struct key *ordered = sort(L, keys, n);
     for (i = 0; i < n; i++) {
         push_key(L, &ordered[i]);

@@ -173,7 +173,9 @@ static err_t run_result(struct script_state *s, int status, struct err *e)
     if (status == 0 && s->breach == ERR_OK)
         return ERR_OK;
     /* if no limit was exceeded, the script has raised the error; the memory limit is reported as ERR_BUDGET */
-    err_t rc = s->breach == ERR_OK ? ERR_SCRIPT : s->breach == ERR_NOMEM ? ERR_BUDGET : s->breach;
+    err_t rc = s->breach == ERR_OK                                           ? ERR_SCRIPT
+               : s->breach == ERR_NOMEM || s->breach == ERR_CALL_OVER_BUDGET ? ERR_BUDGET
+                                                                             : s->breach;
     if (status == LUA_ERRMEM && s->breach == ERR_OK) { /* there is no memory left on the machine */
         s->breach = ERR_NOMEM;
         rc = ERR_BUDGET;
@@ -209,6 +211,7 @@ static void renew_budget(struct script_state *s, const struct script_stop *stop)
     s->unchecked_bytes = 0;
     s->breach = ERR_OK;
     s->stop = stop;
+    s->clock.next_look = s->clock.next_reading = s->clock.cpu_end = 0;
 }
 
 err_t script_state_run(struct script_state *s, const struct script_stop *stop, lua_CFunction body,
@@ -221,7 +224,6 @@ err_t script_state_run(struct script_state *s, const struct script_stop *stop, l
 int script_state_call(struct script_state *s, int handler)
 {
     renew_budget(s, NULL);
-    s->heavy = false;
     s->stack = __builtin_frame_address(0);
     script_limit_begin(s);
     return lua_pcall(s->L, 0, 0, handler);

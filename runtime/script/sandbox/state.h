@@ -2,6 +2,7 @@
  *
  *      memory        the allocator fails if the limit would be exceeded
  *      instructions  a hook counts them; C functions add the cost of their work with script_limit_charge()
+ *      CPU time      optional; see struct script_clock
  *      watchdog      another thread sets struct script_stop; the hook and long C loops check it
  *
  * After the first exceeded limit the hook runs at every instruction, and raises an error each time. So no pcall,
@@ -26,10 +27,21 @@ struct script_stop {
     atomic_int reason;
 };
 
+struct env;
 struct script_sources; /* sources.h */
 struct script_caller;  /* api.h */
 struct script_app;     /* app.h */
 struct view;           /* view.h */
+
+/* A limit on the CPU time of each run, for states without a watchdog. It ends what counting cannot: an instruction that
+ * compares two long strings may take a millisecond. */
+struct script_clock {
+    struct env *env; /* NULL: there is no such limit */
+    uint64_t cpu_max_ns;
+    uint64_t next_look;    /* at this count of instructions */
+    uint64_t next_reading; /* of the CPU time, at this env_now(); 0: the run has not looked yet */
+    uint64_t cpu_end;      /* 0: the CPU time has not been read yet */
+};
 
 /* A Lua state with its limits; used by one thread at a time. C functions that Lua calls get it with script_state_of().
  * A Lua error may end such a function at any call into Lua. So the function must store its allocations in
@@ -49,6 +61,7 @@ struct script_state {
     bool charges_memory;        /* as in struct script_state_config */
     err_t breach;               /* the limit that was exceeded; ERR_OK: none in this run */
     const struct script_stop *stop;
+    struct script_clock clock;
     const char *stack; /* position of the C stack when this run began */
     /* input and output */
     struct value *value;  /* passes a value from Lua to C, or from C to Lua */

@@ -8,18 +8,19 @@
 
 static const char META[] = "script.u64", POOL[] = "script.u64.pool";
 
-/* Interns `x`: POOL, a table in the registry, maps the 8 bytes of each number in use to its only userdata. */
-void script_u64_push(lua_State *L, uint64_t x)
+/* Interns `x`: POOL, a table in the registry, maps the bytes of each number in use to its only userdata. */
+static void push_interned(lua_State *L, uint64_t x, bool is_negative)
 {
+    const uint64_t key[2] = { x, 0 };
     luaL_checkstack(L, 4, "u64");
     lua_getfield(L, LUA_REGISTRYINDEX, POOL);
-    lua_pushlstring(L, (const char *)&x, sizeof x);
+    lua_pushlstring(L, (const char *)key, sizeof x + is_negative);
     lua_pushvalue(L, -1);
     lua_rawget(L, -3);
     if (lua_isnil(L, -1)) {
         lua_pop(L, 1);
         *(uint64_t *)lua_newuserdata(L, sizeof x) = x;
-        lua_getfield(L, LUA_REGISTRYINDEX, META);
+        lua_getfield(L, LUA_REGISTRYINDEX, is_negative ? SCRIPT_NEGATIVE_META : META);
         lua_setmetatable(L, -2);
         lua_pushvalue(L, -2); /* stack: pool, key, object, key */
         lua_pushvalue(L, -2);
@@ -27,6 +28,21 @@ void script_u64_push(lua_State *L, uint64_t x)
     }
     lua_replace(L, -3); /* of pool, key and object, only the object stays on the stack */
     lua_pop(L, 1);
+}
+
+void script_u64_push(lua_State *L, uint64_t x)
+{
+    push_interned(L, x, /* is_negative */ false);
+}
+
+void script_negative_push(lua_State *L, int64_t x)
+{
+    push_interned(L, (uint64_t)x, /* is_negative */ true);
+}
+
+const int64_t *script_negative_at(lua_State *L, int index)
+{
+    return luaL_testudata(L, index, SCRIPT_NEGATIVE_META);
 }
 
 bool script_u64_is(lua_State *L, int index, uint64_t *ret)

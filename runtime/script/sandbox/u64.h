@@ -17,3 +17,8 @@ bool script_u64_from(lua_State *L, int index, uint64_t *ret);
 uint64_t script_u64_check(lua_State *L, int index);
 /* Pushes `x` as decimal text. */
 void script_u64_text(lua_State *L, uint64_t x);
+
+/* The state of an app also has such values below 0. It creates their metatable (app/i64.c). */
+#define SCRIPT_NEGATIVE_META "script.i64"
+void script_negative_push(lua_State *L, int64_t x);
+const int64_t *script_negative_at(lua_State *L, int index); /* NULL: it is something else */
