@@ -38,6 +38,7 @@ struct storage_config node_storage_config(const struct node_options *o)
         .spare_segments = gateway ? 1 : o->config->storage.spare_segments,
         .sessions_max = o->sessions_max,
         .step_value_bytes = o->step_value_bytes,
+        .limits = { .stretch_rows = o->stretch_rows, .stretch_bytes = o->stretch_bytes },
         .applies_change = o->applies_change,
         .user = o->user,
         .accept_panic = o->config->accept_panic,

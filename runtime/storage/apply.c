@@ -37,8 +37,8 @@ static err_t load_tso(struct apply *apply, struct err *e)
 }
 
 err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct namespaces *namespaces,
-                 struct system *system, struct progress *progress, uint64_t seed,
-                 struct apply **ret, struct err *e)
+                 struct system *system, struct progress *progress, struct stretches *stretches,
+                 uint64_t seed, struct apply **ret, struct err *e)
 {
     struct apply *apply = must_calloc(1, sizeof *apply);
     void *rows = must_malloc(ROWS_FIRST);
@@ -47,6 +47,7 @@ err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct nam
     apply->namespaces = namespaces;
     apply->system = system;
     apply->progress = progress;
+    apply->stretches = stretches;
     apply->rows_first = rows;
     arena_init(&apply->rows, SIZE_MAX, rows, ROWS_FIRST);
     apply->batch = ops->batch_new(engine);
@@ -99,6 +100,7 @@ void apply_close(struct apply *apply)
     buf_free(&apply->key);
     buf_free(&apply->value);
     buf_free(&apply->read);
+    buf_free(&apply->txn_keys);
     free(apply);
 }
 
@@ -123,6 +125,7 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->conflict_bytes = 0;
     apply->next.count = apply->raw.count = 0;
     apply->ops->batch_clear(apply->batch);
+    buf_clear(&apply->txn_keys);
     clear_overlay(apply);
     apply->reads_raw = fills || steps != NULL;
     apply->steps = steps;
@@ -267,8 +270,10 @@ err_t apply_commit(struct apply *apply, struct err *e)
         rc = txn_batch_flush(apply->steps, e);
     if (rc == ERR_OK)
         rc = sessions_flush(apply->sessions, apply->batch, e);
+    stretches_begin_write(apply->stretches, buf_bytes(&apply->txn_keys));
     if (rc == ERR_OK)
         rc = apply->ops->write(apply->engine, apply->batch, apply->number + 1, e);
+    stretches_end_write(apply->stretches, buf_bytes(&apply->txn_keys));
     if (rc != ERR_OK)
         return err_wrap(e, rc, "could not apply up to index %llu of region %llu",
                         (unsigned long long)next->states[0].index,
@@ -431,6 +436,8 @@ err_t apply_write_version(struct apply *apply, const struct command *command, bo
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory to apply a command");
     if (live) {
+        if (command->kind != COMMAND_CAS && command->kind != COMMAND_EVENTUAL)
+            stretches_put_key(&apply->txn_keys, buf_bytes(&apply->key)); /* a step, or a restore */
         apply->ops->put(apply->batch, ENGINE_CAS, buf_bytes(&apply->key), buf_bytes(&apply->value));
         return ERR_OK;
     }

@@ -23,6 +23,7 @@
 #include "sessions.h"
 #include "storage/command.h"
 #include "storage/engine.h"
+#include "stretches.h"
 #include "system.h"
 
 struct apply;
@@ -31,8 +32,8 @@ struct txn_batch;
 /* `seed`: for the hash tables. */
 MUST_USE err_t apply_open(const struct engine_ops *ops, struct engine *engine,
                           struct namespaces *namespaces, struct system *system,
-                          struct progress *progress, uint64_t seed, struct apply **ret,
-                          struct err *e);
+                          struct progress *progress, struct stretches *stretches, uint64_t seed,
+                          struct apply **ret, struct err *e);
 void apply_set_sessions_max(struct apply *apply, uint32_t max,
                             uint32_t in_memory); /* sessions_set_max() */
 void apply_close(struct apply *apply);           /* NULL is allowed */

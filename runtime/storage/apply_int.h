@@ -37,6 +37,8 @@ struct apply {
     struct system *system;
     struct progress *progress;
     struct sessions *sessions;
+    struct stretches *stretches;
+    struct buf txn_keys;     /* of the current batch, for stretches_begin_write() */
     _Atomic uint64_t number; /* number of the last engine batch */
     uint64_t batch_id;       /* identifies the current batch, see struct progress_region */
     struct next_states next;

@@ -48,6 +48,8 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
     if (layout_key(row->ns, row->key, &apply->key) != ERR_OK ||
         (!row->is_side && layout_cas_value(row->version, row->bytes, &apply->value) != ERR_OK))
         return err_set(e, ERR_NOMEM, "no memory to apply a command");
+    if (row->bytes.len > 0 && !row->is_side)
+        stretches_put_key(&apply->txn_keys, buf_bytes(&apply->key));
     if (row->bytes.len == 0)
         apply->ops->del(apply->batch, family, buf_bytes(&apply->key));
     else

@@ -168,6 +168,7 @@ struct row_writer {
     uint64_t region;
     struct engine_batch *batch;
     unsigned rows;
+    struct buf cas_keys; /* that it puts, for stretches_begin_write() */
 };
 
 static struct row_writer row_writer_begin(struct storage *store, uint64_t region)
@@ -193,12 +194,15 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
     store_stage_enter_last(&store->applying);
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK) {
+        stretches_begin_write(store->stretches, buf_bytes(&writer->cas_keys));
         rc = apply_rows(store->apply, writer->region, writer->batch, e);
+        stretches_end_write(store->stretches, buf_bytes(&writer->cas_keys));
         if (rc != ERR_OK)
             rc = store_fail(store, rc, e);
     }
     store_stage_leave(&store->applying);
     store->ops->batch_clear(writer->batch);
+    buf_clear(&writer->cas_keys);
     writer->rows = 0;
     return rc;
 }
@@ -338,6 +342,8 @@ err_t storage_import(struct storage *store, const struct storage_range *range, s
     struct row_writer writer = row_writer_begin(store, range->region);
     while (rc == ERR_OK && take_row(&chunk, &row)) {
         store->ops->put(writer.batch, row.family, row.key, row.value);
+        if (row.family == ENGINE_CAS)
+            stretches_put_key(&writer.cas_keys, row.key);
         writer.rows++;
         if (row_writer_is_full(&writer))
             rc = row_writer_flush(&writer, e);
@@ -345,6 +351,7 @@ err_t storage_import(struct storage *store, const struct storage_range *range, s
     if (rc == ERR_OK)
         rc = row_writer_flush(&writer, e);
     store->ops->batch_free(writer.batch);
+    buf_free(&writer.cas_keys);
     return rc;
 }
 

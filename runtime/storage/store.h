@@ -43,6 +43,8 @@ struct storage_limits {
     uint32_t batch_rows;         /* that an import or a deletion writes in one engine batch */
     uint32_t probes;             /* versioned keys that storage_apply_is_cached() looks up */
     uint32_t sessions_in_memory; /* records of exactly-once clients, of all regions */
+    uint32_t stretch_rows;       /* deleted keys in a row that scans remember (stretches.h) */
+    uint32_t stretch_bytes;      /* of memory for that */
 };
 
 struct storage_config {
@@ -157,6 +159,17 @@ MUST_USE err_t storage_create_namespace(struct storage *store, uint32_t id, stru
 MUST_USE err_t storage_read(struct storage *store, bool cas, uint32_t ns, struct bytes key,
                             bool cached_only, uint64_t *version, struct buf *ret, struct err *e);
 
+/* Makes a scan of the versioned keys of a txn namespace leave out the rows with neither a value nor a lock. Once a scan
+ * has passed them, their number does not matter to later ones. The range must be within one region. */
+struct storage_deleted {
+    const uint64_t *applied; /* a stamp that the region has applied before the scan */
+    uint32_t rows_max;       /* a further limit of the scan: such rows that it passes one by one */
+    uint64_t
+        ends_above; /* the scan ends early exactly if one of them has changed after this stamp */
+    uint64_t
+        newest; /* is raised to their last change, or to a later stamp that the region has applied */
+};
+
 struct storage_scan {
     bool cas; /* versioned keys; false: raw keys */
     uint32_t ns;
@@ -164,8 +177,9 @@ struct storage_scan {
     uint32_t limit;          /* rows, at least 1 */
     size_t limit_bytes;      /* bytes of keys and values; at least one row is always returned */
     bool keys_only;
-    bool down;                     /* in descending order */
-    struct storage_cursor *cursor; /* NULL: none */
+    bool down;                       /* in descending order */
+    struct storage_cursor *cursor;   /* NULL: none */
+    struct storage_deleted *deleted; /* NULL: none. Not with a cursor */
 };
 /* Calls `row` for each row, without tombstones, in the order of the keys. If the limits leave out rows, sets `*more` to
  * true, and appends the key of the first such row to `next`. To continue, begin the next scan at this key; with `down`,

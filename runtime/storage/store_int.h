@@ -17,6 +17,7 @@
 #include "namespaces.h"
 #include "progress.h"
 #include "storage/state.h"
+#include "stretches.h"
 #include "unapplied.h"
 #include "wal/wal.h"
 #include "wal/watermark.h"
@@ -81,6 +82,7 @@ struct storage {
     struct progress *progress;
     struct namespaces *namespaces;
     struct system *system;
+    struct stretches *stretches;
 
     struct {
         struct engine_reclaim reclaim;
@@ -182,6 +184,16 @@ struct storage_result store_apply_take_result(struct storage_apply *apply, uint3
 /* store_digest.c */
 void store_digest_row(struct digest_state *digest, enum engine_family family, struct bytes key,
                       struct bytes value);
+
+/* store_skip.c */
+
+/* Gets a row of the engine. If `*full` is set, before or by this function, the scan continues with that row later. */
+typedef err_t store_take_fn(void *user, struct bytes key, struct bytes record, bool *full,
+                            struct err *e);
+/* For a scan with `deleted`. `start` and `end` are keys of the engine. */
+MUST_USE err_t store_scan_skipping(struct storage *store, const struct storage_scan *scan,
+                                   struct bytes start, struct bytes end, store_take_fn *take,
+                                   void *user, struct err *e);
 
 /* store_write.c, store_read.c */
 void store_groups_free(struct storage *store);

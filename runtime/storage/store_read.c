@@ -60,6 +60,8 @@ struct scanning {
     /* what was passed to `row` so far */
     uint32_t rows;
     size_t bytes;
+    bool *more;
+    struct buf *next;
 };
 
 /* Passes a row to the `row` callback of storage_scan(). If the limits leave no room for the row, sets `*full`
@@ -89,6 +91,19 @@ static err_t pass_row(struct scanning *scanning, struct bytes encoded_key, struc
     return scanning->row(scanning->user, key, version, value);
 }
 
+/* If the limits leave no room for the row, sets `*more` to true, and appends the row's key to `next`. */
+static err_t take_row(void *user, struct bytes encoded_key, struct bytes record, bool *full,
+                      struct err *e)
+{
+    struct scanning *scanning = user;
+    err_t rc = *full ? ERR_OK : pass_row(scanning, encoded_key, record, full, e);
+    if (rc != ERR_OK || !*full)
+        return rc;
+    *scanning->more = true;
+    return buf_append(scanning->next, bytes_from(encoded_key.data + LAYOUT_KEY_HEAD,
+                                                 encoded_key.len - LAYOUT_KEY_HEAD));
+}
+
 static err_t move_cursor(struct storage *store, const struct storage_scan *scan,
                          struct storage_cursor *cursor, struct bytes start, struct bytes end,
                          struct err *e)
@@ -106,10 +121,9 @@ void storage_cursor_close(struct storage *store, struct storage_cursor *cursor)
     cursor->iter = NULL;
 }
 
-/* Passes the rows in [start, end) to the caller, until the limits leave no room for a row. Then sets `*more` to true,
- * and appends the key of that row to `next`. */
+/* Passes the rows in [start, end) to the caller, until the limits leave no room for a row. */
 static err_t scan_rows(struct storage *store, struct scanning *scanning, struct bytes start,
-                       struct bytes end, bool *more, struct buf *next, struct err *e)
+                       struct bytes end, struct err *e)
 {
     const struct storage_scan *scan = scanning->scan;
     struct storage_cursor own = { 0 }, *cursor = scan->cursor != NULL ? scan->cursor : &own;
@@ -120,14 +134,10 @@ static err_t scan_rows(struct storage *store, struct scanning *scanning, struct 
         return rc;
     struct engine_iter *iter = cursor->iter;
     while (rc == ERR_OK && !full && (has_row = store->ops->iter_next(iter, &encoded_key, &record)))
-        rc = pass_row(scanning, encoded_key, record, &full, e);
-    if (rc == ERR_OK && full)
-        rc = buf_append(next, bytes_from(encoded_key.data + LAYOUT_KEY_HEAD,
-                                         encoded_key.len - LAYOUT_KEY_HEAD));
+        rc = take_row(scanning, encoded_key, record, &full, e);
     if (rc == ERR_OK && !has_row)
         rc = store->ops->iter_error(iter, e); /* a damaged block also ends the iteration */
     storage_cursor_close(store, &own);
-    *more = full;
     return rc;
 }
 
@@ -141,7 +151,10 @@ err_t storage_scan(struct storage *store, const struct storage_scan *scan,
         rc = store_namespace_check(store, scan->ns, e);
     if (rc != ERR_OK)
         return rc;
-    struct scanning scanning = { .scan = scan, .row = row, .user = user };
+    struct scanning scanning = {
+        .scan = scan, .row = row, .user = user, .more = more, .next = next
+    };
+    *more = false;
     struct buf start = { 0 }, end = { 0 };
     rc = layout_key(scan->ns, scan->start, &start);
     /* without an end key, the scan ends where the next namespace begins, if there can be one */
@@ -149,10 +162,11 @@ err_t storage_scan(struct storage *store, const struct storage_scan *scan,
         rc = layout_key(scan->ns, scan->end, &end);
     else if (rc == ERR_OK && scan->ns != UINT32_MAX)
         rc = layout_key(scan->ns + 1, (struct bytes){ 0 }, &end);
-    if (rc == ERR_OK && end.data != NULL && bytes_compare(buf_bytes(&start), buf_bytes(&end)) >= 0)
-        *more = false; /* an empty range */
-    else if (rc == ERR_OK)
-        rc = scan_rows(store, &scanning, buf_bytes(&start), buf_bytes(&end), more, next, e);
+    if (rc == ERR_OK && (end.data == NULL || bytes_compare(buf_bytes(&start), buf_bytes(&end)) < 0))
+        rc = scan->deleted != NULL && end.data != NULL
+                 ? store_scan_skipping(store, scan, buf_bytes(&start), buf_bytes(&end), take_row,
+                                       &scanning, e)
+                 : scan_rows(store, &scanning, buf_bytes(&start), buf_bytes(&end), e);
     buf_free(&start);
     buf_free(&end);
     return rc;

@@ -32,6 +32,7 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
         .store = t->node->store,
         .ns = ns,
         .now = now,
+        .applied = region->applied_hlc,
         .page_rows = t->limits->call.page_rows,
         .is_disk_full = region_stats(t->node->regions)->disk_full,
         .has_many_leases = t->agenda->leases.count >= t->limits->store_leases,
@@ -115,13 +116,17 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
     const struct txn_span *region = &rows->range;
     uint8_t room[KEYS_LEN_MAX];
     uint32_t limit = span->limit > rows->page_rows ? span->limit : rows->page_rows;
+    struct storage_deleted deleted = { .applied = &rows->applied,
+                                       .rows_max = UINT32_MAX,
+                                       .ends_above = UINT64_MAX };
     struct storage_scan scan = { .cas = true,
                                  .ns = rows->ns,
                                  .start = span->start,
                                  .end = span->end,
                                  .limit = limit < PAGE_ROWS_MAX ? limit : PAGE_ROWS_MAX,
                                  .limit_bytes = PAGE_BYTES,
-                                 .down = span->down };
+                                 .down = span->down,
+                                 .deleted = &deleted };
     if (!txn_span_has(region, region_scan_key(&scan, room)))
         return elsewhere(e);
     if (bytes_compare(scan.start, region->start) < 0)

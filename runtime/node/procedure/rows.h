@@ -10,7 +10,7 @@ struct procedure_rows {
     struct storage *store;
     uint32_t ns;
     struct txn_span range; /* the keys of the namespace that the region has */
-    uint64_t now;
+    uint64_t now, applied; /* stamps */
     uint32_t page_rows;
     bool is_disk_full, has_many_leases;
     struct list reservations; /* copies */

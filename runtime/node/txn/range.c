@@ -60,6 +60,7 @@ void txn_handle_range(void *self, const struct node_call *call)
                                            .limit_bytes = txn->limits->read.range_bytes },
                                  .attempt = q->attempt,
                                  .is_for_mark = !q->stamp_of_read,
+                                 .unchanged_since = &t->read_stamp,
                                  .deadline = call->request->deadline,
                                  .row = test_row,
                                  .done = page_tested };

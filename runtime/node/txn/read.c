@@ -158,6 +158,9 @@ static void scanned(struct region_scan *s)
     if (s->rc == ERR_OK && s->more)
         must_append(&r->next, buf_bytes(&s->next));
     buf_free(&s->next);
+    if (s->rc == ERR_OK && r->deleted.newest > r->deleted.ends_above)
+        s->rc = err_set(&s->error, ERR_CONFLICT, "a key was deleted");
+    r->stamp = r->deleted.newest > r->stamp ? r->deleted.newest : r->stamp;
     rows_taken(r, s->rc, s->applied_hlc, &s->error, s->hint);
 }
 
@@ -189,6 +192,12 @@ static void start(struct txn_read *r)
                                     .row = take_row,
                                     .user = r,
                                     .done = scanned };
+    r->scan.args.deleted = &r->deleted;
+    r->deleted =
+        (struct storage_deleted){ .applied = &r->scan.applied_hlc,
+                                  .rows_max = r->txn->limits->read.tombstones,
+                                  .ends_above = r->unchanged_since != NULL ? *r->unchanged_since
+                                                                           : UINT64_MAX };
     if (r->one_key) {
         uint8_t *end = must_have(buf_reserve(&r->value, KEYS_LEN_MAX));
         r->scan.args = (struct storage_scan){ .ns = r->args.ns,

@@ -15,8 +15,11 @@ struct txn_read {
     bool one_key;     /* only args.start is read */
     uint64_t attempt; /* if not 0, its locks do not count, and any other gives ERR_KEY_LOCKED */
     bool is_for_mark; /* stuck keys count as locked: a watcher does not get their pending writes */
+    /* If not NULL, the read fails with ERR_CONFLICT at a tombstone that is newer than this stamp. */
+    const uint64_t *unchanged_since;
     uint64_t deadline;
-    /* Called for every row, also for tombstones, perhaps on a thread of the READ lane. An error ends the read. */
+    /* Called for every row, perhaps on a thread of the READ lane. An error ends the read. Only with `one_key` it also
+     * gets tombstones. */
     err_t (*row)(struct txn_read *r, struct bytes key, const struct txn_row *row);
     /* The arguments are as in struct region_scan. May free `r`, or start it again. */
     void (*done)(struct txn_read *r, err_t rc, const struct err *e, const struct region_hint *hint);
@@ -38,6 +41,7 @@ struct txn_read {
     struct buf value, side, overdue_keys, locked_key;
     struct txn_op *overdue_ops;
     struct txn_pause pause;
+    struct storage_deleted deleted;
     union {
         struct region_read get;
         struct region_scan scan;
