@@ -48,7 +48,7 @@ struct machine { /* machine of a node */
     struct config config;
     struct region_limits limits; /* a member that is 0 stands for its default */
     uint64_t memtable_bytes, block_cache_bytes;
-    uint32_t step_value_bytes;
+    uint32_t step_value_bytes, stretch_rows, stretch_bytes;
     struct txn_limits txn_limits;
     struct logger *log;
     bool initialised; /* the disk has a store */
@@ -339,6 +339,8 @@ static struct node_options make_node_options(struct machine *m)
                                   .memtable_bytes = m->memtable_bytes,
                                   .block_cache_bytes = m->block_cache_bytes,
                                   .step_value_bytes = m->step_value_bytes,
+                                  .stretch_rows = m->stretch_rows,
+                                  .stretch_bytes = m->stretch_bytes,
                                   .sessions_max = m->cluster->config.sessions_max,
                                   .limits = &m->limits,
                                   .txn_limits = &m->txn_limits,
@@ -724,6 +726,8 @@ static void randomize_limits(struct machine *m)
                                          ? m->cluster->machines[0].txn_limits.watch.page_bytes
                                          : (uint32_t)limits_random(&p, 16, 4096);
     limits_draw_procedures(&p, config);
+    m->stretch_rows = (uint32_t)limits_random(&p, 1, 8);
+    m->stretch_bytes = (uint32_t)limits_random(&p, 64, 2048);
 }
 
 void sim_cluster_give_time(struct sim_cluster *c)

@@ -61,6 +61,8 @@ void limits_draw_storage(struct prng *prng, struct storage_limits *ret)
     draw(prng, &ret->batch_rows, 1, 32);
     draw(prng, &ret->probes, 1, 8);
     draw(prng, &ret->sessions_in_memory, 1, 64);
+    draw(prng, &ret->stretch_rows, 1, 8);
+    draw(prng, &ret->stretch_bytes, 64, 2048);
 }
 
 void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
