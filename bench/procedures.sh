@@ -47,16 +47,34 @@ retry() {
         "$@" >/dev/null 2>"$dir/error" && return
         sleep 0.1
     done
-    die "${*:2} has failed: $(cat "$dir/error")"
+    die "${*#"$bin/"} has failed: $(cat "$dir/error")"
+}
+
+# region_field NAMESPACE KEY FIELD
+region_field() { "$flotilla" region find -n "$1" "$2" -o json | jq -r ".$3"; }
+
+# lead STORE NAMESPACE KEY: succeeds if that store leads the key's region, and else asks for that.
+lead() {
+    [ "$(region_field "$2" "$3" leader)" = "$1" ] && return
+    "$flotilla" region transfer-leader "$(region_field "$2" "$3" id)" "$1"
+    return 1
+}
+
+# split_for STORE NAMESPACE KEY: the key begins a region, which that store leads.
+split_for() {
+    retry "$flotilla" region split -n "$2" "$3"
+    retry lead "$@"
 }
 
 # start_with_app NAMESPACE...: starts a cluster in which each of these namespaces begins a region, and has bench/app.
+# Store 1 leads all regions.
 start_with_app() {
     local name
     start_cluster current "$current" "$dir/current" 3 "$config"
+    retry lead 1 default a
     for name; do
         retry "$flotilla" namespace create "$name" --mode txn
-        retry "$flotilla" region split -n "$name" a
+        split_for 1 "$name" a
         retry "$flotilla" app push bench/app -n "$name"
         retry "$bin/callgen" --namespace "$name" --count 1 increment "$FLOTILLA_ENDPOINT"
     done
@@ -118,20 +136,11 @@ hot_part() {
     done
 }
 
-# region_field NAMESPACE KEY FIELD
-region_field() { "$flotilla" console --eval "admin.region.find { namespace = '$1', key = '$2' }.$3" | tr -dc 0-9; }
-
-# split_apart NAMESPACE KEY: the keys from KEY on get a region with another leader.
-split_apart() {
-    retry "$flotilla" region split -n "$1" "$2"
-    retry "$flotilla" region transfer-leader "$(region_field "$1" "$2" id)" $(($(region_field "$1" a leader) % 3 + 1))
-}
-
 transfer_part() {
     local callers rep
     start_with_app bank blind # their ids are 2 and 3
-    split_apart bank account/050000
-    split_apart blind k000000000050000
+    split_for 2 bank account/050000
+    split_for 2 blind k000000000050000
     for callers in ${CALLERS:-1 256}; do
         for ((rep = 0; rep < reps; rep++)); do
             measure transfer procedure call "$callers" bank transfer

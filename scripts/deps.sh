@@ -24,7 +24,7 @@ test=(
     chromium chromium-driver # tests/web.sh looks at the web page; without them it skips that part
 )
 package=(dpkg-dev file)
-bench=(redis-server redis-tools etcd-server golang-go golang-etcd-server-dev tarantool linux-perf)
+bench=(jq redis-server redis-tools etcd-server golang-go golang-etcd-server-dev tarantool linux-perf)
 
 groups=("$@")
 [ ${#groups[@]} -gt 0 ] || groups=(build test)
