@@ -13,8 +13,9 @@ fi
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=browser.sh
 . tests/browser.sh
-follower=''
+follower='' waiter=''
 clean_up() {
+    [ -z "$waiter" ] || kill "$waiter"
     [ -z "$follower" ] || kill "$follower"
     browser_end
 }
@@ -122,7 +123,13 @@ checks=$((checks + 1))
 case $out in *Access-Control*) failed 'another site may read it' ;; esac
 
 case_of 'metrics of the alerts and the dashboard'
-http 1 /metrics >"$tmp/metrics"
+mkdir -p "$tmp/shop/procedures"
+echo 'return function() end' >"$tmp/shop/procedures/nothing.lua"
+until_does "$f" app push "$tmp/shop" -n shop
+run 0 "$f" call -n shop nothing
+all_metrics() { for i in 1 2 3; do http $i /metrics; done | tee "$tmp/metrics" | grep '^flotilla_procedure_calls'; }
+until_says '{namespace="shop",procedure="nothing",code="OK"} 1' all_metrics
+run 0 "$f" namespace drop shop --yes
 # Nodes export this metric only while a client's certificate is about to expire. So its name is taken from the source.
 grep -o 'flotilla_client_certificate_expiry_timestamp_seconds' runtime/node/monitoring/metrics.c | sed 's/$/ 0/' >>"$tmp/metrics"
 names=$(grep -ohE '\b(flotilla|raft|assertions)_[a-z_]+' config/monitoring/* | sort -u)
@@ -240,6 +247,30 @@ says 'B\\xe2le'
 until_says 'The policy was rolled back' text_of '#alerts'
 says $'K\xc3\xb6ln K\\\\xf6ln'
 until_says true browser_js "return document.querySelector('#history:not([hidden]) tbody').textContent.includes(\"push$markup\")"
+
+case_of 'procedures, and a timer that fails, on the command line and in a browser'
+echo "return function(tx) log('hello') tx:schedule('k', '1s', 'expire') end" >"$tmp/shop/procedures/hold.lua"
+echo "return function() error \"$markup\" end" >"$tmp/shop/procedures/expire.lua"
+echo "return function(tx) return tx:get 'go' or tx:wait() end" >"$tmp/shop/procedures/pop.lua"
+until_does "$f" app push "$tmp/shop" -n shop
+"$f" call -n shop pop --timeout 120000 >/dev/null &
+waiter=$!
+run 0 "$f" call -n shop hold
+until_says "expire in namespace shop: procedures/expire.lua:1: $markup" "$f" cluster alerts
+until_says 'A timer fails on store' text_of '#alerts'
+until_says '1 timer fails' text_of '#procedures tbody'
+run 0 browser_js "return document.querySelector('#procedures').innerText.includes(\"$markup\") + ' ' + document.images.length"
+is '"true 0"'
+until_says 'shop: revision 1 on stores 1, 2, 3' "$f" app status -n shop
+until_says $'shop\thold\t1\t0\t0\t0\t0\t0\t' "$f" app status -o raw
+until_says '"waiters":1' http 1 /api/verbs/app.status
+run 0 grep -h 'procedure=hold text=hello' "$tmp"/[123].log
+echo 'return function(tx) tx:put("go", "1") end' >"$tmp/shop/procedures/expire.lua"
+until_does "$f" app push "$tmp/shop" -n shop
+has_no_timer_alert() { "$f" cluster alerts >"$tmp/alerts" && ! grep -q timer "$tmp/alerts"; }
+until_does has_no_timer_alert
+wait "$waiter" || failed 'the waiting call has failed'
+waiter=''
 
 case_of 'light and dark'
 for scheme in light dark; do

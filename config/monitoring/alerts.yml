@@ -167,6 +167,13 @@ groups:
         annotations:
           summary: "Writes of eventual namespaces have waited on {{ $labels.instance }} for {{ $value | humanizeDuration }}."
           help: "Only that node has them. It must reach the leaders of their regions."
+      - alert: FlotillaTimerFails
+        expr: flotilla_procedure_failing_timers > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} timers of {{ $labels.procedure }} in namespace {{ $labels.namespace }} fail."
+          help: "flotilla app status shows the error. Push an app in which the procedure works."
       - alert: FlotillaMergeFunctionFails
         expr: increase(flotilla_eventual_lost_total[1h]) > 0
         labels: { severity: critical }

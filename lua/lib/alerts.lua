@@ -118,6 +118,11 @@ local function check_store(add, store)
   elseif state == 'draining' then
     add('note', ('Store %s is drained.'):format(id), 'It may leave the cluster:', 'store remove ' .. id)
   end
+  if (store.failing_timers or 0) > 0 and state ~= 'down' and state ~= 'removed' then
+    add('warning', ('%s on store %s: %s'):format(store.failing_timers == 1 and 'A timer fails' or
+      ('%.0f timers fail'):format(store.failing_timers), id, first_line(store.timer_error or '')),
+      'A timer runs again until it succeeds. Push an app in which its procedure works:', 'app status')
+  end
   local capacity, available = store.capacity_bytes or 0, store.available_bytes or 0
   if state ~= 'removed' and state ~= 'gateway' and capacity > 0 and available <= FREE_LOW * capacity then
     add(available > FREE_TOO_LOW * capacity and 'warning' or 'error',

@@ -25,7 +25,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
           http/data_answer.c http/data_request.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
-          monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/readiness.c
+          monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
           procedure/apps.c procedure/batch.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
           procedure/run.c procedure/spread.c procedure/stats.c procedure/waiters.c procedure/workers.c
@@ -41,7 +41,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         hashed/page_test.c
         http/data_test.c http/tunnel_test.c
         kv/kv_test.c
-        monitoring/latency_test.c monitoring/region_health_test.c
+        monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
         watch/ring_test.c
         web/web_test.c)
 target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSION}")

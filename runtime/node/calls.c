@@ -94,6 +94,9 @@ static bool is_failure(err_t rc)
     case ERR_NOT_LEADER:
     case ERR_EPOCH_NOT_MATCH:
     case ERR_REGION_NOT_FOUND:
+    case ERR_CALL_REFUSED:
+    case ERR_CALL_WAITS:
+    case ERR_CALL_ELSEWHERE:
         return false;
     default:
         return true;

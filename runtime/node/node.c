@@ -88,6 +88,11 @@ struct pd *node_pd(struct node *n)
     return n->pd;
 }
 
+static void failing_timers(const struct node *n, struct pd_failing_timers *ret)
+{
+    procedure_stats_failing_timers(n->parts->procedure_stats, ret);
+}
+
 uint64_t node_pending_writes(const struct node *n)
 {
     return node_eventual_pending(n->parts->eventual);
@@ -297,6 +302,7 @@ static void publish_fired(struct env_timer *timer)
     node_latency_tick(&p->latency, &p->node.calls, node_wall_ms(&p->node));
     count_region_problems(n);
     node_misuse_tick(n);
+    procedure_stats_tick(p->procedure_stats, p->apps);
     run_periodic_scripts(n);
     if (p->http != NULL) {
         char not_ready[512];
@@ -720,7 +726,8 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
                                              .stop_gracefully = node_stop_gracefully,
                                              .change_option = change_option,
                                              .revocations_changed = node_revoked_apply,
-                                             .pending_writes = node_pending_writes };
+                                             .pending_writes = node_pending_writes,
+                                             .failing_timers = failing_timers };
     struct node_parts *p = must_calloc(1, sizeof *p);
     struct node *n = &p->node;
     n->parts = p;

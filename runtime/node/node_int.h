@@ -16,6 +16,7 @@
 enum node_state { NODE_OPENING, NODE_SERVING, NODE_DRAINING, NODE_DRAINED, NODE_FAILED };
 
 /* What a part may request from the whole node. node.c fills it. */
+struct pd_failing_timers;
 struct node_hooks {
     /* Ends the node, because the cluster refuses this store for good. `rc` ERR_FAILED_PRECONDITION: the store was
      * removed; the node first answers its running requests. Other codes: this is not the data directory that the
@@ -29,6 +30,7 @@ struct node_hooks {
     err_t (*change_option)(struct node *n, const char *name, const char *value, struct err *e);
     void (*revocations_changed)(const struct node *n);
     uint64_t (*pending_writes)(const struct node *n); /* as in node.h */
+    void (*failing_timers)(const struct node *n, struct pd_failing_timers *ret);
 };
 
 struct node {

@@ -29,13 +29,17 @@ static void read_key(struct bytes body, struct slow_request *ret)
         else if (f.number == PB_KEY_REQUEST_KEY && f.type == PB_BYTES)
             key = f.bytes;
     }
-    if (ns == 0)
-        return;
+    if (ns != 0)
+        slow_set_key(ret, (uint32_t)ns, key);
+}
+
+void slow_set_key(struct slow_request *request, uint32_t ns, struct bytes key)
+{
     size_t len = key.len < SLOW_KEY_MAX ? key.len : SLOW_KEY_MAX;
-    store_u32_be(ret->key, (uint32_t)ns);
+    store_u32_be(request->key, ns);
     if (len > 0)
-        memcpy(ret->key + 4, key.data, len);
-    ret->key_len = 4 + len;
+        memcpy(request->key + 4, key.data, len);
+    request->key_len = 4 + len;
 }
 
 void slow_add(struct slow_list *list, const struct slow_request *request, struct bytes body)

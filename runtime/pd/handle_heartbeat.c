@@ -197,6 +197,11 @@ static void end_failed_operators(struct pd *pd, struct bytes heartbeat)
     }
 }
 
+const struct pd_failing_timers *pd_failing_timers_of(const struct pd *pd, uint64_t store)
+{
+    return &pd_stores_find(&pd->stores, store)->timers;
+}
+
 err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, struct err *e)
 {
     struct pd_heartbeat heartbeat;

@@ -74,6 +74,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .read_bytes = (uint64_t)b->read_bytes_per_s, .write_bytes = (uint64_t)b->write_bytes_per_s,
         .cpu = (uint64_t)(b->cpu * thousand), .sync_us = (uint64_t)(b->sync_ms * thousand),
         .rules_digest = b->rules_digest, .policy_revision = b->policy_revision,
+        .failing_timers = b->timers.count, .timer_error = to_pb(BYTES(b->timers.text)),
         .release = to_pb(BYTES(b->program.release)), .commit = to_pb(BYTES(b->program.commit)));
     PB_ENCODE(out, m);
     arena_free(&arena);
@@ -115,6 +116,8 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
         b.version = b.min_version = PD_VERSION_FIRST;
     read_shown(m->release, b.program.release, sizeof b.program.release);
     read_shown(m->commit, b.program.commit, sizeof b.program.commit);
+    b.timers.count = m->failing_timers;
+    pd_codec_cut_text(m->timer_error, b.timers.text, sizeof b.timers.text);
     if (!pd_cursor_from_message(m->cursor, &b.cursor))
         return err_set(e, ERR_INVALID_ARGUMENT, "a heartbeat's cursor is malformed");
     if (m->boots.len > 0 && storage_starts_decode(from_pb(m->boots), &b.starts) != ERR_OK)

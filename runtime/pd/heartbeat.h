@@ -24,6 +24,16 @@ struct pd_cursor {
     uint64_t part_bytes_plus_one;
 };
 
+/* The timers of a store whose last run has failed. */
+enum { PD_TIMER_TEXT_SIZE = 480 };
+struct pd_failing_timers {
+    uint32_t count;
+    char text[PD_TIMER_TEXT_SIZE]; /* procedure, namespace and error of one of them */
+};
+/* On the PD leader: returns those of a store's last heartbeat. The store must be in its view. */
+struct pd;
+const struct pd_failing_timers *pd_failing_timers_of(const struct pd *pd, uint64_t store);
+
 struct pd_heartbeat {
     struct pd_store store;
     uint64_t capacity, available; /* bytes of its disk */
@@ -46,6 +56,7 @@ struct pd_heartbeat {
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     uint64_t rules_digest;    /* of its scripts (pd_rules.digest); 0: they have no rules */
     uint64_t policy_revision; /* the number of the revision that they run (revisions.h) */
+    struct pd_failing_timers timers;
     struct pd_cursor cursor;
 };
 /* Numbers of the repeated fields. */

@@ -126,6 +126,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->version = heartbeat->version;
     s->min_version = heartbeat->min_version;
     s->program = heartbeat->program;
+    s->timers = heartbeat->timers;
     s->pending_writes = heartbeat->pending_writes;
     s->uncertainty_ms = heartbeat->uncertainty_ms;
     s->rules_digest = heartbeat->rules_digest;

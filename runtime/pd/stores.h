@@ -40,6 +40,7 @@ struct pd_store_status {
     uint64_t apps_stamp;           /* its pd_metadata.loaded_apps_stamp */
     uint32_t version, min_version; /* as in struct pd_heartbeat; 0: no heartbeat in this session */
     struct pd_program program;
+    struct pd_failing_timers timers;
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     struct pd_label labels[PD_LABELS_MAX]; /* pointers into `store` */
 };

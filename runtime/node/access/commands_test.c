@@ -90,7 +90,7 @@ static const struct {
     { "txn.read", "awrp" },        { "txn.commit", "awp" },       { "txn.call", "a" },
     { "policy.jobs", "aoy" },      { "policy.draft", "ay" },      { "app.push", "a" },
     { "app.rollback", "a" },       { "app.revision", "a" },       { "app.history", "aoy" },
-    { "app.export", "ab" },
+    { "app.export", "ab" },        { "store.procedures", "aoy" },
 };
 
 static uint64_t count_key_requests(struct fixture *f)

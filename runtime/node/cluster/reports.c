@@ -82,6 +82,7 @@ struct pd_heartbeat node_reports_store(const struct node *n)
                                       .write_bytes_per_s = s->write_bytes_per_s,
                                       .cpu = s->cpu,
                                       .sync_ms = s->sync_ms };
+    n->hooks->failing_timers(n, &heartbeat.timers);
     heartbeat.store.id = n->node_id;
     heartbeat.store.incarnation = storage_ident(n->store)->incarnation;
     heartbeat.store.gateway = config_is_gateway(&n->config);

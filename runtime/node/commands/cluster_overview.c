@@ -18,8 +18,9 @@ enum {
     PAUSED_MAX = 5 /* regions that go back and forth; each gets an alert */
 };
 
-static void put_store(struct value *v, const struct pd_store_view *s)
+static void put_store(struct value *v, const struct pd *pd, const struct pd_store_view *s)
 {
+    const struct pd_failing_timers *timers = pd_failing_timers_of(pd, s->id);
     value_put_map(v);
     value_set_u64(v, "id", s->id);
     value_set_text(v, "address", s->address);
@@ -42,6 +43,9 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     for (size_t i = 0; i < s->label_count; i++)
         value_set_text(labels, s->labels[i].key, s->labels[i].value);
     pd_flags_describe(s, v);
+    value_set_number(v, "failing_timers", timers->count);
+    if (timers->count > 0)
+        value_set_text(v, "timer_error", timers->text);
 }
 
 static void put_moves(struct value *list, const struct pd_view *view)
@@ -105,7 +109,7 @@ NODE_CLUSTER_COMMAND(overview)
     struct value *stores = value_set(ret, "stores");
     value_put_list(stores);
     for (size_t s = 0; s < view.store_count; s++)
-        put_store(value_add(stores), &view.stores[s]);
+        put_store(value_add(stores), n->pd, &view.stores[s]);
     put_moves(value_set(ret, "moves"), &view);
     pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), value_set(ret, "rules"));
     script_periodic_describe(n->scripts, value_set(ret, "periodic"));

@@ -57,6 +57,7 @@ COMMAND("store.remove",       ON_PD_UNTIL_FREE, answer,   node_cluster_remove,  
 COMMAND("store.compact",      ON_LEADER,        start,    node_store_compact,           OPERATE,   ALWAYS,      AGAIN)
 COMMAND("store.compaction",   ON_LEADER,        start,    node_store_compaction,        OPERATE,   NEVER,       AGAIN)
 COMMAND("store.latency",      ON_LEADER,        start,    node_store_latency,           OPERATE,   NEVER,       AGAIN)
+COMMAND("store.procedures",   ON_LEADER,        start,    node_store_procedures,        PUSH_OR_INSIGHT, NEVER, AGAIN)
 COMMAND("store.confirm_drop", ON_LEADER,        start,    node_store_confirm_drop,      ADMIN,     NEVER,       AGAIN)
 COMMAND("cluster.finalize",   ON_PD,            answer,   node_cluster_finalize,        OPERATE,   ALWAYS,      AGAIN)
 COMMAND("cluster.overview",   ON_PD,            answer,   node_cluster_overview,        INSIGHT,   NEVER,       AGAIN)

@@ -1,5 +1,6 @@
 #include "store_commands.h"
 
+#include "monitoring/procedures.h"
 #include "parts.h"
 #include "pd/flags.h"
 #include "storage/rows.h"
@@ -60,6 +61,16 @@ void node_store_latency(struct node *n, const struct value *arguments,
         return;
     struct value *result = value_new(VALUE_NIL);
     node_latency_describe(&n->parts->latency, node_wall_ms(n), result);
+    answer(request, ERR_OK, result);
+}
+
+void node_store_procedures(struct node *n, const struct value *arguments,
+                           struct node_cluster_request *request)
+{
+    if (!is_for_this_store(n, arguments, request))
+        return;
+    struct value *result = value_new(VALUE_NIL);
+    node_procedure_describe(n, value_get_bytes(arguments, "namespace", BYTES("")), result);
     answer(request, ERR_OK, result);
 }
 

@@ -8,8 +8,9 @@
 #include "proto/adminpb.h"
 
 /* Any link can make a browser send a GET. So no arguments of these verbs may change anything. */
-static const char *const verbs[] = { "policy.decisions", "policy.history", "policy.list",
-                                     "policy.rules",     "region.why",     "store.latency" };
+static const char *const verbs[] = { "app.status",   "policy.decisions", "policy.history",
+                                     "policy.list",  "policy.rules",     "region.why",
+                                     "store.latency" };
 
 const char *http_verbs_find(const char *path)
 {

@@ -8,6 +8,7 @@
 #include "base/must.h"
 #include "eventual/eventual.h"
 #include "parts.h"
+#include "procedures.h"
 #include "txn/txn.h"
 #include "pd/pause.h"
 #include "pd/tso.h"
@@ -41,6 +42,20 @@ static void histogram(const struct metrics_sink *s, const char *name, const char
 {
     const struct metric m = { name, help, METRIC_HISTOGRAM };
     s->histogram(s->user, &m, "", h);
+}
+
+void metrics_add_label(struct buf *labels, const char *name, struct bytes text)
+{
+    must_append(labels, BYTES(labels->len > 0 ? "," : ""));
+    must_append(labels, BYTES(name));
+    must_append(labels, BYTES("=\""));
+    for (const uint8_t *c = text.data; c < text.data + text.len; c++)
+        if (*c < ' ' || *c > '~' || *c == '"' || *c == '\\' || *c == '%')
+            must_printf(labels, "%%%02X", *c);
+        else
+            must_append(labels, bytes_from(c, 1));
+    must_append(labels, bytes_from("\"", 2));
+    labels->len--;
 }
 
 static void add_requests(const struct node *n, const struct metrics_sink *s)
@@ -299,16 +314,8 @@ static void add_script_problems(const struct node *n, const struct metrics_sink 
     script_periodic_describe(n->scripts, &files);
     for (size_t i = 0; i < files.count; i++) {
         const struct value *row = &files.items[i], *result = value_get(row, "result");
-        struct bytes name = value_get_bytes(row, "file", BYTES(""));
         struct buf labels = { 0 };
-        must_printf(&labels, "file=\"");
-        for (size_t k = 0; k < name.len;
-             k++) { /* as in a URL, so that any name fits into a label */
-            uint8_t c = name.data[k];
-            must_printf(&labels, c < ' ' || c > '~' || strchr("\"\\%", c) != NULL ? "%%%02X" : "%c",
-                        c);
-        }
-        must_append(&labels, bytes_from("\"", 2));
+        metrics_add_label(&labels, "file", value_get_bytes(row, "file", BYTES("")));
         s->sample(s->user, &problems, (const char *)labels.data,
                   result != NULL && result->kind == VALUE_LIST ? (double)result->count
                                                                : value_get(row, "error") != NULL);
@@ -504,6 +511,7 @@ void node_metrics(struct node *n, const struct metrics_sink *s)
     add_unprefixed(n, s);
     add_eventual(n, s);
     add_txn(n, s);
+    node_procedure_metrics(n, s);
     add_pd(n, s);
     add_scripts(n, s);
 }
@@ -518,7 +526,7 @@ struct text {
 static void print(struct buf *b, const char *fmt, ...) PRINTF_LIKE(2, 3);
 static void print(struct buf *b, const char *fmt, ...)
 {
-    char line[512];
+    char line[1024];
     va_list args;
     va_start(args, fmt);
     int len = vsnprintf(line, sizeof line, fmt, args);

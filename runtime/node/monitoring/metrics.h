@@ -24,6 +24,10 @@ struct metrics_sink {
     void *user;
 };
 
+/* Appends a label to `labels`, which then end with a NUL that `len` leaves out. Any text fits: it is escaped as in a
+ * URL. */
+void metrics_add_label(struct buf *labels, const char *name, struct bytes text);
+
 struct node;
 /* Passes every sample of the node to the sink, in a fixed order. */
 void node_metrics(struct node *node, const struct metrics_sink *sink);

@@ -56,8 +56,9 @@ struct procedure_call {
     uint32_t command;              /* its last one in the batch, from 1; 0: none */
 
     struct procedure_wait {
-        uint64_t until, began; /* env_now(); `began` 0: it is not counted as a waiter */
-        uint64_t digest;       /* of what it has read; 0: it must run again */
+        uint64_t until, began;           /* env_now(); `began` 0: it is not counted as a waiter */
+        uint64_t digest;                 /* of what it has read; 0: it must run again */
+        struct procedure_counts *counts; /* NULL until `began` is set */
         struct procedure_place *places;
         struct env_timer timer;
         uint32_t backoff_ms;

@@ -37,7 +37,10 @@ void procedure_call_free(struct procedure_call *c)
     assert(c->queue == NULL && c->wait.places == NULL && !list_linked(&c->link));
     if (c->request.request == NULL)
         map_remove(&p->timers, timer_name(c));
-    p->waiters -= c->wait.began != 0;
+    if (c->wait.counts != NULL) {
+        p->waiters--;
+        c->wait.counts->waiters--;
+    }
     env_timer_stop(p->node->env, &c->wait.timer);
     txn_waiter_remove(p->txn, &c->pause);
     buf_free(&c->last.result);
@@ -73,6 +76,8 @@ bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_time
     c->wait.timer.fire = wake;
     if (c->wait.began == 0) {
         p->waiters++;
+        c->wait.counts = procedure_stats_find(p->stats, c->ns, c->report.procedure);
+        c->wait.counts->waiters++;
         c->wait.began = now;
         if (c->request.net != NULL && !net_call_park(c->request.net)) {
             c->wait.until = 0;

@@ -125,6 +125,7 @@ static uint64_t run_timer(struct procedure_worker *w, const struct procedure_sta
         uint32_t doublings = timer.failures < RETRY_DOUBLINGS ? timer.failures : RETRY_DOUBLINGS;
         uint64_t pause_ms = (uint64_t)c->owner->txn->limits->call.retry_ms << doublings;
         c->report.failures = timer.failures + 1;
+        c->report.retry_ms = pause_ms;
         rc = txn_draft_schedule(d, c->home, pause_ms, procedure, arguments, c->report.failures, &e);
     }
     if (rc != ERR_OK)

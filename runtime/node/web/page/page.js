@@ -5,6 +5,7 @@ import { showHeat } from './heat.js'
 import { showLatency, showThroughput } from './history.js'
 import { showNamespaces, showZones } from './placement.js'
 import { showPolicy, showRules } from './policy.js'
+import { showProcedures } from './procedures.js'
 import { age, bytes, clock, count, duration, rate } from './units.js'
 import { showWhy, whyLink } from './why.js'
 
@@ -90,7 +91,7 @@ function showSlow(slow) {
   fillTable($('slow'), slow, (r) => [
     { text: clock(r.at_ms) },
     number(duration(r.ms), r.ms / largest(slow, 'ms')),
-    { text: r.method },
+    { text: r.procedure ? `${r.method} ${r.procedure}` : r.method },
     { text: r.key, className: 'key', title: r.key },
     { text: r.result },
     { text: r.client, className: 'wide', title: r.trace ? `trace ${r.trace}` : '' },
@@ -238,6 +239,7 @@ repeat(showRegions, 2 * REFRESH_MS)
 repeat(showDecisions, 2 * REFRESH_MS)
 repeat(showPolicy, 2 * REFRESH_MS)
 repeat(showRules, 2 * REFRESH_MS)
+repeat(showProcedures, 2 * REFRESH_MS)
 repeat(showWhy, 5 * REFRESH_MS)
 repeat(showThroughput, 5 * REFRESH_MS)
 repeat(showLatency, 5 * REFRESH_MS)
