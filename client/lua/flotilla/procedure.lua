@@ -25,14 +25,6 @@ local function results_of(c)
   return nil, err
 end
 
---- Returns its arguments, or true if there are none, so that assert() works on every call.
----@param ... any
----@return any ...
-local function or_true(...)
-  if select('#', ...) == 0 then return true end
-  return ...
-end
-
 --- Returns the C queue for the calls of a handle, which is made at the first one.
 ---@param db table
 ---@return table?, flotilla.Error?
@@ -66,7 +58,7 @@ function M.call(db, procedure, ...)
   if rc ~= OK then return nil, core.error_from(db.shared.error) end
   local c = completion_t() ---@type any
   wait_in_slices(nil, function(ms) return lib.flotilla_queue_next(q.box[0], ms, c) and c.tag == q.next_tag end)
-  return or_true(results_of(c))
+  return results_of(c)
 end
 
 return M

@@ -221,7 +221,7 @@ class Client:
 
     def call(self, procedure: str, /, *arguments: object, home: Data = b"",
              timeout: float | None = None, text: bool = False) -> Any:
-        """Calls a procedure, exactly once. Returns None, its result, or a tuple of its results.
+        """Calls a procedure, exactly once. Returns its result (True if none), or a tuple of them.
 
         Strings in them are bytes, or str with `text`. `home` is the first key that the procedure
         uses, and saves a round trip. Raises Refused, CallFailed, StillWaiting or ResultLost.
@@ -232,7 +232,7 @@ class Client:
         op.timeout_ms = (self._scope.settings.timeout_ms if timeout is None
                          else milliseconds("timeout", timeout))
         results = _msgpack.unpack(self._scope.call_procedure(op), text)
-        return tuple(results) if len(results) > 1 else results[0] if results else None
+        return results[0] if len(results) == 1 else tuple(results)
 
     def lease(self, ttl: float = 10, *, key: Data = b"") -> Lease:
         """Creates a lease, which outlasts a dead client by `ttl` seconds at most."""

@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# Calls the procedures of tests/call/app in every way: command line, C, LuaJIT, Python, HTTP and the console.
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+# shellcheck source=python-lib.sh
+. tests/python-lib.sh
+export no_proxy='*'
+
+call() { "$f" call -n shop "$@"; }
+console() { "$f" console --eval "db = use 'shop'; $1"; }
+# posts STATUS PROCEDURE ARGUMENTS_OF_THE_URL BODY
+posts() {
+    run 0 curl -sS --max-time 90 "http://$address/v1/call/$2?namespace=shop$3" --json "$4" -w '%{stderr}%{http_code}'
+    [ "$err" = "$1" ] || failed "\"$command\" gets $err, not $1: $out"
+}
+# puts KEY VALUE
+puts() { "$f" txn -n shop put "$1" "$2" || failed "could not put $1"; }
+
+node_new "$tmp" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," || die 'init failed'
+sed -i 's/http = {/& data_api = true,/' "$tmp/node.lua"
+# shellcheck disable=SC2119
+node_start || die 'the node did not start'
+address=$(sed 's/.*http on //' "$tmp/ready")
+run 0 "$f" app push tests/call/app -n shop
+splits "$f" -n shop region split m || failed 'could not split' # "job" and "stock/" get different regions
+
+case_of 'the command line'
+puts stock/apple 3
+run 0 call reserve apple
+is 2
+run 1 call reserve pear
+errs 'refused: sold out'
+run 3 call reserve
+errs 'reserve.lua:2'
+run 3 call reserv
+run 3 "$f" call reserve apple
+errs '-n names the namespace'
+run 2 call "reserve('apple')"
+run 2 call --json echo apple
+errs 'needs quotes'
+run 2 call --json echo -- -9007199254740993
+run 0 call --json echo '[1, null, 18446744073709551615]' '{"a": -0.5}' -o json
+out=${out//[$' \n']/}
+is '[1,null,"18446744073709551615"]{"a":-0.5}'
+run 6 call pop --timeout 1000
+errs 'nothing was done'
+run 130 timeout --foreground --preserve-status -s INT 1 "$f" call -n shop pop --timeout 60000
+
+case_of 'C'
+run 0 cc tests/call/calls.c -I client/include "$FLOTILLA_LIBRARY" "-Wl,-rpath,${FLOTILLA_LIBRARY%/*}" -o "$tmp/calls"
+run 0 "$tmp/calls"
+is 'OK 1'
+
+case_of 'HTTP'
+posts 200 reserve '&home=stock/apple' '["apple"]'
+is '{"results":[0]}'
+posts 409 reserve '' '["apple"]'
+says '"reason":"sold out"'
+posts 200 echo '' '[[1,null,{"base64":"/w=="}],null]'
+is '{"results":[[1,null,{"base64":"/w=="}],null]}'
+posts 422 reserve '' ''
+says 'reserve.lua:2'
+posts 404 reserv '' ''
+posts 400 reserve '' '{"item":"apple"}'
+posts 408 pop '' ''
+{ sleep 0.3 && puts job first; } &
+posts 200 pop '&wait=60s' ''
+is '{"results":["first"]}'
+
+case_of 'C, refused'
+run 0 "$tmp/calls"
+is 'CALL_REFUSED sold out'
+
+case_of 'the console'
+run 0 console "a, b, c = db:call('echo', { 1, nil, { x = 3 } }, nil, 'c'); print(a[3].x, b, c)"
+says $'3\tnil\tc'
+run 0 console "print(select(2, db:call('reserve', 'apple')).reason)"
+says 'sold out'
+run 0 console "print(select(2, db:call { 'pop', timeout_ms = 100 }).code)"
+says CALL_WAITS
+run 1 console "db:call 'reserve'"
+errs 'reserve.lua:2'
+
+case_of 'LuaJIT'
+run 0 env LUA_PATH='client/lua/?.lua;;' luajit tests/call/calls.lua
+
+case_of 'Python'
+run 0 python3 -X dev tests/call/calls.py
+finish
