@@ -57,8 +57,9 @@ enum sim_call_next sim_call_take(struct sim_call *call, err_t rc, struct bytes r
     const PbStatus *status = r->status != NULL ? r->status : PB_NEW(&arena, Status);
     call->rc = rc;
     call->hlc = r->hlc;
-    call->backoff_ms =
-        status->backoff_ms != 0 || rc == ERR_CALL_WAITS ? status->backoff_ms : BACKOFF_MS;
+    call->backoff_ms = rc == ERR_CALL_WAITS ? 0 : BACKOFF_MS;
+    if (status->detail_case == FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS)
+        call->backoff_ms = status->backoff_ms;
     buf_clear(&call->result);
     must_append(&call->result,
                 from_pb(rc == ERR_OK || rc == ERR_CALL_REFUSED ? r->result : status->message));

@@ -22,8 +22,10 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
                                : BYTES("");
     PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
                            .result = to_pb(has_values ? result : BYTES("")));
-    if (rc == ERR_CALL_WAITS)
+    if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
+        m->status->detail_case = FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS;
         m->status->backoff_ms = c->wait.backoff_ms;
+    }
     node_answer(&c->request, rc, &m->base);
 }
 
