@@ -30,6 +30,9 @@ static void send(struct env_timer *timer)
     uint64_t now = env_now(c->env), wait_ns = c->deadline > now ? c->deadline - now : 0;
     wait_ns = wait_ns < WAIT_NS ? wait_ns : WAIT_NS;
     c->call.wait_ms = (uint32_t)((wait_ns + MS - 1) / MS);
+    unsigned nodes = sim_cluster_config(c->cluster)->nodes;
+    for (unsigned i = 0; i < nodes && !sim_cluster_is_up(c->cluster, c->node); i++)
+        c->node = (c->node + 1) % nodes; /* most machines of a spec are never started */
     sim_call_encode(&c->call, &c->body);
     c->ask = (struct net_ask){ .address = sim_cluster_address(c->cluster, c->node),
                                .method = NET_CALL,
@@ -43,7 +46,8 @@ void sim_caller_start(struct sim_cluster *c, unsigned client, struct sim_caller 
 {
     caller->cluster = c;
     caller->env = sim_cluster_client_env(c, client);
-    caller->session.id = env_random_u64(caller->env) | 1;
+    if (caller->session.id == 0)
+        caller->session.id = env_random_u64(caller->env) | 1;
     caller->call.session = &caller->session;
     caller->deadline = env_now(caller->env) + caller->timeout_ns;
     caller->pause.fire = send;

@@ -7,16 +7,16 @@
 
 /* The owner sets the first fields, and zeroes the others. It frees `call` with sim_call_free(). */
 struct sim_caller {
-    struct sim_call call; /* without `session` and `wait_ms` */
-    uint64_t timeout_ns;  /* for repeats and for tx:wait() */
-    unsigned node;        /* that is asked first; the next one follows after an error */
+    struct sim_call call;       /* without `session` and `wait_ms` */
+    uint64_t timeout_ns;        /* for repeats and for tx:wait() */
+    unsigned node;              /* that is asked first; the next one follows after an error */
+    struct sim_session session; /* {0}: a new one; else that of a call that has ended */
     /* Called once, later, with the result in `call`. After the timeout that is ERR_UNDETERMINED if the call may have
      * taken effect, else the last error, such as ERR_CALL_WAITS. May free the caller. */
     void (*done)(struct sim_caller *caller);
 
     struct sim_cluster *cluster; /* the rest is private */
     struct env *env;
-    struct sim_session session;
     struct net_ask ask;
     struct env_timer pause;
     struct buf body;

@@ -1,5 +1,5 @@
 # Simulated clusters for Lua: `require 'flotilla.sim'` (README.md). The module contains nodes, simulation and scripts, and needs no other file.
-add_library(simcore MODULE module.c founding.c load.c replay.c values.c)
+add_library(simcore MODULE module.c app.c calls.c founding.c load.c replay.c values.c)
 include(GNUInstallDirs)
 get_target_property(sight layer_sim_cluster INCLUDE_DIRECTORIES)
 get_target_property(script_face layer_script FACES)
@@ -13,6 +13,10 @@ set_target_properties(simcore PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${mo
 file(MAKE_DIRECTORY ${modules}/flotilla)
 file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim.lua ${modules}/flotilla/sim.lua SYMBOLIC)
 file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim ${modules}/flotilla/sim SYMBOLIC)
+# The client's codec, under another name: the client may not be installed.
+file(CREATE_LINK ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua ${modules}/flotilla/sim_msgpack.lua SYMBOLIC)
+install(FILES ${CMAKE_SOURCE_DIR}/client/lua/flotilla/msgpack.lua RENAME sim_msgpack.lua
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 install(TARGETS simcore LIBRARY DESTINATION lib/lua/5.1/flotilla COMPONENT server) # LuaJIT looks here on every distribution
 install(FILES sim.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 install(DIRECTORY sim DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)

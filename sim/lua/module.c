@@ -4,17 +4,19 @@
  *   spec --> sim.lua --> this module --> sim_cluster: nodes, disks, clients, virtual time
  *                                          └─ each node has Lua states of its own, which a spec cannot reach
  *
- * A spec is a test in Lua. Time advances only in run(), and while call() or op() waits for a result. Nodes are numbered
- * from 1. A function that fails returns nil, an error code and a text; wrong arguments raise an error. */
+ * A spec is a test in Lua. Time advances only in run() and run_calls(), and while a request waits for its result. Nodes
+ * are numbered from 1. A function that fails returns nil, an error code and a text; wrong arguments raise an error. */
 #include <assert.h>
 #include <lauxlib.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "app.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "calls.h"
 #include "founding.h"
 #include "load.h"
 #include "node/node.h"
@@ -38,6 +40,7 @@ struct lua_cluster {
     struct load *loads[LOADS_MAX];
     unsigned load_count;
     struct net_zone zones[CLIENTS]; /* of the clients; empty: not used yet */
+    struct calls calls;
     struct founding founders[FOUNDERS_MAX];
 };
 
@@ -415,6 +418,21 @@ static void sync_op_done(struct sim_client_op *op)
     container_of(op, struct sync_op, op)->done = true;
 }
 
+/* Returns 0 if the operation is done; else pushes nil, code and text. */
+static int run_op(lua_State *L, struct lua_cluster *self, struct sync_op *request)
+{
+    request->op.timeout_ns = TIMEOUT_S * SECOND;
+    request->op.done = sync_op_done;
+    sim_client_send(sim_cluster_client(self->c, CLIENT_OPS), &request->op);
+    while (!request->done) /* the operation ends at its timeout at the latest */
+        sim_cluster_run(self->c, MS);
+    if (request->op.outcome == SIM_CLIENT_DONE)
+        return 0;
+    return values_push_error(
+        L, request->op.outcome == SIM_CLIENT_NOT_DONE ? ERR_UNAVAILABLE : ERR_UNDETERMINED,
+        err_name((err_t)request->op.code));
+}
+
 /* op(kind, key, value, namespace id or nil): "put" and "delete" return true. "get" returns the value, or false if there
  * is none. After an error, all return nil, code, text. */
 static int l_op(lua_State *L)
@@ -430,22 +448,63 @@ static int l_op(lua_State *L)
     struct sync_op request = { .op = { .kind = kind_of[kind],
                                        .ns = (uint32_t)luaL_optinteger(L, 5, 0),
                                        .key = bytes_from(key, key_len),
-                                       .value = bytes_from(value, value_len),
-                                       .timeout_ns = TIMEOUT_S * SECOND,
-                                       .done = sync_op_done } };
-    sim_client_send(sim_cluster_client(self->c, CLIENT_OPS), &request.op);
-    while (!request.done) /* the operation ends at its timeout at the latest */
-        sim_cluster_run(self->c, MS);
-    if (request.op.outcome != SIM_CLIENT_DONE)
-        return values_push_error(
-            L, request.op.outcome == SIM_CLIENT_NOT_DONE ? ERR_UNAVAILABLE : ERR_UNDETERMINED,
-            err_name((err_t)request.op.code));
+                                       .value = bytes_from(value, value_len) } };
+    int error = run_op(L, self, &request);
+    if (error != 0)
+        return error;
     if (kind_of[kind] == SIM_CLIENT_GET && request.op.found)
         lua_pushlstring(L, request.op.result.len > 0 ? (const char *)request.op.result.data : "",
                         request.op.result.len);
     else
         lua_pushboolean(L, kind_of[kind] != SIM_CLIENT_GET);
     buf_free(&request.op.result);
+    return 1;
+}
+
+/* scan(namespace id, from, to, rows): adds a page to the table `rows`. Returns the key at which the next page begins,
+ * or "" at the end; or nil, code, text. */
+static int l_scan(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    struct sync_op request = { .op = { .kind = SIM_CLIENT_SCAN,
+                                       .ns = (uint32_t)luaL_checkinteger(L, 2),
+                                       .key = values_check_bytes(L, 3),
+                                       .end = values_check_bytes(L, 4),
+                                       .count = 1000 } };
+    struct sim_client_row row;
+    luaL_checktype(L, 5, LUA_TTABLE);
+    int error = run_op(L, self, &request);
+    for (struct bytes rows = buf_bytes(&request.op.result); sim_client_row(&rows, &row);) {
+        values_push_bytes(L, row.key);
+        values_push_bytes(L, row.value);
+        lua_rawset(L, 5);
+    }
+    if (error == 0)
+        values_push_bytes(L, request.op.more ? buf_bytes(&request.op.next) : BYTES(""));
+    buf_free(&request.op.result);
+    buf_free(&request.op.next);
+    return error != 0 ? error : 1;
+}
+
+/* send(namespace id, procedure, packed arguments, seconds) -> the number of the call */
+static int l_send(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    unsigned number =
+        calls_send(&self->calls, self->c, (uint32_t)luaL_checkinteger(L, 2),
+                   values_check_bytes(L, 3), values_check_bytes(L, 4), duration_argument(L, 5));
+    lua_pushinteger(L, (lua_Integer)number);
+    return 1;
+}
+
+/* run_calls(seconds): advances time, but only until a call has ended. Returns those that have (calls.h). */
+static int l_run_calls(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    uint64_t now, until = sim_cluster_now(self->c) + duration_argument(L, 2);
+    while ((now = sim_cluster_now(self->c)) < until && list_empty(&self->calls.ended))
+        sim_cluster_run(self->c, until - now < MS ? until - now : MS);
+    calls_push_ended(&self->calls, L);
     return 1;
 }
 
@@ -559,6 +618,7 @@ static int l_new(lua_State *L)
     config.trace = level != NULL ? stderr : NULL;
     struct lua_cluster *self = lua_newuserdata(L, sizeof *self);
     *self = (struct lua_cluster){ .seed = config.seed };
+    calls_init(&self->calls);
     luaL_getmetatable(L, META);
     lua_setmetatable(L, -2);
     self->c = sim_cluster_new(&config);
@@ -574,6 +634,7 @@ static int l_close(lua_State *L)
     struct lua_cluster *self = luaL_checkudata(L, 1, META);
     for (unsigned i = 0; i < self->load_count; i++)
         load_stop(self->loads[i]);
+    calls_cancel(&self->calls);
     sim_cluster_free(self->c);
     self->c = NULL;
     /* the loads are freed after the cluster: as long as it exists, their operations may be in progress */
@@ -617,6 +678,9 @@ static const luaL_Reg methods[] = {
     { "heal", l_heal },
     { "call", l_call },
     { "op", l_op },
+    { "scan", l_scan },
+    { "send", l_send },
+    { "run_calls", l_run_calls },
     { "load", l_load },
     { "load_stop", l_load_stop },
     { "load_result", l_load_result },
@@ -638,6 +702,8 @@ int luaopen_flotilla_simcore(lua_State *L)
     lua_setfield(L, -2, "new");
     lua_pushcfunction(L, replay_new);
     lua_setfield(L, -2, "replay");
+    lua_pushcfunction(L, app_new);
+    lua_setfield(L, -2, "app");
     lua_pushcfunction(L, l_scripts);
     lua_setfield(L, -2, "scripts");
     lua_pushinteger(L, SIM_CLUSTER_NODES_MAX);

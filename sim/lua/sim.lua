@@ -1,4 +1,4 @@
--- Simulated clusters, for specs (tests) of policies. The nodes are real, with their Raft, storage and placement driver,
+-- Simulated clusters, for specs (tests) of policies and apps. The nodes are real, with their Raft, storage and placement driver,
 -- but run in one thread and in virtual time: simulating a minute takes some milliseconds. One seed decides all that is
 -- random.
 --
@@ -24,10 +24,11 @@ local core = require 'flotilla.simcore'
 local cluster = require 'flotilla.sim.cluster'
 local describe_on_failure = require 'flotilla.sim.busted'
 local folder = require 'flotilla.sim.folder'
+local open_alone = require 'flotilla.sim.alone'
 local open_capture = require 'flotilla.sim.captured'
 local tables = require 'flotilla.sim.tables'
 
-for _, subject in ipairs { 'time', 'stores', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe' } do
+for _, subject in ipairs { 'time', 'stores', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe', 'hosted' } do
   require('flotilla.sim.' .. subject)
 end
 
@@ -131,6 +132,11 @@ function sim.cluster(options)
   describe_on_failure(self)
   return self
 end
+
+--- Loads an app without a cluster: its procedures run in their sandbox, on keys in memory and in virtual time.
+---@param source string|table<string, string>  a folder, or its files
+---@return Sim.App
+function sim.app(source) return open_alone(source, default_seed()) end
 
 --- Frees the cluster. Then raises an error if a script was refused or a plan has failed, and the spec has not looked at
 --- that. A second call does nothing.

@@ -18,7 +18,7 @@ static void push_u64(lua_State *L, uint64_t x)
         lua_pushstring(L, text);
 }
 
-static void push_bytes(lua_State *L, struct bytes b)
+void values_push_bytes(lua_State *L, struct bytes b)
 {
     lua_pushlstring(L, b.len > 0 ? (const char *)b.data : "", b.len);
 }
@@ -40,14 +40,14 @@ void values_push(lua_State *L, const struct value *v)
         push_u64(L, v->u64);
         return;
     case VALUE_BYTES:
-        push_bytes(L, buf_bytes(&v->bytes));
+        values_push_bytes(L, buf_bytes(&v->bytes));
         return;
     case VALUE_LIST:
     case VALUE_MAP:
         lua_newtable(L);
         for (size_t i = 0; i < v->count; i++) {
             if (v->kind == VALUE_MAP)
-                push_bytes(L, buf_bytes(&v->keys[i]));
+                values_push_bytes(L, buf_bytes(&v->keys[i]));
             else
                 lua_pushinteger(L, (lua_Integer)i + 1);
             values_push(L, &v->items[i]);
@@ -120,6 +120,13 @@ static bool read_value(lua_State *L, int at, unsigned depth, struct value *ret)
     default:
         return false;
     }
+}
+
+struct bytes values_check_bytes(lua_State *L, int at)
+{
+    size_t len;
+    const char *text = luaL_checklstring(L, at, &len);
+    return bytes_from(text, len);
 }
 
 struct value *values_read(lua_State *L, int at)

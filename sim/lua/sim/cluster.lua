@@ -23,6 +23,8 @@ local scan = assert(loadstring(core.scripts()['lib/scan.lua'], '@lib/scan.lua'))
 ---@field fresh integer                   new decisions since all were last copied
 ---@field failures { what: string, error: string }[]  refused scripts and failed plans, each error once
 ---@field seen table<string, boolean>     error of a failure -> whether the spec has looked at it
+---@field scheduler Sim.Scheduler?        of the callers of its apps
+---@field calls table<integer, Sim.Call>  of its apps, in progress
 ---@field closed boolean?
 local cluster = { WAIT_SECONDS = 60 } -- default limit of a wait
 cluster.__index = cluster

@@ -29,6 +29,8 @@ local function read_all(dir, prefix, files)
   return files
 end
 
+folder.read_all = read_all
+
 --- Returns the files that the options `policies`, `policy` and `rules` of sim.cluster() describe.
 ---@param options Sim.Options
 ---@return table<string, string>

@@ -18,9 +18,11 @@ function cluster:hash() return self.core:hash() end
 --- Advances time.
 ---@param seconds number
 function cluster:run(seconds)
+  if self.scheduler and self.scheduler.current then return self.scheduler:wait(seconds) end -- a caller pauses
   local deadline = self:now() + seconds
   while deadline - self:now() > 1e-6 do
-    self.core:run(math.min(STEP, deadline - self:now()))
+    local step = math.min(STEP, deadline - self:now())
+    if self.scheduler then self.scheduler:wait(step) else self.core:run(step) end
     self:copy_decisions(--[[ limit ]] 8)
     self:_watch_reload()
     self:_report_unseen_failure()

@@ -1,0 +1,123 @@
+-- What an app in a spec can do, alone (alone.lua) or on a cluster (hosted.lua). These two add the methods for keys, and
+-- `_send` and `_load`.
+
+local folder = require 'flotilla.sim.folder'
+local msgpack = require 'flotilla.sim_msgpack'
+local tables = require 'flotilla.sim.tables'
+
+---@class Sim.App
+---@field scheduler Sim.Scheduler
+---@field files table<string, string>
+---@field timeout number   seconds that a call may take
+---@field user string?     alone: the caller of the next calls
+---@field log string[]     alone: the lines that procedures have logged
+---@field get fun(self: Sim.App, key: string): string?
+---@field put fun(self: Sim.App, key: string, value: string)
+---@field delete fun(self: Sim.App, key: string)
+---@field keys fun(self: Sim.App, prefix?: string): table<string, string>
+---@field timers fun(self: Sim.App): table<string, { procedure: string, at: number }>  alone
+---@field _send fun(self: Sim.App, call: Sim.Call)
+---@field _load fun(self: Sim.App, files: { name: string, text: string }[]): string?  returns why they are refused
+local app = { timeout = 60 }
+app.__index = app
+
+local CALLERS_SECONDS = 600
+
+---@class Sim.Call
+---@field app Sim.App
+---@field procedure string
+---@field arguments string  packed
+---@field ended boolean
+---@field code string?
+---@field result string?    packed, or the message of an error
+local call = {}
+call.__index = call
+
+local function results_of(self)
+  self.app.scheduler:wait(math.huge, function() return self.ended end)
+  if self.code == 'OK' then return msgpack.unpack(self.result) end
+  if self.code == 'CALL_REFUSED' then return nil, msgpack.unpack(self.result) end
+  error(('%s: %s: %s'):format(self.procedure, self.code, self.result), 2)
+end
+
+--- Waits for the end of the call, and returns what app:call() would.
+---@return any ...
+function call:wait() return results_of(self) end
+
+--- Starts a call, and does not wait for it.
+---@param procedure string
+---@return Sim.Call
+function app:start(procedure, ...)
+  local started = setmetatable({ app = self, procedure = procedure, arguments = msgpack.pack(...), ended = false }, call)
+  self:_send(started)
+  return started
+end
+
+--- Calls a procedure. Returns its results, or nil and the reason of its refusal. Raises any other error.
+---@param procedure string
+---@return any ...
+function app:call(procedure, ...) return results_of(self:start(procedure, ...)) end
+
+--- Runs `body(1)` to `body(count)` concurrently. They go on whenever time advances.
+---@param count integer
+---@param body fun(number: integer): any
+---@return { ended: boolean, wait: fun(self: table, seconds?: number): any[] }
+function app:callers(count, body)
+  local scheduler, results, left, callers = self.scheduler, {}, count, { ended = count == 0 }
+  for number = 1, count do
+    scheduler:spawn(function()
+      results[number] = body(number)
+      left = left - 1
+      callers.ended = left == 0
+    end)
+  end
+  function callers.wait(_, seconds)
+    seconds = seconds or CALLERS_SECONDS
+    scheduler:wait(seconds, function() return callers.ended end)
+    if not callers.ended then error(('%d of %d callers have not ended within %g s'):format(left, count, seconds), 2) end
+    return results
+  end
+  return callers
+end
+
+--- Advances time. In a caller, only that one pauses.
+---@param seconds number
+function app:run(seconds) self.scheduler:wait(seconds) end
+
+---@return number seconds  since the start
+function app:now() return self.scheduler.now() end
+
+--- Puts a new revision in force, or raises why it does not load.
+---@param changes table<string, string|false>  such as { ['procedures/hello.lua'] = text }; false deletes a file
+function app:push(changes)
+  local files, list = {}, {}
+  for _, some in ipairs { self.files, changes } do
+    for name, text in pairs(some) do files[name] = text or nil end
+  end
+  for i, name in ipairs(tables.sorted_keys(files)) do list[i] = { name = name, text = files[name] } end
+  local refusal = list[1] and self:_load(list) or not list[1] and 'it has no .lua file'
+  if refusal then error('the app is refused: ' .. refusal, 0) end
+  self.files = files
+end
+
+local function read_folder(dir)
+  local files = folder.read_all(dir, '', {})
+  for name in pairs(files) do
+    if name:find '^types/' then files[name] = nil end -- annotations for editors
+  end
+  return files
+end
+
+--- Completes a new app.
+---@param source string|table<string, string>  a folder, or its files
+---@return Sim.App
+function app:_open(source)
+  if type(source) ~= 'string' and type(source) ~= 'table' then
+    error("expected the app's folder, such as '.', or its files, such as { ['procedures/hello.lua'] = text }", 0)
+  end
+  self.files = {}
+  self:push(type(source) == 'table' and source or read_folder(source))
+  return self
+end
+
+return app

@@ -1,0 +1,69 @@
+-- An app on a simulated cluster. Its calls go over the network, as exactly-once writes.
+
+local app = require 'flotilla.sim.app'
+---@class Sim.Cluster
+local cluster = require 'flotilla.sim.cluster'
+local scheduler = require 'flotilla.sim.scheduler'
+
+---@class Sim.Hosted: Sim.App
+---@field cluster Sim.Cluster
+---@field namespace string
+---@field id integer  of the namespace
+local hosted = setmetatable({}, { __index = app })
+hosted.__index = hosted
+
+function hosted:_send(call)
+  if self.user then error('the calls of a simulated cluster have no user: test that with sim.app()', 0) end
+  self.cluster.calls[self.cluster.core:send(self.id, call.procedure, call.arguments, self.timeout)] = call
+end
+
+function hosted:_load(files)
+  local c = self.cluster
+  local pushed = c:wait(function()
+    local ok, result = pcall(c.ask, c, 'app.push', { namespace = self.namespace, files = files })
+    return (ok or not result:find '^app.push: SERVER_IS_BUSY') and result
+  end, nil, 'the app is pushed')
+  if type(pushed) == 'string' then return pushed end
+  c:wait(function()
+    for _, node in ipairs(c:ask('app.history', { namespace = self.namespace }).nodes) do
+      if node.is_up and node.revision ~= pushed.revision then return false end
+    end
+    return true
+  end, nil, 'every store has the app')
+end
+
+function hosted:get(key) return self.cluster:get(key, self.namespace) end
+function hosted:put(key, value) return self.cluster:put(key, value, self.namespace) end
+function hosted:delete(key) return self.cluster:delete(key, self.namespace) end
+function hosted:run(seconds) return self.cluster:run(seconds) end
+
+function hosted:keys(prefix)
+  prefix = prefix or ''
+  local found, from = {}, prefix
+  local to = prefix:gsub('\255*$', ''):gsub('.$', function(last) return string.char(last:byte() + 1) end)
+  repeat
+    local next_key, code, why = self.cluster.core:scan(self.id, from, to, found)
+    from = next_key or error(('keys: %s: %s'):format(code, why), 2)
+  until from == ''
+  return found
+end
+
+local function advance(c, seconds)
+  for number, outcome in pairs(c.core:run_calls(math.min(seconds, cluster.WAIT_SECONDS))) do
+    local call = c.calls[number]
+    c.calls[number], call.ended, call.code, call.result = nil, true, outcome.code, outcome.result
+  end
+end
+
+--- Pushes an app. Creates its namespace if that does not exist.
+---@param source string|table<string, string>  a folder, or its files
+---@param namespace? string                    default: 'app'
+---@return Sim.App
+function cluster:app(source, namespace)
+  namespace = namespace or 'app'
+  if not pcall(self._namespace_id, self, namespace) then self:namespace(namespace, { mode = 'txn' }) end
+  self.calls = self.calls or {}
+  self.scheduler = self.scheduler or scheduler.new(function() return self:now() end, function(seconds) advance(self, seconds) end)
+  local fields = { cluster = self, scheduler = self.scheduler, namespace = namespace, id = self:_namespace_id(namespace) }
+  return setmetatable(fields, hosted):_open(source)
+end
