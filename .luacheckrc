@@ -6,6 +6,8 @@ files['lua'] = { read_globals = sandbox, std = 'lua51' }
 files['lua/types'] = { ignore = { '' } }
 files['examples'] = { read_globals = sandbox, std = 'lua51' }
 files['examples/lua'] = { std = 'luajit' }
+files['examples/apps'] = { read_globals = { 'json', 'log', 'i64' } }
+files['examples/apps/*/spec'] = { std = 'luajit+busted' }
 files['examples/placement/spec'] = { std = 'luajit+busted' }
 files['examples/operations/spec'] = { std = 'luajit+busted' }
 files['cli/policy_template/spec'] = { std = '+busted' }

@@ -1,0 +1,3 @@
+local users = require 'lib.users'
+
+return function(tx, id) users.set(tx, id, nil) end
