@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# A tour on five real nodes: a rule is saved and the data moves, a hot spot dissolves, a node is killed, and a typo
-# changes nothing. Everything is in build/demo, which is created anew each time.
+# A tour on five real nodes: a rule is saved and the data moves, a hot spot dissolves, a node is killed, a typo
+# changes nothing, and a procedure is changed under load. Everything is in build/demo, which is created anew each time.
 #
 # The data is this machine's time zone database (Debian's package tzdata, in the public domain). At a terminal the tour
 # ends in a shell for the running cluster; else it exits with 0.
@@ -96,7 +96,35 @@ sed -i s/may_hold/may_hodl/ "$rule"
 show flotilla policy reload && die "a broken rule was accepted"
 sed -i s/may_hodl/may_hold/ "$rule"
 
-step "7. Signed statements: the history of countries, time zones and leap seconds"
+step "7. A procedure sells tickets from one hot key. Its price is changed under load, and no call fails"
+mkdir -p "$dir/shop/procedures"
+cat >"$dir/shop/procedures/buy.lua" <<'LUA'
+return function(tx)
+  local price = 10
+  tx:add('takings', price)
+  return price
+end
+LUA
+show cat "$dir/shop/procedures/buy.lua"
+flotilla namespace create shop --mode txn >/dev/null || die "no namespace was made"
+show flotilla app push "$dir/shop" -n shop || die "the app was not pushed"
+echo "  Eight buyers call it without a pause."
+seq 8 | xargs -P 8 -I BUYER "${with_client[@]}" scripts/demo_buyer.lua >"$dir/bought" &
+readers=$!
+until takings=$(flotilla kv get -n shop takings 2>/dev/null) && ((takings >= 20000)); do
+    kill -0 $readers || die "the buyers have failed"
+    sleep 0.1
+done
+show sed -i s/10/12/ "$dir/shop/procedures/buy.lua"
+show flotilla app push "$dir/shop" -n shop || die "the change was not pushed"
+wait $readers || die "a call has failed"
+readers=''
+awk '{ n[$1] += $2 } END { for (price in n) print "    they have bought", n[price], "tickets at", price }' "$dir/bought" | sort -k7
+takings=$(flotilla kv get -n shop takings)
+[ "$takings" = "$(awk '{ sum += $1 * $2 } END { print sum }' "$dir/bought")" ] || die "the takings are wrong: $takings"
+echo "    the takings are $takings: exactly what the buyers have paid"
+
+step "8. Signed statements: the history of countries, time zones and leap seconds"
 flotilla assert keygen "$dir/me.key" >/dev/null || die "no key was made"
 "${with_client[@]}" examples/lua/knowledge.lua "$dir/me.key" >"$dir/try.txt" || die "the statements were not stored"
 head -1 "$dir/try.txt" | indent
@@ -116,7 +144,7 @@ sed -n 's|^ready.* http on |The cluster in a browser: http://|p' '$dir/1.ready'
 SH
 
 if [ -t 0 ] && [ -t 1 ]; then
-    step "8. A shell for this cluster; exit stops the nodes. Edit build/demo/policy/rules/europe.lua, or try:"
+    step "9. A shell for this cluster; exit stops the nodes. Edit build/demo/policy/rules/europe.lua, or try:"
     echo "  flotilla policy rules; flotilla policy decisions; flotilla console"
     sed 1d "$dir/try.txt"
     sed -n 's|^ready.* http on |In a browser: http://|p' "$dir/1.ready"

@@ -12,6 +12,9 @@ says '██████████ 100%'
 says 'has a load of'
 [ "$(grep -c 'store 2 is forbidden by rule' "$tmp/out")" = 1 ] || failed "it shows a decision twice: $out"
 says 'rules/europe.lua:3: a rule has no field "may_hodl"'
+says 'tickets at 10'
+says 'tickets at 12'
+says 'exactly what the buyers have paid'
 sed -n '/^The tour is over/,$s/^  //p' "$tmp/out" >"$tmp/commands"
 [ "$(grep -c ^flotilla "$tmp/commands")" = 4 ] || failed "it ends with four commands to try: $out"
 
