@@ -21,7 +21,7 @@ prints() {
             [[ $output == *${line//... /*}* ]] || missing=$line
         done
         [ -n "$missing" ] || return 0
-        [[ ! $command =~ policy\ (push|set|pause|rollback) ]] || break # a change gets no second try
+        [[ ! $command =~ (app|policy)\ (push|set|pause|rollback) ]] || break # a change gets no second try
         sleep 1
     done
     die "\"$command\" does not print \"$missing\", but: $output"
