@@ -14,7 +14,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
-all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds
+all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds queue-rounds
     fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
@@ -118,6 +118,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind node-faults 3 env FAULTS_SEED="$seed" tests/node-faults.sh 3
     run_kind shards 1 tests/shards.sh limited
     run_kind bank-rounds 6 env BANK_ROUNDS=6 BANK_PAUSE=0 BANK_SEED="$seed" tests/bank.sh
+    run_kind queue-rounds 6 env QUEUE_ROUNDS=6 QUEUE_PAUSE=0.001 QUEUE_SEED="$seed" tests/work_queue.sh
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/gate-upgrade.sh
     run_kind upgrades 1 tests/gate-upgrade-users.sh

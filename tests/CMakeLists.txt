@@ -74,7 +74,9 @@ add_node_test(node.failover 8 ALONE COMMAND $<TARGET_FILE:flotilla> demo --secon
 
 if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries with them
   add_script_test(applications 12)
+  add_script_test(app_tutorial 5)
   add_script_test(bank 30)
+  add_script_test(work_queue 25)
   add_script_test(python 12)
   add_script_test(policy_changes 30)
   add_script_test(policy_tutorial 20)
@@ -85,3 +87,6 @@ add_sim_test(sim.seeds 40 tests/sim-seeds.sh)
 add_sim_test(sim.released_specs 15 tests/released_specs.sh)
 add_sim_test(sim.policy_examples 15 flotilla policy test examples/placement)
 add_sim_test(sim.operations_examples 3 flotilla policy test examples/operations)
+foreach(app inventory limiter queue table)
+  add_sim_test(sim.app_${app} 1 flotilla app test examples/apps/${app})
+endforeach()

@@ -7,17 +7,11 @@
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=python-lib.sh
 . tests/python-lib.sh
+# shellcheck source=faults-lib.sh
+. tests/faults-lib.sh
+namespace=bank
 RANDOM=${BANK_SEED:-1}
 transfers_before=() # of each backup
-
-# Waits until every client has committed again. The next line of progress may count earlier commits.
-clients_go_on() {
-    local lines=$(($(wc -l <"$tmp/clients") + 2)) deadline=$((SECONDS + 120))
-    until [ "$(grep -c '^progress' "$tmp/clients")" -ge $lines ]; do
-        if ((SECONDS > deadline)) || ! kill -0 "$clients"; then die "$about: the clients do not go on: $(tail -20 "$tmp/clients")"; fi
-        sleep 0.1
-    done
-}
 
 back_up() {
     local file=$tmp/${#transfers_before[@]}.backup
@@ -27,25 +21,7 @@ back_up() {
 }
 
 choose_account() { printf -v account 'account/%02d' $((RANDOM % 32)); }
-
-# Sets $region, $leader and $stores, such as 124, for $account.
-locate() {
-    read -r region leader stores < <("$f" -n bank region find "$account" -o json |
-        awk -F '[:, ]+' '/^  "(id|leader)"/ { printf "%s ", $3 } /"store"/ { printf "%s", $3 }')
-    [[ $leader = [1-4] && $stores = [1-4][1-4][1-4] ]]
-}
-
-choose_region() {
-    local deadline=$((SECONDS + 60))
-    choose_account
-    until locate; do
-        ((SECONDS < deadline)) || die "$about: $account has no region with a leader and three replicas"
-        sleep 0.2
-    done
-}
-
-has_left() { locate && [[ $stores != *$1* ]]; }
-moves() { has_left "$2" || "$f" region move "$@"; }
+choose_region() { choose_account && find_region "$account"; }
 
 cluster_run "$tmp" 4 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500 },"
 until_does "$f" policy pause # it would merge the small regions
