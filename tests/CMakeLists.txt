@@ -77,6 +77,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_script_test(app_tutorial 5)
   add_script_test(bank 30)
   add_script_test(work_queue 25)
+  add_script_test(call 9)
   add_script_test(python 12)
   add_script_test(policy_changes 30)
   add_script_test(policy_tutorial 20)
