@@ -92,11 +92,6 @@ bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_time
     return true;
 }
 
-uint32_t node_procedures_waiters(const struct node_procedures *p)
-{
-    return p->waiters;
-}
-
 /* ---- Timers ---- */
 
 static bool run_timer(void *self, uint32_t ns, struct bytes key)

@@ -7,8 +7,6 @@
  * Both run the Lua code by run.c, on the threads of workers.c. */
 #pragma once
 
-#include <stdint.h>
-
 struct node;
 struct node_apps;
 struct node_txn;
@@ -20,5 +18,3 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
 /* Call it before node_txn_stop() and region_store_stop(), which end the last calls. NULL is allowed, here and below. */
 void node_procedures_stop(struct node_procedures *p);
 void node_procedures_free(struct node_procedures *p);
-/* Returns the number of calls in tx:wait(). */
-uint32_t node_procedures_waiters(const struct node_procedures *p);
