@@ -97,4 +97,23 @@ says 'push shop'
 says 'call shop'
 until_does dev app history -n shop
 
+case_of 'only procedures see timers, and a backup keeps them'
+echo "return function(tx, key, delay) tx:schedule(key, delay, 'ring', key) end" >"$shop/procedures/set.lua"
+echo "return function(tx, key) tx:put('rang/' .. key, '') end" >"$shop/procedures/ring.lua"
+echo 'return function(tx, key) return tx:cancel(key) end' >"$shop/procedures/cancel.lua"
+run 0 anna app push "$shop" -n shop
+run 0 anna kv put both value -n shop
+for key in alone both; do run 0 anna call set $key 1h -n shop; done
+run 1 anna kv get alone -n shop
+[ "$(anna kv scan -n shop -o raw | cut -f1)" = both ] || die 'a scan sees a timer'
+[ "$(anna kv dump -n shop 2>&1 | grep -c alone)" = 0 ] || die 'a dump sees a timer'
+run 0 anna call set soon 2s -n shop
+run 0 anna backup create "$tmp/timers"
+run 0 anna restore "$tmp/timers" --namespace shop --as timers
+until_does anna kv get rang/soon -n timers
+for key in alone both; do
+    run 0 anna call cancel $key -n timers
+    says true
+done
+
 finish
