@@ -33,7 +33,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
-  TESTS ballast_test.c txn/agenda_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
+  TESTS ballast_test.c txn/agenda_test.c txn/timers_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c
         access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c
@@ -54,3 +54,4 @@ if(PROJECT_IS_TOP_LEVEL)
   set_tests_properties(tidy.node_order PROPERTIES LABELS tidy TIMEOUT 60)
 endif()
 target_link_options(node_cluster_join_test PRIVATE -Wl,--wrap=arena_free)
+target_link_options(node_txn_timers_test PRIVATE -Wl,--wrap=region_hlc)

@@ -333,6 +333,7 @@ TEST(a_timer_outlasts_value_lock_and_tombstone_and_makes_no_event)
     struct txn_change change = last_change(&r);
     CHECK(change.kind == TXN_CHANGE_SILENT && change.due == UINT64_MAX);
     CHECK(!row_of(&r, "a").live && row_of(&r, "a").changed == 0);
+    CHECK_EQ(plain(&r, &(struct command){ .kind = COMMAND_CAS_DELETE, KEY("a") }, 1).version, 0);
     CHECK_EQ(COMMIT(&r, { PUT("a", "1"), .check = TXN_CHECK_ABSENT, .ttl_ms = 5 }).rc, ERR_OK);
     RUN(&r, step_of(TXN_LOCK, 1), { KEEP("a"), TIMER(2) });
     RUN(&r, step_of(TXN_RELEASE, 1), { KEY("a") });

@@ -282,7 +282,8 @@ static struct txn_result apply_plain(const struct run *r)
     if (v.rc == ERR_OK)
         write_key(r, c.slot, &c.op, v.version);
     return (struct txn_result){ .rc = v.rc,
-                                .number = is_cas ? c.slot->row.version : 0,
+                                .number =
+                                    is_cas && c.slot->row.changed != 0 ? c.slot->row.version : 0,
                                 .absent = v.rc != ERR_OK && absent };
 }
 

@@ -131,7 +131,7 @@ static err_t get_row(struct txn_read *r, struct bytes key, const struct txn_row 
 {
     struct region_read *q = container_of(r, struct plain_read, read)->get;
     (void)key;
-    q->version = row->version;
+    q->version = row->changed != 0 ? row->version : 0; /* the row may exist only for a timer */
     q->rc = row->live ? buf_append(q->value, row->value) : ERR_NOT_FOUND;
     return ERR_OK;
 }
