@@ -65,7 +65,8 @@ function history.read_pushable(subject, dir, advice)
   local files, bytes = subject.read(dir), 0
   for _, file in ipairs(files) do bytes = bytes + #file.name + #file.text end
   if bytes > BYTES_MAX then
-    cli.fail(cli.NO, '%s has %s of scripts, and a pushed %s may have %d KiB: %s', dir, cli.size(bytes), subject.noun, BYTES_MAX / 1024, advice)
+    cli.fail(cli.NO, '%s has %s of scripts, and a pushed %s may have %d KiB: %s',
+      dir, cli.size(bytes), subject.noun, BYTES_MAX / 1024, advice)
   end
   return files
 end

@@ -10,8 +10,8 @@
 
 /* The margin is for a former PD leader, which may answer until it notices that it was replaced. */
 #define LEASE_NS ((PD_DOWN_MS - 2000) * MS)
-#define FRESH_NS                                                                                   \
-    (2 * SECOND) /* a store says that there is no app only after so recent a response */
+/* A store says that there is no app only after so recent a response. */
+#define FRESH_NS (2 * SECOND)
 #define RETRY_NS (200 * MS)
 
 struct entry {
