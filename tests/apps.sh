@@ -50,12 +50,15 @@ run 0 anna user grant dev push -n shop
 run 0 anna user grant web call -n shop
 says 'call shop'
 until_does dev app history -n shop
-for words in "push $shop" "diff $shop" "pull $tmp/no" history rollback nodes; do
+for words in "push $shop" "diff $shop" "pull $tmp/no" history rollback nodes status; do
     # shellcheck disable=SC2086 # several words
     run 1 dev app $words -n other
     errs 'flotilla user grant dev push -n other'
 done
 run 1 web app pull "$tmp/no" -n shop
+until_says 'shop: revision 1 on store 1' dev app status -n shop
+run 1 dev app status
+errs 'flotilla user grant dev push'
 
 case_of 'a user who may only push changes the app'
 version '2 +'
