@@ -423,7 +423,12 @@ static int run_op(lua_State *L, struct lua_cluster *self, struct sync_op *reques
 {
     request->op.timeout_ns = TIMEOUT_S * SECOND;
     request->op.done = sync_op_done;
-    sim_client_send(sim_cluster_client(self->c, CLIENT_OPS), &request->op);
+    /* a node without power is silent, and the client would wait for it until the timeout */
+    struct sim_client *client = sim_cluster_client(self->c, CLIENT_OPS);
+    for (unsigned i = 0; i < sim_cluster_config(self->c)->nodes; i++)
+        if (!sim_cluster_is_up(self->c, sim_client_leader(client)) && sim_cluster_is_up(self->c, i))
+            sim_client_set_leader(client, i);
+    sim_client_send(client, &request->op);
     while (!request->done) /* the operation ends at its timeout at the latest */
         sim_cluster_run(self->c, MS);
     if (request->op.outcome == SIM_CLIENT_DONE)

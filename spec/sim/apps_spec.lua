@@ -158,6 +158,7 @@ it('counts each call once while all leaders die in turn, and repeats that from i
     for _ = 1, 3 do
       local leader = c:leaders('count', nil, 'app')[1]
       c:kill(leader)
+      assert.is_nil(app:get 'other')
       c:run(6)
       c:start(leader)
       c:run(2)
