@@ -5,7 +5,9 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "decode/message.h"
 #include "leader_call.h"
+#include "proto/txnpb.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
 
@@ -145,11 +147,22 @@ struct node_forwards *node_forwards_new(struct node_calls *calls,
     return f;
 }
 
+/* Returns true for a call that may be in tx:wait(), and that its client can repeat. */
+static bool is_repeatable_wait(const struct net_request *request)
+{
+    struct arena arena = { 0 };
+    const PbCallRequest *q =
+        request->method == NET_CALL ? PB_DECODE(CallRequest, request->body, &arena, NULL) : NULL;
+    bool is = q != NULL && q->wait_ms > 0 && q->context != NULL && q->context->client_id != 0;
+    arena_free(&arena);
+    return is;
+}
+
 void node_forwards_end_polls(struct node_forwards *forwards)
 {
     list_for_each_safe(node, &forwards->under_way) {
         struct forwarded *f = container_of(node, struct forwarded, link);
-        if (f->call.served->method->is_long_poll)
+        if (f->call.served->method->is_long_poll || is_repeatable_wait(f->call.request))
             leader_call_cancel(&f->leader);
     }
 }

@@ -26,7 +26,7 @@ struct node_forwards_config {
 /* Creates the state, and lets `calls` forward requests from now on. */
 struct node_forwards *node_forwards_new(struct node_calls *calls,
                                         const struct node_forwards_config *config);
-/* Ends the forwarded long polls, which would delay a stop. Their clients ask another node. */
+/* Ends the forwarded long polls and waiting calls, which would delay a stop. Their clients ask another node. */
 void node_forwards_end_polls(struct node_forwards *forwards);
 /* Ends all forwarded requests, and forwards no more: this node then refuses what it cannot answer itself. NULL is
  * allowed. */

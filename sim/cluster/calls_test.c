@@ -1,0 +1,335 @@
+/* Calls of procedures at moments that random runs seldom hit, or where they cannot tell a right result. */
+#include "sim_cluster/caller.h"
+
+#include "base/msgpack.h"
+#include "command.h"
+
+#include "testing/txn_fixture.inc"
+
+static const char *const app[][2] = {
+    { "procedures/count.lua", "return function(tx, key) return tostring(tx:add(key, 1)) end" },
+    { "procedures/drop.lua", "return function(tx, key) tx:delete(key) return 'dropped' end" },
+    { "procedures/user.lua",
+      "return function(tx, key) tx:get(key) return tx.user or 'nobody' end" },
+    { "procedures/pop.lua", "return function(tx, from)\n"
+                            "  local row = tx:scan { from = from, to = 'y', limit = 1 }[1]\n"
+                            "  if not row then return tx:wait() end\n"
+                            "  tx:delete(row.key)\n"
+                            "  return row.value\n"
+                            "end" },
+    { "procedures/later.lua",
+      "return function(tx, key) tx:schedule(key, '2s', 'ring', key) return 'set' end" },
+    { "procedures/ring.lua", "return function(tx, key) tx:add(key, 1) end" },
+};
+enum { FILES = sizeof app / sizeof *app };
+
+static void push(unsigned count)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "namespace", "tested");
+    struct value *files = value_set(arguments, "files"), *file;
+    value_put_list(files);
+    for (unsigned i = 0; i < count; i++) {
+        value_put_map(file = value_add(files));
+        value_set_text(file, "name", app[i][0]);
+        value_set_text(file, "text", app[i][1]);
+    }
+    struct sim_command *command = sim_command_start(cluster, 0, "app.push", arguments);
+    while (!sim_command_has_ended(command))
+        sim_cluster_run(cluster, 10 * MS);
+    CHECK_STR(command->rc == ERR_OK ? "" : command->error, "");
+    sim_command_free(command);
+    sim_cluster_run(cluster, 500 * MS);
+}
+
+static void start_with_app(void)
+{
+    start();
+    push(FILES);
+}
+
+static unsigned leader_at(char key, struct region_info *info)
+{
+    return leader_of(cluster, bytes_from((uint8_t[]){ 0, 0, 0, NS, key }, 5), info);
+}
+
+/* The key is the home, and the only argument. `client` 0: the call has no number. */
+static PbCallRequest *request(const char *procedure, const char *key, uint64_t client)
+{
+    struct buf arguments = { 0 };
+    struct msgpack_writer w = { .out = &arguments };
+    msgpack_put_list(&w, 1);
+    msgpack_put_str(&w, BYTES(key));
+    uint64_t seq = client != 0 ? region_hlc(node_regions(sim_cluster_node(cluster, 0))) : 0;
+    PbContext *context = PB_NEW(&arena, Context, .client_id = client, .seq = seq);
+    PbCallRequest *q =
+        PB_NEW(&arena, CallRequest, .context = context, .namespace_id = NS, .key = PB_TEXT(key),
+               .procedure = PB_TEXT(procedure), .arguments = pb_copy(&arena, buf_bytes(&arguments)),
+               .wait_ms = 15000);
+    buf_free(&arguments);
+    return q;
+}
+
+/* Like begin(), but at any node, and no time passes. */
+static struct bytes *send_to(unsigned node, const PbCallRequest *q)
+{
+    struct bytes *response = must_have(arena_zalloc(&arena, 1, sizeof *response));
+    struct buf body = { 0 };
+    pb_encode(&body, &q->base);
+    node_ask_assertions(sim_cluster_node(cluster, node), NET_CALL, &body, answered, response);
+    return response;
+}
+
+/* Returns the one text in a result, or the name of the error. */
+static const char *text_of(err_t rc, struct bytes result)
+{
+    struct msgpack_token list, text;
+    if (rc != ERR_OK)
+        return err_name(rc);
+    CHECK(msgpack_next(&result, &list) && msgpack_next(&result, &text) && text.kind == MSGPACK_STR);
+    return memcpy(must_have(arena_zalloc(&arena, 1, text.bytes.len + 1)), text.bytes.data,
+                  text.bytes.len);
+}
+
+static const char *result_of(const struct bytes *response)
+{
+    const PbCallResponse *m = PB_DECODE(CallResponse, wait_for(response), &arena, NULL);
+    return text_of((err_t)m->status->code, from_pb(m->result));
+}
+
+#define CHECK_RESULT(response, expected)                                                           \
+    do {                                                                                           \
+        const char *result = result_of(response);                                                  \
+        CHECK_STR(result, expected);                                                               \
+    } while (0)
+
+static void caller_done(struct sim_caller *caller)
+{
+    caller->done = NULL;
+}
+
+static void start_caller(struct sim_caller *caller, const char *procedure, const char *key,
+                         unsigned node)
+{
+    *caller = (struct sim_caller){ .call = { .ns = NS,
+                                             .procedure = BYTES(procedure),
+                                             .arguments = from_pb(request("", key, 0)->arguments) },
+                                   .timeout_ns = 60 * SECOND,
+                                   .node = node,
+                                   .done = caller_done };
+    sim_caller_start(cluster, 0, caller);
+}
+
+static void end_caller(struct sim_caller *caller, const char *expected)
+{
+    while (caller->done != NULL)
+        sim_cluster_run(cluster, 10 * MS);
+    const char *result = text_of(caller->call.rc, buf_bytes(&caller->call.result));
+    CHECK_STR(result, expected);
+    sim_call_free(&caller->call);
+}
+
+/* ---- Batches ---- */
+
+/* Counts at "c" once. Then lets a batch that counts at "c" and "k" take two seconds. */
+static unsigned begin_slow_batch(struct bytes *responses[2], struct region_info *info)
+{
+    start_with_app();
+    unsigned leader = leader_at('c', info);
+    CHECK_RESULT(send_to(leader, request("count", "c", 1)), "1");
+    sim_world_stall_lane(sim_cluster_world(cluster, leader), ENV_LANE_READ, 2 * SECOND);
+    responses[0] = send_to(leader, request("count", "c", 2));
+    responses[1] = send_to(leader, request("count", "k", 3));
+    sim_cluster_run(cluster, 50 * MS);
+    CHECK(responses[0]->len == 0);
+    return leader;
+}
+
+TEST(batch_runs_again_after_a_split)
+{
+    struct bytes *responses[2];
+    struct region_info info;
+    begin_slow_batch(responses, &info);
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2f", 5)));
+    commit(TXN(ADD("c", 10)), ERR_OK);
+    commit(TXN(ADD("k", 10)), ERR_OK);
+    CHECK_RESULT(responses[0], "12");
+    CHECK_RESULT(responses[1], "11");
+    end_with("c=12 k=11 ");
+}
+
+TEST(batch_runs_again_at_a_new_leader)
+{
+    struct bytes *responses[2];
+    struct region_info info;
+    unsigned leader = begin_slow_batch(responses, &info);
+    CHECK_EQ(region_transfer(node_regions(sim_cluster_node(cluster, leader)), info.id,
+                             info.leader_store % STORES + 1, NULL),
+             ERR_OK);
+    sim_cluster_run(cluster, 500 * MS);
+    commit(TXN(ADD("c", 10)), ERR_OK);
+    CHECK_RESULT(responses[0], "12");
+    CHECK_RESULT(responses[1], "1");
+    end_with("c=12 k=1 ");
+}
+
+TEST(calls_after_a_repeat_in_their_batch_do_not_see_its_writes)
+{
+    struct region_info info;
+    start_with_app();
+    unsigned leader = leader_at('c', &info);
+    PbCallRequest *old = request("count", "c", 1), *twice = request("count", "c", 2);
+    CHECK_RESULT(send_to(leader, old), "1");
+    const PbCallRequest *batch[] = { twice, old, request("count", "c", 0), twice,
+                                     request("count", "c", 3) };
+    const char *expected[] = { "2", "1", "3", "2", "4" };
+    struct bytes *responses[5];
+    for (size_t i = 0; i < 5; i++)
+        responses[i] = send_to(leader, batch[i]);
+    for (size_t i = 0; i < 5; i++)
+        CHECK_RESULT(responses[i], expected[i]);
+    end_with("c=4 ");
+}
+
+TEST(full_disk_refuses_only_the_calls_that_need_space)
+{
+    struct region_info info;
+    uint64_t total, available;
+    start_with_app();
+    commit(TXN(PUT("c", "1"), PUT("d", "1")), ERR_OK);
+    unsigned leader = leader_at('c', &info);
+    CHECK_EQ(env_disk_free(sim_world_env(sim_cluster_world(cluster, leader)), "/store", &available,
+                           &total, NULL),
+             ERR_OK);
+    sim_disk_set_capacity(sim_cluster_disk(cluster, leader), (total - available) * 100 / 97);
+    for (int ms = 0;
+         ms < 20000 && !region_stats(node_regions(sim_cluster_node(cluster, leader)))->disk_full;
+         ms++)
+        sim_cluster_run(cluster, MS);
+    struct bytes *count = send_to(leader, request("count", "c", 1));
+    CHECK_RESULT(send_to(leader, request("drop", "d", 2)), "dropped");
+    CHECK_RESULT(count, "DISK_FULL");
+    sim_disk_set_capacity(sim_cluster_disk(cluster, leader), total);
+    sim_cluster_run(cluster, 10 * SECOND);
+    end_with("c=1 ");
+}
+
+TEST(user_reaches_the_leader_but_a_client_cannot_name_one)
+{
+    start_with_app();
+    for (unsigned node = 0; node <= GATEWAY; node++)
+        for (int has_home = 0; has_home < 2; has_home++) {
+            PbCallRequest *q = request("user", "c", 0);
+            q->user = PB_TEXT("anna");
+            q->key.len = has_home;
+            CHECK_RESULT(send_to(node, q), "anna");
+            struct sim_caller caller;
+            start_caller(&caller, "user", "c", node);
+            sim_caller_cancel(&caller);
+            pb_encode(&caller.body, &q->base);
+            caller.ask.body = buf_bytes(&caller.body);
+            net_ask(caller.env, &caller.ask);
+            end_caller(&caller, "nobody");
+        }
+    end_with("");
+}
+
+/* ---- Waiters ---- */
+
+TEST(waiters_wake_at_once_and_in_their_order)
+{
+    start_with_app();
+    struct bytes *first = begin(NET_CALL, request("pop", "n", 1));
+    struct bytes *second = begin(NET_CALL, request("pop", "n", 2));
+    struct bytes *over_regions = begin(NET_CALL, request("pop", "a", 3));
+    commit(TXN(PUT("c", "x")), ERR_OK);
+    sim_cluster_run(cluster, 100 * MS);
+    CHECK(over_regions->len > 0);
+    commit(TXN(PUT("p", "y")), ERR_OK);
+    sim_cluster_run(cluster, 50 * MS);
+    CHECK(first->len > 0 && second->len == 0);
+    CHECK_RESULT(begin(NET_CALL, request("count", "p", 4)), "1");
+    sim_cluster_run(cluster, 10 * MS);
+    CHECK(second->len > 0);
+    CHECK_RESULT(over_regions, "x");
+    CHECK_RESULT(first, "y");
+    CHECK_RESULT(second, "1");
+    end_with("");
+}
+
+TEST(repeat_of_a_pop_does_not_wait_for_the_next_item)
+{
+    start_with_app();
+    for (const char *const *from = (const char *[]){ "n", "a", NULL }; *from != NULL; from++) {
+        PbCallRequest *q = request("pop", *from, 1);
+        commit(TXN(PUT("p", "x")), ERR_OK);
+        CHECK_RESULT(begin(NET_CALL, q), "x");
+        struct bytes *repeat = begin(NET_CALL, q);
+        CHECK(repeat->len > 0);
+        CHECK_RESULT(repeat, "x");
+    }
+    end_with("");
+}
+
+TEST(waiter_beyond_the_limit_is_refused)
+{
+    struct region_info info;
+    start_with_app();
+    for (unsigned i = 0; i < STORES; i++) {
+        sim_cluster_crash(cluster, i, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(cluster, i)->procedures.waiters = 1;
+    }
+    sim_cluster_run(cluster, 15 * SECOND);
+    unsigned leader = leader_at('n', &info);
+    struct bytes *first = send_to(leader, request("pop", "n", 1));
+    CHECK_RESULT(send_to(leader, request("pop", "n", 2)), "RESOURCE_EXHAUSTED");
+    CHECK_RESULT(send_to(leader, request("count", "p", 3)), "1");
+    CHECK_RESULT(first, "1");
+    struct bytes *third = send_to(leader, request("pop", "n", 4));
+    sim_cluster_run(cluster, SECOND);
+    commit(TXN(PUT("p", "x")), ERR_OK);
+    CHECK_RESULT(third, "x");
+    end_with("");
+}
+
+TEST(graceful_stop_does_not_wait_for_waiters_and_loses_none)
+{
+    struct region_info info;
+    struct sim_caller callers[2];
+    start_with_app();
+    for (const char *const *from = (const char *[]){ "n", "a", NULL }; *from != NULL; from++) {
+        unsigned leader = leader_at(**from, &info);
+        for (size_t i = 0; i < 2; i++)
+            start_caller(&callers[i], "pop", *from, leader);
+        sim_cluster_run(cluster, 200 * MS);
+        sim_cluster_keep_down(cluster, leader);
+        sim_cluster_stop_gracefully(cluster, leader);
+        sim_cluster_run(cluster, 3 * SECOND);
+        CHECK(!sim_cluster_is_up(cluster, leader));
+        CHECK(callers[0].done != NULL);
+        commit(TXN(PUT("p", "x"), PUT("q", "x")), ERR_OK);
+        for (size_t i = 0; i < 2; i++)
+            end_caller(&callers[i], "x");
+        sim_cluster_allow_restart(cluster, leader);
+        sim_cluster_restart_soon(cluster);
+        sim_cluster_run(cluster, 10 * SECOND);
+    }
+    end_with("");
+}
+
+/* ---- Timers ---- */
+
+TEST(timer_waits_for_its_procedure_to_return)
+{
+    start_with_app();
+    CHECK_RESULT(begin(NET_CALL, request("later", "c", 1)), "set");
+    push(FILES - 1);
+    sim_cluster_run(cluster, 10 * SECOND);
+    const char *found = content();
+    CHECK_STR(found, "");
+    push(FILES);
+    sim_cluster_run(cluster, 30 * SECOND);
+    end_with("c=1 ");
+}
+
+TEST_MAIN()
