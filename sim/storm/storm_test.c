@@ -62,6 +62,7 @@ TEST(storm_with_transactions_commits_and_is_the_same_with_a_trace)
     struct storm_result r = result_of(1, /* traced */ false);
     CHECK(r.hash == result_of(1, /* traced */ true).hash);
     CHECK(r.counts.transactions > 100 && r.counts.watched > 0 && r.counts.expiries > 0);
+    CHECK(r.counts.calls > 100 && r.counts.timers > 0);
 }
 
 TEST(storm_damages_and_delays_snapshot_files)
