@@ -4,6 +4,7 @@
 #include "apps.h"
 #include "base/heap.h"
 #include "decode/message.h"
+#include "habits.h"
 #include "procedures.h"
 #include "proto/txnpb.h"
 #include "stats.h"
@@ -22,7 +23,9 @@ struct node_procedures {
     struct map queues;       /* of queue.c, by region and namespace */
     struct list queue_order; /* the same */
     struct list spreads;     /* of spread.c: those that wait */
-    struct map timers;       /* the calls that timers have made, by namespace and key */
+    struct list paused;      /* calls of procedures that keep exceeding their budget */
+    struct procedure_habits habits;
+    struct map timers; /* the calls that timers have made, by namespace and key */
     struct region_observer observer;
     struct env_timer tick;
     uint64_t arrivals;
@@ -38,6 +41,7 @@ struct procedure_call {
     uint32_t ns, retention_s;
     struct bytes home, user;
     bool home_is_final;
+    bool is_admitted;  /* the leader of its home has looked at the habit of its procedure */
     uint64_t id[2];    /* client and number of an exactly-once write; else 0 */
     uint64_t since;    /* the stamp at its arrival */
     uint64_t deadline; /* env_now() */
@@ -79,6 +83,16 @@ void procedure_call_free(struct procedure_call *c);
 /* Counts the call as a waiter, and calls `wake` when its wait must end: by a timer, which may come while it runs.
  * False: it may not wait, and `last` has the error. */
 MUST_USE bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer));
+
+/* Called once, on the leader of the call's home. True: a habit of its procedure has sent it elsewhere than to a batch. */
+bool procedure_follows_habit(struct procedure_call *c);
+/* A call over regions locks its home. So that should be its own first key, and no guess that other calls share. */
+static inline bool procedure_is_home(const struct procedure_call *c, struct bytes first_key)
+{
+    return bytes_equal(c->home, first_key.len > 0 ? first_key : PROCEDURE_FIRST_HOME);
+}
+/* Returns false if this store does not have the region of the call's home. */
+bool procedure_home_region(const struct procedure_call *c, struct region_info *ret);
 
 /* ---- request.c: these end the call, and free it ---- */
 
@@ -127,8 +141,8 @@ void procedure_queues_stop(struct node_procedures *p);
 /* ---- spread.c ---- */
 
 /* Continues a call outside of batches. `keys` (txn_put_key()) are fetched at once. A call without a home only finds
- * that. */
-void procedure_spread(struct procedure_call *c, struct bytes keys);
+ * that. `is_guess`: it may stay in its region; it then goes to a batch after all. */
+void procedure_spread(struct procedure_call *c, struct bytes keys, bool is_guess);
 /* Appends the single keys that the draft's call has read, for procedure_spread(). */
 void procedure_note_keys(const struct txn_draft *draft, struct buf *keys);
 void procedure_spreads_stop(struct node_procedures *p);

@@ -3,12 +3,15 @@
 #include <assert.h>
 
 #include "base/codec.h"
+#include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "txn/queues.h"
 
 enum { NO_ROOM_BACKOFF_MS = 100 };
 #define TIMER_NS (10 * SECOND) /* deadline of a timer's call */
+
+#define PAUSE_NS (2 * SECOND) /* the longest of a call whose procedure keeps exceeding its budget */
 
 /* ---- Calls ---- */
 
@@ -48,6 +51,51 @@ void procedure_call_free(struct procedure_call *c)
     buf_free(&c->locked_key);
     arena_free(&c->arena);
     free(c);
+}
+
+bool procedure_home_region(const struct procedure_call *c, struct region_info *ret)
+{
+    uint8_t room[REGION_KEY_MAX], *at = room;
+    put_u32_be(&at, c->ns);
+    put_bytes(&at, c->home);
+    return region_info_at(c->owner->node->regions, bytes_from(room, (size_t)(at - room)), ret) ==
+           ERR_OK;
+}
+
+/* ---- Habits ---- */
+
+static void pause_ended(struct env_timer *timer)
+{
+    struct procedure_call *c = container_of(timer, struct procedure_call, wait.timer);
+    env_timer_stop(c->owner->node->env, timer);
+    list_remove(&c->link);
+    procedure_enqueue(c);
+}
+
+bool procedure_follows_habit(struct procedure_call *c)
+{
+    struct node_procedures *p = c->owner;
+    struct procedure_habit *habit = procedure_habit_of(&p->habits, c->ns, c->report.procedure);
+    uint64_t now = env_now(p->node->env), half = c->deadline > now ? (c->deadline - now) / 2 : 0;
+    uint64_t max_ns = half < PAUSE_NS ? half : PAUSE_NS;
+    uint64_t pause_ns = procedure_habit_take_pause(habit, now, max_ns);
+    if (pause_ns > max_ns) {
+        procedure_refuse(c, ERR_SERVER_IS_BUSY,
+                         "the last calls of the procedure have all exceeded their budget, so few "
+                         "may run: nothing was done; see flotilla app status",
+                         (struct region_hint){ 0 });
+    } else if (pause_ns > 0) {
+        list_push_back(&p->paused, &c->link);
+        c->wait.timer.fire = pause_ended;
+        env_timer_start(p->node->env, &c->wait.timer, pause_ns);
+    } else if (procedure_habit_spreads(habit)) {
+        buf_clear(&c->locked_key);
+        txn_put_key(&c->locked_key, c->home);
+        procedure_spread(c, buf_bytes(&c->locked_key), /* is_guess */ true);
+    } else {
+        return false;
+    }
+    return true;
 }
 
 /* ---- Waiters ---- */
@@ -115,7 +163,7 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
     must(map_put(&p->timers, timer_name(c), c, NULL));
     c->ns = ns;
     c->retention_s = retention_s;
-    c->home_is_final = true;
+    c->home_is_final = c->is_admitted = true;
     c->deadline = env_now(p->node->env) + TIMER_NS;
     procedure_enqueue(c);
     return true;
@@ -135,6 +183,8 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     *p = (struct node_procedures){ .node = n, .txn = txn, .apps = apps, .stats = stats };
     map_init(&p->timers, storage_ident(n->store)->incarnation); /* unknown to clients */
     list_init(&p->spreads);
+    list_init(&p->paused);
+    p->habits.seed = p->timers.seed;
     procedure_workers_init(&p->workers, n, txn->limits->call.worker_apps);
     procedure_queues_open(p);
     txn->run_timer = run_timer;
@@ -151,6 +201,8 @@ void node_procedures_stop(struct node_procedures *p)
     procedure_workers_close(&p->workers);
     procedure_queues_stop(p);
     procedure_spreads_stop(p);
+    while (!list_empty(&p->paused))
+        pause_ended(&container_of(p->paused.next, struct procedure_call, link)->wait.timer);
 }
 
 void node_procedures_free(struct node_procedures *p)

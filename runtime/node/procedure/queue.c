@@ -7,7 +7,6 @@
  * the batch comes to nothing, so does all that its calls have seen: they run again, and so do all waiters. */
 #include "batch.h"
 
-#include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -138,7 +137,7 @@ static void send_on(struct procedure_call *c)
     } else if (c->last.rc == ERR_CALL_ELSEWHERE) {
         procedure_send_home(c, buf_bytes(&c->locked_key));
     } else if (c->last.rc == ERR_SHORT) {
-        procedure_spread(c, buf_bytes(&c->locked_key));
+        procedure_spread(c, buf_bytes(&c->locked_key), /* is_guess */ false);
     } else if (c->last.rc == ERR_EPOCH_NOT_MATCH) {
         procedure_enqueue(c);
     } else if (c->last.rc == ERR_CANCELLED) {
@@ -369,36 +368,36 @@ static struct procedure_queue *queue_new(struct node_procedures *p, uint64_t reg
     return q;
 }
 
-static err_t find_region(struct procedure_call *c, uint64_t *ret, struct err *e)
+static err_t find_region(struct procedure_call *c, struct region_info *ret, struct err *e)
 {
-    struct region_store *regions = c->owner->node->regions;
     const PbContext *context = c->message != NULL ? c->message->context : PB(Context);
-    uint8_t room[REGION_KEY_MAX], *at = room;
-    struct region_info region;
-    put_u32_be(&at, c->ns);
-    put_bytes(&at, c->home);
     if (c->owner->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
-    if (region_info_at(regions, bytes_from(room, (size_t)(at - room)), &region) != ERR_OK)
+    if (!procedure_home_region(c, ret))
         return err_set(e, ERR_REGION_NOT_FOUND,
                        "no region of this store has the key: refresh the routes");
-    if (!region.leads && context->region_id != 0 && context->region_id != region.id)
+    if (!ret->leads && context->region_id != 0 && context->region_id != ret->id)
         return err_set(e, ERR_EPOCH_NOT_MATCH, "the key is in another region: refresh the routes");
-    *ret = region.id;
-    return region_hlc_check(regions, context->hlc > context->seq ? context->hlc : context->seq, e);
+    return region_hlc_check(c->owner->node->regions,
+                            context->hlc > context->seq ? context->hlc : context->seq, e);
 }
 
 void procedure_enqueue(struct procedure_call *c)
 {
-    uint64_t region = 0;
+    struct region_info region;
     struct err e;
     if (find_region(c, &region, &e) != ERR_OK) {
         procedure_refuse(c, e.code, e.msg, (struct region_hint){ 0 });
         return;
     }
-    c->queue = find(c->owner, region, c->ns);
+    if (region.leads && !c->is_admitted) {
+        c->is_admitted = true;
+        if (procedure_follows_habit(c))
+            return;
+    }
+    c->queue = find(c->owner, region.id, c->ns);
     if (c->queue == NULL)
-        c->queue = queue_new(c->owner, region, c->ns);
+        c->queue = queue_new(c->owner, region.id, c->ns);
     c->queue->calls++;
     list_push_back(&c->queue->arrivals, &c->arrival);
     advance(c->queue);

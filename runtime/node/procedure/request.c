@@ -45,6 +45,9 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
                        : c->wait.began != 0 ? c->wait.began - c->request.began
                                             : now - c->request.began;
     procedure_stats_add(c->owner->stats, report);
+    if (c->message != NULL && report->is_known)
+        procedure_habit_note(procedure_habit_of(&c->owner->habits, c->ns, report->procedure),
+                             report->is_over_regions, rc == ERR_CALL_OVER_BUDGET, report->run_ns);
     if (c->message != NULL)
         reply(c, rc, buf_bytes(&c->last.result), hlc);
     procedure_call_free(c);
@@ -211,7 +214,7 @@ void procedure_handle_call(void *self, const struct node_call *call)
     }
     take_request(c, q);
     if (c->home.len == 0 && !config_is_gateway(&n->config))
-        procedure_spread(c, BYTES(""));
+        procedure_spread(c, BYTES(""), /* is_guess */ false);
     else
         procedure_enqueue(c);
 }

@@ -14,6 +14,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "net/status.h"
+#include "storage/state.h"
 #include "txn/commit.h"
 #include "txn/fetch.h"
 #include "txn/reserve.h"
@@ -43,6 +44,7 @@ struct spread {
     struct procedure_call *call;
     struct list link; /* while it waits */
     uint32_t conflicts;
+    bool is_guess;       /* it has not used a key of another region yet */
     struct buf reserved; /* a key of each region with a reservation (txn_put_key()) */
 
     /* A try. */
@@ -455,18 +457,52 @@ static void fetch(struct spread *s, const struct txn_span *span)
     txn_fetch(c->owner->txn, &f->fetch);
 }
 
+static bool is_in(const struct region_info *region, uint32_t ns, const struct txn_span *span)
+{
+    if (storage_key_compare(ns, span->start, region->start) < 0)
+        return false;
+    if (span->is_key)
+        return region->end_unbounded || storage_key_compare(ns, span->start, region->end) < 0;
+    return region->end_unbounded ||
+           storage_key_compare(span->end.data != NULL ? ns : ns + 1, span->end, region->end) <= 0;
+}
+
+static bool has_stayed_at_home(struct spread *s)
+{
+    const struct procedure_call *c = s->call;
+    struct region_info region;
+    uint32_t reads, writes;
+    const struct txn_span *spans = txn_draft_reads(s->stage.draft, &reads);
+    const struct txn_op *ops = txn_draft_ops(s->stage.draft, &writes);
+    bool has_stayed = procedure_home_region(c, &region);
+    for (uint32_t i = 0; i < reads && has_stayed; i++)
+        has_stayed = is_in(&region, c->ns, &spans[i]);
+    for (uint32_t i = 0; i < writes && has_stayed; i++)
+        has_stayed = is_in(&region, c->ns, &(struct txn_span){ ops[i].key, .is_key = true });
+    return has_stayed;
+}
+
 static void ran(struct procedure_job *job)
 {
     struct spread *s = container_of(job, struct spread, job);
     struct procedure_call *c = s->call;
     err_t rc = c->last.rc;
+    struct bytes first = txn_draft_first_key(s->stage.draft);
+    bool has_wrong_home = c->home.len == 0 ? rc == ERR_CALL_ELSEWHERE
+                                           : s->is_guess && !c->home_is_final &&
+                                                 first.data != NULL && !procedure_is_home(c, first);
+    s->is_guess = s->is_guess && has_stayed_at_home(s);
+    c->report.is_over_regions = c->home.len > 0 && !s->is_guess && !has_wrong_home;
     if (c->owner->stopped) {
         fail(s, ERR_UNAVAILABLE, "the node is stopping: try another");
     } else if (c->is_cancelled || rc == ERR_CANCELLED) {
         fail(s, ERR_CANCELLED, "nothing was done");
-    } else if (c->home.len == 0 && rc == ERR_CALL_ELSEWHERE) {
-        must_append(&c->locked_key, txn_draft_first_key(s->stage.draft));
+    } else if (has_wrong_home) {
+        buf_clear(&c->locked_key);
+        must_append(&c->locked_key, first);
         procedure_send_home(spread_end(s), buf_bytes(&c->locked_key));
+    } else if (s->is_guess) {
+        procedure_enqueue(spread_end(s));
     } else if (rc == ERR_CALL_ELSEWHERE && s->fetches < FETCHES_MAX) {
         fetch(s, &s->missing);
     } else if (rc == ERR_CALL_ELSEWHERE) {
@@ -511,13 +547,14 @@ void procedure_note_keys(const struct txn_draft *draft, struct buf *keys)
             txn_put_key(keys, reads[i].start);
 }
 
-void procedure_spread(struct procedure_call *c, struct bytes keys)
+void procedure_spread(struct procedure_call *c, struct bytes keys, bool is_guess)
 {
     struct spread *s = c->spread = must_malloc(sizeof *s);
-    *s =
-        (struct spread){ .call = c, .job = { .run = run, .done = ran }, .pause.fire = pause_ended };
+    *s = (struct spread){ .call = c,
+                          .is_guess = is_guess,
+                          .job = { .run = run, .done = ran },
+                          .pause.fire = pause_ended };
     list_init(&s->link);
     arena_init(&s->memory, SIZE_MAX, NULL, 0);
-    c->report.is_over_regions = c->home.len > 0;
     begin_try(s, keys);
 }

@@ -1,0 +1,44 @@
+#include "habits.h"
+
+#include "base/duration.h"
+#include "base/map.h"
+
+#define RUN_NS_MAX (10 * MS) /* of a run that counts: a busy machine makes it seem longer */
+
+enum {
+    IN_A_ROW = 4, /* calls that make a habit */
+    SPACING = 20, /* a procedure that always exceeds its budget gets this fraction of a core */
+};
+
+struct procedure_habit *procedure_habit_of(struct procedure_habits *all, uint32_t ns,
+                                           struct bytes procedure)
+{
+    uint64_t hash = map_hash_bytes(procedure, all->seed + ns);
+    struct procedure_habit *h = &all->of[hash % PROCEDURE_HABITS];
+    if (h->hash != hash)
+        *h = (struct procedure_habit){ .hash = hash };
+    return h;
+}
+
+void procedure_habit_note(struct procedure_habit *h, bool has_spread, bool has_overrun,
+                          uint64_t run_ns)
+{
+    h->spreads = has_spread ? h->spreads + (h->spreads < IN_A_ROW) : 0;
+    h->overruns = has_overrun ? h->overruns + (h->overruns < IN_A_ROW) : 0;
+    h->run_ns = run_ns < RUN_NS_MAX ? run_ns : RUN_NS_MAX;
+}
+
+bool procedure_habit_spreads(const struct procedure_habit *h)
+{
+    return h->spreads == IN_A_ROW;
+}
+
+uint64_t procedure_habit_take_pause(struct procedure_habit *h, uint64_t now, uint64_t max_ns)
+{
+    if (h->overruns < IN_A_ROW)
+        return 0;
+    uint64_t pause_ns = h->next_at > now ? h->next_at - now : 0;
+    if (pause_ns <= max_ns)
+        h->next_at = now + pause_ns + SPACING * h->run_ns;
+    return pause_ns;
+}
