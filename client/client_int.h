@@ -140,6 +140,7 @@ struct client_op {
     struct {
         enum client_home home;
         uint64_t wait_until; /* 0: the call has not waited yet */
+        uint64_t place;      /* in the line of waiters; 0: none */
     } call;
     /* Called once with the result. The library frees the operation afterwards. */
     void (*finish)(struct client_op *op, const struct client_reply *reply);

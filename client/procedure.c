@@ -28,7 +28,7 @@ enum {
     PLACES_MAX = 16, /* arguments that are looked for in a home */
     DIGITS_ROOM = 24,
     HOME_ROOM = 128,  /* a longer home moves the request to larger memory */
-    TAIL_FIELDS = 16, /* bytes of the tail besides the home */
+    TAIL_FIELDS = 32, /* bytes of the tail besides the home */
     SLICE_MS = 3000,
     GRACE_MS = 2000, /* after the timeout of a wait, for the response that says so */
     ENDED = 1,       /* `wait_until` after flotilla_end_waits() */
@@ -222,6 +222,7 @@ void client_call_encode_tail(struct client_op *op, uint64_t now)
     pb_put_u64(&at, PB_CALL_REQUEST_HOME_IS_FINAL,
                op->doubtful || op->call.home > CLIENT_HOME_GUESSED);
     pb_put_u64(&at, PB_CALL_REQUEST_WAIT_MS, wait_ms < SLICE_MS ? wait_ms : SLICE_MS);
+    pb_put_u64(&at, PB_CALL_REQUEST_PLACE, op->call.place);
     op->tail_len = (uint32_t)(at - client_op_tail(op));
 }
 
@@ -307,6 +308,7 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
     if (reply->code == FLOTILLA_CALL_ELSEWHERE) {
         go_home(f, op, client_message_bytes(reply->body, PB_CALL_RESPONSE_HOME));
     } else if (reply->code == FLOTILLA_CALL_WAITS) {
+        op->call.place = client_message_u64(reply->body, PB_CALL_RESPONSE_PLACE);
         go_on_waiting(f, op, has_stamp, reply->backoff_ms);
     } else if (reply->code == FLOTILLA_UNIMPLEMENTED) {
         client_op_fail(f, op, reply->code, CLIENT_NO_BACKOFF,

@@ -20,7 +20,7 @@ void sim_call_encode(struct sim_call *call, struct buf *body)
     PB_ENCODE(body, PB(CallRequest, .context = context, .namespace_id = call->ns,
                        .key = to_pb(buf_bytes(&call->home)), .procedure = to_pb(call->procedure),
                        .arguments = to_pb(call->arguments), .home_is_final = call->home_is_final,
-                       .wait_ms = call->wait_ms));
+                       .wait_ms = call->wait_ms, .place = call->place));
 }
 
 static bool is_passing(err_t rc)
@@ -57,6 +57,7 @@ enum sim_call_next sim_call_take(struct sim_call *call, err_t rc, struct bytes r
     const PbStatus *status = r->status != NULL ? r->status : PB_NEW(&arena, Status);
     call->rc = rc;
     call->hlc = r->hlc;
+    call->place = r->place != 0 ? r->place : call->place;
     call->backoff_ms = rc == ERR_CALL_WAITS ? 0 : BACKOFF_MS;
     if (status->detail_case == FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS)
         call->backoff_ms = status->backoff_ms;

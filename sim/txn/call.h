@@ -28,6 +28,7 @@ struct sim_call {
     err_t rc;
     struct buf result;
     uint64_t hlc;
+    uint64_t place;
     uint32_t backoff_ms;
 };
 void sim_call_free(struct sim_call *call);

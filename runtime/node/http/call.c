@@ -430,9 +430,18 @@ static bool watch_goes_on(struct http_call *call, struct bytes response)
     return true;
 }
 
-static bool call_goes_on(const struct http_call *call, err_t rc)
+static bool call_goes_on(struct http_call *call, struct bytes response)
 {
-    return rc == ERR_CALL_WAITS && wait_left_ms(call) > 0 && !http_conn_has_ended(call->fd);
+    struct pb_field f;
+    if (net_status_of(response).code != ERR_CALL_WAITS || wait_left_ms(call) == 0 ||
+        http_conn_has_ended(call->fd))
+        return false;
+    while (pb_next(&response, &f))
+        if (f.number == PB_CALL_RESPONSE_PLACE && !call->has_place) {
+            pb_append_u64(&call->message, PB_CALL_REQUEST_PLACE, f.value);
+            call->has_place = true;
+        }
+    return true;
 }
 
 /* Retries what the client library would retry, except writes whose result is unknown. */
@@ -451,7 +460,7 @@ static void data_answered(void *user, struct bytes response)
         env_timer_start(env, &call->retry, pause);
     else if (is_watch(call) && watch_goes_on(call, response))
         env_timer_start(env, &call->retry, 0);
-    else if (call_goes_on(call, net_status_of(response).code))
+    else if (call_goes_on(call, response))
         env_timer_start(env, &call->retry, net_status_of(response).backoff_ms * MS);
     else if (fits)
         answered(call, response);

@@ -158,6 +158,7 @@ struct http_call {
     bool was_checked;       /* http_call_check() was called */
     struct env_timer retry; /* runs between two attempts */
     unsigned retries;
+    bool has_place; /* `message` has the place of a waiter */
     struct http_caller caller;
     struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */
 };

@@ -28,7 +28,7 @@ struct node_procedures {
     struct map timers; /* the calls that timers have made, by namespace and key */
     struct region_observer observer;
     struct env_timer tick;
-    uint64_t arrivals;
+    uint64_t last_place;
     uint32_t waiters, polls;
     bool stopped;
 };
@@ -55,9 +55,10 @@ struct procedure_call {
 
     struct procedure_queue *queue; /* NULL: it is in none */
     struct spread *spread;         /* NULL: spread.c does not have it */
-    struct heap_node turn;         /* `due` is its number in the order of arrivals */
-    struct list arrival, link;     /* in lists of its queue; of its batch */
-    uint32_t command;              /* its last one in the batch, from 1; 0: none */
+    struct heap_node
+        turn; /* `due` is its place in line: about `since`, so other leaders can use it */
+    struct list arrival, link; /* in lists of its queue; of its batch */
+    uint32_t command;          /* its last one in the batch, from 1; 0: none */
 
     struct procedure_wait {
         uint64_t until, began;           /* env_now(); `began` 0: it is not counted as a waiter */
@@ -84,7 +85,7 @@ void procedure_call_free(struct procedure_call *c);
  * False: it may not wait, and `last` has the error. */
 MUST_USE bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer));
 
-/* Called once, on the leader of the call's home. True: a habit of its procedure has sent it elsewhere than to a batch. */
+/* Called once, on the leader of the call's home. True: the habit of its procedure keeps it out of the batch. */
 bool procedure_follows_habit(struct procedure_call *c);
 /* A call over regions locks its home. So that should be its own first key, and no guess that other calls share. */
 static inline bool procedure_is_home(const struct procedure_call *c, struct bytes first_key)

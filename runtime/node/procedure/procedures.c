@@ -20,8 +20,8 @@ struct procedure_call *procedure_call_new(struct node_procedures *p)
     struct procedure_call *c = must_malloc(sizeof *c);
     memset(c, 0, offsetof(struct procedure_call, room));
     c->owner = p;
-    c->turn.due = ++p->arrivals;
     c->since = region_hlc(p->node->regions);
+    c->turn.due = p->last_place = c->since > p->last_place ? c->since : p->last_place + 1;
     list_init(&c->arrival);
     list_init(&c->link);
     arena_init(&c->arena, PB_ARENA_BYTES_MAX, c->room, sizeof c->room);
