@@ -19,6 +19,12 @@ version() { echo "return function() return $1 end" >"$shop/procedures/version.lu
 
 case_of 'an app that does not load is refused, and leaves no namespace'
 run 0 "$f" app new "$shop"
+if command -v busted >/dev/null; then
+    run 0 "$f" app test "$shop"
+    says '2 successes'
+else
+    echo 'SKIP: busted is missing, so the spec of a new app was not run'
+fi
 version '1 +'
 run 1 "$f" app check "$shop"
 errs 'procedures/version.lua:1:'
@@ -56,6 +62,11 @@ for words in "push $shop" "diff $shop" "pull $tmp/no" history rollback nodes sta
     errs 'flotilla user grant dev push -n other'
 done
 run 1 web app pull "$tmp/no" -n shop
+run 0 web call -n shop version
+is 1
+run 3 web kv get -n shop key
+run 3 dev call -n shop version
+errs 'flotilla user grant dev call -n shop'
 until_says 'shop: revision 1 on store 1' dev app status -n shop
 run 1 dev app status
 errs 'flotilla user grant dev push'
@@ -92,6 +103,8 @@ for name in shop copy; do
     run 0 anna app diff "$shop" -n $name
     run 0 anna app history -n $name
     says 'restored from a backup'
+    run 0 anna call -n $name version
+    is 2
 done
 for user in dev web anna; do run 0 anna user remove $user; done
 run 0 anna restore "$tmp/backup" --users

@@ -1,0 +1,229 @@
+/* Revisions of apps, and how they reach the stores (node/procedure/apps.h). Each revision returns its number. */
+#include "sim_cluster/cluster.h"
+
+#include "base/codec.h"
+#include "base/container.h"
+#include "base/pb.h"
+#include "base/test.h"
+#include "caller.h"
+#include "command.h"
+#include "pd/revisions.h"
+#include "region/region.h"
+#include "sim_cluster/replicas.h"
+#include "testing/namespace_fixture.inc"
+
+enum { STORES = 4, GATEWAY = STORES };
+#define FIRST_KEY bytes_from("\0\0\0\2", 4) /* of namespace NS */
+
+/* Runs a command on the gateway, and returns its result, which the caller frees. NULL: it has failed. */
+static struct value *try_command(struct sim_cluster *c, const char *name, const char *json)
+{
+    struct value *arguments = NULL, *result = NULL;
+    struct err e = { 0 };
+    CHECK_OK(value_from_json(BYTES(json), &arguments, &e), e);
+    struct sim_command *command = sim_command_start(c, GATEWAY, name, arguments);
+    while (!sim_command_has_ended(command))
+        sim_cluster_run(c, MS);
+    if (command->rc == ERR_OK && command->result != NULL)
+        value_put_copy(result = value_new(VALUE_NIL), command->result);
+    sim_command_free(command);
+    return result;
+}
+
+static void push(struct sim_cluster *c, unsigned revision)
+{
+    char json[300];
+    snprintf(json, sizeof json,
+             "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
+             "\"text\":\"return function(tx) tx:add('n', 1) return %u end\"}]}",
+             revision);
+    struct value *result = try_command(c, "app.push", json);
+    CHECK_EQ(value_get_u64(result, "revision", 0), revision);
+    value_free(result);
+}
+
+/* Waits as `flotilla app push` does. Returns the number of stores that have the revision. */
+static unsigned wait_for_stores(struct sim_cluster *c, unsigned revision)
+{
+    for (int tries = 0;; tries++, sim_cluster_run(c, 20 * MS)) {
+        struct value *history = try_command(c, "app.history", "{\"namespace\":\"tested\"}");
+        const struct value *nodes = value_get(history, "nodes");
+        unsigned loaded = 0, down = 0;
+        for (size_t i = 0; nodes != NULL && i < nodes->count; i++) {
+            bool has = value_get_u64(&nodes->items[i], "revision", 0) >= revision;
+            loaded += has;
+            down += !has && !value_get_bool(&nodes->items[i], "is_up", true);
+        }
+        value_free(history);
+        if (loaded + down == STORES)
+            return loaded;
+        CHECK(tries < 1000);
+    }
+}
+
+struct call {
+    struct sim_caller caller;
+    bool has_ended;
+};
+
+static void call_ended(struct sim_caller *caller)
+{
+    container_of(caller, struct call, caller)->has_ended = true;
+}
+
+static void begin_call(struct sim_cluster *c, struct call *x, uint64_t timeout_ns)
+{
+    *x = (struct call){ .caller = { .call = { .ns = NS, .procedure = BYTES("number") },
+                                    .timeout_ns = timeout_ns,
+                                    .node = GATEWAY,
+                                    .done = call_ended } };
+    sim_caller_start(c, /* client */ 0, &x->caller);
+}
+
+/* Returns the revision that has run, or minus the error. */
+static int end_call(struct sim_cluster *c, struct call *x)
+{
+    for (unsigned ms = 0; !x->has_ended; ms++, sim_cluster_run(c, MS))
+        CHECK(ms < 100000);
+    int ret = x->caller.call.rc == ERR_OK ? x->caller.call.result.data[1] : -(int)x->caller.call.rc;
+    sim_call_free(&x->caller.call);
+    return ret;
+}
+
+static int call(struct sim_cluster *c, uint64_t timeout_ns)
+{
+    struct call x;
+    begin_call(c, &x, timeout_ns);
+    return end_call(c, &x);
+}
+
+/* Gives the namespace a region of its own, of which the PD leader has no replica. */
+static struct sim_cluster *start(uint64_t seed, unsigned *leader)
+{
+    struct sim_cluster *c = start_with_gateway(seed, STORES, "txn:30");
+    struct region_info region;
+    CHECK(replicas_split_at(c, FIRST_KEY));
+    sim_cluster_run(c, 10 * SECOND);
+    for (int tries = 0; region_info_at(node_regions(sim_cluster_node(c, wait_for_leader(c))),
+                                       FIRST_KEY, &region) == ERR_OK;
+         tries++) {
+        char json[100];
+        unsigned pd = wait_for_leader(c), spare = 0;
+        CHECK(tries < 10);
+        while (region_info_at(node_regions(sim_cluster_node(c, spare)), FIRST_KEY,
+                              &(struct region_info){ 0 }) == ERR_OK)
+            CHECK(++spare < STORES);
+        snprintf(json, sizeof json, "{\"id\":%u,\"from\":%u,\"to\":%u}", (unsigned)region.id,
+                 pd + 1, spare + 1);
+        value_free(try_command(c, "region.move", json));
+        sim_cluster_run(c, 10 * SECOND);
+    }
+    CHECK(replicas_find_leader(c, FIRST_KEY, leader));
+    return c;
+}
+
+/* The store goes on leading its region. */
+static void cut_from_pd_leader(struct sim_cluster *c, unsigned node)
+{
+    unsigned pd = wait_for_leader(c);
+    sim_cluster_cut_link(c, node, pd);
+    sim_cluster_cut_link(c, pd, node);
+}
+
+TEST(a_push_fails_no_call_and_no_old_code_runs_after_it)
+{
+    unsigned leader;
+    struct call during[20];
+    struct sim_cluster *c = start(1, &leader);
+    CHECK_EQ(call(c, SECOND), -ERR_NOT_FOUND);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    for (unsigned revision = 2; revision < 6; revision++) {
+        push(c, revision);
+        for (unsigned i = 0; i < 20; i++, sim_cluster_run(c, MS / 2))
+            begin_call(c, &during[i], SECOND);
+        CHECK_EQ(wait_for_stores(c, revision), STORES);
+        CHECK_EQ(call(c, SECOND), revision);
+        for (unsigned i = 0; i < 20; i++)
+            CHECK(end_call(c, &during[i]) >= (int)revision - 1);
+    }
+    sim_cluster_free(c);
+}
+
+TEST(a_store_that_is_cut_off_stops_calls_before_a_push_can_end_without_it)
+{
+    unsigned leader, still;
+    struct sim_cluster *c = start(2, &leader);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    cut_from_pd_leader(c, leader);
+    sim_cluster_run(c, 5 * SECOND);
+    CHECK_EQ(call(c, SECOND), 1);
+    push(c, 2);
+    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
+    CHECK(call(c, SECOND) < 0);
+    CHECK(replicas_find_leader(c, FIRST_KEY, &still) && still == leader);
+    sim_cluster_restore_links(c);
+    CHECK_EQ(call(c, 10 * SECOND), 2);
+    sim_cluster_free(c);
+}
+
+TEST(a_store_that_has_missed_the_first_push_does_not_deny_the_app)
+{
+    unsigned leader;
+    struct call waiting;
+    struct sim_cluster *c = start(3, &leader);
+    cut_from_pd_leader(c, leader);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES - 1);
+    begin_call(c, &waiting, 20 * SECOND);
+    sim_cluster_run(c, 3 * SECOND);
+    sim_cluster_restore_links(c);
+    CHECK_EQ(end_call(c, &waiting), 1);
+    sim_cluster_free(c);
+}
+
+TEST(revisions_outlast_the_pd_leader_and_a_restart_of_all_stores)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(4, &leader);
+    unsigned first_pd = wait_for_leader(c);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    sim_cluster_keep_down(c, first_pd);
+    sim_cluster_crash(c, first_pd, SIM_CRASH_RANDOM, SECOND);
+    for (int i = 0; i < 30; i++, sim_cluster_run(c, 500 * MS))
+        CHECK_EQ(call(c, 500 * MS), 1);
+    push(c, 2);
+    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
+    for (unsigned node = 0; node < STORES; node++)
+        sim_cluster_crash(c, node, SIM_CRASH_RANDOM, SECOND);
+    sim_cluster_allow_restart(c, first_pd);
+    sim_cluster_restart_soon(c);
+    CHECK_EQ(call(c, 60 * SECOND), 2);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_EQ(wait_for_stores(c, 2), STORES);
+    sim_cluster_free(c);
+}
+
+TEST(an_app_goes_with_its_namespace)
+{
+    unsigned leader;
+    struct value last = { 0 };
+    struct err e = { 0 };
+    struct sim_cluster *c = start(5, &leader);
+    push(c, 1);
+    value_free(try_command(c, "app.rollback", "{\"namespace\":\"tested\",\"to\":0}"));
+    CHECK_EQ(wait_for_stores(c, 2), STORES);
+    CHECK_EQ(call(c, SECOND), -ERR_NOT_FOUND);
+    push(c, 3);
+    value_free(try_command(c, "namespace.drop", "{\"name\":\"tested\"}"));
+    sim_cluster_run(c, 5 * SECOND);
+    struct pd *pd = node_pd(sim_cluster_node(c, wait_for_leader(c)));
+    CHECK_OK(pd_revisions_get(pd, NS, PD_IN_FORCE, &last, &e), e);
+    CHECK_EQ(pd_revision_number(&last), 0);
+    value_put_nil(&last);
+    sim_cluster_free(c);
+}
+
+TEST_MAIN()
