@@ -25,7 +25,7 @@ until_does "$f" namespace create work --mode txn
 cp -r examples/apps/queue "$tmp/app"
 run 0 "$f" app push "$tmp/app" -n work
 : >"$tmp/clients"
-start clients tests/work_queue.py "$RANDOM" "${QUEUE_PAUSE:-0.01}"
+start clients tests/queue_workers.py "$RANDOM" "${QUEUE_PAUSE:-0.01}"
 clients=$!
 clients_go_on
 

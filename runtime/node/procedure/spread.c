@@ -66,6 +66,11 @@ struct spread {
 
 static void begin_try(struct spread *s, struct bytes keys);
 
+static bool reserves(const struct spread *s)
+{
+    return s->conflicts >= s->call->owner->txn->limits->call.conflicts;
+}
+
 static void end_try(struct spread *s)
 {
     for (struct fetched *f = s->fetched; f != NULL; f = f->next)
@@ -233,6 +238,7 @@ static void commit(struct spread *s)
         .origin = &s->origin,
         .since = c->since,
         .newest = s->stage.limits.now,
+        .is_patient = reserves(s),
         .outcome = c->message != NULL ? c->last.rc : ERR_OK, /* a timer that fails writes too */
         .result = procedure_recorded_result(c),
         .ended = committed
@@ -439,11 +445,10 @@ static void note_reservation(struct spread *s, const struct txn_span *span)
 static void fetch(struct spread *s, const struct txn_span *span)
 {
     struct procedure_call *c = s->call;
-    bool reserves = s->conflicts >= c->owner->txn->limits->call.conflicts;
     struct fetched *f = allocate(s, 1, sizeof *f + span->start.len + span->end.len);
     *f = (struct fetched){ .fetch = { .ns = c->ns,
                                       .span = txn_span_copy(span, (uint8_t *)(f + 1)),
-                                      .since = reserves ? c->since : 0,
+                                      .since = reserves(s) ? c->since : 0,
                                       .draft = s->stage.draft,
                                       .deadline = c->deadline,
                                       .done = fetch_done },
@@ -452,7 +457,7 @@ static void fetch(struct spread *s, const struct txn_span *span)
     s->fetched = f;
     s->fetches++;
     s->running++;
-    if (reserves)
+    if (reserves(s))
         note_reservation(s, span);
     txn_fetch(c->owner->txn, &f->fetch);
 }

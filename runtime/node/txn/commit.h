@@ -17,7 +17,9 @@ struct txn_call {
     struct txn_request request;
     const struct net_request *origin; /* its deadline and trace id count */
     uint64_t since, newest;           /* as below */
-    err_t outcome;                    /* these two are recorded if the checks hold */
+    bool
+        is_patient; /* false: a lock is a conflict too, because its holder probably changes what was read */
+    err_t outcome; /* these two are recorded if the checks hold */
     struct bytes result;
     /* `recorded` NULL: this request has recorded nothing, unless `rc` is ERR_UNDETERMINED. ERR_CONFLICT: a check has
      * failed. */

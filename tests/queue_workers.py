@@ -1,6 +1,6 @@
 """The producers and workers of tests/work_queue.sh.
 
-    work_queue.py SEED PAUSE
+    queue_workers.py SEED PAUSE
 
 No call may fail: the timeout outlasts every fault. So the answers must account for each job and
 each of its attempts. Prints a line whenever every producer and the workers have made progress, and
