@@ -292,6 +292,22 @@ TEST(waiter_beyond_the_limit_is_refused)
     end_with("");
 }
 
+TEST(waiter_without_room_on_its_connection_is_told_to_pause)
+{
+    start_with_app();
+    struct bytes *last = NULL;
+    for (uint64_t client = 1; client <= 520;
+         client++) { /* a store parks 512 calls of another node */
+        last = send_to(GATEWAY, request("pop", "n", client));
+        sim_cluster_run(cluster, 3 * MS);
+    }
+    struct net_status status = net_status_of(wait_for(last));
+    CHECK_EQ(status.code, ERR_CALL_WAITS);
+    CHECK_EQ(status.backoff_ms, 100);
+    sim_cluster_run(cluster, 20 * SECOND);
+    end_with("");
+}
+
 TEST(graceful_stop_does_not_wait_for_waiters_and_loses_none)
 {
     struct region_info info;
