@@ -439,6 +439,26 @@ TEST(a_call_over_its_budget_does_not_harm_the_next)
     finish(&f);
 }
 
+TEST(recursion_through_c_functions_ends_before_the_stack_of_the_thread)
+{
+    struct fixture f = { 0 };
+    expect(
+        &f,
+        "local t = {} setmetatable(t, { __index = function() tx:put('a', '', { lease = t }) end })"
+        "return t.key",
+        ERR_CALL_OVER_BUDGET, "nested too deep");
+    expect(&f,
+           "tx:put('a', 'x') local _, e = pcall(tx.add, tx, 'a', 1)"
+           "return setmetatable({}, { __index = getmetatable(e).__tostring }).code",
+           ERR_CALL_OVER_BUDGET, "nested too deep");
+    /* a call over its budget ends each pcall() that it is in with an error, which is slow */
+    ok(&f, "local depth = 0 local function f() depth = depth + 1 pcall(f) end f()"
+           "assert(depth >= 100 and depth <= 2000, depth)");
+    ok(&f, "assert(select('#', pcall(function(...) return ... end, nil, nil)) == 3)"
+           "assert(select(2, pcall(error, tx)) == tx and not pcall(nil) and not pcall(pcall))");
+    finish(&f);
+}
+
 TEST(check_names_file_and_line)
 {
     static const char *const cases[][3] = {

@@ -108,6 +108,16 @@ static int l_require(lua_State *L)
     return 1;
 }
 
+/* Lua's own pcall() nests 16,000 deep, and a call over its budget takes microseconds to leave each level. */
+static int l_pcall(lua_State *L)
+{
+    luaL_checkany(L, 1);
+    script_limit_check_depth(L);
+    lua_pushboolean(L, lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0) == 0);
+    lua_insert(L, 1);
+    return lua_gettop(L);
+}
+
 /* log() and print(): one line, with spaces between the values. */
 static int l_log(lua_State *L)
 {
@@ -141,7 +151,7 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
     static const char *const libraries[] = { "bit",    "coroutine", "json", "math",
                                              "string", "table",     "_G" };
     static const luaL_Reg functions[] = {
-        { "require", l_require }, { "log", l_log }, { "print", l_log }, { 0 }
+        { "require", l_require }, { "pcall", l_pcall }, { "log", l_log }, { "print", l_log }, { 0 }
     };
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     luaL_setfuncs(L, functions, 0);

@@ -26,6 +26,7 @@ static void leave(lua_State *L, struct script_app *app, err_t rc)
 
 static int l_error_text(lua_State *L)
 {
+    script_limit_check_depth(L);
     lua_getfield(L, 1, "code");
     lua_pushliteral(L, ": ");
     lua_getfield(L, 1, "message");
@@ -152,6 +153,7 @@ static struct txn_lease lease_at(lua_State *L, int index)
 {
     if (!lua_istable(L, index))
         script_app_raise(L, "a lease is a table { key = ..., token = ... }");
+    script_limit_check_depth(L); /* __index may call this method again */
     lua_getfield(L, index, "key");
     lua_getfield(L, index, "token");
     struct txn_lease lease = { text_at(L, -2, "a lease's key"),
