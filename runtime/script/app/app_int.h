@@ -86,6 +86,8 @@ void script_app_unpack(lua_State *L, struct bytes *in);
 void script_app_mark_map(lua_State *L);
 /* Pushes a list of { key, value, version }. */
 void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t count);
+/* Such a row gets its version when that is read. Call this before you list the fields of the value at `index`. */
+void script_app_complete_row(lua_State *L, int index);
 
 /* ---- json.c ---- */
 

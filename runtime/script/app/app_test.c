@@ -203,6 +203,9 @@ TEST(scans_take_the_options_of_the_client)
            "tx:put('a', 'x') rows[1].key = 'renamed'\n"
            "assert(rows[1].value == 'A' and rows[1].version == v and rows[1].other == nil)\n"
            "assert(json.decode(json.encode(rows))[2].version == v and tx:scan()[1].version == 0)");
+    ok(&f,
+       "local copy = {} for k, v in pairs(tx:scan()[2]) do copy[k] = v end\n"
+       "assert(copy.version == tx:scan()[2].version and next(tx:scan()[2], 'value') == 'version')");
     fails(&f, "tx:scan{ prefx = 'a' }", "the options are prefix, from");
     fails(&f, "tx:scan{ limit = -1 }", "limit must be");
     fails(&f, "tx:scan{ from = 'b', to = 'a' }", "swap");

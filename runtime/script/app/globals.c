@@ -118,6 +118,14 @@ static int l_pcall(lua_State *L)
     return lua_gettop(L);
 }
 
+/* pairs() and next(). The upvalue is the sandbox's function, which has none. */
+static int l_list_fields(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    script_app_complete_row(L, 1);
+    return lua_tocfunction(L, lua_upvalueindex(1))(L);
+}
+
 /* log() and print(): one line, with spaces between the values. */
 static int l_log(lua_State *L)
 {
@@ -155,6 +163,12 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
     };
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     luaL_setfuncs(L, functions, 0);
+    for (int i = 0; i < 2; i++) {
+        const char *name = i == 0 ? "pairs" : "next";
+        lua_getglobal(L, name);
+        lua_pushcclosure(L, l_list_fields, 1);
+        lua_setglobal(L, name);
+    }
     script_integer_open(L, app);
     script_app_json_open(L);
     lua_setglobal(L, "json");

@@ -37,6 +37,14 @@ static int l_row_version(lua_State *L)
     return 1;
 }
 
+void script_app_complete_row(lua_State *L, int index)
+{
+    int top = lua_gettop(L);
+    if (luaL_getmetafield(L, index, "__index") && lua_tocfunction(L, -1) == l_row_version)
+        lua_getfield(L, index, "version");
+    lua_settop(L, top);
+}
+
 void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t count)
 {
     lua_createtable(L, (int)count, 0);
@@ -85,8 +93,7 @@ static size_t survey(lua_State *L, int index, bool *is_list)
     int top = lua_gettop(L);
     size_t count = 0;
     lua_Number highest = 0;
-    if (luaL_getmetafield(L, index, "__index") && lua_tocfunction(L, -1) == l_row_version)
-        lua_getfield(L, index, "version");
+    script_app_complete_row(L, index);
     for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1), count++) {
         lua_Number key = lua_type(L, -2) == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
         highest = key >= 1 && key == floor(key) ? fmax(highest, key) : INFINITY;
