@@ -16,12 +16,11 @@ local function app_of(given)
   }
 end
 
---- Makes a new revision. Fails unless every store that is up runs it.
+--- Fails unless every store that is up runs the revision.
 ---@param app kv.Subject
----@param verb string
----@param arguments table
-local function commit(app, verb, arguments)
-  local number, nodes = history.commit(app, verb, arguments)
+---@param number integer
+---@param nodes kv.Spread
+local function check_spread(app, number, nodes)
   for _, id in ipairs(nodes.behind) do cli.warn('store %s has not loaded it yet: its log may say why', id) end
   if nodes.behind[1] or not nodes.loaded[1] then
     cli.fail(cli.NO, 'revision %d is saved, but stores may still run the one before: see flotilla app nodes -n %s', number, app.namespace)
@@ -35,7 +34,9 @@ function changes.push(given, words)
   local files = history.read_pushable(app, words[1], 'keep data in keys')
   local old = cli.call('app.revision', { namespace = app.namespace, may_be_new = true })
   if old.is_new then cli.primitive('check_app', { files = files }) end -- a refused push must leave no namespace
-  if not history.announce(old, { files = files, params = {} }, true) then return end
+  if not history.announce(old, { files = files, params = {} }, true) then -- a push that has failed may be repeated
+    return check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
+  end
   if cli.is_interactive() and not given.yes then
     local question = old.is_new and 'Create the namespace %s on %s, and push this?' or 'Push this to the namespace %s on %s?'
     history.ask(question:format(app.namespace, cli.endpoint), 'nothing was pushed')
@@ -44,7 +45,8 @@ function changes.push(given, words)
     cli.call('namespace.create', { name = app.namespace, mode = 'txn' })
     cli.note(('created  the namespace %s, with the mode txn\n'):format(app.namespace))
   end
-  commit(app, 'app.push', { namespace = app.namespace, files = files, base = old.revision, message = given.message })
+  local arguments = { namespace = app.namespace, files = files, base = old.revision, message = given.message }
+  check_spread(app, history.commit(app, 'app.push', arguments))
 end
 
 ---@param given table
@@ -54,7 +56,8 @@ function changes.rollback(given)
   if not given.to and old.back == 0 and old.files then
     cli.fail(cli.NO, 'there is no earlier app to return to; --to 0 leaves the namespace without one')
   end
-  commit(app, 'app.rollback', { namespace = app.namespace, to = given.to, base = old.revision, message = given.message })
+  local arguments = { namespace = app.namespace, to = given.to, base = old.revision, message = given.message }
+  check_spread(app, history.commit(app, 'app.rollback', arguments))
 end
 
 ---@param given table

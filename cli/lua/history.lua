@@ -23,7 +23,7 @@ local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
 ---@param subject kv.Subject
 ---@param number integer
 ---@return kv.Spread
-local function wait_for_nodes(subject, number)
+function history.wait_for_nodes(subject, number)
   local nodes
   for _ = 1, history.POLLS do
     nodes = { loaded = {}, behind = {}, down = {}, too_old = {} }
@@ -44,7 +44,7 @@ end
 ---@return integer number, kv.Spread
 function history.commit(subject, verb, arguments)
   local number = cli.call(verb, arguments).revision
-  local result, change = wait_for_nodes(subject, number), ''
+  local result, change = history.wait_for_nodes(subject, number), ''
   for _, row in ipairs(cli.ask(subject.noun .. '.history', { namespace = subject.namespace }) or {}) do
     change = row.revision == number and ': ' .. row.change or change
   end

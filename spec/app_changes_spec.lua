@@ -1,0 +1,32 @@
+-- `flotilla app push`, with a cluster that only answers.
+describe('a push of the files that are in force', function()
+  local FILES = { { name = 'procedures/p.lua', text = 'return print' } }
+
+  --- Pushes while store 2 needs `polls` more polls to load revision 4. Returns how many of them are left.
+  ---@param polls integer
+  ---@return integer
+  local function push(polls)
+    local function nothing() end
+    package.loaded.cli = {
+      format = 'table', print = nothing, warn = nothing,
+      fail = function(_, ...) error(string.format(...), 0) end,
+      sleep = function() polls = polls - 1 end,
+      primitive = function() return FILES end,
+      call = function() return { revision = 4, files = FILES, params = {} } end,
+      ask = function()
+        return { { id = 1, is_up = true, revision = 4 }, { id = 2, is_up = true, revision = polls > 0 and 3 or 4 } }
+      end,
+    }
+    package.loaded.history = dofile 'cli/lua/history.lua'
+    dofile('cli/lua/app_changes.lua').push({ namespace = 'shop' }, { 'shop' })
+    return polls
+  end
+
+  after_each(function() package.loaded.cli, package.loaded.history = nil, nil end)
+
+  it('waits for a store that still runs the revision before', function() assert.equal(0, push(3)) end)
+
+  it('fails if that store does not load them', function()
+    assert.error_matches(function() push(1000) end, 'stores may still run the one before')
+  end)
+end)
