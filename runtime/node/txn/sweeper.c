@@ -300,12 +300,14 @@ static void page_read(struct env_job *job)
     struct task *t = container_of(job, struct task, job);
     struct range *r = t->range;
     struct node *n = r->sweeper->node;
-    if (list_linked(&r->link))
+    if (list_linked(&r->link)) {
         note_page(r, buf_bytes(&t->bytes));
+        txn_timers_end_page(&r->timers);
+    }
     if (t->write.rc != ERR_OK)
         logger_warn(n->log, "the keys that may expire could not be read",
                     logger_err(&t->write.error));
-    r->agenda.reading = r->timers.agenda.reading = false;
+    r->agenda.reading = false;
     r->scanning = t->write.rc == ERR_OK && t->more;
     r->scan_at = env_now(n->env) + pause_ns(r->sweeper);
     buf_free(&r->next);

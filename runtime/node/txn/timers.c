@@ -48,6 +48,9 @@ static bool start_first(struct txn_timers *t, struct txn_timers_part *p, uint64_
         return false;
     if (is_timer && !is_full(t)) {
         agenda_postpone(entry, again);
+    } else if (!is_timer && p->agenda.reading) { /* it must outlast the page */
+        txn_put_key(&p->outdated, entry->key);
+        agenda_postpone(entry, UINT64_MAX);
     } else {
         free(agenda_take(entry));
         if (is_timer && again < p->agenda.rescan)
@@ -84,6 +87,18 @@ void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bo
     set_wake(owner_of(p), now);
 }
 
+void txn_timers_end_page(struct txn_timers_part *p)
+{
+    p->agenda.reading = false;
+    for (struct bytes keys = buf_bytes(&p->outdated), key; txn_take_key(&keys, &key);) {
+        struct agenda_entry *entry = map_get(&p->agenda.keys, key);
+        if (entry != NULL && entry->action == AGENDA_NOTHING)
+            free(agenda_take(entry));
+    }
+    buf_free(&p->outdated);
+    reorder(owner_of(p), p);
+}
+
 bool txn_timers_need_scan(const struct txn_timers_part *p, uint64_t now)
 {
     return p->agenda.rescan <= now + hlc_pack(p->agenda.agenda->soon_ms / 4, 0);
@@ -105,6 +120,7 @@ void txn_timers_part_free(struct txn_timers_part *p)
     struct txn_timers *t = owner_of(p);
     heap_remove(&t->parts, &p->node);
     agenda_part_free(&p->agenda);
+    buf_free(&p->outdated);
     if (t->parts.count == 0)
         env_timer_stop(t->txn->node->env, &t->wake);
 }

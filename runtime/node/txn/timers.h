@@ -19,6 +19,8 @@ struct txn_timers_part {
     struct agenda_part agenda;
     struct heap_node node;
     uint32_t ns;
+    struct buf
+        outdated; /* keys that the page being read may have in an old state (txn_put_key()) */
 };
 
 void txn_timers_init(struct txn_timers *t, struct node_txn *txn, uint64_t seed);
@@ -29,6 +31,8 @@ void txn_timers_part_free(struct txn_timers_part *p);
 /* Takes a key's state, like agenda_changed() or, if it `is_found`, like agenda_found(). */
 void txn_timers_note(struct txn_timers_part *p, const struct txn_change *key, bool is_found,
                      uint64_t now);
+/* Clears `agenda.reading`, after the page's keys were noted. */
+void txn_timers_end_page(struct txn_timers_part *p);
 /* True a while before the first timer without an entry is due, so that the scan does not make it late. */
 bool txn_timers_need_scan(const struct txn_timers_part *p, uint64_t now);
 /* False while the memory is used up, and timers of this part wait for their start. */

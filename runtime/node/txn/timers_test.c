@@ -127,4 +127,20 @@ TEST(timers_that_are_far_off_or_do_not_fit_are_left_to_a_scan)
     end();
 }
 
+TEST(a_page_does_not_bring_back_a_timer_that_has_gone_while_it_was_read)
+{
+    begin(UINT32_MAX);
+    t.parts[0].agenda.reading = true;
+    note(0, "a", 0, /* is_found */ false);
+    note(0, "b", in_ms(10), /* is_found */ false);
+    CHECK(runs_in(20) == 1 && t.last == 'b');
+    note(0, "b", 0, /* is_found */ false);
+    CHECK_EQ(runs_in(20), 0);
+    note(0, "a", in_ms(0), /* is_found */ true);
+    txn_timers_end_page(&t.parts[0]);
+    CHECK_EQ(runs_in(3000), 0);
+    CHECK_EQ(t.timers.agenda.timed_bytes, 0);
+    end();
+}
+
 TEST_MAIN()
