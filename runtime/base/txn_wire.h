@@ -11,7 +11,8 @@ enum txn_check_kind {
     TXN_CHECK_VALUE = 4,
     TXN_CHECK_RANGE = 5,
     TXN_CHECK_UNCHANGED = 6,
-    TXN_CHECK_TIMER = 7, /* only in steps */
+    TXN_CHECK_TIMER = 7, /* only in steps, like the next */
+    TXN_CHECK_EXPIRY = 8,
 };
 /* As the `version` of a check with a read stamp: that stamp is from a read of these keys, and is no mark of a watch. */
 enum { TXN_STAMP_OF_READ = 1 };

@@ -295,6 +295,8 @@ const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)
         bool puts = edit->write == TXN_WRITE_PUT;
         d->ops[i] =
             (struct txn_op){ .key = edit->entry->key,
+                             .check = edit->before.expires != 0 ? TXN_CHECK_EXPIRY : 0,
+                             .number = edit->before.expires,
                              .write = edit->write,
                              .value = puts ? row->value : BYTES(""),
                              .lease = puts ? row->lease : (struct txn_lease){ 0 },

@@ -37,7 +37,7 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
     uint8_t check, write, sets_timer = 0;
     *ret = (struct txn_op){ 0 };
     if (!txn_take_sized(ops, KEYS_LEN_MAX, &ret->key) || !take_varint(ops, &index) ||
-        index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_TIMER ||
+        index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_EXPIRY ||
         check == TXN_CHECK_RANGE || !take_u8(ops, &write) || write == IS_LONG ||
         (write & ~IS_LONG) > TXN_WRITE_KEEP)
         return false;
@@ -167,6 +167,8 @@ bool txn_check_holds(const struct txn_op *op, const struct txn_row *row, uint64_
         return (row->changed != 0 ? row->changed : floor) <= op->number;
     case TXN_CHECK_TIMER:
         return row->timer.id == op->number;
+    case TXN_CHECK_EXPIRY:
+        return row->expires == op->number;
     default:
         return op->check == 0;
     }

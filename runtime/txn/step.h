@@ -61,6 +61,7 @@ enum txn_step_kind {
  *
  *   TXN_CHECK_UNCHANGED   also fails if the key has no row and the read stamp is below the floor
  *   TXN_CHECK_TIMER       the id of the key's timer is `number`
+ *   TXN_CHECK_EXPIRY      the key's expiry is `number`. No other check notices a TOUCH. Both need cluster version 4
  *   TXN_WRITE_KEEP        leaves the value as it is: to lock the key, or to change only its timer
  *   TXN_WRITE_PUT         replaces value, expiry and lease
  *   TXN_WRITE_ADD         keeps expiry and lease, unless the op has one of them

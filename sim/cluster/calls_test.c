@@ -17,6 +17,8 @@ static const char *const app[][2] = {
                             "  tx:delete(row.key)\n"
                             "  return row.value\n"
                             "end" },
+    { "procedures/both.lua",
+      "return function(tx, key) tx:add(key, 1) return tostring(tx:add('z', 1)) end" },
     { "procedures/later.lua",
       "return function(tx, key) tx:schedule(key, '2s', 'ring', key) return 'set' end" },
     { "procedures/ring.lua", "return function(tx, key) tx:add(key, 1) end" },
@@ -232,6 +234,21 @@ TEST(user_reaches_the_leader_but_a_client_cannot_name_one)
             end_caller(&caller, "nobody");
         }
     end_with("");
+}
+
+/* ---- Calls over regions ---- */
+
+TEST(call_over_regions_does_not_undo_a_touch)
+{
+    start_with_app();
+    commit(TXN(PUT("z", "1", TTL(3000))), ERR_OK);
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "z" };
+    struct bytes *response = begin(NET_CALL, request("both", "c", 1));
+    commit(TXN(WRITE(TOUCH, "z", TTL(60000))), ERR_OK);
+    pass_step();
+    CHECK_RESULT(response, "2");
+    sim_cluster_run(cluster, 5 * SECOND);
+    end_with("c=1 z=2 ");
 }
 
 /* ---- Waiters ---- */
