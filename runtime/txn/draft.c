@@ -85,7 +85,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     if (rc != ERR_OK)
         return rc;
     struct txn_entry *entry = *ret = txn_draft_entry(d, op->key);
-    bool is_new = entry->edit == 0;
+    bool is_new = entry->edit == 0, was_seen = entry->is_known;
     size_t bytes = op->value.len + op->lease.key.len + op->timer.call.len +
                    (is_new ? OP_BYTES + op->key.len : 0);
     struct txn_op write = *op;
@@ -97,6 +97,8 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
         entry->is_known = entry->is_whole = true;
     if (rc == ERR_OK)
         rc = txn_draft_check_lock(d, entry, e);
+    if (rc == ERR_OK && !was_seen) /* for a timer, every replica also writes the value again */
+        rc = txn_draft_charge_bytes(d, entry->row.value.len, e);
     if (rc != ERR_OK)
         return rc;
     if (is_new) {

@@ -75,9 +75,19 @@ struct bytes txn_draft_locked_key(const struct txn_draft *d, struct txn_lock *lo
     return d->locked->key;
 }
 
-static err_t charge(struct txn_draft *d, size_t bytes, struct err *e)
+err_t txn_draft_charge_bytes(struct txn_draft *d, size_t bytes, struct err *e)
 {
     d->used.read_bytes += bytes;
+    if (d->used.read_bytes > d->call.read_bytes_max)
+        return err_set(e, ERR_CALL_OVER_BUDGET,
+                       "the call has read more than %zu bytes (half of procedures.memory_bytes), "
+                       "with the old values of written keys: use fewer rows",
+                       d->call.read_bytes_max);
+    return ERR_OK;
+}
+
+static err_t charge(struct txn_draft *d, size_t bytes, struct err *e)
+{
     if (++d->used.rows > d->call.rows_max)
         return err_set(e, ERR_CALL_OVER_BUDGET,
                        "the call has read more than %u rows (procedures.rows): give its scans a "
@@ -87,12 +97,7 @@ static err_t charge(struct txn_draft *d, size_t bytes, struct err *e)
         return err_set(e, ERR_CALL_OVER_BUDGET,
                        "the call has made more than %d gets and scans: continue in another call",
                        TXN_DRAFT_READS_MAX);
-    if (d->used.read_bytes > d->call.read_bytes_max)
-        return err_set(e, ERR_CALL_OVER_BUDGET,
-                       "the call has read more than %zu bytes (half of procedures.memory_bytes): "
-                       "read fewer rows",
-                       d->call.read_bytes_max);
-    return ERR_OK;
+    return txn_draft_charge_bytes(d, bytes, e);
 }
 
 static void note_read(struct txn_draft *d, struct txn_span span)

@@ -319,4 +319,25 @@ TEST(calls_with_blind_writes_agree_with_the_model)
     run_seeds(/* loads_for_writes */ false);
 }
 
+static err_t add_large(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
+                       struct err *e)
+{
+    static const uint8_t value[1000];
+    struct txn_row row = { .version = 1, .live = true, .value = bytes_from(value, sizeof value) };
+    (void)self, (void)is_loaded, (void)e;
+    txn_draft_add(d, op->key, &row, /* is_whole */ true);
+    return ERR_OK;
+}
+
+TEST(values_that_writes_load_count_as_read)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ .will_write = add_large });
+    txn_draft_begin(
+        d, &(struct txn_draft_call){ .now = 1, .read_bytes_max = 2000, .write_bytes_max = 2000 });
+    for (size_t i = 0; i < 5; i++)
+        CHECK_EQ(txn_draft_schedule(d, key_of(i / 2), 1, BYTES("p"), BYTES(""), 0, NULL),
+                 i < 4 ? ERR_OK : ERR_CALL_OVER_BUDGET);
+    txn_draft_free(d);
+}
+
 TEST_MAIN()
