@@ -206,6 +206,56 @@ TEST(revisions_outlast_the_pd_leader_and_a_restart_of_all_stores)
     sim_cluster_free(c);
 }
 
+/* The next fetch of `node`, which the test passes on when it wants to. */
+static struct {
+    struct node *node;
+    const struct value *arguments;
+    struct node_cluster_request *request;
+} held;
+
+typedef void run_command(struct node *, const char *, const struct value *,
+                         struct node_cluster_request *);
+run_command __real_node_cluster_run, __wrap_node_cluster_run;
+void __wrap_node_cluster_run(struct node *n, const char *name, const struct value *arguments,
+                             struct node_cluster_request *request)
+{
+    if (n == held.node && held.request == NULL && strcmp(name, "app.export") == 0) {
+        held.arguments = arguments;
+        held.request = request;
+    } else {
+        __real_node_cluster_run(n, name, arguments, request);
+    }
+}
+
+TEST(a_store_fetches_the_revision_that_was_pushed_while_its_disk_hung)
+{
+    unsigned leader, now;
+    char json[100];
+    struct region_info region;
+    struct sim_cluster *c = start(6, &leader);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    held.node = sim_cluster_node(c, leader);
+    push(c, 2);
+    sim_cluster_run(c, SECOND);
+    sim_world_stall_lane(sim_cluster_world(c, leader), ENV_LANE_LOG, 60 * SECOND);
+    (void)call(c, SECOND); /* a write that hangs */
+    sim_cluster_run(c, 40 * SECOND);
+    push(c, 3);
+    sim_cluster_run(c, 2 * SECOND);
+    CHECK(held.request != NULL);
+    __real_node_cluster_run(held.node, "app.export", held.arguments, held.request);
+    sim_cluster_run(c, 40 * SECOND);
+    CHECK_OK(region_info_at(node_regions(held.node), FIRST_KEY, &region), (struct err){ 0 });
+    snprintf(json, sizeof json, "{\"id\":%u,\"store\":%u}", (unsigned)region.id, leader + 1);
+    value_free(try_command(c, "region.transfer", json));
+    sim_cluster_run(c, 2 * SECOND);
+    CHECK(replicas_find_leader(c, FIRST_KEY, &now) && now == leader);
+    CHECK_EQ(call(c, 2 * SECOND), 3);
+    held.node = NULL;
+    sim_cluster_free(c);
+}
+
 TEST(an_app_goes_with_its_namespace)
 {
     unsigned leader;

@@ -26,6 +26,7 @@ struct node_apps {
     struct node *node;
     struct map by_namespace; /* struct entry */
     uint64_t known_at;       /* env_now() when the last answered heartbeat was sent; 0: none was */
+    uint64_t listed_stamp;   /* of its list of apps */
     bool is_assumed, is_fetching, stopped;
     struct pd_app fetched;
     struct value arguments;
@@ -91,6 +92,7 @@ static void response_arrived(void *user)
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     size_t count = 0;
     apps->known_at = env_now(n->env) - node_pd_client_heartbeat_age(n->pd_client);
+    apps->listed_stamp = m->apps_stamp;
     for (size_t i = 0; i < m->app_count; i++) {
         if (node_pd_client_is_dropped(n->pd_client, m->apps[i].ns)) {
             pd_revisions_drop(n->pd, m->apps[i].ns);
@@ -146,7 +148,9 @@ static void fetch_next(struct env_timer *timer)
             next = &x->listed;
     }
     if (next == NULL) {
-        node_pd_client_has_apps(apps->node->pd_client);
+        /* while the disk hangs, the metadata may get a list that response_arrived() has not seen */
+        if (apps->listed_stamp == node_pd_client_metadata(apps->node->pd_client)->apps_stamp)
+            node_pd_client_has_apps(apps->node->pd_client);
         return;
     }
     apps->fetched = *next;
