@@ -152,7 +152,10 @@ static bool may_expire(const struct tracker *tr, const struct tracker_state *val
 static void check_causes(struct tracker *tr, unsigned key)
 {
     for (size_t i = 1; i < tr->keys[key].count; i++) {
-        const struct tracker_state *s = &tr->keys[key].states[i];
+        struct tracker_state *s = &tr->keys[key].states[i];
+        if (s->request != TRACKER_NONE && (tr->requests[s->request].adds >> key & 1))
+            s->expires =
+                s[-1].expires; /* which touches have raised since tracker.c has copied it */
         if (s->kind == TXN_CHANGE_EXPIRE && !may_expire(tr, s - 1, s))
             tracker_fail(tr,
                          "key %u has expired at %" PRIu64 ", before its time or its lease ended",
