@@ -14,6 +14,7 @@ struct txn_draft *txn_draft_new(struct txn_source source)
     struct txn_draft *d = must_malloc(sizeof *d);
     *d = (struct txn_draft){ .source = source };
     txn_table_init(&d->table);
+    arena_init(&d->written, SIZE_MAX, NULL, 0);
     return d;
 }
 
@@ -22,6 +23,7 @@ void txn_draft_free(struct txn_draft *d)
     if (d == NULL)
         return;
     txn_table_free(&d->table);
+    arena_free(&d->written);
     free(d->edits);
     free(d->reads);
     free(d->items);
@@ -31,12 +33,22 @@ void txn_draft_free(struct txn_draft *d)
 
 size_t txn_draft_bytes(const struct txn_draft *d)
 {
-    return d->table.memory.used;
+    return d->table.memory.used + d->written.used;
+}
+
+struct bytes txn_draft_copy(struct txn_draft *d, struct bytes bytes)
+{
+    if (bytes.len == 0)
+        return BYTES("");
+    void *copy = must_have(arena_alloc(&d->written, bytes.len));
+    return bytes_from(memcpy(copy, bytes.data, bytes.len), bytes.len);
 }
 
 void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call)
 {
     txn_draft_undo(d);
+    if (!d->has_kept)
+        arena_reset(&d->written);
     d->call = *call;
     d->calls++;
     d->first = NULL;
@@ -126,13 +138,12 @@ static err_t replace(struct txn_draft *d, const struct txn_op *op, struct err *e
     if (rc != ERR_OK)
         return rc;
     entry->is_known = true;
-    entry->row =
-        (struct txn_row){ .version = entry->row.version,
-                          .live = op->write == TXN_WRITE_PUT,
-                          .value = txn_table_copy(&d->table, op->value),
-                          .expires = op->expires,
-                          .lease = { txn_table_copy(&d->table, op->lease.key), op->lease.version },
-                          .timer = entry->row.timer };
+    entry->row = (struct txn_row){ .version = entry->row.version,
+                                   .live = op->write == TXN_WRITE_PUT,
+                                   .value = txn_draft_copy(d, op->value),
+                                   .expires = op->expires,
+                                   .lease = { txn_draft_copy(d, op->lease.key), op->lease.version },
+                                   .timer = entry->row.timer };
     return ERR_OK;
 }
 
@@ -236,7 +247,7 @@ static err_t set_timer(struct txn_draft *d, struct bytes key, struct txn_timer t
     err_t rc = begin_edit(d, &op, &entry, e);
     if (rc == ERR_OK) {
         entry->row.timer = timer;
-        entry->row.timer.call = txn_table_copy(&d->table, timer.call);
+        entry->row.timer.call = txn_draft_copy(d, timer.call);
     }
     return rc;
 }
@@ -329,6 +340,7 @@ uint64_t txn_draft_keep(struct txn_draft *d)
         if (d->edits[i].write < TXN_WRITE_TOUCH)
             d->edits[i].entry->row.version = version;
     forget_edits(d);
+    d->has_kept = true;
     return version;
 }
 

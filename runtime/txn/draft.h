@@ -4,8 +4,8 @@
  *                          | a row is missing               '--> txn_draft_undo
  *                          '--> the source: the engine, or rows that were fetched from other regions
  *
- * A draft has no I/O and no clock. One thread at a time may use it. Bytes that it returns are valid until it is freed,
- * and it copies what it is given. */
+ * A draft has no I/O and no clock. One thread at a time may use it. Bytes that it returns are valid until the next
+ * call begins, and it copies what it is given. */
 #pragma once
 
 #include "txn/span.h"

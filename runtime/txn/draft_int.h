@@ -15,6 +15,8 @@ struct txn_edit {
 struct txn_draft {
     struct txn_source source;
     struct txn_table table;
+    struct arena written; /* by calls; one over regions writes it again in each of its runs */
+    bool has_kept;
     struct txn_draft_call call;
     struct txn_edit *edits;
     struct txn_span *reads;
@@ -28,6 +30,8 @@ struct txn_draft {
     const struct txn_entry *first, *locked;
 };
 
+/* Returns a copy that lasts until the next call begins, or to the draft's end if any call was kept. */
+struct bytes txn_draft_copy(struct txn_draft *d, struct bytes bytes);
 /* Returns the entry of a key that the call uses. */
 struct txn_entry *txn_draft_entry(struct txn_draft *d, struct bytes key);
 MUST_USE err_t txn_draft_check_key(struct bytes key, struct err *e);

@@ -213,7 +213,7 @@ err_t txn_draft_scan(struct txn_draft *d, const struct txn_span *range, const st
         if (range->down)
             read.start = last;
         else if (after.data != NULL)
-            read.end = txn_table_copy(&d->table, after);
+            read.end = txn_draft_copy(d, after);
     }
     if (order != 0)
         note_read(d, read);

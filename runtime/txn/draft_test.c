@@ -340,4 +340,18 @@ TEST(values_that_writes_load_count_as_read)
     txn_draft_free(d);
 }
 
+TEST(runs_that_are_undone_leave_no_memory_behind)
+{
+    static const uint8_t value[1000];
+    struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
+    for (int run = 0; run < 10; run++) {
+        txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .write_bytes_max = 2000 });
+        CHECK_EQ(txn_draft_put(d, key_of(0), bytes_from(value, sizeof value),
+                               &(struct txn_expiry){ 0 }, NULL),
+                 ERR_OK);
+    }
+    CHECK(txn_draft_bytes(d) > sizeof value && txn_draft_bytes(d) < 2 * sizeof value);
+    txn_draft_free(d);
+}
+
 TEST_MAIN()
