@@ -13,5 +13,5 @@ foreach(subject assertions assertions_load backup eventual eventual_load eventua
 endforeach()
 target_link_options(sim_cluster_txn_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_txn_outage_test PRIVATE -Wl,--wrap=region_propose)
-target_link_options(sim_cluster_calls_test PRIVATE -Wl,--wrap=region_propose)
+target_link_options(sim_cluster_calls_test PRIVATE -Wl,--wrap=region_propose,--wrap=storage_scan)
 target_link_options(sim_cluster_apps_test PRIVATE -Wl,--wrap=node_cluster_run)

@@ -1,14 +1,22 @@
 /* Calls of procedures at moments that random runs seldom hit, or where they cannot tell a right result. */
 #include "sim_cluster/caller.h"
 
+#include "base/container.h"
 #include "base/msgpack.h"
 #include "command.h"
+#include "storage/store.h"
 
 #include "testing/txn_fixture.inc"
 
 static const char *const app[][2] = {
     { "procedures/count.lua", "return function(tx, key) return tostring(tx:add(key, 1)) end" },
     { "procedures/drop.lua", "return function(tx, key) tx:delete(key) return 'dropped' end" },
+    { "procedures/large.lua", "return function(tx, key) tx:add(key, 1) return (tx:get('k')) end" },
+    { "procedures/peek.lua",
+      "return function(tx, key)\n"
+      "  for i = 10, 29 do tx:scan { from = key .. i, to = 'l', limit = 1 } end\n"
+      "  return 'seen'\n"
+      "end" },
     { "procedures/user.lua",
       "return function(tx, key) tx:get(key) return tx.user or 'nobody' end" },
     { "procedures/pop.lua", "return function(tx, from)\n"
@@ -193,6 +201,112 @@ TEST(calls_after_a_repeat_in_their_batch_do_not_see_its_writes)
     end_with("c=4 ");
 }
 
+TEST(stream_of_repeats_does_not_starve_a_new_call)
+{
+    struct region_info info;
+    start_with_app();
+    unsigned leader = leader_at('c', &info);
+    PbCallRequest *old = request("count", "c", 1);
+    CHECK_RESULT(send_to(leader, old), "1");
+    struct bytes *response = send_to(leader, request("count", "c", 2));
+    for (int i = 0; i < 1000 && response->len == 0; i++, sim_cluster_run(cluster, MS / 10))
+        send_to(leader, old);
+    CHECK(response->len > 0);
+    CHECK_RESULT(response, "2");
+    end_with("c=2 ");
+}
+
+static uint64_t rows_asked; /* by the scans of batches */
+typedef err_t row_fn(void *user, struct bytes key, uint64_t version, struct bytes value);
+typedef err_t scan_fn(struct storage *store, const struct storage_scan *scan, row_fn *row,
+                      void *user, bool *more, struct buf *next, struct err *e);
+scan_fn __real_storage_scan, __wrap_storage_scan;
+err_t __wrap_storage_scan(struct storage *store, const struct storage_scan *scan, row_fn *row,
+                          void *user, bool *more, struct buf *next, struct err *e)
+{
+    if (scan->ns == NS && bytes_equal(scan->end, BYTES("l")))
+        rows_asked += scan->limit;
+    return __real_storage_scan(store, scan, row, user, more, next, e);
+}
+
+TEST(scans_at_different_places_read_few_rows_ahead)
+{
+    start_with_app();
+    for (int i = 10; i < 30; i++) {
+        PbTxnRequest *q = PB_NEW(&arena, TxnRequest, .namespace_id = NS);
+        for (int k = 0; k < 50; k++) {
+            char key[16];
+            snprintf(key, sizeof key, "c%d/%d", i, k);
+            PB_ADD(&arena, q, writes,
+                   PB_NEW(&arena, TxnWrite, .kind = TXN_WRITE_PUT,
+                          .key = pb_copy(&arena, BYTES(key))));
+        }
+        commit(q, ERR_OK);
+    }
+    CHECK_RESULT(begin(NET_CALL, request("peek", "c", 1)), "seen");
+    CHECK(rows_asked >= 20 && rows_asked <= 20 * 8);
+    end_with(content());
+}
+
+struct asked {
+    struct net_ask ask;
+    bool has_ended, is_done;
+};
+
+static void note_end(struct net_ask *ask, err_t rc, struct bytes response)
+{
+    struct asked *a = container_of(ask, struct asked, ask);
+    CHECK_EQ(rc, ERR_OK);
+    a->has_ended = true;
+    a->is_done = net_status_of(response).code == ERR_OK;
+    CHECK(a->is_done || net_status_of(response).code == ERR_SERVER_IS_BUSY);
+}
+
+TEST(calls_beyond_the_memory_for_responses_do_nothing)
+{
+    enum { CALLS = 16, LARGE_BYTES = 200 << 10 };
+    struct region_info info;
+    start_with_app();
+    PbTxnWrite *put = PUT("k", "");
+    put->value = to_pb(bytes_from(must_have(arena_zalloc(&arena, 1, LARGE_BYTES)), LARGE_BYTES));
+    commit(TXN(put), ERR_OK);
+    for (unsigned i = 0; i < STORES; i++) {
+        sim_cluster_crash(cluster, i, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(cluster, i)->limits.inflight_bytes_max = CALLS / 2 * LARGE_BYTES;
+        sim_cluster_node_config(cluster, i)->limits.frame_max = 2 * LARGE_BYTES;
+    }
+    sim_cluster_run(cluster, 15 * SECOND);
+    for (const char *const *key = (const char *[]){ "c", "p", NULL }; *key != NULL; key++) {
+        struct asked all[CALLS] = { 0 };
+        struct buf body = { 0 };
+        unsigned leader = leader_at(**key, &info), done = 0;
+        pb_encode(&body, &request("large", *key, 0)->base);
+        sim_world_stall_lane(sim_cluster_world(cluster, leader), ENV_LANE_READ, 200 * MS);
+        for (struct asked *a = all; a < all + CALLS; a++) {
+            a->ask = (struct net_ask){ .address = sim_cluster_address(cluster, leader),
+                                       .method = NET_CALL,
+                                       .body = buf_bytes(&body),
+                                       .timeout_ns = 20 * SECOND,
+                                       .done = note_end };
+            net_ask(sim_cluster_client_env(cluster, 0), &a->ask);
+        }
+        for (const struct asked *a = all; a < all + CALLS; a++) {
+            while (!a->has_ended)
+                sim_cluster_run(cluster, 10 * MS);
+            done += a->is_done;
+        }
+        CHECK(done > 0 && done < CALLS);
+        CHECK_EQ(commit(TXN(ADD(*key, 0)), ERR_OK)->sum, done);
+        commit(TXN(WRITE(DELETE, *key)), ERR_OK);
+        buf_free(&body);
+        for (unsigned i = 0; i < STORES; i++) /* so that they forget the size of responses */
+            sim_cluster_crash(cluster, i, SIM_CRASH_KILL, SECOND);
+        sim_cluster_run(cluster, 15 * SECOND);
+    }
+    commit(TXN(WRITE(DELETE, "k")), ERR_OK);
+    end_with("");
+}
+
 TEST(full_disk_refuses_only_the_calls_that_need_space)
 {
     struct region_info info;
@@ -285,6 +399,24 @@ TEST(repeat_of_a_pop_does_not_wait_for_the_next_item)
         CHECK(repeat->len > 0);
         CHECK_RESULT(repeat, "x");
     }
+    end_with("");
+}
+
+TEST(waiter_outlasts_locks_that_are_seconds_apart)
+{
+    start_with_app();
+    struct bytes *waiter = begin(NET_CALL, request("pop", "n", 1));
+    for (int is_last = 0; is_last < 2; is_last++) {
+        sim_cluster_run(cluster, 3 * SECOND);
+        trap = (struct trap){ .kind = TXN_DECIDE, .key = "c" };
+        struct bytes *locking = begin(NET_TXN, TXN(WRITE(DELETE, "c"), WRITE(DELETE, "p")));
+        commit(TXN(PUT("q", "x")), ERR_OK);
+        if (!is_last)
+            commit(TXN(WRITE(DELETE, "q")), ERR_OK);
+        pass_step();
+        CHECK_EQ(code_of(locking), ERR_OK);
+    }
+    CHECK_RESULT(waiter, "x");
     end_with("");
 }
 

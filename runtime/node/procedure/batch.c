@@ -172,21 +172,24 @@ static bool take_turn(struct procedure_batch *b, struct procedure_call *c, uint6
     return true;
 }
 
-static bool has_room(const struct procedure_batch *b, uint32_t runs, uint64_t instructions)
+static bool has_room(const struct procedure_batch *b, uint32_t runs, uint64_t instructions,
+                     size_t result_bytes)
 {
+    size_t memory_bytes = txn_draft_bytes(b->stage.draft) + result_bytes;
     return runs == 0 || (runs < b->limits->call.batch_calls &&
                          instructions < b->limits->call.batch_instructions &&
                          b->bytes < b->limits->call.batch_entry_bytes &&
-                         txn_draft_bytes(b->stage.draft) < b->limits->call.batch_memory_bytes);
+                         memory_bytes < b->limits->call.batch_memory_bytes);
 }
 
 void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
 {
     struct heap *turns = b->waiters->turns;
     uint64_t instructions = 0, present = 0;
+    size_t result_bytes = 0;
     struct bytes home = { 0 };
     b->stage.draft = txn_draft_new(procedure_rows_source(&b->rows));
-    for (uint32_t runs = 0; turns->count > 0 && has_room(b, runs, instructions);) {
+    for (uint32_t runs = 0; turns->count > 0 && has_room(b, runs, instructions, result_bytes);) {
         struct procedure_call *c = container_of(heap_top(turns), struct procedure_call, turn);
         const struct procedure_call *twin = c->id[0] != 0 ? map_get(&b->by_id, id_of(c)) : NULL;
         if (twin != NULL && twin != c)
@@ -206,6 +209,7 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
         } else {
             home = c->home;
             instructions += procedure_run(w, &b->stage, c);
+            result_bytes += c->last.result.len;
             b->stage.limits.number = txn_draft_call(b->stage.draft)->number;
         }
         if (!take_turn(b, c, &present)) {

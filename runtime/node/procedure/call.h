@@ -81,6 +81,8 @@ struct procedure_call {
 
 struct procedure_call *procedure_call_new(struct node_procedures *p);
 void procedure_call_free(struct procedure_call *c);
+/* Counts its result, and `bytes` of rows, in the node's memory for responses. Errors as for node_call_hold(). */
+MUST_USE err_t procedure_hold_memory(const struct procedure_call *c, size_t bytes, struct err *e);
 /* Counts the call as a waiter, and calls `wake` when its wait must end: by a timer, which may come while it runs.
  * False: it may not wait, and `last` has the error. */
 MUST_USE bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer));

@@ -53,6 +53,12 @@ void procedure_call_free(struct procedure_call *c)
     free(c);
 }
 
+err_t procedure_hold_memory(const struct procedure_call *c, size_t bytes, struct err *e)
+{
+    bytes += c->last.result.len;
+    return bytes > NET_ANSWER_SMALL ? node_call_hold(&c->request, bytes, e) : ERR_OK;
+}
+
 bool procedure_home_region(const struct procedure_call *c, struct region_info *ret)
 {
     uint8_t room[REGION_KEY_MAX], *at = room;
@@ -122,12 +128,13 @@ bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_time
         return false;
     }
     c->wait.timer.fire = wake;
+    bool has_room = c->request.net == NULL || net_call_park(c->request.net);
     if (c->wait.began == 0) {
         p->waiters++;
         c->wait.counts = procedure_stats_find(p->stats, c->ns, c->report.procedure);
         c->wait.counts->waiters++;
         c->wait.began = now;
-        if (c->request.net != NULL && !net_call_park(c->request.net)) {
+        if (!has_room) {
             c->wait.until = 0;
             c->wait.backoff_ms = NO_ROOM_BACKOFF_MS;
         }

@@ -36,6 +36,7 @@ struct procedure_queue {
     struct procedure_batch batch;
     struct region_hold hold;
     bool is_held;
+    bool runs_again; /* the last batch has come to nothing; new calls could ruin the next one too */
     struct procedure_job job;
     struct region_barrier barrier;
 };
@@ -195,6 +196,7 @@ static void come_to_nothing(struct procedure_queue *q, const struct region_write
             list_remove(&c->link);
             c->command = 0;
             give_turn(c);
+            q->runs_again = true;
         } else {
             procedure_refuse(take_out(c), w->rc, w->error.msg, w->hint);
         }
@@ -245,6 +247,21 @@ static void run(struct procedure_job *job, struct procedure_worker *w)
     procedure_batch_run(&container_of(job, struct procedure_queue, job)->batch, w);
 }
 
+/* Refuses the calls whose results find no memory. False: the others may have read the writes of such a call. */
+static bool hold_results(struct procedure_queue *q)
+{
+    bool is_intact = true;
+    struct err e;
+    list_for_each_safe(node, &q->batch.ran) {
+        struct procedure_call *c = container_of(node, struct procedure_call, link);
+        if (procedure_hold_memory(c, /* bytes */ 0, &e) == ERR_OK)
+            continue;
+        is_intact = is_intact && c->command == 0;
+        procedure_refuse(take_out(c), e.code, e.msg, (struct region_hint){ 0 });
+    }
+    return is_intact;
+}
+
 static void ran(struct procedure_job *job)
 {
     struct procedure_queue *q = container_of(job, struct procedure_queue, job);
@@ -253,8 +270,15 @@ static void ran(struct procedure_job *job)
     struct region_write *w = &q->hold.write;
     for (struct procedure_call *c; (c = first_of(&b->left)) != NULL;)
         send_on(take_out(c));
-    list_for_each(node, &b->ran)
-        txn_waiter_remove(q->owner->txn, &container_of(node, struct procedure_call, link)->pause);
+    list_for_each(node, &b->ran) {
+        struct txn_pause *pause = &container_of(node, struct procedure_call, link)->pause;
+        txn_waiter_remove(q->owner->txn, pause);
+        *pause = (struct txn_pause){ 0 }; /* a waiter's next lock gets the whole time again */
+    }
+    if (!hold_results(q) && q->is_held) {
+        region_hold_release(&q->hold);
+        q->is_held = false;
+    }
     q->state = b->count > 0 ? COMMITTING : CONFIRMING;
     if (q->is_held && b->count > 0) {
         w->commands = b->commands;
@@ -309,7 +333,9 @@ static void granted(struct region_hold *h)
         end_batch(q);
         return;
     }
-    admit_arrivals(q);
+    if (!q->runs_again)
+        admit_arrivals(q);
+    q->runs_again = false;
     check_basis(q, &region);
     procedure_rows_open(&b->rows, p->txn, ns, &region, b->stage.limits.now);
     if (!has_namespace(&region, ns))

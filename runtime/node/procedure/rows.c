@@ -33,7 +33,7 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
         .ns = ns,
         .now = now,
         .applied = region->applied_hlc,
-        .page_rows = t->limits->call.page_rows,
+        .limits = t->limits,
         .is_disk_full = region_stats(t->node->regions)->disk_full,
         .has_many_leases = t->agenda->leases.count >= t->limits->store_leases,
     };
@@ -56,6 +56,7 @@ void procedure_rows_close(struct procedure_rows *rows)
 {
     arena_free(&rows->memory);
     buf_free(&rows->stored);
+    buf_free(&rows->page_edge);
     *rows = (struct procedure_rows){ 0 };
 }
 
@@ -109,13 +110,24 @@ static err_t load_key(struct procedure_rows *rows, struct txn_draft *d, struct b
     return ERR_OK;
 }
 
-/* Pages grow, because the calls of a batch often go on where the one before has ended. */
+/* Returns the number of rows to read. Pages grow while each goes on where the last has ended, as in a queue. */
+static uint32_t size_page(struct procedure_rows *rows, const struct txn_draft *d,
+                          const struct txn_span *span)
+{
+    struct bytes edge = buf_bytes(&rows->page_edge);
+    bool goes_on = edge.len > 0 && bytes_equal(span->down ? span->end : span->start, edge);
+    uint32_t ahead = goes_on ? 2 * rows->page_rows : rows->limits->call.page_rows;
+    if (txn_draft_bytes(d) >= rows->limits->call.batch_memory_bytes)
+        ahead = 1;
+    uint32_t limit = span->limit > ahead ? span->limit : ahead;
+    return rows->page_rows = limit < PAGE_ROWS_MAX ? limit : PAGE_ROWS_MAX;
+}
+
 static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
                        const struct txn_span *span, struct err *e)
 {
     const struct txn_span *region = &rows->range;
     uint8_t room[KEYS_LEN_MAX];
-    uint32_t limit = span->limit > rows->page_rows ? span->limit : rows->page_rows;
     struct storage_deleted deleted = { .applied = &rows->applied,
                                        .rows_max = UINT32_MAX,
                                        .ends_above = UINT64_MAX };
@@ -123,7 +135,7 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
                                  .ns = rows->ns,
                                  .start = span->start,
                                  .end = span->end,
-                                 .limit = limit < PAGE_ROWS_MAX ? limit : PAGE_ROWS_MAX,
+                                 .limit = size_page(rows, d, span),
                                  .limit_bytes = PAGE_BYTES,
                                  .down = span->down,
                                  .deleted = &deleted };
@@ -134,7 +146,6 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
     if (region->end.data != NULL &&
         (scan.end.data == NULL || bytes_compare(scan.end, region->end) > 0))
         scan.end = region->end;
-    rows->page_rows = rows->page_rows < PAGE_ROWS_MAX ? 2 * rows->page_rows : PAGE_ROWS_MAX;
     bool more = false;
     buf_clear(&rows->stored);
     err_t rc = storage_scan(rows->store, &scan, add_row, &(struct loading){ rows, d, false, e },
@@ -145,6 +156,8 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
         *(scan.down ? &scan.start : &scan.end) =
             keys_position(scan.down, buf_bytes(&rows->stored), room);
     txn_draft_cover(d, scan.start, scan.end);
+    buf_clear(&rows->page_edge);
+    must_append(&rows->page_edge, scan.down ? scan.start : scan.end);
     return ERR_OK;
 }
 

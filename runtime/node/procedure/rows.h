@@ -11,7 +11,9 @@ struct procedure_rows {
     uint32_t ns;
     struct txn_span range; /* the keys of the namespace that the region has */
     uint64_t now, applied; /* stamps */
-    uint32_t page_rows;
+    const struct txn_limits *limits;
+    uint32_t page_rows;   /* of the last page */
+    struct buf page_edge; /* where that has ended */
     bool is_disk_full, has_many_leases;
     struct list reservations; /* copies */
     struct arena memory;

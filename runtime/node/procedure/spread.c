@@ -125,13 +125,25 @@ static void fail(struct spread *s, err_t rc, const char *why)
     procedure_refuse(spread_end(s), e.code, e.msg, (struct region_hint){ 0 });
 }
 
+/* Frees the rows, but keeps their keys in `locked_key`, for the next try. */
+static void drop_rows(struct spread *s)
+{
+    buf_clear(&s->call->locked_key);
+    procedure_note_keys(s->stage.draft, &s->call->locked_key);
+    end_try(s);
+}
+
 static void try_again(struct spread *s)
 {
-    struct buf keys = { 0 };
-    procedure_note_keys(s->stage.draft, &keys);
-    end_try(s);
-    begin_try(s, buf_bytes(&keys));
-    buf_free(&keys);
+    if (s->stage.draft != NULL)
+        drop_rows(s);
+    begin_try(s, buf_bytes(&s->call->locked_key));
+}
+
+/* Sets `failure` if the node has no memory for the rows and the result. */
+static bool hold_memory(struct spread *s)
+{
+    return procedure_hold_memory(s->call, txn_draft_bytes(s->stage.draft), &s->failure) == ERR_OK;
 }
 
 /* ---- Committing ---- */
@@ -323,13 +335,14 @@ static void wait_for_change(struct spread *s)
     if (s->fetches == 0 || s->fetches > AT_ONCE_MAX ||
         p->polls + s->fetches > p->txn->limits->call.polls) {
         env_timer_start(p->node->env, &s->pause, PAUSE_NS);
-        return;
+    } else {
+        struct polls *polls = s->polls = must_malloc(sizeof *polls);
+        *polls = (struct polls){ p, s, s->fetches };
+        p->polls += s->fetches;
+        for (const struct fetched *f = s->fetched; f != NULL; f = f->next)
+            poll(s, polls, &f->fetch);
     }
-    struct polls *polls = s->polls = must_malloc(sizeof *polls);
-    *polls = (struct polls){ p, s, s->fetches };
-    p->polls += s->fetches;
-    for (const struct fetched *f = s->fetched; f != NULL; f = f->next)
-        poll(s, polls, &f->fetch);
+    drop_rows(s);
 }
 
 static bool note_probed(struct txn_send *send, const struct fan_out_part *part,
@@ -416,7 +429,7 @@ static void fetch_ended(struct spread *s)
         return;
     if (s->call->owner->stopped)
         fail(s, ERR_UNAVAILABLE, "the node is stopping: try another");
-    else if (s->failure.code != ERR_OK)
+    else if (s->failure.code != ERR_OK || !hold_memory(s))
         fail(s, s->failure.code, s->failure.msg);
     else
         procedure_work(&s->call->owner->workers, &s->job);
@@ -515,6 +528,8 @@ static void ran(struct procedure_job *job)
     } else if (rc == ERR_CALL_WAITS && env_now(c->owner->node->env) < c->wait.until) {
         bool may_be_repeat = c->id[0] != 0 && c->home.len > 0 && !c->last.is_read_only;
         (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(s);
+    } else if (!hold_memory(s)) {
+        fail(s, s->failure.code, s->failure.msg);
     } else if (c->home.len == 0 || !procedure_is_result(rc)) {
         procedure_answer(spread_end(s), /* hlc */ 0);
     } else {
