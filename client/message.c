@@ -234,7 +234,7 @@ bool client_message_result(const struct client_op *op, const struct client_reply
             ret->value =
                 flotilla_bytes(s->current_value.len > 0 ? (const void *)s->current_value.data : "",
                                s->current_value.len);
-        return s->has_conflict;
+        return s->has_conflict || op->kind == FLOTILLA_OP_CALL; /* tx:check() has only a message */
     }
     struct response_fields fields = response_fields_of(op->kind);
     struct bytes in = reply->body;

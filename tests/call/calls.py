@@ -30,6 +30,7 @@ class Calls(unittest.TestCase):
             self.db.call("reserve", "nothing", home="stock/nothing")
         self.assertEqual(refused.exception.reason, "sold out")
         self.assertRaisesRegex(flotilla.CallFailed, "reserve.lua:2", self.db.call, "reserve")
+        self.assertRaisesRegex(flotilla.Conflict, "check.lua:1", self.db.call, "check")
         self.assertRaises(flotilla.NotFound, self.db.call, "nothing")
 
     def test_threads_share_a_client_while_one_waits(self) -> None:

@@ -1,0 +1,1 @@
+return function(tx) tx:check('absent', { exists = true }) end
