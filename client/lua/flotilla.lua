@@ -145,7 +145,7 @@ local function options_of(what, t, known, level)
   for name in pairs(t) do
     if not known[name] then
       local names = {}
-      for k in pairs(known) do names[#names + 1] = k end
+      for k in pairs(known) do names[#names + 1] = type(k) == 'string' and k or nil end
       table.sort(names)
       error(('%s: there is no option "%s"; the options are %s'):format(
         what, tostring(name), table.concat(names, ', ')), level)

@@ -26,5 +26,8 @@ assert(err.code == 'CALL_REFUSED' and err.reason == 'sold out')
 assert(error_of('echo', nil, { left = 0 }).reason.left == 0)
 err = error_of 'reserve'
 assert(err.code == 'CALL_FAILED' and err.message:find 'reserve.lua:2', err.message)
+err = error_of 'check'
+assert(err.code == 'CONFLICT' and err.message:find 'check.lua:1', err.message)
+assert(select(2, pcall(db.call, db, { 'pop', timeout = 1 })):find 'the options are home, timeout_ms')
 assert(error_of('nothing').code == 'NOT_FOUND')
 assert(error_of({ 'pop', timeout_ms = 1000 }).code == 'CALL_WAITS')
