@@ -168,6 +168,16 @@ int cli_connect(struct cli *cli)
                     error.message, cli->endpoint_from);
 }
 
+/* Returns the option with which `namespace create` makes a namespace that suits a command. */
+static const char *mode_option(const char *command)
+{
+    static const char *const need_txn[] = { "call", "txn", "lease ", "lock", "elect", "watch" };
+    for (size_t i = 0; i < sizeof need_txn / sizeof need_txn[0]; i++)
+        if (strncmp(command, need_txn[i], strlen(need_txn[i])) == 0)
+            return " --mode txn";
+    return strncmp(command, "assert ", 7) == 0 ? " --mode assertion" : "";
+}
+
 int cli_namespace(struct cli *cli)
 {
     int code = cli_connect(cli);
@@ -187,8 +197,7 @@ int cli_namespace(struct cli *cli)
             cli, CLI_FAILED,
             "there is no namespace \"%s\"; see flotilla namespace list, or make it with "
             "flotilla namespace create %s%s",
-            cli->namespace_name, cli->namespace_name,
-            strncmp(cli->command->name, "assert ", 7) == 0 ? " --mode assertion" : "");
+            cli->namespace_name, cli->namespace_name, mode_option(cli->command->name));
     return rc == FLOTILLA_OK ? CLI_OK : cli_error(cli, &error);
 }
 

@@ -30,6 +30,12 @@ run 0 call reserve apple
 is 2
 run 1 call reserve pear
 errs 'refused: sold out'
+run 1 call check
+errs 'check.lua:1: a check has failed'
+run 0 call --json echo 1 null 3
+is $'1\n\n3'
+run 3 "$f" call -n shpo echo
+errs 'create shpo --mode txn'
 run 3 call reserve
 errs 'reserve.lua:2'
 run 3 call reserv
@@ -60,6 +66,8 @@ posts 200 echo '' '[[1,null,{"base64":"/w=="}],null]'
 is '{"results":[[1,null,{"base64":"/w=="}],null]}'
 posts 422 reserve '' ''
 says 'reserve.lua:2'
+posts 409 check '' ''
+says 'check.lua:1'
 posts 404 reserv '' ''
 posts 400 reserve '' '{"item":"apple"}'
 posts 408 pop '' ''
@@ -78,6 +86,8 @@ run 0 console "print(select(2, db:call('reserve', 'apple')).reason)"
 says 'sold out'
 run 0 console "print(select(2, db:call { 'pop', timeout_ms = 100 }).code)"
 says CALL_WAITS
+run 1 console "db:call 'check'"
+errs 'check.lua:1'
 run 1 console "db:call 'reserve'"
 errs 'reserve.lua:2'
 

@@ -102,8 +102,12 @@ static void print_result(void *user, const struct flotilla_result *r)
         c->code = print_refusal(c->cli, results);
     } else {
         c->code = CLI_OK;
-        for (size_t i = 0; i < results->count; i++)
+        for (size_t i = 0; i < results->count; i++) {
+            if (results->items[i].kind == VALUE_NIL && c->cli->format == CLI_TABLE &&
+                i + 1 < results->count)
+                fputc('\n', c->cli->out); /* later results keep their line */
             show(c->cli, &results->items[i]);
+        }
     }
     value_free(results);
 }
