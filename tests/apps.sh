@@ -69,7 +69,7 @@ run 3 dev call -n shop version
 errs 'flotilla user grant dev call -n shop'
 until_says 'shop: revision 1 on store 1' dev app status -n shop
 run 1 dev app status
-errs 'flotilla user grant dev push'
+errs "name one with -n, or an administrator allows it with flotilla user grant dev push -n '*'"
 
 case_of 'a user who may only push changes the app'
 version '2 +'
@@ -88,6 +88,11 @@ says 'Revision 3 is in force on 1 node: rollback to 1'
 run 0 dev app diff 1 3 -n shop
 run 0 dev app pull "$tmp/second" -n shop --revision 2
 run 0 dev app diff "$tmp/second" "$shop" -n shop
+mv "$tmp/second/procedures/count.lua" "$tmp/count.lua"
+run 2 dev app pull "$tmp/second" -n shop
+errs 'name a new folder'
+[ ! -e "$tmp/second/procedures/count.lua" ] || failed 'a refused pull has written a file'
+mv "$tmp/count.lua" "$tmp/second/procedures"
 run 0 dev app history -n shop
 says 'user:dev'
 until_says 'app.push' anna audit list

@@ -93,6 +93,17 @@ int policy_files_write(struct cli *cli, const struct value *list, const char *fo
     if (fd < 0)
         code =
             cli_fail(cli, CLI_USAGE, "could not make the folder %s: %s", folder, strerror(errno));
+    /* all are checked first, so that a refusal does not leave a mix of old and new files */
+    for (size_t i = 0; i < list->count && code == CLI_OK; i++) {
+        struct bytes name = value_get_bytes(&list->items[i], "name", BYTES(""));
+        if (!is_safe_path(name))
+            continue;
+        char *path = must_format("%.*s", (int)name.len, (const char *)name.data);
+        if (faccessat(fd, path, F_OK, 0) == 0)
+            code = cli_fail(cli, CLI_USAGE, "could not write %s/%s: %s; name a new folder", folder,
+                            path, strerror(EEXIST));
+        free(path);
+    }
     for (size_t i = 0; i < list->count && code == CLI_OK; i++) {
         struct bytes name = value_get_bytes(&list->items[i], "name", BYTES("")),
                      text = value_get_bytes(&list->items[i], "text", BYTES(""));

@@ -579,15 +579,19 @@ void node_access_ask(struct node *n, const struct value *arguments, uint16_t met
 static err_t check_app(const struct node *n, const struct pd_user *user,
                        const struct value *arguments, struct err *e)
 {
-    struct bytes given = value_get_bytes(arguments, "namespace", BYTES("NAME"));
+    struct bytes given = value_get_bytes(arguments, "namespace", BYTES(""));
     struct storage_namespace ns = { 0 };
     char name[PD_USER_NAME_MAX + 1], why[sizeof e->msg];
-    if (value_get(arguments, "namespace") == NULL ||
-        !node_pd_client_namespace_by_name(n->pd_client, given, &ns))
+    if (given.len == 0 || !node_pd_client_namespace_by_name(n->pd_client, given, &ns))
         snprintf(ns.name, sizeof ns.name, "%.*s", (int)given.len, (const char *)given.data);
     if (pd_user_may_use_app(user, ns.id, PD_GRANT_PUSH))
         return ERR_OK;
     snprintf(name, sizeof name, "%.*s", (int)user->name.len, (const char *)user->name.data);
+    if (given.len == 0)
+        return err_set(e, ERR_PERMISSION_DENIED,
+                       "user \"%s\" may not see all apps: name one with -n, or an administrator "
+                       "allows it with flotilla user grant %s push -n '*'",
+                       name, name);
     return err_set(
         e, refuse_app(&(struct refusal){ n, name, why, sizeof why }, PD_GRANT_PUSH, ns.name), "%s",
         why);
