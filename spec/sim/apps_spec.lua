@@ -78,7 +78,7 @@ for _, place in ipairs { 'alone', 'on a cluster' } do
       assert.equal('v', waiter:wait())
       app.timeout = 5
       local began = app:now()
-      raises(function() app:call('await', 'other') end, 'CALL_WAITS')
+      raises(function() app:call('await', 'other') end, 'CALL_WAITS: it was still waiting after app.timeout')
       assert.near(5, app:now() - began, 0.1)
     end)
 

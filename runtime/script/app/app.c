@@ -201,6 +201,7 @@ static int l_run(lua_State *L)
     }
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.tx);
     push_arguments(L, app, call->arguments);
+    app->run.has_begun = true;
     lua_call(L, lua_gettop(L) - 1, LUA_MULTRET);
     app->run.rc = conclude(L, app, call->result);
     return 0;
@@ -222,6 +223,9 @@ static int l_describe(lua_State *L)
         app->run.rc = script_app_tx_code(L, 1);
         lua_pushliteral(L, "message");
         lua_rawget(L, 1);
+        if (!lua_isstring(L, -1) && !luaL_getmetafield(L, 1, "__tostring"))
+            lua_pushliteral(L, "the error is a table without a `message`: to give the caller a "
+                               "table, return nil and it");
     }
     script_sandbox_tostring(L, lua_isstring(L, -1) ? -1 : 1);
     return 1;
@@ -237,6 +241,15 @@ static bool has_place(struct bytes text)
 {
     const uint8_t *colon = text.len > 0 ? memchr(text.data, ':', text.len) : NULL;
     return colon != NULL && ends_with(bytes_from(text.data, (size_t)(colon - text.data)), SUFFIX);
+}
+
+/* Names the part of a procedure that has failed while no Lua function was on the stack. `return tx:get(key)` is a tail
+ * call, which removes the procedure from the stack. For a lack of memory Lua calls no handler. */
+static const char *part_without_line(const struct script_app *app, int status)
+{
+    if (app->run.has_returned)
+        return "in its result: ";
+    return app->run.has_begun && status != LUA_ERRMEM ? "in a return statement: " : "";
 }
 
 /* Sets the message of a call that has not returned, or has exceeded a limit. The error is on top of the stack. */
@@ -274,7 +287,7 @@ static err_t explain(struct script_app *app, int status)
     else if (!has_place(text) && call->is_known)
         must_printf(call->result, "%s%.*s%s:%d: %s", PROCEDURES, (int)call->procedure.len,
                     (const char *)call->procedure.data, SUFFIX, app->run.line,
-                    app->run.has_returned ? "in its result: " : "");
+                    part_without_line(app, status));
     must_append(call->result, utf8_cut(text, MESSAGE_MAX));
     must_append(call->result, BYTES(advice));
     return rc;

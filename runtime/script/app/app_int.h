@@ -23,7 +23,7 @@ struct script_app {
         struct script_app_call *call; /* NULL: the files are being loaded */
         err_t rc;                     /* the outcome, also of a Lua error that is on its way */
         bool has_left;                /* it has ended with `rc`, and the message in `error` */
-        bool has_modules, waits, has_returned;
+        bool has_modules, waits, has_begun, has_returned;
         int line; /* where the procedure's function begins */
         size_t logged_bytes;
         uint64_t paused_at; /* script_limit_pause(), while the draft works */

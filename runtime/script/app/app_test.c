@@ -152,6 +152,8 @@ TEST(results_follow_the_conventions_of_transactions)
     fails(&f, "error('bad')", "p.lua:2: bad");
     fails(&f, "\nerror('bad', 0)", "p.lua:3: bad");
     fails(&f, "error({ message = 'bad' })", "p.lua:2: bad");
+    fails(&f, "error({ code = 'MINE' })", "p.lua:2: the error is a table without a `message`");
+    fails(&f, "\nreturn tx:get(5)", "p.lua:1: in a return statement: key must be a string");
     CHECK_EQ(call(&f, "q", BYTES("")), ERR_NOT_FOUND);
     CHECK(!f.call.is_known);
     CHECK_CONTAINS(text_of(&f.result), "no procedure \"q\"");

@@ -37,7 +37,8 @@ local function results_of(self)
   self.app.scheduler:wait(math.huge, function() return self.ended end)
   if self.code == 'OK' then return msgpack.unpack(self.result) end
   if self.code == 'CALL_REFUSED' then return nil, msgpack.unpack(self.result) end
-  error(('%s: %s: %s'):format(self.procedure, self.code, self.result), 2)
+  local why = self.code == 'CALL_WAITS' and 'it was still waiting after app.timeout, and has done nothing' or self.result
+  error(('%s: %s: %s'):format(self.procedure, self.code, why), 2)
 end
 
 --- Waits for the end of the call, and returns what app:call() would.
