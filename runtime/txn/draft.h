@@ -73,6 +73,9 @@ struct txn_item {
 /* `before`: as the key was before the call's own writes. */
 MUST_USE err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before,
                              struct txn_item *ret, struct err *e);
+/* Like the `expires` of a get, but also noted as read: a touch changes it without a new version. */
+MUST_USE err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret,
+                                struct err *e);
 /* The array is valid until the next scan. */
 MUST_USE err_t txn_draft_scan(struct txn_draft *d, const struct txn_span *range,
                               const struct txn_item **ret, size_t *count, struct err *e);

@@ -150,6 +150,20 @@ err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before, struct t
     return rc;
 }
 
+err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, struct err *e)
+{
+    struct txn_entry *entry;
+    err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct txn_span *read = &d->reads[d->read_count - 1];
+    while (!read->is_key || read->start.data != entry->key.data)
+        read--;
+    read->expires = item_of(d, entry, /* before */ true).expires;
+    *ret = item_of(d, entry, /* before */ false).expires;
+    return ERR_OK;
+}
+
 /* ---- Ranges ---- */
 
 /* Adds the rows of `rest` to the items, until there are `rest->limit` of them, or rows are missing. Shortens `rest` by

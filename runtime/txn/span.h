@@ -8,7 +8,8 @@ struct txn_span {
     bool is_key;             /* only `start` */
     bool is_whole;           /* with its timer */
     bool down;
-    uint32_t limit; /* of rows with a value; 0: none */
+    uint32_t limit;   /* of rows with a value; 0: none */
+    uint64_t expires; /* of the key, if the call has asked for that; else 0 */
 };
 
 static inline bool txn_span_has(const struct txn_span *s, struct bytes key)

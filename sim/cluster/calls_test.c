@@ -27,6 +27,10 @@ static const char *const app[][2] = {
                             "end" },
     { "procedures/both.lua",
       "return function(tx, key) tx:add(key, 1) return tostring(tx:add('z', 1)) end" },
+    { "procedures/lasts.lua", "return function(tx, key)\n"
+                              "  tx:add(key, 1)\n"
+                              "  return tx:expiry('z') > tx.now + 10000 and 'long' or 'short'\n"
+                              "end" },
     { "procedures/later.lua",
       "return function(tx, key) tx:schedule(key, '2s', 'ring', key) return 'set' end" },
     { "procedures/ring.lua", "return function(tx, key) tx:add(key, 1) end" },
@@ -351,6 +355,18 @@ TEST(user_reaches_the_leader_but_a_client_cannot_name_one)
 }
 
 /* ---- Calls over regions ---- */
+
+TEST(call_over_regions_runs_again_if_an_expiry_that_it_has_read_is_extended)
+{
+    start_with_app();
+    commit(TXN(PUT("z", "1", TTL(3000))), ERR_OK);
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "c" };
+    struct bytes *response = begin(NET_CALL, request("lasts", "c", 1));
+    commit(TXN(WHEN(ABSENT, "c"), WRITE(TOUCH, "z", TTL(60000))), ERR_OK);
+    pass_step();
+    CHECK_RESULT(response, "long");
+    end_with("c=1 z=1 ");
+}
 
 TEST(call_over_regions_does_not_undo_a_touch)
 {

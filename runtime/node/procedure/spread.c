@@ -233,8 +233,9 @@ static void order_ops(struct txn_request *r)
 static void commit(struct spread *s)
 {
     struct procedure_call *c = s->call;
-    uint32_t count;
+    uint32_t count, read_count;
     const struct txn_op *writes = txn_draft_ops(s->stage.draft, &count);
+    const struct txn_span *reads = txn_draft_reads(s->stage.draft, &read_count);
     PbTxnRequest *m = PB_NEW(&s->memory, TxnRequest);
     m->namespace_id = c->ns;
     m->context =
@@ -245,7 +246,7 @@ static void commit(struct spread *s)
         s->origin.trace = c->request.request->trace;
     s->commit = (struct txn_call){
         .request = { .message = m,
-                     .ops = allocate(s, count + 2 * s->fetches + 1, sizeof *writes),
+                     .ops = allocate(s, count + read_count + 2 * s->fetches + 1, sizeof *writes),
                      .primary = c->home },
         .origin = &s->origin,
         .since = c->since,
@@ -260,6 +261,11 @@ static void commit(struct spread *s)
         r->ops[r->count] = writes[r->count];
         r->count++;
     }
+    for (uint32_t i = 0; i < read_count; i++)
+        if (reads[i].expires != 0)
+            r->ops[r->count++] = (struct txn_op){ .key = reads[i].start,
+                                                  .check = TXN_CHECK_EXPIRY,
+                                                  .number = reads[i].expires };
     add_checks(s, m, r);
     order_ops(r);
     txn_commit_call(c->owner->txn, &s->commit, c->retention_s);

@@ -342,7 +342,8 @@ static void divide_ops(struct attempt *a, const struct txn_request *r)
     for (const struct txn_op *op = r->ops; op < r->ops + r->count; op++) {
         if (op->write != 0)
             written = op->key;
-        bool stays_false = op->check == TXN_CHECK_VERSION || op->check == TXN_CHECK_UNCHANGED;
+        bool stays_false = op->check == TXN_CHECK_VERSION || op->check == TXN_CHECK_UNCHANGED ||
+                           op->check == TXN_CHECK_EXPIRY;
         struct op_list *list = bytes_equal(op->key, written) ? &a->written
                                : stays_false                 ? &a->unwritten
                                                              : &a->pinned;

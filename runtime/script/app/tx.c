@@ -195,7 +195,9 @@ static int l_cas_get(lua_State *L)
 static int l_expiry(lua_State *L)
 {
     struct script_app *app = begin(L);
-    uint64_t expires = read_key(L, app, text_at(L, 2, "key"), /* before */ false).expires;
+    struct bytes key = text_at(L, 2, "key");
+    uint64_t expires = 0;
+    raise_unless_ok(L, app, txn_draft_expiry(draft_of(app), key, &expires, &app->error));
     expires != 0 ? script_integer_push(L, hlc_physical(expires)) : lua_pushnil(L);
     return 1;
 }
