@@ -149,6 +149,8 @@ TEST(results_follow_the_conventions_of_transactions)
                 RAW("\x95\xa1\x32\xc0\xcb\xbf\xf8\0\0\0\0\0\0\xc4\1\xff\x90"));
     expect(&f, "tx:get('a') return tx:wait()", ERR_CALL_WAITS, "waits");
     fails(&f, "tx:wait()", "return tx:wait()");
+    fails(&f, "return tx:wait(100)", "takes no arguments");
+    fails(&f, "tx:put('a', {})", "not table; json.encode()");
     fails(&f, "error('bad')", "p.lua:2: bad");
     fails(&f, "\nerror('bad', 0)", "p.lua:3: bad");
     fails(&f, "error({ message = 'bad' })", "p.lua:2: bad");

@@ -118,8 +118,9 @@ static struct bytes value_at(lua_State *L, struct script_app *app, int index,
     if (script_integer_from(L, index, &x))
         return script_integer_text(x, room);
     if (lua_type(L, index) != LUA_TNUMBER || !isfinite(lua_tonumber(L, index)))
-        script_app_raise(L, "value must be a string or a finite number, not this %s",
-                         luaL_typename(L, index));
+        script_app_raise(L, "value must be a string or a finite number, not %s%s",
+                         lua_isnumber(L, index) ? "this one" : luaL_typename(L, index),
+                         lua_istable(L, index) ? "; json.encode() makes a string of it" : "");
     script_limit_charge(L, 8 * (uint64_t)METHOD_COST);
     buf_clear(&app->text);
     script_app_number_text(lua_tonumber(L, index), &app->text);
@@ -386,6 +387,9 @@ static int l_cancel(lua_State *L)
 static int l_wait(lua_State *L)
 {
     struct script_app *app = begin(L);
+    if (lua_gettop(L) > 1)
+        script_app_raise(L, "tx:wait() takes no arguments: it waits for what the call has read, "
+                            "until the caller's timeout");
     app->run.waits = true;
     lua_pushlightuserdata(L, app);
     return 1;
