@@ -58,7 +58,7 @@ enum sim_call_next sim_call_take(struct sim_call *call, err_t rc, struct bytes r
     call->rc = rc;
     call->hlc = r->hlc;
     call->place = r->place != 0 ? r->place : call->place;
-    call->backoff_ms = rc == ERR_CALL_WAITS ? 0 : BACKOFF_MS;
+    call->backoff_ms = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? 0 : BACKOFF_MS;
     if (status->detail_case == FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS)
         call->backoff_ms = status->backoff_ms;
     buf_clear(&call->result);
