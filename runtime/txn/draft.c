@@ -109,6 +109,8 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
         entry->is_known = entry->is_whole = true;
     if (rc == ERR_OK)
         rc = txn_draft_check_lock(d, entry, e);
+    if (rc == ERR_OK && entry->row.version == UINT64_MAX) /* apply would refuse the whole batch */
+        rc = err_set(e, ERR_OVERFLOW, "the key's next version does not fit into 64 bits");
     if (rc == ERR_OK && !was_seen) /* for a timer, every replica also writes the value again */
         rc = txn_draft_charge_bytes(d, entry->row.value.len, e);
     if (rc != ERR_OK)
@@ -284,12 +286,23 @@ err_t txn_draft_schedule(struct txn_draft *d, struct bytes key, uint64_t delay_m
     return rc;
 }
 
+err_t txn_draft_drop_timer(struct txn_draft *d, struct bytes key, struct err *e)
+{
+    return set_timer(d, key, (struct txn_timer){ 0 }, e);
+}
+
+/* Over regions the key is locked even if it has no timer. So the limits of writes apply, and before the read. */
 err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed, struct err *e)
 {
-    struct txn_timer timer;
-    err_t rc = txn_draft_timer(d, key, &timer, e);
-    *existed = rc == ERR_OK && timer.id != 0;
-    return *existed ? set_timer(d, key, (struct txn_timer){ 0 }, e) : rc;
+    struct txn_entry *entry;
+    struct txn_op op = { .key = key, .write = TXN_WRITE_KEEP, .sets_timer = true };
+    err_t rc = begin_edit(d, &op, &entry, e);
+    if (rc == ERR_OK)
+        rc = txn_draft_read(d, key, /* whole */ true, &entry, e);
+    *existed = rc == ERR_OK && entry->row.timer.id != 0;
+    if (rc == ERR_OK)
+        entry->row.timer = op.timer;
+    return rc;
 }
 
 /* ---- The end of a call ---- */

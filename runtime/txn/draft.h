@@ -104,7 +104,9 @@ MUST_USE err_t txn_draft_timer(struct txn_draft *d, struct bytes key, struct txn
 MUST_USE err_t txn_draft_schedule(struct txn_draft *d, struct bytes key, uint64_t delay_ms,
                                   struct bytes procedure, struct bytes arguments, uint32_t failures,
                                   struct err *e);
-/* `*existed`: the key had a timer. */
+/* Removes the key's timer, without reading it. */
+MUST_USE err_t txn_draft_drop_timer(struct txn_draft *d, struct bytes key, struct err *e);
+/* Also reads it. `*existed`: the key had a timer. It counts as a write in any case. */
 MUST_USE err_t txn_draft_cancel(struct txn_draft *d, struct bytes key, bool *existed,
                                 struct err *e);
 

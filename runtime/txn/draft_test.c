@@ -205,7 +205,7 @@ static void step(struct model *m)
     case 7:
         TRY(txn_draft_cancel(m->draft, key_of(k), &flag, &e), ERR_OK);
         CHECK_EQ(flag, c->has_timer);
-        m->is_written[k] |= flag;
+        m->is_written[k] = true;
         c->has_timer = false;
         break;
     default:
@@ -337,6 +337,15 @@ TEST(values_that_writes_load_count_as_read)
     for (size_t i = 0; i < 5; i++)
         CHECK_EQ(txn_draft_schedule(d, key_of(i / 2), 1, BYTES("p"), BYTES(""), 0, NULL),
                  i < 4 ? ERR_OK : ERR_CALL_OVER_BUDGET);
+    txn_draft_free(d);
+}
+
+TEST(key_with_the_last_version_cannot_be_written)
+{
+    struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
+    txn_draft_add(d, key_of(0), &(struct txn_row){ .version = UINT64_MAX }, /* is_whole */ true);
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .write_bytes_max = 2000 });
+    CHECK_EQ(txn_draft_delete(d, key_of(0), NULL), ERR_OVERFLOW);
     txn_draft_free(d);
 }
 

@@ -97,7 +97,6 @@ static void push_reads(lua_State *L, const struct txn_draft *d)
 /* Pushes { code, result, log, writes, reads }. With `timer`, a refusal also ends the timer of that key. */
 static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer)
 {
-    bool existed;
     call.draft = self->draft;
     call.seed = self->call.store + self->call.now;
     call.result = &self->result;
@@ -107,7 +106,7 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
     if (rc != ERR_OK)
         txn_draft_undo(self->draft);
     if (rc == ERR_CALL_REFUSED && timer.len > 0)
-        must(txn_draft_cancel(self->draft, timer, &existed, NULL));
+        must(txn_draft_drop_timer(self->draft, timer, NULL));
     lua_newtable(L);
     set_bytes(L, "code", BYTES(err_name(rc)));
     set_bytes(L, "result", buf_bytes(&self->result));
@@ -135,11 +134,10 @@ static int l_fire(lua_State *L)
     struct bytes key = values_check_bytes(L, 3);
     struct script_app_call call = { 0 };
     struct txn_timer timer;
-    bool existed;
     if (txn_draft_timer(self->draft, key, &timer, NULL) != ERR_OK ||
         !txn_timer_call(&timer, &call.procedure, &call.arguments))
         return luaL_argerror(L, 3, "the key has no timer");
-    must(txn_draft_cancel(self->draft, key, &existed, NULL));
+    must(txn_draft_drop_timer(self->draft, key, NULL));
     return run(L, self, call, key);
 }
 
