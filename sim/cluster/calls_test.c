@@ -31,6 +31,19 @@ static const char *const app[][2] = {
                               "  tx:add(key, 1)\n"
                               "  return tx:expiry('z') > tx.now + 10000 and 'long' or 'short'\n"
                               "end" },
+    { "procedures/cancels.lua", "return function(tx, key)\n"
+                                "  tx:get(key)\n"
+                                "  for i = 1, 12 do tx:cancel(('z'):rep(4000) .. i) end\n"
+                                "end" },
+    { "procedures/soon.lua",
+      "return function(tx, name) tx:schedule('c', 1, name) return 'set' end" },
+    { "procedures/heavy.lua", "return function(tx) for i = 1, 21 do tx:delete('z' .. i) end end" },
+    { "procedures/reads.lua", "return function(tx)\n"
+                              "  local count = tonumber(tx:get('d'))\n"
+                              "  if count == 0 then return tx:put('d', 'again') end\n"
+                              "  for i = 2, count do tx:get('d') end\n"
+                              "  return nil, 'no'\n"
+                              "end" },
     { "procedures/later.lua",
       "return function(tx, key) tx:schedule(key, '2s', 'ring', key) return 'set' end" },
     { "procedures/ring.lua", "return function(tx, key) tx:add(key, 1) end" },
@@ -254,7 +267,8 @@ TEST(scans_at_different_places_read_few_rows_ahead)
 
 struct asked {
     struct net_ask ask;
-    bool has_ended, is_done;
+    bool has_ended;
+    err_t code;
 };
 
 static void note_end(struct net_ask *ask, err_t rc, struct bytes response)
@@ -262,8 +276,14 @@ static void note_end(struct net_ask *ask, err_t rc, struct bytes response)
     struct asked *a = container_of(ask, struct asked, ask);
     CHECK_EQ(rc, ERR_OK);
     a->has_ended = true;
-    a->is_done = net_status_of(response).code == ERR_OK;
-    CHECK(a->is_done || net_status_of(response).code == ERR_SERVER_IS_BUSY);
+    a->code = net_status_of(response).code;
+}
+
+static void put_zeros(const char *key, size_t bytes)
+{
+    uint8_t *zeros = must_calloc(1, bytes);
+    commit(TXN(WRITE(PUT, key, .value = to_pb(bytes_from(zeros, bytes)))), ERR_OK);
+    free(zeros);
 }
 
 TEST(calls_beyond_the_memory_for_responses_do_nothing)
@@ -271,9 +291,7 @@ TEST(calls_beyond_the_memory_for_responses_do_nothing)
     enum { CALLS = 16, LARGE_BYTES = 200 << 10 };
     struct region_info info;
     start_with_app();
-    PbTxnWrite *put = PUT("k", "");
-    put->value = to_pb(bytes_from(must_have(arena_zalloc(&arena, 1, LARGE_BYTES)), LARGE_BYTES));
-    commit(TXN(put), ERR_OK);
+    put_zeros("k", LARGE_BYTES);
     for (unsigned i = 0; i < STORES; i++) {
         sim_cluster_crash(cluster, i, SIM_CRASH_KILL, SECOND);
         sim_cluster_node_config(cluster, i)->limits.inflight_bytes_max = CALLS / 2 * LARGE_BYTES;
@@ -297,7 +315,8 @@ TEST(calls_beyond_the_memory_for_responses_do_nothing)
         for (const struct asked *a = all; a < all + CALLS; a++) {
             while (!a->has_ended)
                 sim_cluster_run(cluster, 10 * MS);
-            done += a->is_done;
+            CHECK(a->code == ERR_OK || a->code == ERR_SERVER_IS_BUSY);
+            done += a->code == ERR_OK;
         }
         CHECK(done > 0 && done < CALLS);
         CHECK_EQ(commit(TXN(ADD(*key, 0)), ERR_OK)->sum, done);
@@ -309,6 +328,37 @@ TEST(calls_beyond_the_memory_for_responses_do_nothing)
     }
     commit(TXN(WRITE(DELETE, "k")), ERR_OK);
     end_with("");
+}
+
+TEST(call_whose_result_fits_into_no_frame_is_not_reported_as_failed)
+{
+    enum { FRAME_BYTES = 100 << 10 };
+    struct region_info info;
+    start_with_app();
+    put_zeros("k", FRAME_BYTES);
+    for (unsigned i = 0; i < STORES; i++) {
+        sim_cluster_crash(cluster, i, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(cluster, i)->limits.frame_max = FRAME_BYTES;
+    }
+    sim_cluster_run(cluster, 15 * SECOND);
+    for (unsigned node = 0; node < STORES; node++) { /* the others pass it on */
+        struct buf body = { 0 };
+        PbCallRequest *q = request("large", "c", 0);
+        q->key.len = node == leader_at('c', &info);
+        pb_encode(&body, &q->base);
+        struct asked a = { .ask = { .address = sim_cluster_address(cluster, node),
+                                    .method = NET_CALL,
+                                    .body = buf_bytes(&body),
+                                    .timeout_ns = 20 * SECOND,
+                                    .done = note_end } };
+        net_ask(sim_cluster_client_env(cluster, 0), &a.ask);
+        while (!a.has_ended)
+            sim_cluster_run(cluster, 10 * MS);
+        CHECK_STR(err_name(a.code), "RESULT_LOST");
+        buf_free(&body);
+    }
+    commit(TXN(WRITE(DELETE, "k")), ERR_OK);
+    end_with("c=3 ");
 }
 
 TEST(full_disk_refuses_only_the_calls_that_need_space)
@@ -379,6 +429,14 @@ TEST(call_over_regions_does_not_undo_a_touch)
     CHECK_RESULT(response, "2");
     sim_cluster_run(cluster, 5 * SECOND);
     end_with("c=1 z=2 ");
+}
+
+TEST(keys_that_a_call_cancels_count_as_written)
+{
+    start_with_app();
+    CHECK_RESULT(begin(NET_CALL, request("cancels", "c", 1)), "TOO_LARGE");
+    CHECK_RESULT(begin(NET_CALL, request("cancels", "p", 2)), "TOO_LARGE");
+    end_with("");
 }
 
 /* ---- Waiters ---- */
@@ -511,6 +569,40 @@ TEST(timer_waits_for_its_procedure_to_return)
     push(FILES);
     sim_cluster_run(cluster, 30 * SECOND);
     end_with("c=1 ");
+}
+
+static void run_timer_of(const char *procedure, uint64_t ns)
+{
+    PbCallRequest *q = request("soon", procedure, 0);
+    q->key = PB_TEXT("c");
+    CHECK_RESULT(begin(NET_CALL, q), "set");
+    sim_cluster_run(cluster, ns);
+}
+
+TEST(timer_whose_commit_is_refused_runs_again_with_growing_pauses)
+{
+    start_with_app();
+    for (int i = 1; i <= 21; i++) { /* one more than a step locks */
+        char key[16];
+        snprintf(key, sizeof key, "z%d", i);
+        put_zeros(key, TXN_REWRITE_BYTES_MAX / 20);
+    }
+    run_timer_of("heavy", 11 * SECOND); /* after pauses of 1, 2 and 4 seconds, one of 8 */
+    commit(TXN(WRITE(DELETE, "z1")), ERR_OK);
+    sim_cluster_run(cluster, 3 * SECOND);
+    commit(TXN(WHEN(EXISTS, "z2")), ERR_OK);
+    sim_cluster_run(cluster, 8 * SECOND);
+    end_with("");
+}
+
+TEST(refusal_ends_a_timer_whose_procedure_has_used_all_its_reads)
+{
+    start_with_app();
+    commit(TXN(PUT("d", "9999")), ERR_OK); /* and one for the timer */
+    run_timer_of("reads", 2 * SECOND);
+    commit(TXN(PUT("d", "0")), ERR_OK);
+    sim_cluster_run(cluster, 5 * SECOND);
+    end_with("d=0 ");
 }
 
 TEST_MAIN()

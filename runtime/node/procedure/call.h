@@ -52,6 +52,11 @@ struct procedure_call {
         bool is_read_only;
     } last;
     struct procedure_report report;
+    struct procedure_timer { /* that has made it */
+        uint64_t id;
+        err_t rc; /* it has failed outside of Lua, so the next run only sets the timer again */
+        const char *why;
+    } timer;
 
     struct procedure_queue *queue; /* NULL: it is in none */
     struct spread *spread;         /* NULL: spread.c does not have it */

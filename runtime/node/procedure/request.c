@@ -10,11 +10,23 @@
 #include "txn/read.h"
 
 #define CALL_NS (60 * SECOND) /* the longest that a node works on one request */
+enum { OTHER_BYTES = 32 };    /* of a response, besides its result */
 
 /* ---- Responses ---- */
 
+/* The connection would replace such a response by TOO_LARGE, which says that nothing was done. */
+static bool hides_effect(const struct procedure_call *c, err_t rc, size_t result_bytes)
+{
+    return rc == ERR_OK && result_bytes + OTHER_BYTES > c->request.request->caller->response_max;
+}
+
 static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
 {
+    if (hides_effect(c, rc, result.len)) {
+        rc = ERR_RESULT_LOST;
+        result = BYTES("the call was done, but its result is larger than a frame "
+                       "(limits.frame_max): do not call it again; let the procedure return less");
+    }
     bool has_values = rc == ERR_OK || rc == ERR_CALL_REFUSED;
     struct bytes message = !has_values ? result
                            : rc != ERR_OK
@@ -74,8 +86,13 @@ static void passed_on(void *call, struct bytes response)
 {
     struct procedure_call *c = call;
     struct buf copy = { 0 };
-    must_append(&copy, response);
-    node_call_reply(&c->request, net_status_of(response).code, &copy);
+    err_t rc = net_status_of(response).code;
+    if (hides_effect(c, rc, response.len)) {
+        reply(c, rc, response, /* hlc */ 0);
+    } else {
+        must_append(&copy, response);
+        node_call_reply(&c->request, rc, &copy);
+    }
     buf_free(&copy);
     procedure_call_free(c);
 }

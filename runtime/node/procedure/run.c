@@ -97,14 +97,13 @@ static uint64_t run_timer(struct procedure_worker *w, const struct procedure_sta
     struct bytes procedure = BYTES(""), arguments;
     struct txn_timer timer;
     struct err e;
-    bool existed;
     err_t rc = txn_draft_timer(d, c->home, &timer, &e);
     if (rc == ERR_OK && (timer.id == 0 || timer.due > stage->limits.now))
         rc = err_set(&e, ERR_CANCELLED, "no timer is due");
     if (rc == ERR_OK && !txn_timer_call(&timer, &procedure, &arguments))
         rc = err_set(&e, ERR_CORRUPTION, "the stored timer is damaged");
     if (rc == ERR_OK)
-        rc = txn_draft_cancel(d, c->home, &existed, &e);
+        rc = txn_draft_drop_timer(d, c->home, &e);
     if (rc != ERR_OK) {
         procedure_set_error(c, rc, e.msg);
         return 0;
@@ -114,13 +113,21 @@ static uint64_t run_timer(struct procedure_worker *w, const struct procedure_sta
         c->report.procedure = bytes_from(at, procedure.len);
         put_bytes(&at, procedure);
     }
-    uint64_t instructions = run_procedure(w, stage, c, arguments);
+    uint64_t instructions = 0;
+    if (c->timer.id != timer.id)
+        c->timer = (struct procedure_timer){ .id = timer.id };
+    if (c->timer.rc == ERR_OK) {
+        instructions = run_procedure(w, stage, c, arguments);
+    } else {
+        procedure_set_error(c, c->timer.rc, c->timer.why);
+        txn_draft_undo(d);
+    }
     if (c->last.rc == ERR_CALL_WAITS)
         procedure_set_error(c, ERR_CALL_FAILED,
                             "a timer cannot return tx:wait(): let it schedule itself again");
     c->report.failures = 0;
     if (c->last.rc == ERR_CALL_REFUSED) {
-        rc = txn_draft_cancel(d, c->home, &existed, &e);
+        rc = txn_draft_drop_timer(d, c->home, &e);
     } else if (c->last.rc != ERR_OK && procedure_is_result(c->last.rc)) {
         uint32_t doublings = timer.failures < RETRY_DOUBLINGS ? timer.failures : RETRY_DOUBLINGS;
         uint64_t pause_ms = (uint64_t)c->owner->txn->limits->call.retry_ms << doublings;

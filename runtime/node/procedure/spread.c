@@ -125,6 +125,21 @@ static void fail(struct spread *s, err_t rc, const char *why)
     procedure_refuse(spread_end(s), e.code, e.msg, (struct region_hint){ 0 });
 }
 
+/* For a limit that the procedure has exceeded outside of Lua. */
+static void exceed(struct spread *s, err_t rc, const char *why)
+{
+    struct procedure_call *c = s->call;
+    procedure_set_error(c, rc, why);
+    if (c->message != NULL || c->timer.rc != ERR_OK) {
+        procedure_answer(spread_end(s), /* hlc */ 0);
+        return;
+    }
+    size_t size = strlen(why) + 1;
+    c->timer.rc = rc;
+    c->timer.why = memcpy(must_have(arena_alloc(&c->arena, size)), why, size);
+    procedure_enqueue(spread_end(s));
+}
+
 /* Frees the rows, but keeps their keys in `locked_key`, for the next try. */
 static void drop_rows(struct spread *s)
 {
@@ -159,6 +174,8 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
     } else if (rc == ERR_CONFLICT) {
         s->conflicts++;
         try_again(s);
+    } else if (rc == ERR_TOO_LARGE || rc == ERR_OVERFLOW) {
+        exceed(s, rc, why);
     } else {
         fail(s, rc, why);
     }
@@ -530,7 +547,7 @@ static void ran(struct procedure_job *job)
     } else if (rc == ERR_CALL_ELSEWHERE && s->fetches < FETCHES_MAX) {
         fetch(s, &s->missing);
     } else if (rc == ERR_CALL_ELSEWHERE) {
-        fail(s, ERR_CALL_OVER_BUDGET, "the call has fetched too many pages: nothing was done");
+        exceed(s, ERR_CALL_OVER_BUDGET, "the call has fetched too many pages: nothing was done");
     } else if (rc == ERR_CALL_WAITS && env_now(c->owner->node->env) < c->wait.until) {
         bool may_be_repeat = c->id[0] != 0 && c->home.len > 0 && !c->last.is_read_only;
         (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(s);
