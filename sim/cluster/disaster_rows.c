@@ -13,6 +13,7 @@
 #include "region/region.h"
 #include "sim_cluster/side.h"
 #include "storage/rows.h"
+#include "txn/row.h"
 
 enum { KEYS = 16, KEY_BYTES = 4 + 4, REPLICAS_MAX = 512, WRITES_MAX = 1 << 16, WAIT_SECONDS = 60 };
 
@@ -20,10 +21,11 @@ enum { KEYS = 16, KEY_BYTES = 4 + 4, REPLICAS_MAX = 512, WRITES_MAX = 1 << 16, W
 struct fate {
     bool has_replica; /* when the first plan was shown */
     bool may_be_lost;
+    bool may_expire; /* because its lease may be lost, or may expire */
 };
 
 struct row {
-    struct buf key; /* encoded */
+    struct buf key, lease; /* encoded keys; `lease` empty: none */
     bool versioned;
     uint64_t version;
     struct digest value; /* all 0: a tombstone */
@@ -126,6 +128,19 @@ struct row_reader {
     struct rows *rows;
 };
 
+static void note_lease(struct row *row, struct bytes key, struct bytes stored)
+{
+    struct txn_side side;
+    uint32_t ns = load_u32_be(key.data);
+    if ((ns == SIDE_NS_SOLO || ns == SIDE_NS_TXN) &&
+        (row->versioned ? txn_row_decode(row->version, stored, &side.row)
+                        : txn_side_decode(stored, &side)) &&
+        side.row.lease.key.len > 0) {
+        must_append(&row->lease, bytes_from(key.data, 4));
+        must_append(&row->lease, side.row.lease.key);
+    }
+}
+
 static void add_row(struct row_reader *reader, struct bytes key, bool versioned)
 {
     struct rows *rows = reader->rows;
@@ -133,6 +148,7 @@ static void add_row(struct row_reader *reader, struct bytes key, bool versioned)
     struct buf value = { 0 };
     if (read_row(reader->store, key, versioned, &row.version, &value))
         row.value = digest_of(buf_bytes(&value));
+    note_lease(&row, key, buf_bytes(&value));
     buf_free(&value);
     rows->items = must_realloc(rows->items, (rows->count + 1) * sizeof row);
     must_append(&row.key, key);
@@ -155,8 +171,10 @@ static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
 
 static void rows_free(struct rows *rows)
 {
-    for (size_t i = 0; i < rows->count; i++)
+    for (size_t i = 0; i < rows->count; i++) {
         buf_free(&rows->items[i].key);
+        buf_free(&rows->items[i].lease);
+    }
     free(rows->items);
     *rows = (struct rows){ 0 };
 }
@@ -382,6 +400,15 @@ static bool loses(const struct disaster_rows *d, const struct recover_plan *plan
     return shown && (d->plans > 1 || !fate->has_replica);
 }
 
+static void end_lease(struct rows *rows, const struct row *lease)
+{
+    for (struct row *row = rows->items; row < rows->items + rows->count; row++)
+        if (!row->fate.may_expire && bytes_equal(buf_bytes(&row->lease), buf_bytes(&lease->key))) {
+            row->fate.may_expire = true;
+            end_lease(rows, row);
+        }
+}
+
 void disaster_rows_confirm(struct disaster_rows *d, const struct recover_plan *plan)
 {
     if (++d->plans == 1) {
@@ -391,8 +418,11 @@ void disaster_rows_confirm(struct disaster_rows *d, const struct recover_plan *p
                 keep_replica(d, r);
         free(all);
     }
-    for (struct row *row = d->old.items; row < d->old.items + d->old.count; row++)
+    for (struct row *row = d->old.items; row < d->old.items + d->old.count; row++) {
         row->fate.may_be_lost |= loses(d, plan, buf_bytes(&row->key), &row->fate);
+        if (row->fate.may_be_lost)
+            end_lease(&d->old, row);
+    }
     for (struct writer *w = d->writers; w < d->writers + KEYS; w++)
         if (w->floor <= d->lost_after && loses(d, plan, key_of(w), &w->fate))
             w->floor = 0;
@@ -428,9 +458,9 @@ static err_t compare_rows(const struct rows *old, const struct rows *now, struct
                                       : compare_keys(&old->items[i], &now->items[k]);
         if (order > 0)
             return row_error(&now->items[k], "was not there before", e);
-        if (order < 0 && !old->items[i].fate.may_be_lost)
+        if (order < 0 && !old->items[i].fate.may_be_lost && !old->items[i].fate.may_expire)
             return row_error(&old->items[i], "is lost", e);
-        if (order == 0 && !may_be_filled_again(&old->items[i]) &&
+        if (order == 0 && !may_be_filled_again(&old->items[i]) && !old->items[i].fate.may_expire &&
             (old->items[i].version != now->items[k].version ||
              !digest_equal(&old->items[i].value, &now->items[k].value)))
             return row_error(&old->items[i], "has changed", e);
