@@ -466,6 +466,34 @@ TEST(recursion_through_c_functions_ends_before_the_stack_of_the_thread)
     finish(&f);
 }
 
+TEST(functions_with_many_arguments_pay_for_each_string_of_digits)
+{
+    static const char *const calls[] = {
+        "math.max(",
+        "math.min(",
+        "bit.band(",
+        "bit.bor(",
+        "bit.bxor(",
+        "string.char(",
+        "('%d'):rep(200):format(",
+        "('%f'):rep(200):format(",
+    };
+    struct fixture f = { 0 };
+    char body[200];
+    for (size_t i = 0; i < sizeof calls / sizeof *calls; i++) {
+        snprintf(body, sizeof body,
+                 "local s, t = ('0'):rep(100):rep(1000), {} for i = 1, 200 do t[i] = s end "
+                 "local _ = %sunpack(t))",
+                 calls[i]);
+        expect(&f, body, ERR_CALL_OVER_BUDGET, "procedures/p.lua:2:");
+    }
+    ok(&f, "assert(math.max(1, '7', 3) == 7 and math.min(2) == 2 and bit.bxor(1, 2, 7) == 4)");
+    expect(&f, "local _ = math.max(1, nil)", ERR_CALL_FAILED, "bad argument #2 to 'max'");
+    ok(&f, "assert(('%.1f %g'):format(i64(3), i64(-3)) == '3.0 -3')");
+    ok(&f, "assert(('%q'):format('a\\0\\n\\127\"\\\\') == [[\"a\\000\\n\\127\\\"\\\\\"]])");
+    finish(&f);
+}
+
 TEST(check_names_file_and_line)
 {
     static const char *const cases[][3] = {

@@ -126,6 +126,34 @@ static int l_list_fields(lua_State *L)
     return lua_tocfunction(L, lua_upvalueindex(1))(L);
 }
 
+/* The upvalue is a function of Lua's library that takes any number of numbers. The hook does not run inside it. */
+static int l_fold(lua_State *L)
+{
+    int count = lua_gettop(L);
+    luaL_checkany(L, 1);
+    for (int i = 1; i <= count; i++) {
+        if (lua_type(L, i) == LUA_TNUMBER)
+            continue;
+        script_limit_charge_digits(L, i);
+        lua_pushnumber(L, luaL_checknumber(L, i));
+        lua_replace(L, i);
+    }
+    script_limit_charge(L, (uint64_t)count / 4);
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    lua_call(L, count, 1);
+    return 1;
+}
+
+static void wrap(lua_State *L, const char *library, const char *name, lua_CFunction wrapper)
+{
+    lua_getglobal(L, library);
+    lua_getfield(L, -1, name);
+    lua_pushcclosure(L, wrapper, 1);
+    lua_setfield(L, -2, name);
+    lua_pop(L, 1);
+}
+
 /* log() and print(): one line, with spaces between the values. */
 static int l_log(lua_State *L)
 {
@@ -163,12 +191,13 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
     };
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     luaL_setfuncs(L, functions, 0);
-    for (int i = 0; i < 2; i++) {
-        const char *name = i == 0 ? "pairs" : "next";
-        lua_getglobal(L, name);
-        lua_pushcclosure(L, l_list_fields, 1);
-        lua_setglobal(L, name);
-    }
+    wrap(L, "_G", "pairs", l_list_fields);
+    wrap(L, "_G", "next", l_list_fields);
+    wrap(L, "math", "max", l_fold);
+    wrap(L, "math", "min", l_fold);
+    wrap(L, "bit", "band", l_fold);
+    wrap(L, "bit", "bor", l_fold);
+    wrap(L, "bit", "bxor", l_fold);
     script_integer_open(L, app);
     script_app_json_open(L);
     lua_setglobal(L, "json");

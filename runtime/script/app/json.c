@@ -22,11 +22,13 @@ static void encode_string(lua_State *L, struct bytes text, struct buf *out)
 {
     struct value v = { .kind = VALUE_BYTES,
                        .bytes = { (uint8_t *)(uintptr_t)text.data, text.len, 0 } };
-    size_t before = out->len;
-    script_limit_charge(L, text.len / 2);
+    size_t before = out->len, controls = 0; /* these are slow, so they are charged in advance */
+    for (size_t i = 0; i < text.len; i++)
+        controls += text.data[i] < ' ';
+    script_limit_charge(L, text.len / 2 + 4 * controls);
     if (!utf8_is_valid(text) || value_to_json(&v, /* pretty */ false, out) != ERR_OK)
         script_app_raise(L, "json.encode: a string is not UTF-8, and JSON has no other bytes");
-    script_limit_charge(L, 4 * (out->len - before - text.len)); /* the escapes */
+    script_limit_charge(L, 4 * (out->len - before - text.len - controls)); /* the escapes */
 }
 
 static void encode(lua_State *L, struct bytes *in, bool is_key, struct buf *out)

@@ -207,6 +207,13 @@ void script_limit_charge_bytes(lua_State *L, size_t len)
     script_limit_charge(L, len / SCRIPT_BYTES_PER_INSTRUCTION);
 }
 
+void script_limit_charge_digits(lua_State *L, int index)
+{
+    enum { FREE_BYTES = 400 }; /* enough for every double */
+    if (lua_type(L, index) == LUA_TSTRING && lua_objlen(L, index) > FREE_BYTES)
+        script_limit_charge(L, lua_objlen(L, index) / 8);
+}
+
 int script_limit_guard(lua_State *L)
 {
     struct script_state *s = script_state_of(L);

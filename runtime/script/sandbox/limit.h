@@ -21,6 +21,9 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
 void script_limit_charge(lua_State *L, uint64_t n);
 /* Charges instructions for work on `len` bytes: one for every 16 bytes. */
 void script_limit_charge_bytes(lua_State *L, size_t len);
+/* Call it before the argument at `index` is read as a number, in a function with any number of arguments. They may all
+ * be one long string of digits, which Lua parses each time. */
+void script_limit_charge_digits(lua_State *L, int index);
 /* The time between these two calls, such as that of a read, does not count for struct script_clock. */
 uint64_t script_limit_pause(const struct script_state *s);
 void script_limit_resume(struct script_state *s, uint64_t paused_at);

@@ -63,6 +63,7 @@ static int l_char(lua_State *L)
     int n = lua_gettop(L);
     luaL_buffinit(L, &out);
     for (int i = 1; i <= n; i++) {
+        script_limit_charge_digits(L, i);
         lua_Integer c = luaL_checkinteger(L, i);
         luaL_argcheck(L, c >= 0 && c <= 255, i, "a byte must be from 0 to 255");
         luaL_addchar(&out, (char)c);
@@ -206,6 +207,17 @@ static void add_integer(lua_State *L, luaL_Buffer *out, struct format_item *item
     add_printed(out, item, "ll", (long long)number);
 }
 
+static void add_fraction(lua_State *L, luaL_Buffer *out, const struct format_item *item, int index)
+{
+    enum { COST = 30 };
+    uint64_t x;
+    /* not in merge functions, whose budget must end at the same instruction in every release */
+    if (script_state_of(L)->app != NULL)
+        script_limit_charge(L, COST);
+    add_printed(out, item, "",
+                script_u64_is(L, index, &x) ? (lua_Number)x : luaL_checknumber(L, index));
+}
+
 /* Appends the string at `index` in quotes (%q), so that Lua can read it back. */
 static void add_quoted(lua_State *L, luaL_Buffer *out, int index)
 {
@@ -215,16 +227,14 @@ static void add_quoted(lua_State *L, luaL_Buffer *out, int index)
     luaL_addchar(out, '"');
     for (size_t i = 0; i < len; i++) {
         unsigned char c = (unsigned char)s[i];
-        char escape[8];
-        if (c == '"' || c == '\\')
-            snprintf(escape, sizeof escape, "\\%c", c);
-        else if (c == '\n')
-            snprintf(escape, sizeof escape, "\\n");
-        else if (c < 0x20 || c == 0x7F)
-            snprintf(escape, sizeof escape, "\\%03u", c);
+        bool is_control = c < 0x20 || c == 0x7F;
+        if (is_control || c == '"' || c == '\\')
+            luaL_addchar(out, '\\');
+        if (!is_control || c == '\n')
+            luaL_addchar(out, c == '\n' ? 'n' : (char)c);
         else
-            snprintf(escape, sizeof escape, "%c", c);
-        luaL_addstring(out, escape);
+            for (int unit = 100; unit > 0; unit /= 10)
+                luaL_addchar(out, (char)('0' + c / unit % 10));
     }
     luaL_addchar(out, '"');
 }
@@ -274,6 +284,8 @@ static int l_format(lua_State *L)
         p = read_item(L, p, end, &item);
         if (++index > top)
             return luaL_argerror(L, index, "no value for this conversion");
+        if (item.conversion != 's' && item.conversion != 'q')
+            script_limit_charge_digits(L, index);
         switch (item.conversion) {
         case 'c':
             luaL_addchar(&out, (char)luaL_checkinteger(L, index));
@@ -291,7 +303,7 @@ static int l_format(lua_State *L)
         case 'f':
         case 'g':
         case 'G':
-            add_printed(&out, &item, "", luaL_checknumber(L, index));
+            add_fraction(L, &out, &item, index);
             break;
         case 'q':
             add_quoted(L, &out, index);
