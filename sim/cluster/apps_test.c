@@ -7,6 +7,7 @@
 #include "base/test.h"
 #include "caller.h"
 #include "command.h"
+#include "pd/heartbeat.h"
 #include "pd/revisions.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
@@ -253,6 +254,40 @@ TEST(a_store_fetches_the_revision_that_was_pushed_while_its_disk_hung)
     CHECK(replicas_find_leader(c, FIRST_KEY, &now) && now == leader);
     CHECK_EQ(call(c, 2 * SECOND), 3);
     held.node = NULL;
+    sim_cluster_free(c);
+}
+
+static const struct node
+    *recovering; /* its disk recovers between each heartbeat and the response */
+
+typedef struct pd_heartbeat report_store(const struct node *);
+report_store __real_node_reports_store, __wrap_node_reports_store;
+struct pd_heartbeat __wrap_node_reports_store(const struct node *n)
+{
+    struct pd_heartbeat head = __real_node_reports_store(n);
+    head.disk_hangs = head.disk_hangs || n == recovering;
+    return head;
+}
+
+TEST(a_heartbeat_that_reports_a_hung_disk_renews_no_revision)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(7, &leader);
+    push(c, 1);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    recovering = sim_cluster_node(c, leader);
+    sim_cluster_run(c, 11 * SECOND);
+    held.node = sim_cluster_node(c, leader); /* so that it cannot fetch revision 2 by chance */
+    held.request = NULL;
+    push(c, 2);
+    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
+    CHECK(call(c, SECOND) != 1);
+    held.node = NULL;
+    recovering = NULL;
+    if (held.request != NULL)
+        __real_node_cluster_run(sim_cluster_node(c, leader), "app.export", held.arguments,
+                                held.request);
+    CHECK_EQ(call(c, 10 * SECOND), 2);
     sim_cluster_free(c);
 }
 

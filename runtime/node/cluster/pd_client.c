@@ -46,6 +46,7 @@ struct node_pd_client {
     bool running;              /* between node_pd_client_start() and node_pd_client_stop() */
     bool awaits_response;      /* the last heartbeat has no response yet */
     bool send_again;           /* send another heartbeat at once, or after the awaited response */
+    bool has_reported_hang;    /* in the last heartbeat, which the PD leader then does not record */
     uint64_t target;           /* store that the last heartbeat went to; 0: no store was known */
     uint64_t pd_leader;        /* according to other stores; 0: not known */
     uint64_t not_leader;       /* the last store that was not the PD leader, or did not answer */
@@ -473,7 +474,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
         return; /* the steps below need to write to the disk, or to send reports */
-    if (a->heard != NULL)
+    if (a->heard != NULL && !a->has_reported_hang) /* else this store may still count as down */
         a->heard(a->heard_user);
     require_version(a, answer.require_version);
     run_operators(a, in);
@@ -609,6 +610,7 @@ static void send_heartbeat(struct node_pd_client *a)
         node_operators_put_results(&a->operators, &a->heartbeat);
     }
     a->sent_at = now;
+    a->has_reported_hang = head.disk_hangs;
     if (leads) {
         heartbeat_self(a);
         return;
