@@ -41,4 +41,14 @@ says '"repair.replicas": 5'
 says '-- pushed'
 run 0 "$f" restore "$tmp/pushed" --scripts "$tmp/scripts"
 run 0 diff -r "$tmp/policy" "$tmp/scripts"
+
+case_of 'an app is not left out'
+run 0 "$f" app new "$tmp/shop"
+run 0 "$f" app push "$tmp/shop" -n shop
+exec {proxy}< <(python3 tests/old_program.py "$endpoint")
+read -r -u "$proxy" address
+run 3 "$f" -e "$address" backup create "$tmp/without"
+errs "use a flotilla of the nodes' version"
+run 0 "$f" backup create "$tmp/with"
+old_backup "$tmp/removed" "$f" app rollback -n shop --to 0
 finish

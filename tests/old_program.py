@@ -8,7 +8,7 @@ import struct
 import sys
 import threading
 
-HEADER, HELLO = 28, 1
+HEADER, HELLO, BACKUP_BEGIN = 28, 1, 0x0801
 
 
 def crc32c(data: bytes) -> int:
@@ -25,8 +25,8 @@ def copy_requests(client: socket.socket, node: socket.socket) -> None:
     while header := stream.read(HEADER):
         length, _, _, method = struct.unpack_from("<IBBH", header)
         body = stream.read(length + 4 - HEADER).replace(b"policy.revision", b"policy.unknown_")
-        if method == HELLO:
-            body = body[:-1] + b"\0"  # its last field is `features`
+        if method in (HELLO, BACKUP_BEGIN):
+            body = body[:-1] + b"\0"  # its last field is `features`, or `saves_apps`
         start = header[:HEADER - 4]
         node.sendall(start + struct.pack("<I", crc32c(start + bytes(4) + body)) + body)
     node.shutdown(socket.SHUT_WR)

@@ -638,8 +638,12 @@ static void attempt(struct backup *b)
     struct flotilla_error error;
     struct err e = { 0 };
     attempt_reset(b);
-    if (flotilla_request(b->cli->db, NET_BACKUP_BEGIN, FLOTILLA_NONE, BEGIN_MS, on_begin_response,
-                         b, &error) != FLOTILLA_OK) {
+    struct buf body = { 0 };
+    PB_ENCODE(&body, PB(BackupBeginRequest, .saves_apps = true));
+    int rc = flotilla_request(b->cli->db, NET_BACKUP_BEGIN, flotilla_bytes(body.data, body.len),
+                              BEGIN_MS, on_begin_response, b, &error);
+    buf_free(&body);
+    if (rc != FLOTILLA_OK) {
         b->code = cli_error(b->cli, &error);
         return;
     }

@@ -54,6 +54,7 @@ struct begin {
     size_t store_count;
     struct arena arena;      /* of the stores' answers */
     unsigned unanswered;     /* stores that have not answered the step */
+    bool saves_apps;         /* the client does */
     bool stopping;           /* the node stops */
     uint64_t outdated_store; /* a store whose version has no backups; 0: there is none */
     struct env_timer timer;
@@ -229,6 +230,14 @@ static void reply_begun(struct begin *g)
            .cluster_id = { sizeof n->cluster_id, n->cluster_id }, .paused_us = g->paused_ns / 1000);
     for (size_t i = 0; i < g->store_count; i++)
         add_part(&g->arena, m, &g->stores[i]);
+    for (size_t i = 0; i < m->n_namespaces && !g->saves_apps; i++) {
+        if (m->namespaces[i]->has_app && !m->namespaces[i]->restoring) {
+            fail(g, ERR_UPGRADE_REQUIRED,
+                 "the cluster has apps, which this program would leave out of the backup: use a "
+                 "flotilla of the nodes' version");
+            return;
+        }
+    }
     logger_info(n->log, "a backup has begun", logger_u64("stamp", g->stamp),
                 logger_u64("paused_us", m->paused_us));
     node_answer(&g->call, ERR_OK, &m->base);
@@ -399,6 +408,11 @@ void backup_handle_begin(void *user, const struct node_call *call)
     list_init(&g->link);
     list_push_back(&b->begins, &g->link);
     g->call = *call;
+    struct arena arena = { 0 };
+    const PbBackupBeginRequest *q =
+        PB_DECODE_REQUEST(BackupBeginRequest, call->request->body, &arena, NULL);
+    g->saves_apps = q != NULL && q->saves_apps;
+    arena_free(&arena);
     if (b->stopped)
         fail(g, ERR_UNAVAILABLE, "the node is stopping: ask another one");
     else

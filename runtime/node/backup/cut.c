@@ -9,6 +9,7 @@
 #include "base/must.h"
 #include "decode/message.h"
 #include "eventual/eventual.h"
+#include "pd/revisions.h"
 #include "proto/backuppb.h"
 
 #define POLL_NS MS /* interval of the checks whether a step is done */
@@ -70,6 +71,7 @@ static void add_namespace(void *user, const struct storage_namespace *ns)
                   .mode = pb_copy(&a->arena, BYTES(mode.text)),
                   .function = pb_copy(&a->arena, ns->function),
                   .replicas = pd_get_replicas(a->node->pd, ns->id),
+                  .has_app = pd_revisions_has_app(a->node->pd, ns->id),
                   .restoring = ns->restoring || storage_namespace_is_dropped(ns)));
 }
 

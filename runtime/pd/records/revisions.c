@@ -34,6 +34,11 @@ const struct value *pd_revisions_in_force(const struct pd *pd)
     return pd_history_last(&pd->revisions.history);
 }
 
+bool pd_revisions_has_app(const struct pd *pd, uint32_t app)
+{
+    return app != PD_POLICY && value_get(pd_history_last(pd_history_of(pd, app)), "digest") != NULL;
+}
+
 /* The schemas of the shipped scripts keep these limits too, but a user's scripts may replace them. */
 static double param_within(const struct value *revision, const char *name, double min, double max,
                            double otherwise)

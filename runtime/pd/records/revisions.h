@@ -62,6 +62,8 @@ MUST_USE err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct
 bool pd_revisions_is_saving(const struct pd *pd, const struct value *draft);
 /* Returns the revision of the policy in force, without its files; NULL: revision 0. */
 const struct value *pd_revisions_in_force(const struct pd *pd);
+/* Returns whether the revision in force of an app has files. Only the PD leader knows. */
+bool pd_revisions_has_app(const struct pd *pd, uint32_t app);
 /* Sets `ret` to a revision with its files. ERR_NOT_FOUND: it is not in the history. */
 MUST_USE err_t pd_revisions_get(const struct pd *pd, uint32_t app, uint64_t number,
                                 struct value *ret, struct err *e);
