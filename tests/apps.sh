@@ -75,6 +75,7 @@ case_of 'a user who may only push changes the app'
 version '2 +'
 run 1 dev app push "$shop" -n shop
 errs 'procedures/version.lua:1:'
+[[ $err != *'changed  '* ]] || failed "a refused push lists changes: $err"
 version 2
 mkdir "$shop/lib"
 printf 'return [[%100000s]]\n' '' >"$shop/lib/large.lua"

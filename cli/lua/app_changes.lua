@@ -2,6 +2,7 @@
 
 local cli = require 'cli'
 local history = require 'history'
+local revisions = require 'lib.revisions'
 
 local changes = {}
 
@@ -34,10 +35,15 @@ function changes.push(given, words)
   local files = history.read_pushable(app, words[1], 'keep data in keys')
   local old = cli.call('app.revision', { namespace = app.namespace, may_be_new = true })
   if old.is_new then cli.primitive('check_app', { files = files }) end -- a refused push must leave no namespace
-  if not history.announce(old, { files = files, params = {} }, true) then -- a push that has failed may be repeated
+  local new = { files = files, params = {} }
+  local function announce() history.announce(old, new, true) end
+  if not revisions.compare(old, new)[1] then -- a push that has failed may be repeated
+    announce()
     return check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
   end
-  if cli.is_interactive() and not given.yes then
+  local asks = cli.is_interactive() and not given.yes
+  if asks then
+    announce()
     local question = old.is_new and 'Create the namespace %s on %s, and push this?' or 'Push this to the namespace %s on %s?'
     history.ask(question:format(app.namespace, cli.endpoint), 'nothing was pushed')
   end
@@ -46,7 +52,7 @@ function changes.push(given, words)
     cli.note(('created  the namespace %s, with the mode txn\n'):format(app.namespace))
   end
   local arguments = { namespace = app.namespace, files = files, base = old.revision, message = given.message }
-  check_spread(app, history.commit(app, 'app.push', arguments))
+  check_spread(app, history.commit(app, 'app.push', arguments, not asks and announce or nil))
 end
 
 ---@param given table
