@@ -7,6 +7,7 @@
 
 #include <stdatomic.h>
 
+#include "base/duration.h"
 #include "base/must.h"
 #include "base/utf8.h"
 #include "policy/lint.h"
@@ -22,6 +23,7 @@ enum { INSTRUCTION_NS = 10 };
 enum {
     TIMED_MIN = 500000
 }; /* a smaller budget has the CPU time of this one, because of the collector */
+#define COMPILE_NS (250 * MS) /* of CPU time, for all files of an app that is checked */
 enum { HANDLER = 1, RUN, COLLECT, DESCRIBE }; /* the stack between calls */
 /* a list for each procedure; it has the function only if the file need not run again */
 enum { PROCEDURE_FILE = 1, PROCEDURE_READ_ONLY, PROCEDURE_LINE, PROCEDURE_FUNCTION };
@@ -364,8 +366,12 @@ static int l_prepare(lua_State *L)
     for (size_t i = 0; i < app->files->count; i++) {
         const struct file *file = &app->files->list[i];
         if (script_sources_compile(L, buf_bytes(&file->text),
-                                   lua_pushfstring(L, "@%s", file->name)) != 0)
+                                   lua_pushfstring(L, "@%s", file->name)) != 0) {
+            if (app->state->breach == ERR_CALL_OVER_BUDGET)
+                lua_pushfstring(L, "%s:1: %s by compiling: split the longest functions", file->name,
+                                lua_tostring(L, -1));
             return lua_error(L);
+        }
         lua_setfield(L, -3, file->module);
         lua_pop(L, 1);
     }
@@ -458,8 +464,9 @@ static err_t load(struct script_app *app, const struct script_app_limits *limits
     return rc == ERR_OK ? script_state_run(s, NULL, l_collect, NULL, e) : rc;
 }
 
-err_t script_app_open(struct script_app_files *files, const struct script_app_limits *limits,
-                      struct script_app **ret, struct err *e)
+/* Only a check limits the time for compiling: an app that it has accepted must load on slower nodes too. */
+static err_t open_app(struct script_app_files *files, const struct script_app_limits *limits,
+                      bool is_check, struct script_app **ret, struct err *e)
 {
     struct script_state_config config = { .memory_bytes = limits->memory_bytes,
                                           .instructions = UINT64_MAX,
@@ -467,6 +474,8 @@ err_t script_app_open(struct script_app_files *files, const struct script_app_li
     struct script_app *app = must_calloc(1, sizeof *app);
     app->files = script_app_files_retain(files);
     err_t rc = script_state_open(&config, &app->state, e);
+    if (rc == ERR_OK && is_check)
+        app->state->clock = (struct script_clock){ .env = limits->env, .cpu_max_ns = COMPILE_NS };
     if (rc == ERR_OK)
         rc = load(app, limits, e);
     if (rc != ERR_OK) {
@@ -485,6 +494,12 @@ err_t script_app_open(struct script_app_files *files, const struct script_app_li
         lua_gc(L, LUA_GCSETPAUSE, 500);
     *ret = app;
     return ERR_OK;
+}
+
+err_t script_app_open(struct script_app_files *files, const struct script_app_limits *limits,
+                      struct script_app **ret, struct err *e)
+{
+    return open_app(files, limits, /* is_check */ false, ret, e);
 }
 
 void script_app_close(struct script_app *app)
@@ -515,7 +530,7 @@ err_t script_app_check(struct script_app_files *files, const struct script_app_l
     struct script_app *app = NULL;
     struct script_finding found;
     bool has_procedure = false;
-    err_t rc = script_app_open(files, limits, &app, e);
+    err_t rc = open_app(files, limits, /* is_check */ true, &app, e);
     script_app_close(app);
     for (size_t i = 0; rc == ERR_OK && i < files->count; i++) {
         struct bytes text = buf_bytes(&files->list[i].text);

@@ -580,6 +580,26 @@ TEST(cpu_time_is_limited_but_reads_do_not_count)
     finish(&f);
 }
 
+TEST(a_check_limits_the_time_for_compiling)
+{
+    static const struct env_ops clocks = { .now = steady_ns, .thread_cpu = cpu_ns };
+    struct env env = { .ops = &clocks };
+    struct script_app_limits limits = LIMITS;
+    struct script_app_files *files;
+    struct buf text = { 0 };
+    struct err e;
+    limits.env = &env;
+    must_printf(&text, "return function(a) return ");
+    for (int i = 0; i < 100000; i++)
+        must_printf(&text, "a or ");
+    must_printf(&text, "a end");
+    CHECK_OK(files_of(FILES("procedures/p.lua", text_of(&text)), &files, &e), e);
+    CHECK_EQ(script_app_check(files, &limits, &e), ERR_BUDGET);
+    CHECK_CONTAINS(e.msg, "procedures/p.lua:1: the budget of 250 ms of CPU time is used up by");
+    script_app_files_release(files);
+    buf_free(&text);
+}
+
 /* Runs the file as the body of a procedure. */
 static void run_hostile(struct fixture *f, const char *path, const char *name)
 {

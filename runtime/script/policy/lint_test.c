@@ -59,7 +59,7 @@ TEST(shipped_scripts_compile_and_use_only_known_globals)
     struct script_finding finding;
     size_t i = 0;
     for (; script_embedded(i, &name, &text); i++) {
-        if (script_sources_compile(L, text, lua_pushfstring(L, "@%s", name)) != 0)
+        if (luaL_loadbuffer(L, (const char *)text.data, text.len, name) != 0)
             fail_msg("%s", lua_tostring(L, -1));
         if (script_lint(text, &finding))
             fail_msg("%s:%u: unknown global %s", name, finding.line, finding.name);

@@ -9,6 +9,7 @@
 #include "base/must.h"
 #include "base/utf8.h"
 #include "script.h"
+#include "sandbox/limit.h"
 
 extern const struct embedded_file script_files[];
 extern const size_t script_files_count;
@@ -498,6 +499,20 @@ void script_sources_push_modules(const struct script_sources *s, lua_State *L, c
 }
 
 /* In the messages, `chunk + 1` is the name without its prefix, "@" or "=". */
+/* The hook does not run in Lua's compiler, whose time can grow with the square of a function's length. */
+static const char *read_piece(lua_State *L, void *user, size_t *len)
+{
+    enum { PIECE_BYTES = 1024 };
+    struct bytes *rest = user;
+    const char *piece = (const char *)rest->data;
+    if (script_state_of(L)->app != NULL)
+        script_limit_charge(L, PIECE_BYTES);
+    *len = rest->len < PIECE_BYTES ? rest->len : PIECE_BYTES;
+    if (*len > 0)
+        *rest = bytes_from(piece + *len, rest->len - *len);
+    return piece;
+}
+
 int script_sources_compile(lua_State *L, struct bytes text, const char *chunk)
 {
     struct err e = { 0 };
@@ -509,8 +524,7 @@ int script_sources_compile(lua_State *L, struct bytes text, const char *chunk)
         lua_pushfstring(L, "%s:1: bytecode is not accepted, only text", chunk + 1);
         return LUA_ERRSYNTAX;
     }
-    return luaL_loadbufferx(L, text.data != NULL ? (const char *)text.data : "", text.len, chunk,
-                            "t");
+    return lua_loadx(L, read_piece, &text, chunk, "t");
 }
 
 /* Writes the name of a module's file: "lib.args" gives "lib/args.lua". */
