@@ -223,6 +223,7 @@ void client_call_encode_tail(struct client_op *op, uint64_t now)
                op->doubtful || op->call.home > CLIENT_HOME_GUESSED);
     pb_put_u64(&at, PB_CALL_REQUEST_WAIT_MS, wait_ms < SLICE_MS ? wait_ms : SLICE_MS);
     pb_put_u64(&at, PB_CALL_REQUEST_PLACE, op->call.place);
+    pb_put_u64(&at, PB_CALL_REQUEST_IS_REPEAT, op->doubtful);
     op->tail_len = (uint32_t)(at - client_op_tail(op));
 }
 

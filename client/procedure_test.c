@@ -9,7 +9,7 @@ enum { STEPS_MAX = 64, CLOSE = 62, STAMPED = 64, END = -1 };
 
 struct request {
     uint64_t seq, wait_ms;
-    bool is_final;
+    bool is_final, is_repeat;
     char home[FLOTILLA_KEY_MAX + 1];
 };
 
@@ -32,6 +32,7 @@ static void record(struct request *r, struct bytes body)
         if (f.number == PB_CALL_REQUEST_KEY)
             memcpy(r->home, f.bytes.data, f.bytes.len);
         r->is_final |= f.number == PB_CALL_REQUEST_HOME_IS_FINAL;
+        r->is_repeat |= f.number == PB_CALL_REQUEST_IS_REPEAT;
         r->wait_ms = f.number == PB_CALL_REQUEST_WAIT_MS ? f.value : r->wait_ms;
         while (f.number == PB_CALL_REQUEST_CONTEXT && pb_next(&f.bytes, &in_context))
             r->seq = in_context.number == 9 ? in_context.value : r->seq;
@@ -147,6 +148,8 @@ TEST(doubtful_call_keeps_its_guess_and_number_and_does_not_wait)
     CHECK_EQ(call(p, ""), FLOTILLA_OK);
     stop(p, "- stock! stock =stock! =stock!");
     CHECK(p->got[2].wait_ms > 0 && p->got[3].wait_ms == 0);
+    CHECK(!p->got[1].is_repeat && !p->got[2].is_repeat && p->got[3].is_repeat &&
+          p->got[4].is_repeat);
 }
 
 TEST(doubtful_call_believes_only_its_region)

@@ -50,7 +50,7 @@ static const char *const app[][2] = {
 };
 enum { FILES = sizeof app / sizeof *app };
 
-static void push(unsigned count)
+static void push(const char *const (*texts)[2], unsigned count)
 {
     struct value *arguments = value_new(VALUE_MAP);
     value_set_text(arguments, "namespace", "tested");
@@ -58,8 +58,8 @@ static void push(unsigned count)
     value_put_list(files);
     for (unsigned i = 0; i < count; i++) {
         value_put_map(file = value_add(files));
-        value_set_text(file, "name", app[i][0]);
-        value_set_text(file, "text", app[i][1]);
+        value_set_text(file, "name", texts[i][0]);
+        value_set_text(file, "text", texts[i][1]);
     }
     struct sim_command *command = sim_command_start(cluster, 0, "app.push", arguments);
     while (!sim_command_has_ended(command))
@@ -72,7 +72,7 @@ static void push(unsigned count)
 static void start_with_app(void)
 {
     start();
-    push(FILES);
+    push(app, FILES);
 }
 
 static unsigned leader_at(char key, struct region_info *info)
@@ -216,6 +216,27 @@ TEST(calls_after_a_repeat_in_their_batch_do_not_see_its_writes)
     for (size_t i = 0; i < 5; i++)
         CHECK_RESULT(responses[i], expected[i]);
     end_with("c=4 ");
+}
+
+TEST(repeat_gets_its_result_after_a_push_has_made_the_procedure_read_only)
+{
+    static const char *const changed[][2] = {
+        { "procedures/count.lua",
+          "return { read_only = true, run = function() return nil, 'no' end }" },
+        { "procedures/both.lua", "return { read_only = true, run = function(tx, key)\n"
+                                 "  return tx:get(key) .. tx:get('z')\n"
+                                 "end }" },
+    };
+    start_with_app();
+    PbCallRequest *calls[] = { request("count", "d", 1), request("both", "c", 2) };
+    for (size_t i = 0; i < 2; i++)
+        CHECK_RESULT(begin(NET_CALL, calls[i]), "1");
+    push(changed, 2);
+    for (size_t i = 0; i < 2; i++) {
+        calls[i]->home_is_final = calls[i]->is_repeat = true;
+        CHECK_RESULT(begin(NET_CALL, calls[i]), "1");
+    }
+    end_with("c=1 d=1 z=1 ");
 }
 
 TEST(stream_of_repeats_does_not_starve_a_new_call)
@@ -562,11 +583,11 @@ TEST(timer_waits_for_its_procedure_to_return)
 {
     start_with_app();
     CHECK_RESULT(begin(NET_CALL, request("later", "c", 1)), "set");
-    push(FILES - 1);
+    push(app, FILES - 1);
     sim_cluster_run(cluster, 10 * SECOND);
     const char *found = content();
     CHECK_STR(found, "");
-    push(FILES);
+    push(app, FILES);
     sim_cluster_run(cluster, 30 * SECOND);
     end_with("c=1 ");
 }

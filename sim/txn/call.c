@@ -17,10 +17,11 @@ void sim_call_encode(struct sim_call *call, struct buf *body)
         call->seq = s->seq = (s->seq > s->stamp ? s->seq : s->stamp) + 1;
     PbContext *context =
         PB(Context, .client_id = s != NULL ? s->id : 0, .seq = call->seq, .answered = call->seq);
-    PB_ENCODE(body, PB(CallRequest, .context = context, .namespace_id = call->ns,
-                       .key = to_pb(buf_bytes(&call->home)), .procedure = to_pb(call->procedure),
-                       .arguments = to_pb(call->arguments), .home_is_final = call->home_is_final,
-                       .wait_ms = call->wait_ms, .place = call->place));
+    PB_ENCODE(body,
+              PB(CallRequest, .context = context, .namespace_id = call->ns,
+                 .key = to_pb(buf_bytes(&call->home)), .procedure = to_pb(call->procedure),
+                 .arguments = to_pb(call->arguments), .home_is_final = call->home_is_final,
+                 .wait_ms = call->wait_ms, .place = call->place, .is_repeat = call->is_doubtful));
 }
 
 static bool is_passing(err_t rc)

@@ -82,7 +82,8 @@ static uint64_t run_procedure(struct procedure_worker *w, const struct procedure
         err_wrap(&e, ERR_CALL_FAILED, "the app does not load on this node");
         procedure_set_error(c, ERR_CALL_FAILED, e.msg);
     }
-    c->last.is_read_only = call.is_read_only;
+    /* The original of a repeat may have run another revision, in which the procedure writes. */
+    c->last.is_read_only = call.is_read_only && !(c->message != NULL && c->message->is_repeat);
     c->report.is_known = call.is_known;
     if (c->last.rc != ERR_OK)
         txn_draft_undo(stage->draft);
