@@ -122,9 +122,11 @@ static void begun(struct side_load *load, size_t item, err_t rc, struct bytes re
 static void begin(struct side_load *load, size_t item)
 {
     struct backups *b = backups_of(load);
+    struct buf body = { 0 };
     b->called = workload_now(load->all->workload);
     b->backup.began = sim_cluster_now(load->cluster);
-    side_send(load, side_random_node(load), NET_BACKUP_BEGIN, &(struct buf){ 0 }, item, begun);
+    PB_ENCODE(&body, PB(BackupBeginRequest, .saves_apps = true));
+    side_send(load, side_random_node(load), NET_BACKUP_BEGIN, &body, item, begun);
 }
 
 static void act(struct side_load *load)
