@@ -304,12 +304,13 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
     if (reply->code == FLOTILLA_CANCELLED && op->call.wait_until == ENDED)
         reply->code = FLOTILLA_CALL_WAITS;
     bool has_stamp = client_message_u64(reply->body, PB_CALL_RESPONSE_HLC) != 0;
+    uint64_t place = client_message_u64(reply->body, PB_CALL_RESPONSE_PLACE);
+    op->call.place = place != 0 ? place : op->call.place;
     if (has_stamp && op->call.home == CLIENT_HOME_FOUND)
         remember_home(f, op);
     if (reply->code == FLOTILLA_CALL_ELSEWHERE) {
         go_home(f, op, client_message_bytes(reply->body, PB_CALL_RESPONSE_HOME));
     } else if (reply->code == FLOTILLA_CALL_WAITS) {
-        op->call.place = client_message_u64(reply->body, PB_CALL_RESPONSE_PLACE);
         go_on_waiting(f, op, has_stamp, reply->backoff_ms);
     } else if (reply->code == FLOTILLA_UNIMPLEMENTED) {
         client_op_fail(f, op, reply->code, CLIENT_NO_BACKOFF,

@@ -34,7 +34,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
                                : BYTES("");
     PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
                            .result = to_pb(has_values ? result : BYTES("")));
-    m->place = rc == ERR_CALL_WAITS ? c->turn.due : 0;
+    m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
     if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
         m->status->detail_case = FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS;
         m->status->backoff_ms = c->wait.backoff_ms;
@@ -202,6 +202,7 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
     c->home_is_final = q->home_is_final;
     c->user = user;
     c->turn.due = q->place != 0 && q->place < c->turn.due ? q->place : c->turn.due;
+    c->since = c->turn.due < c->since ? c->turn.due : c->since;
     c->report.procedure = from_pb(q->procedure);
     c->id[0] = q->context->client_id;
     c->id[1] = q->context->seq;

@@ -597,6 +597,8 @@ void procedure_spread(struct procedure_call *c, struct bytes keys, bool is_guess
                           .is_guess = is_guess,
                           .job = { .run = run, .done = ran },
                           .pause.fire = pause_ended };
+    if (c->message != NULL && c->message->place != 0) /* its new number must not become too old */
+        s->conflicts = c->owner->txn->limits->call.conflicts;
     list_init(&s->link);
     arena_init(&s->memory, SIZE_MAX, NULL, 0);
     begin_try(s, keys);
