@@ -452,6 +452,32 @@ TEST(call_over_regions_does_not_undo_a_touch)
     end_with("c=1 z=2 ");
 }
 
+/* Else a scan that has begun before its time could show it beside what later calls have written. */
+TEST(value_that_a_call_finds_overdue_expires_in_its_entry)
+{
+    struct region_info region;
+    struct txn_row row;
+    struct buf stored = { 0 };
+    uint64_t version;
+    start_with_app();
+    commit(TXN(PUT("c", "1", TTL(230))), ERR_OK);
+    struct node *leader = sim_cluster_node(cluster, leader_at('c', &region));
+    struct bytes *response = NULL;
+    do {
+        sim_cluster_run(cluster, MS / 10);
+        buf_clear(&stored);
+        CHECK_EQ(storage_get_cas(node_storage(leader), NS, BYTES("c"), &version, &stored, NULL),
+                 ERR_OK);
+        CHECK(txn_row_decode(version, buf_bytes(&stored), &row));
+        if (response == NULL && row.expires <= region_hlc(node_regions(leader)))
+            response = send_to(leader_at('c', &region), request("user", "c", 1));
+        CHECK(row.live || response != NULL);
+    } while (response == NULL || response->data == NULL);
+    CHECK(!row.live);
+    buf_free(&stored);
+    end_with("");
+}
+
 TEST(keys_that_a_call_cancels_count_as_written)
 {
     start_with_app();

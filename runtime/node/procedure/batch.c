@@ -3,9 +3,13 @@
 #include "base/container.h"
 #include "base/must.h"
 #include "storage/log.h"
+#include "txn/send.h"
 #include "txn/stuck.h"
 
-enum { COMMAND_BYTES = 160 }; /* of a command, besides its key, ops and result */
+enum {
+    COMMAND_BYTES = 160, /* of a command, besides its key, ops and result */
+    KEEP_BYTES = 16,     /* of an op that only names its key, besides that */
+};
 
 void procedure_batch_init(struct procedure_batch *b, struct procedure_waiters *waiters,
                           const struct txn_limits *limits)
@@ -100,6 +104,32 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
     return true;
 }
 
+/* What a call has found overdue expires in its entry. Otherwise a read that has begun earlier could still show it,
+ * beside the call's writes. False: some keys are left to the next batch, so the call must run again. */
+static bool expire_overdue(struct procedure_batch *b)
+{
+    uint32_t found, count = 0, i;
+    size_t bytes = b->bytes + COMMAND_BYTES + KEYS_LEN_MAX;
+    if (b->rows.overdue.len == 0)
+        return true;
+    struct txn_op *ops = txn_ops_of_keys(buf_bytes(&b->rows.overdue), &found);
+    for (i = 0; i < found && count < TXN_DRAFT_KEYS_MAX; i++) {
+        bytes += ops[i].key.len + KEEP_BYTES;
+        if (count > 0 && bytes > b->bytes_max)
+            break;
+        if (count == 0 || !bytes_equal(ops[i].key, ops[count - 1].key))
+            ops[count++] = (struct txn_op){ .key = ops[i].key, .write = TXN_WRITE_KEEP };
+    }
+    bool fits = prepare(b, ops, count, BYTES(""));
+    if (fits)
+        add_command(b, NULL, (struct txn_step){ 0 });
+    while (fits && count > 0)
+        procedure_waiters_wake(b->waiters, ops[--count].key);
+    free(ops);
+    buf_clear(&b->rows.overdue);
+    return fits && i == found;
+}
+
 /* A repeat of a call that has taken the last item must not wait for the next one. ERR_ABORTED is not recorded, so this
  * command only asks for an earlier result. */
 static void probe(struct procedure_batch *b, struct procedure_call *c)
@@ -187,7 +217,6 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
     struct heap *turns = b->waiters->turns;
     uint64_t instructions = 0, present = 0;
     size_t result_bytes = 0;
-    struct bytes home = { 0 };
     b->stage.draft = txn_draft_new(procedure_rows_source(&b->rows));
     for (uint32_t runs = 0; turns->count > 0 && has_room(b, runs, instructions, result_bytes);) {
         struct procedure_call *c = container_of(heap_top(turns), struct procedure_call, turn);
@@ -207,20 +236,16 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
         } else if (!txn_span_has(&b->rows.range, c->home)) {
             procedure_set_error(c, ERR_EPOCH_NOT_MATCH, "the region was split");
         } else {
-            home = c->home;
             instructions += procedure_run(w, &b->stage, c);
             result_bytes += c->last.result.len;
             b->stage.limits.number = txn_draft_call(b->stage.draft)->number;
         }
-        if (!take_turn(b, c, &present)) {
+        if (!expire_overdue(b) || !take_turn(b, c, &present)) {
             c->wait.digest = 0;
+            heap_remove(turns, &c->turn);
             must(heap_push(turns, &c->turn));
             break;
         }
     }
-    /* Without a stamp in the log, a leader with a slower clock could show the hidden values again. */
-    if (b->count == 0 && b->rows.has_hidden_values &&
-        prepare(b, &(struct txn_op){ .key = home }, 1, BYTES("")))
-        add_command(b, NULL, (struct txn_step){ 0 });
     map_clear(&b->by_id);
 }

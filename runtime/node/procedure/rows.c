@@ -56,6 +56,7 @@ void procedure_rows_close(struct procedure_rows *rows)
 {
     arena_free(&rows->memory);
     buf_free(&rows->stored);
+    buf_free(&rows->overdue);
     buf_free(&rows->page_edge);
     *rows = (struct procedure_rows){ 0 };
 }
@@ -74,7 +75,7 @@ struct loading {
     struct err *error;
 };
 
-/* An overdue value is shown as the tombstone that a write of its key would leave first. */
+/* An overdue value is shown as the tombstone that the batch leaves for it. */
 static err_t add_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
 {
     struct loading *l = user;
@@ -83,7 +84,7 @@ static err_t add_row(void *user, struct bytes key, uint64_t version, struct byte
         return err_set(l->error, ERR_CORRUPTION,
                        "the stored row of a key is damaged: restore it from a backup");
     if (row.lock.attempt == 0 && txn_row_is_overdue(&row, l->rows->now)) {
-        l->rows->has_hidden_values = true;
+        txn_put_key(&l->rows->overdue, key);
         row = (struct txn_row){ .version = version < l->rows->now ? l->rows->now : version + 1,
                                 .timer = row.timer };
     }
@@ -139,6 +140,8 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
                                  .limit_bytes = PAGE_BYTES,
                                  .down = span->down,
                                  .deleted = &deleted };
+    if (rows->overdue.len > TXN_KEY_BYTES_MAX) /* the call goes on in the next batch */
+        return err_set(e, ERR_EPOCH_NOT_MATCH, "many values have to expire first");
     if (!txn_span_has(region, region_scan_key(&scan, room)))
         return elsewhere(e);
     if (bytes_compare(scan.start, region->start) < 0)

@@ -21,7 +21,7 @@ struct procedure_rows {
 
     const struct procedure_call *call; /* that is running */
     struct bytes reserved_key;         /* at which it has ended; data NULL: none */
-    bool has_hidden_values;            /* because they are overdue */
+    struct buf overdue; /* keys whose values were not shown (txn_put_key()); the batch empties it */
 };
 
 /* On the loop, while the region is held. */
