@@ -227,7 +227,7 @@ node_new "$tmp/two" "storage = { ballast_bytes = 0 }, policy = { lua_dir = '$tmp
 run 0 "$f" backup create "$tmp/own"
 errs "has no users: there is no verb 'user.export'"
 run 3 "$f" recover --lost 2
-errs 'copy admin.lua'
+errs 'lua_dir has outdated scripts: delete its admin.lua'
 
 case_of 'users cannot be read for a moment'
 sed "s/name = 'user.export',/& run = function() error('UNAVAILABLE: soon', 0) end,/" lua/admin/user.lua >"$tmp/lua/admin/user.lua"
