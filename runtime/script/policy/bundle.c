@@ -688,7 +688,12 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
         explain_pasted_text(e);
         return rc;
     }
+    /* The shipped scripts grow with each release, and must still load with an earlier one's small limit. */
+    enum { LOAD_INSTRUCTIONS_MIN = 500000 };
+    uint64_t budget = b->state->budget;
+    b->state->budget = budget > LOAD_INSTRUCTIONS_MIN ? budget : LOAD_INSTRUCTIONS_MIN;
     rc = script_state_run(b->state, stop, load_all, &loading, e);
+    b->state->budget = budget;
     if (rc == ERR_OK && loading.field != NULL)
         rc = refuse(b, loading.file, loading.field, e, loading.what);
     if (rc == ERR_OK)
