@@ -488,6 +488,26 @@ TEST(keys_that_a_call_cancels_count_as_written)
 
 /* ---- Waiters ---- */
 
+TEST(waiter_that_calls_again_keeps_its_place)
+{
+    start_with_app();
+    PbCallRequest *q = request("pop", "n", 1);
+    q->wait_ms = 50;
+    const PbCallResponse *ended =
+        PB_DECODE(CallResponse, wait_for(begin(NET_CALL, q)), &arena, NULL);
+    CHECK_EQ(ended->status->code, ERR_CALL_WAITS);
+    struct bytes *younger = begin(NET_CALL, request("pop", "n", 2));
+    q = request("pop", "n", 1);
+    q->place = ended->place;
+    struct bytes *older = begin(NET_CALL, q);
+    commit(TXN(PUT("p", "first")), ERR_OK);
+    sim_cluster_run(cluster, 100 * MS);
+    commit(TXN(PUT("p", "second")), ERR_OK);
+    CHECK_RESULT(older, "first");
+    CHECK_RESULT(younger, "second");
+    end_with("");
+}
+
 TEST(waiters_wake_at_once_and_in_their_order)
 {
     start_with_app();

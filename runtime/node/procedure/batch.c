@@ -155,7 +155,7 @@ static void leave(struct procedure_batch *b, struct procedure_call *c)
     struct bytes key = BYTES(""), first = txn_draft_first_key(d);
     struct txn_lock lock = { 0 };
     buf_clear(&c->locked_key);
-    if (c->last.rc == ERR_KEY_LOCKED && b->rows.reserved_key.data == NULL)
+    if (c->last.rc == ERR_KEY_LOCKED && !b->rows.has_met_reservation)
         key = txn_draft_locked_key(d, &lock);
     if (c->last.rc == ERR_KEY_LOCKED && !txn_is_stuck(c->owner->txn, &lock, b->stage.limits.now)) {
         must_append(&c->locked_key, key);
@@ -229,7 +229,7 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
             continue;
         runs++;
         b->rows.call = c;
-        b->rows.reserved_key = (struct bytes){ 0 };
+        b->rows.has_met_reservation = false;
         if (c->deadline <= b->began) {
             procedure_set_error(c, ERR_DEADLINE_EXCEEDED,
                                 "the deadline passed before the call has run: nothing was done");

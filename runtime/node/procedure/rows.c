@@ -181,7 +181,7 @@ static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op
     list_for_each(node, &rows->reservations) {
         const struct txn_reservation *r = container_of(node, struct txn_reservation, link);
         if (r->since < rows->call->since && txn_span_has(&r->span, op->key)) {
-            rows->reserved_key = op->key;
+            rows->has_met_reservation = true;
             return err_set(e, ERR_KEY_LOCKED, "another call has reserved a key");
         }
     }

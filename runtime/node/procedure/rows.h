@@ -1,7 +1,8 @@
 /* The source of a batch's draft: the rows of its region, in the engine.
  *
  * Errors of the draft: ERR_CALL_ELSEWHERE, a key of another region; ERR_KEY_LOCKED, also for a reserved key;
- * ERR_DISK_FULL; ERR_RESOURCE_EXHAUSTED, too many leases; those of the engine. */
+ * ERR_DISK_FULL; ERR_RESOURCE_EXHAUSTED, too many leases; ERR_EPOCH_NOT_MATCH, many values have to expire first;
+ * those of the engine. */
 #pragma once
 
 #include "call.h"
@@ -20,7 +21,7 @@ struct procedure_rows {
     struct buf stored;
 
     const struct procedure_call *call; /* that is running */
-    struct bytes reserved_key;         /* at which it has ended; data NULL: none */
+    bool has_met_reservation;          /* and no lock: the cause of its ERR_KEY_LOCKED */
     struct buf overdue; /* keys whose values were not shown (txn_put_key()); the batch empties it */
 };
 
