@@ -11,7 +11,7 @@ enum txn_check_kind {
     TXN_CHECK_VALUE = 4,
     TXN_CHECK_RANGE = 5,
     TXN_CHECK_UNCHANGED = 6,
-    TXN_CHECK_TIMER = 7, /* only in steps, like the next */
+    TXN_CHECK_TIMER = 7, /* only in steps */
     TXN_CHECK_EXPIRY = 8,
 };
 /* As the `version` of a check with a read stamp: that stamp is from a read of these keys, and is no mark of a watch. */
@@ -22,16 +22,23 @@ enum txn_write_kind {
     TXN_WRITE_ADD = 3,
     TXN_WRITE_TOUCH = 4,
     TXN_WRITE_KEEP = 5, /* only in steps */
+    TXN_WRITE_EXPIRE = 6,
 };
 enum watch_event_kind { WATCH_EVENT_PUT = 1, WATCH_EVENT_DELETE = 2, WATCH_EVENT_EXPIRE = 3 };
 
 enum {
-    TXN_CHECKS_MAX = 1024,
-    TXN_WRITES_MAX = 1024,
+    TXN_CHECKS_MAX = 20000,
+    TXN_WRITES_MAX = 10000,
     TXN_LEASES_MAX = 16,     /* different leases that one transaction names */
-    TXN_BYTES_MAX = 2 << 20, /* of a TxnRequest */
-    /* A row with both of these must fit COMMAND_VALUE_MAX, or it could not be restored. */
+    TXN_BYTES_MAX = 3 << 20, /* of a TxnRequest; with the list of its keys it fills a log entry */
     TXN_VALUE_MAX = 960 << 10,
-    TXN_KEY_BYTES_MAX = 32 << 10, /* all written keys together */
+    /* All written keys, each with TXN_KEY_OVERHEAD, and the largest written value. The primary's side row has both, and
+     * must fit COMMAND_VALUE_MAX, or it could not be restored. */
+    TXN_KEY_BYTES_MAX = 994 << 10,
+    TXN_KEY_OVERHEAD = 2,
+    /* The limits before cluster version 4. */
+    TXN_OLD_COUNT_MAX = 1024, /* of checks, and of writes */
+    TXN_OLD_BYTES_MAX = 2 << 20,
+    TXN_OLD_KEY_BYTES_MAX = 32 << 10, /* the written keys alone */
 };
 #define TXN_TTL_MS_MAX (UINT64_C(3650) * 24 * 3600 * 1000)

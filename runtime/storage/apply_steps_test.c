@@ -188,6 +188,43 @@ TEST(versioned_writes_have_their_usual_results)
     replica_close(&r);
 }
 
+TEST(expire_replaces_the_expiry_and_gives_the_same_value_a_new_version)
+{
+    struct replica r = replica_open();
+    uint32_t count;
+    CHECK_EQ(COMMIT(&r, { KEY("a"), .write = TXN_WRITE_EXPIRE }).rc, ERR_NOT_FOUND);
+    uint64_t version = COMMIT(&r, { PUT("a", "1"), .lease = { BYTES("l"), 7 } }).version;
+    CHECK(COMMIT(&r, { KEY("a"), .write = TXN_WRITE_EXPIRE, .ttl_ms = 99 }).version > version);
+    const struct txn_change *change = storage_apply_changes(r.apply, 0, &count);
+    CHECK(count == 1 && change->kind == TXN_CHANGE_PUT && change->lease.key.len == 0);
+    CHECK_BYTES(change->value, BYTES("1"));
+    COMMIT(&r, { KEY("a"), .write = TXN_WRITE_EXPIRE, .ttl_ms = 5 });
+    CHECK_EQ(hlc_physical(row_of(&r, "a").expires), r.ms - 1 + 5);
+    COMMIT(&r, { KEY("a"), .write = TXN_WRITE_EXPIRE });
+    CHECK_EQ(row_of(&r, "a").expires, 0);
+    CHECK_BYTES(row_of(&r, "a").value, BYTES("1"));
+    replica_close(&r);
+}
+
+TEST(a_write_that_keeps_the_expiry_gives_its_own_only_to_a_new_key)
+{
+    struct replica r = replica_open();
+    const struct txn_op count = { KEY("a"), .write = TXN_WRITE_ADD, .delta = 1, .ttl_ms = 10,
+                                  .keeps_expiry = true };
+    uint64_t ends = r.ms + 10;
+    CHECK_EQ(COMMIT(&r, count).version, 1);
+    r.ms += 7;
+    CHECK_EQ(COMMIT(&r, count).version, 2);
+    COMMIT(&r, { PUT("a", "5"), .keeps_expiry = true });
+    CHECK_EQ(hlc_physical(row_of(&r, "a").expires), ends);
+    CHECK_EQ(COMMIT(&r, count).version, 1);
+    CHECK_EQ(hlc_physical(row_of(&r, "a").expires), ends + 10);
+    COMMIT(&r, { PUT("a", "5") });
+    CHECK_EQ(COMMIT(&r, count).version, 6);
+    CHECK_EQ(row_of(&r, "a").expires, 0);
+    replica_close(&r);
+}
+
 TEST(a_value_expires_at_its_stamp_and_its_tombstone_after_the_retention)
 {
     struct replica r = replica_open();
@@ -585,7 +622,8 @@ static struct txn_op random_op(struct prng *p, const char *key, uint64_t ms)
     op.check = prng_chance(p, 1, 3) ? prng_range(p, TXN_CHECK_ABSENT, TXN_CHECK_RANGE) : 0;
     op.check = op.check == TXN_CHECK_RANGE ? TXN_CHECK_UNCHANGED : op.check;
     op.number = hlc_pack(ms - prng_below(p, 2000), 0);
-    op.write = prng_range(p, 0, TXN_WRITE_KEEP);
+    op.write = prng_range(p, 0, TXN_WRITE_EXPIRE);
+    op.keeps_expiry = prng_chance(p, 1, 4);
     op.sets_timer = prng_chance(p, 1, 4);
     op.timer = (struct txn_timer){ prng_below(p, 3), op.number, 0, BYTES("\1p") };
     op.value = BYTES(prng_chance(p, 3, 4) ? "1" : "");

@@ -134,6 +134,11 @@ static bool row_after(const struct txn_row *old, const struct txn_op *op, uint64
     *ret = (struct txn_row){
         .version = version, .live = true, .expires = expires, .lease = op->lease, .value = op->value
     };
+    bool has_none = expires == 0 && op->lease.key.len == 0;
+    if (old->live && (op->keeps_expiry || (op->write == TXN_WRITE_ADD && has_none))) {
+        ret->expires = old->expires;
+        ret->lease = old->lease;
+    }
     if (op->write == TXN_WRITE_DELETE && old->live) {
         *ret = (struct txn_row){ .version = version };
     } else if (op->write == TXN_WRITE_TOUCH && old->expires != 0) {
@@ -142,10 +147,8 @@ static bool row_after(const struct txn_row *old, const struct txn_op *op, uint64
     } else if (op->write == TXN_WRITE_ADD && add_to(old, op->delta, &sum) == ERR_OK) {
         snprintf(text, TXN_SUM_ROOM, "%" PRId64, sum);
         ret->value = BYTES(text);
-        if (expires == 0 && op->lease.key.len == 0) {
-            ret->expires = old->expires;
-            ret->lease = old->lease;
-        }
+    } else if (op->write == TXN_WRITE_EXPIRE && old->live) {
+        ret->value = old->value;
     } else {
         return op->write == TXN_WRITE_PUT;
     }
@@ -164,6 +167,8 @@ static void write_key(const struct run *r, struct txn_slot *s, const struct txn_
         s->row.timer = op->timer;
         set_row(r, s, TXN_CHANGE_SILENT, s->row);
     }
+    if (op->write == TXN_WRITE_EXPIRE)
+        txn_slot_load_value(r->batch, s);
     if (!row_after(adds ? with_number(r, s) : &s->row, op, version, r->stamp, text, &row))
         return;
     if (adds)
@@ -239,13 +244,14 @@ static struct verdict test_writes(const struct run *r)
             greater(v.version, c.op.write == TXN_WRITE_TOUCH ? row->version
                                                              : greater(row->version + 1, r->stamp));
         v.adds = v.adds || c.op.write == TXN_WRITE_ADD;
-        if (c.op.write == TXN_WRITE_TOUCH || r->step.kind == TXN_LOCK)
+        bool keeps_value = c.op.write == TXN_WRITE_TOUCH || c.op.write == TXN_WRITE_EXPIRE;
+        if (keeps_value || r->step.kind == TXN_LOCK)
             rewritten += row->value.len;
         if (row->version == UINT64_MAX)
             v.rc = ERR_OVERFLOW;
         else if (rewritten > TXN_REWRITE_BYTES_MAX)
             v.rc = ERR_TOO_LARGE;
-        else if (c.op.write == TXN_WRITE_TOUCH && !row->live)
+        else if (keeps_value && !row->live)
             v.rc = ERR_NOT_FOUND;
         else if (c.op.write == TXN_WRITE_ADD)
             v.rc = add_to(with_number(r, c.slot), c.op.delta, &v.sum);

@@ -78,10 +78,13 @@ static err_t check_room(const struct txn_draft *d, const struct txn_op *op, bool
                        "too many %s: a call writes at most %d keys and timers; continue in "
                        "another call",
                        op->sets_timer ? "timers" : "writes", TXN_DRAFT_KEYS_MAX);
-    if (is_new && d->used.key_bytes + op->key.len > TXN_DRAFT_KEY_BYTES_MAX)
-        return err_set(e, ERR_TOO_LARGE,
-                       "the written keys have more than %d bytes together: write fewer in one call",
-                       TXN_DRAFT_KEY_BYTES_MAX);
+    size_t largest = op->value.len > d->used.largest_value ? op->value.len : d->used.largest_value;
+    if (d->used.key_bytes + (is_new ? op->key.len + TXN_KEY_OVERHEAD : 0) + largest >
+        TXN_DRAFT_KEY_BYTES_MAX)
+        return err_set(
+            e, ERR_TOO_LARGE,
+            "the written keys and the largest value have more than %d bytes together: write fewer in one call",
+            TXN_DRAFT_KEY_BYTES_MAX);
     if (d->used.write_bytes + bytes > d->call.write_bytes_max)
         return err_set(e, ERR_TOO_LARGE,
                        "the call writes more than %zu bytes: continue in another call",
@@ -120,8 +123,10 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
         d->edits[d->edit_count] =
             (struct txn_edit){ entry, entry->row, entry->is_known, .write = TXN_WRITE_KEEP };
         entry->edit = ++d->edit_count;
-        d->used.key_bytes += op->key.len;
+        d->used.key_bytes += op->key.len + TXN_KEY_OVERHEAD;
     }
+    if (op->value.len > d->used.largest_value)
+        d->used.largest_value = op->value.len;
     d->used.write_bytes += bytes;
     struct txn_edit *edit = &d->edits[entry->edit - 1];
     edit->sets_timer = edit->sets_timer || op->sets_timer;
@@ -340,7 +345,7 @@ static void forget_edits(struct txn_draft *d)
 {
     while (d->edit_count > 0)
         d->edits[--d->edit_count].entry->edit = 0;
-    d->used.key_bytes = d->used.write_bytes = 0;
+    d->used.key_bytes = d->used.largest_value = d->used.write_bytes = 0;
 }
 
 uint64_t txn_draft_keep(struct txn_draft *d)

@@ -12,9 +12,10 @@
 #include "txn/step.h"
 
 enum {
-    TXN_DRAFT_KEYS_MAX = 1000,          /* that a call writes, with those of its timers */
-    TXN_DRAFT_KEY_BYTES_MAX = 28 << 10, /* of these keys together; an attempt also locks the home */
-    TXN_DRAFT_READS_MAX = 2000,         /* different keys that a call gets, and its scans */
+    TXN_DRAFT_KEYS_MAX = TXN_WRITES_MAX, /* that a call writes, with those of its timers */
+    /* Of these keys and the largest value. An attempt also locks the home. */
+    TXN_DRAFT_KEY_BYTES_MAX = TXN_KEY_BYTES_MAX - (5 << 10),
+    TXN_DRAFT_READS_MAX = 2000, /* different keys that a call gets, and its scans */
 };
 
 struct txn_draft;

@@ -24,7 +24,7 @@ struct txn_draft {
     struct txn_op *ops;
     uint32_t edit_count, edit_cap, read_count, read_cap, item_cap, op_cap;
     struct {
-        size_t rows, read_bytes, key_bytes, write_bytes;
+        size_t rows, read_bytes, key_bytes, largest_value, write_bytes;
     } used; /* by the running call */
     uint32_t calls;
     const struct txn_entry *first, *locked;

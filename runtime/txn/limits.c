@@ -11,7 +11,7 @@ const struct txn_limits txn_limits_default = {
     .resolving = 1024,
     .store_leases = 50000,
     .read = { .tombstones = 16384,
-              .overdue = TXN_OPS_MAX,
+              .overdue = TXN_OLD_OPS_MAX,
               .range_rows = 16384,
               .range_bytes = 16 << 20 },
     .sweep = { .agenda_bytes = 32 << 20,

@@ -15,8 +15,8 @@ struct txn_limits {
     uint32_t resolving;          /* attempts that a store resolves at a time */
     uint32_t store_leases;       /* different leases of the keys of a store */
     struct {
-        uint32_t tombstones;              /* that a page passes in addition to its limit */
-        uint32_t overdue;                 /* keys that a read sweeps at once; at most TXN_OPS_MAX */
+        uint32_t tombstones; /* that a page passes in addition to its limit */
+        uint32_t overdue;    /* keys that a read sweeps at once; at most TXN_OLD_OPS_MAX */
         uint32_t range_rows, range_bytes; /* of a page in the check of a range */
     } read;
     struct {

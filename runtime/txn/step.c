@@ -2,14 +2,14 @@
 
 #include "sized.h"
 
-/* the length of a key takes at most two bytes */
-enum { KEY_LIST_BYTES_MAX = TXN_KEY_BYTES_MAX + 2 * TXN_WRITES_MAX };
 /* in the kind of a step or write: the fields of cluster version 4 follow the others */
 enum { IS_LONG = 0x40 };
+enum { SETS_TIMER = 1, KEEPS_EXPIRY = 2 }; /* the flags of a long write */
 
 void txn_put_op(struct buf *ops, const struct txn_op *op)
 {
-    bool is_long = op->write != 0 && (op->expires != 0 || op->sets_timer);
+    unsigned flags = (op->sets_timer ? SETS_TIMER : 0) | (op->keeps_expiry ? KEEPS_EXPIRY : 0);
+    bool is_long = op->write != 0 && (op->expires != 0 || flags != 0);
     txn_put_sized(ops, op->key);
     txn_put_number(ops, op->index);
     txn_put_number(ops, op->check);
@@ -26,7 +26,7 @@ void txn_put_op(struct buf *ops, const struct txn_op *op)
     }
     if (is_long) {
         txn_put_number(ops, op->expires);
-        txn_put_number(ops, op->sets_timer);
+        txn_put_number(ops, flags);
         txn_put_timer(ops, &op->timer);
     }
 }
@@ -34,12 +34,12 @@ void txn_put_op(struct buf *ops, const struct txn_op *op)
 bool txn_take_op(struct bytes *ops, struct txn_op *ret)
 {
     uint64_t index, delta = 0;
-    uint8_t check, write, sets_timer = 0;
+    uint8_t check, write, flags = 0;
     *ret = (struct txn_op){ 0 };
     if (!txn_take_sized(ops, KEYS_LEN_MAX, &ret->key) || !take_varint(ops, &index) ||
         index > UINT32_MAX || !take_u8(ops, &check) || check > TXN_CHECK_EXPIRY ||
         check == TXN_CHECK_RANGE || !take_u8(ops, &write) || write == IS_LONG ||
-        (write & ~IS_LONG) > TXN_WRITE_KEEP)
+        (write & ~IS_LONG) > TXN_WRITE_EXPIRE)
         return false;
     if (check != 0 &&
         !(take_varint(ops, &ret->number) && txn_take_sized(ops, SIZE_MAX, &ret->expected)))
@@ -47,10 +47,11 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
     if (write != 0 && !(txn_take_sized(ops, SIZE_MAX, &ret->value) && take_varint(ops, &delta) &&
                         take_varint(ops, &ret->ttl_ms) && txn_take_lease(ops, &ret->lease)))
         return false;
-    if ((write & IS_LONG) != 0 && !(take_varint(ops, &ret->expires) && take_u8(ops, &sets_timer) &&
+    if ((write & IS_LONG) != 0 && !(take_varint(ops, &ret->expires) && take_u8(ops, &flags) &&
                                     txn_take_timer(ops, &ret->timer)))
         return false;
-    ret->sets_timer = sets_timer != 0;
+    ret->sets_timer = (flags & SETS_TIMER) != 0;
+    ret->keeps_expiry = (flags & KEEPS_EXPIRY) != 0;
     ret->index = (uint32_t)index;
     ret->check = check;
     ret->write = write & (IS_LONG - 1);
@@ -82,7 +83,7 @@ bool txn_step_decode(struct bytes in, struct txn_step *ret)
     *ret = (struct txn_step){ 0 };
     if (!take_u8(&in, &kind) || (kind & ~IS_LONG) < TXN_RAW || (kind & ~IS_LONG) > TXN_CALL ||
         !take_varint(&in, &retention_s) || retention_s > UINT32_MAX ||
-        !txn_take_lock(&in, &ret->lock) || !txn_take_sized(&in, KEY_LIST_BYTES_MAX, &ret->keys) ||
+        !txn_take_lock(&in, &ret->lock) || !txn_take_sized(&in, TXN_KEY_BYTES_MAX, &ret->keys) ||
         !take_u8(&in, &outcome) || !err_is_wire(outcome) || !take_varint(&in, &ret->number))
         return false;
     if ((kind & IS_LONG) != 0 &&

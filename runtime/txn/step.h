@@ -10,8 +10,9 @@
 #include "txn/row.h"
 
 enum {
-    TXN_OPS_MAX = 4096, /* of a step */
-    /* bytes of the present values of the keys that one step locks or touches: these rows are written again */
+    TXN_OPS_MAX = 32768,    /* of a step */
+    TXN_OLD_OPS_MAX = 4096, /* before cluster version 4 */
+    /* bytes of the present values of the keys that one step locks, touches or expires: these rows are written again */
     TXN_REWRITE_BYTES_MAX = 4 << 20,
     TXN_RESULT_MAX = 64 << 10, /* bytes of a call's result that are recorded */
 };
@@ -27,7 +28,7 @@ enum txn_step_kind {
     /* A whole transaction. All written keys get the same version. OK: the number is the sum of the last ADD, or
      * without one that version (after only a TOUCH, the key's own).
      * After these errors it is the op's `index`: CONFLICT, a check has failed (the lowest
-     * index); NOT_FOUND, TOUCH of an absent key; NOT_A_NUMBER; OVERFLOW;
+     * index); NOT_FOUND, TOUCH or EXPIRE of an absent key; NOT_A_NUMBER; OVERFLOW;
      * TOO_LARGE, TXN_REWRITE_BYTES_MAX. */
     TXN_COMMIT = 3,
     /* Tests like COMMIT, then locks the keys of the ops that write. Needs `lock` without `commit`, and `keys` if the
@@ -65,7 +66,8 @@ enum txn_step_kind {
  *   TXN_WRITE_KEEP        leaves the value as it is: to lock the key, or to change only its timer
  *   TXN_WRITE_PUT         replaces value, expiry and lease
  *   TXN_WRITE_ADD         keeps expiry and lease, unless the op has one of them
- *   TXN_WRITE_TOUCH       only postpones an expiry that the key has; keeps the version, and makes no event */
+ *   TXN_WRITE_TOUCH       only postpones an expiry that the key has; keeps the version, and makes no event
+ *   TXN_WRITE_EXPIRE      a PUT of the present value. Cluster version 4 */
 struct txn_op {
     struct bytes key;
     uint32_t index;            /* any number by which a result names this op */
@@ -79,6 +81,8 @@ struct txn_op {
     struct txn_lease lease;
     /* These need a write, and cluster version 4. */
     uint64_t expires; /* a stamp, instead of `ttl_ms` */
+    bool
+        keeps_expiry; /* a key with a value keeps expiry and lease; those of the op are for a new key */
     bool sets_timer;
     struct txn_timer timer;
 };

@@ -33,7 +33,7 @@ static const char *const app[][2] = {
                               "end" },
     { "procedures/cancels.lua", "return function(tx, key)\n"
                                 "  tx:get(key)\n"
-                                "  for i = 1, 12 do tx:cancel(('z'):rep(4000) .. i) end\n"
+                                "  for i = 1, 260 do tx:cancel(('z'):rep(4000) .. i) end\n"
                                 "end" },
     { "procedures/soon.lua",
       "return function(tx, name) tx:schedule('c', 1, name) return 'set' end" },

@@ -21,6 +21,7 @@ struct edges {
     const char
         *limit; /* the name of the one that it reaches or exceeds; NULL: its error has none */
     uint64_t max;
+    bool is_heavy; /* it may not fit into a log entry of a simulated store */
 };
 
 static unsigned draw(struct edges *s, unsigned below)
@@ -71,6 +72,7 @@ static size_t reach(struct edges *s, const char *limit, uint64_t max)
 {
     s->limit = limit;
     s->max = max;
+    s->is_heavy = max >= TXN_WRITES_MAX && max <= TXN_KEY_BYTES_MAX;
     s->expected = draw(s, 2) == 0 ? ERR_TOO_LARGE : ERR_OK;
     return max + (s->expected != ERR_OK);
 }
@@ -81,7 +83,7 @@ static void stretch(struct edges *s, PbTxnRequest *q)
 {
     PbTxnWrite *w = add_put(s, q, 0);
     size_t n;
-    switch (draw(s, draw(s, 8) == 0 ? 11 : 7)) { /* the last ones take much time */
+    switch (draw(s, draw(s, 16) == 0 ? 11 : 6)) { /* the last ones take much time */
     case 0:
         w->key = key_of(s, 0, reach(s, "key_max", COMMAND_KEY_MAX));
         break;
@@ -104,11 +106,11 @@ static void stretch(struct edges *s, PbTxnRequest *q)
             set_lease(s, add_put(s, q, 0), i % n, 0);
         break;
     case 6:
-        n = reach(s, "txn_key_bytes_max", TXN_KEY_BYTES_MAX) - w->key.len;
-        while (n > 0)
-            n -= without_ttl(add_put(s, q, n > COMMAND_KEY_MAX ? COMMAND_KEY_MAX / 2 : n),
-                             TXN_WRITE_DELETE)
-                     ->key.len;
+        n = reach(s, "txn_key_bytes_max", TXN_KEY_BYTES_MAX) - w->key.len - TXN_KEY_OVERHEAD;
+        while (n > TXN_VALUE_MAX)
+            n -= without_ttl(add_put(s, q, COMMAND_KEY_MAX / 2), TXN_WRITE_DELETE)->key.len +
+                 TXN_KEY_OVERHEAD;
+        w->value = key_of(s, 0, n);
         break;
     case 7:
         for (n = reach(s, "txn_checks_max", TXN_CHECKS_MAX); q->n_checks < n;)
@@ -136,7 +138,7 @@ static void spoil(struct edges *s, PbTxnRequest *q)
         c->kind = or_else ? 0 : TXN_CHECK_UNCHANGED + 1;
         break;
     case 1:
-        w->kind = or_else ? 0 : TXN_WRITE_TOUCH + 1;
+        w->kind = or_else ? 0 : draw(s, 2) == 0 ? TXN_WRITE_KEEP : TXN_WRITE_EXPIRE + 1;
         break;
     case 2: {
         ProtobufCMessage *m = or_else ? &q->base : draw(s, 2) == 0 ? &w->base : &c->base;
@@ -276,7 +278,7 @@ static void answered(struct side_load *load, size_t item, err_t rc, struct bytes
         status->detail_case == FLOTILLA__KV__STATUS__DETAIL_LIMIT ? status->limit : PB(Limit);
     bool is_named = s->limit != NULL && bytes_equal(from_pb(limit->name), BYTES(s->limit));
     bool is_right;
-    if (side_is_passing(rc) || (rc == ERR_TOO_LARGE && s->max == TXN_VALUE_MAX && !is_named &&
+    if (side_is_passing(rc) || (rc == ERR_TOO_LARGE && s->is_heavy && !is_named &&
                                 (s->expected == ERR_OK || limit->name.len > 0)))
         is_right = true; /* frames and log entries may be too small for such a value */
     else if (s->expected == ERR_OK)

@@ -353,25 +353,97 @@ TEST(bad_input_has_its_own_error_and_writes_nothing)
 {
     start();
     check_limit(puts_of(TXN_WRITES_MAX + 1, 8, 1, false), "txn_writes_max");
-    check_limit(puts_of(TXN_WRITES_MAX, 33, 1, false), "txn_key_bytes_max");
+    check_limit(puts_of(TXN_WRITES_MAX, 100, 1, false), "txn_key_bytes_max");
     check_limit(puts_of(1, COMMAND_KEY_MAX + 1, 1, false), "key_max");
     check_limit(puts_of(1, 8, TXN_VALUE_MAX + 1, false), "txn_value_max");
-    check_limit(puts_of(3, 8, TXN_VALUE_MAX, false), "txn_bytes_max");
+    check_limit(puts_of(4, 8, TXN_VALUE_MAX, false), "txn_bytes_max");
     check_limit(puts_of(TXN_LEASES_MAX + 1, 8, 1, true), "txn_leases_max");
     check_limit(TXN(PUT("a", "1", TTL(UINT64_MAX))), "ttl_ms_max");
     commit(TXN(PUT("a", "1", TTL(0))), ERR_INVALID_ARGUMENT);
     commit(TXN(PUT("a", "1"), WHEN(ABSENT, "a"), ADD("a", 1), PUT("z", "1")), ERR_INVALID_ARGUMENT);
     commit(TXN(PUT("", "1")), ERR_INVALID_ARGUMENT);
     commit(puts_of(0, 0, 0, false), ERR_INVALID_ARGUMENT);
-    PbTxnRequest *largest = puts_of(TXN_WRITES_MAX, 32, 1, false);
-    commit(largest, ERR_OK);
-    for (size_t i = 0; i < largest->n_writes; i++)
-        *largest->writes[i] =
-            *PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = largest->writes[i]->key);
-    commit(largest, ERR_OK);
-    largest->namespace_id = 1;
-    commit(largest, ERR_MODE_MISMATCH);
+    commit(TXN(WRITE(DELETE, "a", .keep_expiry = true)), ERR_INVALID_ARGUMENT);
+    commit(TXN(WRITE(KEEP, "a")), ERR_INVALID_ARGUMENT);
+    PbTxnRequest *q = puts_of(1000, 64, 1, false);
+    q->writes[7]->value = puts_of(1, 8, TXN_VALUE_MAX, false)->writes[0]->value;
+    check_limit(q, "txn_key_bytes_max");
+    q = TXN(PUT("a", "1"));
+    q->namespace_id = 1;
+    commit(q, ERR_MODE_MISMATCH);
     end_with("");
+}
+
+static void delete_all(PbTxnRequest *q)
+{
+    for (size_t i = 0; i < q->n_writes; i++)
+        *q->writes[i] = *PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = q->writes[i]->key);
+}
+
+TEST(largest_transaction_is_finished_or_released_without_its_coordinator)
+{
+    for (int has_decided = 0; has_decided < 2; has_decided++) {
+        start_with_segments(8 << 20);
+        PbTxnRequest *q = puts_of(TXN_WRITES_MAX, 99, 200, false);
+        char *primary = must_format("a%098d", 0);
+        trap = (struct trap){ .kind = TXN_DECIDE, .key = primary, .after_apply = has_decided };
+        struct bytes *response = begin(NET_TXN, q);
+        sim_cluster_run(cluster, 8 * SECOND);
+        for (size_t i = 0; i < q->n_writes; i++)
+            PB_ADD(&arena, q, checks,
+                   PB_NEW(&arena, TxnCheck,
+                          .kind = has_decided ? TXN_CHECK_EXISTS : TXN_CHECK_ABSENT,
+                          .key = q->writes[i]->key));
+        delete_all(q);
+        commit(q, ERR_OK);
+        fail_step(ERR_UNDETERMINED);
+        CHECK_EQ(code_of(response), ERR_UNDETERMINED);
+        free(primary);
+        end_with("");
+    }
+}
+
+TEST(failed_check_of_a_large_transaction_is_no_lease)
+{
+    start();
+    PbTxnRequest *q = TXN(PUT("a", "no", .lease_key = PB_TEXT("z"), .lease_version = 1));
+    for (int i = 0; i < 2000; i++)
+        PB_ADD(&arena, q, checks,
+               PB_NEW(&arena, TxnCheck, .kind = TXN_CHECK_ABSENT, .key = PB_TEXT("b")));
+    commit(q, ERR_LEASE_EXPIRED);
+    q->checks[1999]->kind = TXN_CHECK_EXISTS;
+    CHECK_EQ(commit(q, ERR_CONFLICT)->failed_check, 1999);
+    end_with("");
+}
+
+static const PbTxnRow *row_of(const char *key)
+{
+    PbTxnReadResponse *m = ASK(NET_TXN_READ, TxnRead, .key = PB_TEXT(key));
+    CHECK_EQ(m->n_rows, 1);
+    return m->rows[0];
+}
+
+TEST(expiry_is_set_kept_and_removed_over_regions)
+{
+    start();
+    uint64_t lease = commit(TXN(PUT("l", "")), ERR_OK)->version;
+    commit(TXN(PUT("a", "1", TTL(3000)), PUT("b", "2"), PUT("y", "3", TTL(3000)),
+               PUT("z", "4", .lease_key = PB_TEXT("l"), .lease_version = lease)),
+           ERR_OK);
+    commit(TXN(WRITE(EXPIRE, "a"), WRITE(EXPIRE, "x")), ERR_NOT_FOUND);
+    sim_cluster_run(cluster, SECOND);
+    const PbTxnRow *y = row_of("y");
+    CHECK(y->ttl_ms > 1000 && y->ttl_ms <= 2100 && row_of("b")->ttl_ms == 0);
+    commit(TXN(WRITE(EXPIRE, "a"), WRITE(EXPIRE, "b", TTL(1000)), WRITE(EXPIRE, "z"),
+               PUT("y", "5", TTL(60000), .keep_expiry = true),
+               WRITE(ADD, "x", .delta = 1, TTL(1000), .keep_expiry = true)),
+           ERR_OK);
+    CHECK_STR(content(), "a=1 b=2 l= x=1 y=5 z=4 ");
+    commit(TXN(WHEN(EXPIRY, "y", .version = y->expires), WRITE(DELETE, "l")), ERR_OK);
+    commit(TXN(WRITE(TOUCH, "y", TTL(3000))), ERR_OK);
+    commit(TXN(WHEN(EXPIRY, "y", .version = y->expires), PUT("a", "no")), ERR_CONFLICT);
+    sim_cluster_run(cluster, 5 * SECOND);
+    end_with("a=1 z=4 ");
 }
 
 /* Splits at `key`, and sends `q` to the store that campaigns for the right half. */

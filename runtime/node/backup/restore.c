@@ -68,17 +68,26 @@ static bool decode_txn_row(const struct command *c, struct txn_side *ret)
                : txn_row_decode(c->expected_version, c->value, &ret->row);
 }
 
-/* True if the row has a timer, or a pending write that only procedures make. */
-static bool is_of_procedures(struct node *n, const struct command *c)
+static bool is_long_list(struct bytes keys)
+{
+    struct bytes key;
+    size_t count = 0, bytes = 0;
+    for (; txn_take_key(&keys, &key); count++)
+        bytes += key.len;
+    return count > TXN_OLD_COUNT_MAX || bytes > TXN_OLD_KEY_BYTES_MAX;
+}
+
+/* True if the row has a timer, or a lock that nodes before cluster version 4 cannot read. */
+static bool is_of_version_4(struct node *n, const struct command *c)
 {
     const struct storage_namespace *ns =
         node_pd_client_namespace_by_id(n->pd_client, c->namespace_id);
     struct txn_side side;
     struct txn_op op;
     return ns != NULL && ns->mode.kind == MODE_TXN && decode_txn_row(c, &side) &&
-           (side.row.timer.id != 0 ||
+           (side.row.timer.id != 0 || is_long_list(side.keys) ||
             (txn_take_op(&side.pending, &op) &&
-             (op.sets_timer || op.expires != 0 || op.write == TXN_WRITE_KEEP)));
+             (op.sets_timer || op.expires != 0 || op.keeps_expiry || op.write >= TXN_WRITE_KEEP)));
 }
 
 void node_restore_write(void *self, struct region_write *w)
@@ -92,9 +101,10 @@ void node_restore_write(void *self, struct region_write *w)
     w->rc = node_pd_client_check_version(n->pd_client, version, "restore", &w->error);
     bool is_old = node_pd_client_version(n->pd_client) < PD_VERSION_PROCEDURES;
     for (uint32_t i = 0; is_old && i < w->count && w->rc == ERR_OK; i++)
-        if (is_of_procedures(n, &w->commands[i]))
+        if (is_of_version_4(n, &w->commands[i]))
             w->rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES,
-                                                 "the timers and calls in this backup", &w->error);
+                                                 "the timers, calls or commits in this backup",
+                                                 &w->error);
     if (w->rc == ERR_OK) {
         node_hashed_write_rows(modes->self[MODE_HASH], w);
         return;

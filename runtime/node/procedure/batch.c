@@ -108,26 +108,25 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
  * beside the call's writes. False: some keys are left to the next batch, so the call must run again. */
 static bool expire_overdue(struct procedure_batch *b)
 {
-    uint32_t found, count = 0, i;
+    uint32_t found, count;
     size_t bytes = b->bytes + COMMAND_BYTES + KEYS_LEN_MAX;
     if (b->rows.overdue.len == 0)
         return true;
     struct txn_op *ops = txn_ops_of_keys(buf_bytes(&b->rows.overdue), &found);
-    for (i = 0; i < found && count < TXN_DRAFT_KEYS_MAX; i++) {
-        bytes += ops[i].key.len + KEEP_BYTES;
+    for (count = 0; count < found && count < TXN_DRAFT_KEYS_MAX; count++) {
+        bytes += ops[count].key.len + KEEP_BYTES;
         if (count > 0 && bytes > b->bytes_max)
             break;
-        if (count == 0 || !bytes_equal(ops[i].key, ops[count - 1].key))
-            ops[count++] = (struct txn_op){ .key = ops[i].key, .write = TXN_WRITE_KEEP };
+        ops[count].write = TXN_WRITE_KEEP;
     }
     bool fits = prepare(b, ops, count, BYTES(""));
     if (fits)
         add_command(b, NULL, (struct txn_step){ 0 });
-    while (fits && count > 0)
-        procedure_waiters_wake(b->waiters, ops[--count].key);
+    for (uint32_t i = count; fits && i > 0; i--)
+        procedure_waiters_wake(b->waiters, ops[i - 1].key);
     free(ops);
     buf_clear(&b->rows.overdue);
-    return fits && i == found;
+    return fits && count == found;
 }
 
 /* A repeat of a call that has taken the last item must not wait for the next one. ERR_ABORTED is not recorded, so this

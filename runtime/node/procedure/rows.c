@@ -140,7 +140,7 @@ static err_t load_page(struct procedure_rows *rows, struct txn_draft *d,
                                  .limit_bytes = PAGE_BYTES,
                                  .down = span->down,
                                  .deleted = &deleted };
-    if (rows->overdue.len > TXN_KEY_BYTES_MAX) /* the call goes on in the next batch */
+    if (rows->overdue.len > TXN_OLD_KEY_BYTES_MAX) /* the call goes on in the next batch */
         return err_set(e, ERR_EPOCH_NOT_MATCH, "many values have to expire first");
     if (!txn_span_has(region, region_scan_key(&scan, room)))
         return elsewhere(e);

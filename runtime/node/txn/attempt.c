@@ -21,7 +21,7 @@
 #include "finish.h"
 #include "range.h"
 
-#define PINNED_INDEX (TXN_LEASE_INDEX + TXN_WRITES_MAX) /* of the ops that replace pinned checks */
+enum { PINNED_INDEX = TXN_CHECKS_MAX + TXN_WRITES_MAX }; /* of the ops that replace pinned checks */
 
 struct op_list {
     struct txn_op *ops;

@@ -4,6 +4,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "pd/version.h"
 #include "queues.h"
 #include "read.h"
 #include "reserve.h"
@@ -29,7 +30,7 @@ static const char *text_of(err_t rc)
     case ERR_LEASE_EXPIRED:
         return "the lease has expired or was revoked: nothing was done; get a new one";
     case ERR_NOT_FOUND:
-        return "the key whose time to live was to be extended has expired or was deleted: nothing was done";
+        return "the key whose time to live was to be changed is absent, or has expired: nothing was done";
     case ERR_NOT_A_NUMBER:
         return "the key's value is not a decimal number of 64 bits: nothing was done; put a number first";
     case ERR_OVERFLOW:
@@ -55,7 +56,7 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
         commit_free(c);
         return;
     }
-    if (rc == ERR_CONFLICT && number >= TXN_LEASE_INDEX)
+    if (rc == ERR_CONFLICT && number >= txn_lease_index(c->request.message))
         rc = ERR_LEASE_EXPIRED;
     PbTxnResponse *m = PB(TxnResponse, .status = PB_STATUS(rc, BYTES(text_of(rc))), .hlc = hlc);
     if (rc == ERR_CONFLICT)
@@ -263,6 +264,22 @@ static void extend_ttls(struct txn_commit *c)
             op->ttl_ms += ahead_ms;
 }
 
+/* A request that is too large for the cluster's version gets the same code as from a node of that version. */
+static err_t check_version(struct txn_commit *c, struct err *e)
+{
+    const struct node_pd_client *pd = c->txn->node->pd_client;
+    struct txn_request *r = &c->request;
+    struct err excess;
+    if (node_pd_client_version(pd) >= PD_VERSION_PROCEDURES)
+        return ERR_OK;
+    if (!txn_request_exceeds_old_limits(r, &excess))
+        return r->feature != NULL
+                   ? node_pd_client_check_version(pd, PD_VERSION_PROCEDURES, r->feature, e)
+                   : ERR_OK;
+    err_t rc = node_pd_client_check_version(pd, PD_VERSION_PROCEDURES, "larger transactions", e);
+    return rc == ERR_UPGRADE_REQUIRED ? err_wrap(e, ERR_TOO_LARGE, "%s", excess.msg) : rc;
+}
+
 void txn_handle_commit(void *self, const struct node_call *call)
 {
     struct txn_commit *c = must_calloc(1, sizeof *c);
@@ -276,12 +293,14 @@ void txn_handle_commit(void *self, const struct node_call *call)
     err_t rc = txn_request_decode(call->request->body, &c->arena, r, &e);
     if (rc == ERR_OK)
         rc = node_txn_check_namespace(c->txn, r->message->namespace_id, &c->retention_s, &e);
+    if (rc == ERR_OK)
+        rc = check_version(c, &e);
     if (rc == ERR_OK) {
         c->newest = r->message->context->hlc;
         if (r->has_ttl)
             extend_ttls(c);
         try_once(&c->pause);
-    } else if (r->exceeded.name != NULL) {
+    } else if (rc == ERR_TOO_LARGE && r->exceeded.name != NULL) {
         node_call_too_large(call, e.msg, r->exceeded.name, r->exceeded.max, r->exceeded.have);
         commit_free(c);
     } else {

@@ -137,14 +137,11 @@ static void resolved(struct txn_send *s, err_t rc)
         finish_free(s, rc);
 }
 
-/* Nobody knows the keys of an aborted attempt, so those that are reported during its RESOLVE are collected. */
+/* Nobody knows the keys of an aborted attempt, so those that are reported during its RESOLVE are collected. The
+ * sweeper reports a key again and again, until its lock is gone. */
 static void add_key(struct finish *f, struct bytes key)
 {
-    struct bytes keys = buf_bytes(&f->keys), other;
-    bool is_known = f->is_resolved;
-    while (!is_known && txn_take_key(&keys, &other))
-        is_known = bytes_equal(key, other);
-    if (!is_known)
+    if (!f->is_resolved && f->keys.len < TXN_KEY_BYTES_MAX)
         txn_put_key(&f->keys, key);
 }
 

@@ -3,6 +3,7 @@
 
 #include "answer.h"
 #include "base/container.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/txnpb.h"
@@ -31,10 +32,12 @@ static err_t add_row(struct txn_read *r, struct bytes key, const struct txn_row 
     struct page *p = container_of(r, struct page, read);
     if (!row->live)
         return ERR_OK;
+    uint64_t ends_ms = hlc_physical(row->expires), now_ms = hlc_physical(r->now);
     const PbTxnRow *m =
         PB(TxnRow, .key = to_pb(key), .value = to_pb(r->args.keys_only ? BYTES("") : row->value),
            .version = row->version, .expires = row->expires, .lease_key = to_pb(row->lease.key),
-           .lease_version = row->lease.version);
+           .lease_version = row->lease.version,
+           .ttl_ms = ends_ms > now_ms ? ends_ms - now_ms : row->expires != 0);
     pb_append_head(&p->reply, PB_TXN_READ_RESPONSE_ROWS,
                    protobuf_c_message_get_packed_size(&m->base));
     PB_ENCODE(&p->reply, m);

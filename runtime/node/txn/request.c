@@ -35,7 +35,7 @@ static err_t invalid(struct err *e, const char *why)
 static err_t add_check(struct txn_request *r, uint32_t index, struct err *e)
 {
     const PbTxnCheck *c = r->message->checks[index];
-    if (c->kind < TXN_CHECK_VERSION || c->kind > TXN_CHECK_UNCHANGED ||
+    if (c->kind < TXN_CHECK_VERSION || c->kind > TXN_CHECK_EXPIRY || c->kind == TXN_CHECK_TIMER ||
         c->base.n_unknown_fields > 0)
         return invalid(e,
                        "a check has an unknown kind or field: is the client newer than the node?");
@@ -47,6 +47,8 @@ static err_t add_check(struct txn_request *r, uint32_t index, struct err *e)
                    ? invalid(e, "a range ends before it starts: swap the keys")
                    : ERR_OK;
     }
+    if (c->kind == TXN_CHECK_EXPIRY)
+        r->feature = "reading a time to live in a transaction";
     /* Decided here and not in apply, where replicas of earlier releases would get another result. */
     bool means_absent = c->kind == TXN_CHECK_VERSION && c->version == 0;
     struct txn_op *op = &r->ops[r->count++];
@@ -67,7 +69,8 @@ static const char *fault_of(const PbTxnWrite *w)
 {
     bool has_ttl = w->expiry_case == FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS,
          has_lease = w->lease_key.len > 0;
-    if (w->kind < TXN_WRITE_PUT || w->kind > TXN_WRITE_TOUCH || w->base.n_unknown_fields > 0)
+    if (w->kind < TXN_WRITE_PUT || w->kind > TXN_WRITE_EXPIRE || w->kind == TXN_WRITE_KEEP ||
+        w->base.n_unknown_fields > 0)
         return "a write has an unknown kind or field: is the client newer than the node?";
     if ((has_ttl || w->kind == TXN_WRITE_TOUCH) && w->ttl_ms == 0)
         return "the time to live is zero: give at least 1 ms, or delete the key";
@@ -82,6 +85,8 @@ static const char *fault_of(const PbTxnWrite *w)
     if ((w->kind != TXN_WRITE_PUT && w->value.len > 0) ||
         (w->kind != TXN_WRITE_ADD && w->delta != 0))
         return "only a put has a value, and only an add has a delta";
+    if (w->keep_expiry && w->kind != TXN_WRITE_PUT && w->kind != TXN_WRITE_ADD)
+        return "only a put and an add can keep the key's expiry";
     return NULL;
 }
 
@@ -97,12 +102,15 @@ static err_t add_write(struct txn_request *r, uint32_t index, struct err *e)
         return ERR_TOO_LARGE;
     r->has_add = r->has_add || w->kind == TXN_WRITE_ADD;
     r->has_ttl = r->has_ttl || w->ttl_ms != 0;
+    if (w->kind == TXN_WRITE_EXPIRE || w->keep_expiry)
+        r->feature = "keeping or changing a key's expiry";
     r->ops[r->count++] = (struct txn_op){ .key = from_pb(w->key),
                                           .index = index,
                                           .write = w->kind,
                                           .value = from_pb(w->value),
                                           .delta = w->delta,
                                           .ttl_ms = w->ttl_ms,
+                                          .keeps_expiry = w->keep_expiry,
                                           .lease = { from_pb(w->lease_key), w->lease_version } };
     return ERR_OK;
 }
@@ -111,14 +119,15 @@ static err_t add_write(struct txn_request *r, uint32_t index, struct err *e)
 static err_t add_leases(struct txn_request *r, struct err *e)
 {
     const uint32_t first = r->count;
-    for (const struct txn_op *w = r->ops; w < r->ops + first; w++) {
+    for (const struct txn_op *w = r->ops; w < r->ops + first && r->count - first <= TXN_LEASES_MAX;
+         w++) {
         bool is_new = w->lease.key.len > 0;
         for (uint32_t i = first; i < r->count && is_new; i++)
             is_new =
                 r->ops[i].number != w->lease.version || !bytes_equal(r->ops[i].key, w->lease.key);
         if (is_new)
             r->ops[r->count++] = (struct txn_op){ .key = w->lease.key,
-                                                  .index = TXN_LEASE_INDEX + w->index,
+                                                  .index = txn_lease_index(r->message) + w->index,
                                                   .check = TXN_CHECK_VERSION,
                                                   .number = w->lease.version };
     }
@@ -131,7 +140,7 @@ static err_t add_leases(struct txn_request *r, struct err *e)
 /* Sorts the ops, checks their keys, and finds the primary. */
 static err_t order_keys(struct txn_request *r, struct err *e)
 {
-    size_t bytes = 0;
+    size_t bytes = 0, largest = 0;
     txn_ops_sort(r->ops, r->count);
     if (r->count > 0 && r->ops[0].key.len == 0)
         return invalid(e, "a key is empty: only the start of a range may be");
@@ -143,17 +152,20 @@ static err_t order_keys(struct txn_request *r, struct err *e)
         else if (bytes_equal(op->key, op[-1].key))
             return invalid(e, "the transaction writes a key twice: keep only the last write");
         bytes += op->key.len;
+        largest = op->value.len > largest ? op->value.len : largest;
     }
     if (bytes == 0)
         r->primary = from_pb(r->message->checks[0]->key);
-    return exceeds(r, "txn_key_bytes_max", "bytes in the written keys", bytes, TXN_KEY_BYTES_MAX, e)
+    r->key_bytes = bytes;
+    return exceeds(r, "txn_key_bytes_max", "bytes in the written keys and the largest value",
+                   bytes + r->message->n_writes * TXN_KEY_OVERHEAD + largest, TXN_KEY_BYTES_MAX, e)
                ? ERR_TOO_LARGE
                : ERR_OK;
 }
 
 err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_request *r, struct err *e)
 {
-    *r = (struct txn_request){ 0 };
+    *r = (struct txn_request){ .bytes = in.len };
     if (exceeds(r, "txn_bytes_max", "bytes in a transaction", in.len, TXN_BYTES_MAX, e))
         return ERR_TOO_LARGE;
     PbTxnRequest *q = PB_DECODE_REQUEST(TxnRequest, in, arena, e);
@@ -185,4 +197,16 @@ err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_reques
     for (uint32_t i = 0; i < q->n_checks && rc == ERR_OK; i++)
         rc = add_check(r, i, e);
     return rc == ERR_OK ? order_keys(r, e) : rc;
+}
+
+bool txn_request_exceeds_old_limits(struct txn_request *r, struct err *e)
+{
+    const PbTxnRequest *q = r->message;
+    return exceeds(r, "txn_bytes_max", "bytes in a transaction", r->bytes, TXN_OLD_BYTES_MAX, e) ||
+           exceeds(r, "txn_checks_max", "checks in a transaction", q->n_checks, TXN_OLD_COUNT_MAX,
+                   e) ||
+           exceeds(r, "txn_writes_max", "writes in a transaction", q->n_writes, TXN_OLD_COUNT_MAX,
+                   e) ||
+           exceeds(r, "txn_key_bytes_max", "bytes in the written keys", r->key_bytes,
+                   TXN_OLD_KEY_BYTES_MAX, e);
 }

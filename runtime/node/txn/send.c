@@ -31,12 +31,16 @@ struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count)
 {
     struct txn_op *ops = NULL;
     struct bytes key;
-    uint32_t cap = 0;
-    for (*count = 0; txn_take_key(&keys, &key); ++*count) {
-        must_grow(ops, cap, *count + 1);
-        ops[*count] = (struct txn_op){ .key = key };
+    uint32_t cap = 0, listed;
+    for (listed = 0; txn_take_key(&keys, &key); listed++) {
+        must_grow(ops, cap, listed + 1);
+        ops[listed] = (struct txn_op){ .key = key };
     }
-    txn_ops_sort(ops, *count);
+    txn_ops_sort(ops, listed);
+    *count = 0;
+    for (uint32_t i = 0; i < listed; i++)
+        if (*count == 0 || !bytes_equal(ops[i].key, ops[*count - 1].key))
+            ops[(*count)++] = ops[i];
     return ops;
 }
 

@@ -168,14 +168,20 @@ static inline const char *content(void)
     return copy;
 }
 
-static inline void start(void)
+/* The log segments limit the size of an entry. 0: as in other simulations. */
+static inline void start_with_segments(uint64_t segment_bytes)
 {
     const struct bytes low = bytes_from("\0\0\0\2a", 5), high = bytes_from("\0\0\0\2m", 5);
     struct region_info info;
     struct err e = { 0 };
     trap = (struct trap){ 0 };
     arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
-    cluster = start_with_gateway(/* seed */ 1, STORES, "txn:30");
+    cluster = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = STORES + 1, .joiners = 1, .clients = 1 });
+    strcpy(sim_cluster_node_config(cluster, GATEWAY)->role, "gateway");
+    for (unsigned i = 0; i < STORES && segment_bytes != 0; i++)
+        sim_cluster_node_config(cluster, i)->storage.segment_bytes = segment_bytes;
+    start_nodes(cluster, "txn:30");
     CHECK(replicas_split_at(cluster, high));
     sim_cluster_run(cluster, 3 * SECOND);
     unsigned first = leader_of(cluster, low, &info);
@@ -185,6 +191,11 @@ static inline void start(void)
                  e);
     sim_cluster_run(cluster, 3 * SECOND);
     CHECK(leader_of(cluster, high, &info) != first);
+}
+
+static inline void start(void)
+{
+    start_with_segments(0);
 }
 
 /* Ends a test, whose keys must be as content() prints them. */
