@@ -18,6 +18,7 @@ int flotilla_txn_begin(struct flotilla *f, uint32_t ns, struct flotilla_txn **re
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a transaction");
     *tx = (struct flotilla_txn){ .f = f, .ns = ns };
     arena_init(&tx->arena, MEMORY_BYTES_MAX, NULL, 0);
+    map_init(&tx->rows, client_now());
     *ret = tx;
     return FLOTILLA_OK;
 }
@@ -25,6 +26,7 @@ int flotilla_txn_begin(struct flotilla *f, uint32_t ns, struct flotilla_txn **re
 void client_txn_reset(struct flotilla_txn *tx)
 {
     arena_reset(&tx->arena);
+    map_clear(&tx->rows);
     tx->reads.count = tx->conditions.count = tx->write_count = 0;
     tx->failure.code = tx->code = FLOTILLA_OK;
     tx->has_ended = false;
@@ -35,6 +37,7 @@ void flotilla_txn_close(struct flotilla_txn *tx)
     if (tx == NULL)
         return;
     arena_free(&tx->arena);
+    map_free(&tx->rows);
     free(tx->reads.items);
     free(tx->conditions.items);
     free(tx->writes);
@@ -190,16 +193,32 @@ static int combine(struct flotilla_txn *tx, struct client_txn_write *old,
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "a transaction cannot both touch and write a key: put it with a time "
                             "to live");
-    if (w->kind != TXN_WRITE_ADD) {
-        *old = *w;
-        return FLOTILLA_OK;
+    bool was_deleted = old->kind == TXN_WRITE_DELETE;
+    if (was_deleted && w->kind == TXN_WRITE_EXPIRE)
+        return client_error(error, FLOTILLA_NOT_FOUND,
+                            "the transaction has deleted the key whose expiry was to be changed");
+    struct client_txn_write both = w->keeps_expiry && !was_deleted ? *old : *w;
+    const struct client_txn_write *content = w->kind == TXN_WRITE_EXPIRE ? old : w;
+    both.keeps_expiry = w->keeps_expiry && old->keeps_expiry;
+    both.kind = content->kind;
+    both.value = content->value;
+    both.delta = content->delta;
+    int rc = FLOTILLA_OK;
+    if (w->kind == TXN_WRITE_ADD && (was_deleted || old->kind == TXN_WRITE_PUT)) {
+        both.kind = TXN_WRITE_PUT;
+        both.value = was_deleted ? BYTES("0") : old->value;
+        both.delta = 0;
+        rc = client_txn_sum(tx, &both.value, w->delta, error);
+    } else if (w->kind == TXN_WRITE_ADD) {
+        rc = add_checked(&both.delta, old->delta, error);
     }
-    if (old->kind == TXN_WRITE_ADD)
-        return add_checked(&old->delta, w->delta, error);
-    if (old->kind == TXN_WRITE_DELETE)
-        old->value = BYTES("0");
-    old->kind = TXN_WRITE_PUT;
-    return client_txn_sum(tx, &old->value, w->delta, error);
+    if (both.kind == TXN_WRITE_ADD && !both.keeps_expiry && !client_txn_has_expiry(&both))
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT,
+                            "a transaction cannot both add to a key and remove its expiry: get "
+                            "the key, and put the sum");
+    if (rc == FLOTILLA_OK)
+        *old = both;
+    return rc;
 }
 
 static int keep_write(struct flotilla_txn *tx, struct client_txn_write *w,
@@ -231,7 +250,7 @@ static int add_write(struct flotilla_txn *tx, struct flotilla_bytes key, struct 
         w.lease = client_bytes(expiry->lease);
         w.lease_version = expiry->lease_version;
     }
-    if (expiry != NULL && w.ttl_ms == 0 && w.lease.len == 0)
+    if (expiry != NULL && !client_txn_has_expiry(&w))
         client_error(&e, FLOTILLA_INVALID_ARGUMENT,
                      "the time to live is 0: give at least 1 ms, or no expiry");
     else if (client_txn_enter(tx, &key, &e) == FLOTILLA_OK &&
@@ -248,6 +267,16 @@ int flotilla_txn_put(struct flotilla_txn *tx, struct flotilla_bytes key,
     return add_write(tx, key, w, expiry, error);
 }
 
+int flotilla_txn_put_keeping(struct flotilla_txn *tx, struct flotilla_bytes key,
+                             struct flotilla_bytes value, const struct flotilla_expiry *if_new,
+                             struct flotilla_error *error)
+{
+    struct client_txn_write w = { .kind = TXN_WRITE_PUT,
+                                  .value = client_bytes(value),
+                                  .keeps_expiry = true };
+    return add_write(tx, key, w, if_new, error);
+}
+
 int flotilla_txn_delete(struct flotilla_txn *tx, struct flotilla_bytes key,
                         struct flotilla_error *error)
 {
@@ -257,8 +286,23 @@ int flotilla_txn_delete(struct flotilla_txn *tx, struct flotilla_bytes key,
 int flotilla_txn_add(struct flotilla_txn *tx, struct flotilla_bytes key, int64_t delta,
                      struct flotilla_error *error)
 {
-    struct client_txn_write w = { .kind = TXN_WRITE_ADD, .delta = delta };
-    return add_write(tx, key, w, NULL, error);
+    return flotilla_txn_add_expiring(tx, key, delta, NULL, /* only_if_new */ false, error);
+}
+
+int flotilla_txn_add_expiring(struct flotilla_txn *tx, struct flotilla_bytes key, int64_t delta,
+                              const struct flotilla_expiry *expiry, bool only_if_new,
+                              struct flotilla_error *error)
+{
+    struct client_txn_write w = { .kind = TXN_WRITE_ADD,
+                                  .delta = delta,
+                                  .keeps_expiry = only_if_new || expiry == NULL };
+    return add_write(tx, key, w, expiry, error);
+}
+
+int flotilla_txn_expire(struct flotilla_txn *tx, struct flotilla_bytes key,
+                        const struct flotilla_expiry *expiry, struct flotilla_error *error)
+{
+    return add_write(tx, key, (struct client_txn_write){ .kind = TXN_WRITE_EXPIRE }, expiry, error);
 }
 
 int flotilla_txn_touch(struct flotilla_txn *tx, struct flotilla_bytes key, uint64_t ttl_ms,

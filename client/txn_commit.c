@@ -45,6 +45,12 @@ static void put_check(uint8_t **at, const struct client_txn_check *c)
     pb_put_u64(at, PB_TXN_CHECK_READ_STAMP, c->read_stamp);
 }
 
+/* An add without an expiry keeps the key's anyway, also on nodes that do not know the field. */
+static bool sends_keep(const struct client_txn_write *w)
+{
+    return w->keeps_expiry && (w->kind != TXN_WRITE_ADD || client_txn_has_expiry(w));
+}
+
 static size_t write_size(const struct client_txn_write *w)
 {
     return pb_u64_size(PB_TXN_WRITE_KIND, w->kind) + pb_bytes_size(PB_TXN_WRITE_KEY, w->key.len) +
@@ -52,7 +58,8 @@ static size_t write_size(const struct client_txn_write *w)
            pb_u64_size(PB_TXN_WRITE_TTL_MS, w->ttl_ms) +
            pb_bytes_size(PB_TXN_WRITE_LEASE_KEY, w->lease.len) +
            pb_u64_size(PB_TXN_WRITE_LEASE_VERSION, w->lease_version) +
-           pb_u64_size(PB_TXN_WRITE_DELTA, zigzag(w->delta));
+           pb_u64_size(PB_TXN_WRITE_DELTA, zigzag(w->delta)) +
+           pb_u64_size(PB_TXN_WRITE_KEEP_EXPIRY, sends_keep(w));
 }
 
 static void put_write(uint8_t **at, const struct client_txn_write *w)
@@ -65,6 +72,7 @@ static void put_write(uint8_t **at, const struct client_txn_write *w)
     pb_put_bytes(at, PB_TXN_WRITE_LEASE_KEY, w->lease);
     pb_put_u64(at, PB_TXN_WRITE_LEASE_VERSION, w->lease_version);
     pb_put_u64(at, PB_TXN_WRITE_DELTA, zigzag(w->delta));
+    pb_put_u64(at, PB_TXN_WRITE_KEEP_EXPIRY, sends_keep(w));
 }
 
 /* Encodes a transaction that is not empty. NULL: tx->failure is set. */
@@ -253,37 +261,108 @@ bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error)
     return true;
 }
 
-/* ---- Transactions of one write ---- */
+/* ---- Transactions on one key ---- */
+
+/* Commits a transaction with one write, and closes it. */
+static int commit_one(struct flotilla_txn *tx, uint64_t *version, int64_t *sum,
+                      struct flotilla_error *error)
+{
+    struct flotilla_committed result = { 0 };
+    int rc = flotilla_txn_commit(tx, &result, error);
+    flotilla_txn_close(tx);
+    if (rc == FLOTILLA_OK && version != NULL)
+        *version = result.version;
+    if (rc == FLOTILLA_OK && sum != NULL)
+        *sum = result.sum;
+    return rc;
+}
+
+int flotilla_ttl(struct flotilla *f, uint32_t ns, struct flotilla_bytes key, uint64_t *ttl_ms,
+                 struct flotilla_error *error)
+{
+    struct flotilla_txn *tx;
+    int rc = flotilla_txn_begin(f, ns, &tx, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    rc = flotilla_txn_ttl(tx, key, ttl_ms, error);
+    flotilla_txn_close(tx);
+    return rc;
+}
+
+int flotilla_expire(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
+                    const struct flotilla_expiry *expiry, uint64_t *version,
+                    struct flotilla_error *error)
+{
+    struct flotilla_txn *tx;
+    int rc = flotilla_txn_begin(f, ns, &tx, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    flotilla_txn_expire(tx, key, expiry, NULL);
+    return commit_one(tx, version, NULL, error);
+}
+
+/* `expected` NULL: in any version. */
+static int put_one(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
+                   const uint64_t *expected, struct flotilla_bytes value,
+                   const struct flotilla_expiry *expiry, bool keep, uint64_t *version,
+                   struct flotilla_error *error)
+{
+    struct flotilla_txn *tx;
+    int rc = flotilla_txn_begin(f, ns, &tx, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    if (expected != NULL)
+        flotilla_txn_check(tx, key, FLOTILLA_CHECK_VERSION, *expected, value, NULL);
+    (keep ? flotilla_txn_put_keeping : flotilla_txn_put)(tx, key, value, expiry, NULL);
+    return commit_one(tx, version, NULL, error);
+}
 
 int flotilla_put_expiring(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
                           struct flotilla_bytes value, const struct flotilla_expiry *expiry,
                           uint64_t *version, struct flotilla_error *error)
 {
-    struct flotilla_txn *tx;
-    struct flotilla_committed result = { 0 };
-    int rc = flotilla_txn_begin(f, ns, &tx, error);
-    if (rc != FLOTILLA_OK)
+    return put_one(f, ns, key, NULL, value, expiry, /* keep */ false, version, error);
+}
+
+int flotilla_put_keeping(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
+                         struct flotilla_bytes value, const struct flotilla_expiry *if_new,
+                         uint64_t *version, struct flotilla_error *error)
+{
+    return put_one(f, ns, key, NULL, value, if_new, /* keep */ true, version, error);
+}
+
+int flotilla_cas_put_expiring(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
+                              uint64_t expected, struct flotilla_bytes value,
+                              const struct flotilla_expiry *expiry, bool keep, uint64_t *version,
+                              struct flotilla_value *current, struct flotilla_error *error)
+{
+    if (current != NULL)
+        *current = (struct flotilla_value){ 0 };
+    int rc = put_one(f, ns, key, &expected, value, expiry, keep, version, error);
+    if (rc != FLOTILLA_CONFLICT)
         return rc;
-    flotilla_txn_put(tx, key, value, expiry, NULL);
-    rc = flotilla_txn_commit(tx, &result, error);
-    flotilla_txn_close(tx);
-    if (rc == FLOTILLA_OK && version != NULL)
-        *version = result.version;
-    return rc;
+    /* `current` must not say "absent" for a key that could not be read */
+    if (current != NULL && (rc = flotilla_cas_get(f, ns, key, current, error)) != FLOTILLA_OK)
+        return rc;
+    return client_error(error, FLOTILLA_CONFLICT,
+                        "the key does not have the expected version; nothing was written");
 }
 
 int flotilla_increment(struct flotilla *f, uint32_t ns, struct flotilla_bytes key, int64_t delta,
                        int64_t *sum, struct flotilla_error *error)
 {
+    return flotilla_increment_expiring(f, ns, key, delta, NULL, /* only_if_new */ false, sum,
+                                       error);
+}
+
+int flotilla_increment_expiring(struct flotilla *f, uint32_t ns, struct flotilla_bytes key,
+                                int64_t delta, const struct flotilla_expiry *expiry,
+                                bool only_if_new, int64_t *sum, struct flotilla_error *error)
+{
     struct flotilla_txn *tx;
-    struct flotilla_committed result = { 0 };
     int rc = flotilla_txn_begin(f, ns, &tx, error);
     if (rc != FLOTILLA_OK)
         return rc;
-    flotilla_txn_add(tx, key, delta, NULL);
-    rc = flotilla_txn_commit(tx, &result, error);
-    flotilla_txn_close(tx);
-    if (rc == FLOTILLA_OK && sum != NULL)
-        *sum = result.sum;
-    return rc;
+    flotilla_txn_add_expiring(tx, key, delta, expiry, only_if_new, NULL);
+    return commit_one(tx, NULL, sum, error);
 }

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "base/arena.h"
+#include "base/map.h"
 #include "base/txn_wire.h"
 #include "client_int.h"
 #include "flotilla/txn.h"
@@ -16,7 +17,6 @@ struct client_txn_check {
     enum txn_check_kind kind;
     struct bytes key, value, end;
     uint64_t version, read_stamp;
-    const struct flotilla_item *item; /* what a get has read; else NULL */
 };
 struct client_txn_checks {
     struct client_txn_check *items;
@@ -27,6 +27,7 @@ struct client_txn_write {
     struct bytes key, value, lease;
     uint64_t ttl_ms, lease_version;
     int64_t delta;
+    bool keeps_expiry; /* as on the wire, but also true for an add without an expiry */
 };
 
 struct flotilla_txn {
@@ -35,6 +36,7 @@ struct flotilla_txn {
     struct arena arena;
     bool is_full; /* the last copy has exceeded the limit of the arena */
     struct client_txn_checks reads, conditions;
+    struct map rows;                 /* by key: what gets have read (txn_read.c) */
     struct client_txn_write *writes; /* sorted, one for each key */
     uint32_t write_count, write_cap;
     struct flotilla_error failure; /* of the first write or check that was not kept */
@@ -48,6 +50,11 @@ struct flotilla_txn {
 static inline struct flotilla_bytes client_public_bytes(struct bytes b)
 {
     return flotilla_bytes(b.len > 0 ? (const void *)b.data : "", b.len);
+}
+
+static inline bool client_txn_has_expiry(const struct client_txn_write *w)
+{
+    return w->ttl_ms != 0 || w->lease.len > 0;
 }
 
 /* Empties the transaction for another attempt. */

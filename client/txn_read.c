@@ -1,24 +1,29 @@
 /* The reads of a transaction. Each leaves a check for the commit:
  *
  *   a key with a value      it still has this version
+ *   its time to live        it also has the same expiry
  *   an absent key           it is unchanged since the read stamp
  *   a page of a scan        so is its range, up to the last key that a scan with a limit has returned
  *
  * The transaction's own writes are laid over what was read. */
 #include "txn_int.h"
 
+#include <time.h>
+
 #include "base/array.h"
+#include "base/hlc.h"
 #include "base/keys.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
 
-enum { PAGE_ROWS = 1000 };
+enum { PAGE_ROWS = 1000, GETS_AT_ONCE = 64 };
 
 /* ---- Pages ---- */
 
 /* A TxnRead, and its response. */
 struct page {
     struct client_wait wait;
+    struct flotilla_error error;
     struct bytes start, end; /* `end` empty: none */
     uint32_t limit;          /* 0: only the key `start` is read */
     bool keys_only, reverse;
@@ -71,18 +76,37 @@ static struct client_op *page_request(uint32_t ns, const struct page *p)
     return op;
 }
 
-/* The caller frees p->response, also after an error. */
-static int fetch(struct flotilla_txn *tx, struct page *p, struct flotilla_error *error)
+static int ask(struct flotilla_txn *tx, struct page *p)
 {
     struct client_op *op = page_request(tx->ns, p);
-    if (op == NULL)
-        return client_txn_no_memory(tx, error);
-    p->wait.done = false;
     buf_clear(&p->response);
-    int rc = client_op_run(tx->f, op, &p->wait, error);
-    p->unread = buf_bytes(&p->response);
-    p->read_stamp = client_message_u64(p->unread, PB_TXN_READ_RESPONSE_READ_STAMP);
-    tx->max_offset_ms = client_message_u64(p->unread, PB_TXN_READ_RESPONSE_MAX_OFFSET_MS);
+    p->wait = (struct client_wait){ .error = &p->error };
+    if (op == NULL)
+        return client_txn_no_memory(tx, &p->error);
+    op->user = p;
+    return tx->f->busy ? client_op_run(tx->f, op, &p->wait, &p->error) /* which refuses it */
+                       : client_op_submit(tx->f, op, /* timeout_ms */ 0, &p->error);
+}
+
+/* Reads `count` pages at once. The caller frees their responses, also after an error. */
+static int fetch(struct flotilla_txn *tx, struct page *pages, size_t count,
+                 struct flotilla_error *error)
+{
+    int rc = FLOTILLA_OK;
+    for (struct page *p = pages; p < pages + count; p++) {
+        int code = ask(tx, p);
+        if (code != FLOTILLA_OK)
+            p->wait = (struct client_wait){ .done = true, .code = code };
+    }
+    for (struct page *p = pages; p < pages + count; p++) {
+        while (!p->wait.done)
+            flotilla_wait(tx->f, -1);
+        if (rc == FLOTILLA_OK && (rc = p->wait.code) != FLOTILLA_OK && error != NULL)
+            *error = p->error;
+        p->unread = buf_bytes(&p->response);
+        p->read_stamp = client_message_u64(p->unread, PB_TXN_READ_RESPONSE_READ_STAMP);
+        tx->max_offset_ms = client_message_u64(p->unread, PB_TXN_READ_RESPONSE_MAX_OFFSET_MS);
+    }
     return rc;
 }
 
@@ -123,12 +147,15 @@ static int overlay(struct flotilla_txn *tx, const struct client_txn_write *w, bo
 {
     struct bytes value = w->value;
     int rc = FLOTILLA_OK;
-    if (w->kind == TXN_WRITE_TOUCH)
+    if (w->kind == TXN_WRITE_TOUCH || (w->kind == TXN_WRITE_EXPIRE && !item->found))
         return rc;
-    if (w->kind != TXN_WRITE_ADD) {
-        *item = absent(w->key);
+    if (!w->keeps_expiry || !item->found) {
+        item->expires = 0;
         item->lease = client_public_bytes(w->lease);
-    } else if (!keys_only) {
+    }
+    if (w->kind == TXN_WRITE_EXPIRE) {
+        value = client_bytes(item->value);
+    } else if (w->kind == TXN_WRITE_ADD && !keys_only) {
         value = item->found ? client_bytes(item->value) : BYTES("0");
         rc = client_txn_sum(tx, &value, w->delta, error);
     }
@@ -138,49 +165,159 @@ static int overlay(struct flotilla_txn *tx, const struct client_txn_write *w, bo
     return rc;
 }
 
-/* ---- One key ---- */
+/* ---- Single keys ---- */
 
-/* Reads a key from the cluster, once in an attempt. */
-static int read_key(struct flotilla_txn *tx, struct bytes key, struct flotilla_item *ret,
-                    struct flotilla_error *error)
+/* What a get has read. An attempt reads each key once. */
+struct row {
+    struct flotilla_item item;
+    uint64_t ttl_ms, lease_version;
+    bool has_expiry_check;
+};
+
+/* True if the transaction's own write, if any, does not say all about the key. */
+static bool needs_row(const struct client_txn_write *w)
 {
-    for (uint32_t i = 0; i < tx->reads.count; i++)
-        if (tx->reads.items[i].item != NULL && bytes_equal(tx->reads.items[i].key, key)) {
-            *ret = *tx->reads.items[i].item;
-            return FLOTILLA_OK;
-        }
-    struct flotilla_item *item = arena_alloc(&tx->arena, sizeof *item);
-    if (item == NULL || !client_txn_keep(tx, &key))
+    return w == NULL || w->keeps_expiry || w->kind > TXN_WRITE_DELETE;
+}
+
+/* Nodes of release 0.3 send only `expires`. */
+static uint64_t ttl_by_own_clock(uint64_t expires)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    uint64_t now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return hlc_physical(expires) > now_ms ? hlc_physical(expires) - now_ms : expires != 0;
+}
+
+static int keep_row(struct flotilla_txn *tx, struct page *p, struct flotilla_error *error)
+{
+    struct bytes key = p->start, sent = client_message_bytes(p->unread, PB_TXN_READ_RESPONSE_ROWS);
+    if (map_get(&tx->rows, key) != NULL) /* it was named twice */
+        return FLOTILLA_OK;
+    struct row *row = arena_alloc(&tx->arena, sizeof *row);
+    if (row == NULL || !client_txn_keep(tx, &key))
         return client_txn_no_memory(tx, error);
-    *item = absent(key);
-    struct page p = { .start = key };
-    int rc = fetch(tx, &p, error);
-    if (rc == FLOTILLA_OK)
-        rc = next_row(tx, &p, item, error);
-    buf_free(&p.response);
-    struct client_txn_check check = { .kind = item->found ? TXN_CHECK_VERSION : TXN_CHECK_UNCHANGED,
+    *row = (struct row){ .item = absent(key),
+                         .ttl_ms = client_message_u64(sent, PB_TXN_ROW_TTL_MS),
+                         .lease_version = client_message_u64(sent, PB_TXN_ROW_LEASE_VERSION) };
+    int rc = next_row(tx, p, &row->item, error);
+    bool found = row->item.found;
+    if (row->ttl_ms == 0 && row->item.expires != 0)
+        row->ttl_ms = ttl_by_own_clock(row->item.expires);
+    struct client_txn_check check = { .kind = found ? TXN_CHECK_VERSION : TXN_CHECK_UNCHANGED,
                                       .key = key,
-                                      .version = item->found ? item->version : TXN_STAMP_OF_READ,
-                                      .read_stamp = item->found ? 0 : p.read_stamp,
-                                      .item = item };
-    *ret = *item;
-    return rc == FLOTILLA_OK ? client_txn_add_check(tx, &tx->reads, check, error) : rc;
+                                      .version = found ? row->item.version : TXN_STAMP_OF_READ,
+                                      .read_stamp = found ? 0 : p->read_stamp };
+    if (rc == FLOTILLA_OK)
+        rc = client_txn_add_check(tx, &tx->reads, check, error);
+    if (rc == FLOTILLA_OK && map_put(&tx->rows, key, row, NULL) != ERR_OK)
+        return client_txn_no_memory(tx, error);
+    return rc;
+}
+
+/* Reads those of the keys that the attempt does not know yet. `pages` has room for all. */
+static int read_keys(struct flotilla_txn *tx, const struct flotilla_bytes *keys, size_t count,
+                     struct page *pages, struct flotilla_error *error)
+{
+    size_t needed = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct bytes key = client_bytes(keys[i]);
+        int rc = client_txn_enter(tx, &keys[i], error);
+        if (rc != FLOTILLA_OK)
+            return rc;
+        if (needs_row(client_txn_write_to(tx, key)) && map_get(&tx->rows, key) == NULL)
+            pages[needed++] = (struct page){ .start = key };
+    }
+    int rc = fetch(tx, pages, needed, error);
+    for (size_t i = 0; i < needed; i++) {
+        if (rc == FLOTILLA_OK)
+            rc = keep_row(tx, &pages[i], error);
+        buf_free(&pages[i].response);
+    }
+    return rc;
+}
+
+static int get_keys(struct flotilla_txn *tx, const struct flotilla_bytes *keys, size_t count,
+                    struct page *pages, struct flotilla_item *ret, struct flotilla_error *error)
+{
+    int rc = read_keys(tx, keys, count, pages, error);
+    for (size_t i = 0; i < count && rc == FLOTILLA_OK; i++) {
+        const struct client_txn_write *w = client_txn_write_to(tx, client_bytes(keys[i]));
+        const struct row *row = map_get(&tx->rows, client_bytes(keys[i]));
+        struct flotilla_item item = row != NULL ? row->item : absent(w->key);
+        if (w == NULL || (rc = overlay(tx, w, /* keys_only */ false, &item, error)) == FLOTILLA_OK)
+            ret[i] = item;
+    }
+    return rc;
 }
 
 int flotilla_txn_get(struct flotilla_txn *tx, struct flotilla_bytes key, struct flotilla_item *ret,
                      struct flotilla_error *error)
 {
-    struct flotilla_item item = { 0 };
-    int rc = client_txn_enter(tx, &key, error);
-    if (rc != FLOTILLA_OK)
+    struct page page;
+    return get_keys(tx, &key, 1, &page, ret, error);
+}
+
+int flotilla_txn_get_many(struct flotilla_txn *tx, const struct flotilla_bytes *keys, size_t count,
+                          struct flotilla_item *ret, struct flotilla_error *error)
+{
+    struct page *pages = malloc(GETS_AT_ONCE * sizeof *pages);
+    int rc = pages != NULL ? client_txn_enter(tx, NULL, error) : client_txn_no_memory(tx, error);
+    for (size_t i = 0; i < count && rc == FLOTILLA_OK; i += GETS_AT_ONCE)
+        rc = get_keys(tx, keys + i, count - i < GETS_AT_ONCE ? count - i : GETS_AT_ONCE, pages,
+                      ret + i, error);
+    free(pages);
+    return rc;
+}
+
+/* ---- Times to live ---- */
+
+/* Finds a key's expiry after the transaction's own write. */
+static int read_expiry(struct flotilla_txn *tx, struct flotilla_bytes key,
+                       struct flotilla_item *item, struct flotilla_expiry *ret,
+                       struct flotilla_error *error)
+{
+    int rc = flotilla_txn_get(tx, key, item, error);
+    if (rc != FLOTILLA_OK || !item->found)
         return rc;
     const struct client_txn_write *w = client_txn_write_to(tx, client_bytes(key));
-    if (w == NULL || w->kind == TXN_WRITE_ADD || w->kind == TXN_WRITE_TOUCH)
-        rc = read_key(tx, client_bytes(key), &item, error);
-    if (rc == FLOTILLA_OK && w != NULL)
-        rc = overlay(tx, w, /* keys_only */ false, &item, error);
+    struct row *row = map_get(&tx->rows, client_bytes(key));
+    if (w != NULL && w->kind != TXN_WRITE_TOUCH && !(w->keeps_expiry && row->item.found)) {
+        *ret = (struct flotilla_expiry){ w->ttl_ms, item->lease, w->lease_version };
+        return rc;
+    }
+    *ret = (struct flotilla_expiry){ row->ttl_ms, item->lease, row->lease_version };
+    if (w != NULL && w->kind == TXN_WRITE_TOUCH && row->ttl_ms != 0 && w->ttl_ms > row->ttl_ms)
+        ret->ttl_ms = w->ttl_ms;
+    if (row->ttl_ms == 0 || row->has_expiry_check)
+        return rc;
+    struct client_txn_check check = { .kind = TXN_CHECK_EXPIRY,
+                                      .key = client_bytes(key),
+                                      .version = row->item.expires };
+    rc = client_txn_add_check(tx, &tx->reads, check, error);
+    row->has_expiry_check = rc == FLOTILLA_OK;
+    return rc;
+}
+
+int flotilla_txn_ttl(struct flotilla_txn *tx, struct flotilla_bytes key, uint64_t *ttl_ms,
+                     struct flotilla_error *error)
+{
+    struct flotilla_item item = { 0 };
+    struct flotilla_expiry expiry = { 0 };
+    int rc = read_expiry(tx, key, &item, &expiry, error);
+    if (rc == FLOTILLA_OK && !item.found)
+        return client_error(error, FLOTILLA_NOT_FOUND, "the key is absent");
+    /* a lease may have a lease */
+    for (size_t hops = 0; rc == FLOTILLA_OK && expiry.lease.len > 0 && hops <= tx->rows.count;
+         hops++) {
+        uint64_t version = expiry.lease_version;
+        rc = read_expiry(tx, expiry.lease, &item, &expiry, error);
+        if (!item.found || item.version != version ||
+            version == 0) /* the key is about to be deleted */
+            expiry = (struct flotilla_expiry){ .ttl_ms = 1 };
+    }
     if (rc == FLOTILLA_OK)
-        *ret = item;
+        *ttl_ms = expiry.ttl_ms;
     return rc;
 }
 
@@ -268,7 +405,7 @@ static int read_pages(struct scan *s, uint32_t page_rows, struct flotilla_error 
         uint64_t left = s->limit - s->count;
         /* each of the transaction's writes may hide a row */
         p->limit = left < page_rows ? (uint32_t)left + s->tx->write_count : page_rows;
-        rc = fetch(s->tx, p, error);
+        rc = fetch(s->tx, p, 1, error);
         if (rc == FLOTILLA_OK)
             rc = take_page(s, error);
     }

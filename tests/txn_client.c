@@ -190,10 +190,133 @@ TEST(a_refused_write_fails_the_commit)
     CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), FLOTILLA_INVALID_ARGUMENT);
     begin();
     flotilla_txn_put(tx, T("a"), T(""), NULL, NULL);
-    for (int i = 0; i < 1024; i++)
+    for (int i = 0; i < 10000; i++)
         flotilla_txn_delete(tx, flotilla_bytes(&i, sizeof i), NULL);
     CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), FLOTILLA_TOO_LARGE);
     CHECK(!exists("a"));
+}
+
+/* Returns a key's time to live in units of LONG_MS; -1: it is absent. */
+static int life_of(const char *key)
+{
+    uint64_t ms;
+    int rc = flotilla_txn_ttl(tx, T(key), &ms, &e);
+    CHECK(rc == FLOTILLA_OK || rc == FLOTILLA_NOT_FOUND);
+    return rc == FLOTILLA_OK ? (int)((ms + LONG_MS / 2) / LONG_MS) : -1;
+}
+
+/* The same `choice` makes the same write. */
+static int write_any(const char *key, uint64_t choice, const struct flotilla_expiry *lease)
+{
+    const struct flotilla_expiry ttl = { .ttl_ms = (1 + choice / 18 % 4) * LONG_MS };
+    const struct flotilla_expiry *expiry = choice % 3 == 0 ? NULL : choice % 3 == 1 ? &ttl : lease;
+    switch (choice / 3 % 6) {
+    case 0:
+        return flotilla_txn_delete(tx, T(key), &e);
+    case 1:
+        return flotilla_txn_put(tx, T(key), T("10"), expiry, &e);
+    case 2:
+        return flotilla_txn_put_keeping(tx, T(key), T("20"), expiry, &e);
+    case 3:
+        return flotilla_txn_expire(tx, T(key), expiry, &e);
+    default:
+        return flotilla_txn_add_expiring(tx, T(key), 1, expiry, choice / 3 % 6 == 4, &e);
+    }
+}
+
+TEST(writes_of_one_transaction_give_the_same_expiry_as_one_by_one)
+{
+    struct flotilla_expiry lease = { .lease = T("lease") };
+    struct prng p;
+    unsigned compared = 0;
+    prng_seed(&p, 1);
+    use_namespace("expiry");
+    DOES(flotilla_put_expiring(db, ns, lease.lease, T(""),
+                               &(struct flotilla_expiry){ .ttl_ms = 9ull * LONG_MS },
+                               &lease.lease_version, &e));
+    for (int round = 0; round < 200; round++) {
+        uint64_t choices[3] = { prng_below(&p, 72), prng_below(&p, 72), prng_below(&p, 72) };
+        int rc = FLOTILLA_OK;
+        for (int i = 0; i < 3 && rc == FLOTILLA_OK; i++) {
+            begin();
+            write_any("single", choices[i], &lease);
+            rc = flotilla_txn_commit(tx, NULL, &e);
+        }
+        CHECK(rc == FLOTILLA_OK || rc == FLOTILLA_NOT_FOUND);
+        begin();
+        for (int i = 0; i < 3 && rc == FLOTILLA_OK; i++)
+            rc = write_any("together", choices[i], &lease);
+        if (rc != FLOTILLA_OK) {
+            CHECK(rc == FLOTILLA_NOT_FOUND || strstr(e.message, "remove its expiry") != NULL);
+            DOES(flotilla_delete(db, ns, T("single"), &e));
+            DOES(flotilla_delete(db, ns, T("together"), &e));
+            continue;
+        }
+        for (int is_committed = 0; is_committed < 2; is_committed++) {
+            CHECK_EQ(life_of("together"), life_of("single"));
+            CHECK_EQ(number_of(get("together")), number_of(get("single")));
+            DOES(flotilla_txn_commit(tx, NULL, &e));
+            begin();
+        }
+        compared++;
+    }
+    CHECK(compared > 100);
+}
+
+TEST(a_touch_aborts_only_a_transaction_that_has_read_the_time_to_live)
+{
+    struct flotilla_txn *other;
+    struct flotilla_value current;
+    uint64_t version;
+    const struct flotilla_expiry ttl = { .ttl_ms = LONG_MS };
+    use_namespace("touched");
+    DOES(flotilla_cas_put_expiring(db, ns, T("z"), 0, T("1"), &ttl, false, &version, NULL, &e));
+    CHECK_EQ(flotilla_cas_put_expiring(db, ns, T("z"), 0, T("2"), &ttl, false, NULL, &current, &e),
+             FLOTILLA_CONFLICT);
+    CHECK(current.version == version && strcmp(current.data, "1") == 0);
+    flotilla_value_free(&current);
+    for (int reads_ttl = 0; reads_ttl < 2; reads_ttl++) {
+        begin();
+        CHECK(reads_ttl ? life_of("z") == 2 : get("z").found);
+        DOES(flotilla_txn_begin(db, ns, &other, &e));
+        flotilla_txn_touch(other, T("z"), (2ull + reads_ttl) * LONG_MS, NULL);
+        DOES(flotilla_txn_commit(other, NULL, &e));
+        flotilla_txn_close(other);
+        flotilla_txn_put(tx, T("a"), T(""), NULL, NULL);
+        CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), reads_ttl ? FLOTILLA_ABORTED : FLOTILLA_OK);
+    }
+}
+
+TEST(a_transaction_reads_and_writes_ten_thousand_keys)
+{
+    enum { COUNT = 10000, LEN = 64 };
+    static char names[COUNT][LEN + 1];
+    static struct flotilla_bytes keys[COUNT];
+    static struct flotilla_item items[COUNT];
+    use_namespace("large");
+    for (int i = 0; i < COUNT; i++) {
+        snprintf(names[i], sizeof names[i], "%c%0*d", i % 2 == 0 ? 'a' : 'z', LEN - 1, i);
+        keys[i] = T(names[i]);
+    }
+    for (int round = 0; round < 3; round++) {
+        begin();
+        DOES(flotilla_txn_get_many(tx, keys, COUNT, items, &e));
+        for (int i = 0; i < COUNT; i++) {
+            CHECK(strcmp(items[i].key.data, names[i]) == 0 && items[i].found == (round > 0));
+            CHECK_EQ(number_of(items[i]), round * i);
+            flotilla_txn_add(tx, keys[i], i, NULL);
+        }
+        if (round == 2)
+            other_puts(names[COUNT - 1], "0");
+        CHECK_EQ(flotilla_txn_commit(tx, NULL, &e), round == 2 ? FLOTILLA_ABORTED : FLOTILLA_OK);
+    }
+    begin();
+    flotilla_txn_put(tx, T("own"), T("7"), NULL, NULL);
+    DOES(flotilla_txn_get_many(tx, (struct flotilla_bytes[]){ keys[1], T("own"), keys[1] }, 3,
+                               items, &e));
+    CHECK(number_of(items[0]) == 2 && number_of(items[1]) == 7 && number_of(items[2]) == 2);
+    CHECK_EQ(flotilla_txn_get_many(tx, (struct flotilla_bytes[]){ keys[2], T("") }, 2, items, &e),
+             FLOTILLA_INVALID_ARGUMENT);
 }
 
 TEST(a_lease_is_renewed_until_its_node_is_silent)

@@ -1,6 +1,7 @@
 /* Transactions, expiry, leases, locks and elections (docs/transactions.md). They need a namespace of the mode "txn";
  * others answer MODE_MISMATCH. The rules of client.h for threads, results and memory apply. All writes of this header
- * are exactly-once, and all reads go to leaders, whatever the settings of the handle are.
+ * are exactly-once, and all reads go to leaders, whatever the settings of the handle are. Before cluster version 4, a
+ * commit gets UPGRADE_REQUIRED after ttl, expire, put_keeping or `only_if_new`.
  *
  *     if (flotilla_txn_begin(db, ns, &tx, &error) != FLOTILLA_OK)
  *         return error.code;
@@ -52,6 +53,14 @@ FLOTILLA_API void flotilla_txn_close(struct flotilla_txn *tx);
 /* Returns OK also if there is no such key: check ret->found. */
 FLOTILLA_API int flotilla_txn_get(struct flotilla_txn *tx, struct flotilla_bytes key,
                                   struct flotilla_item *ret, struct flotilla_error *error);
+/* Like `count` gets, but their requests are under way together. `ret` has room for `count` items. */
+FLOTILLA_API int flotilla_txn_get_many(struct flotilla_txn *tx, const struct flotilla_bytes *keys,
+                                       size_t count, struct flotilla_item *ret,
+                                       struct flotilla_error *error);
+/* Sets `*ttl_ms` to the time that the key, or its lease, had left when it was read. 0: it does not expire. NOT_FOUND:
+ * it is absent. Unlike after a get, the commit also fails if a touch has extended that time. */
+FLOTILLA_API int flotilla_txn_ttl(struct flotilla_txn *tx, struct flotilla_bytes key,
+                                  uint64_t *ttl_ms, struct flotilla_error *error);
 /* Sets `*ret` to the keys of `range` (NULL: all), at most range->limit. The commit fails if a key has been written,
  * added or deleted in the part of the range that was read. */
 FLOTILLA_API int flotilla_txn_scan(struct flotilla_txn *tx, const struct flotilla_range *range,
@@ -65,12 +74,27 @@ FLOTILLA_API int flotilla_txn_scan(struct flotilla_txn *tx, const struct flotill
 FLOTILLA_API int flotilla_txn_put(struct flotilla_txn *tx, struct flotilla_bytes key,
                                   struct flotilla_bytes value, const struct flotilla_expiry *expiry,
                                   struct flotilla_error *error);
+/* A key that has a value keeps its expiry or lease, or stays without one. A new key gets `if_new` (NULL: none). */
+FLOTILLA_API int flotilla_txn_put_keeping(struct flotilla_txn *tx, struct flotilla_bytes key,
+                                          struct flotilla_bytes value,
+                                          const struct flotilla_expiry *if_new,
+                                          struct flotilla_error *error);
 FLOTILLA_API int flotilla_txn_delete(struct flotilla_txn *tx, struct flotilla_bytes key,
                                      struct flotilla_error *error);
 /* Adds `delta` to a value that is a decimal number with 64 bits and a sign. An absent key counts as 0. This is no
- * read, so concurrent additions do not conflict. */
+ * read, so concurrent additions do not conflict. The key keeps its expiry or lease. */
 FLOTILLA_API int flotilla_txn_add(struct flotilla_txn *tx, struct flotilla_bytes key, int64_t delta,
                                   struct flotilla_error *error);
+/* Also gives the key `expiry` (NULL: as flotilla_txn_add()); with `only_if_new`, only if it had no value. */
+FLOTILLA_API int flotilla_txn_add_expiring(struct flotilla_txn *tx, struct flotilla_bytes key,
+                                           int64_t delta, const struct flotilla_expiry *expiry,
+                                           bool only_if_new, struct flotilla_error *error);
+/* Sets, shortens or (NULL) removes a key's expiry or lease. It is a put of the present value, so the key gets a new
+ * version, but it is no read. The commit fails with NOT_FOUND if the key is absent, and the transaction gives it no
+ * value. */
+FLOTILLA_API int flotilla_txn_expire(struct flotilla_txn *tx, struct flotilla_bytes key,
+                                     const struct flotilla_expiry *expiry,
+                                     struct flotilla_error *error);
 /* Extends the life of a key to `ttl_ms` after the commit. Value and version stay. It cannot be combined with other
  * writes to this key. */
 FLOTILLA_API int flotilla_txn_touch(struct flotilla_txn *tx, struct flotilla_bytes key,
@@ -112,14 +136,35 @@ FLOTILLA_API int flotilla_txn_submit(struct flotilla_txn *tx, flotilla_done *don
  * be validated, or (ABORTED) all attempts within the handle's timeout had conflicts. Nothing was written then. */
 FLOTILLA_API bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error);
 
-/* ---- Transactions of one write. `version` and `sum` may be NULL ---- */
+/* ---- Transactions on one key, like the functions above. `version` and `sum` may be NULL ---- */
 
+FLOTILLA_API int flotilla_ttl(struct flotilla *db, uint32_t ns, struct flotilla_bytes key,
+                              uint64_t *ttl_ms, struct flotilla_error *error);
+FLOTILLA_API int flotilla_expire(struct flotilla *db, uint32_t ns, struct flotilla_bytes key,
+                                 const struct flotilla_expiry *expiry, uint64_t *version,
+                                 struct flotilla_error *error);
 FLOTILLA_API int flotilla_put_expiring(struct flotilla *db, uint32_t ns, struct flotilla_bytes key,
                                        struct flotilla_bytes value,
                                        const struct flotilla_expiry *expiry, uint64_t *version,
                                        struct flotilla_error *error);
+FLOTILLA_API int flotilla_put_keeping(struct flotilla *db, uint32_t ns, struct flotilla_bytes key,
+                                      struct flotilla_bytes value,
+                                      const struct flotilla_expiry *if_new, uint64_t *version,
+                                      struct flotilla_error *error);
+/* flotilla_cas_put() with `expiry` (NULL: none). With `keep`, as flotilla_put_keeping(). After CONFLICT, `*current` is
+ * what a read finds just afterwards. */
+FLOTILLA_API int flotilla_cas_put_expiring(struct flotilla *db, uint32_t ns,
+                                           struct flotilla_bytes key, uint64_t expected,
+                                           struct flotilla_bytes value,
+                                           const struct flotilla_expiry *expiry, bool keep,
+                                           uint64_t *version, struct flotilla_value *current,
+                                           struct flotilla_error *error);
 FLOTILLA_API int flotilla_increment(struct flotilla *db, uint32_t ns, struct flotilla_bytes key,
                                     int64_t delta, int64_t *sum, struct flotilla_error *error);
+FLOTILLA_API int flotilla_increment_expiring(struct flotilla *db, uint32_t ns,
+                                             struct flotilla_bytes key, int64_t delta,
+                                             const struct flotilla_expiry *expiry, bool only_if_new,
+                                             int64_t *sum, struct flotilla_error *error);
 
 /* ---- Leases, locks, elections ---- */
 

@@ -46,7 +46,8 @@ struct txn_send {
  * TXN_FINISH, and write a second time. */
 void txn_send(struct node_txn *t, struct txn_send *s);
 
-/* Returns ops that only name the keys of a list (txn_put_key()), each once, in ascending order. The caller frees them. */
+/* Returns an op that only names it for each different key of a list (txn_put_key()), in ascending order.
+ * The caller frees them. */
 struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count);
 /* Sorts by key; the ops that write a key come before its checks. */
 void txn_ops_sort(struct txn_op *ops, uint32_t count);
