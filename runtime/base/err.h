@@ -59,7 +59,11 @@
     X(41, CALL_WAITS)     /* what a procedure waits for has not happened yet */                    \
     X(42, CALL_ELSEWHERE) /* the response names the key to which the call belongs */               \
     X(43, RESULT_LOST)    /* a call was done, but its result is no longer known */                 \
-    X(64, SHORT)          /* a decoder needs more bytes; not a fault */                            \
+    X(44, NO_HISTORY)     /* the namespace keeps none */                                           \
+    X(45, STAMP_TOO_OLD)  /* for a snapshot: before the history */                                 \
+    X(46, STAMP_IN_FUTURE)                                                                         \
+    X(47, SNAPSHOT_EXPIRED) /* its stamp has become older than the history */                      \
+    X(64, SHORT)            /* a decoder needs more bytes; not a fault */                          \
     X(65, NOMEM)                                                                                   \
     X(66, IO)                                                                                      \
     X(67, CLOSED) /* this process or the remote one has closed the stream */                       \
