@@ -48,6 +48,10 @@ enum flotilla_class flotilla_error_class(int code)
     case FLOTILLA_CALL_OVER_BUDGET:
     case FLOTILLA_CALL_WAITS:
     case FLOTILLA_CALL_ELSEWHERE:
+    case FLOTILLA_NO_HISTORY:
+    case FLOTILLA_STAMP_TOO_OLD:
+    case FLOTILLA_STAMP_IN_FUTURE:
+    case FLOTILLA_SNAPSHOT_EXPIRED:
         return FLOTILLA_CLASS_FINAL;
     /* UNDETERMINED, RESULT_LOST, and codes of newer servers: the request may have been executed */
     default:

@@ -1,9 +1,10 @@
-/* Puts, gets, deletes, batches, timestamps and calls: with a callback, or blocking. */
+/* Puts, gets, deletes, batches, timestamps, snapshots and calls: with a callback, or blocking. */
 #include "client_int.h"
 
 #include <stdlib.h>
 
 #include "flotilla/procedure.h"
+#include "flotilla/snapshot.h"
 
 /* Returns true if a response with this code has more than a message. */
 static bool has_result(int code)
@@ -53,8 +54,10 @@ static struct client_op *make_request(struct flotilla *f, const struct flotilla_
                      "no memory for the sequence numbers of a batch");
     if (request == NULL)
         return NULL;
-    request->stale_ms = f->stale_ms;
-    request->read_at = f->read_at;
+    if (op->kind != FLOTILLA_OP_SNAPSHOT_GET) {
+        request->stale_ms = f->stale_ms;
+        request->read_at = f->read_at;
+    }
     request->finish = finish_public;
     return request;
 }
@@ -86,7 +89,7 @@ int flotilla_submit(struct flotilla *f, const struct flotilla_op *op, flotilla_d
 /* A blocking call, and its results. */
 struct call {
     struct client_wait wait; /* first member: finish_blocking() gets a pointer to it as `user` */
-    uint64_t version, first_timestamp;
+    uint64_t version, first_timestamp, hlc;
     struct flotilla_value *value; /* where to copy the value; NULL: the caller does not want it */
     bool is_procedure;
 };
@@ -114,6 +117,7 @@ static void finish_blocking(void *user, const struct flotilla_result *r)
     struct call *c = user;
     c->version = r->version;
     c->first_timestamp = r->first;
+    c->hlc = r->hlc;
     bool wanted = c->value != NULL && has_result(r->code);
     if (wanted && !copy_value(c->value, r) && r->code == FLOTILLA_OK)
         client_wait_end(&c->wait,
@@ -210,6 +214,29 @@ int flotilla_get_tso(struct flotilla *f, uint32_t count, uint64_t *first,
     if (rc == FLOTILLA_OK)
         *first = c.first_timestamp;
     return rc;
+}
+
+int flotilla_snapshot(struct flotilla *f, uint32_t ns, uint64_t at, uint32_t ago_ms,
+                      uint64_t *stamp, struct flotilla_error *error)
+{
+    struct flotilla_op op = {
+        .kind = FLOTILLA_OP_SNAPSHOT, .ns = ns, .expected = at, .count = ago_ms
+    };
+    struct call c = { 0 };
+    int rc = run_blocking(f, &op, &c, error);
+    if (rc == FLOTILLA_OK)
+        *stamp = c.hlc;
+    return rc;
+}
+
+int flotilla_snapshot_get(struct flotilla *f, uint32_t ns, uint64_t stamp,
+                          struct flotilla_bytes key, struct flotilla_value *ret,
+                          struct flotilla_error *error)
+{
+    struct flotilla_op op = {
+        .kind = FLOTILLA_OP_SNAPSHOT_GET, .ns = ns, .key = key, .expected = stamp
+    };
+    return run_blocking(f, &op, &(struct call){ .value = ret }, error);
 }
 
 int flotilla_batch_commit(struct flotilla *f, struct flotilla_batch *batch,

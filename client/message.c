@@ -65,6 +65,10 @@ static uint16_t method_of(enum flotilla_op_kind kind)
         return NET_GET_TSO;
     case FLOTILLA_OP_CALL:
         return NET_CALL;
+    case FLOTILLA_OP_SNAPSHOT:
+        return NET_SNAPSHOT;
+    case FLOTILLA_OP_SNAPSHOT_GET:
+        return NET_TXN_READ;
     }
     return 0;
 }
@@ -81,7 +85,11 @@ static int check_operation(const struct flotilla_op *op, struct flotilla_error *
     if (op->kind == FLOTILLA_OP_BATCH &&
         (op->batch == NULL || flotilla_batch_count(op->batch) == 0))
         return client_error(error, FLOTILLA_INVALID_ARGUMENT, "the batch is empty");
-    if (op->kind == FLOTILLA_OP_GET_TSO || op->kind == FLOTILLA_OP_BATCH)
+    if (op->kind == FLOTILLA_OP_SNAPSHOT_GET && op->expected == 0)
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT,
+                            "the stamp is 0: call flotilla_snapshot()");
+    if (op->kind == FLOTILLA_OP_GET_TSO || op->kind == FLOTILLA_OP_BATCH ||
+        op->kind == FLOTILLA_OP_SNAPSHOT)
         return FLOTILLA_OK;
     if (op->key.len == 0)
         return client_error(error, FLOTILLA_INVALID_ARGUMENT, "the key is empty");
@@ -96,7 +104,8 @@ static int check_operation(const struct flotilla_op *op, struct flotilla_error *
 
 static bool is_write(enum flotilla_op_kind kind)
 {
-    return kind != FLOTILLA_OP_GET && kind != FLOTILLA_OP_CAS_GET && kind != FLOTILLA_OP_GET_TSO;
+    return kind != FLOTILLA_OP_GET && kind != FLOTILLA_OP_CAS_GET && kind != FLOTILLA_OP_GET_TSO &&
+           kind != FLOTILLA_OP_SNAPSHOT && kind != FLOTILLA_OP_SNAPSHOT_GET;
 }
 
 static bool is_cas_write(enum flotilla_op_kind kind)
@@ -118,6 +127,8 @@ static size_t size_after_key(const struct flotilla_op *op)
         return pb_u64_size(PB_CAS_DELETE_REQUEST_CONDITIONAL, op->conditional) +
                pb_u64_size(PB_CAS_DELETE_REQUEST_EXPECTED_VERSION,
                            op->conditional ? op->expected : 0);
+    case FLOTILLA_OP_SNAPSHOT_GET:
+        return pb_u64_size(PB_TXN_READ_REQUEST_SNAPSHOT, op->expected);
     default:
         return 0;
     }
@@ -135,6 +146,8 @@ static void put_after_key(uint8_t **at, const struct flotilla_op *op)
     } else if (op->kind == FLOTILLA_OP_CAS_DELETE) {
         pb_put_u64(at, PB_CAS_DELETE_REQUEST_CONDITIONAL, op->conditional);
         pb_put_u64(at, PB_CAS_DELETE_REQUEST_EXPECTED_VERSION, op->conditional ? op->expected : 0);
+    } else if (op->kind == FLOTILLA_OP_SNAPSHOT_GET) {
+        pb_put_u64(at, PB_TXN_READ_REQUEST_SNAPSHOT, op->expected);
     }
 }
 
@@ -144,6 +157,10 @@ static size_t body_size(const struct flotilla_op *op)
         return pb_u64_size(PB_GET_TSO_REQUEST_COUNT, op->count);
     if (op->kind == FLOTILLA_OP_BATCH)
         return client_batch_bytes(op->batch).len;
+    if (op->kind == FLOTILLA_OP_SNAPSHOT)
+        return pb_u64_size(PB_SNAPSHOT_REQUEST_NAMESPACE_ID, op->ns) +
+               pb_u64_size(PB_SNAPSHOT_REQUEST_AT, op->expected) +
+               pb_u64_size(PB_SNAPSHOT_REQUEST_AGO_MS, op->count);
     return pb_u64_size(PB_KEY_REQUEST_NAMESPACE_ID, op->ns) +
            pb_bytes_size(PB_KEY_REQUEST_KEY, op->key.len) + size_after_key(op);
 }
@@ -165,6 +182,11 @@ struct client_op *client_message_request(const struct flotilla_op *op, struct fl
     uint8_t *at = client_op_body(request);
     if (op->kind == FLOTILLA_OP_GET_TSO) {
         pb_put_u64(&at, PB_GET_TSO_REQUEST_COUNT, op->count);
+    } else if (op->kind == FLOTILLA_OP_SNAPSHOT) {
+        request->ns = op->ns;
+        pb_put_u64(&at, PB_SNAPSHOT_REQUEST_NAMESPACE_ID, op->ns);
+        pb_put_u64(&at, PB_SNAPSHOT_REQUEST_AT, op->expected);
+        pb_put_u64(&at, PB_SNAPSHOT_REQUEST_AGO_MS, op->count);
     } else if (op->kind == FLOTILLA_OP_BATCH) {
         request->keys = CLIENT_KEYS_MANY;
         request->count = (uint32_t)flotilla_batch_count(op->batch);
@@ -218,6 +240,10 @@ static struct response_fields response_fields_of(enum flotilla_op_kind kind)
     case FLOTILLA_OP_CALL:
         return (struct response_fields){ .value = PB_CALL_RESPONSE_RESULT,
                                          .hlc = PB_CALL_RESPONSE_HLC };
+    case FLOTILLA_OP_SNAPSHOT:
+        return (struct response_fields){ .hlc = PB_SNAPSHOT_RESPONSE_STAMP };
+    case FLOTILLA_OP_SNAPSHOT_GET: /* the first two are fields of its row */
+        return (struct response_fields){ .version = PB_TXN_ROW_VERSION, .value = PB_TXN_ROW_VALUE };
     }
     return (struct response_fields){ 0 };
 }
@@ -239,6 +265,11 @@ bool client_message_result(const struct client_op *op, const struct client_reply
     struct response_fields fields = response_fields_of(op->kind);
     struct bytes in = reply->body;
     struct pb_field f;
+    if (op->kind == FLOTILLA_OP_SNAPSHOT_GET) {
+        ret->hlc = client_message_u64(in, PB_TXN_READ_RESPONSE_SNAPSHOT);
+        in = client_message_bytes(in, PB_TXN_READ_RESPONSE_ROWS);
+        ret->found = in.len > 0;
+    }
     /* client_op_handle_response() has checked that all fields of the message can be decoded */
     while (pb_next(&in, &f)) {
         if (f.number == fields.found)
@@ -264,6 +295,9 @@ bool client_message_result(const struct client_op *op, const struct client_reply
         return client_batch_fill(op->batch, reply->body);
     if (op->kind == FLOTILLA_OP_GET_TSO)
         return ret->first != 0;
+    /* a node that knows no snapshots shows the present, and names no stamp */
+    if (op->kind == FLOTILLA_OP_SNAPSHOT || op->kind == FLOTILLA_OP_SNAPSHOT_GET)
+        return ret->hlc != 0 && in.len == 0;
     /* the response to a successful CAS write must have the new version */
     return !is_cas_write(op->kind) || ret->version != 0;
 }

@@ -4,13 +4,15 @@
  *
  * A page is kept as the encoded response, and flotilla_scan_next() decodes one row after the other without a copy. A
  * page does not go beyond the end of its region: the next page begins there. In a reverse scan `next_key` is
- * the end key of the next page. */
+ * the end key of the next page. The history of a key is a scan too: `start` is the key, and `end` the cursor. */
 #include "client_int.h"
 
 #include <stdlib.h>
 
 #include "base/keys.h"
 #include "fields/kvrpc.h"
+#include "fields/txnpb.h"
+#include "flotilla/snapshot.h"
 #include "net/method.h"
 
 enum { PAGE_DEFAULT = 1000 };
@@ -26,6 +28,7 @@ struct flotilla_scan {
     /* the handle's settings of the same names, as they were when the scan began */
     uint32_t stale_ms;
     uint64_t read_at;
+    uint64_t snapshot; /* 0: the scan shows the present */
     /* the range that is left after the current page */
     struct buf start, end;
     struct buf response; /* the current page */
@@ -69,22 +72,35 @@ static void route_by_last_key(const struct flotilla_scan *s, struct client_op *o
         (uint32_t)keys_before(s->bounded ? buf_bytes(&s->end) : (struct bytes){ 0 }, at).len;
 }
 
+/* Encodes the fields that follow the start key. */
+static void put_after_key(const struct flotilla_scan *s, uint8_t **at)
+{
+    uint32_t limit = s->limited && s->left < s->page ? (uint32_t)s->left : s->page;
+    if (s->method == NET_HISTORY) {
+        pb_put_u64(at, PB_HISTORY_REQUEST_LIMIT, limit);
+        pb_put_bytes(at, PB_HISTORY_REQUEST_CURSOR, buf_bytes(&s->end));
+        return;
+    }
+    pb_put_u64(at, PB_RAW_SCAN_REQUEST_LIMIT, limit);
+    pb_put_u64(at, PB_RAW_SCAN_REQUEST_KEYS_ONLY, s->keys_only);
+    pb_put_u64(at, PB_TXN_READ_REQUEST_SNAPSHOT, s->snapshot);
+    if (s->reverse) {
+        pb_put_u64(at, PB_TXN_READ_REQUEST_REVERSE, s->method == NET_TXN_READ);
+        pb_put_bytes(at, PB_RAW_SCAN_REQUEST_END_KEY, buf_bytes(&s->end));
+        pb_put_u64(at, PB_RAW_SCAN_REQUEST_UNBOUNDED, !s->bounded);
+    }
+}
+
 /* Encodes the request for the next page, and drops the current page. NULL: no memory. */
 static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_error *error)
 {
-    uint32_t limit = s->limited && s->left < s->page ? (uint32_t)s->left : s->page;
-    size_t size = pb_u64_size(PB_RAW_SCAN_REQUEST_NAMESPACE_ID, s->ns) +
-                  pb_bytes_size(PB_RAW_SCAN_REQUEST_START_KEY, s->start.len) +
-                  pb_u64_size(PB_RAW_SCAN_REQUEST_LIMIT, limit) +
-                  pb_u64_size(PB_RAW_SCAN_REQUEST_KEYS_ONLY, s->keys_only);
-    if (s->reverse)
-        size += s->bounded ? pb_bytes_size(PB_RAW_SCAN_REQUEST_END_KEY, s->end.len)
-                           : pb_u64_size(PB_RAW_SCAN_REQUEST_UNBOUNDED, true);
-    /* Otherwise the end key is encoded later, when the request is routed. It is that of the scan or that of a region,
-     * so there must be room for either. */
+    enum { OTHER_FIELDS_BYTES = 64 };
+    /* The end key of a forward scan is encoded later, when the request is routed. It is that of the scan or that of a
+     * region, so there must be room for either. */
     size_t end_key_room = s->end.len > CLIENT_KEY_MAX ? s->end.len : CLIENT_KEY_MAX;
-    struct client_op *op = client_op_new(s->method, /* flags */ 0, size,
-                                         pb_bytes_size(PB_RAW_SCAN_REQUEST_END_KEY, end_key_room));
+    struct client_op *op =
+        client_op_new(s->method, /* flags */ 0, s->start.len + s->end.len + OTHER_FIELDS_BYTES,
+                      pb_bytes_size(PB_RAW_SCAN_REQUEST_END_KEY, end_key_room));
     if (op == NULL) {
         client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");
         return NULL;
@@ -92,7 +108,7 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
     uint8_t *at = client_op_body(op);
     pb_put_u64(&at, PB_RAW_SCAN_REQUEST_NAMESPACE_ID, s->ns);
     pb_put_bytes(&at, PB_RAW_SCAN_REQUEST_START_KEY, buf_bytes(&s->start));
-    op->keys = CLIENT_KEYS_RANGE;
+    op->keys = s->method == NET_HISTORY ? CLIENT_KEYS_ONE : CLIENT_KEYS_RANGE;
     op->ns = s->ns;
     op->stale_ms = s->stale_ms;
     op->read_at = s->read_at;
@@ -100,13 +116,10 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
     op->key_at = (uint32_t)(at - client_op_body(op)) - op->key_len;
     if (s->bounded)
         op->end = buf_bytes(&s->end);
-    pb_put_u64(&at, PB_RAW_SCAN_REQUEST_LIMIT, limit);
-    pb_put_u64(&at, PB_RAW_SCAN_REQUEST_KEYS_ONLY, s->keys_only);
-    if (s->reverse) {
-        pb_put_bytes(&at, PB_RAW_SCAN_REQUEST_END_KEY, buf_bytes(&s->end));
-        pb_put_u64(&at, PB_RAW_SCAN_REQUEST_UNBOUNDED, !s->bounded);
+    put_after_key(s, &at);
+    op->size = NET_FRAME_HEADER + (size_t)(at - client_op_body(op));
+    if (s->reverse)
         route_by_last_key(s, op);
-    }
     buf_clear(&s->response);
     s->at = (struct bytes){ 0 };
     return op;
@@ -115,11 +128,12 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
 /* Sets where the next page begins. After an error the old range stays. */
 static int continue_from(struct flotilla_scan *s, struct bytes key, struct flotilla_error *error)
 {
-    struct buf copy = { 0 }, *bound = s->reverse ? &s->end : &s->start;
+    struct buf copy = { 0 }, *bound = s->reverse || s->method == NET_HISTORY ? &s->end : &s->start;
     /* the range must shrink, or the scan would never end */
-    bool shrinks = s->reverse ? key.len > 0 && key.len <= KEYS_LEN_MAX &&
-                                    (!s->bounded || bytes_compare(key, buf_bytes(bound)) < 0)
-                              : bytes_compare(key, buf_bytes(bound)) > 0;
+    bool shrinks = s->method == NET_HISTORY ? !bytes_equal(key, buf_bytes(bound))
+                   : s->reverse             ? key.len > 0 && key.len <= KEYS_LEN_MAX &&
+                                      (!s->bounded || bytes_compare(key, buf_bytes(bound)) < 0)
+                                : bytes_compare(key, buf_bytes(bound)) > 0;
     if (!shrinks)
         return client_error(error, FLOTILLA_INTERNAL,
                             "the server's scan response has no valid key to continue from");
@@ -138,6 +152,13 @@ static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
     struct bytes page = buf_bytes(&s->response);
     bool more = client_message_u64(page, PB_RAW_SCAN_RESPONSE_MORE) != 0;
     struct bytes next_key = client_message_bytes(page, PB_RAW_SCAN_RESPONSE_NEXT_KEY);
+    if (s->method == NET_HISTORY) {
+        next_key = client_message_bytes(page, PB_HISTORY_RESPONSE_CURSOR);
+        more = next_key.len > 0;
+    }
+    if (s->snapshot != 0 && client_message_u64(page, PB_TXN_READ_RESPONSE_SNAPSHOT) != s->snapshot)
+        return client_error(error, FLOTILLA_UNIMPLEMENTED,
+                            "the node runs an earlier version, which has no snapshots: upgrade it");
     /* the region has no more rows: the next page begins where the region ends */
     if (!more && s->region_end.len > 0) {
         more = true;
@@ -241,7 +262,7 @@ bool flotilla_scan_ready(const struct flotilla_scan *s)
 
 /* ---- The iterator ---- */
 
-static int scan_new(struct flotilla *f, uint16_t method, uint32_t ns,
+static int scan_new(struct flotilla *f, uint16_t method, bool reverse, uint32_t ns,
                     const struct flotilla_range *range, struct flotilla_scan **ret,
                     struct flotilla_error *error)
 {
@@ -251,7 +272,6 @@ static int scan_new(struct flotilla *f, uint16_t method, uint32_t ns,
     if (r->end.data != NULL && r->end.len == 0)
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "the end of the range is empty; for no end leave it NULL");
-    bool reverse = method == NET_RAW_SCAN_REVERSE || method == NET_CAS_SCAN_REVERSE;
     if (reverse && r->end.len > KEYS_LEN_MAX)
         return client_error(error, FLOTILLA_TOO_LARGE,
                             "the end of the range is too long: at most %d bytes", KEYS_LEN_MAX);
@@ -279,25 +299,49 @@ static int scan_new(struct flotilla *f, uint16_t method, uint32_t ns,
 int flotilla_scan(struct flotilla *f, uint32_t ns, const struct flotilla_range *range,
                   struct flotilla_scan **ret, struct flotilla_error *error)
 {
-    return scan_new(f, NET_RAW_SCAN, ns, range, ret, error);
+    return scan_new(f, NET_RAW_SCAN, /* reverse */ false, ns, range, ret, error);
 }
 
 int flotilla_cas_scan(struct flotilla *f, uint32_t ns, const struct flotilla_range *range,
                       struct flotilla_scan **ret, struct flotilla_error *error)
 {
-    return scan_new(f, NET_CAS_SCAN, ns, range, ret, error);
+    return scan_new(f, NET_CAS_SCAN, /* reverse */ false, ns, range, ret, error);
 }
 
 int flotilla_scan_reverse(struct flotilla *f, uint32_t ns, const struct flotilla_range *range,
                           struct flotilla_scan **ret, struct flotilla_error *error)
 {
-    return scan_new(f, NET_RAW_SCAN_REVERSE, ns, range, ret, error);
+    return scan_new(f, NET_RAW_SCAN_REVERSE, /* reverse */ true, ns, range, ret, error);
 }
 
 int flotilla_cas_scan_reverse(struct flotilla *f, uint32_t ns, const struct flotilla_range *range,
                               struct flotilla_scan **ret, struct flotilla_error *error)
 {
-    return scan_new(f, NET_CAS_SCAN_REVERSE, ns, range, ret, error);
+    return scan_new(f, NET_CAS_SCAN_REVERSE, /* reverse */ true, ns, range, ret, error);
+}
+
+int flotilla_snapshot_scan(struct flotilla *f, uint32_t ns, uint64_t stamp,
+                           const struct flotilla_range *range, bool reverse,
+                           struct flotilla_scan **ret, struct flotilla_error *error)
+{
+    int rc = stamp != 0 ? scan_new(f, NET_TXN_READ, reverse, ns, range, ret, error)
+                        : client_error(error, FLOTILLA_INVALID_ARGUMENT,
+                                       "the stamp is 0: call flotilla_snapshot()");
+    if (rc == FLOTILLA_OK) {
+        (*ret)->snapshot = stamp;
+        client_scan_at_leader(*ret);
+    }
+    return rc;
+}
+
+int flotilla_history(struct flotilla *f, uint32_t ns, struct flotilla_bytes key, uint64_t limit,
+                     struct flotilla_scan **ret, struct flotilla_error *error)
+{
+    struct flotilla_range range = { .start = key, .limit = limit };
+    int rc = scan_new(f, NET_HISTORY, /* reverse */ false, ns, &range, ret, error);
+    if (rc == FLOTILLA_OK)
+        client_scan_at_leader(*ret);
+    return rc;
 }
 
 void client_scan_at_leader(struct flotilla_scan *s)
@@ -306,19 +350,8 @@ void client_scan_at_leader(struct flotilla_scan *s)
     s->read_at = 0;
 }
 
-static struct flotilla_row row_of(struct bytes message)
-{
-    struct bytes key = client_message_bytes(message, PB_KEY_VALUE_KEY),
-                 value = client_message_bytes(message, PB_KEY_VALUE_VALUE);
-    return (struct flotilla_row){
-        .key = flotilla_bytes(key.data, key.len),
-        .value = flotilla_bytes(value.data, value.len),
-        .version = client_message_u64(message, PB_KEY_VALUE_VERSION),
-    };
-}
-
-bool flotilla_scan_next(struct flotilla_scan *s, struct flotilla_row *row,
-                        struct flotilla_error *error)
+/* Like flotilla_scan_next(), but returns the row as it is encoded. */
+static bool next_message(struct flotilla_scan *s, struct bytes *ret, struct flotilla_error *error)
 {
     client_error_clear(error);
     while (!s->limited || s->left > 0) {
@@ -330,7 +363,7 @@ bool flotilla_scan_next(struct flotilla_scan *s, struct flotilla_row *row,
                 client_error(error, FLOTILLA_INTERNAL, "a row of the server's page cannot be read");
                 return false;
             }
-            *row = row_of(f.bytes);
+            *ret = f.bytes;
             s->left -= s->limited; /* counts down only if there is a limit */
             return true;
         }
@@ -339,6 +372,43 @@ bool flotilla_scan_next(struct flotilla_scan *s, struct flotilla_row *row,
             return false;
     }
     return false;
+}
+
+static struct flotilla_bytes field_of(struct bytes message, uint32_t number)
+{
+    struct bytes b = client_message_bytes(message, number);
+    return flotilla_bytes(b.data, b.len);
+}
+
+bool flotilla_scan_next(struct flotilla_scan *s, struct flotilla_row *row,
+                        struct flotilla_error *error)
+{
+    struct bytes m;
+    if (!next_message(s, &m, error))
+        return false;
+    *row = (struct flotilla_row){ .key = field_of(m, PB_KEY_VALUE_KEY),
+                                  .value = field_of(m, PB_KEY_VALUE_VALUE),
+                                  .version = client_message_u64(m, PB_KEY_VALUE_VERSION) };
+    return true;
+}
+
+bool flotilla_history_next(struct flotilla_scan *s, struct flotilla_event *change,
+                           struct flotilla_error *error)
+{
+    struct bytes m;
+    if (!next_message(s, &m, error))
+        return false;
+    uint64_t kind = client_message_u64(m, PB_WATCH_EVENT_KIND);
+    if (kind < FLOTILLA_EVENT_PUT || kind > FLOTILLA_EVENT_EXPIRE) {
+        client_error(error, FLOTILLA_INTERNAL, "a change of the server's page has no known kind");
+        return false;
+    }
+    *change = (struct flotilla_event){ .kind = (int)kind,
+                                       .key = flotilla_bytes(s->start.data, s->start.len),
+                                       .value = field_of(m, PB_WATCH_EVENT_VALUE),
+                                       .version = client_message_u64(m, PB_WATCH_EVENT_VERSION),
+                                       .stamp = client_message_u64(m, PB_WATCH_EVENT_STAMP) };
+    return true;
 }
 
 void flotilla_scan_close(struct flotilla_scan *s)

@@ -9,7 +9,7 @@ endforeach()
 set(headers ${PROJECT_BINARY_DIR}/include)
 file(MAKE_DIRECTORY ${headers}/flotilla)
 foreach(header client/include/flotilla/client.h client/include/flotilla/txn.h client/include/flotilla/watch.h
-    client/uv/flotilla_uv.h client/assertion/flotilla_assertion.h)
+    client/include/flotilla/snapshot.h client/uv/flotilla_uv.h client/assertion/flotilla_assertion.h)
   get_filename_component(name ${header} NAME)
   file(CREATE_LINK ${PROJECT_SOURCE_DIR}/${header} ${headers}/flotilla/${name} SYMBOLIC)
 endforeach()

@@ -117,6 +117,11 @@ enum flotilla_code {
     FLOTILLA_CALL_WAITS = 41,
     FLOTILLA_CALL_ELSEWHERE = 42, /* the library handles it */
     FLOTILLA_RESULT_LOST = 43,    /* the call was done */
+    /* snapshot.h */
+    FLOTILLA_NO_HISTORY = 44,
+    FLOTILLA_STAMP_TOO_OLD = 45,
+    FLOTILLA_STAMP_IN_FUTURE = 46,
+    FLOTILLA_SNAPSHOT_EXPIRED = 47,
 };
 
 enum flotilla_class {
@@ -519,6 +524,9 @@ enum flotilla_op_kind {
     FLOTILLA_OP_GET_TSO,
     /* like flotilla_call() in procedure.h: `key` is the home, `value` the arguments, the result's value the results */
     FLOTILLA_OP_CALL,
+    /* like flotilla_snapshot() in snapshot.h: `expected` is `at`, `count` is `ago_ms`, the result's `hlc` the stamp */
+    FLOTILLA_OP_SNAPSHOT,
+    FLOTILLA_OP_SNAPSHOT_GET, /* like CAS_GET, in the snapshot with the stamp `expected` */
 };
 struct flotilla_op {
     enum flotilla_op_kind kind;
