@@ -13,6 +13,7 @@
  *   exactly_once.c   exactly-once writes                 batch_split.c  batches over several regions
  *   tls.c revoked.c  encryption, revocation lists        queue.c        completion queues, instead of callbacks
  *   one_cluster.c    endpoints of two clusters           procedure.c    calls: their homes and waits
+ *   task.c fiber.c   blocking calls as tasks
  *   kv.c scan.c batch.c assertion.c admin.c              the functions of client.h, by subject
  *
  * No function of the library aborts the process or has global state: the process belongs to the embedding program. */
@@ -298,6 +299,7 @@ struct flotilla {
     bool closing;
     size_t completed; /* number of public operations that have ended since the handle was opened */
     struct prng prng;
+    struct client_fibers *fibers; /* of tasks; NULL: there was none yet */
     struct client_keeper *keeper; /* renews leases; NULL: there was none yet */
     struct list names;            /* struct client_name; the eventual namespaces come first */
     struct list

@@ -8,6 +8,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "fiber.h"
 #include "keeper.h"
 
 #ifndef FLOTILLA_VERSION
@@ -131,16 +132,17 @@ static bool open_finished(const struct flotilla *f)
     return all_failed;
 }
 
-/* Tries every configured endpoint, until one is connected or all have failed. */
-static int connect_once(struct flotilla *f, struct flotilla_error *error)
+int client_connect(struct flotilla *f, struct flotilla_error *error)
 {
     f->want_open = true;
     flotilla_process(f);
-    while (!open_finished(f)) {
+    while (!open_finished(f) && client_check_interrupt(f, error) == FLOTILLA_OK) {
         client_loop_wait(f, -1);
         flotilla_process(f);
     }
     f->want_open = false;
+    if (client_check_interrupt(f, error) != FLOTILLA_OK)
+        return FLOTILLA_CANCELLED;
     char messages[sizeof error->message] = "";
     size_t len = 0;
     /* Succeeds if an endpoint is connected. Else the error lists why each endpoint has failed. */
@@ -191,7 +193,7 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
     if (rc == FLOTILLA_OK)
         rc = client_tls_open(f, &o, error);
     if (rc == FLOTILLA_OK && !o.lazy)
-        rc = connect_once(f, error);
+        rc = client_connect(f, error);
     if (rc != FLOTILLA_OK) {
         flotilla_close(f);
         return rc;
@@ -296,13 +298,19 @@ void client_check_fork(struct flotilla *f)
     client_once_after_fork(f);
 }
 
+void client_shut_down(struct flotilla *f)
+{
+    client_check_fork(f);
+    end_operations(f, /* forked */ false);
+}
+
 void flotilla_close(struct flotilla *f)
 {
     if (f == NULL)
         return;
-    client_check_fork(f);
+    client_shut_down(f);
     client_keeper_stop(f);
-    end_operations(f, /* forked */ false);
+    client_fibers_free(f);
     client_regions_free(f);
     client_call_free_guesses(f);
     client_servers_free(f);

@@ -11,6 +11,8 @@
 #include <poll.h>
 #include <sys/epoll.h>
 
+#include "fiber.h"
+
 enum { EPOLL_EVENTS_MAX = 64, POLL_WITHOUT_EPOLL_MS = 5 };
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
@@ -69,6 +71,8 @@ int flotilla_timeout(const struct flotilla *f)
     }
     if (f->compare_until != 0 && f->compare_until < due)
         due = f->compare_until;
+    uint64_t fibers_due = client_fibers_due(f);
+    due = fibers_due < due ? fibers_due : due;
     if (client_once_can_unblock(f))
         due = 0;
     if (due == UINT64_MAX && !f->epoll_failed)
@@ -139,7 +143,7 @@ static void poll_epoll(struct flotilla *f, int timeout_ms)
 void flotilla_process(struct flotilla *f)
 {
     client_check_fork(f);
-    if (f->busy)
+    if (f->busy || client_in_fiber(f))
         return;
     f->busy = true;
     /* True: epoll reports which connections may have input. False: try all of them. */
@@ -158,6 +162,7 @@ void flotilla_process(struct flotilla *f)
     client_one_cluster_tick(f, now);
     client_op_tick(f, now);
     client_once_unblock(f);
+    client_fibers_resume(f);
     for (size_t i = 0; i < f->conn_count; i++)
         client_conn_send(f->conns[i], now);
     if (f->conn_count > 1 || f->epoll >= 0)
@@ -167,6 +172,10 @@ void flotilla_process(struct flotilla *f)
 
 void client_loop_wait(struct flotilla *f, int timeout_ms)
 {
+    if (client_in_fiber(f)) {
+        client_fiber_wait(f, NULL, timeout_ms);
+        return;
+    }
     int next_work_ms = flotilla_timeout(f);
     if (timeout_ms < 0 || (next_work_ms >= 0 && next_work_ms < timeout_ms))
         timeout_ms = next_work_ms;

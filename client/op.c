@@ -18,6 +18,7 @@
 #include <time.h>
 
 #include "base/quoted.h"
+#include "fiber.h"
 #include "fields/kvrpc.h"
 #include "net/method.h"
 
@@ -462,13 +463,17 @@ int client_op_run(struct flotilla *f, struct client_op *op, struct client_wait *
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
                             "blocking calls are not allowed in a callback; use flotilla_submit()");
     }
+    if (!is_write(op) && client_check_interrupt(f, error) != FLOTILLA_OK) {
+        client_op_free(op);
+        return FLOTILLA_CANCELLED;
+    }
     op->user = wait;
     wait->error = error;
     int rc = client_op_submit(f, op, /* timeout_ms */ 0, error);
     if (rc != FLOTILLA_OK)
         return rc;
     while (!wait->done)
-        flotilla_wait(f, -1);
+        client_wait_for(f, &wait->done, -1);
     return wait->code;
 }
 

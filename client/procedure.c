@@ -19,6 +19,7 @@
 #include "base/duration.h"
 #include "base/msgpack.h"
 #include "client_int.h"
+#include "fiber.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
 
@@ -325,11 +326,14 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
     return true;
 }
 
-static void end_waits_in(struct list *ops, struct client_conn *sent_to)
+static void end_waits_in(struct list *ops, struct client_conn *sent_to, const bool *done)
 {
     list_for_each(node, ops) {
         struct client_op *op = container_of(node, struct client_op, link);
         if (op->method != NET_CALL || op->delivered)
+            continue;
+        if (done != NULL &&
+            (uintptr_t)op->user + offsetof(struct client_wait, done) != (uintptr_t)done)
             continue;
         op->call.wait_until = ENDED;
         if (sent_to != NULL)
@@ -337,13 +341,18 @@ static void end_waits_in(struct list *ops, struct client_conn *sent_to)
     }
 }
 
+void client_call_end_waits(struct flotilla *f, const bool *done)
+{
+    for (size_t i = 0; i < f->conn_count; i++) {
+        end_waits_in(&f->conns[i]->queue, NULL, done);
+        end_waits_in(&f->conns[i]->in_flight, f->conns[i], done);
+    }
+    end_waits_in(&f->delayed, NULL, done);
+    end_waits_in(&f->blocked, NULL, done);
+}
+
 void flotilla_end_waits(struct flotilla *f)
 {
     client_check_fork(f);
-    for (size_t i = 0; i < f->conn_count; i++) {
-        end_waits_in(&f->conns[i]->queue, NULL);
-        end_waits_in(&f->conns[i]->in_flight, f->conns[i]);
-    }
-    end_waits_in(&f->delayed, NULL);
-    end_waits_in(&f->blocked, NULL);
+    client_call_end_waits(f, NULL);
 }

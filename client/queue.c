@@ -8,6 +8,8 @@
 
 #include <stdlib.h>
 
+#include "fiber.h"
+
 enum { MESSAGE_KEPT = 480 }; /* longer error messages are truncated to this many bytes */
 
 struct entry {
@@ -54,7 +56,7 @@ void flotilla_queue_close(struct flotilla_queue *q)
 {
     if (q == NULL)
         return;
-    /* Running operations go on. When one ends, store_result() frees its entry. */
+    /* Running operations go on. When one ends, client_queue_complete() frees its entry. */
     while (!list_empty(&q->running)) {
         struct entry *e = container_of(list_pop_front(&q->running), struct entry, link);
         e->queue = NULL;
@@ -100,7 +102,7 @@ static void copy_result(struct entry *e, const struct flotilla_result *r)
 }
 
 /* The callback of every operation of a queue: copies the result, and makes it available to flotilla_queue_next(). */
-static void store_result(void *user, const struct flotilla_result *r)
+void client_queue_complete(void *user, const struct flotilla_result *r)
 {
     struct entry *e = user;
     if (e->queue == NULL) {
@@ -118,26 +120,39 @@ static void store_result(void *user, const struct flotilla_result *r)
     list_push_back(&e->queue->completed, &e->link);
 }
 
+struct flotilla *client_queue_handle(const struct flotilla_queue *q)
+{
+    return q->f;
+}
+
+void *client_queue_add(struct flotilla_queue *q, uint64_t tag)
+{
+    struct entry *e = calloc(1, sizeof *e);
+    if (e == NULL)
+        return NULL;
+    e->queue = q;
+    e->c.tag = tag;
+    list_init(&e->link);
+    list_push_back(&q->running, &e->link);
+    q->pending++;
+    return e;
+}
+
 int flotilla_queue_submit(struct flotilla_queue *q, const struct flotilla_op *op, uint64_t tag,
                           struct flotilla_error *error)
 {
     struct flotilla_error local_error;
     error = error != NULL ? error : &local_error;
-    struct entry *e = calloc(1, sizeof *e);
+    struct entry *e = client_queue_add(q, tag);
     if (e == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for an entry");
-    e->queue = q;
-    e->c.tag = tag;
     e->kind = op->kind;
-    list_init(&e->link);
-    int rc = client_submit(q->f, op, store_result, e, &e->op, error);
+    int rc = client_submit(q->f, op, client_queue_complete, e, &e->op, error);
     if (rc != FLOTILLA_OK) {
         entry_free(e);
-        return rc;
+        q->pending--;
     }
-    list_push_back(&q->running, &e->link);
-    q->pending++;
-    return FLOTILLA_OK;
+    return rc;
 }
 
 size_t flotilla_queue_pending(const struct flotilla_queue *q)
@@ -162,10 +177,15 @@ static void wait_for_one(struct flotilla_queue *q, int timeout_ms)
 
 bool flotilla_queue_next(struct flotilla_queue *q, int timeout_ms, struct flotilla_completion *ret)
 {
-    entry_free(q->last_fetched);
-    q->last_fetched = NULL;
     if (list_empty(&q->completed) && !list_empty(&q->running))
         wait_for_one(q, timeout_ms);
+    return flotilla_queue_take(q, ret);
+}
+
+bool flotilla_queue_take(struct flotilla_queue *q, struct flotilla_completion *ret)
+{
+    entry_free(q->last_fetched);
+    q->last_fetched = NULL;
     if (list_empty(&q->completed))
         return false;
     q->last_fetched = container_of(list_pop_front(&q->completed), struct entry, link);

@@ -12,6 +12,7 @@
 #include "base/duration.h"
 #include "base/keys.h"
 #include "client_int.h"
+#include "fiber.h"
 #include "fields/txnpb.h"
 #include "marks.h"
 #include "net/method.h"
@@ -43,7 +44,8 @@ struct flotilla_watch {
     struct buf end; /* empty: none */
     struct part *parts;
     struct list idle, ready;
-    size_t running; /* polls */
+    size_t running;   /* polls */
+    bool is_answered; /* a poll has ended during the last wait */
     struct client_marks marks;
     struct flotilla_error failure; /* of a poll, until the program is told */
 };
@@ -149,6 +151,7 @@ static void poll_finished(struct client_op *op, const struct client_reply *reply
     struct flotilla_watch *w = p->watch;
     p->op = NULL;
     w->running--;
+    w->is_answered = true;
     /* A first error is not reported: the poll may have run out of time only because the program was busy. */
     if (reply->code != FLOTILLA_OK && !p->is_healthy)
         client_error(&w->failure, reply->code, "%s", reply->message);
@@ -215,6 +218,9 @@ static int poll_part(struct part *p, struct flotilla_error *error)
 static int poll_idle(struct flotilla_watch *w, struct flotilla_error *error)
 {
     int rc = w->failure.code;
+    w->is_answered = false;
+    if (client_check_interrupt(w->f, error) != FLOTILLA_OK)
+        return FLOTILLA_CANCELLED;
     if (w->f->busy)
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
                             "a watch cannot be used in a callback");
@@ -305,7 +311,10 @@ bool flotilla_watch_next(struct flotilla_watch *w, int timeout_ms, struct flotil
         uint64_t now = client_now();
         until = until != 0 || timeout_ms < 0 ? until : now + (uint64_t)timeout_ms * MS;
         is_over = timeout_ms >= 0 && now >= until;
-        flotilla_wait(w->f, timeout_ms < 0 ? -1 : is_over ? 0 : (int)((until - now + MS - 1) / MS));
+        client_wait_for(w->f, &w->is_answered,
+                        timeout_ms < 0 ? -1
+                        : is_over      ? 0
+                                       : (int)((until - now + MS - 1) / MS));
     }
     return false;
 }
@@ -317,7 +326,7 @@ static int poll_all_once(struct flotilla_watch *w, struct flotilla_error *error)
 {
     int rc;
     while ((rc = poll_idle(w, error)) == FLOTILLA_OK && w->running > 0)
-        flotilla_wait(w->f, -1);
+        client_wait_for(w->f, &w->is_answered, -1);
     list_for_each_safe(node, &w->ready) {
         struct part *p = container_of(node, struct part, link);
         if (rc == FLOTILLA_OK && p->r.unread.len == 0 && !end_response(p))
