@@ -18,7 +18,7 @@ test=(
     expect tzdata
     clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem shellcheck
     git curl jq openssl strace e2fsprogs mount util-linux procps
-    python3 python3-pip python3-setuptools python3-wheel mypy flake8 # for the Python client
+    python3 python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     dpkg-dev file lintian # for make package, and to check the packages
     iproute2 # for tests in which a node can send to another one, but not receive from it
     chromium chromium-driver # tests/web.sh looks at the web page; without them it skips that part

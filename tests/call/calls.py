@@ -1,5 +1,6 @@
 """Calls from Python, for tests/call.sh."""
 
+import asyncio
 import signal
 import time
 import unittest
@@ -52,6 +53,21 @@ class Calls(unittest.TestCase):
             self.assertGreater(time.monotonic() - began, 1.2)
         self.db.put("job", "kept")
         self.assertEqual(self.db.call("pop"), b"kept")
+
+    def test_cancelling_a_task_ends_only_its_own_wait(self) -> None:
+        async def main() -> object:
+            async with flotilla.connect_async(namespace="shop", timeout=60) as db:
+                first = asyncio.create_task(db.call("pop"))
+                await asyncio.sleep(0.1)
+                second = asyncio.create_task(db.call("pop"))
+                await asyncio.sleep(0.1)
+                first.cancel()
+                while len(db._scope.handle.engine._running) > 1:
+                    await asyncio.sleep(0.01)
+                await db.put("job", "for the second")
+                return await second
+
+        self.assertEqual(asyncio.run(asyncio.wait_for(main(), 30)), b"for the second")
 
 
 if __name__ == "__main__":

@@ -8,11 +8,16 @@ from ctypes import c_uint32 as u32
 from ctypes import c_uint64 as u64
 from typing import Any
 
-OK = 0
-OP_GET, OP_CALL = 1, 8
+OK, CANCELLED, RESOURCE_EXHAUSTED = 0, 1, 8
+OP_RAW_PUT, OP_GET, OP_DELETE, OP_CAS_PUT, OP_CAS_GET, OP_CAS_DELETE = range(6)
+OP_BATCH, OP_GET_TSO = 6, 7
 CHECK_VERSION, CHECK_ABSENT, CHECK_EXISTS, CHECK_VALUE = range(4)
 WATCH_EVERY_CHANGE, WATCH_PREVIOUS, WATCH_KEY = 1, 2, 4
 EVENT_PUT, EVENT_DELETE, EVENT_EXPIRE = 1, 2, 3
+
+
+class Pointer(c_char_p):
+    """Takes bytes without a copy, and keeps them alive. Unlike c_char_p, it is not read as text."""
 
 
 class Error(Structure):
@@ -20,7 +25,11 @@ class Error(Structure):
 
 
 class Bytes(Structure):
-    _fields_ = [("data", POINTER(c_char)), ("len", c_size_t)]
+    _fields_ = [("data", Pointer), ("len", c_size_t)]
+
+
+class Argument(Structure):
+    _fields_ = [("pointer", Pointer), ("number", u64)]
 
 
 class Value(Structure):
@@ -94,7 +103,8 @@ class Event(Structure):
 _OBJECT, _NEW, _ERROR = c_void_p, POINTER(c_void_p), POINTER(Error)
 _SCAN = [c_int, _OBJECT, u32, POINTER(Range), _NEW, _ERROR]
 
-# The name without "flotilla_": the types of the result and of the arguments.
+# The name without "flotilla_": the types of the result and of the arguments. Functions that wait
+# for the cluster are not here: they run as tasks (client/task.c).
 FUNCTIONS: dict[str, list[Any]] = {
     "version": [c_char_p],
     "code_name": [c_char_p, c_int],
@@ -111,16 +121,6 @@ FUNCTIONS: dict[str, list[Any]] = {
     "set_trace": [c_bool, _OBJECT, c_char_p],
     "seen": [u64, _OBJECT],
     "set_seen": [None, _OBJECT, u64],
-    "namespace_find": [c_int, _OBJECT, c_char_p, POINTER(u32), _ERROR],
-    "namespace_create": [c_int, _OBJECT, c_char_p, c_char_p, POINTER(u32), _ERROR],
-    "namespace_drop": [c_int, _OBJECT, c_char_p, _ERROR],
-    "namespace_list": [c_int, _OBJECT, POINTER(POINTER(Namespace)), POINTER(c_size_t), _ERROR],
-    "raw_put": [c_int, _OBJECT, u32, Bytes, Bytes, _ERROR],
-    "get": [c_int, _OBJECT, u32, Bytes, POINTER(Value), _ERROR],
-    "delete": [c_int, _OBJECT, u32, Bytes, _ERROR],
-    "cas_put": [c_int, _OBJECT, u32, Bytes, u64, Bytes, POINTER(u64), POINTER(Value), _ERROR],
-    "cas_get": [c_int, _OBJECT, u32, Bytes, POINTER(Value), _ERROR],
-    "cas_delete": [c_int, _OBJECT, u32, Bytes, POINTER(u64), POINTER(u64), POINTER(Value), _ERROR],
     "scan": _SCAN,
     "scan_reverse": _SCAN,
     "cas_scan": _SCAN,
@@ -128,58 +128,47 @@ FUNCTIONS: dict[str, list[Any]] = {
     "scan_next": [c_bool, _OBJECT, POINTER(Row), _ERROR],
     "scan_ready": [c_bool, _OBJECT],
     "scan_close": [None, _OBJECT],
-    "delete_range": [c_int, _OBJECT, u32, POINTER(Range), POINTER(u64), _ERROR],
-    "cas_delete_range": [c_int, _OBJECT, u32, POINTER(Range), POINTER(u64), _ERROR],
     "batch_new": [_OBJECT],
     "batch_free": [None, _OBJECT],
     "batch_put": [c_int, _OBJECT, u32, Bytes, Bytes],
     "batch_delete": [c_int, _OBJECT, u32, Bytes],
     "batch_cas_put": [c_int, _OBJECT, u32, Bytes, u64, Bytes],
     "batch_cas_delete": [c_int, _OBJECT, u32, Bytes, POINTER(u64)],
-    "batch_commit": [c_int, _OBJECT, _OBJECT, _ERROR],
     "batch_result": [c_int, _OBJECT, c_size_t, POINTER(u64)],
     "queue_open": [c_int, _OBJECT, _NEW, _ERROR],
     "queue_close": [None, _OBJECT],
     "queue_submit": [c_int, _OBJECT, POINTER(Op), u64, _ERROR],
-    "queue_next": [c_bool, _OBJECT, c_int, POINTER(Completion)],
-    "fd": [c_int, _OBJECT],
-    "events": [ctypes.c_short, _OBJECT],
+    "queue_take": [c_bool, _OBJECT, POINTER(Completion)],
+    "task_start": [c_int, _OBJECT, c_char_p, POINTER(Argument), c_size_t, u64, _ERROR],
+    "task_interrupt": [None, _OBJECT, u64],
+    "end_tasks": [None, _OBJECT],
+    "loop_fd": [c_int, _OBJECT],
+    "process": [None, _OBJECT],
     "timeout": [c_int, _OBJECT],
-    "end_waits": [None, _OBJECT],
-    "get_tso": [c_int, _OBJECT, u32, POINTER(u64), _ERROR],
-    "admin": [c_int, _OBJECT, c_char_p, c_char_p, POINTER(c_char_p), _ERROR],
     "txn_begin": [c_int, _OBJECT, u32, _NEW, _ERROR],
     "txn_close": [None, _OBJECT],
-    "txn_get": [c_int, _OBJECT, Bytes, POINTER(Item), _ERROR],
-    "txn_scan": [
-        c_int, _OBJECT, POINTER(Range), c_bool, POINTER(POINTER(Item)), POINTER(c_size_t), _ERROR],
     "txn_put": [c_int, _OBJECT, Bytes, Bytes, POINTER(Expiry), _ERROR],
     "txn_delete": [c_int, _OBJECT, Bytes, _ERROR],
     "txn_add": [c_int, _OBJECT, Bytes, i64, _ERROR],
     "txn_touch": [c_int, _OBJECT, Bytes, u64, _ERROR],
     "txn_check": [c_int, _OBJECT, Bytes, c_int, u64, Bytes, _ERROR],
-    "txn_commit": [c_int, _OBJECT, c_void_p, _ERROR],
-    "txn_retry": [c_bool, _OBJECT, _ERROR],
-    "put_expiring": [c_int, _OBJECT, u32, Bytes, Bytes, POINTER(Expiry), POINTER(u64), _ERROR],
-    "increment": [c_int, _OBJECT, u32, Bytes, i64, POINTER(i64), _ERROR],
-    "lease_grant": [c_int, _OBJECT, u32, Bytes, u32, _NEW, _ERROR],
-    "lock": [c_int, _OBJECT, u32, Bytes, Bytes, u32, c_int, _NEW, _ERROR],
     "lease_expiry": [POINTER(Expiry), _OBJECT],
     "lease_left": [u32, _OBJECT],
-    "lease_revoke": [c_int, _OBJECT, _ERROR],
     "lease_close": [None, _OBJECT],
-    "watch_open": [c_int, _OBJECT, u32, POINTER(Range), u64, u32, _NEW, _ERROR],
-    "watch_next": [c_bool, _OBJECT, c_int, POINTER(Event), _ERROR],
     "watch_mark": [u64, _OBJECT],
     "watch_close": [None, _OBJECT],
 }
+# These may read files or resolve host names. The others are so short that they keep the GIL.
+_SLOW = "open", "process", "close"
 
 
 def _load() -> ctypes.CDLL:
     try:
-        library = ctypes.CDLL(os.environ.get("FLOTILLA_LIBRARY") or "libflotilla.so.0")
+        path = os.environ.get("FLOTILLA_LIBRARY") or "libflotilla.so.0"
+        library, without_gil = ctypes.PyDLL(path), ctypes.CDLL(path)
         for name, (result, *arguments) in FUNCTIONS.items():
-            function = getattr(library, "flotilla_" + name)
+            function = getattr(without_gil if name in _SLOW else library, "flotilla_" + name)
+            setattr(library, "flotilla_" + name, function)
             function.restype, function.argtypes = result, arguments
     except (OSError, AttributeError) as error:
         raise ImportError(

@@ -3,6 +3,7 @@
 import ctypes
 import math
 import operator
+from collections.abc import Iterable
 
 from . import _c
 
@@ -20,7 +21,13 @@ def binary(what: str, data: Data) -> bytes:
 def c_bytes(what: str, data: Data) -> _c.Bytes:
     """The struct keeps its bytes alive, and so does a struct that it is assigned to."""
     raw = binary(what, data)
-    return _c.Bytes(ctypes.create_string_buffer(raw), len(raw))
+    return _c.Bytes(raw, len(raw))
+
+
+def key_list(keys: Iterable[Data]) -> Iterable[Data]:
+    if isinstance(keys, (str, bytes)):
+        raise TypeError("get_many() takes a list of keys, not one key")
+    return keys
 
 
 def c_text(what: str, text: str | bytes) -> bytes:
@@ -33,7 +40,7 @@ def c_text(what: str, text: str | bytes) -> bytes:
 def integer(what: str, number: int, least: int = 0, most: int = 2**64 - 1) -> int:
     if not least <= operator.index(number) <= most:
         raise ValueError(f"{what} must be from {least} to {most}, not {number}")
-    return number
+    return operator.index(number)
 
 
 def milliseconds(what: str, seconds: float, most_ms: int = 2**32 - 1) -> int:
@@ -45,20 +52,35 @@ def milliseconds(what: str, seconds: float, most_ms: int = 2**32 - 1) -> int:
     return math.ceil(seconds * 1000)
 
 
-def c_range(prefix: Data, start: Data, end: Data | None) -> _c.Range:
+def wait_ms(seconds: float | None) -> int:
+    """Returns -1, no limit, also for a time that does not fit into an int: 24 days."""
+    if seconds is None or seconds * 1000 >= 2**31 - 1:
+        return -1
+    return math.ceil(max(seconds, 0) * 1000)
+
+
+def c_range(prefix: Data, start: Data, end: Data | None, limit: int | None = None,
+            keys_only: bool = False) -> _c.Range:
     """Returns the keys from `start` up to `end` that have the prefix."""
     prefix = binary("prefix", prefix)
     start = max(binary("start", start), prefix)
     ends = [] if end is None else [binary("end", end)]
     if head := prefix.rstrip(b"\xff"):
         ends.append(head[:-1] + bytes([head[-1] + 1]))
-    if not ends:
-        return _c.Range(c_bytes("start", start))
-    return _c.Range(c_bytes("start", min(start, *ends)), c_bytes("end", min(ends)))
+    keys = _c.Range(c_bytes("start", min([start, *ends])), limit=integer("limit", limit or 0),
+                    keys_only=keys_only)
+    if ends:
+        keys.end = c_bytes("end", min(ends))
+    return keys
 
 
 def copy(data: _c.Bytes | _c.Value) -> bytes:
     return ctypes.string_at(data.data, data.len) if data.len else b""
+
+
+def value_of(result: _c.Completion | _c.Item) -> bytes | None:
+    value = result.value
+    return ctypes.string_at(value.data, value.len) if result.found and value.data else None
 
 
 def take(value: _c.Value) -> tuple[bytes | None, int]:

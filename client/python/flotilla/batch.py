@@ -1,18 +1,20 @@
 """Many writes in one request."""
 
 from collections.abc import Callable
-from ctypes import c_uint64, c_void_p
+from ctypes import c_uint64
 
 from . import _c
 from ._c import lib
 from ._convert import Data, c_bytes, integer
+from ._engine import Steps
 from ._handle import Scope
+from ._thread import finish
 from .errors import Error, error_of
 
 _LIMITS = b"a batch holds 65,535 writes and 4 MiB, a key 4,096 bytes, a value 1 MiB"
 
 
-class Batch:
+class _Writes:
     """Collects writes, and sends them at the end of `with`, unless the block raises.
 
     A batch is no transaction: a write that fails does not undo the others. After the commit,
@@ -23,13 +25,6 @@ class Batch:
         self._scope = scope
         self._writes: list[tuple[Callable[..., int], tuple[object, ...]]] = []
         self.results: list[int | Error] = []
-
-    def __enter__(self) -> "Batch":
-        return self
-
-    def __exit__(self, kind: object, *_: object) -> None:
-        if kind is None and self._writes:
-            self.commit()
 
     def __len__(self) -> int:
         return len(self._writes)
@@ -48,33 +43,64 @@ class Batch:
         condition = None if expected is None else c_uint64(integer("expected", expected))
         self._add(lib.flotilla_batch_cas_delete, key, condition)
 
-    def commit(self) -> None:
-        """Sends the writes and empties the batch. Raises the first error, if any write fails."""
+    async def _commit(self) -> None:
         writes, self._writes, self.results = self._writes, [], []
 
-        def send(db: c_void_p) -> None:
-            batch, error = lib.flotilla_batch_new(), _c.Error()
+        def send() -> Steps[None]:
+            batch, failure = lib.flotilla_batch_new(), None
             if not batch:
                 raise MemoryError
+            for index, (add, arguments) in enumerate(writes):
+                if code := add(batch, self._scope.ns, *arguments):
+                    lib.flotilla_batch_free(batch)
+                    raise error_of(code, b"write %d does not fit: %s" % (index, _LIMITS))
             try:
-                for index, (add, arguments) in enumerate(writes):
-                    if code := add(batch, self._scope.ns, *arguments):
-                        raise error_of(code, b"write %d does not fit: %s" % (index, _LIMITS))
-                code = lib.flotilla_batch_commit(db, batch, error)
-                self.results = [_result(batch, index) for index in range(len(writes))]
-            finally:
-                lib.flotilla_batch_free(batch)
-            if code:
-                raise error_of(code, error.message)
+                yield _c.Op(_c.OP_BATCH, batch=batch)
+            except Exception as error:  # no `finally`: after GeneratorExit, C still has the batch
+                failure = error
+            self.results = [_result(batch, index) for index in range(len(writes))]
+            lib.flotilla_batch_free(batch)
+            if failure:
+                raise failure
 
         if writes:
-            self._scope.run(send)
+            await self._scope.run(send())
         for result in self.results:
             if isinstance(result, Error):
                 raise result
 
     def _add(self, function: Callable[..., int], key: Data, *arguments: object) -> None:
         self._writes.append((function, (c_bytes("key", key), *arguments)))
+
+
+class AsyncBatch(_Writes):
+    __doc__ = _Writes.__doc__
+
+    async def __aenter__(self) -> "AsyncBatch":
+        return self
+
+    async def __aexit__(self, kind: object, *_: object) -> None:
+        if kind is None and self._writes:
+            await self._commit()
+
+    async def commit(self) -> None:
+        """Sends the writes and empties the batch. Raises the first error, if any write fails."""
+        await self._commit()
+
+
+class Batch(_Writes):
+    __doc__ = _Writes.__doc__
+
+    def __enter__(self) -> "Batch":
+        return self
+
+    def __exit__(self, kind: object, *_: object) -> None:
+        if kind is None and self._writes:
+            self.commit()
+
+    def commit(self) -> None:
+        """Sends the writes and empties the batch. Raises the first error, if any write fails."""
+        finish(self._commit())
 
 
 def _result(batch: int, index: int) -> int | Error:

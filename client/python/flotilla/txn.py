@@ -1,68 +1,70 @@
 """Transactions."""
 
-from collections.abc import Callable
-from ctypes import POINTER, c_size_t, c_void_p
+from collections.abc import Awaitable, Callable, Coroutine
+from ctypes import POINTER, c_size_t
 from typing import TypeVar
 
 from . import _c
 from ._c import lib
-from ._convert import Data, c_bytes, c_range, copy, integer, milliseconds
+from ._convert import Data, binary, c_bytes, c_range, copy, integer, milliseconds, value_of
+from ._engine import Steps, Task
 from ._handle import Object, Scope
-from .errors import checked, error_of
-from .lease import Lease, c_expiry
+from ._thread import blocking, finish, forwarded
+from .errors import checked
+from .lease import AnyLease, c_expiry
 from .scan import Row
 
 T = TypeVar("T")
 
 
-class Transaction:
-    """Reads see its own writes. The end of `with` commits them all, unless the block raises.
+class AsyncTransaction:
+    """Reads see its own writes. The end of `async with` commits them all, unless the block raises.
 
-    The commit raises Aborted if something that was read has changed, and Conflict if a check
-    fails. Only a successful commit shows that all reads were true at one moment.
+    Only reads are awaited: writes and checks send nothing before the commit. That raises Aborted
+    if something that was read has changed, and Conflict if a check fails. Only a successful commit
+    shows that all reads were true at one moment.
     """
 
     def __init__(self, scope: Scope) -> None:
         self._object = Object(scope, "transaction", lib.flotilla_txn_close)
-        scope.call(lib.flotilla_txn_begin, scope.ns, self._object.pointer)
+        self._object.create(lib.flotilla_txn_begin)
 
-    def __enter__(self) -> "Transaction":
+    async def __aenter__(self) -> "AsyncTransaction":
         return self
 
-    def __exit__(self, kind: object, *_: object) -> None:
+    async def __aexit__(self, kind: object, *_: object) -> None:
         try:
             if kind is None:
-                self._object.call(lib.flotilla_txn_commit, None)
+                await self._commit()
         finally:
             self._object.close()
 
-    def get(self, key: Data) -> bytes | None:
-        return self.cas_get(key)[0]
+    async def get(self, key: Data) -> bytes | None:
+        return (await self.cas_get(key))[0]
 
-    def cas_get(self, key: Data) -> tuple[bytes | None, int]:
+    async def cas_get(self, key: Data) -> tuple[bytes | None, int]:
         """Returns the value and its version, which is 0 if it is absent or not yet committed."""
-        c_key, item = c_bytes("key", key), _c.Item()
+        raw, item = binary("key", key), _c.Item()
 
-        def read(tx: c_void_p) -> tuple[bytes | None, int]:
-            checked(lib.flotilla_txn_get, tx, c_key, item)
-            return copy(item.value) if item.found else None, item.version
+        def read() -> Steps[tuple[bytes | None, int]]:
+            yield Task("txn_get", self._object.address, raw, item)
+            return value_of(item), item.version
 
-        return self._object.run(read)
+        return await self._object.run(read())
 
-    def scan(self, prefix: Data = b"", *, start: Data = b"", end: Data | None = None,
-             limit: int | None = None, reverse: bool = False) -> list[Row]:
+    async def scan(self, prefix: Data = b"", *, start: Data = b"", end: Data | None = None,
+                   limit: int | None = None, reverse: bool = False) -> list[Row]:
         """A key that another client adds to the part that was read aborts the commit too."""
-        keys, items, count = c_range(prefix, start, end), POINTER(_c.Item)(), c_size_t()
-        keys.limit = integer("limit", limit or 0)
+        keys, items, count = c_range(prefix, start, end, limit), POINTER(_c.Item)(), c_size_t()
 
-        def read(tx: c_void_p) -> list[Row]:
-            checked(lib.flotilla_txn_scan, tx, keys, reverse, items, count)
+        def read() -> Steps[list[Row]]:
+            yield Task("txn_scan", self._object.address, keys, bool(reverse), items, count)
             return [Row(copy(item.key), copy(item.value)) for item in items[:count.value]]
 
-        return [] if limit == 0 else self._object.run(read)
+        return [] if limit == 0 else await self._object.run(read())
 
     def put(self, key: Data, value: Data, *, ttl: float | None = None,
-            lease: Lease | None = None) -> None:
+            lease: AnyLease | None = None) -> None:
         self._call(lib.flotilla_txn_put, key, c_bytes("value", value), c_expiry(ttl, lease))
 
     def delete(self, key: Data) -> None:
@@ -88,33 +90,78 @@ class Transaction:
         self._call(lib.flotilla_txn_check, key, kind, integer("version", version or 0),
                    c_bytes("value", b"" if value is None else value))
 
-    def check_lease(self, lease: Lease) -> None:
+    def check_lease(self, lease: AnyLease) -> None:
         """Lets the transaction commit only while the lease or lock is held."""
         self.check(lease.key, version=lease.token)
 
     def _call(self, function: Callable[..., int], key: Data, *arguments: object) -> None:
-        self._object.call(function, c_bytes("key", key), *arguments)
+        """If a read is under way, this follows it, and its error is that of the commit."""
+        self._object.now(checked, function, self._object.pointer, c_bytes("key", key), *arguments)
+
+    async def _commit(self) -> None:
+        await self._object.wait("txn_commit", None)
+
+    async def _should_retry(self) -> bool:
+        """Follows any exception: one of the program may come from reads of different moments."""
+        def ask() -> Steps[bool]:
+            return bool((yield Task("txn_retry", self._object.address)).found)
+
+        return await self._object.run(ask())
+
+    async def _repeat(self, function: Callable[["AsyncTransaction"], Awaitable[T] | T]) -> T:
+        try:
+            while True:
+                try:
+                    returned = function(self)
+                    result: T = await returned if isinstance(returned, Awaitable) else returned
+                    await self._commit()
+                    return result
+                except Exception:
+                    if not await self._should_retry():
+                        raise
+        finally:
+            self._object.close()
 
 
-def _should_retry(tx: c_void_p) -> bool:
-    error = _c.Error()
-    if lib.flotilla_txn_retry(tx, error):
-        return True
-    if error.code:
-        raise error_of(error.code, error.message)
-    return False
+class Transaction:
+    """Reads see its own writes. The end of `with` commits them all, unless the block raises.
 
+    The commit raises Aborted if something that was read has changed, and Conflict if a check
+    fails. Only a successful commit shows that all reads were true at one moment.
+    """
 
-def run_with_retries(scope: Scope, function: Callable[[Transaction], T]) -> T:
-    tx = Transaction(scope)
-    try:
-        while True:
-            try:
-                result = function(tx)
-                tx._object.call(lib.flotilla_txn_commit, None)
-                return result
-            except Exception:  # the function's own may come from reads of different moments
-                if not tx._object.run(_should_retry):
-                    raise
-    finally:
-        tx._object.close()
+    def __init__(self, tx: AsyncTransaction) -> None:
+        self._async = tx
+
+    def __enter__(self) -> "Transaction":
+        return self
+
+    def __exit__(self, kind: object, *_: object) -> None:
+        finish(self._async.__aexit__(kind))
+
+    get = blocking(AsyncTransaction.get)
+    cas_get = blocking(AsyncTransaction.cas_get)
+    scan = blocking(AsyncTransaction.scan)
+    put = forwarded(AsyncTransaction.put)
+    delete = forwarded(AsyncTransaction.delete)
+    add = forwarded(AsyncTransaction.add)
+    touch = forwarded(AsyncTransaction.touch)
+    check = forwarded(AsyncTransaction.check)
+    check_lease = forwarded(AsyncTransaction.check_lease)
+
+    def _repeat(self, function: Callable[["Transaction"], T]) -> T:
+        """Not through the coroutine: that would change a StopIteration of the function."""
+        try:
+            while True:
+                try:
+                    result = function(self)
+                    if isinstance(result, Coroutine):
+                        result.close()
+                        raise TypeError("an async function needs the client of connect_async()")
+                    finish(self._async._commit())
+                    return result
+                except Exception:
+                    if not finish(self._async._should_retry()):
+                        raise
+        finally:
+            self._async._object.close()

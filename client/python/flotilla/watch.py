@@ -1,14 +1,15 @@
 """The changes of a range of keys."""
 
+import time
 from collections import deque
-from ctypes import c_void_p
 from typing import Literal, NamedTuple
 
 from . import _c
 from ._c import lib
-from ._convert import copy
-from ._handle import Object, Scope, slices
-from .errors import error_of
+from ._convert import copy, wait_ms
+from ._engine import Steps, Task
+from ._handle import Object, Scope
+from ._thread import blocking, finish
 
 Kind = Literal["put", "delete", "expire"]
 _KINDS: dict[int, Kind] = {
@@ -26,23 +27,98 @@ class Event(NamedTuple):
     catch_up: bool  # this is the key's newest state, and earlier changes may be missing
 
 
+def event_of(c: _c.Event) -> Event:
+    value = copy(c.value) if c.kind == _c.EVENT_PUT else None
+    previous = copy(c.previous) if c.has_previous else None
+    return Event(_KINDS[c.kind], copy(c.key), value, previous, c.version, c.stamp, c.catch_up)
+
+
+class AsyncWatch:
+    """Events for `async for`, which ends when any task closes the watch or its client.
+
+    A watch that begins at `mark` gets all events that this one has not returned yet. After
+    Unavailable or a cancelled wait this watch can go on, too.
+    """
+
+    def __init__(self, scope: Scope) -> None:
+        self._object = Object(scope, "watch", lib.flotilla_watch_close)
+        self._fetched: deque[tuple[Event, int]] = deque()  # each with the mark after it
+        self.mark = 0
+
+    async def __aenter__(self) -> "AsyncWatch":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __aiter__(self) -> "AsyncWatch":
+        return self
+
+    async def __anext__(self) -> Event:
+        if event := await self._until_closed():
+            return event
+        raise StopAsyncIteration
+
+    async def next(self, timeout: float | None = None) -> Event | None:
+        """Returns the next event, or None after `timeout` seconds."""
+        end = None if timeout is None else time.monotonic() + timeout
+        while True:
+            idle_mark = await self._object.run(self._fetch(end))
+            if idle_mark is not None:
+                self.mark = idle_mark
+                return None
+            try:
+                event, self.mark = self._fetched.popleft()
+                return event
+            except IndexError:  # another caller has taken it
+                pass
+
+    async def close(self) -> None:
+        self._object.close()
+
+    async def _open(self, keys: _c.Range, mark: int, flags: int) -> "AsyncWatch":
+        def begin() -> Steps[None]:
+            yield self._object.creation("watch_open", keys, mark, flags)
+            self.mark = lib.flotilla_watch_mark(self._object.pointer)
+
+        try:
+            await self._object.run(begin())
+            return self
+        except BaseException:
+            self._object.close()
+            raise
+
+    async def _until_closed(self) -> Event | None:
+        try:
+            return await self.next()
+        except ValueError:
+            if self._object.is_closed:
+                return None
+            raise
+
+    def _fetch(self, end: float | None) -> Steps[int | None]:
+        """Leaves an event in `_fetched`, where it outlasts the caller; else returns the mark."""
+        if self._fetched:
+            return None
+        watch, event = self._object.address, _c.Event()
+        left_ms = wait_ms(None if end is None else end - time.monotonic())
+        found = (yield Task("watch_next", watch, left_ms, event)).found
+        mark: int = lib.flotilla_watch_mark(watch)
+        if not found:
+            return mark
+        self._fetched.append((event_of(event), mark))
+        return None
+
+
 class Watch:
-    """An iterator of events, with its own connections. It ends when any thread closes it.
+    """An iterator of events. It ends when any thread closes it or its client.
 
     A watch that begins at `mark` gets all events that this one has not returned yet. After
     Unavailable or KeyboardInterrupt this watch can go on, too.
     """
 
-    def __init__(self, owner: Scope, keys: _c.Range, mark: int, flags: int) -> None:
-        scope = owner.clone()
-        self._object = Object(scope, "watch", lib.flotilla_watch_close)
-        self._fetched: deque[tuple[Event | None, int]] = deque()  # with the mark after it
-        try:
-            scope.call(lib.flotilla_watch_open, scope.ns, keys, mark, flags, self._object.pointer)
-            self.mark: int = self._object.run(lib.flotilla_watch_mark)
-        except BaseException:
-            self.close()
-            raise
+    def __init__(self, watch: AsyncWatch) -> None:
+        self._async = watch
 
     def __enter__(self) -> "Watch":
         return self
@@ -54,37 +130,13 @@ class Watch:
         return self
 
     def __next__(self) -> Event:
-        try:
-            if event := self.next():
-                return event
-        except ValueError:
-            if not self._object.scope.handle.closed:
-                raise
+        if event := finish(self._async._until_closed()):
+            return event
         raise StopIteration
 
-    def next(self, timeout: float | None = None) -> Event | None:
-        """Returns the next event, or None after `timeout` seconds."""
-        for wait_ms in slices(timeout):
-            self._object.run(lambda watch: self._fetch(watch, wait_ms))
-            event, self.mark = self._fetched.popleft()
-            if event:
-                return event
-        return None
+    @property
+    def mark(self) -> int:
+        return self._async.mark
 
-    def close(self) -> None:
-        self._object.scope.handle.close()
-
-    def _fetch(self, watch: c_void_p, wait_ms: int) -> None:
-        """Leaves its result in `_fetched`, where it is not lost if the caller was interrupted."""
-        if self._fetched and self._fetched[0][0]:
-            return
-        self._fetched.clear()
-        event, c, error = None, _c.Event(), _c.Error()
-        if lib.flotilla_watch_next(watch, wait_ms, c, error):
-            value = copy(c.value) if c.kind == _c.EVENT_PUT else None
-            previous = copy(c.previous) if c.has_previous else None
-            event = Event(
-                _KINDS[c.kind], copy(c.key), value, previous, c.version, c.stamp, c.catch_up)
-        elif error.code:
-            raise error_of(error.code, error.message)
-        self._fetched.append((event, lib.flotilla_watch_mark(watch)))
+    next = blocking(AsyncWatch.next)
+    close = blocking(AsyncWatch.close)

@@ -4,11 +4,12 @@ import gc
 import multiprocessing
 import os
 import signal
+import subprocess
+import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 
 import fixture
@@ -16,23 +17,13 @@ import flotilla
 
 
 class Process(fixture.Case):
-    @contextmanager
-    def paused_node(self) -> Iterator[None]:
-        pid = int(os.environ["NODE_PID"])
-        os.kill(pid, signal.SIGSTOP)
-        try:
-            self.until(lambda: "(stopped)" in Path(f"/proc/{pid}/status").read_text())
-            yield
-        finally:
-            os.kill(pid, signal.SIGCONT)
-
     def interrupt(self, endless_call: Callable[[], object]) -> None:
         with self.assertRaises(KeyboardInterrupt):
             threading.Timer(0.1, os.kill, (os.getpid(), signal.SIGINT)).start()
             endless_call()
 
     def test_ctrl_c_ends_every_wait_and_loses_no_event(self) -> None:
-        with self.paused_node():
+        with fixture.paused_node():
             self.interrupt(lambda: self.db.options(timeout=3600).get("k"))
         with self.db.lock("lock"):
             self.interrupt(lambda: self.db.lock("lock"))
@@ -44,14 +35,35 @@ class Process(fixture.Case):
     def test_only_a_write_without_an_answer_is_undetermined(self) -> None:
         hasty = self.db.options(timeout=0.2)
         self.db.put("k", "v")
-        with self.paused_node():
+        with fixture.paused_node():
             self.assertRaises(flotilla.Undetermined, hasty.put, "k", "v")
             self.assertRaises(flotilla.Unavailable, hasty.get, "k")
+
+    def test_the_timeouts_of_threads_run_together(self) -> None:
+        def fail(_: int) -> None:
+            self.assertRaises(flotilla.Unavailable, hasty.transaction, lambda tx: tx.get("k"))
+
+        hasty, began = self.db.options(timeout=0.3), time.monotonic()
+        with fixture.paused_node(), ThreadPoolExecutor(40) as pool:
+            list(pool.map(fail, range(40)))
+        self.assertLess(time.monotonic() - began, 40 * 0.3 / 2)
+
+    def test_a_call_does_not_wait_for_an_interrupted_one(self) -> None:
+        with fixture.paused_node():
+            self.interrupt(lambda: self.db.options(timeout=3600).get("k"))
+            self.assertRaises(flotilla.Unavailable, self.db.options(timeout=0.1).get, "k")
+
+    def test_greenlets_run_beside_every_wait(self) -> None:
+        program = Path(__file__).with_name("greenlets.py")
+        code = subprocess.run([sys.executable, program, self.name], timeout=120).returncode
+        if code == 77:
+            self.skipTest("there is no gevent (scripts/deps.sh test)")
+        self.assertEqual(code, 0)
 
     def test_a_lock_waits_through_an_outage_until_its_time_is_over(self) -> None:
         hasty = self.db.options(timeout=0.1)
         with ThreadPoolExecutor(1) as pool:
-            with self.paused_node():
+            with fixture.paused_node():
                 lock = pool.submit(hasty.lock, "lock")
                 began = time.monotonic()
                 self.assertRaises(flotilla.Unavailable, hasty.lock, "other", wait=0.7)
