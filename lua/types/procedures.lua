@@ -32,11 +32,11 @@ json = {}
 ---@field key string
 ---@field token flotilla.Integer
 
----@class flotilla.TxExpiry at most one of these
+---@class flotilla.TxExpiry at most one of the first three
 ---@field ttl_ms? integer
 ---@field expires_ms? integer milliseconds since 1970, like tx.now
 ---@field lease? flotilla.TxLease the key ends with this lease
----@field keep? boolean the key keeps its expiry or lease
+---@field keep? boolean a key with a value keeps its expiry or lease, so the others count only for a new key
 
 ---@class flotilla.TxRange
 ---@field prefix? string
@@ -65,9 +65,17 @@ function Tx:get(key) end
 ---@return flotilla.Integer version 0: absent, or written by this call
 function Tx:cas_get(key) end
 
+---@param keys string[]
+---@return table<string, string> values by key; absent keys are left out
+function Tx:get_many(keys) end
+
 ---@param key string
----@return integer? ms when the key expires, like tx.now; nil: never, or it is absent
+---@return integer? ms when the key or its lease expires, like tx.now; nil: never, or it is absent
 function Tx:expiry(key) end
+
+---@param key string
+---@return number? ms that the key or its lease has left; math.huge: it does not expire; nil: it is absent
+function Tx:ttl(key) end
 
 ---@param range? flotilla.TxRange
 ---@return flotilla.TxRow[]
@@ -84,8 +92,14 @@ function Tx:delete(key) end
 --- Adds to a decimal number. An absent key counts as 0.
 ---@param key string
 ---@param delta flotilla.Integer
+---@param expiry? flotilla.TxExpiry nil: the key keeps its own
 ---@return flotilla.Integer sum
-function Tx:add(key, delta) end
+function Tx:add(key, delta, expiry) end
+
+--- Puts the key's present value with another expiry.
+---@param key string
+---@param expiry? flotilla.TxExpiry nil: the key stays
+function Tx:expire(key, expiry) end
 
 --- Extends the life of a key that expires.
 ---@param key string

@@ -175,28 +175,45 @@ static err_t check_lease(struct txn_draft *d, const struct txn_op *op, struct er
     return rc;
 }
 
-err_t txn_draft_put(struct txn_draft *d, struct bytes key, struct bytes value,
-                    const struct txn_expiry *expiry, struct err *e)
+/* `kept`: the row whose expiry and lease count instead of `expiry`, if it has a value; may be NULL. */
+static err_t put(struct txn_draft *d, struct bytes key, struct bytes value,
+                 const struct txn_expiry *expiry, const struct txn_row *kept, struct err *e)
 {
     struct txn_op op = { .key = key,
                          .write = TXN_WRITE_PUT,
                          .value = value,
                          .expires = expiry->expires,
                          .lease = expiry->lease };
-    struct txn_entry *old;
     err_t rc = ERR_OK;
-    if (expiry->ttl_ms != 0) {
+    if (expiry->ttl_ms != 0)
         rc = stamp_after(d, expiry->ttl_ms, &op.expires, e);
-    } else if (expiry->lease.key.len > 0) {
+    else if (expiry->lease.key.len > 0)
         rc = check_lease(d, &op, e);
-    } else if (expiry->is_kept &&
-               (rc = txn_draft_read(d, key, /* whole */ false, &old, e)) == ERR_OK) {
-        op.expires = old->row.expires;
-        op.lease = old->row.lease;
+    if (kept != NULL && kept->live) {
+        op.expires = kept->expires;
+        op.lease = kept->lease;
     }
     if (op.expires != 0 && op.expires <= d->call.now && rc == ERR_OK)
         return txn_draft_delete(d, key, e);
     return rc == ERR_OK ? replace(d, &op, e) : rc;
+}
+
+err_t txn_draft_put(struct txn_draft *d, struct bytes key, struct bytes value,
+                    const struct txn_expiry *expiry, struct err *e)
+{
+    struct txn_entry *old = NULL;
+    err_t rc = expiry->is_kept ? txn_draft_read(d, key, /* whole */ false, &old, e) : ERR_OK;
+    return rc == ERR_OK ? put(d, key, value, expiry, old != NULL ? &old->row : NULL, e) : rc;
+}
+
+err_t txn_draft_expire(struct txn_draft *d, struct bytes key, const struct txn_expiry *expiry,
+                       struct err *e)
+{
+    struct txn_entry *old;
+    err_t rc = txn_draft_read(d, key, /* whole */ false, &old, e);
+    if (rc == ERR_OK && !old->row.live)
+        return err_set(e, ERR_NOT_FOUND, "the key whose expiry was to be changed is absent");
+    return rc == ERR_OK ? put(d, key, old->row.value, expiry, NULL, e) : rc;
 }
 
 err_t txn_draft_delete(struct txn_draft *d, struct bytes key, struct err *e)
@@ -204,8 +221,8 @@ err_t txn_draft_delete(struct txn_draft *d, struct bytes key, struct err *e)
     return replace(d, &(struct txn_op){ .key = key, .write = TXN_WRITE_DELETE }, e);
 }
 
-err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta, int64_t *sum,
-                       struct err *e)
+err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta,
+                       const struct txn_expiry *expiry, int64_t *sum, struct err *e)
 {
     struct txn_entry *entry;
     char text[TXN_SUM_ROOM];
@@ -220,12 +237,8 @@ err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta, int
     if (__builtin_add_overflow(old, delta, sum))
         return err_set(e, ERR_OVERFLOW, "the sum does not fit into 64 bits");
     snprintf(text, sizeof text, "%" PRId64, *sum);
-    struct txn_op op = { .key = key,
-                         .write = TXN_WRITE_PUT,
-                         .value = BYTES(text),
-                         .expires = row->expires,
-                         .lease = row->lease };
-    return replace(d, &op, e);
+    bool has_none = expiry->ttl_ms == 0 && expiry->expires == 0 && expiry->lease.key.len == 0;
+    return put(d, key, BYTES(text), expiry, expiry->is_kept || has_none ? row : NULL, e);
 }
 
 err_t txn_draft_touch(struct txn_draft *d, struct bytes key, uint64_t ttl_ms, struct err *e)

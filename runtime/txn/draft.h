@@ -74,27 +74,30 @@ struct txn_item {
 /* `before`: as the key was before the call's own writes. */
 MUST_USE err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before,
                              struct txn_item *ret, struct err *e);
-/* Like the `expires` of a get, but also noted as read: a touch changes it without a new version. */
+/* Like the `expires` of a get, but also noted as read: a touch changes it without a new version. A key with a lease has
+ * the lease's expiry. */
 MUST_USE err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret,
                                 struct err *e);
 /* The array is valid until the next scan. */
 MUST_USE err_t txn_draft_scan(struct txn_draft *d, const struct txn_span *range,
                               const struct txn_item **ret, size_t *count, struct err *e);
 
-/* At most one of these is set. */
+/* At most one of the first three is set. */
 struct txn_expiry {
     uint64_t ttl_ms;
     uint64_t expires;       /* a stamp */
-    bool is_kept;           /* the key keeps its expiry or lease */
     struct txn_lease lease; /* ERR_LEASE_EXPIRED */
+    bool is_kept;           /* a key with a value keeps its expiry or lease, or stays without one */
 };
 MUST_USE err_t txn_draft_put(struct txn_draft *d, struct bytes key, struct bytes value,
                              const struct txn_expiry *expiry, struct err *e);
 MUST_USE err_t txn_draft_delete(struct txn_draft *d, struct bytes key, struct err *e);
-/* ERR_NOT_A_NUMBER; ERR_OVERFLOW. */
-MUST_USE err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta, int64_t *sum,
-                                struct err *e);
-/* ERR_NOT_FOUND: the key is absent. */
+/* `expiry` {0}: the key keeps its own. ERR_NOT_A_NUMBER; ERR_OVERFLOW. */
+MUST_USE err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta,
+                                const struct txn_expiry *expiry, int64_t *sum, struct err *e);
+/* Puts the key's present value. ERR_NOT_FOUND, also from the next function: the key is absent. */
+MUST_USE err_t txn_draft_expire(struct txn_draft *d, struct bytes key,
+                                const struct txn_expiry *expiry, struct err *e);
 MUST_USE err_t txn_draft_touch(struct txn_draft *d, struct bytes key, uint64_t ttl_ms,
                                struct err *e);
 

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "base/hlc.h"
 #include "base/keys.h"
 #include "base/map.h"
 #include "base/must.h"
@@ -150,17 +151,24 @@ err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before, struct t
     return rc;
 }
 
+/* The budget of rows ends a chain of leases. */
 err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, struct err *e)
 {
+    struct txn_lease next = { .key = key };
     struct txn_entry *entry;
-    err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
-    if (rc != ERR_OK)
-        return rc;
-    struct txn_span *read = &d->reads[d->read_count - 1];
-    while (!read->is_key || read->start.data != entry->key.data)
-        read--;
-    read->expires = item_of(d, entry, /* before */ true).expires;
-    *ret = item_of(d, entry, /* before */ false).expires;
+    do {
+        err_t rc = txn_draft_read(d, next.key, /* whole */ false, &entry, e);
+        if (rc != ERR_OK)
+            return rc;
+        struct txn_span *read = &d->reads[d->read_count - 1];
+        while (!read->is_key || read->start.data != entry->key.data)
+            read--;
+        read->expires = item_of(d, entry, /* before */ true).expires;
+        struct txn_item item = item_of(d, entry, /* before */ false);
+        bool has_ended = next.version != 0 && item.version != next.version;
+        *ret = has_ended ? d->call.now + hlc_pack(1, 0) : item.expires;
+        next = item.found && !has_ended ? entry->row.lease : (struct txn_lease){ 0 };
+    } while (next.key.len > 0);
     return ERR_OK;
 }
 

@@ -179,9 +179,9 @@ static void step(struct model *m)
         m->is_seen[k] = true;
         break;
     case 2:
-        write_cell(m, k, true, (long)below(m, 1000), flag ? c->expires : expires);
+        write_cell(m, k, true, (long)below(m, 1000), flag && c->live ? c->expires : expires);
         TRY(txn_draft_put(m->draft, key_of(k), BYTES(c->value),
-                          &(struct txn_expiry){ .ttl_ms = flag ? 0 : ttl_ms, .is_kept = flag }, &e),
+                          &(struct txn_expiry){ .ttl_ms = ttl_ms, .is_kept = flag }, &e),
             ERR_OK);
         break;
     case 3:
@@ -189,8 +189,11 @@ static void step(struct model *m)
         TRY(txn_draft_delete(m->draft, key_of(k), &e), ERR_OK);
         break;
     case 4:
-        write_cell(m, k, true, (c->live ? atol(c->value) : 0) + 3, c->expires);
-        TRY(txn_draft_add_to(m->draft, key_of(k), 3, &sum, &e), ERR_OK);
+        write_cell(m, k, true, (c->live ? atol(c->value) : 0) + 3,
+                   c->live && (flag || ttl_ms == 0) ? c->expires : expires);
+        TRY(txn_draft_add_to(m->draft, key_of(k), 3,
+                             &(struct txn_expiry){ .ttl_ms = ttl_ms, .is_kept = flag }, &sum, &e),
+            ERR_OK);
         CHECK_EQ(sum, atol(c->value));
         break;
     case 5:

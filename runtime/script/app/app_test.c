@@ -231,8 +231,33 @@ TEST(keys_expire_or_belong_to_leases)
     expect(&f, "tx:check_lease{ key = 'l', token = 1 }", ERR_CONFLICT, "lease");
     expect(&f, "tx:put('b', '', { lease = { key = 'l', token = 1 } })", ERR_LEASE_EXPIRED, ":2:");
     fails(&f, "tx:touch('none', 5)", "absent");
-    fails(&f, "tx:put('b', '', { ttl_ms = 1, keep = true })", "only one of");
+    fails(&f, "tx:put('b', '', { ttl_ms = 1, expires_ms = 1 })", "only one of");
+    fails(&f, "tx:put('b', '', { ttl_ms = 0 })", "above 0");
+    fails(&f, "tx:expire('none')", "absent");
+    fails(&f, "tx:expire('l', { keep = true })", "leave out keep");
+    ok(&f,
+       "assert(tx:ttl('b') == 70 and tx:ttl('none') == nil)\n"
+       "tx:expire('l', { ttl_ms = 5 }) assert(tx:ttl('l') == 5 and tx:ttl('b') == 1)\n"
+       "tx:expire('b') tx:expire('l') assert(tx:ttl('b') == math.huge and tx:get('l') == 'x')\n"
+       "tx:add('n', 1, { ttl_ms = 9, keep = true }) tx:add('n', 1, { ttl_ms = 99, keep = true })\n"
+       "tx:add('n', 1) assert(tx:ttl('n') == 9) tx:add('n', 1, { ttl_ms = 3 }) assert(tx:ttl('n') == 3)\n"
+       "local got = tx:get_many { 'n', 'none', 'l' } assert(got.n == '4' and got.l == 'x' and not got.none)");
+    fails(&f, "tx:get_many('n')", "list of keys");
     fails(&f, "tx:put('b', '', { expires_ms = 2^53 })", "ten years");
+    finish(&f);
+}
+
+TEST(a_call_writes_ten_thousand_keys_within_the_default_budget)
+{
+    struct fixture f = { 0 };
+    ok(&f, "local value = ('v'):rep(64)\n"
+           "for i = 1, 10000 do tx:put(('%064d'):format(i), value) end");
+    CHECK_EQ(f.writes, 10000);
+    expect(&f, "for i = 0, 10000 do tx:delete('' .. i) end", ERR_TOO_LARGE, "too many writes");
+    expect(
+        &f,
+        "local k = ('k'):rep(4000) for i = 1, 250 do tx:delete(k .. i) end tx:put('k', k:rep(4))",
+        ERR_TOO_LARGE, "and the largest value");
     finish(&f);
 }
 
@@ -253,7 +278,7 @@ TEST(timers_are_set_and_cancelled)
     fails(&f, "tx:schedule('t', '10 minutes', 'p')", "delay");
     fails(&f, "tx:schedule('t', -1, 'p')", "delay");
     expect(&f, "tx:schedule('t', 1, 'p', ('x'):rep(9000))", ERR_TOO_LARGE, "p.lua:2:");
-    expect(&f, "for i = 1, 1e9 do tx:schedule('t' .. i, 1, 'p') end", ERR_TOO_LARGE,
+    expect(&f, "for i = 1, 10000 do tx:delete('' .. i) end tx:schedule('t', 1, 'p')", ERR_TOO_LARGE,
            "p.lua:2: too many timers");
     finish(&f);
 }

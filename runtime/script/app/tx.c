@@ -193,13 +193,49 @@ static int l_cas_get(lua_State *L)
     return 2;
 }
 
-static int l_expiry(lua_State *L)
+static int l_get_many(lua_State *L)
 {
+    enum { KEYS = 2, VALUES, KEY };
     struct script_app *app = begin(L);
+    if (!lua_istable(L, KEYS))
+        script_app_raise(L, "get_many takes a list of keys, not a %s", luaL_typename(L, KEYS));
+    lua_settop(L, KEYS);
+    lua_newtable(L);
+    for (int i = 1, count = (int)lua_objlen(L, KEYS); i <= count; i++) {
+        script_limit_charge(L, METHOD_COST);
+        lua_rawgeti(L, KEYS, i);
+        struct txn_item item = read_key(L, app, text_at(L, KEY, "key"), /* before */ false);
+        item.found ? script_app_push_bytes(L, item.value) : lua_pushnil(L);
+        lua_rawset(L, VALUES);
+    }
+    return 1;
+}
+
+/* Returns when the key in the first argument expires, in milliseconds; 0: never. */
+static uint64_t read_expiry(lua_State *L, struct script_app *app)
+{
     struct bytes key = text_at(L, 2, "key");
     uint64_t expires = 0;
     raise_unless_ok(L, app, txn_draft_expiry(draft_of(app), key, &expires, &app->error));
-    expires != 0 ? script_integer_push(L, hlc_physical(expires)) : lua_pushnil(L);
+    return hlc_physical(expires);
+}
+
+static int l_expiry(lua_State *L)
+{
+    uint64_t ms = read_expiry(L, begin(L));
+    ms != 0 ? script_integer_push(L, ms) : lua_pushnil(L);
+    return 1;
+}
+
+static int l_ttl(lua_State *L)
+{
+    struct script_app *app = begin(L);
+    uint64_t ms = read_expiry(L, app),
+             now_ms = hlc_physical(txn_draft_call(app->run.call->draft)->now);
+    if (ms == 0 && !read_key(L, app, text_at(L, 2, "key"), /* before */ false).found)
+        lua_pushnil(L);
+    else
+        lua_pushnumber(L, ms != 0 ? fmax((double)ms - (double)now_ms, 1) : HUGE_VAL);
     return 1;
 }
 
@@ -277,19 +313,30 @@ static int l_check_lease(lua_State *L)
 
 /* ---- Writes ---- */
 
-static struct txn_expiry expiry_at(lua_State *L, struct script_app *app)
+static uint64_t ttl_at(lua_State *L, int index)
 {
-    enum { OPTIONS = 4, TTL, EXPIRES, LEASE, KEEP };
-    int count = push_options(L, OPTIONS, "put", "ttl_ms, expires_ms, lease, keep");
-    struct txn_expiry expiry = { .is_kept = lua_toboolean(L, KEEP) };
-    if (count - (!expiry.is_kept && !lua_isnil(L, KEEP)) > 1)
-        script_app_raise(L, "put takes only one of ttl_ms, expires_ms, lease and keep");
-    if (!lua_isnil(L, TTL))
-        expiry.ttl_ms = unsigned_at(L, TTL, "ttl_ms");
-    if (!lua_isnil(L, LEASE))
-        expiry.lease = lease_at(L, LEASE);
-    if (!lua_isnil(L, EXPIRES)) {
-        uint64_t ms = unsigned_at(L, EXPIRES, "expires_ms");
+    uint64_t ttl_ms = unsigned_at(L, index, "ttl_ms");
+    if (ttl_ms == 0)
+        script_app_raise(L, "ttl_ms must be above 0");
+    return ttl_ms;
+}
+
+static struct txn_expiry expiry_at(lua_State *L, struct script_app *app, int index,
+                                   const char *method)
+{
+    const int ttl = index + 1, expires = index + 2, lease = index + 3, keep = index + 4;
+    if (lua_isnoneornil(L, index))
+        return (struct txn_expiry){ 0 };
+    int count = push_options(L, index, method, "ttl_ms, expires_ms, lease, keep");
+    struct txn_expiry expiry = { .is_kept = lua_toboolean(L, keep) };
+    if (count - !lua_isnil(L, keep) > 1)
+        script_app_raise(L, "%s takes only one of ttl_ms, expires_ms and lease", method);
+    if (!lua_isnil(L, ttl))
+        expiry.ttl_ms = ttl_at(L, ttl);
+    if (!lua_isnil(L, lease))
+        expiry.lease = lease_at(L, lease);
+    if (!lua_isnil(L, expires)) {
+        uint64_t ms = unsigned_at(L, expires, "expires_ms");
         if (ms > hlc_physical(txn_draft_call(app->run.call->draft)->now) + TXN_TTL_MS_MAX)
             script_app_raise(L, "expires_ms is more than ten years after tx.now");
         expiry.expires = hlc_pack(ms, ms == 0); /* the stamp 0 would mean never */
@@ -301,7 +348,7 @@ static int l_put(lua_State *L)
 {
     struct script_app *app = begin_write(L);
     char room[SCRIPT_INTEGER_ROOM];
-    struct txn_expiry expiry = lua_isnoneornil(L, 4) ? (struct txn_expiry){ 0 } : expiry_at(L, app);
+    struct txn_expiry expiry = expiry_at(L, app, 4, "put");
     struct bytes key = text_at(L, 2, "key"), value = value_at(L, app, 3, room);
     script_limit_charge_bytes(L, value.len);
     raise_unless_ok(L, app, txn_draft_put(draft_of(app), key, value, &expiry, &app->error));
@@ -323,19 +370,29 @@ static int l_add(lua_State *L)
     int64_t sum = 0;
     if (!script_integer_from(L, 3, &delta) || delta > INT64_MAX)
         script_app_raise(L, "delta must be a whole number within 2^53, or an i64");
-    raise_unless_ok(L, app,
-                    txn_draft_add_to(draft_of(app), key, (int64_t)delta, &sum, &app->error));
+    struct txn_expiry expiry = expiry_at(L, app, 4, "add");
+    raise_unless_ok(
+        L, app, txn_draft_add_to(draft_of(app), key, (int64_t)delta, &expiry, &sum, &app->error));
     script_integer_push(L, sum);
     return 1;
+}
+
+static int l_expire(lua_State *L)
+{
+    struct script_app *app = begin_write(L);
+    struct bytes key = text_at(L, 2, "key");
+    struct txn_expiry expiry = expiry_at(L, app, 3, "expire");
+    if (expiry.is_kept)
+        script_app_raise(L, "expire replaces the key's expiry: leave out keep");
+    raise_unless_ok(L, app, txn_draft_expire(draft_of(app), key, &expiry, &app->error));
+    return 0;
 }
 
 static int l_touch(lua_State *L)
 {
     struct script_app *app = begin_write(L);
     struct bytes key = text_at(L, 2, "key");
-    uint64_t ttl_ms = unsigned_at(L, 3, "ttl_ms");
-    if (ttl_ms == 0)
-        script_app_raise(L, "ttl_ms must be above 0");
+    uint64_t ttl_ms = ttl_at(L, 3);
     raise_unless_ok(L, app, txn_draft_touch(draft_of(app), key, ttl_ms, &app->error));
     return 0;
 }
@@ -422,7 +479,8 @@ void script_app_tx_open(lua_State *L, struct script_app *app)
         { "scan", l_scan },   { "check", l_check },       { "check_lease", l_check_lease },
         { "put", l_put },     { "delete", l_delete },     { "add", l_add },
         { "touch", l_touch }, { "schedule", l_schedule }, { "cancel", l_cancel },
-        { "wait", l_wait },   { "unique", l_unique },     { 0 },
+        { "wait", l_wait },   { "unique", l_unique },     { "get_many", l_get_many },
+        { "ttl", l_ttl },     { "expire", l_expire },     { 0 },
     };
     lua_newtable(L);
     luaL_setfuncs(L, methods, 0);
