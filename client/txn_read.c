@@ -305,8 +305,7 @@ int flotilla_txn_ttl(struct flotilla_txn *tx, struct flotilla_bytes key, uint64_
     struct flotilla_item item = { 0 };
     struct flotilla_expiry expiry = { 0 };
     int rc = read_expiry(tx, key, &item, &expiry, error);
-    if (rc == FLOTILLA_OK && !item.found)
-        return client_error(error, FLOTILLA_NOT_FOUND, "the key is absent");
+    bool found = item.found;
     /* a lease may have a lease */
     for (size_t hops = 0; rc == FLOTILLA_OK && expiry.lease.len > 0 && hops <= tx->rows.count;
          hops++) {
@@ -317,7 +316,7 @@ int flotilla_txn_ttl(struct flotilla_txn *tx, struct flotilla_bytes key, uint64_
             expiry = (struct flotilla_expiry){ .ttl_ms = 1 };
     }
     if (rc == FLOTILLA_OK)
-        *ttl_ms = expiry.ttl_ms;
+        *ttl_ms = !found ? 0 : expiry.ttl_ms != 0 ? expiry.ttl_ms : FLOTILLA_TTL_NEVER;
     return rc;
 }
 

@@ -546,6 +546,32 @@ describe('the LuaJIT binding', function()
       assert.equal('9223372036854775803LL', tostring(app:increment('sum', 9223372036854775807LL)))
     end)
 
+    it('reads, sets, keeps and removes a time to live', function()
+      local MINUTE = 60000
+      local function minutes(key) return math.floor(assert(app:ttl(key)) / MINUTE + 0.5) end
+      assert.same({}, { app:ttl 'hits' })
+      assert.equal('NOT_FOUND', code_of(app:expire('hits', { ttl_ms = MINUTE })))
+      for i = 1, 2 do assert.equal(i, app:increment('hits', 1, { ttl_ms = i * MINUTE, keep = true })) end
+      assert(app:put('hits', '7', { keep = true }))
+      assert.equal(1, minutes 'hits')
+      assert.equal(8, app:increment('hits', 1, { ttl_ms = 5 * MINUTE }))
+      assert.equal(5, minutes 'hits')
+      assert(app:expire('hits', { lease = assert(app:lease { ttl_ms = 3 * MINUTE }) }))
+      assert.equal(3, minutes 'hits')
+      assert(app:expire 'hits')
+      assert.same({ math.huge, '8' }, { app:ttl 'hits', app:get 'hits' })
+      local version = assert(app:cas_put('once', 0, 'a', { ttl_ms = 2 * MINUTE }))
+      local _, err = app:cas_put('once', 0, 'b', { ttl_ms = MINUTE })
+      assert.same({ 'CONFLICT', 'a', true }, { err.code, err.value, err.version == version })
+      assert(app:cas_put('once', version, 'c', { keep = true }))
+      assert.equal(2, minutes 'once')
+      assert.same({ { hits = '9', once = 'c' }, MINUTE }, { app:transaction(function(tx)
+        tx:add('hits', 1, { ttl_ms = MINUTE })
+        return tx:get_many { 'hits', 'absent', 'once' }, tx:ttl 'hits'
+      end) })
+      assert.error_matches(function() app:expire('once', { keep = true }) end, 'no option "keep"')
+    end)
+
     it('writes nothing if the function gives up or a check fails', function()
       local kept
       local function try(body) return app:transaction(function(tx) kept = tx; tx:put('k', 'v'); return body(tx) end) end

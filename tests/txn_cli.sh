@@ -175,4 +175,16 @@ errs 'only: ttl_ms lease'
 run 0 is_gone never
 run 0 lua "local l = db:lease(); db:put('attached', '', { lease = l }); l:revoke(); db:lock('job', { ttl_ms = 100 }); db:lock 'job'"
 until_does is_gone attached
+run 0 lua "local function minutes(key) return math.floor(db:ttl(key) / 60000 + 0.5) end
+  for i = 1, 2 do db:increment('calls', 1, { ttl_ms = i * 60000, keep = true }) end
+  db:put('calls', 7, { keep = true }); assert(minutes 'calls' == 1)
+  db:expire('calls', { lease = db:lease { ttl_ms = 180000 } }); assert(minutes 'calls' == 3)
+  db:transaction(function(tx) tx:add('calls', 1); tx:expire('calls', { ttl_ms = 240000 }); assert(tx:ttl 'calls' == 240000) end)
+  assert(db:transaction(function(tx) tx:put('seen', ''); return tx:ttl 'calls' end) > 200000)
+  db:expire 'calls'; assert(db:ttl 'calls' == math.huge and db:ttl 'never' == nil and db:get 'calls' == '8')
+  db:cas_put('once', 0, 'a', { ttl_ms = 120000 }); assert(minutes 'once' == 2 and not pcall(db.cas_put, db, 'once', 0, 'b'))
+  return db:transaction(function(tx) return tx:get_many { 'calls', 'never' } end).calls"
+is 8
+run 0 lua "db:transaction(function(tx) for i = 1, 10000 do tx:put(('%064d'):format(i), i) end end); return db:get(('%064d'):format(1e4))"
+is 10000
 finish

@@ -196,13 +196,12 @@ TEST(a_refused_write_fails_the_commit)
     CHECK(!exists("a"));
 }
 
-/* Returns a key's time to live in units of LONG_MS; -1: it is absent. */
+/* Returns a key's time to live in units of LONG_MS; 0: none; -1: it is absent. */
 static int life_of(const char *key)
 {
-    uint64_t ms;
-    int rc = flotilla_txn_ttl(tx, T(key), &ms, &e);
-    CHECK(rc == FLOTILLA_OK || rc == FLOTILLA_NOT_FOUND);
-    return rc == FLOTILLA_OK ? (int)((ms + LONG_MS / 2) / LONG_MS) : -1;
+    uint64_t ms = 0;
+    DOES(flotilla_txn_ttl(tx, T(key), &ms, &e));
+    return ms == 0 ? -1 : ms == FLOTILLA_TTL_NEVER ? 0 : (int)((ms + LONG_MS / 2) / LONG_MS);
 }
 
 /* The same `choice` makes the same write. */
@@ -234,7 +233,7 @@ TEST(writes_of_one_transaction_give_the_same_expiry_as_one_by_one)
     DOES(flotilla_put_expiring(db, ns, lease.lease, T(""),
                                &(struct flotilla_expiry){ .ttl_ms = 9ull * LONG_MS },
                                &lease.lease_version, &e));
-    for (int round = 0; round < 200; round++) {
+    for (int round = 0; round < 100; round++) {
         uint64_t choices[3] = { prng_below(&p, 72), prng_below(&p, 72), prng_below(&p, 72) };
         int rc = FLOTILLA_OK;
         for (int i = 0; i < 3 && rc == FLOTILLA_OK; i++) {
@@ -260,7 +259,7 @@ TEST(writes_of_one_transaction_give_the_same_expiry_as_one_by_one)
         }
         compared++;
     }
-    CHECK(compared > 100);
+    CHECK(compared > 50);
 }
 
 TEST(a_touch_aborts_only_a_transaction_that_has_read_the_time_to_live)

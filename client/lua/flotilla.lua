@@ -291,7 +291,7 @@ local function lazy(part, name) return function(...) return require('flotilla.' 
 local handle_index = {
   transaction = lazy('txn', 'transaction'), increment = lazy('txn', 'increment'), leader = lazy('txn', 'leader'),
   watch = lazy('watch', 'open'), lease = lazy('lease', 'grant'), lock = lazy('lease', 'lock'), elect = lazy('lease', 'elect'),
-  call = lazy('procedure', 'call'),
+  call = lazy('procedure', 'call'), ttl = lazy('txn', 'ttl'), expire = lazy('txn', 'expire'),
 }
 local handle_meta = { __index = handle_index }
 
@@ -461,7 +461,7 @@ end
 
 -- ---- Keys -----------------------------------------------------------------------------------------------------
 
---- `expiry` (may be nil; for the mode txn): { ttl_ms = ... } or { lease = ... }.
+--- `expiry` (may be nil; for the mode txn): { ttl_ms = ... } or { lease = ... }, and keep = true.
 function handle_index:put(key, value, expiry)
   -- A number is ignored: put(key, s:gsub(...)) passes one.
   if type(expiry) == 'table' then return require('flotilla.txn').put(self, key, value, expiry) end
@@ -496,11 +496,12 @@ local function cas_failure(e, current)
 end
 
 --- Writes the value if the key's version is `expected` (0: the key is absent). Returns the new
---- version.
-function handle_index:cas_put(key, expected, value)
+--- version. `expiry`: as for put().
+function handle_index:cas_put(key, expected, value, expiry)
   local e, version, current = self.shared.error, u64_box(), value_t()
-  local rc = lib.flotilla_cas_put(
-    c_handle(self), self.ns, bytes('key', key), u64('expected', expected), bytes('value', value), version, current, e)
+  local put = type(expiry) == 'table' and require('flotilla.txn').cas_put_with(expiry) or lib.flotilla_cas_put
+  local rc = put(c_handle(self), self.ns, bytes('key', key), u64('expected', expected), bytes('value', value), version, current, e)
+  keep_until_here(key, value)
   if rc ~= OK then return cas_failure(e, current) end
   return version[0]
 end

@@ -85,7 +85,7 @@ return function(host, namespace)
 
   function db.transaction(_, body) return results(txn.run(call, body)) end
 
-  for _, name in ipairs { 'get', 'cas_get', 'scan', 'put', 'delete' } do
+  for _, name in ipairs { 'get', 'cas_get', 'scan', 'put', 'delete', 'expire' } do
     db[name] = function(self, a, b, c)
       if self ~= db then error(('write db:%s, with a colon'):format(name), 0) end
       return db:transaction(function(tx) return tx[name](tx, a, b, c) end)
@@ -93,9 +93,29 @@ return function(host, namespace)
   end
   db.leader = db.get
 
+  ---@return any ms  as from tx:ttl()
+  function db.ttl(_, key)
+    return db:transaction(function(tx)
+      local ms = tx:ttl(key)
+      tx.reads = {} -- nothing depends on them
+      return ms
+    end)
+  end
+
+  ---@return any version
+  function db.cas_put(_, key, expected, value, expiry)
+    return txn.run(call, function(tx)
+      tx:check(key, { version = expected })
+      tx:put(key, value, expiry)
+    end).version
+  end
+
   ---@return number|string sum  as text if a number cannot hold it
-  function db.increment(_, key, delta)
-    local sum = txn.run(call, function(tx) tx:add(key, delta or 1) end).sum
+  function db.increment(_, key, delta, expiry)
+    local sum = txn.run(call, function(tx)
+      if type(expiry) == 'table' and not tx.expire then error("the policy's copy of lib/txn.lua is too old for an expiry: remove it", 0) end
+      tx:add(key, delta or 1, expiry)
+    end).sum
     return math.abs(sum + 0) < 2 ^ 53 and sum + 0 or sum
   end
 

@@ -4,8 +4,8 @@
 local txn = {}
 
 -- The kinds of proto/txnpb.proto.
-local VERSION, ABSENT, EXISTS, VALUE, RANGE, UNCHANGED = 1, 2, 3, 4, 5, 6
-local PUT, DELETE, ADD, TOUCH = 1, 2, 3, 4
+local VERSION, ABSENT, EXISTS, VALUE, RANGE, UNCHANGED, EXPIRY = 1, 2, 3, 4, 5, 6, 8
+local PUT, DELETE, ADD, TOUCH, EXPIRE = 1, 2, 3, 4, 6
 local STAMP_OF_READ = 1 -- as the version of a check
 local ATTEMPTS_MAX, PAGE_ROWS = 100, 1000
 
@@ -59,6 +59,7 @@ end
 ---@return table
 local function overlay(row, write)
   if not write or write.kind == TOUCH then return row end
+  if write.kind == EXPIRE then return { key = write.key, value = row.value } end
   return { key = write.key, value = write.kind == ADD and sum(row.value or '0', write.delta) or write.value }
 end
 
@@ -80,6 +81,32 @@ end
 ---@param key string
 ---@return string?
 function Tx:get(key) return (self:cas_get(key)) end
+
+---@param keys string[]
+---@return table<string, string> values  by key; absent keys are left out
+function Tx:get_many(keys)
+  if type(keys) ~= 'table' then error('get_many takes a list of keys, not a ' .. type(keys), 0) end
+  local values = {}
+  for _, key in ipairs(keys) do values[key] = self:get(key) end
+  return values
+end
+
+---@param key string
+---@return number? ms  that the key or its lease has left; math.huge: it does not expire; nil: it is absent
+function Tx:ttl(key)
+  key = text(key)
+  if not self:get(key) then return nil end
+  local row, write = self.rows[key], self.writes[key]
+  local expiry = write and write.kind ~= TOUCH and not (write.keeps and row.value) and write or row
+  if expiry.lease_key then
+    local _, version = self:cas_get(expiry.lease_key)
+    return tostring(version) == tostring(expiry.lease_version) and self:ttl(expiry.lease_key) or 1
+  end
+  if not expiry.expires then return expiry.ttl_ms or math.huge end
+  if row.ttl_ms == 0 then error('UPGRADE_REQUIRED: the store of this key is too old to tell its time to live', 0) end
+  table.insert(self.reads, { kind = EXPIRY, key = key, version = row.expires })
+  return math.max(row.ttl_ms, write and write.kind == TOUCH and write.ttl_ms or 0)
+end
 
 ---Returns the rows of a page with the transaction's writes, in the order of the scan.
 ---@param tx ConsoleTransaction
@@ -120,18 +147,35 @@ function Tx:scan(given)
   return rows
 end
 
----@param tx ConsoleTransaction
+---Makes `write` one write that has the effect of `old`, and then its own.
+---@param old table
 ---@param write table
-local function keep(tx, write)
-  local old = tx.writes[write.key]
-  if old and (old.kind == TOUCH) ~= (write.kind == TOUCH) then error('a transaction cannot both touch and write a key', 0) end
-  if not old or write.kind ~= ADD then
-    tx.writes[write.key] = write
-  elseif old.kind == ADD then
-    old.delta = sum(old.delta, write.delta)
-  else
-    old.kind, old.value = PUT, sum(old.value or '0', write.delta)
+local function combine(old, write)
+  if (old.kind == TOUCH) ~= (write.kind == TOUCH) then error('a transaction cannot both touch and write a key', 0) end
+  if write.keeps and old.kind ~= DELETE then
+    write.ttl_ms, write.lease_key, write.lease_version = old.ttl_ms, old.lease_key, old.lease_version
   end
+  write.keeps = write.keeps and old.keeps
+  if write.kind == EXPIRE then
+    if old.kind == DELETE then error('NOT_FOUND: the transaction has deleted the key whose expiry was to be changed', 0) end
+    write.kind, write.value, write.delta = old.kind, old.value, old.delta
+  elseif write.kind == ADD and (old.kind == PUT or old.kind == DELETE) then
+    write.kind, write.value, write.delta = PUT, sum(old.value or '0', write.delta), nil
+  elseif write.kind == ADD then
+    write.delta = sum(old.delta or '0', write.delta)
+  end
+  if write.kind == ADD and not (write.keeps or write.ttl_ms or write.lease_key) then
+    error('a transaction cannot both add to a key and remove its expiry: get the key, and put the sum', 0)
+  end
+end
+
+---@param tx ConsoleTransaction
+---@param write table  with `keeps` if a key with a value keeps its expiry
+local function keep(tx, write)
+  if tx.writes[write.key] then combine(tx.writes[write.key], write) end
+  -- An add without an expiry keeps the key's anyway, also on nodes that do not know the field.
+  write.keep_expiry = write.keeps and (write.kind ~= ADD or (write.ttl_ms or write.lease_key) ~= nil) or nil
+  tx.writes[write.key] = write
 end
 
 ---@param lease any
@@ -141,23 +185,38 @@ local function as_lease(lease)
   return lease
 end
 
+---@alias ConsoleExpiry { ttl_ms: integer?, lease: ConsoleLease?, keep: boolean? }
+
+---@param write table
+---@param given ConsoleExpiry?
+---@return table write
+local function with_expiry(write, given)
+  local expiry = txn.options(given, write.kind == EXPIRE and 'ttl_ms lease' or 'ttl_ms lease keep')
+  local lease = expiry.lease and as_lease(expiry.lease) or {}
+  write.ttl_ms, write.lease_key, write.lease_version = expiry.ttl_ms, lease.key, lease.token
+  write.keeps = (expiry.keep or write.kind == ADD and not (expiry.ttl_ms or expiry.lease)) and true or nil
+  return write
+end
+
 ---@param key string
 ---@param value string|number
----@param given? { ttl_ms: integer?, lease: ConsoleLease? }
-function Tx:put(key, value, given)
-  local expiry = txn.options(given, 'ttl_ms lease')
-  local lease = expiry.lease and as_lease(expiry.lease) or {}
-  keep(self, {
-    kind = PUT, key = text(key), value = text(value), ttl_ms = expiry.ttl_ms, lease_key = lease.key, lease_version = lease.token,
-  })
-end
+---@param given ConsoleExpiry?
+function Tx:put(key, value, given) keep(self, with_expiry({ kind = PUT, key = text(key), value = text(value) }, given)) end
+
+---@param key string
+---@param given ConsoleExpiry?  nil: the key stays
+function Tx:expire(key, given) keep(self, with_expiry({ kind = EXPIRE, key = text(key) }, given)) end
 
 ---@param key string
 function Tx:delete(key) keep(self, { kind = DELETE, key = text(key) }) end
 
 ---@param key string
 ---@param delta integer
-function Tx:add(key, delta) keep(self, { kind = ADD, key = text(key), delta = sum('0', text(delta)) }) end
+---@param given ConsoleExpiry?  nil: the key keeps its own
+function Tx:add(key, delta, given)
+  local write = { kind = ADD, key = text(key), delta = sum('0', text(delta)) }
+  keep(self, with_expiry(write, type(given) == 'table' and given or nil))
+end
 
 ---@param key string
 ---@param ttl_ms integer
@@ -180,7 +239,8 @@ function Tx:check_lease(lease) self:check(as_lease(lease).key, { version = lease
 ---@param tx ConsoleTransaction
 ---@return table?
 local function commit(tx)
-  local checks, writes = { unpack(tx.reads) }, {}
+  local checks, writes = {}, {}
+  for i, read in ipairs(tx.reads) do checks[i] = read end
   for _, condition in ipairs(tx.conditions) do checks[#checks + 1] = condition end
   for _, write in pairs(tx.writes) do writes[#writes + 1] = write end
   local result = #checks + #writes > 0 and tx.call('txn.commit', { checks = checks, writes = writes }) or {}

@@ -57,8 +57,9 @@ FLOTILLA_API int flotilla_txn_get(struct flotilla_txn *tx, struct flotilla_bytes
 FLOTILLA_API int flotilla_txn_get_many(struct flotilla_txn *tx, const struct flotilla_bytes *keys,
                                        size_t count, struct flotilla_item *ret,
                                        struct flotilla_error *error);
-/* Sets `*ttl_ms` to the time that the key, or its lease, had left when it was read. 0: it does not expire. NOT_FOUND:
- * it is absent. Unlike after a get, the commit also fails if a touch has extended that time. */
+/* Sets `*ttl_ms` to the time that the key, or its lease, had left when it was read; 0: the key is absent. Unlike after
+ * a get, the commit also fails if a touch has extended that time. */
+#define FLOTILLA_TTL_NEVER UINT64_MAX /* the key does not expire */
 FLOTILLA_API int flotilla_txn_ttl(struct flotilla_txn *tx, struct flotilla_bytes key,
                                   uint64_t *ttl_ms, struct flotilla_error *error);
 /* Sets `*ret` to the keys of `range` (NULL: all), at most range->limit. The commit fails if a key has been written,

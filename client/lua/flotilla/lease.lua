@@ -104,13 +104,14 @@ end
 ---@return flotilla.Lease?, flotilla.Error?
 function M.lock(db, key, options) return M.elect(db, key, '', options) end
 
----@alias flotilla.Expiry { ttl_ms: integer?, lease: flotilla.Lease? }
+---@alias flotilla.Expiry { ttl_ms: integer?, lease: flotilla.Lease?, keep: boolean? }
 
 --- Returns the C struct, which points into the lease; nil: the key stays.
+---@param method string
 ---@param expiry flotilla.Expiry?
 ---@return ffi.cdata*?
-function M.c_expiry(expiry)
-  local o = core.options_of('put', expiry, { ttl_ms = true, lease = true }, 4)
+function M.c_expiry(method, expiry)
+  local o = core.options_of(method, expiry, { ttl_ms = true, lease = true, keep = method ~= 'expire' or nil }, 4)
   if o.lease == nil then return o.ttl_ms and ffi.new('flotilla_expiry_t', core.u64('ttl_ms', o.ttl_ms, 4)) end
   if getmetatable(o.lease) ~= lease_meta then error('lease must be a result of db:lease() or db:lock()', 3) end
   if o.ttl_ms then error('a key has either ttl_ms or a lease, not both', 3) end

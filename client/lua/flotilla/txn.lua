@@ -10,22 +10,33 @@ typedef struct { bool found; flotilla_bytes_t key, value; uint64_t version, expi
 int flotilla_txn_begin(flotilla_t *db, uint32_t ns, flotilla_txn_t **ret, flotilla_error_t *error);
 void flotilla_txn_close(flotilla_txn_t *tx);
 int flotilla_txn_get(flotilla_txn_t *tx, flotilla_bytes_t key, flotilla_item_t *ret, flotilla_error_t *error);
+int flotilla_txn_get_many(flotilla_txn_t *tx, const flotilla_bytes_t *keys, size_t count, flotilla_item_t *ret,
+                          flotilla_error_t *error);
+int flotilla_txn_ttl(flotilla_txn_t *tx, flotilla_bytes_t key, uint64_t *ttl_ms, flotilla_error_t *error);
 int flotilla_txn_scan(flotilla_txn_t *tx, const flotilla_range_t *range, bool reverse, const flotilla_item_t **ret, size_t *count,
                       flotilla_error_t *error);
 int flotilla_txn_put(flotilla_txn_t *tx, flotilla_bytes_t key, flotilla_bytes_t value, const flotilla_expiry_t *expiry,
                      flotilla_error_t *error);
 int flotilla_txn_delete(flotilla_txn_t *tx, flotilla_bytes_t key, flotilla_error_t *error);
-int flotilla_txn_add(flotilla_txn_t *tx, flotilla_bytes_t key, int64_t delta, flotilla_error_t *error);
+int flotilla_txn_put_keeping(flotilla_txn_t *tx, flotilla_bytes_t key, flotilla_bytes_t value, const flotilla_expiry_t *if_new,
+                             flotilla_error_t *error);
+int flotilla_txn_add_expiring(flotilla_txn_t *tx, flotilla_bytes_t key, int64_t delta, const flotilla_expiry_t *expiry,
+                              bool only_if_new, flotilla_error_t *error);
+int flotilla_txn_expire(flotilla_txn_t *tx, flotilla_bytes_t key, const flotilla_expiry_t *expiry, flotilla_error_t *error);
 int flotilla_txn_touch(flotilla_txn_t *tx, flotilla_bytes_t key, uint64_t ttl_ms, flotilla_error_t *error);
 int flotilla_txn_check(flotilla_txn_t *tx, flotilla_bytes_t key, int check, uint64_t version, flotilla_bytes_t value,
                        flotilla_error_t *error);
 int flotilla_txn_commit(flotilla_txn_t *tx, void *ret, flotilla_error_t *error);
 bool flotilla_txn_retry(flotilla_txn_t *tx, flotilla_error_t *error);
-int flotilla_increment(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, int64_t delta, int64_t *sum, flotilla_error_t *error);
+int flotilla_ttl(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, uint64_t *ttl_ms, flotilla_error_t *error);
+int flotilla_cas_put_expiring(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, uint64_t expected, flotilla_bytes_t value,
+                              const flotilla_expiry_t *expiry, bool keep, uint64_t *version, void *current, flotilla_error_t *error);
+int flotilla_increment_expiring(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, int64_t delta, const flotilla_expiry_t *expiry,
+                                bool only_if_new, int64_t *sum, flotilla_error_t *error);
 ]]
 
 local lib, bytes = core.lib, core.bytes
-local OK = 0
+local OK, TTL_NEVER = 0, 0xffffffffffffffffULL
 local CHECK_VERSION, CHECK_ABSENT, CHECK_EXISTS, CHECK_VALUE = 0, 1, 2, 3
 local SCAN_OPTIONS = { prefix = true, from = true, to = true, limit = true, reverse = true }
 local i64_t = ffi.typeof 'int64_t'
@@ -36,6 +47,19 @@ local function checked_delta(delta)
   if ffi.istype(i64_t, delta) or type(delta) == 'number' and delta % 1 == 0 and math.abs(delta) <= 2 ^ 53 then return delta end
   error(('delta must be a whole number within 2^53, or an int64_t, not %s'):format(tostring(delta)), 3)
 end
+
+---@param expiry flotilla.Expiry?
+---@return boolean
+local function keeps(expiry) return expiry and expiry.keep and true or false end
+
+--- A number is no expiry, and is ignored: add(key, math.modf(x)) passes one.
+---@param expiry any
+---@return flotilla.Expiry?
+local function if_table(expiry) return type(expiry) == 'table' and expiry or nil end
+
+---@param box ffi.cdata* a uint64_t[1] that libflotilla has set
+---@return number?
+local function ttl_from(box) return box[0] == TTL_NEVER and math.huge or box[0] ~= 0 and tonumber(box[0]) or nil end
 
 --- Its methods raise their errors: a failed read that returned nil could be taken for an absent key.
 ---@class flotilla.Transaction
@@ -77,6 +101,26 @@ end
 ---@return string?
 function Transaction:get(key) return (self:cas_get(key)) end
 
+--- Like a get of each key, but the requests are under way together.
+---@param keys string[]
+---@return table<string, string> values by key; absent keys are left out
+function Transaction:get_many(keys)
+  if type(keys) ~= 'table' then error('get_many takes a list of keys, not a ' .. type(keys), 2) end
+  local c_keys, items, values = ffi.new('flotilla_bytes_t[?]', #keys), ffi.new('flotilla_item_t[?]', #keys), {}
+  for i = 1, #keys do c_keys[i - 1] = bytes('key', keys[i]) end
+  raise_unless_ok(self, lib.flotilla_txn_get_many(c_txn(self), c_keys, #keys, items, self.shared.error), keys)
+  for i = 1, #keys do values[keys[i]] = items[i - 1].found and (core.string_of(items[i - 1].value) or '') or nil end
+  return values
+end
+
+---@param key string
+---@return number? ms that the key or its lease has left; math.huge: it does not expire; nil: it is absent
+function Transaction:ttl(key)
+  local ms = ffi.new 'uint64_t[1]'
+  raise_unless_ok(self, lib.flotilla_txn_ttl(c_txn(self), bytes('key', key), ms, self.shared.error), key)
+  return ttl_from(ms)
+end
+
 ---@param range { prefix: string?, from: string?, to: string?, limit: integer?, reverse: boolean? }?
 ---@return { key: string, value: string, version: ffi.cdata* }[]
 function Transaction:scan(range)
@@ -95,8 +139,17 @@ end
 ---@param value string
 ---@param expiry flotilla.Expiry?
 function Transaction:put(key, value, expiry)
-  local rc = lib.flotilla_txn_put(c_txn(self), bytes('key', key), bytes('value', value), leases.c_expiry(expiry), self.shared.error)
-  raise_unless_ok(self, rc, key, value, expiry)
+  local c_expiry = leases.c_expiry('put', expiry)
+  local put = keeps(expiry) and lib.flotilla_txn_put_keeping or lib.flotilla_txn_put
+  raise_unless_ok(self, put(c_txn(self), bytes('key', key), bytes('value', value), c_expiry, self.shared.error), key, value, expiry)
+end
+
+--- Sets, shortens or removes a key's expiry. Like a put of its present value, this gives the key a new version.
+---@param key string
+---@param expiry flotilla.Expiry? nil: the key stays
+function Transaction:expire(key, expiry)
+  local rc = lib.flotilla_txn_expire(c_txn(self), bytes('key', key), leases.c_expiry('expire', expiry), self.shared.error)
+  raise_unless_ok(self, rc, key, expiry)
 end
 
 ---@param key string
@@ -105,8 +158,12 @@ function Transaction:delete(key) raise_unless_ok(self, lib.flotilla_txn_delete(c
 --- Adds to a decimal number without reading it, so concurrent additions do not conflict.
 ---@param key string
 ---@param delta integer|ffi.cdata*
-function Transaction:add(key, delta)
-  raise_unless_ok(self, lib.flotilla_txn_add(c_txn(self), bytes('key', key), checked_delta(delta), self.shared.error), key)
+---@param expiry flotilla.Expiry? nil: the key keeps its own
+function Transaction:add(key, delta, expiry)
+  expiry = if_table(expiry)
+  local rc = lib.flotilla_txn_add_expiring(
+    c_txn(self), bytes('key', key), checked_delta(delta), leases.c_expiry('add', expiry), keeps(expiry), self.shared.error)
+  raise_unless_ok(self, rc, key, expiry)
 end
 
 --- Extends the life of a key to `ttl_ms` after the commit.
@@ -180,6 +237,36 @@ end
 ---@return true?, flotilla.Error?
 function M.put(db, key, value, expiry) return M.transaction(db, function(tx) tx:put(key, value, expiry) end) end
 
+---@param db table
+---@param key string
+---@param expiry flotilla.Expiry? nil: the key stays
+---@return true?, flotilla.Error?
+function M.expire(db, key, expiry) return M.transaction(db, function(tx) tx:expire(key, expiry) end) end
+
+--- Returns a function like flotilla_cas_put().
+---@param expiry flotilla.Expiry
+---@return function
+function M.cas_put_with(expiry)
+  local c_expiry = leases.c_expiry('cas_put', expiry)
+  return function(handle, ns, key, expected, value, ...)
+    local rc = lib.flotilla_cas_put_expiring(handle, ns, key, expected, value, c_expiry, keeps(expiry), ...)
+    core.keep_until_here(expiry)
+    return rc
+  end
+end
+
+---@param db table
+---@param key string
+---@return number? ms as from tx:ttl()
+---@return flotilla.Error? err
+function M.ttl(db, key)
+  local e, ms = db.shared.error, ffi.new 'uint64_t[1]'
+  local rc = lib.flotilla_ttl(core.c_handle(db), db.ns, bytes('key', key), ms, e)
+  core.keep_until_here(key)
+  if rc ~= OK then return nil, core.error_from(e) end
+  return ttl_from(ms)
+end
+
 --- Returns the name of an election's leader. Unlike db:get(), it never reads from a replica that is behind.
 ---@param db table
 ---@param key string
@@ -189,12 +276,15 @@ function M.leader(db, key) return M.transaction(db, function(tx) return tx:get(k
 ---@param db table
 ---@param key string
 ---@param delta (integer|ffi.cdata*)? nil: 1
+---@param expiry flotilla.Expiry? nil: the key keeps its own
 ---@return (number|ffi.cdata*)? sum an int64_t only if a number could not hold it
 ---@return flotilla.Error? err
-function M.increment(db, key, delta)
+function M.increment(db, key, delta, expiry)
+  expiry = if_table(expiry)
   local e, sum = db.shared.error, ffi.new 'int64_t[1]'
-  local rc = lib.flotilla_increment(core.c_handle(db), db.ns, bytes('key', key), checked_delta(delta or 1), sum, e)
-  core.keep_until_here(key)
+  local rc = lib.flotilla_increment_expiring(
+    core.c_handle(db), db.ns, bytes('key', key), checked_delta(delta or 1), leases.c_expiry('increment', expiry), keeps(expiry), sum, e)
+  core.keep_until_here(key, expiry)
   if rc ~= OK then return nil, core.error_from(e) end
   return sum[0] >= -2 ^ 53 and sum[0] <= 2 ^ 53 and tonumber(sum[0]) or sum[0]
 end

@@ -65,6 +65,13 @@ static struct value *page_of(const PbTxnReadResponse *r)
         value_put_bytes(value_set(row, "key"), from_pb(r->rows[i]->key));
         value_put_bytes(value_set(row, "value"), from_pb(r->rows[i]->value));
         value_set_u64(row, "version", r->rows[i]->version);
+        if (r->rows[i]->expires != 0) {
+            value_set_u64(row, "expires", r->rows[i]->expires);
+            value_set_number(row, "ttl_ms", (double)r->rows[i]->ttl_ms);
+        } else if (r->rows[i]->lease_key.len > 0) {
+            value_put_bytes(value_set(row, "lease_key"), from_pb(r->rows[i]->lease_key));
+            value_set_u64(row, "lease_version", r->rows[i]->lease_version);
+        }
     }
     value_set_u64(page, "read_stamp", r->read_stamp);
     if (r->more)
@@ -138,7 +145,8 @@ static PbTxnWrite *write_of(const struct value *v, struct arena *arena)
 {
     PbTxnWrite *w = PB_NEW(arena, TxnWrite, .key = bytes_of(v, "key"),
                            .value = bytes_of(v, "value"), .lease_key = bytes_of(v, "lease_key"),
-                           .lease_version = value_get_u64(v, "lease_version", 0));
+                           .lease_version = value_get_u64(v, "lease_version", 0),
+                           .keep_expiry = value_get_bool(v, "keep_expiry", false));
     if (decimal_parse(value_get_bytes(v, "delta", BYTES("0")), &w->delta))
         w->kind = u32_of(v, "kind"); /* else 0, which the handler refuses */
     if (value_get(v, "ttl_ms") != NULL) {
