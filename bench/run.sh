@@ -223,6 +223,8 @@ for part in "${parts[@]}"; do
         bench/applications.sh || die "bench/applications.sh failed"
         printf '\n== keys that expire together\n'
         bench/expiry.sh || die "bench/expiry.sh failed"
+        printf '\n== the Python client\n'
+        bench/python.sh || die "bench/python.sh failed"
         ;;
     procedures)
         printf '\n== procedures: Flotilla, Tarantool and Redis\n'
