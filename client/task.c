@@ -2,6 +2,7 @@
 #include "fiber.h"
 
 #include "flotilla/procedure.h"
+#include "flotilla/snapshot.h"
 #include "flotilla/txn.h"
 #include "flotilla/watch.h"
 
@@ -21,14 +22,22 @@
     X(namespace_drop, 2, P(0), P(1))                                                               \
     X(namespace_list, 3, P(0), P(1), P(2))                                                         \
     X(scan_next, 2, P(0), P(1))                                                                    \
+    X(history_next, 2, P(0), P(1))                                                                 \
     X(delete_range, 4, P(0), U32(1), P(2), P(3))                                                   \
     X(cas_delete_range, 4, P(0), U32(1), P(2), P(3))                                               \
     X(call, 6, P(0), U32(1), P(2), B(3), B(4), P(5))                                               \
     X(txn_get, 3, P(0), B(1), P(2))                                                                \
+    X(txn_get_many, 4, P(0), P(1), (size_t)U64(2), P(3))                                           \
+    X(txn_ttl, 3, P(0), B(1), P(2))                                                                \
     X(txn_scan, 5, P(0), P(1), U64(2) != 0, P(3), P(4))                                            \
     X(txn_commit, 2, P(0), P(1))                                                                   \
     X(txn_retry, 1, P(0))                                                                          \
     X(put_expiring, 6, P(0), U32(1), B(2), B(3), P(4), P(5))                                       \
+    X(put_keeping, 6, P(0), U32(1), B(2), B(3), P(4), P(5))                                        \
+    X(cas_put_expiring, 9, P(0), U32(1), B(2), U64(3), B(4), P(5), U64(6) != 0, P(7), P(8))        \
+    X(ttl, 4, P(0), U32(1), B(2), P(3))                                                            \
+    X(expire, 5, P(0), U32(1), B(2), P(3), P(4))                                                   \
+    X(increment_expiring, 7, P(0), U32(1), B(2), I64(3), P(4), U64(5) != 0, P(6))                  \
     X(increment, 5, P(0), U32(1), B(2), I64(3), P(4))                                              \
     X(lease_grant, 5, P(0), U32(1), B(2), U32(3), P(4))                                            \
     X(lock, 7, P(0), U32(1), B(2), B(3), U32(4), INT(5), P(6))                                     \

@@ -13,6 +13,7 @@
 #include "base/array.h"
 #include "base/hlc.h"
 #include "base/keys.h"
+#include "fiber.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
 
@@ -92,7 +93,9 @@ static int ask(struct flotilla_txn *tx, struct page *p)
 static int fetch(struct flotilla_txn *tx, struct page *pages, size_t count,
                  struct flotilla_error *error)
 {
-    int rc = FLOTILLA_OK;
+    int rc = client_check_interrupt(tx->f, error);
+    if (rc != FLOTILLA_OK)
+        return rc;
     for (struct page *p = pages; p < pages + count; p++) {
         int code = ask(tx, p);
         if (code != FLOTILLA_OK)
@@ -100,7 +103,7 @@ static int fetch(struct flotilla_txn *tx, struct page *pages, size_t count,
     }
     for (struct page *p = pages; p < pages + count; p++) {
         while (!p->wait.done)
-            flotilla_wait(tx->f, -1);
+            client_wait_for(tx->f, &p->wait.done, -1);
         if (rc == FLOTILLA_OK && (rc = p->wait.code) != FLOTILLA_OK && error != NULL)
             *error = p->error;
         p->unread = buf_bytes(&p->response);

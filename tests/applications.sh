@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the five applications of examples/python against a node.
+# Runs the applications of examples/python against a node.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=python-lib.sh
@@ -33,6 +33,10 @@ for i in 1 2; do
     start holder$i $apps/lock.py alive 0.2
     start worker$i $apps/work_queue.py work 0
 done
+
+case_of 'the rate limiter'
+run 0 python3 $apps/rate_limit.py ada 50
+says '10 of 50 allowed'
 
 case_of 'sessions'
 run 0 python3 $apps/sessions.py login ada

@@ -17,9 +17,11 @@ from .errors import (
     Aborted, AlreadyExists, ChangesMissed, Conflict, DeadlineExceeded, Error, InvalidArgument,
     LeaseExpired, ModeMismatch, NotFound, PermissionDenied, ResourceExhausted, TooLarge,
     Unavailable, Undetermined, CallFailed, OverBudget, Refused, ResultLost, StillWaiting,
+    NoHistory, SnapshotExpired, StampInFuture, StampTooOld,
 )
 from .lease import AsyncLease, Lease
 from .scan import Row, VersionedRow
+from .snapshot import AsyncSnapshot, Snapshot
 from .txn import AsyncTransaction, Transaction
 from .watch import AsyncWatch, Event, Watch
 
@@ -30,4 +32,5 @@ __all__ = [
     "InvalidArgument", "LeaseExpired", "ModeMismatch", "NotFound", "PermissionDenied",
     "ResourceExhausted", "TooLarge", "Unavailable", "Undetermined",
     "CallFailed", "OverBudget", "Refused", "ResultLost", "StillWaiting",
+    "AsyncSnapshot", "Snapshot", "NoHistory", "SnapshotExpired", "StampInFuture", "StampTooOld",
 ]

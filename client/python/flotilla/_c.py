@@ -10,7 +10,8 @@ from typing import Any
 
 OK, CANCELLED, RESOURCE_EXHAUSTED = 0, 1, 8
 OP_RAW_PUT, OP_GET, OP_DELETE, OP_CAS_PUT, OP_CAS_GET, OP_CAS_DELETE = range(6)
-OP_BATCH, OP_GET_TSO = 6, 7
+OP_BATCH, OP_GET_TSO, OP_SNAPSHOT, OP_SNAPSHOT_GET = 6, 7, 9, 10
+TTL_NEVER = 2**64 - 1
 CHECK_VERSION, CHECK_ABSENT, CHECK_EXISTS, CHECK_VALUE = range(4)
 WATCH_EVERY_CHANGE, WATCH_PREVIOUS, WATCH_KEY = 1, 2, 4
 EVENT_PUT, EVENT_DELETE, EVENT_EXPIRE = 1, 2, 3
@@ -125,6 +126,9 @@ FUNCTIONS: dict[str, list[Any]] = {
     "scan_reverse": _SCAN,
     "cas_scan": _SCAN,
     "cas_scan_reverse": _SCAN,
+    "snapshot_scan": [c_int, _OBJECT, u32, u64, POINTER(Range), c_bool, _NEW, _ERROR],
+    "history": [c_int, _OBJECT, u32, Bytes, u64, _NEW, _ERROR],
+    "history_next": [c_bool, _OBJECT, POINTER(Event), _ERROR],
     "scan_next": [c_bool, _OBJECT, POINTER(Row), _ERROR],
     "scan_ready": [c_bool, _OBJECT],
     "scan_close": [None, _OBJECT],
@@ -149,7 +153,9 @@ FUNCTIONS: dict[str, list[Any]] = {
     "txn_close": [None, _OBJECT],
     "txn_put": [c_int, _OBJECT, Bytes, Bytes, POINTER(Expiry), _ERROR],
     "txn_delete": [c_int, _OBJECT, Bytes, _ERROR],
-    "txn_add": [c_int, _OBJECT, Bytes, i64, _ERROR],
+    "txn_put_keeping": [c_int, _OBJECT, Bytes, Bytes, POINTER(Expiry), _ERROR],
+    "txn_add_expiring": [c_int, _OBJECT, Bytes, i64, POINTER(Expiry), c_bool, _ERROR],
+    "txn_expire": [c_int, _OBJECT, Bytes, POINTER(Expiry), _ERROR],
     "txn_touch": [c_int, _OBJECT, Bytes, u64, _ERROR],
     "txn_check": [c_int, _OBJECT, Bytes, c_int, u64, Bytes, _ERROR],
     "lease_expiry": [POINTER(Expiry), _OBJECT],

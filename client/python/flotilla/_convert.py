@@ -43,6 +43,10 @@ def integer(what: str, number: int, least: int = 0, most: int = 2**64 - 1) -> in
     return operator.index(number)
 
 
+def signed(what: str, number: int) -> int:
+    return integer(what, number, -2**63, 2**63 - 1)
+
+
 def milliseconds(what: str, seconds: float, most_ms: int = 2**32 - 1) -> int:
     """Rounds up and refuses 0, which selects a default in C."""
     if not seconds > 0:
@@ -50,6 +54,11 @@ def milliseconds(what: str, seconds: float, most_ms: int = 2**32 - 1) -> int:
     if seconds * 1000 > most_ms:
         raise ValueError(f"{what} must be at most {most_ms // 1000} seconds, not {seconds}")
     return math.ceil(seconds * 1000)
+
+
+def seconds_left(ttl_ms: int) -> float | None:
+    """Converts a result of flotilla_ttl()."""
+    return None if ttl_ms == 0 else math.inf if ttl_ms == _c.TTL_NEVER else ttl_ms / 1000
 
 
 def wait_ms(seconds: float | None) -> int:

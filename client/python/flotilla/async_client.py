@@ -4,21 +4,26 @@ import contextlib
 import json
 from collections.abc import Awaitable, Callable, Iterable
 from ctypes import POINTER, c_char_p, c_int64, c_size_t, c_uint64
+from datetime import datetime
 from typing import Any, TypeVar, overload
 
 from . import _c, _msgpack
 from ._c import lib
 from ._connect import Path, in_namespace, open_scope
-from ._convert import Data, binary, c_bytes, c_range, c_text, integer, milliseconds, take, wait_ms
+from ._convert import (
+    Data, binary, c_bytes, c_range, c_text, integer, milliseconds, seconds_left, signed, take,
+    wait_ms,
+)
 from ._engine import Steps, Task, waiting_for
 from ._handle import Scope, opening
 from ._keys import read_many, read_value, read_versioned, write_versioned
 from .batch import AsyncBatch
-from .errors import Refused
-from .lease import AnyLease, AsyncLease, c_expiry
-from .scan import ROWS, VERSIONED_ROWS, Row, Rows, VersionedRow
+from .errors import Conflict, Refused
+from .lease import AnyLease, AsyncLease, c_expiry, required_expiry
+from .scan import CHANGES, ROWS, VERSIONED_ROWS, Row, Rows, VersionedRow
+from .snapshot import AsyncSnapshot, take_stamp
 from .txn import AsyncTransaction
-from .watch import AsyncWatch
+from .watch import AsyncWatch, Event
 
 T = TypeVar("T")
 
@@ -102,10 +107,14 @@ class AsyncClient:
         return await read_many(self._scope, _c.OP_GET, keys)
 
     async def put(self, key: Data, value: Data, *, ttl: float | None = None,
-                  lease: AnyLease | None = None) -> None:
-        """In the mode txn, the key can expire after `ttl` seconds, or with a lease."""
-        if expiry := c_expiry(ttl, lease):
-            await self._on_key("put_expiring", key, binary("value", value), expiry, None)
+                  lease: AnyLease | None = None, keep: bool = False) -> None:
+        """In the mode txn, the key can expire after `ttl` seconds, or with a lease.
+
+        With `keep`, a key that exists keeps its expiry: `ttl` and `lease` are only for a new one.
+        """
+        if (expiry := c_expiry(ttl, lease)) or keep:
+            function = "put_keeping" if keep else "put_expiring"
+            await self._on_key(function, key, binary("value", value), expiry, None)
         else:
             op = self._op(_c.OP_RAW_PUT, key, value=c_bytes("value", value))
             await self._scope.run(waiting_for(op))
@@ -117,8 +126,13 @@ class AsyncClient:
         """Returns the value of a versioned key, and its version."""
         return await self._scope.run(read_versioned(self._op(_c.OP_CAS_GET, key)))
 
-    async def cas_put(self, key: Data, expected: int, value: Data) -> int:
-        """Writes if the version is `expected` (0: the key is absent). Returns the new version."""
+    async def cas_put(self, key: Data, expected: int, value: Data, *, ttl: float | None = None,
+                      lease: AnyLease | None = None, keep: bool = False) -> int:
+        """Puts if the version is `expected` (0: the key is absent). Returns the new version."""
+        if (expiry := c_expiry(ttl, lease)) or keep:
+            return await self._scope.run(_swap_expiring(
+                self._scope.db, self._scope.ns, binary("key", key), integer("expected", expected),
+                binary("value", value), expiry, bool(keep)))
         op = self._op(_c.OP_CAS_PUT, key, value=c_bytes("value", value),
                       expected=integer("expected", expected), want_current=True)
         return await self._scope.run(write_versioned(op))
@@ -174,11 +188,47 @@ class AsyncClient:
         """Returns a transaction for one `with` block. It is not retried."""
         return AsyncTransaction(self._scope)
 
-    async def increment(self, key: Data, delta: int = 1) -> int:
-        """Adds to a decimal number, and returns the sum. An absent key counts as 0."""
+    async def increment(self, key: Data, delta: int = 1, *, ttl: float | None = None,
+                        lease: AnyLease | None = None, keep: bool = False) -> int:
+        """Adds to a decimal number, and returns the sum. An absent key counts as 0.
+
+        The key keeps its expiry, unless `ttl` or `lease` give it another; with `keep`, they do so
+        only if it is new.
+        """
         total = c_int64()
-        await self._on_key("increment", key, integer("delta", delta, -2**63, 2**63 - 1), total)
+        await self._on_key("increment_expiring", key, signed("delta", delta), c_expiry(ttl, lease),
+                           bool(keep), total)
         return total.value
+
+    async def ttl(self, key: Data) -> float | None:
+        """Returns the seconds that a key or its lease has left. inf: no end; None: no such key."""
+        left_ms = c_uint64()
+        await self._on_key("ttl", key, left_ms)
+        return seconds_left(left_ms.value)
+
+    async def expire(self, key: Data, ttl: float | None = None, *,
+                     lease: AnyLease | None = None) -> None:
+        """Sets a key's expiry, also to an earlier time. Raises NotFound if the key is absent."""
+        await self._on_key("expire", key, required_expiry(ttl, lease), None)
+
+    async def persist(self, key: Data) -> None:
+        """Removes a key's expiry or lease. Raises NotFound if the key is absent."""
+        await self._on_key("expire", key, None, None)
+
+    @opening
+    async def snapshot(self, *, at: int | datetime | None = None,
+                       ago: float | None = None) -> AsyncSnapshot:
+        """Returns the keys as they are now, `ago` seconds ago, or `at` a stamp or time.
+
+        The namespace must keep a history. Its reads never conflict with writers.
+        """
+        stamp = await self._scope.run(take_stamp(self._scope.ns, at, ago))
+        return AsyncSnapshot(self._scope, stamp)
+
+    def history(self, key: Data, *, limit: int | None = None) -> Rows[Event]:
+        """Lists the changes of a key within the namespace's history, the newest first."""
+        return Rows(self._scope, CHANGES, limit, lib.flotilla_history, c_bytes("key", key),
+                    integer("limit", limit or 0))
 
     async def call(self, procedure: str, /, *arguments: object, home: Data = b"",
                    timeout: float | None = None, text: bool = False) -> Any:
@@ -284,6 +334,16 @@ class AsyncClient:
         deleted = c_uint64()
         await self._scope.wait(function, self._scope.ns, keys, deleted)
         return deleted.value
+
+
+def _swap_expiring(*arguments: object) -> Steps[int]:
+    version, current = c_uint64(), _c.Value()
+    try:
+        yield Task("cas_put_expiring", *arguments, version, current)
+    except Conflict as conflict:
+        conflict.value, conflict.version = take(current)
+        raise
+    return version.value
 
 
 @opening

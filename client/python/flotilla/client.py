@@ -1,6 +1,6 @@
 """The blocking client. Its calls are those of AsyncClient, on an engine with a thread."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import TypeVar
 
 from ._connect import Path, open_scope
@@ -8,7 +8,8 @@ from ._thread import ThreadEngine, blocking, finish, forwarded, returning
 from .async_client import AsyncClient
 from .batch import Batch
 from .lease import Lease
-from .scan import Row, Rows, VersionedRow, iterate
+from .scan import iterate_events, iterate_rows, iterate_versioned_rows
+from .snapshot import Snapshot
 from .txn import Transaction
 from .watch import Watch
 
@@ -29,10 +30,6 @@ def connect(endpoint: str | None = None, *, namespace: str = "default", timeout:
 
 def _client(client: AsyncClient) -> "Client":
     return Client(client)
-
-
-_rows: Callable[[Rows[Row]], Iterator[Row]] = iterate
-_versioned_rows: Callable[[Rows[VersionedRow]], Iterator[VersionedRow]] = iterate
 
 
 class Client:
@@ -68,8 +65,8 @@ class Client:
     def batch(self) -> Batch:
         return Batch(self._async._scope)
 
-    scan = returning(_rows, forwarded(AsyncClient.scan))
-    cas_scan = returning(_versioned_rows, forwarded(AsyncClient.cas_scan))
+    scan = returning(iterate_rows, forwarded(AsyncClient.scan))
+    cas_scan = returning(iterate_versioned_rows, forwarded(AsyncClient.cas_scan))
     delete_range = blocking(AsyncClient.delete_range)
     cas_delete_range = blocking(AsyncClient.cas_delete_range)
 
@@ -83,6 +80,11 @@ class Client:
 
     begin = returning(Transaction, forwarded(AsyncClient.begin))
     increment = blocking(AsyncClient.increment)
+    ttl = blocking(AsyncClient.ttl)
+    expire = blocking(AsyncClient.expire)
+    persist = blocking(AsyncClient.persist)
+    snapshot = returning(Snapshot, blocking(AsyncClient.snapshot))
+    history = returning(iterate_events, forwarded(AsyncClient.history))
     call = blocking(AsyncClient.call)
     lease = returning(Lease, blocking(AsyncClient.lease))
     lock = returning(Lease, blocking(AsyncClient.lock))

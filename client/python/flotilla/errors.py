@@ -44,7 +44,7 @@ class ModeMismatch(Error):
 
 
 class NotFound(Error):
-    """There is no such namespace, or no versioned key to delete."""
+    """There is no such namespace, or no key to delete by its version or to give an expiry."""
 
 
 class AlreadyExists(Error):
@@ -69,6 +69,22 @@ class LeaseExpired(Error):
 
 class ChangesMissed(Error):
     """The cluster no longer has the changes that a watch needs. Watch anew, and read all keys."""
+
+
+class NoHistory(Error):
+    """The namespace keeps no history, which snapshots need."""
+
+
+class StampTooOld(Error):
+    """The history of the namespace does not reach back to the stamp."""
+
+
+class StampInFuture(InvalidArgument):
+    """The stamp of a snapshot is ahead of the cluster's clocks."""
+
+
+class SnapshotExpired(Error):
+    """The snapshot has become older than the history of its namespace."""
 
 
 class Refused(Error):
@@ -109,10 +125,14 @@ _BY_CODE: dict[str, type[Error]] = {
     "MARK_IN_FUTURE": InvalidArgument,
     "MARK_TOO_OLD": ChangesMissed,
     "MODE_MISMATCH": ModeMismatch,
+    "NO_HISTORY": NoHistory,
     "NOT_FOUND": NotFound,
     "PERMISSION_DENIED": PermissionDenied,
     "RESOURCE_EXHAUSTED": ResourceExhausted,
     "RESULT_LOST": ResultLost,
+    "SNAPSHOT_EXPIRED": SnapshotExpired,
+    "STAMP_IN_FUTURE": StampInFuture,
+    "STAMP_TOO_OLD": StampTooOld,
     "TOO_LARGE": TooLarge,
 }
 _BY_CLASS = (Error, Unavailable, Unavailable, Error, Undetermined)  # enum flotilla_class

@@ -102,3 +102,9 @@ def c_expiry(ttl: float | None, lease: AnyLease | None) -> _c.Expiry | None:
     if ttl is not None:
         raise ValueError("a key has either a ttl or a lease, not both")
     return _c.Expiry(0, c_bytes("lease", lease.key), lease.token)
+
+
+def required_expiry(ttl: float | None, lease: AnyLease | None) -> _c.Expiry:
+    if expiry := c_expiry(ttl, lease):
+        return expiry
+    raise TypeError("expire() takes a ttl or a lease; persist() removes them")

@@ -10,6 +10,7 @@ from ._engine import Steps, Task
 from ._handle import Object, Scope
 from ._thread import finish
 from .errors import error_of
+from .watch import Event, event_of
 
 R = TypeVar("R")
 
@@ -35,6 +36,7 @@ class RowKind(Generic[R]):
 ROWS = RowKind("scan_next", _c.Row, lambda c: Row(copy(c.key), copy(c.value)))
 VERSIONED_ROWS = RowKind(
     "scan_next", _c.Row, lambda c: VersionedRow(copy(c.key), copy(c.value), c.version))
+CHANGES = RowKind("history_next", _c.Event, event_of)
 
 
 class Rows(AsyncIterator[R]):
@@ -78,3 +80,9 @@ class Rows(AsyncIterator[R]):
 def iterate(rows: Rows[R]) -> Iterator[R]:
     while bool(rows._page) or finish(rows._fill()):
         yield rows._page.pop()
+
+
+# returning() needs the type of the rows.
+iterate_rows: Callable[[Rows[Row]], Iterator[Row]] = iterate
+iterate_versioned_rows: Callable[[Rows[VersionedRow]], Iterator[VersionedRow]] = iterate
+iterate_events: Callable[[Rows[Event]], Iterator[Event]] = iterate

@@ -1,17 +1,20 @@
 """Transactions."""
 
-from collections.abc import Awaitable, Callable, Coroutine
-from ctypes import POINTER, c_size_t
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from ctypes import POINTER, c_size_t, c_uint64
 from typing import TypeVar
 
 from . import _c
 from ._c import lib
-from ._convert import Data, binary, c_bytes, c_range, copy, integer, milliseconds, value_of
+from ._convert import (
+    Data, binary, c_bytes, c_range, copy, integer, key_list, milliseconds, seconds_left, signed,
+    value_of,
+)
 from ._engine import Steps, Task
 from ._handle import Object, Scope
 from ._thread import blocking, finish, forwarded
 from .errors import checked
-from .lease import AnyLease, c_expiry
+from .lease import AnyLease, c_expiry, required_expiry
 from .scan import Row
 
 T = TypeVar("T")
@@ -52,6 +55,23 @@ class AsyncTransaction:
 
         return await self._object.run(read())
 
+    async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Reads many keys concurrently. Returns their values in order."""
+        wanted = [c_bytes("key", key) for key in key_list(keys)]
+        array, items = (_c.Bytes * len(wanted))(*wanted), (_c.Item * len(wanted))()
+
+        def read() -> Steps[list[bytes | None]]:
+            yield Task("txn_get_many", self._object.address, array, len(wanted), items)
+            return [value_of(item) for item in items]
+
+        return await self._object.run(read())
+
+    async def ttl(self, key: Data) -> float | None:
+        """Returns the seconds that a key or its lease has left. inf: no end; None: no such key."""
+        left_ms = c_uint64()
+        await self._object.wait("txn_ttl", binary("key", key), left_ms)
+        return seconds_left(left_ms.value)
+
     async def scan(self, prefix: Data = b"", *, start: Data = b"", end: Data | None = None,
                    limit: int | None = None, reverse: bool = False) -> list[Row]:
         """A key that another client adds to the part that was read aborts the commit too."""
@@ -64,15 +84,27 @@ class AsyncTransaction:
         return [] if limit == 0 else await self._object.run(read())
 
     def put(self, key: Data, value: Data, *, ttl: float | None = None,
-            lease: AnyLease | None = None) -> None:
-        self._call(lib.flotilla_txn_put, key, c_bytes("value", value), c_expiry(ttl, lease))
+            lease: AnyLease | None = None, keep: bool = False) -> None:
+        """With `keep`, a key that exists keeps its expiry: `ttl` and `lease` are for a new one."""
+        function = lib.flotilla_txn_put_keeping if keep else lib.flotilla_txn_put
+        self._call(function, key, c_bytes("value", value), c_expiry(ttl, lease))
 
     def delete(self, key: Data) -> None:
         self._call(lib.flotilla_txn_delete, key)
 
-    def add(self, key: Data, delta: int) -> None:
-        """Adds to a decimal number without reading it, so concurrent additions do not conflict."""
-        self._call(lib.flotilla_txn_add, key, integer("delta", delta, -2**63, 2**63 - 1))
+    def add(self, key: Data, delta: int, *, ttl: float | None = None,
+            lease: AnyLease | None = None, keep: bool = False) -> None:
+        """Like increment(), without reading the number, so concurrent additions do not conflict."""
+        self._call(lib.flotilla_txn_add_expiring, key, signed("delta", delta),
+                   c_expiry(ttl, lease), keep)
+
+    def expire(self, key: Data, ttl: float | None = None, *, lease: AnyLease | None = None) -> None:
+        """Sets a key's expiry, also an earlier one. The commit raises NotFound if it is absent."""
+        self._call(lib.flotilla_txn_expire, key, required_expiry(ttl, lease))
+
+    def persist(self, key: Data) -> None:
+        """Removes a key's expiry or lease. The commit raises NotFound if the key is absent."""
+        self._call(lib.flotilla_txn_expire, key, None)
 
     def touch(self, key: Data, ttl: float) -> None:
         """Extends the life of a key to `ttl` seconds after the commit."""
@@ -141,10 +173,14 @@ class Transaction:
 
     get = blocking(AsyncTransaction.get)
     cas_get = blocking(AsyncTransaction.cas_get)
+    get_many = blocking(AsyncTransaction.get_many)
+    ttl = blocking(AsyncTransaction.ttl)
     scan = blocking(AsyncTransaction.scan)
     put = forwarded(AsyncTransaction.put)
     delete = forwarded(AsyncTransaction.delete)
     add = forwarded(AsyncTransaction.add)
+    expire = forwarded(AsyncTransaction.expire)
+    persist = forwarded(AsyncTransaction.persist)
     touch = forwarded(AsyncTransaction.touch)
     check = forwarded(AsyncTransaction.check)
     check_lease = forwarded(AsyncTransaction.check_lease)

@@ -25,7 +25,7 @@ class Declarations(unittest.TestCase):
         facts = []
         for name, item in vars(_c).items():
             if isinstance(item, int):
-                facts.append(f"FLOTILLA_{name} == {item}")
+                facts.append(f"FLOTILLA_{name} == {item}u")
             elif hasattr(item, "_fields_"):
                 struct = f"struct flotilla_{name.lower()}"
                 facts.append(f"sizeof({struct}) == {ctypes.sizeof(item)}")

@@ -43,7 +43,7 @@ class Calls(Case):
             if name.startswith("Async"):
                 calls = [{call for call in dir(getattr(flotilla, kind)) if call[0] != "_"}
                          for kind in (name, name.removeprefix("Async"))]
-                self.assertEqual(calls[0] - {"mark"}, calls[1] - {"mark", "stamp"})
+                self.assertEqual(calls[0], calls[1] - {"mark"})
 
     async def test_keys_batches_and_scans(self) -> None:
         async with self.db.batch() as batch:

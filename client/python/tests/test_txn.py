@@ -1,6 +1,7 @@
 """Transactions, expiry, leases, locks and watches."""
 
 import gc
+import math
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -67,6 +68,72 @@ class Transactions(fixture.Case):
             tx.check("k", value="")
             tx.delete("k")
         self.assertEqual(self.db.get("k"), b"new")
+
+    def test_ten_thousand_keys(self) -> None:
+        keys = [b"%064d" % i for i in range(10000)]
+        with self.db.begin() as tx:
+            self.assertEqual(tx.get_many(keys), [None] * 10000)
+            for key in keys:
+                tx.put(key, key[-4:])
+        with self.db.begin() as tx:
+            tx.put(keys[1], "")
+            self.assertEqual(tx.get_many([keys[2], keys[1], "none"]), [b"0002", b"", None])
+            self.assertEqual(tx.get_many([]), [])
+            self.assertRaises(TypeError, tx.get_many, "one key")
+
+    def test_get_many_is_validated(self) -> None:
+        with self.assertRaises(flotilla.Aborted), self.db.begin() as tx:
+            tx.get_many(["a", "b"])
+            self.db.put("b", "v")
+
+
+class Expiry(fixture.Case):
+    def lasts(self, key: str, seconds: float) -> None:
+        self.assertAlmostEqual(self.db.ttl(key) or 0, seconds, delta=PATIENCE)
+
+    def test_read_shorten_keep_and_remove(self) -> None:
+        self.assertIsNone(self.db.ttl("k"))
+        self.assertRaises(flotilla.NotFound, self.db.expire, "k", 1)
+        self.db.put("k", "v", ttl=9000)
+        self.lasts("k", 9000)
+        self.db.expire("k", 1000)
+        self.db.put("k", "new", keep=True)
+        self.lasts("k", 1000)
+        self.assertRaisesRegex(TypeError, "persist", self.db.expire, "k")
+        self.db.persist("k")
+        self.assertEqual((self.db.get("k"), self.db.ttl("k")), (b"new", math.inf))
+        with self.db.lease(500) as lease:
+            self.db.expire("k", lease=lease)
+            self.lasts("k", 500)
+
+    def test_a_counter_gets_its_ttl_always_or_only_if_new(self) -> None:
+        self.assertEqual(self.db.increment("n", ttl=1000, keep=True), 1)
+        self.assertEqual(self.db.increment("n", ttl=9000, keep=True), 2)
+        self.assertEqual(self.db.increment("n"), 3)
+        self.lasts("n", 1000)
+        self.db.increment("n", ttl=5000)
+        self.lasts("n", 5000)
+
+    def test_cas_put(self) -> None:
+        version = self.db.cas_put("k", 0, "ada", ttl=1000)
+        with self.assertRaises(flotilla.Conflict) as caught:
+            self.db.cas_put("k", 0, "bob", ttl=9000)
+        self.assertEqual((caught.exception.value, caught.exception.version), (b"ada", version))
+        self.assertGreater(self.db.cas_put("k", version, "eve", keep=True), version)
+        self.lasts("k", 1000)
+
+    def test_in_a_transaction(self) -> None:
+        for key in "abcd":
+            self.db.put(key, "1", ttl=9000)
+        with self.db.begin() as tx:
+            tx.expire("a", 1000)
+            tx.persist("b")
+            tx.put("c", "2", ttl=1000, keep=True)
+            tx.add("d", 1, ttl=1000, keep=True)
+            tx.add("e", 1, ttl=2000, keep=True)
+            self.assertEqual([tx.ttl(key) for key in "abz"], [1000, math.inf, None])
+        for key, seconds in dict(a=1000, c=9000, d=9000, e=2000).items():
+            self.lasts(key, seconds)
 
 
 class Leases(fixture.Case):
