@@ -96,7 +96,12 @@ static void fuzz_mode(struct bytes in)
     FUZZ_CHECK(again.kind == m.kind && again.merges == m.merges &&
                again.slots.buckets == m.slots.buckets && again.slots.bits == m.slots.bits);
     FUZZ_CHECK(mode_put_stored(&m, function, &stored) == ERR_OK);
-    FUZZ_CHECK(m.kind == MODE_UNKNOWN || function.len == 0 || bytes_equal(buf_bytes(&stored), in));
+    FUZZ_CHECK(m.kind == MODE_UNKNOWN || function.len == 0 || m.history_s != 0 ||
+               bytes_equal(buf_bytes(&stored), in));
+    again = mode_parse_stored(buf_bytes(&stored), &function);
+    FUZZ_CHECK(m.history_s <= m.retention_s &&
+               (m.history_since == 0 ||
+                (again.history_s == m.history_s && again.history_since == m.history_since)));
     buf_free(&stored);
 }
 

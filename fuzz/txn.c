@@ -1,5 +1,7 @@
 /* Rows and steps of transactional namespaces. The input is a list of steps, each with its length in one byte before it.
  * They are applied in one batch, and again in a batch each that keeps no values. Both must give the same rows. */
+#include <inttypes.h>
+
 #include "fuzz.h"
 
 #include "base/codec.h"
@@ -9,7 +11,7 @@
 #include "txn/batch.h"
 
 struct key {
-    struct buf name, rows[2]; /* by `is_side` */
+    struct buf history, name, rows[2]; /* by `is_side` */
     uint64_t version;
 };
 
@@ -42,11 +44,24 @@ static err_t write_row(void *keys, const struct txn_stored *row, struct err *e)
     return buf_append(&key->rows[row->is_side], row->bytes);
 }
 
+/* Notes the key's history as one string. */
+static err_t keep_row(void *keys, const struct txn_stored *row, const struct txn_row *next,
+                      struct err *e)
+{
+    struct key *key = key_of(keys, row->key);
+    struct txn_row kept;
+    (void)e;
+    FUZZ_CHECK(txn_row_decode(row->version, row->bytes, &kept) && next->ordinal != 0);
+    must_printf(&key->history, "%" PRIu64 ".%" PRIu64, next->committed, next->ordinal);
+    return buf_append(&key->history, row->bytes);
+}
+
 static void compare(const struct key *a, const struct key *b)
 {
     struct txn_row row = { 0 };
     struct txn_side side = { 0 };
     FUZZ_CHECK(a->version == b->version);
+    FUZZ_CHECK(bytes_equal(buf_bytes(&a->history), buf_bytes(&b->history)));
     for (int i = 0; i < 2; i++)
         FUZZ_CHECK(bytes_equal(buf_bytes(&a->rows[i]), buf_bytes(&b->rows[i])));
     FUZZ_CHECK(a->version == 0 || txn_row_decode(a->version, buf_bytes(&a->rows[0]), &row));
@@ -59,6 +74,7 @@ static void free_keys(struct map *keys)
     map_for_each(entry, keys) {
         struct key *key = entry->value;
         buf_free(&key->name);
+        buf_free(&key->history);
         buf_free(&key->rows[0]);
         buf_free(&key->rows[1]);
         free(key);
@@ -70,9 +86,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     struct map keys[2] = { 0 };
     struct txn_batch *whole =
-        txn_batch_new((struct txn_rows){ read_row, write_row, &keys[0] }, 0, SIZE_MAX);
+        txn_batch_new((struct txn_rows){ read_row, write_row, keep_row, &keys[0] }, 0, SIZE_MAX);
     struct txn_batch *single =
-        txn_batch_new((struct txn_rows){ read_row, write_row, &keys[1] }, 0, 0);
+        txn_batch_new((struct txn_rows){ read_row, write_row, keep_row, &keys[1] }, 0, 0);
     struct bytes in = bytes_from(data, len), step, first, last;
     struct txn_side side;
     uint8_t size;

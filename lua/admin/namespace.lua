@@ -9,14 +9,54 @@ local SLOTS = { ['1'] = '+0', ['2'] = '+1', ['4'] = '+2', ['8'] = '+3', ['16'] =
 
 local UNIT_S = { s = 1, m = 60, h = 3600, d = 86400 }
 
+local RETENTION_S = 600
+
+--- Returns the seconds of a duration such as 90s; nil: it is none.
+---@param text string
+---@return number?
+local function seconds(text)
+  local count, unit = text:match '^([1-9]%d*)([smhd])$'
+  return count and tonumber(count) * UNIT_S[unit]
+end
+
+local BAD_HISTORY = '--history is a duration such as 90s, 10m, 2h or 1d, or 0 for none'
+
+--- Returns the seconds of a history; nil: the text is not valid.
+---@param text string
+---@return number?
+local function history_seconds(text)
+  return text:match '^0[smhd]?$' and 0 or seconds(text)
+end
+
 --- Returns the mode of a txn namespace.
 ---@param cli kv.Cli
----@param retention string
+---@param given table
 ---@return string
-local function txn_mode(cli, retention)
-  local count, unit = retention:match '^([1-9]%d*)([smhd])$'
-  if not count then cli.usage '--retention is a duration such as 90s, 10m, 2h or 1d' end
-  return ('txn:%.0f'):format(tonumber(count) * UNIT_S[unit])
+local function txn_mode(cli, given)
+  local history = history_seconds(given.history or '0')
+  if not history then cli.usage(BAD_HISTORY) end
+  local retention = math.max(RETENTION_S, history or 0)
+  if given.retention then retention = seconds(given.retention) or cli.usage '--retention is a duration such as 90s, 10m, 2h or 1d' end
+  if history > retention then cli.usage '--history is at most --retention: raise that, or leave it out' end
+  return (history > 0 and 'txn:%.0f+%.0f' or 'txn:%.0f'):format(retention, history)
+end
+
+--- Returns the function that does `namespace.alter`, or only checks it.
+---@param is_dry_run boolean
+---@return fun(arguments: table, host: kv.Host): table
+local function alter(is_dry_run)
+  return function(arguments, host)
+    local replicas = arguments.replicas and { name = arguments.name, replicas = arguments.replicas }
+    if not replicas and not arguments.history then error('INVALID_ARGUMENT: nothing to change: give --replicas or --history', 0) end
+    local history_s = arguments.history and (history_seconds(arguments.history) or error('INVALID_ARGUMENT: ' .. BAD_HISTORY, 0))
+    if history_s then
+      if replicas then host.call('namespace.try', replicas) end -- so that a refusal changes neither
+      host.call('namespace.history', { name = arguments.name, history_s = history_s, dry_run = is_dry_run })
+    end
+    local result = replicas and host.call(is_dry_run and 'namespace.try' or 'namespace.alter', replicas) or { name = arguments.name }
+    result.history_s = history_s
+    return result
+  end
 end
 
 --- Runs `namespace create`.
@@ -33,11 +73,13 @@ local function create(cli, given)
   if given.merge and mode ~= 'eventual' then cli.usage '--merge requires --mode eventual' end
   if given.shard_by and not has_buckets then cli.usage '--shard-by requires --mode hash or --mode assertion' end
   if given.retention and mode ~= 'txn' then cli.usage '--retention requires --mode txn' end
-  if mode == 'txn' then mode = txn_mode(cli, given.retention or '10m') end
+  if given.history and mode ~= 'txn' then cli.usage '--history requires --mode txn' end
+  if mode == 'txn' then mode = txn_mode(cli, given) end
   if has_buckets then mode = ('%s:%s%s'):format(mode, given.buckets or '64', SLOTS[given.slots] or '') end
   if not file and not given.replicas then
     local id = cli.create_namespace(given.name, mode)
-    return cli.show(cli.record('id name mode', { id = id, name = given.name, mode = (mode:gsub('%+%d$', '')) }))
+    local history_s = tonumber(mode:match '^txn:%d+%+(%d+)$')
+    return cli.show(cli.record('id name mode history_s', { id = id, name = given.name, mode = mode:match '^[^+]*', history_s = history_s }))
   end
   local arguments, kind = { name = given.name, mode = mode, replicas = given.replicas }, given.merge and 'merge' or 'shard'
   arguments[kind] = file and cli.read_function(kind, file)
@@ -68,7 +110,10 @@ end
 ---@param cli kv.Cli
 local function list(cli)
   local rows = {}
-  for i, ns in ipairs(cli.call 'namespace.list') do rows[i] = cli.record('id name mode replicas restoring', ns) end
+  for i, ns in ipairs(cli.call 'namespace.list') do
+    if ns.history_s then ns.restoring = ns.restoring or false end -- so that its column keeps its place
+    rows[i] = cli.record('id name mode replicas restoring history_s', ns)
+  end
   cli.show_rows(rows)
 end
 
@@ -102,7 +147,8 @@ return {
     args = {
       { name = 'name', type = 'string', required = true, doc = 'what it is called' },
       { name = 'mode', type = 'string', default = 'strong',
-        doc = 'strong, txn:600 (a retention of 600 s), eventual, hash:64 (64 buckets), or assertion:64 (64 shards)' },
+        doc = 'strong, txn:600 (a retention of 600 s), txn:600+60 (and a history of 60 s), eventual, '
+          .. 'hash:64 (64 buckets), or assertion:64 (64 shards)' },
       { name = 'merge', type = 'string', default = '', doc = 'for mode eventual: a Lua function that merges two values' },
       { name = 'shard', type = 'string', default = '', doc = 'with hash and assertion: a Lua function that chooses the bucket' },
       { name = 'replicas', type = 'integer', min = 1, max = 9, doc = 'number of replicas; default: repair.replicas' },
@@ -120,7 +166,9 @@ The command exits with 1 if the name is taken.
             .. 'hash: keys and values, spread evenly over all regions; eventual: keys and values that '
             .. 'can be written without a quorum; assertion: signed assertions (flotilla assert)' },
         { name = 'retention', argument = 'TIME',
-          doc = 'txn mode: how long deletes are remembered, and so how far back a watch can begin (default: 10m)' },
+          doc = 'txn mode: how long deletes are remembered, and so how far back a watch can begin (default: 10m, or the history)' },
+        { name = 'history', argument = 'TIME',
+          doc = 'txn mode: how long replaced values are kept, for snapshots and `kv history`; at most the retention (default: none)' },
         { name = 'merge', argument = 'FUNCTION',
           doc = 'eventual mode: how concurrent values of a key are merged: max, min, union, counts, or a Lua file '
             .. '(default: the last write wins)' },
@@ -139,6 +187,7 @@ The command exits with 1 if the name is taken.
         'flotilla -n orders kv put 1 apples',
         'flotilla namespace create accounts --replicas 5',
         'flotilla namespace create bank --mode txn',
+        'flotilla namespace create reports --mode txn --history 5m',
         'flotilla namespace create events --mode hash --buckets 64',
         'flotilla namespace create carts --mode eventual',
         'flotilla namespace create scores --mode eventual --merge max',
@@ -148,20 +197,28 @@ The command exits with 1 if the name is taken.
     },
   },
   {
-    name = 'namespace.alter', doc = 'Sets how many replicas a namespace has.', example = 'namespace.alter name=orders replicas=5',
+    name = 'namespace.alter', doc = 'Sets the replicas or the history of a namespace.',
+    example = 'namespace.alter name=orders replicas=5',
     args = {
-      name, { name = 'replicas', type = 'integer', required = true, min = 0, max = 9, doc = 'number of replicas; 0: use repair.replicas' },
+      name, { name = 'replicas', type = 'integer', min = 0, max = 9, doc = 'number of replicas; 0: use repair.replicas' },
       dry_run.argument,
+      { name = 'history', type = 'string', doc = 'for mode txn: how long replaced values are kept, such as 5m; 0: not at all' },
     },
-    run = dry_run.either('namespace.alter', function(arguments, host) return host.call('namespace.try', arguments) end),
+    run = dry_run.either(alter(false), alter(true)),
     command = {
-      arguments = 'NAME', summary = 'change how many replicas a namespace has',
-      detail = 'Replicas are added and removed in the background: `region check` names the regions that still lack some.\n',
+      arguments = 'NAME', summary = 'change the replicas or the history of a namespace',
+      detail = [[
+Replicas are added and removed in the background: `region check` names the regions that still lack some.
+A history begins when it is turned on, and all nodes know of it within a second. A longer one fills up over time.
+]],
       options = {
         { name = 'replicas', argument = 'N',
           doc = 'how many stores have a copy of each key: 1 to 9, or 0 for repair.replicas of the config' },
+        { name = 'history', argument = 'TIME',
+          doc = 'txn mode: how long replaced values are kept, for snapshots and `kv history`; at most the retention, or 0 for none' },
         dry_run.option,
       },
+      examples = { 'flotilla namespace alter orders --replicas 5', 'flotilla namespace alter bank --history 5m' },
     },
   },
   {

@@ -1,7 +1,9 @@
 #include "base/mode.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hlc.h"
 #include "base/units.h"
 
 static const struct {
@@ -48,6 +50,18 @@ struct mode mode_make_txn(uint32_t retention_s)
     return m;
 }
 
+/* A longer history does not bring back what the shorter one has lost. */
+struct mode mode_with_history(const struct mode *old, uint32_t history_s, uint64_t stamp)
+{
+    struct mode m = mode_make_txn(old->retention_s);
+    uint64_t kept = hlc_pack(old->history_s * UINT64_C(1000), 0), next = old->history_since + 1;
+    m.history_s = history_s;
+    m.history_since = stamp > kept && stamp - kept > next ? stamp - kept : next;
+    if (history_s != 0)
+        snprintf(m.text, sizeof m.text, "txn:%u+%u", m.retention_s, history_s);
+    return m;
+}
+
 /* Cuts `text` before the first `separator`, and sets `rest` to what follows that. False: there is none. */
 static bool cut_at(struct bytes *text, char separator, struct bytes *rest)
 {
@@ -64,7 +78,7 @@ struct mode mode_parse(struct bytes text)
 {
     struct mode m = { 0 };
     struct bytes number = { 0 }, suffix = { 0 };
-    uint64_t buckets = 0, bits = 0, retention_s = 0;
+    uint64_t buckets = 0, bits = 0, retention_s = 0, history_s = 0;
     if (text.len > 0)
         memcpy(m.text, text.data, text.len < sizeof m.text ? text.len : sizeof m.text - 1);
     bool is_valid = text.len < sizeof m.text;
@@ -76,8 +90,10 @@ struct mode mode_parse(struct bytes text)
                    (!has_suffix || units_decimal(suffix, &bits)) && bits <= SLOTS_BITS_MAX &&
                    buckets >= 1 && buckets <= kinds[kind].slots_max >> bits;
     else if (kind == MODE_TXN)
-        is_valid = is_valid && !has_suffix && units_decimal(number, &retention_s) &&
-                   retention_s >= 1 && retention_s <= MODE_RETENTION_MAX_S;
+        is_valid = is_valid && units_decimal(number, &retention_s) && retention_s >= 1 &&
+                   retention_s <= MODE_RETENTION_MAX_S &&
+                   (!has_suffix || (units_decimal(suffix, &history_s) && history_s >= 1 &&
+                                    history_s <= retention_s));
     else
         is_valid = !has_number && has_suffix == merges;
     if (is_valid) {
@@ -86,23 +102,40 @@ struct mode mode_parse(struct bytes text)
         m.merges = merges;
         m.retention_s = (uint32_t)retention_s;
     }
-    return m;
+    return is_valid && history_s != 0 ? mode_with_history(&m, (uint32_t)history_s, 0) : m;
 }
 
 struct bytes mode_shown(const struct mode *mode)
 {
-    return bytes_from(mode->text, strcspn(mode->text, mode->slots.buckets != 0 ? "+" : ""));
+    return bytes_from(
+        mode->text,
+        strcspn(mode->text, mode->slots.buckets != 0 || mode->history_s != 0 ? "+" : ""));
 }
 
 struct mode mode_parse_stored(struct bytes stored, struct bytes *function)
 {
+    struct bytes first, second;
+    uint64_t history_s, since;
     if (!cut_at(&stored, '\n', function))
         *function = BYTES("");
-    return mode_parse(stored);
+    struct mode m = mode_parse(stored);
+    first = *function;
+    if ((m.kind != MODE_TXN && m.kind != MODE_DROPPED) || !cut_at(&first, ' ', &second) ||
+        !units_decimal(first, &history_s) || history_s > m.retention_s ||
+        !units_decimal(second, &since) || since == 0)
+        return m;
+    *function = BYTES("");
+    if (m.kind == MODE_TXN)
+        m = mode_with_history(&m, (uint32_t)history_s, 0);
+    m.history_since = since;
+    return m;
 }
 
 err_t mode_put_stored(const struct mode *mode, struct bytes function, struct buf *ret)
 {
+    if (mode->history_since != 0 && function.len == 0)
+        return buf_printf(ret, "%.*s\n%u %" PRIu64, (int)mode_shown(mode).len, mode->text,
+                          mode->history_s, mode->history_since);
     err_t rc = buf_printf(ret, "%s%s", mode->text, function.len > 0 ? "\n" : "");
     return rc == ERR_OK ? buf_append(ret, function) : rc;
 }

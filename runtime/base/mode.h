@@ -2,8 +2,11 @@
  *
  *   "strong"   "eventual"   "eventual+merge"   "hash:64"   "hash:64+4"   "assertion:64"   "assertion:64+4"   "txn:600"
  *
- * The numbers are the buckets, and the bits of their slots (slots.h), or the retention. Where a mode is stored, a
- * newline and the Lua source of the namespace's merge or shard function may follow it. */
+ *   "txn:600+300"
+ *
+ * The numbers are the buckets, and the bits of their slots (slots.h), or the retention and the history. Where a mode is
+ * stored, a newline and the Lua source of the namespace's merge or shard function may follow it. A history is stored in
+ * that place, which older gateways ignore: "txn:600", a newline, `history_s`, a space, `history_since`. */
 #pragma once
 
 #include "base/slots.h"
@@ -33,7 +36,11 @@ struct mode {
     struct slots slots;   /* {0}: the kind has no buckets */
     bool merges;          /* eventual, with a merge function */
     uint32_t retention_s; /* txn: for how long tombstones stay */
-    char text[24];        /* as it was parsed, perhaps cut off; only for output */
+    uint32_t history_s;   /* txn: for how long replaced rows stay; at most the retention */
+    /* A stamp before which there is no history. It grows with each change of `history_s`. 0: the namespace has never
+     * had one. Dropped namespaces keep it. */
+    uint64_t history_since;
+    char text[24]; /* as it was parsed, perhaps cut off; only for output */
 };
 
 /* Returns the kind that has exactly this name, such as "hash". */
@@ -43,9 +50,12 @@ bool mode_kind_has_buckets(enum mode_kind kind);
 /* Returns a mode with its text. Limits are not checked. */
 struct mode mode_make(enum mode_kind kind, struct slots slots, bool merges);
 struct mode mode_make_txn(uint32_t retention_s);
+/* Returns the mode of a txn namespace whose history is set at `stamp`; 0: when it is created. */
+struct mode mode_with_history(const struct mode *old, uint32_t history_s, uint64_t stamp);
 /* Parses the text of a mode. If the kind is MODE_UNKNOWN, only `text` is set. */
 struct mode mode_parse(struct bytes text);
-/* Returns a mode as programs know it: "hash:64" for "hash:64+4". The result points into `mode`. */
+/* Returns a mode as programs know it: "hash:64" for "hash:64+4", "txn:600" for "txn:600+300".
+ * The result points into `mode`. */
 struct bytes mode_shown(const struct mode *mode);
 
 /* Parses a stored mode. `function` points into `stored`; empty: there is none. */

@@ -8,15 +8,16 @@ TEST(mode_is_parsed_and_made_from_its_fields)
         struct mode mode;
         const char *shown;
     } cases[] = {
-        { { MODE_STRONG, { 0, 0 }, false, 0, "strong" }, "strong" },
-        { { MODE_EVENTUAL, { 0, 0 }, false, 0, "eventual" }, "eventual" },
-        { { MODE_EVENTUAL, { 0, 0 }, true, 0, "eventual+merge" }, "eventual+merge" },
-        { { MODE_HASH, { 64, 0 }, false, 0, "hash:64" }, "hash:64" },
-        { { MODE_HASH, { 64, 4 }, false, 0, "hash:64+4" }, "hash:64" },
-        { { MODE_HASH, { 4096, 0 }, false, 0, "hash:4096" }, "hash:4096" },
-        { { MODE_ASSERTION, { 64, 0 }, false, 0, "assertion:64" }, "assertion:64" },
-        { { MODE_ASSERTION, { 65535, 0 }, false, 0, "assertion:65535" }, "assertion:65535" },
-        { { MODE_DROPPED, { 0, 0 }, false, 0, "dropped" }, "dropped" },
+        { { MODE_STRONG, { 0, 0 }, false, 0, .text = "strong" }, "strong" },
+        { { MODE_EVENTUAL, { 0, 0 }, false, 0, .text = "eventual" }, "eventual" },
+        { { MODE_EVENTUAL, { 0, 0 }, true, 0, .text = "eventual+merge" }, "eventual+merge" },
+        { { MODE_HASH, { 64, 0 }, false, 0, .text = "hash:64" }, "hash:64" },
+        { { MODE_HASH, { 64, 4 }, false, 0, .text = "hash:64+4" }, "hash:64" },
+        { { MODE_HASH, { 4096, 0 }, false, 0, .text = "hash:4096" }, "hash:4096" },
+        { { MODE_ASSERTION, { 64, 0 }, false, 0, .text = "assertion:64" }, "assertion:64" },
+        { { MODE_ASSERTION, { 65535, 0 }, false, 0, .text = "assertion:65535" },
+          "assertion:65535" },
+        { { MODE_DROPPED, { 0, 0 }, false, 0, .text = "dropped" }, "dropped" },
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         const struct mode *wanted = &cases[i].mode;
@@ -51,11 +52,33 @@ TEST(unknown_mode_keeps_only_its_text)
 
 TEST(txn_mode_has_a_retention)
 {
-    static const char *const wrong[] = { "txn", "txn:0", "txn:2592001", "txn:5+1", "txn:5s" };
+    static const char *const wrong[] = { "txn",     "txn:0",   "txn:2592001",
+                                         "txn:5+6", "txn:5+0", "txn:5s" };
     struct mode made = mode_make_txn(1), m = mode_parse(BYTES(made.text));
     CHECK(m.kind == MODE_TXN && m.retention_s == 1 && m.slots.buckets == 0);
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
         CHECK_EQ(mode_parse(BYTES(wrong[i])).kind, MODE_UNKNOWN);
+}
+
+TEST(history_is_stored_beside_the_mode_and_never_begins_earlier_than_before)
+{
+    const uint64_t second = 1000 << 16;
+    struct buf stored = { 0 };
+    struct bytes function;
+    struct mode m = mode_parse(BYTES("txn:600+10"));
+    CHECK(m.history_s == 10 && m.history_since == 1);
+    m = mode_with_history(&m, 20, 100 * second);
+    CHECK_EQ(m.history_since, 90 * second);
+    CHECK_EQ(mode_put_stored(&m, BYTES(""), &stored), ERR_OK);
+    CHECK_BYTES(buf_bytes(&stored), BYTES("txn:600\n20 5898240000"));
+    m = mode_parse_stored(buf_bytes(&stored), &function);
+    CHECK(function.len == 0 && m.history_since == 90 * second);
+    CHECK_STR(m.text, "txn:600+20");
+    CHECK_BYTES(mode_shown(&m), BYTES("txn:600"));
+    m = mode_with_history(&m, 0, 101 * second);
+    CHECK(m.history_s == 0 && m.history_since == 90 * second + 1);
+    CHECK_EQ(mode_with_history(&m, 5, 102 * second).history_since, 102 * second);
+    buf_free(&stored);
 }
 
 TEST(stored_mode_may_have_a_function)

@@ -79,8 +79,10 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
 static err_t refuse_mode(struct node_namespace_create *c)
 {
     if (bytes_starts_with(c->mode, BYTES("txn:")))
-        return err_set(&c->error, ERR_INVALID_ARGUMENT,
-                       "the retention of a txn namespace is 1 to %d seconds", MODE_RETENTION_MAX_S);
+        return err_set(
+            &c->error, ERR_INVALID_ARGUMENT,
+            "the retention of a txn namespace is 1 to %d seconds, and its history is at most as long",
+            MODE_RETENTION_MAX_S);
     if (memchr(c->mode.data, ':', c->mode.len) != NULL &&
         memchr(c->mode.data, '+', c->mode.len) != NULL)
         return err_set(
@@ -110,8 +112,9 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
                        "\"hash\" and \"assertion\" have a shard function",
                        m.kind == MODE_TXN ? "txn" : "strong");
     if (m.kind == MODE_TXN) {
-        n->mode = mode_make_txn(m.retention_s);
-        return node_pd_service_check_version(n->node, PD_VERSION_TXN, &c->error);
+        n->mode = m.history_s != 0 ? m : mode_make_txn(m.retention_s);
+        return node_pd_service_check_version(
+            n->node, m.history_s != 0 ? PD_VERSION_HISTORY : PD_VERSION_TXN, &c->error);
     }
     n->mode = mode_make(m.kind, m.slots, /* merges */ c->function.len > 0);
     return m.kind == MODE_STRONG

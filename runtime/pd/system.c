@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/codec.h"
 #include "base/container.h"
 #include "base/crc32c.h"
 #include "base/must.h"
@@ -116,15 +117,19 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     pd_put_namespace(p->out, p->number, ns);
 }
 
-/* Adds the name of a namespace to a checksum. */
+/* Adds the name of a namespace, and the state of its history, to a checksum. */
 static void hash_name(void *user, const struct storage_namespace *ns)
 {
     uint32_t *names_checksum = user;
     *names_checksum = crc32c(*names_checksum, bytes_from(ns->name, strlen(ns->name) + 1));
+    uint8_t since[8];
+    store_u64(since, ns->mode.history_since);
+    if (ns->mode.history_since != 0)
+        *names_checksum = crc32c(*names_checksum, bytes_from(since, sizeof since));
 }
 
-/* Implements pd_system.namespaces. The returned version changes when a namespace is created, dropped, or renamed by a
- * restore: its low 32 bits are the id that the next namespace gets, its high 32 bits a checksum of all names. */
+/* Implements pd_system.namespaces. The returned version changes when a namespace is created, dropped, altered, or
+ * renamed by a restore: its low 32 bits are the id that the next namespace gets, its high 32 bits a checksum of all. */
 static uint64_t namespaces(void *self, uint64_t known, uint32_t number, struct buf *out)
 {
     const struct pd_system_region *s = self;

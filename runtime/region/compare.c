@@ -114,6 +114,7 @@ static err_t compute_digest(struct region_digest *d, struct digest *ret)
     size_t part_bytes = d->rs->config.limits.part_bytes / 4 + 1;
     bool end = false;
     err_t rc = ERR_OK;
+    storage_export_skip_history(d->rows);
     while (rc == ERR_OK && !end) {
         buf_clear(&part);
         rc = storage_export_next(d->rows, part_bytes, &part, &end, &d->error);

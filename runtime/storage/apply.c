@@ -51,6 +51,7 @@ err_t apply_open(const struct engine_ops *ops, struct engine *engine, struct nam
     apply->rows_first = rows;
     arena_init(&apply->rows, SIZE_MAX, rows, ROWS_FIRST);
     apply->batch = ops->batch_new(engine);
+    apply->history = ops->batch_new(engine);
     map_init(&apply->overlay, seed);
     map_init(&apply->raw_overlay, seed);
     apply->sessions = sessions_new(ops, engine, seed);
@@ -94,6 +95,7 @@ void apply_close(struct apply *apply)
     free(apply->rows_first);
     sessions_free(apply->sessions);
     apply->ops->batch_free(apply->batch);
+    apply->ops->batch_free(apply->history);
     free(apply->next.regions);
     free(apply->next.states);
     free(apply->raw.items);
@@ -122,7 +124,7 @@ void apply_begin(struct apply *apply, uint32_t versioned, bool fills, struct txn
     apply->begun = true;
     apply->single_versioned = versioned <= 1;
     apply->batch_id++;
-    apply->conflict_bytes = 0;
+    apply->conflict_bytes = apply->history_bytes = 0;
     apply->next.count = apply->raw.count = 0;
     apply->ops->batch_clear(apply->batch);
     buf_clear(&apply->txn_keys);
@@ -268,6 +270,8 @@ err_t apply_commit(struct apply *apply, struct err *e)
     apply->begun = false;
     if (rc == ERR_OK && apply->steps != NULL)
         rc = txn_batch_flush(apply->steps, e);
+    if (rc == ERR_OK && apply->history_bytes > HISTORY_BYTES_MAX)
+        rc = apply_write_history(apply, e);
     if (rc == ERR_OK)
         rc = sessions_flush(apply->sessions, apply->batch, e);
     stretches_begin_write(apply->stretches, buf_bytes(&apply->txn_keys));
@@ -710,16 +714,20 @@ static err_t apply_namespace(struct apply *apply, const struct command *command,
     return ERR_OK;
 }
 
-/* Drops a namespace, or renames it: then the command's key is the new name, and its value the old one. */
+/* Drops a namespace, sets its history, or renames it: then the command's key is the new name, and its value the old
+ * one. */
 static err_t apply_namespace_change(struct apply *apply, const struct command *command,
-                                    struct storage_result *result, struct err *e)
+                                    uint64_t hlc, struct storage_result *result, struct err *e)
 {
     const struct storage_namespace *ns;
     err_t rc =
         command->kind == COMMAND_DROP
             ? namespaces_stage_drop(apply->namespaces, command->namespace_id, command->deleted, &ns)
+        : command->kind == COMMAND_HISTORY
+            ? namespaces_stage_history(apply->namespaces, command->namespace_id,
+                                       command->expected_version, hlc, &ns)
             : namespaces_stage_rename(apply->namespaces, command->namespace_id, command->value,
-                                      command->key, &ns);
+                                      command->key, hlc, &ns);
     if (rc == ERR_ALREADY_EXISTS || rc == ERR_NOT_FOUND) {
         result->rc = rc;
         return ERR_OK;
@@ -769,8 +777,9 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
         txn_batch_evict(apply->steps, command->namespace_id, command->key);
     if (command->kind == COMMAND_NAMESPACE)
         return apply_namespace(apply, command, result, e);
-    if (command->kind == COMMAND_RENAME || command->kind == COMMAND_DROP)
-        return apply_namespace_change(apply, command, result, e);
+    if (command->kind == COMMAND_RENAME || command->kind == COMMAND_DROP ||
+        command->kind == COMMAND_HISTORY)
+        return apply_namespace_change(apply, command, hlc, result, e);
     if (command->kind == COMMAND_PURGE)
         return apply_purge(apply, command, e);
     if (command->kind == COMMAND_TSO) {

@@ -10,6 +10,7 @@ enum {
     OVERLAY_MAX = 4096,    /* an overlay with more slots than this is freed, not reused */
     /* A failed compare-and-swap may return the key's value. This limits the total size of such values in one batch. */
     CONFLICT_BYTES_MAX = 16 << 20,
+    HISTORY_BYTES_MAX = 4 << 20, /* of replaced rows in one engine batch */
 };
 
 /* The regions of the current batch, and their apply states after it. */
@@ -55,7 +56,9 @@ struct apply {
     bool single_versioned;   /* the batch has at most one versioned command: no overlay is needed */
     bool begun;              /* between apply_begin() and apply_commit() */
     size_t conflict_bytes;   /* size of the current values that this batch's conflicts return */
-    struct buf key, value, read; /* reused: an encoded key, an encoded value, and what was read */
+    size_t history_bytes;    /* that this batch keeps */
+    struct engine_batch *history; /* what exceeds HISTORY_BYTES_MAX of that */
+    struct buf key, value, read;  /* reused: an encoded key, an encoded value, and what was read */
 };
 
 /* The newest state of a versioned key. */
@@ -80,6 +83,7 @@ err_t apply_raw(struct apply *apply, const struct command *command, struct err *
 err_t apply_purge(struct apply *apply, const struct command *command, struct err *e);
 
 /* apply_steps.c */
+err_t apply_write_history(struct apply *apply, struct err *e); /* the rows in `history` */
 err_t apply_step(struct apply *apply, const struct command *command, uint64_t hlc,
                  struct storage_result *result, struct err *e);
 /* Completes the recorded result of a repeated step. */

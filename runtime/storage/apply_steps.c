@@ -58,9 +58,37 @@ static err_t write_for_step(void *self, const struct txn_stored *row, struct err
     return ERR_OK;
 }
 
+err_t apply_write_history(struct apply *apply, struct err *e)
+{
+    err_t rc = apply->ops->write(apply->engine, apply->history, apply->number + 1, e);
+    apply->number += rc == ERR_OK;
+    apply->ops->batch_clear(apply->history);
+    return rc;
+}
+
+/* A small step can replace thousands of large values. So their history may be written ahead, in batches of its own:
+ * nobody looks for it until the present rows name it, and an entry that is applied again writes the same. */
+static err_t keep_for_step(void *self, const struct txn_stored *row, const struct txn_row *next,
+                           struct err *e)
+{
+    struct apply *apply = self;
+    buf_clear(&apply->key);
+    buf_clear(&apply->value);
+    layout_history_key(row->ns, row->key, next->committed, next->ordinal, &apply->key);
+    if (layout_cas_value(row->version, row->bytes, &apply->value) != ERR_OK)
+        return err_set(e, ERR_NOMEM, "no memory to apply a command");
+    apply->history_bytes += apply->key.len + apply->value.len;
+    bool is_ahead = apply->history_bytes > HISTORY_BYTES_MAX;
+    apply->ops->put(is_ahead ? apply->history : apply->batch, ENGINE_HISTORY,
+                    buf_bytes(&apply->key), buf_bytes(&apply->value));
+    return is_ahead && apply->ops->batch_bytes(apply->history) > HISTORY_BYTES_MAX
+               ? apply_write_history(apply, e)
+               : ERR_OK;
+}
+
 struct txn_batch *apply_new_steps(struct apply *apply, size_t keep_bytes)
 {
-    return txn_batch_new((struct txn_rows){ read_for_step, write_for_step, apply },
+    return txn_batch_new((struct txn_rows){ read_for_step, write_for_step, keep_for_step, apply },
                          apply->overlay.seed, keep_bytes);
 }
 

@@ -111,7 +111,8 @@ static struct txn_step step_of(enum txn_step_kind kind, uint64_t attempt)
 {
     return (struct txn_step){
         .kind = kind,
-        .lock = { attempt, hlc_pack(DEADLINE_MS, 0), kind == TXN_LOCK ? 0 : VERSION, BYTES("a") },
+        .lock = { attempt, hlc_pack(DEADLINE_MS, 0), kind == TXN_LOCK ? 0 : VERSION,
+                  .primary = BYTES("a") },
         .keys = BYTES("\1a\1b"),
         .number = attempt,
     };
@@ -126,7 +127,7 @@ static struct storage_result plain(struct replica *r, const struct command *comm
     for (unsigned i = 0; i < count; i++) {
         struct command c = commands[i];
         c.namespace_id = NS;
-        must(command_to_txn(&c, RETENTION_S, &body, NULL));
+        must(command_to_txn(&c, RETENTION_S, /* keeps_history */ false, &body, NULL));
         must((i == 0 ? storage_entry_add : storage_entry_continue)(&r->entry, c.kind,
                                                                    buf_bytes(&body)));
     }

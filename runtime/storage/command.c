@@ -90,6 +90,8 @@ static const struct field fields[][FIELDS_MAX] = {
                          [PB_RESTORED_NAMESPACE_RESTORING] = FIELD(FIELD_BYTES, value) },
     [COMMAND_DROP] = { [PB_DROP_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                        [PB_DROP_NAMESPACE_FREES_NAME] = FIELD(FIELD_BOOL, deleted) },
+    [COMMAND_HISTORY] = { [PB_SET_HISTORY_ID] = FIELD(FIELD_U32, namespace_id),
+                          [PB_SET_HISTORY_HISTORY_S] = FIELD(FIELD_U64, expected_version) },
     [COMMAND_PURGE] = { [PB_KEY_REQUEST_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                         [PB_KEY_REQUEST_KEY] = FIELD(FIELD_BYTES, key) },
     [COMMAND_TXN] = { [PB_TXN_COMMAND_CONTEXT] = { FIELD_CONTEXT, 0 },
@@ -221,10 +223,13 @@ static bool is_valid_mode(struct bytes stored)
 {
     struct bytes function;
     struct mode m = mode_parse_stored(stored, &function);
-    size_t len = strlen(m.text);
+    size_t len = m.kind == MODE_TXN ? mode_shown(&m).len : strlen(m.text);
     if (m.kind == MODE_UNKNOWN || m.kind == MODE_DROPPED || len > LAYOUT_MODE_MAX ||
         strstr(m.text, ":0") != NULL /* a leading 0 */)
         return false;
+    if (m.history_since != 0)
+        return function.len == 0 &&
+               stored.len <= (stored.data[len] == '\n' ? LAYOUT_MERGE_MODE_MAX : LAYOUT_MODE_MAX);
     if (stored.len == len)
         return !m.merges;
     /* layout_namespace() recognises a mode with a function by its length, so such a mode must be longer than
@@ -306,10 +311,11 @@ err_t command_check(const struct command *command, struct err *e)
         return check_backup_row(command, e);
     if (command->kind == COMMAND_NAMESPACE || command->kind == COMMAND_RENAME)
         return check_namespace(command, e);
-    if (command->kind == COMMAND_DROP)
+    if (command->kind == COMMAND_DROP || command->kind == COMMAND_HISTORY)
         return command->namespace_id >= 2
                    ? ERR_OK
-                   : err_set(e, ERR_INVALID_ARGUMENT, "namespaces 0 and 1 cannot be dropped");
+                   : err_set(e, ERR_INVALID_ARGUMENT,
+                             "namespaces 0 and 1 cannot be dropped or changed");
     if (command->kind == COMMAND_TSO)
         return command->window_end_ms != 0
                    ? ERR_OK
@@ -340,9 +346,9 @@ err_t command_decode(enum command_kind kind, struct bytes body, struct command *
         *ret = (struct command){ .kind = kind, .value = body };
         return ERR_OK;
     }
-    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to TXN */
+    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to HISTORY */
     if ((int)kind < COMMAND_RAW_PUT || (kind > COMMAND_TSO && kind < COMMAND_EVENTUAL) ||
-        kind > COMMAND_TXN)
+        kind > COMMAND_HISTORY)
         return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d needs a later version of Flotilla",
                        (int)kind);
     struct command command = { .kind = kind };

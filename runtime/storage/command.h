@@ -42,7 +42,8 @@ enum command_kind {
     /* KeyRequest without a context: deletes a versioned key of a dropped namespace, and its tombstone. Cluster
      * version 3. */
     COMMAND_PURGE = 15,
-    COMMAND_TXN = 16, /* TxnCommand: `value` is a step (txn/step.h). Cluster version 3 */
+    COMMAND_TXN = 16,     /* TxnCommand: `value` is a step (txn/step.h). Cluster version 3 */
+    COMMAND_HISTORY = 17, /* SetHistory. Cluster version 4 */
 };
 
 /* A COMMAND_ROW that fills a namespace in use is stored unless the key has a value. So it replaces tombstones, and
@@ -69,14 +70,15 @@ struct command {
     /* Borrowed from the body. NAMESPACE: name and mode. RENAME: new and old name. SPLIT, MERGE, FENCE and SYSTEM have
      * no key, and `value` is the whole body. */
     struct bytes key, value;
-    struct bytes last_key;     /* TXN: the highest key, while `key` is the lowest */
-    uint64_t expected_version; /* CAS, CAS_DELETE; ROW: the version of the row */
-    uint32_t fill;             /* ROW: enum command_fill */
-    bool conditional;          /* CAS_DELETE: only if the key has `expected_version` */
-    bool deleted;      /* ROW: the version is that of a tombstone; DROP: the name becomes free */
-    bool want_current; /* CAS: a conflict returns the current value */
-    bool restoring;    /* NAMESPACE: a restore fills the namespace */
-    bool continues;    /* in a log entry: of the same request as the command before it */
+    struct bytes last_key; /* TXN: the highest key, while `key` is the lowest */
+    uint64_t
+        expected_version; /* CAS, CAS_DELETE; ROW: the version of the row; HISTORY: the seconds */
+    uint32_t fill;        /* ROW: enum command_fill */
+    bool conditional;     /* CAS_DELETE: only if the key has `expected_version` */
+    bool deleted;         /* ROW: the version is that of a tombstone; DROP: the name becomes free */
+    bool want_current;    /* CAS: a conflict returns the current value */
+    bool restoring;       /* NAMESPACE: a restore fills the namespace */
+    bool continues;       /* in a log entry: of the same request as the command before it */
     /* from the request's Context; 0: not given */
     uint64_t region_id, conf_ver, epoch_version, peer_id;
     uint64_t client_hlc; /* a stamp that the client has seen; 0: none */
@@ -105,8 +107,8 @@ struct txn_step;
 MUST_USE err_t command_make_txn(struct command *command, const struct txn_step *step,
                                 struct buf *body, struct err *e);
 /* The same for a raw or versioned put or delete: the step has its effect and its results, or ERR_KEY_LOCKED. */
-MUST_USE err_t command_to_txn(struct command *command, uint32_t retention_s, struct buf *body,
-                              struct err *e);
+MUST_USE err_t command_to_txn(struct command *command, uint32_t retention_s, bool keeps_history,
+                              struct buf *body, struct err *e);
 
 /* The result of a command. Free it with storage_result_free(), because it owns `value`. */
 struct storage_result {

@@ -37,7 +37,8 @@ err_t command_make_txn(struct command *command, const struct txn_step *step, str
     return ERR_OK;
 }
 
-err_t command_to_txn(struct command *command, uint32_t retention_s, struct buf *body, struct err *e)
+err_t command_to_txn(struct command *command, uint32_t retention_s, bool keeps_history,
+                     struct buf *body, struct err *e)
 {
     enum command_kind kind = command->kind;
     bool is_raw = kind == COMMAND_RAW_PUT || kind == COMMAND_RAW_DELETE;
@@ -52,6 +53,7 @@ err_t command_to_txn(struct command *command, uint32_t retention_s, struct buf *
     txn_put_op(&ops, &op);
     struct txn_step step = { .kind = is_raw ? TXN_RAW : TXN_CAS,
                              .retention_s = retention_s,
+                             .keeps_history = keeps_history,
                              .ops = buf_bytes(&ops) };
     err_t rc = command_make_txn(command, &step, body, e);
     buf_free(&ops);

@@ -2,6 +2,7 @@
 #include "layout.h"
 
 #include "base/codec.h"
+#include "base/must.h"
 
 static err_t append_with_prefix(const uint8_t *head, size_t len, struct bytes rest, struct buf *ret)
 {
@@ -184,11 +185,50 @@ err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id, 
     return ERR_OK;
 }
 
-/* ---- The system namespace ---- */
+/* ---- The system namespace, and the history of txn namespaces ---- */
 
 /* A zero byte in a key is written as 0 255, and the end of the key as 0 1. So a key sorts before all longer keys that
  * begin with it. */
 enum { ESCAPED_ZERO = 255, END_OF_KEY = 1 };
+
+static void put_escaped(uint8_t **at, struct bytes key)
+{
+    for (size_t i = 0; i < key.len; i++) {
+        put_u8(at, key.data[i]);
+        if (key.data[i] == 0)
+            put_u8(at, ESCAPED_ZERO);
+    }
+}
+
+void layout_history_bound(struct bytes encoded, struct buf *ret)
+{
+    struct bytes head = encoded;
+    uint8_t *at = must_have(buf_reserve(ret, 2 * encoded.len + 1));
+    if (!take_bytes(&encoded, LAYOUT_KEY_HEAD, &head))
+        encoded.len = 0;
+    put_bytes(&at, head);
+    put_escaped(&at, encoded);
+    ret->len = (size_t)(at - ret->data);
+}
+
+void layout_history_key(uint32_t ns, struct bytes key, uint64_t stamp, uint64_t ordinal,
+                        struct buf *ret)
+{
+    uint8_t *at = must_have(buf_reserve(ret, LAYOUT_KEY_HEAD + 2 * key.len + LAYOUT_HISTORY_TAIL));
+    put_u32_be(&at, ns);
+    put_escaped(&at, key);
+    put_u8(&at, 0);
+    put_u8(&at, END_OF_KEY);
+    put_u64_be(&at, stamp);
+    put_u64_be(&at, ordinal);
+    ret->len = (size_t)(at - ret->data);
+}
+
+uint64_t layout_history_stamp(struct bytes key)
+{
+    return key.len > LAYOUT_HISTORY_TAIL ? load_u64_be(key.data + key.len - 2 * sizeof(uint64_t))
+                                         : 0;
+}
 
 err_t layout_system_key(struct bytes key, uint64_t commit_ts, struct buf *ret)
 {
@@ -196,11 +236,7 @@ err_t layout_system_key(struct bytes key, uint64_t commit_ts, struct buf *ret)
     uint8_t *begin = buf_reserve(ret, 2 * key.len + 2 + sizeof commit_ts), *at = begin;
     if (begin == NULL)
         return ERR_NOMEM;
-    for (size_t i = 0; i < key.len; i++) {
-        put_u8(&at, key.data[i]);
-        if (key.data[i] == 0)
-            put_u8(&at, ESCAPED_ZERO);
-    }
+    put_escaped(&at, key);
     put_u8(&at, 0);
     put_u8(&at, END_OF_KEY);
     put_u64_be(&at, ~commit_ts); /* inverted, so that the newest version sorts first */

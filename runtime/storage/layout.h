@@ -11,13 +11,14 @@
  *   system       key | 0 1 | ~commit u64            ->  1 u8 | removed u8 | the value            one version of a row
  *   sessions     region u64 | client u64            ->  1 u8 | floor u64 | results (session.h)
  *   sessions     region u64 | ~0 u64 | stamp u64    ->  what calls have returned (results.h)
+ *   history      ns u32 | user key | 0 1 | stamp u64 | ordinal u64   ->  as in `cas`    a replaced row (history.h)
  *   raft_log     region u64 | index u64             ->  an entry (unused: the write-ahead log has the entries)
  *   raft_state   region u64 | kind u8               ->  by kind: 2, apply: 1 u8 | index u64 | term u64 | hlc u64
  *                                                       3, meta: bytes of the region layer; 4: no longer written
  *                                                       5, snapshot stamp (state.h): hlc u64
  *
  * Numbers are big-endian, so that bytes sort like numbers. `1 u8` or `2 u8` at the start of a value is the version of
- * its format. In a key of `system`, each byte 0 is written as 0 255.
+ * its format. In a key of `system` and a user key in `history`, each byte 0 is written as 0 255.
  *
  * Tombstones are in `meta`, because no value in `cas` can mark a deleted key: every byte string is a valid value, even
  * the empty one. A tombstone stays when its key is created again; the row in `cas` then has a higher version. So a
@@ -103,6 +104,13 @@ void layout_system_bounds(uint64_t last_commit_ts, uint64_t floor,
 /* Decodes the row of the bounds. ERR_CORRUPTION: it is another row, or malformed. */
 MUST_USE err_t layout_take_system_bounds(struct bytes encoded_key, struct bytes record,
                                          uint64_t *last_commit_ts, uint64_t *floor);
+
+enum { LAYOUT_HISTORY_TAIL = 18 }; /* bytes after the user key in `history` */
+/* Appends the lowest key in `history` of the encoded keys from `encoded` on. */
+void layout_history_bound(struct bytes encoded, struct buf *ret);
+void layout_history_key(uint32_t ns, struct bytes key, uint64_t stamp, uint64_t ordinal,
+                        struct buf *ret);        /* appends */
+uint64_t layout_history_stamp(struct bytes key); /* of a key in `history`; 0: it is too short */
 
 void layout_namespace_key(uint32_t id, uint8_t out[5]);
 /* Appends the value of a namespace's row. `mode`: the mode, then a newline and the Lua function if it has one.

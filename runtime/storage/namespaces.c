@@ -64,7 +64,7 @@ static const struct storage_namespace *find_or_add_row(struct namespaces *all, u
     const struct storage_namespace *existing = table != NULL ? find_by_id(table, id) : NULL;
     if (existing != NULL && bytes_equal(BYTES(existing->name), name) &&
         strcmp(existing->mode.text, mode.text) == 0 && bytes_equal(existing->function, function) &&
-        existing->restoring == restoring)
+        existing->restoring == restoring && existing->mode.history_since == mode.history_since)
         return existing;
     struct row *row = calloc(1, sizeof *row + function.len);
     if (row == NULL)
@@ -244,12 +244,13 @@ err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name
         return ERR_NOT_FOUND;
     struct bytes name = BYTES(frees_name ? "" : old->name);
     struct mode dropped = mode_make(MODE_DROPPED, (struct slots){ 0 }, /* merges */ false);
+    dropped.history_since = old->mode.history_since;
     return stage_replacement(
         all, find_or_add_row(all, id, name, dropped, BYTES(""), /* restoring */ false), ret);
 }
 
 err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
-                              struct bytes to, const struct storage_namespace **ret)
+                              struct bytes to, uint64_t stamp, const struct storage_namespace **ret)
 {
     const struct table *base = newest_table(all);
     const struct storage_namespace *old = find_by_id(base, id);
@@ -259,9 +260,25 @@ err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes 
         return ERR_NOT_FOUND;
     if (find_by_name(base, to) != NULL)
         return ERR_ALREADY_EXISTS;
+    struct mode mode = old->mode;
+    if (mode.history_since != 0 && stamp > mode.history_since)
+        mode.history_since = stamp;
     const struct storage_namespace *row =
-        find_or_add_row(all, id, to, old->mode, old->function, /* restoring */ false);
+        find_or_add_row(all, id, to, mode, old->function, /* restoring */ false);
     return stage_replacement(all, row, ret);
+}
+
+err_t namespaces_stage_history(struct namespaces *all, uint32_t id, uint64_t history_s,
+                               uint64_t stamp, const struct storage_namespace **ret)
+{
+    const struct storage_namespace *old = find_by_id(newest_table(all), id);
+    if (old == NULL || old->mode.kind != MODE_TXN || history_s > old->mode.retention_s)
+        return ERR_NOT_FOUND;
+    struct mode mode = history_s != old->mode.history_s
+                           ? mode_with_history(&old->mode, (uint32_t)history_s, stamp)
+                           : old->mode;
+    return stage_replacement(
+        all, find_or_add_row(all, id, BYTES(old->name), mode, old->function, old->restoring), ret);
 }
 
 void namespaces_publish(struct namespaces *all)

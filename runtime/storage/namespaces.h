@@ -47,9 +47,15 @@ MUST_USE err_t namespaces_stage(struct namespaces *all, uint32_t id, struct byte
                                 struct bytes mode, bool restoring);
 /* Apply thread only. Ends the restore of namespace `id`, and renames it from `from` to `to`. `*ret` gets the renamed
  * namespace, which readers see after namespaces_publish(). ERR_NOT_FOUND: there is no such namespace, its name is not
- * `from`, it is dropped, or it is namespace 1; ERR_ALREADY_EXISTS: `to` is taken; ERR_NOMEM. */
+ * `from`, it is dropped, or it is namespace 1; ERR_ALREADY_EXISTS: `to` is taken; ERR_NOMEM. Its history begins at
+ * `stamp`. */
 MUST_USE err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
-                                       struct bytes to, const struct storage_namespace **ret);
+                                       struct bytes to, uint64_t stamp,
+                                       const struct storage_namespace **ret);
+/* Apply thread only. Sets the history of a namespace at `stamp`. `*ret` as above. ERR_NOT_FOUND: it is not of the mode
+ * txn, or its retention is shorter; ERR_NOMEM. */
+MUST_USE err_t namespaces_stage_history(struct namespaces *all, uint32_t id, uint64_t history_s,
+                                        uint64_t stamp, const struct storage_namespace **ret);
 /* Apply thread only. Marks a namespace as dropped, unless it is. With `frees_name`, also removes its name. `*ret` as
  * above. ERR_NOT_FOUND; ERR_NOMEM. */
 MUST_USE err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name,

@@ -61,6 +61,13 @@ err_t range_init(struct range *ret, const struct storage_range *from, struct err
     if (from->region != 0)
         add_part(&range, ENGINE_SESSIONS, region_id,
                  bytes_from(region_id.data + region_id.len, region_id.len));
+    layout_history_bound(key_start, &range.history);
+    size_t history_start = range.history.len;
+    layout_history_bound(key_end, &range.history);
+    add_part(&range, ENGINE_HISTORY, bytes_from(range.history.data, history_start),
+             from->end_unbounded ? none
+                                 : bytes_from(range.history.data + history_start,
+                                              range.history.len - history_start));
     *ret = range;
     return ERR_OK;
 }
@@ -68,6 +75,7 @@ err_t range_init(struct range *ret, const struct storage_range *from, struct err
 void range_free(struct range *range)
 {
     buf_free(&range->keys);
+    buf_free(&range->history);
     *range = (struct range){ 0 };
 }
 

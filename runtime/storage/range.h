@@ -5,6 +5,7 @@
  *   meta               't' start .... 't' end               "" ... 't'    'u' ...
  *   system                                                  all rows
  *   sessions           region, client ...                   (by region id: see sessions.h)
+ *   history            start ........ end                   (escaped: see layout.h)
  *
  * The parts are sorted by family and key. Exports and digests use this order. */
 #pragma once
@@ -12,7 +13,7 @@
 #include "storage/engine.h"
 #include "storage/rows.h"
 
-enum { RANGE_PARTS = 8 };
+enum { RANGE_PARTS = 9 };
 
 struct range_part {
     enum engine_family family;
@@ -23,6 +24,7 @@ struct range {
     /* The memory to which the bounds of the parts point:  't' start | 't' end | region id | region id + 1.
      * With the prefix 't', the keys bound the tombstones. The two ids bound the deduplication records. */
     struct buf keys;
+    struct buf history; /* the bounds of the last part */
     unsigned count;
     unsigned tombstones;                  /* index of their part */
     struct range_part parts[RANGE_PARTS]; /* the first two: `default` and `cas` */

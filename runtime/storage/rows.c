@@ -67,6 +67,12 @@ void storage_export_close(struct storage_export *export)
     free(export);
 }
 
+void storage_export_skip_history(struct storage_export *export)
+{
+    assert(export->range.parts[export->range.count - 1].family == ENGINE_HISTORY);
+    export->range.count--;
+}
+
 /* Reads the next row of the range, and adds it to the digest. `*end`: there are no more. */
 static err_t next_row(struct storage_export *export, struct row *ret, bool *end, struct err *e)
 {
@@ -74,7 +80,8 @@ static err_t next_row(struct storage_export *export, struct row *ret, bool *end,
         struct engine_iter *iter = export->iters[export->at];
         if (export->ops->iter_next(iter, &ret->key, &ret->value)) {
             ret->family = export->range.parts[export->at].family;
-            store_digest_row(&export->digest, ret->family, ret->key, ret->value);
+            if (ret->family != ENGINE_HISTORY)
+                store_digest_row(&export->digest, ret->family, ret->key, ret->value);
             *end = false;
             return ERR_OK;
         }
@@ -152,6 +159,8 @@ err_t storage_digest_range(struct storage *store, const struct storage_range *ra
     struct row row;
     bool end = false;
     err_t rc = storage_export_open(store, range, &export, e);
+    if (rc == ERR_OK)
+        storage_export_skip_history(export);
     while (rc == ERR_OK && !end)
         rc = next_row(export, &row, &end, e);
     if (rc == ERR_OK)
@@ -268,6 +277,44 @@ err_t storage_delete_range(struct storage *store, const struct storage_range *ra
     return rc == ERR_OK || err_is_shortage(rc) ? rc : store_fail(store, rc, e);
 }
 
+err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t stamp, size_t bytes,
+                           struct buf *from, struct err *e)
+{
+    const struct engine_ops *ops = store->ops;
+    struct engine_iter *iter;
+    struct bytes key = { 0 }, value;
+    uint8_t start[LAYOUT_KEY_HEAD], end[LAYOUT_KEY_HEAD];
+    store_u32_be(start, ns);
+    store_u32_be(end, ns + 1);
+    err_t rc = ops->scan_at(store->engine, /* snapshot */ NULL, ENGINE_HISTORY,
+                            from->len > 0 ? buf_bytes(from) : bytes_from(start, sizeof start),
+                            bytes_from(end, sizeof end), &iter, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct row_writer writer = row_writer_begin(store, /* region */ 0);
+    bool more = true;
+    for (size_t read = 0;
+         rc == ERR_OK && (more = ops->iter_next(iter, &key, &value)) && read < bytes;
+         read += key.len + value.len) {
+        if (layout_history_stamp(key) > stamp)
+            continue;
+        ops->del(writer.batch, ENGINE_HISTORY, key);
+        writer.rows++;
+        if (row_writer_is_full(&writer))
+            rc = row_writer_flush(&writer, e);
+    }
+    buf_clear(from);
+    if (more)
+        must_append(from, key);
+    else
+        rc = ops->iter_error(iter, e);
+    ops->iter_close(iter);
+    if (rc == ERR_OK)
+        rc = row_writer_flush(&writer, e);
+    ops->batch_free(writer.batch);
+    return rc;
+}
+
 static bool take_row(struct bytes *in, struct row *ret)
 {
     uint8_t family;
@@ -280,8 +327,8 @@ static bool take_row(struct bytes *in, struct row *ret)
            take_bytes(in, (size_t)value_len, &ret->value);
 }
 
-/* Checks the length of a key. In `default`, `cas` and tombstones, a user key of at least one byte follows the
- * namespace. A key in `sessions` is two or three numbers. All other keys have at least one byte. */
+/* Checks the length of a key. In `default`, `cas`, `history` and tombstones, a user key of at least one byte follows
+ * the namespace. A key in `sessions` is two or three numbers. All other keys have at least one byte. */
 static bool has_complete_key(const struct row *row)
 {
     size_t head = 0;
@@ -289,6 +336,8 @@ static bool has_complete_key(const struct row *row)
         head = LAYOUT_KEY_HEAD;
     else if (row->family == ENGINE_META && row->key.len > 0 && row->key.data[0] == LAYOUT_TOMBSTONE)
         head = LAYOUT_TOMBSTONE_HEAD;
+    else if (row->family == ENGINE_HISTORY)
+        head = LAYOUT_KEY_HEAD + LAYOUT_HISTORY_TAIL;
     else if (row->family == ENGINE_SESSIONS)
         return row->key.len == SESSIONS_KEY || row->key.len == RESULTS_KEY;
     return row->key.len > head;

@@ -5,9 +5,10 @@
  *   receiver   delete_range --> import, import ... --> reload (if the range has the system's rows)
  *
  * A region is a range of encoded keys (layout.h: namespace, user key). Its rows are those of `default` and `cas` in the
- * range, the tombstones (in `meta`) of keys in the range, and the region's deduplication records. The range that begins
- * with the smallest key also has the system's rows: the other rows of `meta`, and family `system`. Apply states and
- * metadata of regions belong to one replica and are part of no range.
+ * range, the tombstones (in `meta`) of keys in the range, their history, and the region's deduplication records. The
+ * range that begins with the smallest key also has the system's rows: the other rows of `meta`, and family `system`.
+ * Apply states and metadata of regions belong to one replica and are part of no range. Each store trims the history by
+ * itself (history.h), so that is in no digest and no size.
  * docs/internals/decisions/0004-snapshots-are-rows.md explains why rows are copied and not files.
  *
  * Deletes and imports write engine batches of limited size, so that other regions can apply entries in between. A crash
@@ -30,6 +31,8 @@ MUST_USE err_t storage_export_open(struct storage *store, const struct storage_r
  * never a short copy. After an error the export is useless, and `out` is unchanged. */
 MUST_USE err_t storage_export_next(struct storage_export *export, size_t max_bytes, struct buf *out,
                                    bool *end, struct err *e);
+/* Leaves the history out, for a caller that wants only the digest. Call it before the first row. */
+void storage_export_skip_history(struct storage_export *export);
 /* Returns the digest of all exported rows. Call it after the last one. storage_digest_range() returns the same digest
  * on a store that has imported exactly these rows. */
 void storage_export_digest(const struct storage_export *export, struct digest *ret);
@@ -52,6 +55,11 @@ MUST_USE err_t storage_import(struct storage *store, const struct storage_range 
  * the system's rows was imported or deleted. After a shortage (err_is_shortage()), call it again. On any other error
  * the store has failed. */
 MUST_USE err_t storage_reload(struct storage *store, struct err *e);
+
+/* Any thread. Deletes the history of a namespace that was replaced at or before `stamp`, reading about `bytes` of it.
+ * `from` is empty at first, says where the next call continues, and is empty again at the end. */
+MUST_USE err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t stamp,
+                                    size_t bytes, struct buf *from, struct err *e);
 
 /* BULK lane, about once a second. Starts the engine's compactions that free the space of deleted rows. */
 void storage_reclaim(struct storage *store, bool disk_full);

@@ -165,7 +165,8 @@ struct storage_deleted {
     const uint64_t *applied; /* a stamp that the region has applied before the scan */
     uint32_t rows_max;       /* a further limit of the scan: such rows that it passes one by one */
     uint64_t
-        ends_above; /* the scan ends early exactly if one of them has changed after this stamp */
+        ends_above;   /* the scan ends early exactly if one of them has changed after this stamp */
+    bool shows_newer; /* instead, those are not left out */
     uint64_t
         newest; /* is raised to their last change, or to a later stamp that the region has applied */
 };

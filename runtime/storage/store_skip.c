@@ -63,7 +63,8 @@ static bool decode(struct bytes record, struct txn_row *ret)
 static err_t see_row(struct skipping *k, struct bytes key, struct bytes record, struct err *e)
 {
     struct txn_row row;
-    bool is_deleted = decode(record, &row) && !row.live && row.lock.attempt == 0;
+    bool is_deleted = decode(record, &row) && !row.live && row.lock.attempt == 0 &&
+                      !(k->deleted->shows_newer && row.changed > k->deleted->ends_above);
     bool is_left_out = is_deleted && k->passed < k->deleted->rows_max;
     if (is_left_out) {
         k->passed++;
@@ -134,7 +135,8 @@ err_t store_scan_skipping(struct storage *store, const struct storage_scan *scan
     for (uint32_t i = 0; i < k.scan.known.count && rc == ERR_OK && !k.has_ended; i++) {
         const struct stretch *x = k.scan.known.items[i];
         if (x->newest > k.deleted->ends_above) {
-            look_at_top(&k, x);
+            if (!k.deleted->shows_newer)
+                look_at_top(&k, x);
             continue;
         }
         rc = walk(&k, at, scan->down ? x->end : x->start, e);

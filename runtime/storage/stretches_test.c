@@ -61,7 +61,7 @@ static void run(struct bench *b, enum txn_step_kind kind, enum txn_write_kind wr
             txn_put_op(&ops, &(struct txn_op){ .key = key_of(from++, room), .write = write });
         struct txn_step step = { .kind = kind,
                                  .retention_s = 1,
-                                 .lock = { 1, UINT64_MAX, 0, BYTES("p") },
+                                 .lock = { 1, UINT64_MAX, 0, .primary = BYTES("p") },
                                  .ops = buf_bytes(&ops) };
         must(command_make_txn(&c, &step, &body, NULL));
         apply_command_alone(b, &c);
@@ -266,7 +266,7 @@ static err_t note_number(void *user, struct bytes key, uint64_t version, struct 
 static unsigned first_row(struct bench *b, unsigned from, bool down, uint64_t ends_above)
 {
     char room[KEY_ROOM];
-    struct storage_deleted deleted = { &b->stamp, UINT32_MAX, ends_above, 0 };
+    struct storage_deleted deleted = { &b->stamp, UINT32_MAX, ends_above, .newest = 0 };
     struct storage_scan scan = { .cas = true,
                                  .ns = NS,
                                  .start = key_of(from, room),

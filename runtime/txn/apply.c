@@ -26,6 +26,7 @@ struct run {
     struct txn_batch *batch;
     uint32_t ns;
     uint64_t stamp;
+    uint64_t committed; /* the commit stamp of its changes; 0: they keep no history */
     struct txn_step step;
 };
 
@@ -64,11 +65,27 @@ static uint64_t greater(uint64_t a, uint64_t b)
 
 /* ---- Changing one key ---- */
 
+/* Links a new state of the key to the one that it replaces. Without history a touch still moves the row's stamp, so
+ * that an earlier snapshot finds a gap, and not the later expiry. */
+static void follow(const struct run *r, struct txn_slot *s, struct txn_row *row, bool is_touch)
+{
+    const struct txn_row *old = &s->row;
+    if (r->committed == 0 && row->committed == 0)
+        return;
+    row->committed = r->committed != 0 ? r->committed : r->stamp;
+    row->ordinal = row->committed == old->committed ? old->ordinal + 1 : old->changed != 0;
+    row->touched = is_touch;
+    if (r->committed != 0 && old->changed != 0)
+        txn_slot_keep(r->batch, s, row);
+}
+
 static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kind kind,
                     struct txn_row row)
 {
     if (kind != TXN_CHANGE_SILENT)
         row.changed = r->stamp;
+    if (kind != TXN_CHANGE_SILENT || (row.live && row.expires != s->row.expires))
+        follow(r, s, &row, /* is_touch */ kind == TXN_CHANGE_SILENT);
     row.timer = s->row.timer;
     if (kind == TXN_CHANGE_SILENT && row.changed == 0) /* a stored row needs a version */
         row.version = row.lock.attempt != 0 || row.timer.id != 0;
@@ -183,7 +200,7 @@ bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t 
     struct txn_side side;
     struct txn_op op;
     struct txn_row next;
-    uint64_t version = row->lock.commit;
+    uint64_t version = row->lock.commit, committed = row->lock.stamp != 0 ? version : 0;
     if (!txn_side_decode(stored_side, &side) || side.row.lock.attempt != row->lock.attempt ||
         !txn_take_op(&side.pending, &op))
         return false;
@@ -192,6 +209,7 @@ bool txn_preview_finish(struct txn_row *row, struct bytes stored_side, uint64_t 
         row->timer = op.timer;
     if (row_after(row, &op, version, stamp, room, &next)) {
         next.timer = row->timer;
+        next.committed = committed;
         next.changed = op.write == TXN_WRITE_TOUCH ? row->changed : version;
         *row = next;
     }
@@ -271,6 +289,10 @@ static struct verdict test_step(const struct run *r)
         if (!check_holds(r, &c) && (v.rc == ERR_OK || c.op.index < v.index))
             v = (struct verdict){ .rc = ERR_CONFLICT, .index = c.op.index };
     }
+    bool validates = r->step.kind == TXN_COMMIT && r->step.number != 0;
+    for (struct cursor c = ops_of(r); validates && v.rc == ERR_OK && next_op(r, &c);)
+        if (txn_row_since(&c.slot->row) > r->step.number)
+            v.rc = ERR_ABORTED;
     return v.rc == ERR_OK ? test_writes(r) : v;
 }
 
@@ -373,6 +395,7 @@ static struct txn_result apply_lock(const struct run *r)
         if (c.op.write == 0)
             continue;
         row.lock = r->step.lock;
+        row.lock.stamp = r->committed;
         set_row(r, c.slot, TXN_CHANGE_SILENT, row);
         c.slot->pending = txn_batch_copy_write(r->batch, &c.op);
         if (bytes_equal(c.op.key, row.lock.primary))
@@ -401,6 +424,7 @@ static struct txn_result apply_decide(const struct run *r)
 static struct txn_result apply_finish(const struct run *r)
 {
     struct txn_op write;
+    struct run of_key = *r;
     /* The primary may be among the keys, and must keep its lock if another key cannot be finished. */
     for (struct cursor c = ops_of(r); next_op(r, &c);) {
         if (!is_held(r, c.slot))
@@ -413,8 +437,9 @@ static struct txn_result apply_finish(const struct run *r)
     for (struct cursor c = ops_of(r); next_op(r, &c);) {
         if (!is_held(r, c.slot) || !txn_take_op(&c.slot->pending, &write))
             continue;
+        of_key.committed = c.slot->row.lock.stamp != 0 ? r->step.lock.commit : 0;
         unlock(r, c.slot);
-        write_key(r, c.slot, &write, r->step.lock.commit);
+        write_key(&of_key, c.slot, &write, r->step.lock.commit);
     }
     return (struct txn_result){ 0 };
 }
@@ -448,6 +473,7 @@ static struct run run_of(struct txn_batch *b, uint32_t ns, struct bytes step, ui
     struct run r = { .batch = b, .ns = ns, .stamp = stamp };
     bool is_well_formed = txn_step_decode(step, &r.step);
     assert(is_well_formed);
+    r.committed = r.step.keeps_history ? stamp : 0;
     return r;
 }
 

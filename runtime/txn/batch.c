@@ -200,13 +200,34 @@ static void write_encoded(struct txn_batch *b, const struct txn_slot *s, bool is
     buf_clear(&b->encoded);
 }
 
+/* Returns the key's row with its value, without a copy that would stay until the reset. Valid until the next read. */
+static struct txn_row whole_row(struct txn_batch *b, struct txn_slot *s)
+{
+    struct txn_row row = s->row;
+    if (txn_slot_lacks_value(s))
+        row.value = read_row(b, s).value;
+    return row;
+}
+
+void txn_slot_keep(struct txn_batch *b, struct txn_slot *s, const struct txn_row *next)
+{
+    struct txn_row row = whole_row(b, s);
+    row.lock = (struct txn_lock){ 0 };
+    row.timer = (struct txn_timer){ 0 };
+    txn_row_encode(&row, &b->encoded);
+    struct txn_stored stored = {
+        .ns = s->ns, .key = s->key, .version = row.version, .bytes = buf_bytes(&b->encoded)
+    };
+    if (b->rc == ERR_OK)
+        b->rc = b->rows.keep(b->rows.self, &stored, next, &b->error);
+    buf_clear(&b->encoded);
+}
+
 static void write_slot(struct txn_batch *b, struct txn_slot *s)
 {
     bool has_side = txn_row_has_side(&s->row);
     if (s->row_changed) {
-        struct txn_row row = s->row;
-        if (txn_slot_lacks_value(s)) /* without a copy, which would stay until the reset */
-            row.value = read_row(b, s).value;
+        struct txn_row row = whole_row(b, s);
         if (row.version != 0)
             txn_row_encode(&row, &b->encoded);
         write_encoded(b, s, /* is_side */ false);

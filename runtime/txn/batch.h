@@ -25,6 +25,9 @@ struct txn_rows {
     /* Sets `version` and `bytes`, which are valid until the next call. */
     err_t (*read)(void *self, struct txn_stored *row, struct err *e);
     err_t (*write)(void *self, const struct txn_stored *row, struct err *e);
+    /* Adds a versioned row to the key's history. `next` has replaced it. */
+    err_t (*keep)(void *self, const struct txn_stored *row, const struct txn_row *next,
+                  struct err *e);
     void *self;
 };
 

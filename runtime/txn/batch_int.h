@@ -19,6 +19,8 @@ struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key)
 void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s); /* its `row` */
 void txn_slot_load_value(struct txn_batch *b, struct txn_slot *s);
 void txn_slot_load_side(struct txn_batch *b, struct txn_slot *s); /* of a locked key */
+/* Adds the key's `row` to its history, before `next` replaces it. */
+void txn_slot_keep(struct txn_batch *b, struct txn_slot *s, const struct txn_row *next);
 static inline bool txn_slot_lacks_value(const struct txn_slot *s)
 {
     return s->row.value.len > 0 && s->row.value.data == NULL;

@@ -10,6 +10,12 @@ enum txn_change_kind {
     TXN_CHANGE_EXPIRE, /* also at the end of a lease */
 };
 
+/* Returns the change that has left this row. */
+static inline enum txn_change_kind txn_change_of(const struct txn_row *row)
+{
+    return row->live ? TXN_CHANGE_PUT : row->expired ? TXN_CHANGE_EXPIRE : TXN_CHANGE_DELETE;
+}
+
 struct txn_change {
     enum txn_change_kind kind;
     uint32_t ns;

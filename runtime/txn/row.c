@@ -4,36 +4,53 @@
 #include "sized.h"
 
 enum { FORMAT = 1 };
-enum { STATE_DELETED = 0, STATE_LIVE = 1, STATE_EXPIRED = 2, HAS_TIMER = 4 };
+enum { STATE_DELETED = 0, STATE_LIVE = 1, STATE_EXPIRED = 2, STATE_BITS = 3 };
+enum { HAS_TIMER = 4, HAS_HISTORY = 8, IS_TOUCHED = 16, KNOWN_BITS = 31 };
 
 static void append_head(struct buf *out, const struct txn_row *row)
 {
     txn_put_number(out, FORMAT);
     unsigned state = row->live ? STATE_LIVE : row->expired ? STATE_EXPIRED : STATE_DELETED;
-    txn_put_number(out, row->timer.id != 0 ? state | HAS_TIMER : state);
+    bool has_history = row->committed != 0 || row->lock.stamp != 0;
+    txn_put_number(out, state | (row->timer.id != 0 ? HAS_TIMER : 0) |
+                            (has_history ? HAS_HISTORY : 0) | (row->touched ? IS_TOUCHED : 0));
     txn_put_number(out, row->changed);
     txn_put_number(out, row->expires);
     txn_put_lease(out, &row->lease);
     txn_put_lock(out, &row->lock);
     if (row->timer.id != 0)
         txn_put_timer(out, &row->timer);
+    if (has_history) {
+        txn_put_number(out, row->changed - row->committed); /* mostly 0 */
+        txn_put_number(out, row->ordinal);
+        txn_put_number(out, row->lock.stamp);
+    }
+}
+
+static bool take_history(struct bytes *in, struct txn_row *row)
+{
+    uint64_t lag;
+    if (!take_varint(in, &lag))
+        return false;
+    row->committed = row->changed - lag;
+    return take_varint(in, &row->ordinal) && take_varint(in, &row->lock.stamp);
 }
 
 static bool take_head(struct bytes *in, uint64_t version, struct txn_row *ret)
 {
     uint8_t format, state;
     if (version == 0 || !take_u8(in, &format) || format != FORMAT || !take_u8(in, &state) ||
-        (state & ~HAS_TIMER) > STATE_EXPIRED)
+        state > KNOWN_BITS || (state & STATE_BITS) > STATE_EXPIRED)
         return false;
-    bool has_timer = (state & HAS_TIMER) != 0;
-    state &= HAS_TIMER - 1;
     *ret = (struct txn_row){ .version = version,
-                             .live = state == STATE_LIVE,
-                             .expired = state == STATE_EXPIRED };
+                             .touched = (state & IS_TOUCHED) != 0,
+                             .live = (state & STATE_BITS) == STATE_LIVE,
+                             .expired = (state & STATE_BITS) == STATE_EXPIRED };
     return take_varint(in, &ret->changed) && take_varint(in, &ret->expires) &&
            txn_take_lease(in, &ret->lease) && txn_take_lock(in, &ret->lock) &&
            (ret->lock.attempt == 0 || ret->lock.primary.len > 0) &&
-           (!has_timer || (txn_take_timer(in, &ret->timer) && ret->timer.id != 0));
+           ((state & HAS_TIMER) == 0 || (txn_take_timer(in, &ret->timer) && ret->timer.id != 0)) &&
+           ((state & HAS_HISTORY) == 0 || take_history(in, ret));
 }
 
 void txn_row_encode(const struct txn_row *row, struct buf *out)

@@ -3,7 +3,9 @@
  *   versioned row   head | value                              stored with its version, like any versioned key
  *   raw row         version | head | pending write | keys     the *side row*
  *   head            1 | state | changed | expires | lease key [version] | attempt [deadline, commit, primary] | [timer]
+ *                   | [history]
  *   timer           id | due | failures | call                 if the state has the bit 4; cluster version 4
+ *   history         changed - committed | ordinal | lock stamp   if it has the bit 8; cluster version 4
  *
  * The side row exists while the key has a lock, an expiry, a lease or a timer, or is a tombstone. So the sweeper finds
  * its work without reading other keys. Readers need only the versioned row. Decoded bytes point into the input. */
@@ -22,6 +24,9 @@ struct txn_lock {
     /* Only in the primary's versioned row: the version with which the attempt has committed; 0: it has not. */
     uint64_t commit;
     struct bytes primary;
+    /* Only in rows: the stamp of a TXN_LOCK that keeps history, else 0. The attempt's version is then its commit stamp,
+     * and not below this one. */
+    uint64_t stamp;
 };
 
 enum { TXN_TIMER_CALL_MAX = 8 << 10 };
@@ -37,7 +42,12 @@ struct txn_row {
     uint64_t version; /* 0: there is no row */
     /* stamp of the entry that last wrote or deleted the value; 0: the row exists only for its lock or timer */
     uint64_t changed;
+    /* From this stamp on, snapshots show this value and expiry. 0: they were written without history. */
+    uint64_t committed;
+    /* With `committed` it names the key's state before this one (storage/history.h). 0: the key had no row. */
+    uint64_t ordinal;
     uint64_t expires; /* a stamp; 0: never */
+    bool touched;     /* only the expiry differs from that state */
     bool live;        /* false: a tombstone, or no row */
     bool expired;     /* a tombstone that an expiry or the end of a lease has left */
     struct txn_lease lease;
@@ -59,6 +69,11 @@ MUST_USE bool txn_side_decode(struct bytes stored, struct txn_side *ret);
 void txn_row_encode(const struct txn_row *row, struct buf *out);
 void txn_side_encode(const struct txn_side *side, struct buf *out);
 
+/* Returns the first stamp at which the key certainly had this state; 0: it has never had a value. */
+static inline uint64_t txn_row_since(const struct txn_row *row)
+{
+    return row->committed != 0 ? row->committed : row->changed;
+}
 bool txn_row_has_side(const struct txn_row *row);
 /* True if the value's time is over at `stamp`. A reader then proposes TXN_SWEEP for the key, and reads again. */
 bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp);

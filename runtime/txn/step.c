@@ -4,7 +4,8 @@
 
 /* in the kind of a step or write: the fields of cluster version 4 follow the others */
 enum { IS_LONG = 0x40 };
-enum { SETS_TIMER = 1, KEEPS_EXPIRY = 2 }; /* the flags of a long write */
+enum { KEEPS_HISTORY = 0x20, KIND_BITS = KEEPS_HISTORY - 1 }; /* in the kind of a step */
+enum { SETS_TIMER = 1, KEEPS_EXPIRY = 2 };                    /* the flags of a long write */
 
 void txn_put_op(struct buf *ops, const struct txn_op *op)
 {
@@ -63,7 +64,8 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
 void txn_step_encode(const struct txn_step *step, struct buf *out)
 {
     bool is_long = step->version != 0 || step->result.len > 0;
-    txn_put_number(out, is_long ? step->kind | IS_LONG : step->kind);
+    txn_put_number(out, step->kind | (is_long ? IS_LONG : 0) |
+                            (step->keeps_history ? KEEPS_HISTORY : 0));
     txn_put_number(out, step->retention_s);
     txn_put_lock(out, &step->lock);
     txn_put_sized(out, step->keys);
@@ -81,15 +83,17 @@ bool txn_step_decode(struct bytes in, struct txn_step *ret)
     uint8_t kind, outcome;
     uint64_t retention_s;
     *ret = (struct txn_step){ 0 };
-    if (!take_u8(&in, &kind) || (kind & ~IS_LONG) < TXN_RAW || (kind & ~IS_LONG) > TXN_CALL ||
-        !take_varint(&in, &retention_s) || retention_s > UINT32_MAX ||
-        !txn_take_lock(&in, &ret->lock) || !txn_take_sized(&in, TXN_KEY_BYTES_MAX, &ret->keys) ||
-        !take_u8(&in, &outcome) || !err_is_wire(outcome) || !take_varint(&in, &ret->number))
+    if (!take_u8(&in, &kind) || (kind & KIND_BITS) < TXN_RAW ||
+        (kind & ~(IS_LONG | KEEPS_HISTORY)) > TXN_CALL || !take_varint(&in, &retention_s) ||
+        retention_s > UINT32_MAX || !txn_take_lock(&in, &ret->lock) ||
+        !txn_take_sized(&in, TXN_KEY_BYTES_MAX, &ret->keys) || !take_u8(&in, &outcome) ||
+        !err_is_wire(outcome) || !take_varint(&in, &ret->number))
         return false;
     if ((kind & IS_LONG) != 0 &&
         !(take_varint(&in, &ret->version) && txn_take_sized(&in, TXN_RESULT_MAX, &ret->result)))
         return false;
-    ret->kind = kind & (IS_LONG - 1);
+    ret->kind = kind & KIND_BITS;
+    ret->keeps_history = (kind & KEEPS_HISTORY) != 0;
     ret->retention_s = (uint32_t)retention_s;
     ret->outcome = outcome;
     ret->ops = in;

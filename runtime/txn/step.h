@@ -29,7 +29,8 @@ enum txn_step_kind {
      * without one that version (after only a TOUCH, the key's own).
      * After these errors it is the op's `index`: CONFLICT, a check has failed (the lowest
      * index); NOT_FOUND, TOUCH or EXPIRE of an absent key; NOT_A_NUMBER; OVERFLOW;
-     * TOO_LARGE, TXN_REWRITE_BYTES_MAX. */
+     * TOO_LARGE, TXN_REWRITE_BYTES_MAX.
+     * If `number` is not 0, it is the commit stamp of the attempt whose checks these are. ABORTED: a key is newer. */
     TXN_COMMIT = 3,
     /* Tests like COMMIT, then locks the keys of the ops that write. Needs `lock` without `commit`, and `keys` if the
      * primary is among them. OK: the number is the lowest version that the attempt may commit with; with an ADD the
@@ -90,10 +91,12 @@ struct txn_op {
 struct txn_step {
     enum txn_step_kind kind;
     uint32_t retention_s; /* of the namespace; every step needs it */
+    /* Its changes keep the states that they replace. TXN_FINISH does as TXN_LOCK has said. Cluster version 4 */
+    bool keeps_history;
     struct txn_lock lock;
     struct bytes keys; /* LOCK: all written keys of the attempt (txn_put_key()) */
     err_t outcome;     /* DECIDE, CALL: a code of the wire */
-    uint64_t number;   /* DECIDE, CALL */
+    uint64_t number;   /* COMMIT, DECIDE, CALL */
     uint64_t version;  /* CALL */
     /* CALL, and DECIDE of a call: the `value` of the result, which is recorded for repeats. Cluster version 4 */
     struct bytes result;

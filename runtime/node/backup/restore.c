@@ -77,7 +77,7 @@ static bool is_long_list(struct bytes keys)
     return count > TXN_OLD_COUNT_MAX || bytes > TXN_OLD_KEY_BYTES_MAX;
 }
 
-/* True if the row has a timer, or a lock that nodes before cluster version 4 cannot read. */
+/* True if the row has a timer, a commit stamp, or a lock that nodes before cluster version 4 cannot read. */
 static bool is_of_version_4(struct node *n, const struct command *c)
 {
     const struct storage_namespace *ns =
@@ -85,7 +85,8 @@ static bool is_of_version_4(struct node *n, const struct command *c)
     struct txn_side side;
     struct txn_op op;
     return ns != NULL && ns->mode.kind == MODE_TXN && decode_txn_row(c, &side) &&
-           (side.row.timer.id != 0 || is_long_list(side.keys) ||
+           (side.row.timer.id != 0 || is_long_list(side.keys) || side.row.committed != 0 ||
+            side.row.lock.stamp != 0 ||
             (txn_take_op(&side.pending, &op) &&
              (op.sets_timer || op.expires != 0 || op.keeps_expiry || op.write >= TXN_WRITE_KEEP)));
 }
@@ -148,7 +149,11 @@ static err_t check_txn_row(const struct storage_namespace *ns, struct command *c
         return ERR_FAILED_PRECONDITION;
     if (!decode_txn_row(c, &side))
         return ERR_INVALID_ARGUMENT;
-    c->client_hlc = side.row.version > side.row.changed ? side.row.version : side.row.changed;
+    const uint64_t stamps[] = { side.row.version, side.row.changed, side.row.committed,
+                                side.row.lock.stamp, side.row.lock.commit };
+    c->client_hlc = 0;
+    for (size_t i = 0; i < sizeof stamps / sizeof *stamps; i++)
+        c->client_hlc = stamps[i] > c->client_hlc ? stamps[i] : c->client_hlc;
     return ERR_OK;
 }
 

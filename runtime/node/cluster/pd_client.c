@@ -727,13 +727,18 @@ static err_t check_unknown(struct node_pd_client *a, uint64_t key)
 }
 
 /* The store's own replica of region 1 and its cache may each be behind the other. A drop is never undone, so the one
- * that knows of it is right. */
+ * that knows of it is right. So is the one with the later change of the history. */
 static const struct storage_namespace *find_even_if_dropped(const struct node_pd_client *a,
                                                             uint32_t id)
 {
     const struct storage_namespace *own = storage_namespace_by_id(a->node->store, id),
                                    *cached = pd_metadata_find_namespace(&a->metadata, id);
-    return own == NULL || (cached != NULL && storage_namespace_is_dropped(cached)) ? cached : own;
+    if (own == NULL || cached == NULL || storage_namespace_is_dropped(own))
+        return own != NULL ? own : cached;
+    return storage_namespace_is_dropped(cached) ||
+                   cached->mode.history_since > own->mode.history_since
+               ? cached
+               : own;
 }
 
 enum mode_kind node_pd_client_mode(const struct node_pd_client *a, uint32_t id)

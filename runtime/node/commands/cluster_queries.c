@@ -188,6 +188,8 @@ static void list_namespace(void *user, const struct storage_namespace *ns)
         value_put_bytes(value_set(v, ns->mode.merges ? "merge" : "shard"), ns->function);
     if (ns->mode.slots.bits > 0)
         value_set_number(v, "slots", 1u << ns->mode.slots.bits);
+    if (ns->mode.history_s > 0)
+        value_set_number(v, "history_s", ns->mode.history_s);
 }
 
 NODE_CLUSTER_COMMAND(namespaces)

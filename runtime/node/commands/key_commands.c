@@ -9,6 +9,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "cluster/pd_service.h"
 #include "cluster_commands.h"
 #include "drop/drop.h"
 #include "leader_call.h"
@@ -16,6 +17,7 @@
 #include "namespaces.h"
 #include "net/status.h"
 #include "parts.h"
+#include "pd/version.h"
 #include "proto/pdpb.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000 };
@@ -30,8 +32,13 @@ struct keys_op {
     union {
         struct node_reindex reindex;
         struct node_namespace_create create;
+        struct {
+            struct region_write write;
+            struct command command;
+            struct bytes body;
+        } history;
     };
-    struct buf key; /* at which a page of reindexing begins */
+    struct buf key; /* at which a page of reindexing begins; or the body of a command */
 };
 
 /* Ends a request, and takes ownership of `result`. NULL: the result is nil. */
@@ -331,6 +338,8 @@ static void create_done(struct node_namespace_create *c)
     value_set_number(result, "id", c->created.id);
     value_set_text(result, "name", c->created.name);
     value_put_bytes(value_set(result, "mode"), mode_shown(&c->created.mode));
+    if (c->created.mode.history_s != 0)
+        value_set_number(result, "history_s", c->created.mode.history_s);
     if (c->replicas != 0)
         node_cluster_put_replicas(op->node, c->created.id, result);
     op_end(op, ERR_OK, NULL, result);
@@ -353,6 +362,66 @@ void node_keys_create(struct node *n, const struct value *arguments,
         .done = create_done,
     };
     node_namespaces_create(n->parts->namespaces, &op->create);
+}
+
+static void history_written(struct region_write *w)
+{
+    struct keys_op *op = container_of(w, struct keys_op, history.write);
+    if (w->rc != ERR_OK) { /* after NOT_LEADER the sender tries again */
+        op_refuse(op, w->rc == ERR_EPOCH_NOT_MATCH ? ERR_NOT_LEADER : w->rc, w->error.msg, &w->hint,
+                  node_pd_client_leader(op->node->pd_client));
+        return;
+    }
+    node_pd_service_wake_all(op->node);
+    op_end(op, region_write_result(w, 0)->rc, "the namespace was dropped meanwhile", NULL);
+}
+
+void node_keys_set_history(struct node *n, const struct value *arguments,
+                           struct node_cluster_request *request)
+{
+    struct keys_op *op = op_new(n, request);
+    struct storage_namespace ns;
+    struct err e;
+    struct bytes name = value_get_bytes(arguments, "name", BYTES(""));
+    uint64_t history_s = value_get_u64(arguments, "history_s", UINT64_MAX);
+    err_t rc = pd_is_leader(n->pd) ? node_pd_service_check_version(n, PD_VERSION_HISTORY, &e)
+                                   : err_set(&e, ERR_NOT_LEADER, "this store is not the PD leader");
+    if (rc == ERR_OK && storage_namespace_find(n->store, name, &ns) != ERR_OK)
+        rc = err_set(&e, ERR_NOT_FOUND,
+                     "there is no namespace \"%.*s\": see flotilla namespace list",
+                     (int)(name.len < 64 ? name.len : 64), (const char *)name.data);
+    else if (rc == ERR_OK && ns.mode.kind != MODE_TXN)
+        rc = err_set(
+            &e, ERR_MODE_MISMATCH,
+            "namespace \"%s\" cannot keep a history: only one that was created with --mode txn can",
+            ns.name);
+    else if (rc == ERR_OK && history_s > ns.mode.retention_s)
+        rc =
+            err_set(&e, ERR_INVALID_ARGUMENT,
+                    "the history of namespace \"%s\" can be at most its retention, %u s: for more, "
+                    "create a namespace with a longer --retention",
+                    ns.name, ns.mode.retention_s);
+    if (rc != ERR_OK) {
+        op_refuse(op, rc, e.msg, &(struct region_hint){ 0 }, node_pd_client_leader(n->pd_client));
+        return;
+    }
+    if (value_get_bool(arguments, "dry_run", false)) {
+        op_end(op, ERR_OK, NULL, NULL);
+        return;
+    }
+    op->history.command = (struct command){ .kind = COMMAND_HISTORY,
+                                            .namespace_id = ns.id,
+                                            .expected_version = history_s };
+    must(command_encode(&op->history.command, &op->key));
+    op->history.body = buf_bytes(&op->key);
+    op->history.write = (struct region_write){ .commands = &op->history.command,
+                                               .bodies = &op->history.body,
+                                               .count = 1,
+                                               .deadline = env_now(n->env) + TIMEOUT_NS,
+                                               .when_full = true,
+                                               .announce_at_once = true,
+                                               .done = history_written };
+    region_propose(n->regions, &op->history.write);
 }
 
 void node_keys_drop(struct node *n, const struct value *arguments,

@@ -31,5 +31,7 @@ void node_keys_tso(struct node *n, const struct value *arguments,
 /* Passes its arguments to node_namespaces_create(), as the method CreateNamespace does. */
 void node_keys_create(struct node *n, const struct value *arguments,
                       struct node_cluster_request *request);
+/* Sets for how long a namespace keeps its history. */
+node_command_start node_keys_set_history;
 /* Drops a namespace (drop/drop.h). */
 node_command_start node_keys_drop;

@@ -67,6 +67,7 @@ static void add_command(struct procedure_batch *b, struct procedure_call *c, str
     }
     step.kind = TXN_CALL;
     step.retention_s = b->retention_s;
+    step.keeps_history = b->keeps_history;
     step.number = b->stage.limits.now;
     step.ops = buf_bytes(&b->ops);
     must(command_make_txn(command, &step, encoded, NULL));

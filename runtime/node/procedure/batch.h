@@ -17,6 +17,7 @@ struct procedure_batch {
     struct procedure_waiters *waiters; /* with the turns */
     const struct txn_limits *limits;
     uint32_t retention_s;
+    bool keeps_history;
     size_t bytes_max;
     uint64_t began; /* env_now() */
 

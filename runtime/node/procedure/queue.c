@@ -326,6 +326,7 @@ static void granted(struct region_hold *h)
     uint32_t ns = (uint32_t)q->id[1];
     struct region_info region;
     struct err e;
+    b->keeps_history = node_txn_history_s(p->txn, ns) != 0;
     if (node_txn_check_namespace(p->txn, ns, &b->retention_s, &e) != ERR_OK ||
         procedure_stage_open(p, ns, &b->stage, &e) != ERR_OK) {
         region_hold_release(h);

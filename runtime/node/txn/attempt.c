@@ -9,6 +9,9 @@
  * "absent", "exists" and "has this value" can become true again. These are *pinned*: tested first, and then replaced by
  * "unchanged since that test".
  *
+ * With a history, the order of commit stamps must be the serial order. The attempt's is the greatest stamp of its
+ * locks. So each region that is only read logs a stamp above it, and no row that is read may be newer.
+ *
  * A call of a procedure runs again after a failed check, so only its final result is recorded.
  *
  * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. */
@@ -35,6 +38,8 @@ struct attempt {
     struct op_list pinned, unwritten; /* checks of other keys */
     struct buf keys;                  /* the written keys; empty: nothing is locked */
     uint64_t version, sum;
+    bool keeps_history;
+    uint64_t committed;            /* its commit stamp, once it has its locks; 0: it needs none */
     const struct txn_op *last_add; /* in `written`; its result is `sum` */
     uint64_t deadline;             /* env_now() by which the checks must have ended */
     uint32_t range_index;          /* in the request's checks */
@@ -123,16 +128,18 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
                              void (*done)(struct txn_send *s, err_t rc))
 {
     const struct txn_commit *c = a->commit;
-    a->send = (struct txn_send){ .ns = c->request.message->namespace_id,
-                                 .step = { .kind = kind, .retention_s = c->retention_s },
-                                 .ops = list.ops,
-                                 .count = list.count,
-                                 .above = c->newest,
-                                 .since = c->since,
-                                 .deadline = a->deadline,
-                                 .trace = c->call.request->trace,
-                                 .applied = note_result,
-                                 .done = done };
+    a->send = (struct txn_send){
+        .ns = c->request.message->namespace_id,
+        .step = { .kind = kind, .retention_s = c->retention_s, .keeps_history = a->keeps_history },
+        .ops = list.ops,
+        .count = list.count,
+        .above = c->newest,
+        .since = c->since,
+        .deadline = a->deadline,
+        .trace = c->call.request->trace,
+        .applied = note_result,
+        .done = done
+    };
     return &a->send;
 }
 
@@ -155,7 +162,7 @@ static void decided(struct txn_send *s, err_t rc)
     struct attempt *a = attempt_of(s);
     struct txn_result r = a->decision;
     if (rc == ERR_OK && r.committed) {
-        a->lock.commit = a->version;
+        a->lock.commit = s->step.lock.commit;
         r.rc = ERR_OK;
         r.number = s->step.number;
         r.is_repeat = false;
@@ -205,7 +212,7 @@ static void decide(struct attempt *a)
     if (call != NULL)
         s->step.result = call->result;
     s->step.lock = a->lock;
-    s->step.lock.commit = a->version;
+    s->step.lock.commit = a->committed != 0 ? a->committed : a->version;
     s->step.outcome = outcome;
     s->step.number = number;
     s->client_id = context->client_id;
@@ -243,7 +250,11 @@ static void validate_ranges(struct attempt *a);
 static void range_validated(struct txn_range *r, err_t rc)
 {
     struct attempt *a = container_of(r, struct attempt, range);
-    if (rc == ERR_CONFLICT)
+    if (r->newest > a->commit->newest)
+        a->commit->newest = r->newest;
+    if (rc == ERR_OK && a->committed != 0 && r->newest > a->committed)
+        a->must_retry = true;
+    else if (rc == ERR_CONFLICT)
         note_failure(a, rc, a->range_index);
     else if (rc != ERR_OK)
         a->commit->blocked_by = r->region;
@@ -268,6 +279,7 @@ static void validate_ranges(struct attempt *a)
                                    .read_stamp = check->read_stamp,
                                    .stamp_of_read = check->version == TXN_STAMP_OF_READ,
                                    .attempt = a->lock.attempt,
+                                   .committed = a->committed,
                                    .deadline = a->deadline,
                                    .done = range_validated };
     txn_range_check(a->commit->txn, &a->range);
@@ -294,12 +306,27 @@ static bool note_locked(struct txn_send *s, const struct fan_out_part *part,
     return true;
 }
 
+/* The commit stamp also serves as the version, so that the primary's lock records both. Touched keys keep theirs. */
+static void choose_commit_stamp(struct attempt *a)
+{
+    struct txn_commit *c = a->commit;
+    a->committed = c->newest = a->version > c->newest ? a->version : c->newest;
+    for (const struct txn_op *op = a->written.ops; op < a->written.ops + a->written.count; op++)
+        if (op->write != 0 && op->write != TXN_WRITE_TOUCH)
+            a->version = a->committed;
+}
+
 static void locked(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
     txn_ops_sort(a->unwritten.ops, a->unwritten.count);
-    if (step_has_passed(s, rc))
-        txn_send(a->commit->txn, step(a, TXN_COMMIT, a->unwritten, keys_validated));
+    if (!step_has_passed(s, rc))
+        return;
+    if (a->keeps_history && a->keys.len > 0)
+        choose_commit_stamp(a);
+    s = step(a, TXN_COMMIT, a->unwritten, keys_validated);
+    s->step.number = a->committed;
+    txn_send(a->commit->txn, s);
 }
 
 static bool note_pinned(struct txn_send *s, const struct fan_out_part *part,
@@ -361,6 +388,7 @@ void txn_attempt(struct txn_commit *c)
     c->txn->stats.attempts++;
     c->newest = now > c->newest ? now : c->newest;
     a->commit = c;
+    a->keeps_history = node_txn_history_s(c->txn, c->request.message->namespace_id) != 0;
     a->deadline = c->call.request->deadline < latest ? c->call.request->deadline : latest;
     a->lock = (struct txn_lock){ .attempt = env_random_u64(n->env) | 1,
                                  .deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0),

@@ -167,6 +167,8 @@ static void propose(struct txn_commit *c, const struct region_info *region)
         txn_put_op(&ops, &r->ops[i]);
     struct txn_step step = { .kind = TXN_COMMIT,
                              .retention_s = c->retention_s,
+                             .keeps_history =
+                                 node_txn_history_s(c->txn, r->message->namespace_id) != 0,
                              .ops = buf_bytes(&ops) };
     c->command = (struct command){ .namespace_id = r->message->namespace_id,
                                    .client_hlc = context->hlc,

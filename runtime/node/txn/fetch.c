@@ -122,6 +122,7 @@ void txn_handle_fetch(void *self, const struct node_call *call)
                   .limit_bytes = config->region.scan_bytes_max,
                   .down = q->reverse },
         .one_key = q->one_key,
+        .snapshot = q->snapshot,
         .deadline = call->request->deadline,
         .row = add_row,
         .done = rows_read
@@ -154,7 +155,8 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     const struct txn_span *span = &f->span;
     PB_ENCODE(body, PB(TxnFetchRequest, .namespace_id = f->ns, .key = to_pb(span->start),
                        .end_key = to_pb(span->end), .one_key = span->is_key, .limit = span->limit,
-                       .reverse = span->down, .since = f->since, .release = f->draft == NULL));
+                       .reverse = span->down, .since = f->since, .snapshot = f->snapshot,
+                       .release = f->draft == NULL));
 }
 
 struct txn_span txn_fetch_covered(const struct txn_fetch *f)

@@ -9,6 +9,7 @@ struct txn_fetch {
     uint32_t ns;
     struct txn_span span;
     uint64_t since;          /* if not 0, the span is reserved for this call (reserve.h) */
+    uint64_t snapshot;       /* as in struct txn_read */
     struct txn_draft *draft; /* NULL: only ends the call's reservations on that leader */
     uint64_t deadline;
     void (*done)(struct txn_fetch *f, err_t rc); /* after an error `fan.why` may have the reason */

@@ -32,7 +32,8 @@ static err_t add_row(struct txn_read *r, struct bytes key, const struct txn_row 
     struct page *p = container_of(r, struct page, read);
     if (!row->live)
         return ERR_OK;
-    uint64_t ends_ms = hlc_physical(row->expires), now_ms = hlc_physical(r->now);
+    uint64_t ends_ms = hlc_physical(row->expires),
+             now_ms = hlc_physical(r->snapshot != 0 ? r->snapshot : r->now);
     const PbTxnRow *m =
         PB(TxnRow, .key = to_pb(key), .value = to_pb(r->args.keys_only ? BYTES("") : row->value),
            .version = row->version, .expires = row->expires, .lease_key = to_pb(row->lease.key),
@@ -82,6 +83,7 @@ static void read_ended(struct txn_read *r, err_t rc, const struct err *e,
         pb_append_bytes(&p->reply, PB_TXN_READ_RESPONSE_NEXT_KEY, buf_bytes(&r->next));
         pb_append_u64(&p->reply, PB_TXN_READ_RESPONSE_HLC, r->stamp);
         pb_append_u64(&p->reply, PB_TXN_READ_RESPONSE_READ_STAMP, r->stamp);
+        pb_append_u64(&p->reply, PB_TXN_READ_RESPONSE_SNAPSHOT, r->snapshot);
         pb_append_u64(&p->reply, PB_TXN_READ_RESPONSE_MAX_OFFSET_MS,
                       p->txn->node->config.hlc.max_offset_ms);
         node_call_reply(&p->call, ERR_OK, &p->reply);
@@ -103,6 +105,7 @@ static err_t decode(struct page *p, struct err *e)
     bool has_end = q->end_case == FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY;
     uint32_t rows_max = config->region.scan_rows_max;
     r->one_key = q->end_case == FLOTILLA__TXN__TXN_READ_REQUEST__END__NOT_SET;
+    r->snapshot = q->snapshot;
     r->context =
         (struct region_context){ c->region_id, c->conf_ver, c->version, c->peer_id,
                                  c->hlc,       c->stale_ms, c->at,      p->call.request->zone };

@@ -12,14 +12,16 @@ struct tested {
     struct node_call call;
     struct region_store *regions;
     struct arena arena;
-    uint64_t read_stamp;
+    uint64_t read_stamp, newest;
     struct txn_read read;
 };
 
 static err_t test_row(struct txn_read *r, struct bytes key, const struct txn_row *row)
 {
+    struct tested *t = container_of(r, struct tested, read);
     (void)key;
-    return row->changed > container_of(r, struct tested, read)->read_stamp ? ERR_CONFLICT : ERR_OK;
+    t->newest = row->changed > t->newest ? row->changed : t->newest;
+    return row->changed > t->read_stamp ? ERR_CONFLICT : ERR_OK;
 }
 
 static void page_tested(struct txn_read *r, err_t rc, const struct err *e,
@@ -31,7 +33,8 @@ static void page_tested(struct txn_read *r, err_t rc, const struct err *e,
     if (rc == ERR_OK && t->read_stamp < txn_floor(region_hlc(t->regions), r->retention_s))
         rc = ERR_CONFLICT;
     if (rc == ERR_OK)
-        NODE_ANSWER(&t->call, TxnRangeResponse, .next_key = to_pb(buf_bytes(&r->next)));
+        NODE_ANSWER(&t->call, TxnRangeResponse, .next_key = to_pb(buf_bytes(&r->next)),
+                    .newest = r->deleted.newest > t->newest ? r->deleted.newest : t->newest);
     else
         node_call_fail(&t->call, rc, e->msg, txn_backoff_ms(rc));
     buf_free(&r->next);
@@ -59,6 +62,7 @@ void txn_handle_range(void *self, const struct node_call *call)
                                            .limit = txn->limits->read.range_rows,
                                            .limit_bytes = txn->limits->read.range_bytes },
                                  .attempt = q->attempt,
+                                 .reach = q->committed,
                                  .is_for_mark = !q->stamp_of_read,
                                  .unchanged_since = &t->read_stamp,
                                  .deadline = call->request->deadline,
@@ -83,7 +87,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     const struct txn_range *r = container_of(part->owner, struct txn_range, fan);
     PB_ENCODE(body, PB(TxnRangeRequest, .namespace_id = r->ns, .key = to_pb(r->start),
                        .end_key = to_pb(r->end), .read_stamp = r->read_stamp, .attempt = r->attempt,
-                       .stamp_of_read = r->stamp_of_read));
+                       .committed = r->committed, .stamp_of_read = r->stamp_of_read));
 }
 
 static void decode_response(const struct fan_out_part *part, struct bytes response)
@@ -96,6 +100,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
         buf_clear(&r->next);
         must_append(&r->next, from_pb(m->next_key));
         r->start = buf_bytes(&r->next);
+        r->newest = m->newest > r->newest ? m->newest : r->newest;
     }
     fan_out_record(part, is_valid ? ERR_OK : ERR_UNAVAILABLE);
     arena_free(&arena);

@@ -10,11 +10,13 @@ struct txn_range {
     uint64_t read_stamp;
     bool stamp_of_read; /* TXN_STAMP_OF_READ */
     uint64_t attempt;   /* whose locks do not count */
+    uint64_t committed; /* if not 0, later changes of the range get greater stamps */
     uint64_t deadline;
     /* ERR_CONFLICT: a key has changed, or the stamp is too old to tell. ERR_KEY_LOCKED. After other errors `fan.why`
      * may have the reason. */
     void (*done)(struct txn_range *r, err_t rc);
     uint64_t region; /* set before `done`: that of the last page; 0: not known */
+    uint64_t newest; /* the same: no key has changed after this stamp */
 
     struct node_txn *txn; /* the rest is private */
     struct buf next;

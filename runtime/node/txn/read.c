@@ -5,6 +5,7 @@
 #include "base/must.h"
 #include "base/txn_wire.h"
 #include "queues.h"
+#include "storage/history.h"
 #include "stuck.h"
 
 /* Stops a scan. With this code, unlike others, the region still checks that it has not changed meanwhile. */
@@ -53,12 +54,42 @@ static void swept(struct txn_send *s, err_t rc)
 
 static void sweep(struct txn_read *r)
 {
-    r->sweep = (struct txn_send){ .ns = r->args.ns,
-                                  .step = { .kind = TXN_SWEEP, .retention_s = r->retention_s },
-                                  .deadline = r->deadline,
-                                  .done = swept };
+    r->sweep =
+        (struct txn_send){ .ns = r->args.ns,
+                           .step = { .kind = TXN_SWEEP,
+                                     .retention_s = r->retention_s,
+                                     .keeps_history = node_txn_history_s(r->txn, r->args.ns) != 0 },
+                           .deadline = r->deadline,
+                           .done = swept };
     r->sweep.ops = r->overdue_ops = txn_ops_of_keys(buf_bytes(&r->overdue_keys), &r->sweep.count);
     txn_send(r->txn, &r->sweep);
+}
+
+/* ---- Stamps that the region has not reached ------------------------------------------------ */
+
+static void ticked(void *read, err_t rc)
+{
+    struct txn_read *r = read;
+    bool is_first = !r->has_ticked;
+    r->has_ticked = true;
+    if (rc == ERR_OK && is_first)
+        start(r);
+    else
+        start_later(r);
+}
+
+/* A snapshot's stamp comes from a client, so it raises no clock far. */
+static void tick(struct txn_read *r)
+{
+    uint8_t room[KEYS_LEN_MAX];
+    struct err e;
+    if (r->snapshot != 0 && txn_check_reached(r->txn, r->snapshot, &e) != ERR_OK)
+        end(r, e.code, &e, (struct region_hint){ 0 });
+    else if (r->snapshot != 0 && region_hlc_check(r->txn->node->regions, r->snapshot, &e) != ERR_OK)
+        start_later(r);
+    else
+        node_txn_tick(r->txn, r->args.ns, region_scan_key(&r->args, room), r->reach, r->deadline,
+                      ticked, r);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
@@ -79,6 +110,20 @@ static void see_through(struct txn_read *r, struct bytes key, struct txn_row *ro
         (void)!txn_preview_finish(row, buf_bytes(&r->side), r->now, room);
 }
 
+/* Replaces a row by the one of the snapshot, unless that depends on its lock. In the READ lane if the row is newer. */
+static err_t go_back(struct txn_read *r, struct bytes key, struct txn_row *row)
+{
+    if (row->lock.attempt != 0 && row->lock.stamp <= r->snapshot)
+        return ERR_OK;
+    row->lock = (struct txn_lock){ 0 };
+    row->timer = (struct txn_timer){ 0 }; /* it has no history */
+    if (txn_row_since(row) <= r->snapshot)
+        return ERR_OK;
+    if (r->history == NULL)
+        r->history = storage_history_open(r->txn->node->store);
+    return storage_history_at(r->history, r->args.ns, key, r->snapshot, row);
+}
+
 static err_t take_row(void *user, struct bytes key, uint64_t version, struct bytes stored)
 {
     struct txn_read *r = user;
@@ -87,13 +132,21 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
     char sum[TXN_SUM_ROOM];
     if (!txn_row_decode(version, stored, &row))
         return ERR_CORRUPTION;
+    if ((r->scans ? r->scan.applied_hlc : r->get.applied_hlc) < r->reach)
+        return cut(r);
     uint64_t changed = row.changed;
-    bool is_overdue = row.lock.attempt == 0 && txn_row_is_overdue(&row, r->began);
-    bool is_stuck = !r->is_for_mark && txn_is_stuck(r->txn, &row.lock, r->now);
-    if (is_stuck && !r->scans) {
+    bool is_now = r->snapshot == 0;
+    bool is_overdue = is_now && row.lock.attempt == 0 && txn_row_is_overdue(&row, r->began);
+    bool is_stuck = is_now && !r->is_for_mark && txn_is_stuck(r->txn, &row.lock, r->now);
+    if (!r->scans && (is_now ? is_stuck : txn_row_since(&row) > r->snapshot)) {
         r->scans = true;
         return cut(r);
     }
+    err_t rc = is_now ? ERR_OK : go_back(r, key, &row);
+    r->has_gap =
+        rc == ERR_SNAPSHOT_EXPIRED; /* perhaps only because the rows have left this store */
+    if (rc != ERR_OK)
+        return r->has_gap ? cut(r) : rc;
     if (is_stuck)
         see_through(r, key, &row, sum);
     bool is_locked = row.lock.attempt != 0 && row.lock.attempt != r->attempt;
@@ -132,8 +185,20 @@ static void rows_taken(struct txn_read *r, err_t rc, uint64_t applied, struct er
         err_set(e, rc, "the stored row of a key is damaged: restore it from a backup");
     if (rc == ERR_OK && r->locked_key.len > 0 && r->attempt != 0)
         rc = err_set(e, ERR_KEY_LOCKED, "another transaction has locked a key");
-    r->stamp = applied > r->stamp ? applied : r->stamp;
-    if (rc == ERR_OK && r->overdue > 0)
+    if (rc == ERR_IO && e->code != rc)
+        err_set(e, rc, "the history of a key could not be read from the disk: try another node");
+    if (rc == ERR_OK && r->snapshot != 0)
+        rc = node_txn_check_snapshot(r->txn, r->args.ns, r->snapshot, e);
+    if (rc == ERR_OK && r->has_gap)
+        rc = err_set(
+            e, ERR_SNAPSHOT_EXPIRED,
+            "the history of a key does not reach back to the snapshot, because the namespace's "
+            "--history has just been set, or a clock has jumped: begin a new snapshot");
+    r->stamp = r->snapshot != 0 ? r->snapshot : applied > r->stamp ? applied : r->stamp;
+    if ((rc == ERR_OK && applied < r->reach) ||
+        (rc == ERR_HLC_REFUSED && r->snapshot > r->context.hlc))
+        tick(r);
+    else if (rc == ERR_OK && r->overdue > 0)
         sweep(r);
     else if (rc == ERR_OK && r->locked_key.len > 0)
         start_later(r);
@@ -159,7 +224,9 @@ static void scanned(struct region_scan *s)
     if (s->rc == ERR_OK && s->more)
         must_append(&r->next, buf_bytes(&s->next));
     buf_free(&s->next);
-    if (s->rc == ERR_OK && r->deleted.newest > r->deleted.ends_above)
+    storage_history_close(r->history);
+    r->history = NULL;
+    if (s->rc == ERR_OK && r->unchanged_since != NULL && r->deleted.newest > *r->unchanged_since)
         s->rc = err_set(&s->error, ERR_CONFLICT, "a key was deleted");
     r->stamp = r->deleted.newest > r->stamp ? r->deleted.newest : r->stamp;
     rows_taken(r, s->rc, s->applied_hlc, &s->error, s->hint);
@@ -171,7 +238,7 @@ static void start(struct txn_read *r)
     r->stamp = r->passed = r->live = r->overdue = 0;
     r->bytes = 0;
     r->now = region_hlc_certain(regions);
-    r->is_cut = false;
+    r->is_cut = r->has_gap = false;
     buf_clear(&r->locked_key);
     buf_clear(&r->next);
     buf_clear(&r->value);
@@ -198,7 +265,9 @@ static void start(struct txn_read *r)
         (struct storage_deleted){ .applied = &r->scan.applied_hlc,
                                   .rows_max = r->txn->limits->read.tombstones,
                                   .ends_above = r->unchanged_since != NULL ? *r->unchanged_since
-                                                                           : UINT64_MAX };
+                                                : r->snapshot != 0         ? r->snapshot
+                                                                           : UINT64_MAX,
+                                  .shows_newer = r->snapshot != 0 };
     if (r->one_key) {
         uint8_t *end = must_have(buf_reserve(&r->value, KEYS_LEN_MAX));
         r->scan.args = (struct storage_scan){ .ns = r->args.ns,
@@ -218,9 +287,14 @@ void txn_read(struct node_txn *t, struct txn_read *r)
     r->txn = t;
     r->began = region_hlc_certain(t->node->regions);
     r->pause.resume = resume;
-    r->scans = !r->one_key;
+    r->scans = !r->one_key || r->in_lane;
     err_t rc =
         txn_check_key(t, r->args.ns, r->one_key ? r->args.start : BYTES(""), &r->retention_s, &e);
+    if (rc == ERR_OK && r->snapshot != 0) {
+        rc = node_txn_check_snapshot(t, r->args.ns, r->snapshot, &e);
+        r->context.at = r->reach = r->snapshot;
+        r->context.stale_ms = 0;
+    }
     if (rc == ERR_OK)
         start(r);
     else
@@ -230,5 +304,5 @@ void txn_read(struct node_txn *t, struct txn_read *r)
 bool txn_read_stamp_is_old(const struct txn_read *r)
 {
     uint64_t now_ms = hlc_physical(region_hlc(r->txn->node->regions));
-    return hlc_physical(r->stamp) + r->retention_s * UINT64_C(100) < now_ms;
+    return r->snapshot == 0 && hlc_physical(r->stamp) + r->retention_s * UINT64_C(100) < now_ms;
 }

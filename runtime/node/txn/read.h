@@ -2,7 +2,10 @@
  *
  * A locked row may already have a new value, and an overdue one is about to be deleted. So neither is ever shown: the
  * page ends before it. If it is the first row, the read waits for the lock or has the row deleted, and begins again.
- * The exception is a stuck key (stuck.h), which is shown with its pending write done. */
+ * The exception is a stuck key (stuck.h), which is shown with its pending write done.
+ *
+ * A read of a snapshot waits only for locks that may commit at or before its stamp, and takes newer rows back through
+ * their history. It shows a value until its expiry was logged. */
 #pragma once
 
 #include "send.h"
@@ -17,6 +20,9 @@ struct txn_read {
     bool is_for_mark; /* stuck keys count as locked: a watcher does not get their pending writes */
     /* If not NULL, the read fails with ERR_CONFLICT at a tombstone that is newer than this stamp. */
     const uint64_t *unchanged_since;
+    uint64_t snapshot; /* if not 0, the rows are shown as they were at this stamp */
+    uint64_t reach;    /* the region first logs a stamp that is not below this one */
+    bool in_lane;      /* `row` may read the disk, also with `one_key` */
     uint64_t deadline;
     /* Called for every row, perhaps on a thread of the READ lane. An error ends the read. Only with `one_key` it also
      * gets tombstones. */
@@ -35,13 +41,13 @@ struct txn_read {
     uint32_t passed, live, overdue, sweeps; /* numbers of rows, and of TXN_SWEEP steps */
     uint64_t now;                           /* the stamp at the last start */
     size_t bytes;                           /* of the keys and values that were shown */
-    bool is_cut;
-    bool
-        scans; /* also for one key, if it is stuck: its side row may have to be read from the disk */
+    bool is_cut, has_ticked, has_gap;
+    bool scans; /* also for one key, if its side row or history may have to be read from the disk */
     struct buf value, side, overdue_keys, locked_key;
     struct txn_op *overdue_ops;
     struct txn_pause pause;
     struct storage_deleted deleted;
+    struct storage_history *history; /* open while a scan runs, if it needs that */
     union {
         struct region_read get;
         struct region_scan scan;

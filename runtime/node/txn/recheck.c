@@ -11,7 +11,8 @@ static err_t test_row(struct txn_read *r, struct bytes key, const struct txn_row
     (void)key;
     c->has_changed = row->changed != 0;
     c->holds = txn_check_holds(&c->op, row, /* floor, only for other rows */ 0);
-    return ERR_OK;
+    return c->holds && c->committed != 0 && txn_row_since(row) > c->committed ? ERR_KEY_LOCKED
+                                                                              : ERR_OK;
 }
 
 static void was_read(struct txn_read *r, err_t rc, const struct err *e,

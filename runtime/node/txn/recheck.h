@@ -10,9 +10,11 @@
 /* The caller owns it, and `ops`, until `done`. */
 struct txn_recheck {
     uint32_t ns;
-    struct bytes ops; /* encoded */
+    struct bytes ops;   /* encoded */
+    uint64_t committed; /* the `number` of the step */
     uint64_t deadline;
-    /* ERR_OK; ERR_CONFLICT with the lowest `index` of a failed check; ERR_KEY_LOCKED: it cannot tell. */
+    /* ERR_OK; ERR_CONFLICT with the lowest `index` of a failed check; ERR_KEY_LOCKED: it cannot tell, or
+     * a key is newer than `committed`. */
     void (*done)(struct txn_recheck *c, err_t rc, uint32_t index);
 
     struct node_txn *txn; /* the rest is private, and 0 at first */

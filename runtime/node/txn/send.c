@@ -87,6 +87,7 @@ static void proposed_ended(struct region_write *w)
         step.kind == TXN_COMMIT) {
         p->recheck = (struct txn_recheck){ .ns = p->command.namespace_id,
                                            .ops = step.ops,
+                                           .committed = step.number,
                                            .deadline = w->deadline,
                                            .done = rechecked };
         txn_recheck(p->txn, &p->recheck);

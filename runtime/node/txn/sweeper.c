@@ -14,6 +14,7 @@
 #include "proto/txnpb.h"
 #include "region/changes.h"
 #include "timers.h"
+#include "trim.h"
 #include "txn/step.h"
 #include "txn_int.h"
 
@@ -64,6 +65,7 @@ struct node_sweeper {
     struct env_lane *lane; /* NULL until there is a range */
     struct agenda agenda;
     struct txn_timers timers;
+    struct txn_trim trim;
     struct map by_id;
     struct list ranges; /* the one that has waited longest for a task is first */
     uint64_t looked_at; /* env_now() */
@@ -365,6 +367,7 @@ static void sweep(struct range *r, struct agenda_entry **entries, size_t count, 
     }
     struct txn_step step = { .kind = TXN_SWEEP,
                              .retention_s = r->retention_s,
+                             .keeps_history = node_txn_history_s(r->sweeper->txn, r->ns) != 0,
                              .ops = buf_bytes(&ops) };
     t->command.namespace_id = r->ns;
     must(command_make_txn(&t->command, &step, &t->bytes, NULL));
@@ -458,8 +461,10 @@ static void tick(struct env_timer *timer)
 {
     struct node_sweeper *s = container_of(timer, struct node_sweeper, timer);
     struct env *env = s->node->env;
-    if (env_now(env) >= s->looked_at + pause_ns(s) / 2)
+    if (env_now(env) >= s->looked_at + pause_ns(s) / 2) {
         look_at_regions(s);
+        txn_trim_tick(&s->trim);
+    }
     s->now = region_hlc(s->node->regions);
     read_leases(s);
     work_all(s);
@@ -476,6 +481,7 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
     agenda_init(&s->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
     txn->agenda = &s->agenda;
     txn_timers_init(&s->timers, txn, seed);
+    txn_trim_init(&s->trim, txn, seed);
     map_init(&s->by_id, seed);
     list_init(&s->ranges);
     region_observe(n->regions, &s->observer);
@@ -491,6 +497,7 @@ void node_sweeper_stop(struct node_sweeper *s)
     env_timer_stop(s->node->env, &s->timer);
     list_for_each_safe(node, &s->ranges)
         range_end(container_of(node, struct range, link));
+    txn_trim_stop(&s->trim);
     env_lane_close(s->lane);
 }
 
@@ -501,6 +508,7 @@ void node_sweeper_free(struct node_sweeper *s)
     assert(s->busy == 0 && s->lease_reads == 0);
     agenda_free(&s->agenda);
     txn_timers_free(&s->timers);
+    txn_trim_free(&s->trim);
     map_free(&s->by_id);
     free(s);
 }

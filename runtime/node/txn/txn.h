@@ -5,6 +5,7 @@
  *   Txn --> request.c --> commit.c --one region---------> region
  *                            '--> attempt.c --> send.c, range.c --> the leaders of the keys
  *                  sweeper --> finish.c <--'
+ *   Snapshot (snapshot.c) --> the leaders of the namespace          History (history.c) --> read.c
  *
  * stuck.h and recheck.h: what may pass a lock that a region without a leader keeps in place.
  *
@@ -33,6 +34,16 @@ const struct txn_limits *node_txn_limits(const struct node_txn *t);
  * ERR_SERVER_IS_BUSY: it is not known here yet, or is being restored. */
 MUST_USE err_t node_txn_check_namespace(const struct node_txn *t, uint32_t ns,
                                         uint32_t *retention_s, struct err *e);
+
+/* Returns for how many seconds the namespace keeps its history, as far as this node knows. */
+uint32_t node_txn_history_s(const struct node_txn *t, uint32_t ns);
+/* Checks that the namespace's history reaches back to `stamp`. Call it after a read, because rows may be removed while
+ * that runs. ERR_NO_HISTORY; ERR_SNAPSHOT_EXPIRED; those of node_txn_check_namespace(). */
+MUST_USE err_t node_txn_check_snapshot(const struct node_txn *t, uint32_t ns, uint64_t stamp,
+                                       struct err *e);
+/* Finds the stamp of a fresh snapshot, which is not below the client's `hlc`. After an error `stamp` is 0. */
+void node_txn_snapshot(struct node_txn *t, uint32_t ns, uint64_t hlc, uint64_t deadline,
+                       void (*done)(void *user, uint64_t stamp, const struct err *e), void *user);
 
 /* The operations of region/region.h, for kv/backend.c. `self` is the struct node_txn. */
 void node_txn_write(void *self, struct region_write *w);

@@ -63,6 +63,14 @@ MUST_USE err_t txn_pause(struct node_txn *t, struct txn_pause *p, uint64_t deadl
 MUST_USE err_t txn_pause_long(struct node_txn *t, struct txn_pause *p, uint64_t deadline,
                               struct err *e);
 
+/* Returns the oldest stamp at which the namespace can be read; UINT64_MAX: it has no history. */
+uint64_t txn_history_floor(const struct node_txn *t, uint32_t ns);
+/* ERR_STAMP_IN_FUTURE: no store's clock can have reached this stamp. */
+MUST_USE err_t txn_check_reached(const struct node_txn *t, uint64_t stamp, struct err *e);
+
+void txn_handle_snapshot(void *self, const struct node_call *call);
+void txn_handle_stamp(void *self, const struct node_call *call);
+void txn_handle_history(void *self, const struct node_call *call);
 void txn_handle_commit(void *self, const struct node_call *call);
 void txn_handle_page(void *self, const struct node_call *call);
 void txn_handle_step(void *self, const struct node_call *call);

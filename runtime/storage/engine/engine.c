@@ -10,6 +10,7 @@ const char *engine_family_name(enum engine_family family)
         [ENGINE_RAFT_LOG] = "raft_log", [ENGINE_RAFT_STATE] = "raft_state",
         [ENGINE_META] = "meta",         [ENGINE_SYSTEM] = "system",
         [ENGINE_TICK] = "tick",         [ENGINE_SESSIONS] = "sessions",
+        [ENGINE_HISTORY] = "history",
     };
     return (unsigned)family < ENGINE_FAMILIES ? names[family] : "unknown";
 }

@@ -32,6 +32,7 @@ enum engine_family {
     ENGINE_SYSTEM,     /* "system"      the system namespace: each version of a key is a row */
     ENGINE_TICK,       /* "tick"        the number of the last batch, which durable() reads */
     ENGINE_SESSIONS,   /* "sessions"    deduplication records of exactly-once writes */
+    ENGINE_HISTORY,    /* "history"     replaced rows of txn namespaces */
     ENGINE_FAMILIES
 };
 const char *engine_family_name(enum engine_family family);

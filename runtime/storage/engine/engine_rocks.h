@@ -113,7 +113,8 @@ rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
                                            enum engine_family family);
 static inline bool engine_rocks_has_user_rows(enum engine_family family)
 {
-    return family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META;
+    return family == ENGINE_DEFAULT || family == ENGINE_CAS || family == ENGINE_META ||
+           family == ENGINE_HISTORY;
 }
 
 /* ---- engine_rocks_pace.c ---- */

@@ -215,10 +215,10 @@ void engine_contract_create_then_reopen(subject_t t)
 
 void engine_contract_families_are_independent(subject_t t)
 {
-    static const char *const names[] = { "default", "cas",    "raft_log", "raft_state",
-                                         "meta",    "system", "tick",     "sessions" };
+    static const char *const names[] = { "default", "cas",  "raft_log", "raft_state", "meta",
+                                         "system",  "tick", "sessions", "history" };
     struct engine *engine = engine_contract_create(t);
-    CHECK_EQ(ENGINE_FAMILIES, 8);
+    CHECK_EQ(ENGINE_FAMILIES, 9);
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++) {
         CHECK_STR(engine_family_name((enum engine_family)family), names[family]);
         if (family == ENGINE_TICK)

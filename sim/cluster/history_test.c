@@ -1,0 +1,313 @@
+/* Snapshots and the history of keys, over two regions, with faults of single steps. */
+#include "sim_cluster/cluster.h"
+
+#include "base/hlc.h"
+#include "node/command.h"
+#include "node/node.h"
+#include "storage/rows.h"
+
+#include "testing/txn_fixture.inc"
+
+#define KEY(k)            .key = PB_TEXT(k)
+#define CHECK_CODE(m, rc) CHECK_STR(err_name((err_t)(m)->status->code), err_name(rc))
+
+static void command_done(void *rc, err_t result, const char *error, struct value *value)
+{
+    (void)error;
+    *(err_t *)rc = result;
+    value_free(value);
+}
+
+static err_t alter(const char *command, uint64_t history_s)
+{
+    err_t rc = ERR_SHORT;
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "name", "tested");
+    value_set_u64(arguments, "history_s", history_s);
+    node_command_run(sim_cluster_node(cluster, GATEWAY), command, arguments, command_done, &rc);
+    sim_cluster_run(cluster, 2 * SECOND);
+    return rc;
+}
+
+static void start_with_history(uint64_t history_s)
+{
+    start();
+    CHECK_EQ(alter("namespace.history", history_s), ERR_OK);
+}
+
+static uint64_t now(void)
+{
+    return region_hlc(node_regions(sim_cluster_node(cluster, 0)));
+}
+
+static uint64_t fresh(void)
+{
+    PbSnapshotResponse *m = ASK(NET_SNAPSHOT, Snapshot, .at = 0);
+    CHECK_CODE(m, ERR_OK);
+    return m->stamp;
+}
+
+static const char *keep_text(struct buf *text)
+{
+    must_append(text, bytes_from("", 1));
+    const char *copy = (const char *)pb_copy(&arena, buf_bytes(text)).data;
+    buf_free(text);
+    return copy;
+}
+
+static void check_text(const char *found, const char *expected)
+{
+    CHECK_STR(found, expected);
+}
+
+/* Returns all keys and values at a stamp, as "a=1 z=2 ", or the name of the error. Gets must agree with the pages. */
+static const char *content_at(uint64_t stamp)
+{
+    struct buf text = { 0 };
+    for (PbTxnReadResponse *m = PB(TxnReadResponse, .more = true); m->more;) {
+        m = ASK(NET_TXN_READ, TxnRead, .key = m->next_key, TO_THE_END, .limit = 2,
+                .snapshot = stamp);
+        if (m->status->code != ERR_OK) {
+            buf_free(&text);
+            return err_name((err_t)m->status->code);
+        }
+        CHECK_EQ(m->snapshot, stamp);
+        for (size_t i = 0; i < m->n_rows; i++) {
+            const PbTxnRow *row = m->rows[i];
+            PbTxnReadResponse *got = ASK(NET_TXN_READ, TxnRead, .key = row->key, .snapshot = stamp);
+            CHECK(got->n_rows == 1 && got->rows[0]->version == row->version);
+            must_printf(&text, "%.*s=%.*s ", (int)row->key.len, row->key.data, (int)row->value.len,
+                        row->value.data);
+        }
+    }
+    return keep_text(&text);
+}
+
+/* Returns the values of a key, the newest first; "-" for a delete, "~" for an expiry. */
+static const char *history_of(const char *key)
+{
+    struct buf text = { 0 };
+    PbHistoryResponse *m = PB(HistoryResponse);
+    do {
+        m = ASK(NET_HISTORY, History, KEY(key), .limit = 2, .cursor = m->cursor);
+        CHECK_CODE(m, ERR_OK);
+        CHECK(m->n_changes <= 2 && (m->since != 0) == (m->cursor.len == 0));
+        for (size_t i = 0; i < m->n_changes; i++) {
+            const PbWatchEvent *c = m->changes[i];
+            must_printf(&text, "%.*s%s ", (int)c->value.len,
+                        c->value.len > 0 ? (char *)c->value.data : "",
+                        c->kind == WATCH_EVENT_PUT      ? ""
+                        : c->kind == WATCH_EVENT_DELETE ? "-"
+                                                        : "~");
+        }
+    } while (m->cursor.len > 0);
+    return keep_text(&text);
+}
+
+/* Returns the size of a store's history: of what an export has, and a digest has not. */
+static size_t history_bytes(unsigned node)
+{
+    const struct storage_range all = { .start = bytes_from("\0\0\0\2", 4), .end_unbounded = true };
+    struct buf rows[2] = { 0 };
+    for (int skips = 0; skips < 2; skips++) {
+        struct storage_export *export;
+        must(storage_export_open(node_storage(sim_cluster_node(cluster, node)), &all, &export,
+                                 NULL));
+        if (skips)
+            storage_export_skip_history(export);
+        for (bool end = false; !end;)
+            must(storage_export_next(export, 1 << 20, &rows[skips], &end, NULL));
+        storage_export_close(export);
+    }
+    size_t bytes = rows[0].len - rows[1].len;
+    buf_free(&rows[0]);
+    buf_free(&rows[1]);
+    return bytes;
+}
+
+TEST(snapshots_stay_as_they_were_and_the_history_lists_each_change)
+{
+    start_with_history(30);
+    uint64_t empty = fresh();
+    commit(TXN(PUT("a", "1"), PUT("b", "1"), PUT("y", "1", TTL(3000)), PUT("z", "1")), ERR_OK);
+    uint64_t first = fresh();
+    CHECK_CODE(ASK(NET_RAW_PUT, RawPut, KEY("a"), .value = PB_TEXT("2")), ERR_OK);
+    CHECK_CODE(ASK(NET_RAW_DELETE, RawDelete, KEY("b")), ERR_OK);
+    commit(TXN(ADD("a", 1), PUT("c", "new"), WRITE(TOUCH, "y", TTL(5000)), WRITE(DELETE, "z")),
+           ERR_OK);
+    uint64_t second = fresh();
+    commit(TXN(PUT("b", "again")), ERR_OK);
+    sim_cluster_run(cluster, 7 * SECOND);
+    check_text(content_at(empty), "");
+    check_text(content_at(first), "a=1 b=1 y=1 z=1 ");
+    check_text(content_at(second), "a=3 c=new y=1 ");
+    check_text(content_at(fresh()), "a=3 b=again c=new ");
+    CHECK(ASK(NET_TXN_READ, TxnRead, KEY("y"), .snapshot = first)->rows[0]->expires <
+          ASK(NET_TXN_READ, TxnRead, KEY("y"), .snapshot = second)->rows[0]->expires);
+    PbTxnReadResponse *last =
+        ASK(NET_TXN_READ, TxnRead, TO_THE_END, .reverse = true, .limit = 1, .snapshot = first);
+    CHECK(last->n_rows == 1 && last->rows[0]->key.data[0] == 'z');
+    check_text(history_of("a"), "3 2 1 ");
+    check_text(history_of("b"), "again - 1 ");
+    check_text(history_of("y"), "~ 1 ");
+    check_text(history_of("never"), "");
+    end_with("a=3 b=again c=new ");
+}
+
+TEST(a_snapshot_waits_only_for_locks_that_may_commit_before_it)
+{
+    start_with_history(30);
+    commit(TXN(PUT("a", "1"), PUT("z", "1")), ERR_OK);
+    uint64_t before = fresh();
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "z" };
+    uint64_t version = commit(TXN(PUT("a", "2"), PUT("z", "2")), ERR_OK)->version;
+    uint64_t after = fresh();
+    check_text(content_at(before), "a=1 z=1 ");
+    struct bytes *read =
+        begin(NET_TXN_READ, PB(TxnReadRequest, .namespace_id = NS, KEY("z"), .snapshot = after));
+    CHECK_EQ(read->len, 0);
+    pass_step();
+    CHECK_EQ(code_of(read), ERR_OK);
+    check_text(content_at(after), "a=2 z=2 ");
+    check_text(content_at(version), "a=2 z=2 ");
+    check_text(content_at(version - 1), "a=1 z=1 ");
+    end_with("a=2 z=2 ");
+}
+
+TEST(a_resolver_finishes_with_the_same_commit_stamp)
+{
+    start_with_history(30);
+    commit(TXN(PUT("a", "1"), PUT("z", "1")), ERR_OK);
+    sim_cluster_run(cluster, SECOND);
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "z" };
+    uint64_t version = commit(TXN(PUT("a", "2"), PUT("z", "2")), ERR_OK)->version;
+    sim_cluster_run(cluster, SECOND);
+    fail_step(ERR_RESOURCE_EXHAUSTED);
+    sim_cluster_run(cluster, 6 * SECOND);
+    check_text(content_at(version), "a=2 z=2 ");
+    check_text(content_at(version - 1), "a=1 z=1 ");
+    end_with("a=2 z=2 ");
+}
+
+TEST(a_read_makes_its_region_pass_the_snapshot)
+{
+    start_with_history(30);
+    uint64_t ahead = now() + hlc_pack(200, 0);
+    check_text(content_at(ahead), "");
+    commit(TXN(PUT("z", "1")), ERR_OK);
+    check_text(content_at(ahead), "");
+    end_with("z=1 ");
+}
+
+TEST(a_commit_stamp_is_above_what_was_read_and_below_what_replaces_that)
+{
+    for (int is_range = 0; is_range < 2; is_range++) {
+        start_with_history(30);
+        uint64_t later = now() + hlc_pack(5000, 0);
+        PbTxnRequest *q = is_range ? TXN(WHEN(RANGE, "m", .read_stamp = later), PUT("a", "1"))
+                                   : TXN(WHEN(UNCHANGED, "m", .read_stamp = later), PUT("a", "1"));
+        trap = (struct trap){ .kind = is_range ? TXN_TICK : TXN_COMMIT, .key = "m" };
+        struct bytes *response = begin(NET_TXN, q);
+        uint64_t written = commit(TXN(PUT("m", "1")), ERR_OK)->hlc;
+        pass_step();
+        uint64_t version = PB_DECODE(TxnResponse, wait_for(response), &arena, NULL)->version;
+        CHECK(version >= written);
+        CHECK(ASK(NET_TXN_READ, TxnRead, KEY("m"))->read_stamp >= version);
+        end_with("a=1 m=1 ");
+    }
+}
+
+TEST(each_stamp_without_a_snapshot_has_its_error)
+{
+    start();
+    commit(TXN(PUT("a", "1")), ERR_OK);
+    uint64_t before = now();
+    CHECK_CODE(ASK(NET_SNAPSHOT, Snapshot, .at = 0), ERR_NO_HISTORY);
+    CHECK_CODE(ASK(NET_HISTORY, History, KEY("a")), ERR_NO_HISTORY);
+    check_text(content_at(before), "NO_HISTORY");
+    CHECK_EQ(alter("namespace.history", 31), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(alter("namespace.history", 10), ERR_OK);
+    CHECK_CODE(ASK(NET_SNAPSHOT, Snapshot, .at = before), ERR_STAMP_TOO_OLD);
+    CHECK_CODE(ASK(NET_SNAPSHOT, Snapshot, .ago_ms = UINT64_MAX), ERR_STAMP_TOO_OLD);
+    CHECK_CODE(ASK(NET_SNAPSHOT, Snapshot, .at = now() + hlc_pack(5000, 0)), ERR_STAMP_IN_FUTURE);
+    CHECK_CODE(ASK(NET_SNAPSHOT, Snapshot, .at = now(), .ago_ms = 1), ERR_INVALID_ARGUMENT);
+    CHECK_CODE(ASK(NET_HISTORY, History, KEY("a"), .cursor = PB_TEXT("x")), ERR_INVALID_ARGUMENT);
+    check_text(content_at(UINT64_MAX), "STAMP_IN_FUTURE");
+    commit(TXN(PUT("a", "2")), ERR_OK);
+    uint64_t stamp = ASK(NET_SNAPSHOT, Snapshot, .ago_ms = 1000)->stamp;
+    check_text(content_at(stamp), "a=1 ");
+    check_text(history_of("a"), "2 1 ");
+    sim_cluster_run(cluster, 11 * SECOND);
+    check_text(content_at(stamp), "SNAPSHOT_EXPIRED");
+    check_text(history_of("a"), "2 ");
+    check_text(content_at(fresh()), "a=2 "); /* although the regions are idle */
+    CHECK_EQ(alter("namespace.history", 30), ERR_OK);
+    CHECK_CODE(ASK(NET_SNAPSHOT, Snapshot, .at = stamp), ERR_STAMP_TOO_OLD);
+    end_with("a=2 ");
+}
+
+TEST(a_write_that_began_without_history_leaves_a_gap_and_no_wrong_answer)
+{
+    start();
+    commit(TXN(PUT("a", "1")), ERR_OK);
+    trap = (struct trap){ .kind = TXN_COMMIT, .key = "a" };
+    struct bytes *response = begin(NET_TXN, TXN(PUT("a", "2")));
+    CHECK_EQ(alter("namespace.history", 30), ERR_OK);
+    uint64_t stamp = fresh();
+    check_text(content_at(stamp), "a=1 ");
+    pass_step();
+    CHECK_EQ(code_of(response), ERR_OK);
+    commit(TXN(PUT("a", "3")), ERR_OK);
+    check_text(content_at(stamp), "SNAPSHOT_EXPIRED");
+    check_text(history_of("a"), "3 2 ");
+    CHECK(ASK(NET_HISTORY, History, KEY("a"))->since > stamp);
+    end_with("a=3 ");
+}
+
+TEST(the_history_follows_splits_merges_and_copies_of_regions)
+{
+    struct prng prng;
+    prng_seed(&prng, 1);
+    start_with_history(30);
+    commit(TXN(PUT("a", "1"), PUT("f", "1"), PUT("z", "1")), ERR_OK);
+    uint64_t stamp = fresh();
+    commit(TXN(PUT("a", "2"), WRITE(DELETE, "f"), PUT("z", "2")), ERR_OK);
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2f", 5)));
+    sim_cluster_run(cluster, 100 * MS); /* the gateway still has the old routes */
+    commit(TXN(PUT("g", "1")), ERR_OK);
+    check_text(content_at(fresh()), "a=2 g=1 z=2 ");
+    static region_change *const changes[] = { replicas_step_move, replicas_transfer_leader,
+                                              replicas_merge };
+    for (int i = 0; i < 24; i++) {
+        change_any_region(cluster, changes[i % 3], &prng);
+        sim_cluster_run(cluster, 500 * MS);
+        const char *found = content_at(stamp);
+        CHECK(strcmp(found, "a=1 f=1 z=1 ") == 0 || strchr(found, '=') == NULL);
+        CHECK(strcmp(found, "SNAPSHOT_EXPIRED") != 0);
+    }
+    wait_until_equal(cluster);
+    check_text(content_at(stamp), "a=1 f=1 z=1 ");
+    CHECK(history_bytes(0) > 0 && history_bytes(1) == history_bytes(0) &&
+          history_bytes(2) == history_bytes(0));
+    end_with("a=2 g=1 z=2 ");
+}
+
+TEST(every_store_deletes_a_history_that_is_old_turned_off_or_dropped)
+{
+    for (int how = 0; how < 3; how++) {
+        start_with_history(how == 0 ? 4 : 30);
+        commit(TXN(PUT("a", "1"), PUT("z", "1")), ERR_OK);
+        commit(TXN(PUT("a", "2"), PUT("z", "2")), ERR_OK);
+        sim_cluster_run(cluster, SECOND);
+        CHECK(history_bytes(0) > 0);
+        if (how > 0)
+            CHECK_EQ(alter(how == 1 ? "namespace.history" : "namespace.drop", 0), ERR_OK);
+        sim_cluster_run(cluster, (how == 0 ? 6 : 25) * SECOND);
+        for (unsigned node = 0; node < STORES; node++)
+            CHECK_EQ(history_bytes(node), 0);
+        sim_cluster_free(cluster);
+        arena_free(&arena);
+    }
+}
+
+TEST_MAIN()
