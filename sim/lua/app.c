@@ -206,7 +206,7 @@ int app_new(lua_State *L)
                               .call = { .store = seed,
                                         .rows_max = config->procedures.rows,
                                         .read_bytes_max = limits.memory_bytes / 2,
-                                        .write_bytes_max = TXN_BYTES_MAX } };
+                                        .write_bytes_max = TXN_DRAFT_BYTES_MAX } };
     luaL_newmetatable(L, META);
     luaL_register(L, NULL, methods);
     lua_pushvalue(L, -1);

@@ -31,7 +31,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                     .ahead_ms = txn_ahead_ms(p->txn),
                     .rows_max = n->config.procedures.rows,
                     .read_bytes_max = n->config.procedures.memory_bytes / 2,
-                    .write_bytes_max = half_entry < TXN_BYTES_MAX ? half_entry : TXN_BYTES_MAX },
+                    .write_bytes_max =
+                        half_entry < TXN_DRAFT_BYTES_MAX ? half_entry : TXN_DRAFT_BYTES_MAX },
         .seed = env_random_u64(n->env)
     };
     return ERR_OK;
