@@ -129,6 +129,8 @@ bool cli_number(struct cli *cli, const char *what, const char *text, uint64_t ma
 int cli_connect(struct cli *cli);
 /* Connects, and sets cli->ns to the id of the namespace that --namespace names. Returns like cli_connect(). */
 int cli_namespace(struct cli *cli);
+/* After cli_namespace(): finds out whether the namespace has a mode, such as "txn". Returns a code of libflotilla. */
+int cli_has_mode(struct cli *cli, const char *mode, bool *ret, struct flotilla_error *error);
 /* Returns true if a call that has returned `rc` may succeed when the cluster is available again. */
 bool cli_is_outage(int rc);
 /* Prints the error of a failed call, and returns the exit code for it. */

@@ -172,7 +172,8 @@ int cli_connect(struct cli *cli)
 /* Returns the option with which `namespace create` makes a namespace that suits a command. */
 static const char *mode_option(const char *command)
 {
-    static const char *const need_txn[] = { "call", "txn", "lease ", "lock", "elect", "watch" };
+    static const char *const need_txn[] = { "call",  "txn",          "lease ", "lock",     "elect",
+                                            "watch", "kv increment", "kv ttl", "kv expire" };
     for (size_t i = 0; i < sizeof need_txn / sizeof need_txn[0]; i++)
         if (strncmp(command, need_txn[i], strlen(need_txn[i])) == 0)
             return " --mode txn";
@@ -200,6 +201,20 @@ int cli_namespace(struct cli *cli)
             "flotilla namespace create %s%s",
             cli->namespace_name, cli->namespace_name, mode_option(cli->command->name));
     return rc == FLOTILLA_OK ? CLI_OK : cli_error(cli, &error);
+}
+
+int cli_has_mode(struct cli *cli, const char *mode, bool *ret, struct flotilla_error *error)
+{
+    struct flotilla_namespace *all = NULL;
+    size_t count = 0;
+    int rc = cli->ns == FLOTILLA_NAMESPACE ? FLOTILLA_OK
+                                           : flotilla_namespace_list(cli->db, &all, &count, error);
+    *ret = false;
+    for (size_t i = 0; i < count; i++)
+        if (all[i].id == cli->ns)
+            *ret = strncmp(all[i].mode, mode, strlen(mode)) == 0; /* parameters may follow */
+    flotilla_free(all);
+    return rc;
 }
 
 char *cli_console_endpoint(struct cli *cli, int *code)

@@ -2,7 +2,7 @@
  * this header, which is not installed. */
 #pragma once
 
-#include "flotilla/client.h"
+#include "flotilla/txn.h"
 
 /* Called once with the result, from flotilla_process() or flotilla_close(). `body` is the response message; empty:
  * there was no response. `message` is the text of the error, unless the code is FLOTILLA_OK. Both are valid until this
@@ -16,6 +16,13 @@ typedef void flotilla_answered(void *user, int code, const char *message,
 int flotilla_request(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
                      uint32_t timeout_ms, flotilla_answered *done, void *user,
                      struct flotilla_error *error);
+
+/* flotilla_cas_scan() for a namespace of the mode txn, whose rows also have their expiry and lease. */
+int flotilla_scan_items(struct flotilla *db, uint32_t ns, const struct flotilla_range *range,
+                        struct flotilla_scan **ret, struct flotilla_error *error);
+/* Like flotilla_scan_next(), for any scan. No NUL follows the bytes. */
+bool flotilla_scan_next_item(struct flotilla_scan *scan, struct flotilla_item *item,
+                             struct flotilla_error *error);
 
 /* flotilla_delete_range() or, with `cas`, flotilla_cas_delete_range(). Calls `goes_on` after each batch, with the
  * number of deleted keys so far, and ends with FLOTILLA_CANCELLED if that returns false. `goes_on` may be NULL. */

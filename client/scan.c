@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/keys.h"
+#include "call.h"
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"
 #include "flotilla/snapshot.h"
@@ -320,6 +321,12 @@ int flotilla_cas_scan_reverse(struct flotilla *f, uint32_t ns, const struct flot
     return scan_new(f, NET_CAS_SCAN_REVERSE, /* reverse */ true, ns, range, ret, error);
 }
 
+int flotilla_scan_items(struct flotilla *f, uint32_t ns, const struct flotilla_range *range,
+                        struct flotilla_scan **ret, struct flotilla_error *error)
+{
+    return scan_new(f, NET_TXN_READ, /* reverse */ false, ns, range, ret, error);
+}
+
 int flotilla_snapshot_scan(struct flotilla *f, uint32_t ns, uint64_t stamp,
                            const struct flotilla_range *range, bool reverse,
                            struct flotilla_scan **ret, struct flotilla_error *error)
@@ -389,6 +396,21 @@ bool flotilla_scan_next(struct flotilla_scan *s, struct flotilla_row *row,
     *row = (struct flotilla_row){ .key = field_of(m, PB_KEY_VALUE_KEY),
                                   .value = field_of(m, PB_KEY_VALUE_VALUE),
                                   .version = client_message_u64(m, PB_KEY_VALUE_VERSION) };
+    return true;
+}
+
+bool flotilla_scan_next_item(struct flotilla_scan *s, struct flotilla_item *item,
+                             struct flotilla_error *error)
+{
+    struct bytes m;
+    if (!next_message(s, &m, error))
+        return false;
+    *item = (struct flotilla_item){ true,
+                                    field_of(m, PB_TXN_ROW_KEY),
+                                    field_of(m, PB_TXN_ROW_VALUE),
+                                    client_message_u64(m, PB_TXN_ROW_VERSION),
+                                    client_message_u64(m, PB_TXN_ROW_EXPIRES),
+                                    field_of(m, PB_TXN_ROW_LEASE_KEY) };
     return true;
 }
 

@@ -21,13 +21,14 @@ static struct buf read_in_pieces(struct bytes file, size_t piece)
 {
     struct buf out = { 0 };
     bool is_table = import_detect(file, true) == IMPORT_CSV;
-    struct import *im =
-        import_new(&(struct import_options){ .format = is_table ? IMPORT_CSV : IMPORT_JSON,
-                                             .no_header = is_table && file.len % 4 == 0,
-                                             .skip = file.len % 3,
-                                             .row = keep_row,
-                                             .note = keep_note,
-                                             .user = &out });
+    struct import *im = import_new(&(struct import_options){
+        .format = file.len % 2 == 0 && !is_table ? IMPORT_JSON : import_detect_named(file, true),
+        .record = file.len % 5 == 0,
+        .no_header = is_table && file.len % 4 == 0,
+        .skip = file.len % 3,
+        .row = keep_row,
+        .note = keep_note,
+        .user = &out });
     for (; file.len > piece; file = bytes_from(file.data + piece, file.len - piece))
         import_feed(im, bytes_from(file.data, piece), false);
     const struct import_error *error = import_feed(im, file, true);

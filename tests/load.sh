@@ -29,8 +29,22 @@ run 0 "$f" kv get t1
 is '1,50 €'
 run 0 "$f" kv get t3
 is 4
-run 2 "$f" kv load --key id "$tmp/early"
-errs 'does not apply to a dump'
+run 2 "$f" kv load --no-header "$tmp/early"
+errs 'do not apply to a dump'
+
+case_of 'JSON Lines, and whole records'
+printf '{"count":1, "id":"u1"}\n{"id":\n\n{"id":7,"a":[1.10]}\n' >"$tmp/lines"
+run 3 "$f" kv load "$tmp/lines" --format dump
+errs 'give --key'
+run 3 "$f" kv load --key id --record "$tmp/lines"
+errs 'line 2 cannot be loaded'
+errs "kv load --skip 2 --key id --record $tmp/lines"
+run 0 "$f" kv load --skip 2 --key id --record "$tmp/lines"
+run 0 "$f" kv get 7
+is '{"id":7,"a":[1.10]}'
+run 0 "$f" kv dump --prefix u
+is "{\"key\":\"dTE=\",\"value\":\"$(printf '{"count":1, "id":"u1"}' | base64)\"}"
+run 2 "$f" kv load --key id --value a --record "$tmp/lines"
 
 case_of 'versioned rows while the leader is killed'
 for ((i = 0; i < 3000; i++)); do printf '{"key_text":"k%04d","value_text":"%d","version":1}\n' $i $i; done >"$tmp/rows"

@@ -39,8 +39,6 @@ run 0 app lease grant worker --ttl 1h
 token=$out
 run 1 app lease grant worker --ttl 1h
 run 0 app kv put address v --lease worker
-run 0 app kv dump
-errs 'become permanent'
 run 0 app lease renew worker --ttl 2h --token "$token"
 run 1 app lease revoke worker --token 1
 run 1 app lease revoke text
@@ -50,6 +48,55 @@ run 0 app lease revoke worker
 until_does is_gone address
 until_does is_gone brief
 run 1 app kv put address v --lease worker
+
+case_of 'a time to live is read, set, kept and removed'
+minutes() { app kv ttl "$@" -o json | jq '.ttl_ms | if . then . / 60000 | round else "never" end' -r; }
+lives() { run 0 minutes "${@:2}"; is "$1"; }
+run 1 app kv ttl a/hits
+run 1 app kv expire a/hits --never
+run 0 app kv increment a/hits --ttl 10m --keep-ttl
+run 0 app kv increment a/hits --ttl 20m --keep-ttl
+run 0 app kv put a/hits 5 --keep-ttl
+run 0 app txn put a/hits 6 put a/new 1 --keep-ttl
+lives 10 a/hits
+run 0 app kv ttl a/new
+is never
+run 0 app kv expire a/hits --ttl 5m
+lives 5 a/hits
+run 2 app kv expire a/hits
+run 0 app kv cas a/lease --expect 0 v --ttl 30m
+run 1 app kv cas a/lease --expect 0 v --ttl 40m
+errs 'its current version'
+run 0 app kv expire a/new --lease a/lease
+lives 30 a/new
+run 0 app kv put a/stays v --ttl 1h
+run 0 app kv expire a/stays --never
+
+case_of 'a dump keeps expiry'
+until_does "$f" namespace create copy --mode txn
+app kv dump --prefix a/ >"$tmp/dump"
+echo '{"key_text":"a/past","value_text":"","expires_ms":1}' >>"$tmp/dump"
+run 0 "$f" -n copy kv load "$tmp/dump"
+errs '1 rows had expired'
+lives 5 a/hits -n copy
+lives 30 a/new -n copy
+lives never a/stays -n copy
+run 1 "$f" -n copy kv get a/past
+run 1 "$f" -n copy kv load --cas "$tmp/dump"
+errs '4 versioned keys already existed'
+run 0 "$f" kv load "$tmp/dump"
+errs 'become permanent'
+# of rows with the same key the last one wins, with or without an expiry
+for ((i = 0; i < 1200; i++)); do
+    printf '{"key_text":"k%d","value_text":"%d"' $((i % 601)) $i
+    ((i % 3 == 0)) && echo '}' || echo ",\"expires_ms\":$((EPOCHSECONDS + 3600))000}"
+done >"$tmp/mixed"
+run 0 "$f" -n copy kv load "$tmp/mixed"
+run 0 jq -sc '[length, (map(.value | @base64d | tonumber) | min), (map(select(.expires_ms)) | length)]' <("$f" -n copy kv dump --prefix k)
+is '[601,599,401]'
+echo '{"key_text":"far","value_text":"","expires_ms":9000000000000000}' >"$tmp/far"
+run 3 "$f" -n copy kv load "$tmp/far"
+errs 'ten years'
 
 case_of 'a lock has one holder, with a growing token'
 holders=()

@@ -1,10 +1,11 @@
-/* The options --ttl and --lease; flotilla lease grant, renew, revoke, show. */
+/* The options for expiry; flotilla lease grant, renew, revoke, show. */
 #include "expiry.h"
 
 #include "base/duration.h"
 #include "base/hlc.h"
 #include "base/txn_wire.h"
 #include "base/units.h"
+#include "progress.h"
 #include "show.h"
 
 int expiry_duration(struct cli *cli, const char *option, uint64_t least_ms, uint64_t most_ms,
@@ -81,6 +82,21 @@ int expiry_read(struct cli *cli, struct flotilla_expiry *room, const struct flot
     room->lease = FLOTILLA_TEXT(l.name);
     room->lease_version = l.item.version;
     return code;
+}
+
+bool expiry_is_kept(const struct cli *cli)
+{
+    return cli_given(cli, "keep-ttl") != NULL;
+}
+
+int expiry_clock(struct cli *cli, uint64_t *ms)
+{
+    enum { TSO_COUNTER_BITS = 18 };
+    struct flotilla_error error;
+    if (flotilla_get_tso(cli->db, 1, ms, &error) != FLOTILLA_OK)
+        return cli_error(cli, &error);
+    *ms = (*ms >> TSO_COUNTER_BITS) - progress_now();
+    return CLI_OK;
 }
 
 /* ---- Commands ---- */

@@ -27,6 +27,14 @@ err_t jsonl_write(struct bytes key, struct bytes value, bool versioned, uint64_t
     return rc;
 }
 
+err_t jsonl_add_expiry(uint64_t expires_ms, struct buf *out)
+{
+    if (expires_ms == 0)
+        return ERR_OK;
+    out->len -= strlen("}\n");
+    return buf_printf(out, ",\"expires_ms\":%" PRIu64 "}\n", expires_ms);
+}
+
 /* ---- Reading ---- */
 
 /* Reads the key or the value of a line into `ret`. The line must have exactly one of two fields: `name` (such as "key")
@@ -56,26 +64,28 @@ static err_t read_field(const struct value *line, const char *name, const char *
 /* Refuses a line that has a field with an unknown name. */
 static err_t check_names(const struct value *line, struct err *e)
 {
-    static const char *const known[] = { "key", "key_text", "value", "value_text", "version" };
+    static const char *const known[] = { "key",        "key_text", "value",
+                                         "value_text", "version",  "expires_ms" };
     for (size_t i = 0; i < line->count; i++) {
         bool found = false;
         for (size_t k = 0; k < sizeof known / sizeof known[0]; k++)
             found |= bytes_equal(buf_bytes(&line->keys[i]), BYTES(known[k]));
         if (!found)
-            return err_set(e, ERR_INVALID_ARGUMENT,
-                           "the field \"%.*s\" is unknown; a row has key, value and version",
-                           (int)line->keys[i].len, (const char *)line->keys[i].data);
+            return err_set(
+                e, ERR_INVALID_ARGUMENT,
+                "the field \"%.*s\" is unknown; a row of a dump has key, value, version and "
+                "expires_ms. For other JSON Lines give --key, and --value or --record",
+                (int)line->keys[i].len, (const char *)line->keys[i].data);
     }
     return ERR_OK;
 }
 
-static err_t read_version(const struct value *line, struct jsonl_row *row, struct err *e)
+/* Sets `*ret` to 0 if the line lacks the field. */
+static err_t read_number(const struct value *line, const char *name, uint64_t *ret, struct err *e)
 {
-    const struct value *v = value_get(line, "version");
-    row->versioned = v != NULL;
-    row->version = value_get_u64(line, "version", 0);
-    if (v != NULL && row->version == 0)
-        return err_set(e, ERR_INVALID_ARGUMENT, "\"version\" must be a whole number from 1");
+    *ret = value_get_u64(line, name, 0);
+    if (*ret == 0 && value_get(line, name) != NULL)
+        return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" must be a whole number from 1", name);
     return ERR_OK;
 }
 
@@ -104,7 +114,10 @@ err_t jsonl_read(struct bytes text, bool is_text, struct jsonl_row *ret, struct 
     if (rc == ERR_OK)
         rc = read_field(line, "value", "value_text", is_text, &row.value, &row.value_is_text, e);
     if (rc == ERR_OK)
-        rc = read_version(line, &row, e);
+        rc = read_number(line, "version", &row.version, e);
+    if (rc == ERR_OK)
+        rc = read_number(line, "expires_ms", &row.expires_ms, e);
+    row.versioned = row.version != 0;
     value_free(line);
     if (rc != ERR_OK)
         jsonl_row_free(&row);
@@ -211,6 +224,8 @@ static err_t is_dumped(const struct jsonl_row *row, struct bytes line, bool *ret
     err_t rc = jsonl_write(buf_bytes(&row->key), buf_bytes(&row->value), row->versioned,
                            row->version, &dumped);
     if (rc == ERR_OK)
+        rc = jsonl_add_expiry(row->expires_ms, &dumped);
+    if (rc == ERR_OK)
         *ret = bytes_equal(bytes_from(dumped.data, dumped.len - 1), line);
     buf_free(&dumped);
     return rc;
@@ -263,7 +278,8 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
         guess->proven_keys +=
             !as_text.key_is_text && is_base64 &&
             (as_base64.key.len % 3 != 0 || is_readable(buf_bytes(&as_base64.key)));
-        guess->has_other_values |= as_text.versioned || !is_number(buf_bytes(&as_text.value));
+        guess->has_other_values |=
+            as_text.versioned || as_text.expires_ms != 0 || !is_number(buf_bytes(&as_text.value));
         guess->value_bytes += as_text.value.len;
         guess->base64_rating +=
             rate_field(as_text.key_is_text, &as_text.key, is_base64 ? &as_base64.key : NULL) +

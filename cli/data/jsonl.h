@@ -2,10 +2,11 @@
  *
  *     {"key":"azE=","value":"djE="}                 a raw key: both are base64 (RFC 4648, padded)
  *     {"key":"azE=","value":"djE=","version":3}     a versioned key
+ *     {"key":"azE=","value":"djE=","expires_ms":1767322800000}     either kind, until this time since 1970
  *     {"key_text":"k1","value_text":"v1"}           for rows written by hand: both are UTF-8 text
  *
- * `kv dump` writes only the first two forms, because keys and values can have any bytes. A line may also mix "key" with
- * "value_text", or "key_text" with "value", and it may have a version.
+ * `kv dump` writes only the first three forms, because keys and values can have any bytes. A line may also mix "key" with
+ * "value_text", or "key_text" with "value", and it may have a version and an expiry.
  *
  * Files from other programs may have plain text in "key" and "value". Some text is valid base64 too: "abcd", or any
  * hexadecimal checksum. So struct jsonl_guess guesses whether a file has base64 or text. A dump always has base64. A
@@ -24,12 +25,14 @@ struct jsonl_row {
     struct buf key, value;           /* owned */
     bool key_is_text, value_is_text; /* the line has "key_text", "value_text" */
     bool versioned;
-    uint64_t version;
+    uint64_t version, expires_ms; /* `expires_ms` 0: never */
 };
 
 /* Appends a line, with its newline, to `out`. */
 MUST_USE err_t jsonl_write(struct bytes key, struct bytes value, bool versioned, uint64_t version,
                            struct buf *out);
+/* Adds an expiry, unless it is 0, to the line that jsonl_write() has just appended. */
+MUST_USE err_t jsonl_add_expiry(uint64_t expires_ms, struct buf *out);
 /* Reads a line, without its newline. `is_text`: the fields "key" and "value" are text, not base64.
  * ERR_INVALID_ARGUMENT: `e` says what is wrong with the line. The caller frees `*ret` with
  * jsonl_row_free(). */
@@ -45,7 +48,7 @@ struct jsonl_guess {
     size_t keys, checksums;
     size_t proven_keys; /* keys that end with the padding of base64, or decode to readable text */
     size_t value_bytes; /* of all values, as they are written */
-    bool has_other_values;  /* some value is no number, or has a version */
+    bool has_other_values;  /* some value is no number, or has a version or an expiry */
     bool is_marked;         /* an empty line comes before the first row */
     bool differs_from_dump; /* some line differs from what kv dump writes */
     int base64_rating;      /* greater than 0: base64 is more likely; less than 0: text is */

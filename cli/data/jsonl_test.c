@@ -33,6 +33,25 @@ TEST(jsonl_keeps_every_byte)
     check_round_trip(BYTES("k"), BYTES("v"), /* versioned */ true, UINT64_MAX);
 }
 
+TEST(jsonl_reads_back_an_expiry)
+{
+    struct buf line = { 0 };
+    struct jsonl_row row;
+    struct jsonl_guess guess = { 0 };
+    struct err e;
+    CHECK_EQ(jsonl_write(BYTES("k1"), BYTES("v1"), /* versioned */ false, 0, &line), ERR_OK);
+    CHECK_EQ(jsonl_add_expiry(77, &line), ERR_OK);
+    CHECK_BYTES(buf_bytes(&line),
+                BYTES("{\"key\":\"azE=\",\"value\":\"djE=\",\"expires_ms\":77}\n"));
+    line.len--;
+    CHECK_OK(jsonl_read(buf_bytes(&line), /* is_text */ false, &row, &e), e);
+    CHECK(row.expires_ms == 77 && !row.versioned);
+    CHECK(jsonl_guess_add(&guess, buf_bytes(&line)) == ERR_OK && !guess.differs_from_dump);
+    jsonl_guess_free(&guess);
+    jsonl_row_free(&row);
+    buf_free(&line);
+}
+
 TEST(jsonl_writes_the_documented_form)
 {
     struct buf line = { 0 };
@@ -84,7 +103,7 @@ TEST(jsonl_refuses_invalid_rows)
           "\"version\" must be a whole number from 1" },
         { "{\"key\":\"azE=\",\"value\":\"djE=\",\"version\":\"x\"}", "\"version\" must be" },
         { "{\"key\":\"azE=\",\"value\":\"djE=\",\"ttl\":5}",
-          "the field \"ttl\" is unknown; a row has key, value and version" },
+          "the field \"ttl\" is unknown; a row of a dump has" },
         { "{\"key\":\"azE=\",\"value\":\"djE=\"} {}", "" },
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {

@@ -1,11 +1,10 @@
-/* flotilla kv put, get, delete, cas, scan. */
+/* flotilla kv put, get, delete, cas, scan, ttl, expire. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
 #include "client/call.h"
-#include "base/mode.h"
 #include "expiry.h"
 #include "progress.h"
 #include "show.h"
@@ -136,8 +135,11 @@ static int run_put(struct cli *cli, int argc, char **argv)
     const struct flotilla_expiry *expiry;
     code = expiry_read(cli, &room, &expiry);
     if (code == CLI_OK &&
-        (expiry != NULL ? flotilla_put_expiring(cli->db, cli->ns, key, value, expiry, NULL, &error)
-                        : flotilla_raw_put(cli->db, cli->ns, key, value, &error)) != FLOTILLA_OK)
+        (expiry_is_kept(cli)
+             ? flotilla_put_keeping(cli->db, cli->ns, key, value, expiry, NULL, &error)
+         : expiry != NULL
+             ? flotilla_put_expiring(cli->db, cli->ns, key, value, expiry, NULL, &error)
+             : flotilla_raw_put(cli->db, cli->ns, key, value, &error)) != FLOTILLA_OK)
         code = cli_error(cli, &error);
     if (code == CLI_OK && cli_given(cli, "stamp") != NULL)
         fprintf(cli->out, "%" PRIu64 "\n", flotilla_seen(cli->db));
@@ -299,9 +301,17 @@ static int run_cas(struct cli *cli, int argc, char **argv)
         return code;
     struct flotilla_value current = { 0 };
     struct flotilla_error error;
-    int rc = flotilla_cas_put(cli->db, cli->ns, to_client(&args.key), expected,
-                              to_client(&args.value), &version, &current, &error);
-    code = report_cas(cli, &args.key, rc, version, expected, &current, &error);
+    struct flotilla_bytes key = to_client(&args.key), value = to_client(&args.value);
+    struct flotilla_expiry room;
+    const struct flotilla_expiry *expiry;
+    if ((code = expiry_read(cli, &room, &expiry)) == CLI_OK) {
+        int rc = expiry != NULL || expiry_is_kept(cli)
+                     ? flotilla_cas_put_expiring(cli->db, cli->ns, key, expected, value, expiry,
+                                                 expiry_is_kept(cli), &version, &current, &error)
+                     : flotilla_cas_put(cli->db, cli->ns, key, expected, value, &version, &current,
+                                        &error);
+        code = report_cas(cli, &args.key, rc, version, expected, &current, &error);
+    }
     flotilla_value_free(&current);
     kv_arguments_free(&args);
     return code;
@@ -340,15 +350,9 @@ static bool deletion_goes_on(void *user, uint64_t deleted)
  * could fail. */
 static void use_exactly_once(struct cli *cli)
 {
-    struct flotilla_namespace *all = NULL;
-    size_t count = 0;
-    if (flotilla_namespace_list(cli->db, &all, &count, NULL) != FLOTILLA_OK)
-        return;
-    for (size_t i = 0; i < count; i++)
-        if (all[i].id == cli->ns)
-            flotilla_set_exactly_once(cli->db,
-                                      mode_parse(BYTES(all[i].mode)).kind != MODE_EVENTUAL);
-    flotilla_free(all);
+    bool is_eventual;
+    if (cli_has_mode(cli, "eventual", &is_eventual, NULL) == FLOTILLA_OK)
+        flotilla_set_exactly_once(cli->db, !is_eventual);
 }
 
 static int delete_range(struct cli *cli, bool cas, const struct flotilla_range *range)
@@ -416,6 +420,64 @@ static int run_delete(struct cli *cli, int argc, char **argv)
         code = delete_versioned(cli, &args.key, has_expect ? &expected : NULL);
     else if (flotilla_delete(cli->db, cli->ns, to_client(&args.key), &error) != FLOTILLA_OK)
         code = cli_error(cli, &error);
+    kv_arguments_free(&args);
+    return code;
+}
+
+/* ---- ttl and expire ---- */
+
+static void show_ttl(struct cli *cli, uint64_t ms)
+{
+    struct value *v = value_new(VALUE_MAP), *field = value_set(v, "ttl_ms");
+    if (ms != FLOTILLA_TTL_NEVER)
+        value_put_u64(field, ms);
+    if (cli->format == CLI_JSON || cli->format == CLI_LUA)
+        show(cli, v);
+    else if (ms == FLOTILLA_TTL_NEVER)
+        fputs("never\n", cli->out);
+    else if (cli->format == CLI_RAW)
+        fprintf(cli->out, "%" PRIu64 "\n", ms);
+    else
+        fprintf(cli->out, "%.3fs\n", (double)ms / 1000);
+    value_free(v);
+}
+
+static int run_ttl(struct cli *cli, int argc, char **argv)
+{
+    struct kv_arguments args;
+    struct flotilla_error error;
+    char name[120];
+    uint64_t ms;
+    int code = read_arguments(cli, argc, argv, &args);
+    if (code != CLI_OK)
+        return code;
+    if (flotilla_ttl(cli->db, cli->ns, to_client(&args.key), &ms, &error) != FLOTILLA_OK)
+        code = cli_error(cli, &error);
+    else if (ms == 0)
+        code = cli_fail(cli, CLI_NO, "there is no key \"%s\"", printable_key(&args.key, name));
+    else
+        show_ttl(cli, ms);
+    kv_arguments_free(&args);
+    return code;
+}
+
+static int run_expire(struct cli *cli, int argc, char **argv)
+{
+    struct kv_arguments args;
+    struct flotilla_error error = { 0 };
+    struct flotilla_expiry room;
+    const struct flotilla_expiry *expiry;
+    if ((cli_given(cli, "never") != NULL) ==
+        (cli_given(cli, "ttl") != NULL || cli_given(cli, "lease") != NULL))
+        return cli_usage(cli, "give one of --ttl, --lease and --never");
+    int code = read_arguments(cli, argc, argv, &args);
+    if (code != CLI_OK)
+        return code;
+    code = expiry_read(cli, &room, &expiry);
+    if (code == CLI_OK && flotilla_expire(cli->db, cli->ns, to_client(&args.key), expiry, NULL,
+                                          &error) != FLOTILLA_OK)
+        code = error.code == FLOTILLA_NOT_FOUND ? cli_fail(cli, CLI_NO, "%s", error.message)
+                                                : cli_error(cli, &error);
     kv_arguments_free(&args);
     return code;
 }
@@ -490,6 +552,7 @@ static int run_scan(struct cli *cli, int argc, char **argv)
 static const struct cli_option put_options[] = {
     { "stamp", 0, NULL, "print the stamp of the write, for kv get --at" },
     EXPIRY_OPTIONS,
+    KEEP_TTL_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
@@ -512,6 +575,15 @@ static const struct cli_option delete_options[] = {
 };
 static const struct cli_option cas_options[] = {
     { "expect", 0, "N", "the version that the key must have; 0: the key must be absent" },
+    EXPIRY_OPTIONS,
+    KEEP_TTL_OPTION,
+    CODING_OPTIONS,
+    { 0 },
+};
+static const struct cli_option ttl_options[] = { CODING_OPTIONS, { 0 } };
+static const struct cli_option expire_options[] = {
+    EXPIRY_OPTIONS,
+    { "never", 0, NULL, "the key stays" },
     CODING_OPTIONS,
     { 0 },
 };
@@ -596,6 +668,32 @@ const struct cli_command cli_kv_commands[] = {
       .connects = true,
       .has_namespace = true,
       .run = run_cas },
+    { .name = "kv ttl",
+      .arguments = "KEY",
+      .summary = "show the time that a key has left; a miss exits with 1",
+      .detail =
+          "Prints seconds, or the word never; -o raw prints milliseconds. A key with a lease has the time of its lease.\n",
+      .examples = "flotilla kv ttl -n app session/7\n",
+      .options = ttl_options,
+      .least = 1,
+      .most = 1,
+      .formats = true,
+      .connects = true,
+      .has_namespace = true,
+      .run = run_ttl },
+    { .name = "kv expire",
+      .arguments = "KEY",
+      .summary = "set, shorten or remove a key's expiry; a miss exits with 1",
+      .detail =
+          "The value stays, and the key gets a new version. So this ends a lease or lock: extend these with lease renew.\n",
+      .examples = "flotilla kv expire -n app session/7 --ttl 5s\n"
+                  "flotilla kv expire -n app session/7 --never\n",
+      .options = expire_options,
+      .least = 1,
+      .most = 1,
+      .connects = true,
+      .has_namespace = true,
+      .run = run_expire },
     { .name = "kv scan",
       .arguments = "",
       .summary = "list keys in their order",

@@ -3,8 +3,10 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/mode.h"
-#include "cli.h"
+#include "base/hlc.h"
+#include "base/must.h"
+#include "client/call.h"
+#include "expiry.h"
 #include "jsonl.h"
 #include "progress.h"
 
@@ -21,11 +23,43 @@ static bool flush_out(struct cli *cli, struct buf *out, int *code)
     return true;
 }
 
+/* The last lease that was read. Neighbouring keys often share one. */
+struct lease {
+    struct buf key;
+    uint64_t expires_ms;
+    uint64_t clock_ms; /* the cluster's time minus progress_now(); 0: not known yet */
+    bool has_warned;
+};
+
+/* A lease does not outlast a dump, because its version changes. So its keys get its present expiry. */
+static int read_lease(struct cli *cli, struct flotilla_bytes key, struct lease *l)
+{
+    struct flotilla_error error;
+    uint64_t ms = FLOTILLA_TTL_NEVER;
+    if (bytes_equal(buf_bytes(&l->key), bytes_from(key.data, key.len)))
+        return CLI_OK;
+    buf_clear(&l->key);
+    must_append(&l->key, bytes_from(key.data, key.len));
+    int code = l->clock_ms == 0 ? expiry_clock(cli, &l->clock_ms) : CLI_OK;
+    if (code != CLI_OK)
+        return code;
+    int rc = flotilla_ttl(cli->db, cli->ns, key, &ms, &error);
+    if (rc != FLOTILLA_OK && rc != FLOTILLA_PERMISSION_DENIED)
+        return cli_error(cli, &error);
+    if (rc != FLOTILLA_OK && !l->has_warned)
+        cli_warn(cli, "keys whose lease cannot be read are dumped without an expiry: %s",
+                 error.message);
+    l->has_warned = l->has_warned || rc != FLOTILLA_OK;
+    l->expires_ms = ms != FLOTILLA_TTL_NEVER ? l->clock_ms + progress_now() + ms : 0;
+    return CLI_OK;
+}
+
 /* Writes the rows of a scan to standard output. Returns the exit code. */
 static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
 {
     struct flotilla_error error = { 0 };
-    struct flotilla_row row;
+    struct flotilla_item row;
+    struct lease lease = { 0 };
     struct buf out = { 0 };
     struct jsonl_guess guess = { 0 };
     struct progress progress;
@@ -33,11 +67,15 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
     int code = CLI_OK;
     volatile sig_atomic_t *interrupted = cli->catch_interrupts(/* and_sigterm */ false);
     progress_begin(&progress, cli->err, /* total */ 0);
-    while (code == CLI_OK && !*interrupted && flotilla_scan_next(scan, &row, &error)) {
+    while (code == CLI_OK && !*interrupted && flotilla_scan_next_item(scan, &row, &error)) {
         size_t before = out.len;
+        if (row.lease.len > 0 && (code = read_lease(cli, row.lease, &lease)) != CLI_OK)
+            break;
         if (jsonl_write(bytes_from(row.key.data, row.key.len),
                         bytes_from(row.value.data, row.value.len), cas, row.version,
                         &out) != ERR_OK ||
+            jsonl_add_expiry(row.lease.len > 0 ? lease.expires_ms : hlc_physical(row.expires),
+                             &out) != ERR_OK ||
             jsonl_mark(&guess, &out, before) != ERR_OK)
             code = cli_fail(cli, CLI_FAILED, "out of memory");
         rows++;
@@ -49,6 +87,7 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
         flush_out(cli, &out, &code);
     uint64_t ms = progress_end(&progress);
     buf_free(&out);
+    buf_free(&lease.key);
     jsonl_guess_free(&guess);
     if (code == CLI_OK && *interrupted)
         return cli_fail(cli, CLI_INTERRUPTED,
@@ -64,21 +103,6 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
     return code;
 }
 
-static void warn_of_lost_expiry(struct cli *cli)
-{
-    struct flotilla_namespace *all = NULL;
-    size_t count = 0;
-    if (cli->ns == FLOTILLA_NAMESPACE ||
-        flotilla_namespace_list(cli->db, &all, &count, NULL) != FLOTILLA_OK)
-        return;
-    for (size_t i = 0; i < count; i++)
-        if (all[i].id == cli->ns && mode_parse(BYTES(all[i].mode)).kind == MODE_TXN)
-            fputs("flotilla kv dump: warning: a dump has no times to live and no leases, so such "
-                  "keys and locks become permanent when it is loaded; flotilla backup keeps both\n",
-                  cli->err);
-    flotilla_free(all);
-}
-
 static int run_dump(struct cli *cli, int argc, char **argv)
 {
     (void)argc, (void)argv;
@@ -89,13 +113,21 @@ static int run_dump(struct cli *cli, int argc, char **argv)
     int code = cli_namespace(cli);
     if (code != CLI_OK)
         return code;
-    warn_of_lost_expiry(cli);
     struct flotilla_range range = { .start = from != NULL ? FLOTILLA_TEXT(from) : FLOTILLA_NONE,
                                     .end = to != NULL ? FLOTILLA_TEXT(to) : FLOTILLA_NONE };
+    const char *prefix = cli_given(cli, "prefix");
+    uint8_t prefix_end[FLOTILLA_KEY_MAX];
+    if (prefix != NULL &&
+        flotilla_range_prefix(&range, FLOTILLA_TEXT(prefix), prefix_end) != FLOTILLA_OK)
+        return cli_usage(cli, "--prefix has %zu bytes, and a key at most %d", strlen(prefix),
+                         FLOTILLA_KEY_MAX);
     struct flotilla_scan *scan;
     struct flotilla_error error;
-    if ((cas ? flotilla_cas_scan : flotilla_scan)(cli->db, cli->ns, &range, &scan, &error) !=
-        FLOTILLA_OK)
+    bool is_txn;
+    if (cli_has_mode(cli, "txn", &is_txn, &error) != FLOTILLA_OK ||
+        (is_txn ? flotilla_scan_items
+         : cas  ? flotilla_cas_scan
+                : flotilla_scan)(cli->db, cli->ns, &range, &scan, &error) != FLOTILLA_OK)
         return cli_error(cli, &error);
     code = dump_rows(cli, scan, cas);
     flotilla_scan_close(scan);
@@ -106,6 +138,7 @@ static const struct cli_option dump_options[] = {
     { "cas", 0, NULL, "dump the versioned keys instead of the raw ones" },
     { "from", 0, "KEY", "the first key" },
     { "to", 0, "KEY", "stop before this key" },
+    { "prefix", 0, "PREFIX", "only keys that begin with this" },
     { 0 },
 };
 
@@ -118,8 +151,9 @@ const struct cli_command cli_kv_dump_commands[] = {
           "  {\"key\":\"azE=\",\"value\":\"djE=\"}                raw, both in base64\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\",\"version\":3}    versioned (--cas)\n"
           "A dump that was loaded into an empty namespace dumps again as the same bytes, except for the versions.\n"
-          "It has no times to live and no leases, so such keys and locks become permanent: a backup keeps both.\n",
+          "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the present expiry of its lease.\n",
       .examples = "flotilla kv dump > all.jsonl\n"
+                  "flotilla kv dump --prefix user/ > users.jsonl\n"
                   "(flotilla kv dump; flotilla kv dump --cas) > everything.jsonl\n",
       .options = dump_options,
       .connects = true,

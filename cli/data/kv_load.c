@@ -11,7 +11,9 @@
  *    sent. So the library can repeat an unanswered batch for BATCH_MS, and the load continues when a node stops or the
  *    leader changes. An eventual namespace refuses writes with sequence numbers. Its batches are sent without
  *    them, and send_again() repeats a batch whose result is unknown.
- * 4. The first lines are kept in memory until it is known whether "key" and "value" are base64 or text (jsonl.h). */
+ * 4. A batch cannot give a key an expiry. So such a row is a transaction, which is sent at once, and counts as a row of
+ *    the batch that is being filled: that batch is in flight until all these are answered too.
+ * 5. The first lines are kept in memory until it is known whether "key" and "value" are base64 or text (jsonl.h). */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -21,12 +23,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/txn_wire.h"
+#include "expiry.h"
 #include "import/import.h"
 #include "input.h"
 #include "jsonl.h"
 #include "progress.h"
+#include "resume.h"
 #include "storage/command.h"
-#include "text.h"
 
 enum {
     BATCHES = 4,
@@ -41,17 +45,23 @@ enum {
 _Static_assert(KEY_HASHES >= 2 * BATCH_ROWS, "the tables of keys stay half empty");
 
 struct loader;
+struct expiring_row {
+    struct load_batch *batch;
+    uint64_t line;
+};
 struct load_batch {
     struct loader *loader;
     struct flotilla_batch *batch;
-    bool in_flight;      /* sent and not answered */
-    bool exactly_once;   /* its rows were sent as exactly-once writes */
-    uint64_t first_sent; /* progress_now() when it was sent for the first time */
-    uint64_t last_line;  /* number of the line with its last row */
+    bool in_flight;              /* it is no longer filled, and a request is unanswered */
+    unsigned unanswered;         /* requests: one for `batch`, and one for each expiring row */
+    size_t rows, expiring_bytes; /* `rows` counts the expiring ones too */
+    bool exactly_once;           /* its rows were sent as exactly-once writes */
+    uint64_t first_sent;         /* progress_now() when it was sent for the first time */
+    uint64_t first_line, last_line;
     /* hashes of its keys, as a hash table with open addressing; 0: free */
     uint64_t key_hashes[KEY_HASHES];
-    /* line number of each row */
-    uint64_t lines[BATCH_ROWS];
+    uint64_t lines[BATCH_ROWS]; /* of the rows in `batch` */
+    struct expiring_row expiring[BATCH_ROWS];
 };
 struct loader {
     struct cli *cli;
@@ -78,11 +88,14 @@ struct loader {
     uint64_t failed_line; /* lowest line number in the failed batches; 0: none */
     uint64_t conflicts;   /* number of versioned keys that existed already, and were not changed */
     uint64_t refused;     /* number of rows that the node has refused */
-    bool eventual;        /* the namespace is eventual: no exactly-once writes */
-    bool closing;         /* the handle is being closed: nothing is sent again */
-    bool is_bad_file;     /* the error is about the whole file: resuming does not help */
-    bool is_bad_syntax;   /* the input cannot be read beyond `bad_line` */
-    int code;             /* CLI_OK, or the exit code */
+    uint64_t expired;     /* number of rows that were left out, because their time had passed */
+    enum { EXPIRY_UNKNOWN, EXPIRY_KEPT, EXPIRY_DROPPED } expiry; /* by the namespace's mode */
+    uint64_t clock_ms;  /* of expiry_clock(), with EXPIRY_KEPT */
+    bool eventual;      /* the namespace is eventual: no exactly-once writes */
+    bool closing;       /* the handle is being closed: nothing is sent again */
+    bool is_bad_file;   /* the error is about the whole file: resuming does not help */
+    bool is_bad_syntax; /* the input cannot be read beyond `bad_line` */
+    int code;           /* CLI_OK, or the exit code */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
 };
@@ -116,35 +129,58 @@ static void add_key(struct load_batch *b, uint64_t hash)
     b->key_hashes[i] = hash;
 }
 
-/* Called when a batch has succeeded. `answered_line`: its last line. Moves `done_line` up to this line, but not past a
+/* Called when a batch is answered. `answered_line`: its last line. Moves `done_line` up to this line, but not past a
  * batch that is unanswered or has failed. */
 static void advance_done_line(struct loader *l, uint64_t answered_line)
 {
     uint64_t line = answered_line > l->done_line ? answered_line : l->done_line;
     for (int i = 0; i < BATCHES; i++)
-        if (l->batches[i].in_flight && l->batches[i].lines[0] <= line)
-            line = l->batches[i].lines[0] - 1;
+        if (l->batches[i].in_flight && l->batches[i].first_line <= line)
+            line = l->batches[i].first_line - 1;
     if (l->failed_line != 0 && l->failed_line <= line)
         line = l->failed_line - 1;
     l->done_line = line;
 }
 
-/* Counts the results of a batch, and prints the first five conflicts and the first five errors of the load. */
-static void count_results(struct loader *l, struct load_batch *b)
+/* Counts the result of a row, and prints the first five conflicts and the first five errors of the load.
+ * `version`: of the key that a conflict has met; 0: not known. */
+static void count_result(struct loader *l, uint64_t line, int rc, uint64_t version)
 {
-    size_t n = flotilla_batch_count(b->batch);
-    for (size_t i = 0; i < n; i++) {
-        uint64_t version = 0;
-        int rc = flotilla_batch_result(b->batch, i, &version);
-        l->done_rows += rc == FLOTILLA_OK;
-        if (rc == FLOTILLA_CONFLICT && l->conflicts++ < 5)
-            cli_warn(l->cli,
-                     "%s %" PRIu64 ": the versioned key is there already, at version %" PRIu64
-                     "; it was left as it is",
-                     l->unit, b->lines[i], version);
-        else if (rc != FLOTILLA_OK && rc != FLOTILLA_CONFLICT && l->refused++ < 5)
-            cli_warn(l->cli, "%s %" PRIu64 ": %s", l->unit, b->lines[i], flotilla_code_name(rc));
-    }
+    char at[48] = "";
+    if (rc == FLOTILLA_CONFLICT && version != 0)
+        snprintf(at, sizeof at, ", at version %" PRIu64, version);
+    l->done_rows += rc == FLOTILLA_OK;
+    if (rc == FLOTILLA_CONFLICT && l->conflicts++ < 5)
+        cli_warn(l->cli,
+                 "%s %" PRIu64 ": the versioned key is there already%s; it was left as it is",
+                 l->unit, line, at);
+    else if (rc != FLOTILLA_OK && rc != FLOTILLA_CONFLICT && l->refused++ < 5)
+        cli_warn(l->cli, "%s %" PRIu64 ": %s", l->unit, line, flotilla_code_name(rc));
+}
+
+/* Reports that a request of a batch has failed, unless one with these or earlier lines has failed already. */
+static void fail_batch(struct load_batch *b, int code, const char *message)
+{
+    struct loader *l = b->loader;
+    struct flotilla_error error = { .code = code };
+    if (l->failed_line != 0 && l->failed_line <= b->first_line)
+        return;
+    l->failed_line = b->first_line;
+    snprintf(error.message, sizeof error.message, "%ss %" PRIu64 " to %" PRIu64 ": %s", l->unit,
+             b->first_line, b->last_line, message);
+    l->code = cli_error(l->cli, &error);
+}
+
+/* Counts an answer. After the last one, empties the batch. */
+static void request_ended(struct load_batch *b)
+{
+    if (--b->unanswered > 0 || !b->in_flight)
+        return;
+    b->in_flight = false;
+    advance_done_line(b->loader, b->last_line);
+    b->rows = b->expiring_bytes = 0;
+    flotilla_batch_clear(b->batch);
+    memset(b->key_hashes, 0, sizeof b->key_hashes);
 }
 
 static void batch_done(void *user, const struct flotilla_result *result);
@@ -160,9 +196,7 @@ static int submit(struct load_batch *b, struct flotilla_error *error)
                               .timeout_ms =
                                   passed_ms < limit_ms ? (uint32_t)(limit_ms - passed_ms) : 1 };
     b->exactly_once = !l->eventual;
-    int rc = flotilla_submit(l->cli->db, &op, batch_done, b, error);
-    b->in_flight = rc == FLOTILLA_OK;
-    return rc;
+    return flotilla_submit(l->cli->db, &op, batch_done, b, error);
 }
 
 /* Sends a batch again after the error `code`, if that may help. False: it was not sent.
@@ -185,28 +219,30 @@ static bool send_again(struct load_batch *b, int code)
     return !l->closing && submit(b, NULL) == FLOTILLA_OK;
 }
 
-/* Called with the result of a batch. Sends the batch again if that may help; otherwise records the result, and empties
- * the batch. */
+/* Called with the result of a batch. Sends the batch again if that may help; otherwise records the result. */
 static void batch_done(void *user, const struct flotilla_result *result)
 {
     struct load_batch *b = user;
-    struct loader *l = b->loader;
     if (result->code != FLOTILLA_OK && send_again(b, result->code))
         return;
-    b->in_flight = false;
-    if (result->code == FLOTILLA_OK) {
-        count_results(l, b);
-        advance_done_line(l, b->last_line);
-    } else if (l->failed_line == 0 || b->lines[0] < l->failed_line) {
-        /* The batch has failed. Report that only if no batch with earlier lines has failed already. */
-        l->failed_line = b->lines[0];
-        struct flotilla_error error = { .code = result->code };
-        snprintf(error.message, sizeof error.message, "%ss %" PRIu64 " to %" PRIu64 ": %s", l->unit,
-                 b->lines[0], b->last_line, result->message);
-        l->code = cli_error(l->cli, &error);
+    if (result->code != FLOTILLA_OK)
+        fail_batch(b, result->code, result->message);
+    for (size_t i = 0; result->code == FLOTILLA_OK && i < flotilla_batch_count(b->batch); i++) {
+        uint64_t version = 0;
+        int rc = flotilla_batch_result(b->batch, i, &version);
+        count_result(b->loader, b->lines[i], rc, version);
     }
-    flotilla_batch_clear(b->batch);
-    memset(b->key_hashes, 0, sizeof b->key_hashes);
+    request_ended(b);
+}
+
+static void expiring_done(void *user, const struct flotilla_result *result)
+{
+    const struct expiring_row *row = user;
+    if (result->code == FLOTILLA_OK || result->code == FLOTILLA_CONFLICT)
+        count_result(row->batch->loader, row->line, result->code, /* version */ 0);
+    else
+        fail_batch(row->batch, result->code, result->message);
+    request_ended(row->batch);
 }
 
 static void wait_briefly(struct loader *l)
@@ -226,15 +262,17 @@ static void wait_for_batches(struct loader *l)
 static void send_batch(struct loader *l)
 {
     struct load_batch *b = l->filling;
-    if (b == NULL || flotilla_batch_count(b->batch) == 0)
+    if (b == NULL || b->rows == 0)
         return;
     struct flotilla_error error;
-    b->last_line = b->lines[flotilla_batch_count(b->batch) - 1];
     b->first_sent = progress_now();
-    if (submit(b, &error) != FLOTILLA_OK) {
-        if (l->failed_line == 0 || b->lines[0] < l->failed_line)
-            l->failed_line = b->lines[0];
-        l->code = cli_error(l->cli, &error);
+    b->in_flight = true;
+    b->unanswered++;
+    if (flotilla_batch_count(b->batch) == 0) {
+        request_ended(b);
+    } else if (submit(b, &error) != FLOTILLA_OK) {
+        fail_batch(b, error.code, error.message);
+        request_ended(b);
     }
     l->filling = NULL;
     flotilla_process(l->cli->db);
@@ -247,7 +285,7 @@ static struct load_batch *batch_to_fill(struct loader *l)
 {
     while (l->filling == NULL && l->code == CLI_OK && !*l->interrupted) {
         for (int i = 0; i < BATCHES && l->filling == NULL; i++)
-            if (!l->batches[i].in_flight && flotilla_batch_count(l->batches[i].batch) == 0)
+            if (l->batches[i].rows == 0)
                 l->filling = &l->batches[i];
         if (l->filling == NULL)
             wait_briefly(l);
@@ -271,12 +309,35 @@ static int add_to_batch(struct loader *l, const struct load_row *row, bool cas)
                : flotilla_batch_put(batch, l->cli->ns, key, value);
 }
 
-/* Adds a row to the batch that is being filled, and sends the batch when it is full. If a batch in flight
- * has the same key, first waits for all batches, so that this row cannot overtake the older one. */
-static void add_row(struct loader *l, const struct load_row *row)
+static int send_expiring(struct loader *l, const struct load_row *row, bool cas, uint64_t ttl_ms)
+{
+    struct load_batch *b = l->filling;
+    struct flotilla_bytes key = flotilla_bytes(row->key.data, row->key.len);
+    struct flotilla_txn *tx;
+    int rc = flotilla_txn_begin(l->cli->db, l->cli->ns, &tx, NULL);
+    if (rc != FLOTILLA_OK)
+        return rc;
+    if (cas)
+        flotilla_txn_check(tx, key, FLOTILLA_CHECK_ABSENT, 0, FLOTILLA_NONE, NULL);
+    flotilla_txn_put(tx, key, flotilla_bytes(row->value.data, row->value.len),
+                     &(struct flotilla_expiry){ .ttl_ms = ttl_ms }, NULL);
+    b->expiring[b->rows] = (struct expiring_row){ b, l->line };
+    rc = flotilla_txn_submit(tx, expiring_done, &b->expiring[b->rows], NULL);
+    b->unanswered += rc == FLOTILLA_OK;
+    b->expiring_bytes += key.len + row->value.len;
+    flotilla_txn_close(tx);
+    return rc;
+}
+
+/* Adds a row to the batch that is being filled, and sends the batch when it is full. If the row could overtake an
+ * older one with the same key, first waits for all batches. `ttl_ms` 0: it does not expire. */
+static void add_row(struct loader *l, const struct load_row *row, uint64_t ttl_ms)
 {
     bool cas = l->cas || row->versioned;
     uint64_t hash = key_hash(row->key, cas);
+    if (l->filling != NULL && (ttl_ms != 0 || l->filling->unanswered > 0) &&
+        has_key(l->filling, hash))
+        send_batch(l);
     for (int i = 0; i < BATCHES; i++)
         if (l->batches[i].in_flight && has_key(&l->batches[i], hash)) {
             wait_for_batches(l);
@@ -284,9 +345,9 @@ static void add_row(struct loader *l, const struct load_row *row)
         }
     if (*l->interrupted || batch_to_fill(l) == NULL)
         return;
-    int rc = add_to_batch(l, row, cas);
+    int rc = ttl_ms != 0 ? send_expiring(l, row, cas, ttl_ms) : add_to_batch(l, row, cas);
     /* the row does not fit any more: sends the batch, and puts the row into an empty one */
-    if (rc == FLOTILLA_TOO_LARGE && flotilla_batch_count(l->filling->batch) > 0) {
+    if (rc == FLOTILLA_TOO_LARGE && ttl_ms == 0 && l->filling->rows > 0) {
         send_batch(l);
         if (batch_to_fill(l) == NULL)
             return;
@@ -298,10 +359,13 @@ static void add_row(struct loader *l, const struct load_row *row)
                                                     : flotilla_code_name(rc));
         return;
     }
-    add_key(l->filling, hash);
-    size_t n = flotilla_batch_count(l->filling->batch);
-    l->filling->lines[n - 1] = l->line;
-    if (n == BATCH_ROWS || flotilla_batch_size(l->filling->batch) >= BATCH_BYTES)
+    struct load_batch *b = l->filling;
+    add_key(b, hash);
+    if (ttl_ms == 0)
+        b->lines[flotilla_batch_count(b->batch) - 1] = l->line;
+    b->first_line = b->rows++ == 0 ? l->line : b->first_line;
+    b->last_line = l->line;
+    if (b->rows == BATCH_ROWS || flotilla_batch_size(b->batch) + b->expiring_bytes >= BATCH_BYTES)
         send_batch(l);
 }
 
@@ -326,6 +390,44 @@ static void fail_at(struct loader *l, uint64_t line, const struct err *e)
 
 /* ---- Dumps ---- */
 
+/* Prepares for the first row with an expiry. */
+static void meet_expiry(struct loader *l)
+{
+    struct flotilla_error error;
+    bool is_txn;
+    if (cli_has_mode(l->cli, "txn", &is_txn, &error) != FLOTILLA_OK)
+        l->code = cli_error(l->cli, &error);
+    else if (!is_txn)
+        cli_warn(
+            l->cli,
+            "line %" PRIu64
+            " has an expiry, but such keys become permanent: only a namespace of the mode txn has expiry",
+            l->line);
+    else if (expiry_clock(l->cli, &l->clock_ms) != CLI_OK)
+        l->code = CLI_FAILED;
+    l->expiry = is_txn ? EXPIRY_KEPT : EXPIRY_DROPPED;
+}
+
+static err_t add_expiring(struct loader *l, const struct load_row *row, uint64_t expires_ms,
+                          struct err *e)
+{
+    if (l->expiry == EXPIRY_UNKNOWN)
+        meet_expiry(l);
+    uint64_t now_ms = l->clock_ms + progress_now();
+    if (l->code != CLI_OK)
+        return ERR_OK;
+    if (l->expiry == EXPIRY_DROPPED)
+        add_row(l, row, 0);
+    else if (expires_ms <= now_ms)
+        l->expired++;
+    else if (expires_ms - now_ms > TXN_TTL_MS_MAX)
+        return err_set(e, ERR_TOO_LARGE,
+                       "\"expires_ms\" is more than ten years ahead: give milliseconds since 1970");
+    else
+        add_row(l, row, expires_ms - now_ms);
+    return ERR_OK;
+}
+
 /* Parses a line and adds its row to a batch. If the line is not a valid row, sets l->bad_line and `e`. */
 static void load_row(struct loader *l, struct bytes text, struct err *e)
 {
@@ -335,15 +437,16 @@ static void load_row(struct loader *l, struct bytes text, struct err *e)
     const struct load_row parsed = { buf_bytes(&row.key), buf_bytes(&row.value), row.versioned };
     if (rc == ERR_OK)
         rc = check_sizes(&parsed, e);
+    if (rc == ERR_OK && row.expires_ms != 0)
+        rc = add_expiring(l, &parsed, row.expires_ms, e);
+    else if (rc == ERR_OK)
+        add_row(l, &parsed, /* ttl_ms */ 0);
+    jsonl_row_free(&row);
     if (rc != ERR_OK) {
-        jsonl_row_free(&row);
         if (memchr(text.data, '\r', text.len) != NULL)
             (void)!err_set(e, rc, "the lines end with CR alone; save the file with LF");
         l->bad_line = l->line;
-        return;
     }
-    add_row(l, &parsed);
-    jsonl_row_free(&row);
 }
 
 /* Loads a line, or ends the load if that is impossible. If the line could not be read, `e` has the error. */
@@ -470,10 +573,6 @@ static void read_dump(struct loader *l, uint64_t skip)
 
 /* ---- Files of other programs ---- */
 
-/* The options that do not apply to dumps. */
-static const char *const import_option_names[] = { "key",       "value",     "encoding",
-                                                   "separator", "no-header", NULL };
-
 static void row_imported(void *user, uint64_t number, struct bytes key, struct bytes value)
 {
     struct loader *l = user;
@@ -483,7 +582,7 @@ static void row_imported(void *user, uint64_t number, struct bytes key, struct b
         return;
     l->line = number;
     if (check_sizes(&row, &e) == ERR_OK)
-        add_row(l, &row);
+        add_row(l, &row, /* ttl_ms */ 0);
     else
         fail_at(l, number, &e);
 }
@@ -513,7 +612,9 @@ static bool read_bytes(struct loader *l)
 
 static void read_import(struct loader *l, struct import_options options)
 {
-    l->unit = options.format == IMPORT_CSV ? "row" : "item";
+    l->unit = options.format == IMPORT_CSV    ? "row"
+              : options.format == IMPORT_JSON ? "item"
+                                              : "line";
     options.row = row_imported;
     options.note = print_note;
     options.user = l;
@@ -537,99 +638,33 @@ static void read_import(struct loader *l, struct import_options options)
 
 static void read_input(struct loader *l, struct import_options options)
 {
+    bool has_names = options.key != NULL || options.value != NULL || options.record;
     while (options.format == IMPORT_UNKNOWN) {
         if (!read_bytes(l))
             return;
-        options.format = import_detect(buf_bytes(&l->input.data), l->input.ended);
+        options.format = (has_names ? import_detect_named
+                                    : import_detect)(buf_bytes(&l->input.data), l->input.ended);
     }
-    if (options.format != IMPORT_DUMP) {
-        read_import(l, options);
-        return;
+    bool has_options =
+        has_names || options.encoding != NULL || options.separator != 0 || options.no_header;
+    l->is_bad_file = true;
+    if (has_options && l->input.ended && l->input.data.len == 0) {
+        l->code = cli_fail(l->cli, CLI_FAILED, "the file is empty");
+    } else if (has_options && options.format == IMPORT_DUMP) {
+        l->code = cli_fail(
+            l->cli, CLI_USAGE,
+            "the options for tables, fields and encodings do not apply to a dump; for other JSON Lines give --format jsonl");
+    } else {
+        l->is_bad_file = false;
+        options.format == IMPORT_DUMP ? read_dump(l, options.skip) : read_import(l, options);
     }
-    for (const char *const *name = import_option_names; *name != NULL; name++)
-        if (cli_given(l->cli, *name) != NULL) {
-            l->is_bad_file = true;
-            l->code =
-                l->input.ended && l->input.data.len == 0
-                    ? cli_fail(l->cli, CLI_FAILED, "the file is empty")
-                    : cli_fail(
-                          l->cli, CLI_USAGE,
-                          "--%s does not apply to a dump, which has a JSON object on each line; jq -s . makes an array of such lines",
-                          *name);
-            return;
-        }
-    read_dump(l, options.skip);
 }
 
 /* ---- flotilla kv load ---- */
 
-/* Prints a word of a command line, quoted for the shell if necessary. */
-static void print_word(FILE *out, const char *word)
-{
-    if (word[0] != '\0' && word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                                             "0123456789-_./:,@%+=[]")] == '\0') {
-        fprintf(out, " %s", word);
-        return;
-    }
-    fputs(" '", out);
-    for (size_t n; *word != '\0'; word += n) {
-        n = strcspn(word, "'");
-        text_print(out, bytes_from(word, n));
-        if (word[n] == '\'') {
-            fputs("'\\''", out);
-            n++;
-        }
-    }
-    fputc('\'', out);
-}
-
-/* Prints an option of this command as it was given, if it was. */
-static void print_option(struct cli *cli, const char *name)
-{
-    const char *argument = cli_given(cli, name);
-    if (argument == NULL)
-        return;
-    fprintf(cli->err, " --%s", name);
-    if (strcmp(name, "no-header") != 0)
-        print_word(cli->err, argument);
-}
-
-/* Prints the command line that continues the load after the first `skip` lines. */
 static void print_resume_command(struct loader *l, uint64_t skip, const char *name)
 {
-    struct cli *cli = l->cli;
-    fputs("flotilla", cli->err);
-    /* Print -e whenever the user has set the endpoint, even to the default address. Without -e, the resumed load might
-     * get another cluster from $FLOTILLA_ENDPOINT. */
-    if (strcmp(cli->endpoint_from, "the default") != 0) {
-        fputs(" -e", cli->err);
-        print_word(cli->err, cli->endpoint);
-    }
-    if (cli->certs != NULL) {
-        fputs(" --certs", cli->err);
-        print_word(cli->err, cli->certs);
-    }
-    if (cli->user != NULL) {
-        fputs(" --user", cli->err);
-        print_word(cli->err, cli->user);
-    }
-    if (cli->password_file != NULL) {
-        fputs(" --password-file", cli->err);
-        print_word(cli->err, cli->password_file);
-    }
-    if (strcmp(cli->namespace_name, "default") != 0) {
-        fputs(" -n", cli->err);
-        print_word(cli->err, cli->namespace_name);
-    }
-    fprintf(cli->err, " kv load --skip %" PRIu64 "%s%s", skip, l->cas ? " --cas" : "",
-            l->text     ? " --text"
-            : l->base64 ? " --base64"
-                        : "");
-    print_option(cli, "format");
-    for (const char *const *option = import_option_names; *option != NULL; option++)
-        print_option(cli, *option);
-    print_word(cli->err, name);
-    fputc('\n', cli->err);
+    resume_print(l->cli, skip, l->text ? " --text" : l->base64 ? " --base64" : "", name);
 }
 
 /* Prints how many rows were loaded. After an error or Ctrl-C, also prints the commands that continue the load. */
@@ -642,6 +677,9 @@ static void print_summary(struct loader *l, const char *name, uint64_t ms)
         fprintf(cli->err,
                 "flotilla kv load: %" PRIu64 " versioned keys already existed and were skipped\n",
                 l->conflicts);
+    if (l->expired > 0)
+        fprintf(cli->err, "flotilla kv load: %" PRIu64 " rows had expired, and were left out\n",
+                l->expired);
     if (l->refused > 0)
         fprintf(cli->err, "flotilla kv load: %" PRIu64 " rows were refused\n", l->refused);
     if (l->code == CLI_OK || l->is_bad_file)
@@ -694,6 +732,7 @@ static int load_file(struct cli *cli, const char *name, int fd,
                           .done_line = options->skip };
     l->coding_unknown = !l->text && !l->base64;
     flotilla_set_exactly_once(cli->db, true);
+    flotilla_set_timeout(cli->db, cli->wait_ms); /* for expiring rows */
     l->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
     bool has_size = fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
     progress_begin(&l->progress, cli->err, has_size ? (uint64_t)st.st_size : 0);
@@ -741,22 +780,24 @@ static int load_file(struct cli *cli, const char *name, int fd,
 /* Returns CLI_OK, or prints the mistake and returns the exit code. */
 static int read_options(struct cli *cli, struct import_options *o)
 {
-    static const char *const formats[] = {
-        [IMPORT_DUMP] = "dump", [IMPORT_CSV] = "csv", [IMPORT_JSON] = "json"
-    };
+    static const char *const formats[] = { [IMPORT_DUMP] = "dump",
+                                           [IMPORT_CSV] = "csv",
+                                           [IMPORT_JSON] = "json",
+                                           [IMPORT_LINES] = "jsonl" };
     const char *format = cli_given(cli, "format"), *separator = cli_given(cli, "separator");
     *o = (struct import_options){ .key = cli_given(cli, "key"),
                                   .value = cli_given(cli, "value"),
                                   .encoding = cli_given(cli, "encoding"),
                                   .no_header = cli_given(cli, "no-header") != NULL,
+                                  .record = cli_given(cli, "record") != NULL,
                                   .text = cli_given(cli, "text") != NULL,
                                   .base64 = cli_given(cli, "base64") != NULL };
-    for (enum import_format f = IMPORT_DUMP; format != NULL && f <= IMPORT_JSON; f++)
+    for (enum import_format f = IMPORT_DUMP; format != NULL && f <= IMPORT_LINES; f++)
         if (strcmp(format, formats[f]) == 0)
             o->format = f;
     if (format != NULL && o->format == IMPORT_UNKNOWN)
         return cli_usage(
-            cli, "--format is dump, csv (also for TSV), or json (also for etcd and Consul)");
+            cli, "--format is dump, csv (also for TSV), json (also for etcd and Consul), or jsonl");
     if (separator != NULL) {
         if (strcmp(separator, "tab") == 0 || strcmp(separator, "\\t") == 0)
             separator = "\t";
@@ -766,6 +807,8 @@ static int read_options(struct cli *cli, struct import_options *o)
     }
     int code;
     const char *skip_text = cli_given(cli, "skip");
+    if (o->record && o->value != NULL)
+        return cli_usage(cli, "--record makes the whole row the value: leave out --value");
     if (o->text && o->base64)
         return cli_usage(cli, "--text and --base64 cannot be used together");
     if (skip_text != NULL && !cli_number(cli, "--skip", skip_text, UINT64_MAX, &o->skip, &code))
@@ -799,12 +842,13 @@ static const struct cli_option load_options[] = {
     { "base64", 0, NULL, "\"key\" and \"value\" are base64, also where they look like text" },
     { "key", 0, "NAME", "the column or field with the keys; default: key" },
     { "value", 0, "NAME", "the column or field with the values; default: value" },
+    { "record", 0, NULL, "instead of --value: the value is the whole row or object, as JSON" },
     { "no-header", 0, NULL,
       "the table has no header: --key and --value are numbers, by default 1 and 2" },
     { "separator", 0, "CHAR", "the table's separator, or the word tab; default: as in the header" },
     { "encoding", 0, "NAME",
-      "of a table or array that is not UTF-8 or UTF-16, such as windows-1252" },
-    { "format", 0, "NAME", "dump, csv or json; default: told from the first bytes" },
+      "of a table or JSON file that is not UTF-8 or UTF-16, such as windows-1252" },
+    { "format", 0, "NAME", "dump, csv, json or jsonl; default: told from the first bytes" },
     { 0 },
 };
 
@@ -813,16 +857,18 @@ const struct cli_command cli_kv_load_commands[] = {
       .arguments = "FILE|-",
       .summary = "write the rows of a dump, CSV or JSON file into the namespace",
       .detail =
-          "Reads dumps, CSV and TSV, JSON arrays of objects, and the exports of etcd and Consul.\n"
+          "Reads dumps, CSV and TSV, JSON arrays of objects, and the exports of etcd and Consul. With --key, --value or --record\n"
+          "it also reads JSON Lines.\n"
           "\n"
           "A dump has a JSON object per line: \"key\" and \"value\" in base64, or \"key_text\" and \"value_text\" for rows written by hand.\n"
           "Lines with a version create versioned keys, whose versions begin at 1 again; a key that exists is left as it is, and\n"
-          "counted. Of several lines with the same raw key the last one wins.\n"
+          "counted. Of several lines with the same raw key the last one wins. A key with \"expires_ms\" expires at that time.\n"
           "\n"
           "While no node answers, or the leader changes, the load retries for a minute (or --timeout). Ctrl-C ends it after the\n"
           "batches that are under way, and prints the command that resumes it.\n",
       .examples = "flotilla kv load all.jsonl\n"
                   "flotilla kv load --key sku --value price prices.csv\n"
+                  "flotilla kv load --key id --record users.jsonl\n"
                   "etcdctl get --prefix '' -w json | flotilla kv load -\n"
                   "flotilla kv dump | flotilla -e 127.0.0.1:7701 kv load -\n"
                   "echo '{\"key_text\":\"k1\",\"value_text\":\"v1\"}' | flotilla kv load -\n",

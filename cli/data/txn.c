@@ -53,7 +53,7 @@ struct plan {
     const struct flotilla_expiry *expiry;
     struct step *steps;
     size_t count;
-    bool reads;
+    bool reads, keeps_expiry;
 };
 
 /* Parses the step at argv[*at], and moves `*at` past it. */
@@ -101,7 +101,8 @@ static int do_step(struct flotilla_txn *tx, const struct plan *p, struct step *s
         flotilla_range_prefix(&range, key, end);
         return flotilla_txn_scan(tx, &range, /* reverse */ false, &s->items, &s->count, error);
     case PUT:
-        return flotilla_txn_put(tx, key, value, p->expiry, error);
+        return (p->keeps_expiry ? flotilla_txn_put_keeping : flotilla_txn_put)(tx, key, value,
+                                                                               p->expiry, error);
     case DELETE:
         return flotilla_txn_delete(tx, key, error);
     case ADD:
@@ -162,7 +163,8 @@ static int run_plan(struct cli *cli, struct plan *p)
 static int run_txn(struct cli *cli, int argc, char **argv)
 {
     struct flotilla_expiry room;
-    struct plan p = { .steps = must_calloc((size_t)argc, sizeof *p.steps) };
+    struct plan p = { .steps = must_calloc((size_t)argc, sizeof *p.steps),
+                      .keeps_expiry = expiry_is_kept(cli) };
     int code = text_coding(cli, &p.coding) ? CLI_OK : CLI_USAGE;
     for (int at = 0; code == CLI_OK && at < argc;)
         code = parse_step(cli, &p, argc, argv, &at);
@@ -187,14 +189,19 @@ static int run_increment(struct cli *cli, int argc, char **argv)
     struct flotilla_error error;
     enum cli_coding coding;
     struct buf key = { 0 };
+    struct flotilla_expiry room;
+    const struct flotilla_expiry *expiry = NULL;
     int64_t delta = 1, sum = 0;
     if (by != NULL && !decimal_parse(BYTES(by), &delta))
         return cli_usage(cli, "--by must be a whole number of 64 bits, not \"%s\"", by);
     if (!text_coding(cli, &coding) || !text_parse(cli, "the key", argv[0], coding, &key))
         return CLI_USAGE;
     int code = cli_namespace(cli);
-    if (code == CLI_OK && flotilla_increment(cli->db, cli->ns, flotilla_bytes(key.data, key.len),
-                                             delta, &sum, &error) != FLOTILLA_OK)
+    if (code == CLI_OK)
+        code = expiry_read(cli, &room, &expiry);
+    if (code == CLI_OK &&
+        flotilla_increment_expiring(cli->db, cli->ns, flotilla_bytes(key.data, key.len), delta,
+                                    expiry, expiry_is_kept(cli), &sum, &error) != FLOTILLA_OK)
         code = cli_error(cli, &error);
     if (code == CLI_OK)
         fprintf(cli->out, "%" PRId64 "\n", sum);
@@ -204,19 +211,25 @@ static int run_increment(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option increment_options[] = {
     { "by", 0, "N", "add N, which may be negative (default: 1)" },
+    EXPIRY_OPTIONS,
+    KEEP_TTL_OPTION,
     { "hex", 0, NULL, "the key is hexadecimal" },
     { "base64", 0, NULL, "the key is base64" },
     { 0 },
 };
-static const struct cli_option txn_options[] = { EXPIRY_OPTIONS, CODING_OPTIONS, { 0 } };
+static const struct cli_option txn_options[] = {
+    EXPIRY_OPTIONS, KEEP_TTL_OPTION, CODING_OPTIONS, { 0 }
+};
 
 const struct cli_command cli_txn_commands[] = {
     { .name = "kv increment",
       .arguments = "KEY",
       .summary = "add to a number atomically, and print the sum",
       .detail =
-          "The value is decimal text, and an absent key counts as 0. The namespace must have the mode txn.\n",
+          "The value is decimal text, and an absent key counts as 0. The namespace must have the mode txn. Without --ttl and\n"
+          "--lease, the key keeps its expiry.\n",
       .examples = "flotilla kv increment -n app visits\n"
+                  "flotilla kv increment -n app requests/ada --ttl 1m --keep-ttl\n"
                   "flotilla kv increment -n app stock --by -3\n",
       .options = increment_options,
       .least = 1,
@@ -230,7 +243,7 @@ const struct cli_command cli_txn_commands[] = {
       .detail =
           "Does all steps at one moment, or none. The namespace must have the mode txn.\n"
           "Conditions, on the keys as they are before: if-absent KEY, if-exists KEY, if-value KEY VALUE, if-version KEY N.\n"
-          "Writes: put KEY VALUE, delete KEY, add KEY N, subtract KEY N. --ttl and --lease apply to every put.\n"
+          "Writes: put KEY VALUE, delete KEY, add KEY N, subtract KEY N. The options for expiry apply to every put.\n"
           "Reads, which see the writes of earlier steps and print the keys that exist: get KEY, scan PREFIX.\n",
       .examples = "flotilla txn -n app if-value alice 100 put alice 70 add bob 30\n"
                   "flotilla txn -n app if-absent name/ada put name/ada 7 put user/7 Ada\n"

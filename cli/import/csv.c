@@ -5,6 +5,7 @@
  *      a;;"1;5"               data
  *      ;;                     empty rows are left out
  *
+ * A record is a JSON object with the names of the header, whose values are all strings.
  * Cells are stored as they are. Only if the header has a space after each separator are unquoted cells trimmed. */
 #include "import_int.h"
 
@@ -14,6 +15,7 @@
 #include "base/must.h"
 #include "base/units.h"
 #include "base/utf8.h"
+#include "base/value.h"
 
 enum { TITLE_ROWS_MAX = 100, COLUMNS_MAX = 16384, SHOWN_BYTES = 80 };
 
@@ -33,6 +35,7 @@ struct import_csv {
     } search;
     size_t columns; /* 0: the header is not found yet */
     size_t key_column, value_column;
+    struct cells names; /* for records; empty without a header */
     struct csv_parser parser;
     struct {
         size_t cells, filled; /* `filled`: the cells up to the last one that is not blank */
@@ -48,13 +51,41 @@ static int no_spaces(unsigned char c)
 
 /* ---- Data ---- */
 
+static void append_string(struct buf *out, struct bytes text)
+{
+    struct value v = { 0 };
+    value_put_bytes(&v, text);
+    must(value_to_json(&v, /* pretty */ false, out));
+    value_put_nil(&v);
+}
+
+/* A column without a name is named by its number. In a table with a header it is left out if its cell is empty. */
+static void add_to_record(struct import_csv *c, struct bytes cell)
+{
+    struct buf *record = &c->row.value;
+    struct bytes name =
+        c->row.cells < c->names.count ? buf_bytes(&c->names.items[c->row.cells]) : BYTES("");
+    if (record->len > IMPORT_ROW_BYTES_MAX || c->row.cells >= c->columns ||
+        (c->names.count > 0 && name.len + cell.len == 0))
+        return;
+    must_append(record, BYTES(record->len == 0 ? "{" : ","));
+    if (name.len > 0)
+        append_string(record, name);
+    else
+        must_printf(record, "\"%zu\"", c->row.cells + 1);
+    must_append(record, BYTES(":"));
+    append_string(record, cell);
+}
+
 static void cell_read(void *data, size_t len, void *user)
 {
     struct import_csv *c = user;
     struct bytes cell = bytes_from(data, len);
     if (c->row.cells == c->key_column)
         must_append(&c->row.key, cell);
-    if (c->row.cells == c->value_column)
+    if (c->im->options.record)
+        add_to_record(c, cell);
+    else if (c->row.cells == c->value_column)
         must_append(&c->row.value, cell);
     c->row.cells++;
     if (import_trim(cell).len > 0)
@@ -74,13 +105,18 @@ static void deliver(struct import_csv *c)
     else if (c->row.cells <= c->key_column || c->row.cells <= c->value_column)
         import_fail(im, BAD_ROW, "it ends before the column \"%s\"",
                     c->row.cells <= c->key_column ? im->options.key : im->options.value);
+    else if (im->options.record && c->row.cells == 1 && c->columns > 1)
+        import_fail(im, BAD_ROW, "it has one cell, but the table has %zu columns", c->columns);
     else if (import_trim(key).len != key.len)
         import_note(im, NOTE_SPACES,
                     "row %" PRIu64
                     ": the key begins or ends with a space; keys are stored as they are",
                     im->number);
+    if (im->options.record)
+        must_append(&c->row.value, BYTES("}"));
     import_row(im, (struct import_field){ key, im->options.base64 },
-               (struct import_field){ buf_bytes(&c->row.value), im->options.base64 });
+               (struct import_field){ buf_bytes(&c->row.value),
+                                      im->options.base64 && !im->options.record });
 }
 
 static void row_read(int terminator, void *user)
@@ -139,6 +175,32 @@ static struct cells split(struct bytes row, char separator)
     return cells;
 }
 
+static void cells_free(struct cells *cells)
+{
+    for (size_t i = 0; i < cells->count; i++)
+        buf_free(&cells->items[i]);
+    free(cells->items);
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return bytes_compare(buf_bytes(a), buf_bytes(b));
+}
+
+/* Keeps the names of the columns, for records. */
+static void keep_names(struct import_csv *c, struct bytes row, char separator)
+{
+    struct cells sorted = split(row, separator);
+    qsort(sorted.items, sorted.count, sizeof *sorted.items, compare_names);
+    for (const struct buf *name = sorted.items + 1; name < sorted.items + sorted.count; name++)
+        if (name->len > 0 && compare_names(name, name - 1) == 0)
+            import_fail(c->im, BAD_FILE, "several columns are named \"%.*s\": rename all but one",
+                        (int)name->len, (const char *)name->data);
+    cells_free(&sorted);
+    cells_free(&c->names);
+    c->names = split(row, separator);
+}
+
 static int find_column(struct import *im, const struct cells *cells, const char *name)
 {
     uint64_t number = 0;
@@ -164,13 +226,14 @@ static void try_separator(struct import_csv *c, struct bytes row, char separator
     struct import *im = c->im;
     struct cells cells = split(row, separator);
     int key = find_column(im, &cells, im->options.key),
-        value = find_column(im, &cells, im->options.value);
+        value = !im->options.record ? find_column(im, &cells, im->options.value)
+                : cells.count > 1 || im->options.separator != 0
+                    ? key
+                    : IMPORT_MISSING; /* any separator gives one cell */
     size_t filled = 0;
-    for (size_t i = 0; i < cells.count; i++) {
+    for (size_t i = 0; i < cells.count; i++)
         filled += cells.items[i].len > 0;
-        buf_free(&cells.items[i]);
-    }
-    free(cells.items);
+    cells_free(&cells);
     if (filled > c->search.likely_cells) {
         c->search.likely_cells = filled;
         buf_clear(&c->search.likely);
@@ -184,6 +247,8 @@ static void try_separator(struct import_csv *c, struct bytes row, char separator
     if (c->columns != 0)
         import_fail(im, BAD_FILE, "the separator could be \"%c\" or \"%c\": give --separator",
                     csv_get_delim(&c->parser), separator);
+    if (im->options.record && !im->options.no_header)
+        keep_names(c, row, separator);
     c->columns = cells.count;
     c->key_column = (size_t)key;
     c->value_column = (size_t)value;
@@ -196,11 +261,17 @@ static void fail_without_header(struct import_csv *c)
 {
     const struct import_options *o = &c->im->options;
     struct bytes likely = c->search.likely.len > 0 ? buf_bytes(&c->search.likely) : BYTES("");
+    if (o->record)
+        import_fail(
+            c->im, BAD_FILE,
+            "read as a table, the file lacks the column \"%s\", or has no other; it has: %.*s\ncheck --key and --separator",
+            o->key, (int)likely.len, (const char *)likely.data);
     import_fail(c->im, BAD_FILE,
                 "read as a table, the file lacks the column \"%s\" or \"%s\"; it has: %.*s\n%s",
                 o->key, o->value, (int)likely.len, (const char *)likely.data,
-                o->no_header ? "check --key, --value and --separator"
-                             : "name the columns with --key and --value, or give --no-header");
+                o->no_header
+                    ? "check --key, --value and --separator"
+                    : "name the columns with --key and --value (or --record), or give --no-header");
 }
 
 /* Looks at c->search.row, which is complete. Its line end is still to be read. */
@@ -281,6 +352,7 @@ void import_csv_end(struct import_csv *c)
 void import_csv_free(struct import_csv *c)
 {
     csv_free(&c->parser);
+    cells_free(&c->names);
     buf_free(&c->search.row);
     buf_free(&c->search.likely);
     buf_free(&c->row.key);

@@ -47,6 +47,24 @@ enum import_format import_detect(struct bytes head, bool is_all)
     return is_dump ? IMPORT_DUMP : IMPORT_CSV;
 }
 
+enum import_format import_detect_named(struct bytes head, bool is_all)
+{
+    enum import_format format = import_detect(head, is_all);
+    /* after a comment or a Markdown fence, json.c has the better error */
+    if (format == IMPORT_CSV && strchr("#/`", head.data[0]) != NULL &&
+        memmem(head.data, head.len, "\n{\"", 3) != NULL)
+        return IMPORT_LINES;
+    if (format != IMPORT_JSON)
+        return format == IMPORT_DUMP ? IMPORT_LINES : format;
+    /* A record may begin with "header" or "count", like an export of etcd. */
+    const uint8_t *object = memchr(head.data, '{', head.len),
+                  *array = memchr(head.data, '[', head.len);
+    bool is_object = object != NULL && (array == NULL || object < array);
+    if (!is_object || memmem(head.data, head.len, "\"kvs\"", strlen("\"kvs\"")) != NULL)
+        return IMPORT_JSON;
+    return is_all || head.len >= DETECT_BYTES_MAX ? IMPORT_LINES : IMPORT_UNKNOWN;
+}
+
 /* ---- For the readers ---- */
 
 void import_fail(struct import *im, enum import_fault fault, const char *fmt, ...)

@@ -1,27 +1,30 @@
 /* Reads keys and values from the files of other programs, piece by piece. It holds one row in memory.
  *
  *      bytes --iconv--> UTF-8 --+-- csv.c:  CSV and TSV -----------------------------+--> import_options.row()
- *                               '-- json.c: arrays of objects; etcd's and Consul's --'
+ *                               '-- json.c: arrays, JSON Lines, etcd and Consul ------'
  *
- * Rows are numbered from 1: in a table as a spreadsheet shows them, in JSON by their place in the array. */
+ * Rows are numbered from 1: in a table as a spreadsheet shows them, in an array by their place, else by lines. */
 #pragma once
 
 #include "base/buf.h"
 
-enum import_format { IMPORT_UNKNOWN, IMPORT_DUMP, IMPORT_CSV, IMPORT_JSON };
+enum import_format { IMPORT_UNKNOWN, IMPORT_DUMP, IMPORT_CSV, IMPORT_JSON, IMPORT_LINES };
 
 /* Tells the format from the first bytes of a file. IMPORT_UNKNOWN: it needs more bytes; never if `is_all`. */
 enum import_format import_detect(struct bytes head, bool is_all);
+/* Like import_detect(), for a file whose fields the user has named: lines of objects are then no dump. */
+enum import_format import_detect_named(struct bytes head, bool is_all);
 
 /* The texts are borrowed until import_free(). */
 struct import_options {
-    enum import_format format; /* IMPORT_CSV or IMPORT_JSON */
+    enum import_format format; /* neither IMPORT_UNKNOWN nor IMPORT_DUMP */
     const char *key, *value;   /* names of columns or fields; NULL: "key", "value" */
     const char *encoding;      /* for a file without a byte order mark; NULL: UTF-8 or UTF-16 */
     char separator;            /* 0: found from the header */
     bool no_header;            /* `key` and `value` are numbers of columns; NULL: 1, 2 */
-    bool text, base64;         /* how keys and values are written; neither: as the format has it */
-    uint64_t skip;             /* rows up to this number are left out, even invalid ones */
+    bool record; /* the value is the whole row or item, as a JSON object; `value` is not used */
+    bool text, base64; /* how keys and values are written; neither: as the format has it */
+    uint64_t skip;     /* rows up to this number are left out, even invalid ones */
     /* Gets a row, whose bytes are borrowed. The key is not empty. */
     void (*row)(void *user, uint64_t number, struct bytes key, struct bytes value);
     /* Gets a remark for the user; each kind comes once. */

@@ -23,7 +23,8 @@ static void check_file(struct bytes file, const char *want, struct import_option
 {
     for (int whole = 0; whole < 2; whole++) {
         struct buf out = { 0 };
-        options.format = import_detect(file, true);
+        options.format = (options.key != NULL || options.record ? import_detect_named
+                                                                : import_detect)(file, true);
         options.user = &out;
         struct import *im = import_new(&options);
         for (size_t at = 0; !whole && at < file.len; at++)
@@ -64,6 +65,35 @@ TEST(import_reads_tables_as_spreadsheets_save_them)
     READS("id,\"two\nlines\",name\n1,,x\n", "2:1=x|", .key = "ID", .value = "name");
     READS("a;5\"\nb;2", "1:a=5\"|2:b=2|", .no_header = true);
     READS("key,value\nazE=,djE=\n", "2:k1=v1|", .base64 = true);
+}
+
+TEST(import_reads_json_lines)
+{
+    READS("{\"id\":1,\"value\":\"a\"}\r\n\r\n {\"id\":\"b\",\"value\":[ ]}", "1:1=a|3:b=[ ]|",
+          .key = "id");
+    READS("{\"count\":2,\"id\":1}\n", "1:1={\"count\":2,\"id\":1}|", .key = "id", .record = true);
+    READS("{\"count\":1,\"kvs\":[{\"key\":\"YQ==\"}]}", "1:a={\"key\":\"YQ==\"}|", .record = true);
+    READS("{\"id\":\"cut\n{\"id\":2}\n", "!1 JSON", .key = "id", .record = true);
+    READS("{\"id\":\"cut\xff\n{\"id\":2}\n", "2:2={\"id\":2}|", .key = "id", .record = true,
+          .skip = 1);
+    READS("// users\n{\"id\":2}\n", "!1 JSON", .key = "id", .record = true);
+    READS("{\"id\":2,\"value\":1,\"expires_ms\":5}", "(\"expires_ms\")1:2=1|", .key = "id");
+    READS("{\n\"id\":2}\n", "!1 its object goes on", .key = "id", .record = true);
+    READS("{\"id\":2}\n", "!1 it has no field \"value\": name the field with --value, or",
+          .key = "id");
+}
+
+TEST(import_makes_records_of_rows)
+{
+    READS("[{\"key\": \"abcd\", \"value\": \"abcd\"} ]",
+          "1:abcd={\"key\": \"abcd\", \"value\": \"abcd\"}|", .record = true);
+    READS(
+        "Title\nid; a\"b ;;\n007;\"1\n2\";;x\n8;\n```",
+        "(row 2 is the)3:007={\"id\":\"007\",\"a\\\"b\":\"1\\n2\",\"4\":\"x\"}|4:8={\"id\":\"8\",\"a\\\"b\":\"\"}|!5 it has one cell",
+        .key = "id", .record = true);
+    READS("a,,c\n", "1:a={\"1\":\"a\",\"2\":\"\",\"3\":\"c\"}|", .no_header = true, .record = true);
+    READS("key,a,a\n", "!0 several columns are named \"a\"", .record = true);
+    READS("id,a\n", "!0 read as a table, the file lacks the column \"key\",", .record = true);
 }
 
 TEST(import_converts_encodings)

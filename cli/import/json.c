@@ -3,7 +3,7 @@
  *      {"header":{...},"kvs":[  {"key":...}  ,  {"key":...}  ],"count":2}
  *      '------ envelope -----'  '-- item --'    '-- item --' '- envelope -'
  *
- * That is etcd's export. The envelope of other files is []. */
+ * That is etcd's export. The envelope of other files is []. JSON Lines have none: each line is an item. */
 #include "import_int.h"
 
 #include <ctype.h>
@@ -25,6 +25,7 @@ struct import_json {
     enum { BEFORE_ARRAY, IN_ARRAY, AFTER_ARRAY } place;
     int array_depth;
     struct buf envelope, item;
+    bool after_cr;   /* the last line has ended with CR, so an LF ends no further one */
     bool is_refused; /* the further bytes of the item are left out */
     struct buf held; /* etcd's first items, while none has a value; a NUL ends each */
     bool delivers;   /* no more items are held */
@@ -89,7 +90,7 @@ static void decide_source(struct import_json *j, const struct import_object *ite
         import_note(
             j->im, NOTE_CONSUL,
             "this is an export of Consul, with values in base64; if it is not, give --text");
-    } else if (is_open && strcmp(o->key, "key") == 0 && has_base64(item, o->key) &&
+    } else if (is_open && !o->record && strcmp(o->key, "key") == 0 && has_base64(item, o->key) &&
                has_base64(item, o->value)) {
         import_fail(j->im, BAD_FILE,
                     "the first key and value could be text or base64: give --text or --base64");
@@ -119,7 +120,7 @@ static struct import_field read_field(struct import_json *j, const struct import
         import_fail(j->im, BAD_ROW, "\"%s\" is null; an empty value is \"\"", name);
     else if (at < 0 && (j->source != ETCD || strcmp(name, "value") != 0)) /* etcd leaves it out */
         import_fail(j->im, BAD_ROW, "it has no field \"%s\": name the field with --%s", name,
-                    is_key ? "key" : "value");
+                    is_key ? "key" : "value, or store all fields with --record");
     return (struct import_field){ 0 };
 }
 
@@ -132,10 +133,15 @@ static void read_object(struct import_json *j, const struct import_object *item)
     if (j->source == ETCD && is_positive(item, "lease"))
         import_note(im, NOTE_LEASE, "item %" PRIu64 " has a lease; loaded keys do not expire",
                     im->number);
+    if (!im->options.record && is_positive(item, "expires_ms"))
+        import_note(im, NOTE_LEASE,
+                    "\"expires_ms\" counts only in a dump; loaded keys do not expire");
     if (j->source == CONSUL && (is_positive(item, "flags") || is_positive(item, "Flags")))
         import_note(im, NOTE_FLAGS, "item %" PRIu64 " has flags; flags are not stored", im->number);
     struct import_field key = read_field(j, item, /* is_key */ true, &key_room);
-    import_row(im, key, read_field(j, item, /* is_key */ false, &value_room));
+    import_row(im, key,
+               im->options.record ? (struct import_field){ import_trim(buf_bytes(&j->item)), false }
+                                  : read_field(j, item, /* is_key */ false, &value_room));
     buf_free(&key_room);
     buf_free(&value_room);
 }
@@ -146,6 +152,10 @@ static void read_item(struct import_json *j)
     struct err e = { 0 };
     if (import_object_read(j->item.len > 0 ? buf_bytes(&j->item) : BYTES(""), &item, &e) == ERR_OK)
         read_object(j, &item);
+    else if (j->im->options.format == IMPORT_LINES &&
+             bytes_equal(import_trim(buf_bytes(&j->item)), BYTES("{")))
+        import_fail(j->im, BAD_SYNTAX,
+                    "its object goes on in the next line: put each on one line, as jq -c . does");
     else
         import_fail(j->im, BAD_ROW, "%s", e.msg);
     import_object_free(&item);
@@ -159,7 +169,8 @@ static bool is_only_a_key_of_etcd(const struct import_json *j)
 {
     const struct import_options *o = &j->im->options;
     struct import_object item = { 0 };
-    bool is_key = !o->base64 && strcmp(o->value, "value") == 0 && j->item.len > 0 &&
+    bool is_key = o->format != IMPORT_LINES && !o->record && !o->base64 &&
+                  strcmp(o->value, "value") == 0 && j->item.len > 0 &&
                   import_object_read(buf_bytes(&j->item), &item, NULL) == ERR_OK &&
                   is_of_etcd(j, &item) && !has_member(&item, "value");
     import_object_free(&item);
@@ -249,23 +260,43 @@ static void read_byte(struct import_json *j, uint8_t byte)
                                                    : "it has more than 4 MiB, and is in no array");
 }
 
+/* A line ends its item even inside a string, so a damaged one can be skipped. */
+static void read_byte_of_line(struct import_json *j, uint8_t byte)
+{
+    bool ends_line = byte == '\r' || (byte == '\n' && !j->after_cr);
+    j->after_cr = byte == '\r';
+    if (ends_line && (j->item.len > 0 || j->is_refused))
+        end_item(j);
+    else if (ends_line)
+        j->im->number++;
+    else if (j->item.len == IMPORT_ROW_BYTES_MAX && !j->is_refused)
+        import_json_refuse(j, "it has more than 4 MiB");
+    else if (!j->is_refused && (!isspace(byte) || j->item.len > 0))
+        must_append(&j->item, bytes_from(&byte, 1));
+}
+
 struct import_json *import_json_new(struct import *im)
 {
     struct import_json *j = must_calloc(1, sizeof *j);
     j->im = im;
+    j->place = im->options.format == IMPORT_LINES ? IN_ARRAY : BEFORE_ARRAY;
     return j;
 }
 
 void import_json_feed(struct import_json *j, struct bytes text)
 {
     for (size_t i = 0; i < text.len && !import_failed(j->im); i++)
-        read_byte(j, text.data[i]);
+        (j->im->options.format == IMPORT_LINES ? read_byte_of_line : read_byte)(j, text.data[i]);
 }
 
 void import_json_end(struct import_json *j)
 {
     struct value *envelope = NULL;
     struct err e = { 0 };
+    if (j->im->options.format == IMPORT_LINES) {
+        read_byte_of_line(j, '\r');
+        return;
+    }
     bool is_valid =
         j->envelope.len > 0 && value_from_json(buf_bytes(&j->envelope), &envelope, &e) == ERR_OK;
     if (j->place == IN_ARRAY)
