@@ -5,7 +5,7 @@
  *     {"key":"azE=","value":"djE=","expires_ms":1767322800000}     either kind, until this time since 1970
  *     {"key_text":"k1","value_text":"v1"}           for rows written by hand: both are UTF-8 text
  *
- * `kv dump` writes only the first three forms, because keys and values can have any bytes. A line may also mix "key" with
+ * `kv dump` writes the first three forms, because keys and values can have any bytes. A line may also mix "key" with
  * "value_text", or "key_text" with "value", and it may have a version and an expiry.
  *
  * Files from other programs may have plain text in "key" and "value". Some text is valid base64 too: "abcd", or any
