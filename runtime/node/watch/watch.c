@@ -108,15 +108,19 @@ static void handle_watch(void *self, const struct node_call *call)
     err_t rc;
     *p = (struct watch_poll){ .owner = w, .call = *call };
     list_init(&p->link);
-    if (++w->polls > polls_max)
+    arena_init(&p->arena, /* cap: decoding raises it */ 0, p->first_chunk, sizeof p->first_chunk);
+    w->polls++;
+    if (call->request->body.len > REQUEST_BYTES_MAX)
+        rc = err_set(&e, ERR_TOO_LARGE, "a watch request has at most %d bytes", REQUEST_BYTES_MAX);
+    else
+        rc = read_request(p, &e);
+    /* A poll for a whole range makes polls for regions. The limit is for each kind, so that it does not count twice. */
+    if (rc == ERR_OK &&
+        (p->request->whole_range ? w->whole_count + 1 : w->polls - w->whole_count) > polls_max)
         rc = err_set(&e, ERR_RESOURCE_EXHAUSTED,
                      "too many watches on this node (watch.polls_max is %u): watch one prefix "
                      "instead of many keys, or raise the option",
                      polls_max);
-    else if (call->request->body.len > REQUEST_BYTES_MAX)
-        rc = err_set(&e, ERR_TOO_LARGE, "a watch request has at most %d bytes", REQUEST_BYTES_MAX);
-    else
-        rc = read_request(p, &e);
     if (rc != ERR_OK)
         watch_refuse(p, &e, NULL);
     else if (p->request->whole_range)

@@ -22,9 +22,10 @@ struct node_watches {
     const struct txn_limits *limits;
     struct region_observer observer;
     struct watch_ring ring;
-    uint32_t polls;         /* that have no response yet */
-    struct list waiting;    /* struct watch_poll */
-    struct list wholes;     /* polls with `whole_range` */
+    uint32_t polls;      /* that have no response yet */
+    struct list waiting; /* struct watch_poll */
+    struct list wholes;  /* polls with `whole_range` */
+    uint32_t whole_count;
     uint64_t examined;      /* the waiting polls need no change before this position of the ring */
     struct env_timer timer; /* for the next look at them */
     bool stopped;
@@ -36,6 +37,7 @@ struct watch_poll {
     struct node_watches *owner;
     struct node_call call;
     struct arena arena;
+    uint8_t first_chunk[320]; /* enough for most requests: the arena's own take 4 KiB */
     const PbWatchRequest *request;
     uint32_t retention_s;
     uint64_t region; /* that the client has named, or that was found; 0: none */

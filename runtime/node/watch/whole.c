@@ -16,7 +16,9 @@
 #define PATIENCE_NS         (10 * SECOND) /* with a region that does not answer */
 #define PAUSE_PER_REGION_NS (20 * MS)
 #define PAUSE_NS_MAX        (500 * MS)
-#define UNFINISHED          (UINT64_C(1) << 62) /* above all stamps */
+#define REQUEST_GAP_NS                                                                             \
+    (200 * UINT64_C(1000)) /* polls that pause make at most 5,000 requests a second in all */
+#define UNFINISHED (UINT64_C(1) << 62) /* above all stamps */
 
 struct whole {
     struct list link;
@@ -92,6 +94,7 @@ static struct watch_poll *end(struct whole *w)
     struct watch_poll *p = w->poll;
     env_timer_stop(p->owner->node->env, &w->timer);
     list_remove(&w->link);
+    p->owner->whole_count--;
     buf_free(&w->next_key);
     free(w);
     return p;
@@ -146,7 +149,11 @@ static void end_round(struct whole *w, uint32_t pause_ms)
         return;
     }
     uint64_t pause_ns = w->is_one_region ? pause_ms * MS : w->responses * PAUSE_PER_REGION_NS;
-    begin_round(w, /* reach */ 0, pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
+    uint64_t fair_ns = pause_ns > 0 ? REQUEST_GAP_NS * w->responses * p->owner->whole_count : 0,
+             left_ns = p->until - env_now(p->owner->node->env);
+    pause_ns = pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX;
+    pause_ns = fair_ns > pause_ns ? fair_ns : pause_ns;
+    begin_round(w, /* reach */ 0, pause_ns < left_ns ? pause_ns : left_ns);
 }
 
 static void take(struct whole *w, const PbWatchResponse *r)
@@ -237,6 +244,7 @@ void watch_whole(struct watch_poll *p)
     w->timer.fire = ask;
     list_init(&w->link);
     list_push_back(&p->owner->wholes, &w->link);
+    p->owner->whole_count++;
     watch_limit_wait(p, WAIT_NS_MAX);
     begin_round(w, /* reach */ 0, /* pause_ns */ 0);
 }
