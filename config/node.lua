@@ -98,6 +98,17 @@ return {
     allow_remote_page = false,
     -- true serves keys, transactions and watches as JSON under /v1. If the cluster has users, they need HTTPS.
     data_api = false,
+    -- Further names that the header Host may have, such as those of a load balancer: 'kv.example.com, *.internal'.
+    host_names = '',
+    -- Connections for /v1 and /assertions; further ones get 503. Their memory is a part of memory_bytes.
+    -- 0: 128, or with data_api as many as a sixteenth of memory_bytes holds.
+    connections_max = 0,
+    -- How many of them may wait in a watch or a call. 0: nine tenths.
+    watches_max = 0,
+    -- Memory of each connection for the URL and the headers of a request and its response.
+    head_bytes_max = '32KiB',
+    -- An idle connection is closed after this time. Set it above the idle timeout of a load balancer.
+    idle_s = '75s',
   },
 
   -- The log of the node.

@@ -99,6 +99,17 @@ return {
       doc = 'Lets other machines also open the web page over plain HTTP. The page shows keys of the stored data.' },
     { name = 'data_api', type = 'boolean', default = false,
       doc = 'Serves keys, transactions and watches as JSON under /v1. If the cluster has users, they need HTTPS.' },
+    { name = 'host_names', type = 'text', default = '', empty = 'none',
+      doc = "Further names that the header Host may have, such as those of a load balancer: 'kv.example.com, *.internal'." },
+    { name = 'connections_max', type = 'integer', default = 0, min = 0, max = 1000000,
+      doc = 'Connections for /v1 and /assertions, out of memory_bytes; further ones get 503. '
+        .. '0: 128, or with data_api as many as a sixteenth of memory_bytes holds.' },
+    { name = 'watches_max', type = 'integer', default = 0, min = 0, max = 1000000,
+      doc = 'How many of them may wait in a watch or a call; further ones get 503. 0: nine tenths.' },
+    { name = 'head_bytes_max', type = 'size', default = '32KiB', min = '4KiB', max = '1MiB',
+      doc = 'Memory of each connection for the URL and the headers of a request and its response.' },
+    { name = 'idle_s', type = 'duration', default = '75s', min = 1, max = '24h',
+      doc = 'An idle connection is closed after this time. Set it above the idle timeout of a load balancer.' },
   } },
 
   { name = 'log', type = 'table', doc = 'The log of the node.', options = {

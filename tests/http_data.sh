@@ -32,7 +32,7 @@ start
 gets 403 keys/k -X PUT -d v
 says http.data_api
 node_stop
-sed -i 's/http = {/& data_api = true,/' "$tmp/node.lua"
+sed -i 's/http = {/& data_api = true, connections_max = 20, watches_max = 8, host_names = "kv.example.com",/' "$tmp/node.lua"
 start
 gets 404 keys/k
 
@@ -133,25 +133,56 @@ for header in 'Origin: null' 'Sec-Fetch-Site: cross-site' 'Sec-Fetch-Site: same-
     gets 403 "keys/bad?$n" -X PUT -H "$header"
     gets 403 "keys/d?$n" -H "$header" -H 'Sec-Fetch-Mode: navigate'
 done
+gets 200 "keys/d?$n" -H 'Host: kv.example.com:443'
 gets 415 "txn?$n" -d '{"writes":[{"put":"bad","value":""}]}'
 gets 404 "keys/bad?$n"
 gets 200 "keys/d?$n&raw" --head
 says 'application/octet-stream'
 says nosniff
 
-case_of 'watches leave room for other requests, and end with the node'
-for ((watches = 1; watches < 70; watches++)); do
+case_of 'each request of a burst gets a status'
+run 0 curl -sS --max-time 90 -Z --parallel-immediate --parallel-max 300 -X PUT -d v -o "$tmp/burst#1" \
+    -w '%{http_code} %header{retry-after}\n' "http://$address/v1/keys/burst/[1-300]?$n"
+written=$(grep -c '^200 $' <<<"$out")
+((written >= 20 && written + $(grep -c '^503 1$' <<<"$out") == 300)) || failed "the statuses are $(sort <<<"$out" | uniq -c)"
+gets 200 "keys?$n&prefix=burst/&limit=300"
+[ "$(jq '.rows | length' <<<"$out")" = "$written" ] || failed 'a refused write was done'
+
+# send TARGET: sends a GET on a new connection $fd.
+send() {
     exec {fd}<>"/dev/tcp/${address/://}"
-    printf 'GET /v1/watch?%s HTTP/1.0\r\n\r\n' "$n&key=quiet$watches&mark=$mark&wait=60s" >&"$fd"
-    case $watches in 1) first=$fd ;; 2) second=$fd ;; esac
-    ((watches < 48)) || http "watch?$n" --fail &>/dev/null || break
+    printf 'GET /v1/%s HTTP/1.%d\r\n\r\n' "$1" "${2:-0}" >&"$fd"
+}
+case_of 'connections beyond the limit get 503, except those of probes'
+kept=()
+sleep 1.1 # since the last refusal, after which connections end with their response
+for _ in {1..20}; do
+    send "keys/d?$n" 1 && kept+=("$fd")
+    read -r -t 60 line <&"$fd"
+    [[ $line = *200* ]] || failed "a connection below the limit gets $line"
 done
-gets 429 "watch?$n"
+gets 503 "keys/d?$n" -i
+says 'Retry-After: 1'
+says http.connections_max
+run 0 curl -sS --max-time 60 --fail "http://$address/readyz"
+for fd in "${kept[@]}"; do exec {fd}>&-; done
+until_does http "keys/d?$n" --fail
+
+case_of 'watches leave room for other requests, and end with the node'
+for i in {1..8}; do
+    send "watch?$n&key=quiet$i&mark=$mark&wait=60s"
+    case $i in 1) first=$fd ;; 2) second=$fd ;; esac
+done
+until_says 'flotilla_http_watches 8' curl -sS "http://$address/metrics"
+gets 503 "watch?$n&key=quiet&mark=$mark" -i
+says 'Retry-After: 1'
+says http.watches_max
 gets 200 "keys/d?$n"
 exec {second}>&- # an abandoned watch frees its place, and the others wait on
-until_does http "watch?$n" --fail
+until_does http "watch?$n&key=quiet&mark=$mark&wait=1ms" --fail
 gets 200 "keys/quiet1?$n" -X PUT
 response=$(cat <&"$first")
 [[ $response = *'"key":"quiet1"'* ]] || failed "the watch gets $response"
 node_stop || failed 'the node did not stop cleanly'
+[[ $(cat <&"$fd") = *'"events":[],"mark"'* ]] || failed 'a watch gets no mark when the node stops'
 finish

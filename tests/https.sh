@@ -22,7 +22,7 @@ clean_up() { [ -z "${client_PID:-}" ] || kill "$client_PID"; }
 
 # configure HTTP_OPTIONS: writes the config. A page of a query has at most 1 MiB, and four queries may run at a time.
 configure() {
-    echo "return { data_dir = '$tmp/1', address = '10.99.0.1:7700', http = { address = '0.0.0.0:7780', $1 },
+    echo "return { data_dir = '$tmp/1', address = '10.99.0.1:7700', http = { address = '0.0.0.0:7780', connections_max = 128, $1 },
       limits = { inflight_bytes_max = '16MiB', frame_max = '5MiB' }, region = { scan_bytes_max = '1MiB' },
       storage = { ballast_bytes = 0, segment_bytes = '4MiB' } }" >"$tmp/1.lua"
 }

@@ -8,6 +8,52 @@ uint64_t config_watch_memory(const struct config *config)
     return config->watch.buffer_bytes != 0 ? config->watch.buffer_bytes : config->memory_bytes / 16;
 }
 
+/* So many HTTP connections are not counted: their memory and descriptors belong to the process itself. */
+enum { HTTP_LEAST = 128 };
+
+static bool encrypts(const struct config *config)
+{
+    return config_has_tls(config) || config_needs_certificates(config);
+}
+
+/* bench/http.sh measures these sizes. */
+static uint64_t http_connection_bytes(const struct config *config)
+{
+    enum { WATCH_BYTES = 7 << 10, TLS_BYTES = 26 << 10 };
+    uint64_t head = config->http.head_bytes_max;
+    /* jemalloc rounds up to one of four sizes between two powers of two, and adds a page from 16 KiB on */
+    head += (head & (head - 1)) != 0 ? head / 4 : 0;
+    return head + (head >= 16 << 10 ? 4 << 10 : 0) + WATCH_BYTES +
+           (encrypts(config) ? TLS_BYTES : 0);
+}
+
+uint32_t config_http_connections(const struct config *config)
+{
+    uint64_t fitting = config->memory_bytes / 16 / http_connection_bytes(config);
+    if (config->http.address[0] == '\0')
+        return 0;
+    if (config->http.connections_max != 0)
+        return config->http.connections_max;
+    return HTTP_LEAST +
+           (config->http.data_api ? (uint32_t)(fitting < 100000 ? fitting : 100000) : 0);
+}
+
+static uint64_t counted_http_connections(const struct config *config)
+{
+    uint32_t connections = config_http_connections(config);
+    return connections > HTTP_LEAST ? connections - HTTP_LEAST : 0;
+}
+
+uint64_t config_memory_for_http(const struct config *config)
+{
+    struct config larger = *config;
+    while (config->http.connections_max > HTTP_LEAST &&
+           config_divide_memory(&larger).block_cache <= MIB(8) &&
+           larger.memory_bytes < MIB(1 << 24))
+        larger.memory_bytes = (larger.memory_bytes / MIB(64) + 1) * MIB(64);
+    return larger.memory_bytes;
+}
+
 struct config_memory config_divide_memory(const struct config *config)
 {
     uint64_t total = config->memory_bytes;
@@ -26,7 +72,9 @@ struct config_memory config_divide_memory(const struct config *config)
         ret.requests = 2 * (uint64_t)config->limits.frame_max;
     /* an eighth, but between 4 and 64 MiB */
     ret.entries = rest / 8 < MIB(4) ? MIB(4) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
-    uint64_t others = ret.memtables + ret.requests + ret.entries + config_watch_memory(config);
+    ret.http = counted_http_connections(config) * http_connection_bytes(config);
+    uint64_t others =
+        ret.memtables + ret.requests + ret.entries + ret.http + config_watch_memory(config);
     ret.block_cache = rest > others + MIB(8) ? rest - others : MIB(8);
     return ret;
 }
@@ -40,14 +88,22 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
         LEAST = 16,     /* RocksDB gets at least this many, and so do clients */
         PLENTY = 16384, /* if the process may have this many, RocksDB may keep all its files open */
     };
-    struct config_descriptors ret = { .connections = config->limits.connections_max };
+    struct config_descriptors ret = { .connections = config->limits.connections_max,
+                                      .http = config_http_connections(config) };
     if (descriptors == 0)
         return ret;
     uint64_t others = OTHERS + (config_requires_https(config) ? HTTPS : 0);
-    uint64_t rest = descriptors > others ? descriptors - others : 0, clients = rest / 2;
+    uint64_t rest = descriptors > others ? descriptors - others : 0;
+    /* Further HTTP connections get at most an eighth of the rest; two thirds if the config asks for them. */
+    uint64_t each = encrypts(config) ? 3 : 1, wanted = counted_http_connections(config),
+             room = (config->http.connections_max != 0 ? rest * 2 / 3 : rest / 8) / each,
+             http = wanted < room ? wanted : room;
+    ret.http -= (uint32_t)(wanted - http);
+    rest -= http * each;
+    uint64_t clients = rest / 2;
     /* With PLENTY or more descriptors, RocksDB gets no limit: its half is enough for 500 GB of data files. With fewer,
      * RocksDB is limited to a third, and clients get two thirds. */
-    if (descriptors < PLENTY) {
+    if (descriptors - http * each < PLENTY) {
         ret.engine = (uint32_t)(rest / 3 > LEAST ? rest / 3 : LEAST);
         clients = rest - rest / 3;
     }

@@ -1,6 +1,10 @@
-/* The part of memory_bytes that config_divide_memory() leaves for watches. */
+/* The parts of memory_bytes that config_divide_memory() leaves for watches and for HTTP. */
 #pragma once
 
 #include "config/config.h"
 
 uint64_t config_watch_memory(const struct config *config);
+/* Returns http.connections_max, or what its default stands for. */
+uint32_t config_http_connections(const struct config *config);
+/* Returns the least memory_bytes, in steps of 64 MiB, that has room for http.connections_max. */
+uint64_t config_memory_for_http(const struct config *config);

@@ -87,14 +87,16 @@ MUST_USE err_t config_check(const struct config *config, struct err *e);
 struct config_memory {
     uint64_t block_cache, memtables, requests, lua;
     uint64_t entries; /* cached Raft log entries; uncached ones are read from disk */
+    uint64_t http;    /* connections of the HTTP server, without bodies and results */
 };
 struct config_memory config_divide_memory(const struct config *config);
 
-/* How the file descriptors of the process are divided. The rest is for the log, connections to other stores, HTTP and
- * the console. */
+/* How the file descriptors of the process are divided. The rest is for the log, connections to other stores and the
+ * console. */
 struct config_descriptors {
     uint32_t engine;      /* data files that RocksDB may keep open; 0: all of them */
     uint32_t connections; /* connections of clients: limits.connections_max, or fewer */
+    uint32_t http;        /* connections of the HTTP server: config_http_connections(), or fewer */
 };
 /* `descriptors`: the process's limit (RLIMIT_NOFILE); 0: it has no limit. */
 struct config_descriptors config_divide_descriptors(const struct config *config,

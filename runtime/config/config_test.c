@@ -185,16 +185,34 @@ TEST(config_divide_descriptors_leaves_some_for_everybody)
     CHECK(config_divide_descriptors(&c, 100).connections > 0);
 }
 
+TEST(http_connections_are_a_part_of_memory_and_descriptors)
+{
+    struct config c = valid_config();
+    uint64_t cache = config_divide_memory(&c).block_cache;
+    CHECK_EQ(config_divide_descriptors(&c, 1024).http, 128);
+    c.http.connections_max = 11000;
+    c.http.head_bytes_max = 4 << 10;
+    struct config_memory m = config_divide_memory(&c);
+    CHECK(m.http > 100 << 20 && m.http + m.block_cache == cache);
+    CHECK_EQ(config_divide_descriptors(&c, 20000).http, 11000);
+    for (uint64_t limit = 512; limit <= 1 << 20; limit *= 2) {
+        struct config_descriptors shares = config_divide_descriptors(&c, limit);
+        CHECK(shares.http >= 128 &&
+              shares.http + shares.connections + shares.engine + 192 <= limit);
+    }
+}
+
 TEST(config_divide_memory_gives_parts_that_fit)
 {
     struct config c = valid_config();
+    c.http.data_api = true;
     for (uint64_t mib = 64; mib <= 1 << 20; mib *= 2) {
         c.memory_bytes = mib << 20;
         struct config_memory m = config_divide_memory(&c);
         CHECK(m.block_cache >= 8 << 20);
         CHECK(m.memtables >= 16 << 20);
         if (mib >= 256) /* config_load() refuses less memory, because the scripts may use 128 MiB */
-            CHECK(m.block_cache + m.memtables + m.requests + m.entries + m.lua +
+            CHECK(m.block_cache + m.memtables + m.requests + m.entries + m.lua + m.http +
                       config_watch_memory(&c) <=
                   c.memory_bytes);
     }

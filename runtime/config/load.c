@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/embed.h"
+#include "config/budget.h"
 #include "lines.h"
 #include "schema_check.h"
 #include "script/script.h"
@@ -279,6 +280,25 @@ static void check_addresses(const struct config *c, struct config_report *report
                           socket_path_len);
 }
 
+static void check_http(const struct config *c, struct config_report *report)
+{
+    uint64_t needed = config_memory_for_http(c);
+    uint32_t connections = config_http_connections(c);
+    if (needed > c->memory_bytes)
+        config_report_add(report, "http.connections_max",
+                          "%" PRIu32 " connections do not fit into memory_bytes: raise that to at "
+                          "least %" PRIu64 "MiB, or lower http.head_bytes_max",
+                          connections, needed >> 20);
+    if (connections > 0 && c->http.watches_max >= connections)
+        config_report_add(report, "http.watches_max",
+                          "leaves none of the %" PRIu32 " connections for other requests: raise "
+                          "http.connections_max",
+                          connections);
+    if (strpbrk(c->http.host_names, ":/") != NULL)
+        config_report_add(report, "http.host_names",
+                          "has more than names: write 'kv.example.com', without scheme and port");
+}
+
 static void check_sizes(const struct config *c, struct config_report *report)
 {
     uint64_t lua = c->policy.memory_bytes + c->policy.session_memory_bytes;
@@ -358,6 +378,7 @@ static err_t check_all(const struct value *given, struct config_report *report, 
     value_free(checked);
     if (report->count == 0) {
         check_addresses(&config, report);
+        check_http(&config, report);
         check_sizes(&config, report);
         run_config_check(&config, report);
     }

@@ -157,7 +157,8 @@ static void drained(void *user)
     struct node *n = user;
     struct net_stats s;
     /* Transactions are answered before their locks are removed. Those would block their keys for seconds. */
-    if (n->state != NODE_DRAINING || node_txn_is_finishing(n->parts->txn, drain))
+    if (n->state != NODE_DRAINING || node_http_drain(n->parts->http, drain) ||
+        node_txn_is_finishing(n->parts->txn, drain))
         return;
     n->state = NODE_DRAINED;
     net_server_stats(n->server, &s);
@@ -167,6 +168,7 @@ static void drained(void *user)
 
 static void drain(struct node *n)
 {
+    (void)node_http_drain(n->parts->http, /* again */ NULL);
     net_server_drain(n->server, drained, n);
 }
 

@@ -42,6 +42,9 @@ struct node_parts {
     const char *console_address, *http_address; /* on which they listen; "": it is off */
     /* HTTP requests that were refused because their sender lacks the right, except those that ask for a password */
     uint64_t http_denied;
+    struct node_http_counts { /* written by the HTTP server, in both threads */
+        _Atomic uint64_t connections, connections_max, watches, watches_max, unavailable;
+    } http_counts;
     struct buf metrics_text;                     /* for the HTTP thread: node_http_publish() */
     struct region_health_counts region_problems; /* all 0 if another store is the PD leader */
     uint64_t problems_counted;                   /* env_now() when they were counted */

@@ -6,7 +6,10 @@
  *
  * Each of these steps may set call->refusal instead. A query is QUEUED until there is memory for its result.
  * While it runs, it reserves the most that a query can need. Afterwards it reserves only the size of its response,
- * until the client has read the response. */
+ * until the client has read the response.
+ *
+ * A request for /v1 that does not wait for a change needs one of TURNS_MAX turns while the node has it. That limits the
+ * responses that are being made, whose size nobody knows yet. */
 #include "http_int.h"
 
 #include <stdio.h>
@@ -34,10 +37,11 @@
 enum { RETRIES_MAX = 50 }; /* then the call gets 503 */
 /* Half of the threads for admin verbs. Pages that wait for a hanging store leave the others to the command line. */
 enum { VERBS_MAX = 8 };
-/* Requests for /v1 leave places for metrics and the page, and watches leave places for the other requests. */
-enum { DATA_CALLS_MAX = SUSPENDED_MAX - 16, WATCHES_MAX = 48 };
-#define DATA_TIMEOUT_NS (10 * SECOND)  /* for all attempts of such a request */
-enum { SMALL_REPLY_BYTES = 64 << 10 }; /* needs no reserved memory */
+enum { TURNS_MAX = 256 };
+#define DATA_TIMEOUT_NS (10 * SECOND) /* for all attempts of such a request */
+enum { SMALL_REPLY_BYTES = 512 };     /* needs no reserved memory */
+enum { SMALL_URL_BYTES = 1024 };      /* with its copies: a part of the connection's memory */
+enum { URL_COPIES = 6 };              /* of its keys, in the call and in the node's handlers */
 
 /* A watch waits in steps of this length, because libmicrohttpd does not report that a suspended client has left. */
 enum { WATCH_STEP_MS = 2000 };
@@ -140,6 +144,30 @@ static void read_password(struct http_call *call)
     call->caller.login.password = bytes_from(colon + 1, text->len - name_len - 1);
 }
 
+/* Counts memory that the call needs for its request. False: there is none, and the call is refused. */
+static bool charge(struct http_call *call, size_t bytes)
+{
+    struct node_http *h = call->http;
+    if (h->body_bytes + bytes > h->memory.max) {
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
+        return false;
+    }
+    h->body_bytes += bytes;
+    call->body_bytes += bytes;
+    return true;
+}
+
+static void charge_url(struct http_call *call)
+{
+    const struct value *arguments = call->arguments;
+    size_t bytes = URL_COPIES * call->path.len;
+    for (size_t i = 0; i < arguments->count; i++)
+        bytes += 2 * sizeof *arguments + arguments->keys[i].len +
+                 URL_COPIES * arguments->items[i].bytes.len;
+    if (bytes > SMALL_URL_BYTES)
+        (void)charge(call, bytes);
+}
+
 struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head *head)
 {
     struct node_http *h = http_conn_of(c)->http;
@@ -165,11 +193,15 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
     const char *parent = http_header(c, "traceparent");
     call->has_trace = parent != NULL && net_trace_read(parent, call->trace);
     list_init(&call->link);
+    list_init(&call->turn);
+    h->call_count++;
     call->arguments = value_new(VALUE_MAP);
     MHD_get_connection_values_n(c, MHD_GET_ARGUMENT_KIND, add_argument, call->arguments);
     call->data.op = head->op;
-    if (head->endpoint == HTTP_ASSERTIONS || head->endpoint == HTTP_DATA)
+    if (head->endpoint == HTTP_ASSERTIONS || head->endpoint == HTTP_DATA) {
         read_namespace(call);
+        charge_url(call);
+    }
     call->request = (struct http_request){ .post = head->post,
                                            .path = (const char *)call->path.data,
                                            .arguments = call->arguments };
@@ -180,7 +212,17 @@ void http_call_end(struct http_call *call)
 {
     http_call_set_reserved(call, 0);
     call->http->body_bytes -= call->body_bytes;
+    call->http->call_count--;
     call_release(call);
+}
+
+void http_call_take_place(struct http_call *call)
+{
+    if ((call->endpoint == HTTP_ASSERTIONS || call->endpoint == HTTP_DATA) &&
+        call->refusal.code == 0 && !http_conn_take_place(http_conn_of(call->connection)))
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE,
+               "this node has too many connections; nothing was done: try again soon, or raise "
+               "http.connections_max");
 }
 
 /* ---- Suspending and resuming -------------------------------------------------------------- */
@@ -192,27 +234,32 @@ static void post(struct http_call *call)
     env_post(call->http->env, &call->job);
 }
 
-/* Reserves memory for a call that has none. HTTP shares its limit with the node's server, but one call may always
- * exceed it. False: there is no room. The caller holds the lock. */
-static bool reserve(struct http_call *call, uint64_t bytes)
+/* Raises the memory that a call has reserved. HTTP shares its limit with the node's server, but one call may always
+ * exceed it. False: there is no room, and `must` is not set. The caller holds the lock. */
+static bool reserve(struct http_call *call, uint64_t bytes, bool must)
 {
     struct net_shared_memory *used = call->http->memory.used;
-    if (used->other > 0 && used->other + used->server + bytes > call->http->memory.max)
+    uint64_t of_others = used->other - call->reserved_bytes;
+    if (!must && of_others > 0 && of_others + used->server + bytes > call->http->memory.max)
         return false;
-    used->other += bytes;
+    used->other = of_others + bytes;
     call->reserved_bytes = bytes;
     return true;
+}
+
+static struct http_call *first_call(const struct list *calls)
+{
+    return list_empty(calls) ? NULL : container_of(calls->next, struct http_call, link);
 }
 
 /* Passes QUEUED calls to the loop, the oldest first, while there is memory for them. The caller holds the lock. */
 static void post_queued(struct node_http *h)
 {
-    list_for_each(link, &h->suspended) {
-        struct http_call *call = container_of(link, struct http_call, link);
-        if (call->state != QUEUED)
-            continue;
-        if (!reserve(call, h->memory.per_query))
-            return;
+    struct http_call *call;
+    while ((call = first_call(&h->queued)) != NULL &&
+           reserve(call, h->memory.per_query, /* must */ false)) {
+        list_remove(&call->link);
+        list_push_back(&h->suspended, &call->link);
         call->state = ASKED;
         post(call);
     }
@@ -230,11 +277,6 @@ void http_call_set_reserved(struct http_call *call, uint64_t bytes)
     env_lock_leave(h->lock);
 }
 
-static bool is_verb(const struct http_call *call)
-{
-    return call->endpoint == HTTP_VERB;
-}
-
 static bool is_watch(const struct http_call *call)
 {
     return call->endpoint == HTTP_DATA && call->data.op == DATA_WATCH;
@@ -242,7 +284,7 @@ static bool is_watch(const struct http_call *call)
 
 static bool may_wait(const struct http_call *call)
 {
-    return is_watch(call) || (call->endpoint == HTTP_DATA && call->data.wait_ms > 0);
+    return call->data.wait_ms > 0;
 }
 
 static bool is_data_write(const struct http_call *call)
@@ -250,15 +292,15 @@ static bool is_data_write(const struct http_call *call)
     return call->endpoint == HTTP_DATA && http_data_writes(call->data.op);
 }
 
-/* Counts the ASKED calls of a kind. The caller holds the lock. */
-static unsigned count_asked(struct node_http *h, bool (*is_of_kind)(const struct http_call *call))
+/* Adds a call to the counts of suspended ones, or with -1 removes it. The caller holds the lock. */
+static void count(const struct http_call *call, int change)
 {
-    unsigned count = 0;
-    list_for_each(link, &h->suspended) {
-        const struct http_call *call = container_of(link, struct http_call, link);
-        count += is_of_kind(call) && call->state == ASKED;
-    }
-    return count;
+    struct node_http *h = call->http;
+    h->suspended_count += (unsigned)change;
+    if (call->endpoint == HTTP_VERB && call->state == ASKED)
+        h->verb_count += (unsigned)change;
+    if (may_wait(call))
+        h->counts->watches += (uint64_t)change;
 }
 
 /* Suspends the connection in `state`, and lets the loop call `run_on_loop`. If the node is stopping, or the
@@ -269,32 +311,31 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     struct node_http *h = call->http;
     const char *why = NULL;
     env_lock_enter(h->lock);
-    bool too_many_watches = may_wait(call) && count_asked(h, may_wait) == WATCHES_MAX;
+    bool too_many_watches = may_wait(call) && h->counts->watches == h->counts->watches_max;
     if (h->closing)
         why = "the node is stopping";
     else if (too_many_watches)
         why =
-            "too many watches and calls wait on this node: watch a common prefix, or use another node or a client library";
-    else if (h->suspended_count == SUSPENDED_MAX ||
-             (call->endpoint == HTTP_DATA && h->suspended_count >= DATA_CALLS_MAX) ||
-             (is_verb(call) && state == ASKED && count_asked(h, is_verb) == VERBS_MAX))
+            "too many watches and calls wait on this node: try again soon, or raise http.watches_max and http.connections_max";
+    /* suspended connections cannot be evicted, so some must be left for probes */
+    else if (h->suspended_count + 16 >= h->conns.open_max ||
+             (call->endpoint == HTTP_VERB && state == ASKED && h->verb_count == VERBS_MAX))
         why = "too many requests are running: try again soon";
     if (why == NULL) {
         call->state = state;
         call->suspended_at = env_now(h->env);
         call->job.done = run_on_loop;
-        list_push_back(&h->suspended, &call->link);
-        h->suspended_count++;
-        http_conn_of(call->connection)->state = SUSPENDED;
+        list_push_back(state == QUEUED ? &h->queued : &h->suspended, &call->link);
+        count(call, 1);
+        list_remove(&http_conn_of(call->connection)->link);
         MHD_suspend_connection(call->connection);
         if (state == QUEUED)
             post_queued(h);
         else
             post(call);
-    } else if (too_many_watches) {
-        refuse(call, MHD_HTTP_TOO_MANY_REQUESTS, ERR_RESOURCE_EXHAUSTED, why);
     } else {
-        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, why);
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE,
+               too_many_watches ? ERR_RESOURCE_EXHAUSTED : ERR_UNAVAILABLE, why);
     }
     env_lock_leave(h->lock);
     return why == NULL;
@@ -303,10 +344,29 @@ static bool suspend(struct http_call *call, enum http_call_state state,
 /* Removes a call from h->suspended, and lets the HTTP thread continue with it. The caller holds the lock. */
 static void resume(struct node_http *h, struct http_call *call)
 {
+    count(call, -1);
     call->state = call->state == CHECKING ? GATHERING : ANSWERED;
     list_remove(&call->link);
-    h->suspended_count--;
+    h->resumed_at = env_now(h->env);
     MHD_resume_connection(call->connection);
+    http_wake(h);
+}
+
+/* Gives the call's turn, if it has one, to the call that has waited longest. */
+static void end_turn(struct http_call *call)
+{
+    struct node_http *h = call->http;
+    list_remove(&call->turn);
+    if (!call->has_turn)
+        return;
+    call->has_turn = false;
+    if (list_empty(&h->loop.turns)) {
+        h->loop.running--;
+        return;
+    }
+    struct http_call *next = container_of(list_pop_front(&h->loop.turns), struct http_call, turn);
+    next->has_turn = true;
+    env_timer_start(h->env, &next->retry, 0);
 }
 
 /* Ends the loop's work on a call: resumes it, and releases it. `code` 0: it is not refused. */
@@ -314,6 +374,7 @@ static void hand_back(struct http_call *call, unsigned code, err_t rc, const cha
 {
     struct node_http *h = call->http;
     if (!call->shared->closed) {
+        end_turn(call);
         env_lock_enter(h->lock);
         if (code != 0)
             refuse(call, code, rc, why);
@@ -327,11 +388,8 @@ void http_calls_expire(struct node_http *h)
 {
     uint64_t now = env_now(h->env);
     post_queued(h); /* responses of the main port free memory too, and do not tell */
-    for (struct list *link = h->suspended.next, *next; link != &h->suspended; link = next) {
-        struct http_call *call = container_of(link, struct http_call, link);
-        next = link->next;
-        if (call->state != QUEUED || now - call->suspended_at < QUEUED_MAX_NS)
-            continue;
+    for (struct http_call *call;
+         (call = first_call(&h->queued)) != NULL && now >= call->suspended_at + QUEUED_MAX_NS;) {
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
                "other queries use all the memory that HTTP may have: try again soon, or raise "
                "memory_bytes");
@@ -394,14 +452,14 @@ static void ask(struct http_call *call, uint16_t method)
                     /* deadline */ UINT64_MAX, &call->message, answered, call);
 }
 
-/* Reserves memory for the JSON of a large reply, unless the call has some. False: there is none. */
-static bool reserve_for_reply(struct http_call *call, size_t len)
+/* Reserves memory for a large reply and its JSON. False: there is none, and `must` is not set. */
+static bool reserve_for_reply(struct http_call *call, size_t len, bool must)
 {
     struct node_http *h = call->http;
-    if (len <= SMALL_REPLY_BYTES || call->reserved_bytes > 0)
+    if (len <= SMALL_REPLY_BYTES || 2 * len <= call->reserved_bytes)
         return true;
     env_lock_enter(h->lock);
-    bool fits = reserve(call, 2 * len);
+    bool fits = reserve(call, 2 * len, must);
     env_lock_leave(h->lock);
     return fits;
 }
@@ -409,7 +467,8 @@ static bool reserve_for_reply(struct http_call *call, size_t len)
 static uint64_t wait_left_ms(const struct http_call *call)
 {
     uint64_t passed_ms = (env_now(call->http->env) - call->suspended_at) / MS;
-    return passed_ms < call->data.wait_ms ? call->data.wait_ms - passed_ms : 0;
+    return passed_ms < call->data.wait_ms && !call->http->closing ? call->data.wait_ms - passed_ms
+                                                                  : 0;
 }
 
 /* Returns true if a watch has nothing to report, and its client still waits. Its message then has the new mark. */
@@ -454,9 +513,11 @@ static void data_answered(void *user, struct bytes response)
     }
     struct env *env = call->http->env;
     uint64_t pause = leader_call_pause_ns(call->retries++, 200 * MS);
-    bool fits = is_data_write(call) || reserve_for_reply(call, response.len);
+    bool fits = reserve_for_reply(call, response.len, /* must */ is_data_write(call));
+    uint64_t until = call->suspended_at + DATA_TIMEOUT_NS + (fits ? 0 : call->data.wait_ms * MS);
+    end_turn(call);
     if ((!fits || http_data_is_temporary(net_status_of(response).code)) &&
-        env_now(env) + 2 * pause < call->suspended_at + DATA_TIMEOUT_NS)
+        env_now(env) + 2 * pause < until && !call->http->closing)
         env_timer_start(env, &call->retry, pause);
     else if (is_watch(call) && watch_goes_on(call, response))
         env_timer_start(env, &call->retry, 0);
@@ -468,10 +529,33 @@ static void data_answered(void *user, struct bytes response)
         hand_back(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
 }
 
+/* Returns false if the call has to wait for a turn, or has waited too long and is refused. */
+static bool take_turn(struct http_call *call)
+{
+    struct node_http *h = call->http;
+    if (call->has_turn || may_wait(call))
+        return true;
+    if (list_linked(&call->turn)) {
+        hand_back(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
+                  "too many requests are running: try again soon");
+        return false;
+    }
+    if (h->loop.running == TURNS_MAX) {
+        list_push_back(&h->loop.turns, &call->turn);
+        env_timer_start(h->env, &call->retry, DATA_TIMEOUT_NS / 2);
+        return false;
+    }
+    h->loop.running++;
+    call->has_turn = true;
+    return true;
+}
+
 static void ask_for_data(struct http_call *call)
 {
     struct buf copy = { 0 };
     uint64_t wait_ms = wait_left_ms(call);
+    if (!take_turn(call))
+        return;
     must_append(&copy, buf_bytes(&call->message));
     if (wait_ms > 0)
         pb_append_u64(&copy, is_watch(call) ? PB_WATCH_REQUEST_WAIT_MS : PB_CALL_REQUEST_WAIT_MS,
@@ -562,13 +646,9 @@ bool http_call_check(struct http_call *call)
 
 void http_call_add_to_body(struct http_call *call, struct bytes part)
 {
-    struct node_http *h = call->http;
-    if (!(call->request.post || is_data_write(call)) || call->refusal.code != 0)
-        return;
-    if (h->body_bytes + part.len > h->memory.max || buf_append(&call->body, part) != ERR_OK)
-        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
-    h->body_bytes += call->body.len - call->body_bytes;
-    call->body_bytes = call->body.len;
+    if ((call->request.post || is_data_write(call)) && call->refusal.code == 0 &&
+        charge(call, part.len))
+        must_append(&call->body, part);
 }
 
 /* The loop's part of http_call_ask(). admit() checks the rights again: the user or the namespace may have changed while
@@ -623,8 +703,18 @@ void node_http_show(struct node_http *h, enum web_part part, struct value *value
 
 /* ---- All calls ---------------------------------------------------------------------------- */
 
+bool http_calls_are_running(struct node_http *h)
+{
+    env_lock_enter(h->lock);
+    bool are = h->suspended_count > 0 || env_now(h->env) < h->resumed_at + 30 * MS;
+    env_lock_leave(h->lock);
+    return are;
+}
+
 void http_calls_init(struct node_http *h)
 {
+    list_init(&h->queued);
+    list_init(&h->loop.turns);
     list_init(&h->suspended);
     h->shared = must_calloc(1, sizeof *h->shared);
     atomic_store(&h->shared->references, 1);
@@ -635,8 +725,8 @@ void http_calls_stop(struct node_http *h)
     h->shared->closed = true;
     env_lock_enter(h->lock);
     h->closing = true;
-    while (!list_empty(&h->suspended)) {
-        struct http_call *call = container_of(h->suspended.next, struct http_call, link);
+    list_splice(&h->suspended, &h->queued);
+    for (struct http_call *call; (call = first_call(&h->suspended)) != NULL;) {
         bool waits_for_retry = env_timer_active(&call->retry);
         env_timer_stop(h->env, &call->retry);
         if (is_data_write(call) && call->state == ASKED && !waits_for_retry)

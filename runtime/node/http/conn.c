@@ -1,5 +1,13 @@
-/* The connections of the HTTP server: who is at their other end, which of them need a tunnel, and which one is closed
- * if there are too many. Everything here runs in the HTTP thread. */
+/* The connections of the HTTP server: who is at their other end, which of them need a tunnel, and what happens if there
+ * are too many. Everything here runs in the HTTP thread.
+ *
+ *   the kernel's backlog --below open_max--> placeless --a request for data, with the right to it--> placed
+ *
+ * 1. Without a free place the request gets 503. Probes, metrics and the page need none, and open_max is above
+ *    places_max, so they are served beside any number of clients.
+ * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. So no request that a
+ *    client sends promptly is left without a response.
+ * 3. While places are short, each connection ends after its response, so that all clients get a turn. */
 #include "http_int.h"
 
 #include <arpa/inet.h>
@@ -10,7 +18,12 @@
 #include <sys/socket.h>
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/must.h"
+#include "parts.h"
+
+#define PLACED_KEPT_NS    (TIMEOUT_S * SECOND)
+#define PLACELESS_KEPT_NS (2 * SECOND)
 
 /* ---- The client's address ----------------------------------------------------------------- */
 
@@ -76,30 +89,77 @@ bool http_conn_has_ended(int fd)
     return len == 0 || (len < 0 && errno != EAGAIN);
 }
 
-static void forget_connection(struct node_http *h, struct http_conn *conn)
+void http_conns_init(struct http_conns *all, unsigned places, unsigned idle_s)
 {
-    if (!list_linked(&conn->link))
-        return;
-    list_remove(&conn->link);
-    h->conn_count--;
+    *all = (struct http_conns){ .places_max = places,
+                                .open_max = places + 32 + places / 64,
+                                .idle_s = idle_s };
+    list_init(&all->placed);
+    list_init(&all->placeless);
 }
 
-/* Closes a connection to make room for the newest one, which is the last in the list. Chooses the first IDLE one, or
- * else the first BUSY one; never a SUSPENDED one. */
-static void close_another(struct node_http *h)
+void http_conn_mark_used(struct http_conn *conn)
 {
-    struct http_conn *chosen = NULL;
-    for (struct list *link = h->conns.next; link != h->conns.prev; link = link->next) {
-        struct http_conn *conn = container_of(link, struct http_conn, link);
-        if (conn->state == IDLE || (conn->state == BUSY && chosen == NULL))
-            chosen = conn;
-        if (conn->state == IDLE)
-            break;
-    }
-    if (chosen == NULL)
+    struct http_conns *all = &conn->http->conns;
+    if (conn->is_evicted)
         return;
-    forget_connection(h, chosen);
-    shutdown(chosen->fd, SHUT_RDWR); /* libmicrohttpd then closes the connection */
+    conn->used_at = env_now(conn->http->env);
+    list_remove(&conn->link);
+    list_push_back(conn->has_place ? &all->placed : &all->placeless, &conn->link);
+}
+
+static void forget_connection(struct http_conn *conn)
+{
+    struct node_http *h = conn->http;
+    if (conn->is_evicted)
+        return;
+    conn->is_evicted = true;
+    list_remove(&conn->link);
+    h->conns.places -= conn->has_place;
+    h->counts->connections = --h->conns.open;
+}
+
+/* Closes the first connection of a list, unless it was used in the last `kept_ns`, or its client is sending. */
+static bool evict_oldest(struct list *conns, uint64_t kept_ns)
+{
+    if (list_empty(conns))
+        return false;
+    struct http_conn *conn = container_of(conns->next, struct http_conn, link);
+    uint8_t next;
+    if (env_now(conn->http->env) - conn->used_at < kept_ns ||
+        recv(conn->fd, &next, 1, MSG_PEEK | MSG_DONTWAIT) > 0)
+        return false;
+    forget_connection(conn);
+    shutdown(conn->fd, SHUT_RDWR); /* libmicrohttpd then closes the connection */
+    return true;
+}
+
+void http_conns_make_room(struct http_conns *all)
+{
+    while (all->open + 8 > all->open_max && evict_oldest(&all->placeless, PLACELESS_KEPT_NS))
+        continue;
+}
+
+bool http_conn_take_place(struct http_conn *conn)
+{
+    struct http_conns *all = &conn->http->conns;
+    if (conn->has_place)
+        return true;
+    if (all->places == all->places_max && !evict_oldest(&all->placed, PLACED_KEPT_NS)) {
+        all->crowded_until = env_now(conn->http->env) + SECOND;
+        return false;
+    }
+    all->places++;
+    conn->has_place = true;
+    http_conn_mark_used(conn);
+    return true;
+}
+
+bool http_conn_is_last_response(const struct http_conn *conn)
+{
+    const struct node_http *h = conn->http;
+    return h->closing || env_now(h->env) < h->conns.crowded_until ||
+           (!conn->has_place && h->conns.open > h->conns.places_max);
 }
 
 static struct http_conn *conn_new(struct node_http *h, struct MHD_Connection *c)
@@ -112,9 +172,9 @@ static struct http_conn *conn_new(struct node_http *h, struct MHD_Connection *c)
     if (h->tunnels != NULL && may_be_tls(conn->fd) &&
         (conn->tunnel = http_tunnel_open(h->tunnels, conn->fd)) == NULL)
         shutdown(conn->fd, SHUT_RDWR);
-    list_push_back(&h->conns, &conn->link);
-    if (++h->conn_count > EVICT_ABOVE)
-        close_another(h);
+    list_init(&conn->link);
+    http_conn_mark_used(conn);
+    h->counts->connections = ++h->conns.open;
     return conn;
 }
 
@@ -126,7 +186,10 @@ void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
         *context = conn_new(user, c);
         return;
     }
-    forget_connection(user, conn);
+    if (conn->http->conns.open + 32 >= conn->http->conns.open_max || conn->is_evicted)
+        http_wake(
+            conn->http); /* after its limit libmicrohttpd listens again only in the next run */
+    forget_connection(conn);
     http_tunnel_release(conn->tunnel);
     buf_free(&conn->path);
     free(conn);
@@ -136,6 +199,9 @@ void *http_conn_keep_path(void *user, const char *target, struct MHD_Connection 
 {
     struct buf *path = &http_conn_of(c)->path;
     (void)user;
+    http_conn_mark_used(http_conn_of(c));
+    /* libmicrohttpd looks at all connections with a timeout of their own in each turn, so the few busy ones get it */
+    MHD_set_connection_option(c, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
     buf_clear(path);
     if (target != NULL) {
         must_append(path, bytes_from(target, strcspn(target, "?")));
@@ -150,11 +216,10 @@ struct http_conn *http_conn_of(struct MHD_Connection *c)
     return MHD_get_connection_info(c, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
 }
 
-void http_conn_set_idle(struct http_conn *conn)
+void http_conn_set_idle(struct MHD_Connection *c)
 {
-    if (!list_linked(&conn->link))
-        return;
-    conn->state = IDLE;
-    list_remove(&conn->link);
-    list_push_back(&conn->http->conns, &conn->link);
+    struct http_conn *conn = http_conn_of(c);
+    buf_free(&conn->path);
+    http_conn_mark_used(conn);
+    MHD_set_connection_option(c, MHD_CONNECTION_OPTION_TIMEOUT, conn->http->conns.idle_s);
 }

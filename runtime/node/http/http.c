@@ -8,11 +8,15 @@
 #include <string.h>
 
 #include <netdb.h>
+#include <poll.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
+#include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
-#include "node_int.h"
+#include "config/budget.h"
+#include "parts.h"
 #include "verbs.h"
 
 /* If the loop has published nothing for STALE_NS, /metrics, /healthz and /readyz fail. */
@@ -43,8 +47,12 @@ static enum MHD_Result answer_with_headers(struct MHD_Connection *c, unsigned co
     struct MHD_Response *r = MHD_create_response_from_buffer(text.len, data, MHD_RESPMEM_MUST_COPY);
     if (r == NULL)
         return MHD_NO;
-    if (http_conn_of(c)->http->conn_count > KEEP_ALIVE_MAX)
+    if (http_conn_is_last_response(http_conn_of(c)))
         MHD_add_response_header(r, "Connection", "close");
+    if (code == MHD_HTTP_SERVICE_UNAVAILABLE || code == MHD_HTTP_TOO_MANY_REQUESTS)
+        MHD_add_response_header(r, "Retry-After", "1");
+    if (code == MHD_HTTP_SERVICE_UNAVAILABLE)
+        http_conn_of(c)->http->counts->unavailable++;
     if (code == MHD_HTTP_UNAUTHORIZED)
         MHD_add_response_header(r, "WWW-Authenticate",
                                 "Basic realm=\"Flotilla\", charset=\"UTF-8\"");
@@ -142,7 +150,7 @@ static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
     const char *own[] = { h->address, h->pages.names[0], h->pages.names[1], h->pages.names[2],
                           NULL };
     const char *host = head->host[0] != '\0' ? head->host : http_header(c, "Host");
-    return head->endpoint == HTTP_METRICS || web_is_own_host(host, own);
+    return head->endpoint == HTTP_METRICS || web_is_own_host(host, own, h->host_names);
 }
 
 /* Makes the checks that do not depend on the user. Returns why the request is refused; NULL: it has passed them.
@@ -162,8 +170,8 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
                "encrypts, or if http.allow_remote_page is set.\nOr use a tunnel: ssh -L "
                "7780:ADDRESS:PORT MACHINE, and then http://localhost:7780/\n";
     if (!is_name_allowed(h, c, head))
-        return "The host name in the URL is not one of this node's names. Use localhost, or an IP "
-               "address.\n";
+        return "The host name in the URL is not one of this node's names. Use localhost or an IP "
+               "address, or add the name to http.host_names in the node's config.\n";
     if ((is_page || is_data || head->is_encrypted) && web_is_from_other_site(&origin))
         return "Cross-site requests are not allowed.\n";
     return NULL;
@@ -365,6 +373,7 @@ static enum MHD_Result handle_data(struct http_call *call)
     err_t rc = http_data_make_request(&call->data, key_of(call), call->arguments,
                                       buf_bytes(&call->body), &call->message, &e);
     buf_free(&call->body);
+    value_put_map(call->arguments);
     if (rc != ERR_OK)
         return refuse(call->connection, http_data_status(rc), err_name(rc), e.msg);
     return http_call_ask(call) ? MHD_YES : answer_refusal(call);
@@ -460,7 +469,10 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     struct node_http *h = user;
     struct http_call *call = *state;
     (void)version;
-    http_conn_of(c)->state = BUSY;
+    if (http_conn_of(c)->is_evicted) /* no response could be sent */
+        return MHD_NO;
+    if (!list_linked(&http_conn_of(c)->link))
+        http_conn_mark_used(http_conn_of(c));
     if (call == NULL)
         return begin_request(h, c, url, method, state);
     if (!call->too_long && call->received + *size > BODY_MAX)
@@ -474,6 +486,7 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     /* The rights are checked before the body is read, so that a client without rights cannot use up memory. */
     if (http_call_check(call))
         return MHD_YES; /* suspended until the loop has checked them */
+    http_call_take_place(call);
     if (*size > 0) {
         http_call_add_to_body(call, bytes_from(data, *size));
         call->received += *size;
@@ -498,8 +511,9 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
 static void request_ended(void *user, struct MHD_Connection *c, void **state,
                           enum MHD_RequestTerminationCode why)
 {
-    (void)user, (void)why;
-    http_conn_set_idle(http_conn_of(c));
+    (void)user;
+    if (why == MHD_REQUEST_TERMINATED_COMPLETED_OK)
+        http_conn_set_idle(c);
     if (*state != NULL)
         http_call_end(*state);
     *state = NULL;
@@ -572,6 +586,61 @@ static void remember_address(struct node_http *h, const char *configured)
              info != NULL ? (unsigned)info->port : (unsigned)atoi(colon + 1));
 }
 
+/* Waits until libmicrohttpd has something to do, and lets it do that. */
+static void take_turn(struct node_http *h, unsigned wait_ms_max)
+{
+    struct pollfd fds[] = {
+        { .fd = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd,
+          .events = POLLIN },
+        { .fd = h->wake_fd, .events = POLLIN },
+    };
+    MHD_UNSIGNED_LONG_LONG ms = wait_ms_max;
+    eventfd_t wakes;
+    (void)MHD_get_timeout(h->daemon, &ms);
+    if (poll(fds, 2, (int)(ms < wait_ms_max ? ms : wait_ms_max)) > 0 && fds[1].revents != 0) {
+        (void)eventfd_read(h->wake_fd, &wakes);
+        h->is_woken = false;
+    }
+    http_conns_make_room(&h->conns);
+    MHD_run(h->daemon);
+}
+
+/* The HTTP thread. libmicrohttpd's own is not used, because when epoll reports exactly 128 events, that of version
+ * 0.9.75 waits for further ones before it handles them. */
+static void *serve(void *server)
+{
+    struct node_http *h = server;
+    pthread_setname_np(pthread_self(), "http");
+    while (!h->stops)
+        take_turn(h, 1000);
+    /* sends the refusals of http_calls_stop() */
+    for (uint64_t until = env_now(h->env) + 200 * MS; h->call_count > 0 && env_now(h->env) < until;)
+        take_turn(h, 10);
+    return NULL;
+}
+
+static void drain_timer_fired(struct env_timer *timer)
+{
+    struct node_http *h = container_of(timer, struct node_http, loop.drain_timer);
+    h->loop.drain_again(h->node);
+}
+
+static void set_limits(struct node_http *h, const struct node *n)
+{
+    const struct config *config = &n->config;
+    uint32_t places = config_divide_descriptors(config, n->options.descriptors).http,
+             watches = config->http.watches_max;
+    if (places < config->http.connections_max)
+        logger_warn(n->log,
+                    "fewer connections than http.connections_max: the process may not open more "
+                    "files (ulimit -n)",
+                    logger_u64("connections", places), logger_u64("files", n->options.descriptors));
+    http_conns_init(&h->conns, places, config->http.idle_s);
+    h->counts = &n->parts->http_counts;
+    h->counts->connections_max = places;
+    h->counts->watches_max = watches != 0 && watches < places ? watches : places - places / 10;
+}
+
 static struct node_http *server_new(struct node *n, const char *address,
                                     const struct node_http_pages *pages)
 {
@@ -579,7 +648,11 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->env = n->env;
     h->node = n;
     h->pages = *pages;
-    h->tunnels = n->options.tls != NULL ? http_tunnel_set_new(n->env, n->options.tls) : NULL;
+    set_limits(h, n);
+    if (n->options.tls != NULL)
+        h->tunnels = http_tunnel_set_new(n->env, n->options.tls, h->conns.open_max);
+    memcpy(h->host_names, n->config.http.host_names, sizeof h->host_names);
+    h->loop.drain_timer.fire = drain_timer_fired;
     h->requires_https = config_requires_https(&n->config);
     h->serves_data = n->config.http.data_api;
     h->is_any_address = config_is_any_address(address);
@@ -588,7 +661,6 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->memory.per_query = PAGES_PER_QUERY * (uint64_t)n->config.region.scan_bytes_max;
     h->published = env_now(n->env);
     snprintf(h->not_ready, sizeof h->not_ready, "starting");
-    list_init(&h->conns);
     http_calls_init(h);
     return h;
 }
@@ -601,22 +673,26 @@ err_t node_http_open(struct node *n, const char *address, const struct node_http
     if (rc != ERR_OK)
         return rc;
     struct node_http *h = server_new(n, address, pages);
-    rc = env_lock_new(h->env, &h->lock, e);
+    h->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    rc = h->wake_fd >= 0 ? env_lock_new(h->env, &h->lock, e)
+                         : err_set(e, ERR_RESOURCE_EXHAUSTED, "could not start the HTTP server: %s",
+                                   strerror(errno));
     if (rc == ERR_OK)
         rc = web_new(h->env, &h->web, e);
     if (rc != ERR_OK) {
         node_http_close(h);
         return rc;
     }
-    unsigned flags = MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL | MHD_ALLOW_SUSPEND_RESUME;
+    unsigned flags = MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME;
     if (bind.ss_family == AF_INET6)
         flags |= MHD_USE_IPv6;
     errno = 0;
     h->daemon = MHD_start_daemon(
         flags, /* port: in `bind` */ 0, /* accept policy */ NULL, NULL, handle_request, h,
-        MHD_OPTION_SOCK_ADDR, &bind, MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
+        MHD_OPTION_SOCK_ADDR, &bind, MHD_OPTION_CONNECTION_LIMIT, h->conns.open_max,
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)n->config.http.head_bytes_max,
         MHD_OPTION_NOTIFY_CONNECTION, http_conn_notify, h, MHD_OPTION_NOTIFY_COMPLETED,
-        request_ended, h, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S,
+        request_ended, h, MHD_OPTION_CONNECTION_TIMEOUT, h->conns.idle_s,
         MHD_OPTION_URI_LOG_CALLBACK, http_conn_keep_path, h, MHD_OPTION_END);
     if (h->daemon == NULL) {
         int start_errno = errno;
@@ -626,10 +702,14 @@ err_t node_http_open(struct node *n, const char *address, const struct node_http
                        "http.address (\"\" turns it off)",
                        address, start_errno != 0 ? strerror(start_errno) : "address in use");
     }
-    if (h->tunnels != NULL)
-        http_conns_accept_late(
-            MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_LISTEN_FD)->listen_fd);
+    http_conns_accept_late(MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_LISTEN_FD)->listen_fd);
     remember_address(h, address);
+    if (pthread_create(&h->thread, NULL, serve, h) != 0) {
+        MHD_stop_daemon(h->daemon);
+        h->daemon = NULL;
+        node_http_close(h);
+        return err_set(e, ERR_RESOURCE_EXHAUSTED, "could not start the thread of the HTTP server");
+    }
     *ret = h;
     return ERR_OK;
 }
@@ -652,14 +732,34 @@ void node_http_publish(struct node_http *h, struct buf *metrics, const char *not
     buf_clear(metrics);
 }
 
+bool node_http_drain(struct node_http *h, void (*again)(struct node *n))
+{
+    if (h == NULL)
+        return false;
+    h->closing = true;
+    if (!http_calls_are_running(h))
+        return false;
+    if (again != NULL) {
+        h->loop.drain_again = again;
+        env_timer_start(h->env, &h->loop.drain_timer, 10 * MS);
+    }
+    return true;
+}
+
 void node_http_close(struct node_http *h)
 {
     if (h == NULL)
         return;
     if (h->daemon != NULL) {
         http_calls_stop(h);
+        h->stops = true;
+        http_wake(h);
+        pthread_join(h->thread, NULL);
         MHD_stop_daemon(h->daemon);
     }
+    if (h->wake_fd >= 0)
+        close(h->wake_fd);
+    env_timer_stop(h->env, &h->loop.drain_timer);
     http_tunnel_set_close(h->tunnels);
     http_calls_free(h);
     env_lock_free(h->lock);

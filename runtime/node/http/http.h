@@ -45,4 +45,7 @@ void node_http_publish(struct node_http *http, struct buf *metrics, const char *
  * after it the requests that wait for new values are answered. */
 void node_http_show(struct node_http *http, enum web_part part, struct value *value);
 
+/* Refuses new requests with 503. Returns true if others are still running; then it calls `again` soon, unless that is
+ * NULL or the server is closed first. `http` may be NULL. */
+bool node_http_drain(struct node_http *http, void (*again)(struct node *n));
 void node_http_close(struct node_http *http); /* NULL is allowed */

@@ -2,9 +2,11 @@
  * (requests that need the loop). */
 #pragma once
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #include <microhttpd.h>
+#include <sys/eventfd.h>
 
 #include "base/list.h"
 #include "config/config.h"
@@ -15,27 +17,21 @@
 #include "tunnel.h"
 #include "net/trace.h"
 
-/* Limits of connections, chosen so that health probes can always connect.
- * - CONNECTIONS_MAX: libmicrohttpd accepts no more than this.
- * - EVICT_ABOVE: a new connection replaces the one that has been idle for the longest time. If none is idle, it
- *   replaces the oldest one that is not suspended (waiting for the loop).
- * - SUSPENDED_MAX: is below EVICT_ABOVE, because libmicrohttpd can close suspended connections only after their
- *   response, which takes seconds while a region has no leader.
- * - KEEP_ALIVE_MAX: above this, each connection is closed after its response. Otherwise a client could send its next
- *   request just when its idle connection is being replaced.
- * - TIMEOUT_S: a connection is closed after it was idle for this time. A TLS handshake counts as idle time. */
-enum {
-    CONNECTIONS_MAX = 160,
-    EVICT_ABOVE = 128,
-    SUSPENDED_MAX = 96,
-    KEEP_ALIVE_MAX = 64,
-    TIMEOUT_S = 10
-};
+/* A connection is closed if a request or its response makes no progress for this time. */
+enum { TIMEOUT_S = 10 };
 
 /* Limits of a request's body, in bytes. A longer one than BODY_MAX gets 413 as soon as that is known. The server then
  * discards it up to DISCARDED_MAX before it closes the connection, because many clients read no response until they
  * have sent everything. */
 enum { BODY_MAX = 2 << 20, DISCARDED_MAX = 8 << 20 };
+
+struct http_conns { /* conn.c has the picture */
+    unsigned places_max, open_max, idle_s;
+    unsigned places, open; /* without evicted connections */
+    /* Connections that are neither suspended nor evicted, the least recently used first. */
+    struct list placed, placeless;
+    uint64_t crowded_until; /* env_now(); a request has found no place lately */
+};
 
 struct node_http {
     struct env *env;
@@ -46,27 +42,44 @@ struct node_http {
     bool serves_data;                /* http.data_api */
     bool is_any_address;             /* the server listens on 0.0.0.0 or [::] */
     char address[CONFIG_ADDRESS_MAX];
-    /* All connections, the least recently used first: a connection moves to the end when it opens, and after each
-     * request. Used only by the HTTP thread. */
-    struct list conns;
-    unsigned conn_count;
-    uint64_t body_bytes; /* of all calls, at most memory.max; used only by the HTTP thread */
+    char host_names[CONFIG_PATH_MAX];
+    pthread_t thread; /* runs `daemon` until `stops` is set */
+    atomic_bool stops, is_woken;
+    int wake_fd;
+    struct node_http_counts *counts;
+    struct http_conns conns; /* used only by the HTTP thread, like the next two */
+    unsigned call_count;
+    uint64_t body_bytes; /* of all calls, at most memory.max */
     struct http_shared *shared;
     struct web *web;
     struct node_http_pages pages; /* does not change */
-    struct env_lock *lock;        /* protects the fields below */
+    struct {                      /* used only by the loop */
+        unsigned running;         /* requests for /v1 that have a turn */
+        struct list turns;        /* calls that wait for one, the oldest first */
+        struct env_timer drain_timer;
+        void (*drain_again)(struct node *n);
+    } loop;
+    struct env_lock *lock; /* protects the fields below */
     struct buf metrics;
-    struct list suspended; /* struct http_call */
-    unsigned suspended_count;
+    struct list suspended, queued; /* struct http_call; the second has those that are QUEUED */
+    unsigned suspended_count, verb_count;
+    uint64_t resumed_at; /* env_now() */
     struct {
         uint64_t max;
         struct net_shared_memory *used; /* of `max`; `other` is what HTTP has reserved */
         uint64_t per_query;             /* what a query reserves while it runs */
     } memory;                           /* for the results of queries and reads, in bytes */
-    bool closing;
+    atomic_bool closing;
     char not_ready[512];
     uint64_t published; /* env_now() of the last node_http_publish() */
 };
+
+/* Makes the HTTP thread run libmicrohttpd once more. Any thread. */
+static inline void http_wake(struct node_http *h)
+{
+    if (!atomic_exchange(&h->is_woken, true))
+        (void)eventfd_write(h->wake_fd, 1);
+}
 
 /* Returns a header of the request; NULL: it has none of that name. */
 static inline const char *http_header(struct MHD_Connection *c, const char *name)
@@ -77,20 +90,29 @@ static inline const char *http_header(struct MHD_Connection *c, const char *name
 /* ---- conn.c ---- */
 
 struct http_conn {
-    struct list link; /* in node_http.conns; not linked: the connection is being closed */
+    struct list link; /* in a list of http_conns */
     struct node_http *http;
     int fd;
     bool is_local;              /* the client runs on this machine */
     struct buf path;            /* of the current request, decoded; it may contain NUL bytes */
     struct http_tunnel *tunnel; /* NULL: `fd` is the client's TCP socket */
-    /* BUSY: the headers of a request have arrived, and its response is not sent yet. SUSPENDED: the loop has the
-     * request */
-    enum { IDLE, BUSY, SUSPENDED } state;
+    uint64_t used_at;           /* env_now() */
+    bool has_place, is_evicted;
 };
 
-/* Lets the kernel hold back new connections until their first bytes arrive. The HTTP thread can then tell at once that
- * a client does not encrypt, and serves it without the loop. */
+/* `places`: how many connections may use /v1 and /assertions. */
+void http_conns_init(struct http_conns *all, unsigned places, unsigned idle_s);
+/* Lets the kernel hold back new connections until their first bytes arrive. Silent ones then cost nothing, and the HTTP
+ * thread can tell at once that a client does not encrypt, and serves it without the loop. */
 void http_conns_accept_late(int listener);
+/* Closes stalled connections if there are so many that hardly another one can be accepted. */
+void http_conns_make_room(struct http_conns *all);
+/* Returns false if the connection has no place, and gets none. */
+bool http_conn_take_place(struct http_conn *conn);
+/* Returns true if a connection should end after its response. */
+bool http_conn_is_last_response(const struct http_conn *conn);
+/* Call it when the connection is resumed. Suspending it takes it off its list. */
+void http_conn_mark_used(struct http_conn *conn);
 /* Returns true if the client has closed the socket `fd`, and all that it has sent is read. */
 bool http_conn_has_ended(int fd);
 /* Called by libmicrohttpd when a connection opens or closes. `user` is the server. */
@@ -99,8 +121,7 @@ void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
 /* Called by libmicrohttpd with the target of each request. Sets conn->path, and returns NULL. */
 void *http_conn_keep_path(void *user, const char *target, struct MHD_Connection *c);
 struct http_conn *http_conn_of(struct MHD_Connection *c);
-/* Call it after each request. Marks the connection as idle, and as the most recently used one. */
-void http_conn_set_idle(struct http_conn *conn);
+void http_conn_set_idle(struct MHD_Connection *c); /* after each complete response */
 
 /* ---- call.c ---- */
 
@@ -133,7 +154,7 @@ struct http_call {
     int fd; /* of the connection */
 
     /* written under http->lock */
-    struct list link; /* in http->suspended */
+    struct list link; /* in http->suspended or http->queued */
     enum http_call_state state;
     uint64_t suspended_at;   /* env_now() */
     uint64_t reserved_bytes; /* its part of http->memory.used->other */
@@ -158,6 +179,8 @@ struct http_call {
     bool was_checked;       /* http_call_check() was called */
     struct env_timer retry; /* runs between two attempts */
     unsigned retries;
+    struct list turn; /* in http->loop.turns */
+    bool has_turn;
     bool has_place; /* `message` has the place of a waiter */
     struct http_caller caller;
     struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */
@@ -173,6 +196,9 @@ void http_call_end(struct http_call *call);
  * whole body. */
 void http_call_add_to_body(struct http_call *call, struct bytes part);
 
+/* Sets call->refusal if the request needs a place for its connection, and there is none. */
+void http_call_take_place(struct http_call *call);
+
 /* The next three functions pass the call to the loop, and return true if its connection is now suspended. Check
  * call->refusal when they return false, and when the connection is resumed. */
 
@@ -187,6 +213,8 @@ bool http_call_refresh_page(struct http_call *call);
 /* Changes how much memory a query has reserved, so that others may run. Does nothing for other calls. */
 void http_call_set_reserved(struct http_call *call, uint64_t bytes);
 
+/* Returns true if calls are suspended, or their responses may not have left yet. */
+bool http_calls_are_running(struct node_http *h);
 void http_calls_init(struct node_http *h);
 /* Refuses the queries that have waited too long for memory. The caller holds the lock. */
 void http_calls_expire(struct node_http *h);

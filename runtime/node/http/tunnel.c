@@ -1,5 +1,5 @@
 /* A tunnel copies bytes in both directions. A side is paused until its bytes are written to the other side, so a
- * tunnel never holds more than its two buffers.
+ * tunnel holds at most BUFFER_BYTES for each direction, and an idle one nothing.
  *
  *   http_tunnel_open() --> open --http_tunnel_release()--> draining --> closed --> freed
  *
@@ -25,11 +25,8 @@
 #define DRAIN_NS (10 * SECOND) /* time for a client to read the rest of a response */
 enum {
     BUFFER_BYTES = 32 << 10,
-    /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response.
-     * The value is above EVICT_ABOVE (http_int.h), because all connections that the server keeps may drain at once. */
-    TUNNELS_KEPT = 160,
-    /* http_tunnel_open() refuses more. This is only reached if the loop hangs, and so closes no tunnels. */
-    TUNNELS_MAX = 192,
+    /* http_tunnel_open() refuses more than so many above `kept`. That happens only if the loop hangs. */
+    UNCLOSED_MAX = 32,
 };
 
 struct http_tunnel_set {
@@ -37,8 +34,11 @@ struct http_tunnel_set {
     struct tls *tls;
     atomic_uint count;          /* tunnels that are not closed; used by both threads */
     struct list open, draining; /* struct http_tunnel, the oldest first */
+    /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response. */
+    unsigned kept;
     bool is_closed;
     struct env_job free_job;
+    uint8_t room[BUFFER_BYTES]; /* for the bytes of one read */
 };
 
 struct side {
@@ -49,7 +49,7 @@ struct side {
     bool has_ended;         /* nothing more can be read */
     bool is_writing;        /* `write` is not done yet */
     struct env_write write; /* of `buffer`, to the other side */
-    uint8_t buffer[BUFFER_BYTES];
+    struct buf buffer;
 };
 
 struct http_tunnel {
@@ -69,7 +69,6 @@ static void unreference(struct http_tunnel *t)
 {
     if (--t->references > 0)
         return;
-    explicit_bzero(t->client.buffer, sizeof t->client.buffer); /* it may contain a password */
     free(t);
 }
 
@@ -98,7 +97,7 @@ static void close_oldest(struct list *tunnels)
 
 static void make_room(struct http_tunnel_set *all)
 {
-    while (atomic_load(&all->count) > TUNNELS_KEPT && !list_empty(&all->draining))
+    while (atomic_load(&all->count) > all->kept && !list_empty(&all->draining))
         close_oldest(&all->draining);
 }
 
@@ -139,7 +138,7 @@ static struct env_room side_room(void *user, size_t suggested)
 {
     struct side *s = user;
     (void)suggested;
-    return (struct env_room){ s->buffer, sizeof s->buffer };
+    return (struct env_room){ s->tunnel->all->room, BUFFER_BYTES };
 }
 
 /* Also checks `is_writing`: the server's EOF may be reported while its last bytes are being written to the client. */
@@ -155,6 +154,8 @@ static void side_written(struct env_write *write, err_t rc)
 {
     struct side *s = container_of(write, struct side, write);
     s->is_writing = false;
+    explicit_bzero(s->buffer.data, s->buffer.len); /* it may contain a password */
+    buf_free(&s->buffer);
     if ((rc != ERR_OK && s == &s->tunnel->server) || is_done(s->tunnel))
         close_tunnel(s->tunnel);
     if (is_open(s->tunnel))
@@ -186,7 +187,9 @@ static void side_read(void *user, size_t len, err_t rc)
     }
     env_stream_pause(s->stream);
     s->is_writing = true;
-    env_stream_write(s->other->stream, &(struct bytes){ s->buffer, len }, 1, &s->write);
+    must_append(&s->buffer, bytes_from(t->all->room, len));
+    explicit_bzero(t->all->room, len);
+    env_stream_write(s->other->stream, &(struct bytes){ s->buffer.data, len }, 1, &s->write);
 }
 
 static void side_closed(void *user)
@@ -250,7 +253,8 @@ static bool replace_socket(int fd, int *client, int *server)
 
 struct http_tunnel *http_tunnel_open(struct http_tunnel_set *all, int fd)
 {
-    struct http_tunnel *t = atomic_load(&all->count) < TUNNELS_MAX ? calloc(1, sizeof *t) : NULL;
+    struct http_tunnel *t =
+        atomic_load(&all->count) < all->kept + UNCLOSED_MAX ? calloc(1, sizeof *t) : NULL;
     if (t == NULL || !replace_socket(fd, &t->client.fd, &t->server.fd)) {
         free(t);
         return NULL;
@@ -280,11 +284,13 @@ static void free_tunnels(struct env_job *job)
     free(container_of(job, struct http_tunnel_set, free_job));
 }
 
-struct http_tunnel_set *http_tunnel_set_new(struct env *env, struct tls *tls)
+struct http_tunnel_set *http_tunnel_set_new(struct env *env, struct tls *tls,
+                                            unsigned connections_max)
 {
     struct http_tunnel_set *all = must_calloc(1, sizeof *all);
     all->env = env;
     all->tls = tls;
+    all->kept = connections_max;
     all->free_job.done = free_tunnels;
     list_init(&all->open);
     list_init(&all->draining);

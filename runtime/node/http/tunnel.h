@@ -16,7 +16,9 @@ struct http_tunnel;
 
 /* ---- On the loop ---- */
 
-struct http_tunnel_set *http_tunnel_set_new(struct env *env, struct tls *tls);
+/* `connections_max`: that of libmicrohttpd. */
+struct http_tunnel_set *http_tunnel_set_new(struct env *env, struct tls *tls,
+                                            unsigned connections_max);
 /* Ends all connections. Every tunnel must have been released. NULL is allowed. */
 void http_tunnel_set_close(struct http_tunnel_set *all);
 

@@ -36,7 +36,7 @@ static struct fixture fixture_new(void)
                                        .data_dir = dir,
                                        .address = "127.0.0.1:7700" };
     CHECK_OK(tls_open(env, /* log */ NULL, &config, &f.tls, &e), e);
-    f.tunnels = http_tunnel_set_new(env, f.tls);
+    f.tunnels = http_tunnel_set_new(env, f.tls, /* connections_max */ 160);
     free(dir);
     return f;
 }

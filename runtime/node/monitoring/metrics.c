@@ -102,6 +102,16 @@ static void add_connections(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_protocol_errors_total", "malformed frames received", v.protocol_errors);
     counter(s, "flotilla_requests_denied_total", "requests denied because the user lacks the right",
             v.denied + n->parts->http_denied);
+    const struct node_http_counts *http = &n->parts->http_counts;
+    gauge(s, "flotilla_http_connections", "open HTTP connections", (double)http->connections);
+    gauge(s, "flotilla_http_connections_max", "HTTP connections that may use /v1 and /assertions",
+          (double)http->connections_max);
+    gauge(s, "flotilla_http_watches", "watches and calls that wait over HTTP",
+          (double)http->watches);
+    gauge(s, "flotilla_http_watches_max", "watches and calls that may wait over HTTP",
+          (double)http->watches_max);
+    counter(s, "flotilla_http_unavailable_total", "HTTP responses with the status 503",
+            http->unavailable);
     gauge(s, "flotilla_requests_in_flight", "requests not answered yet", (double)v.inflight);
     gauge(s, "flotilla_requests_in_flight_bytes", "size of the requests not answered yet",
           (double)v.inflight_bytes);
@@ -410,6 +420,7 @@ static void add_process(struct node *n, const struct metrics_sink *s)
     s->sample(s->user, &memory, "part=\"entries\"", (double)m.entries);
     s->sample(s->user, &memory, "part=\"lua\"", (double)m.lua);
     s->sample(s->user, &memory, "part=\"watch\"", (double)config_watch_memory(&n->config));
+    s->sample(s->user, &memory, "part=\"http\"", (double)m.http);
     histogram(s, "flotilla_loop_delay_seconds", "how late a timer of the loop fired",
               &n->parts->loop_delay_us);
 }

@@ -1,8 +1,11 @@
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
+#include "base/name_list.h"
+#include "config/config.h"
 #include "web.h"
 
 enum { HOST_MAX = 256 }; /* a host name has at most 253 bytes */
@@ -34,9 +37,16 @@ static bool is_ip_address(char *host)
     return inet_pton(AF_INET6, host + 1, &parsed) == 1;
 }
 
-bool web_is_own_host(const char *host, const char *const *own)
+static char *lower(char *text)
 {
-    char name[HOST_MAX], own_name[HOST_MAX];
+    for (char *at = text; *at != '\0'; at++)
+        *at = (char)tolower((unsigned char)*at);
+    return text;
+}
+
+bool web_is_own_host(const char *host, const char *const *own, const char *patterns)
+{
+    char name[HOST_MAX], own_name[HOST_MAX], list[CONFIG_PATH_MAX];
     if (host == NULL)
         return true; /* the client is not a browser: browsers always send a Host header */
     if (!copy_host(host, name) || name[0] == '\0')
@@ -44,7 +54,9 @@ bool web_is_own_host(const char *host, const char *const *own)
     for (; *own != NULL; own++)
         if (copy_host(*own, own_name) && strcasecmp(name, own_name) == 0)
             return true;
-    return strcasecmp(name, "localhost") == 0 || is_ip_address(name);
+    snprintf(list, sizeof list, "%s", patterns);
+    return name_list_matches(lower(list), lower(name)) || strcmp(name, "localhost") == 0 ||
+           is_ip_address(name);
 }
 
 bool web_is_from_other_site(const struct web_origin *r)

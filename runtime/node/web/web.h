@@ -46,8 +46,8 @@ struct web_response web_answer(struct web *web, const char *path, const struct v
  * The owner of another web site can make its host name resolve to the address of this machine. The browser then takes
  * this node for that site, and lets its pages read the answers (DNS rebinding). So the header must have a name that no
  * stranger controls: an IP address, "localhost", or a name from the config of this node. `own`: the addresses in the
- * config, such as "db1:7780"; NULL ends the list. */
-bool web_is_own_host(const char *host, const char *const *own);
+ * config, such as "db1:7780"; NULL ends the list. `patterns`: http.host_names (base/name_list.h). */
+bool web_is_own_host(const char *host, const char *const *own, const char *patterns);
 
 /* What a browser says about the page that has made a request. NULL: the header is missing. */
 struct web_origin {

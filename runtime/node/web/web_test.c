@@ -11,7 +11,7 @@
 #include "commands/cluster_commands.h"
 #include "http/http.h"
 #include "monitoring/heat.h"
-#include "node_int.h"
+#include "parts.h"
 #include "pd/policy.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
@@ -568,12 +568,15 @@ TEST(web_is_shown_under_names_of_this_node_alone)
     const char *const bad[] = { "stranger.example:7780", "127.0.0.1.stranger.example", "localhost.",
                                 "db1.stranger.example",  "stranger.example.",          "" };
     for (size_t i = 0; i < sizeof good / sizeof *good; i++)
-        if (!web_is_own_host(good[i], own))
+        if (!web_is_own_host(good[i], own, ""))
             fail_msg("%s is refused", good[i]);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
-        if (web_is_own_host(bad[i], own))
+        if (web_is_own_host(bad[i], own, ""))
             fail_msg("%s is accepted", bad[i]);
-    CHECK(web_is_own_host(NULL, own));
+    CHECK(web_is_own_host(NULL, own, ""));
+    CHECK(web_is_own_host("kv.EXAMPLE.com:443", own, "lb, KV.example.com"));
+    CHECK(web_is_own_host("a.internal", own, "*.internal"));
+    CHECK(!web_is_own_host("a.internal.example.com", own, "*.internal, example.com"));
 }
 
 TEST(web_serves_its_files)
@@ -624,6 +627,8 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
     struct buf metrics = { 0 };
     struct err e = { 0 };
     static struct node node;
+    static struct node_parts parts;
+    node.parts = &parts;
     node.env = sim_world_env(f.world);
     node.options.tls = (struct tls *)&node; /* a dummy, never read: no request uses TLS */
     config_defaults(&node.config);
