@@ -259,9 +259,10 @@ static void change_leader(struct pd_region *r, const struct pd_region_view *repo
 }
 
 /* After a split, gives a half its part of the former rates, in proportion to what the leader has counted itself. The
- * halves report in any order, so the table has either the whole region or the left half. */
+ * halves report in any order, so the table has either the whole region or the left half. A follower has not counted
+ * the reads, so its `half` gets guessed rates, which are divided again when the leader reports. */
 static void divide_former_rates(const struct pd_regions *t, struct pd_region *r,
-                                const struct pd_region_view *half)
+                                struct pd_region_view *half)
 {
     size_t at = first_ending_after(t, half->start_key);
     const struct pd_region *from =
@@ -269,8 +270,13 @@ static void divide_former_rates(const struct pd_regions *t, struct pd_region *r,
     if (from == NULL && at > 0 && t->items[at - 1]->view.version == half->version)
         from = t->items[at - 1];
     double counted = from != NULL ? from->view.reads_per_s + from->view.writes_per_s : 0;
-    if (counted < 1e-3 || half->leader_store == 0)
+    r->has_guessed_rates = counted >= 1e-3 && half->leader_store == 0;
+    if (counted < 1e-3)
         return;
+    if (r->has_guessed_rates) {
+        half->reads_per_s = from->view.reads_per_s / 2;
+        half->writes_per_s = from->view.writes_per_s / 2;
+    }
     double part = (half->reads_per_s + half->writes_per_s) / counted;
     if (from->view.version < half->version) /* the whole region: its rates may have been rising */
         part = fmin(part, 1);
@@ -308,16 +314,17 @@ static bool has_grown_by_merge(const struct pd_region_view *before,
 static void apply_epoch(struct pd_regions *t, struct pd_region *r, const struct pd_report *report,
                         uint64_t now)
 {
+    struct pd_report guessed = *report;
     bool range_changed = r->view.version != report->region.version;
     if (range_changed) /* version 0: this is its first report; 1: the first region of a cluster */
         r->is_split_off = r->view.version == 0 && report->region.version > 1;
     if (range_changed && !has_grown_by_merge(&r->view, &report->region))
-        divide_former_rates(t, r, &report->region);
+        divide_former_rates(t, r, &guessed.region);
     if (r->has_range && range_changed)
         remove_range(t, r);
     if (range_changed && !has_grown_by_merge(&r->view, &report->region))
         r->created = now;
-    apply_statistics(t, r, report);
+    apply_statistics(t, r, &guessed);
     if (!r->has_range)
         add_range(t, r);
     t->unsaved += r->saved; /* adds 0 if the region is unsaved already */
@@ -392,7 +399,9 @@ static enum pd_report_effect handle_leader_report(struct pd_regions *t, struct p
     if (r == NULL)
         r = region_new(t, reported->id);
     bool new_leader = reported->leader_store != r->view.leader_store;
-    if (new_leader && report->term > r->term)
+    if (r->has_guessed_rates && reported->version == r->view.version)
+        divide_former_rates(t, r, &(struct pd_report){ .region = *reported }.region);
+    else if (new_leader && report->term > r->term)
         change_leader(r, reported, now);
     if (newer_epoch) {
         apply_epoch(t, r, report, now);

@@ -45,10 +45,11 @@ struct pd_region {
      * start from 0. The next two fields carry the former rates over a leader change. */
     struct pd_rates {
         double reads, writes, read_bytes, write_bytes; /* per second */
-    } former;              /* what the new leader had not counted when the leader changed last */
-    uint64_t leader_since; /* env_now() when the leader changed last */
-    bool has_range;        /* it is in pd_regions.items */
-    bool saved;            /* its row is up to date, or will be after the write under way */
+    } former;               /* what the new leader had not counted when the leader changed last */
+    uint64_t leader_since;  /* env_now() when the leader changed last */
+    bool has_guessed_rates; /* it was split, and only followers have reported it since */
+    bool has_range;         /* it is in pd_regions.items */
+    bool saved;             /* its row is up to date, or will be after the write under way */
     /* pd_regions.change when its epoch or leader changed last */
     uint64_t change;
     struct list changes_node;

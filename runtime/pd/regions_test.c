@@ -130,7 +130,9 @@ TEST(regions_older_terms_and_epochs_are_ignored)
 
 TEST(regions_a_split_divides_the_rates_of_former_leaders_whichever_half_reports_first)
 {
-    for (int first = 0; first < 2; first++) {
+    /* l, r: the leader of the left or the right half reports; L, R: a follower does */
+    static const char *const orders[] = { "lr", "rl", "Rlr", "Rrl", "lRr", "Llr", "LRrl", "RLlr" };
+    for (size_t i = 0; i < sizeof orders / sizeof *orders; i++) {
         struct pd_regions t;
         struct pd_report old_leader = report(1, 1, 1, "", NULL, 5),
                          new_leader = report(1, 1, 1, "", NULL, 6);
@@ -143,8 +145,12 @@ TEST(regions_a_split_divides_the_rates_of_former_leaders_whichever_half_reports_
         pd_regions_init(&t, 1);
         handle_report(&t, old_leader);
         handle_report(&t, new_leader);
-        handle_report(&t, halves[first]);
-        handle_report(&t, halves[1 - first]);
+        for (const char *who = orders[i]; *who != 0; who++) {
+            struct pd_report half = halves[*who == 'r' || *who == 'R'];
+            if (*who == 'L' || *who == 'R')
+                half.region.reads_per_s = half.region.leader_store = half.term = 0, half.peer = 3;
+            handle_report(&t, half);
+        }
         CHECK_EQ(pd_regions_view(pd_regions_find(&t, 1), 1000).reads_per_s, 25);
         CHECK_EQ(pd_regions_view(pd_regions_find(&t, 7), 1000).reads_per_s, 75);
         pd_regions_free(&t);
