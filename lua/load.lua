@@ -29,7 +29,8 @@ local load = {
   },
 }
 
-local ACTIVE_MS = 150000 -- balancing continues for this long: until the rates show most of a new load
+local ACTIVE_MS = 80000  -- balancing continues for this long: until the regions that it has moved have cooled down
+local SPLIT_MS = 30000   -- and at least this long after a split: until its piece has been watched, and can move
 local ACTIVE_LIMIT = 0.4 -- in tolerances above the mean: the limit while balancing continues
 local AIM_PARTS = 5      -- steps aim at the mean plus one of so many parts of the tolerance, and must gain as much
 local FIRST_PARTS = 2.5  -- the same for the gain of the step that begins balancing
@@ -46,6 +47,7 @@ local NEWCOMER_MS = 3000 -- a new replica declines the leadership for an electio
 local LEADS_EVEN = 0.75  -- under load, a store with this fraction of another's leaders gets no idle ones from it
 local WEIGHT_SLACK, LEAD_SLACK = 2.5, 32 -- differences of replicas and of leaders; see is_even_enough()
 local FAR = 1.5          -- in tolerances: a gap so large lets counts move load, also when balancing has ended
+local IDLE = 0.1         -- a region with this fraction of the reads of its leader's average one evens out no load
 local HOT = 2            -- a region with this many times the load of the average region is a hot spot
 
 ---@class kv.Load the load of the cluster in one plan: the field `load` of the list of stores
@@ -100,6 +102,7 @@ function load.record_step(stores, giver, taker)
   local tolerance = all.params.tolerance
   local is_far = giver.load > all.mean * (1 + tolerance) or taker and taker.load < all.mean * (1 - FAR * tolerance)
   if is_far and giver.load > all.least then all.state.began = all.now end
+  if not taker then all.state.began = math.max(all.state.began or -math.huge, all.now + SPLIT_MS - ACTIVE_MS) end
   all.state.acted = all.now
 end
 
@@ -220,8 +223,8 @@ function load.describe(stores, region, store)
     known.tried and 'no step was found that helps clearly' or 'steps follow if that lasts (load.lasting_ms)')
 end
 
---- Returns true if the counts of two stores under load differ too little for a step. Once balancing has ended, they may
---- differ more, so that a region that grows or becomes idle does not start it again.
+--- Returns true if the counts of two stores under load differ too little for a step. Once balancing has ended, those of
+--- replicas may differ more, so that a region that grows does not start it again.
 ---@param all kv.Load
 ---@param kind 'move'|'transfer_leader'
 ---@param giver kv.Standing
@@ -229,7 +232,7 @@ end
 ---@return boolean
 local function is_even_enough(all, kind, giver, taker)
   if kind == 'move' then return not all.is_active and giver.weight - taker.weight < WEIGHT_SLACK end
-  local has_its_reads = not all.is_active and taker.reads > all.mean / 2
+  local has_its_reads = taker.reads > all.mean / 2
   return taker.lead > LEADS_EVEN * giver.lead or has_its_reads and giver.lead - taker.lead < LEAD_SLACK
 end
 
@@ -258,7 +261,8 @@ function load.why_stays(stores, region, kind, giver, taker)
   local margin = all.mean * (all.is_active and all.gain or FAR * all.params.tolerance)
   if not taker then return nil end
   local evens_load = giver.load - amount / giver.share >= taker.load + amount / taker.share + margin
-  if evens_load then return nil end
+  local is_idle = kind ~= 'move' and amount < math.min(cold, IDLE * giver.reads / math.max(giver.lead, 1))
+  if evens_load and not is_idle then return nil end
   if amount >= (kind == 'move' and all.small or cold) then
     return reason(stores, 'its load is needed where it is',
       'load would be no more even: store %s has %.0f, store %s has %.0f, and %.0f would move',

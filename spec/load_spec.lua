@@ -28,6 +28,12 @@ describe('balancing of load', function()
     assert.is_false(begins(900, 0))
   end)
 
+  it('lasts until the piece of a split can move', function()
+    local stores, state = stores_with(false)
+    load.record_step(stores, store(1, 11500))
+    assert.equal(7 + 30000 - 80000, state.began)
+  end)
+
   it('takes no load from the leader for a replica that is only added', function()
     local stores, state = stores_with(false)
     local leader, taker, region = store(1, 13000), store(2, 7000), idle_region(5, 1)
@@ -60,13 +66,14 @@ describe('balancing of counts', function()
     assert.is_nil(load.why_stays(stores, idle_region(1, 3), 'move', store(2, 0), store(1, 0)))
   end)
 
-  it('gives idle leaders to a store that has its reads only while balancing is active, or for a large difference', function()
+  it('gives idle leaders to a store that has its reads only for a large difference', function()
     local function stays(is_active, giver_leads, taker_ops)
       local giver, taker = store(1, 10000, giver_leads), store(2, taker_ops, 2)
       return load.why_stays(stores_with(is_active), idle_region(5, 1), 'transfer_leader', giver, taker) ~= nil
     end
     assert.is_true(stays(false, 15, 10000))
-    assert.is_false(stays(true, 15, 10000))
+    assert.is_true(stays(true, 15, 10000))
+    assert.is_true(stays(false, 15, 6000)) -- although its load is far lower
     assert.is_false(stays(false, 50, 10000))
     assert.is_false(stays(false, 15, 1000))
   end)

@@ -31,6 +31,7 @@ local TRIES_MAX = 3    -- transfers of one region to the store that is to lead i
 local SETTLE_MS = 10000 -- after a split, the rates of the halves need this long
 local READS_PER_WRITE = 10 -- with so many, it does not matter which replica of a region makes room for the new leader
 local GOOD_ENOUGH = 0.4 -- in tolerances above the mean: if transfers alone get a store there, no replica moves
+local WORTH_MORE = 0.7  -- in tolerances above the mean: a store with more load is worth a split or an exchange
 local PIECE_GAINS = 1.5 -- the sample is inexact, so a split cuts off so many times the least load that is worth moving
 local SPLIT_GAINS = 2   -- a region with less than so many times that load is not split: both halves must be worth moving
 local LOW_QUARTILE, HIGH_QUARTILE = 1 / 4, 3 / 4 -- half of a region's requests lie between these of its samples
@@ -470,6 +471,8 @@ end
 function shed:split(giver, reason)
   local round, all = self.round, self.stores.load
   local clear = giver.load * all.gain -- the least load that is worth moving
+  local has_new_piece = false
+  for _, piece in ipairs(self:pieces_of(giver)) do has_new_piece = has_new_piece or not piece.trend end
   self:sort_stores()
   for _, piece in ipairs(self:pieces_of(giver)) do
     local region, amount = piece.region, load_on(piece, giver) / giver.share
@@ -483,6 +486,7 @@ function shed:split(giver, reason)
     if has_taker and piece.trend ~= 'advancing' and not piece.used and not round.result:has(region) then
       local fits = amount < math.min(all.limit, giver.load - lightest - clear) and region.id ~= PD_REGION
       if fits and not piece.movable then return true end -- it can go as a whole when it has cooled down
+      if has_new_piece and amount < all.limit then return true end -- the last split may be enough
       if region.age_ms < SETTLE_MS or not region.measured or not piece.trend then return true end
       local may_split = region.bytes >= round:limits(region).min_bytes and self.stores.rules:at(region).prefs.split ~= false
       local attempt = ('%s %s'):format(tostring(region.id), tostring(region.version))
@@ -570,6 +574,16 @@ function shed:finish_moves()
   end
 end
 
+--- Returns true if the store is far above the mean, or another one far below it. For less, a split or an exchange is not
+--- worth the minutes of further steps that it causes.
+---@param giver kv.Standing
+---@return boolean
+function shed:is_far_above_others(giver)
+  local mean, tolerance = self.stores.load.mean, self.stores.load.params.tolerance
+  self:sort_stores()
+  return giver.load > mean * (1 + WORTH_MORE * tolerance) or self.lightest[1].load < mean * (1 - tolerance)
+end
+
 --- Proposes what helps an overloaded store. Returns false if nothing does now.
 ---@param giver kv.Standing
 ---@return boolean
@@ -590,8 +604,10 @@ function shed:relieve(giver)
   local pieces = self:pieces_of(giver)
   -- small steps are not worth it as long as the store keeps a region that is too busy for any store
   local keeps_too_busy = steps[1] and steps[1].piece ~= pieces[1] and load_on(pieces[1], giver) / giver.share > all.limit
-  if after > enough and self.ranks > RANKS_MAX or (after > enough or keeps_too_busy) and self:split(giver, reason) then return false end
-  for i = 1, math.min(#pieces, EXCHANGES_MAX) do
+  if after > enough and self.ranks > RANKS_MAX then return false end
+  local is_worth_more = self:is_far_above_others(giver)
+  if is_worth_more and (after > enough or keeps_too_busy) and self:split(giver, reason) then return false end
+  for i = 1, is_worth_more and math.min(#pieces, EXCHANGES_MAX) or 0 do
     for _, find in ipairs { self.transfer, self.move } do
       self:sort_stores()
       local first = after > enough and pieces[i].movable and not pieces[i].used and find(self, pieces[i], giver)
