@@ -2,11 +2,13 @@
 --
 -- Rules can prefer some stores to others (`prefer_leader`, `prefer_replica`), or ask that a scope be spread evenly
 -- (`scatter`). This pass moves leaders and replicas there, as prefer.lua decides. A score may change from one second to
--- the next, so a preference must last for `lasting_ms` before anything moves.
+-- the next, so a preference must last for `lasting_ms` before anything moves. Moves for `apart_from` take turns
+-- (lib/parting.lua).
 --
 -- Parameters: those of prefer.lua, and `moves_max` of balance.lua.
 
 local balance = require 'balance'
+local parting = require 'lib.parting'
 local prefer = require 'prefer'
 local scatter = require 'lib.scatter'
 local values_of = require 'lib.values'
@@ -47,13 +49,15 @@ function pass.run(round, params, state)
   local regions = {}
   for region in prefer.regions(round.view, round.stores, params, since) do regions[#regions + 1] = region end
   for _, region in ipairs(scatter.idlest_first(regions)) do
-    if round:is_full() then return end
+    if round:is_full() then break end
     if not round.result:has(region) and not round:is_joining(region) then
       local id, may_move = tostring(region.id), round.directives < moves_max
       local proposal = prefer.leader(region, round.stores) or may_move and prefer.replica(region, round.stores)
       if proposal then
         since[id] = since[id] or now
-        if now - since[id] < params.lasting_ms then
+        if parting.parts(round.stores, region, proposal) then
+          if parting.take(round, region, proposal, params.lasting_ms) then since[id] = nil end
+        elseif now - since[id] < params.lasting_ms then
           round.result:note(region, 'waits whether this lasts: ' .. proposal.reason)
         elseif round:take(region, proposal) then
           since[id] = nil
@@ -63,7 +67,8 @@ function pass.run(round, params, state)
       end
     end
   end
-  pass_leaders_on(round, params, state)
+  parting.advance(round, round.directives < moves_max and not round:is_full())
+  if not round:is_full() then pass_leaders_on(round, params, state) end
 end
 
 return pass

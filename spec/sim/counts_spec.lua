@@ -130,6 +130,24 @@ describe('relations', function()
     c:close()
   end)
 
+  it('move one scope away, then the other, and only then balance', function()
+    local c = with_regions('abcabc', 'a a1 a2 a3 a4 b b1 b2 b3 b4 b5 b6 c d e f g h i j k l')
+    local since = c:now()
+    c:script('rules/two.lua', "return { { name = 'a', scope = { prefix = 'a' } }, "
+      .. "{ name = 'b', scope = { prefix = 'b' }, apart_from = 'a' } }")
+    c:run(8)
+    assert.matches('until the scopes of apart_from have moved apart', table.concat(c:why(c:regions('d')[1]).notes, '\n'))
+    c:settle()
+    local turns = {}
+    for _, move in ipairs(c:proposals { kind = 'move', accepted = true }) do
+      local turn = move.reason:match 'apart from rule %a' or 'balance'
+      if move.at >= since and turn ~= turns[#turns] then turns[#turns + 1] = turn end
+    end
+    assert.same({ 'apart from rule a', 'apart from rule b', 'balance' }, turns)
+    assert.same({ 3, 3 }, { #c:holders 'a', #c:holders 'b' })
+    c:close()
+  end)
+
   it('let only so many replicas move at a time', function()
     local c = with_regions('abc', 'a b c d e f g h')
     c:script('rules/slowly.lua', 'return { moves = function() return 1 end }')
