@@ -1,7 +1,7 @@
 local world = require 'spec.world'
 
 it('repairs the trades at once, but balances them only after five', function()
-  local c = world('fra ams par', 'quiet_hours', { time_of_day = '16:52' })
+  local c = world('fra ams par', 'quiet_hours', { time_of_day = '16:45' })
   for i = 1, 8 do c:split('trade/' .. i) end
   local fra = c:add { zone = 'fra' }
   c:add { zone = 'ams' }
@@ -13,7 +13,7 @@ it('repairs the trades at once, but balances them only after five', function()
   c:settle()
   assert.same({ 2, 3, fra }, c:holders 'trade/')
 
-  c:run(480 - c:now())
+  c:run(900 - c:now())
   c:settle()
   assert.equal(4, #c:holders 'trade/')
   c:close()
