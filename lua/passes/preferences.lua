@@ -8,6 +8,7 @@
 -- Parameters: those of prefer.lua, and `moves_max` of balance.lua.
 
 local balance = require 'balance'
+local load = require 'load'
 local parting = require 'lib.parting'
 local prefer = require 'prefer'
 local scatter = require 'lib.scatter'
@@ -18,6 +19,17 @@ local pass = { name = 'preferences', params = prefer.params }
 ---@class kv.PreferencesState
 ---@field since? table<string, number>  region -> time since which another store is preferred for its leader or a replica
 ---@field chained? table<string, number>  rule -> time since which only a chain of transfers, or a vote, can even out its shares
+
+local HOT_PATIENCE = 6 -- the preference of a scattered hot spot must last so many times as long, so that idle regions go first
+
+---@param stores kv.Stores
+---@param region kv.Region
+---@return boolean
+local function is_scattered_hot_spot(stores, region)
+  if not stores.load or not stores.rules:at(region).prefs.scatter then return false end
+  local reads, writes = load.of(stores, region)
+  return reads + writes > stores.load.hot
+end
 
 --- Evens out the leaders of one scattered scope, where no single transfer can.
 ---@param round kv.Round
@@ -57,7 +69,7 @@ function pass.run(round, params, state)
         since[id] = since[id] or now
         if parting.parts(round.stores, region, proposal) then
           if parting.take(round, region, proposal, params.lasting_ms) then since[id] = nil end
-        elseif now - since[id] < params.lasting_ms then
+        elseif now - since[id] < params.lasting_ms * (is_scattered_hot_spot(round.stores, region) and HOT_PATIENCE or 1) then
           round.result:note(region, 'waits whether this lasts: ' .. proposal.reason)
         elseif round:take(region, proposal) then
           since[id] = nil
