@@ -20,15 +20,16 @@ local pass = { name = 'preferences', params = prefer.params }
 ---@field since? table<string, number>  region -> time since which another store is preferred for its leader or a replica
 ---@field chained? table<string, number>  rule -> time since which only a chain of transfers, or a vote, can even out its shares
 
-local HOT_PATIENCE = 6 -- the preference of a scattered hot spot must last so many times as long, so that idle regions go first
-
----@param stores kv.Stores
+--- Returns how much longer the region's preference must last. A hot spot of a scattered scope waits for a cooldown, so that
+--- idle regions even out the shares if they can.
+---@param round kv.Round
 ---@param region kv.Region
----@return boolean
-local function is_scattered_hot_spot(stores, region)
-  if not stores.load or not stores.rules:at(region).prefs.scatter then return false end
+---@return number ms
+local function extra_wait(round, region)
+  local stores = round.stores
+  if not stores.load or not stores.rules:at(region).prefs.scatter then return 0 end
   local reads, writes = load.of(stores, region)
-  return reads + writes > stores.load.hot
+  return reads + writes > stores.load.hot and round.cooldown_ms or 0
 end
 
 --- Evens out the leaders of one scattered scope, where no single transfer can.
@@ -69,7 +70,7 @@ function pass.run(round, params, state)
         since[id] = since[id] or now
         if parting.parts(round.stores, region, proposal) then
           if parting.take(round, region, proposal, params.lasting_ms) then since[id] = nil end
-        elseif now - since[id] < params.lasting_ms * (is_scattered_hot_spot(round.stores, region) and HOT_PATIENCE or 1) then
+        elseif now - since[id] < params.lasting_ms + extra_wait(round, region) then
           round.result:note(region, 'waits whether this lasts: ' .. proposal.reason)
         elseif round:take(region, proposal) then
           since[id] = nil

@@ -210,6 +210,17 @@ describe('a scattered scope', function()
     c:assert_at_rest(120)
   end)
 
+  it('moves a hot spot for its shares only when no idle region has come in time', function()
+    start(3, 3, { rules = { even = "return { scope = { from = 'k1' }, scatter = true, balance = false }" } })
+    steady('k1', 20)
+    c:run(120)
+    local home, hot = leader_of 'k1', c:regions('k10')[1]
+    c:admin('region.transfer_leader', { id = c:regions('k20')[1].id, store = home }) -- it stays for a while
+    c:run(45)
+    assert.same({ home, home }, { leader_of 'k1', leader_of 'k2' })
+    c:wait(function() return c:regions('k10')[1].leader ~= hot.leader end, 60)
+  end)
+
   it('gets equal shares of leaders also where that takes a chain of transfers', function()
     c = sim.cluster { stores = 3, policies = 'lua', rules = { all = [[return {
       { name = 'even', scope = { from = 'k1' }, scatter = true, balance = false }, -- so that counts do not help
