@@ -7,6 +7,7 @@ waits in C, so under gevent the thread can be a greenlet.
 """
 
 import functools
+import inspect
 import os
 import select
 import threading
@@ -142,4 +143,6 @@ def returning(wrap: Callable[[T], W], method: Callable[Concatenate[Any, P], T]
     def call(self: Any, /, *arguments: P.args, **options: P.kwargs) -> W:
         return wrap(method(self, *arguments, **options))
 
+    signature = inspect.signature(method)  # else help() would name the asyncio form
+    setattr(call, "__signature__", signature.replace(return_annotation=signature.empty))
     return call

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 from collections.abc import Awaitable, Callable, Iterable
 from ctypes import POINTER, c_char_p, c_int64, c_size_t, c_uint64
 from datetime import datetime
@@ -26,6 +27,7 @@ from .txn import AsyncTransaction
 from .watch import AsyncWatch, Event
 
 T = TypeVar("T")
+_RETENTION_SECONDS = 600  # of the mode "txn" without a number
 
 
 class AsyncClient:
@@ -77,7 +79,11 @@ class AsyncClient:
         """Returns a client for another namespace, with the same connections."""
         return AsyncClient(await in_namespace(self._scope, "namespace_find", c_text("name", name)))
 
-    async def create_namespace(self, name: str, mode: str = "strong") -> "AsyncClient":
+    async def create_namespace(self, name: str, mode: str = "strong", *,
+                               history: float | None = None) -> "AsyncClient":
+        """`history`: for how many seconds the mode txn keeps replaced values, for snapshots."""
+        if history:
+            mode = _with_history(mode, math.ceil(milliseconds("history", history, 2**42) / 1000))
         return AsyncClient(await in_namespace(
             self._scope, "namespace_create", c_text("name", name), c_text("mode", mode)))
 
@@ -334,6 +340,14 @@ class AsyncClient:
         deleted = c_uint64()
         await self._scope.wait(function, self._scope.ns, keys, deleted)
         return deleted.value
+
+
+def _with_history(mode: str, seconds: int) -> str:
+    if mode == "txn":
+        mode = f"txn:{max(seconds, _RETENTION_SECONDS)}"
+    if not mode.startswith("txn:"):
+        raise ValueError(f'a history needs the mode "txn", not {mode!r}')
+    return f"{mode}+{seconds}"
 
 
 def _swap_expiring(*arguments: object) -> Steps[int]:
