@@ -15,6 +15,8 @@ gets() {
     run 0 http "${@:2}" -w '%{stderr}%{http_code}'
     [ "$err" = "$1" ] || failed "\"$command\" gets $err, not $1: $out"
 }
+# picks FILTER: replaces $out by what jq makes of it.
+picks() { run 0 jq -nc --argjson out "$out" "\$out | $1"; }
 # keys_of ARGUMENTS: prints the keys of all pages of a scan, which are single letters.
 keys_of() {
     local page cursor=''
@@ -69,6 +71,24 @@ for mode in strong hash eventual txn; do
     until_says acde keys_of "$n&limit=2"
     run 0 keys_of "$n&reverse&to=e&limit=1&keys_only"
     is dca
+    for key in b/1 b/2 c/1; do gets 200 "keys/$key?$n" -X PUT; done
+    until_says '"key":"c/1"' http "keys?$n&prefix=c/"
+    gets 200 "keys?$n&from=b&to=d" -X DELETE
+    is '{"deleted":4}'
+    until_says ade keys_of "$n"
+    if [ $mode = eventual ]; then
+        gets 400 "keys/c?$n" -X PUT -H 'Idempotency-Key: c'
+        continue
+    fi
+    for request in "PUT keys/c?$n" "PUT keys/v?$n&expect=0" "DELETE keys/v?$n&cas"; do
+        gets 200 "${request#* }" -X "${request% *}" -H "Idempotency-Key: $request"
+        first=$out
+        [[ $request != *keys/c* ]] || gets 200 "keys/c?$n" -X PUT -d 'value c'
+        gets 200 "${request#* }" -X "${request% *}" -H "Idempotency-Key: $request"
+        is "$first"
+    done
+    gets 200 "keys/c?$n&raw"
+    is 'value c'
 done
 
 case_of 'versioned keys'
@@ -86,7 +106,72 @@ gets 409 "txn?$n" --json "$txn"
 until_says '"kind":"expire","key":"e"' http "watch?$n&mark=$mark&previous"
 says '"kind":"delete","key":"a","previous":"value a"'
 
+case_of 'reads and ranges of a transaction over two regions'
+gets 200 "txn?$n" --json "$(jq -nc '{writes: [range(10000) | {put: "b/\(. + 1e8)\("x" * 53)", value: ("v" * 150)}]}' >"$tmp/body" && echo "@$tmp/body")"
+gets 200 "txn?$n" --json '{"reads":[{"from":"b/100009998","limit":3,"keys_only":true},{"to":"d","reverse":true,"limit":2}]}'
+picks '[.reads[] | [.rows[].key[0:11]], .more]'
+is '[["b/100009998","b/100009999","c"],true,["c","b/100009999"],true]'
+gets 413 "txn?$n" --json '{"writes":[{"delete_range":{"from":"b"}}]}'
+gets 200 "keys?$n&from=b/&to=b/100009000" -X DELETE
+is '{"deleted":9000}'
+txn='{"reads":[{"key":"c"}],"writes":[{"delete_range":{"from":"b","to":"d"}},{"delete_range":{"prefix":"b/"}},{"put":"c","value":"new"}]}'
+for _ in 1 2; do
+    gets 200 "txn?$n" --json "$txn" -H 'Idempotency-Key: replace'
+    says '"value":"value c"'
+    says '"deleted":1000,'
+done
+gets 422 "txn?$n" --json '{"writes":[{"delete":"c"}]}' -H 'Idempotency-Key: replace'
+gets 409 "txn?$n" --json '{"checks":[{"key":"c","exists":false}],"reads":[{"key":"c"}]}'
+says '"failed_check":0'
+run 0 keys_of "$n"
+is cd
+
+case_of 'racing transactions read different values, and racing repeats the same'
+race() {
+    curl -sS --max-time 90 -Z --parallel-immediate "http://$address/v1/txn?$n#[1-12]" "$@" \
+        --json '{"reads":[{"key":"a/count"}],"writes":[{"add":"a/count"}]}' | jq -sc 'map([.reads[0].value, .sum]) | unique'
+}
+run 0 race
+picks 'length == 12 and all((.[0] // "0" | tonumber) + 1 == (.[1] | tonumber))'
+is true
+run 0 race -H 'Idempotency-Key: race'
+is '[["12","13"]]'
+
+case_of 'calls with an idempotency key'
+mkdir -p "$tmp/app/procedures"
+echo "return function(tx) if not tx:get('a/item') then return tx:wait() end return tx:add('taken', 1) end" >"$tmp/app/procedures/take.lua"
+run 0 "$f" -n txn app push "$tmp/app"
+until_says CALL_WAITS http "call/take?$n" --json '[]' -H 'Idempotency-Key: take'
+http "call/take?$n&wait=60s" --json '[]' -H 'Idempotency-Key: take' >"$tmp/taken" &
+until_says 'flotilla_http_watches 1' curl -sS "http://$address/metrics"
+gets 200 "keys/a/item?$n" -X PUT
+gets 200 "call/take?$n&wait=60s" --json '[]' -H 'Idempotency-Key: take'
+is '{"results":[1]}'
+wait $!
+run 0 cat "$tmp/taken"
+is '{"results":[1]}'
+
+case_of 'expiry'
+ttl_is() { gets 200 "keys/rate/anna?namespace=app" && picks "$1" && is true; }
+gets 200 'keys/rate/anna?namespace=app&keep&ttl=1h' -X PUT -d 5
+ttl_is '.ttl_ms <= 60000 and .value == "5"'
+gets 200 'txn?namespace=app' --json '{"writes":[{"expire":"rate/anna"}]}'
+ttl_is '.ttl_ms == null'
+
+case_of 'snapshots that cannot be read'
+gets 400 "snapshot?$n"
+says --history
+gets 400 'keys/k?snapshot=1'
+gets 400 'keys/k?namespace=app&snapshot=0'
+gets 410 'keys?namespace=app&snapshot=1'
+gets 410 'snapshot?namespace=app&ago=1h'
+gets 400 'snapshot?namespace=app&at=18000000000000000000'
+
 case_of 'bad input writes nothing'
+for arguments in '' prefix= from=; do gets 400 "keys?$n&$arguments" -X DELETE; done
+gets 400 "keys?$n&prefix=d" -X DELETE -H 'Idempotency-Key: range'
+gets 400 "keys/bad?$n&ttl=0s" -X PUT -H 'Idempotency-Key: mended'
+gets 200 "keys/mended?$n" -X PUT -H 'Idempotency-Key: mended'
 for arguments in expct=1 expect= 'expect=0&expect=1' ttl=0s ttl=10 lease=c; do
     gets 400 "keys/bad?$n&$arguments" -X PUT
 done
@@ -121,7 +206,7 @@ done
 gets 400 'keys/bad?ttl=1s' -X PUT
 says '--mode txn'
 gets 400 keys/ -X DELETE
-gets 405 keys -X DELETE
+gets 405 keys -X PUT
 gets 404 nothing
 gets 404 'keys/bad?namespace=nothing' -X PUT
 gets 400 'keys?prefix=b&cursor=61'

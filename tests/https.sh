@@ -238,6 +238,14 @@ data_row reader:pass:word 200 403 200 403 200 403 403
 data_row writer           200 403 200 403 200 200 403
 data_row admin            200 404 200 200 200 200 200
 url=http://127.0.0.1:7780 data_row nobody 403 403 403 403 403 403 403
+# Users do not get each other's results, and need no right to the namespace of idempotency keys.
+for user in writer:1 admin:2 writer:1; do
+    until_says "{\"sum\":\"${user#*:}\"}" as "${user%:*}" "$url/v1/txn?namespace=app" --json '{"writes":[{"add":"a/n"}]}' -H 'Idempotency-Key: k'
+done
+run 0 code_of writer "$url/v1/txn?namespace=app" --json '{"reads":[{"key":"b"}]}'
+is 403
+run 0 code_of reader "$url/v1/keys?namespace=app&prefix=a/" -X DELETE
+is 403
 watch="$url/v1/watch?namespace=app&prefix=a/"
 code_of reader "$watch&wait=50s&mark=$(as reader "$watch" | jq -r .mark)" >"$tmp/watched" &
 until_says 200 code_of reader "$watch"

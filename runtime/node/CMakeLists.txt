@@ -23,7 +23,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
           http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
-          http/data_answer.c http/data_request.c
+          http/data_answer.c http/data_request.c http/steps.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c
@@ -39,7 +39,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         cluster/join_test.c
         commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
         hashed/page_test.c
-        http/data_test.c http/tunnel_test.c
+        http/data_test.c http/steps_test.c http/tunnel_test.c
         kv/kv_test.c
         monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
         procedure/habits_test.c

@@ -3,9 +3,12 @@
 #include <stdio.h>
 
 #include "access/access.h"
+#include "base/must.h"
 #include "base/pb.h"
+#include "decode/message.h"
 #include "fields/kvrpc.h"
 #include "parts.h"
+#include "proto/pdpb.h"
 
 err_t http_access_find_namespace(struct node *n, const char *name, struct storage_namespace *ret,
                                  struct err *e)
@@ -19,6 +22,32 @@ err_t http_access_find_namespace(struct node *n, const char *name, struct storag
                        "namespace create assertions --mode assertion");
     return rc == ERR_OK ? rc
                         : err_set(e, rc, "the namespace is not known here yet: try again soon");
+}
+
+static void ignore_response(void *user, struct bytes response)
+{
+    (void)user, (void)response;
+}
+
+err_t http_access_find_own_namespace(struct node *n, const char *name, bool may_create,
+                                     uint32_t *ret, struct err *e)
+{
+    struct storage_namespace ns;
+    struct buf body = { 0 };
+    err_t rc = node_pd_client_find_namespace(n->pd_client, BYTES(name), &ns);
+    if (rc == ERR_OK) {
+        *ret = ns.id;
+        return ERR_OK;
+    }
+    if (may_create) {
+        PB_ENCODE(&body, PB(CreateNamespaceRequest, .name = PB_TEXT(name), .mode = PB_TEXT("txn")));
+        http_access_ask(n, /* caller */ NULL, NET_CREATE_NAMESPACE, /* trace */ BYTES(""),
+                        /* deadline */ UINT64_MAX, &body, ignore_response, NULL);
+    }
+    return err_set(
+        e, ERR_SERVER_IS_BUSY,
+        "the node has not created the namespace %s yet; nothing was done: try again, or run flotilla namespace create %s --mode txn",
+        name, name);
 }
 
 /* ---- HTTPS -------------------------------------------------------------------------------- */
@@ -46,6 +75,12 @@ static struct env_peer peer_of(const struct http_caller *caller)
         peer.is_node = peer.is_gateway = peer.is_stranger = false;
     }
     return peer;
+}
+
+void http_access_append_name(const struct http_caller *caller, struct buf *out)
+{
+    const struct env_peer peer = peer_of(caller);
+    must_append(out, BYTES(peer.name));
 }
 
 /* Checks whether the caller could send a request with this method for the namespace `ns` to the main port. */

@@ -16,6 +16,11 @@ struct storage_namespace;
 MUST_USE err_t http_access_find_namespace(struct node *n, const char *name,
                                           struct storage_namespace *ret, struct err *e);
 
+/* Finds a namespace of the mode txn that the node uses itself, or begins to create it if `may_create` is set.
+ * ERR_SERVER_IS_BUSY: it is not known yet. */
+MUST_USE err_t http_access_find_own_namespace(struct node *n, const char *name, bool may_create,
+                                              uint32_t *ret, struct err *e);
+
 /* What a client needs for a request over HTTPS. */
 enum http_need {
     HTTP_NEEDS_USER,    /* to be a user: /metrics, and /v1, whose handlers check the rest */
@@ -35,6 +40,8 @@ struct http_caller {
 void http_access_log_in(struct node *n, struct http_caller *caller);
 /* Returns true if the caller has shown neither a certificate nor a password. */
 bool http_access_is_anonymous(const struct http_caller *caller);
+/* Appends the name of the user; nothing for a caller without one. */
+void http_access_append_name(const struct http_caller *caller, struct buf *out);
 /* Checks the rights of a caller. If it has a password, http_access_log_in() must have accepted that first.
  * `namespace_name` is used for HTTP_NEEDS_READ and HTTP_NEEDS_WRITE; an unknown name gives the errors of
  * http_access_find_namespace(). ERR_PERMISSION_DENIED: `e` says what to do; ERR_SERVER_IS_BUSY: the node does not know

@@ -8,8 +8,8 @@
  * While it runs, it reserves the most that a query can need. Afterwards it reserves only the size of its response,
  * until the client has read the response.
  *
- * A request for /v1 that does not wait for a change needs one of TURNS_MAX turns while the node has it. That limits the
- * responses that are being made, whose size nobody knows yet. */
+ * A request for /v1 goes through its steps (steps.h) while it is ASKED. Unless it waits for a change, it needs one of
+ * TURNS_MAX turns while the node has it. That limits the responses that are being made, whose size is not known yet. */
 #include "http_int.h"
 
 #include <stdio.h>
@@ -20,10 +20,10 @@
 #include "base/base64.h"
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/assertpb.h"
-#include "fields/txnpb.h"
 #include "leader_call.h"
 #include "net/method.h"
 #include "net/status.h"
@@ -34,7 +34,7 @@
 /* While the node does not know yet whether a namespace exists, a call is tried again at this interval. */
 #define RETRY_NS (20 * MS)
 
-enum { RETRIES_MAX = 50 }; /* then the call gets 503 */
+enum { RETRIES_MAX = 150 }; /* then the call gets 503 */
 /* Half of the threads for admin verbs. Pages that wait for a hanging store leave the others to the command line. */
 enum { VERBS_MAX = 8 };
 enum { TURNS_MAX = 256 };
@@ -42,9 +42,6 @@ enum { TURNS_MAX = 256 };
 enum { SMALL_REPLY_BYTES = 512 };     /* needs no reserved memory */
 enum { SMALL_URL_BYTES = 1024 };      /* with its copies: a part of the connection's memory */
 enum { URL_COPIES = 6 };              /* of its keys, in the call and in the node's handlers */
-
-/* A watch waits in steps of this length, because libmicrohttpd does not report that a suspended client has left. */
-enum { WATCH_STEP_MS = 2000 };
 
 #define NO_MEMORY                                                                                  \
     "other requests use all the memory that HTTP may have: try again soon, or raise memory_bytes"
@@ -79,6 +76,8 @@ static void call_release(struct http_call *call)
     buf_free(&call->message);
     buf_free(&call->reply);
     value_free(call->arguments);
+    http_steps_free(&call->steps);
+    http_data_free(&call->data);
     free(call);
 }
 
@@ -216,6 +215,13 @@ void http_call_end(struct http_call *call)
     call_release(call);
 }
 
+/* Keys of different namespaces and users are independent. No header can contain a line feed. */
+void http_call_set_idempotency_key(struct http_call *call, const char *key)
+{
+    must_printf(&call->steps.record_key, "%s\n%u\n", key, call->data.ns);
+    http_access_append_name(&call->caller, &call->steps.record_key);
+}
+
 void http_call_take_place(struct http_call *call)
 {
     if ((call->endpoint == HTTP_ASSERTIONS || call->endpoint == HTTP_DATA) &&
@@ -277,14 +283,14 @@ void http_call_set_reserved(struct http_call *call, uint64_t bytes)
     env_lock_leave(h->lock);
 }
 
-static bool is_watch(const struct http_call *call)
-{
-    return call->endpoint == HTTP_DATA && call->data.op == DATA_WATCH;
-}
-
 static bool may_wait(const struct http_call *call)
 {
     return call->data.wait_ms > 0;
+}
+
+static bool has_effect(const struct http_call *call)
+{
+    return call->steps.data != NULL && http_steps_have_effect(&call->steps);
 }
 
 static bool is_data_write(const struct http_call *call)
@@ -425,7 +431,7 @@ static unsigned status_of_refusal(const struct http_call *call, err_t rc)
 /* Checks that the caller has the right to the request. Also finds the namespace: for /v1 while CHECKING, because the
  * message depends on its mode; for assertions when they are about to run (ASKED).
  * ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
-static err_t check_access(const struct http_call *call, struct storage_namespace *ns, struct err *e)
+static err_t check_access(struct http_call *call, struct storage_namespace *ns, struct err *e)
 {
     struct node *n = call->http->node;
     err_t rc = call->is_encrypted
@@ -434,6 +440,10 @@ static err_t check_access(const struct http_call *call, struct storage_namespace
                                     : ERR_OK;
     if (rc == ERR_OK && call->endpoint == (call->state == ASKED ? HTTP_ASSERTIONS : HTTP_DATA))
         rc = http_access_find_namespace(n, call->namespace_name, ns, e);
+    if (rc == ERR_OK && call->steps.record_key.len > 0)
+        rc = http_access_find_own_namespace(n, HTTP_STEPS_NAMESPACE,
+                                            /* may_create */ call->retries % 50 == 0,
+                                            &call->steps.record_ns, e);
     return rc;
 }
 
@@ -464,46 +474,15 @@ static bool reserve_for_reply(struct http_call *call, size_t len, bool must)
     return fits;
 }
 
-static uint64_t wait_left_ms(const struct http_call *call)
+static struct http_moment moment_of(struct http_call *call)
 {
-    uint64_t passed_ms = (env_now(call->http->env) - call->suspended_at) / MS;
-    return passed_ms < call->data.wait_ms && !call->http->closing ? call->data.wait_ms - passed_ms
-                                                                  : 0;
+    struct node_http *h = call->http;
+    return (struct http_moment){ .numbers = &h->loop.numbers,
+                                 .stamp = hlc_pack(env_wall(h->env) / MS, 0),
+                                 .elapsed_ms = (env_now(h->env) - call->suspended_at) / MS,
+                                 .is_awaited = !h->closing };
 }
 
-/* Returns true if a watch has nothing to report, and its client still waits. Its message then has the new mark. */
-static bool watch_goes_on(struct http_call *call, struct bytes response)
-{
-    struct pb_field f;
-    uint64_t mark = 0;
-    if (wait_left_ms(call) == 0 || net_status_of(response).code != ERR_OK ||
-        http_conn_has_ended(call->fd))
-        return false;
-    while (pb_next(&response, &f)) {
-        if (f.number == PB_WATCH_RESPONSE_MARK)
-            mark = f.value;
-        else if (f.number != PB_WATCH_RESPONSE_STATUS)
-            return false;
-    }
-    pb_append_u64(&call->message, PB_WATCH_REQUEST_MARK, mark); /* the last one counts */
-    return true;
-}
-
-static bool call_goes_on(struct http_call *call, struct bytes response)
-{
-    struct pb_field f;
-    if (net_status_of(response).code != ERR_CALL_WAITS || wait_left_ms(call) == 0 ||
-        http_conn_has_ended(call->fd))
-        return false;
-    while (pb_next(&response, &f))
-        if (f.number == PB_CALL_RESPONSE_PLACE && !call->has_place) {
-            pb_append_u64(&call->message, PB_CALL_REQUEST_PLACE, f.value);
-            call->has_place = true;
-        }
-    return true;
-}
-
-/* Retries what the client library would retry, except writes whose result is unknown. */
 static void data_answered(void *user, struct bytes response)
 {
     struct http_call *call = user;
@@ -512,21 +491,35 @@ static void data_answered(void *user, struct bytes response)
         return;
     }
     struct env *env = call->http->env;
-    uint64_t pause = leader_call_pause_ns(call->retries++, 200 * MS);
-    bool fits = reserve_for_reply(call, response.len, /* must */ is_data_write(call));
-    uint64_t until = call->suspended_at + DATA_TIMEOUT_NS + (fits ? 0 : call->data.wait_ms * MS);
-    end_turn(call);
-    if ((!fits || http_data_is_temporary(net_status_of(response).code)) &&
-        env_now(env) + 2 * pause < until && !call->http->closing)
-        env_timer_start(env, &call->retry, pause);
-    else if (is_watch(call) && watch_goes_on(call, response))
-        env_timer_start(env, &call->retry, 0);
-    else if (call_goes_on(call, response))
-        env_timer_start(env, &call->retry, net_status_of(response).backoff_ms * MS);
-    else if (fits)
-        answered(call, response);
-    else
-        hand_back(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY, NO_MEMORY);
+    struct http_steps *steps = &call->steps;
+    struct http_moment now = moment_of(call);
+    struct buf refusal = { 0 };
+    uint64_t pause = leader_call_pause_ns(call->retries, 200 * MS);
+    pause +=
+        env_random_u64(env) % (pause / 2 + 1); /* conflicting transactions must not meet again */
+    now.may_retry = env_now(env) + 2 * pause < call->retries_until &&
+                    (now.is_awaited || steps->state == STEP_READ);
+    if (may_wait(call) || call->data.op == DATA_DELETE_RANGE)
+        now.is_awaited = now.is_awaited && !http_conn_has_ended(call->fd);
+    size_t held = response.len + steps->extra.len + steps->read.rows.len + call->data.results.len;
+    if (!reserve_for_reply(call, held, /* must */ !http_steps_is_read(steps))) {
+        must(net_status_append(&refusal, ERR_SERVER_IS_BUSY, NO_MEMORY, /* backoff_ms */ 0));
+        response = buf_bytes(&refusal);
+    }
+    enum http_step step = http_steps_answer(steps, &now, response);
+    if (step == HTTP_STEP_ROUND) {
+        pause = net_status_of(response).backoff_ms * MS;
+        call->retries_until = env_now(env) + DATA_TIMEOUT_NS;
+    }
+    buf_free(&refusal);
+    call->retries = step == HTTP_STEP_ROUND ? 0 : call->retries + (step == HTTP_STEP_RETRY);
+    if (step == HTTP_STEP_DONE) {
+        hand_back(call, /* code: not refused */ 0, ERR_OK, "");
+        return;
+    }
+    if (step != HTTP_STEP_NEXT)
+        end_turn(call);
+    env_timer_start(env, &call->retry, step == HTTP_STEP_NEXT ? 0 : pause);
 }
 
 /* Returns false if the call has to wait for a turn, or has waited too long and is refused. */
@@ -552,18 +545,23 @@ static bool take_turn(struct http_call *call)
 
 static void ask_for_data(struct http_call *call)
 {
-    struct buf copy = { 0 };
-    uint64_t wait_ms = wait_left_ms(call);
-    if (!take_turn(call))
-        return;
-    must_append(&copy, buf_bytes(&call->message));
-    if (wait_ms > 0)
-        pb_append_u64(&copy, is_watch(call) ? PB_WATCH_REQUEST_WAIT_MS : PB_CALL_REQUEST_WAIT_MS,
-                      wait_ms < WATCH_STEP_MS ? wait_ms : WATCH_STEP_MS);
-    http_access_ask(call->http->node, call->is_encrypted ? &call->caller : NULL, call->data.method,
-                    bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),
-                    call->suspended_at + DATA_TIMEOUT_NS + call->data.wait_ms * MS, &copy,
-                    data_answered, call);
+    struct http_steps *steps = &call->steps;
+    const struct http_moment now = moment_of(call);
+    struct buf message = { 0 };
+    if (steps->data == NULL) {
+        steps->data = &call->data;
+        steps->request = buf_bytes(&call->message);
+        call->retries = 0;
+        call->retries_until = call->suspended_at + DATA_TIMEOUT_NS;
+        http_steps_begin(steps, &now);
+    }
+    enum net_method method = http_steps_message(steps, &now, &message);
+    uint64_t deadline = call->retries_until + call->data.wait_ms * MS,
+             soon = env_now(call->http->env) + SECOND;
+    http_access_ask(call->http->node,
+                    call->is_encrypted && !http_steps_is_for_record(steps) ? &call->caller : NULL,
+                    method, bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0),
+                    deadline > soon ? deadline : soon, &message, data_answered, call);
 }
 
 /* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the handler of its
@@ -586,9 +584,11 @@ static void admit(struct http_call *call)
     } else if (call->state == CHECKING) {
         call->data.ns = ns.id;
         call->data.is_txn_mode = ns.mode.kind == MODE_TXN;
+        call->retries = 0;
         hand_back(call, /* code: not refused */ 0, ERR_OK, "");
     } else if (call->endpoint == HTTP_DATA) {
-        ask_for_data(call);
+        if (take_turn(call))
+            ask_for_data(call);
     } else if (call->endpoint == HTTP_VERB) {
         ask(call, NET_ADMIN);
     } else {
@@ -602,7 +602,12 @@ static void admit(struct http_call *call)
 
 static void retry_fired(struct env_timer *timer)
 {
-    admit(container_of(timer, struct http_call, retry));
+    struct http_call *call = container_of(timer, struct http_call, retry);
+    if (has_effect(
+            call)) /* a refusal would say that nothing was done; the handlers check the rights too */
+        ask_for_data(call);
+    else
+        admit(call);
 }
 
 static unsigned status_of_failed_login(err_t rc)
@@ -715,6 +720,7 @@ void http_calls_init(struct node_http *h)
 {
     list_init(&h->queued);
     list_init(&h->loop.turns);
+    h->loop.numbers.random = env_random_u64(h->env);
     list_init(&h->suspended);
     h->shared = must_calloc(1, sizeof *h->shared);
     atomic_store(&h->shared->references, 1);
@@ -729,7 +735,7 @@ void http_calls_stop(struct node_http *h)
     for (struct http_call *call; (call = first_call(&h->suspended)) != NULL;) {
         bool waits_for_retry = env_timer_active(&call->retry);
         env_timer_stop(h->env, &call->retry);
-        if (is_data_write(call) && call->state == ASKED && !waits_for_retry)
+        if (is_data_write(call) && call->state == ASKED && (!waits_for_retry || has_effect(call)))
             refuse(call, MHD_HTTP_GATEWAY_TIMEOUT, ERR_UNDETERMINED,
                    "the node is stopping: the write may have happened");
         else

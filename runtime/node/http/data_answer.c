@@ -7,6 +7,7 @@
 #include "base/hex.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "base/pb.h"
 #include "base/txn_wire.h"
 #include "base/utf8.h"
 #include "base/value_msgpack.h"
@@ -27,6 +28,8 @@ unsigned http_data_status(err_t rc)
         [ERR_INVALID_ARGUMENT] = 400,
         [ERR_MARK_IN_FUTURE] = 400,
         [ERR_MODE_MISMATCH] = 400,
+        [ERR_NO_HISTORY] = 400,
+        [ERR_STAMP_IN_FUTURE] = 400,
         [ERR_PERMISSION_DENIED] = 403,
         [ERR_NOT_FOUND] = 404,
         [ERR_CALL_WAITS] = 408,
@@ -39,10 +42,13 @@ unsigned http_data_status(err_t rc)
         [ERR_UPGRADE_REQUIRED] = 409,
         [ERR_MARK_TOO_OLD] = 410,
         [ERR_CHANGES_MISSED] = 410,
+        [ERR_STAMP_TOO_OLD] = 410,
+        [ERR_SNAPSHOT_EXPIRED] = 410,
         [ERR_TOO_LARGE] = 413,
+        [ERR_ALREADY_EXISTS] = 422,
         [ERR_CALL_FAILED] = 422,
         [ERR_CALL_OVER_BUDGET] = 422,
-        [ERR_RESOURCE_EXHAUSTED] = 429,
+        [ERR_RESOURCE_EXHAUSTED] = 503,
         [ERR_DEADLINE_EXCEEDED] = 503,
         [ERR_HLC_REFUSED] = 503,
         [ERR_UNDETERMINED] = 504,
@@ -88,20 +94,31 @@ static void set_u64(struct value *map, const char *name, uint64_t number)
         must_printf(set_string(map, name), "%" PRIu64, number);
 }
 
-static void set_row(const struct http_data *d, const PbTxnRow *row, struct value *map)
+static void set_row(const PbTxnRow *row, bool keys_only, struct value *map)
 {
-    if (d->raw) {
-        value_put_bytes(map, from_pb(row->value));
-        return;
-    }
-    if (!d->keys_only)
+    if (!keys_only)
         set_bytes(map, "value", row->value);
     set_u64(map, "version", row->version);
     if (row->expires != 0)
         value_set_u64(map, "expires_ms", row->expires >> HLC_LOGICAL_BITS);
+    if (row->ttl_ms != 0)
+        value_set_u64(map, "ttl_ms", row->ttl_ms);
     if (row->lease_key.len > 0)
         set_bytes(map, "lease", row->lease_key);
     set_u64(map, "lease_version", row->lease_version);
+}
+
+static void set_page(const PbTxnReadResponse *r, bool keys_only, struct value *map)
+{
+    struct value *rows = value_set(map, "rows");
+    value_put_list(rows);
+    for (size_t i = 0; i < r->n_rows; i++) {
+        struct value *row = value_add(rows);
+        value_put_map(row);
+        set_bytes(row, "key", r->rows[i]->key);
+        set_row(r->rows[i], keys_only, row);
+    }
+    value_set_bool(map, "more", r->more);
 }
 
 /* ---- Responses with the status OK ---- */
@@ -115,11 +132,21 @@ struct answer {
 };
 #define DECODE(Name, a) PB_DECODE(Name, (a)->response, &(a)->arena, &(a)->error)
 
+static const PbTxnReadResponse *decode_read(struct answer *a)
+{
+    const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
+    if (r == NULL || r->snapshot == a->request->snapshot)
+        return r;
+    err_set(&a->error, ERR_UPGRADE_REQUIRED,
+            "a node of an earlier release leads these keys, and has no snapshots: upgrade it");
+    return NULL;
+}
+
 static void answer_get(struct answer *a)
 {
     const PbTxnRow *row = NULL;
     if (a->request->method == NET_TXN_READ) {
-        const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
+        const PbTxnReadResponse *r = decode_read(a);
         row = r != NULL && r->n_rows > 0 ? r->rows[0] : NULL;
         set_u64(a->json, "read_stamp", r != NULL ? r->read_stamp : 0);
     } else if (a->request->method == NET_CAS_GET) {
@@ -131,8 +158,10 @@ static void answer_get(struct answer *a)
         if (r != NULL && r->found)
             row = PB_NEW(&a->arena, TxnRow, .value = r->value);
     }
-    if (row != NULL)
-        set_row(a->request, row, a->json);
+    if (row != NULL && a->request->raw)
+        value_put_bytes(a->json, from_pb(row->value));
+    else if (row != NULL)
+        set_row(row, /* keys_only */ false, a->json);
     else if (a->error.code == ERR_OK)
         err_set(&a->error, ERR_NOT_FOUND, "there is no such key");
 }
@@ -140,26 +169,40 @@ static void answer_get(struct answer *a)
 /* The responses of the other scans have the first fields of a TxnReadResponse. */
 static void answer_scan(struct answer *a)
 {
-    const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
+    const PbTxnReadResponse *r = decode_read(a);
     if (r == NULL)
         return;
-    struct value *rows = value_set(a->json, "rows");
-    value_put_list(rows);
-    for (size_t i = 0; i < r->n_rows; i++) {
-        struct value *row = value_add(rows);
-        value_put_map(row);
-        set_bytes(row, "key", r->rows[i]->key);
-        set_row(a->request, r->rows[i], row);
-    }
-    value_set_bool(a->json, "more", r->more);
+    set_page(r, a->request->keys_only, a->json);
     if (r->more)
         must(hex_encode(from_pb(r->next_key), set_string(a->json, "cursor")));
     set_u64(a->json, "read_stamp", r->read_stamp);
 }
 
+static void set_reads(struct answer *a)
+{
+    struct value *reads = value_set(a->json, "reads");
+    struct pb_field f;
+    value_put_list(reads);
+    for (struct bytes in = buf_bytes(&a->request->results); pb_next(&in, &f);) {
+        const PbTxnReadResponse *r = PB_DECODE(TxnReadResponse, f.bytes, &a->arena, &a->error);
+        struct value *read = value_add(reads); /* null for an absent key */
+        if (r == NULL || (f.number == HTTP_RESULT_KEY && r->n_rows == 0))
+            continue;
+        value_put_map(read);
+        if (f.number == HTTP_RESULT_KEY)
+            set_row(r->rows[0], /* keys_only */ false, read);
+        else
+            set_page(r, f.number == HTTP_RESULT_KEYS, read);
+    }
+}
+
 static void answer_write(struct answer *a)
 {
     enum net_method method = a->request->method;
+    if (a->request->results.len > 0)
+        set_reads(a);
+    if (a->request->deletes_ranges)
+        value_set_u64(a->json, "deleted", a->request->deleted);
     if (method == NET_TXN) {
         const PbTxnResponse *r = DECODE(TxnResponse, a);
         set_u64(a->json, "version", r != NULL ? r->version : 0);
@@ -171,15 +214,16 @@ static void answer_write(struct answer *a)
     }
 }
 
-static void set_event(const PbWatchEvent *event, struct value *map)
+static void set_event(const PbWatchEvent *event, bool keys_only, struct value *map)
 {
     value_put_map(map);
     value_set_text(map, "kind",
                    event->kind == WATCH_EVENT_PUT      ? "put"
                    : event->kind == WATCH_EVENT_EXPIRE ? "expire"
                                                        : "delete");
-    set_bytes(map, "key", event->key);
-    if (event->kind == WATCH_EVENT_PUT)
+    if (event->key.len > 0)
+        set_bytes(map, "key", event->key);
+    if (event->kind == WATCH_EVENT_PUT && !keys_only)
         set_bytes(map, "value", event->value);
     if (event->has_previous)
         set_bytes(map, "previous", event->previous);
@@ -195,9 +239,33 @@ static void answer_watch(struct answer *a)
     struct value *events = value_set(a->json, "events");
     value_put_list(events);
     for (size_t i = 0; i < r->n_events; i++)
-        set_event(r->events[i], value_add(events));
+        set_event(r->events[i], /* keys_only */ false, value_add(events));
     set_u64(a->json, "mark", r->mark);
     value_set_bool(a->json, "catch_up", r->catch_up);
+}
+
+static void answer_snapshot(struct answer *a)
+{
+    const PbSnapshotResponse *r = DECODE(SnapshotResponse, a);
+    if (r == NULL)
+        return;
+    set_u64(a->json, "snapshot", r->stamp);
+    value_set_u64(a->json, "history_s", r->history_s);
+}
+
+static void answer_history(struct answer *a)
+{
+    const PbHistoryResponse *r = DECODE(HistoryResponse, a);
+    if (r == NULL)
+        return;
+    struct value *changes = value_set(a->json, "changes");
+    value_put_list(changes);
+    for (size_t i = 0; i < r->n_changes; i++)
+        set_event(r->changes[i], a->request->keys_only, value_add(changes));
+    value_set_bool(a->json, "more", r->cursor.len > 0);
+    if (r->cursor.len > 0)
+        must(hex_encode(from_pb(r->cursor), set_string(a->json, "cursor")));
+    set_u64(a->json, "since", r->since);
 }
 
 /* Sets the field `name` to the results of a call; with `is_one` to the first. */
@@ -263,6 +331,10 @@ unsigned http_data_answer(const struct http_data *d, struct bytes response, stru
         answer_scan(&a);
     else if (d->op == DATA_WATCH)
         answer_watch(&a);
+    else if (d->op == DATA_SNAPSHOT)
+        answer_snapshot(&a);
+    else if (d->op == DATA_HISTORY)
+        answer_history(&a);
     else if (d->op == DATA_CALL)
         set_results(&a, "results", /* is_one */ false);
     else

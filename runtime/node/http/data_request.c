@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/hex.h"
 #include "base/keys.h"
+#include "base/pb.h"
 #include "base/txn_wire.h"
 #include "base/units.h"
 #include "base/utf8.h"
@@ -15,20 +16,26 @@
 #include "proto/txnpb.h"
 
 enum { ROWS_DEFAULT = 100, WAIT_MS_DEFAULT = 30000, WAIT_MS_MAX = 60000, FIELDS_MAX = 16 };
-enum { CALL_KEYS_MAX = 1000 }; /* of one object, because parsing it takes quadratic time */
+enum { READS_MAX = 10000, READ_ROWS_MAX = 100000 };
+enum { DELETED_PAGE_ROWS = 500 }; /* the longest keys fit into a batch */
+enum { CALL_KEYS_MAX = 1000 };    /* of one object, because parsing it takes quadratic time */
 
 const struct http_data_route *http_data_route(enum http_data_op op)
 {
     static const struct http_data_route routes[DATA_OPS] = {
-        [DATA_GET] = { "GET", HTTP_DATA_KEY_PATH, "namespace, cas, raw" },
-        [DATA_PUT] = { "PUT", HTTP_DATA_KEY_PATH, "namespace, expect, ttl, lease, lease_version" },
+        [DATA_GET] = { "GET", HTTP_DATA_KEY_PATH, "namespace, cas, raw, snapshot" },
+        [DATA_PUT] = { "PUT", HTTP_DATA_KEY_PATH,
+                       "namespace, expect, ttl, lease, lease_version, keep" },
         [DATA_DELETE] = { "DELETE", HTTP_DATA_KEY_PATH, "namespace, cas, expect" },
         [DATA_SCAN] = { "GET", "/v1/keys",
-                        "namespace, prefix, from, to, limit, reverse, keys_only, cas, cursor" },
+                        "namespace, prefix, from, to, limit, reverse, keys_only, cas, cursor, snapshot" },
         [DATA_TXN] = { "POST", "/v1/txn", "namespace" },
         [DATA_WATCH] = { "GET", "/v1/watch",
                          "namespace, key, prefix, from, to, mark, wait, previous, every_change" },
         [DATA_CALL] = { "POST", HTTP_DATA_CALL_PATH, "namespace, home, wait" },
+        [DATA_DELETE_RANGE] = { "DELETE", "/v1/keys", "namespace, prefix, from, to, cas" },
+        [DATA_SNAPSHOT] = { "GET", "/v1/snapshot", "namespace, at, ago" },
+        [DATA_HISTORY] = { "GET", HTTP_DATA_HISTORY_PATH, "namespace, limit, keys_only, cursor" },
     };
     return &routes[op];
 }
@@ -37,14 +44,12 @@ enum http_data_op http_data_find(const char *method, const char *path,
                                  char allowed[HTTP_DATA_ALLOWED_MAX])
 {
     enum http_data_op found = DATA_OPS;
-    if (bytes_starts_with(BYTES(path), BYTES(HTTP_DATA_KEY_PATH)))
-        path = HTTP_DATA_KEY_PATH;
-    if (bytes_starts_with(BYTES(path), BYTES(HTTP_DATA_CALL_PATH)))
-        path = HTTP_DATA_CALL_PATH;
     allowed[0] = '\0';
     for (enum http_data_op op = 0; op < DATA_OPS; op++) {
         const struct http_data_route *route = http_data_route(op);
-        if (strcmp(path, route->path) != 0)
+        size_t route_len = strlen(route->path);
+        if (strncmp(path, route->path, route_len) != 0 ||
+            (route->path[route_len - 1] != '/' && path[route_len] != '\0'))
             continue;
         size_t len = strlen(allowed);
         snprintf(allowed + len, HTTP_DATA_ALLOWED_MAX - len, "%s%s", len > 0 ? ", " : "",
@@ -114,7 +119,10 @@ static struct bytes read_bytes(const struct fields *f, const char *name)
 
 static bool read_flag(const struct fields *f, const char *name)
 {
-    struct bytes text = value_get_bytes(f->map, name, BYTES("false"));
+    const struct value *flag = value_get(f->map, name);
+    if (flag == NULL || flag->kind == VALUE_BOOL)
+        return flag != NULL && flag->boolean;
+    struct bytes text = value_get_bytes(f->map, name, BYTES("?"));
     bool is_set = text.len == 0 || is_listed(text, "true, 1");
     if (!is_set && !is_listed(text, "false, 0"))
         FAIL(f, "\"%s\" must be true or false", name);
@@ -185,6 +193,47 @@ static struct range read_range(const struct fields *f)
     return (struct range){ start, end.len > 0 ? from_pb(pb_copy(f->arena, end)) : end };
 }
 
+static uint64_t read_stamp(const struct fields *f, const char *name)
+{
+    uint64_t stamp = read_u64(f, name);
+    if (has(f, name) && stamp == 0)
+        FAIL(f, "\"%s\" must be a stamp that this cluster has returned", name);
+    return stamp;
+}
+
+static PbTxnReadRequest *read_of_range(const struct http_data *d, const struct fields *f,
+                                       struct range range)
+{
+    PbTxnReadRequest *q =
+        PB_NEW(f->arena, TxnReadRequest, .namespace_id = d->ns, .key = to_pb(range.start),
+               .end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_UNBOUNDED, .unbounded = true);
+    if (range.end.len > 0) {
+        q->end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY;
+        q->end_key = to_pb(range.end);
+    }
+    return q;
+}
+
+static void add_read(struct http_data *d, uint32_t purpose, const PbTxnReadRequest *q)
+{
+    pb_append_head(&d->reads, purpose, protobuf_c_message_get_packed_size(&q->base));
+    PB_ENCODE(&d->reads, q);
+}
+
+static void add_range_to_delete(struct http_data *d, const struct fields *f)
+{
+    struct range range = read_range(f);
+    PbTxnReadRequest *q = read_of_range(d, f, range);
+    if (range.start.len == 0 && range.end.len == 0) /* often an unset variable */
+        FAIL(
+            f,
+            "give a \"prefix\", \"from\" or \"to\" that is not empty; all keys are those from the byte 0 on");
+    q->limit = DELETED_PAGE_ROWS;
+    q->keys_only = true;
+    add_read(d, HTTP_READ_TO_DELETE, q);
+    d->deletes_ranges = true;
+}
+
 /* ---- Transactions ---- */
 
 static void read_expiry(const struct fields *f, PbTxnWrite *w)
@@ -193,6 +242,7 @@ static void read_expiry(const struct fields *f, PbTxnWrite *w)
         w->expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS;
         w->ttl_ms = read_ms(f, "ttl");
     }
+    w->keep_expiry = read_flag(f, "keep");
     w->lease_key = to_pb(read_bytes(f, "lease"));
     w->lease_version = read_u64(f, "lease_version");
     if ((has(f, "lease") || has(f, "lease_version")) &&
@@ -200,31 +250,68 @@ static void read_expiry(const struct fields *f, PbTxnWrite *w)
         FAIL(f, "give both \"lease\", the key of the lease, and \"lease_version\", its version");
 }
 
-static PbTxnWrite *read_write(const struct fields *f)
+static void read_write(struct http_data *d, const struct fields *f, PbTxnRequest *q)
 {
-    static const struct {
+    static const struct write_kind {
+        enum txn_write_kind kind; /* 0: a range */
         const char *name, *required, *allowed;
-    } kinds[] = { [TXN_WRITE_PUT] = { "put", "value", "put, value, ttl, lease, lease_version" },
-                  [TXN_WRITE_DELETE] = { "delete", "delete", "delete" },
-                  [TXN_WRITE_ADD] = { "add", "add", "add, by, ttl" },
-                  [TXN_WRITE_TOUCH] = { "touch", "ttl", "touch, ttl" } };
-    PbTxnWrite *w = PB_NEW(f->arena, TxnWrite, .kind = TXN_WRITE_PUT);
-    while (w->kind < TXN_WRITE_TOUCH && !has(f, kinds[w->kind].name))
-        w->kind++;
-    if (!has(f, kinds[w->kind].name))
-        FAIL(f, "a write has its key in \"put\", \"delete\", \"add\" or \"touch\"");
-    allow_only(f, kinds[w->kind].allowed);
-    require(f, kinds[w->kind].required);
-    w->key = to_pb(read_bytes(f, kinds[w->kind].name));
+    } kinds[] = { { TXN_WRITE_PUT, "put", "value", "put, value, ttl, lease, lease_version, keep" },
+                  { TXN_WRITE_DELETE, "delete", "delete", "delete" },
+                  { TXN_WRITE_ADD, "add", "add", "add, by, ttl, lease, lease_version, keep" },
+                  { TXN_WRITE_TOUCH, "touch", "ttl", "touch, ttl" },
+                  { TXN_WRITE_EXPIRE, "expire", "expire", "expire, ttl, lease, lease_version" },
+                  { 0, "delete_range", "delete_range", "delete_range" } };
+    const struct write_kind *k = kinds;
+    while (k->kind != 0 && !has(f, k->name))
+        k++;
+    if (!has(f, k->name))
+        FAIL(f,
+             "a write has \"put\", \"delete\", \"delete_range\", \"add\", \"touch\" or \"expire\"");
+    allow_only(f, k->allowed);
+    require(f, k->required);
+    if (f->e->code != ERR_OK)
+        return;
+    if (k->kind == 0) {
+        const struct fields range = { value_get(f->map, k->name), f->arena, f->e };
+        allow_only(&range, "prefix, from, to");
+        add_range_to_delete(d, &range);
+        return;
+    }
+    PbTxnWrite *w =
+        PB_NEW(f->arena, TxnWrite, .kind = k->kind, .key = to_pb(read_bytes(f, k->name)));
     w->value = to_pb(read_bytes(f, "value"));
     w->delta = w->kind == TXN_WRITE_ADD ? read_delta(f) : 0;
     read_expiry(f, w);
-    return w;
+    d->has_add |= w->kind == TXN_WRITE_ADD;
+    PB_ADD(f->arena, q, writes, w);
 }
 
-static PbTxnCheck *read_check(const struct fields *f)
+static void read_read(struct http_data *d, const struct fields *f, PbTxnRequest *txn)
+{
+    const struct value *limit = value_get(f->map, "limit");
+    (void)txn;
+    if (has(f, "key")) {
+        allow_only(f, "key");
+        add_read(d, HTTP_READ_TO_SHOW,
+                 PB(TxnReadRequest, .namespace_id = d->ns, .key = to_pb(read_bytes(f, "key"))));
+        return;
+    }
+    allow_only(f, "key, prefix, from, to, limit, reverse, keys_only");
+    double rows = limit == NULL ? ROWS_DEFAULT : limit->kind == VALUE_NUMBER ? limit->number : 0;
+    PbTxnReadRequest *q = read_of_range(d, f, read_range(f));
+    q->limit = rows >= 1 && rows <= READ_ROWS_MAX ? (uint32_t)rows : 0;
+    if (q->limit == 0 || q->limit != rows)
+        FAIL(f, "\"limit\" must be a whole number from 1 to %d", READ_ROWS_MAX);
+    q->reverse = read_flag(f, "reverse");
+    q->keys_only = read_flag(f, "keys_only");
+    add_read(d, HTTP_READ_TO_SHOW, q);
+}
+
+static void read_check(struct http_data *d, const struct fields *f, PbTxnRequest *q)
 {
     PbTxnCheck *c = PB_NEW(f->arena, TxnCheck, .key = to_pb(read_bytes(f, "key")));
+    PB_ADD(f->arena, q, checks, c);
+    d->check_count++;
     const struct value *exists = value_get(f->map, "exists");
     c->read_stamp = read_u64(f, "unchanged_since");
     if (has(f, "unchanged_since") && !has(f, "key")) {
@@ -233,7 +320,7 @@ static PbTxnCheck *read_check(const struct fields *f)
         c->kind = TXN_CHECK_RANGE;
         c->key = to_pb(range.start);
         c->end_key = to_pb(range.end);
-        return c;
+        return;
     }
     allow_only(f, "key, version, value, exists, unchanged_since");
     if (!has(f, "key") || f->map->count != 2)
@@ -249,15 +336,15 @@ static PbTxnCheck *read_check(const struct fields *f)
               : has(f, "unchanged_since")               ? TXN_CHECK_UNCHANGED
               : value_get_bool(f->map, "exists", false) ? TXN_CHECK_EXISTS
                                                         : TXN_CHECK_ABSENT;
-    return c;
 }
 
-static void read_list(const struct fields *f, bool is_writes, PbTxnRequest *q)
+static void read_list(struct http_data *d, const struct fields *f, const char *name, int max,
+                      void (*read_item)(struct http_data *d, const struct fields *item,
+                                        PbTxnRequest *q),
+                      PbTxnRequest *q)
 {
-    const char *name = is_writes ? "writes" : "checks";
     const struct value *list = value_get(f->map, name);
-    int max = is_writes ? TXN_WRITES_MAX : TXN_CHECKS_MAX;
-    if (list == NULL)
+    if (list == NULL || f->e->code != ERR_OK)
         return;
     if (list->kind != VALUE_LIST)
         FAIL(f, "\"%s\" must be an array", name);
@@ -265,10 +352,7 @@ static void read_list(const struct fields *f, bool is_writes, PbTxnRequest *q)
         err_set(f->e, ERR_TOO_LARGE, "a transaction has at most %d %s", max, name);
     for (size_t i = 0; f->e->code == ERR_OK && i < list->count; i++) {
         const struct fields item = { &list->items[i], f->arena, f->e };
-        if (is_writes)
-            PB_ADD(f->arena, q, writes, read_write(&item));
-        else
-            PB_ADD(f->arena, q, checks, read_check(&item));
+        read_item(d, &item, q);
         if (f->e->code != ERR_OK)
             err_wrap(f->e, f->e->code, "%s[%zu]", name, i);
     }
@@ -283,11 +367,11 @@ static void make_txn(struct http_data *d, const struct fields *url, struct bytes
         return;
     const struct fields f = { json, url->arena, url->e };
     PbTxnRequest *q = PB(TxnRequest, .namespace_id = d->ns);
-    allow_only(&f, "checks, writes");
-    read_list(&f, /* is_writes */ false, q);
-    read_list(&f, /* is_writes */ true, q);
-    for (size_t i = 0; i < q->n_writes; i++)
-        d->has_add |= q->writes[i]->kind == TXN_WRITE_ADD;
+    allow_only(&f, "checks, reads, writes");
+    read_list(d, &f, "checks", TXN_CHECKS_MAX, read_check, q);
+    read_list(d, &f, "reads", READS_MAX, read_read, q);
+    read_list(d, &f, "writes", TXN_WRITES_MAX, read_write, q);
+    d->read_method = NET_TXN_READ;
     d->method = NET_TXN;
     PB_ENCODE(out, q);
     value_free(json);
@@ -299,8 +383,10 @@ static void make_get(struct http_data *d, const struct fields *f, struct bytes k
 {
     bool cas = read_flag(f, "cas");
     d->raw = read_flag(f, "raw");
-    d->method = d->is_txn_mode ? NET_TXN_READ : cas ? NET_CAS_GET : NET_RAW_GET;
-    PB_ENCODE(out, PB(KeyRequest, .namespace_id = d->ns, .key = to_pb(key)));
+    d->snapshot = read_stamp(f, "snapshot");
+    d->method = d->is_txn_mode || d->snapshot != 0 ? NET_TXN_READ : cas ? NET_CAS_GET : NET_RAW_GET;
+    PB_ENCODE(
+        out, PB(TxnReadRequest, .namespace_id = d->ns, .key = to_pb(key), .snapshot = d->snapshot));
 }
 
 static void make_write(struct http_data *d, const struct fields *f, struct bytes key,
@@ -355,17 +441,45 @@ static void make_scan(struct http_data *d, const struct fields *f, struct buf *o
     struct range range = read_range(f);
     continue_at_cursor(f, reverse, &range);
     d->keys_only = read_flag(f, "keys_only");
-    d->method = d->is_txn_mode ? NET_TXN_READ : methods[cas][reverse];
-    PbTxnReadRequest *q =
-        PB(TxnReadRequest, .namespace_id = d->ns, .key = to_pb(range.start),
-           .limit = limit <= UINT32_MAX ? (uint32_t)limit : 0, .keys_only = d->keys_only,
-           .reverse = reverse && d->is_txn_mode,
-           .end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_UNBOUNDED, .unbounded = true);
-    if (range.end.len > 0) {
-        q->end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY;
-        q->end_key = to_pb(range.end);
-    }
+    d->snapshot = read_stamp(f, "snapshot");
+    d->method = d->is_txn_mode || d->snapshot != 0 ? NET_TXN_READ : methods[cas][reverse];
+    PbTxnReadRequest *q = read_of_range(d, f, range);
+    q->limit = limit <= UINT32_MAX ? (uint32_t)limit : 0;
+    q->keys_only = d->keys_only;
+    q->reverse = reverse && d->is_txn_mode;
+    q->snapshot = d->snapshot;
     PB_ENCODE(out, q);
+}
+
+static void make_delete_range(struct http_data *d, const struct fields *f)
+{
+    d->read_method = read_flag(f, "cas") ? NET_CAS_SCAN : NET_RAW_SCAN;
+    d->method = NET_BATCH;
+    add_range_to_delete(d, f);
+}
+
+static void make_snapshot(struct http_data *d, const struct fields *f, struct buf *out)
+{
+    if (has(f, "at") && has(f, "ago"))
+        FAIL(f, "\"at\" and \"ago\" exclude each other");
+    d->method = NET_SNAPSHOT;
+    PB_ENCODE(out, PB(SnapshotRequest, .namespace_id = d->ns, .at = read_stamp(f, "at"),
+                      .ago_ms = has(f, "ago") ? read_ms(f, "ago") : 0));
+}
+
+static void make_history(struct http_data *d, const struct fields *f, struct bytes key,
+                         struct buf *out)
+{
+    uint64_t limit = has(f, "limit") ? read_u64(f, "limit") : ROWS_DEFAULT;
+    struct buf cursor = { 0 };
+    if (hex_decode(read_bytes(f, "cursor"), &cursor) != ERR_OK)
+        FAIL(f, "\"cursor\" must come from a page of the same history");
+    d->keys_only = read_flag(f, "keys_only");
+    d->method = NET_HISTORY;
+    PB_ENCODE(out, PB(HistoryRequest, .namespace_id = d->ns, .key = to_pb(key),
+                      .limit = limit <= UINT32_MAX ? (uint32_t)limit : 0, .keys_only = d->keys_only,
+                      .cursor = to_pb(buf_bytes(&cursor))));
+    buf_free(&cursor);
 }
 
 static uint32_t read_wait(const struct fields *f, uint32_t default_ms)
@@ -424,7 +538,7 @@ err_t http_data_make_request(struct http_data *d, struct bytes key, const struct
     const struct fields f = { arguments, &arena, e };
     *e = (struct err){ 0 };
     allow_only(&f, http_data_route(d->op)->arguments);
-    if (d->op == DATA_DELETE && body.len > 0)
+    if ((d->op == DATA_DELETE || d->op == DATA_DELETE_RANGE) && body.len > 0)
         FAIL(&f, "a DELETE has no body: put its arguments into the URL");
     if (d->op == DATA_GET)
         make_get(d, &f, key, out);
@@ -436,6 +550,12 @@ err_t http_data_make_request(struct http_data *d, struct bytes key, const struct
         make_watch(d, &f, out);
     else if (d->op == DATA_CALL)
         make_call(d, &f, key, body, out);
+    else if (d->op == DATA_DELETE_RANGE)
+        make_delete_range(d, &f);
+    else if (d->op == DATA_SNAPSHOT)
+        make_snapshot(d, &f, out);
+    else if (d->op == DATA_HISTORY)
+        make_history(d, &f, key, out);
     else
         make_write(d, &f, key, body, out);
     arena_free(&arena);

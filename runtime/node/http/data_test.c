@@ -49,9 +49,11 @@ TEST(openapi_has_exactly_the_routes_and_their_arguments)
     CHECK_EQ(operations, DATA_OPS);
     for (enum http_data_op op = 0; op < DATA_OPS; op++) {
         const struct http_data_route *route = http_data_route(op);
-        const char *path = strcmp(route->path, HTTP_DATA_KEY_PATH) == 0 ? HTTP_DATA_KEY_PATH "{key}"
-                           : op == DATA_CALL ? HTTP_DATA_CALL_PATH "{procedure}"
-                                             : route->path;
+        char path[40];
+        snprintf(path, sizeof path, "%s%s", route->path,
+                 op == DATA_CALL                        ? "{procedure}"
+                 : strrchr(route->path, '/')[1] == '\0' ? "{key}"
+                                                        : "");
         char method[8] = "";
         for (size_t i = 0; route->method[i] != '\0'; i++)
             method[i] = (char)(route->method[i] - 'A' + 'a');
@@ -78,6 +80,12 @@ TEST(malformed_transactions_name_the_mistake)
         { "{\"writes\":[{\"touch\":\"k\",\"ttl\":10}]}", "with a unit" },
         { "{\"writes\":[{\"add\":\"k\",\"by\":1.5}]}", "64-bit integer" },
         { "{\"writes\":[{\"add\":\"k\",\"by\":\"9223372036854775808\"}]}", "64-bit integer" },
+        { "{\"writes\":[{\"add\":\"k\",\"keep\":1}]}", "true or false" },
+        { "{\"writes\":[{\"expire\":\"k\",\"keep\":true}]}", "\"keep\" is not allowed" },
+        { "{\"writes\":[{\"delete_range\":{\"prefix\":\"\"}}]}", "not empty" },
+        { "{\"writes\":[{\"delete_range\":\"a\"}]}", "expected an object" },
+        { "{\"reads\":[{\"key\":\"k\",\"limit\":1}]}", "reads[0]: \"limit\" is not allowed" },
+        { "{\"reads\":[{\"prefix\":\"k\",\"limit\":0}]}", "from 1 to" },
     };
     const struct value none = { .kind = VALUE_MAP };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
@@ -88,6 +96,7 @@ TEST(malformed_transactions_name_the_mistake)
                  ERR_INVALID_ARGUMENT);
         CHECK(strstr(e.msg, cases[i][1]) != NULL);
         buf_free(&out);
+        http_data_free(&d);
     }
 }
 

@@ -115,13 +115,18 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
     return answer(call->connection, call->refusal.code, plain_text, BYTES(text));
 }
 
+static size_t body_max(const struct http_call *call)
+{
+    return call->data.op == DATA_TXN ? TXN_BODY_MAX : BODY_MAX;
+}
+
 /* Sends 413, and ends this direction of the connection. It writes to the socket itself, because libmicrohttpd takes no
  * response in the middle of a body, and closes the connection at once after an earlier one. */
 static void refuse_body(struct http_call *call)
 {
     struct buf json = { 0 }, response = { 0 };
-    (void)http_assertions_error(ERR_TOO_LARGE, "TOO_LARGE", "a request can have at most 2 MiB",
-                                &json);
+    (void)http_assertions_error(ERR_TOO_LARGE, "TOO_LARGE",
+                                "a request can have at most 2 MiB, and a transaction 4 MiB", &json);
     must_printf(&response,
                 "HTTP/1.1 413 Content Too Large\r\nConnection: close\r\nCache-Control: no-store\r\n"
                 "Content-Type: application/json\r\nContent-Length: %zu\r\n\r\n",
@@ -325,7 +330,7 @@ static enum MHD_Result begin_call(struct MHD_Connection *c, const struct http_he
     *call = http_call_new(c, head);
     if (*call == NULL)
         return MHD_NO;
-    if (length == NULL || strtoull(length, NULL, 10) <= BODY_MAX)
+    if (length == NULL || strtoull(length, NULL, 10) <= body_max(*call))
         return MHD_YES;
     refuse_body(*call);
     return http_header(c, "Expect") != NULL ? MHD_NO
@@ -347,7 +352,7 @@ static enum MHD_Result begin_data(struct node_http *h, struct MHD_Connection *c,
     if (allowed[0] == '\0')
         return refuse(
             c, MHD_HTTP_NOT_FOUND, "NOT_FOUND",
-            "the paths are /v1/keys/KEY, /v1/keys, /v1/txn, /v1/watch and /v1/call/PROCEDURE");
+            "the paths are /v1/keys/KEY, /v1/keys, /v1/txn, /v1/watch, /v1/call/PROCEDURE, /v1/snapshot and /v1/history/KEY");
     if (head.op == DATA_OPS)
         return refuse_method(c, &head, allowed);
     if (http_data_writes(head.op) && has_restricting_header(c))
@@ -367,6 +372,23 @@ static struct bytes key_of(const struct http_call *call)
     return at <= whole->len ? bytes_from(whole->data + at, whole->len - at) : BYTES("");
 }
 
+static err_t read_idempotency_key(struct http_call *call, struct err *e)
+{
+    enum { KEY_MAX = 255 };
+    const char *key = http_header(call->connection, "Idempotency-Key");
+    if (key == NULL || !http_data_writes(call->data.op))
+        return ERR_OK;
+    if (key[0] == '\0' || strlen(key) > KEY_MAX)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "an Idempotency-Key has 1 to %d bytes: use a random UUID", KEY_MAX);
+    if (call->data.op == DATA_DELETE_RANGE)
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "a DELETE of a range is many writes, so it takes no Idempotency-Key: use \"delete_range\" in a transaction");
+    http_call_set_idempotency_key(call, key);
+    return ERR_OK;
+}
+
 static enum MHD_Result handle_data(struct http_call *call)
 {
     struct err e;
@@ -374,6 +396,8 @@ static enum MHD_Result handle_data(struct http_call *call)
                                       buf_bytes(&call->body), &call->message, &e);
     buf_free(&call->body);
     value_put_map(call->arguments);
+    if (rc == ERR_OK)
+        rc = read_idempotency_key(call, &e);
     if (rc != ERR_OK)
         return refuse(call->connection, http_data_status(rc), err_name(rc), e.msg);
     return http_call_ask(call) ? MHD_YES : answer_refusal(call);
@@ -383,10 +407,11 @@ static enum MHD_Result handle_data(struct http_call *call)
 static enum MHD_Result answer_data(struct http_call *call)
 {
     struct web_response r = { 0 };
-    r.code = http_data_answer(&call->data, buf_bytes(&call->reply), &r.json);
+    r.code = http_data_answer(&call->data, buf_bytes(&call->steps.response), &r.json);
     r.type =
         call->data.raw && r.code == MHD_HTTP_OK ? "application/octet-stream" : "application/json";
-    buf_free(&call->reply);
+    http_steps_free(&call->steps);
+    http_data_free(&call->data);
     enum MHD_Result ok = answer_page(call->connection, &r);
     http_call_set_reserved(call, r.json.len);
     buf_free(&r.json);
@@ -475,7 +500,7 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
         http_conn_mark_used(http_conn_of(c));
     if (call == NULL)
         return begin_request(h, c, url, method, state);
-    if (!call->too_long && call->received + *size > BODY_MAX)
+    if (!call->too_long && call->received + *size > body_max(call))
         refuse_body(call);
     if (call->too_long) {
         bool goes_on = *size > 0 && call->received + *size <= DISCARDED_MAX;

@@ -14,6 +14,7 @@
 #include "access.h"
 #include "assertions.h"
 #include "data.h"
+#include "steps.h"
 #include "tunnel.h"
 #include "net/trace.h"
 
@@ -23,7 +24,7 @@ enum { TIMEOUT_S = 10 };
 /* Limits of a request's body, in bytes. A longer one than BODY_MAX gets 413 as soon as that is known. The server then
  * discards it up to DISCARDED_MAX before it closes the connection, because many clients read no response until they
  * have sent everything. */
-enum { BODY_MAX = 2 << 20, DISCARDED_MAX = 8 << 20 };
+enum { BODY_MAX = 2 << 20, TXN_BODY_MAX = VALUE_TEXT_MAX, DISCARDED_MAX = 8 << 20 };
 
 struct http_conns { /* conn.c has the picture */
     unsigned places_max, open_max, idle_s;
@@ -56,6 +57,7 @@ struct node_http {
     struct {                      /* used only by the loop */
         unsigned running;         /* requests for /v1 that have a turn */
         struct list turns;        /* calls that wait for one, the oldest first */
+        struct http_numbers numbers;
         struct env_timer drain_timer;
         void (*drain_again)(struct node *n);
     } loop;
@@ -166,6 +168,7 @@ struct http_call {
     enum http_endpoint endpoint;
     struct http_request request;
     struct http_data data;
+    struct http_steps steps;               /* `data` is set there once they have begun */
     struct buf path, body, message, reply; /* `message` is for the loop, `reply` from it */
     size_t body_bytes;                     /* its part of http->body_bytes */
     struct value *arguments;
@@ -181,7 +184,7 @@ struct http_call {
     unsigned retries;
     struct list turn; /* in http->loop.turns */
     bool has_turn;
-    bool has_place; /* `message` has the place of a waiter */
+    uint64_t retries_until; /* env_now() */
     struct http_caller caller;
     struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */
 };
@@ -196,6 +199,8 @@ void http_call_end(struct http_call *call);
  * whole body. */
 void http_call_add_to_body(struct http_call *call, struct bytes part);
 
+/* Makes the call exactly-once. */
+void http_call_set_idempotency_key(struct http_call *call, const char *key);
 /* Sets call->refusal if the request needs a place for its connection, and there is none. */
 void http_call_take_place(struct http_call *call);
 

@@ -1,0 +1,558 @@
+#include "steps.h"
+
+#include "base/digest.h"
+#include "base/must.h"
+#include "base/pb.h"
+#include "base/txn_wire.h"
+#include "decode/message.h"
+#include "fields/kvrpc.h"
+#include "fields/txnpb.h"
+#include "net/status.h"
+#include "proto/txnpb.h"
+
+enum {
+    /* A watch waits in steps of this length, because libmicrohttpd does not report that a suspended client has left. */
+    WAIT_STEP_MS = 2000,
+    DELETE_RANGE_MS_MAX = 30000,
+    READ_BYTES_MAX = 4 << 20, /* of one transaction */
+    RECORD_TTL_MS = 24 * 3600 * 1000,
+    CLIENT_IDS = 16, /* of a node; a region remembers the last 256 results of each */
+};
+
+/* The fields of a record. They are stored: never reuse a number. */
+enum { FINGERPRINT = 1, CLIENT, SEQ, IS_SHARED, EXTRA, RESULTS, DELETED, RESPONSE };
+
+/* Returns the last field with this number; {0}: there is none. */
+static struct pb_field field_of(struct bytes message, uint32_t number)
+{
+    struct pb_field f, found = { 0 };
+    while (pb_next(&message, &f))
+        if (f.number == number)
+            found = f;
+    return found;
+}
+
+static void set_buf(struct buf *to, struct bytes bytes)
+{
+    buf_clear(to);
+    must_append(to, bytes);
+}
+
+static bool has_key(const struct http_steps *s)
+{
+    return s->record_key.len > 0;
+}
+
+static uint64_t wait_left_ms(const struct http_steps *s, const struct http_moment *now)
+{
+    return now->is_awaited && now->elapsed_ms < s->data->wait_ms
+               ? s->data->wait_ms - now->elapsed_ms
+               : 0;
+}
+
+/* ---- Ending ---- */
+
+/* Ends a request that has had no effect, and frees its idempotency key. */
+static enum http_step give_up(struct http_steps *s)
+{
+    if (s->record.version == 0)
+        return HTTP_STEP_DONE;
+    s->state = STEP_RECORD;
+    s->record.is_void = true;
+    return HTTP_STEP_NEXT;
+}
+
+static void set_error(struct http_steps *s, err_t rc, const char *message)
+{
+    buf_clear(&s->response);
+    must(net_status_append(&s->response, rc, message, /* backoff_ms */ 0));
+}
+
+/* Sets an error whose message ends with that of `cause`. */
+static void wrap_error(struct http_steps *s, err_t rc, const char *what, struct bytes cause)
+{
+    const struct net_status status = net_status_of(cause);
+    char *message = must_format("%s (%s%s%.*s)", what, err_name(status.code),
+                                status.message.len > 0 ? ": " : "", (int)status.message.len,
+                                status.message.len > 0 ? (const char *)status.message.data : "");
+    set_error(s, rc, message);
+    free(message);
+}
+
+/* ---- Beginning an attempt ---- */
+
+static void take_number(struct http_steps *s, const struct http_moment *now)
+{
+    struct http_numbers *n = now->numbers;
+    n->last = now->stamp > n->last ? now->stamp : n->last + 1;
+    s->record.client = (n->random | CLIENT_IDS) ^ (n->count++ % CLIENT_IDS);
+    s->record.seq = n->last;
+    s->record.is_shared = s->is_in_doubt = false;
+}
+
+static bool has_home(const struct http_steps *s)
+{
+    return s->extra.len > 0 || field_of(s->request, PB_CALL_REQUEST_KEY).bytes.len > 0;
+}
+
+/* Call it when `extra` is complete. */
+static void prepare_send(struct http_steps *s, const struct http_moment *now)
+{
+    s->state = !has_key(s)                                ? STEP_SEND
+               : s->data->op == DATA_CALL && !has_home(s) ? STEP_FIND_HOME
+                                                          : STEP_CLAIM;
+    if (has_key(s))
+        take_number(s, now);
+}
+
+static void begin_attempt(struct http_steps *s, const struct http_moment *now)
+{
+    buf_clear(&s->extra);
+    buf_clear(&s->data->results);
+    s->read.left = buf_bytes(&s->data->reads);
+    s->state = STEP_READ;
+    s->is_in_doubt = false;
+    if (s->read.left.len == 0)
+        prepare_send(s, now);
+    if (s->data->op != DATA_TXN || !s->data->deletes_ranges)
+        return;
+    s->data->deleted = 0;
+    map_free(&s->read.written);
+    map_init(&s->read.written, now->numbers->random);
+    arena_free(&s->read.arena);
+    struct pb_field f;
+    for (struct bytes in = s->request; pb_next(&in, &f);)
+        if (f.number == PB_TXN_REQUEST_WRITES)
+            must(map_put(&s->read.written, field_of(f.bytes, PB_TXN_WRITE_KEY).bytes, s, NULL));
+}
+
+void http_steps_begin(struct http_steps *s, const struct http_moment *now)
+{
+    s->state = STEP_LOOK;
+    if (!has_key(s))
+        begin_attempt(s, now);
+}
+
+/* ---- READ ---- */
+
+/* Returns the request for the next page of the current read. */
+static PbTxnReadRequest *next_page(const struct http_steps *s, struct arena *arena, bool *deletes)
+{
+    struct bytes left = s->read.left;
+    struct pb_field f = { 0 };
+    (void)!pb_next(&left, &f);
+    PbTxnReadRequest *q = must_have(PB_DECODE(TxnReadRequest, f.bytes, arena, NULL));
+    *deletes = f.number == HTTP_READ_TO_DELETE;
+    if (s->read.next_key.len > 0 && q->reverse) {
+        q->end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY;
+        q->end_key = to_pb(buf_bytes(&s->read.next_key));
+    } else if (s->read.next_key.len > 0) {
+        q->key = to_pb(buf_bytes(&s->read.next_key));
+    }
+    q->limit -= *deletes ? 0 : s->read.count;
+    return q;
+}
+
+/* Adds the check that the keys of a page have not changed. */
+static void check_page(struct http_steps *s, const PbTxnReadRequest *q, const PbTxnReadResponse *r)
+{
+    PbTxnCheck *c = PB(TxnCheck, .kind = TXN_CHECK_UNCHANGED, .key = q->key,
+                       .version = TXN_STAMP_OF_READ, .read_stamp = r->read_stamp);
+    if (q->end_case != FLOTILLA__TXN__TXN_READ_REQUEST__END__NOT_SET) {
+        c->kind = TXN_CHECK_RANGE;
+        if (q->end_case == FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY)
+            c->end_key = q->end_key;
+        if (r->more)
+            *(q->reverse ? &c->key : &c->end_key) = r->next_key;
+    } else if (r->n_rows > 0) {
+        c->kind = TXN_CHECK_VERSION;
+        c->version = r->rows[0]->version;
+        c->read_stamp = 0;
+    }
+    PB_ENCODE(&s->extra, PB(TxnRequest, .checks = &c, .n_checks = 1));
+}
+
+static void delete_in_txn(struct http_steps *s, ProtobufCBinaryData key)
+{
+    PbTxnWrite *w = PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = key);
+    if (map_get(&s->read.written, from_pb(key)) != NULL)
+        return;
+    must(map_put(&s->read.written, from_pb(pb_copy(&s->read.arena, from_pb(key))), s, NULL));
+    PB_ENCODE(&s->extra, PB(TxnRequest, .writes = &w, .n_writes = 1));
+    s->data->deleted++;
+}
+
+static enum http_step take_page(struct http_steps *s, const struct http_moment *now,
+                                const PbTxnReadResponse *r, struct arena *arena)
+{
+    bool deletes;
+    const PbTxnReadRequest *q = next_page(s, arena, &deletes);
+    bool is_range = q->end_case != FLOTILLA__TXN__TXN_READ_REQUEST__END__NOT_SET;
+    bool goes_on = is_range && r->more && (deletes || r->n_rows < q->limit);
+    check_page(s, q, r);
+    for (size_t i = 0; deletes && i < r->n_rows; i++)
+        delete_in_txn(s, r->rows[i]->key);
+    if (!deletes)
+        PB_ENCODE(&s->read.rows, PB(TxnReadResponse, .rows = r->rows, .n_rows = r->n_rows,
+                                    .more = r->more && !goes_on));
+    s->read.count += (uint32_t)r->n_rows;
+    set_buf(&s->read.next_key, goes_on ? from_pb(r->next_key) : BYTES(""));
+    if (s->data->deleted > TXN_WRITES_MAX ||
+        s->data->results.len + s->read.rows.len > READ_BYTES_MAX) {
+        set_error(
+            s, ERR_TOO_LARGE,
+            deletes ? "the ranges have more keys than a transaction may write: use DELETE /v1/keys"
+                    : "a transaction reads at most 4 MiB: use a snapshot, or a lower limit");
+        return give_up(s);
+    }
+    if (goes_on)
+        return HTTP_STEP_NEXT;
+    struct pb_field done;
+    (void)!pb_next(&s->read.left, &done);
+    if (!deletes)
+        pb_append_item(&s->data->results,
+                       !is_range      ? HTTP_RESULT_KEY
+                       : q->keys_only ? HTTP_RESULT_KEYS
+                                      : HTTP_RESULT_ROWS,
+                       buf_bytes(&s->read.rows));
+    buf_free(&s->read.rows);
+    s->read.count = 0;
+    if (s->read.left.len == 0)
+        prepare_send(s, now);
+    return HTTP_STEP_NEXT;
+}
+
+/* ---- DELETE of a range: READ a page, SEND a batch, and so on ---- */
+
+static enum http_step end_page_of_range(struct http_steps *s, const struct http_moment *now)
+{
+    s->data->deleted += s->read.count;
+    set_buf(&s->read.next_key, buf_bytes(&s->read.rows));
+    s->state = STEP_READ;
+    if (s->read.next_key.len == 0)
+        set_error(s, ERR_OK, NULL);
+    else if (!now->is_awaited || now->elapsed_ms > DELETE_RANGE_MS_MAX)
+        set_error(s, ERR_UNDETERMINED,
+                  "the time is over, and only a part of the range is deleted: repeat the request");
+    else
+        return HTTP_STEP_ROUND;
+    return HTTP_STEP_DONE;
+}
+
+/* Keeps the key after the page in `read.rows` until its batch is done. */
+static enum http_step take_page_of_range(struct http_steps *s, const struct http_moment *now,
+                                         const PbTxnReadResponse *r)
+{
+    buf_clear(&s->extra);
+    for (size_t i = 0; i < r->n_rows; i++) { /* both kinds of delete begin like a KeyRequest */
+        struct buf key = { 0 };
+        uint32_t kind =
+            s->data->read_method == NET_CAS_SCAN ? PB_COMMAND_CAS_DELETE : PB_COMMAND_RAW_DELETE;
+        PB_ENCODE(&key, PB(KeyRequest, .namespace_id = s->data->ns, .key = r->rows[i]->key));
+        pb_append_head(&s->extra, PB_BATCH_REQUEST_COMMANDS, pb_item_size(kind, key.len));
+        pb_append_item(&s->extra, kind, buf_bytes(&key));
+        buf_free(&key);
+    }
+    s->read.count = (uint32_t)r->n_rows;
+    set_buf(&s->read.rows, r->more ? from_pb(r->next_key) : BYTES(""));
+    s->state = STEP_SEND;
+    return r->n_rows > 0 ? HTTP_STEP_NEXT : end_page_of_range(s, now);
+}
+
+static enum http_step answer_for_range(struct http_steps *s, const struct http_moment *now,
+                                       struct bytes response, struct arena *arena)
+{
+    struct pb_field f;
+    err_t rc = net_status_of(response).code;
+    const PbTxnReadResponse *page = rc == ERR_OK && s->state == STEP_READ
+                                        ? PB_DECODE(TxnReadResponse, response, arena, NULL)
+                                        : NULL;
+    if (page != NULL)
+        return take_page_of_range(s, now, page);
+    if (rc == ERR_OK && s->state == STEP_SEND) {
+        for (struct bytes in = response; rc == ERR_OK && pb_next(&in, &f);) {
+            err_t of_key =
+                f.number == PB_BATCH_RESPONSE_RESULTS ? net_status_of(f.bytes).code : ERR_OK;
+            if (of_key != ERR_OK && of_key != ERR_NOT_FOUND) {
+                rc = of_key;
+                response = f.bytes;
+                s->is_in_doubt = true; /* the other keys are deleted */
+            }
+        }
+        if (rc == ERR_OK)
+            return end_page_of_range(s, now);
+    }
+    s->state = STEP_READ; /* the region may have been split */
+    if (http_data_is_temporary(rc) && now->may_retry)
+        return HTTP_STEP_RETRY;
+    if (http_steps_have_effect(s) || rc == ERR_OK)
+        wrap_error(s, ERR_UNDETERMINED, "only a part of the range is deleted: repeat the request",
+                   response);
+    else
+        set_buf(&s->response, response);
+    return HTTP_STEP_DONE;
+}
+
+/* ---- The record ---- */
+
+static struct digest fingerprint_of(const struct http_steps *s)
+{
+    struct digest_state state;
+    uint8_t head[12];
+    store_u32_be(head, s->data->method);
+    store_u64_be(head + 4, s->request.len);
+    digest_begin(&state);
+    digest_add(&state, bytes_from(head, sizeof head));
+    digest_add(&state, s->request);
+    digest_add(&state, buf_bytes(&s->data->reads));
+    return digest_end(&state);
+}
+
+static void put_record(const struct http_steps *s, struct buf *out)
+{
+    const struct digest fingerprint = fingerprint_of(s);
+    bool has_result = s->state == STEP_RECORD && !s->record.is_void;
+    struct buf value = { 0 };
+    pb_append_bytes(&value, FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
+    pb_append_fixed64(&value, CLIENT, s->record.client);
+    pb_append_fixed64(&value, SEQ, s->record.seq);
+    pb_append_u64(&value, IS_SHARED, s->record.is_shared);
+    pb_append_bytes(&value, has_result ? RESPONSE : EXTRA,
+                    buf_bytes(has_result ? &s->response : &s->extra));
+    pb_append_bytes(&value, RESULTS, buf_bytes(&s->data->results));
+    pb_append_u64(&value, DELETED, s->data->deleted);
+    PbTxnWrite *w = PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = to_pb(buf_bytes(&s->record_key)));
+    PbTxnCheck *c =
+        PB(TxnCheck, .kind = s->record.version != 0 ? TXN_CHECK_VERSION : TXN_CHECK_ABSENT,
+           .key = w->key, .version = s->record.version);
+    if (!s->record.is_void) {
+        w->kind = TXN_WRITE_PUT;
+        w->value = to_pb(buf_bytes(&value));
+        w->expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS;
+        w->ttl_ms = RECORD_TTL_MS;
+    }
+    /* A result needs no check: nobody may give up its number. */
+    PB_ENCODE(out, PB(TxnRequest, .namespace_id = s->record_ns, .key = w->key, .checks = &c,
+                      .n_checks = !has_result, .writes = &w, .n_writes = 1));
+    buf_free(&value);
+}
+
+static enum http_step take_record(struct http_steps *s, const struct http_moment *now,
+                                  struct bytes row)
+{
+    const struct digest fingerprint = fingerprint_of(s);
+    struct bytes record = field_of(row, PB_TXN_ROW_VALUE).bytes;
+    s->record.version = field_of(row, PB_TXN_ROW_VERSION).value;
+    if (s->record.version == 0) {
+        begin_attempt(s, now);
+        return HTTP_STEP_NEXT;
+    }
+    if (!bytes_equal(field_of(record, FINGERPRINT).bytes,
+                     bytes_from(fingerprint.bytes, DIGEST_SIZE))) {
+        set_error(
+            s, ERR_ALREADY_EXISTS,
+            "this Idempotency-Key was used for another request: take a new one for each write");
+        return HTTP_STEP_DONE;
+    }
+    set_buf(&s->extra, field_of(record, EXTRA).bytes);
+    set_buf(&s->response, field_of(record, RESPONSE).bytes);
+    set_buf(&s->data->results, field_of(record, RESULTS).bytes);
+    s->data->deleted = field_of(record, DELETED).value;
+    s->record.client = field_of(record, CLIENT).value;
+    s->record.seq = field_of(record, SEQ).value;
+    s->record.is_shared = true;
+    s->state = field_of(record, IS_SHARED).value != 0 ? STEP_SEND : STEP_CLAIM;
+    return s->response.len > 0 ? HTTP_STEP_DONE : HTTP_STEP_NEXT;
+}
+
+static enum http_step answer_for_record(struct http_steps *s, const struct http_moment *now,
+                                        struct bytes response)
+{
+    err_t rc = net_status_of(response).code;
+    bool must_look = s->state == STEP_CLAIM && (rc == ERR_CONFLICT || rc == ERR_UNDETERMINED);
+    if ((must_look || http_data_is_temporary(rc)) && now->may_retry) {
+        s->state = must_look ? STEP_LOOK : s->state;
+        return HTTP_STEP_RETRY;
+    }
+    if (s->state == STEP_RECORD) /* if that has failed, a repeat asks the write's region */
+        return HTTP_STEP_DONE;
+    if (rc != ERR_OK) {
+        wrap_error(
+            s, rc == ERR_TOO_LARGE || rc == ERR_DISK_FULL ? rc : ERR_UNAVAILABLE,
+            "could not store the Idempotency-Key, with what the request has read, in the namespace " HTTP_STEPS_NAMESPACE
+            "; this attempt did nothing",
+            response);
+        return HTTP_STEP_DONE;
+    }
+    if (s->state == STEP_LOOK)
+        return take_record(s, now, field_of(response, PB_TXN_READ_RESPONSE_ROWS).bytes);
+    s->record.version = field_of(response, PB_TXN_RESPONSE_VERSION).value;
+    s->state = STEP_SEND;
+    return HTTP_STEP_NEXT;
+}
+
+/* ---- SEND ---- */
+
+/* Returns true if a watch has nothing to report but a new mark. */
+static bool is_quiet(struct bytes response)
+{
+    struct pb_field f;
+    while (pb_next(&response, &f))
+        if (f.number != PB_WATCH_RESPONSE_MARK && f.number != PB_WATCH_RESPONSE_STATUS)
+            return false;
+    return true;
+}
+
+/* Returns true if the region has recorded this result, so that no other copy of the write can take effect. */
+static bool is_settled(const struct http_steps *s, err_t rc, struct bytes response)
+{
+    bool is_cas = s->data->method == NET_CAS || s->data->method == NET_CAS_DELETE;
+    return rc != ERR_SESSION_EXPIRED && rc != ERR_UNDETERMINED &&
+           field_of(response, is_cas ? PB_CAS_RESPONSE_HLC : PB_TXN_RESPONSE_HLC).value != 0;
+}
+
+/* Handles the response to a write whose number another copy may have used. */
+static enum http_step answer_in_doubt(struct http_steps *s, const struct http_moment *now, err_t rc,
+                                      struct bytes response)
+{
+    if ((http_data_is_temporary(rc) || rc == ERR_UNDETERMINED) && now->may_retry)
+        return HTTP_STEP_RETRY;
+    if (rc == ERR_SESSION_EXPIRED)
+        set_error(
+            s, ERR_UNDETERMINED,
+            "an earlier attempt may have been done, and its result is no longer known: read the keys");
+    else if (s->is_in_doubt || http_data_status(rc) > 404)
+        wrap_error(s, ERR_UNDETERMINED,
+                   "the write may have happened: repeat it with the same Idempotency-Key",
+                   response);
+    return HTTP_STEP_DONE;
+}
+
+static enum http_step answer_for_request(struct http_steps *s, const struct http_moment *now,
+                                         struct bytes response)
+{
+    const struct http_data *d = s->data;
+    err_t rc = net_status_of(response).code;
+    bool has_number = has_key(s) && s->state == STEP_SEND,
+         settled = has_number && is_settled(s, rc, response);
+    set_buf(&s->response, response);
+    s->is_in_doubt |= has_number && rc == ERR_UNDETERMINED;
+    if (has_number && !settled && (s->is_in_doubt || s->record.is_shared))
+        return answer_in_doubt(s, now, rc, response);
+    if (d->op == DATA_WATCH && rc == ERR_OK && wait_left_ms(s, now) > 0 && is_quiet(response)) {
+        s->position = field_of(response, PB_WATCH_RESPONSE_MARK).value;
+        return HTTP_STEP_ROUND;
+    }
+    if (d->op == DATA_CALL && s->position == 0)
+        s->position = field_of(response, PB_CALL_RESPONSE_PLACE).value;
+    if (s->state == STEP_FIND_HOME && rc == ERR_CALL_ELSEWHERE) {
+        pb_append_item(&s->extra, PB_CALL_REQUEST_KEY,
+                       field_of(response, PB_CALL_RESPONSE_HOME).bytes);
+        pb_append_u64(&s->extra, PB_CALL_REQUEST_HOME_IS_FINAL, true);
+        prepare_send(s, now);
+        return HTTP_STEP_NEXT;
+    }
+    if (rc == ERR_CALL_WAITS && wait_left_ms(s, now) > 0) {
+        prepare_send(s, now);
+        return HTTP_STEP_ROUND;
+    }
+    bool has_stale_reads = rc == ERR_CONFLICT && d->reads.len > 0 &&
+                           field_of(response, PB_TXN_RESPONSE_FAILED_CHECK).value >= d->check_count;
+    bool may_succeed = has_stale_reads || rc == ERR_SESSION_EXPIRED || http_data_is_temporary(rc);
+    if (may_succeed && now->may_retry) {
+        if (has_stale_reads)
+            begin_attempt(s, now);
+        else if (settled || rc == ERR_SESSION_EXPIRED)
+            prepare_send(s, now);
+        return HTTP_STEP_RETRY;
+    }
+    if (has_stale_reads || rc == ERR_SESSION_EXPIRED)
+        set_error(
+            s, ERR_SERVER_IS_BUSY,
+            "others kept changing the keys; nothing was done: try again, or use a snapshot or a procedure");
+    if (!settled || may_succeed || rc == ERR_CALL_WAITS)
+        return give_up(s);
+    s->state = STEP_RECORD;
+    return HTTP_STEP_NEXT;
+}
+
+/* ---- All steps ---- */
+
+enum net_method http_steps_message(const struct http_steps *s, const struct http_moment *now,
+                                   struct buf *out)
+{
+    const struct http_data *d = s->data;
+    if (s->state == STEP_LOOK) {
+        PB_ENCODE(out, PB(KeyRequest, .namespace_id = s->record_ns,
+                          .key = to_pb(buf_bytes(&s->record_key))));
+        return NET_TXN_READ;
+    }
+    if (http_steps_is_for_record(s)) {
+        put_record(s, out);
+        return NET_TXN;
+    }
+    if (s->state == STEP_READ) {
+        struct arena arena = { 0 };
+        bool deletes;
+        PB_ENCODE(out, next_page(s, &arena, &deletes));
+        arena_free(&arena);
+        return d->read_method;
+    }
+    if (has_key(s))
+        PB_ENCODE(out, PB(KeyRequest, .context = PB(Context, .client_id = s->record.client,
+                                                    .seq = s->record.seq)));
+    must_append(out, s->request);
+    must_append(out, buf_bytes(&s->extra));
+    /* of two fields with one number, the last counts */
+    bool is_watch = d->op == DATA_WATCH;
+    uint64_t wait_ms = wait_left_ms(s, now);
+    pb_append_u64(out, is_watch ? PB_WATCH_REQUEST_MARK : PB_CALL_REQUEST_PLACE, s->position);
+    pb_append_u64(out, is_watch ? PB_WATCH_REQUEST_WAIT_MS : PB_CALL_REQUEST_WAIT_MS,
+                  wait_ms < WAIT_STEP_MS ? wait_ms : WAIT_STEP_MS);
+    pb_append_u64(out, PB_CALL_REQUEST_IS_REPEAT,
+                  d->op == DATA_CALL && (s->is_in_doubt || s->record.is_shared));
+    return d->method;
+}
+
+static enum http_step answer_for_read(struct http_steps *s, const struct http_moment *now,
+                                      struct bytes response, struct arena *arena)
+{
+    err_t rc = net_status_of(response).code;
+    const PbTxnReadResponse *page =
+        rc == ERR_OK ? PB_DECODE(TxnReadResponse, response, arena, NULL) : NULL;
+    if (page != NULL && now->may_retry)
+        return take_page(s, now, page, arena);
+    if (http_data_is_temporary(rc) && now->may_retry)
+        return HTTP_STEP_RETRY;
+    if (rc == ERR_OK)
+        set_error(
+            s, ERR_SERVER_IS_BUSY,
+            "the reads did not end in time, or others kept changing their keys; nothing was done: try again, or use a snapshot or a procedure");
+    else
+        set_buf(&s->response, response);
+    return give_up(s);
+}
+
+enum http_step http_steps_answer(struct http_steps *s, const struct http_moment *now,
+                                 struct bytes response)
+{
+    struct arena arena = { 0 };
+    enum http_step step = s->data->op == DATA_DELETE_RANGE
+                              ? answer_for_range(s, now, response, &arena)
+                          : http_steps_is_for_record(s) ? answer_for_record(s, now, response)
+                          : s->state == STEP_READ       ? answer_for_read(s, now, response, &arena)
+                                                        : answer_for_request(s, now, response);
+    arena_free(&arena);
+    return step;
+}
+
+void http_steps_free(struct http_steps *s)
+{
+    buf_free(&s->record_key);
+    buf_free(&s->extra);
+    buf_free(&s->response);
+    buf_free(&s->read.next_key);
+    buf_free(&s->read.rows);
+    map_free(&s->read.written);
+    arena_free(&s->read.arena);
+}

@@ -1,0 +1,96 @@
+/* Which messages a request for /v1 needs, one after the other. A state machine without I/O: call.c sends them.
+ *
+ *              .--------------------- a key that was read has changed; the next page of a range ---.
+ *              v                                                                                   |
+ *   LOOK --> READ a transaction's keys, or FIND_HOME of a call --> CLAIM --> SEND ------------> RECORD
+ *     '-- the record has a result: it is the response                         ^
+ *     '-- it has a number: -----------------------------------------> CLAIM --'
+ *
+ * Most requests have only SEND. LOOK, FIND_HOME, CLAIM and RECORD are for writes with an idempotency key. Its *record*
+ * is a row of HTTP_STEPS_NAMESPACE. It has the number of an exactly-once write (storage/sessions.h), then the result.
+ *
+ * 1. A write is sent only with the number, and the keys that were read, that are in the record. So all copies of it are
+ *    equal, and its region does one of them.
+ * 2. A repeat marks the record as shared before it sends a copy.
+ * 3. A number is given up, by a compare-and-set of the record, only if it cannot take effect: the region has recorded
+ *    that it did nothing, or it is not shared and all its copies were refused. */
+#pragma once
+
+#include "base/arena.h"
+#include "base/map.h"
+#include "data.h"
+
+#define HTTP_STEPS_NAMESPACE "http-idempotency"
+
+/* Numbers for exactly-once writes, shared by all requests of a node. */
+struct http_numbers {
+    uint64_t random, count, last;
+};
+
+struct http_moment {
+    struct http_numbers *numbers;
+    uint64_t stamp;      /* the node's clock */
+    uint64_t elapsed_ms; /* since the request has arrived */
+    bool may_retry;      /* there is time for another attempt */
+    bool is_awaited;     /* the client is still connected, and the node is not stopping */
+};
+
+struct http_steps {
+    /* set by the caller */
+    struct http_data *data; /* gets `results` and `deleted` */
+    struct bytes request;   /* of http_data_make_request() */
+    struct buf record_key;  /* empty: the request has no idempotency key */
+    uint32_t record_ns;
+
+    enum { STEP_LOOK, STEP_READ, STEP_FIND_HOME, STEP_CLAIM, STEP_SEND, STEP_RECORD } state;
+    struct buf extra;    /* further fields of `request`: checks of the reads, deletes, the home */
+    struct buf response; /* for http_data_answer(), after HTTP_STEP_DONE */
+    uint64_t position;   /* the mark of a watch; the place of a call in its line */
+    bool is_in_doubt;    /* a copy that this request has sent may have taken effect */
+    struct {
+        struct bytes left;   /* of data->reads, from the current one on */
+        struct buf next_key; /* empty: its first page */
+        struct buf rows;     /* so far */
+        uint32_t count;      /* of these */
+        struct map written;  /* the keys that the transaction writes */
+        struct arena arena;  /* for them */
+    } read;
+    struct {
+        uint64_t version; /* 0: there is none */
+        uint64_t client, seq;
+        bool is_shared;
+        bool is_void; /* RECORD deletes it */
+    } record;
+};
+
+enum http_step {
+    HTTP_STEP_NEXT,  /* send the next message now */
+    HTTP_STEP_RETRY, /* send it after a pause */
+    HTTP_STEP_ROUND, /* send it after the response's backoff; the time for attempts begins anew */
+    HTTP_STEP_DONE,
+};
+
+void http_steps_begin(struct http_steps *s, const struct http_moment *now);
+/* Appends the next message to `out`, and returns its method. */
+enum net_method http_steps_message(const struct http_steps *s, const struct http_moment *now,
+                                   struct buf *out);
+enum http_step http_steps_answer(struct http_steps *s, const struct http_moment *now,
+                                 struct bytes response);
+void http_steps_free(struct http_steps *s); /* {0} is allowed */
+
+/* True if the message is about the record, so that it needs the node's rights instead of the client's. */
+static inline bool http_steps_is_for_record(const struct http_steps *s)
+{
+    return s->state == STEP_LOOK || s->state == STEP_CLAIM || s->state == STEP_RECORD;
+}
+/* True if the message changes nothing, so that its response may be replaced by SERVER_IS_BUSY. */
+static inline bool http_steps_is_read(const struct http_steps *s)
+{
+    return !http_data_writes(s->data->op) || s->state == STEP_LOOK || s->state == STEP_READ;
+}
+/* True if the request may have written something, so that it must not simply be refused. */
+static inline bool http_steps_have_effect(const struct http_steps *s)
+{
+    return s->is_in_doubt || s->record.version != 0 ||
+           (s->data->op == DATA_DELETE_RANGE && s->data->deleted > 0);
+}

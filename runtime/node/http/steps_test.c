@@ -1,0 +1,181 @@
+/* Requests with one idempotency key race against a model of the cluster, which delays, loses and refuses messages, and
+ * forgets numbers. tests/http_data.sh tests the other steps on a node. */
+#include "steps.h"
+
+#include "base/must.h"
+#include "base/pb.h"
+#include "base/prng.h"
+#include "base/test.h"
+#include "base/txn_wire.h"
+#include "decode/message.h"
+#include "net/status.h"
+#include "proto/txnpb.h"
+
+enum { DATA_NS = 1, RECORD_NS = 2, CLIENTS = 3, NUMBERS_MAX = 256, LATE_MAX = 8 };
+
+struct cluster {
+    struct buf record;
+    uint64_t record_version, clock;
+    uint64_t value_version;        /* of the key that the transaction reads */
+    uint64_t floor;                /* numbers up to it are forgotten */
+    uint64_t results[NUMBERS_MAX]; /* by number: the version, 1 for a conflict, 0 for none */
+    unsigned effects;
+    uint64_t version, version_read; /* of the effect, and what it has checked */
+};
+
+static void answer_read(struct cluster *c, const PbTxnReadRequest *q, struct buf *out)
+{
+    bool is_record = q->namespace_id == RECORD_NS;
+    PbTxnRow *row = PB(TxnRow, .version = is_record ? c->record_version : c->value_version,
+                       .value = to_pb(is_record ? buf_bytes(&c->record) : BYTES("v")));
+    PB_ENCODE(out,
+              PB(TxnReadResponse, .status = PB(Status), .rows = &row, .n_rows = row->version != 0));
+}
+
+static void write_record(struct cluster *c, const PbTxnRequest *q, struct buf *out)
+{
+    bool holds = q->n_checks == 0 || q->checks[0]->version == c->record_version;
+    if (holds) {
+        c->record_version = q->writes[0]->kind == TXN_WRITE_PUT ? ++c->clock : 0;
+        buf_clear(&c->record);
+        must_append(&c->record, from_pb(q->writes[0]->value));
+    }
+    PB_ENCODE(out, PB(TxnResponse, .status = PB(Status, .code = holds ? ERR_OK : ERR_CONFLICT),
+                      .hlc = 1, .version = c->record_version));
+}
+
+static void write_data(struct cluster *c, const PbTxnRequest *q, struct buf *out)
+{
+    uint64_t seq = q->context->seq;
+    CHECK(seq > 0 && seq < NUMBERS_MAX);
+    if (seq > c->floor && c->results[seq] == 0) {
+        c->results[seq] = 1;
+        if (q->checks[0]->version == c->value_version) {
+            c->effects++;
+            c->version_read = c->value_version;
+            c->results[seq] = c->version = c->value_version = ++c->clock;
+        }
+    }
+    err_t rc = seq <= c->floor ? ERR_SESSION_EXPIRED : c->results[seq] == 1 ? ERR_CONFLICT : ERR_OK;
+    PB_ENCODE(out, PB(TxnResponse, .status = PB(Status, .code = rc), .hlc = 1,
+                      .version = rc == ERR_OK ? c->results[seq] : 0));
+}
+
+static void handle(struct cluster *c, enum net_method method, struct bytes message, struct buf *out)
+{
+    struct arena arena = { 0 };
+    if (method == NET_TXN_READ) {
+        answer_read(c, PB_DECODE(TxnReadRequest, message, &arena, NULL), out);
+    } else {
+        const PbTxnRequest *q = PB_DECODE(TxnRequest, message, &arena, NULL);
+        (q->namespace_id == RECORD_NS ? write_record : write_data)(c, q, out);
+    }
+    arena_free(&arena);
+}
+
+struct client {
+    struct http_data data;
+    struct http_steps steps;
+    struct buf request;
+};
+
+static void client_free(struct client *k)
+{
+    http_steps_free(&k->steps);
+    http_data_free(&k->data);
+    buf_free(&k->request);
+}
+
+static void client_begin(struct client *k, const struct http_moment *now)
+{
+    const struct value none = { .kind = VALUE_MAP };
+    struct err e;
+    client_free(k);
+    *k = (struct client){ .data = { .op = DATA_TXN, .ns = DATA_NS } };
+    CHECK_OK(
+        http_data_make_request(&k->data, BYTES(""), &none,
+                               BYTES("{\"reads\":[{\"key\":\"k\"}],\"writes\":[{\"add\":\"k\"}]}"),
+                               &k->request, &e),
+        e);
+    k->steps = (struct http_steps){ .data = &k->data,
+                                    .request = buf_bytes(&k->request),
+                                    .record_ns = RECORD_NS };
+    must_append(&k->steps.record_key, BYTES("key"));
+    http_steps_begin(&k->steps, now);
+}
+
+/* Returns the HTTP status. */
+static unsigned check_response(const struct cluster *c, const struct client *k)
+{
+    struct buf json = { 0 };
+    unsigned status = http_data_answer(&k->data, buf_bytes(&k->steps.response), &json);
+    char *want = must_format(
+        "{\"reads\":[{\"value\":\"v\",\"version\":\"%llu\"}],\"version\":\"%llu\",\"sum\":\"0\"}\n",
+        (unsigned long long)c->version_read, (unsigned long long)c->version);
+    CHECK(status == 200 || status == 503 || status == 504);
+    if (status == 200)
+        CHECK_BYTES(buf_bytes(&json), BYTES(want));
+    free(want);
+    buf_free(&json);
+    return status;
+}
+
+/* Returns how many requests got 200. */
+static unsigned race(uint64_t seed)
+{
+    struct prng p;
+    struct cluster c = { .clock = 10, .value_version = 10 };
+    struct http_numbers numbers = { 0 };
+    struct http_moment now = { &numbers, .is_awaited = true };
+    struct client clients[CLIENTS] = { 0 };
+    struct buf late[LATE_MAX] = { 0 }, message = { 0 }, response = { 0 };
+    unsigned successes = 0;
+    prng_seed(&p, seed);
+    for (unsigned turn = 0; turn < 100; turn++) {
+        struct client *k = &clients[prng_below(&p, CLIENTS)];
+        struct buf *copy = &late[prng_below(&p, LATE_MAX)];
+        uint64_t fault = prng_below(&p, 24);
+        now.may_retry = prng_below(&p, 4) != 0;
+        c.value_version = prng_below(&p, 6) == 0 ? ++c.clock : c.value_version;
+        c.floor = prng_below(&p, 30) == 0 ? numbers.last : c.floor;
+        if (copy->len > 0)
+            handle(&c, NET_TXN, buf_bytes(copy), &response);
+        buf_clear(copy);
+        if (k->steps.data == NULL || fault == 0) /* its node has died */
+            client_begin(k, &now);
+        buf_clear(&message);
+        buf_clear(&response);
+        enum net_method method = http_steps_message(&k->steps, &now, &message);
+        if (fault == 1 || fault == 2) {
+            must(net_status_append(&response, ERR_UNAVAILABLE, NULL, 0));
+        } else if (fault < 6 && method == NET_TXN) {
+            must_append(copy, buf_bytes(&message));
+            must(net_status_append(&response, ERR_UNDETERMINED, NULL, 0));
+        } else {
+            handle(&c, method, buf_bytes(&message), &response);
+        }
+        if (http_steps_answer(&k->steps, &now, buf_bytes(&response)) == HTTP_STEP_DONE) {
+            successes += check_response(&c, k) == 200;
+            k->steps.data = NULL;
+        }
+        CHECK(c.effects <= 1);
+    }
+    for (unsigned i = 0; i < CLIENTS; i++)
+        client_free(&clients[i]);
+    for (unsigned i = 0; i < LATE_MAX; i++)
+        buf_free(&late[i]);
+    buf_free(&message);
+    buf_free(&response);
+    buf_free(&c.record);
+    return successes;
+}
+
+TEST(requests_with_one_key_have_one_effect_and_one_result)
+{
+    unsigned answered = 0;
+    for (uint64_t seed = 1; seed <= 3000; seed++)
+        answered += race(seed) > 1;
+    CHECK(answered > 1000); /* in the others the region has forgotten a number in doubt */
+}
+
+TEST_MAIN()
