@@ -32,6 +32,8 @@ local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except', 'togethe
 ---@return string
 local function show(value)
   if type(value) == 'string' then return ('"%s"'):format((value:gsub('[%c\128-\255]', function(c) return '\\' .. c:byte() end))) end
+  local name, item = next(type(value) == 'table' and value or {})
+  if type(name) == 'string' and type(item) ~= 'table' and next(value, name) == nil then return ('{ %s = %s }'):format(name, show(item)) end
   return (type(value) == 'table' or type(value) == 'function') and 'a ' .. type(value) or tostring(value)
 end
 
