@@ -22,6 +22,7 @@
 #include "latencies.h"
 
 #include "flotilla/client.h"
+#include "flotilla/snapshot.h"
 #include "flotilla/txn.h"
 #include "flotilla/watch.h"
 
@@ -65,6 +66,8 @@ struct load {
     pid_t pids[PIDS_MAX];          /* servers whose CPU time is measured; a 0 ends the list */
     bool ycsb;                     /* keys are zipfian, and scans have random lengths */
     bool brief, fill, once, fresh; /* options, see the usage text */
+    int64_t snapshot_ago_ms;       /* below 0: scans read the present */
+    uint64_t snapshot;             /* its stamp */
     struct flotilla *db[CONNECTIONS_MAX]; /* the connections */
     struct caller *all;                   /* the callers */
     uint32_t *versions;                   /* last known version of each CAS key */
@@ -191,7 +194,10 @@ static void op_done(void *user, const struct flotilla_result *r)
 static int submit_scan(struct caller *c, struct flotilla_bytes start, struct flotilla_error *e)
 {
     struct flotilla_range range = { .start = start, .limit = c->rows, .page = c->rows };
-    int rc = flotilla_scan(c->db, c->load->ns, &range, &c->scan, e);
+    const struct load *l = c->load;
+    int rc = l->snapshot != 0 ? flotilla_snapshot_scan(c->db, l->ns, l->snapshot, &range,
+                                                       /* reverse */ false, &c->scan, e)
+                              : flotilla_scan(c->db, l->ns, &range, &c->scan, e);
     return rc != FLOTILLA_OK ? rc : flotilla_scan_submit(c->scan, op_done, c, e);
 }
 
@@ -288,6 +294,17 @@ static bool open_watches(struct load *l)
             return false;
         }
     return true;
+}
+
+static bool take_snapshot(struct load *l)
+{
+    struct flotilla_error e;
+    if (l->snapshot_ago_ms < 0 ||
+        flotilla_snapshot(l->db[0], l->ns, /* at */ 0, (uint32_t)l->snapshot_ago_ms, &l->snapshot,
+                          &e) == FLOTILLA_OK)
+        return true;
+    fprintf(stderr, "loadgen: %s\n", e.message);
+    return false;
 }
 
 /* Counts the events that have arrived. */
@@ -536,7 +553,7 @@ static int run(struct load *l)
         return 1;
     if (l->percent[CAS] > 0 && !read_versions(l))
         return 1;
-    if (!open_watches(l))
+    if (!open_watches(l) || !take_snapshot(l))
         return 1;
     uint64_t start = now_ns();
     l->random = start | 1; /* the keys of the last run would be in the caches */
@@ -587,11 +604,13 @@ static const char usage[] =
     "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|txn|mix|ycsb-X] [--callers N] [--connections N]\n"
     "               [--seconds N] [--warm SECONDS] [--rate PER_SECOND] [--value BYTES] [--keys N] [--watchers N]\n"
     "               [--pid SERVER,...] [--no-fill] [--brief] [--once] [--fresh] [--namespace ID] [--certs DIR]\n"
+    "               [--snapshot AGO_MS]\n"
     "mix is 50 % get, 40 % put, 10 % cas; a scan reads 100 rows. --rate: open loop. --once: exactly-once writes, so that\n"
     "the library can retry them. --fresh: every put has a new key (on a new cluster). --brief prints: operations per second, p50 ms,\n"
     "p99 ms, p99.9 ms, server CPU us per operation.\n"
     "ycsb-a, -b and -c are 50, 95 and 100 % gets, else puts; ycsb-e is 95 % scans of 1 to 100 rows, else puts of new keys.\n"
-    "Their keys are zipfian. txn checks and writes two keys. Watchers get every change, and --brief counts their events.\n";
+    "Their keys are zipfian. txn checks and writes two keys. Watchers get every change, and --brief counts their events.\n"
+    "--snapshot: all scans read one snapshot, of so long before the start; 0: a fresh one.\n";
 
 /* Sets the share of each kind of operation. Returns false if `op` is unknown. */
 static bool set_op(struct load *l, const char *op)
@@ -618,15 +637,25 @@ static bool set_op(struct load *l, const char *op)
 int main(int argc, char **argv)
 {
     static const struct option options[] = {
-        { "endpoint", 1, NULL, 'e' },  { "op", 1, NULL, 'o' },
-        { "callers", 1, NULL, 'c' },   { "connections", 1, NULL, 'n' },
-        { "seconds", 1, NULL, 's' },   { "rate", 1, NULL, 'r' },
-        { "value", 1, NULL, 'v' },     { "keys", 1, NULL, 'k' },
-        { "pid", 1, NULL, 'p' },       { "brief", 0, NULL, 'b' },
-        { "no-fill", 0, NULL, 'f' },   { "warm", 1, NULL, 'w' },
-        { "once", 0, NULL, 'O' },      { "fresh", 0, NULL, 'F' },
-        { "namespace", 1, NULL, 'N' }, { "certs", 1, NULL, 'C' },
-        { "watchers", 1, NULL, 'W' },  { 0 },
+        { "endpoint", 1, NULL, 'e' },
+        { "op", 1, NULL, 'o' },
+        { "callers", 1, NULL, 'c' },
+        { "connections", 1, NULL, 'n' },
+        { "seconds", 1, NULL, 's' },
+        { "rate", 1, NULL, 'r' },
+        { "value", 1, NULL, 'v' },
+        { "keys", 1, NULL, 'k' },
+        { "pid", 1, NULL, 'p' },
+        { "brief", 0, NULL, 'b' },
+        { "no-fill", 0, NULL, 'f' },
+        { "warm", 1, NULL, 'w' },
+        { "once", 0, NULL, 'O' },
+        { "fresh", 0, NULL, 'F' },
+        { "namespace", 1, NULL, 'N' },
+        { "certs", 1, NULL, 'C' },
+        { "watchers", 1, NULL, 'W' },
+        { "snapshot", 1, NULL, 'S' },
+        { 0 },
     };
     static struct load l; /* static, because its histograms are large */
     l = (struct load){ .endpoint = getenv("FLOTILLA_ENDPOINT"),
@@ -637,6 +666,7 @@ int main(int argc, char **argv)
                        .warm_seconds = 1,
                        .value_size = 128,
                        .keys = 100000,
+                       .snapshot_ago_ms = -1,
                        .random = 88172645463325252u,
                        .fill = true };
     bool ok = set_op(&l, "put");
@@ -692,6 +722,9 @@ int main(int argc, char **argv)
         case 'W':
             l.watchers.count = number;
             ok = number <= WATCHERS_MAX;
+            break;
+        case 'S':
+            l.snapshot_ago_ms = number;
             break;
         case 'F':
             l.fresh = true;
