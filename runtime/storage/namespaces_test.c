@@ -1,7 +1,8 @@
-/* The commands that drop a namespace and purge its rows. */
+/* The commands that drop a namespace, purge its rows, and set its history. */
 #include "testing/fixture.h"
 
 #include "namespaces.h"
+#include "storage/rows.h"
 
 struct subject {
     struct fixture fixture;
@@ -109,6 +110,38 @@ TEST(a_write_after_a_purge_sees_it_in_the_same_batch_and_in_the_next)
     CHECK(result.rc == ERR_OK && result.version == 1);
     CHECK_EQ(apply(&s, (struct command[]){ delete, purge }, 2).rc, ERR_OK);
     CHECK_EQ(apply(&s, &put, 1).version, 1);
+    fixture_free(&s.fixture);
+}
+
+TEST(a_history_begins_when_it_is_set_or_restored_and_is_in_the_engine)
+{
+    struct subject s = { .fixture = fixture_new(1) };
+    struct err e = { 0 };
+    struct command create = { .kind = COMMAND_NAMESPACE,
+                              .namespace_id = 2,
+                              .key = BYTES("new"),
+                              .value = BYTES("txn:2592000\n2592000 1"),
+                              .restoring = true },
+                   rename = { .kind = COMMAND_RENAME,
+                              .namespace_id = 2,
+                              .key = BYTES("bank"),
+                              .value = BYTES("new") },
+                   set = { .kind = COMMAND_HISTORY,
+                           .namespace_id = 2,
+                           .expected_version = 2592001 };
+    s.fixture.config.without_raft = false;
+    CHECK_OK(fixture_init(&s.fixture, &e), e);
+    CHECK_OK(fixture_open(&s.fixture, &e), e);
+    CHECK_EQ(apply(&s, &create, 1).rc, ERR_OK);
+    CHECK_EQ(apply(&s, &rename, 1).rc, ERR_OK);
+    CHECK_EQ(storage_namespace_by_id(s.fixture.store, 2)->mode.history_since, 901);
+    CHECK_EQ(apply(&s, &set, 1).rc, ERR_NOT_FOUND);
+    set.expected_version = 60;
+    for (int times = 0; times < 2; times++) /* a repeat changes nothing */
+        CHECK_EQ(apply(&s, &set, 1).rc, ERR_OK);
+    CHECK_OK(storage_reload(s.fixture.store, &e), e);
+    const struct storage_namespace *ns = storage_namespace_by_id(s.fixture.store, 2);
+    CHECK(ns->mode.history_s == 60 && ns->mode.history_since == 902 && ns->function.len == 0);
     fixture_free(&s.fixture);
 }
 

@@ -56,6 +56,9 @@ MUST_USE err_t storage_import(struct storage *store, const struct storage_range 
  * the store has failed. */
 MUST_USE err_t storage_reload(struct storage *store, struct err *e);
 
+/* Loop thread. Lets the engine drop the history of a namespace that was replaced at or before `stamp`, if it meets that
+ * in a compaction. */
+void storage_release_history(struct storage *store, uint32_t ns, uint64_t stamp);
 /* Any thread. Deletes the history of a namespace that was replaced at or before `stamp`, reading about `bytes` of it.
  * `from` is empty at first, says where the next call continues, and is empty again at the end. */
 MUST_USE err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t stamp,

@@ -27,6 +27,12 @@ void storage_reclaim(struct storage *store, bool disk_full)
         atomic_store(&store->space.ended, store->space.begun);
 }
 
+void storage_release_history(struct storage *store, uint32_t ns, uint64_t stamp)
+{
+    if (store->ops->release_history != NULL)
+        store->ops->release_history(store->engine, ns, stamp);
+}
+
 void storage_compact(struct storage *store)
 {
     atomic_fetch_add(&store->space.requested, 1);

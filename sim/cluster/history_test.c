@@ -154,6 +154,67 @@ TEST(snapshots_stay_as_they_were_and_the_history_lists_each_change)
     end_with("a=3 b=again c=new ");
 }
 
+TEST(procedures_their_timers_and_ended_leases_make_history)
+{
+    static const char *const app[][2] = {
+        { "procedures/here.lua",
+          "return function(tx) tx:add('a', 1) tx:schedule('b', '2s', 'both') end" },
+        { "procedures/both.lua",
+          "return function(tx) tx:add('a', 10) tx:delete('lease') tx:add('z', 1) end" },
+    };
+    start_with_history(30);
+    err_t rc = ERR_SHORT;
+    struct value *arguments = value_new(VALUE_MAP), *files, *file;
+    value_set_text(arguments, "namespace", "tested");
+    value_put_list(files = value_set(arguments, "files"));
+    for (unsigned i = 0; i < 2; i++) {
+        value_put_map(file = value_add(files));
+        value_set_text(file, "name", app[i][0]);
+        value_set_text(file, "text", app[i][1]);
+    }
+    node_command_run(sim_cluster_node(cluster, 0), "app.push", arguments, command_done, &rc);
+    sim_cluster_run(cluster, 2 * SECOND);
+    CHECK_EQ(rc, ERR_OK);
+    uint64_t lease =
+        commit(TXN(PUT("lease", "", TTL(60000)), PUT("a", "1"), PUT("z", "1")), ERR_OK)->version;
+    commit(TXN(PUT("y", "1", .lease_key = PB_TEXT("lease"), .lease_version = lease)), ERR_OK);
+    uint64_t before = fresh();
+    CHECK_CODE(ASK(NET_CALL, Call, KEY("a"), .procedure = PB_TEXT("here")), ERR_OK);
+    uint64_t between = fresh();
+    sim_cluster_run(cluster, 6 * SECOND);
+    check_text(content_at(before), "a=1 lease= y=1 z=1 ");
+    check_text(content_at(between), "a=2 lease= y=1 z=1 ");
+    check_text(history_of("a"), "12 2 1 ");
+    check_text(history_of("b"), "");
+    check_text(history_of("y"), "~ 1 ");
+    end_with("a=12 z=2 ");
+}
+
+TEST(a_snapshot_sees_keys_that_scans_of_the_present_jump_over)
+{
+    start_with_history(30);
+    PbTxnRequest *puts = TXN(PUT("a", "1")), *deletes = TXN(WRITE(DELETE, "a"));
+    for (char i = 1; i < 100; i++) {
+        const char *key = (const char *)pb_copy(&arena, bytes_from((char[]){ 'b', i, 0 }, 3)).data;
+        PB_ADD(&arena, puts, writes, PB_NEW(&arena, TxnWrite, .kind = TXN_WRITE_PUT, KEY(key)));
+        PB_ADD(&arena, deletes, writes,
+               PB_NEW(&arena, TxnWrite, .kind = TXN_WRITE_DELETE, KEY(key)));
+    }
+    uint64_t stamp = commit(puts, ERR_OK)->hlc;
+    commit(deletes, ERR_OK);
+    for (int times = 0; times < 2; times++) {
+        check_text(content(), "");
+        for (int down = 0; down < 2; down++)
+            CHECK_EQ(ASK(NET_TXN_READ, TxnRead, .end_key = PB_TEXT("c"), .reverse = down,
+                         .snapshot = stamp,
+                         .end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY)
+                         ->n_rows,
+                     100);
+    }
+    check_text(content_at(fresh()), "");
+    end_with("");
+}
+
 TEST(a_snapshot_waits_only_for_locks_that_may_commit_before_it)
 {
     start_with_history(30);
@@ -194,6 +255,7 @@ TEST(a_read_makes_its_region_pass_the_snapshot)
     start_with_history(30);
     uint64_t ahead = now() + hlc_pack(200, 0);
     check_text(content_at(ahead), "");
+    CHECK(ASK(NET_TXN_READ, TxnRead, KEY("z"))->read_stamp >= ahead);
     commit(TXN(PUT("z", "1")), ERR_OK);
     check_text(content_at(ahead), "");
     end_with("z=1 ");
@@ -302,7 +364,7 @@ TEST(every_store_deletes_a_history_that_is_old_turned_off_or_dropped)
         CHECK(history_bytes(0) > 0);
         if (how > 0)
             CHECK_EQ(alter(how == 1 ? "namespace.history" : "namespace.drop", 0), ERR_OK);
-        sim_cluster_run(cluster, (how == 0 ? 6 : 25) * SECOND);
+        sim_cluster_run(cluster, 115 * SECOND);
         for (unsigned node = 0; node < STORES; node++)
             CHECK_EQ(history_bytes(node), 0);
         sim_cluster_free(cluster);

@@ -9,6 +9,8 @@
 #include "fields/txnpb.h"
 #include "proto/txnpb.h"
 
+enum { PAGE_BYTES = 16 << 10 };
+
 struct page {
     struct node_txn *txn;
     struct node_call call;
@@ -34,14 +36,30 @@ static err_t add_row(struct txn_read *r, struct bytes key, const struct txn_row 
         return ERR_OK;
     uint64_t ends_ms = hlc_physical(row->expires),
              now_ms = hlc_physical(r->snapshot != 0 ? r->snapshot : r->now);
-    const PbTxnRow *m =
-        PB(TxnRow, .key = to_pb(key), .value = to_pb(r->args.keys_only ? BYTES("") : row->value),
-           .version = row->version, .expires = row->expires, .lease_key = to_pb(row->lease.key),
-           .lease_version = row->lease.version,
-           .ttl_ms = ends_ms > now_ms ? ends_ms - now_ms : row->expires != 0);
-    pb_append_head(&p->reply, PB_TXN_READ_RESPONSE_ROWS,
-                   protobuf_c_message_get_packed_size(&m->base));
-    PB_ENCODE(&p->reply, m);
+    uint64_t ttl_ms = ends_ms > now_ms ? ends_ms - now_ms : row->expires != 0;
+    struct bytes value = r->args.keys_only ? BYTES("") : row->value;
+    size_t len = pb_bytes_size(PB_TXN_ROW_KEY, key.len) +
+                 pb_bytes_size(PB_TXN_ROW_VALUE, value.len) +
+                 pb_u64_size(PB_TXN_ROW_VERSION, row->version) +
+                 pb_u64_size(PB_TXN_ROW_EXPIRES, row->expires) +
+                 pb_bytes_size(PB_TXN_ROW_LEASE_KEY, row->lease.key.len) +
+                 pb_u64_size(PB_TXN_ROW_LEASE_VERSION, row->lease.version) +
+                 pb_u64_size(PB_TXN_ROW_TTL_MS, ttl_ms);
+    /* The first row makes room for a page of such rows, so that the buffer is not copied while it grows. */
+    size_t size = pb_item_size(PB_TXN_READ_RESPONSE_ROWS, len), page = size * r->args.limit;
+    bool begins_page = r->live == 1 && !r->one_key && size < PAGE_BYTES;
+    uint8_t *at = must_have(buf_reserve(&p->reply, !begins_page        ? size
+                                                   : page < PAGE_BYTES ? page
+                                                                       : PAGE_BYTES));
+    p->reply.len += size;
+    pb_put_head(&at, PB_TXN_READ_RESPONSE_ROWS, len);
+    pb_put_bytes(&at, PB_TXN_ROW_KEY, key);
+    pb_put_bytes(&at, PB_TXN_ROW_VALUE, value);
+    pb_put_u64(&at, PB_TXN_ROW_VERSION, row->version);
+    pb_put_u64(&at, PB_TXN_ROW_EXPIRES, row->expires);
+    pb_put_bytes(&at, PB_TXN_ROW_LEASE_KEY, row->lease.key);
+    pb_put_u64(&at, PB_TXN_ROW_LEASE_VERSION, row->lease.version);
+    pb_put_u64(&at, PB_TXN_ROW_TTL_MS, ttl_ms);
     return ERR_OK;
 }
 

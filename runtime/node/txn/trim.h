@@ -1,9 +1,10 @@
 /* Deletes the history that has become too old. Each store does that for its own rows, without the log: a read notices
  * a missing row (storage/history.h).
  *
- *   a namespace is due a quarter of its history after its last pass --> page, page, ... of its history, in a lane
+ *   now ... needed ... | history | ... compactions drop it ... | + half a period | ... a pass deletes it
  *
- * So a store has between one and one and a quarter of each history. */
+ * Under load the engine's compactions do nearly all, at almost no cost. For what they do not reach, a pass reads a
+ * namespace's history once in a *period*: the length of the history, but at least a minute. */
 #pragma once
 
 #include "txn_int.h"
@@ -23,6 +24,7 @@ struct txn_trim {
 };
 
 void txn_trim_init(struct txn_trim *t, struct node_txn *txn, uint64_t seed);
-void txn_trim_tick(struct txn_trim *t); /* begins a pass, if one is due */
+void txn_trim_tick(
+    struct txn_trim *t); /* tells the engine what is old, and begins a pass if one is due */
 void txn_trim_stop(struct txn_trim *t);
 void txn_trim_free(struct txn_trim *t);

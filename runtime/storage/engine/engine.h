@@ -149,6 +149,9 @@ struct engine_ops {
     /* Starts background work that frees the disk space of deleted and replaced rows, or makes much-read rows faster to
      * read, and does not wait for it. Call it and `durable` about once a second; one thread at a time. */
     void (*reclaim)(struct engine *engine, struct engine_reclaim *r);
+    /* From now on compactions may drop the rows of family `history` in this namespace whose stamp (layout.h) is at most
+     * `stamp`, also from snapshots. That costs far less than deletes. One thread at a time. May be NULL. */
+    void (*release_history)(struct engine *engine, uint32_t ns, uint64_t stamp);
 };
 
 extern const struct engine_ops engine_rocks;

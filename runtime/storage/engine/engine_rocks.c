@@ -241,7 +241,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     if (rc != ERR_OK)
         return rc;
     engine_rocks_space_open(engine, &all);
-    engine_rocks_pace_open(engine, all.filtered);
+    engine_rocks_pace_open(engine, &all);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
@@ -753,4 +753,5 @@ const struct engine_ops engine_rocks = {
     .scan_at = rocks_scan_at,
     .stats = engine_rocks_stats,
     .reclaim = engine_rocks_reclaim,
+    .release_history = engine_rocks_release_history,
 };

@@ -44,6 +44,13 @@ struct rocks_caches {
     _Atomic uint64_t rows_mib; /* what the capacity of `blocks` leaves to `rows` */
 };
 
+enum { ROCKS_RELEASED_MAX = 2048 };
+/* For engine_ops.release_history. A slot keeps its namespace; one that finds no free slot is not released. */
+struct rocks_released {
+    _Atomic uint32_t ns; /* 0: free */
+    _Atomic uint64_t stamp;
+};
+
 struct engine {
     struct engine_front front;
     struct env *env;
@@ -66,6 +73,7 @@ struct engine {
     char *path;
     struct rocks_caches caches;
     struct rocks_space space;
+    struct rocks_released released[ROCKS_RELEASED_MAX];
 };
 
 /* ---- engine_rocks.c ---- */
@@ -102,6 +110,7 @@ struct rocks_options {
     /* `default`, `cas` and `meta`: these get most reads of single keys, and most of the keys are in no memtable. Bloom
      * filters save the search in each memtable, which is a third of the CPU time of a get. */
     rocksdb_options_t *filtered;
+    rocksdb_options_t *history; /* like `plain`, with a compaction filter of its own */
 };
 
 /* Sets the options of all families. `atomic`: a flush writes the memtables of all families together. */
@@ -124,7 +133,8 @@ MUST_USE err_t engine_rocks_start_compaction_threads(struct env *env,
                                                      const struct engine_config *config,
                                                      struct err *e);
 /* Lets the compactions of the families with these options pause, from the first engine_rocks_pace_update() on. */
-void engine_rocks_pace_open(struct engine *engine, rocksdb_options_t *options);
+void engine_rocks_pace_open(struct engine *engine, const struct rocks_options *all);
+void engine_rocks_release_history(struct engine *engine, uint32_t ns, uint64_t stamp);
 /* Called about every second, with the most files that a family has in level 0. Any thread. */
 void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files);
 

@@ -176,6 +176,7 @@ err_t engine_rocks_options_init(struct rocks_options *all, const struct engine_c
         engine_rocks_options_free(all);
         return ERR_INTERNAL;
     }
+    all->history = must_have(rocksdb_options_create_copy(all->plain));
     all->tick = must_have(rocksdb_options_create_copy(all->plain));
     rocksdb_options_set_write_buffer_size(all->tick, ROCKS_TICK_BYTES);
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(all->filtered, FILTER_SHARE);
@@ -187,6 +188,7 @@ void engine_rocks_options_free(struct rocks_options *all)
     rocksdb_options_destroy(all->plain);
     rocksdb_options_destroy(all->hinted);
     rocksdb_options_destroy(all->tick);
+    rocksdb_options_destroy(all->history);
     rocksdb_options_destroy(all->filtered);
 }
 
@@ -195,6 +197,8 @@ rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
 {
     if (family == ENGINE_TICK)
         return all->tick;
+    if (family == ENGINE_HISTORY)
+        return all->history;
     if (family == ENGINE_RAFT_STATE)
         return all->hinted;
     return engine_rocks_has_user_rows(family) ? all->filtered : all->plain;

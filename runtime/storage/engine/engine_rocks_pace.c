@@ -1,9 +1,12 @@
-/* Makes compactions yield the CPU to requests: by a low priority, and by pauses (env_pace()). */
+/* Makes compactions yield the CPU to requests: by a low priority, and by pauses (env_pace()). The same filter
+ * drops old history. */
 #include <rocksdb/c.h>
 
+#include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "engine_rocks.h"
+#include "layout.h"
 
 enum {
     SLOWDOWN_MAX = 8,
@@ -65,20 +68,70 @@ static unsigned char pace_row(void *user, int level, const char *key, size_t key
     return false;
 }
 
+/* ---- Old history ---- */
+
+/* Returns the slot of a namespace, or a free one. NULL: there is neither. */
+static struct rocks_released *released_of(struct engine *engine, uint32_t ns)
+{
+    enum { TRIES = 16 };
+    for (uint32_t i = 0; i < TRIES; i++) {
+        struct rocks_released *slot = &engine->released[(ns + i) % ROCKS_RELEASED_MAX];
+        if (slot->ns == ns || slot->ns == 0)
+            return slot;
+    }
+    return NULL;
+}
+
+void engine_rocks_release_history(struct engine *engine, uint32_t ns, uint64_t stamp)
+{
+    struct rocks_released *slot = released_of(engine, ns);
+    if (slot == NULL)
+        return;
+    slot->ns = ns;
+    slot->stamp = stamp;
+}
+
+static unsigned char drop_old_row(void *user, int level, const char *key, size_t key_len,
+                                  const char *value, size_t value_len, char **new_value,
+                                  size_t *new_len, unsigned char *is_changed)
+{
+    struct compaction *c = user;
+    uint64_t stamp = layout_history_stamp(bytes_from(key, key_len));
+    uint32_t ns = stamp != 0 ? load_u32_be((const uint8_t *)key) : 0;
+    const struct rocks_released *slot = released_of(c->engine, ns);
+    pace_row(c, level, key, key_len, value, value_len, new_value, new_len, is_changed);
+    return ns != 0 && slot != NULL && slot->ns == ns && stamp <= slot->stamp;
+}
+
+/* ---- The filters ---- */
+
 static const char *filter_name(void *user)
 {
     (void)user;
     return "flotilla.pace";
 }
 
+static struct compaction *compaction_new(struct engine *engine)
+{
+    struct compaction *c = must_malloc(sizeof *c);
+    *c = (struct compaction){ engine, engine->pace };
+    return c;
+}
+
 static rocksdb_compactionfilter_t *filter_new(void *engine,
                                               rocksdb_compactionfiltercontext_t *context)
 {
-    struct compaction *c = must_calloc(1, sizeof *c);
     (void)context;
-    c->engine = engine;
-    c->pace = c->engine->pace;
-    return must_have(rocksdb_compactionfilter_create(c, free, pace_row, filter_name));
+    return must_have(
+        rocksdb_compactionfilter_create(compaction_new(engine), free, pace_row, filter_name));
+}
+
+static rocksdb_compactionfilter_t *history_filter_new(void *engine,
+                                                      rocksdb_compactionfiltercontext_t *context)
+{
+    (void)context;
+    return must_have(
+        rocksdb_compactionfilter_create(compaction_new(engine), free, drop_old_row, filter_name));
 }
 
 static void keep_engine(void *engine)
@@ -86,12 +139,15 @@ static void keep_engine(void *engine)
     (void)engine;
 }
 
-void engine_rocks_pace_open(struct engine *engine, rocksdb_options_t *options)
+void engine_rocks_pace_open(struct engine *engine, const struct rocks_options *all)
 {
     engine->pace = env_pace_begin(engine->env);
     rocksdb_options_set_compaction_filter_factory(
-        options, must_have(rocksdb_compactionfilterfactory_create(engine, keep_engine, filter_new,
-                                                                  filter_name)));
+        all->filtered, must_have(rocksdb_compactionfilterfactory_create(engine, keep_engine,
+                                                                        filter_new, filter_name)));
+    rocksdb_options_set_compaction_filter_factory(
+        all->history, must_have(rocksdb_compactionfilterfactory_create(
+                          engine, keep_engine, history_filter_new, filter_name)));
 }
 
 void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files)

@@ -7,6 +7,7 @@
 
 #include "base/prng.h"
 #include "engine_rocks.h"
+#include "layout.h"
 #include "uv/world.h"
 
 enum { MIB = 1 << 20, LARGE = 64 << 10, DELETE = -1 };
@@ -528,6 +529,39 @@ TEST(compaction_for_which_reads_wait_does_not_pause)
     for (int i = 0; i < ROCKS_LEVEL0_FILES; i++)
         fill(&db, 1);
     CHECK_EQ(last_slowdown, 8);
+    db_free(&db);
+}
+
+TEST(compactions_drop_exactly_the_released_history)
+{
+    struct db db = db_new();
+    struct buf key = { 0 }, value = { 0 };
+    struct engine_batch *batch = engine_rocks.batch_new(db.engine);
+    static const uint32_t namespaces[] = { 2, 3, 2 + ROCKS_RELEASED_MAX };
+    engine_rocks.release_history(db.engine, 2, 7);
+    for (int is_written = 0; is_written < 2; is_written++) {
+        for (unsigned i = 0; i < 3 * 10; i++) {
+            buf_clear(&key);
+            layout_history_key(namespaces[i / 10], BYTES("k"), 1 + i % 10, 1, &key);
+            if (!is_written)
+                engine_rocks.put(batch, ENGINE_HISTORY, buf_bytes(&key), BYTES("v"));
+            else
+                CHECK_EQ(engine_rocks.get(db.engine, ENGINE_HISTORY, buf_bytes(&key),
+                                          ENGINE_READ_DISK, &value, NULL),
+                         i < 7 ? ERR_NOT_FOUND : ERR_OK);
+        }
+        if (is_written)
+            break;
+        CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
+        db.reclaim.full = ENGINE_FULL_BEGIN;
+        for (unsigned seconds = 0; db.reclaim.full != ENGINE_FULL_NONE; seconds++) {
+            CHECK(seconds < 100);
+            run_seconds(&db, 1);
+        }
+    }
+    engine_rocks.batch_free(batch);
+    buf_free(&key);
+    buf_free(&value);
     db_free(&db);
 }
 
