@@ -2,6 +2,7 @@
 # Tests the rolling upgrade from the third release to cluster version 4, on five nodes in three zones, with rules:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - Rules of the release can be pushed at every step. Those that need version 4 are refused until the upgrade is final.
+#     So are larger transactions, and the writes for expiry that the release cannot apply.
 #   - Then 2+2+1 holds, serves through the loss of each zone, and holds again.
 #
 #   tests/gate-upgrade-rules.sh [RELEASED_PROGRAM]     default: builds commit 8ff4508a from the project's history, once
@@ -32,12 +33,25 @@ for i in 1 2 3 4 5; do
 done
 gate_until 'all regions are healthy' gate_is_healthy
 
+gate_until 'a namespace for transactions' "$flotilla" namespace create app --mode txn
+gate_until 'a key that expires' "$flotilla" -n app kv put brief v --ttl 1h
+readarray -t large < <(printf 'put\n%064d\nv\n' {1..10000})
+# refuses PATTERN ARGUMENT...
+refuses() { ! "$current" -n app "${@:2}" >"$gate_dir/refusal" 2>&1 && grep -E "$1" "$gate_dir/refusal"; }
+# refuses_newer_writes PATTERN
+refuses_newer_writes() {
+    refuses "$1" txn "${large[@]}" && refuses "$1" kv expire brief --never && refuses "$1" kv put brief v --keep-ttl
+}
+has_an_hour() { "$current" -n app kv ttl brief | grep -E '^3[0-6]..\.'; }
+
 # step PROGRAM NODE NAME
 step() {
     replace "$@"
     gate_until 'a rule of the release is pushed' push "scope = { prefix = '$3/' }, isolate = 'zone'"
     gate_until 'it holds' rule_holds
     gate_until 'min_per is refused' refuses_counts 'needs cluster version 4.*cluster finalize|no field "min_per"'
+    gate_until 'newer writes are refused' refuses_newer_writes 'cluster finalize|1024 .txn_writes_max|newer than the node'
+    gate_until 'a time to live is read' has_an_hour
 }
 readarray -t order < <(shuf -i 1-5)
 step "$current" "${order[0]}" upgraded1
@@ -45,7 +59,10 @@ step "$current" "${order[1]}" upgraded2
 step "$released" "${order[0]}" taken-back
 for i in 0 2 3 4; do step "$current" "${order[i]}" "upgraded$((i + 3))"; done
 gate_until 'the refusal says what to do' refuses_counts 'needs cluster version 4.*not finalized'
+gate_until 'so does that of newer writes' refuses_newer_writes 'cluster finalize'
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
+gate_until 'a large transaction commits' "$flotilla" -n app txn "${large[@]}"
+gate_until 'an expiry is removed' "$flotilla" -n app kv expire brief --never
 
 gate_until 'min_per is pushed' push "$counts"
 for zone in '1 4' '2 5' 3; do

@@ -1,5 +1,5 @@
 /* One client has keys of a transactional namespace to itself, so it knows the exact result of every request. It sends
- * what the tracker (sim_txn/tracker.h) could not follow: false checks, any value, deletes and touches of any key.
+ * what the tracker (sim_txn/tracker.h) could not follow: false checks, any value, any write to any key.
  *
  *   key = group | generation | name        regions are split between the groups
  *
@@ -110,6 +110,8 @@ static bool shows(struct solo *s, struct row *row, const PbTxnRow *shown)
         return false;
     return s->method != NET_TXN_READ ||
            (shown->expires - row->expires <= (row->expires != 0 ? hlc_pack(AGE_MS / 2, 0) : 0) &&
+            (row->expires != 0 ? shown->ttl_ms > AGE_MS / 2 && shown->ttl_ms < 4 * AGE_MS
+                               : shown->ttl_ms == 0) &&
             shown->lease_version == row->lease_version &&
             bytes_equal(from_pb(shown->lease_key),
                         row->lease_version != 0 ? from_pb(key_of(s, row->lease_key)) : BYTES("")));
@@ -203,6 +205,8 @@ static bool holds(struct solo *s, const PbTxnCheck *c)
     case TXN_CHECK_ABSENT:
     case TXN_CHECK_EXISTS:
         return row->live == (c->kind == TXN_CHECK_EXISTS);
+    case TXN_CHECK_EXPIRY:
+        return c->version == 0 && (!row->live || row->expires == 0);
     default:
         return c->read_stamp > 1; /* before or after all changes */
     }
@@ -215,7 +219,8 @@ static err_t try_write(struct solo *s, const PbTxnWrite *w, int64_t *sum)
     *sum = 0;
     if (w->lease_key.len > 0 && !has_version(row_of(s, w->lease_key), w->lease_version))
         return ERR_LEASE_EXPIRED;
-    if (!row->live && (w->kind == TXN_WRITE_TOUCH || s->method == NET_CAS_DELETE))
+    if (!row->live &&
+        (w->kind == TXN_WRITE_TOUCH || w->kind == TXN_WRITE_EXPIRE || s->method == NET_CAS_DELETE))
         return ERR_NOT_FOUND;
     if (w->kind == TXN_WRITE_ADD && row->live && !decimal_parse(value_of(row), sum))
         return ERR_NOT_A_NUMBER;
@@ -260,12 +265,16 @@ static void write_row(struct solo *s, const PbTxnWrite *w, int64_t sum, uint64_t
     row->version = version;
     if (version != 0 && version <= row->older)
         side_fail(&s->load, "a version goes from %" PRIu64 " to %" PRIu64, row->older, version);
-    if (w->kind != TXN_WRITE_ADD || !row->live || expires != 0 || w->lease_key.len > 0) {
+    bool keeps =
+        w->keep_expiry || (w->kind == TXN_WRITE_ADD && expires == 0 && w->lease_key.len == 0);
+    if (!keeps || !row->live) {
         row->expires = expires;
         row->lease_key = w->lease_key.len > 0 ? (unsigned)(row_of(s, w->lease_key) - s->rows) : 0;
         row->lease_version = w->lease_version;
     }
     row->live = w->kind != TXN_WRITE_DELETE;
+    if (w->kind == TXN_WRITE_EXPIRE)
+        return;
     uint8_t *end = row->value;
     put_bytes(&end, from_pb(w->value));
     row->len = w->kind == TXN_WRITE_ADD ? (size_t)sprintf((char *)row->value, "%" PRId64, sum)
@@ -367,7 +376,11 @@ static void add_check(struct solo *s)
     unsigned key = draw_key(s);
     const struct row *row = &s->rows[key];
     PbTxnCheck *c = PB_NEW(&s->arena, TxnCheck, .key = key_of(s, key));
-    c->kind = 1 + draw(s, TXN_CHECK_UNCHANGED);
+    c->kind = 1 + draw(s, TXN_CHECK_UNCHANGED + 1);
+    if (c->kind > TXN_CHECK_UNCHANGED) {
+        c->kind = TXN_CHECK_EXPIRY;
+        c->version = draw(s, 4) == 0; /* no key expires at the stamp 1 */
+    }
     if (c->kind == TXN_CHECK_RANGE && s->is_local)
         c->kind = TXN_CHECK_VALUE;
     if (c->kind == TXN_CHECK_VERSION)
@@ -395,8 +408,9 @@ static PbTxnWrite *add_write(struct solo *s, unsigned key, enum txn_write_kind k
 
 static void draw_transaction(struct solo *s, struct buf *body)
 {
-    static const enum txn_write_kind kinds[] = { TXN_WRITE_PUT, TXN_WRITE_PUT,    TXN_WRITE_PUT,
-                                                 TXN_WRITE_ADD, TXN_WRITE_DELETE, TXN_WRITE_TOUCH };
+    static const enum txn_write_kind kinds[] = { TXN_WRITE_PUT,   TXN_WRITE_PUT,    TXN_WRITE_PUT,
+                                                 TXN_WRITE_ADD,   TXN_WRITE_DELETE, TXN_WRITE_TOUCH,
+                                                 TXN_WRITE_EXPIRE };
     unsigned keys = 0;
     for (unsigned checks = draw(s, 5); checks > 0; checks--)
         add_check(s);
@@ -406,6 +420,7 @@ static void draw_transaction(struct solo *s, struct buf *body)
             continue;
         keys |= 1u << key;
         PbTxnWrite *w = add_write(s, key, kinds[draw(s, sizeof kinds / sizeof *kinds)]);
+        w->keep_expiry = (w->kind == TXN_WRITE_PUT || w->kind == TXN_WRITE_ADD) && draw(s, 3) == 0;
         if (w->kind == TXN_WRITE_TOUCH || (w->kind != TXN_WRITE_DELETE && draw(s, 3) == 0)) {
             w->expiry_case = FLOTILLA__TXN__TXN_WRITE__EXPIRY_TTL_MS;
             w->ttl_ms = AGE_MS * (1 + draw(s, 3));
