@@ -16,7 +16,7 @@ build=(
 # For the tests: clang, the linters, busted for the Lua specs, and programs that the tests call.
 test=(
     expect tzdata
-    clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem shellcheck
+    clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem luarocks shellcheck
     git curl jq openssl strace e2fsprogs mount util-linux procps
     python3 python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     dpkg-dev file lintian # for make package, and to check the packages

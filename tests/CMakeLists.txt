@@ -79,6 +79,7 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_script_test(work_queue 25)
   add_script_test(call 9)
   add_script_test(python 12)
+  add_script_test(luarocks 3)
   add_script_test(policy_changes 30)
   add_script_test(policy_tutorial 20)
   add_node_test(node.check_install 40 COMMAND tests/check-install.sh ${PROJECT_BINARY_DIR})
