@@ -85,6 +85,25 @@ static void check_item(const struct flotilla_item *item)
     FUZZ_CHECK(((const char *)item->value.data)[item->value.len] == '\0');
 }
 
+/* Also if the leases of the responses form a cycle. */
+static void read_many(struct flotilla *handle)
+{
+    const struct flotilla_bytes keys[] = { FLOTILLA_TEXT("a"), FLOTILLA_TEXT("b"),
+                                           FLOTILLA_TEXT("a") };
+    struct flotilla_item items[3];
+    struct flotilla_txn *tx;
+    uint64_t ttl_ms;
+    FUZZ_CHECK(flotilla_txn_begin(handle, /* ns */ 2, &tx, NULL) == FLOTILLA_OK);
+    if (flotilla_txn_get_many(tx, keys, 3, items, NULL) == FLOTILLA_OK) {
+        for (size_t i = 0; i < 3; i++)
+            check_item(&items[i]);
+        FUZZ_CHECK(flotilla_txn_ttl(tx, keys[0], &ttl_ms, NULL) != FLOTILLA_OK ||
+                   (ttl_ms != 0) == items[0].found);
+    }
+    FUZZ_CHECK(list_empty(&handle->delayed));
+    flotilla_txn_close(tx);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     struct flotilla handle = { 0 };
@@ -95,6 +114,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     size_t count = 0;
     if (len == 0)
         return 0;
+    list_init(&handle.delayed);
     responses = bytes_from(data + 1, len - 1);
     struct flotilla_range range = { .keys_only = data[0] & 2, .limit = data[0] >> 2 };
     FUZZ_CHECK(flotilla_txn_begin(&handle, /* ns */ 2, &tx, NULL) == FLOTILLA_OK);
@@ -113,5 +133,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     flotilla_txn_close(tx);
     responses = bytes_from(data + 1, len - 1);
     watch();
+    responses = bytes_from(data + 1, len - 1);
+    read_many(&handle);
     return 0;
 }
