@@ -160,7 +160,7 @@ static void leave(struct procedure_batch *b, struct procedure_call *c)
     if (c->last.rc == ERR_KEY_LOCKED && !txn_is_stuck(c->owner->txn, &lock, b->stage.limits.now)) {
         must_append(&c->locked_key, key);
     } else if (c->last.rc == ERR_CALL_ELSEWHERE && !c->home_is_final && c->wait.began == 0 &&
-               c->command == 0 && !procedure_is_home(c, first)) {
+               c->command == 0 && !c->last.wants_snapshot && !procedure_is_home(c, first)) {
         must_append(&c->locked_key, first);
     } else if (c->last.rc == ERR_CALL_ELSEWHERE || c->last.rc == ERR_KEY_LOCKED) {
         c->last.rc = ERR_SHORT; /* a fetch also sees through a stuck key */

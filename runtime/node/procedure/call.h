@@ -50,6 +50,7 @@ struct procedure_call {
         err_t rc;
         struct buf result, log; /* as in struct script_app_call */
         bool is_read_only;
+        bool wants_snapshot; /* so it has not run */
     } last;
     struct procedure_report report;
     struct procedure_timer { /* that has made it */
@@ -123,6 +124,7 @@ struct procedure_stage {
     struct txn_draft *draft;
     struct txn_draft_call limits;
     uint64_t seed;
+    uint64_t snapshot; /* the stamp at which the draft's rows are fetched; 0: the present */
 };
 /* Sets all but the draft. Errors as for node_apps_find(). */
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns,

@@ -70,13 +70,17 @@ static uint64_t run_procedure(struct procedure_worker *w, const struct procedure
 {
     struct script_app *app;
     struct err e;
+    /* A timer, and a repeat that may find a recorded result, need a commit. Its checks make their reads consistent. */
+    bool is_repeat = c->message != NULL && c->message->is_repeat;
     struct script_app_call call = { .procedure = c->report.procedure,
                                     .arguments = arguments,
                                     .user = c->user,
                                     .draft = stage->draft,
                                     .seed = stage->seed + c->turn.due,
                                     .result = &c->last.result,
-                                    .log = &c->last.log };
+                                    .log = &c->last.log,
+                                    .lacks_snapshot =
+                                        stage->snapshot == 0 && c->message != NULL && !is_repeat };
     if (procedure_worker_app(w, c->ns, stage->files, &app, &e) == ERR_OK) {
         c->last.rc = script_app_call(app, &call);
     } else {
@@ -84,7 +88,9 @@ static uint64_t run_procedure(struct procedure_worker *w, const struct procedure
         procedure_set_error(c, ERR_CALL_FAILED, e.msg);
     }
     /* The original of a repeat may have run another revision, in which the procedure writes. */
-    c->last.is_read_only = call.is_read_only && !(c->message != NULL && c->message->is_repeat);
+    c->last.is_read_only = call.is_read_only && !is_repeat;
+    c->last.wants_snapshot =
+        call.is_snapshot && call.lacks_snapshot && c->last.rc == ERR_CALL_ELSEWHERE;
     c->report.is_known = call.is_known;
     if (c->last.rc != ERR_OK)
         txn_draft_undo(stage->draft);

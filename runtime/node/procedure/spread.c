@@ -6,7 +6,9 @@
  *     '--- a new try, with an empty draft: after a conflict, or a change that it has waited for
  *
  * So no Lua state waits for the network. An error counts only after the checks too: its cause may be rows that were
- * never true together. */
+ * never true together.
+ *
+ * A procedure that is declared `snapshot` fetches its rows at one stamp. It needs no home, no checks and no commit. */
 #include "call.h"
 
 #include "access/access.h"
@@ -68,17 +70,22 @@ static void begin_try(struct spread *s, struct bytes keys);
 
 static bool reserves(const struct spread *s)
 {
-    return s->conflicts >= s->call->owner->txn->limits->call.conflicts;
+    return s->stage.snapshot == 0 && s->conflicts >= s->call->owner->txn->limits->call.conflicts;
+}
+
+static void forget_fetches(struct spread *s)
+{
+    for (struct fetched *f = s->fetched; f != NULL; f = f->next)
+        buf_free(&f->fetch.next);
+    arena_reset(&s->memory);
+    s->fetched = NULL;
+    s->fetches = 0;
 }
 
 static void end_try(struct spread *s)
 {
-    for (struct fetched *f = s->fetched; f != NULL; f = f->next)
-        buf_free(&f->fetch.next);
     procedure_stage_close(&s->stage);
-    arena_reset(&s->memory);
-    s->fetched = NULL;
-    s->fetches = 0;
+    forget_fetches(s);
 }
 
 static void released(struct txn_fetch *f, err_t rc)
@@ -334,8 +341,9 @@ static void poll(struct spread *s, struct polls *polls, const struct txn_fetch *
     uint8_t room[KEYS_LEN_MAX];
     struct bytes end = span.is_key ? keys_after(span.start, room) : span.end;
     struct buf body = { 0 };
-    PbWatchRequest *m = PB(WatchRequest, .namespace_id = s->call->ns, .key = to_pb(span.start),
-                           .mark = f->read_stamp, .wait_ms = POLL_MS);
+    PbWatchRequest *m =
+        PB(WatchRequest, .namespace_id = s->call->ns, .key = to_pb(span.start),
+           .mark = f->snapshot != 0 ? f->snapshot : f->read_stamp, .wait_ms = POLL_MS);
     m->end_case = end.data != NULL ? FLOTILLA__TXN__WATCH_REQUEST__END_END_KEY
                                    : FLOTILLA__TXN__WATCH_REQUEST__END_UNBOUNDED;
     if (end.data != NULL)
@@ -485,6 +493,7 @@ static void fetch(struct spread *s, const struct txn_span *span)
     *f = (struct fetched){ .fetch = { .ns = c->ns,
                                       .span = txn_span_copy(span, (uint8_t *)(f + 1)),
                                       .since = reserves(s) ? c->since : 0,
+                                      .snapshot = s->stage.snapshot,
                                       .draft = s->stage.draft,
                                       .deadline = c->deadline,
                                       .done = fetch_done },
@@ -496,6 +505,20 @@ static void fetch(struct spread *s, const struct txn_span *span)
     if (reserves(s))
         note_reservation(s, span);
     txn_fetch(c->owner->txn, &f->fetch);
+}
+
+static void snapshot_taken(void *spread, uint64_t stamp, const struct err *e)
+{
+    struct spread *s = spread;
+    if (stamp == 0)
+        s->failure = *e;
+    forget_fetches(s);
+    txn_draft_free(s->stage.draft);
+    s->stage.draft = txn_draft_new((struct txn_source){ note_missing, will_write, s });
+    s->stage.snapshot = stamp;
+    s->is_guess = false;
+    s->running = 1;
+    fetch_ended(s);
 }
 
 static bool is_in(const struct region_info *region, uint32_t ns, const struct txn_span *span)
@@ -529,7 +552,8 @@ static void ran(struct procedure_job *job)
     struct procedure_call *c = s->call;
     err_t rc = c->last.rc;
     struct bytes first = txn_draft_first_key(s->stage.draft);
-    bool has_wrong_home = c->home.len == 0 ? rc == ERR_CALL_ELSEWHERE
+    uint64_t snapshot = s->stage.snapshot;
+    bool has_wrong_home = c->home.len == 0 ? rc == ERR_CALL_ELSEWHERE && snapshot == 0
                                            : s->is_guess && !c->home_is_final &&
                                                  first.data != NULL && !procedure_is_home(c, first);
     s->is_guess = s->is_guess && has_stayed_at_home(s);
@@ -538,6 +562,8 @@ static void ran(struct procedure_job *job)
         fail(s, ERR_UNAVAILABLE, "the node is stopping: try another");
     } else if (c->is_cancelled || rc == ERR_CANCELLED) {
         fail(s, ERR_CANCELLED, "nothing was done");
+    } else if (c->last.wants_snapshot) {
+        node_txn_snapshot(c->owner->txn, c->ns, /* hlc */ 0, c->deadline, snapshot_taken, s);
     } else if (has_wrong_home) {
         buf_clear(&c->locked_key);
         must_append(&c->locked_key, first);
@@ -553,8 +579,8 @@ static void ran(struct procedure_job *job)
         (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(s);
     } else if (!hold_memory(s)) {
         fail(s, s->failure.code, s->failure.msg);
-    } else if (c->home.len == 0 || !procedure_is_result(rc)) {
-        procedure_answer(spread_end(s), /* hlc */ 0);
+    } else if (c->home.len == 0 || !procedure_is_result(rc) || snapshot != 0) {
+        procedure_answer(spread_end(s), /* hlc */ snapshot);
     } else {
         commit(s);
     }

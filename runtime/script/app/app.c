@@ -26,7 +26,7 @@ enum {
 #define COMPILE_NS (250 * MS) /* of CPU time, for all files of an app that is checked */
 enum { HANDLER = 1, RUN, COLLECT, DESCRIBE }; /* the stack between calls */
 /* a list for each procedure; it has the function only if the file need not run again */
-enum { PROCEDURE_FILE = 1, PROCEDURE_READ_ONLY, PROCEDURE_LINE, PROCEDURE_FUNCTION };
+enum { PROCEDURE_FILE = 1, PROCEDURE_FLAGS, PROCEDURE_LINE, PROCEDURE_FUNCTION };
 static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 
 /* ---- Files ---- */
@@ -123,6 +123,8 @@ static bool is_procedure(const struct file *file)
 
 /* ---- A call ---- */
 
+enum { READ_ONLY = 1, SNAPSHOT = 2 }; /* as PROCEDURE_FLAGS */
+
 /* Replaces what a procedure's file has returned, on top of the stack, with its function. */
 static void take_function(lua_State *L)
 {
@@ -141,8 +143,9 @@ static bool push_procedure(lua_State *L, struct script_app *app, struct script_a
     call->is_known = !lua_isnil(L, 3);
     if (!call->is_known)
         return false;
-    lua_rawgeti(L, 3, PROCEDURE_READ_ONLY);
-    call->is_read_only = lua_toboolean(L, -1);
+    lua_rawgeti(L, 3, PROCEDURE_FLAGS);
+    call->is_read_only = lua_tointeger(L, -1) != 0;
+    call->is_snapshot = lua_tointeger(L, -1) & SNAPSHOT;
     lua_rawgeti(L, 3, PROCEDURE_LINE);
     app->run.line = (int)lua_tointeger(L, -1);
     lua_rawgeti(L, 3, PROCEDURE_FUNCTION);
@@ -198,6 +201,11 @@ static int l_run(lua_State *L)
         app->run.rc = err_set(&app->error, ERR_NOT_FOUND,
                               "the app has no procedure \"%.*s\": check the name, or push the app",
                               (int)name.len, name.len > 0 ? (const char *)name.data : "");
+        app->run.has_left = true;
+        return 0;
+    }
+    if (call->is_snapshot && call->lacks_snapshot) {
+        app->run.rc = err_set(&app->error, ERR_CALL_ELSEWHERE, "the procedure needs a snapshot");
         app->run.has_left = true;
         return 0;
     }
@@ -321,7 +329,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     struct script_state *s = app->state;
     app->run = (struct script_app_run){ .call = call, .rc = ERR_CALL_FAILED };
     app->place[0] = '\0';
-    call->is_known = call->is_read_only = false;
+    call->is_known = call->is_read_only = call->is_snapshot = false;
     buf_clear(call->result);
     prng_seed(&s->prng, call->seed);
     lua_pushvalue(s->L, RUN);
@@ -388,19 +396,24 @@ static int l_prepare(lua_State *L)
     return 0;
 }
 
-/* Returns whether the table at `index` says read_only. */
-static bool read_declaration(lua_State *L, int index, const struct file *file)
+/* Returns the flags that the table at `index` sets. */
+static int read_declaration(lua_State *L, int index, const struct file *file)
 {
-    bool is_read_only = false;
+    int flags = 0;
     for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1)) {
         const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
-        if (strcmp(key, "read_only") == 0 && lua_isboolean(L, -1))
-            is_read_only = lua_toboolean(L, -1);
+        int flag = strcmp(key, "read_only") == 0  ? READ_ONLY
+                   : strcmp(key, "snapshot") == 0 ? SNAPSHOT
+                                                  : 0;
+        if (flag != 0 && lua_isboolean(L, -1))
+            flags |= lua_toboolean(L, -1) ? flag : 0;
         else if (strcmp(key, "run") != 0)
-            script_app_raise(L, "%s:1: a procedure's table has only `run` and `read_only = true`",
-                             file->name);
+            script_app_raise(
+                L,
+                "%s:1: a procedure's table has only `run`, `read_only = true` and `snapshot = true`",
+                file->name);
     }
-    return is_read_only;
+    return flags;
 }
 
 static int l_load(lua_State *L)
@@ -414,7 +427,7 @@ static int l_load(lua_State *L)
     lua_call(L, 0, 1);
     if (!is_procedure(file))
         return 0;
-    bool is_read_only = lua_istable(L, RESULT) && read_declaration(L, RESULT, file);
+    int flags = lua_istable(L, RESULT) ? read_declaration(L, RESULT, file) : 0;
     take_function(L);
     struct bytes name = bytes_from(file->name + strlen(PROCEDURES),
                                    strlen(file->name) - strlen(PROCEDURES) - strlen(SUFFIX));
@@ -433,8 +446,8 @@ static int l_load(lua_State *L)
     lua_createtable(L, PROCEDURE_FUNCTION, 0);
     lua_pushvalue(L, CHUNK);
     lua_rawseti(L, ENTRY, PROCEDURE_FILE);
-    lua_pushboolean(L, is_read_only);
-    lua_rawseti(L, ENTRY, PROCEDURE_READ_ONLY);
+    lua_pushinteger(L, flags);
+    lua_rawseti(L, ENTRY, PROCEDURE_FLAGS);
     lua_pushinteger(L, is_here ? function.linedefined : 1);
     lua_rawseti(L, ENTRY, PROCEDURE_LINE);
     function.nups == 0 ? lua_pushvalue(L, RESULT) : lua_pushnil(L);

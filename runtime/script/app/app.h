@@ -48,9 +48,11 @@ struct script_app_call {
     uint64_t seed;           /* of math.random */
     struct buf *result;      /* is replaced */
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
+    bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
 
     bool is_known;     /* set by the call: the app has this procedure */
     bool is_read_only; /* the procedure is declared so */
+    bool is_snapshot;  /* the same; it is also read-only */
     uint64_t instructions;
 };
 /* Runs a procedure. After ERR_OK and ERR_CALL_REFUSED `result` is a MessagePack array: the results, or the reason.

@@ -525,7 +525,7 @@ TEST(check_names_file_and_line)
         { "procedures/p.lua", "return function() log(json, i64) end", NULL },
         { "procedures/p.lua", "\nreturn function(", "procedures/p.lua:2:" },
         { "procedures/p.lua", "return 1", "procedures/p.lua:1: the file must return" },
-        { "procedures/p.lua", "return { readonly = true, run = print }", "only `run` and" },
+        { "procedures/p.lua", "return { readonly = true, run = print }", "only `run`, " },
         { "procedures/p.lua", "return function()\nreturn os.time() end", "p.lua:2: global 'os'" },
         { "procedures/p.lua", "return function() return host end", "global 'host'" },
         { "procedures/p.lua", "\nrequire 'lib.x'", "p.lua:2: require 'lib.x'" },

@@ -89,7 +89,8 @@ static struct script_app *begin_write(lua_State *L)
 {
     struct script_app *app = begin(L);
     if (app->run.call->is_read_only)
-        script_app_raise(L, "a read-only procedure cannot write: remove its `read_only = true`");
+        script_app_raise(L, "a read-only procedure cannot write: remove its `%s = true`",
+                         app->run.call->is_snapshot ? "snapshot" : "read_only");
     return app;
 }
 
