@@ -24,7 +24,7 @@ struct part {
     struct part *next;
     struct flotilla_watch *watch;
     struct buf start;
-    struct buf page;      /* in a catch-up, where the next page begins; else empty */
+    struct buf page;      /* in a catch-up or the history, where the next page begins; else empty */
     struct client_op *op; /* the running poll */
     bool is_healthy;      /* the last poll has succeeded, so the next one may wait */
     struct buf response;
@@ -33,7 +33,8 @@ struct part {
         struct bytes next_key;
         uint64_t mark;
         uint32_t pause_ms;
-        bool catch_up, region_goes_on;
+        bool catch_up, region_goes_on, key_goes_on;
+        bool is_page; /* `next_key` is no end of a region */
     } r;
 };
 
@@ -116,11 +117,16 @@ static struct reading read_response(struct bytes in)
             r.mark = value;
         else if (f.number == PB_WATCH_RESPONSE_CATCH_UP)
             r.catch_up = value != 0;
+        else if (f.number == PB_WATCH_RESPONSE_IS_PAGE)
+            r.is_page = value != 0;
+        else if (f.number == PB_WATCH_RESPONSE_KEY_GOES_ON)
+            r.key_goes_on = value != 0;
         else if (f.number == PB_WATCH_RESPONSE_REGION_GOES_ON)
             r.region_goes_on = value != 0;
         else if (f.number == PB_WATCH_RESPONSE_PAUSE_MS)
             r.pause_ms = value < WAIT_MS ? (uint32_t)value : WAIT_MS;
     }
+    r.is_page = r.is_page || r.catch_up;
     return r;
 }
 
@@ -137,7 +143,7 @@ static int keep_response(struct part *p, struct bytes body, struct flotilla_erro
         return client_error(error, FLOTILLA_INTERNAL,
                             "the server's watch response has no valid mark or range");
     if (key.len > 0 &&
-        (r.catch_up ? buf_reserve(&p->page, key.len) == NULL : !part_add(p->watch, &p->next, key)))
+        (r.is_page ? buf_reserve(&p->page, key.len) == NULL : !part_add(p->watch, &p->next, key)))
         return no_memory(error);
     p->r = r;
     return FLOTILLA_OK;
@@ -163,7 +169,7 @@ static void poll_finished(struct client_op *op, const struct client_reply *reply
 /* NULL: no memory. */
 static struct client_op *poll_request(struct part *p, uint32_t wait_ms)
 {
-    enum { OTHER_FIELDS_BYTES = 64 };
+    enum { OTHER_FIELDS_BYTES = 80 };
     const struct flotilla_watch *w = p->watch;
     struct bytes start = poll_start(p), end = poll_end(p);
     struct client_op *op = client_op_new(NET_WATCH, /* flags */ 0,
@@ -181,6 +187,8 @@ static struct client_op *poll_request(struct part *p, uint32_t wait_ms)
     pb_put_u64(&at, PB_WATCH_REQUEST_EVERY_CHANGE, (w->flags & FLOTILLA_WATCH_EVERY_CHANGE) != 0);
     pb_put_u64(&at, PB_WATCH_REQUEST_WANT_PREVIOUS, (w->flags & FLOTILLA_WATCH_PREVIOUS) != 0);
     pb_put_u64(&at, PB_WATCH_REQUEST_WAIT_MS, wait_ms);
+    pb_put_u64(&at, PB_WATCH_REQUEST_TAKES_PAGES, true);
+    pb_put_u64(&at, PB_WATCH_REQUEST_FIRST_MARK, client_marks_at(&w->marks, start));
     op->size = NET_FRAME_HEADER + (size_t)(at - body);
     op->keys = CLIENT_KEYS_ONE;
     op->ns = w->ns;
@@ -240,8 +248,9 @@ static bool end_response(struct part *p)
     struct bytes end = p->r.next_key.len > 0 || p->next == NULL ? p->r.next_key : poll_end(p);
     if (!client_marks_raise(&p->watch->marks, poll_start(p), end, p->r.mark))
         return false;
-    buf_clear(&p->page);
-    if (p->r.catch_up)
+    if (!p->r.key_goes_on)
+        buf_clear(&p->page);
+    if (p->r.is_page && !p->r.key_goes_on)
         (void)!buf_append(&p->page, p->r.next_key); /* keep_response() has made room */
     list_remove(&p->link);
     list_push_back(&p->watch->idle, &p->link);

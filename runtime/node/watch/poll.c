@@ -1,7 +1,8 @@
 /* A poll for one region, on its leader.
  *
  *   barrier --> TICK, if the region's stamp is old or below the mark --> the ring has all changes: answer, or wait
- *                                                                   '--> else catch up: scan a page of rows
+ *                                                                   |--> the history has them: a page of its changes
+ *                                                                   '--> else catch up: a page of rows
  *
  * A mark is never above the region's applied stamp, so every later change has a greater stamp. */
 #include "watch_int.h"
@@ -9,6 +10,7 @@
 #include <inttypes.h>
 
 #include "base/hlc.h"
+#include "storage/history.h"
 #include "txn/row.h"
 
 enum { PERIOD_MS_MAX = 5000 };
@@ -20,7 +22,9 @@ struct step {
         struct region_barrier barrier;
         struct region_scan scan;
     };
-    uint64_t newest; /* stamp of the scanned rows */
+    uint64_t newest; /* stamp of the scanned rows; with `history`, of the key's last event */
+    struct storage_history *history;
+    struct buf full_at; /* the key whose changes the page has no room for; empty: none */
 };
 
 static void serve(struct watch_poll *p, bool has_ticked);
@@ -79,7 +83,8 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
                                                  .key = key,
                                                  .value = row.value,
                                                  .version = version,
-                                                 .stamp = row.changed });
+                                                 .stamp = row.changed },
+                           /* with_previous */ false);
     return ERR_OK;
 }
 
@@ -101,18 +106,12 @@ static void scan_done(struct region_scan *scan)
     free(s);
 }
 
-static void catch_up(struct watch_poll *p)
+static void scan_rows(struct watch_poll *p,
+                      err_t (*row)(void *user, struct bytes key, uint64_t version,
+                                   struct bytes stored),
+                      void (*done)(struct region_scan *scan))
 {
     struct node *n = p->owner->node;
-    struct err e;
-    if (p->request->every_change) {
-        err_set(&e, ERR_CHANGES_MISSED,
-                "the region's leader does not have every change since the mark: watch without "
-                "every_change to get the newest state of each changed key. For slow watchers, "
-                "raise watch.buffer_bytes");
-        watch_refuse(p, &e, NULL);
-        return;
-    }
     struct step *s = step_new(p);
     s->scan = (struct region_scan){
         .args = { .cas = true,
@@ -122,11 +121,107 @@ static void catch_up(struct watch_poll *p)
                   .limit = n->config.region.scan_rows_max,
                   .limit_bytes = p->owner->limits->watch.page_bytes },
         .deadline = p->call.request->deadline,
-        .row = scan_row,
+        .row = row,
         .user = s,
-        .done = scan_done,
+        .done = done,
     };
     region_scan(n->regions, &s->scan);
+}
+
+static void catch_up(struct watch_poll *p)
+{
+    struct err e;
+    if (p->request->every_change) {
+        err_set(&e, ERR_CHANGES_MISSED,
+                "the region's leader does not have every change since the mark: watch without "
+                "every_change to get the newest state of each changed key. For slow watchers, "
+                "give the namespace a longer --history, or raise watch.buffer_bytes");
+        watch_refuse(p, &e, NULL);
+        return;
+    }
+    scan_rows(p, scan_row, scan_done);
+}
+
+/* ---- Changes from the history ----
+ *
+ * A page has all changes of its keys up to the region's stamp, and ends before the key that does not fit. If that is the
+ * first one, the page has only this key, and a lower mark. */
+
+static bool is_in_history(const struct watch_poll *p)
+{
+    struct err e;
+    return p->request->takes_pages &&
+           node_txn_check_snapshot(p->owner->txn, p->range.ns, p->mark, &e) == ERR_OK;
+}
+
+/* ERR_SHORT: the page has ended for this key. */
+static err_t replay_change(void *step, const struct txn_change *change)
+{
+    struct step *s = step;
+    struct watch_poll *p = s->poll;
+    if (change->stamp > s->scan.applied_hlc)
+        return ERR_SHORT;
+    if (p->events.len >= p->owner->limits->watch.page_bytes && change->stamp > s->newest) {
+        must_append(&s->full_at, change->key);
+        return ERR_SHORT;
+    }
+    watch_append_event(&p->events, change, p->request->want_previous);
+    s->newest = change->stamp;
+    return p->events.len > p->owner->node->config.limits.frame_max / 2 ? ERR_TOO_LARGE : ERR_OK;
+}
+
+/* Called on a thread of the READ lane. */
+static err_t replay_row(void *step, struct bytes key, uint64_t version, struct bytes stored)
+{
+    struct step *s = step;
+    struct watch_poll *p = s->poll;
+    struct txn_row row;
+    bool is_first = bytes_equal(key, p->range.start);
+    uint64_t mark = is_first && p->request->first_mark > p->mark ? p->request->first_mark : p->mark;
+    size_t before = p->events.len;
+    if (!txn_row_decode(version, stored, &row))
+        return ERR_CORRUPTION;
+    if (s->full_at.len > 0 || row.changed <= mark)
+        return ERR_OK;
+    if (s->history == NULL)
+        s->history = storage_history_open(p->owner->node->store);
+    s->newest = 0;
+    err_t rc = storage_history_changes(s->history, p->range.ns, key, &row, mark, replay_change, s);
+    if (s->full_at.len > 0 && !is_first)
+        p->events.len = before;
+    return rc == ERR_SHORT ? ERR_OK : rc;
+}
+
+static void answer_page(struct watch_poll *p, const struct step *s)
+{
+    uint8_t room[KEYS_LEN_MAX];
+    struct bytes end = buf_bytes(s->full_at.len > 0 ? &s->full_at : &s->scan.next);
+    p->is_page = end.len > 0;
+    p->key_goes_on = p->is_page && bytes_equal(end, p->range.start);
+    p->mark = p->key_goes_on ? s->newest : s->scan.applied_hlc;
+    end = p->key_goes_on ? keys_after(end, room) : end;
+    if (watch_passes(&p->range, end))
+        end_range_at(p, end);
+    watch_answer(p);
+}
+
+static void replay_done(struct region_scan *scan)
+{
+    struct step *s = scan->user;
+    struct watch_poll *p = s->poll;
+    storage_history_close(s->history);
+    if (scan->rc == ERR_SNAPSHOT_EXPIRED || scan->rc == ERR_TOO_LARGE || !is_in_history(p)) {
+        buf_clear(&p->events);
+        catch_up(p);
+    } else if (scan->rc != ERR_OK) {
+        scan->error.code = scan->rc;
+        watch_refuse(p, &scan->error, &scan->hint);
+    } else if (!refuse_if_too_old(p)) {
+        answer_page(p, s);
+    }
+    buf_free(&scan->next);
+    buf_free(&s->full_at);
+    free(s);
 }
 
 /* ---- Advancing the region's stamp ---- */
@@ -216,7 +311,11 @@ static void serve(struct watch_poll *p, bool has_ticked)
     }
     if (refuse_if_too_old(p))
         return;
-    if (!watch_poll_ring(p, &region, /* from */ 0, p->owner->node->config.limits.frame_max / 2))
+    bool is_in_ring =
+        watch_poll_ring(p, &region, /* from */ 0, p->owner->node->config.limits.frame_max / 2);
+    if (!is_in_ring && is_in_history(p))
+        scan_rows(p, replay_row, replay_done);
+    else if (!is_in_ring)
         catch_up(p);
     else if (p->events.len == 0 && !p->more && watch_may_wait(p))
         watch_wait(p);

@@ -43,20 +43,33 @@ static struct bytes put_event(uint8_t **at, const struct txn_change *c)
     return key;
 }
 
-void watch_append_event(struct buf *events, const struct txn_change *change)
+static size_t previous_size(const struct txn_change *c)
 {
-    size_t len = event_size(change);
+    return pb_u64_size(PB_WATCH_EVENT_HAS_PREVIOUS, c->existed) +
+           pb_bytes_size(PB_WATCH_EVENT_PREVIOUS, c->previous.len);
+}
+
+static void put_previous(uint8_t **at, const struct txn_change *c)
+{
+    pb_put_u64(at, PB_WATCH_EVENT_HAS_PREVIOUS, c->existed);
+    pb_put_bytes(at, PB_WATCH_EVENT_PREVIOUS, c->previous);
+}
+
+void watch_append_event(struct buf *events, const struct txn_change *change, bool with_previous)
+{
+    size_t len = event_size(change) + (with_previous ? previous_size(change) : 0);
     pb_append_head(events, PB_WATCH_RESPONSE_EVENTS, len);
     uint8_t *at = must_have(buf_reserve(events, len));
     put_event(&at, change);
+    if (with_previous)
+        put_previous(&at, change);
     events->len += len;
 }
 
 static struct watch_record *record_new(const struct txn_change *c)
 {
     size_t short_len = event_size(c);
-    size_t len = short_len + pb_u64_size(PB_WATCH_EVENT_HAS_PREVIOUS, c->existed) +
-                 pb_bytes_size(PB_WATCH_EVENT_PREVIOUS, c->previous.len);
+    size_t len = short_len + previous_size(c);
     struct watch_record *r = must_malloc(sizeof *r + len);
     *r = (struct watch_record){ .stamp = c->stamp,
                                 .ns = c->ns,
@@ -65,8 +78,7 @@ static struct watch_record *record_new(const struct txn_change *c)
                                 .previous_lost = c->previous_lost };
     uint8_t *at = r->event;
     r->key = put_event(&at, c);
-    pb_put_u64(&at, PB_WATCH_EVENT_HAS_PREVIOUS, c->existed);
-    pb_put_bytes(&at, PB_WATCH_EVENT_PREVIOUS, c->previous);
+    put_previous(&at, c);
     return r;
 }
 

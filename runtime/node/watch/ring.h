@@ -39,8 +39,8 @@ struct watch_query {
  * 0, with no events: the page would exceed `bytes_max`, or a wanted previous value is not known. */
 uint64_t watch_ring_read(const struct watch_ring *ring, const struct watch_query *q,
                          struct buf *events);
-/* Appends a change in the same form, without its previous value. */
-void watch_append_event(struct buf *events, const struct txn_change *change);
+/* Appends a change in the same form. */
+void watch_append_event(struct buf *events, const struct txn_change *change, bool with_previous);
 
 /* The changes from some position on, sorted by key. Valid until the ring changes; free `records` with free(). */
 struct watch_recent {

@@ -17,10 +17,11 @@ static void poll_free(struct watch_poll *p)
 void watch_answer(struct watch_poll *p)
 {
     struct buf response = { 0 };
-    PB_ENCODE(&response, PB(WatchResponse, .status = PB(Status), .more = p->more,
-                            .next_key = to_pb(p->more ? p->range.end : BYTES("")), .mark = p->mark,
-                            .catch_up = p->catch_up, .region_goes_on = p->region_goes_on,
-                            .pause_ms = p->pause_ms));
+    PB_ENCODE(&response,
+              PB(WatchResponse, .status = PB(Status), .more = p->more,
+                 .next_key = to_pb(p->more ? p->range.end : BYTES("")), .mark = p->mark,
+                 .catch_up = p->catch_up, .region_goes_on = p->region_goes_on,
+                 .pause_ms = p->pause_ms, .is_page = p->is_page, .key_goes_on = p->key_goes_on));
     must_append(&response, buf_bytes(&p->events));
     node_call_reply(&p->call, ERR_OK, &response);
     buf_free(&response);

@@ -46,7 +46,7 @@ struct watch_poll {
     struct watch_range range; /* for which the response holds */
     uint64_t mark;
     struct buf events;
-    bool more, catch_up, region_goes_on;
+    bool more, catch_up, region_goes_on, is_page, key_goes_on;
     uint32_t pause_ms;
 };
 

@@ -217,6 +217,8 @@ static void ask(struct env_timer *timer)
     PbWatchRequest q = *p->request;
     q.context = NULL;
     q.whole_range = false;
+    q.takes_pages = true;
+    q.first_mark = 0;
     q.key = to_pb(w->at);
     q.mark = p->mark;
     q.reach = w->reach;
