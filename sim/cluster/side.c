@@ -19,7 +19,8 @@ const char *side_kind_name(enum side_kind kind)
     static const char *const names[] = { "batches",      "eventual", "assertions", "drops",
                                          "settings",     "users",    "rules",      "policy",
                                          "transactions", "calls",    "watches",    "solo",
-                                         "edges",        "waits",    "sweeps",     "backups" };
+                                         "edges",        "waits",    "sweeps",     "backups",
+                                         "snapshots" };
     return names[kind];
 }
 
@@ -169,7 +170,8 @@ static bool write_namespace(struct sim_cluster *c, struct bytes body)
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring)
 {
     char hashed[64], assertions[16], txn[16];
-    snprintf(txn, sizeof txn, "txn:%u", s->retention_s);
+    snprintf(txn, sizeof txn, s->history_s != 0 ? "txn:%u+%u" : "txn:%u", s->retention_s,
+             s->history_s);
     snprintf(hashed, sizeof hashed, "hash:%u+%u\nreturn function(key) return key:sub(1, 2) end",
              s->slots.buckets, s->slots.bits);
     snprintf(assertions, sizeof assertions, "assertion:%u+%u", s->slots.buckets, s->slots.bits);
@@ -235,9 +237,9 @@ static void record_change(void *user, const struct txn_change *change)
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense)
 {
     static const struct side_ops *const ops[] = {
-        &side_batches, &side_eventual, &side_assertions, &side_drops,  &side_settings, &side_users,
-        &side_rules,   &side_policy,   &side_txn,        &side_calls,  &side_watch,    &side_solo,
-        &side_edges,   &side_waits,    &side_sweeps,     &side_backups
+        &side_batches, &side_eventual, &side_assertions, &side_drops,   &side_settings, &side_users,
+        &side_rules,   &side_policy,   &side_txn,        &side_calls,   &side_watch,    &side_solo,
+        &side_edges,   &side_waits,    &side_sweeps,     &side_backups, &side_snapshots
     };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
@@ -254,6 +256,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_
         prng_chance(&prng, 1, 3) ? (struct slots){ SIDE_BUCKETS, 0 } : (struct slots){ 2, 2 };
     s->retention_s = 1u << prng_below(&prng, 7);
     s->has_calls = prng_chance(&prng, 3, 4);
+    s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     tracker_init(&s->tracker);
     sim_cluster_observe(c, record_change, &s->tracker);
     if (!side_create_namespaces(s, c, /* restoring */ false))

@@ -16,6 +16,7 @@
  *   waits        polls and requests for locked keys wait as long as they should                side_waits.c
  *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
+ *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -49,6 +50,7 @@ enum side_kind {
     SIDE_WAITS,
     SIDE_SWEEPS,
     SIDE_BACKUPS,
+    SIDE_SNAPSHOTS,
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);

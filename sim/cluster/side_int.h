@@ -48,7 +48,7 @@ struct side_ops {
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
-    side_edges, side_waits, side_sweeps, side_backups;
+    side_edges, side_waits, side_sweeps, side_backups, side_snapshots;
 
 struct side_load {
     const struct side_ops *ops;
@@ -69,8 +69,8 @@ struct side_loads {
     bool is_dense, has_calls;
     bool
         hashes_batches; /* SIDE_NS_BATCHES is a hash namespace with a shard function; else it is strong */
-    struct slots slots;   /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
-    uint32_t retention_s; /* of SIDE_NS_SOLO and SIDE_NS_TXN */
+    struct slots slots;              /* of that hash namespace, and of SIDE_NS_ASSERTIONS */
+    uint32_t retention_s, history_s; /* of SIDE_NS_SOLO and SIDE_NS_TXN */
     struct tracker tracker;
     char error[300];
 };

@@ -1,4 +1,4 @@
-/* Runs clients and watchers of the transactional namespace (sim_txn/load.h).
+/* Runs clients, watchers and readers of the transactional namespace (sim_txn/load.h).
  *
  * The clients work in bursts. A burst also begins shortly before faults, and with each backup. In a dense run the seed
  * decides how many clients and watchers there are, and how long a burst lasts. */
@@ -57,6 +57,7 @@ struct sim_txn_host side_txn_host(struct side_load *load,
                                   .prng = &load->prng,
                                   .ns = SIDE_NS_TXN,
                                   .retention_s = load->all->retention_s,
+                                  .history_s = load->all->history_s,
                                   .send = sends,
                                   .trace = sim_cluster_config(load->cluster)->trace != NULL ? trace
                                                                                             : NULL,
@@ -119,6 +120,7 @@ static void act(struct side_load *load)
     }
     begin_burst(load);
     side_hurry(load->all->loads[SIDE_WATCH]);
+    side_hurry(load->all->loads[SIDE_SNAPSHOTS]);
 }
 
 static void burst(struct side_load *load, size_t item)
@@ -126,6 +128,7 @@ static void burst(struct side_load *load, size_t item)
     (void)item;
     act(load);
     side_wait(load->all->loads[SIDE_WATCH]);
+    side_wait(load->all->loads[SIDE_SNAPSHOTS]);
 }
 
 static void finish(struct side_load *load)
@@ -170,3 +173,61 @@ const struct side_ops side_watch = { .size = sizeof(struct hosted),
                                      .act = begin_burst,
                                      .finish = catch_up,
                                      .free = free_hosted };
+
+/* ---- Snapshots ----------------------------------------------------------------------------------------------- */
+
+struct reading {
+    struct side_load load;
+    struct sim_txn_host host;
+    struct sim_txn_readers *readers; /* NULL until its first step */
+};
+
+static void reader_answered(struct side_load *load, size_t item, err_t rc, struct bytes response)
+{
+    sim_txn_readers_answer(container_of(load, struct reading, load)->readers, item, rc, response);
+}
+
+static void reader_sends(void *load, size_t item, uint16_t method, struct buf *body)
+{
+    side_send(load, side_random_node(load), method, body, item, reader_answered);
+}
+
+static void let_read(struct side_load *load, size_t number)
+{
+    struct reading *r = container_of(load, struct reading, load);
+    if (r->readers == NULL) {
+        r->host = side_txn_host(load, reader_sends);
+        r->readers = sim_txn_readers_new(&r->host);
+    }
+    sim_txn_reader_act(r->readers, (unsigned)number);
+}
+
+static void let_all_read(struct side_load *load)
+{
+    bool are_many = load->all->is_dense && load->all->history_s != 0;
+    for (unsigned i = 0; i < (are_many ? SIM_TXN_READERS_MAX : 1); i++)
+        let_read(load, i);
+}
+
+/* The load `sweeps` has called tracker_check(). */
+static void check_snapshots(struct side_load *load)
+{
+    if (load->all->history_s == 0)
+        return;
+    if (!side_insist(load, let_read, 0))
+        side_fail(load, "after all faults ended, no snapshot can be read");
+    sim_txn_readers_check(container_of(load, struct reading, load)->readers);
+}
+
+static void free_reading(struct side_load *load)
+{
+    sim_txn_readers_free(container_of(load, struct reading, load)->readers);
+}
+
+const struct side_ops side_snapshots = { .size = sizeof(struct reading),
+                                         .pause_ns = 8 * SECOND,
+                                         .dense_pause_ns = SECOND,
+                                         .overlaps = true,
+                                         .act = let_all_read,
+                                         .finish = check_snapshots,
+                                         .free = free_reading };

@@ -251,6 +251,11 @@ static void draw_transactions(struct storm *s)
     d->txn.watchers = (unsigned)storm_random(s, 1, SIM_TXN_WATCHERS_MAX);
     d->txn.values = (unsigned)storm_random(s, 0, 3);
     d->txn.retention_s = (uint32_t)storm_random_scaled(s, 1, 8);
+    if (s->seed / 7 % 3 != 2) {
+        d->txn.history_s =
+            (uint32_t)storm_random(s, 1 + d->txn.retention_s / 2, d->txn.retention_s);
+        d->txn.readers = (unsigned)storm_random(s, 1, SIM_TXN_READERS_MAX);
+    }
     d->txn.think_max_ns = storm_random_scaled(s, 2 * MS, 30 * MS);
     d->txn.watch_page_bytes = (uint32_t)storm_random_scaled(s, 16, 4096);
     d->txn.timeout_max_ns = 5 * SECOND;

@@ -64,7 +64,8 @@ void storm_node_open(struct storm_machine *m)
     m->txn_limits.sweep.pause_ms = (uint32_t)storm_random_scaled(s, 30, 1000);
     if (node_bare_open(&options, &m->node, &e) != ERR_OK)
         storm_fail(s, "the node of store %u does not start: %s", (unsigned)m->id, e.msg);
-    snprintf(mode, sizeof mode, "txn:%u", s->draw.txn.retention_s);
+    snprintf(mode, sizeof mode, s->draw.txn.history_s != 0 ? "txn:%u+%u" : "txn:%u",
+             s->draw.txn.retention_s, s->draw.txn.history_s);
     pb_append_u64(&ns, PB_NAMESPACE_ID, STORM_TXN_NS);
     pb_append_bytes(&ns, PB_NAMESPACE_NAME, BYTES("txn"));
     pb_append_bytes(&ns, PB_NAMESPACE_MODE, BYTES(mode));

@@ -117,7 +117,8 @@ struct storm_draw {
         unsigned clients, watchers; /* `clients` 0: the run has no transactions (txn.c) */
         unsigned callers;           /* of procedures; 0: none */
         unsigned values;            /* as in sim_txn_clients_new() */
-        uint32_t retention_s;
+        unsigned readers;           /* of snapshots; 0 without a history */
+        uint32_t retention_s, history_s;
         uint32_t watch_page_bytes; /* the same on all nodes (limits.h) */
         uint64_t think_max_ns, timeout_max_ns;
     } txn;

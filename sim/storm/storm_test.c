@@ -59,10 +59,10 @@ TEST(storm_skips_time_after_stamps_of_the_future_and_passes)
 
 TEST(storm_with_transactions_commits_and_is_the_same_with_a_trace)
 {
-    struct storm_result r = result_of(1, /* traced */ false);
-    CHECK(r.hash == result_of(1, /* traced */ true).hash);
+    struct storm_result r = result_of(8, /* traced */ false);
+    CHECK(r.hash == result_of(8, /* traced */ true).hash);
     CHECK(r.counts.transactions > 100 && r.counts.watched > 0 && r.counts.expiries > 0);
-    CHECK(r.counts.calls > 100 && r.counts.timers > 0);
+    CHECK(r.counts.calls > 100 && r.counts.timers > 0 && r.counts.snapshot_reads > 100);
 }
 
 TEST(storm_damages_and_delays_snapshot_files)

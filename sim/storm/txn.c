@@ -1,4 +1,4 @@
-/* Runs clients, callers and watchers of a transactional namespace (sim_txn/load.h) on the nodes of node.c.
+/* Runs clients, callers, watchers and readers of a transactional namespace (sim_txn/load.h) on the nodes of node.c.
  *
  *   a request:  sent --delay--> at a random node --response, delay--> answered
  *                                       '--timeout, crash, loss--> answered with UNDETERMINED; the node may go on
@@ -8,6 +8,7 @@
 #include "storm_int.h"
 
 #include "base/container.h"
+#include "base/hlc.h"
 #include "base/must.h"
 #include "base/value.h"
 #include "net/status.h"
@@ -20,13 +21,14 @@
 struct storm_txns {
     struct storm *storm;
     struct tracker tracker;
-    struct sim_txn_host client_host, caller_host, watcher_host;
+    struct sim_txn_host client_host, caller_host, watcher_host, reader_host;
     struct sim_txn_clients *clients;
     struct sim_txn_callers *callers;
     struct sim_txn_watchers *watchers;
+    struct sim_txn_readers *readers;
     struct env_timer timer;
     uint64_t wake_ns[SIM_TXN_CLIENTS_MAX], watcher_wake_ns[SIM_TXN_WATCHERS_MAX];
-    uint64_t caller_wake_ns[SIM_TXN_CLIENTS_MAX];
+    uint64_t caller_wake_ns[SIM_TXN_CLIENTS_MAX], reader_wake_ns[SIM_TXN_READERS_MAX];
     uint64_t focus_until_ns;
     uint64_t revision; /* the newest one of the app */
     unsigned requests; /* that their senders wait for */
@@ -35,7 +37,7 @@ struct storm_txns {
 struct request {
     struct storm_txns *owner;
     struct env_timer timer; /* on the clients' machine: the arrival, the timeout, then the answer */
-    enum sender { CLIENT, CALLER, WATCHER } sender;
+    enum sender { CLIENT, CALLER, WATCHER, READER } sender;
     size_t item;
     uint16_t method;
     struct buf body; /* of the request, then of the response */
@@ -56,13 +58,15 @@ static void after_delay(struct request *q, void (*fire)(struct env_timer *timer)
 
 static void answer(struct request *q, err_t rc, struct bytes response)
 {
-    static const char *const names[] = { "transactions", "calls", "watches" };
+    static const char *const names[] = { "transactions", "calls", "watches", "snapshots" };
     struct storm_txns *t = q->owner;
     storm_trace(t->storm, "txn", "%s %zu: method 0x%04x at s%u -> %s", names[q->sender], q->item,
                 q->method, q->machine != NULL ? (unsigned)q->machine->id : 0, err_name(rc));
     t->requests--;
     if (q->sender == WATCHER)
         sim_txn_watchers_answer(t->watchers, q->item, rc, response);
+    else if (q->sender == READER)
+        sim_txn_readers_answer(t->readers, q->item, rc, response);
     else if (q->sender == CALLER)
         sim_txn_callers_answer(t->callers, q->item, rc, response);
     else
@@ -152,6 +156,19 @@ static void watcher_sends(void *txns, size_t item, uint16_t method, struct buf *
     send(txns, WATCHER, item, method, body);
 }
 
+static void reader_sends(void *txns, size_t item, uint16_t method, struct buf *body)
+{
+    send(txns, READER, item, method, body);
+}
+
+static uint64_t latest_stamp(void *txns)
+{
+    const struct storm *s = ((struct storm_txns *)txns)->storm;
+    uint64_t wall_ns =
+        env_wall(sim_world_env(s->home)) + s->skipped_ns + (uint64_t)s->clock_error_max_ns;
+    return hlc_pack(wall_ns / MS + s->draw.region.hlc_window_ms + s->draw.region.max_offset_ms, 0);
+}
+
 static void trace(void *txns, const char *line)
 {
     storm_trace(((struct storm_txns *)txns)->storm, "txn", "%s", line);
@@ -237,6 +254,9 @@ static void tick(struct env_timer *timer)
     for (unsigned i = 0; acts && i < s->draw.txn.watchers; i++)
         if (is_due(s, &t->watcher_wake_ns[i]))
             sim_txn_watcher_poll(t->watchers, i);
+    for (unsigned i = 0; acts && i < s->draw.txn.readers; i++)
+        if (is_due(s, &t->reader_wake_ns[i]))
+            sim_txn_reader_act(t->readers, i);
     env_timer_start(sim_world_env(s->home), timer, acts ? s->draw.txn.think_max_ns / 2 : 100 * MS);
 }
 
@@ -264,11 +284,16 @@ void storm_txns_begin(struct storm *s)
                                             .prng = &s->prng,
                                             .ns = STORM_TXN_NS,
                                             .retention_s = s->draw.txn.retention_s,
+                                            .history_s = s->draw.txn.history_s,
                                             .send = client_sends,
+                                            .clock = latest_stamp,
                                             .trace = s->trace != NULL ? trace : NULL,
                                             .self = t,
                                             .checked = &s->result->counts.transactions };
-    t->caller_host = t->watcher_host = t->client_host;
+    t->caller_host = t->watcher_host = t->reader_host = t->client_host;
+    t->reader_host.send = reader_sends;
+    t->reader_host.checked = &s->result->counts.snapshot_reads;
+    t->readers = sim_txn_readers_new(&t->reader_host);
     t->caller_host.send = caller_sends;
     t->caller_host.checked = &s->result->counts.calls;
     t->callers = sim_txn_callers_new(&t->caller_host, s->draw.txn.callers);
@@ -367,7 +392,14 @@ void storm_txns_finish(struct storm *s)
         if (!run_on(s, until_ns))
             storm_fail(s, "after all faults ended, a watcher's mark of key %u stays behind", key);
     }
+    for (uint64_t before = s->result->counts.snapshot_reads;
+         s->draw.txn.readers > 0 && s->result->counts.snapshot_reads < before + TRACKER_KEYS;) {
+        sim_txn_reader_act(t->readers, 0);
+        if (!run_on(s, until_ns))
+            storm_fail(s, "after all faults ended, no snapshot can be read");
+    }
     tracker_check(&t->tracker);
+    sim_txn_readers_check(t->readers);
     check_tracker(t);
     count_changes(&t->tracker, &s->result->counts);
     env_timer_stop(sim_world_env(s->home), &t->timer);
@@ -381,6 +413,7 @@ void storm_txns_end(struct storm *s)
     sim_txn_clients_free(t->clients);
     sim_txn_callers_free(t->callers);
     sim_txn_watchers_free(t->watchers);
+    sim_txn_readers_free(t->readers);
     tracker_free(&t->tracker);
     free(t);
 }

@@ -94,6 +94,19 @@ static const char look[] =
     "local steps = require 'lib.steps'\n"
     "return { read_only = true, run = function(...) return steps.run(TAG, ...) end }\n";
 
+/* For the readers. */
+static const char report[] =
+    "return { snapshot = true, run = function(tx)\n"
+    "  local rows, results = {}, {}\n"
+    "  for _, row in ipairs(tx:scan { from = '3', reverse = tx.now % 2 == 0 }) do rows[row.key] = row end\n"
+    "  for key = 0, 7 do\n"
+    "    local row = rows[tostring(key)] or {}\n"
+    "    if key < 3 then row.value, row.version = tx:cas_get(tostring(key)) end\n"
+    "    results[2 * key + 1], results[2 * key + 2] = row.value and tostring(row.version):match '%d+' or '0', row.value or ''\n"
+    "  end\n"
+    "  return unpack(results)\n"
+    "end }\n";
+
 /* Each run of a periodic timer is a request of its own, with the next number. */
 static const char ring[] =
     "local steps = require 'lib.steps'\n"
@@ -112,6 +125,7 @@ void sim_txn_app_files(unsigned tag, struct value *ret)
     static const char *const files[][2] = { { "lib/steps.lua", steps },
                                             { "procedures/look.lua", look },
                                             { "procedures/plan.lua", plan },
+                                            { "procedures/report.lua", report },
                                             { "procedures/ring.lua", ring } };
     value_put_list(ret);
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {

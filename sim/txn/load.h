@@ -1,4 +1,4 @@
-/* Clients and watchers of a namespace with the mode `txn`. Their simulator carries the requests, and lets them act.
+/* Clients, watchers and readers of a namespace with the mode `txn`. Their simulator carries the requests, and lets them act.
  *
  *   act, poll --> host.send() --> a node --> answer
  *       '-------------> tracker.h <------------'
@@ -12,18 +12,20 @@
 struct storage;
 struct value;
 
-enum { SIM_TXN_CLIENTS_MAX = 12, SIM_TXN_WATCHERS_MAX = 4 };
+enum { SIM_TXN_CLIENTS_MAX = 12, SIM_TXN_WATCHERS_MAX = 4, SIM_TXN_READERS_MAX = 4 };
 
 /* What a simulator provides. It must outlive the clients or watchers that use it. */
 struct sim_txn_host {
     struct tracker *tracker;
     struct prng *prng;
-    uint32_t ns, retention_s;
+    uint32_t ns, retention_s, history_s;
     uint64_t buffer_bytes; /* the greatest watch.buffer_bytes of a node; 0: not known */
     /* Sends a request to any node, and takes ownership of `body`. The answer comes later, with the same `item`. Its
      * `rc` is the code of the response's status; UNDETERMINED if there is no response. */
     void (*send)(void *self, size_t item, uint16_t method, struct buf *body);
     void (*trace)(void *self, const char *line); /* NULL: no trace */
+    uint64_t (*clock)(
+        void *self); /* returns a stamp that no node's clock has passed. NULL: not known */
     void *self;
     uint64_t *checked; /* counts committed transactions, or responses to polls and their events */
 };
@@ -74,6 +76,19 @@ void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc
                              struct bytes response);
 /* Returns the first key whose last change the watcher has not got past; TRACKER_KEYS: none. */
 unsigned sim_txn_watcher_lags_at(const struct sim_txn_watchers *all, unsigned number);
+
+/* ---- readers.c ---- */
+
+struct sim_txn_readers;
+struct sim_txn_readers *sim_txn_readers_new(const struct sim_txn_host *host);
+void sim_txn_readers_free(struct sim_txn_readers *t); /* NULL is allowed */
+/* Lets a reader take a few snapshots or list histories, unless it has a running request. It may stop in the middle of
+ * a snapshot until a later call. */
+void sim_txn_reader_act(struct sim_txn_readers *t, unsigned number);
+void sim_txn_readers_answer(struct sim_txn_readers *t, size_t item, err_t rc,
+                            struct bytes response);
+/* The final checks. Call it once, after tracker_check(). */
+void sim_txn_readers_check(struct sim_txn_readers *t);
 
 /* ---- remains.c ---- */
 

@@ -1,4 +1,4 @@
-/* Shared by the clients and the watchers. */
+/* Shared by the clients, the watchers and the readers. */
 #pragma once
 
 #include <inttypes.h>
@@ -20,3 +20,13 @@
         if ((host)->trace != NULL && snprintf(line, sizeof line, __VA_ARGS__) > 0)                 \
             (host)->trace((host)->self, line);                                                     \
     } while (0)
+
+/* True if the event has the kind, version and value of the state. */
+bool sim_txn_is_change(const PbWatchEvent *event, const struct tracker_state *s);
+
+/* True if no node can take this stamp for older than the history. */
+static inline bool sim_txn_is_in_history(const struct sim_txn_host *host, uint64_t stamp)
+{
+    return host->clock != NULL && host->history_s != 0 &&
+           stamp > txn_floor(host->clock(host->self), host->history_s);
+}

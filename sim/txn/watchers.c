@@ -13,10 +13,11 @@ struct watcher {
     bool is_polling;
     /* the running poll */
     unsigned from, to;
-    uint64_t mark;
+    uint64_t mark, first_mark;
     size_t known[TRACKER_KEYS]; /* the last state of each key when it was sent */
     uint32_t wait_ms;
-    bool every_change, want_previous, whole_range;
+    bool every_change, want_previous, whole_range, takes_pages;
+    bool key_goes_on;   /* as its response says */
     bool resumes;       /* its mark is UNFINISHED */
     bool is_unfinished; /* its response says that the catch-up goes on */
 };
@@ -26,17 +27,32 @@ struct sim_txn_watchers {
     struct watcher watchers[SIM_TXN_WATCHERS_MAX];
 };
 
-static bool is_event_of(const PbWatchEvent *event, const struct tracker_state *s,
-                        bool with_previous)
+bool sim_txn_is_change(const PbWatchEvent *event, const struct tracker_state *s)
 {
     static const enum watch_event_kind kinds[] = { [TXN_CHANGE_PUT] = WATCH_EVENT_PUT,
                                                    [TXN_CHANGE_DELETE] = WATCH_EVENT_DELETE,
                                                    [TXN_CHANGE_EXPIRE] = WATCH_EVENT_EXPIRE };
+    return event->kind == kinds[s->kind] && event->version == s->version &&
+           tracker_number(from_pb(event->value)) == s->value;
+}
+
+static bool is_event_of(const PbWatchEvent *event, const struct tracker_state *s,
+                        bool with_previous)
+{
     if (with_previous &&
         !tracker_shows(s - 1, event->has_previous ? s[-1].version : 0, from_pb(event->previous)))
         return false;
-    return event->kind == kinds[s->kind] && event->stamp == s->stamp &&
-           event->version == s->version && tracker_number(from_pb(event->value)) == s->value;
+    return event->stamp == s->stamp && sim_txn_is_change(event, s);
+}
+
+/* Returns the mark after which the key's events begin. */
+static uint64_t mark_of(const struct watcher *w, const PbWatchResponse *r, unsigned key)
+{
+    for (size_t i = 0; i < r->n_events; i++)
+        if (tracker_key_at(from_pb(r->events[i]->key)) == key &&
+            r->events[i]->stamp <= w->first_mark)
+            return w->mark;
+    return key == w->from && w->first_mark != 0 ? w->first_mark : w->mark;
 }
 
 /* Returns the number of the key's events. */
@@ -47,7 +63,7 @@ static size_t check_key(const struct sim_txn_host *host, const struct watcher *w
     const struct tracker_state *states = tr->keys[key].states;
     size_t last = tracker_seal(tr, key, r->mark), at = last, count = 0;
     bool is_right = true;
-    while (w->mark != 0 && states[at].stamp > w->mark)
+    for (uint64_t mark = mark_of(w, r, key); mark != 0 && states[at].stamp > mark;)
         at--;
     for (size_t i = 0; is_right && i < r->n_events; i++) {
         if (!bytes_equal(from_pb(r->events[i]->key), tracker_name(key)))
@@ -68,6 +84,11 @@ static size_t check_key(const struct sim_txn_host *host, const struct watcher *w
     return count;
 }
 
+static bool may_use_history(const struct sim_txn_host *host, const struct watcher *w)
+{
+    return host->history_s != 0 && (w->takes_pages || w->whole_range);
+}
+
 /* Compares a response for the keys up to `to` with the changes that were applied before its poll was sent. */
 static void check_backlog(const struct sim_txn_host *host, const struct watcher *w,
                           const PbWatchResponse *r, unsigned to)
@@ -84,7 +105,7 @@ static void check_backlog(const struct sim_txn_host *host, const struct watcher 
         for (; w->mark != 0 && s->stamp > w->mark; s--)
             changes++;
     }
-    if (!r->catch_up && !w->whole_range && host->buffer_bytes != 0 &&
+    if (!r->catch_up && !w->whole_range && !may_use_history(host, w) && host->buffer_bytes != 0 &&
         changes * CHANGE_BYTES_MIN > host->buffer_bytes)
         tracker_fail(host->tracker,
                      "a node has %" PRIu64 " changes in a buffer of %" PRIu64 " bytes", changes,
@@ -131,8 +152,15 @@ void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc
     host_trace(host, "watches %zu: keys %u to %u%s, mark %" PRIu64 " to %" PRIu64 ", %zu events%s",
                item, w->from, w->to, w->whole_range ? " as a whole" : "", w->mark, r->mark,
                r->n_events, r->catch_up ? " of a catch-up" : "");
+    w->key_goes_on = r->key_goes_on;
     if (rc == ERR_OK)
         check_response(host, w, r);
+    if ((r->catch_up || rc == ERR_CHANGES_MISSED) && !w->resumes && may_use_history(host, w) &&
+        sim_txn_is_in_history(host, w->mark))
+        tracker_fail(host->tracker,
+                     "a poll misses changes, although the history has its mark %" PRIu64, w->mark);
+    if (r->is_page && !w->takes_pages)
+        tracker_fail(host->tracker, "a poll has got a page that it did not allow");
     if (rc == ERR_INVALID_ARGUMENT || (rc == ERR_CHANGES_MISSED && !w->every_change) ||
         (rc == ERR_MARK_TOO_OLD && r->mark <= w->mark))
         tracker_fail(host->tracker, "a poll was answered with %s", err_name(rc));
@@ -141,9 +169,9 @@ void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc
     arena_free(&arena);
 }
 
-static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsigned number)
+static void draw_poll(const struct sim_txn_host *host, struct watcher *w, unsigned number)
 {
-    struct buf body = { 0 };
+    w->takes_pages = prng_chance(host->prng, 3, 4);
     w->resumes = w->is_unfinished && number % 2 == 0;
     w->whole_range = w->resumes || prng_chance(host->prng, 1, 2);
     w->every_change = prng_chance(host->prng, 1, 4);
@@ -157,10 +185,19 @@ static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsig
     w->wait_ms = 500 * (uint32_t)prng_below(host->prng, 4);
     w->mark = w->marks[w->from];
     w->resumes = w->resumes && w->mark != 0;
+}
+
+static void poll_range(const struct sim_txn_host *host, struct watcher *w, unsigned number)
+{
+    struct buf body = { 0 };
+    w->first_mark = w->key_goes_on ? w->marks[w->from] : 0;
+    if (!w->key_goes_on)
+        draw_poll(host, w, number);
     PB_ENCODE(&body, PB(WatchRequest, .namespace_id = host->ns, .key = to_pb(tracker_name(w->from)),
                         .mark = w->mark + (w->resumes ? UNFINISHED : 0),
                         .every_change = w->every_change, .want_previous = w->want_previous,
-                        .whole_range = w->whole_range, .wait_ms = w->wait_ms));
+                        .whole_range = w->whole_range, .wait_ms = w->wait_ms,
+                        .takes_pages = w->takes_pages, .first_mark = w->first_mark));
     if (w->to < TRACKER_KEYS || prng_chance(host->prng, 1, 2))
         pb_append_bytes(&body, PB_RAW_SCAN_REQUEST_END_KEY, tracker_name(w->to));
     for (unsigned key = 0; key < TRACKER_KEYS; key++)
@@ -184,7 +221,7 @@ static bool go_back(const struct sim_txn_host *host, struct watcher *w)
 void sim_txn_watcher_poll(struct sim_txn_watchers *all, unsigned number)
 {
     struct watcher *w = &all->watchers[number];
-    if (!w->is_polling && (number % 2 == 0 || go_back(all->host, w)))
+    if (!w->is_polling && (number % 2 == 0 || w->key_goes_on || go_back(all->host, w)))
         poll_range(all->host, w, number);
 }
 
