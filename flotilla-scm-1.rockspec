@@ -18,6 +18,7 @@ build = {
     ['flotilla.lease'] = 'client/lua/flotilla/lease.lua',
     ['flotilla.msgpack'] = 'client/lua/flotilla/msgpack.lua',
     ['flotilla.procedure'] = 'client/lua/flotilla/procedure.lua',
+    ['flotilla.snapshot'] = 'client/lua/flotilla/snapshot.lua',
     ['flotilla.txn'] = 'client/lua/flotilla/txn.lua',
     ['flotilla.wait'] = 'client/lua/flotilla/wait.lua',
     ['flotilla.watch'] = 'client/lua/flotilla/watch.lua',

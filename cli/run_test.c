@@ -6,12 +6,13 @@
 #include "base/test.h"
 #include "cli.h"
 
-static char out_text[65536], err_text[65536];
+enum { TEXT_MAX = 256 << 10 };
+static char out_text[TEXT_MAX], err_text[TEXT_MAX];
 
 static void read_and_close(FILE *f, char *to)
 {
     rewind(f);
-    size_t n = fread(to, 1, 65535, f);
+    size_t n = fread(to, 1, TEXT_MAX - 1, f);
     to[n] = '\0';
     fclose(f);
 }

@@ -9,7 +9,8 @@
 
 #include "testing/fake_server.inc"
 
-/* The response to the poll "START-END@MARK", with "/FIRST_MARK" if that is higher. Other polls get none. `events`: pairs of a key and a stamp. */
+/* The response to the poll "START-END@MARK", with "/FIRST_MARK" if that is higher. Other polls get none.
+ * `events`: pairs of a key and a stamp. */
 static const struct scene {
     const char *poll, *events, *next_key;
     uint64_t mark;

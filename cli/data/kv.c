@@ -1,11 +1,14 @@
-/* flotilla kv put, get, delete, cas, scan, ttl, expire. */
+/* flotilla kv put, get, delete, cas, scan, history, ttl, expire. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
+#include "at.h"
+#include "base/hlc.h"
+#include "base/units.h"
 #include "client/call.h"
 #include "expiry.h"
+#include "flotilla/snapshot.h"
 #include "progress.h"
 #include "show.h"
 #include "text.h"
@@ -53,25 +56,16 @@ static int read_arguments(struct cli *cli, int argc, char **argv, struct kv_argu
     return code;
 }
 
-/* Sets the options --stale and --at on cli->db. Both allow a read from any replica, not only from the leader. False: an
- * error was printed, and `*code` is the exit code. */
-static bool apply_staleness(struct cli *cli, int *code)
+/* Applies the options --stale and --at, like at_snapshot(). */
+static int choose_moment(struct cli *cli, uint64_t *snapshot)
 {
-    const char *stale = cli_given(cli, "stale"), *at = cli_given(cli, "at");
-    uint64_t ms = 0, stamp = 0;
-    if (stale != NULL && !cli_number(cli, "--stale", stale, /* 1 hour */ 3600000, &ms, code))
-        return false;
-    if (at != NULL && !text_stamp(at, (uint64_t)time(NULL) * 1000, &stamp)) {
-        *code = cli_usage(
-            cli,
-            "--at must be the stamp of a write (kv put --stamp) or of flotilla tso, or a time "
-            "like 2026-01-02T03:04:05Z, not \"%s\"",
-            at);
-        return false;
-    }
+    const char *stale = cli_given(cli, "stale");
+    uint64_t ms = 0;
+    int code;
+    if (stale != NULL && !cli_number(cli, "--stale", stale, /* 1 hour */ 3600000, &ms, &code))
+        return code;
     flotilla_set_staleness(cli->db, (uint32_t)ms);
-    flotilla_set_at(cli->db, stamp);
-    return true;
+    return at_snapshot(cli, /* or_later */ true, snapshot);
 }
 
 /* Returns `out` with the key as messages show it: escaped, and cut if it is long. */
@@ -206,7 +200,8 @@ static int run_get(struct cli *cli, int argc, char **argv)
     int code = read_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
-    if (!apply_staleness(cli, &code)) {
+    uint64_t snapshot = 0;
+    if ((code = choose_moment(cli, &snapshot)) != CLI_OK) {
         kv_arguments_free(&args);
         return code;
     }
@@ -214,8 +209,11 @@ static int run_get(struct cli *cli, int argc, char **argv)
     struct flotilla_value value = { 0 };
     struct flotilla_error error;
     char name[120];
-    if ((cas ? flotilla_cas_get : flotilla_get)(cli->db, cli->ns, to_client(&args.key), &value,
-                                                &error) != FLOTILLA_OK)
+    struct flotilla_bytes key = to_client(&args.key);
+    int rc = snapshot != 0
+                 ? flotilla_snapshot_get(cli->db, cli->ns, snapshot, key, &value, &error)
+                 : (cas ? flotilla_cas_get : flotilla_get)(cli->db, cli->ns, key, &value, &error);
+    if (rc != FLOTILLA_OK)
         code = cli_error(cli, &error);
     else if (!value.found && value.version > 0)
         code = cli_fail(cli, CLI_NO, "\"%s\" was deleted, at version %" PRIu64,
@@ -488,20 +486,46 @@ static int run_expire(struct cli *cli, int argc, char **argv)
  * --base64. */
 enum { SCAN_LIMIT = 100, SCAN_CUT = 80 };
 
+/* Reads --limit. False: an error was printed, and `*code` is the exit code. */
+static bool read_limit(struct cli *cli, uint64_t *limit, int *code)
+{
+    const char *text = cli_given(cli, "limit");
+    *limit = SCAN_LIMIT;
+    return text == NULL || cli_number(cli, "--limit", text, UINT64_MAX - 1, limit, code);
+}
+
+/* Closes the scan, and returns the exit code. */
+static int end_rows(struct show_rows *rows, struct flotilla_scan *scan, bool over_limit,
+                    const struct flotilla_error *error)
+{
+    struct cli *cli = rows->cli;
+    show_rows_end(rows);
+    flotilla_scan_close(scan);
+    if (over_limit)
+        return cli_fail(cli, CLI_OK, "there are more rows; --limit N shows N of them, 0 all");
+    return error->code == FLOTILLA_OK ? CLI_OK : cli_error(cli, error);
+}
+
 /* Scans a range and prints its rows. `limit`: the most rows to print; 0: all. Returns the exit code. */
 static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool keys_only,
                        uint64_t limit, struct flotilla_range *range)
 {
     struct flotilla_scan *scan;
     struct flotilla_error error;
+    uint64_t snapshot = 0;
+    int code = choose_moment(cli, &snapshot);
+    if (code != CLI_OK)
+        return code;
     /* Request one extra row, to find out whether the range has more than `limit` rows. */
     range->limit = limit == 0 ? 0 : limit + 1;
     range->keys_only = keys_only;
-    int rc =
-        cli_given(cli, "reverse") != NULL
-            ? (cas ? flotilla_cas_scan_reverse : flotilla_scan_reverse)(cli->db, cli->ns, range,
-                                                                        &scan, &error)
-            : (cas ? flotilla_cas_scan : flotilla_scan)(cli->db, cli->ns, range, &scan, &error);
+    bool reverse = cli_given(cli, "reverse") != NULL;
+    int rc = snapshot != 0
+                 ? flotilla_snapshot_scan(cli->db, cli->ns, snapshot, range, reverse, &scan, &error)
+             : reverse ? (cas ? flotilla_cas_scan_reverse
+                              : flotilla_scan_reverse)(cli->db, cli->ns, range, &scan, &error)
+                       : (cas ? flotilla_cas_scan : flotilla_scan)(cli->db, cli->ns, range, &scan,
+                                                                   &error);
     if (rc != FLOTILLA_OK)
         return cli_error(cli, &error);
     struct show_rows rows;
@@ -519,32 +543,66 @@ static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool k
         if (!keys_only)
             value_put_bytes(value_set(v, "value"), from_client(row.value));
     }
-    show_rows_end(&rows);
-    flotilla_scan_close(scan);
-    if (!over_limit && error.code != FLOTILLA_OK)
-        return cli_error(cli, &error);
-    if (over_limit)
-        fprintf(cli->err,
-                "flotilla kv scan: there are more rows; --limit N shows N of them, 0 all\n");
-    return CLI_OK;
+    return end_rows(&rows, scan, over_limit, &error);
 }
 
 static int run_scan(struct cli *cli, int argc, char **argv)
 {
     (void)argc, (void)argv;
-    uint64_t limit = SCAN_LIMIT;
-    const char *limit_text = cli_given(cli, "limit");
+    uint64_t limit;
     struct kv_range r = { 0 };
     int code;
-    if (limit_text != NULL &&
-        !cli_number(cli, "--limit", limit_text, UINT64_MAX - 1, &limit, &code))
+    if (!read_limit(cli, &limit, &code))
         return code;
     code = read_range(cli, &r);
-    if (code == CLI_OK && apply_staleness(cli, &code))
+    if (code == CLI_OK)
         code = print_range(cli, r.coding, cli_given(cli, "cas") != NULL,
                            cli_given(cli, "keys-only") != NULL, limit, &r.range);
     kv_range_free(&r);
     return code;
+}
+
+/* ---- history ---- */
+
+static void add_change(struct value *v, const struct flotilla_event *change)
+{
+    char time[UNITS_TEXT_MAX];
+    units_print_time((int64_t)hlc_physical(change->stamp), time);
+    value_set_u64(v, "stamp", change->stamp);
+    value_set_text(v, "time", time);
+    value_set_text(v, "kind",
+                   change->kind == FLOTILLA_EVENT_PUT      ? "put"
+                   : change->kind == FLOTILLA_EVENT_DELETE ? "delete"
+                                                           : "expire");
+    value_set_u64(v, "version", change->version);
+    struct value *value = value_set(v, "value");
+    if (change->kind == FLOTILLA_EVENT_PUT)
+        value_put_bytes(value, from_client(change->value));
+}
+
+static int run_history(struct cli *cli, int argc, char **argv)
+{
+    struct kv_arguments args;
+    struct flotilla_scan *scan;
+    struct flotilla_event change;
+    struct flotilla_error error;
+    struct show_rows rows;
+    uint64_t limit;
+    int code;
+    if (!read_limit(cli, &limit, &code) ||
+        (code = read_arguments(cli, argc, argv, &args)) != CLI_OK)
+        return code;
+    int rc = flotilla_history(cli->db, cli->ns, to_client(&args.key), limit == 0 ? 0 : limit + 1,
+                              &scan, &error);
+    kv_arguments_free(&args);
+    if (rc != FLOTILLA_OK)
+        return cli_error(cli, &error);
+    bool over_limit = false;
+    show_rows_begin(&rows, cli, args.coding, SCAN_CUT);
+    while (flotilla_history_next(scan, &change, &error) &&
+           !(over_limit = limit != 0 && rows.count == limit))
+        add_change(show_rows_add(&rows), &change);
+    return end_rows(&rows, scan, over_limit, &error);
 }
 
 /* ---- Table of commands ---- */
@@ -560,7 +618,7 @@ static const struct cli_option get_options[] = {
     { "cas", 0, NULL, "read a versioned key, and show its version" },
     { "stale", 0, "MS",
       "allow any replica to answer, with a state that is at most MS milliseconds old" },
-    { "at", 0, "TIME", "allow any replica to answer that has all writes up to this stamp or time" },
+    AT_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
@@ -597,10 +655,19 @@ static const struct cli_option scan_options[] = {
     { "keys-only", 0, NULL, "leave out the values" },
     { "stale", 0, "MS",
       "allow any replica to answer, with a state that is at most MS milliseconds old" },
-    { "at", 0, "TIME", "allow any replica to answer that has all writes up to this stamp or time" },
+    AT_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
+static const struct cli_option history_options[] = {
+    { "limit", 0, "N", "show at most N changes; 0: all (default: 100)" },
+    CODING_OPTIONS,
+    { 0 },
+};
+
+#define WITHOUT_HISTORY                                                                            \
+    "Snapshots need a namespace with --history. In others, --at with a stamp or time lets any\n"   \
+    "replica answer that has all writes up to then, and perhaps later ones.\n"
 
 const struct cli_command cli_kv_commands[] = {
     { .name = "kv put",
@@ -623,10 +690,11 @@ const struct cli_command cli_kv_commands[] = {
       .summary = "read a key; a miss exits with 1",
       .detail =
           "Tables show non-printable bytes as \\xNN. -o raw writes exactly the value, without a newline. Raw and versioned\n"
-          "keys (--cas) are separate key spaces, except in the mode txn.\n",
+          "keys (--cas) are separate key spaces, except in the mode txn.\n" WITHOUT_HISTORY,
       .examples = "flotilla kv get k1\n"
                   "flotilla kv get photo -o raw > photo.jpg\n"
-                  "flotilla kv get counter --cas\n",
+                  "flotilla kv get counter --cas\n"
+                  "flotilla kv get -n app alice --at -30s\n",
       .options = get_options,
       .least = 1,
       .most = 1,
@@ -698,12 +766,13 @@ const struct cli_command cli_kv_commands[] = {
       .arguments = "",
       .summary = "list keys in their order",
       .detail =
-          "Tables cut values after 80 bytes; the other formats are exact. Each page is a consistent snapshot, but the whole\n"
-          "scan is not.\n",
+          "Tables cut values after 80 bytes; the other formats are exact. Each page shows one moment; only in a snapshot\n"
+          "the whole scan does.\n" WITHOUT_HISTORY,
       .examples = "flotilla kv scan --from a --to b --limit 100 -o json\n"
                   "flotilla kv scan --prefix user/ --keys-only\n"
                   "flotilla kv scan --prefix event/ --reverse --limit 10\n"
-                  "flotilla kv scan --cas --limit 0\n",
+                  "flotilla kv scan --cas --limit 0\n"
+                  "flotilla kv scan -n app --prefix account/ --at now --limit 0\n",
       .options = scan_options,
       .least = 0,
       .most = 0,
@@ -711,5 +780,20 @@ const struct cli_command cli_kv_commands[] = {
       .connects = true,
       .has_namespace = true,
       .run = run_scan },
+    { .name = "kv history",
+      .arguments = "KEY",
+      .summary = "list the changes of a key, the newest first",
+      .detail =
+          "The namespace needs --history. The list has every change within that time, and the last one before it if that\n"
+          "left a value. kv get --at with the stamp of a change reads the key as it was then.\n",
+      .examples = "flotilla kv history -n app alice\n"
+                  "flotilla kv history -n app alice --limit 0 -o json\n",
+      .options = history_options,
+      .least = 1,
+      .most = 1,
+      .formats = true,
+      .connects = true,
+      .has_namespace = true,
+      .run = run_history },
     { 0 },
 };

@@ -3,10 +3,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "at.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "client/call.h"
 #include "expiry.h"
+#include "flotilla/snapshot.h"
 #include "jsonl.h"
 #include "progress.h"
 
@@ -123,11 +125,18 @@ static int run_dump(struct cli *cli, int argc, char **argv)
                          FLOTILLA_KEY_MAX);
     struct flotilla_scan *scan;
     struct flotilla_error error;
+    uint64_t snapshot;
     bool is_txn;
-    if (cli_has_mode(cli, "txn", &is_txn, &error) != FLOTILLA_OK ||
-        (is_txn ? flotilla_scan_items
-         : cas  ? flotilla_cas_scan
-                : flotilla_scan)(cli->db, cli->ns, &range, &scan, &error) != FLOTILLA_OK)
+    if ((code = at_snapshot(cli, /* or_later */ false, &snapshot)) != CLI_OK)
+        return code;
+    int rc = cli_has_mode(cli, "txn", &is_txn, &error);
+    if (rc == FLOTILLA_OK)
+        rc = snapshot != 0 ? flotilla_snapshot_scan(cli->db, cli->ns, snapshot, &range,
+                                                    /* reverse */ false, &scan, &error)
+                           : (is_txn ? flotilla_scan_items
+                              : cas  ? flotilla_cas_scan
+                                     : flotilla_scan)(cli->db, cli->ns, &range, &scan, &error);
+    if (rc != FLOTILLA_OK)
         return cli_error(cli, &error);
     code = dump_rows(cli, scan, cas);
     flotilla_scan_close(scan);
@@ -139,6 +148,7 @@ static const struct cli_option dump_options[] = {
     { "from", 0, "KEY", "the first key" },
     { "to", 0, "KEY", "stop before this key" },
     { "prefix", 0, "PREFIX", "only keys that begin with this" },
+    AT_OPTION,
     { 0 },
 };
 
@@ -151,9 +161,11 @@ const struct cli_command cli_kv_dump_commands[] = {
           "  {\"key\":\"azE=\",\"value\":\"djE=\"}                raw, both in base64\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\",\"version\":3}    versioned (--cas)\n"
           "A dump that was loaded into an empty namespace dumps again as the same bytes, except for the versions.\n"
-          "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the present expiry of its lease.\n",
+          "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the present expiry of its lease.\n"
+          "Only with --at all rows are of one moment. That needs a namespace with --history.\n",
       .examples = "flotilla kv dump > all.jsonl\n"
                   "flotilla kv dump --prefix user/ > users.jsonl\n"
+                  "flotilla kv dump -n app --at now > consistent.jsonl\n"
                   "(flotilla kv dump; flotilla kv dump --cas) > everything.jsonl\n",
       .options = dump_options,
       .connects = true,

@@ -292,6 +292,7 @@ local handle_index = {
   transaction = lazy('txn', 'transaction'), increment = lazy('txn', 'increment'), leader = lazy('txn', 'leader'),
   watch = lazy('watch', 'open'), lease = lazy('lease', 'grant'), lock = lazy('lease', 'lock'), elect = lazy('lease', 'elect'),
   call = lazy('procedure', 'call'), ttl = lazy('txn', 'ttl'), expire = lazy('txn', 'expire'),
+  snapshot = lazy('snapshot', 'snapshot'), history = lazy('snapshot', 'history'),
 }
 local handle_meta = { __index = handle_index }
 

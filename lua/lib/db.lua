@@ -1,6 +1,7 @@
 -- What use(namespace) returns in the console: a namespace of the mode txn, with the methods of the LuaJIT binding.
 -- Errors are raised. Nothing runs between two statements, so a lease lasts only as long as its holder calls renew().
 
+local snapshot = require 'lib.snapshot'
 local txn = require 'lib.txn'
 local watch = require 'lib.watch'
 
@@ -138,6 +139,10 @@ return function(host, namespace)
     if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end
     return nil, { code = answer.code, reason = answer.values and answer.values[1] }
   end
+
+  function db.snapshot(_, body, options) return snapshot.take(call, body, options) end
+
+  function db.history(_, key, options) return snapshot.history(call, key, options) end
 
   function db.watch(_, options) return watch({ call = call }, options or {}) end
 

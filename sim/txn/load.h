@@ -1,4 +1,5 @@
-/* Clients, watchers and readers of a namespace with the mode `txn`. Their simulator carries the requests, and lets them act.
+/* Clients, watchers and readers of a namespace with the mode `txn`. Their simulator carries the requests, and lets
+ * them act.
  *
  *   act, poll --> host.send() --> a node --> answer
  *       '-------------> tracker.h <------------'

@@ -146,6 +146,8 @@ static const struct {
     { "policy.set", "ay" },
     { "store.latency", "ao" },
     { "watch.poll", "awrp" },
+    { "txn.snapshot", "awrpoyub" },
+    { "txn.history", "awrp" },
     { "txn.read", "awrp" },
     { "txn.commit", "awp" },
     { "txn.call", "a" },

@@ -27,6 +27,8 @@ COMMAND("recover.restart",    HERE,             reply,    node_recovery_restart,
 
 /* keys, assertions and timestamps */
 COMMAND("txn.read",           ON_LEADER,        start,    node_txn_command_read,        READ,      NEVER,       AGAIN)
+COMMAND("txn.snapshot",       ON_LEADER,        start,    node_txn_command_snapshot,    USER,      NEVER,       AGAIN)
+COMMAND("txn.history",        ON_LEADER,        start,    node_txn_command_history,     READ,      NEVER,       AGAIN)
 COMMAND("txn.commit",         ON_LEADER,        start,    node_txn_command_commit,      WRITE,     NEVER,       ONCE)
 COMMAND("txn.call",           ON_LEADER,        start,    node_txn_command_call,        CALL,      NEVER,       ONCE)
 COMMAND("kv.get",             ON_LEADER,        start,    node_keys_get,                READ,      NEVER,       AGAIN)

@@ -1,5 +1,5 @@
-/* The commands txn.read and txn.commit, from which lua/lib/txn.lua makes transactions, and txn.call. Each becomes
- * a request to the handler that clients reach, which checks its rights and limits. */
+/* The commands txn.read and txn.commit, from which lua/lib/txn.lua makes transactions; txn.snapshot and txn.history;
+ * and txn.call. Each becomes a request to the handler that clients reach, which checks its rights and limits. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -13,11 +13,13 @@
 #include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "proto/txnpb.h"
+#include "watch_command.h"
 
 /* Longer than the locks of a dead coordinator last. */
 #define TIMEOUT_NS (8 * SECOND)
 
-node_command_start node_txn_command_read, node_txn_command_commit, node_txn_command_call;
+node_command_start node_txn_command_read, node_txn_command_commit, node_txn_command_snapshot,
+    node_txn_command_history, node_txn_command_call;
 
 static ProtobufCBinaryData bytes_of(const struct value *map, const char *name)
 {
@@ -28,6 +30,13 @@ static uint32_t u32_of(const struct value *map, const char *name)
 {
     uint64_t n = value_get_u64(map, name, 0);
     return n < UINT32_MAX ? (uint32_t)n : UINT32_MAX;
+}
+
+/* Returns 0 only if the field is missing. What is no stamp must be refused, not taken for "now". */
+static uint64_t stamp_of(const struct value *map, const char *name)
+{
+    uint64_t stamp = value_get_u64(map, name, 0);
+    return stamp == 0 && value_get(map, name) != NULL ? 1 : stamp;
 }
 
 static void end(struct node_cluster_request *request, err_t rc, struct value *result)
@@ -96,7 +105,8 @@ void node_txn_command_read(struct node *n, const struct value *arguments,
     bool is_range = value_get(arguments, "key") == NULL;
     PbTxnReadRequest *q = PB(TxnReadRequest, .key = bytes_of(arguments, is_range ? "from" : "key"),
                              .limit = u32_of(arguments, "limit"),
-                             .reverse = value_get_bool(arguments, "reverse", false));
+                             .reverse = value_get_bool(arguments, "reverse", false),
+                             .snapshot = stamp_of(arguments, "snapshot"));
     if (is_range && bytes_of(arguments, "to").len > 0) {
         q->end_case = FLOTILLA__TXN__TXN_READ_REQUEST__END_END_KEY;
         q->end_key = bytes_of(arguments, "to");
@@ -109,6 +119,69 @@ void node_txn_command_read(struct node *n, const struct value *arguments,
     PB_ENCODE(&body, q);
     node_access_ask(n, arguments, NET_TXN_READ, &body, env_now(n->env) + TIMEOUT_NS, read_answered,
                     request);
+}
+
+/* ---- txn.snapshot ---- */
+
+static void snapshot_answered(void *user, struct bytes response)
+{
+    struct node_cluster_request *request = user;
+    struct arena arena = { 0 };
+    struct value *result = NULL;
+    const PbSnapshotResponse *r = PB_DECODE(SnapshotResponse, response, &arena, NULL);
+    err_t rc = pb_status(r != NULL ? r->status : NULL, &request->error);
+    if (r != NULL && rc == ERR_OK)
+        value_set_u64(result = value_new(VALUE_MAP), "stamp", r->stamp);
+    arena_free(&arena);
+    end(request, rc, result);
+}
+
+void node_txn_command_snapshot(struct node *n, const struct value *arguments,
+                               struct node_cluster_request *request)
+{
+    struct buf body = { 0 };
+    PbSnapshotRequest *q =
+        PB(SnapshotRequest, .at = stamp_of(arguments, "at"), .ago_ms = u32_of(arguments, "ago_ms"));
+    if (!find_namespace(n, arguments, &q->namespace_id, request))
+        return;
+    PB_ENCODE(&body, q);
+    node_access_ask(n, arguments, NET_SNAPSHOT, &body, env_now(n->env) + TIMEOUT_NS,
+                    snapshot_answered, request);
+}
+
+/* ---- txn.history ---- */
+
+static void history_answered(void *user, struct bytes response)
+{
+    struct node_cluster_request *request = user;
+    struct arena arena = { 0 };
+    struct value *page = NULL;
+    const PbHistoryResponse *r = PB_DECODE(HistoryResponse, response, &arena, NULL);
+    err_t rc = pb_status(r != NULL ? r->status : NULL, &request->error);
+    if (r != NULL && rc == ERR_OK) {
+        struct value *changes = value_set(page = value_new(VALUE_MAP), "changes");
+        value_put_list(changes);
+        for (size_t i = 0; i < r->n_changes; i++)
+            node_put_change(value_add(changes), r->changes[i]);
+        if (r->cursor.len > 0)
+            value_put_bytes(value_set(page, "cursor"), from_pb(r->cursor));
+    }
+    arena_free(&arena);
+    end(request, rc, page);
+}
+
+void node_txn_command_history(struct node *n, const struct value *arguments,
+                              struct node_cluster_request *request)
+{
+    struct buf body = { 0 };
+    PbHistoryRequest *q =
+        PB(HistoryRequest, .key = bytes_of(arguments, "key"), .limit = u32_of(arguments, "limit"),
+           .cursor = bytes_of(arguments, "cursor"));
+    if (!find_namespace(n, arguments, &q->namespace_id, request))
+        return;
+    PB_ENCODE(&body, q);
+    node_access_ask(n, arguments, NET_HISTORY, &body, env_now(n->env) + TIMEOUT_NS,
+                    history_answered, request);
 }
 
 /* ---- txn.commit ---- */

@@ -1,4 +1,6 @@
 /* The command watch.poll, for watches in the console: one Watch request for a whole range. */
+#include "watch_command.h"
+
 #include "access/access.h"
 #include "base/duration.h"
 #include "base/txn_wire.h"
@@ -11,21 +13,21 @@ enum { WAIT_MS_MAX = 1000, TIMEOUT_MS = 8000 };
 
 node_command_start node_watch_poll;
 
-static void put_event(struct value *v, const PbWatchEvent *e, bool catch_up)
+void node_put_change(struct value *v, const PbWatchEvent *e)
 {
     value_put_map(v);
     value_set_text(v, "kind",
                    e->kind == WATCH_EVENT_PUT      ? "put"
                    : e->kind == WATCH_EVENT_DELETE ? "delete"
                                                    : "expire");
-    value_put_bytes(value_set(v, "key"), from_pb(e->key));
+    if (e->key.len > 0)
+        value_put_bytes(value_set(v, "key"), from_pb(e->key));
     if (e->kind == WATCH_EVENT_PUT)
         value_put_bytes(value_set(v, "value"), from_pb(e->value));
     if (e->has_previous)
         value_put_bytes(value_set(v, "previous"), from_pb(e->previous));
     value_set_u64(v, "version", e->version);
     value_set_u64(v, "stamp", e->stamp);
-    value_set_bool(v, "catch_up", catch_up);
 }
 
 static void answered(void *user, struct bytes response)
@@ -39,8 +41,11 @@ static void answered(void *user, struct bytes response)
         value_set_u64(request->result, "mark", r->mark);
         struct value *events = value_set(request->result, "events");
         value_put_list(events);
-        for (size_t i = 0; i < r->n_events; i++)
-            put_event(value_add(events), r->events[i], r->catch_up);
+        for (size_t i = 0; i < r->n_events; i++) {
+            struct value *event = value_add(events);
+            node_put_change(event, r->events[i]);
+            value_set_bool(event, "catch_up", r->catch_up);
+        }
     }
     arena_free(&arena);
     request->done(request);

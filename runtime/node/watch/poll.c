@@ -144,8 +144,8 @@ static void catch_up(struct watch_poll *p)
 
 /* ---- Changes from the history ----
  *
- * A page has all changes of its keys up to the region's stamp, and ends before the key that does not fit. If that is the
- * first one, the page has only this key, and a lower mark. */
+ * A page has all changes of its keys up to the region's stamp, and ends before the key that does not fit. If that is
+ * the first one, the page has only this key, and a lower mark. */
 
 static bool is_in_history(const struct watch_poll *p)
 {

@@ -1,0 +1,137 @@
+-- Snapshots, and the history of a key: a part of the module `flotilla`.
+local ffi = require 'ffi'
+local core = require('flotilla')._core
+require 'flotilla.watch' -- declares flotilla_event_t
+
+ffi.cdef [[
+int flotilla_snapshot(flotilla_t *db, uint32_t ns, uint64_t at, uint32_t ago_ms, uint64_t *stamp, flotilla_error_t *error);
+int flotilla_snapshot_get(flotilla_t *db, uint32_t ns, uint64_t stamp, flotilla_bytes_t key, flotilla_value_t *ret,
+                          flotilla_error_t *error);
+int flotilla_snapshot_scan(flotilla_t *db, uint32_t ns, uint64_t stamp, const flotilla_range_t *range, bool reverse,
+                           flotilla_scan_t **ret, flotilla_error_t *error);
+int flotilla_history(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, uint64_t limit, flotilla_scan_t **ret, flotilla_error_t *error);
+bool flotilla_history_next(flotilla_scan_t *scan, flotilla_event_t *change, flotilla_error_t *error);
+]]
+
+local lib = core.lib
+local OK = 0
+local KINDS = { 'put', 'delete', 'expire' }
+local SCAN_OPTIONS = { prefix = true, from = true, to = true, limit = true, page = true, keys_only = true, reverse = true }
+
+---@alias flotilla.SnapshotRow { key: string, value: string, version: ffi.cdata* }
+
+--- Its methods raise their errors: a failed read that returned nil could be taken for an absent key.
+---@class flotilla.Snapshot
+---@field stamp ffi.cdata*
+---@field package db table
+local Snapshot = {}
+local snapshot_meta = { __index = Snapshot }
+
+---@param key string
+---@return string? value
+---@return ffi.cdata* version 0: absent
+function Snapshot:cas_get(key)
+  local db = self.db
+  local value = ffi.new 'flotilla_value_t' ---@type any
+  local rc = lib.flotilla_snapshot_get(core.c_handle(db), db.ns, self.stamp, core.bytes('key', key), value, db.shared.error)
+  core.keep_until_here(key)
+  if rc ~= OK then error(core.error_from(db.shared.error)) end
+  local text, version = value.found and ffi.string(value.data, value.len) or nil, value.version
+  lib.flotilla_value_free(value)
+  return text, version
+end
+
+---@param key string
+---@return string?
+function Snapshot:get(key) return (self:cas_get(key)) end
+
+--- Iterates over a range, with one page in memory.
+---@param range table? the options of db:scan()
+---@return fun(): flotilla.SnapshotRow?
+function Snapshot:each(range)
+  local db, o = self.db, core.options_of('scan', range, SCAN_OPTIONS, 3)
+  local e = db.shared.error
+  local row = ffi.new 'flotilla_row_t' ---@type any
+  local r, from, to = core.c_range(o)
+  local box, finalize = core.new_box('flotilla_scan_t *', nil, lib.flotilla_scan_close, db.shared.box)
+  local rc = lib.flotilla_snapshot_scan(core.c_handle(db), db.ns, self.stamp, r, o.reverse or false, box, e)
+  core.keep_until_here(from, to)
+  if rc ~= OK then error(core.error_from(e)) end
+  local scan = { close = function() finalize(box) end }
+  db.shared.open[scan] = true
+  return function()
+    core.c_handle(db)
+    if box[0] == nil then return nil end
+    if lib.flotilla_scan_next(box[0], row, e) then
+      return { key = core.string_of(row.key), value = core.string_of(row.value) or '', version = row.version }
+    end
+    if e.code ~= OK then error(core.error_from(e)) end
+    return scan.close()
+  end
+end
+
+---@param range table? the options of db:scan()
+---@return flotilla.SnapshotRow[]
+function Snapshot:scan(range)
+  local rows = {}
+  for row in self:each(range) do rows[#rows + 1] = row end
+  return rows
+end
+
+---@param returned boolean the results of pcall()
+---@param ... any
+local function conclude(returned, ...)
+  if not returned and getmetatable((...)) == core.error_meta then return nil, (...) end
+  if not returned then error((...), 0) end
+  if select('#', ...) == 0 then return true end
+  return ...
+end
+
+local M = {}
+
+--- Calls `body` once with a snapshot, and returns its results. Without `body` it returns the snapshot.
+---@param db table
+---@param body (fun(s: flotilla.Snapshot): ...)|table|nil
+---@param options { at: (integer|ffi.cdata*)?, ago_ms: integer? }? nil: the present
+---@return any ...
+function M.snapshot(db, body, options)
+  if type(body) ~= 'function' then
+    if options ~= nil then error('snapshot takes a function first, then its options', 2) end
+    body, options = nil, body
+  end
+  local o, stamp = core.options_of('snapshot', options, { at = true, ago_ms = true }, 3), ffi.new 'uint64_t[1]'
+  if o.at and o.ago_ms then error('snapshot takes either at or ago_ms', 2) end
+  local at = core.u64('at', o.at or 0)
+  if o.at and at == 0 then error('at must be a stamp, not 0; leave it out for the present', 2) end
+  if lib.flotilla_snapshot(core.c_handle(db), db.ns, at, core.u32('ago_ms', o.ago_ms), stamp, db.shared.error) ~= OK then
+    return nil, core.error_from(db.shared.error)
+  end
+  local snapshot = setmetatable({ db = db, stamp = stamp[0] }, snapshot_meta)
+  if not body then return snapshot end
+  return conclude(pcall(body, snapshot))
+end
+
+--- Returns the changes of a key, the newest first.
+---@param db table
+---@param key string
+---@param options { limit: integer? }?
+---@return { kind: 'put'|'delete'|'expire', value: string?, version: ffi.cdata*, stamp: ffi.cdata* }[]?, flotilla.Error?
+function M.history(db, key, options)
+  local limit = core.u64('limit', core.options_of('history', options, { limit = true }, 3).limit or 0)
+  local e, changes = db.shared.error, {}
+  local c = ffi.new 'flotilla_event_t' ---@type any
+  local box, finalize = core.new_box('flotilla_scan_t *', nil, lib.flotilla_scan_close, db.shared.box)
+  local rc = lib.flotilla_history(core.c_handle(db), db.ns, core.bytes('key', key), limit, box, e)
+  core.keep_until_here(key)
+  while rc == OK and lib.flotilla_history_next(box[0], c, e) do
+    local kind = KINDS[c.kind]
+    changes[#changes + 1] = {
+      kind = kind, value = kind == 'put' and (core.string_of(c.value) or '') or nil, version = c.version, stamp = c.stamp,
+    }
+  end
+  finalize(box)
+  if e.code ~= OK then return nil, core.error_from(e) end
+  return changes
+end
+
+return M

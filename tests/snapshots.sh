@@ -1,0 +1,126 @@
+#!/usr/bin/env bash
+# Tests snapshots and the history with the command line, the console, procedures, watches and the LuaJIT client.
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+app() { "$f" -n app "$@"; }
+console() { "$f" console --eval "local db = use 'app'; $1"; }
+lua() {
+    FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$(dirname "$f")/../lib/libflotilla.so} LUA_PATH='client/lua/?.lua' luajit -e "
+        local handle = assert(require('flotilla').open { endpoint = os.getenv 'FLOTILLA_ENDPOINT' })
+        local db = assert(handle:namespace 'app') $1"
+}
+newest_stamp() { app kv history "$1" -o raw | awk 'NR == 1 { print $1 }'; }
+
+cluster_run "$tmp" 1 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, watch = { buffer_bytes = '64KiB' },"
+until_does "$f" namespace create app --mode txn --history 5m
+until_does "$f" namespace create plain --mode txn
+until_does splits app region split m
+run 0 app txn put ada 100 put zoe 0 put gone x
+first=$(newest_stamp ada)
+run 0 app txn subtract ada 30 add zoe 30 delete gone put new y
+
+case_of '--at'
+run 0 app kv scan --at "$first" -o raw
+is $'ada\t100\ngone\tx\nzoe\t0'
+run 0 app kv scan --at now --reverse --keys-only -o raw
+is $'zoe\nnew\nada'
+run 0 app kv get zoe --at "$(newest_stamp ada)"
+is 30
+run 1 app kv get new --at "$first"
+run 1 app kv get ada --at $((first - 1))
+run 0 app kv get ada --at -0s
+run 0 app kv dump --at "$first"
+says '"eA=="'
+
+case_of 'kv history'
+run 0 app kv history gone -o raw
+out=$(cut -f3,5 <<<"$out")
+is $'delete\t\nput\tx'
+run 0 app kv history ada --limit 1 -o json
+says '"70"'
+errs 'there are more rows'
+run 0 app kv history never -o json
+is '[]'
+
+case_of 'bad input'
+run 2 app kv get ada --at -30
+run 2 app kv history ''
+for at in -1h 0; do
+    run 3 app kv get ada --at $at
+    errs '--history'
+done
+run 3 app kv scan --at 2900-01-02T03:04:05Z
+errs 'ahead'
+for command in 'get k --at now' 'scan --at -1s' "dump --at $first" 'history k'; do
+    read -ra words <<<"$command"
+    run 3 "$f" -n plain kv "${words[@]}"
+    errs '--history'
+done
+run 3 "$f" kv get k --at now
+errs '--mode txn'
+
+case_of 'without a history a stamp is a lower bound'
+run 0 "$f" -n plain kv put k v
+run 0 "$f" -n plain kv get k --at "$first"
+is v
+errs 'later writes'
+
+case_of 'the console and LuaJIT'
+program="local old, rows = db:snapshot { at = db:history('ada')[2].stamp }, {}
+    local sum = db:snapshot(function(s)
+      db:put('ada', '0')
+      local sum = s:get 'ada' + s:scan { from = 'z' }[1].value
+      db:put('ada', '70')
+      return sum
+    end)
+    for i, row in ipairs(old:scan { reverse = true, limit = 2 }) do rows[i] = row.key .. '=' .. row.value end
+    print(table.concat({ sum, old:get 'ada', tostring(old:get 'nobody'), db:history('gone', { limit = 1 })[1].kind, unpack(rows) }, ' '))"
+run 0 console "$program"
+says '100 100 nil delete zoe=0 gone=x'
+run 0 lua "$program"
+is '100 0 nil delete zoe=30 new=y'
+run 1 console "db:snapshot { at = 'noon' }"
+errs STAMP_TOO_OLD
+run 0 lua "print(select(2, db:snapshot(print, { ago_ms = 3600000 })).code, select(2, handle:namespace('plain'):history 'k').code)"
+is $'STAMP_TOO_OLD\tNO_HISTORY'
+
+case_of 'a procedure'
+mkdir -p "$tmp/app/procedures"
+echo "return { snapshot = true, run = function(tx, writes)
+  if writes then tx:delete 'ada' end
+  return tx:get 'ada' + tx:scan { from = 'z' }[1].value
+end }" >"$tmp/app/procedures/total.lua"
+echo "return { snapshot = true, run = function(tx) return tx:get 'ada' and tx:get 'mail' or tx:wait() end }" >"$tmp/app/procedures/mail.lua"
+for name in app plain; do run 0 "$f" app push "$tmp/app" -n $name; done
+run 0 app call total
+is 100
+run 0 lua "print(db:call { 'total', home = 'zoe' })"
+is 100
+run 6 app call mail --timeout 300
+(sleep 0.3 && app kv put mail good) &
+run 0 app call mail
+is good
+wait $!
+run 3 app call total writes
+errs 'snapshot = true'
+run 3 "$f" -n plain call total
+errs '--history'
+
+case_of 'a watch from an old mark gets every change, also of a key with many pages of them'
+mark=$(app kv put w/0 0 --stamp)
+run 0 lua "for i = 1, 1500 do for _, key in ipairs { 'w/hot', 'w/' .. i } do assert(db:put(key, ('0'):rep(300) .. i)) end end"
+run 0 app watch w/ --mark "$mark" --every-change --previous --count 3000 -o raw
+out=$(awk '$2 == "w/hot" && $3 == ++hot && $4 + 0 == hot - 1 || $2 == "w/" $3 + 0 && !seen[$2]++ { n++ } END { print n }' <<<"$out")
+is 3000
+run 0 console "local w = db:watch { key = 'w/hot', mark = '$mark', every_change = true }
+    for i = 1, 1500 do assert(w:next().value + 0 == i) end"
+
+case_of 'a snapshot that outlives the history'
+run 0 "$f" namespace alter app --history 1s
+run 0 lua "local _, err = db:snapshot(function(s)
+      for _ = 1, 600 do assert(s:get 'ada' == '70' and db:put('ada', 'later')) os.execute 'sleep 0.1' end
+    end)
+    print(err)"
+says SNAPSHOT_EXPIRED
+says '--history'
+finish
