@@ -1,0 +1,111 @@
+-- flotilla: redis/commands.lua
+-- Declares commands, and runs one.
+--
+--   local command = commands.group 'hash'
+--   command('hlen', { arity = 2, flags = 'readonly fast' }, function(call, args) ... end)
+--
+-- The function gets the command as it was sent, so args[2] is usually the key. It ends in one of three ways:
+--
+--   return reply          finished RESP (resp.lua)
+--   resp.fail(message)    an error reply. It undoes nothing, so check all arguments and types before the first write
+--   return nil, more      not finished: the front end sends it again, as the first command of a call (redis.More)
+local resp = require 'redis.resp'
+local rights = require 'redis.rights'
+
+local byte, lower, pcall, type = string.byte, string.lower, pcall, type
+
+local commands = {}
+
+---@alias redis.Run fun(call: redis.Call, args: string[]): string?, redis.More?
+
+--- Where the keys are. As in the reply of COMMAND, the name has place 0, and the last argument -1.
+---@class redis.Keys
+---@field [1]? integer the first key
+---@field [2]? integer the last one
+---@field [3]? integer the step
+---@field count? integer the place of an argument that says how many more keys follow it
+---@field find? fun(args: string[]): string[] returns more keys. The arguments may be malformed
+---@field written? integer of a command that writes: the only key that it changes, as an index into all its keys
+
+---@class redis.Declaration
+---@field arity integer the number of arguments with the name; negative: at least so many
+---@field flags string as in the reply of COMMAND
+---@field keys? redis.Keys by default { 1, 1, 1 }
+---@field has_cursor? boolean it is `readonly` for its user, but may write a cursor's row
+
+---@class redis.Command: redis.Declaration
+---@field name string in lower case. It begins with a dot if only `again` can name it
+---@field group string
+---@field keys redis.Keys
+---@field is table<string, boolean> its flags
+---@field run redis.Run
+
+---@type redis.Command[] in the order of their declaration
+commands.list = {}
+
+---@type table<string, redis.Command> takes a name in any case
+commands.by_name = setmetatable({}, { __index = function(by_name, name) return rawget(by_name, lower(name)) end })
+
+local ONE_KEY = { 1, 1, 1 }
+
+---@param group string
+---@return fun(name: string, declaration: redis.Declaration, run: redis.Run)
+function commands.group(group)
+  return function(name, declaration, run)
+    local command = declaration --[[@as redis.Command]]
+    command.name, command.group, command.run, command.keys, command.is = name, group, run, command.keys or ONE_KEY, {}
+    for flag in command.flags:gmatch '%S+' do command.is[flag] = true end
+    commands.list[#commands.list + 1] = command
+    commands.by_name[name], commands.by_name[name:upper()] = command, command
+  end
+end
+
+---@param command redis.Command
+---@param args string[]
+---@return string[]
+function commands.keys_of(command, args)
+  local places, keys = command.keys, {}
+  if places[1] then
+    local last = places[2] < 0 and #args + places[2] or places[2]
+    for place = places[1], last, places[3] do keys[#keys + 1] = args[place + 1] end
+  end
+  if places.count then
+    local count = tonumber(args[places.count + 1]) or 0
+    for i = places.count + 2, math.min(places.count + 1 + count, #args) do keys[#keys + 1] = args[i] end
+  end
+  for _, key in ipairs(places.find and places.find(args) or {}) do keys[#keys + 1] = key end
+  return keys
+end
+
+--- Runs a command. What resp.fail() raises becomes its reply; any other error, such as a limit's, fails the call.
+---@param call redis.Call
+---@param command? redis.Command
+---@param args string[]
+---@return string? reply never nil if `call.is_atomic`
+---@return redis.More?
+function commands.execute(call, command, args)
+  if not command then return resp.error(("ERR unknown command '%s'"):format(args[1]:sub(1, 128))) end
+  local arity = command.arity
+  if #args ~= arity and (arity > 0 or #args < -arity) then return resp.error(resp.wrong_arity(command.name)) end
+  if call.session.rights and not rights.allow(call.session.rights, command, commands.keys_of(command, args)) then
+    return resp.error(rights.DENIED)
+  end
+  local ok, reply, unfinished = pcall(command.run, call, args)
+  if not ok and (type(reply) ~= 'string' or byte(reply) ~= 45) then call.failure = call.failure or reply end -- 45: '-'
+  if call.failure then error(call.failure, 0) end
+  return reply, unfinished
+end
+
+--- Ends a blocking command that has found nothing, and has written nothing. It runs again when a row that it has read
+--- changes.
+---@param call redis.Call
+---@param timeout_ms number 0: for ever
+---@param nothing string the reply if it cannot wait any longer
+---@param again? string[] the command that waits in its place
+---@return string?, redis.More?
+function commands.block(call, timeout_ms, nothing, again)
+  if call.is_atomic or call.is_first and call.session.timed_out then return nothing end
+  return nil, { wait_ms = timeout_ms, again = again }
+end
+
+return commands

@@ -1,0 +1,219 @@
+-- flotilla: redis/heads.lua
+-- How keys become rows. Each key has a head, and a collection has a row for each element behind it:
+--
+--   row                               value
+--   greeting \0\0                     hello                                    a string is its own head
+--   user:7 \0\0                       \255 h GENERATION EXPIRES COUNT EXTRA    the head of a hash
+--   user:7 \0\0 GENERATION : name     Ada                                      one of its elements
+--
+-- 1. A \0 in a key becomes \0\255. So rows are in the order of their keys, and a prefix of keys is a prefix of rows.
+--    Rows that belong to no key begin with \0\1.
+-- 2. Only the elements of the head's generation count, and no generation is used twice. So one write deletes or
+--    replaces a collection of any size.
+-- 3. A generation whose rows may become garbage has a timer, which removes them in steps: heads.reclaim().
+-- 4. Every change of a key writes its head, so the head's version is all that WATCH needs.
+local resp = require 'redis.resp'
+
+local byte, find, format, gsub, match, sub = string.byte, string.find, string.format, string.gsub, string.match, string.sub
+local tonumber = tonumber
+
+local heads = {}
+
+---@alias redis.Type 'string'|'hash'|'list'|'set'|'zset'|'stream'
+
+---@class redis.Head
+---@field row string
+---@field type redis.Type
+---@field generation string
+---@field prefix string of the rows of its elements
+---@field expires integer milliseconds since 1970; 0: never
+---@field count integer of its elements
+---@field extra string any bytes that the type needs
+---@field value? string of a plain string. Its head has only `row` and `type` besides, and its row has the expiry
+
+local MARK = 255 -- the first byte of every head but a plain string's
+local TAGS = { string = 's', hash = 'h', list = 'l', set = 'e', zset = 'z', stream = 'x' }
+local TYPES = { s = 'string', h = 'hash', l = 'list', e = 'set', z = 'zset', x = 'stream' }
+local FEW = 32 -- so many elements are deleted with their head
+local STEP = 500 -- rows that a timer deletes at once
+
+heads.MARK = MARK
+heads.WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
+heads.DELAY_MAX = 9 * 365 * 86400 * 1000 -- a row's expiry and a timer reach ten years ahead
+
+---@param key string
+---@return string row of its head
+function heads.row(key)
+  if find(key, '\0', 1, true) then key = gsub(key, '%z', '\0\255') end
+  return key .. '\0\0'
+end
+local row_of = heads.row
+
+--- Returns the head that is stored as `text`, even if it has expired.
+---@param row string
+---@param text string
+---@return redis.Head
+local function decode(row, text)
+  if byte(text) ~= MARK then return { row = row, type = 'string', value = text } end
+  local tag, generation, expires, count, extra = match(text, '^.(.)(%x+) (%d+) (%d+) (.*)')
+  return {
+    row = row,
+    type = TYPES[tag],
+    generation = generation,
+    prefix = row .. generation .. ':',
+    expires = expires == '0' and 0 or tonumber(expires),
+    count = tonumber(count),
+    extra = extra,
+  }
+end
+
+---@param call redis.Call
+---@param row string
+---@param text? string the row's value
+---@return redis.Head? head nil if the key is absent or has expired
+function heads.decode(call, row, text)
+  if not text then return nil end
+  local head = decode(row, text)
+  if head.value or head.expires == 0 or head.expires > call.tx.now then return head end
+end
+
+--- Returns the head of a key, or nil. Fails the command if the key is not of the given type.
+---@param call redis.Call
+---@param key string
+---@param type? redis.Type nil: any
+---@return redis.Head?
+function heads.find(call, key, type)
+  local row = row_of(key)
+  local head = heads.decode(call, row, call.tx:get(row))
+  if head and type and head.type ~= type then resp.fail(heads.WRONG_TYPE) end
+  return head
+end
+
+--- Returns an empty head of a new generation. Nothing is written before heads.save().
+---@param call redis.Call
+---@param key string
+---@param type redis.Type
+---@return redis.Head
+function heads.new(call, key, type)
+  local row, generation = row_of(key), call.tx:unique()
+  return { row = row, type = type, generation = generation, prefix = row .. generation .. ':', expires = 0, count = 0, extra = '' }
+end
+
+--- Returns the head of a key, or a new one.
+---@param call redis.Call
+---@param key string
+---@param type redis.Type
+---@return redis.Head
+function heads.open(call, key, type) return heads.find(call, key, type) or heads.new(call, key, type) end
+
+--- Sets the timer of a generation.
+---@param call redis.Call
+---@param head redis.Head
+---@param delay_ms number
+function heads.reclaim_in(call, head, delay_ms)
+  call.tx:schedule(head.prefix, math.min(delay_ms, heads.DELAY_MAX), '.redis', 'reclaim', head.row, head.generation)
+end
+
+--- Writes a head, as every change of its elements must. A list, hash, set or sorted set ends with its last element,
+--- whose rows the caller has deleted.
+---@param call redis.Call
+---@param head redis.Head
+function heads.save(call, head)
+  local type, expires = head.type, head.expires
+  if head.count > 0 or type == 'stream' or type == 'string' then
+    local when = expires == 0 and ' 0 ' or format(' %d ', expires)
+    return call.tx:put(head.row, '\255' .. TAGS[type] .. head.generation .. when .. head.count .. ' ' .. head.extra)
+  end
+  call.tx:delete(head.row)
+  if expires ~= 0 then heads.reclaim_in(call, head, 0) end
+end
+
+--- Deletes up to `limit` rows of a range, and returns whether that were all.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange
+---@param limit integer
+---@return boolean
+local function delete_rows(tx, range, limit)
+  range.limit = limit
+  local rows = tx:scan(range)
+  for i = 1, #rows do tx:delete(rows[i].key) end
+  return #rows < limit
+end
+
+--- Gets rid of the elements of a head that the caller deletes or overwrites. Only the first few collections of a call
+--- lose their rows at once, so that a DEL of many keys stays within the limits of a call.
+---@param call redis.Call
+---@param head redis.Head
+function heads.discard(call, head)
+  if head.value then return end
+  call.discarded = (call.discarded or 0) + 1
+  local is_cheap = head.count <= FEW and head.expires == 0 and head.type ~= 'string' and call.discarded <= 16
+  if not (is_cheap and delete_rows(call.tx, { prefix = head.prefix }, 2 * FEW + 1)) then heads.reclaim_in(call, head, 0) end
+end
+
+---@param call redis.Call
+---@param head redis.Head
+function heads.delete(call, head)
+  call.tx:delete(head.row)
+  heads.discard(call, head)
+end
+
+--- For a type whose commands may leave rows behind in a generation that lives on: returns their ranges. Such a command
+--- calls heads.reclaim_in(call, head, 0).
+---@type table<redis.Type, fun(head: redis.Head): flotilla.TxRange[]>
+heads.garbage = {}
+
+--- The timer of a generation. It may run at any time, because it looks at the head to see what is garbage.
+---@param call redis.Call
+---@param row string
+---@param generation string
+function heads.reclaim(call, row, generation)
+  local tx = call.tx
+  local text = tx:get(row)
+  local head = text and decode(row, text)
+  if head and head.generation == generation then
+    if head.expires == 0 or head.expires > tx.now then
+      for _, range in ipairs(heads.garbage[head.type] and heads.garbage[head.type](head) or {}) do
+        if not delete_rows(tx, range, STEP) then return heads.reclaim_in(call, head, 0) end
+      end
+      if head.expires ~= 0 then heads.reclaim_in(call, head, head.expires - tx.now) end
+      return
+    end
+    tx:delete(row)
+  end
+  local dead = { row = row, generation = generation, prefix = row .. generation .. ':' }
+  if not delete_rows(tx, { prefix = dead.prefix }, STEP) then heads.reclaim_in(call, dead, 0) end
+end
+
+--- Returns a text that changes whenever the key does. The call must not have written the key.
+---@param call redis.Call
+---@param key string
+---@return string
+function heads.token(call, key)
+  local row = row_of(key)
+  local text, version = call.tx:cas_get(row)
+  if not heads.decode(call, row, text) then return '' end
+  return type(version) == 'number' and format('%d', version) or tostring(version)
+end
+
+---@param call redis.Call
+---@param watched string[] key, token, key, token ...
+---@return boolean
+function heads.have_changed(call, watched)
+  for i = 1, #watched, 2 do
+    if heads.token(call, watched[i]) ~= watched[i + 1] then return true end
+  end
+  return false
+end
+
+---@param row string of a head or an element
+---@return string key
+---@return boolean is_head
+---@return string after the first row that can belong to a later key
+function heads.key_of(row)
+  local at = assert(find(row, '\0\0', 1, true))
+  local escaped = sub(row, 1, at - 1)
+  return (gsub(escaped, '%z\255', '\0')), at + 1 == #row, escaped .. '\0\1'
+end
+
+return heads

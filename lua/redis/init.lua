@@ -1,0 +1,103 @@
+-- flotilla: redis/init.lua
+-- The procedure `.redis`: runs the commands that a connection has sent, in one call.
+--
+--   front end --( session, command, command, ... )--> this function --( replies, done, more )--> front end
+--
+-- A command is a list of strings, its name first. `replies` is one string of RESP. `done` counts the commands that have
+-- ended: the front end sends the others again. `more` is usually nil. A call that fails has written nothing.
+--
+-- A timer calls with ('reclaim', row, generation) instead: see heads.lua.
+local commands = require 'redis.catalog'
+local heads = require 'redis.heads'
+local resp = require 'redis.resp'
+local execute = require('redis.commands').execute
+
+local concat, select = table.concat, select
+
+---@class redis.Session nil stands for an empty one
+---@field protocol? 2|3 by default 2
+---@field multi? boolean the commands are a MULTI block, and `replies` is the reply of EXEC
+---@field watched? string[] with `multi`: key, token, key, token ..., as WATCH has returned them
+---@field may_wait? boolean the only command has asked to block
+---@field timed_out? boolean the first command has blocked for long enough
+---@field rights? redis.Rights nil: all
+
+---@class redis.More
+---@field again? string[] stands for the first command that has not ended, from now on
+---@field wait_ms? number that command blocks (0: for ever): send it alone with `may_wait`, and later with `timed_out`
+---@field publish? string[] channel, message, channel, message ...: to publish now that the call is committed
+---@field watch? string[] key, token, key, token ...: to add to `watched`
+
+---@class redis.Call what a command gets besides its arguments
+---@field tx flotilla.Tx
+---@field resp redis.Protocol
+---@field session redis.Session
+---@field is_first? boolean no command has run before this one in the call
+---@field is_atomic? boolean in MULTI or a script, where a command can neither block nor go on in another call
+---@field more? redis.More
+---@field discarded? integer how many collections it has deleted
+---@field failure? any an error that must fail the call, even if a script has caught it
+
+local NO_SESSION = {}
+local REPLY_BYTES = 32 * 1024 -- a call takes no further command once its replies are this long
+
+---@param call redis.Call
+---@param block string[][]
+---@return string
+local function exec(call, block)
+  if heads.have_changed(call, call.session.watched or {}) then return call.resp.null_array end
+  local replies = {}
+  call.is_atomic = true
+  for i = 1, #block do replies[i] = execute(call, commands[block[i][1]], block[i]) end
+  return resp.array(replies)
+end
+
+---@param call redis.Call
+---@param unfinished? redis.More
+---@return redis.More?
+local function merge_more(call, unfinished)
+  if not call.more or not unfinished then return call.more or unfinished end
+  call.more.again, call.more.wait_ms = unfinished.again, unfinished.wait_ms
+  return call.more
+end
+
+--- A pipeline need not be atomic. So it ends before a key of another region, and stays as cheap as a put.
+---@param tx flotilla.Tx
+---@param command redis.Command
+---@param args string[]
+---@return boolean
+local function is_far(tx, command, args)
+  local place = command.keys[1] or command.keys.count and command.keys.count + 1
+  local key = place and args[place + 1]
+  return key ~= nil and not tx:is_near(heads.row(key))
+end
+
+---@param tx flotilla.Tx
+---@param session? redis.Session|'reclaim'
+return function(tx, session, ...)
+  if session == 'reclaim' then return heads.reclaim({ tx = tx }, ...) end
+  session = session or NO_SESSION
+  local call = { tx = tx, resp = resp[session.protocol or 2], session = session, is_first = true }
+  local count = select('#', ...)
+  if session.multi then return exec(call, { ... }), count, call.more end
+
+  local args = ...
+  local reply, unfinished = execute(call, commands[args[1]], args)
+  if not reply then
+    if session.may_wait and unfinished and unfinished.wait_ms then return tx:wait() end
+    return '', 0, merge_more(call, unfinished)
+  end
+  if count == 1 then return reply, 1, call.more end
+
+  local pipeline, replies, bytes = { ... }, { reply }, #reply
+  call.is_first = false
+  for i = 2, count do
+    args = pipeline[i]
+    local command = commands[args[1]]
+    if bytes >= REPLY_BYTES or command and is_far(tx, command, args) then break end
+    reply, unfinished = execute(call, command, args)
+    if not reply then break end
+    replies[i], bytes = reply, bytes + #reply
+  end
+  return concat(replies), #replies, merge_more(call, unfinished)
+end
