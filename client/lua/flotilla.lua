@@ -116,7 +116,8 @@ size_t flotilla_queue_pending(const flotilla_queue_t *queue);
 ]]
 
 -- $FLOTILLA_LIBRARY is the path of another library file, for tests of a build tree.
-local lib = ffi.load(os.getenv 'FLOTILLA_LIBRARY' or 'libflotilla.so.0')
+local is_loaded, lib = pcall(ffi.load, os.getenv 'FLOTILLA_LIBRARY' or 'libflotilla.so.0')
+if not is_loaded then error(lib .. ': install the package libflotilla0, run `make install`, or set FLOTILLA_LIBRARY', 0) end
 
 local CLASSES = { [0] = 'ok', 'retry_same', 'retry_route', 'final', 'undetermined' }
 local bytes_t = ffi.typeof 'flotilla_bytes_t'
