@@ -2,7 +2,7 @@
 # Tests the rolling upgrade from the third release to cluster version 4, on five nodes in three zones, with rules:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - Rules of the release can be pushed at every step. Those that need version 4 are refused until the upgrade is final.
-#     So are larger transactions, and the writes for expiry that the release cannot apply.
+#     So are a history, larger transactions, and the writes for expiry that the release cannot apply.
 #   - Then 2+2+1 holds, serves through the loss of each zone, and holds again.
 #
 #   tests/gate-upgrade-rules.sh [RELEASED_PROGRAM]     default: builds commit 8ff4508a from the project's history, once
@@ -60,7 +60,11 @@ step "$released" "${order[0]}" taken-back
 for i in 0 2 3 4; do step "$current" "${order[i]}" "upgraded$((i + 3))"; done
 gate_until 'the refusal says what to do' refuses_counts 'needs cluster version 4.*not finalized'
 gate_until 'so does that of newer writes' refuses_newer_writes 'cluster finalize'
+gate_until 'and that of a history' refuses 'cluster finalize' namespace alter app --history 1m
+gate_until 'also for a new namespace' refuses 'cluster finalize' namespace create kept --mode txn --history 1m
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
+gate_until 'a history is turned on' "$flotilla" namespace alter app --history 1m
+gate_until 'a snapshot has the keys of the release' "$flotilla" -n app kv get brief --at now
 gate_until 'a large transaction commits' "$flotilla" -n app txn "${large[@]}"
 gate_until 'an expiry is removed' "$flotilla" -n app kv expire brief --never
 

@@ -115,6 +115,33 @@ is 3000
 run 0 console "local w = db:watch { key = 'w/hot', mark = '$mark', every_change = true }
     for i = 1, 1500 do assert(w:next().value + 0 == i) end"
 
+case_of 'the delete of a range makes history'
+run 0 app kv delete --prefix w/
+run 0 app kv get w/0 --at "$mark"
+is 0
+
+case_of 'a restored namespace keeps a history, which begins anew'
+run 0 "$f" backup create "$tmp/backup"
+run 0 "$f" restore "$tmp/backup" --namespace app --as copy
+run 3 "$f" -n copy kv get ada --at "$first"
+errs 'older than the history'
+stamp=$("$f" -n copy kv put other 1 --stamp)
+run 0 "$f" -n copy txn put ada 1 put zoe 1
+run 0 "$f" -n copy kv get ada --at "$stamp"
+is 70
+run 0 "$f" -n copy kv history ada -o raw
+out=$(cut -f5 <<<"$out")
+is $'1\n70'
+
+case_of 'bad settings of a history'
+run 2 "$f" namespace create bad --mode txn --history 2m --retention 1m
+run 1 "$f" namespace alter app --history 11m --replicas 1
+errs 'at most its retention'
+run 1 "$f" namespace alter default --history 1m
+run 0 "$f" namespace alter app --history 0 --dry-run
+run 0 "$f" namespace list -o raw
+says $'app\ttxn:600\t3\tfalse\t300'
+
 case_of 'a snapshot that outlives the history'
 run 0 "$f" namespace alter app --history 1s
 run 0 lua "local _, err = db:snapshot(function(s)

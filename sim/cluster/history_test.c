@@ -253,6 +253,7 @@ TEST(a_resolver_finishes_with_the_same_commit_stamp)
 TEST(a_read_makes_its_region_pass_the_snapshot)
 {
     start_with_history(30);
+    commit(TXN(WRITE(DELETE, "z")), ERR_OK); /* a plain read would renew an old stamp by itself */
     uint64_t ahead = now() + hlc_pack(200, 0);
     check_text(content_at(ahead), "");
     CHECK(ASK(NET_TXN_READ, TxnRead, KEY("z"))->read_stamp >= ahead);
