@@ -253,6 +253,14 @@ run 0 curl -sS --max-time 60 --fail "http://$address/readyz"
 for fd in "${kept[@]}"; do exec {fd}>&-; done
 until_does http "keys/d?$n" --fail
 
+case_of 'stalled connections make room for probes, and get 503'
+kept=()
+for _ in {1..60}; do exec {fd}<>"/dev/tcp/${address/://}" && printf 'GET /' >&"$fd" && kept+=("$fd"); done
+run 0 curl -sS --max-time 60 --fail "http://$address/readyz"
+read -r -t 60 line <&"${kept[0]}"
+[[ $line = *503* ]] || failed "the oldest gets $line"
+for fd in "${kept[@]}"; do exec {fd}>&-; done
+
 case_of 'watches leave room for other requests, and end with the node'
 for i in {1..8}; do
     send "watch?$n&key=quiet$i&mark=$mark&wait=60s"

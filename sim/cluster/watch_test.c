@@ -236,15 +236,15 @@ TEST(a_mark_stays_usable_only_while_it_is_polled)
 TEST(a_change_wakes_all_polls_and_frees_their_places)
 {
     struct subject s = start_watching(1, ROOMY, "txn:600");
-    struct sim_command *polls[4]; /* each counts twice: for the range, and for its region */
-    for (unsigned i = 0; i < 4; i++)
+    struct sim_command *polls[8]; /* watch.polls_max */
+    for (unsigned i = 0; i < 8; i++)
         polls[i] = begin_poll(&s, 0, 1000);
     sim_cluster_run(s.c, 110 * MS);
     CHECK_EQ(poll_now(&s, 0), ERR_RESOURCE_EXHAUSTED);
     CHECK(!sim_command_has_ended(polls[0]));
     write_key(&s, 1, 4);
     sim_cluster_run(s.c, 5 * MS);
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < 8; i++) {
         CHECK(sim_command_has_ended(polls[i]));
         CHECK_EQ(value_get(polls[i]->result, "events")->count, 1);
         sim_command_free(polls[i]);

@@ -5,8 +5,8 @@
  *
  * 1. Without a free place the request gets 503. Probes, metrics and the page need none, and open_max is above
  *    places_max, so they are served beside any number of clients.
- * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. So no request that a
- *    client sends promptly is left without a response.
+ * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. It gets 503 too,
+ *    in case a request is on its way.
  * 3. While places are short, each connection ends after its response, so that all clients get a turn. */
 #include "http_int.h"
 
@@ -119,6 +119,21 @@ static void forget_connection(struct http_conn *conn)
     h->counts->connections = --h->conns.open;
 }
 
+void http_conn_refuse(struct http_conn *conn, const char *status, err_t rc, const char *why)
+{
+    struct buf json = { 0 }, response = { 0 };
+    (void)http_assertions_error(rc, err_name(rc), why, &json);
+    must_printf(&response,
+                "HTTP/1.1 %s\r\nConnection: close\r\nCache-Control: no-store\r\n"
+                "Content-Type: application/json\r\nContent-Length: %zu\r\n\r\n",
+                status, json.len);
+    must_append(&response, buf_bytes(&json));
+    (void)send(conn->fd, response.data, response.len, MSG_NOSIGNAL | MSG_DONTWAIT);
+    shutdown(conn->fd, SHUT_WR);
+    buf_free(&json);
+    buf_free(&response);
+}
+
 /* Closes the first connection of a list, unless it was used in the last `kept_ns`, or its client is sending. */
 static bool evict_oldest(struct list *conns, uint64_t kept_ns)
 {
@@ -129,6 +144,10 @@ static bool evict_oldest(struct list *conns, uint64_t kept_ns)
     if (env_now(conn->http->env) - conn->used_at < kept_ns ||
         recv(conn->fd, &next, 1, MSG_PEEK | MSG_DONTWAIT) > 0)
         return false;
+    if (!conn->is_answered)
+        http_conn_refuse(
+            conn, "503 Service Unavailable\r\nRetry-After: 1", ERR_UNAVAILABLE,
+            "this node has too many connections, and this one was unused; nothing was done: try again");
     forget_connection(conn);
     shutdown(conn->fd, SHUT_RDWR); /* libmicrohttpd then closes the connection */
     return true;
@@ -220,6 +239,7 @@ void http_conn_set_idle(struct MHD_Connection *c)
 {
     struct http_conn *conn = http_conn_of(c);
     buf_free(&conn->path);
+    conn->is_answered = false;
     http_conn_mark_used(conn);
     MHD_set_connection_option(c, MHD_CONNECTION_OPTION_TIMEOUT, conn->http->conns.idle_s);
 }

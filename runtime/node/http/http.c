@@ -60,6 +60,7 @@ static enum MHD_Result answer_with_headers(struct MHD_Connection *c, unsigned co
     MHD_add_response_header(r, "Cache-Control", "no-store");
     for (size_t i = 0; i < count; i++)
         MHD_add_response_header(r, headers[i][0], headers[i][1]);
+    http_conn_of(c)->is_answered = true;
     enum MHD_Result ok = MHD_queue_response(c, code, r);
     MHD_destroy_response(r);
     return ok;
@@ -124,19 +125,9 @@ static size_t body_max(const struct http_call *call)
  * response in the middle of a body, and closes the connection at once after an earlier one. */
 static void refuse_body(struct http_call *call)
 {
-    struct buf json = { 0 }, response = { 0 };
-    (void)http_assertions_error(ERR_TOO_LARGE, "TOO_LARGE",
-                                "a request can have at most 2 MiB, and a transaction 4 MiB", &json);
-    must_printf(&response,
-                "HTTP/1.1 413 Content Too Large\r\nConnection: close\r\nCache-Control: no-store\r\n"
-                "Content-Type: application/json\r\nContent-Length: %zu\r\n\r\n",
-                json.len);
-    must_append(&response, buf_bytes(&json));
-    (void)send(call->fd, response.data, response.len, MSG_NOSIGNAL | MSG_DONTWAIT);
-    shutdown(call->fd, SHUT_WR);
+    http_conn_refuse(http_conn_of(call->connection), "413 Content Too Large", ERR_TOO_LARGE,
+                     "a request can have at most 2 MiB, and a transaction 4 MiB");
     call->too_long = true;
-    buf_free(&json);
-    buf_free(&response);
 }
 
 /* ---- Guards ------------------------------------------------------------------------------- */
@@ -626,6 +617,9 @@ static void take_turn(struct node_http *h, unsigned wait_ms_max)
         (void)eventfd_read(h->wake_fd, &wakes);
         h->is_woken = false;
     }
+    /* A run accepts up to 11 connections. The wait is limited, because plain probes must pass while the loop hangs. */
+    for (unsigned i = 0; i < 200 && http_tunnel_set_is_full(h->tunnels); i++)
+        (void)poll(NULL, 0, 1);
     http_conns_make_room(&h->conns);
     MHD_run(h->daemon);
 }

@@ -100,6 +100,7 @@ struct http_conn {
     struct http_tunnel *tunnel; /* NULL: `fd` is the client's TCP socket */
     uint64_t used_at;           /* env_now() */
     bool has_place, is_evicted;
+    bool is_answered; /* the current request has a response */
 };
 
 /* `places`: how many connections may use /v1 and /assertions. */
@@ -113,6 +114,9 @@ void http_conns_make_room(struct http_conns *all);
 bool http_conn_take_place(struct http_conn *conn);
 /* Returns true if a connection should end after its response. */
 bool http_conn_is_last_response(const struct http_conn *conn);
+/* Writes a last response to the socket itself, and ends this direction of it. `status`: "413 Content Too Large", and
+ * perhaps further lines of headers. */
+void http_conn_refuse(struct http_conn *conn, const char *status, err_t rc, const char *why);
 /* Call it when the connection is resumed. Suspending it takes it off its list. */
 void http_conn_mark_used(struct http_conn *conn);
 /* Returns true if the client has closed the socket `fd`, and all that it has sent is read. */

@@ -23,9 +23,10 @@
 #include "uv/adopt.h"
 
 #define DRAIN_NS (10 * SECOND) /* time for a client to read the rest of a response */
+#define SLOW_NS  SECOND        /* the same if others need its tunnel, or it has sent no request */
 enum {
     BUFFER_BYTES = 32 << 10,
-    /* http_tunnel_open() refuses more than so many above `kept`. That happens only if the loop hangs. */
+    /* http_tunnel_open() refuses more than so many above `kept`. */
     UNCLOSED_MAX = 32,
 };
 
@@ -34,7 +35,7 @@ struct http_tunnel_set {
     struct tls *tls;
     atomic_uint count;          /* tunnels that are not closed; used by both threads */
     struct list open, draining; /* struct http_tunnel, the oldest first */
-    /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response. */
+    /* If there are more tunnels, draining ones are closed as soon as they have written their response. */
     unsigned kept;
     bool is_closed;
     struct env_job free_job;
@@ -57,6 +58,7 @@ struct http_tunnel {
     struct list link; /* in all->open or all->draining; not linked: closed, or not open yet */
     struct env_job open_job, release_job;
     struct env_timer drain_timer;
+    uint64_t released_at; /* env_now() */
     unsigned references;  /* the HTTP thread, and each started stream */
     struct env_peer peer; /* does not change once `has_peer` is set */
     atomic_bool has_peer; /* the client has sent a byte of a request */
@@ -97,8 +99,14 @@ static void close_oldest(struct list *tunnels)
 
 static void make_room(struct http_tunnel_set *all)
 {
-    while (atomic_load(&all->count) > all->kept && !list_empty(&all->draining))
-        close_oldest(&all->draining);
+    list_for_each_safe(link, &all->draining) {
+        struct http_tunnel *t = container_of(link, struct http_tunnel, link);
+        if (atomic_load(&all->count) <= all->kept)
+            return;
+        if ((t->server.has_ended && !t->server.is_writing) ||
+            env_now(all->env) - t->released_at > SLOW_NS)
+            close_tunnel(t);
+    }
 }
 
 static void drain_timer_fired(struct env_timer *timer)
@@ -111,17 +119,16 @@ static void begin_draining(struct http_tunnel *t)
     struct http_tunnel_set *all = t->all;
     list_remove(&t->link);
     list_push_back(&all->draining, &t->link);
+    t->released_at = env_now(all->env);
     t->drain_timer.fire = drain_timer_fired;
-    env_timer_start(all->env, &t->drain_timer, DRAIN_NS);
+    env_timer_start(all->env, &t->drain_timer, atomic_load(&t->has_peer) ? DRAIN_NS : SLOW_NS);
     make_room(all);
 }
 
 static void release_on_loop(struct env_job *job)
 {
     struct http_tunnel *t = container_of(job, struct http_tunnel, release_job);
-    if (!atomic_load(&t->has_peer)) /* no request, so no response */
-        close_tunnel(t);
-    else if (is_open(t))
+    if (is_open(t))
         begin_draining(t);
     unreference(t);
 }
@@ -171,6 +178,7 @@ static void side_ended(struct side *s, err_t rc)
         close_tunnel(s->tunnel);
     else
         env_stream_end(s->other->stream);
+    make_room(s->tunnel->all);
 }
 
 static void side_read(void *user, size_t len, err_t rc)
@@ -249,6 +257,11 @@ static bool replace_socket(int fd, int *client, int *server)
     if (copy >= 0)
         close(copy);
     return false;
+}
+
+bool http_tunnel_set_is_full(struct http_tunnel_set *all)
+{
+    return all != NULL && atomic_load(&all->count) > all->kept + UNCLOSED_MAX / 2;
 }
 
 struct http_tunnel *http_tunnel_open(struct http_tunnel_set *all, int fd)

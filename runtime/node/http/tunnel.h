@@ -24,6 +24,8 @@ void http_tunnel_set_close(struct http_tunnel_set *all);
 
 /* ---- In the HTTP thread ---- */
 
+/* Returns true if few more tunnels can be opened until the loop has closed some. NULL is allowed. */
+bool http_tunnel_set_is_full(struct http_tunnel_set *all);
 /* Moves the new connection `fd` into a tunnel. From now on `fd` reads and writes decrypted bytes. NULL: there are too
  * many tunnels, or no file descriptors, and `fd` is unchanged. */
 struct http_tunnel *http_tunnel_open(struct http_tunnel_set *all, int fd);

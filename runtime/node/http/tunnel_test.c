@@ -91,7 +91,7 @@ static void respond(const struct connection *c)
 TEST(many_responses_at_once_all_arrive)
 {
     struct fixture f = fixture_new();
-    struct connection c[128];
+    struct connection c[180]; /* more than the server has at a time: it has replaced some already */
     for (size_t i = 0; i < sizeof c / sizeof *c; i++)
         c[i] = ask(&f);
     for (size_t i = 0; i < sizeof c / sizeof *c; i++)
