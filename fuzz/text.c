@@ -90,10 +90,11 @@ static void fuzz_mode(struct bytes in)
     struct mode m = mode_parse_stored(in, &function);
     FUZZ_CHECK(strlen(m.text) < sizeof m.text && slots_count(m.slots) <= UINT16_MAX);
     FUZZ_CHECK(mode_kind_has_buckets(m.kind) == (m.slots.buckets != 0));
-    struct mode made =
-        m.kind == MODE_TXN ? mode_make_txn(m.retention_s) : mode_make(m.kind, m.slots, m.merges);
+    struct mode made = m.kind == MODE_TXN
+                           ? (m.is_redis ? mode_make_redis : mode_make_txn)(m.retention_s)
+                           : mode_make(m.kind, m.slots, m.merges);
     struct mode again = mode_parse(BYTES(made.text));
-    FUZZ_CHECK(again.kind == m.kind && again.merges == m.merges &&
+    FUZZ_CHECK(again.kind == m.kind && again.merges == m.merges && again.is_redis == m.is_redis &&
                again.slots.buckets == m.slots.buckets && again.slots.bits == m.slots.bits);
     FUZZ_CHECK(mode_put_stored(&m, function, &stored) == ERR_OK);
     FUZZ_CHECK(m.kind == MODE_UNKNOWN || function.len == 0 || m.history_s != 0 ||

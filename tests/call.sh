@@ -91,6 +91,24 @@ errs 'check.lua:1'
 run 1 console "db:call 'reserve'"
 errs 'reserve.lua:2'
 
+case_of 'a namespace of the mode redis takes neither plain writes nor calls of its built-in procedure'
+run 0 "$f" namespace create jobs --mode redis --history 1m
+says redis:600
+run 0 "$f" app push tests/call/app -n jobs
+run 0 "$f" call -n jobs echo hello
+is hello
+run 3 "$f" kv put -n jobs k v
+errs 'only Redis commands write'
+run 3 "$f" txn -n jobs put k v
+errs 'only Redis commands write'
+run 1 "$f" kv get -n jobs k
+run 3 "$f" call -n jobs .redis
+errs 'only nodes call'
+run 0 curl -sS --max-time 90 "http://$address/v1/call/.redis?namespace=jobs" --json '[]'
+says 'only nodes call'
+run 1 "$f" console --eval "use('jobs'):call '.redis'"
+errs 'only nodes call'
+
 case_of 'LuaJIT'
 run 0 env LUA_PATH='client/lua/?.lua;;' luajit tests/call/calls.lua
 

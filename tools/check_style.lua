@@ -61,7 +61,7 @@ local third_party = {
   { '^lua%.h$', { '^runtime/script/', '^sim/lua/' } },
   { '^lauxlib%.h$', { '^runtime/script/', '^sim/lua/' } },
   { '^lualib%.h$', { '^runtime/script/' } },
-  { '^openssl/', { '^runtime/tls/', '^client/tls[^/]*%.[ch]$' } },
+  { '^openssl/', { '^runtime/tls/', '^client/tls[^/]*%.[ch]$', '^runtime/script/app/redis%.c$' } },
   { '^microhttpd%.h$', { '^runtime/node/http/http_int%.h$' } },
   { '^histedit%.h$', { '^cli/' } },
   { '^xxhash%.h$', { '^runtime/base/' } },

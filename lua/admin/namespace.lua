@@ -28,7 +28,7 @@ local function history_seconds(text)
   return text:match '^0[smhd]?$' and 0 or seconds(text)
 end
 
---- Returns the mode of a txn namespace.
+--- Returns the mode of a txn or redis namespace.
 ---@param cli kv.Cli
 ---@param given table
 ---@return string
@@ -38,7 +38,7 @@ local function txn_mode(cli, given)
   local retention = math.max(RETENTION_S, history or 0)
   if given.retention then retention = seconds(given.retention) or cli.usage '--retention is a duration such as 90s, 10m, 2h or 1d' end
   if history > retention then cli.usage '--history is at most --retention: raise that, or leave it out' end
-  return (history > 0 and 'txn:%.0f+%.0f' or 'txn:%.0f'):format(retention, history)
+  return (history > 0 and '%s:%.0f+%.0f' or '%s:%.0f'):format(given.mode, retention, history)
 end
 
 --- Returns the function that does `namespace.alter`, or only checks it.
@@ -72,13 +72,14 @@ local function create(cli, given)
   end
   if given.merge and mode ~= 'eventual' then cli.usage '--merge requires --mode eventual' end
   if given.shard_by and not has_buckets then cli.usage '--shard-by requires --mode hash or --mode assertion' end
-  if given.retention and mode ~= 'txn' then cli.usage '--retention requires --mode txn' end
-  if given.history and mode ~= 'txn' then cli.usage '--history requires --mode txn' end
-  if mode == 'txn' then mode = txn_mode(cli, given) end
+  local is_txn = mode == 'txn' or mode == 'redis'
+  if given.retention and not is_txn then cli.usage '--retention requires --mode txn' end
+  if given.history and not is_txn then cli.usage '--history requires --mode txn' end
+  if is_txn then mode = txn_mode(cli, given) end
   if has_buckets then mode = ('%s:%s%s'):format(mode, given.buckets or '64', SLOTS[given.slots] or '') end
   if not file and not given.replicas then
     local id = cli.create_namespace(given.name, mode)
-    local history_s = tonumber(mode:match '^txn:%d+%+(%d+)$')
+    local history_s = is_txn and tonumber(mode:match '^%a+:%d+%+(%d+)$') or nil
     return cli.show(cli.record('id name mode history_s', { id = id, name = given.name, mode = mode:match '^[^+]*', history_s = history_s }))
   end
   local arguments, kind = { name = given.name, mode = mode, replicas = given.replicas }, given.merge and 'merge' or 'shard'
@@ -147,7 +148,7 @@ return {
     args = {
       { name = 'name', type = 'string', required = true, doc = 'what it is called' },
       { name = 'mode', type = 'string', default = 'strong',
-        doc = 'strong, txn:600 (a retention of 600 s), txn:600+60 (and a history of 60 s), eventual, '
+        doc = 'strong, txn:600 (a retention of 600 s), txn:600+60 (and a history of 60 s), redis:600, eventual, '
           .. 'hash:64 (64 buckets), or assertion:64 (64 shards)' },
       { name = 'merge', type = 'string', default = '', doc = 'for mode eventual: a Lua function that merges two values' },
       { name = 'shard', type = 'string', default = '', doc = 'with hash and assertion: a Lua function that chooses the bucket' },
@@ -163,6 +164,7 @@ The command exits with 1 if the name is taken.
       options = {
         { name = 'mode', argument = 'MODE',
           doc = 'strong (default): keys and values; txn: the same, with transactions, expiry and watches; '
+            .. 'redis: for clients of Redis; '
             .. 'hash: keys and values, spread evenly over all regions; eventual: keys and values that '
             .. 'can be written without a quorum; assertion: signed assertions (flotilla assert)' },
         { name = 'retention', argument = 'TIME',

@@ -3,5 +3,6 @@
 require 'redis.keys'
 require 'redis.strings'
 require 'redis.hashes'
+require 'redis.script'
 
 return require('redis.commands').by_name

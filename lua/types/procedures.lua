@@ -28,6 +28,12 @@ function log(...) end
 ---@field decode fun(text: string): any
 json = {}
 
+--- Runs the commands of Redis, in a namespace of the mode redis. Arguments and results are as in its scripts.
+---@class flotilla.Redis
+---@field call fun(command: string, ...: string|number|flotilla.I64): any raises an error reply
+---@field pcall fun(command: string, ...: string|number|flotilla.I64): any returns it as { err = text }
+redis = {}
+
 ---@class flotilla.TxLease
 ---@field key string
 ---@field token flotilla.Integer
@@ -132,3 +138,8 @@ function Tx:wait() end
 
 ---@return string id it never repeats, and ascends with the calls of a region
 function Tx:unique() end
+
+--- Returns true if the call runs inside one region, and the key is in it. Work on other keys is cheaper in a later call.
+---@param key string
+---@return boolean
+function Tx:is_near(key) end

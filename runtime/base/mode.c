@@ -18,6 +18,7 @@ static const struct {
     [MODE_TXN] = { "txn", 0 },
     [MODE_DROPPED] = { "dropped", 0 },
 };
+static const char REDIS[] = "redis";
 
 enum mode_kind mode_kind_named(struct bytes name)
 {
@@ -43,22 +44,32 @@ struct mode mode_make(enum mode_kind kind, struct slots slots, bool merges)
     return m;
 }
 
+static struct mode make_txn(bool is_redis, uint32_t retention_s, uint32_t history_s)
+{
+    struct mode m = {
+        .kind = MODE_TXN, .is_redis = is_redis, .retention_s = retention_s, .history_s = history_s
+    };
+    snprintf(m.text, sizeof m.text, history_s != 0 ? "%s:%u+%u" : "%s:%u",
+             is_redis ? REDIS : kinds[MODE_TXN].name, retention_s, history_s);
+    return m;
+}
+
 struct mode mode_make_txn(uint32_t retention_s)
 {
-    struct mode m = { .kind = MODE_TXN, .retention_s = retention_s };
-    snprintf(m.text, sizeof m.text, "%s:%u", kinds[MODE_TXN].name, retention_s);
-    return m;
+    return make_txn(/* is_redis */ false, retention_s, /* history_s */ 0);
+}
+
+struct mode mode_make_redis(uint32_t retention_s)
+{
+    return make_txn(/* is_redis */ true, retention_s, /* history_s */ 0);
 }
 
 /* A longer history does not bring back what the shorter one has lost. */
 struct mode mode_with_history(const struct mode *old, uint32_t history_s, uint64_t stamp)
 {
-    struct mode m = mode_make_txn(old->retention_s);
+    struct mode m = make_txn(old->is_redis, old->retention_s, history_s);
     uint64_t kept = hlc_pack(old->history_s * UINT64_C(1000), 0), next = old->history_since + 1;
-    m.history_s = history_s;
     m.history_since = stamp > kept && stamp - kept > next ? stamp - kept : next;
-    if (history_s != 0)
-        snprintf(m.text, sizeof m.text, "txn:%u+%u", m.retention_s, history_s);
     return m;
 }
 
@@ -83,7 +94,8 @@ struct mode mode_parse(struct bytes text)
         memcpy(m.text, text.data, text.len < sizeof m.text ? text.len : sizeof m.text - 1);
     bool is_valid = text.len < sizeof m.text;
     bool has_suffix = cut_at(&text, '+', &suffix), has_number = cut_at(&text, ':', &number);
-    enum mode_kind kind = mode_kind_named(text);
+    bool is_redis = bytes_equal(text, BYTES(REDIS));
+    enum mode_kind kind = is_redis ? MODE_TXN : mode_kind_named(text);
     bool merges = kind == MODE_EVENTUAL && bytes_equal(suffix, BYTES("merge"));
     if (mode_kind_has_buckets(kind))
         is_valid = is_valid && units_decimal(number, &buckets) &&
@@ -100,6 +112,7 @@ struct mode mode_parse(struct bytes text)
         m.kind = kind;
         m.slots = (struct slots){ (uint32_t)buckets, (unsigned)bits };
         m.merges = merges;
+        m.is_redis = is_redis;
         m.retention_s = (uint32_t)retention_s;
     }
     return is_valid && history_s != 0 ? mode_with_history(&m, (uint32_t)history_s, 0) : m;

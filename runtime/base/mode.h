@@ -2,7 +2,7 @@
  *
  *   "strong"   "eventual"   "eventual+merge"   "hash:64"   "hash:64+4"   "assertion:64"   "assertion:64+4"   "txn:600"
  *
- *   "txn:600+300"
+ *   "txn:600+300"   "redis:600"   "redis:600+300"
  *
  * The numbers are the buckets, and the bits of their slots (slots.h), or the retention and the history. Where a mode is
  * stored, a newline and the Lua source of the namespace's merge or shard function may follow it. A history is stored in
@@ -35,6 +35,7 @@ struct mode {
     enum mode_kind kind;
     struct slots slots;   /* {0}: the kind has no buckets */
     bool merges;          /* eventual, with a merge function */
+    bool is_redis;        /* txn, whose rows only Redis commands write */
     uint32_t retention_s; /* txn: for how long tombstones stay */
     uint32_t history_s;   /* txn: for how long replaced rows stay; at most the retention */
     /* A stamp before which there is no history. It grows with each change of `history_s`. 0: the namespace has never
@@ -50,6 +51,7 @@ bool mode_kind_has_buckets(enum mode_kind kind);
 /* Returns a mode with its text. Limits are not checked. */
 struct mode mode_make(enum mode_kind kind, struct slots slots, bool merges);
 struct mode mode_make_txn(uint32_t retention_s);
+struct mode mode_make_redis(uint32_t retention_s);
 /* Returns the mode of a txn namespace whose history is set at `stamp`; 0: when it is created. */
 struct mode mode_with_history(const struct mode *old, uint32_t history_s, uint64_t stamp);
 /* Parses the text of a mode. If the kind is MODE_UNKNOWN, only `text` is set. */

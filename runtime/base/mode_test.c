@@ -50,6 +50,18 @@ TEST(unknown_mode_keeps_only_its_text)
     CHECK_EQ(mode_parse(BYTES("hash:0000000000000000004")).kind, MODE_UNKNOWN);
 }
 
+TEST(redis_mode_is_a_txn_mode_whatever_its_history)
+{
+    struct bytes function;
+    struct mode made = mode_make_redis(5), m = mode_parse(BYTES(made.text));
+    CHECK(m.kind == MODE_TXN && m.is_redis && m.retention_s == 5);
+    m = mode_parse_stored(BYTES("redis:2592000\n2592000 7"), &function);
+    CHECK_STR(m.text, "redis:2592000+2592000");
+    m = mode_with_history(&m, 0, 0);
+    CHECK(m.is_redis && !mode_parse(BYTES("txn:5")).is_redis);
+    CHECK(!mode_parse(BYTES("redis:0")).is_redis);
+}
+
 TEST(txn_mode_has_a_retention)
 {
     static const char *const wrong[] = { "txn",     "txn:0",   "txn:2592001",

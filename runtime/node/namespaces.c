@@ -37,12 +37,14 @@ struct node_namespaces {
 
 /* ---- Creating ----------------------------------------------------------------------------- */
 
-/* Parses the mode of a request, in which "hash", "assertion" and "txn" may lack their numbers. */
+/* Parses the mode of a request, in which "hash", "assertion", "txn" and "redis" may lack their numbers. */
 static struct mode parse_mode(struct bytes text)
 {
     enum mode_kind named = text.len > 0 ? mode_kind_named(text) : MODE_STRONG;
     if (named == MODE_TXN)
         return mode_make_txn(MODE_RETENTION_DEFAULT_S);
+    if (bytes_equal(text, BYTES("redis")))
+        return mode_make_redis(MODE_RETENTION_DEFAULT_S);
     struct slots slots = { .buckets = mode_kind_has_buckets(named) ? MODE_BUCKETS_DEFAULT : 0 };
     struct mode m =
         named != MODE_UNKNOWN ? mode_make(named, slots, /* merges */ false) : mode_parse(text);
@@ -78,7 +80,7 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
 /* Says why the requested mode is not valid. */
 static err_t refuse_mode(struct node_namespace_create *c)
 {
-    if (bytes_starts_with(c->mode, BYTES("txn:")))
+    if (bytes_starts_with(c->mode, BYTES("txn:")) || bytes_starts_with(c->mode, BYTES("redis:")))
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
             "the retention of a txn namespace is 1 to %d seconds, and its history is at most as long",
@@ -91,7 +93,7 @@ static err_t refuse_mode(struct node_namespace_create *c)
             MODE_HASH_SLOTS_MAX, MODE_ASSERTION_SLOTS_MAX);
     return err_set(
         &c->error, ERR_INVALID_ARGUMENT,
-        "\"%.*s\" is not a valid mode: use \"strong\", \"txn\", \"eventual\", \"hash:64\" for keys that "
+        "\"%.*s\" is not a valid mode: use \"strong\", \"txn\", \"redis\", \"eventual\", \"hash:64\" for keys that "
         "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
         "buckets (1 to %d)",
         (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data, MODE_HASH_SLOTS_MAX,
@@ -110,11 +112,17 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a %s namespace has no function: \"eventual\" has a merge function, "
                        "\"hash\" and \"assertion\" have a shard function",
-                       m.kind == MODE_TXN ? "txn" : "strong");
+                       m.is_redis           ? "redis"
+                       : m.kind == MODE_TXN ? "txn"
+                                            : "strong");
     if (m.kind == MODE_TXN) {
-        n->mode = m.history_s != 0 ? m : mode_make_txn(m.retention_s);
-        return node_pd_service_check_version(
-            n->node, m.history_s != 0 ? PD_VERSION_HISTORY : PD_VERSION_TXN, &c->error);
+        n->mode =
+            m.history_s != 0 ? m : (m.is_redis ? mode_make_redis : mode_make_txn)(m.retention_s);
+        return node_pd_service_check_version(n->node,
+                                             m.is_redis         ? PD_VERSION_REDIS
+                                             : m.history_s != 0 ? PD_VERSION_HISTORY
+                                                                : PD_VERSION_TXN,
+                                             &c->error);
     }
     n->mode = mode_make(m.kind, m.slots, /* merges */ c->function.len > 0);
     return m.kind == MODE_STRONG

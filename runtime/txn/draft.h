@@ -52,8 +52,11 @@ struct txn_draft_call {
         ahead_ms; /* is added to times to live and delays: how far the fastest clock is ahead */
     uint32_t rows_max;
     size_t read_bytes_max, write_bytes_max;
+    bool is_wide; /* set by txn_draft_widen() */
 };
 void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);
+/* Lets this call read so many times its rows and bytes. Then only the rows limit its gets and scans. */
+void txn_draft_widen(struct txn_draft *d, uint32_t rows_times, uint32_t bytes_times);
 const struct txn_draft_call *txn_draft_call(const struct txn_draft *d); /* `number` grows */
 
 /* The functions below fail without effect, and their messages are for the author of the procedure:

@@ -76,6 +76,14 @@ struct bytes txn_draft_locked_key(const struct txn_draft *d, struct txn_lock *lo
     return d->locked->key;
 }
 
+void txn_draft_widen(struct txn_draft *d, uint32_t rows_times, uint32_t bytes_times)
+{
+    uint64_t rows = (uint64_t)d->call.rows_max * rows_times;
+    d->call.rows_max = rows < UINT32_MAX ? (uint32_t)rows : UINT32_MAX;
+    d->call.read_bytes_max *= bytes_times;
+    d->call.is_wide = true;
+}
+
 err_t txn_draft_charge_bytes(struct txn_draft *d, size_t bytes, struct err *e)
 {
     d->used.read_bytes += bytes;
@@ -94,7 +102,7 @@ static err_t charge(struct txn_draft *d, size_t bytes, struct err *e)
                        "the call has read more than %u rows (procedures.rows): give its scans a "
                        "limit, and continue in another call",
                        d->call.rows_max);
-    if (d->read_count > TXN_DRAFT_READS_MAX)
+    if (d->read_count > TXN_DRAFT_READS_MAX && !d->call.is_wide)
         return err_set(e, ERR_CALL_OVER_BUDGET,
                        "the call has made more than %d gets and scans: continue in another call",
                        TXN_DRAFT_READS_MAX);

@@ -18,6 +18,7 @@ struct lua_app {
     struct script_app_limits limits;
     struct txn_draft_call call; /* the last one */
     struct buf result, log;
+    bool is_redis;
 };
 
 static struct lua_app *check_app(lua_State *L)
@@ -101,6 +102,8 @@ static int run(lua_State *L, struct lua_app *self, struct script_app_call call, 
     call.seed = self->call.store + self->call.now;
     call.result = &self->result;
     call.log = &self->log;
+    call.is_redis = self->is_redis;
+    call.region = &(struct txn_span){ .start = BYTES("") };
     buf_clear(&self->log);
     err_t rc = script_app_call(self->app, &call);
     if (rc != ERR_OK)
@@ -162,7 +165,7 @@ static int l_load(lua_State *L)
     struct script_app *app = NULL;
     struct err e;
     luaL_argcheck(L, list != NULL, 2, "expected a list of { name, text }");
-    err_t rc = script_app_files_new(list, &files, &e);
+    err_t rc = lua_objlen(L, 2) > 0 ? script_app_files_new(list, &files, &e) : ERR_OK;
     if (rc == ERR_OK)
         rc = script_app_open(files, &self->limits, &app, &e);
     script_app_files_release(files);
@@ -196,6 +199,7 @@ int app_new(lua_State *L)
                                         { "__gc", l_close },
                                         { 0 } };
     uint64_t seed = (uint64_t)luaL_checknumber(L, 1);
+    bool is_redis = lua_toboolean(L, 2);
     struct config *config = lua_newuserdata(L, sizeof *config);
     config_defaults(config);
     struct script_app_limits limits = { .instructions = config->procedures.instructions,
@@ -203,6 +207,7 @@ int app_new(lua_State *L)
     struct lua_app *self = lua_newuserdata(L, sizeof *self);
     *self = (struct lua_app){ .draft = txn_draft_new((struct txn_source){ 0 }),
                               .limits = limits,
+                              .is_redis = is_redis,
                               .call = { .store = seed,
                                         .rows_max = config->procedures.rows,
                                         .read_bytes_max = limits.memory_bytes / 2,

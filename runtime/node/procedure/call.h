@@ -120,13 +120,16 @@ void procedure_send_home(struct procedure_call *c, struct bytes home);
 /* What the runs on one draft share. */
 struct procedure_stage {
     struct env *env;
-    struct script_app_files *files;
+    struct script_app_files *files; /* NULL: `no_files` says why, and only SCRIPT_APP_REDIS runs */
+    struct err no_files;
+    bool is_redis;
+    const struct txn_span *region; /* of its batch; NULL: it is of none */
     struct txn_draft *draft;
     struct txn_draft_call limits;
     uint64_t seed;
     uint64_t snapshot; /* the stamp at which the draft's rows are fetched; 0: the present */
 };
-/* Sets all but the draft. Errors as for node_apps_find(). */
+/* Sets all but the draft. Errors as for node_apps_find(), unless the mode is redis. */
 MUST_USE err_t procedure_stage_open(struct node_procedures *p, uint32_t ns,
                                     struct procedure_stage *ret, struct err *e);
 void procedure_stage_close(struct procedure_stage *stage); /* {0} is allowed */

@@ -106,11 +106,16 @@ bool procedure_follows_habit(struct procedure_call *c)
 
 /* ---- Waiters ---- */
 
+void node_procedures_cancel(struct procedure_call *c)
+{
+    c->is_cancelled = true;
+    if (c->wait.began != 0)
+        env_timer_start(c->owner->node->env, &c->wait.timer, 0);
+}
+
 static void cancelled(void *call)
 {
-    struct procedure_call *c = call;
-    c->is_cancelled = true;
-    env_timer_start(c->owner->node->env, &c->wait.timer, 0);
+    node_procedures_cancel(call);
 }
 
 bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer))

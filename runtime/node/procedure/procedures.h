@@ -18,3 +18,11 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
 /* Call it before node_txn_stop() and region_store_stop(), which end the last calls. NULL is allowed, here and below. */
 void node_procedures_stop(struct node_procedures *p);
 void node_procedures_free(struct node_procedures *p);
+
+struct node_call;
+struct procedure_call;
+/* Handles a CallRequest from inside the node. Sets `handle` first; that is valid until the call is answered. */
+void node_procedures_call(struct node_procedures *p, const struct node_call *call,
+                          struct procedure_call **handle);
+/* Ends the call with ERR_CANCELLED if it waits, or has not run yet. Never answers it at once. */
+void node_procedures_cancel(struct procedure_call *c);

@@ -303,8 +303,11 @@ static void check_basis(struct procedure_queue *q, struct region_info *region)
 {
     struct node_app app = { 0 };
     struct queue_basis now = { 0 };
+    uint32_t ns = (uint32_t)q->id[1];
     if (region_info(q->owner->node->regions, q->id[0], region) == ERR_OK && region->leads &&
-        !region->fenced && node_apps_find(q->owner->apps, (uint32_t)q->id[1], &app, NULL) == ERR_OK)
+        !region->fenced &&
+        (node_apps_find(q->owner->apps, ns, &app, NULL) == ERR_OK ||
+         node_txn_is_redis(q->owner->txn, ns)))
         now = (struct queue_basis){ region->term, region->version, app.revision };
     if (now.term == 0 || memcmp(&now, &q->basis, sizeof now) != 0)
         procedure_waiters_wake_all(&q->waiters);
@@ -341,6 +344,7 @@ static void granted(struct region_hold *h)
     procedure_rows_open(&b->rows, p->txn, ns, &region, b->stage.limits.now);
     if (!has_namespace(&region, ns))
         b->rows.range = (struct txn_span){ PROCEDURE_FIRST_HOME, .end = PROCEDURE_FIRST_HOME };
+    b->stage.region = &b->rows.range;
     b->bytes_max = h->bytes_max;
     b->began = env_now(p->node->env);
     q->state = RUNNING;

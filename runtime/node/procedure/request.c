@@ -58,7 +58,8 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
                        : c->wait.began != 0 ? c->wait.began - c->request.began
                                             : now - c->request.began;
     procedure_stats_add(c->owner->stats, report);
-    if (c->message != NULL && report->is_known)
+    /* The commands of Redis have nothing in common that would make a habit. */
+    if (c->message != NULL && report->is_known && !script_app_is_builtin(report->procedure))
         procedure_habit_note(procedure_habit_of(&c->owner->habits, c->ns, report->procedure),
                              report->is_over_regions, rc == ERR_CALL_OVER_BUDGET, report->run_ns);
     if (c->message != NULL)
@@ -101,7 +102,7 @@ static void passed_on(void *call, struct bytes response)
  * It does so as a client, because a request of another node would not be forwarded. */
 static void pass_on(struct procedure_call *c)
 {
-    static const struct env_peer this_node = { .has_credentials = true };
+    static const struct env_peer this_node = { .has_credentials = true, .is_node = true };
     struct net_request request = *c->request.request;
     struct net_caller caller = { .peer = &this_node };
     PbCallRequest m = *c->message;
@@ -160,16 +161,27 @@ void procedure_send_home(struct procedure_call *c, struct bytes home)
 
 /* ---- Requests ---- */
 
-static err_t check_request(const PbCallRequest *q, struct err *e)
+static bool is_from_node(const struct node_call *call)
 {
+    const struct net_caller *caller = call->request->caller;
+    return caller->store != 0 || (call->net == NULL && caller->peer->is_node);
+}
+
+static err_t check_request(const struct node_call *call, const PbCallRequest *q, struct err *e)
+{
+    size_t arguments_max = script_app_values_max(from_pb(q->procedure));
     const PbContext *context = q->context;
     if (q->base.n_unknown_fields > 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "the call has an unknown field: is the client newer than the node?");
-    if (q->arguments.len > SCRIPT_APP_VALUES_MAX)
+    if (script_app_is_builtin(from_pb(q->procedure)) && !is_from_node(call))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "only nodes call \"%s\": send Redis commands with a client of Redis",
+                       SCRIPT_APP_REDIS);
+    if (q->arguments.len > arguments_max)
         return err_set(e, ERR_TOO_LARGE,
-                       "the arguments have %zu bytes: at most %d; put large data into keys first",
-                       q->arguments.len, SCRIPT_APP_VALUES_MAX);
+                       "the arguments have %zu bytes: at most %zu; put large data into keys first",
+                       q->arguments.len, arguments_max);
     if (q->key.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "the call's home has %zu bytes: a key has at most %d",
                        q->key.len, COMMAND_KEY_MAX);
@@ -212,17 +224,17 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
     c->wait.until = began + (wait_ns < left_ns ? wait_ns : left_ns);
 }
 
-void procedure_handle_call(void *self, const struct node_call *call)
+void node_procedures_call(struct node_procedures *p, const struct node_call *call,
+                          struct procedure_call **handle)
 {
-    struct node_procedures *p = self;
     struct node *n = p->node;
-    struct procedure_call *c = procedure_call_new(p);
+    struct procedure_call *c = *handle = procedure_call_new(p);
     struct err e;
     c->request = *call;
     PbCallRequest *q = PB_DECODE_REQUEST(CallRequest, call->request->body, &c->arena, &e);
     if (q != NULL && q->context == NULL)
         q->context = PB_NEW(&c->arena, Context);
-    err_t rc = q != NULL ? check_request(q, &e) : e.code;
+    err_t rc = q != NULL ? check_request(call, q, &e) : e.code;
     if (rc == ERR_OK)
         rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES, "a procedure", &e);
     if (rc == ERR_OK)
@@ -237,4 +249,9 @@ void procedure_handle_call(void *self, const struct node_call *call)
         procedure_spread(c, BYTES(""), /* is_guess */ false);
     else
         procedure_enqueue(c);
+}
+
+void procedure_handle_call(void *self, const struct node_call *call)
+{
+    node_procedures_call(self, call, &(struct procedure_call *){ NULL });
 }

@@ -10,12 +10,13 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                            struct err *e)
 {
     struct node *n = p->node;
-    struct node_app app;
+    struct node_app app = { 0 };
+    bool is_redis = node_txn_is_redis(p->txn, ns);
     uint64_t now;
     if (p->stopped)
         return err_set(e, ERR_UNAVAILABLE, "the node is stopping: try another");
     err_t rc = node_apps_find(p->apps, ns, &app, e);
-    if (rc != ERR_OK)
+    if (rc != ERR_OK && !is_redis)
         return rc;
     if (procedure_workers_start(&p->workers, e) != ERR_OK)
         return err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not start threads for procedures");
@@ -26,6 +27,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
     *ret = (struct procedure_stage){
         .env = n->env,
         .files = script_app_files_retain(app.files),
+        .is_redis = is_redis,
         .limits = { .now = now,
                     .store = n->node_id,
                     .ahead_ms = txn_ahead_ms(p->txn),
@@ -35,6 +37,8 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, struct proced
                         half_entry < TXN_DRAFT_BYTES_MAX ? half_entry : TXN_DRAFT_BYTES_MAX },
         .seed = env_random_u64(n->env)
     };
+    if (rc != ERR_OK)
+        ret->no_files = *e;
     return ERR_OK;
 }
 
@@ -79,6 +83,9 @@ static uint64_t run_procedure(struct procedure_worker *w, const struct procedure
                                     .seed = stage->seed + c->turn.due,
                                     .result = &c->last.result,
                                     .log = &c->last.log,
+                                    .is_redis = stage->is_redis,
+                                    .region = stage->region,
+                                    .no_files = stage->files == NULL ? &stage->no_files : NULL,
                                     .lacks_snapshot =
                                         stage->snapshot == 0 && c->message != NULL && !is_repeat };
     if (procedure_worker_app(w, c->ns, stage->files, &app, &e) == ERR_OK) {

@@ -36,7 +36,7 @@ err_t procedure_worker_app(struct procedure_worker *w, uint32_t ns, struct scrip
     uint32_t others = 0;
     list_for_each_safe(node, &w->apps) {
         struct loaded_app *a = container_of(node, struct loaded_app, link);
-        if (a->files == files) {
+        if (a->files == files && a->ns == ns) {
             list_remove(node);
             list_push_front(&w->apps, node);
             *ret = a->app;

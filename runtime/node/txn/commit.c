@@ -295,6 +295,8 @@ void txn_handle_commit(void *self, const struct node_call *call)
     err_t rc = txn_request_decode(call->request->body, &c->arena, r, &e);
     if (rc == ERR_OK)
         rc = node_txn_check_namespace(c->txn, r->message->namespace_id, &c->retention_s, &e);
+    if (rc == ERR_OK && r->message->n_writes > 0)
+        rc = txn_check_writable(c->txn, r->message->namespace_id, &e);
     if (rc == ERR_OK)
         rc = check_version(c, &e);
     if (rc == ERR_OK) {

@@ -80,6 +80,8 @@ static err_t translate(const struct node_txn *t, struct command *c, struct buf *
     if (rc == ERR_MODE_MISMATCH)
         return err_set(e, rc,
                        "a batch cannot mix txn namespaces with those of other modes: send two");
+    if (rc == ERR_OK)
+        rc = txn_check_writable(t, c->namespace_id, e);
     bool keeps_history = node_txn_history_s(t, c->namespace_id) != 0;
     return rc == ERR_OK ? command_to_txn(c, retention_s, keeps_history, body, e) : rc;
 }

@@ -46,6 +46,23 @@ err_t node_txn_check_namespace(const struct node_txn *t, uint32_t ns, uint32_t *
     return txn_check_key(t, ns, BYTES(""), retention_s, e);
 }
 
+bool node_txn_is_redis(const struct node_txn *t, uint32_t id)
+{
+    const struct storage_namespace *ns = node_pd_client_namespace_by_id(t->node->pd_client, id);
+    return ns != NULL && ns->mode.is_redis;
+}
+
+err_t txn_check_writable(const struct node_txn *t, uint32_t id, struct err *e)
+{
+    const struct storage_namespace *ns = node_pd_client_namespace_by_id(t->node->pd_client, id);
+    if (ns == NULL || !ns->mode.is_redis || ns->restoring) /* a restore writes its mark */
+        return ERR_OK;
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "namespace \"%s\" has the mode redis, so only Redis commands write its rows: "
+                   "use a client of Redis, such as redis-cli",
+                   ns->name);
+}
+
 err_t txn_check_leases(const struct node_txn *t, const struct command *command, struct err *e)
 {
     struct txn_step step;

@@ -31,6 +31,8 @@ struct node_txn {
     struct node_txn_stats stats;
 };
 
+/* Refuses the writes of clients to a namespace of the mode redis: ERR_FAILED_PRECONDITION. */
+MUST_USE err_t txn_check_writable(const struct node_txn *t, uint32_t ns, struct err *e);
 /* Like node_txn_check_namespace(), but accepts the key with which a restore marks its namespace. */
 MUST_USE err_t txn_check_key(const struct node_txn *t, uint32_t ns, struct bytes key,
                              uint32_t *retention_s, struct err *e);

@@ -23,6 +23,8 @@ enum { INSTRUCTION_NS = 10 };
 enum {
     TIMED_MIN = 500000
 }; /* a smaller budget has the CPU time of this one, because of the collector */
+/* SCRIPT_APP_REDIS gets so many times the budgets of a procedure: in Redis too, a large command holds up the others */
+enum { REDIS_INSTRUCTIONS = 100, REDIS_ROWS = 25, REDIS_MEMORY = 4 };
 #define COMPILE_NS (250 * MS) /* of CPU time, for all files of an app that is checked */
 enum { HANDLER = 1, RUN, COLLECT, DESCRIBE }; /* the stack between calls */
 /* a list for each procedure; it has the function only if the file need not run again */
@@ -100,7 +102,8 @@ err_t script_app_files_new(const struct value *list, struct script_app_files **r
 
 struct script_app_files *script_app_files_retain(struct script_app_files *files)
 {
-    files->references++;
+    if (files != NULL)
+        files->references++;
     return files;
 }
 
@@ -134,28 +137,29 @@ static void take_function(lua_State *L)
     lua_remove(L, -2);
 }
 
-static bool push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call)
+bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call)
 {
-    script_app_push_bytes(L, call->procedure);
+    int entry = lua_gettop(L) + 1;
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
-    lua_pushvalue(L, 1);
-    lua_rawget(L, 2);
-    call->is_known = !lua_isnil(L, 3);
+    script_app_push_bytes(L, call->procedure);
+    lua_rawget(L, entry);
+    lua_replace(L, entry);
+    call->is_known = !lua_isnil(L, entry);
     if (!call->is_known)
         return false;
-    lua_rawgeti(L, 3, PROCEDURE_FLAGS);
+    lua_rawgeti(L, entry, PROCEDURE_FLAGS);
     call->is_read_only = lua_tointeger(L, -1) != 0;
     call->is_snapshot = lua_tointeger(L, -1) & SNAPSHOT;
-    lua_rawgeti(L, 3, PROCEDURE_LINE);
+    lua_rawgeti(L, entry, PROCEDURE_LINE);
     app->run.line = (int)lua_tointeger(L, -1);
-    lua_rawgeti(L, 3, PROCEDURE_FUNCTION);
+    lua_rawgeti(L, entry, PROCEDURE_FUNCTION);
     if (lua_isnil(L, -1)) {
-        lua_rawgeti(L, 3, PROCEDURE_FILE);
+        lua_rawgeti(L, entry, PROCEDURE_FILE);
         lua_call(L, 0, 1);
         take_function(L);
     }
-    lua_replace(L, 1);
-    lua_settop(L, 1);
+    lua_replace(L, entry);
+    lua_settop(L, entry);
     return true;
 }
 
@@ -164,9 +168,9 @@ static void push_arguments(lua_State *L, struct script_app *app, struct bytes in
     struct msgpack_token list;
     uint32_t count = 0;
     app->run.rc = ERR_TOO_LARGE;
-    if (in.len > SCRIPT_APP_VALUES_MAX)
-        script_app_raise(L, "the arguments have %zu bytes: at most %d", in.len,
-                         SCRIPT_APP_VALUES_MAX);
+    size_t max = script_app_values_max(app->run.call->procedure);
+    if (in.len > max)
+        script_app_raise(L, "the arguments have %zu bytes: at most %zu", in.len, max);
     app->run.rc = ERR_INVALID_ARGUMENT;
     if (in.len > 0 &&
         (msgpack_check_list(in, &count, &app->error) != ERR_OK || !msgpack_next(&in, &list)))
@@ -196,7 +200,16 @@ static int l_run(lua_State *L)
 {
     struct script_app *app = script_app_of(L);
     struct script_app_call *call = app->run.call;
-    if (call->procedure.len > SCRIPT_APP_NAME_MAX || !push_procedure(L, app, call)) {
+    if (app->run.is_builtin) {
+        lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis);
+        call->is_known = true;
+    } else if (call->no_files != NULL) {
+        app->error = *call->no_files;
+        app->run.rc = app->error.code;
+        app->run.has_left = true;
+        return 0;
+    } else if (call->procedure.len > SCRIPT_APP_NAME_MAX ||
+               !script_app_push_procedure(L, app, call)) {
         struct bytes name = utf8_cut(call->procedure, SCRIPT_APP_NAME_MAX);
         app->run.rc = err_set(&app->error, ERR_NOT_FOUND,
                               "the app has no procedure \"%.*s\": check the name, or push the app",
@@ -239,6 +252,30 @@ static int l_describe(lua_State *L)
     }
     script_sandbox_tostring(L, lua_isstring(L, -1) ? -1 : 1);
     return 1;
+}
+
+void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count)
+{
+    int handler = lua_gettop(L) - argument_count;
+    script_limit_check_depth(L);
+    lua_pushcfunction(L, l_locate);
+    lua_insert(L, handler);
+    int status = lua_pcall(L, argument_count, LUA_MULTRET, handler);
+    lua_remove(L, handler);
+    if (status == 0)
+        return;
+    if (app->state->breach == ERR_OK) {
+        /* first, because the next lines can fail too */
+        app->state->breach = app->run.rc = script_app_tx_code(L, lua_gettop(L));
+        app->run.has_left = true;
+        if (lua_istable(L, -1)) {
+            lua_pushliteral(L, "message");
+            lua_rawget(L, -2);
+        }
+        err_set(&app->error, app->run.rc, "%s",
+                lua_isstring(L, -1) ? lua_tostring(L, -1) : "an error without a message");
+    }
+    script_limit_charge(L, 0);
 }
 
 static bool ends_with(struct bytes text, const char *end)
@@ -292,9 +329,9 @@ static err_t explain(struct script_app *app, int status)
         advice = ": does a function call itself without end?";
     }
     buf_clear(call->result);
-    if (!has_place(text) && app->place[0] != '\0')
+    if (!has_place(text) && app->place[0] != '\0' && !bytes_starts_with(text, BYTES(app->place)))
         must_append(call->result, BYTES(app->place));
-    else if (!has_place(text) && call->is_known)
+    else if (!has_place(text) && call->is_known && !app->run.is_builtin)
         must_printf(call->result, "%s%.*s%s:%d: %s", PROCEDURES, (int)call->procedure.len,
                     (const char *)call->procedure.data, SUFFIX, app->run.line,
                     part_without_line(app, status));
@@ -324,13 +361,58 @@ static int l_collect(lua_State *L)
     return 0;
 }
 
+static void set_budgets(struct script_app *app, bool is_builtin)
+{
+    struct script_state *s = app->state;
+    s->budget = app->limits.instructions * (is_builtin ? REDIS_INSTRUCTIONS : 1);
+    s->memory_max = app->limits.memory_bytes * (is_builtin ? REDIS_MEMORY : 1);
+    s->clock.env = app->limits.env;
+    s->clock.cpu_max_ns = INSTRUCTION_NS * (s->budget > TIMED_MIN ? s->budget : TIMED_MIN);
+}
+
+/* Sets up the stack between calls. */
+static void begin_serving(struct script_app *app)
+{
+    lua_State *L = app->state->L;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.entries);
+    for (int i = HANDLER; i <= DESCRIBE; i++)
+        lua_rawgeti(L, 1, i);
+    lua_remove(L, 1);
+    app->loaded_bytes = app->state->memory;
+}
+
+static err_t load_redis(struct script_app *app, struct buf *why)
+{
+    struct script_state *s = app->state;
+    app->run = (struct script_app_run){ 0 };
+    set_budgets(app, /* is_builtin */ true);
+    s->budget = UINT64_MAX;
+    s->clock.env = NULL;
+    err_t rc = script_state_run(s, NULL, script_app_redis_load, NULL, &app->error);
+    if (rc == ERR_OK)
+        rc = script_state_run(s, NULL, l_collect, NULL, &app->error);
+    if (rc != ERR_OK)
+        must_printf(why, "the Redis commands do not load: %s", app->error.msg);
+    begin_serving(app);
+    lua_gc(s->L, LUA_GCSETPAUSE, 300); /* a call may keep a third of its memory */
+    return rc;
+}
+
 err_t script_app_call(struct script_app *app, struct script_app_call *call)
 {
     struct script_state *s = app->state;
-    app->run = (struct script_app_run){ .call = call, .rc = ERR_CALL_FAILED };
+    bool is_builtin = call->is_redis && script_app_is_builtin(call->procedure);
+    buf_clear(call->result);
+    if (call->is_redis && app->refs.redis == 0 && load_redis(app, call->result) != ERR_OK)
+        return ERR_CALL_FAILED;
+    app->run = (struct script_app_run){
+        .call = call, .rc = ERR_CALL_FAILED, .is_builtin = is_builtin, .is_trusted = is_builtin
+    };
+    set_budgets(app, is_builtin);
+    if (is_builtin)
+        txn_draft_widen(call->draft, REDIS_ROWS, REDIS_MEMORY);
     app->place[0] = '\0';
     call->is_known = call->is_read_only = call->is_snapshot = false;
-    buf_clear(call->result);
     prng_seed(&s->prng, call->seed);
     lua_pushvalue(s->L, RUN);
     int status = script_state_call(s, HANDLER);
@@ -344,11 +426,13 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     forget_modules(app);
     app->run.call = NULL;
     /* garbage counts for the limit, so the next call must not find much */
-    if (s->memory > app->loaded_bytes + (s->memory_max - app->loaded_bytes) / 8 || s->heavy ||
-        s->breach == ERR_NOMEM) {
+    if (s->memory > app->loaded_bytes + (app->limits.memory_bytes - app->loaded_bytes) / 8 ||
+        s->heavy || s->breach == ERR_NOMEM) {
         lua_pushvalue(s->L, COLLECT);
         (void)lua_pcall(s->L, 0, 0, 0);
         lua_settop(s->L, DESCRIBE);
+        if (call->is_redis) /* compiled scripts stay */
+            app->loaded_bytes = s->memory;
     }
     return rc;
 }
@@ -464,9 +548,8 @@ static err_t load(struct script_app *app, const struct script_app_limits *limits
     struct script_state *s = app->state;
     s->app = app;
     err_t rc = script_state_run(s, NULL, l_prepare, NULL, e);
-    s->budget = limits->instructions;
-    s->clock.env = limits->env;
-    s->clock.cpu_max_ns = INSTRUCTION_NS * (s->budget > TIMED_MIN ? s->budget : TIMED_MIN);
+    app->limits = *limits;
+    set_budgets(app, /* is_builtin */ false);
     for (size_t i = 0; rc == ERR_OK && i < app->files->count; i++) {
         struct file *file = &app->files->list[i];
         rc = script_state_run(s, NULL, l_load, file, e);
@@ -485,7 +568,7 @@ static err_t open_app(struct script_app_files *files, const struct script_app_li
                                           .instructions = UINT64_MAX,
                                           .charges_memory = true };
     struct script_app *app = must_calloc(1, sizeof *app);
-    app->files = script_app_files_retain(files);
+    app->files = script_app_files_retain(files != NULL ? files : must_calloc(1, sizeof *files));
     err_t rc = script_state_open(&config, &app->state, e);
     if (rc == ERR_OK && is_check)
         app->state->clock = (struct script_clock){ .env = limits->env, .cpu_max_ns = COMPILE_NS };
@@ -495,16 +578,11 @@ static err_t open_app(struct script_app_files *files, const struct script_app_li
         script_app_close(app);
         return rc;
     }
-    lua_State *L = app->state->L;
-    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.entries);
-    for (int i = HANDLER; i <= DESCRIBE; i++)
-        lua_rawgeti(L, 1, i);
-    lua_remove(L, 1);
-    app->loaded_bytes = app->state->memory;
+    begin_serving(app);
     /* The sandbox's collector is eager, because garbage counts for the limit. No call can reach this one. */
     if (limits->instructions <= limits->memory_bytes / 2 / SCRIPT_BYTES_PER_INSTRUCTION &&
         app->loaded_bytes <= limits->memory_bytes / 4)
-        lua_gc(L, LUA_GCSETPAUSE, 500);
+        lua_gc(app->state->L, LUA_GCSETPAUSE, 500);
     *ret = app;
     return ERR_OK;
 }
@@ -530,7 +608,9 @@ void script_app_close(struct script_app *app)
 
 static bool is_global(struct bytes name)
 {
-    static const char *const changed[] = { "json", "log", "i64", "host", "modules", "keys" };
+    static const char *const changed[] = {
+        "json", "log", "i64", "redis", "host", "modules", "keys"
+    };
     bool is_changed = false;
     for (size_t i = 0; i < sizeof changed / sizeof changed[0]; i++)
         is_changed = is_changed || bytes_equal(name, BYTES(changed[i]));

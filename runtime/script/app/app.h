@@ -8,9 +8,26 @@
 #include "txn/draft.h"
 
 enum {
-    SCRIPT_APP_NAME_MAX = 128,      /* bytes of a procedure's name */
-    SCRIPT_APP_VALUES_MAX = 1 << 20 /* bytes of the arguments of a call, and of its results */
+    SCRIPT_APP_NAME_MAX = 128,       /* bytes of a procedure's name */
+    SCRIPT_APP_VALUES_MAX = 1 << 20, /* bytes of the arguments of a call, and of its results */
+    SCRIPT_APP_REDIS_VALUES_MAX = 15
+                                  << 20, /* the same for SCRIPT_APP_REDIS; they fit into a frame */
+    SCRIPT_APP_SHA1_ROOM = 41
 };
+
+/* The procedure that every namespace of the mode redis has: lua/redis/init.lua. No file can have this name. It trusts
+ * its arguments, so no client may call it. */
+#define SCRIPT_APP_REDIS ".redis"
+static inline bool script_app_is_builtin(struct bytes procedure)
+{
+    return bytes_equal(procedure, BYTES(SCRIPT_APP_REDIS));
+}
+static inline size_t script_app_values_max(struct bytes procedure)
+{
+    return script_app_is_builtin(procedure) ? SCRIPT_APP_REDIS_VALUES_MAX : SCRIPT_APP_VALUES_MAX;
+}
+/* Returns the name of a Redis script: 40 hex digits. */
+void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM]);
 
 /* The files of an app, which never change. Any thread may use them; the last release frees them. */
 struct script_app_files;
@@ -19,7 +36,7 @@ struct script_app_files;
 MUST_USE err_t script_app_files_new(const struct value *files, struct script_app_files **ret,
                                     struct err *e);
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
-void script_app_files_release(struct script_app_files *files); /* NULL is allowed */
+void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
 
 struct env;
 struct script_app_limits {
@@ -30,7 +47,8 @@ struct script_app_limits {
 };
 
 struct script_app;
-/* Loads all procedures, and retains `files`. ERR_SCRIPT, ERR_BUDGET: the message has file and line. */
+/* Loads all procedures, and retains `files`; NULL: there are none.
+ * ERR_SCRIPT, ERR_BUDGET: the message has file and line. */
 MUST_USE err_t script_app_open(struct script_app_files *files,
                                const struct script_app_limits *limits, struct script_app **ret,
                                struct err *e);
@@ -49,6 +67,9 @@ struct script_app_call {
     struct buf *result;      /* is replaced */
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
     bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
+    bool is_redis;           /* the mode of the namespace; the same in all calls of an app */
+    const struct txn_span *region; /* for tx:is_near(); NULL: the call is in no batch */
+    const struct err *no_files;    /* why only SCRIPT_APP_REDIS can run; NULL: all can */
 
     bool is_known;     /* set by the call: the app has this procedure */
     bool is_read_only; /* the procedure is declared so */

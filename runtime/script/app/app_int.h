@@ -8,13 +8,16 @@
 struct script_app {
     struct script_state *state;
     struct script_app_files *files;
+    struct script_app_limits limits;
     uint64_t loaded_bytes; /* memory of the state between calls, without garbage */
     struct {
         int chunks;     /* module's name -> its compiled file */
         int procedures; /* name -> what app.c knows about it */
         int modules;    /* module's name -> what it has returned during this call */
         int tx, entries;
-    } refs; /* in the registry */
+        int trusted_globals;   /* of lua/redis */
+        int redis, redis_call; /* SCRIPT_APP_REDIS, and what runs redis.call(); 0: not loaded */
+    } refs;                    /* in the registry */
     const void *tx;
     lua_CFunction tonumber; /* of the sandbox */
     struct buf packed, text;
@@ -24,7 +27,9 @@ struct script_app {
         err_t rc;                     /* the outcome, also of a Lua error that is on its way */
         bool has_left;                /* it has ended with `rc`, and the message in `error` */
         bool has_modules, waits, has_begun, has_returned;
-        int line; /* where the procedure's function begins */
+        bool is_builtin; /* the call is of SCRIPT_APP_REDIS */
+        bool is_trusted; /* lua/redis has `tx` now, and no procedure */
+        int line;        /* where the procedure's function begins */
         size_t logged_bytes;
         uint64_t paused_at; /* script_limit_pause(), while the draft works */
     } run;
@@ -47,13 +52,25 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
     lua_pushlstring(L, b.len > 0 ? (const char *)b.data : "", b.len);
 }
 
+/* ---- app.c ---- */
+
+/* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
+bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
+/* Like lua_call() with all results, but an error ends the call: pcall() cannot catch it. */
+void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count);
+
+/* ---- redis.c ---- */
+
+void script_app_redis_open(lua_State *L); /* pushes the table `redis` */
+int script_app_redis_load(lua_State *L);  /* sets refs.redis and refs.redis_call */
+
 /* ---- globals.c ---- */
 
 /* Replaces the sandbox's globals with the read-only ones of an app. */
 void script_app_globals_open(lua_State *L, struct script_app *app);
 /* Replaces the table on top of the stack with an object that has its fields, and cannot be changed. */
 void script_app_seal(lua_State *L, const char *name);
-/* Sets app->place to the line of Lua that is running. Allocates nothing. */
+/* Sets app->place to the line of Lua that is running, outside of lua/redis. Allocates nothing. */
 void script_app_locate(lua_State *L, struct script_app *app);
 /* Raises an error that begins with that line. Unlike luaL_error(), it also finds it behind pcall(). */
 _Noreturn void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LIKE(2, 3);
@@ -61,6 +78,8 @@ _Noreturn void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LI
 /* ---- tx.c ---- */
 
 void script_app_tx_open(lua_State *L, struct script_app *app); /* pushes `tx` */
+/* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
+void script_app_leave(lua_State *L, struct script_app *app, err_t rc);
 /* Returns the code of the error table at `index` if a method of `tx` has raised it, else ERR_CALL_FAILED. */
 err_t script_app_tx_code(lua_State *L, int index);
 

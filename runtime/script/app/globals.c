@@ -1,4 +1,4 @@
-/* The globals of an app: those of the sandbox without the ones for policies, and json, i64 and log.
+/* The globals of an app: those of the sandbox without the ones for policies, and json, i64, log and redis.
  *
  * Nothing that outlives a call can be changed by it. The globals and the libraries are sealed, and require() runs a
  * module's compiled file again in each call that needs it. */
@@ -18,7 +18,7 @@ void script_app_locate(lua_State *L, struct script_app *app)
     lua_Debug frame;
     app->place[0] = '\0';
     for (int level = 0; level < LEVELS_MAX && lua_getstack(L, level, &frame); level++) {
-        if (lua_getinfo(L, "Sl", &frame) && frame.currentline > 0) {
+        if (lua_getinfo(L, "Sl", &frame) && frame.currentline > 0 && frame.source[0] == '@') {
             snprintf(app->place, sizeof app->place, "%s:%d: ", frame.short_src, frame.currentline);
             return;
         }
@@ -184,8 +184,8 @@ static int l_log(lua_State *L)
 
 void script_app_globals_open(lua_State *L, struct script_app *app)
 {
-    static const char *const libraries[] = { "bit",    "coroutine", "json", "math",
-                                             "string", "table",     "_G" };
+    static const char *const libraries[] = { "bit",   "coroutine", "json",  "math",
+                                             "redis", "string",    "table", "_G" };
     static const luaL_Reg functions[] = {
         { "require", l_require }, { "pcall", l_pcall }, { "log", l_log }, { "print", l_log }, { 0 }
     };
@@ -205,6 +205,14 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
     lua_setglobal(L, "modules");
     lua_pushnil(L);
     lua_setglobal(L, "keys");
+    lua_newtable(L); /* a copy, whose libraries are not sealed */
+    for (lua_pushnil(L); lua_next(L, -3) != 0; lua_rawset(L, -4)) {
+        lua_pushvalue(L, -2);
+        lua_insert(L, -2);
+    }
+    app->refs.trusted_globals = luaL_ref(L, LUA_REGISTRYINDEX);
+    script_app_redis_open(L);
+    lua_setglobal(L, "redis");
     for (size_t i = 0; i < sizeof libraries / sizeof libraries[0]; i++) {
         lua_getglobal(L, libraries[i]);
         script_app_seal(L, libraries[i]);

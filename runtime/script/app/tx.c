@@ -15,8 +15,7 @@ enum { METHOD_COST = 40, ERROR_COST = 1000 }; /* instructions */
 
 /* ---- Errors ---- */
 
-/* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
-static void leave(lua_State *L, struct script_app *app, err_t rc)
+void script_app_leave(lua_State *L, struct script_app *app, err_t rc)
 {
     script_app_locate(L, app);
     app->run.rc = app->state->breach = rc;
@@ -47,7 +46,7 @@ static void raise_unless_ok(lua_State *L, struct script_app *app, err_t rc)
     if (rc == ERR_OK)
         return;
     if (txn_draft_must_leave(rc))
-        leave(L, app, rc);
+        script_app_leave(L, app, rc);
     script_limit_charge(L, ERROR_COST);
     script_app_locate(L, app);
     lua_createtable(L, 0, 2);
@@ -85,12 +84,20 @@ static struct script_app *begin(lua_State *L)
     return app;
 }
 
-static struct script_app *begin_write(lua_State *L)
+static struct script_app *begin_change(lua_State *L)
 {
     struct script_app *app = begin(L);
     if (app->run.call->is_read_only)
         script_app_raise(L, "a read-only procedure cannot write: remove its `%s = true`",
                          app->run.call->is_snapshot ? "snapshot" : "read_only");
+    return app;
+}
+
+static struct script_app *begin_write(lua_State *L)
+{
+    struct script_app *app = begin_change(L);
+    if (app->run.call->is_redis && !app->run.is_trusted)
+        script_app_raise(L, "in a namespace of the mode redis, write with redis.call()");
     return app;
 }
 
@@ -280,7 +287,7 @@ static int l_scan(lua_State *L)
 static int conflict_unless(lua_State *L, struct script_app *app, bool holds, const char *why)
 {
     if (!holds)
-        leave(L, app, err_set(&app->error, ERR_CONFLICT, "a check has failed: %s", why));
+        script_app_leave(L, app, err_set(&app->error, ERR_CONFLICT, "a check has failed: %s", why));
     return 0;
 }
 
@@ -415,7 +422,7 @@ static uint64_t delay_at(lua_State *L, struct script_app *app, int index)
 static int l_schedule(lua_State *L)
 {
     enum { KEY = 2, DELAY, PROCEDURE };
-    struct script_app *app = begin_write(L);
+    struct script_app *app = begin_change(L);
     struct bytes key = text_at(L, KEY, "key");
     uint64_t delay_ms = delay_at(L, app, DELAY);
     struct bytes procedure = text_at(L, PROCEDURE, "a procedure's name");
@@ -423,7 +430,7 @@ static int l_schedule(lua_State *L)
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
     lua_pushvalue(L, PROCEDURE);
     lua_rawget(L, -2);
-    if (lua_isnil(L, -1))
+    if (lua_isnil(L, -1) && !(app->run.is_trusted && script_app_is_builtin(procedure)))
         script_app_raise(L, "schedule: the app has no procedures/%.128s.lua",
                          lua_tostring(L, PROCEDURE));
     raise_unless_ok(L, app,
@@ -434,7 +441,7 @@ static int l_schedule(lua_State *L)
 
 static int l_cancel(lua_State *L)
 {
-    struct script_app *app = begin_write(L);
+    struct script_app *app = begin_change(L);
     bool existed = false;
     raise_unless_ok(L, app,
                     txn_draft_cancel(draft_of(app), text_at(L, 2, "key"), &existed, &app->error));
@@ -460,6 +467,14 @@ static int l_unique(lua_State *L)
     return 1;
 }
 
+static int l_is_near(lua_State *L)
+{
+    const struct txn_span *region = begin(L)->run.call->region;
+    struct bytes key = text_at(L, 2, "key");
+    lua_pushboolean(L, region != NULL && txn_span_has(region, key));
+    return 1;
+}
+
 static int l_field(lua_State *L)
 {
     const struct script_app_call *call = script_app_of(L)->run.call;
@@ -476,12 +491,25 @@ static int l_field(lua_State *L)
 void script_app_tx_open(lua_State *L, struct script_app *app)
 {
     static const luaL_Reg methods[] = {
-        { "get", l_get },     { "cas_get", l_cas_get },   { "expiry", l_expiry },
-        { "scan", l_scan },   { "check", l_check },       { "check_lease", l_check_lease },
-        { "put", l_put },     { "delete", l_delete },     { "add", l_add },
-        { "touch", l_touch }, { "schedule", l_schedule }, { "cancel", l_cancel },
-        { "wait", l_wait },   { "unique", l_unique },     { "get_many", l_get_many },
-        { "ttl", l_ttl },     { "expire", l_expire },     { 0 },
+        { "get", l_get },
+        { "cas_get", l_cas_get },
+        { "expiry", l_expiry },
+        { "scan", l_scan },
+        { "check", l_check },
+        { "check_lease", l_check_lease },
+        { "put", l_put },
+        { "delete", l_delete },
+        { "add", l_add },
+        { "touch", l_touch },
+        { "schedule", l_schedule },
+        { "cancel", l_cancel },
+        { "wait", l_wait },
+        { "unique", l_unique },
+        { "get_many", l_get_many },
+        { "ttl", l_ttl },
+        { "expire", l_expire },
+        { "is_near", l_is_near },
+        { 0 },
     };
     lua_newtable(L);
     luaL_setfuncs(L, methods, 0);

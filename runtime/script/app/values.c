@@ -82,6 +82,7 @@ void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t cou
 
 struct packer {
     struct msgpack_writer w;
+    size_t bytes_max;
     const void *tables[MSGPACK_DEPTH_MAX]; /* around the current value */
 };
 
@@ -144,7 +145,7 @@ static void pack(lua_State *L, struct packer *p, int index, int depth)
     int type = lua_type(L, index);
     size_t len = type == LUA_TSTRING ? lua_objlen(L, index) : 0;
     script_limit_charge(L, VALUE_COST + len / 8);
-    if (type == LUA_TSTRING && len <= SCRIPT_APP_VALUES_MAX)
+    if (type == LUA_TSTRING && len <= p->bytes_max)
         msgpack_put_string(&p->w, script_app_bytes(L, index));
     else if (type == LUA_TTABLE)
         pack_table(L, p, index, depth);
@@ -159,14 +160,16 @@ static void pack(lua_State *L, struct packer *p, int index, int depth)
     else if (type != LUA_TSTRING)
         script_app_raise(L, "a %s is not data: use nil, booleans, numbers, i64, strings and tables",
                          luaL_typename(L, index));
-    if (len > SCRIPT_APP_VALUES_MAX || p->w.out->len > SCRIPT_APP_VALUES_MAX || p->w.rc != ERR_OK)
-        script_app_raise(L, "the values have more than %d bytes", SCRIPT_APP_VALUES_MAX);
+    if (len > p->bytes_max || p->w.out->len > p->bytes_max || p->w.rc != ERR_OK)
+        script_app_raise(L, "the values have more than %zu bytes", p->bytes_max);
 }
 
 void script_app_pack(lua_State *L, int first, int count, struct buf *out)
 {
     struct packer p;
     p.w = (struct msgpack_writer){ .out = out };
+    p.bytes_max =
+        script_app_of(L)->run.is_trusted ? SCRIPT_APP_REDIS_VALUES_MAX : SCRIPT_APP_VALUES_MAX;
     buf_clear(out);
     luaL_checkstack(L, 8, "a value");
     msgpack_put_list(&p.w, (size_t)count);

@@ -164,6 +164,8 @@ static err_t lint_own(struct script_bundle *b, struct err *e)
             continue;
         struct bytes text = script_sources_text(b->sources, i);
         size_t len;
+        if (bytes_starts_with(text, BYTES("-- flotilla: redis/")))
+            continue; /* in a copy of lua/; it has the globals of procedures, and no policy loads it */
         /* Called only to skip a byte order mark. It cannot fail: compile_own() has checked the same text. */
         (void)!utf8_check_text(&text, e);
         if (!script_lint(text, &f))

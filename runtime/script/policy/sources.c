@@ -524,6 +524,11 @@ int script_sources_compile(lua_State *L, struct bytes text, const char *chunk)
         lua_pushfstring(L, "%s:1: bytecode is not accepted, only text", chunk + 1);
         return LUA_ERRSYNTAX;
     }
+    return script_sources_compile_bytes(L, text, chunk);
+}
+
+int script_sources_compile_bytes(lua_State *L, struct bytes text, const char *chunk)
+{
     return lua_loadx(L, read_piece, &text, chunk, "t");
 }
 

@@ -89,3 +89,5 @@ void script_sources_push_modules(const struct script_sources *s, lua_State *L, c
 /* Compiles a text, with results like those of script_sources_load(). Errors begin with "name:12:" if `chunk` is
  * "@name". Bytecode is refused. */
 int script_sources_compile(lua_State *L, struct bytes text, const char *chunk);
+/* The same for a text that need not be UTF-8. */
+int script_sources_compile_bytes(lua_State *L, struct bytes text, const char *chunk);

@@ -75,8 +75,9 @@ static int l_unpack(lua_State *L)
     int n = length(L, 1), first = luaL_optint(L, 2, 1), last = luaL_optint(L, 3, n);
     if (first > last)
         return 0;
-    /* 7000 is below LuaJIT's limit of 8000 stack slots for a C function */
-    if ((int64_t)last - first >= 7000 || !lua_checkstack(L, last - first + 1))
+    /* LuaJIT gives a C function 8000 stack slots, as does the Lua of Redis, whose scripts run in apps */
+    if ((int64_t)last - first >= (script_state_of(L)->app != NULL ? 8000 : 7000) ||
+        !lua_checkstack(L, last - first + 1))
         return luaL_error(L, "too many results to unpack");
     script_limit_charge(L, (uint64_t)(last - first) / 4); /* one instruction for 4 values */
     for (int64_t i = first; i <= last; i++)               /* `last` may be INT_MAX */

@@ -14,6 +14,7 @@ local CALL_SECONDS = 0.001     -- a caller's call takes this time, so that a loo
 
 ---@class Sim.Alone: Sim.App
 ---@field core any
+---@field is_redis boolean
 ---@field ms integer                           since 1970
 ---@field values table<string, string>
 ---@field expiries table<string, integer>
@@ -151,10 +152,11 @@ end
 
 ---@param source string|table<string, string>
 ---@param seed integer
+---@param is_redis boolean
 ---@return Sim.App
-return function(source, seed)
-  local self = setmetatable({ core = core.app(seed), ms = BEGAN_MS, log = {}, values = {}, expiries = {}, leases = {}, due = {},
-    procedures = {}, waiters = {} }, alone)
+return function(source, seed, is_redis)
+  local self = setmetatable({ core = core.app(seed, is_redis), ms = BEGAN_MS, log = {}, values = {}, expiries = {}, leases = {},
+    due = {}, procedures = {}, is_redis = is_redis, waiters = {} }, alone)
   self.scheduler = scheduler.new(function() return (self.ms - BEGAN_MS) / 1000 end, function(seconds) advance(self, seconds) end)
   return self:_open(source)
 end

@@ -96,7 +96,7 @@ function app:push(changes)
     for name, text in pairs(some) do files[name] = text or nil end
   end
   for i, name in ipairs(tables.sorted_keys(files)) do list[i] = { name = name, text = files[name] } end
-  local refusal = list[1] and self:_load(list) or not list[1] and 'it has no .lua file'
+  local refusal = not list[1] and not self.is_redis and 'it has no .lua file' or self:_load(list)
   if refusal then error('the app is refused: ' .. refusal, 0) end
   self.files = files
 end

@@ -1,0 +1,235 @@
+-- flotilla: redis/sandbox.lua
+-- What the script of an EVAL sees: Lua 5.1 with the libraries of Redis.
+--
+-- 1. A script reaches no table that outlives it. Globals and libraries are userdata, which even rawset() cannot change.
+-- 2. All that it can set (KEYS, ARGV, the options of cjson, the seed) is set anew by sandbox.run().
+-- 3. Its only way to keys is commands.execute(), which checks the rights of its connection.
+-- luacheck: read globals log bit
+local cjson = require 'redis.cjson'
+local commands = require 'redis.commands'
+local convert = require 'redis.convert'
+local native = require 'redis.native'
+local resp = require 'redis.resp'
+local rights = require 'redis.rights'
+
+local error, pcall, rawget, select, type = error, pcall, rawget, select, type
+
+local sandbox = {}
+
+---@class redis.Running
+---@field call redis.Call
+---@field is_read_only boolean
+---@field random? integer after math.randomseed()
+---@field place? string of the last redis.call() that has raised an error
+local running
+
+local function raise(message) error(native.place() .. message, 0) end
+local function refuse_change() raise 'Attempt to modify a readonly table' end
+
+local LOCKED = native.userdata { __index = {}, __newindex = refuse_change, __metatable = false }
+
+---@param fields table
+---@param changes? table more fields, or other ones
+---@return userdata
+local function seal(fields, changes)
+  if changes then fields = setmetatable(changes, { __index = fields }) end
+  return native.userdata { __index = fields, __newindex = refuse_change, __metatable = LOCKED }
+end
+
+-- ---- redis ----
+
+local function raise_reply(message)
+  running.place = native.place()
+  error { err = message }
+end
+
+local redis = {
+  LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+  REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
+  REDIS_VERSION = '7.0.15', REDIS_VERSION_NUM = 0x07000f,
+}
+
+function redis.call(...)
+  local result, why = convert.call(running.call, running.is_read_only, select('#', ...), { ... })
+  if why then raise_reply(why) end
+  return result
+end
+
+function redis.pcall(...)
+  local result, why = convert.call(running.call, running.is_read_only, select('#', ...), { ... })
+  if why then return { err = why } end
+  return result
+end
+
+function redis.acl_check_cmd(...)
+  local args, granted = { ... }, running.call.session.rights
+  local command = convert.command(select('#', ...), args) or raise_reply 'ERR Invalid command passed to redis.acl_check_cmd()'
+  return not granted or rights.allow(granted, command, commands.keys_of(command, args))
+end
+
+function redis.status_reply(text)
+  return type(text) == 'string' and { ok = text } or { err = 'ERR wrong number or type of arguments' }
+end
+
+function redis.error_reply(text)
+  if type(text) ~= 'string' then return { err = 'ERR wrong number or type of arguments' } end
+  text = text:gsub('^%-', '')
+  return { err = text:find(' ', 1, true) and text or 'ERR ' .. text }
+end
+
+function redis.sha1hex(...)
+  if select('#', ...) ~= 1 then raise_reply 'ERR wrong number of arguments' end
+  return native.sha1((type(...) == 'string' or type(...) == 'number') and ... or '')
+end
+
+function redis.setresp(version)
+  if version ~= 2 and version ~= 3 then raise_reply 'ERR RESP version must be 2 or 3.' end
+  running.call.resp = resp[version]
+end
+
+function redis.log(level, ...)
+  if select('#', ...) == 0 then raise_reply 'ERR redis.log() requires two arguments or more.' end
+  if type(level) ~= 'number' or level < 0 or level > redis.LOG_WARNING then raise_reply 'ERR Invalid debug level.' end
+  if level >= redis.LOG_NOTICE then log(...) end
+end
+
+-- Replicas always get the effects of a script, and all of them.
+function redis.replicate_commands() return true end
+
+function redis.set_repl(flags)
+  if flags ~= redis.REPL_ALL then raise_reply 'ERR Invalid replication flags: all writes are replicated, so use REPL_ALL' end
+end
+
+-- ---- Lua 5.1, where the libraries of procedures differ ----
+
+local tables = { getn = function(t) return #t end }
+
+function tables.insert(t, ...)
+  if type(t) == 'userdata' then refuse_change() end
+  local at, value = ...
+  if select('#', ...) == 2 and type(at) == 'number' and at > #t then
+    rawset(t, at, value)
+  else
+    table.insert(t, ...)
+  end
+end
+
+function tables.remove(t, at)
+  at = at or #t
+  if at >= 1 and at <= #t then return table.remove(t, at) end
+end
+
+function tables.maxn(t)
+  local highest = 0
+  for key in native.next, t do highest = type(key) == 'number' and key > highest and key or highest end
+  return highest
+end
+
+local function for_each(iterate)
+  return function(t, visit)
+    for key, value in iterate(t) do
+      local result = visit(key, value)
+      if result ~= nil then return result end
+    end
+  end
+end
+tables.foreach, tables.foreachi = for_each(convert.pairs), for_each(ipairs)
+
+local MODULUS = 2 ^ 31 - 1 -- of Lehmer's generator
+local maths = { mod = math.fmod }
+
+function maths.randomseed(seed) running.random = math.floor(seed) % (MODULUS - 1) + 1 end
+
+function maths.random(low, high)
+  running.random = running.random and running.random * 48271 % MODULUS
+  local x = running.random and running.random / MODULUS or math.random()
+  if not low then return x end
+  if not high then low, high = 1, low end
+  low, high = math.modf(low), math.modf(high)
+  if low > high then raise "bad argument to 'random' (interval is empty)" end
+  return low + math.floor(x * (high - low + 1))
+end
+
+local function unless_sealed(change)
+  return function(t, ...)
+    if type(t) == 'userdata' then refuse_change() end
+    return change(t, ...)
+  end
+end
+
+--- pcall() gives the error of redis.call() as text.
+local function with_text(ok, ...)
+  if ok or type((...)) ~= 'table' or type(rawget((...), 'err')) ~= 'string' then return ok, ... end
+  return false, rawget((...), 'err')
+end
+
+local globals = {
+  _VERSION = 'Lua 5.1',
+  assert = assert, error = error, getmetatable = getmetatable, ipairs = ipairs, rawequal = rawequal, rawget = rawget,
+  select = select, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack, xpcall = xpcall,
+  next = native.next,
+  pairs = convert.pairs,
+  pcall = function(...) return with_text(pcall(...)) end,
+  rawset = unless_sealed(rawset),
+  setmetatable = unless_sealed(setmetatable),
+  loadstring = function(source) return sandbox.compile(source, '@user_script') end,
+  bit = seal(bit),
+  coroutine = seal(coroutine),
+  math = seal(math, maths),
+  string = seal(string),
+  table = seal(table, tables),
+  redis = seal(redis),
+  cjson = seal(cjson.library),
+  cmsgpack = seal(require 'redis.cmsgpack'),
+  struct = seal(require('redis.struct').library),
+}
+globals._G = seal(globals)
+setmetatable(globals, {
+  __index = function(_, name) raise(("Script attempted to access nonexistent global variable '%s'"):format(tostring(name))) end,
+})
+
+-- It must be a table, but no script can get hold of it.
+local ENVIRONMENT = setmetatable({}, { __index = globals, __newindex = refuse_change })
+
+-- ---- Running ----
+
+---@param source string
+---@param name string
+---@return function?
+---@return string? error
+function sandbox.compile(source, name) return native.compile(source, name, ENVIRONMENT) end
+
+---@param problem any what a script has raised
+---@return string message
+---@return string place
+local function describe(problem)
+  if type(problem) == 'table' then
+    local message = rawget(problem, 'err')
+    return type(message) == 'string' and message or 'ERR unknown error', (running.place or ''):match '^user_script:%d+' or 'user_script'
+  end
+  local text = tostring(problem)
+  return 'ERR ' .. text, text:match '^user_script:%d+' or 'user_script'
+end
+
+---@param script function
+---@param call redis.Call
+---@param is_read_only boolean
+---@param keys string[]
+---@param argv string[]
+---@return string? reply nil: it has raised an error
+---@return string? message
+---@return string? place
+function sandbox.run(script, call, is_read_only, keys, argv)
+  local client, was_atomic = call.resp, call.is_atomic
+  running, globals.KEYS, globals.ARGV = { call = call, is_read_only = is_read_only }, keys, argv
+  call.resp, call.is_atomic, call.is_script = resp[2], true, true
+  cjson.reset()
+  local ok, result = pcall(script)
+  local has_booleans = call.resp.version == 3
+  call.resp, call.is_atomic, call.is_script = client, was_atomic, nil
+  globals.KEYS, globals.ARGV = false, false
+  if not ok then return nil, describe(result) end
+  return convert.from_script(result, client, has_booleans, 0)
+end
+
+return sandbox

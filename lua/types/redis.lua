@@ -1,0 +1,51 @@
+---@meta redis.native
+-- Type annotations of the module 'redis.native' (runtime/script/app/redis.c). Only lua/redis can require it.
+local native = {}
+
+---@param text string
+---@return string hex 40 digits
+function native.sha1(text) end
+
+---@param text string
+---@return string digest 16 bytes of BLAKE2b
+function native.digest(text) end
+
+--- Adds two numbers with the precision of INCRBYFLOAT, which is that of C's long double.
+---@param a string
+---@param b string
+---@return string? sum nil: it is NaN or infinite
+function native.add_floats(a, b) end
+
+---@param source string text; bytecode is refused
+---@param name string
+---@param globals table
+---@return function?
+---@return string? error
+function native.compile(source, name, globals) end
+
+---@param metatable table
+---@return userdata
+function native.userdata(metatable) end
+
+--- The next() of Lua itself: fast, and in an order that differs between nodes.
+---@param t table
+---@param key? any
+---@return any key
+---@return any value
+function native.next(t, key) end
+
+---@return string place of the innermost line of a user's code, such as 'user_script:3: '; or ''
+function native.place() end
+
+--- Drops all writes of the call.
+function native.undo() end
+
+--- Runs a procedure of the namespace's app. Its errors end the call, whatever catches them.
+---@param name string
+---@param is_read_only boolean only one that is declared so may run
+---@param arguments string[]
+---@return boolean has_run
+---@return any ... its results; if it has not run, whether it exists
+function native.procedure(name, is_read_only, arguments) end
+
+return native

@@ -1,0 +1,258 @@
+/* The built-in procedure: loads lua/redis into the state of an app.
+ *
+ *   lua/redis            trusted: has its own globals, runs once in a state, and alone writes rows
+ *     |-- scripts        of EVAL: get the globals that lua/redis/sandbox.lua makes, and never see `tx`
+ *     '-- procedures     by FCALL. They come back through their global `redis`
+ *
+ * The module 'redis.native' has what Lua cannot do by itself. lua/types/redis.lua describes its functions. */
+#include "app_int.h"
+
+#include <float.h>
+#include <math.h>
+#include <openssl/sha.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/digest.h"
+#include "base/embed.h"
+#include "policy/sources.h"
+
+extern const struct embedded_file redis_files[];
+extern const size_t redis_files_count;
+
+void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM])
+{
+    uint8_t digest[SHA_DIGEST_LENGTH];
+    SHA1(text.data, text.len, digest);
+    for (size_t i = 0; i < sizeof digest; i++)
+        snprintf(ret + 2 * i, 3, "%02x", digest[i]);
+}
+
+/* ---- redis.native ---- */
+
+static int l_sha1(lua_State *L)
+{
+    char hex[SCRIPT_APP_SHA1_ROOM];
+    luaL_checkstring(L, 1);
+    script_limit_charge(L, 100 + lua_objlen(L, 1) / 4);
+    script_app_sha1(script_app_bytes(L, 1), hex);
+    lua_pushstring(L, hex);
+    return 1;
+}
+
+static int l_digest(lua_State *L)
+{
+    uint8_t digest[16];
+    luaL_checkstring(L, 1);
+    script_limit_charge(L, 20 + lua_objlen(L, 1) / 8);
+    digest_make(digest, sizeof digest, script_app_bytes(L, 1), BYTES(""));
+    script_app_push_bytes(L, bytes_from(digest, sizeof digest));
+    return 1;
+}
+
+static int l_add_floats(lua_State *L)
+{
+    char text[LDBL_MAX_10_EXP + 32];
+    long double sum = strtold(luaL_checkstring(L, 1), NULL) + strtold(luaL_checkstring(L, 2), NULL);
+    if (!isfinite(sum))
+        return 0;
+    size_t len = (size_t)snprintf(text, sizeof text, "%.17Lf", sum);
+    script_limit_charge(L, 100 + lua_objlen(L, 1) + lua_objlen(L, 2) + 10 * len);
+    while (text[len - 1] == '0')
+        len--;
+    text[len - (text[len - 1] == '.')] = '\0';
+    lua_pushstring(L, strcmp(text, "-0") != 0 ? text : "0");
+    return 1;
+}
+
+static int l_compile(lua_State *L)
+{
+    enum { SOURCE = 1, NAME, GLOBALS };
+    luaL_checkstring(L, SOURCE);
+    luaL_checktype(L, GLOBALS, LUA_TTABLE);
+    if (script_sources_compile_bytes(L, script_app_bytes(L, SOURCE), luaL_checkstring(L, NAME))) {
+        lua_pushnil(L);
+        lua_insert(L, -2);
+        return 2;
+    }
+    lua_pushvalue(L, GLOBALS);
+    lua_setfenv(L, -2);
+    return 1;
+}
+
+static int l_userdata(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    lua_newuserdata(L, 1);
+    lua_pushvalue(L, 1);
+    lua_setmetatable(L, -2);
+    return 1;
+}
+
+static int l_next(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    lua_settop(L, 2);
+    script_limit_charge(L, 1);
+    if (lua_next(L, 1) != 0)
+        return 2;
+    lua_pushnil(L);
+    return 1;
+}
+
+static int l_place(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    script_app_locate(L, app);
+    lua_pushstring(L, app->place);
+    return 1;
+}
+
+static int l_undo(lua_State *L)
+{
+    txn_draft_undo(script_app_of(L)->run.call->draft);
+    return 0;
+}
+
+/* The procedure has the rights that it has in a call of its own. Its errors end the call. */
+static int l_procedure(lua_State *L)
+{
+    enum { NAME = 1, READ_ONLY, ARGUMENTS };
+    struct script_app *app = script_app_of(L);
+    struct script_app_call *outer = app->run.call, inner = *outer;
+    luaL_checkstring(L, NAME);
+    luaL_checktype(L, ARGUMENTS, LUA_TTABLE);
+    inner.procedure = script_app_bytes(L, NAME);
+    if (outer->no_files != NULL && outer->no_files->code != ERR_NOT_FOUND) {
+        app->error = *outer->no_files;
+        script_app_leave(L, app, app->error.code);
+    }
+    int count = (int)lua_objlen(L, ARGUMENTS);
+    if (!script_app_push_procedure(L, app, &inner) ||
+        (lua_toboolean(L, READ_ONLY) && !inner.is_read_only)) {
+        lua_pushboolean(L, false);
+        lua_pushboolean(L, inner.is_known);
+        return 2;
+    }
+    luaL_checkstack(L, count + 1, "too many arguments");
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.tx);
+    for (int i = 1; i <= count; i++)
+        lua_rawgeti(L, ARGUMENTS, i);
+    outer->is_read_only = inner.is_read_only;
+    app->run.is_trusted = false;
+    script_app_call_or_leave(L, app, count + 1);
+    app->run.is_trusted = true;
+    outer->is_read_only = false;
+    if (app->run.waits)
+        script_app_leave(
+            L, app,
+            err_set(&app->error, ERR_CALL_FAILED,
+                    "FCALL cannot wait: call this procedure with a client of Flotilla"));
+    lua_pushboolean(L, true);
+    lua_replace(L, ARGUMENTS);
+    return lua_gettop(L) - ARGUMENTS + 1;
+}
+
+/* ---- The global `redis` of procedures ---- */
+
+/* The upvalue is the function's name. A command that has failed halfway must not be caught, and then be committed. */
+static int l_redis(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    if (app->run.call == NULL || !app->run.call->is_redis)
+        script_app_raise(L, "redis.%s() works only inside a call, in a namespace of the mode redis",
+                         lua_tostring(L, lua_upvalueindex(1)));
+    luaL_checkstack(L, 4, "too many arguments");
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.redis_call);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.tx);
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_pushboolean(L, app->run.call->is_read_only);
+    for (int i = 0; i < 4; i++)
+        lua_insert(L, 1);
+    app->run.is_trusted = true;
+    script_app_call_or_leave(L, app, lua_gettop(L) - 1);
+    app->run.is_trusted = false;
+    if (!lua_isnoneornil(L, 2))
+        script_app_raise(L, "%s", lua_tostring(L, 2));
+    lua_settop(L, 1);
+    return 1;
+}
+
+void script_app_redis_open(lua_State *L)
+{
+    static const char *const names[] = { "call", "pcall" };
+    lua_newtable(L);
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        lua_pushstring(L, names[i]);
+        lua_pushcclosure(L, l_redis, 1);
+        lua_setfield(L, -2, names[i]);
+    }
+}
+
+/* ---- Loading ---- */
+
+/* The upvalues are the modules that have run, and their globals. */
+static int l_require(lua_State *L)
+{
+    const char *module = luaL_checkstring(L, 1);
+    lua_getfield(L, lua_upvalueindex(1), module);
+    if (!lua_isnil(L, -1))
+        return 1;
+    /* "=" and not "@": the place of an error is never in these files (script_app_locate()) */
+    const char *chunk = lua_pushfstring(L, "=%s.lua", luaL_gsub(L, module, ".", "/"));
+    const struct embedded_file *file = redis_files, *end = file + redis_files_count;
+    while (file < end && strcmp(file->name, chunk + 1) != 0)
+        file++;
+    if (file == end)
+        return luaL_error(L, "there is no %s", chunk + 1);
+    script_limit_check_depth(L);
+    if (script_sources_compile(L, bytes_from(file->begin, (size_t)(file->end - file->begin)),
+                               chunk))
+        return lua_error(L);
+    lua_pushvalue(L, lua_upvalueindex(2));
+    lua_setfenv(L, -2);
+    lua_call(L, 0, 1);
+    if (lua_isnil(L, -1))
+        lua_pushboolean(L, true);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, lua_upvalueindex(1), module);
+    return 1;
+}
+
+int script_app_redis_load(lua_State *L)
+{
+    enum { MODULES = 1, GLOBALS, REQUIRE };
+    static const luaL_Reg native[] = { { "sha1", l_sha1 },
+                                       { "digest", l_digest },
+                                       { "add_floats", l_add_floats },
+                                       { "compile", l_compile },
+                                       { "userdata", l_userdata },
+                                       { "next", l_next },
+                                       { "place", l_place },
+                                       { "undo", l_undo },
+                                       { "procedure", l_procedure },
+                                       { 0 } };
+    struct script_app *app = script_app_of(L);
+    lua_settop(L, 0);
+    lua_newtable(L);
+    lua_newtable(L);
+    luaL_setfuncs(L, native, 0);
+    lua_setfield(L, MODULES, "redis.native");
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.trusted_globals);
+    lua_pushvalue(L, MODULES);
+    lua_pushvalue(L, GLOBALS);
+    lua_pushcclosure(L, l_require, 2);
+    lua_pushvalue(L, REQUIRE);
+    lua_setfield(L, GLOBALS, "require");
+    lua_pushvalue(L, REQUIRE);
+    lua_pushliteral(L, "redis.init");
+    lua_call(L, 1, 1);
+    lua_pushvalue(L, REQUIRE);
+    lua_pushliteral(L, "redis.script");
+    lua_call(L, 1, 1);
+    lua_getfield(L, -1, "call_from_procedure");
+    app->refs.redis_call = luaL_ref(L, LUA_REGISTRYINDEX);
+    lua_pop(L, 1);
+    app->refs.redis = luaL_ref(L, LUA_REGISTRYINDEX);
+    return 0;
+}
