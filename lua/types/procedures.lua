@@ -50,6 +50,7 @@ redis = {}
 ---@field to? string exclusive
 ---@field limit? integer
 ---@field reverse? boolean
+---@field bytes? integer the scan ends with the row at which keys and values reach this size
 
 ---@class flotilla.TxRow
 ---@field key string
@@ -85,6 +86,7 @@ function Tx:ttl(key) end
 
 ---@param range? flotilla.TxRange
 ---@return flotilla.TxRow[]
+---@return boolean? is_cut only with `bytes`: they were reached, so more rows may follow
 function Tx:scan(range) end
 
 ---@param key string

@@ -183,7 +183,7 @@ err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, str
 /* ---- Ranges ---- */
 
 /* Adds the rows of `rest` to the items, until there are `rest->limit` of them, or rows are missing. Shortens `rest` by
- * what it has passed. ERR_SHORT: rows are missing. */
+ * what it has passed; if its bytes are used up, its limit becomes the count. ERR_SHORT: rows are missing. */
 static err_t walk(struct txn_draft *d, struct txn_span *rest, size_t *count, struct err *e)
 {
     struct txn_table *t = &d->table;
@@ -196,14 +196,20 @@ static err_t walk(struct txn_draft *d, struct txn_span *rest, size_t *count, str
             rest->start = entry->key;
         if (!entry->is_known || (rest->down && !entry->covers))
             return ERR_SHORT;
-        bool is_last = entry->row.live && *count + 1 == rest->limit;
+        size_t bytes = entry->key.len + entry->row.value.len;
+        bool is_full = rest->bytes != 0 && bytes >= rest->bytes;
+        bool is_last = entry->row.live && (*count + 1 == rest->limit || is_full);
         if (!entry->covers && !is_last)
             return ERR_SHORT;
         err_t rc = txn_draft_check_lock(d, entry, e);
         if (rc == ERR_OK && entry->row.live) {
             must_grow(d->items, d->item_cap, *count + 1);
             d->items[(*count)++] = item_of(d, entry, /* before */ false);
-            rc = charge(d, entry->key.len + entry->row.value.len, e);
+            rc = charge(d, bytes, e);
+            if (is_full)
+                rest->limit = (uint32_t)*count;
+            else if (rest->bytes != 0)
+                rest->bytes -= (uint32_t)bytes;
         }
         if (rest->down)
             rest->end = entry->key;
@@ -237,7 +243,7 @@ err_t txn_draft_scan(struct txn_draft *d, const struct txn_span *range, const st
         rc = load(d, &page, e);
     }
     *ret = d->items;
-    if (rc == ERR_OK && *count > 0 && *count == range->limit) {
+    if (rc == ERR_OK && *count > 0 && *count == rest.limit) {
         struct bytes last = d->items[*count - 1].key;
         struct bytes after = keys_after(last, room);
         if (range->down)

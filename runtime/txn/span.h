@@ -9,6 +9,7 @@ struct txn_span {
     bool is_whole;           /* with its timer */
     bool down;
     uint32_t limit;   /* of rows with a value; 0: none */
+    uint32_t bytes;   /* a scan ends with the row at which keys and values reach this; 0: never */
     uint64_t expires; /* of the key, if the call has asked for that; else 0 */
 };
 

@@ -210,6 +210,11 @@ TEST(scans_take_the_options_of_the_client)
     ok(&f,
        "local copy = {} for k, v in pairs(tx:scan()[2]) do copy[k] = v end\n"
        "assert(copy.version == tx:scan()[2].version and next(tx:scan()[2], 'value') == 'version')");
+    ok(&f, "for i = 1, 3 do tx:put('z' .. i, '12345678') end\n"
+           "local rows, is_cut = tx:scan{ prefix = 'z', bytes = 11, reverse = true }\n"
+           "assert(#rows == 2 and rows[2].key == 'z2' and is_cut)\n"
+           "rows, is_cut = tx:scan{ prefix = 'z', bytes = 31 }\n"
+           "assert(#rows == 3 and is_cut == false and #tx:scan{ prefix = 'z', bytes = 1 } == 1)");
     fails(&f, "tx:scan{ prefx = 'a' }", "the options are prefix, from");
     fails(&f, "tx:scan{ limit = -1 }", "limit must be");
     fails(&f, "tx:scan{ from = 'b', to = 'a' }", "swap");

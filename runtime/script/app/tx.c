@@ -260,12 +260,12 @@ static void narrow_to_prefix(struct txn_span *range, struct bytes prefix, uint8_
 
 static int l_scan(lua_State *L)
 {
-    enum { PREFIX = 3, FROM, TO, LIMIT, REVERSE };
+    enum { PREFIX = 3, FROM, TO, LIMIT, REVERSE, BYTES_MAX };
     struct script_app *app = begin(L);
     uint8_t room[KEYS_LEN_MAX];
     const struct txn_item *items = NULL;
     size_t count = 0;
-    push_options(L, 2, "scan", "prefix, from, to, limit, reverse");
+    push_options(L, 2, "scan", "prefix, from, to, limit, reverse, bytes");
     struct txn_span range = { .start = lua_isnil(L, FROM) ? BYTES("") : text_at(L, FROM, "from"),
                               .down = lua_toboolean(L, REVERSE) };
     if (!lua_isnil(L, TO))
@@ -276,12 +276,20 @@ static int l_scan(lua_State *L)
         range.limit = (uint32_t)fmin(lua_tonumber(L, LIMIT), UINT32_MAX);
     else if (!lua_isnil(L, LIMIT))
         range.limit = (uint32_t)fmin((double)unsigned_at(L, LIMIT, "limit"), UINT32_MAX);
+    if (!lua_isnil(L, BYTES_MAX))
+        range.bytes = (uint32_t)fmin((double)unsigned_at(L, BYTES_MAX, "bytes"), UINT32_MAX);
     raise_unless_ok(L, app, txn_draft_scan(draft_of(app), &range, &items, &count, &app->error));
     uint64_t paused_at = script_limit_pause(app->state); /* rows have their own limit */
     script_app_push_rows(L, items, count);
     script_limit_resume(app->state, paused_at);
     script_limit_charge(L, count);
-    return 1;
+    if (range.bytes == 0)
+        return 1;
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++)
+        bytes += items[i].key.len + items[i].value.len;
+    lua_pushboolean(L, bytes >= range.bytes);
+    return 2;
 }
 
 static int conflict_unless(lua_State *L, struct script_app *app, bool holds, const char *why)
