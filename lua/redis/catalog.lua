@@ -1,8 +1,14 @@
 -- flotilla: redis/catalog.lua
 -- All commands, by name. Each of these files declares its own (commands.lua).
 require 'redis.keys'
+require 'redis.keyspace'
+require 'redis.expiry'
 require 'redis.strings'
+require 'redis.lcs'
 require 'redis.hashes'
+require 'redis.lists'
+require 'redis.sort'
 require 'redis.script'
+require 'redis.unsupported'
 
 return require('redis.commands').by_name

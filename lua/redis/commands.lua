@@ -9,6 +9,7 @@
 --   return reply          finished RESP (resp.lua)
 --   resp.fail(message)    an error reply. It undoes nothing, so check all arguments and types before the first write
 --   return nil, more      not finished: the front end sends it again, as the first command of a call (redis.More)
+local heads = require 'redis.heads'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 
@@ -94,6 +95,42 @@ function commands.execute(call, command, args)
   if not ok and (type(reply) ~= 'string' or byte(reply) ~= 45) then call.failure = call.failure or reply end -- 45: '-'
   if call.failure then error(call.failure, 0) end
   return reply, unfinished
+end
+
+--- Ends a command that goes on in another call. There it finds the other arguments in `call.resumed`.
+---@param args string[]
+---@param ... string
+---@return nil, redis.More
+function commands.resume(args, ...)
+  local again = { '.resume', tostring(select('#', ...)), ... }
+  for i = 1, #args do again[#again + 1] = args[i] end
+  return nil, { again = again }
+end
+
+commands.group 'generic'('.resume', { arity = -3, flags = '', keys = {} }, function(call, again)
+  local last, args = 2 + tonumber(again[2]), {}
+  for i = last + 1, #again do args[i - last] = again[i] end
+  call.resumed = { unpack(again, 3, last) }
+  local reply, unfinished = commands.execute(call, commands.by_name[args[1]], args)
+  call.resumed = nil
+  return reply, unfinished
+end)
+
+--- Whether the running command has found nothing before, and waits.
+---@param call redis.Call
+---@return boolean?
+function commands.has_waited(call)
+  return call.is_first and not call.is_atomic and (call.session.may_wait or call.session.timed_out)
+end
+
+--- Like heads.find(), but a command that waits goes on waiting if its key gets another type.
+---@param call redis.Call
+---@param key string
+---@param wanted redis.Type
+---@return redis.Head?
+function commands.find_awaited(call, key, wanted)
+  local head = heads.find(call, key, not commands.has_waited(call) and wanted or nil)
+  return head and head.type == wanted and head or nil
 end
 
 --- Ends a blocking command that has found nothing, and has written nothing. It runs again when a row that it has read

@@ -1,20 +1,196 @@
 -- flotilla: redis/hashes.lua
--- Hashes: a row for each field.
+-- Hashes. Each field has a row, so the fields come in the order of their bytes:
+--
+--   PREFIX field              value
+--   PREFIX name of a field    LENGTH : field value         if the field is long: see elements.name()
+local elements = require 'redis.elements'
 local heads = require 'redis.heads'
+local parse = require 'redis.parse'
 local resp = require 'redis.resp'
+local sums = require 'redis.sums'
 local command = require('redis.commands').group 'hash'
 
-command('hset', { arity = -4, flags = 'write denyoom fast' }, function(call, args)
+local NAME_MAX, name_of, sub = elements.NAME_MAX, elements.name, string.sub
+
+---@param name string
+---@param stored string
+---@return string field
+---@return string value
+local function decode(name, stored)
+  if #name <= NAME_MAX then return name, stored end
+  local length, at = stored:match '^(%d+):()'
+  return sub(stored, at, at + length - 1), sub(stored, at + length)
+end
+
+---@param call redis.Call
+---@param head? redis.Head
+---@param field string
+---@return string?
+local function get(call, head, field)
+  local name = name_of(field)
+  local stored = head and call.tx:get(head.prefix .. name)
+  return stored and (select(2, decode(name, stored)))
+end
+
+--- The caller saves the head.
+---@param tx flotilla.Tx
+---@param head redis.Head
+---@param field string
+---@param value string
+local function set(tx, head, field, value)
+  if #field > NAME_MAX then field, value = name_of(field), #field .. ':' .. field .. value end
+  local row = head.prefix .. field
+  if head.count == 0 or not tx:get(row) then head.count = head.count + 1 end
+  tx:put(row, value)
+end
+
+-- ---- Writing ----
+
+---@param call redis.Call
+---@param args string[]
+---@return integer added
+local function set_all(call, args)
   if #args % 2 == 1 then resp.fail(resp.wrong_arity(args[1])) end
-  local tx, head = call.tx, heads.open(call, args[2], 'hash')
+  local head = heads.open(call, args[2], 'hash')
   local before = head.count
-  for i = 3, #args, 2 do
-    local row = head.prefix .. args[i]
-    if not tx:get(row) then head.count = head.count + 1 end
-    tx:put(row, args[i + 1])
-  end
+  for i = 3, #args, 2 do set(call.tx, head, args[i], args[i + 1]) end
   heads.save(call, head)
-  return resp.integer(head.count - before)
+  return head.count - before
+end
+
+command('hset', { arity = -4, flags = 'write denyoom fast' }, function(call, args)
+  return resp.integer(set_all(call, args))
 end)
 
-return {}
+command('hmset', { arity = -4, flags = 'write denyoom fast' }, function(call, args)
+  set_all(call, args)
+  return resp.OK
+end)
+
+command('hsetnx', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
+  if get(call, heads.find(call, args[2], 'hash'), args[3]) then return resp.ZERO end
+  return resp.integer(set_all(call, args))
+end)
+
+command('hdel', { arity = -3, flags = 'write fast' }, function(call, args)
+  local tx, head = call.tx, heads.find(call, args[2], 'hash')
+  if not head then return resp.ZERO end
+  local before = head.count
+  for i = 3, #args do
+    local row = head.prefix .. name_of(args[i])
+    if tx:get(row) then
+      tx:delete(row)
+      head.count = head.count - 1
+    end
+  end
+  if head.count < before then heads.save(call, head) end
+  return resp.integer(before - head.count)
+end)
+
+command('hincrby', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
+  parse.integer(args[4])
+  local head = heads.open(call, args[2], 'hash')
+  local old = get(call, head, args[3]) or '0'
+  parse.integer(old, 'ERR hash value is not an integer')
+  local sum = sums.integers(old, args[4])
+  set(call.tx, head, args[3], sum)
+  heads.save(call, head)
+  return ':' .. sum .. '\r\n'
+end)
+
+command('hincrbyfloat', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
+  if not sums.is_float(args[4]) then resp.fail(parse.NOT_FLOAT) end
+  if args[4]:find '[iI]' then resp.fail 'ERR value is NaN or Infinity' end
+  local head = heads.open(call, args[2], 'hash')
+  local old = get(call, head, args[3]) or '0'
+  if not sums.is_float(old) then resp.fail 'ERR hash value is not a float' end
+  local sum = sums.floats(old, args[4])
+  set(call.tx, head, args[3], sum)
+  heads.save(call, head)
+  return resp.bulk(sum)
+end)
+
+-- ---- Reading ----
+
+command('hget', { arity = 3, flags = 'readonly fast' }, function(call, args)
+  local value = get(call, heads.find(call, args[2], 'hash'), args[3])
+  return value and resp.bulk(value) or call.resp.null
+end)
+
+command('hmget', { arity = -3, flags = 'readonly fast' }, function(call, args)
+  local head, replies = heads.find(call, args[2], 'hash'), {}
+  for i = 3, #args do
+    local value = get(call, head, args[i])
+    replies[i - 2] = value and resp.bulk(value) or call.resp.null
+  end
+  return resp.array(replies)
+end)
+
+command('hexists', { arity = 3, flags = 'readonly fast' }, function(call, args)
+  return get(call, heads.find(call, args[2], 'hash'), args[3]) and resp.ONE or resp.ZERO
+end)
+
+command('hstrlen', { arity = 3, flags = 'readonly fast' }, function(call, args)
+  return resp.integer(#(get(call, heads.find(call, args[2], 'hash'), args[3]) or ''))
+end)
+
+command('hlen', { arity = 2, flags = 'readonly fast' }, function(call, args)
+  local head = heads.find(call, args[2], 'hash')
+  return resp.integer(head and head.count or 0)
+end)
+
+---@param head redis.Head
+---@param rows flotilla.TxRow[]
+---@param with_fields boolean
+---@param with_values boolean
+---@return string[]
+local function texts_of(head, rows, with_fields, with_values)
+  local texts, name_at = {}, #head.prefix + 1
+  for i = 1, #rows do
+    local field, value = decode(sub(rows[i].key, name_at), rows[i].value)
+    if with_fields then texts[#texts + 1] = field end
+    if with_values then texts[#texts + 1] = value end
+  end
+  return texts
+end
+
+---@param call redis.Call
+---@param key string
+---@param with_fields boolean
+---@param with_values boolean
+---@return string[]
+local function read_all(call, key, with_fields, with_values)
+  local head = heads.find(call, key, 'hash')
+  return head and texts_of(head, call.tx:scan { prefix = head.prefix, limit = head.count }, with_fields, with_values) or {}
+end
+
+command('hgetall', { arity = 2, flags = 'readonly' }, function(call, args)
+  return call.resp.bulk_map(read_all(call, args[2], true, true))
+end)
+
+command('hkeys', { arity = 2, flags = 'readonly' }, function(call, args)
+  return resp.bulks(read_all(call, args[2], true, false))
+end)
+
+command('hvals', { arity = 2, flags = 'readonly' }, function(call, args)
+  return resp.bulks(read_all(call, args[2], false, true))
+end)
+
+command('hscan', { arity = -3, flags = 'readonly', has_cursor = true }, function(call, args)
+  local head = heads.find(call, args[2], 'hash')
+  return elements.scan(call, args, head, head and head.prefix, decode)
+end)
+
+command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
+  local count, with_values = 1, false
+  if args[3] then count, with_values = elements.random_count(args, 'withvalues') end
+  local head = heads.find(call, args[2], 'hash')
+  local texts = head and texts_of(head, elements.sample(call, head, head.prefix, count), true, with_values) or {}
+  if not args[3] then return texts[1] and resp.bulk(texts[1]) or call.resp.null end
+  if not with_values or call.resp.version == 2 then return resp.bulks(texts) end
+  local replies = {}
+  for i = 1, #texts / 2 do replies[i] = resp.bulks { texts[2 * i - 1], texts[2 * i] } end
+  return resp.array(replies)
+end)
+
+return { get = get }

@@ -13,6 +13,7 @@
 -- 3. A generation whose rows may become garbage has a timer, which removes them in steps: heads.reclaim().
 -- 4. Every change of a key writes its head, so the head's version is all that WATCH needs.
 local resp = require 'redis.resp'
+local rows = require 'redis.rows'
 
 local byte, find, format, gsub, match, sub = string.byte, string.find, string.format, string.gsub, string.match, string.sub
 local tonumber = tonumber
@@ -34,7 +35,7 @@ local heads = {}
 local MARK = 255 -- the first byte of every head but a plain string's
 local TAGS = { string = 's', hash = 'h', list = 'l', set = 'e', zset = 'z', stream = 'x' }
 local TYPES = { s = 'string', h = 'hash', l = 'list', e = 'set', z = 'zset', x = 'stream' }
-local FEW = 32 -- so many elements are deleted with their head
+local FEW, FEW_BYTES, FEW_KEYS = 32, 16 * 1024, 16 -- so many elements are deleted with their head, for so many keys
 local STEP = 500 -- rows that a timer deletes at once
 
 heads.MARK = MARK
@@ -89,6 +90,28 @@ function heads.find(call, key, type)
   return head
 end
 
+--- Returns the heads of several keys of any type, and false for those that are absent.
+---@param call redis.Call
+---@param args string[]
+---@param first integer the index of the first key
+---@param step integer
+---@return (redis.Head|false)[]
+function heads.find_all(call, args, first, step)
+  local wanted, found = {}, {}
+  for i = first, #args, step do wanted[#wanted + 1] = row_of(args[i]) end
+  local stored = call.tx:get_many(wanted)
+  for i, row in ipairs(wanted) do found[i] = heads.decode(call, row, stored[row]) or false end
+  return found
+end
+
+---@param call redis.Call
+---@param head? redis.Head
+---@return integer milliseconds since 1970; 0: never, or there is no key
+function heads.expiry(call, head)
+  if not head then return 0 end
+  return head.expires or call.tx:expiry(head.row) or 0
+end
+
 --- Returns an empty head of a new generation. Nothing is written before heads.save().
 ---@param call redis.Call
 ---@param key string
@@ -128,16 +151,14 @@ function heads.save(call, head)
   if expires ~= 0 then heads.reclaim_in(call, head, 0) end
 end
 
---- Deletes up to `limit` rows of a range, and returns whether that were all.
+--- Deletes the rows with a prefix if they are few and small.
 ---@param tx flotilla.Tx
----@param range flotilla.TxRange
----@param limit integer
----@return boolean
-local function delete_rows(tx, range, limit)
-  range.limit = limit
-  local rows = tx:scan(range)
-  for i = 1, #rows do tx:delete(rows[i].key) end
-  return #rows < limit
+---@param prefix string
+---@return boolean is_done
+local function delete_few(tx, prefix)
+  local page, is_last = rows.page(tx, { prefix = prefix }, 2 * FEW + 1, FEW_BYTES)
+  for i = 1, is_last and #page or 0 do tx:delete(page[i].key) end
+  return is_last
 end
 
 --- Gets rid of the elements of a head that the caller deletes or overwrites. Only the first few collections of a call
@@ -147,8 +168,19 @@ end
 function heads.discard(call, head)
   if head.value then return end
   call.discarded = (call.discarded or 0) + 1
-  local is_cheap = head.count <= FEW and head.expires == 0 and head.type ~= 'string' and call.discarded <= 16
-  if not (is_cheap and delete_rows(call.tx, { prefix = head.prefix }, 2 * FEW + 1)) then heads.reclaim_in(call, head, 0) end
+  local is_cheap = head.count <= FEW and call.discarded <= FEW_KEYS
+  if not (is_cheap and delete_few(call.tx, head.prefix)) then return heads.reclaim_in(call, head, 0) end
+  if head.expires ~= 0 then call.tx:cancel(head.prefix) end
+end
+
+--- Writes a head of a new generation in place of whatever its key holds.
+---@param call redis.Call
+---@param old? redis.Head
+---@param head redis.Head
+function heads.replace(call, old, head)
+  if old then heads.discard(call, old) end
+  heads.save(call, head)
+  if head.expires ~= 0 then heads.reclaim_in(call, head, math.max(head.expires - call.tx.now, 0)) end
 end
 
 ---@param call redis.Call
@@ -160,8 +192,14 @@ end
 
 --- For a type whose commands may leave rows behind in a generation that lives on: returns their ranges. Such a command
 --- calls heads.reclaim_in(call, head, 0).
----@type table<redis.Type, fun(head: redis.Head): flotilla.TxRange[]>
+---@type table<redis.Type, fun(head: redis.Head, call: redis.Call): flotilla.TxRange[]>
 heads.garbage = {}
+
+--- Returns the row that exists while a generation is staged (stage.lua), and its timer has not begun to remove it.
+---@param row string
+---@param generation string
+---@return string
+function heads.marker(row, generation) return row .. generation end
 
 --- The timer of a generation. It may run at any time, because it looks at the head to see what is garbage.
 ---@param call redis.Call
@@ -173,24 +211,25 @@ function heads.reclaim(call, row, generation)
   local head = text and decode(row, text)
   if head and head.generation == generation then
     if head.expires == 0 or head.expires > tx.now then
-      for _, range in ipairs(heads.garbage[head.type] and heads.garbage[head.type](head) or {}) do
-        if not delete_rows(tx, range, STEP) then return heads.reclaim_in(call, head, 0) end
+      for _, range in ipairs(heads.garbage[head.type] and heads.garbage[head.type](head, call) or {}) do
+        if not rows.delete_page(tx, range, STEP) then return heads.reclaim_in(call, head, 0) end
       end
       if head.expires ~= 0 then heads.reclaim_in(call, head, head.expires - tx.now) end
       return
     end
     tx:delete(row)
   end
-  local dead = { row = row, generation = generation, prefix = row .. generation .. ':' }
-  if not delete_rows(tx, { prefix = dead.prefix }, STEP) then heads.reclaim_in(call, dead, 0) end
+  local marker = heads.marker(row, generation)
+  if tx:get(marker) then tx:delete(marker) end
+  local dead = { row = row, generation = generation, prefix = marker .. ':' }
+  if not rows.delete_page(tx, { prefix = dead.prefix }, STEP) then heads.reclaim_in(call, dead, 0) end
 end
 
 --- Returns a text that changes whenever the key does. The call must not have written the key.
 ---@param call redis.Call
----@param key string
+---@param row string of its head
 ---@return string
-function heads.token(call, key)
-  local row = row_of(key)
+function heads.token(call, row)
   local text, version = call.tx:cas_get(row)
   if not heads.decode(call, row, text) then return '' end
   return type(version) == 'number' and format('%d', version) or tostring(version)
@@ -201,19 +240,19 @@ end
 ---@return boolean
 function heads.have_changed(call, watched)
   for i = 1, #watched, 2 do
-    if heads.token(call, watched[i]) ~= watched[i + 1] then return true end
+    if heads.token(call, row_of(watched[i])) ~= watched[i + 1] then return true end
   end
   return false
 end
 
----@param row string of a head or an element
----@return string key
----@return boolean is_head
+---@param row string any
+---@return string? key if the row is a head
 ---@return string after the first row that can belong to a later key
 function heads.key_of(row)
+  if sub(row, 1, 2) == '\0\1' then return nil, '\0\2' end
   local at = assert(find(row, '\0\0', 1, true))
   local escaped = sub(row, 1, at - 1)
-  return (gsub(escaped, '%z\255', '\0')), at + 1 == #row, escaped .. '\0\1'
+  return at + 1 == #row and gsub(escaped, '%z\255', '\0') or nil, escaped .. '\0\1'
 end
 
 return heads

@@ -34,6 +34,7 @@ local concat, select = table.concat, select
 ---@field session redis.Session
 ---@field is_first? boolean no command has run before this one in the call
 ---@field is_atomic? boolean in MULTI or a script, where a command can neither block nor go on in another call
+---@field resumed? string[] see commands.resume()
 ---@field more? redis.More
 ---@field discarded? integer how many collections it has deleted
 ---@field failure? any an error that must fail the call, even if a script has caught it

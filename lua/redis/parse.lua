@@ -30,6 +30,16 @@ function parse.integer(text, message)
   return parse.to_integer(text) or fail(message or parse.NOT_INTEGER) --[[@as integer]]
 end
 
+--- An integer whose sign gives a direction, so the negated one must have 64 bits too.
+---@param text string
+---@return integer
+function parse.negatable(text)
+  if text == '-9223372036854775808' then
+    fail 'ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807'
+  end
+  return parse.integer(text)
+end
+
 --- An integer from `min` up.
 ---@param text string
 ---@param min integer
@@ -72,6 +82,27 @@ function parse.timeout(text)
   if ms < 0 then fail 'ERR timeout is negative' end
   if ms >= 2 ^ 63 then fail 'ERR timeout is out of range' end
   return math.min(ms, 2 ^ 53)
+end
+
+--- Reads `numkeys key ... WORD [COUNT count]` of LMPOP and ZMPOP.
+---@generic T
+---@param args string[]
+---@param at integer the index of `numkeys`
+---@param words table<string, T> in lower case
+---@return string[] keys
+---@return T meaning of the word
+---@return integer count
+function parse.multi_pop(args, at, words)
+  local word_at = at + parse.at_least(args[at], 1, 'ERR numkeys should be greater than 0') + 1
+  local meaning, keys, count = words[(args[word_at] or ''):lower()], {}, 1
+  if meaning == nil then fail(parse.SYNTAX) end
+  if args[word_at + 1] then
+    if args[word_at + 1]:lower() ~= 'count' or not args[word_at + 2] then fail(parse.SYNTAX) end
+    count = parse.at_least(args[word_at + 2], 1, 'ERR count should be greater than 0')
+    if args[word_at + 3] then fail(parse.SYNTAX) end
+  end
+  for i = at + 1, word_at - 1 do keys[i - at] = args[i] end
+  return keys, meaning, count
 end
 
 --- Turns `start` and `stop`, which count from the end if they are negative, into offsets from 0 to `length - 1`.

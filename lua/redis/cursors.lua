@@ -1,0 +1,78 @@
+-- flotilla: redis/cursors.lua
+-- What SCAN, HSCAN, SSCAN and ZSCAN share.
+--
+-- A scan goes on at a row, but clients expect a number of at most 53 bits, and may bring it to another node. So the
+-- cursor is a hash of the position, and names a row that holds the position for an hour. A cursor without a row begins
+-- the scan anew, which repeats elements but misses none, as Redis allows.
+local glob = require 'redis.glob'
+local native = require 'redis.native'
+local parse = require 'redis.parse'
+local resp = require 'redis.resp'
+
+local cursors = {}
+
+local LIFE = { ttl_ms = 3600 * 1000 }
+local COUNT_MIN, COUNT_MAX = 100, 10000 -- COUNT is a hint, and each cursor costs a write
+
+---@class redis.Scan
+---@field count integer rows to look at
+---@field matches fun(text: string): boolean
+---@field prefix string of all that match
+---@field type? string
+
+---@param text string
+---@return integer
+function cursors.check(text)
+  local number = text == '' and 0 or text:find '^[+-]?%d+$' and tonumber(text)
+  if not number or number > 2 ^ 64 then resp.fail 'ERR invalid cursor' end
+  return number --[[@as integer]]
+end
+
+---@param args string[]
+---@param first integer the index of the first option
+---@param has_type? boolean
+---@return redis.Scan
+function cursors.options(args, first, has_type)
+  local count, pattern, type = COUNT_MIN, '*', nil
+  for i = first, #args, 2 do
+    local option, value = args[i]:lower(), args[i + 1]
+    if value and option == 'count' then
+      count = parse.integer(value)
+      if count < 1 then resp.fail(parse.SYNTAX) end
+    elseif value and option == 'match' then
+      pattern = value
+    elseif value and option == 'type' and has_type then
+      type = value:lower()
+    else
+      resp.fail(parse.SYNTAX)
+    end
+  end
+  local matches, prefix = glob.compile(pattern)
+  return { count = math.max(COUNT_MIN, math.min(count, COUNT_MAX)), matches = matches, prefix = prefix, type = type }
+end
+
+---@param call redis.Call
+---@param place string the prefix of the cursors' rows
+---@param cursor string
+---@return string position empty at the beginning
+function cursors.position(call, place, cursor)
+  return cursor ~= '0' and #cursor <= 16 and call.tx:get(place .. cursor) or ''
+end
+
+---@param call redis.Call
+---@param place string
+---@param position? string nil: the scan is complete
+---@param found string[]
+---@return string reply
+function cursors.reply(call, place, position, found)
+  local cursor = '0'
+  if position then
+    local number = 1
+    for _, code in ipairs { native.digest(position):byte(1, 6) } do number = number * 256 + code end
+    cursor = ('%d'):format(number)
+    call.tx:put(place .. cursor, position, LIFE)
+  end
+  return resp.array { resp.bulk(cursor), resp.bulks(found) }
+end
+
+return cursors

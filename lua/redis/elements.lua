@@ -1,0 +1,110 @@
+-- flotilla: redis/elements.lua
+-- What hashes, sets and sorted sets share: each has rows that are named by a field or member.
+local cursors = require 'redis.cursors'
+local native = require 'redis.native'
+local parse = require 'redis.parse'
+local resp = require 'redis.resp'
+local rows = require 'redis.rows'
+
+local random, sub = math.random, string.sub
+
+local NAME_MAX = 256
+local SAMPLE_ALL = 128 -- a collection of this size is read whole for a sample, which makes that uniform
+local SAMPLE_RUNS = 16 -- a larger one gives runs of neighbours, from so many random places
+
+local elements = { NAME_MAX = NAME_MAX }
+
+--- Returns what stands for a member in the key of its row. If that is longer than NAME_MAX, it ends with a hash, and the
+--- row's value must have the member.
+---@param member string
+---@return string
+function elements.name(member)
+  if #member <= NAME_MAX then return member end
+  return sub(member, 1, NAME_MAX) .. native.digest(member)
+end
+
+--- HSCAN, SSCAN and ZSCAN.
+---@param call redis.Call
+---@param args string[]
+---@param head? redis.Head
+---@param prefix? string of the rows, before the names
+---@param decode fun(name: string, value: string): string, string? returns the member, and what follows it in the reply
+---@return string reply
+function elements.scan(call, args, head, prefix, decode)
+  cursors.check(args[3])
+  if not head then return cursors.reply(call, '', nil, {}) end
+  local scan, place, found = cursors.options(args, 4), head.row .. '~', {}
+  local range = { prefix = prefix .. sub(scan.prefix, 1, NAME_MAX), from = prefix .. cursors.position(call, place, args[3]) }
+  local page, is_last = rows.page(call.tx, range, scan.count)
+  for _, row in ipairs(page) do
+    local member, value = decode(sub(row.key, #prefix + 1), row.value)
+    if scan.matches(member) then
+      found[#found + 1] = member
+      found[#found + 1] = value
+    end
+  end
+  return cursors.reply(call, place, not is_last and sub(page[#page].key, #prefix + 1) .. '\0' or nil, found)
+end
+
+--- Moves `count` random items to the front of a list, and drops the others.
+---@param list any[]
+---@param count integer
+---@return any[]
+local function draw(list, count)
+  local length = #list
+  for i = 1, math.min(count, length) do
+    local other = random(i, length)
+    list[i], list[other] = list[other], list[i]
+  end
+  for i = length, count + 1, -1 do list[i] = nil end
+  return list
+end
+
+---@param tx flotilla.Tx
+---@param prefix string
+---@param count integer much less than there are rows
+---@return flotilla.TxRow[]
+local function sample_runs(tx, prefix, count)
+  local sample, is_taken = {}, {}
+  local function take(from, goal)
+    for row in rows.each(tx, { prefix = prefix, from = from }, count) do
+      if #sample == goal then return end
+      if not is_taken[row.key] then sample[#sample + 1], is_taken[row.key] = row, true end
+    end
+  end
+  local runs = math.min(count, SAMPLE_RUNS)
+  for run = 1, runs do take(assert(rows.random(tx, prefix)).key, math.floor(count * run / runs)) end
+  if #sample < count then take(prefix, count) end -- the last run has reached the end
+  return sample
+end
+
+--- Returns random rows of a collection.
+---@param call redis.Call
+---@param head redis.Head
+---@param prefix string of one row for each element
+---@param count integer at most so many different rows; if negative, exactly so many, which may repeat
+---@return flotilla.TxRow[]
+function elements.sample(call, head, prefix, count)
+  local wanted = math.abs(count)
+  if wanted == 0 then return {} end
+  if head.count > SAMPLE_ALL and wanted * 4 < head.count then return draw(sample_runs(call.tx, prefix, wanted), wanted) end
+  local all = call.tx:scan { prefix = prefix, limit = head.count }
+  if count > 0 then return draw(all, count) end
+  local sample = {}
+  for i = 1, wanted do sample[i] = all[random(#all)] end
+  return sample
+end
+
+--- Reads `count [WORD]` of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
+---@param args string[]
+---@param word? string in lower case
+---@return integer count
+---@return boolean has_word
+function elements.random_count(args, word)
+  local count, has_word = parse.negatable(args[3]), args[4] ~= nil
+  if #args > 4 or has_word and args[4]:lower() ~= word then resp.fail(parse.SYNTAX) end
+  if has_word and math.abs(count) >= 2 ^ 62 then resp.fail 'ERR value is out of range' end
+  return count, has_word
+end
+
+return elements

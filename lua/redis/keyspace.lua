@@ -1,0 +1,112 @@
+-- flotilla: redis/keyspace.lua
+-- Commands that go through all keys. They see only those that their user may read.
+--
+-- KEYS, DBSIZE and FLUSHDB take one call for each few thousand rows, so they hold up nobody. The price is that they are
+-- not atomic on a larger database, except in MULTI or a script.
+local commands = require 'redis.commands'
+local cursors = require 'redis.cursors'
+local glob = require 'redis.glob'
+local heads = require 'redis.heads'
+local parse = require 'redis.parse'
+local resp = require 'redis.resp'
+local rights = require 'redis.rights'
+local rows = require 'redis.rows'
+local command, server_command = commands.group 'generic', commands.group 'server'
+
+local READ_STEP, DELETE_STEP = 5000, 1000 -- rows
+local STEP_BYTES = 512 * 1024
+local CURSORS = '\0\1cursor:'
+local NO_KEYS = {}
+
+--- Visits the keys of one step. A page that ends among the elements of a key goes on behind that key.
+---@param call redis.Call
+---@param prefix string of the keys
+---@param from string a row; empty at the beginning
+---@param budget integer about so many rows are read
+---@param visit fun(key: string, head: redis.Head)
+---@return string? from for the next step; nil: there is none
+local function step(call, prefix, from, budget, visit)
+  local range, granted = { prefix = heads.row(prefix):sub(1, -3) }, call.session.rights
+  local limit, scan_cost, bytes = budget, math.ceil(budget / 32), 0
+  while budget > 0 and bytes < STEP_BYTES do
+    range.from = from
+    local page, is_last = rows.page(call.tx, range, math.min(limit, budget))
+    local count = 0
+    for _, row in ipairs(page) do
+      local key
+      key, from = heads.key_of(row.key)
+      local head = key and heads.decode(call, row.key, row.value)
+      if key and head and (not granted or rights.cover(granted.read, key)) then visit(key, head) end
+      count, bytes = count + (key and 1 or 0), bytes + #row.key + #row.value
+    end
+    if is_last then return nil end
+    budget, limit = budget - math.max(#page, scan_cost), 4 * count + 4 -- short pages among large collections
+  end
+  return from
+end
+
+--- Like step(), but to the end if the command cannot go on in another call.
+---@param call redis.Call
+---@param prefix string
+---@param budget integer
+---@param visit fun(key: string, head: redis.Head)
+---@return string? from
+local function walk(call, prefix, budget, visit)
+  local from = step(call, prefix, call.resumed and call.resumed[1] or '', budget, visit)
+  while from and call.is_atomic do from = step(call, prefix, from, budget, visit) end
+  return from
+end
+
+command('scan', { arity = -2, flags = 'readonly', keys = NO_KEYS, has_cursor = true }, function(call, args)
+  cursors.check(args[2])
+  local scan, found = cursors.options(args, 3, true), {}
+  local from = step(call, scan.prefix, cursors.position(call, CURSORS, args[2]), scan.count, function(key, head)
+    if (scan.type or head.type) == head.type and scan.matches(key) then found[#found + 1] = key end
+  end)
+  return cursors.reply(call, CURSORS, from, found)
+end)
+
+command('keys', { arity = 2, flags = 'readonly', keys = NO_KEYS }, function(call, args)
+  local matches, prefix = glob.compile(args[2])
+  local earlier = call.resumed or { '', '0', '' }
+  local count, found = tonumber(earlier[2]), { earlier[3] }
+  local from = walk(call, prefix, READ_STEP, function(key)
+    if matches(key) then count, found[#found + 1] = count + 1, resp.bulk(key) end
+  end)
+  if from then return commands.resume(args, from, tostring(count), table.concat(found)) end
+  return '*' .. count .. '\r\n' .. table.concat(found)
+end)
+
+server_command('dbsize', { arity = 1, flags = 'readonly', keys = NO_KEYS }, function(call, args)
+  local count = call.resumed and tonumber(call.resumed[2]) or 0
+  local from = walk(call, '', READ_STEP, function() count = count + 1 end)
+  if from then return commands.resume(args, from, tostring(count)) end
+  return resp.integer(count)
+end)
+
+command('randomkey', { arity = 1, flags = 'readonly', keys = NO_KEYS }, function(call)
+  local row, keys = rows.random(call.tx, ''), {}
+  local function collect(key) keys[#keys + 1] = key end
+  -- The row may be an element, or have expired. So take one of the next keys, or else of the first ones.
+  for _, from in ipairs { row and row.key or '', '' } do
+    while from and not keys[1] do from = step(call, '', from, 32, collect) end
+  end
+  return keys[1] and resp.bulk(keys[math.random(#keys)]) or call.resp.null
+end)
+
+---@type redis.Run
+local function flush(call, args)
+  local mode = (args[2] or 'sync'):lower()
+  if #args > 2 or mode ~= 'sync' and mode ~= 'async' then resp.fail(parse.SYNTAX) end
+  if call.session.rights and not rights.cover(call.session.rights.write, '') then
+    resp.fail(("NOPERM this user has no permissions to run the '%s' command"):format(args[1]:lower()))
+  end
+  local from = walk(call, '', DELETE_STEP, function(_, head) heads.delete(call, head) end)
+  if from then return commands.resume(args, from) end
+  return resp.OK
+end
+
+server_command('flushdb', { arity = -1, flags = 'write', keys = NO_KEYS }, flush)
+server_command('flushall', { arity = -1, flags = 'write', keys = NO_KEYS }, flush) -- the front end sends it to each database
+
+return {}

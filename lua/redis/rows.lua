@@ -1,0 +1,76 @@
+-- flotilla: redis/rows.lua
+-- Ranges of rows: in pages, and at random.
+local byte, random, sub = string.byte, math.random, string.sub
+
+local rows = {}
+
+local PAGE_BYTES = 512 * 1024 -- a call can delete or copy a page, even if one more large value ends it
+
+--- Returns the first rows of a range: at most `limit`, and fewer if they are large.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange
+---@param limit integer
+---@param bytes? integer
+---@return flotilla.TxRow[]
+---@return boolean is_last no rows follow them
+function rows.page(tx, range, limit, bytes)
+  range.limit, range.bytes = limit, bytes or PAGE_BYTES
+  local page, is_cut = tx:scan(range)
+  return page, #page < limit and not is_cut
+end
+
+--- Deletes a page of a range.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange
+---@param limit integer
+---@return boolean is_empty
+function rows.delete_page(tx, range, limit)
+  local page, is_last = rows.page(tx, range, limit)
+  for i = 1, #page do tx:delete(page[i].key) end
+  return is_last
+end
+
+--- Iterates over the rows of a range. The pages begin small, because most loops end early.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange is changed
+---@param count? integer at most so many
+---@return fun(): flotilla.TxRow?
+function rows.each(tx, range, count)
+  local page, at, size, left = {}, 0, 8, count or math.huge
+  return function()
+    if at == #page then
+      if left == 0 then return nil end
+      if at > 0 and range.reverse then range.to = page[at].key end
+      if at > 0 and not range.reverse then range.from = page[at].key .. '\0' end
+      local is_last
+      page, is_last = rows.page(tx, range, math.min(size, left))
+      at, size, left = 0, math.min(size * 8, 4096), is_last and 0 or left - #page
+    end
+    at = at + 1
+    return page[at]
+  end
+end
+
+--- Returns some row with a prefix, after a few short scans: it takes a random branch wherever the rows' keys part.
+--- Every row has a chance, but not the same one.
+---@param tx flotilla.Tx
+---@param prefix string
+---@return flotilla.TxRow?
+function rows.random(tx, prefix)
+  while true do
+    local page, is_last = rows.page(tx, { prefix = prefix }, 16)
+    if is_last then return page[1] and page[random(#page)] end
+    local low, high = page[1].key, tx:scan({ prefix = prefix, reverse = true, limit = 1 })[1].key
+    if sub(high, 1, #low) == low then -- the first key ends where all others go on
+      if low == high or random(16) == 1 then return page[1] end
+      low = (page[2] or { key = high }).key
+    end
+    local at = #prefix + 1
+    while at < #high and byte(low, at) == byte(high, at) do at = at + 1 end
+    local branch = random(byte(low, at) or 0, byte(high, at))
+    local found = tx:scan({ prefix = prefix, from = sub(high, 1, at - 1) .. string.char(branch), limit = 1 })[1]
+    prefix = sub(found.key, 1, at)
+  end
+end
+
+return rows

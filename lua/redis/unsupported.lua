@@ -1,0 +1,28 @@
+-- flotilla: redis/unsupported.lua
+-- Commands of Redis that Flotilla does not have. They say so, and what to use instead.
+local commands = require 'redis.commands'
+local resp = require 'redis.resp'
+local command = commands.group 'unsupported'
+
+local MISSING = {
+  { 'setbit getbit bitcount bitpos bitop bitfield bitfield_ro', 'Flotilla has no bitmaps; use a set' },
+  { 'pfadd pfcount pfmerge pfdebug pfselftest', 'Flotilla has no HyperLogLog; use a set, which may be larger than memory' },
+  {
+    'geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore',
+    'Flotilla has no geo indexes',
+  },
+  { 'dump restore restore-asking migrate', 'use `flotilla redis import` or `flotilla backup`' },
+  { 'move swapdb', 'each database is a namespace, and a command uses only one' },
+  { 'module', 'Flotilla has no modules; push an app, and call its procedures with FCALL' },
+  { 'cluster asking readonly readwrite', 'every node answers for every key; connect as to a single server' },
+  { 'replicaof slaveof sync psync replconf failover', 'Flotilla replicates by itself' },
+}
+
+for _, missing in ipairs(MISSING) do
+  for name in missing[1]:gmatch '%S+' do
+    local reply = resp.error(('ERR %s is not supported: %s'):format(name:upper(), missing[2]))
+    command(name, { arity = -1, flags = 'readonly', keys = {} }, function() return reply end)
+  end
+end
+
+return {}
