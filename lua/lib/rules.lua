@@ -11,6 +11,7 @@ local hard = require 'lib.rules.hard'
 local hooks = require 'lib.rules.hooks'
 local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
+local redis_splits = require 'lib.redis_splits'
 local relations = require 'lib.rules.relations'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
@@ -251,10 +252,12 @@ end
 -- Turns a key into one at which the rules allow a split of the region; nil if they allow none.
 ---@param region kv.Region
 ---@param key string
+---@param is_too_large? boolean  then even a key of Redis may be divided
 ---@return string?
-function of_plan:split_key(region, key)
-  if not self.soft then return key end
-  return self.soft:split_key(self:at(region).prefs, key)
+function of_plan:split_key(region, key, is_too_large)
+  local between = redis_splits.between_keys(self.view, region, key, is_too_large)
+  if not between or not self.soft then return between end
+  return self.soft:split_key(self:at(region).prefs, between)
 end
 
 -- Returns the keys at which `split_at` wants boundaries now, each with the name of its rule.

@@ -34,7 +34,8 @@ end
 local function split_if_needed(round, region)
   local rules = round.stores.rules
   if round.result:has(region) or region.straddles or rules:at(region).prefs.split == false then return end
-  local key, why = split.decide(region, round:limits(region), function(each) return rules:split_key(region, each) end)
+  local limits = round:limits(region)
+  local key, why = split.decide(region, limits, function(each) return rules:split_key(region, each, region.bytes > limits.max_bytes) end)
   round:take(region, key and { kind = 'split', key = key, reason = why }, why)
 end
 

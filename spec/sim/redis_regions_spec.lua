@@ -1,0 +1,44 @@
+-- Rules and splits in a namespace of the mode redis.
+local small = require 'spec.sim.small'
+
+local FILES = { ['procedures/redis.lua'] = 'return function(_, ...) return redis.call(...) end' }
+
+local function open(options)
+  local c = small(options)
+  c:namespace('jobs', { mode = 'redis' })
+  return c, c:app(FILES, 'jobs')
+end
+
+local function fill(app, key, fields)
+  for i = 1, fields, 2 do app:call('redis', 'HSET', key, i, ('x'):rep(200), i + 1, ('y'):rep(200)) end
+end
+
+describe('a namespace of the mode redis', function()
+  it('is split between keys, and inside one only if that outgrows a region', function()
+    local c, app = open { stores = 3 }
+    finally(function() c:close() end)
+    for i = 1, 8 do fill(app, 'small' .. i, 30) end
+    fill(app, 'large', 200)
+    c:wait(function() return #c:regions('large', 'jobs') > 1 and #c:regions('small', 'jobs') > 2 end, 300, 'the regions are split')
+    for _, region in ipairs(c:regions(nil, 'jobs')) do
+      local divided = region.start_key:sub(5):match '^(.-)%z%z'
+      assert(not divided or divided == 'large', divided)
+    end
+    assert.equal(0, app:call('redis', 'HSET', 'large', 200, 'changed'))
+  end)
+
+  it('obeys a rule for a prefix of its keys', function()
+    local c, app = open { stores = { { zone = 'eu' }, { zone = 'eu' }, { zone = 'eu' }, { zone = 'us' }, { zone = 'us' } } }
+    finally(function() c:close() end)
+    c:script('rules/eu.lua', [[return { scope = { namespace = 'jobs', prefix = 'eu:' },
+      may_hold = function(store) return store.labels.zone == 'eu' end }]])
+    fill(app, 'eu:', 2)
+    fill(app, 'eu:ada', 2)
+    fill(app, 'eu', 2)
+    c:settle()
+    assert.same({ 'eu' }, c:holders('eu:', 'zone', 'jobs'))
+    local rows = 0
+    for _ in pairs(app:keys 'eu:') do rows = rows + 1 end
+    assert.equal(6, rows)
+  end)
+end)
