@@ -1,0 +1,215 @@
+-- flotilla: redis/sets.lua
+-- Sets. The members fill the slots from 1 to their count, and each has two rows:
+--
+--   m NAME   ->  its slot       for SISMEMBER and SREM
+--   s SLOT   ->  the member     for SMEMBERS, SPOP and SSCAN
+--
+-- The member of the last slot moves into the gap that another one leaves. So a random member costs one read, whatever
+-- the set's size. And members only move down, so a cursor that goes down misses none.
+local cursors = require 'redis.cursors'
+local elements = require 'redis.elements'
+local heads = require 'redis.heads'
+local parse = require 'redis.parse'
+local resp = require 'redis.resp'
+local rows = require 'redis.rows'
+local stage = require 'redis.stage'
+local command = require('redis.commands').group 'set'
+
+local format, name_of, random = string.format, elements.name, math.random
+
+local sets = {}
+
+local REMOVALS_MAX = 2000 -- one call cannot write the rows of many more
+
+---@param slot integer
+---@return string suffix of its row. These are in the order of the slots
+local function slot_row(slot) return format('s%09x', slot) end
+
+---@param call redis.Call
+---@param head redis.Head
+---@param first integer
+---@param last integer
+---@return string[] members of these slots
+local function read_slots(call, head, first, last)
+  local members, range = {}, { from = head.prefix .. slot_row(first), to = head.prefix .. slot_row(last + 1) }
+  for row in rows.each(call.tx, range, last - first + 1) do members[#members + 1] = row.value end
+  return members
+end
+
+---@param call redis.Call
+---@param head redis.Head
+---@return string[]
+function sets.members(call, head) return read_slots(call, head, 1, head.count) end
+
+---@param call redis.Call
+---@param head? redis.Head
+---@param member string
+---@return boolean
+function sets.has(call, head, member) return head ~= nil and call.tx:get(head.prefix .. 'm' .. name_of(member)) ~= nil end
+
+--- Replaces a key by a set.
+---@param call redis.Call
+---@param args string[] the running command
+---@param key string
+---@param members string[] all different
+---@param reply string
+---@param expires? integer
+---@return string?, redis.More?
+function sets.store(call, args, key, members, reply, expires)
+  local head, suffixes, values = heads.new(call, key, 'set'), {}, {}
+  head.count, head.expires = #members, expires or 0
+  for slot, member in ipairs(members) do
+    suffixes[2 * slot - 1], values[2 * slot - 1] = 'm' .. name_of(member), tostring(slot)
+    suffixes[2 * slot], values[2 * slot] = slot_row(slot), member
+  end
+  return stage.store(call, args, key, head, suffixes, values, reply)
+end
+
+---@param tx flotilla.Tx
+---@param head redis.Head
+---@param member string
+---@return boolean is_new
+local function add(tx, head, member)
+  local row = head.prefix .. 'm' .. name_of(member)
+  if tx:get(row) then return false end
+  head.count = head.count + 1
+  tx:put(row, head.count)
+  tx:put(head.prefix .. slot_row(head.count), member)
+  return true
+end
+
+---@param tx flotilla.Tx
+---@param head redis.Head
+---@param member string
+---@return boolean existed
+local function remove(tx, head, member)
+  local prefix = head.prefix
+  local row = prefix .. 'm' .. name_of(member)
+  local slot = tonumber(tx:get(row) or '')
+  if not slot then return false end
+  local last_row = prefix .. slot_row(head.count)
+  if slot < head.count then
+    local moved = assert(tx:get(last_row))
+    tx:put(prefix .. slot_row(slot), moved)
+    tx:put(prefix .. 'm' .. name_of(moved), slot)
+  end
+  tx:delete(row)
+  tx:delete(last_row)
+  head.count = head.count - 1
+  return true
+end
+
+command('sadd', { arity = -3, flags = 'write denyoom fast' }, function(call, args)
+  local head = heads.open(call, args[2], 'set')
+  local before = head.count
+  for i = 3, #args do add(call.tx, head, args[i]) end
+  if head.count > before then heads.save(call, head) end
+  return resp.integer(head.count - before)
+end)
+
+command('srem', { arity = -3, flags = 'write fast' }, function(call, args)
+  local head = heads.find(call, args[2], 'set')
+  if not head then return resp.ZERO end
+  local before = head.count
+  for i = 3, #args do remove(call.tx, head, args[i]) end
+  if head.count < before then heads.save(call, head) end
+  return resp.integer(before - head.count)
+end)
+
+command('smove', { arity = 4, flags = 'write fast', keys = { 1, 2, 1 } }, function(call, args)
+  local source, member = heads.find(call, args[2], 'set'), args[4]
+  if not source then return resp.ZERO end
+  if args[2] == args[3] then return sets.has(call, source, member) and resp.ONE or resp.ZERO end
+  local target = heads.open(call, args[3], 'set')
+  if not remove(call.tx, source, member) then return resp.ZERO end
+  heads.save(call, source)
+  if add(call.tx, target, member) then heads.save(call, target) end
+  return resp.ONE
+end)
+
+command('scard', { arity = 2, flags = 'readonly fast' }, function(call, args)
+  local head = heads.find(call, args[2], 'set')
+  return resp.integer(head and head.count or 0)
+end)
+
+command('sismember', { arity = 3, flags = 'readonly fast' }, function(call, args)
+  return sets.has(call, heads.find(call, args[2], 'set'), args[3]) and resp.ONE or resp.ZERO
+end)
+
+command('smismember', { arity = -3, flags = 'readonly fast' }, function(call, args)
+  local head, replies = heads.find(call, args[2], 'set'), {}
+  for i = 3, #args do replies[i - 2] = sets.has(call, head, args[i]) and resp.ONE or resp.ZERO end
+  return resp.array(replies)
+end)
+
+command('smembers', { arity = 2, flags = 'readonly' }, function(call, args)
+  local head = heads.find(call, args[2], 'set')
+  return call.resp.bulk_set(head and sets.members(call, head) or {})
+end)
+
+-- The cursor is the highest slot that is still to be read.
+command('sscan', { arity = -3, flags = 'readonly' }, function(call, args)
+  local cursor, head = cursors.check(args[3]), heads.find(call, args[2], 'set')
+  if not head then return resp.array { resp.bulk '0', resp.EMPTY } end
+  local options, found = cursors.options(args, 4), {}
+  local last = cursor > 0 and math.min(cursor, head.count) or head.count
+  local first = math.max(last - options.count + 1, 1)
+  for _, member in ipairs(read_slots(call, head, first, last)) do
+    if options.matches(member) then found[#found + 1] = member end
+  end
+  return resp.array { resp.bulk(tostring(first - 1)), resp.bulks(found) }
+end)
+
+-- Random members ------------------------------------------------------------------------------------------------------
+
+--- Returns `count` different members, or all. For a negative count, returns so many that may repeat.
+---@param call redis.Call
+---@param head redis.Head
+---@param count integer
+---@return string[]
+local function draw(call, head, count)
+  local size = head.count
+  if count >= size then return sets.members(call, head) end
+  local wanted = math.abs(count)
+  local all = wanted > 1 and wanted > size / 16 and sets.members(call, head) -- a scan is cheaper than so many gets
+  local drawn, swapped = {}, {}
+  for i = 1, wanted do
+    local slot = random(count < 0 and 1 or i, size)
+    if count > 0 then -- a step of the Fisher-Yates shuffle, which notes only the slots that it has touched
+      local at = slot
+      slot, swapped[at] = swapped[at] or at, swapped[i] or i
+    end
+    drawn[i] = all and all[slot] or call.tx:get(head.prefix .. slot_row(slot))
+  end
+  return drawn
+end
+
+command('srandmember', { arity = -2, flags = 'readonly' }, function(call, args)
+  local count = args[3] and elements.random_count(args)
+  local head = heads.find(call, args[2], 'set')
+  if count then return resp.bulks(head and draw(call, head, count) or {}) end
+  return head and resp.bulk(draw(call, head, 1)[1]) or call.resp.null
+end)
+
+command('spop', { arity = -2, flags = 'write fast' }, function(call, args)
+  if #args > 3 then resp.fail(parse.SYNTAX) end
+  local count = args[3] and parse.count(args[3])
+  local head = heads.find(call, args[2], 'set')
+  if not head or count == 0 then return count and call.resp.bulk_set {} or call.resp.null end
+  if count and count > REMOVALS_MAX and count < head.count then
+    -- Storing the rest may take several calls, which must all choose the same members.
+    local rest = read_slots(call, head, 1, head.count - count)
+    local reply = call.resp.bulk_set(read_slots(call, head, #rest + 1, head.count))
+    return sets.store(call, args, args[2], rest, reply, head.expires)
+  end
+  local popped = draw(call, head, count or 1)
+  if #popped == head.count then
+    heads.delete(call, head)
+  else
+    for _, member in ipairs(popped) do remove(call.tx, head, member) end
+    heads.save(call, head)
+  end
+  return count and call.resp.bulk_set(popped) or resp.bulk(popped[1])
+end)
+
+return sets
