@@ -111,6 +111,24 @@ return {
     idle_s = '75s',
   },
 
+  -- The Redis protocol, for namespaces of the mode redis.
+  redis = {
+    -- Where Redis clients connect: '127.0.0.1:6379'. Empty: off. Other machines must use TLS, unless allow_remote is set.
+    address = '',
+    -- The namespaces that SELECT 0, SELECT 1, ... choose.
+    databases = { 'redis' },
+    -- The address of the master in this node's answers to Sentinel clients. Empty: the address above.
+    advertise_address = '',
+    -- The name under which Sentinel clients ask for the master.
+    master_name = 'mymaster',
+    -- Further clients are refused. Fewer fit if the next option or the limit of open files is low.
+    connections_max = 10000,
+    -- The part of memory_bytes for connections, their commands and replies, and cached scripts. 0: an eighth.
+    memory_bytes = 0,
+    -- How long a command is tried again while its keys have no leader.
+    timeout_ms = '30s',
+  },
+
   -- The log of the node.
   log = {
     -- debug, info, warn or error. `flotilla log level` changes it at run time.

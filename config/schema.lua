@@ -6,6 +6,7 @@
 --   { name = 'segment_bytes', type = 'size', default = '64MiB', min = '1MiB', max = '1GiB', doc = '...' }
 --
 --   type      text      with `choices`, if only some words are allowed
+--             names     a list of texts without commas; the program sees them as one text, with commas between them
 --             path      text; a relative one begins at the working directory of the process
 --             address   'ip:port' (IPv6 in brackets; port 0: any free one), 'name:port' or 'unix:/path'
 --             boolean
@@ -110,6 +111,23 @@ return {
       doc = 'Memory of each connection for the URL and the headers of a request and its response.' },
     { name = 'idle_s', type = 'duration', default = '75s', min = 1, max = '24h',
       doc = 'An idle connection is closed after this time. Set it above the idle timeout of a load balancer.' },
+  } },
+
+  { name = 'redis', type = 'table', doc = 'The Redis protocol, for namespaces of the mode redis.', options = {
+    { name = 'address', type = 'address', default = '', empty = 'off',
+      doc = "Where Redis clients connect: '127.0.0.1:6379'. Other machines must use TLS, unless allow_remote is set." },
+    { name = 'databases', type = 'names', default = { 'redis' },
+      doc = 'The namespaces that SELECT 0, SELECT 1, ... choose.' },
+    { name = 'advertise_address', type = 'address', default = '', empty = 'redis.address',
+      doc = "The address of the master in this node's answers to Sentinel clients. Set it with a port mapping." },
+    { name = 'master_name', type = 'text', default = 'mymaster',
+      doc = 'The name under which Sentinel clients ask for the master.' },
+    { name = 'connections_max', type = 'integer', default = 10000, min = 1, max = 1000000,
+      doc = 'Further clients are refused. Fewer fit if redis.memory_bytes or the limit of open files is low.' },
+    { name = 'memory_bytes', type = 'size', default = 0, min = 0, max = '1TiB',
+      doc = 'The part of memory_bytes for connections, their commands and replies, and cached scripts. 0: an eighth.' },
+    { name = 'timeout_ms', type = 'duration', default = '30s', min = 100, max = '10m',
+      doc = 'How long a command is tried again while its keys have no leader.' },
   } },
 
   { name = 'log', type = 'table', doc = 'The log of the node.', options = {

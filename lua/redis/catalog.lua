@@ -15,6 +15,7 @@ require 'redis.consumers'
 require 'redis.stream_admin'
 require 'redis.sort'
 require 'redis.script'
+require 'redis.server'
 require 'redis.unsupported'
 
 return require('redis.commands').by_name

@@ -10,6 +10,7 @@ uint64_t config_watch_memory(const struct config *config)
 
 /* So many HTTP connections are not counted: their memory and descriptors belong to the process itself. */
 enum { HTTP_LEAST = 128 };
+enum { TLS_BYTES = 26 << 10 }; /* of a connection */
 
 static bool encrypts(const struct config *config)
 {
@@ -19,7 +20,7 @@ static bool encrypts(const struct config *config)
 /* bench/http.sh measures these sizes. */
 static uint64_t http_connection_bytes(const struct config *config)
 {
-    enum { WATCH_BYTES = 7 << 10, TLS_BYTES = 26 << 10 };
+    enum { WATCH_BYTES = 7 << 10 };
     uint64_t head = config->http.head_bytes_max;
     /* jemalloc rounds up to one of four sizes between two powers of two, and adds a page from 16 KiB on */
     head += (head & (head - 1)) != 0 ? head / 4 : 0;
@@ -42,6 +43,25 @@ static uint64_t counted_http_connections(const struct config *config)
 {
     uint32_t connections = config_http_connections(config);
     return connections > HTTP_LEAST ? connections - HTTP_LEAST : 0;
+}
+
+static uint64_t redis_memory(const struct config *config)
+{
+    uint64_t wanted = config->redis.memory_bytes;
+    return config->redis.address[0] == '\0' ? 0 : wanted != 0 ? wanted : config->memory_bytes / 8;
+}
+
+uint64_t config_redis_connection_bytes(const struct config *config)
+{
+    return (2 << 10) + (encrypts(config) ? TLS_BYTES : 0);
+}
+
+/* Idle connections may use half of the memory. */
+static uint32_t redis_connections(const struct config *config)
+{
+    uint64_t fitting = redis_memory(config) / 2 / config_redis_connection_bytes(config);
+    return fitting < config->redis.connections_max ? (uint32_t)fitting
+                                                   : config->redis.connections_max;
 }
 
 uint64_t config_memory_for_http(const struct config *config)
@@ -73,8 +93,9 @@ struct config_memory config_divide_memory(const struct config *config)
     /* an eighth, but between 4 and 64 MiB */
     ret.entries = rest / 8 < MIB(4) ? MIB(4) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
     ret.http = counted_http_connections(config) * http_connection_bytes(config);
-    uint64_t others =
-        ret.memtables + ret.requests + ret.entries + ret.http + config_watch_memory(config);
+    ret.redis = redis_memory(config);
+    uint64_t others = ret.memtables + ret.requests + ret.entries + ret.http + ret.redis +
+                      config_watch_memory(config);
     ret.block_cache = rest > others + MIB(8) ? rest - others : MIB(8);
     return ret;
 }
@@ -89,7 +110,8 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
         PLENTY = 16384, /* if the process may have this many, RocksDB may keep all its files open */
     };
     struct config_descriptors ret = { .connections = config->limits.connections_max,
-                                      .http = config_http_connections(config) };
+                                      .http = config_http_connections(config),
+                                      .redis = redis_connections(config) };
     if (descriptors == 0)
         return ret;
     uint64_t others = OTHERS + (config_requires_https(config) ? HTTPS : 0);
@@ -109,6 +131,9 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
     }
     if (clients < LEAST)
         clients = LEAST;
+    if (ret.redis > clients / 2)
+        ret.redis = (uint32_t)(clients / 2);
+    clients -= ret.redis;
     if (ret.connections > clients)
         ret.connections = (uint32_t)clients;
     return ret;

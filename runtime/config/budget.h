@@ -1,4 +1,4 @@
-/* The parts of memory_bytes that config_divide_memory() leaves for watches and for HTTP. */
+/* The parts of memory_bytes that config_divide_memory() leaves for watches, HTTP and Redis clients. */
 #pragma once
 
 #include "config/config.h"
@@ -8,3 +8,5 @@ uint64_t config_watch_memory(const struct config *config);
 uint32_t config_http_connections(const struct config *config);
 /* Returns the least memory_bytes, in steps of 64 MiB, that has room for http.connections_max. */
 uint64_t config_memory_for_http(const struct config *config);
+/* Returns the memory of an idle connection of a Redis client. */
+uint64_t config_redis_connection_bytes(const struct config *config);

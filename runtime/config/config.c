@@ -284,6 +284,18 @@ err_t config_check(const struct config *c, struct err *e)
                        "no certificate for HTTPS: use 127.0.0.1, or set the tls options, or set "
                        "http.allow_remote = true if everybody there may read it",
                        c->http.address);
+    if (c->redis.address[0] != 0 && !config_is_local(c->redis.address) && !c->allow_remote &&
+        !config_has_tls(c) && !config_needs_certificates(c))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "redis.address \"%s\" can be reached from other machines, and this node has "
+                       "no certificate for TLS: use 127.0.0.1, or set the tls options, or set "
+                       "allow_remote = true if everybody there may use all data",
+                       c->redis.address);
+    if (c->redis.memory_bytes != 0 &&
+        (c->redis.memory_bytes < 1 << 20 || c->redis.memory_bytes > c->memory_bytes / 2))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "redis.memory_bytes is a part of memory_bytes: choose from 1MiB to half of "
+                       "it, or 0 for an eighth");
     if (c->console.address[0] != 0 && strcmp(c->console.address, "off") != 0 &&
         strncmp(c->console.address, "unix:", 5) != 0)
         return err_set(

@@ -88,6 +88,7 @@ struct config_memory {
     uint64_t block_cache, memtables, requests, lua;
     uint64_t entries; /* cached Raft log entries; uncached ones are read from disk */
     uint64_t http;    /* connections of the HTTP server, without bodies and results */
+    uint64_t redis;   /* connections of Redis clients, with their commands and replies */
 };
 struct config_memory config_divide_memory(const struct config *config);
 
@@ -97,6 +98,7 @@ struct config_descriptors {
     uint32_t engine;      /* data files that RocksDB may keep open; 0: all of them */
     uint32_t connections; /* connections of clients: limits.connections_max, or fewer */
     uint32_t http;        /* connections of the HTTP server: config_http_connections(), or fewer */
+    uint32_t redis;       /* connections of Redis clients: redis.connections_max, or fewer */
 };
 /* `descriptors`: the process's limit (RLIMIT_NOFILE); 0: it has no limit. */
 struct config_descriptors config_divide_descriptors(const struct config *config,

@@ -271,6 +271,12 @@ static void check_addresses(const struct config *c, struct config_report *report
     if (collide(c->http.address, c->console.address))
         config_report_add(report, "console.address",
                           "is the same socket as http.address; change one");
+    if (collide(c->redis.address, c->address) || collide(c->redis.address, c->http.address) ||
+        collide(c->redis.address, c->console.address))
+        config_report_add(
+            report, "redis.address",
+            "\"%s\" is also used by address, http.address or console.address; change one",
+            c->redis.address);
     /* without console.address the socket is in the data directory; the path of a Unix socket has at most 107 bytes */
     size_t socket_path_len = strlen(c->data_dir) + strlen("/console.sock");
     if (c->console.address[0] == '\0' && socket_path_len > 107)

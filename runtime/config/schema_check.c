@@ -432,6 +432,28 @@ static bool check_text(struct checker *c, const char *path, const struct value *
     return true;
 }
 
+/* Checks a list of names, or a text with commas between them, and copies it to `ret` as such a text. */
+static void check_names(struct checker *c, const char *path, const struct value *option,
+                        const struct value *v, struct value *ret)
+{
+    char shown[160];
+    struct value joined = { .kind = VALUE_BYTES };
+    bool is_list = v->kind == VALUE_LIST && v->count > 0;
+    for (size_t i = 0; is_list && i < v->count; i++) {
+        const struct value *name = &v->items[i];
+        is_list = name->kind == VALUE_BYTES && name->bytes.len > 0 &&
+                  memchr(name->bytes.data, ',', name->bytes.len) == NULL &&
+                  buf_append(&joined.bytes, BYTES(i > 0 ? "," : "")) == ERR_OK &&
+                  buf_append(&joined.bytes, buf_bytes(&name->bytes)) == ERR_OK;
+    }
+    if (is_list || (v->kind == VALUE_BYTES && v->bytes.len > 0))
+        (void)check_text(c, path, option, is_list ? &joined : v, ret);
+    else
+        config_report_add(c->report, path, "%s is not a list of names; write { 'one', 'two' }",
+                          describe_value(v, shown, sizeof shown));
+    buf_free(&joined.bytes);
+}
+
 /* ---- The tree ----------------------------------------------------------------------------------------------- */
 
 static void join_path(char *out, const char *path, struct bytes name)
@@ -596,6 +618,8 @@ static void check_option(struct checker *c, const char *path, const struct value
         else
             config_report_add(c->report, path, "%s is neither true nor false",
                               describe_value(v, shown, sizeof shown));
+    } else if (is_type(option, "names")) {
+        check_names(c, path, option, v, ret);
     } else if (is_type(option, "text") || is_type(option, "path") || is_type(option, "address")) {
         (void)check_text(c, path, option, v, ret);
     } else {

@@ -53,6 +53,7 @@ enum net_method {
     NET_SNAPSHOT = 0x0908,
     NET_HISTORY = 0x0909,
     NET_TXN_STAMP = 0x090a, /* only nodes may call this */
+    NET_PUBSUB = 0x0a01,    /* only nodes may call this */
     NET_RAFT = 0x0501,      /* push: RaftBatch */
     NET_WAKE = 0x0502,      /* push: the PD leader requests a heartbeat from the store */
 };

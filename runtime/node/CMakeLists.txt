@@ -29,6 +29,8 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           monitoring/region_health.c monitoring/status.c
           procedure/apps.c procedure/batch.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
           procedure/run.c procedure/spread.c procedure/stats.c procedure/waiters.c procedure/workers.c
+          redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c
+          redis/scripts.c redis/session.c
           txn/agenda.c txn/attempt.c txn/commit.c txn/fetch.c txn/finish.c txn/history.c txn/page.c txn/plain.c txn/queues.c txn/range.c txn/read.c txn/recheck.c txn/request.c txn/reserve.c txn/send.c txn/snapshot.c txn/stuck.c txn/sweeper.c txn/timers.c txn/trim.c txn/txn.c
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c commands/watch_command.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
@@ -50,6 +52,14 @@ set_source_files_properties(calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS
 set_source_files_properties(http/data_test.c PROPERTIES COMPILE_DEFINITIONS OPENAPI_FILE="${PROJECT_SOURCE_DIR}/docs/openapi.json")
 file(GLOB web_files RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/web/page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/web/page/*)
 embed_files(layer_node web_files ${CMAKE_CURRENT_SOURCE_DIR}/web/page ${web_files})
+find_program(LUAJIT_PROGRAM luajit REQUIRED)
+file(GLOB redis_files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/lua/redis/*.lua)
+set(redis_commands ${CMAKE_CURRENT_BINARY_DIR}/redis_commands.inc)
+add_custom_command(OUTPUT ${redis_commands}
+  COMMAND ${LUAJIT_PROGRAM} ${PROJECT_SOURCE_DIR}/tools/redis_commands.lua ${PROJECT_SOURCE_DIR} ${redis_commands}
+  DEPENDS ${PROJECT_SOURCE_DIR}/tools/redis_commands.lua ${redis_files})
+target_sources(layer_node PRIVATE ${redis_commands})
+set_source_files_properties(redis/commands.c PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_CURRENT_BINARY_DIR})
 if(PROJECT_IS_TOP_LEVEL)
   add_test(NAME tidy.node_order COMMAND ${PROJECT_SOURCE_DIR}/tools/node_order.sh $<TARGET_OBJECTS:layer_node> COMMAND_EXPAND_LISTS)
   set_tests_properties(tidy.node_order PROPERTIES LABELS tidy TIMEOUT 60)

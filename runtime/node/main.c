@@ -373,9 +373,11 @@ static void each_second(struct env_timer *timer)
 static void print_ready(const struct process *p, FILE *ready)
 {
     const char *console = node_console_listen_address(p->node),
-               *http = node_http_listen_address(p->node);
-    print(ready, "ready: listening on %s, console %s%s, http %s%s\n", node_address(p->node),
-          console[0] != 0 ? "at " : "off", console, http[0] != 0 ? "on " : "off", http);
+               *http = node_http_listen_address(p->node),
+               *redis = node_redis_listen_address(p->node);
+    print(ready, "ready: listening on %s, console %s%s%s%s, http %s%s\n", node_address(p->node),
+          console[0] != 0 ? "at " : "off", console, redis[0] != 0 ? ", redis on " : "", redis,
+          http[0] != 0 ? "on " : "off", http);
     notify_systemd("READY=1", /* flags */ 0);
 }
 

@@ -50,6 +50,7 @@
 #include "pd/pause.h"
 #include "script/periodic.h"
 #include "pd_requests.h"
+#include "redis/redis.h"
 #include "serve.h"
 #include "tso.h"
 #include "procedure/apps.h"
@@ -127,6 +128,11 @@ const char *node_http_listen_address(const struct node *n)
     return n->parts->http_address;
 }
 
+const char *node_redis_listen_address(const struct node *n)
+{
+    return node_redis_address(n->parts->redis);
+}
+
 /* ---- Stopping ----------------------------------------------------------------------------- */
 
 /* Calls the owner's `stopped`, once. */
@@ -158,7 +164,7 @@ static void drained(void *user)
     struct net_stats s;
     /* Transactions are answered before their locks are removed. Those would block their keys for seconds. */
     if (n->state != NODE_DRAINING || node_http_drain(n->parts->http, drain) ||
-        node_txn_is_finishing(n->parts->txn, drain))
+        node_redis_drain(n->parts->redis, drain) || node_txn_is_finishing(n->parts->txn, drain))
         return;
     n->state = NODE_DRAINED;
     net_server_stats(n->server, &s);
@@ -169,6 +175,7 @@ static void drained(void *user)
 static void drain(struct node *n)
 {
     (void)node_http_drain(n->parts->http, /* again */ NULL);
+    (void)node_redis_drain(n->parts->redis, /* again */ NULL);
     net_server_drain(n->server, drained, n);
 }
 
@@ -470,6 +477,7 @@ static void make_handlers(struct node *n)
     p->apps = node_apps_new(n);
     p->procedure_stats = procedure_stats_new(n);
     p->procedures = node_procedures_new(n, p->txn, p->apps, p->procedure_stats);
+    p->redis = node_redis_new(n, p->procedures, p->logins);
     p->modes = node_modes(n, p->hashed, p->eventual, p->txn);
     p->backups = node_backups_new(n, p->eventual, p->drops);
     node_eventual_serve(p->eventual);
@@ -716,6 +724,10 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
         *code = rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : listen_exit_code(rc);
         return rc;
     }
+    if (n->config.redis.address[0] != 0 && (rc = node_redis_listen(n->parts->redis, e)) != ERR_OK) {
+        *code = listen_exit_code(rc);
+        return rc;
+    }
     *code = NODE_EXIT_CLEAN;
     return ERR_OK;
 }
@@ -779,6 +791,7 @@ static err_t close_all(struct node *n, bool clean)
     node_heat_stop(p->heat);
     node_overview_stop(p->overview);
     node_http_close(p->http);
+    node_redis_stop(p->redis);
     if (n->pd_client != NULL)
         node_pd_client_stop(n->pd_client);
     if (n->pd != NULL)
@@ -838,6 +851,7 @@ static err_t close_all(struct node *n, bool clean)
     region_store_close(n->regions);
     node_pd_client_close(n->pd_client);
     net_peers_close(n->peers);
+    node_redis_free(p->redis);
     node_store_check_free(n->store_check);
     if (p->outdated)
         storage_mark_refused(n->store, n->failure);

@@ -8,7 +8,7 @@
  * are refused. A node fails when a write fails, or when the cluster refuses the store.
  *
  * node_open() opens the parts in this order: storage, regions, TSO, request handlers with the placement driver, server,
- * scripts, console, HTTP. node_close() first answers all running requests. */
+ * scripts, console, HTTP, Redis. node_close() first answers all running requests. */
 #pragma once
 
 #include "base/digest.h"
@@ -115,3 +115,4 @@ void node_ask_assertions(struct node *n, uint16_t method, struct buf *message,
 const char *node_address(const struct node *n);
 const char *node_console_listen_address(const struct node *n);
 const char *node_http_listen_address(const struct node *n);
+const char *node_redis_listen_address(const struct node *n);

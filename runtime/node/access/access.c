@@ -395,6 +395,16 @@ bool node_access_has_no_rights(void *node, struct net_caller *caller)
     return m->users.count > 0 && caller->login == 0 && user_of(node, caller) == &no_rights;
 }
 
+err_t node_access_find_user(struct node *n, struct net_caller *caller, const struct pd_user **ret)
+{
+    const struct pd_metadata *m = metadata_of(n);
+    bool is_open = has_no_users(n, m) && caller->login == 0 && !caller->peer->is_stranger;
+    *ret = is_open ? &all_rights : user_of(n, caller);
+    return *ret != &no_rights ? ERR_OK
+           : m->users_known   ? ERR_PERMISSION_DENIED
+                              : ERR_SERVER_IS_BUSY;
+}
+
 /* Returns true if the caller may get a console on the node's port, provided that it has the right. A client without TLS
  * gets none, although over loopback or with allow_remote it may do everything else. Such a client can be any OS user of
  * its machine, so it would bypass the rule of the console's Unix socket, which admits only root and the node's user. */

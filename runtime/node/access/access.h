@@ -33,6 +33,11 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
  * false if the caller's login has ended. That caller's next request closes the connection, so that the client
  * reconnects and logs in again. */
 bool node_access_has_no_rights(void *node, struct net_caller *caller);
+/* Finds the rights of a client, for a part that checks them itself. `*ret` is valid until the next turn; whoever may do
+ * everything is an administrator. ERR_PERMISSION_DENIED: the client must log in; ERR_SERVER_IS_BUSY: the node does not
+ * know the users yet. */
+MUST_USE err_t node_access_find_user(struct node *n, struct net_caller *caller,
+                                     const struct pd_user **ret);
 /* Prints who sends an admin or console request, for example "user:anna 10.0.0.5:1234". With the prefix "admin:"
  * this text becomes the argument `who` of the request's commands. */
 enum { NODE_WHO_MAX = 160 };

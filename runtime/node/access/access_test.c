@@ -33,6 +33,7 @@ static const struct {
     { NET_SNAPSHOT, "LNSGawrpoyub" },
     { NET_HISTORY, "LNSGawrp" },
     { NET_TXN_STAMP, "LNSGa" },
+    { NET_PUBSUB, "LNSGa" },
     { NET_TXN_STEP, "LNSa" },
     { NET_TXN_FETCH, "LNSa" },
     { NET_TXN_RANGE, "LNSa" },

@@ -1,0 +1,333 @@
+-- flotilla: redis/server.lua
+-- Commands about the server: what clients ask when they connect, and Sentinel's questions. Every node answers as a
+-- single server that is a master.
+local commands = require 'redis.commands'
+local parse = require 'redis.parse'
+local resp = require 'redis.resp'
+local glob = require 'redis.glob'
+
+local bulk, concat, fail = resp.bulk, table.concat, resp.fail
+
+--- `session.node`: facts about the node that has the connection. Only INFO, CONFIG and SENTINEL get them.
+---@class redis.Node
+---@field redis_version string
+---@field version string of Flotilla
+---@field id integer
+---@field address string for Redis clients. Its host may be 0.0.0.0 or [::]
+---@field node_address string at which other nodes reach it
+---@field master_name string
+---@field uptime_s integer
+---@field databases integer
+---@field connections integer
+---@field connections_max integer
+---@field blocked integer
+---@field accepted integer connections since its start; likewise the next three
+---@field refused integer
+---@field evicted integer
+---@field commands integer
+---@field memory_bytes integer of its connections and scripts
+---@field scripts integer
+
+---@param args string[]
+local function unknown_subcommand(args)
+  fail(("ERR unknown subcommand '%s': Flotilla's %s lacks it"):format(args[2]:sub(1, 128), args[1]:upper()))
+end
+
+--- Declares a command whose second word chooses a function.
+---@param command function of commands.group()
+---@param name string
+---@param subcommands table<string, { [1]: integer, [2]: redis.Run }> the arity, and the function
+---@param bare? redis.Run for the command without a second word
+local function container(command, name, subcommands, bare)
+  command(name, { arity = bare and -1 or -2, flags = 'noscript loading stale', keys = {} }, function(call, args)
+    if bare and #args == 1 then return bare(call, args) end
+    local word = args[2]:lower()
+    local arity, run = unpack(subcommands[word] or unknown_subcommand(args))
+    if #args ~= arity and (arity > 0 or #args < -arity) then fail(resp.wrong_arity(name .. '|' .. word)) end
+    return run(call, args)
+  end)
+end
+
+---@param reply string
+---@return redis.Run
+local function always(reply)
+  return function() return reply end
+end
+
+-- ---- Commands that the front end runs: runtime/node/redis/commands.c ----
+
+for group, arities in pairs {
+  connection = { auth = -2, hello = -1, select = 2, quit = -1, reset = 1, client = -2 },
+  transactions = { multi = 1, exec = 1, discard = 1, unwatch = 1 },
+  pubsub = {
+    subscribe = -2, psubscribe = -2, ssubscribe = -2, unsubscribe = -1, punsubscribe = -1, sunsubscribe = -1,
+    spublish = 3, pubsub = -2,
+  },
+} do
+  for name, arity in pairs(arities) do
+    commands.group(group)(name, { arity = arity, flags = 'noscript loading stale', keys = {} }, function()
+      return fail(('ERR only a connection can run %s'):format(name:upper()))
+    end)
+  end
+end
+
+-- It runs PING and PUBLISH too, unless a script calls them.
+local connection = commands.group 'connection'
+
+connection('ping', { arity = -1, flags = 'fast', keys = {} }, function(_, args)
+  if #args > 2 then fail(resp.wrong_arity 'ping') end
+  return args[2] and bulk(args[2]) or resp.status 'PONG'
+end)
+
+connection('echo', { arity = 2, flags = 'fast', keys = {} }, function(_, args) return bulk(args[2]) end)
+
+-- The message leaves after the commit, so its receivers cannot be counted here.
+commands.group 'pubsub'('publish', { arity = 3, flags = 'pubsub fast may_replicate', keys = {} }, function(call, args)
+  call.more = call.more or {}
+  local messages = call.more.publish or {}
+  messages[#messages + 1], messages[#messages + 2] = args[2], args[3]
+  call.more.publish = messages
+  return resp.ZERO
+end)
+
+-- ---- INFO ----
+
+local command = commands.group 'server'
+
+---@param node redis.Node
+---@return string host
+---@return string port
+local function host_and_port(node)
+  local host, port = node.address:match '^%[?(.-)%]?:(%d+)$'
+  if host == '0.0.0.0' or host == '::' then host = node.node_address:match '^%[?(.-)%]?:%d+$' end
+  return host or node.address, port or '0'
+end
+
+---@param node redis.Node
+---@return string
+local function run_id(node) return ('%040x'):format(node.id) end
+
+---@param node redis.Node
+---@return any[][] sections the title, then name, value, name, value ...
+local function sections_of(node)
+  return {
+    {
+      'Server', 'redis_version', node.redis_version, 'flotilla_version', node.version, 'redis_mode', 'standalone',
+      'arch_bits', 64, 'run_id', run_id(node), 'tcp_port', select(2, host_and_port(node)),
+      'uptime_in_seconds', node.uptime_s, 'uptime_in_days', math.floor(node.uptime_s / 86400),
+    },
+    {
+      'Clients', 'connected_clients', node.connections, 'maxclients', node.connections_max,
+      'blocked_clients', node.blocked,
+    },
+    {
+      'Memory', 'used_memory', node.memory_bytes, 'used_memory_human', ('%.2fM'):format(node.memory_bytes / 2 ^ 20),
+      'number_of_cached_scripts', node.scripts, 'maxmemory', 0, 'maxmemory_policy', 'noeviction',
+    },
+    { 'Persistence', 'loading', 0, 'rdb_bgsave_in_progress', 0, 'aof_enabled', 1, 'aof_rewrite_in_progress', 0 },
+    {
+      'Stats', 'total_connections_received', node.accepted, 'total_commands_processed', node.commands,
+      'rejected_connections', node.refused, 'evicted_keys', 0, 'evicted_clients', node.evicted,
+    },
+    { 'Replication', 'role', 'master', 'connected_slaves', 0 },
+    { 'Cluster', 'cluster_enabled', 0 },
+    { 'Keyspace' }, -- only a scan could count the keys
+  }
+end
+
+command('info', { arity = -1, flags = 'noscript loading stale', keys = {} }, function(call, args)
+  local wanted, texts = { all = #args == 1 }, {}
+  for i = 2, #args do wanted[args[i]:lower()] = true end
+  for _, section in ipairs(sections_of(call.session.node)) do
+    if wanted.all or wanted.default or wanted.everything or wanted[section[1]:lower()] then
+      local lines = { '# ' .. section[1] }
+      for i = 2, #section, 2 do lines[#lines + 1] = section[i] .. ':' .. section[i + 1] end
+      texts[#texts + 1] = concat(lines, '\r\n') .. '\r\n'
+    end
+  end
+  return bulk(concat(texts, '\r\n'))
+end)
+
+command('time', { arity = 1, flags = 'loading stale fast', keys = {} }, function(call)
+  local now = call.tx.now
+  return resp.bulks { ('%d'):format(now / 1000), ('%d'):format(now % 1000 * 1000) }
+end)
+
+command('role', { arity = 1, flags = 'noscript loading stale fast', keys = {} },
+  always(resp.array { bulk 'master', resp.ZERO, resp.EMPTY }))
+
+-- ---- CONFIG ----
+
+--- Redis's options for its encodings, with their defaults. Setting one is accepted, and has no effect.
+local ENCODINGS = {
+  ['list-compress-depth'] = '0', ['set-max-intset-entries'] = '512',
+  ['stream-node-max-entries'] = '100', ['stream-node-max-bytes'] = '4096',
+}
+for _, encoding in ipairs { 'listpack', 'ziplist' } do
+  for pattern, default in pairs {
+    ['hash-max-%s-entries'] = '512', ['hash-max-%s-value'] = '64', ['list-max-%s-size'] = '-2',
+    ['zset-max-%s-entries'] = '128', ['zset-max-%s-value'] = '64',
+  } do
+    ENCODINGS[pattern:format(encoding)] = default
+  end
+end
+
+---@param node redis.Node
+---@return table<string, string>
+local function options_of(node)
+  local options = {
+    appendonly = 'yes', appendfsync = 'always', save = '', timeout = '0', maxmemory = '0',
+    ['maxmemory-policy'] = 'noeviction', ['notify-keyspace-events'] = '', ['cluster-enabled'] = 'no',
+    databases = tostring(node.databases), maxclients = tostring(node.connections_max),
+  }
+  for name, default in pairs(ENCODINGS) do options[name] = default end
+  return options
+end
+
+---@type redis.Run
+local function config_get(call, args)
+  local options, found, names, texts = options_of(call.session.node), {}, {}, {}
+  for i = 3, #args do
+    local matches = glob.compile(args[i]:lower())
+    for name in pairs(options) do
+      if not found[name] and matches(name) then found[name], names[#names + 1] = true, name end
+    end
+  end
+  table.sort(names)
+  for i, name in ipairs(names) do texts[2 * i - 1], texts[2 * i] = name, options[name] end
+  return call.resp.bulk_map(texts)
+end
+
+---@type redis.Run
+local function config_set(call, args)
+  if #args % 2 ~= 0 then fail(parse.SYNTAX) end
+  local options = options_of(call.session.node)
+  for i = 3, #args, 2 do
+    local name = args[i]:lower()
+    if not ENCODINGS[name] and options[name] ~= args[i + 1] then
+      fail(("ERR CONFIG SET failed (possibly related to argument '%s') - %s"):format(name:sub(1, 128),
+        name == 'notify-keyspace-events' and 'keyspace notifications are not supported; use flotilla watch'
+          or "Flotilla's options are in its config file"))
+    end
+  end
+  return resp.OK
+end
+
+container(command, 'config', { get = { -3, config_get }, set = { -4, config_set } })
+
+-- ---- COMMAND ----
+
+---@return string[] in their order
+local function command_names()
+  local names = {}
+  for _, each in ipairs(commands.list) do
+    if each.name:sub(1, 1) ~= '.' and not each.is_unsupported then names[#names + 1] = each.name end
+  end
+  table.sort(names)
+  return names
+end
+
+---@param call redis.Call
+---@param names string[]
+---@return string
+local function describe(call, names)
+  local replies = {}
+  for i, name in ipairs(names) do
+    local it, flags = name:sub(1, 1) ~= '.' and commands.by_name[name], {}
+    for flag in (it and it.flags or ''):gmatch '%S+' do flags[#flags + 1] = resp.status(flag) end
+    replies[i] = not it and call.resp.null or resp.array {
+      bulk(it.name), resp.integer(it.arity), resp.array(flags),
+      resp.integer(it.keys[1] or 0), resp.integer(it.keys[2] or 0), resp.integer(it.keys[3] or 0),
+      resp.EMPTY, resp.EMPTY, resp.EMPTY, resp.EMPTY, -- categories, tips, key specifications, subcommands
+    }
+  end
+  return resp.array(replies)
+end
+
+---@param args string[]
+---@return string[] from the third on
+local function after_subcommand(args)
+  local rest = {}
+  for i = 3, #args do rest[i - 2] = args[i] end
+  return rest
+end
+
+---@type redis.Run
+local function get_keys(_, args)
+  local asked = after_subcommand(args)
+  local it = commands.by_name[asked[1]] or fail 'ERR Invalid command specified'
+  if #asked ~= it.arity and (it.arity > 0 or #asked < -it.arity) then
+    fail 'ERR Invalid number of arguments specified for command'
+  end
+  local keys = commands.keys_of(it, asked)
+  return #keys > 0 and resp.bulks(keys) or fail 'ERR The command has no key arguments'
+end
+
+-- Without DOCS, redis-cli uses its own help.
+container(command, 'command', {
+  count = { 2, function() return resp.integer(#command_names()) end },
+  list = { 2, function() return resp.bulks(command_names()) end },
+  info = { -2, function(call, args) return describe(call, #args > 2 and after_subcommand(args) or command_names()) end },
+  getkeys = { -3, get_keys },
+}, function(call) return describe(call, command_names()) end)
+
+-- ---- What has one answer ----
+
+container(command, 'acl', { whoami = { 2, function(call) return bulk(call.tx.user or 'default') end } })
+
+-- There are never any libraries of functions.
+container(commands.group 'scripting', 'function', {
+  flush = { -2, always(resp.OK) },
+  list = { -2, always(resp.EMPTY) },
+  load = { -3, always(resp.error 'ERR FUNCTION LOAD is not supported: push an app, and call its procedures with FCALL') },
+})
+
+-- A write is on a majority of its replicas before it is answered, so there is nothing to wait for.
+commands.group 'generic'('wait', { arity = 3, flags = 'noscript', keys = {} }, function(_, args)
+  parse.at_least(args[3], 0, 'ERR timeout is negative')
+  return resp.integer(math.max(parse.integer(args[2]), 0))
+end)
+
+-- ---- Sentinel ----
+
+-- A node names itself as the master. It is alive, and it reaches a leader, or this code would not run.
+
+---@param call redis.Call
+---@return string
+local function master(call)
+  local node = call.session.node
+  local host, port = host_and_port(node)
+  return call.resp.bulk_map {
+    'name', node.master_name, 'ip', host, 'port', port, 'runid', run_id(node), 'flags', 'master',
+    'role-reported', 'master', 'num-slaves', '0', 'num-other-sentinels', '0', 'quorum', '1',
+  }
+end
+
+---@param run redis.Run
+---@return { [1]: integer, [2]: redis.Run }
+local function about_master(run)
+  return {
+    3,
+    function(call, args)
+      if args[3] ~= call.session.node.master_name then fail 'ERR No such master with that name' end
+      return run(call, args)
+    end,
+  }
+end
+
+---@type redis.Run
+local function master_address(call, args)
+  local node = call.session.node
+  return args[3] == node.master_name and resp.bulks { host_and_port(node) } or call.resp.null_array
+end
+
+container(command, 'sentinel', {
+  ['get-master-addr-by-name'] = { 3, master_address },
+  masters = { 2, function(call) return resp.array { master(call) } end },
+  master = about_master(master),
+  replicas = about_master(always(resp.EMPTY)),
+  slaves = about_master(always(resp.EMPTY)),
+  sentinels = about_master(always(resp.EMPTY)),
+})
+
+return {}

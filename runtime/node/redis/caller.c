@@ -1,0 +1,279 @@
+#include "caller.h"
+
+#include "base/must.h"
+#include "base/pb.h"
+#include "fields/kvrpc.h"
+#include "fields/txnpb.h"
+#include "node_int.h"
+#include "procedure/procedures.h"
+#include "script/app.h"
+
+enum {
+    WINDOW = 200,
+    LENGTH_BYTES = 4, /* of the length of the arguments, which is padded because it is known last */
+};
+#define PAUSE_MAX_NS (200 * MS)
+
+void redis_caller_init(struct redis_caller *caller, struct node *n,
+                       struct node_procedures *procedures)
+{
+    static const struct env_peer this_node = { "Redis", .has_credentials = true, .is_node = true };
+    /* The request of a store is never forwarded, so each attempt can be cancelled from here. */
+    *caller = (struct redis_caller){
+        .node = n,
+        .procedures = procedures,
+        .as_node = { .peer = &this_node, .store = n->node_id, .response_max = SIZE_MAX }
+    };
+    for (size_t i = 0; i < REDIS_CLIENT_IDS; i++)
+        list_init(&caller->ids[i].pending);
+}
+
+/* ---- Numbers ---- */
+
+static const struct redis_call *oldest_of(const struct redis_client_id *id)
+{
+    return container_of(id->pending.next, struct redis_call, number.link);
+}
+
+static bool is_full(const struct redis_client_id *id)
+{
+    return !list_empty(&id->pending) && id->calls - oldest_of(id)->number.index >= WINDOW;
+}
+
+/* If all ids are full, the last one takes the call. An older call in doubt may then end as UNDETERMINED. */
+static void take_number(struct redis_call *c)
+{
+    struct redis_caller *caller = c->caller;
+    struct node *n = caller->node;
+    size_t i = c->wait_ms > 0 ? REDIS_CLIENT_IDS / 2 : 0, last = i + REDIS_CLIENT_IDS / 2 - 1;
+    uint64_t stamp = config_is_gateway(&n->config) ? 0 : region_hlc_certain(n->regions);
+    while (i < last && is_full(&caller->ids[i]))
+        i++;
+    if (caller->random == 0)
+        caller->random = env_random_u64(n->env) >> 1 | 1;
+    caller->last_seq = (stamp > caller->last_seq ? stamp : caller->last_seq) + 1;
+    c->number.id = &caller->ids[i];
+    c->number.index = c->number.id->calls++;
+    c->number.client = caller->random + i;
+    c->number.seq = caller->last_seq;
+    list_push_back(&c->number.id->pending, &c->number.link);
+}
+
+static void drop_number(struct redis_call *c)
+{
+    if (c->number.id != NULL)
+        list_remove(&c->number.link);
+    c->number.id = NULL;
+}
+
+static void put_context(struct redis_call *c)
+{
+    const struct redis_call *oldest = oldest_of(c->number.id);
+    uint64_t answered = oldest->number.client == c->number.client ? oldest->number.seq : 0;
+    uint8_t context[3 * 9], *at = context;
+    pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, c->number.client);
+    pb_put_fixed64(&at, PB_CONTEXT_SEQ, c->number.seq);
+    pb_put_fixed64(&at, PB_CONTEXT_ANSWERED, answered);
+    pb_append_item(&c->body, PB_CALL_REQUEST_CONTEXT, bytes_from(context, (size_t)(at - context)));
+}
+
+/* ---- Responses ---- */
+
+static void end(struct redis_call *c, err_t rc, struct bytes result)
+{
+    drop_number(c);
+    c->state = REDIS_CALL_IDLE;
+    c->done(c, rc, result);
+}
+
+static void attempt(struct env_timer *pause);
+
+static void attempt_after(struct redis_call *c, uint64_t pause_ns)
+{
+    c->state = REDIS_CALL_PAUSED;
+    c->pause.fire = attempt;
+    env_timer_start(c->caller->node->env, &c->pause, pause_ns);
+}
+
+static void try_again(struct redis_call *c, const struct net_status *status, bool knows_where)
+{
+    uint64_t pause_ns = leader_call_pause_ns(c->attempts / 2, PAUSE_MAX_NS);
+    pause_ns = knows_where && c->attempts < 3       ? 0
+               : status->backoff_ms * MS > pause_ns ? status->backoff_ms * MS
+                                                    : pause_ns;
+    c->attempts++;
+    c->leader = status->leader_store;
+    if (!c->is_in_doubt)
+        drop_number(c);
+    if (c->is_abandoned || env_now(c->caller->node->env) + pause_ns >= c->deadline)
+        end(c, c->is_in_doubt ? ERR_UNDETERMINED : ERR_UNAVAILABLE, status->message);
+    else
+        attempt_after(c, pause_ns);
+}
+
+/* A leader that stops, or has no room for waiters, ends a wait at once. */
+static void end_round(struct redis_call *c, const struct net_status *status)
+{
+    if (env_now(c->caller->node->env) - c->began < c->wait_ms * MS / 2)
+        c->pause_ns = (status->backoff_ms + 10) * MS;
+    end(c, ERR_CALL_WAITS, status->message);
+}
+
+static void handle_response(struct redis_call *c, const struct net_status *status,
+                            struct bytes response)
+{
+    struct redis_caller *caller = c->caller;
+    struct bytes result = BYTES(""), home = BYTES("");
+    uint64_t stamp = 0;
+    err_t rc = status->code;
+    for (struct pb_field f; pb_next(&response, &f);) {
+        stamp = f.number == PB_CALL_RESPONSE_HLC ? f.value : stamp;
+        result = f.number == PB_CALL_RESPONSE_RESULT ? f.bytes : result;
+        home = f.number == PB_CALL_RESPONSE_HOME ? f.bytes : home;
+        c->place = f.number == PB_CALL_RESPONSE_PLACE ? f.value : c->place;
+    }
+    caller->last_seq = stamp > caller->last_seq ? stamp : caller->last_seq;
+    /* Only a result that the region has recorded has a stamp. Any other says nothing about earlier attempts. */
+    if (c->writes && rc == ERR_UNDETERMINED)
+        c->is_in_doubt = c->home_is_final = true;
+    else if (stamp != 0 && rc != ERR_SESSION_EXPIRED)
+        c->is_in_doubt = false;
+
+    if (rc == ERR_RESULT_LOST || (c->is_in_doubt && rc == ERR_SESSION_EXPIRED)) {
+        end(c, c->writes ? ERR_UNDETERMINED : ERR_TOO_LARGE, status->message);
+    } else if (c->is_in_doubt || leader_call_may_repeat(rc) || rc == ERR_SESSION_EXPIRED) {
+        try_again(c, status, status->leader_store != 0 || rc == ERR_SESSION_EXPIRED);
+    } else if (rc == ERR_HLC_REFUSED) {
+        caller->random = caller->last_seq = 0; /* lower numbers need other ids */
+        try_again(c, status, /* knows_where */ false);
+    } else if (rc == ERR_CALL_ELSEWHERE) {
+        buf_clear(&c->home);
+        must_append(&c->home, home);
+        c->home_is_final = true;
+        try_again(c, status, /* knows_where */ true);
+    } else if (rc == ERR_CALL_WAITS || rc == ERR_CANCELLED) {
+        end_round(c, status);
+    } else {
+        end(c, rc, rc == ERR_OK ? result : status->message);
+    }
+}
+
+static void local_done(const struct node_call *call, struct buf *response)
+{
+    struct net_status status = net_status_of(buf_bytes(response));
+    handle_response(container_of((uintptr_t)call->request, struct redis_call, request), &status,
+                    buf_bytes(response));
+}
+
+static void remote_done(struct leader_call *call, const struct net_status *status,
+                        struct bytes response)
+{
+    handle_response(container_of(call, struct redis_call, remote), status, response);
+}
+
+/* ---- Attempts ---- */
+
+/* Returns the store that leads the home. If that is not known, this store is asked, which also wakes its replica. */
+static uint64_t leader_of(const struct redis_call *c)
+{
+    struct node *n = c->caller->node;
+    uint8_t key[REGION_KEY_MAX], *at = key;
+    struct region_info region;
+    struct kv_route route;
+    put_u32_be(&at, c->ns);
+    put_bytes(&at, buf_bytes(&c->home));
+    struct bytes encoded = bytes_from(key, (size_t)(at - key));
+    if (region_info_at(n->regions, encoded, &region) == ERR_OK && region.leader_store != 0)
+        return region.leader_store;
+    return node_routes_find(n->routes, encoded, &route) && route.leader_store != 0
+               ? route.leader_store
+               : n->node_id;
+}
+
+static void attempt(struct env_timer *pause)
+{
+    struct redis_call *c = container_of(pause, struct redis_call, pause);
+    struct node *n = c->caller->node;
+    uint64_t store = c->leader != 0 ? c->leader : leader_of(c), now = env_now(n->env);
+    uint64_t waited_ms = (now - c->began) / MS;
+    c->body.len = c->arguments_end;
+    if (c->writes && c->number.id == NULL)
+        take_number(c);
+    if (c->writes)
+        put_context(c);
+    pb_append_u64(&c->body, PB_CALL_REQUEST_NAMESPACE_ID, c->ns);
+    pb_append_bytes(&c->body, PB_CALL_REQUEST_KEY, buf_bytes(&c->home));
+    pb_append_bytes(&c->body, PB_CALL_REQUEST_PROCEDURE, BYTES(SCRIPT_APP_REDIS));
+    pb_append_u64(&c->body, PB_CALL_REQUEST_HOME_IS_FINAL, c->home_is_final);
+    pb_append_u64(&c->body, PB_CALL_REQUEST_WAIT_MS,
+                  c->is_in_doubt || waited_ms > c->wait_ms ? 0 : c->wait_ms - waited_ms);
+    pb_append_bytes(&c->body, PB_CALL_REQUEST_USER, BYTES(c->user));
+    pb_append_u64(&c->body, PB_CALL_REQUEST_PLACE, c->place);
+    pb_append_u64(&c->body, PB_CALL_REQUEST_IS_REPEAT, c->is_in_doubt);
+    if (store != n->node_id) {
+        c->state = REDIS_CALL_REMOTE;
+        c->remote.done = remote_done;
+        c->remote.peer = (struct net_peer_call){ .method = NET_CALL,
+                                                 .body = buf_bytes(&c->body),
+                                                 .deadline = c->deadline,
+                                                 .impatient = true };
+        leader_call_start(n->peers, store, &c->remote);
+        return;
+    }
+    c->state = REDIS_CALL_LOCAL;
+    c->request = (struct net_request){ .method = NET_CALL,
+                                       .caller = &c->caller->as_node,
+                                       .body = buf_bytes(&c->body),
+                                       .deadline = c->deadline };
+    struct node_call call = { .served = node_calls_find(&n->calls, NET_CALL),
+                              .request = &c->request,
+                              .reply = local_done,
+                              .began = now };
+    node_procedures_call(c->caller->procedures, &call, &c->local);
+}
+
+struct buf *redis_call_arguments(struct redis_call *c)
+{
+    static const uint8_t head[1 + LENGTH_BYTES] = { PB_CALL_REQUEST_ARGUMENTS << 3 | PB_BYTES };
+    buf_clear(&c->body);
+    must_append(&c->body, bytes_from(head, sizeof head));
+    return &c->body;
+}
+
+void redis_call_start(struct redis_caller *caller, struct redis_call *c)
+{
+    size_t len = c->body.len - 1 - LENGTH_BYTES;
+    uint64_t pause_ns = c->pause_ns;
+    for (unsigned i = 1; i <= LENGTH_BYTES; i++, len >>= 7)
+        c->body.data[i] = (uint8_t)((len & 0x7f) | (i < LENGTH_BYTES ? 0x80 : 0));
+    c->caller = caller;
+    c->arguments_end = c->body.len;
+    c->began = env_now(caller->node->env);
+    c->deadline = c->began + ((uint64_t)c->wait_ms + caller->node->config.redis.timeout_ms) * MS;
+    c->pause_ns = c->leader = c->attempts = 0;
+    c->home_is_final = c->is_in_doubt = false;
+    if (pause_ns > 0)
+        attempt_after(c, pause_ns);
+    else
+        attempt(&c->pause);
+}
+
+void redis_call_end_wait(struct redis_call *c)
+{
+    c->wait_ms = 0;
+    if (c->state == REDIS_CALL_LOCAL)
+        node_procedures_cancel(c->local);
+    else if (c->state == REDIS_CALL_REMOTE)
+        leader_call_cancel(&c->remote);
+}
+
+void redis_call_abandon(struct redis_call *c)
+{
+    c->is_abandoned = true;
+    if (c->state != REDIS_CALL_PAUSED) {
+        redis_call_end_wait(c);
+        return;
+    }
+    env_timer_stop(c->caller->node->env, &c->pause);
+    end(c, ERR_UNDETERMINED, BYTES(""));
+}

@@ -1,0 +1,75 @@
+/* Makes a call of the procedure `.redis`, wherever its home is led, and repeats it until its outcome is known.
+ *
+ *   start --> attempt, with a new number --a result--------------------------------------------> done
+ *              ^  |  '--no response--> in doubt: attempts with that number and home --recorded--^
+ *              '--' not done                            '--time is over, or forgotten--> done, with UNDETERMINED
+ *
+ * A region remembers the last 256 results of a client id, and writes a row for each id in each entry. So the calls of a
+ * node share as few ids as possible, and an id gets no further call while one that is WINDOW calls older has no
+ * outcome. Calls that wait have ids of their own, or each of them would stop an id. */
+#pragma once
+
+#include "base/list.h"
+#include "calls.h"
+#include "leader_call.h"
+
+enum { REDIS_CLIENT_IDS = 128 };
+
+struct node;
+struct node_procedures;
+
+/* What the calls of a node share. */
+struct redis_caller {
+    struct node *node;
+    struct node_procedures *procedures;
+    struct net_caller as_node;
+    uint64_t random;   /* the first client id; 0: not chosen yet */
+    uint64_t last_seq; /* the newest number or stamp */
+    struct redis_client_id {
+        struct list pending; /* struct redis_call, the oldest first */
+        uint64_t calls;
+    } ids[REDIS_CLIENT_IDS];
+};
+
+struct redis_call {
+    /* Set before redis_call_start(). */
+    uint32_t ns, wait_ms;
+    bool writes; /* false: it may be done twice */
+    struct buf home;
+    const char *user;
+    uint64_t place; /* in the line of waiters; 0: none yet */
+    /* Called once for each start, perhaps inside it. It may start the call again, or free it. `result` is borrowed:
+     * with ERR_OK the results of the procedure, else a message. ERR_UNDETERMINED: the call may have been done. After
+     * other errors it was not; ERR_UNAVAILABLE: its time is over; ERR_CALL_WAITS: `wait_ms` have passed. */
+    void (*done)(struct redis_call *call, err_t rc, struct bytes result);
+
+    struct redis_caller *caller;
+    struct buf body; /* a CallRequest: the arguments, then what each attempt sets */
+    size_t arguments_end;
+    uint64_t began, deadline; /* env_now() */
+    uint64_t pause_ns;        /* before the first attempt of the next start */
+    uint64_t leader;          /* the store that a refusal has named; 0: none */
+    unsigned attempts;
+    bool home_is_final, is_in_doubt, is_abandoned;
+    struct {
+        struct list link;
+        struct redis_client_id *id;
+        uint64_t index, client, seq;
+    } number;
+    enum { REDIS_CALL_IDLE, REDIS_CALL_PAUSED, REDIS_CALL_LOCAL, REDIS_CALL_REMOTE } state;
+    struct env_timer pause;
+    struct net_request request;
+    struct procedure_call *local;
+    struct leader_call remote;
+};
+
+void redis_caller_init(struct redis_caller *caller, struct node *n,
+                       struct node_procedures *procedures);
+
+/* Returns the buffer to which the arguments of the next start are appended. */
+struct buf *redis_call_arguments(struct redis_call *call);
+void redis_call_start(struct redis_caller *caller, struct redis_call *call);
+/* Lets a running call end with ERR_CALL_WAITS soon, unless it finds what it waits for. */
+void redis_call_end_wait(struct redis_call *call);
+/* Ends a running call soon, whatever its outcome. */
+void redis_call_abandon(struct redis_call *call);

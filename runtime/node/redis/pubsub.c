@@ -1,0 +1,430 @@
+/* Publish and subscribe, over all nodes. Nothing of it is stored.
+ *
+ *   PUBLISH, PUBSUB --> one PubSubRequest --> this node, and every other store --> their responses, merged --> reply
+ *
+ * 1. A node knows only its own subscribers. So a subscription counts as soon as it is confirmed, and a message reaches
+ *    each subscriber at most once. Those of a node that cannot be reached miss it.
+ * 2. A publisher waits for the responses, so its messages arrive in their order, and no faster than they are handled.
+ * 3. As in Redis, all databases share the channels. A user has the rights to a channel that it has to the key of that
+ *    name in database 0. */
+#include "redis_int.h"
+
+#include <ctype.h>
+
+#include "base/msgpack.h"
+#include "base/pb.h"
+#include "fields/storepb.h"
+
+enum {
+    TOPIC_NAME_MAX = COMMAND_KEY_MAX,
+    SUBSCRIPTION_BYTES = 384, /* with a topic and the entries of maps, without the name */
+};
+#define ANSWER_NS (2 * SECOND)
+
+struct topic { /* a channel or a pattern */
+    struct list link, subscriptions;
+    uint32_t count;
+    struct bytes name;
+};
+
+struct subscription {
+    struct subscription_key {
+        struct topic *topic;
+        struct redis_conn *conn;
+    } key;
+    struct list of_topic, of_conn;
+};
+
+static bool may_use(struct redis_conn *c, struct bytes channel, bool write)
+{
+    const struct pd_user *user = redis_user(c);
+    uint32_t ns = 0;
+    if (user != NULL && (user->rights & PD_RIGHT_ADMIN) == 0)
+        (void)!redis_find_database(c->owner, 0, &ns, &(struct err){ 0 });
+    return user != NULL && pd_user_may_use_key(user, ns, channel, write);
+}
+
+/* False: the error is replied. */
+static bool check_name(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name,
+                       bool write)
+{
+    if (name.len > TOPIC_NAME_MAX)
+        resp_put_error(redis_reply(c), "ERR a channel or a pattern has at most %d bytes",
+                       TOPIC_NAME_MAX);
+    else if (kind != REDIS_PATTERN && !may_use(c, name, write))
+        resp_put_error(redis_reply(c), "NOPERM this user has no permissions to access one of the "
+                                       "channels used as arguments");
+    else
+        return true;
+    return false;
+}
+
+/* Begins a push, which CLIENT REPLY does not turn off. */
+static struct buf *begin_push(struct redis_conn *c, int count, enum redis_topic_kind kind,
+                              const char *word)
+{
+    static const char *const prefixes[] = { "", "p", "s" };
+    struct buf *out = c->multi.state == REDIS_ANSWERING ? &c->multi.pushes : &c->io.out;
+    must_printf(out, "%c%d\r\n$%zu\r\n%s%s\r\n", c->session.protocol == 3 ? '>' : '*', count,
+                strlen(prefixes[kind]) + strlen(word), prefixes[kind], word);
+    return out;
+}
+
+/* ---- Subscriptions ---- */
+
+static struct subscription *find_subscription(struct redis_conn *c, enum redis_topic_kind kind,
+                                              struct bytes name)
+{
+    struct subscription_key key = { map_get(&c->owner->topics.by_name[kind], name), c };
+    return map_get(&c->owner->topics.subscriptions, bytes_from(&key, sizeof key));
+}
+
+static void add_subscription(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name)
+{
+    struct node_redis *r = c->owner;
+    struct topic *t = map_get(&r->topics.by_name[kind], name);
+    struct subscription *s = must_malloc(sizeof *s);
+    if (t == NULL) {
+        t = must_malloc(sizeof *t + name.len);
+        *t = (struct topic){ .name = bytes_from(memcpy(t + 1, name.data, name.len), name.len) };
+        list_init(&t->subscriptions);
+        list_push_back(&r->topics.of_kind[kind], &t->link);
+        must(map_put(&r->topics.by_name[kind], t->name, t, NULL));
+    }
+    s->key = (struct subscription_key){ t, c };
+    list_push_back(&t->subscriptions, &s->of_topic);
+    list_push_back(&c->subscriber.of_kind[kind], &s->of_conn);
+    must(map_put(&r->topics.subscriptions, bytes_from(&s->key, sizeof s->key), s, NULL));
+    t->count++;
+    c->subscriber.counts[kind]++;
+    c->subscriber.bytes += SUBSCRIPTION_BYTES + name.len;
+}
+
+static void remove_subscription(struct subscription *s, enum redis_topic_kind kind)
+{
+    struct redis_conn *c = s->key.conn;
+    struct topic *t = s->key.topic;
+    map_remove(&c->owner->topics.subscriptions, bytes_from(&s->key, sizeof s->key));
+    list_remove(&s->of_topic);
+    list_remove(&s->of_conn);
+    free(s);
+    c->subscriber.counts[kind]--;
+    c->subscriber.bytes -= SUBSCRIPTION_BYTES + t->name.len;
+    if (--t->count > 0)
+        return;
+    map_remove(&c->owner->topics.by_name[kind], t->name);
+    list_remove(&t->link);
+    free(t);
+}
+
+static struct subscription *first_subscription(struct redis_conn *c, enum redis_topic_kind kind)
+{
+    struct list *all = &c->subscriber.of_kind[kind];
+    return list_empty(all) ? NULL : container_of(all->next, struct subscription, of_conn);
+}
+
+void redis_unsubscribe_all(struct redis_conn *c)
+{
+    for (enum redis_topic_kind kind = 0; kind < REDIS_TOPIC_KINDS; kind++)
+        for (struct subscription *s; (s = first_subscription(c, kind)) != NULL;)
+            remove_subscription(s, kind);
+}
+
+/* By the letter that the command's name has before `word`, if any. */
+static enum redis_topic_kind kind_of(struct resp_command args, const char *word)
+{
+    struct bytes name = resp_argument(args, 0);
+    return name.len == strlen(word)       ? REDIS_CHANNEL
+           : tolower(name.data[0]) == 'p' ? REDIS_PATTERN
+                                          : REDIS_SHARD_CHANNEL;
+}
+
+static void put_count(struct redis_conn *c, enum redis_topic_kind kind)
+{
+    const uint32_t *counts = c->subscriber.counts;
+    resp_put_number(&c->io.out, ':',
+                    kind == REDIS_SHARD_CHANNEL ? counts[kind]
+                                                : counts[REDIS_CHANNEL] + counts[REDIS_PATTERN]);
+}
+
+void redis_subscribe(struct redis_conn *c, struct resp_command args)
+{
+    struct node_redis *r = c->owner;
+    enum redis_topic_kind kind = kind_of(args, "subscribe");
+    if (config_is_gateway(&r->node->config)) {
+        resp_put_error(redis_reply(c), "ERR a gateway gets no messages: subscribe at a store");
+        return;
+    }
+    if (c->subscriber.bytes + (uint64_t)args.count * SUBSCRIPTION_BYTES > r->memory.max / 2) {
+        resp_put_error(redis_reply(c), "ERR too many subscriptions: raise redis.memory_bytes");
+        return;
+    }
+    for (struct bytes names = resp_arguments(args, 1); names.len > 0;)
+        if (!check_name(c, kind, resp_take_argument(&names), /* write */ false))
+            return;
+    for (struct bytes names = resp_arguments(args, 1); names.len > 0;) {
+        struct bytes name = resp_take_argument(&names);
+        if (find_subscription(c, kind, name) == NULL)
+            add_subscription(c, kind, name);
+        resp_put_bulk(begin_push(c, 3, kind, "subscribe"), name);
+        put_count(c, kind);
+    }
+}
+
+void redis_unsubscribe(struct redis_conn *c, struct resp_command args)
+{
+    enum redis_topic_kind kind = kind_of(args, "unsubscribe");
+    struct bytes names = resp_arguments(args, 1);
+    do {
+        struct bytes name = resp_take_argument(&names);
+        struct subscription *s =
+            args.count > 1 ? find_subscription(c, kind, name) : first_subscription(c, kind);
+        struct buf *out = begin_push(c, 3, kind, "unsubscribe");
+        if (s != NULL || args.count > 1)
+            resp_put_bulk(out, s != NULL ? s->key.topic->name : name);
+        else
+            redis_put_null(c, out);
+        if (s != NULL)
+            remove_subscription(s, kind);
+        put_count(c, kind);
+    } while (args.count > 1 ? names.len > 0 : c->subscriber.counts[kind] > 0);
+}
+
+/* ---- What each node does with a request ---- */
+
+/* Returns the number of receivers. No subscription ends meanwhile, because a closed connection is freed later. */
+static uint64_t deliver_to(const struct topic *t, enum redis_topic_kind kind, struct bytes channel,
+                           struct bytes message)
+{
+    uint64_t receivers = 0;
+    list_for_each(node, &t->subscriptions) {
+        struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
+        if (c->state != REDIS_OPEN || !may_use(c, channel, /* write */ false))
+            continue;
+        struct buf *out = begin_push(c, kind == REDIS_PATTERN ? 4 : 3, kind, "message");
+        if (kind == REDIS_PATTERN)
+            resp_put_bulk(out, t->name);
+        resp_put_bulk(out, channel);
+        resp_put_bulk(out, message);
+        redis_conn_settle(c);
+        receivers++;
+    }
+    return receivers;
+}
+
+static uint64_t deliver(struct node_redis *r, enum redis_topic_kind kind, struct bytes channel,
+                        struct bytes message)
+{
+    const struct topic *t = map_get(&r->topics.by_name[kind], channel);
+    uint64_t receivers = t != NULL ? deliver_to(t, kind, channel, message) : 0;
+    if (kind == REDIS_CHANNEL) {
+        list_for_each(node, &r->topics.of_kind[REDIS_PATTERN]) {
+            t = container_of(node, struct topic, link);
+            if (resp_matches(t->name, channel))
+                receivers += deliver_to(t, REDIS_PATTERN, channel, message);
+        }
+    }
+    r->stats.messages += receivers;
+    return receivers;
+}
+
+/* Takes the fields in the order in which they are written. */
+static void handle_request(struct node_redis *r, struct bytes request, struct buf *response)
+{
+    enum redis_topic_kind kind = REDIS_CHANNEL;
+    struct bytes channel = BYTES("");
+    uint64_t receivers = 0;
+    struct pb_field f;
+    if (!pb_next(&request, &f) || !bytes_equal(f.bytes, r->databases[0].name))
+        return;
+    while (pb_next(&request, &f)) {
+        if (f.number == PB_PUB_SUB_REQUEST_KIND && f.value < REDIS_TOPIC_KINDS) {
+            kind = (enum redis_topic_kind)f.value;
+        } else if (f.number == PB_PUB_SUB_REQUEST_CHANNELS) {
+            channel = f.bytes;
+        } else if (f.number == PB_PUB_SUB_REQUEST_MESSAGES) {
+            receivers += deliver(r, kind, channel, f.bytes);
+        } else if (f.number == PB_PUB_SUB_REQUEST_PATTERNS) {
+            list_for_each(node, &r->topics.of_kind[kind]) {
+                const struct topic *t = container_of(node, struct topic, link);
+                if (!resp_matches(f.bytes, t->name))
+                    continue;
+                pb_append_item(response, PB_PUB_SUB_RESPONSE_NAMES, t->name);
+                pb_append_u64(response, PB_PUB_SUB_RESPONSE_SUBSCRIBERS, t->count);
+            }
+        }
+    }
+    pb_append_u64(response, PB_PUB_SUB_RESPONSE_RECEIVERS, receivers);
+}
+
+static void handle_pubsub(void *redis, const struct node_call *call)
+{
+    struct buf response = { 0 };
+    node_put_status(&response, PB_PUB_SUB_RESPONSE_STATUS, ERR_OK, BYTES(""), /* backoff_ms */ 0);
+    handle_request(redis, call->request->body, &response);
+    node_call_reply(call, ERR_OK, &response);
+    buf_free(&response);
+}
+
+void redis_pubsub_init(struct node_redis *r)
+{
+    static const struct node_method methods[] = { NODE_METHOD(NET_PUBSUB, "PubSub", handle_pubsub,
+                                                              NEEDS_NODE, GATEWAY_ALLOWED,
+                                                              REPEAT_UNSAFE, AUDIT_NEVER) };
+    map_init(&r->topics.subscriptions, r->scripts.by_name.seed);
+    for (int kind = 0; kind < REDIS_TOPIC_KINDS; kind++) {
+        map_init(&r->topics.by_name[kind], r->scripts.by_name.seed);
+        list_init(&r->topics.of_kind[kind]);
+    }
+    NODE_CALLS_ADD(&r->node->calls, methods, r);
+}
+
+/* ---- Asking all nodes ---- */
+
+struct round {
+    struct redis_conn *conn;
+    bool keeps_responses;
+    size_t running;
+    struct round_call {
+        struct net_peer_call peer;
+        struct round *round;
+    } calls[];
+};
+
+static void store_answered(struct net_peer_call *peer, err_t rc, struct bytes response)
+{
+    struct round *round = container_of(peer, struct round_call, peer)->round;
+    struct redis_conn *c = round->conn;
+    if (rc == ERR_OK && round->keeps_responses)
+        must_append(&c->progress.outcome, response);
+    if (--round->running > 0)
+        return;
+    free(round);
+    redis_resume(c);
+}
+
+static struct buf begin_request(const struct redis_conn *c, enum redis_topic_kind kind)
+{
+    struct buf request = { 0 };
+    pb_append_item(&request, PB_PUB_SUB_REQUEST_DATABASE, c->owner->databases[0].name);
+    pb_append_u64(&request, PB_PUB_SUB_REQUEST_KIND, kind);
+    return request;
+}
+
+/* Frees `request`. With `keeps_responses`, they are all in `progress.outcome` when the connection is not busy. */
+static void ask_all(struct redis_conn *c, struct buf *request, bool keeps_responses)
+{
+    struct node *n = c->owner->node;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct round *round = must_malloc(sizeof *round + m->store_count * sizeof *round->calls);
+    uint64_t *stores = must_calloc(m->store_count, sizeof *stores);
+    *round =
+        (struct round){ c, keeps_responses,
+                        pd_metadata_stores_after(m, n->node_id, stores, (unsigned)m->store_count) };
+    for (size_t i = 0; i < round->running; i++) {
+        round->calls[i] = (struct round_call){ { .method = NET_PUBSUB,
+                                                 .body = buf_bytes(request),
+                                                 .deadline = env_now(n->env) + ANSWER_NS,
+                                                 .impatient = true,
+                                                 .done = store_answered },
+                                               round };
+        net_peers_call(n->peers, stores[i], &round->calls[i].peer);
+    }
+    c->is_busy = round->running > 0;
+    if (!c->is_busy)
+        free(round);
+    buf_clear(&c->progress.outcome);
+    handle_request(c->owner, buf_bytes(request), &c->progress.outcome);
+    c->progress.has_outcome = keeps_responses;
+    if (!keeps_responses)
+        buf_clear(&c->progress.outcome);
+    free(stores);
+    buf_free(request);
+}
+
+void redis_publish(struct redis_conn *c, struct resp_command args)
+{
+    enum redis_topic_kind kind = kind_of(args, "publish");
+    uint64_t receivers = 0;
+    if (!c->progress.has_outcome) {
+        if (!check_name(c, kind, resp_argument(args, 1), /* write */ true))
+            return;
+        struct buf request = begin_request(c, kind);
+        pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, resp_argument(args, 1));
+        pb_append_item(&request, PB_PUB_SUB_REQUEST_MESSAGES, resp_argument(args, 2));
+        ask_all(c, &request, /* keeps_responses */ true);
+    }
+    struct bytes responses = buf_bytes(&c->progress.outcome);
+    for (struct pb_field f; pb_next(&responses, &f);)
+        receivers += f.number == PB_PUB_SUB_RESPONSE_RECEIVERS ? f.value : 0;
+    if (!c->is_busy)
+        resp_put_number(redis_reply(c), ':', (int64_t)receivers);
+}
+
+void redis_publish_for_script(struct redis_conn *c, struct bytes strings, uint32_t count)
+{
+    struct buf request = begin_request(c, REDIS_CHANNEL);
+    struct msgpack_token channel, message;
+    for (; count >= 2 && msgpack_next(&strings, &channel) && msgpack_next(&strings, &message);
+         count -= 2) {
+        if (channel.bytes.len > TOPIC_NAME_MAX || !may_use(c, channel.bytes, /* write */ true))
+            continue;
+        pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, channel.bytes);
+        pb_append_item(&request, PB_PUB_SUB_REQUEST_MESSAGES, message.bytes);
+    }
+    ask_all(c, &request, /* keeps_responses */ false);
+}
+
+/* ---- PUBSUB ---- */
+
+/* Adds up the subscribers of each name that the user may read. The map's values are these sums. Appends each name
+ * once to `names`. */
+static struct map merge_topics(struct redis_conn *c, struct buf *names)
+{
+    struct bytes responses = buf_bytes(&c->progress.outcome), name = BYTES("");
+    struct map sums;
+    map_init(&sums, c->owner->scripts.by_name.seed);
+    for (struct pb_field f; pb_next(&responses, &f);) {
+        name = f.number == PB_PUB_SUB_RESPONSE_NAMES ? f.bytes : name;
+        if (f.number != PB_PUB_SUB_RESPONSE_SUBSCRIBERS || f.value == 0 ||
+            !may_use(c, name, /* write */ false))
+            continue;
+        uintptr_t sum = (uintptr_t)map_get(&sums, name);
+        if (sum == 0)
+            resp_put_bulk(names, name);
+        must(map_put(&sums, name, (void *)(sum + f.value), NULL));
+    }
+    return sums;
+}
+
+void redis_pubsub(struct redis_conn *c, struct resp_command args)
+{
+    struct bytes what = resp_argument(args, 1), rest = resp_arguments(args, 2);
+    bool counts = resp_is(what, "numsub") || resp_is(what, "shardnumsub");
+    enum redis_topic_kind kind = resp_is(what, "numpat")        ? REDIS_PATTERN
+                                 : tolower(what.data[0]) == 's' ? REDIS_SHARD_CHANNEL
+                                                                : REDIS_CHANNEL;
+    if (!c->progress.has_outcome) {
+        struct bytes pattern = !counts && args.count > 2 ? resp_argument(args, 2) : BYTES("*");
+        if (!check_name(c, REDIS_PATTERN, pattern, /* write */ false))
+            return;
+        struct buf request = begin_request(c, kind);
+        pb_append_item(&request, PB_PUB_SUB_REQUEST_PATTERNS, pattern);
+        ask_all(c, &request, /* keeps_responses */ true);
+    }
+    if (c->is_busy)
+        return;
+    struct buf names = { 0 }, *out = redis_reply(c);
+    struct map sums = merge_topics(c, &names);
+    resp_put_number(out, kind == REDIS_PATTERN ? ':' : '*',
+                    counts ? 2 * ((int64_t)args.count - 2) : (int64_t)sums.count);
+    while (counts && rest.len > 0) {
+        struct bytes name = resp_take_argument(&rest);
+        resp_put_bulk(out, name);
+        resp_put_number(out, ':', (int64_t)(uintptr_t)map_get(&sums, name));
+    }
+    if (!counts && kind != REDIS_PATTERN)
+        must_append(out, buf_bytes(&names));
+    map_free(&sums);
+    buf_free(&names);
+}

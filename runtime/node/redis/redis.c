@@ -1,0 +1,154 @@
+#include "redis_int.h"
+
+#include "config/budget.h"
+
+struct node_redis *node_redis_new(struct node *n, struct node_procedures *procedures,
+                                  struct node_logins *logins)
+{
+    struct node_redis *r = must_calloc(1, sizeof *r);
+    r->node = n;
+    r->env = n->env;
+    r->logins = logins;
+    for (const char *at = n->config.redis.databases; *(at += strspn(at, ", ")) != '\0';) {
+        size_t len = strcspn(at, ", ");
+        r->databases[r->database_count++].name = bytes_from(at, len);
+        at += len;
+    }
+    list_init(&r->conns.all);
+    list_init(&r->conns.strangers);
+    list_init(&r->scripts.by_use);
+    map_init(&r->scripts.by_name, storage_ident(n->store)->incarnation); /* unknown to clients */
+    r->conns.max = config_divide_descriptors(&n->config, n->options.descriptors).redis;
+    r->memory.max = config_divide_memory(&n->config).redis;
+    r->memory.per_conn = config_redis_connection_bytes(&n->config);
+    redis_memory_init(r);
+    redis_caller_init(&r->caller, n, procedures);
+    redis_pubsub_init(r);
+    return r;
+}
+
+err_t node_redis_listen(struct node_redis *r, struct err *e)
+{
+    const struct config *config = &r->node->config;
+    err_t rc = env_listen(r->env, config->redis.address, redis_conn_accept, r, &r->listener, e);
+    if (rc != ERR_OK)
+        return err_wrap(e, rc, "could not listen on redis.address %s", config->redis.address);
+    snprintf(r->address, sizeof r->address, "%s", env_listener_address(r->listener));
+    r->conns.room = must_malloc(REDIS_LARGE);
+    redis_commands_init(r);
+    logger_info(r->node->log, "serving the Redis protocol", logger_text("address", r->address),
+                logger_text("databases", config->redis.databases),
+                logger_u64("connections_max", r->conns.max));
+    return ERR_OK;
+}
+
+const char *node_redis_address(const struct node_redis *r)
+{
+    return r->address;
+}
+
+const struct node_redis_stats *node_redis_stats(const struct node_redis *r)
+{
+    return &r->stats;
+}
+
+err_t redis_find_database(struct node_redis *r, uint32_t number, uint32_t *ret, struct err *e)
+{
+    struct redis_database *d = &r->databases[number];
+    struct storage_namespace ns;
+    err_t rc = ERR_OK;
+    if (d->ns == 0 || node_pd_client_namespace_by_id(r->node->pd_client, d->ns) == NULL) {
+        rc = node_pd_client_find_namespace(r->node->pd_client, d->name, &ns);
+        d->ns = rc == ERR_OK && ns.mode.is_redis ? ns.id : 0;
+    }
+    *ret = d->ns;
+    if (d->ns != 0)
+        return ERR_OK;
+    if (rc == ERR_SERVER_IS_BUSY)
+        return err_set(e, rc, "TRYAGAIN this node does not know the namespace %.*s yet",
+                       RESP_QUOTE(d->name));
+    if (rc == ERR_OK)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "ERR the namespace %.*s does not have the mode redis: name another in the "
+                       "option redis.databases",
+                       RESP_QUOTE(d->name));
+    return err_set(e, rc,
+                   "ERR the namespace of database %u does not exist: run flotilla namespace create "
+                   "%.*s --mode redis",
+                   number, RESP_QUOTE(d->name));
+}
+
+/* ---- Stopping ---- */
+
+static bool has_running_commands(const struct node_redis *r)
+{
+    list_for_each(node, &r->conns.all) {
+        const struct redis_conn *c = container_of(node, struct redis_conn, link);
+        if (c->state == REDIS_OPEN || (c->state == REDIS_ENDING && c->io.sending.len > 0))
+            return true;
+    }
+    return false;
+}
+
+void redis_check_end(struct node_redis *r)
+{
+    if (r->state == REDIS_DRAINING && r->drain_again != NULL && !has_running_commands(r)) {
+        void (*again)(struct node * n) = r->drain_again;
+        r->drain_again = NULL;
+        again(r->node);
+    }
+    if (r->state != REDIS_FREED || !list_empty(&r->conns.all))
+        return;
+    redis_scripts_clear(r);
+    map_free(&r->scripts.by_name);
+    map_free(&r->commands);
+    map_free(&r->topics.subscriptions);
+    for (int kind = 0; kind < REDIS_TOPIC_KINDS; kind++)
+        map_free(&r->topics.by_name[kind]);
+    buf_free(&r->unheard);
+    free(r->command_memory);
+    free(r->conns.room);
+    free(r);
+}
+
+bool node_redis_drain(struct node_redis *r, void (*again)(struct node *n))
+{
+    if (r->state == REDIS_SERVING) {
+        r->state = REDIS_DRAINING;
+        env_listener_close(r->listener);
+        r->listener = NULL;
+        list_for_each_safe(node, &r->conns.all) {
+            struct redis_conn *c = container_of(node, struct redis_conn, link);
+            if (c->state == REDIS_OPEN && c->progress.blocked_until != 0)
+                redis_call_end_wait(&c->call);
+            if (c->state == REDIS_OPEN)
+                redis_advance(c);
+        }
+    }
+    bool is_running = has_running_commands(r);
+    if (is_running && again != NULL)
+        r->drain_again = again;
+    return is_running;
+}
+
+void node_redis_stop(struct node_redis *r)
+{
+    if (r == NULL)
+        return;
+    r->state = REDIS_STOPPED;
+    env_listener_close(r->listener);
+    list_for_each(node, &r->conns.all) {
+        redis_conn_close(container_of(node, struct redis_conn, link));
+    }
+    env_timer_stop(r->env, &r->memory.wake);
+    env_timer_stop(r->env, &r->memory.patience);
+}
+
+void node_redis_free(struct node_redis *r)
+{
+    if (r == NULL)
+        return;
+    r->state = REDIS_FREED;
+    r->node = NULL;
+    redis_check_end(r);
+}

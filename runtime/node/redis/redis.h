@@ -1,0 +1,39 @@
+/* Serves the Redis protocol. The commands on keys are in lua/redis; this part knows only their names and arities.
+ *
+ *   conn.c: bytes --resp.c--> the connection's queue --run.c--+--> consecutive commands: one call (caller.c) --> Lua
+ *                                                             '--> commands.c, pubsub.c: those about connections
+ *
+ * A connection has at most one call at a time, so its commands take effect in their order. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/err.h"
+
+struct node;
+struct node_logins;
+struct node_procedures;
+struct node_redis;
+
+/* `logins` NULL: there are no passwords. */
+struct node_redis *node_redis_new(struct node *n, struct node_procedures *procedures,
+                                  struct node_logins *logins);
+/* Accepts clients at the option redis.address. Errors as for env_listen(). */
+MUST_USE err_t node_redis_listen(struct node_redis *r, struct err *e);
+const char *node_redis_address(const struct node_redis *r); /* "": it does not listen */
+/* Ends each connection after its running commands. Returns true if some are still running; then it calls `again` when
+ * they have ended, unless that is NULL. */
+bool node_redis_drain(struct node_redis *r, void (*again)(struct node *n));
+/* Closes all connections. Call it before the parts that it uses are stopped. NULL is allowed, here and below. */
+void node_redis_stop(struct node_redis *r);
+/* Call it after net_peers_close(). The memory is freed when the streams are closed. */
+void node_redis_free(struct node_redis *r);
+
+struct node_redis_stats {
+    uint64_t connections, blocked, memory_bytes; /* now; the others since the start */
+    uint64_t accepted, commands, calls, messages;
+    uint64_t refused, evicted, undetermined,
+        malformed; /* connections that were closed for this reason */
+};
+const struct node_redis_stats *node_redis_stats(const struct node_redis *r);

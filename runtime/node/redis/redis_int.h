@@ -1,0 +1,257 @@
+/* What the files of the Redis front end share. Everything here belongs to the loop thread. */
+#pragma once
+
+#include "access/login.h"
+#include "base/map.h"
+#include "base/must.h"
+#include "caller.h"
+#include "node_int.h"
+#include "redis.h"
+#include "resp.h"
+
+#define REDIS_VERSION "7.0.15" /* whose commands these are */
+
+enum {
+    REDIS_LARGE = 64 << 10,   /* bytes of input or output that wait while memory is short */
+    REDIS_DATABASES_MAX = 256 /* more than the option has room for */
+};
+enum redis_topic_kind { REDIS_CHANNEL, REDIS_PATTERN, REDIS_SHARD_CHANNEL, REDIS_TOPIC_KINDS };
+
+struct node_redis {
+    struct node *node; /* not after node_redis_free() */
+    struct env *env;
+    struct node_logins *logins;
+    struct env_listener *listener;
+    char address[CONFIG_ADDRESS_MAX];
+    enum { REDIS_SERVING, REDIS_DRAINING, REDIS_STOPPED, REDIS_FREED } state;
+    void (*drain_again)(struct node *n);
+    struct node_redis_stats stats;
+
+    struct redis_database {
+        struct bytes name; /* in the node's config */
+        uint32_t ns;       /* 0: not looked up yet */
+    } databases[REDIS_DATABASES_MAX];
+    uint32_t database_count;
+    struct map commands; /* struct redis_command, by name */
+    struct redis_command *command_memory;
+    struct redis_caller caller;
+
+    struct {
+        struct list all, strangers; /* the oldest first. Strangers have shown no rights yet */
+        uint32_t max, members;      /* the second counts those that are no strangers */
+        uint8_t *room;              /* all read into it */
+    } conns;
+    struct {
+        uint64_t max, per_conn;
+        struct list starved;         /* connections that do not read because memory is short */
+        struct redis_conn *favoured; /* may complete its large command all the same */
+        struct env_timer wake, patience;
+    } memory;
+    struct {
+        struct map by_name;
+        struct list by_use; /* the least recently used first */
+        uint64_t bytes;
+    } scripts;
+    struct {
+        struct map by_name[REDIS_TOPIC_KINDS], subscriptions;
+        struct list of_kind[REDIS_TOPIC_KINDS];
+    } topics;
+    struct buf unheard; /* takes the replies that CLIENT REPLY has turned off */
+};
+
+struct redis_conn {
+    struct node_redis *owner;
+    struct list link, stranger, starved;
+    uint64_t id, opened, used; /* the last two are env_now() */
+    /* ENDING: its last replies are on their way. CLOSING: it waits for its stream. CLOSED: for `is_busy` to end. */
+    enum { REDIS_OPEN, REDIS_ENDING, REDIS_CLOSING, REDIS_CLOSED } state;
+    bool
+        is_busy; /* a call, a login, a request to other nodes or `timer` will call redis_resume() */
+    bool is_advancing; /* redis_advance() is on the stack */
+    struct env_timer timer;
+    uint64_t counted; /* its part of stats.memory_bytes */
+
+    struct redis_io {
+        struct env_stream *stream;
+        struct resp_parser parser;
+        struct buf queue; /* parsed commands, from `first` on */
+        size_t first;
+        struct buf out, sending;
+        struct env_write write;
+        char
+            *last_error; /* the reply after the queue, with which the connection ends; NULL: none */
+        bool has_peer;
+        bool has_ended, is_shut; /* the client sends no more; this node does not */
+    } io;
+
+    struct redis_session {
+        struct env_peer peer;
+        struct net_caller caller;
+        struct node_login login;
+        struct buf name;
+        uint32_t database;
+        uint8_t protocol;
+        uint8_t skips; /* so many commands get no reply, with the present one */
+        bool is_silent;
+        const struct redis_command *last;
+    } session;
+
+    struct redis_progress {     /* of the first command in the queue */
+        struct buf again;       /* a command that Lua has put in its place */
+        uint64_t stalled;       /* env_now() since when it waits for the node; 0: it does not */
+        uint64_t blocked_until; /* env_now(); 0: it is not blocked */
+        bool is_unblocked_with_error;
+        uint32_t database; /* FLUSHALL: the one that it empties now */
+        bool
+            has_outcome; /* what a command of commands.c or pubsub.c has waited for is in `outcome` */
+        struct buf outcome;
+    } progress;
+    struct redis_call call;
+    uint32_t call_count, call_max; /* commands in this call; in the next one at most */
+
+    struct redis_multi {
+        /* ANSWERING: Lua's part is committed; its replies are merged with those of the other commands. */
+        enum { REDIS_NO_MULTI, REDIS_QUEUING, REDIS_SPOILED, REDIS_ANSWERING } state;
+        struct buf commands, replies;
+        size_t commands_done, replies_done;
+        uint32_t count, lua_count;
+        struct buf watched; /* MessagePack strings: key, token, ... */
+        uint32_t watched_count, watched_database;
+        struct buf pushes; /* messages that have arrived while ANSWERING */
+    } multi;
+
+    struct redis_subscriber {
+        struct list of_kind[REDIS_TOPIC_KINDS];
+        uint32_t counts[REDIS_TOPIC_KINDS];
+        uint64_t bytes;
+    } subscriber;
+};
+
+/* ---- conn.c ---- */
+
+void redis_conn_accept(void *redis, struct env_stream *stream);
+/* Call it after any change of a connection: writes its output, counts its memory, pauses or resumes its input. May
+ * close any connection, and frees this one if it is closed and not busy. */
+void redis_conn_settle(struct redis_conn *c);
+/* Drops the first `bytes` of the queue. */
+void redis_conn_consume(struct redis_conn *c, size_t bytes);
+void redis_conn_end(struct redis_conn *c);   /* after its replies so far */
+void redis_conn_close(struct redis_conn *c); /* at once. It stays valid during this turn */
+/* Returns the complete commands in the queue. */
+static inline struct bytes redis_conn_queued(const struct redis_conn *c)
+{
+    size_t len = c->io.queue.len - c->io.first - c->io.parser.partial;
+    return len > 0 ? bytes_from(c->io.queue.data + c->io.first, len) : BYTES("");
+}
+static inline bool redis_memory_is_short(const struct node_redis *r)
+{
+    return r->stats.memory_bytes > r->memory.max / 2;
+}
+void redis_memory_init(struct node_redis *r);
+
+/* ---- redis.c ---- */
+
+/* Call it when a connection is no longer busy, or is gone. The last one of a freed node frees `r`. */
+void redis_check_end(struct node_redis *r);
+/* Finds the namespace of a database. ERR_SERVER_IS_BUSY: try again soon. */
+MUST_USE err_t redis_find_database(struct node_redis *r, uint32_t number, uint32_t *ret,
+                                   struct err *e);
+
+/* ---- run.c ---- */
+
+/* Runs commands until the connection is busy or has none, then settles it. */
+void redis_advance(struct redis_conn *c);
+/* Ends `is_busy`, and advances. */
+void redis_resume(struct redis_conn *c);
+/* Returns the buffer for the reply to the running command. */
+struct buf *redis_reply(struct redis_conn *c);
+static inline void redis_reply_ok(struct redis_conn *c)
+{
+    must_append(redis_reply(c), BYTES("+OK\r\n"));
+}
+/* Returns the connection's user, valid during this turn; NULL: it has none. */
+const struct pd_user *redis_user(struct redis_conn *c);
+void redis_end_multi(struct redis_conn *c); /* also forgets the watched keys */
+void redis_exec(struct redis_conn *c, struct resp_command args);
+
+/* ---- commands.c ---- */
+
+enum redis_flag {
+    REDIS_READS = 1,           /* a call of it may be done twice */
+    REDIS_HAS_SUBCOMMANDS = 2, /* whose names are like "client|id" */
+    REDIS_BEFORE_LOGIN = 4,
+    REDIS_WHILE_SUBSCRIBED = 8,
+    REDIS_NOT_QUEUED = 16,   /* runs at once after MULTI */
+    REDIS_NOT_IN_MULTI = 32, /* is refused there */
+    REDIS_NEEDS_FACTS = 64,  /* session.node */
+    REDIS_HAS_SOURCE =
+        128, /* of a script, in the argument before its count of keys, or in its last one */
+    REDIS_HAS_SHA1 = 256,
+    REDIS_ALL_DATABASES = 512,
+    REDIS_WATCHES = 1024,
+};
+struct redis_command {
+    const char *name;
+    int arity;      /* with the name; negative: at least so many */
+    unsigned flags; /* enum redis_flag */
+    /* NULL: Lua runs it. If it leaves the connection busy, it is called again afterwards. */
+    void (*run)(struct redis_conn *c, struct resp_command args);
+    uint32_t first_key; /* 0: it has none */
+};
+void redis_commands_init(struct node_redis *r);
+/* Finds the command, and checks its arity. NULL: `e` has the error reply. */
+const struct redis_command *redis_find_command(const struct node_redis *r, struct resp_command args,
+                                               struct err *e);
+
+/* ---- client.c: the subcommands of CLIENT ---- */
+
+void redis_client_id(struct redis_conn *c, struct resp_command args);
+void redis_client_getname(struct redis_conn *c, struct resp_command args);
+void redis_client_setname(struct redis_conn *c, struct resp_command args);
+void redis_client_reply(struct redis_conn *c, struct resp_command args);
+void redis_client_info(struct redis_conn *c, struct resp_command args);
+void redis_client_list(struct redis_conn *c, struct resp_command args);
+void redis_client_kill(struct redis_conn *c, struct resp_command args);
+void redis_client_unblock(struct redis_conn *c, struct resp_command args);
+/* False: the name is not allowed, and the error is replied. */
+bool redis_set_name(struct redis_conn *c, struct bytes name);
+static inline const char *redis_user_name(const struct redis_conn *c)
+{
+    return c->session.peer.has_certificate && !c->session.peer.is_node ? c->session.peer.name : "";
+}
+static inline void redis_put_null(const struct redis_conn *c, struct buf *out)
+{
+    must_append(out, BYTES(c->session.protocol == 3 ? "_\r\n" : "$-1\r\n"));
+}
+
+/* ---- session.c: what a call sends besides its commands ---- */
+
+/* Appends the session (lua/redis/init.lua) for these parsed commands, which have these flags among them. */
+void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags,
+                       struct buf *out);
+
+/* ---- scripts.c ---- */
+
+void redis_script_add(struct node_redis *r, struct bytes source);
+/* Appends the name and the source of a script as MessagePack strings, unless it is unknown, or was appended with the
+ * same `mark` before. Returns whether it did. */
+bool redis_script_put(struct node_redis *r, struct bytes sha1, uint64_t mark, struct buf *out);
+void redis_scripts_clear(struct node_redis *r);
+void redis_script_exists(struct redis_conn *c, struct resp_command args);
+void redis_script_flush(struct redis_conn *c, struct resp_command args);
+
+/* ---- pubsub.c ---- */
+
+void redis_pubsub_init(struct node_redis *r);
+void redis_subscribe(struct redis_conn *c,
+                     struct resp_command args); /* of all kinds, by the command's name */
+void redis_unsubscribe(struct redis_conn *c, struct resp_command args); /* likewise */
+void redis_unsubscribe_all(struct redis_conn *c);
+void redis_publish(struct redis_conn *c, struct resp_command args);
+/* Publishes `count` MessagePack strings: channel, message, ... May leave the connection busy. */
+void redis_publish_for_script(struct redis_conn *c, struct bytes strings, uint32_t count);
+void redis_pubsub(struct redis_conn *c, struct resp_command args);
+static inline bool redis_is_subscribed(const struct redis_conn *c)
+{
+    return c->subscriber.bytes > 0;
+}

@@ -1,0 +1,526 @@
+/* Runs the commands of a connection in their order. lua/redis/init.lua describes a call's arguments and results.
+ *
+ * A command stays in the queue until it has ended. Whatever it waits for, the connection afterwards begins with it
+ * again, and `progress` says how far it has come. */
+#include "redis_int.h"
+
+#include "access/access.h"
+#include "base/msgpack.h"
+
+enum {
+    CALL_COMMANDS =
+        256, /* of a pipeline in one call; more would hold up the region's other clients */
+    CALL_BYTES = 256 << 10, /* of these */
+    BLOCK_COMMANDS = 3999,  /* a call has 4,000 arguments */
+    UNREAD_MAX = 4 << 20,   /* bytes of replies after which commands wait */
+    ROUND_MS = 3000, /* of a wait; then the call needs a new number, and rights are checked again */
+};
+#define STALL_NS (20 * MS)
+
+struct buf *redis_reply(struct redis_conn *c)
+{
+    if (!c->session.is_silent && c->session.skips == 0)
+        return &c->io.out;
+    buf_free(&c->owner->unheard);
+    return &c->owner->unheard;
+}
+
+const struct pd_user *redis_user(struct redis_conn *c)
+{
+    const struct pd_user *user;
+    return node_access_find_user(c->owner->node, &c->session.caller, &user) == ERR_OK ? user : NULL;
+}
+
+void redis_resume(struct redis_conn *c)
+{
+    c->is_busy = false;
+    redis_advance(c);
+}
+
+static void stall_ended(struct env_timer *timer)
+{
+    redis_resume(container_of(timer, struct redis_conn, timer));
+}
+
+/* Lets the first command begin again soon. False: it has waited for long enough. */
+static bool stall(struct redis_conn *c)
+{
+    struct node_redis *r = c->owner;
+    uint64_t now = env_now(r->env);
+    c->progress.stalled = c->progress.stalled != 0 ? c->progress.stalled : now;
+    if (now - c->progress.stalled > r->node->config.redis.timeout_ms * MS)
+        return false;
+    c->is_busy = true;
+    c->timer.fire = stall_ended;
+    env_timer_start(r->env, &c->timer, STALL_NS);
+    return true;
+}
+
+/* Removes the first `count` commands from the queue. */
+static void finish(struct redis_conn *c, uint32_t count)
+{
+    struct bytes queued = redis_conn_queued(c), rest = queued;
+    if (count == 0 || c->state >= REDIS_CLOSING)
+        return;
+    for (uint32_t i = 0; i < count; i++)
+        resp_take_command(&rest);
+    redis_conn_consume(c, queued.len - rest.len);
+    c->owner->stats.commands += count;
+    c->owner->stats.blocked -= c->progress.blocked_until != 0;
+    c->session.skips -= c->session.skips > 0;
+    c->call.place = 0;
+    buf_free(&c->progress.again);
+    buf_free(&c->progress.outcome);
+    c->progress = (struct redis_progress){ 0 };
+}
+
+/* ---- The end of a call ---- */
+
+static bool is_in_block(const struct redis_conn *c)
+{
+    return c->multi.state == REDIS_QUEUING;
+}
+
+/* Answers the commands of the call with one error each. */
+static void fail_call(struct redis_conn *c, const char *code, struct bytes message)
+{
+    for (uint32_t i = 0; i < c->call_count; i++)
+        resp_put_error(redis_reply(c), "%s%.*s", code, (int)message.len,
+                       (const char *)message.data);
+    if (is_in_block(c))
+        redis_end_multi(c);
+    finish(c, c->call_count);
+}
+
+static struct msgpack_token next_token(struct bytes *in)
+{
+    struct msgpack_token token;
+    return msgpack_next(in, &token) ? token : (struct msgpack_token){ .kind = MSGPACK_NIL };
+}
+
+static uint64_t next_number(struct bytes *in)
+{
+    struct msgpack_token token = next_token(in);
+    return token.kind == MSGPACK_DOUBLE
+               ? (uint64_t)(token.number < 1e18 ? token.number + 0.999 : 1e18)
+               : token.u64;
+}
+
+/* Finds an entry of the map `more`. `*ret` then begins with its value. */
+static bool find_entry(struct bytes more, const char *name, struct bytes *ret)
+{
+    struct msgpack_token map = next_token(&more);
+    for (uint32_t i = 0; map.kind == MSGPACK_MAP && i < map.count; i++) {
+        bool is_it = bytes_equal(next_token(&more).bytes, BYTES(name));
+        *ret = more;
+        if (msgpack_skip(&more, NULL) != ERR_OK)
+            break;
+        ret->len -= more.len;
+        if (is_it)
+            return true;
+    }
+    return false;
+}
+
+static void take_more(struct redis_conn *c, struct bytes more)
+{
+    struct bytes value;
+    if (find_entry(more, "again", &value)) {
+        uint32_t count = next_token(&value).count;
+        buf_clear(&c->progress.again);
+        resp_begin_command(&c->progress.again, count);
+        while (count-- > 0)
+            resp_add_argument(&c->progress.again, next_token(&value).bytes);
+    }
+    if (find_entry(more, "wait_ms", &value) && c->progress.blocked_until == 0) {
+        uint64_t ms = next_number(&value), now = env_now(c->owner->env);
+        c->progress.blocked_until =
+            ms == 0 || ms > (UINT64_MAX - now) / MS ? UINT64_MAX : now + ms * MS;
+        c->owner->stats.blocked++;
+    }
+    if (find_entry(more, "watch", &value)) {
+        if (c->multi.watched_count > 0 && c->multi.watched_database != c->session.database)
+            c->multi.watched_database = UINT32_MAX;
+        else
+            c->multi.watched_database = c->session.database;
+        c->multi.watched_count += next_token(&value).count;
+        must_append(&c->multi.watched, value);
+    }
+    if (find_entry(more, "publish", &value)) {
+        uint32_t count = next_token(&value).count;
+        redis_publish_for_script(c, value, count);
+    }
+}
+
+static void take_block_reply(struct redis_conn *c, struct bytes reply)
+{
+    const uint8_t *end = memchr(reply.data, '\n', reply.len);
+    if (c->multi.lua_count == c->multi.count || end == NULL || reply.data[0] != '*' ||
+        reply.data[1] == '-') {
+        must_append(redis_reply(c), reply);
+        redis_end_multi(c);
+        finish(c, 1);
+        return;
+    }
+    must_append(&c->multi.replies, reply);
+    c->multi.replies_done = (size_t)(end + 1 - reply.data);
+    c->multi.state = REDIS_ANSWERING;
+    resp_put_number(redis_reply(c), '*', c->multi.count);
+}
+
+static void take_results(struct redis_conn *c, struct bytes results)
+{
+    struct node_redis *r = c->owner;
+    next_token(&results);
+    struct bytes replies = next_token(&results).bytes;
+    uint64_t done = next_number(&results);
+    if (!c->call.writes && replies.len > REDIS_LARGE && redis_memory_is_short(r) &&
+        r->stats.memory_bytes + 2 * replies.len > r->memory.max && stall(c))
+        return;
+    if (is_in_block(c)) {
+        take_block_reply(c, replies);
+    } else if (done > 0 && (c->session.last->flags & REDIS_ALL_DATABASES) != 0 &&
+               replies.data[0] == '+' && ++c->progress.database < r->database_count) {
+        buf_clear(&c->progress.again);
+    } else {
+        must_append(redis_reply(c), replies);
+        finish(c, done < c->call_count ? (uint32_t)done : c->call_count);
+    }
+    c->call_max = c->call_max < CALL_COMMANDS ? c->call_max + 1 : CALL_COMMANDS;
+    if (results.len > 0)
+        take_more(c, results);
+}
+
+static void call_done(struct redis_call *call, err_t rc, struct bytes result)
+{
+    struct redis_conn *c = container_of(call, struct redis_conn, call);
+    bool was_advancing = c->is_advancing;
+    c->is_busy = false;
+    c->is_advancing = true;
+    if (c->state != REDIS_OPEN) {
+        /* nobody waits for it */
+    } else if (rc == ERR_OK) {
+        take_results(c, result);
+    } else if (rc == ERR_UNDETERMINED) { /* an error reply would say that nothing was done */
+        logger_warn(
+            c->owner->node->log,
+            "a Redis client was disconnected because the outcome of its command is not known",
+            logger_text("client", c->session.peer.address));
+        c->owner->stats.undetermined++;
+        redis_conn_end(c);
+    } else if (rc == ERR_UNAVAILABLE) {
+        fail_call(c, "TRYAGAIN nothing was done within redis.timeout_ms: ",
+                  result.len > 0 ? result : BYTES("the keys have no leader"));
+    } else if (rc != ERR_CALL_WAITS && c->call_count > 1) {
+        c->call_max = c->call_count / 2;
+    } else if (rc != ERR_CALL_WAITS) {
+        fail_call(c, is_in_block(c) ? "EXECABORT Transaction discarded because of: " : "ERR ",
+                  result);
+    }
+    buf_clear(&call->body);
+    c->is_advancing = was_advancing;
+    redis_advance(c);
+}
+
+/* ---- The beginning of a call ---- */
+
+struct batch {
+    uint32_t count;
+    size_t bytes;
+    unsigned flags; /* of any of its commands */
+    bool writes;
+};
+
+/* The home is the head of the first key (lua/redis/heads.lua). */
+static void set_home(struct buf *home, struct bytes key)
+{
+    uint8_t *at = key.len <= COMMAND_KEY_MAX ? must_have(buf_reserve(home, 2 * key.len + 2)) : NULL;
+    if (at == NULL)
+        return;
+    for (size_t i = 0; i < key.len; i++)
+        if ((*at++ = key.data[i]) == 0)
+            *at++ = 255;
+    at[0] = at[1] = 0;
+    size_t len = (size_t)(at + 2 - home->data);
+    home->len = len <= COMMAND_KEY_MAX ? len : 0;
+}
+
+static void add_to_batch(struct redis_conn *c, struct batch *b, const struct redis_command *command,
+                         struct resp_command args)
+{
+    if (b->count++ == 0)
+        buf_clear(&c->call.home);
+    b->bytes += args.encoded.len;
+    b->flags |= command->flags;
+    b->writes = b->writes || (command->flags & REDIS_READS) == 0;
+    if (c->call.home.len == 0 && command->first_key != 0 && command->first_key < args.count)
+        set_home(&c->call.home, resp_argument(args, command->first_key));
+    if ((command->flags & REDIS_HAS_SOURCE) != 0)
+        redis_script_add(c->owner, resp_argument(args, command->first_key != 0 ? 1 : 2));
+}
+
+static void start_call(struct redis_conn *c, const struct batch *b, struct bytes commands)
+{
+    struct node_redis *r = c->owner;
+    struct redis_call *call = &c->call;
+    uint64_t until = c->progress.blocked_until, now = until != 0 ? env_now(r->env) : 0;
+    bool is_everywhere = (b->flags & REDIS_ALL_DATABASES) != 0 && !is_in_block(c);
+    struct err e;
+    c->call_count = is_in_block(c) ? 1 : b->count;
+    err_t rc = redis_find_database(r, is_everywhere ? c->progress.database : c->session.database,
+                                   &call->ns, &e);
+    if (rc != ERR_OK) {
+        if (rc != ERR_SERVER_IS_BUSY || !stall(c))
+            fail_call(c, "", BYTES(e.msg));
+        return;
+    }
+    call->wait_ms = until <= now                  ? 0
+                    : until - now > ROUND_MS * MS ? ROUND_MS
+                                                  : (uint32_t)((until - now + MS - 1) / MS);
+    call->writes = b->writes;
+    call->user = redis_user_name(c);
+    call->done = call_done;
+    if (call->home.len == 0)
+        must_append(&call->home, bytes_from("", 1));
+    struct buf *out = redis_call_arguments(call);
+    resp_begin_command(out, 1 + b->count);
+    redis_put_session(c, commands, b->flags, out);
+    must_append(out, commands);
+    c->is_busy = true;
+    r->stats.calls++;
+    redis_call_start(&r->caller, call);
+}
+
+/* Makes one call of the first command, and of as many as possible behind it. */
+static void call_pipeline(struct redis_conn *c, const struct redis_command *command,
+                          struct resp_command args, struct bytes rest)
+{
+    const uint8_t *start = args.encoded.data;
+    struct batch b = { 0 };
+    struct err e;
+    bool is_alone = c->progress.again.len > 0 || c->progress.blocked_until != 0 ||
+                    c->session.skips > 0 || (command->flags & REDIS_ALL_DATABASES) != 0;
+    add_to_batch(c, &b, command, args);
+    c->call_max = c->call_max > 0 ? c->call_max : CALL_COMMANDS;
+    while (!is_alone && rest.len > 0 && b.count < c->call_max) {
+        args = resp_take_command(&rest);
+        command = redis_find_command(c->owner, args, &e);
+        if (command == NULL || command->run != NULL || b.bytes + args.encoded.len > CALL_BYTES ||
+            (command->flags & REDIS_ALL_DATABASES) != 0)
+            break;
+        add_to_batch(c, &b, command, args);
+    }
+    start_call(c, &b,
+               c->progress.again.len > 0 ? buf_bytes(&c->progress.again)
+                                         : bytes_from(start, b.bytes));
+}
+
+/* ---- MULTI ---- */
+
+void redis_end_multi(struct redis_conn *c)
+{
+    must_append(&c->io.out, buf_bytes(&c->multi.pushes));
+    buf_free(&c->multi.commands);
+    buf_free(&c->multi.replies);
+    buf_free(&c->multi.watched);
+    buf_free(&c->multi.pushes);
+    c->multi = (struct redis_multi){ 0 };
+}
+
+static err_t enqueue(struct redis_conn *c, const struct redis_command *command,
+                     struct resp_command args, struct err *e)
+{
+    struct redis_multi *m = &c->multi;
+    if ((command->flags & REDIS_NOT_IN_MULTI) != 0)
+        return err_set(e, ERR_INVALID_ARGUMENT, "ERR Command not allowed inside a transaction");
+    if (m->lua_count == BLOCK_COMMANDS ||
+        m->commands.len + m->watched.len + args.encoded.len > c->io.parser.command_max)
+        return err_set(e, ERR_TOO_LARGE,
+                       "ERR a transaction has at most %d commands and %zu bytes: divide it",
+                       BLOCK_COMMANDS, c->io.parser.command_max);
+    if (m->state == REDIS_QUEUING) {
+        must_append(&m->commands, args.encoded);
+        m->count++;
+        m->lua_count += command->run == NULL;
+    }
+    must_append(redis_reply(c), BYTES("+QUEUED\r\n"));
+    return ERR_OK;
+}
+
+/* Runs the block's other commands, between the replies of those that Lua has run. */
+static void answer_block(struct redis_conn *c)
+{
+    struct redis_multi *m = &c->multi;
+    struct err e;
+    while (m->commands_done < m->commands.len && c->state == REDIS_OPEN) {
+        struct resp_command args = resp_take_command(&(struct bytes){
+            m->commands.data + m->commands_done, m->commands.len - m->commands_done });
+        const struct redis_command *command = redis_find_command(c->owner, args, &e);
+        if (command->run != NULL) {
+            command->run(c, args);
+        } else {
+            struct bytes reply = resp_take_reply(&(struct bytes){
+                m->replies.data + m->replies_done, m->replies.len - m->replies_done });
+            must_append(redis_reply(c), reply);
+            m->replies_done += reply.len;
+        }
+        if (c->is_busy)
+            return;
+        m->commands_done += args.encoded.len;
+        c->progress.has_outcome = false;
+    }
+    redis_end_multi(c);
+    finish(c, 1);
+}
+
+static void call_block(struct redis_conn *c)
+{
+    struct redis_multi *m = &c->multi;
+    struct batch b = { 0 };
+    struct buf for_lua = { 0 };
+    struct err e;
+    if (m->lua_count == 0 && m->watched_count == 0) {
+        m->state = REDIS_ANSWERING;
+        resp_put_number(redis_reply(c), '*', m->count);
+        return;
+    }
+    for (struct bytes rest = buf_bytes(&m->commands); rest.len > 0;) {
+        struct resp_command args = resp_take_command(&rest);
+        const struct redis_command *command = redis_find_command(c->owner, args, &e);
+        if (command->run == NULL)
+            add_to_batch(c, &b, command, args);
+        if (command->run == NULL && m->lua_count < m->count)
+            must_append(&for_lua, args.encoded);
+    }
+    start_call(c, &b, buf_bytes(m->lua_count < m->count ? &for_lua : &m->commands));
+    buf_free(&for_lua);
+}
+
+/* Is called for an EXEC that cannot run; step() begins the others. */
+void redis_exec(struct redis_conn *c, struct resp_command args)
+{
+    (void)args;
+    if (c->multi.state == REDIS_NO_MULTI) {
+        resp_put_error(redis_reply(c), "ERR EXEC without MULTI");
+        return;
+    }
+    resp_put_error(redis_reply(c), "EXECABORT Transaction discarded because of%s",
+                   c->multi.state == REDIS_SPOILED
+                       ? " previous errors."
+                       : ": a transaction stays in one database, also with its watched keys");
+    redis_end_multi(c);
+}
+
+/* ---- One step ---- */
+
+/* Checks that the connection may send the command now. */
+static err_t admit(struct redis_conn *c, const struct redis_command *command, struct err *e)
+{
+    struct node_redis *r = c->owner;
+    const struct pd_user *user;
+    err_t rc = node_access_find_user(r->node, &c->session.caller, &user);
+    if (rc == ERR_SERVER_IS_BUSY)
+        return err_set(e, rc, "TRYAGAIN this node has not received the list of users yet");
+    if (rc != ERR_OK && !list_linked(&c->stranger))
+        return err_set(e, ERR_CLOSED, "NOAUTH the user was removed, or its password has changed");
+    if (rc != ERR_OK && (command->flags & REDIS_BEFORE_LOGIN) == 0)
+        return err_set(e, rc, "NOAUTH Authentication required.");
+    if (rc == ERR_OK && list_linked(&c->stranger)) {
+        if (r->conns.members >= r->conns.max) {
+            r->stats.refused++;
+            return err_set(e, ERR_CLOSED, "ERR max number of clients reached");
+        }
+        r->conns.members++;
+        list_remove(&c->stranger);
+    }
+    if (redis_is_subscribed(c) && c->session.protocol == 2 &&
+        (command->flags & REDIS_WHILE_SUBSCRIBED) == 0)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
+                       "QUIT / RESET are allowed in this context",
+                       command->name);
+    return ERR_OK;
+}
+
+static void refuse(struct redis_conn *c, struct resp_command args, const struct err *e)
+{
+    if (e->code == ERR_SERVER_IS_BUSY && stall(c))
+        return;
+    if (c->multi.state != REDIS_NO_MULTI && resp_is(resp_argument(args, 0), "exec")) {
+        resp_put_error(redis_reply(c), "EXECABORT Transaction discarded because of: %s", e->msg);
+        redis_end_multi(c);
+    } else if (e->msg[0] != '\0') {
+        resp_put_error(redis_reply(c), "%s", e->msg);
+    }
+    if (c->multi.state == REDIS_QUEUING)
+        c->multi.state = REDIS_SPOILED;
+    finish(c, 1);
+    if (e->code == ERR_CLOSED)
+        redis_conn_end(c);
+}
+
+static void step(struct redis_conn *c, struct bytes queued)
+{
+    struct redis_multi *m = &c->multi;
+    struct resp_command args = resp_take_command(&queued);
+    struct err e;
+    if (args.count == 0)
+        err_set(&e, ERR_TOO_LARGE, "ERR a command has at most %zu bytes: divide its data",
+                c->io.parser.command_max);
+    const struct redis_command *command =
+        args.count > 0 ? redis_find_command(c->owner, args, &e) : NULL;
+    if (command == NULL || admit(c, command, &e) != ERR_OK) {
+        refuse(c, args, &e);
+        return;
+    }
+    c->session.last = command;
+    if (m->state != REDIS_NO_MULTI && (command->flags & REDIS_WATCHES) != 0) {
+        resp_put_error(redis_reply(c), "ERR WATCH inside MULTI is not allowed");
+    } else if (m->state != REDIS_NO_MULTI && (command->flags & REDIS_NOT_QUEUED) == 0) {
+        if (enqueue(c, command, args, &e) != ERR_OK) {
+            refuse(c, args, &e);
+            return;
+        }
+    } else if (command->run == redis_exec && m->state == REDIS_QUEUING &&
+               (m->watched_count == 0 || m->watched_database == c->session.database)) {
+        call_block(c);
+        return;
+    } else if (c->progress.is_unblocked_with_error) {
+        resp_put_error(redis_reply(c), "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    } else if (command->run == NULL) {
+        call_pipeline(c, command, args, queued);
+        return;
+    } else {
+        command->run(c, args);
+    }
+    if (!c->is_busy)
+        finish(c, 1);
+}
+
+void redis_advance(struct redis_conn *c)
+{
+    struct node_redis *r = c->owner;
+    if (c->is_advancing)
+        return;
+    c->is_advancing = true;
+    while (c->state == REDIS_OPEN && !c->is_busy) {
+        struct bytes queued = redis_conn_queued(c);
+        bool has_left = c->io.has_ended && (queued.len == 0 || c->progress.blocked_until != 0);
+        size_t unread = c->io.out.len + c->io.sending.len;
+        if (c->multi.state == REDIS_ANSWERING) {
+            answer_block(c);
+        } else if (queued.len == 0 && c->io.last_error != NULL) {
+            resp_put_error(&c->io.out, "%s", c->io.last_error);
+            redis_conn_end(c);
+        } else if (has_left || r->state != REDIS_SERVING) {
+            redis_conn_end(c);
+        } else if (queued.len > 0 &&
+                   unread < (redis_memory_is_short(r) ? REDIS_LARGE : UNREAD_MAX)) {
+            step(c, queued);
+        } else {
+            break;
+        }
+    }
+    c->is_advancing = false;
+    redis_conn_settle(c);
+}

@@ -1,0 +1,128 @@
+/* The first argument of a call: what Lua must know about the connection, its user and this node. */
+#include "redis_int.h"
+
+#include "base/codec.h"
+#include "base/msgpack.h"
+
+/* A list or a map whose count is known only at its end. */
+struct group {
+    struct msgpack_writer *w;
+    size_t count_at;
+    uint32_t count;
+};
+enum { LIST_32 = 0xdd, MAP_32 = 0xdf };
+
+static struct group begin_group(struct msgpack_writer *w, uint8_t tag)
+{
+    must_append(w->out, bytes_from((uint8_t[5]){ tag }, 5));
+    return (struct group){ .w = w, .count_at = w->out->len - 4 };
+}
+
+static struct msgpack_writer *add_item(struct group *g)
+{
+    store_u32_be(g->w->out->data + g->count_at, ++g->count);
+    return g->w;
+}
+
+static struct msgpack_writer *add_entry(struct group *map, const char *name)
+{
+    msgpack_put_str(add_item(map), BYTES(name));
+    return map->w;
+}
+
+static void put_prefixes(struct msgpack_writer *w, const struct pd_user *user, uint32_t ns,
+                         bool write)
+{
+    struct group list = begin_group(w, LIST_32);
+    for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++)
+        if (g->kind == PD_GRANT_KEYS && (g->ns == ns || g->ns == 0) && (g->write || !write))
+            msgpack_put_bin(add_item(&list), g->prefix);
+}
+
+static void put_rights(struct group *session, const struct pd_user *user, uint32_t ns)
+{
+    bool may_call = pd_user_may_use_app(user, ns, PD_GRANT_CALL);
+    if (may_call && pd_user_may_use_all(user, ns, /* write */ true))
+        return;
+    struct group rights = begin_group(add_entry(session, "rights"), MAP_32);
+    put_prefixes(add_entry(&rights, "read"), user, ns, /* write */ false);
+    put_prefixes(add_entry(&rights, "write"), user, ns, /* write */ true);
+    msgpack_put_bool(add_entry(&rights, "call"), may_call);
+}
+
+static void put_scripts(struct msgpack_writer *w, struct node_redis *r, struct bytes commands)
+{
+    struct group scripts = begin_group(w, MAP_32);
+    struct err e;
+    while (commands.len > 0) {
+        struct resp_command args = resp_take_command(&commands);
+        const struct redis_command *command = redis_find_command(r, args, &e);
+        if (command != NULL && (command->flags & REDIS_HAS_SHA1) != 0 &&
+            redis_script_put(r, resp_argument(args, 1), r->stats.calls + 1, w->out))
+            add_item(&scripts);
+    }
+}
+
+/* lua/redis/server.lua describes them. */
+static void put_facts(struct msgpack_writer *w, const struct node_redis *r)
+{
+    const struct node *n = r->node;
+    const char *configured = n->config.redis.advertise_address;
+    const struct {
+        const char *name, *text;
+        uint64_t number;
+    } all[] = {
+        { "redis_version", .text = REDIS_VERSION },
+        { "version", .text = n->options.version },
+        { "address", .text = configured[0] != '\0' ? configured : r->address },
+        { "node_address", .text = n->advertised },
+        { "master_name", .text = n->config.redis.master_name },
+        { "id", .number = n->node_id },
+        { "uptime_s", .number = (env_now(n->env) - n->opened) / SECOND },
+        { "databases", .number = r->database_count },
+        { "connections", .number = r->stats.connections },
+        { "connections_max", .number = r->conns.max },
+        { "blocked", .number = r->stats.blocked },
+        { "accepted", .number = r->stats.accepted },
+        { "refused", .number = r->stats.refused },
+        { "evicted", .number = r->stats.evicted },
+        { "commands", .number = r->stats.commands },
+        { "memory_bytes", .number = r->stats.memory_bytes },
+        { "scripts", .number = r->scripts.by_name.count },
+    };
+    msgpack_put_map(w, sizeof all / sizeof *all);
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+        msgpack_put_str(w, BYTES(all[i].name));
+        if (all[i].text != NULL)
+            msgpack_put_str(w, BYTES(all[i].text));
+        else
+            msgpack_put_uint(w, all[i].number);
+    }
+}
+
+void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags, struct buf *out)
+{
+    struct msgpack_writer w = { out, ERR_OK };
+    size_t start = out->len;
+    struct group session = begin_group(&w, MAP_32);
+    if (c->session.protocol != 2)
+        msgpack_put_uint(add_entry(&session, "protocol"), c->session.protocol);
+    if (c->multi.state == REDIS_QUEUING)
+        msgpack_put_bool(add_entry(&session, "multi"), true);
+    if (c->multi.state == REDIS_QUEUING && c->multi.watched_count > 0) {
+        msgpack_put_list(add_entry(&session, "watched"), c->multi.watched_count);
+        msgpack_put_raw(&w, buf_bytes(&c->multi.watched));
+    }
+    if (c->progress.blocked_until != 0)
+        msgpack_put_bool(add_entry(&session, c->call.wait_ms > 0 ? "may_wait" : "timed_out"), true);
+    put_rights(&session, redis_user(c), c->call.ns);
+    if ((flags & REDIS_HAS_SHA1) != 0)
+        put_scripts(add_entry(&session, "scripts"), c->owner, commands);
+    if ((flags & REDIS_NEEDS_FACTS) != 0)
+        put_facts(add_entry(&session, "node"), c->owner);
+    if (session.count == 0) { /* saves Lua a table */
+        out->len = start;
+        msgpack_put_nil(&w);
+    }
+    must(w.rc);
+}
