@@ -189,6 +189,9 @@ static err_t replay_row(void *step, struct bytes key, uint64_t version, struct b
     err_t rc = storage_history_changes(s->history, p->range.ns, key, &row, mark, replay_change, s);
     if (s->full_at.len > 0 && !is_first)
         p->events.len = before;
+    /* With this code the region still checks that it has the rows: a gap may only mean that they have left. */
+    if (rc == ERR_SNAPSHOT_EXPIRED || rc == ERR_TOO_LARGE)
+        return ERR_NOT_FOUND;
     return rc == ERR_SHORT ? ERR_OK : rc;
 }
 
@@ -210,7 +213,7 @@ static void replay_done(struct region_scan *scan)
     struct step *s = scan->user;
     struct watch_poll *p = s->poll;
     storage_history_close(s->history);
-    if (scan->rc == ERR_SNAPSHOT_EXPIRED || scan->rc == ERR_TOO_LARGE || !is_in_history(p)) {
+    if (scan->rc == ERR_NOT_FOUND || !is_in_history(p)) {
         buf_clear(&p->events);
         catch_up(p);
     } else if (scan->rc != ERR_OK) {
