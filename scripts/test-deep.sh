@@ -117,7 +117,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind power-cuts 5 tests/power/powercut.sh 5 "$seed"
     run_kind node-faults 3 env FAULTS_SEED="$seed" tests/node-faults.sh 3
     run_kind shards 1 tests/shards.sh limited
-    run_kind bank-rounds 6 env BANK_ROUNDS=6 BANK_PAUSE=0 BANK_SEED="$seed" tests/bank.sh
+    run_kind bank-rounds 6 env BANK_ROUNDS=6 BANK_PAUSE=0 BANK_SEED="$seed" BANK_ACCOUNTS=$((seed / 1000 % 2 ? 100000 : 32)) tests/bank.sh
     run_kind queue-rounds 6 env QUEUE_ROUNDS=6 QUEUE_PAUSE=0.001 QUEUE_SEED="$seed" tests/work_queue.sh
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/gate-upgrade.sh

@@ -6,6 +6,7 @@ A transfer also counts itself in its teller's key, so one that is lost or done t
 prints a line whenever every teller and the auditor have made progress, and ends at SIGTERM.
 """
 
+import os
 import random
 import signal
 import sys
@@ -16,7 +17,7 @@ from contextlib import suppress
 
 import flotilla
 
-ACCOUNTS = [f"account/{i:02}" for i in range(32)]
+ACCOUNTS = [f"account/{i:06}" for i in range(int(os.environ["BANK_ACCOUNTS"]))]
 BALANCE, TELLERS = 100, 3
 NOT_DONE = flotilla.Unavailable, flotilla.Aborted
 stop = threading.Event()
@@ -28,21 +29,24 @@ def audit(rows: list[flotilla.Row]) -> list[int]:
     """Checks the total, and returns the counts of the tellers."""
     values = [int(row.value) for row in sorted(rows)]
     balances, counts = values[:-TELLERS], values[-TELLERS:]
-    assert len(balances) == len(ACCOUNTS) and min(balances) >= 0, values
-    assert sum(balances) == BALANCE * len(ACCOUNTS), f"the total is {sum(balances)}: {values}"
+    assert len(balances) == len(ACCOUNTS) and min(balances) >= 0, (len(balances), min(balances))
+    assert sum(balances) == BALANCE * len(ACCOUNTS), f"the total is {sum(balances)}"
     return counts
 
 
 def auditor(db: flotilla.Client, pause: float) -> None:
+    """Each snapshot must succeed at its first attempt, also through the faults."""
     global audits
     while not stop.wait(pause):
-        with suppress(*NOT_DONE):
-            before = transfers.copy()
-            with db.begin() as tx:  # pauses between retries would leave the tellers idle
-                rows = tx.scan(reverse=audits % 2 == 1)
-            counts = audit(rows)
-            assert all(n >= least for n, least in zip(counts, before)), (counts, before)
-            audits += 1
+        before = transfers.copy()
+        counts = audit(list(db.snapshot().scan(reverse=audits % 2 == 1)))
+        assert all(n >= least for n, least in zip(counts, before)), (counts, before)
+        audits += 1
+        if audits % 4 == 0 and len(ACCOUNTS) < 1000:
+            with suppress(*NOT_DONE):  # it commits only if no transfer comes between
+                with db.begin() as tx:
+                    rows = tx.scan()
+                audit(rows)
 
 
 def teller(db: flotilla.Client, me: int, seed: str, pause: float) -> int:
@@ -61,17 +65,13 @@ def teller(db: flotilla.Client, me: int, seed: str, pause: float) -> int:
         tx.add(f"teller/{me}", 1)
 
     while not stop.is_set():
-        audits_before = audits
-        for _ in range(8):
-            try:
-                with suppress(*NOT_DONE):
-                    db.transaction(transfer)
-                    transfers[me] += 1
-            except flotilla.Undetermined:
-                undetermined += 1
-            stop.wait(dice.uniform(0, 2 * pause))
-        while audits == audits_before and not stop.wait(0.01):
-            pass  # a read of all accounts commits only if no transfer comes between
+        try:
+            with suppress(*NOT_DONE):
+                db.transaction(transfer)
+                transfers[me] += 1
+        except flotilla.Undetermined:
+            undetermined += 1
+        stop.wait(dice.uniform(0, 2 * pause))
     return undetermined
 
 
@@ -104,11 +104,13 @@ def run(seed: str, pause: float) -> None:
 
 match sys.argv[1:]:
     case ["open"]:
-        with connect().begin() as opening:
-            for account in ACCOUNTS:
-                opening.put(account, str(BALANCE))
-            for number in range(TELLERS):
-                opening.put(f"teller/{number}", "0")
+        bank = connect()
+        for first in range(0, len(ACCOUNTS), 2000):
+            with bank.begin() as opening:
+                for account in ACCOUNTS[first:first + 2000]:
+                    opening.put(account, str(BALANCE))
+        for number in range(TELLERS):
+            bank.put(f"teller/{number}", "0")
     case ["audit", name]:
         print(sum(audit_at_rest(name)))
     case ["run", first_seed, seconds]:

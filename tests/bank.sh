@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# A bank over eight regions keeps its total in every read and in every restored backup. Each round kills a node, pauses
+# A bank over eight regions keeps its total in every snapshot and in every restored backup. Each round kills a node, pauses
 # one, splits a region and moves a replica, and makes a backup during each. The fourth node gives moves a target.
 #
-#   BANK_ROUNDS=1 BANK_PAUSE=0.02 BANK_SEED=1 tests/bank.sh       BANK_PAUSE: seconds between a client's transactions
+#   BANK_ROUNDS=1 BANK_ACCOUNTS=32 BANK_PAUSE=0.02 BANK_SEED=1 tests/bank.sh
+#
+# BANK_PAUSE: seconds between a client's transactions; 0: full speed.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=python-lib.sh
@@ -10,6 +12,7 @@
 # shellcheck source=faults-lib.sh
 . tests/faults-lib.sh
 namespace=bank
+export BANK_ACCOUNTS=${BANK_ACCOUNTS:-32}
 RANDOM=${BANK_SEED:-1}
 transfers_before=() # of each backup
 
@@ -20,13 +23,13 @@ back_up() {
     clients_go_on
 }
 
-choose_account() { printf -v account 'account/%02d' $((RANDOM % 32)); }
+choose_account() { printf -v account 'account/%06d' $(((RANDOM * 32768 + RANDOM) % BANK_ACCOUNTS)); }
 choose_region() { choose_account && find_region "$account"; }
 
 cluster_run "$tmp" 4 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500 },"
 until_does "$f" policy pause # it would merge the small regions
-until_does "$f" namespace create bank --mode txn
-for key in 04 08 12 16 20 24 28; do until_does splits "$f" -n bank region split account/$key; done
+until_does "$f" namespace create bank --mode txn --history 5m
+for i in {1..7}; do until_does splits "$f" -n bank region split "$(printf 'account/%06d' $((i * BANK_ACCOUNTS / 8)))"; done
 run 0 python3 tests/bank.py open
 : >"$tmp/clients"
 start clients tests/bank.py run "$RANDOM" "${BANK_PAUSE:-0.02}"
