@@ -14,10 +14,11 @@
 
 void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns)
 {
+    m->storm->clock_was_wrong = m->storm->clock_was_wrong || error_ns != 0;
+    error_ns = error_ns != 0 ? error_ns : m->skew_ns;
     if (m->world != NULL)
         sim_world_step_wall(m->world, error_ns - m->clock_error_ns);
     m->clock_error_ns = error_ns;
-    m->storm->clock_was_wrong = m->storm->clock_was_wrong || error_ns != 0;
     if (error_ns > m->storm->clock_error_max_ns)
         m->storm->clock_error_max_ns = error_ns;
     m->clock_until = ns != 0 ? storm_now(m->storm) + ns : 0;

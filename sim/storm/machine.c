@@ -183,6 +183,9 @@ void storm_machine_create(struct storm *s, unsigned i)
     m->storm = s;
     m->id = i + 1;
     m->wake.fire = woken;
+    if (s->draw.txn.readers > 0) /* snapshots must not rely on clocks that agree */
+        m->clock_error_ns = m->skew_ns =
+            -(int64_t)storm_random(s, 0, s->draw.region.max_offset_ms * MS / 4);
     storm_draw_storage(s, &m->config);
     if (s->txns != NULL)
         storm_txns_observe(s, &m->config);

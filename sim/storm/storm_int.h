@@ -167,6 +167,7 @@ struct storm_machine {
     /* The store has stopped after a disk error, and has not started since the errors have ended. */
     bool may_have_panic_file;
     int64_t clock_error_ns; /* how far its wall clock is ahead */
+    int64_t skew_ns;        /* the same without a fault */
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
     uint64_t reached_ms;    /* the latest time to which a wrong clock may have raised its stamps */
     uint64_t booted_ns;

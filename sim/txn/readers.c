@@ -199,21 +199,17 @@ static void ask_for_changes(struct sim_txn_readers *t, struct reader *r, struct 
     send(t, r, NET_HISTORY, &body);
 }
 
-static bool take_change(struct sim_txn_readers *t, struct reader *r, const PbWatchEvent *change)
+/* A change before the history may have the later stamp of a touch. */
+static bool take_change(struct sim_txn_readers *t, struct reader *r, const PbWatchEvent *change,
+                        uint64_t since)
 {
     const struct tracker_key *k = &t->tracker->keys[r->from];
     size_t state = r->next;
-    if (state == TRACKER_NONE) {
-        const struct tracker_state *last = &k->states[state = k->count - 1];
-        if (change->version > last->version) { /* of a stuck key */
-            r->next = state;
-            r->last_commit = change->stamp;
-            return last->locked != 0;
-        }
-        while (state > r->known && k->states[state].version > change->version)
+    if (state == TRACKER_NONE)
+        for (state = k->count - 1; state > r->known && k->states[state].version > change->version;)
             state--;
-    }
-    add_bound(t, (struct bound){ r->from, state, change->stamp, change->stamp });
+    add_bound(t, (struct bound){ r->from, state, change->stamp > since ? change->stamp : 0,
+                                 change->stamp });
     r->next = state - 1;
     t->commit = r->last_commit = change->stamp;
     *t->host->checked += 1;
@@ -237,7 +233,7 @@ static void take_changes(struct sim_txn_readers *t, struct reader *r, const PbHi
 {
     bool is_right = true;
     for (size_t i = 0; is_right && i < m->n_changes; i++)
-        is_right = take_change(t, r, m->changes[i]);
+        is_right = take_change(t, r, m->changes[i], m->since);
     if (!is_right || (m->cursor.len == 0 && !take_end(t, r, m->since)))
         tracker_fail(t->tracker, "the history of key %u %s", r->from,
                      is_right ? "ends too early" : "has a wrong change, or lacks one");
@@ -377,6 +373,22 @@ static void add_writers(const struct tracker *tr, struct serial *serial,
     }
 }
 
+/* A snapshot between the commit stamps of two transactions in the wrong order would show that, but is rarely taken. */
+static void check_stamp_order(struct tracker *tr, size_t *const vertices[TRACKER_KEYS],
+                              const struct bound *of)
+{
+    for (size_t i = 0; i < tr->count; i++)
+        for (unsigned key = 0; key < TRACKER_KEYS && tracker_has_written(&tr->requests[i]); key++) {
+            size_t seen = tr->requests[i].seen[key], count = tr->keys[key].count;
+            if (seen < count &&
+                ((seen > 0 && of[vertices[key][seen]].low > of[i].high) ||
+                 (seen + 1 < count && of[i].low > of[vertices[key][seen + 1]].high)))
+                tracker_fail(
+                    tr, "request %zu has read key %u in another state than at its commit stamp", i,
+                    key);
+        }
+}
+
 /* All changes of a transaction have one commit stamp. It is between the log stamps of a change and the one before. */
 static void check_bounds(struct sim_txn_readers *t, size_t *const vertices[TRACKER_KEYS],
                          size_t count)
@@ -402,6 +414,7 @@ static void check_bounds(struct sim_txn_readers *t, size_t *const vertices[TRACK
                 " nor after %" PRIu64 " (key %u)",
                 vertices[b->key][b->state], all->low, all->high, b->key);
     }
+    check_stamp_order(t->tracker, vertices, of);
     free(of);
 }
 

@@ -139,6 +139,17 @@ static void check_response(const struct sim_txn_host *host, struct watcher *w,
     *host->checked += 1 + events;
 }
 
+/* A change is logged long after its commit if its key was stuck. Its version tells that stamp. */
+static bool has_all_in_history(const struct sim_txn_host *host, const struct watcher *w)
+{
+    bool has_all = may_use_history(host, w) && sim_txn_is_in_history(host, w->mark);
+    for (const struct tracker_key *k = host->tracker->keys + w->from;
+         k < host->tracker->keys + w->to; k++)
+        for (size_t i = k->count - 1; has_all && k->states[i].stamp > w->mark; i--)
+            has_all = sim_txn_is_in_history(host, k->states[i].version);
+    return has_all;
+}
+
 void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc,
                              struct bytes response)
 {
@@ -155,8 +166,7 @@ void sim_txn_watchers_answer(struct sim_txn_watchers *all, size_t item, err_t rc
     w->key_goes_on = r->key_goes_on;
     if (rc == ERR_OK)
         check_response(host, w, r);
-    if ((r->catch_up || rc == ERR_CHANGES_MISSED) && !w->resumes && may_use_history(host, w) &&
-        sim_txn_is_in_history(host, w->mark))
+    if ((r->catch_up || rc == ERR_CHANGES_MISSED) && !w->resumes && has_all_in_history(host, w))
         tracker_fail(host->tracker,
                      "a poll misses changes, although the history has its mark %" PRIu64, w->mark);
     if (r->is_page && !w->takes_pages)
