@@ -234,6 +234,8 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
           (double)r->replayed);
     gauge(s, "flotilla_engine_bytes", "live data in the engine",
           (double)v->engine.approximate_bytes);
+    gauge(s, "flotilla_engine_history_bytes", "the part of it that is the history of namespaces",
+          (double)v->engine.history_bytes);
     gauge(s, "flotilla_engine_memtable_bytes", "size of the memtables, which are not flushed yet",
           (double)v->engine.memtable_bytes);
     gauge(s, "flotilla_engine_block_cache_bytes", "size of the cached blocks and rows",

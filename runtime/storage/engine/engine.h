@@ -58,6 +58,7 @@ struct engine_config {
 
 struct engine_stats {
     uint64_t approximate_bytes; /* size of data files and memtables */
+    uint64_t history_bytes;     /* the part of it in family `history`; only with RocksDB */
     uint64_t memtable_bytes, block_cache_bytes, sst_files, running_compactions, running_flushes;
     uint64_t background_errors; /* failed flushes and compactions; above 0: the node must exit */
     bool stalled;               /* writes are delayed or stopped */

@@ -45,6 +45,9 @@ enum {
 
 /* ---- Statistics ---- */
 
+static const char FILES_BYTES[] = "rocksdb.live-sst-files-size";
+static const char MEMTABLES_BYTES[] = "rocksdb.cur-size-all-mem-tables";
+
 uint64_t engine_rocks_property(struct engine *engine, const char *name)
 {
     uint64_t value = 0;
@@ -88,7 +91,9 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
     }
     engine_rocks_pace_update(engine, most_in_level0);
     *ret = (struct engine_stats){
-        .memtable_bytes = engine_rocks_property_sum(engine, "rocksdb.cur-size-all-mem-tables"),
+        .history_bytes = family_property(engine, ENGINE_HISTORY, FILES_BYTES) +
+                         family_property(engine, ENGINE_HISTORY, MEMTABLES_BYTES),
+        .memtable_bytes = engine_rocks_property_sum(engine, MEMTABLES_BYTES),
         .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
                              row_cache_bytes(engine->caches.rows),
         .sst_files = files,
@@ -100,8 +105,7 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
     };
     /* The size of all files. RocksDB's estimate of live data would be too low: it leaves out overlapping files of level
      * 0, and most files of a new store are such files. */
-    ret->approximate_bytes =
-        engine_rocks_property_sum(engine, "rocksdb.live-sst-files-size") + ret->memtable_bytes;
+    ret->approximate_bytes = engine_rocks_property_sum(engine, FILES_BYTES) + ret->memtable_bytes;
 }
 
 /* ---- Files ---- */

@@ -565,4 +565,33 @@ TEST(compactions_drop_exactly_the_released_history)
     db_free(&db);
 }
 
+static uint64_t history_bytes(struct db *db)
+{
+    struct engine_stats stats;
+    engine_rocks.stats(db->engine, &stats);
+    CHECK(stats.history_bytes <= stats.approximate_bytes);
+    return stats.history_bytes;
+}
+
+TEST(size_of_the_history_has_its_memtable_and_files_and_no_other_rows)
+{
+    struct db db = db_new();
+    struct engine_batch *batch = engine_rocks.batch_new(db.engine);
+    uint8_t *value = test_malloc(MIB);
+    struct prng prng;
+    prng_seed(&prng, 1);
+    for (size_t i = 0; i < MIB; i++)
+        value[i] = (uint8_t)prng_below(&prng, 256);
+    engine_rocks.put(batch, ENGINE_CAS, BYTES("k"), bytes_from(value, MIB));
+    engine_rocks.put(batch, ENGINE_HISTORY, BYTES("k"), bytes_from(value, MIB));
+    CHECK(history_bytes(&db) < LARGE);
+    CHECK_EQ(engine_rocks.write(db.engine, batch, db.engine->last + 1, NULL), ERR_OK);
+    CHECK_EQ(history_bytes(&db) / MIB, 1);
+    CHECK_EQ(engine_rocks.flush(db.engine, NULL), ERR_OK);
+    CHECK_EQ(history_bytes(&db) / MIB, 1);
+    engine_rocks.batch_free(batch);
+    test_free(value);
+    db_free(&db);
+}
+
 TEST_MAIN()
