@@ -20,7 +20,7 @@ static bool encrypts(const struct config *config)
 /* bench/http.sh measures these sizes. */
 static uint64_t http_connection_bytes(const struct config *config)
 {
-    enum { WATCH_BYTES = 7 << 10 };
+    enum { WATCH_BYTES = 10 << 10 };
     uint64_t head = config->http.head_bytes_max;
     /* jemalloc rounds up to one of four sizes between two powers of two, and adds a page from 16 KiB on */
     head += (head & (head - 1)) != 0 ? head / 4 : 0;

@@ -344,7 +344,7 @@ static const struct {
     { "return { limits = { inflight_bytes_max = '6MiB' } }",
       "limits.inflight_bytes_max: is below limits.frame_max (16777216)" },
     { "return { limits = { inflight_bytes_max = '1GiB' } }", "is more than half of memory_bytes" },
-    { "return { http = { connections_max = 10000 } }", "raise that to at least 960MiB" },
+    { "return { http = { connections_max = 10000 } }", "raise that to at least 1024MiB" },
     { "return { http = { watches_max = 128 } }", "leaves none of the 128 connections" },
     { "return { http = { host_names = 'kv.example.com:443' } }", "without scheme and port" },
     { "return { limits = { backlog_max = '8MiB' } }",
