@@ -14,7 +14,7 @@ local console = { api = 1, name = 'console', version = '1.0.0', kind = 'console'
 local topics = {
   { 'status()', 'identity and status of this node' },
   { 'namespaces()', 'the namespaces' },
-  { 'use(namespace)', 'mode txn: :transaction, :snapshot, :call' },
+  { 'use(namespace)', 'txn: :transaction, :snapshot, :call' },
   { "kv.get(key [, namespace])", 'a raw key' },
   { "kv.scan{from=, to=, limit=, namespace=}", 'raw keys in order' },
   { "cas.get(key [, namespace])", 'a versioned key: value and version' },
