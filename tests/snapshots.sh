@@ -81,6 +81,8 @@ run 0 lua "$program"
 is '100 0 nil delete zoe=30 new=y'
 run 1 console "db:snapshot { at = 'noon' }"
 errs STAMP_TOO_OLD
+run 1 console "db:snapshot { ago_ms = '30s' }"
+errs 'must be a number'
 run 0 lua "print(select(2, db:snapshot(print, { ago_ms = 3600000 })).code, select(2, handle:namespace('plain'):history 'k').code)"
 is $'STAMP_TOO_OLD\tNO_HISTORY'
 

@@ -16,7 +16,11 @@ function snapshot.take(call, body, given)
     body, given = nil, body
   end
   local options = txn.options(given, 'at ago_ms')
-  local stamp = call('txn.snapshot', { at = options.at, ago_ms = options.ago_ms }).stamp
+  local ago_ms = options.ago_ms or 0
+  if type(ago_ms) ~= 'number' or not (ago_ms >= 0 and ago_ms < 2 ^ 32) then
+    error(('ago_ms must be a number from 0 to 2^32, not %s'):format(tostring(ago_ms)), 0)
+  end
+  local stamp = call('txn.snapshot', { at = options.at, ago_ms = math.ceil(ago_ms) }).stamp
   local s = { stamp = stamp }
 
   -- The reads are those of a transaction, whose commit has nothing to check.
@@ -42,6 +46,7 @@ end
 ---@param given? { limit: integer? }
 ---@return table[] changes  with kind, value, version and stamp
 function snapshot.history(call, key, given)
+  if type(key) ~= 'string' then error('the key must be a string, not ' .. type(key), 0) end
   local limit, changes, cursor = txn.options(given, 'limit').limit or 0, {}, nil
   repeat
     local page = call('txn.history', { key = key, cursor = cursor, limit = math.max(limit - #changes, 0) })
