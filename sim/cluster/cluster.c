@@ -670,6 +670,9 @@ static void set_config(struct machine *m)
     snprintf(config->init.cluster_id, sizeof config->init.cluster_id, "%032" PRIx64,
              c->config.seed);
     snprintf(config->address, sizeof config->address, "10.0.0.%u:7700", m->index + 1);
+    if (c->config.redis)
+        snprintf(config->redis.address, sizeof config->redis.address, "10.0.0.%u:6379",
+                 m->index + 1);
     unsigned initial_members = c->config.nodes - c->config.joiners;
     for (unsigned i = 0; i < initial_members; i++) {
         struct config_store *s = &config->cluster.stores[i];

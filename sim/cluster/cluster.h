@@ -34,6 +34,7 @@ struct sim_cluster_config {
     bool small_frames;
     uint32_t sessions_max; /* exactly-once clients that a region remembers; 0: the default */
     bool scripts;          /* nodes run the Lua policies; false: the built-in policy */
+    bool redis;            /* nodes serve the namespace "redis" with that protocol */
     FILE *trace;           /* receives a line per action and the nodes' logs; NULL: none */
     enum logger_level log; /* lowest log level in the trace */
     FILE *events;          /* receives every event (docs/internals/sim.md); NULL: none */

@@ -94,6 +94,7 @@ static void set_up(struct run *r)
         .clients = CLIENTS,
         .random_limits = r->plan->seed % 4 != 0,
         .small_frames = small_frames,
+        .redis = true,
         /* two seeds in three: regions forget clients all the time */
         .sessions_max = r->plan->seed / 4 % 3 * 2,
         .trace = r->output->trace,

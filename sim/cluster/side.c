@@ -20,7 +20,7 @@ const char *side_kind_name(enum side_kind kind)
                                          "settings",     "users",    "rules",      "policy",
                                          "transactions", "calls",    "watches",    "solo",
                                          "edges",        "waits",    "sweeps",     "backups",
-                                         "snapshots" };
+                                         "snapshots",    "redis" };
     return names[kind];
 }
 
@@ -169,7 +169,8 @@ static bool write_namespace(struct sim_cluster *c, struct bytes body)
 
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring)
 {
-    char hashed[64], assertions[16], txn[16];
+    char hashed[64], assertions[16], txn[16], redis[16];
+    snprintf(redis, sizeof redis, "redis:%u", s->retention_s);
     snprintf(txn, sizeof txn, s->history_s != 0 ? "txn:%u+%u" : "txn:%u", s->retention_s,
              s->history_s);
     snprintf(hashed, sizeof hashed, "hash:%u+%u\nreturn function(key) return key:sub(1, 2) end",
@@ -182,14 +183,15 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         [SIDE_NS_ASSERTIONS] = assertions,
         [SIDE_NS_SOLO] = txn,
         [SIDE_NS_TXN] = txn,
+        [SIDE_NS_REDIS] = redis,
     };
     bool ok = true;
     sim_cluster_run(c,
                     5 * SECOND); /* the stores elect a leader, and agree on the cluster's version */
-    for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_TXN; id++) {
+    for (uint32_t id = SIDE_NS_HASH; ok && id <= SIDE_NS_REDIS; id++) {
         struct buf body = { 0 };
         char name[16];
-        snprintf(name, sizeof name, "side%u", id);
+        snprintf(name, sizeof name, id == SIDE_NS_REDIS && !restoring ? "redis" : "side%u", id);
         PB_ENCODE(&body, PB(Namespace, .id = id, .name = PB_TEXT(name), .mode = PB_TEXT(modes[id]),
                             .restoring = restoring));
         for (int tries = 0; !(ok = write_namespace(c, buf_bytes(&body))) && tries < 30; tries++)
@@ -201,7 +203,9 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
 
 struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16])
 {
-    uint32_t ns = (uint32_t)prng_range(prng, SIDE_NS_HASH, SIDE_NS_TXN);
+    uint32_t ns = (uint32_t)prng_range(prng, SIDE_NS_HASH, SIDE_NS_REDIS);
+    if (ns == SIDE_NS_REDIS)
+        return side_redis_split_key(prng, room);
     unsigned number = (unsigned)prng_below(prng, 8);
     char *text = (char *)room + 4;
     store_u32_be(room, ns);
@@ -236,11 +240,12 @@ static void record_change(void *user, const struct txn_change *change)
 
 struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, bool is_dense)
 {
-    static const struct side_ops *const ops[] = {
-        &side_batches, &side_eventual, &side_assertions, &side_drops,   &side_settings, &side_users,
-        &side_rules,   &side_policy,   &side_txn,        &side_calls,   &side_watch,    &side_solo,
-        &side_edges,   &side_waits,    &side_sweeps,     &side_backups, &side_snapshots
-    };
+    static const struct side_ops *const ops[] = { &side_batches, &side_eventual,  &side_assertions,
+                                                  &side_drops,   &side_settings,  &side_users,
+                                                  &side_rules,   &side_policy,    &side_txn,
+                                                  &side_calls,   &side_watch,     &side_solo,
+                                                  &side_edges,   &side_waits,     &side_sweeps,
+                                                  &side_backups, &side_snapshots, &side_redis };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
     prng_seed(&prng, seed);
@@ -288,6 +293,7 @@ void side_loads_before_fault(struct side_loads *s)
     struct side_load *load = s->loads[SIDE_TXN];
     side_hurry(load);
     side_hurry(s->loads[SIDE_CALLS]);
+    side_hurry(s->loads[SIDE_REDIS]);
     sim_cluster_run(load->cluster, prng_below(&load->prng, 10 * MS));
 }
 

@@ -17,6 +17,7 @@
  *   sweeps       no lock or overdue key remains, and a restore leaves whole transactions       side_sweeps.c
  *   backups      a backup has the rows of one moment, and a restore brings all of them back    side_backup.c
  *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
+ *   redis        no job in a list is lost or popped twice; MULTI and scripts are atomic        side_redis.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -30,7 +31,8 @@ enum {
     SIDE_NS_EVENTUAL,
     SIDE_NS_ASSERTIONS,
     SIDE_NS_SOLO,
-    SIDE_NS_TXN
+    SIDE_NS_TXN,
+    SIDE_NS_REDIS
 };
 enum { SIDE_BUCKETS = 4 }; /* the most that a namespace has */
 enum side_kind {
@@ -51,6 +53,7 @@ enum side_kind {
     SIDE_SWEEPS,
     SIDE_BACKUPS,
     SIDE_SNAPSHOTS,
+    SIDE_REDIS,
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);

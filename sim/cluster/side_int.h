@@ -48,7 +48,7 @@ struct side_ops {
 };
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
-    side_edges, side_waits, side_sweeps, side_backups, side_snapshots;
+    side_edges, side_waits, side_sweeps, side_backups, side_snapshots, side_redis;
 
 struct side_load {
     const struct side_ops *ops;
@@ -104,6 +104,8 @@ struct pb_field side_field(struct bytes message, uint32_t number);
 struct sim_txn_host side_txn_host(struct side_load *load,
                                   void (*sends)(void *load, size_t item, uint16_t method,
                                                 struct buf *body));
+/* Like side_split_key(), for SIDE_NS_REDIS. */
+struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16]);
 /* Lets a load act now, if it may. */
 void side_hurry(struct side_load *load);
 /* Returns a new cluster of one node for a restore, with the time of the backup. */
