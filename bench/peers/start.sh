@@ -20,10 +20,10 @@ tarantool_start() {
     tarantool_port=$master
 }
 
-# Starts a master and two replicas, which all sync their append-only file before they answer.
+# redis_start [SERVERS]: starts a master and two replicas, or fewer. All sync their append-only file before they answer.
 redis_start() {
     local i tries port master='' ready='eady to accept connections'
-    for i in 1 2 3; do
+    for ((i = 1; i <= ${1:-3}; i++)); do
         port=$(free_port) && mkdir "$dir/redis$i" || return 1
         : >"$dir/redis$i.log"
         redis-server --port "$port" --bind 127.0.0.1 --dir "$dir/redis$i" --appendonly yes --appendfsync always --save '' \
