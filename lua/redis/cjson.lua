@@ -19,6 +19,7 @@ local DEFAULTS = {
 }
 local options = DEFAULTS
 
+---@type table<string, any>
 local library = { null = NULL, _NAME = 'cjson', _VERSION = '2.1.0' }
 
 local function option(name, value)
@@ -150,7 +151,7 @@ end
 
 local function read_word(text, at)
   local word = match(text, '^[%w.+-]*', at)
-  local value = WORDS[word]
+  local value = WORDS[word] ---@type any
   if value == nil and (options.decode_invalid_numbers or find(word, '^%-?%d[%d.eE+-]*$') and not find(word, '^%-?0%d')) then
     value = tonumber(word)
   end

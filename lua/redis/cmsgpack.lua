@@ -74,6 +74,8 @@ end
 local MISSING = 'Missing bytes in input.'
 
 --- Returns the value that begins at `at`, and the next place.
+---@return any
+---@return integer
 local function read(text, at)
   local tag = byte(text, at) or raise(MISSING)
   local kind, n
@@ -87,7 +89,8 @@ local function read(text, at)
   elseif tag == 0xc2 or tag == 0xc3 then
     return tag == 0xc3, at
   else
-    local size = SIZES[tag] or raise 'Bad data format in input.'
+    local size = SIZES[tag]
+    if not size then raise 'Bad data format in input.' end
     if at + size - 1 > #text then raise(MISSING) end
     kind = KINDS[tag]
     if kind == 'float' then return struct.read_float(text, at, size), at + size end
@@ -98,7 +101,7 @@ local function read(text, at)
   if kind == 'string' then return sub(text, at, at + n - 1), at + n end
   local items = {}
   for i = 1, n do
-    local key = i
+    local key = i ---@type any
     if kind == 'map' then key, at = read(text, at) end
     items[key], at = read(text, at)
   end

@@ -116,6 +116,7 @@ local function integer(x)
   return x % 1 == 0 and x ~= 0 and resp.integer(x) or format(':%d\r\n', x)
 end
 
+---@return any
 local function field(t, name, kind)
   local value = rawget(t, name)
   return type(value) == kind and value or nil

@@ -63,7 +63,8 @@ end
 
 function redis.acl_check_cmd(...)
   local args, granted = { ... }, running.call.session.rights
-  local command = convert.command(select('#', ...), args) or raise_reply 'ERR Invalid command passed to redis.acl_check_cmd()'
+  local command = convert.command(select('#', ...), args)
+  if not command then return raise_reply 'ERR Invalid command passed to redis.acl_check_cmd()' end
   return not granted or rights.allow(granted, command, commands.keys_of(command, args))
 end
 
@@ -84,7 +85,7 @@ end
 
 function redis.setresp(version)
   if version ~= 2 and version ~= 3 then raise_reply 'ERR RESP version must be 2 or 3.' end
-  running.call.resp = resp[version]
+  running.call.resp = version == 3 and resp[3] or resp[2]
 end
 
 function redis.log(level, ...)

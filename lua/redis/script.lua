@@ -40,7 +40,8 @@ local function read_shebang(source)
   if engine ~= '#!lua' then fail('ERR Unexpected engine in script shebang: ' .. engine) end
   local is_read_only = false
   for option in options:gmatch '%S+' do
-    local flags = option:match '^flags=(.*)' or fail('ERR Unknown lua shebang option: ' .. option)
+    local flags = option:match '^flags=(.*)'
+    if not flags then fail('ERR Unknown lua shebang option: ' .. option) end
     for flag in flags:gmatch '[^,]+' do
       if not FLAGS[flag] then fail('ERR Unexpected flag in script shebang: ' .. flag) end
       is_read_only = is_read_only or flag == 'no-writes'
@@ -148,7 +149,7 @@ for name, is_read_only in pairs { fcall = false, fcall_ro = true } do
     local granted = call.session.rights
     if granted and not granted.call then fail(("NOPERM this user has no permissions to run the '%s' command"):format(name)) end
     if not call.is_first then return nil end -- so that a refusal undoes no other command
-    return conclude(call, native.procedure(args[2], is_read_only, slice(args, 4, #args)))
+    return (conclude(call, native.procedure(args[2], is_read_only, slice(args, 4, #args))))
   end)
 end
 

@@ -117,7 +117,8 @@ function library.pack(format, ...)
       text = letter == 's' and value .. '\0' or size == 0 and value .. '' or sub(value, 1, size)
       if #text < size then raise(("bad argument #%d to 'pack' (string too short)"):format(count + 1)) end
     elseif letter ~= 'x' then
-      value = tonumber(value) or raise(("bad argument #%d to 'pack' (number expected)"):format(count + 1))
+      if not tonumber(value) then raise(("bad argument #%d to 'pack' (number expected)"):format(count + 1)) end
+      value = value + 0
       text = (letter == 'f' or letter == 'd') and struct.float_bytes(value, size) or struct.integer_bytes(math.modf(value), size)
       text = is_little and text:reverse() or text
     end

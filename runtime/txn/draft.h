@@ -55,8 +55,8 @@ struct txn_draft_call {
     bool is_wide; /* set by txn_draft_widen() */
 };
 void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);
-/* Lets this call read so many times its rows and bytes. Then only the rows limit its gets and scans. */
-void txn_draft_widen(struct txn_draft *d, uint32_t rows_times, uint32_t bytes_times);
+/* Lets this call read at least so much. Then only the rows limit its gets and scans. */
+void txn_draft_widen(struct txn_draft *d, uint32_t rows, size_t bytes);
 const struct txn_draft_call *txn_draft_call(const struct txn_draft *d); /* `number` grows */
 
 /* The functions below fail without effect, and their messages are for the author of the procedure:

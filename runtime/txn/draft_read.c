@@ -76,11 +76,10 @@ struct bytes txn_draft_locked_key(const struct txn_draft *d, struct txn_lock *lo
     return d->locked->key;
 }
 
-void txn_draft_widen(struct txn_draft *d, uint32_t rows_times, uint32_t bytes_times)
+void txn_draft_widen(struct txn_draft *d, uint32_t rows, size_t bytes)
 {
-    uint64_t rows = (uint64_t)d->call.rows_max * rows_times;
-    d->call.rows_max = rows < UINT32_MAX ? (uint32_t)rows : UINT32_MAX;
-    d->call.read_bytes_max *= bytes_times;
+    d->call.rows_max = rows > d->call.rows_max ? rows : d->call.rows_max;
+    d->call.read_bytes_max = bytes > d->call.read_bytes_max ? bytes : d->call.read_bytes_max;
     d->call.is_wide = true;
 }
 

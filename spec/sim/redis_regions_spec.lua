@@ -27,6 +27,19 @@ describe('a namespace of the mode redis', function()
     assert.equal(0, app:call('redis', 'HSET', 'large', 200, 'changed'))
   end)
 
+  it('fetches the keys of other regions together', function()
+    local c, app = open { stores = 1 }
+    finally(function() c:close() end)
+    c:split('m', 'jobs')
+    app:call('redis', 'MSET', 'a', 'near', 'z200', 'far')
+    local function runs() return c:ask('store.procedures', { id = 1, namespace = 'jobs' }).procedures[1].runs end
+    local before, names = runs(), { 'a' }
+    for i = 2, 200 do names[i] = 'z' .. i end
+    local values = app:call('redis', 'MGET', unpack(names))
+    assert.same({ 'near', false, 'far' }, { values[1], values[2], values[200] })
+    assert(runs() - before < 10, runs() - before)
+  end)
+
   it('obeys a rule for a prefix of its keys', function()
     local c, app = open { stores = { { zone = 'eu' }, { zone = 'eu' }, { zone = 'eu' }, { zone = 'us' }, { zone = 'us' } } }
     finally(function() c:close() end)

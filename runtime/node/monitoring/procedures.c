@@ -49,13 +49,16 @@ static const struct {
 
 static double figure_of(const struct node *n, const struct procedure_counts *c, enum figure f)
 {
+    uint64_t budget = n->config.procedures.instructions;
+    if (script_app_is_builtin(c->name) && budget < SCRIPT_APP_REDIS_INSTRUCTIONS)
+        budget = SCRIPT_APP_REDIS_INSTRUCTIONS;
     const double all[FIGURES] = {
         [OVER_REGIONS] = (double)c->over_regions,
         [RUNS] = (double)c->runs,
         [SECONDS] = (double)c->total_us.sum / 1e6,
         [RUN_SECONDS] = (double)c->run_ns / 1e9,
         [INSTRUCTIONS] = (double)c->instructions,
-        [BUDGET] = (double)c->instructions_max / (double)n->config.procedures.instructions,
+        [BUDGET] = (double)c->instructions_max / (double)budget,
         [WAITERS] = c->waiters,
         [FAILING_TIMERS] = c->failing_timers,
     };

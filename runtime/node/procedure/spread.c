@@ -24,7 +24,7 @@
 enum {
     FETCHES_MAX =
         TXN_DRAFT_READS_MAX + 64, /* with the writes and their timers, they fit into a step */
-    AT_ONCE_MAX = 64,             /* keys that a try begins with; polls of one call */
+    AT_ONCE_MAX = 64,             /* keys that are fetched together; polls of one call */
     POLL_MS = 1000,
 };
 #define PAUSE_NS (100 * MS) /* before a waiter without polls looks again */
@@ -54,8 +54,9 @@ struct spread {
     struct arena memory;
     struct fetched *fetched;
     uint32_t fetches, running;
-    struct err failure; /* of a fetch */
-    struct txn_span missing;
+    struct err failure;                   /* of a fetch */
+    struct txn_span missing[AT_ONCE_MAX]; /* in the last run; their keys are the draft's */
+    uint32_t missing_count;
     struct procedure_job job;
     struct txn_call commit;
     struct net_request origin;
@@ -432,8 +433,13 @@ void procedure_spreads_stop(struct node_procedures *p)
 static err_t note_missing(void *self, struct txn_draft *d, const struct txn_span *span,
                           struct err *e)
 {
+    struct spread *s = self;
+    uint32_t i = 0;
     (void)d;
-    ((struct spread *)self)->missing = *span; /* its keys are the draft's */
+    while (i < s->missing_count && s->missing[i].start.data != span->start.data)
+        i++;
+    if (i == s->missing_count && i < AT_ONCE_MAX)
+        s->missing[s->missing_count++] = *span;
     return err_set(e, ERR_CALL_ELSEWHERE, "a row has to be fetched");
 }
 
@@ -450,6 +456,7 @@ static err_t will_write(void *self, struct txn_draft *d, const struct txn_op *op
 static void run(struct procedure_job *job, struct procedure_worker *w)
 {
     struct spread *s = container_of(job, struct spread, job);
+    s->missing_count = 0;
     procedure_run(w, &s->stage, s->call);
 }
 
@@ -571,7 +578,10 @@ static void ran(struct procedure_job *job)
     } else if (s->is_guess) {
         procedure_enqueue(spread_end(s));
     } else if (rc == ERR_CALL_ELSEWHERE && s->fetches < FETCHES_MAX) {
-        fetch(s, &s->missing);
+        s->running = 1;
+        for (uint32_t i = 0; i < s->missing_count && s->fetches < FETCHES_MAX; i++)
+            fetch(s, &s->missing[i]);
+        fetch_ended(s);
     } else if (rc == ERR_CALL_ELSEWHERE) {
         exceed(s, ERR_CALL_OVER_BUDGET, "the call has fetched too many pages: nothing was done");
     } else if (rc == ERR_CALL_WAITS && env_now(c->owner->node->env) < c->wait.until) {

@@ -23,8 +23,8 @@ enum { INSTRUCTION_NS = 10 };
 enum {
     TIMED_MIN = 500000
 }; /* a smaller budget has the CPU time of this one, because of the collector */
-/* SCRIPT_APP_REDIS gets so many times the budgets of a procedure: in Redis too, a large command holds up the others */
-enum { REDIS_INSTRUCTIONS = 100, REDIS_ROWS = 25, REDIS_MEMORY = 4 };
+/* The budgets of SCRIPT_APP_REDIS, unless a procedure's are larger. As in Redis, large commands hold up others. */
+enum { REDIS_ROWS = 250000, REDIS_MEMORY_BYTES = 128 << 20 };
 #define COMPILE_NS (250 * MS) /* of CPU time, for all files of an app that is checked */
 enum { HANDLER = 1, RUN, COLLECT, DESCRIBE }; /* the stack between calls */
 /* a list for each procedure; it has the function only if the file need not run again */
@@ -364,8 +364,13 @@ static int l_collect(lua_State *L)
 static void set_budgets(struct script_app *app, bool is_builtin)
 {
     struct script_state *s = app->state;
-    s->budget = app->limits.instructions * (is_builtin ? REDIS_INSTRUCTIONS : 1);
-    s->memory_max = app->limits.memory_bytes * (is_builtin ? REDIS_MEMORY : 1);
+    s->budget = app->limits.instructions;
+    s->memory_max = app->limits.memory_bytes + (app->refs.redis != 0 ? app->loaded_bytes : 0);
+    if (is_builtin) {
+        s->budget =
+            s->budget > SCRIPT_APP_REDIS_INSTRUCTIONS ? s->budget : SCRIPT_APP_REDIS_INSTRUCTIONS;
+        s->memory_max = s->memory_max > REDIS_MEMORY_BYTES ? s->memory_max : REDIS_MEMORY_BYTES;
+    }
     s->clock.env = app->limits.env;
     s->clock.cpu_max_ns = INSTRUCTION_NS * (s->budget > TIMED_MIN ? s->budget : TIMED_MIN);
 }
@@ -410,7 +415,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     };
     set_budgets(app, is_builtin);
     if (is_builtin)
-        txn_draft_widen(call->draft, REDIS_ROWS, REDIS_MEMORY);
+        txn_draft_widen(call->draft, REDIS_ROWS, REDIS_MEMORY_BYTES / 2);
     app->place[0] = '\0';
     call->is_known = call->is_read_only = call->is_snapshot = false;
     prng_seed(&s->prng, call->seed);
@@ -426,8 +431,8 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     forget_modules(app);
     app->run.call = NULL;
     /* garbage counts for the limit, so the next call must not find much */
-    if (s->memory > app->loaded_bytes + (app->limits.memory_bytes - app->loaded_bytes) / 8 ||
-        s->heavy || s->breach == ERR_NOMEM) {
+    uint64_t room = app->limits.memory_bytes - (call->is_redis ? 0 : app->loaded_bytes);
+    if (s->memory > app->loaded_bytes + room / 8 || s->heavy || s->breach == ERR_NOMEM) {
         lua_pushvalue(s->L, COLLECT);
         (void)lua_pcall(s->L, 0, 0, 0);
         lua_settop(s->L, DESCRIBE);

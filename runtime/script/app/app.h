@@ -12,6 +12,7 @@ enum {
     SCRIPT_APP_VALUES_MAX = 1 << 20, /* bytes of the arguments of a call, and of its results */
     SCRIPT_APP_REDIS_VALUES_MAX = 15
                                   << 20, /* the same for SCRIPT_APP_REDIS; they fit into a frame */
+    SCRIPT_APP_REDIS_INSTRUCTIONS = 100000000, /* its budget, unless that of procedures is larger */
     SCRIPT_APP_SHA1_ROOM = 41
 };
 

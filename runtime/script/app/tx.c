@@ -201,6 +201,20 @@ static int l_cas_get(lua_State *L)
     return 2;
 }
 
+/* After a key of another region: asks for the next ones too, so that they are fetched together. */
+static void read_ahead(lua_State *L, struct txn_draft *draft, int keys, int from)
+{
+    enum { AHEAD = 63 };
+    struct txn_item item;
+    struct err ignored; /* the next run meets it again */
+    for (int i = from; i < from + AHEAD; i++, lua_pop(L, 1)) {
+        lua_rawgeti(L, keys, i);
+        if (lua_type(L, -1) == LUA_TSTRING)
+            (void)!txn_draft_get(draft, script_app_bytes(L, -1), /* before */ false, &item,
+                                 &ignored);
+    }
+}
+
 static int l_get_many(lua_State *L)
 {
     enum { KEYS = 2, VALUES, KEY };
@@ -212,7 +226,12 @@ static int l_get_many(lua_State *L)
     for (int i = 1, count = (int)lua_objlen(L, KEYS); i <= count; i++) {
         script_limit_charge(L, METHOD_COST);
         lua_rawgeti(L, KEYS, i);
-        struct txn_item item = read_key(L, app, text_at(L, KEY, "key"), /* before */ false);
+        struct bytes key = text_at(L, KEY, "key");
+        struct txn_item item;
+        err_t rc = txn_draft_get(draft_of(app), key, /* before */ false, &item, &app->error);
+        if (rc == ERR_CALL_ELSEWHERE)
+            read_ahead(L, app->run.call->draft, KEYS, i + 1);
+        raise_unless_ok(L, app, rc);
         item.found ? script_app_push_bytes(L, item.value) : lua_pushnil(L);
         lua_rawset(L, VALUES);
     }

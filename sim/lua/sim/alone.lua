@@ -14,7 +14,6 @@ local CALL_SECONDS = 0.001     -- a caller's call takes this time, so that a loo
 
 ---@class Sim.Alone: Sim.App
 ---@field core any
----@field is_redis boolean
 ---@field ms integer                           since 1970
 ---@field values table<string, string>
 ---@field expiries table<string, integer>

@@ -8,6 +8,7 @@ local tables = require 'flotilla.sim.tables'
 ---@class Sim.App
 ---@field scheduler Sim.Scheduler
 ---@field files table<string, string>
+---@field is_redis? boolean  alone: the mode of its namespace
 ---@field timeout number   seconds that a call may take
 ---@field user string?     alone: the caller of the next calls
 ---@field log string[]     alone: the lines that procedures have logged
