@@ -44,6 +44,7 @@ add_fuzz(txn_request MUTANTS 30000 USES proto decode txn storage node INCLUDES $
 add_fuzz(procedure MUTANTS 3000 USES txn script)
 add_fuzz(backup MUTANTS 20000 USES backup LINKS PkgConfig::libzstd)
 add_fuzz(http_data MUTANTS 10000 USES net node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node)
+add_fuzz(resp MUTANTS 50000 USES node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node)
 add_fuzz(import MUTANTS 5000 USES import)
 add_fuzz(config MUTANTS 150 USES env pd config INCLUDES ${CMAKE_SOURCE_DIR}/runtime/config)
 add_fuzz(console MUTANTS 120 USES env pd script sim_world)

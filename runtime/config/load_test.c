@@ -235,6 +235,14 @@ TEST(config_load_takes_as_many_parameters_as_there_is_room_for)
 static const struct {
     const char *text, *want;
 } mistakes[] = {
+    /* Redis */
+    { "return { redis = { databases = { 'a', 1 } } }",
+      "redis.databases: a table is not a list of names" },
+    { "return { redis = { databases = { 'a,b' } } }", "is not a list of names" },
+    { "return { redis = { databases = {} } }", "is not a list of names" },
+    { "return { redis = { address = '127.0.0.1:7780' } }", "is also used by" },
+    { "return { redis = { address = '0.0.0.0:6379' } }", "no certificate for TLS" },
+    { "return { redis = { memory_bytes = '1GiB' } }", "is a part of memory_bytes" },
     /* names */
     { "return { data_dri = 'x' }",
       "n.lua:1: data_dri: there is no such option; did you mean \"data_dir\"?" },

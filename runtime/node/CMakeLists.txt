@@ -45,6 +45,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
         kv/kv_test.c
         monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
         procedure/habits_test.c
+        redis/resp_test.c
         watch/ring_test.c
         web/web_test.c)
 target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSION}")

@@ -8,6 +8,7 @@
 #include "base/must.h"
 #include "eventual/eventual.h"
 #include "parts.h"
+#include "redis/redis.h"
 #include "procedures.h"
 #include "txn/txn.h"
 #include "pd/pause.h"
@@ -423,6 +424,7 @@ static void add_process(struct node *n, const struct metrics_sink *s)
     s->sample(s->user, &memory, "part=\"lua\"", (double)m.lua);
     s->sample(s->user, &memory, "part=\"watch\"", (double)config_watch_memory(&n->config));
     s->sample(s->user, &memory, "part=\"http\"", (double)m.http);
+    s->sample(s->user, &memory, "part=\"redis\"", (double)m.redis);
     histogram(s, "flotilla_loop_delay_seconds", "how late a timer of the loop fired",
               &n->parts->loop_delay_us);
 }
@@ -436,6 +438,25 @@ static void ingested_sample(void *user, uint32_t ns, uint32_t shard, uint64_t co
     char labels[64];
     snprintf(labels, sizeof labels, "namespace=\"%u\",shard=\"%u\"", ns, shard);
     s->sample(s->user, &m, labels, (double)count);
+}
+
+static void add_redis(const struct node *n, const struct metrics_sink *s)
+{
+    const struct node_redis_stats *r = node_redis_stats(n->parts->redis);
+    const struct metric closed = { "flotilla_redis_disconnects_total",
+                                   "Redis clients that the node has disconnected", METRIC_COUNTER };
+    gauge(s, "flotilla_redis_connections", "connected Redis clients", (double)r->connections);
+    gauge(s, "flotilla_redis_blocked", "Redis clients in a blocking command", (double)r->blocked);
+    gauge(s, "flotilla_redis_memory_bytes", "memory of Redis connections and cached scripts",
+          (double)r->memory_bytes);
+    counter(s, "flotilla_redis_connections_accepted_total", "Redis connections", r->accepted);
+    counter(s, "flotilla_redis_commands_total", "Redis commands that have ended", r->commands);
+    counter(s, "flotilla_redis_calls_total", "calls of the procedure for them", r->calls);
+    counter(s, "flotilla_redis_messages_total", "messages given to subscribers", r->messages);
+    s->sample(s->user, &closed, "reason=\"refused\"", (double)r->refused);
+    s->sample(s->user, &closed, "reason=\"memory\"", (double)r->evicted);
+    s->sample(s->user, &closed, "reason=\"undetermined\"", (double)r->undetermined);
+    s->sample(s->user, &closed, "reason=\"protocol\"", (double)r->malformed);
 }
 
 static void add_eventual(struct node *n, const struct metrics_sink *s)
@@ -523,6 +544,7 @@ void node_metrics(struct node *n, const struct metrics_sink *s)
     add_storage(n, s);
     add_unprefixed(n, s);
     add_eventual(n, s);
+    add_redis(n, s);
     add_txn(n, s);
     node_procedure_metrics(n, s);
     add_pd(n, s);

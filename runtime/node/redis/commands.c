@@ -39,17 +39,19 @@ static void login_done(struct node_login *login, err_t rc, const char *why)
     redis_resume(c);
 }
 
+static bool lacks_users(const struct redis_conn *c)
+{
+    return node_pd_client_metadata(c->owner->node->pd_client)->users.count == 0;
+}
+
 /* Returns true if the connection now has that user. Otherwise it is busy, or the error is replied. */
 static bool log_in(struct redis_conn *c, struct bytes name, struct bytes password)
 {
     struct buf *outcome = &c->progress.outcome;
-    if (node_pd_client_metadata(c->owner->node->pd_client)->users.count == 0 &&
-        !c->progress.has_outcome) {
-        resp_put_error(redis_reply(c),
-                       "ERR AUTH <password> called without any password configured for the default "
-                       "user. This cluster has no users: send no password, or see flotilla user");
-        return false;
-    }
+    /* Without users all are "default", as in a Redis without a password. */
+    if (!c->progress.has_outcome && lacks_users(c) && bytes_equal(name, BYTES("default")) &&
+        redis_user(c) != NULL)
+        return true;
     if (!c->progress.has_outcome) { /* the queue may move meanwhile */
         must_append(outcome, name);
         must_append(outcome, password);
@@ -72,6 +74,10 @@ static void auth(struct redis_conn *c, struct resp_command args)
 {
     if (args.count > 3)
         resp_put_error(redis_reply(c), "ERR syntax error");
+    else if (args.count == 2 && lacks_users(c))
+        resp_put_error(redis_reply(c),
+                       "ERR AUTH <password> called without any password configured for the default "
+                       "user. This cluster has no users: send no password, or see flotilla user");
     else if (log_in(c, args.count == 3 ? resp_argument(args, 1) : BYTES("default"),
                     resp_argument(args, args.count - 1)))
         redis_reply_ok(c);

@@ -1,8 +1,10 @@
 /* Connections: their bytes, their number, and their memory.
  *
  * 1. All buffers count against one limit. Above it the connection with the most is closed; strangers go first.
- * 2. Above half of it memory is *short*, and large input waits in the kernel. One connection at a time may still
- *    complete its command. If that brings nothing for PATIENCE_NS, the connection with the most is closed too.
+ * 2. Memory is *short* when buffers use a quarter of what idle connections and scripts leave. The rest is for the
+ *    commands that have begun: one needs twice its size while it runs. Large commands and the replies of large reads
+ *    then take turns, and the input of the others waits in the kernel. If no turn ends for PATIENCE_NS, the connection
+ *    with the most is closed.
  * 3. A client that does not read gets no further replies (run.c), but is still read from: many clients write a whole
  *    pipeline before they read. */
 #include "redis_int.h"
@@ -124,6 +126,36 @@ static void evict(struct node_redis *r)
     redis_conn_close(worst);
 }
 
+/* Returns true if buffers use more than so many eighths of what idle connections and scripts leave. */
+static bool uses_eighths(const struct node_redis *r, uint64_t eighths)
+{
+    uint64_t fixed = r->stats.connections * r->memory.per_conn + r->scripts.bytes;
+    return 8 * r->stats.memory_bytes > eighths * r->memory.max + (8 - eighths) * fixed;
+}
+
+bool redis_memory_is_short(const struct node_redis *r)
+{
+    return uses_eighths(r, 2);
+}
+
+/* Returns the bytes of input that count as large. Very many connections could fill the memory with smaller ones. */
+static size_t large_input(const struct node_redis *r)
+{
+    return uses_eighths(r, 3) ? REDIS_LARGE / 16 : REDIS_LARGE;
+}
+
+bool redis_memory_take_turn(struct redis_conn *c)
+{
+    struct node_redis *r = c->owner;
+    if (!redis_memory_is_short(r))
+        return true;
+    if (r->memory.favoured == NULL) {
+        r->memory.favoured = c;
+        r->memory.is_served = false;
+    }
+    return r->memory.favoured == c;
+}
+
 static void wake_starved(struct env_timer *timer)
 {
     struct node_redis *r = container_of(timer, struct node_redis, memory.wake);
@@ -131,7 +163,7 @@ static void wake_starved(struct env_timer *timer)
     list_init(&starved);
     list_splice(&starved, &r->memory.starved);
     while (!list_empty(&starved))
-        redis_conn_settle(container_of(list_pop_front(&starved), struct redis_conn, starved));
+        redis_advance(container_of(list_pop_front(&starved), struct redis_conn, starved));
     if (list_empty(&r->memory.starved))
         env_timer_stop(r->env, &r->memory.patience);
 }
@@ -139,7 +171,9 @@ static void wake_starved(struct env_timer *timer)
 static void patience_ended(struct env_timer *timer)
 {
     struct node_redis *r = container_of(timer, struct node_redis, memory.patience);
-    if (!list_empty(&r->memory.starved))
+    if (r->memory.favoured != NULL && r->memory.favoured->is_busy)
+        env_timer_start(r->env, timer, PATIENCE_NS);
+    else if (!list_empty(&r->memory.starved) && redis_memory_is_short(r))
         evict(r);
 }
 
@@ -148,6 +182,11 @@ void redis_memory_init(struct node_redis *r)
     list_init(&r->memory.starved);
     r->memory.wake.fire = wake_starved;
     r->memory.patience.fire = patience_ended;
+}
+
+static size_t capacity_of(struct buf *b)
+{
+    return b->cap;
 }
 
 static size_t trim_buffer(struct buf *b)
@@ -160,31 +199,29 @@ static size_t trim_buffer(struct buf *b)
 static bool may_read(struct redis_conn *c)
 {
     struct node_redis *r = c->owner;
-    size_t queued = redis_conn_queued(c).len, input = queued + c->io.parser.partial;
-    bool is_starved = input >= REDIS_LARGE && redis_memory_is_short(r);
+    size_t queued = redis_conn_queued(c).len;
+    bool is_blocked = c->progress.blocked_until != 0 && c->is_busy;
+    bool is_large = queued + c->io.parser.partial >= large_input(r) && redis_memory_is_short(r);
+    if (is_blocked || (r->memory.is_served && c->io.out.len + c->io.sending.len < REDIS_LARGE))
+        end_favour(c);
     /* A blocked client is read from, so that its end is noticed. */
-    if (c->is_busy && c->progress.blocked_until == 0 &&
-        (list_linked(&c->stranger) || queued >= (is_starved ? 1 : READ_AHEAD))) {
+    bool is_ahead = c->is_busy && !is_blocked &&
+                    (is_large || queued >= READ_AHEAD || list_linked(&c->stranger));
+    bool is_starved = c->progress.needs_turn ||
+                      (is_large && !is_ahead && !(queued == 0 && redis_memory_take_turn(c)));
+    if (!is_starved)
         list_remove(&c->starved);
-        return false;
-    }
-    if (is_starved && queued == 0 && r->memory.favoured == NULL)
-        r->memory.favoured = c;
-    if (!is_starved || r->memory.favoured == c) {
-        list_remove(&c->starved);
-        return true;
-    }
-    if (!list_linked(&c->starved))
+    else if (!list_linked(&c->starved))
         list_push_back(&r->memory.starved, &c->starved);
-    if (!env_timer_active(&r->memory.patience))
+    if (is_starved && !env_timer_active(&r->memory.patience))
         env_timer_start(r->env, &r->memory.patience, PATIENCE_NS);
-    return false;
+    return !is_ahead && !is_starved;
 }
 
 void redis_conn_consume(struct redis_conn *c, size_t bytes)
 {
     c->io.first += bytes;
-    end_favour(c);
+    c->owner->memory.is_served |= c->owner->memory.favoured == c;
 }
 
 /* ---- Output ---- */
@@ -201,7 +238,7 @@ static void flush(struct redis_conn *c)
 {
     struct redis_io *io = &c->io;
     /* The replies to a pipelined MULTI block leave with that of its EXEC. */
-    bool is_exec = c->multi.state == REDIS_QUEUING && c->call.state == REDIS_CALL_LOCAL &&
+    bool is_exec = c->multi.state == REDIS_QUEUING && c->call.state != REDIS_CALL_IDLE &&
                    io->out.len == sizeof "+OK\r" + c->multi.count * sizeof "+QUEUED\r";
     if (io->sending.len > 0 || is_exec)
         return;
@@ -219,36 +256,41 @@ static void flush(struct redis_conn *c)
     }
 }
 
+static void compact_queue(struct redis_io *io)
+{
+    struct buf rest = { 0 };
+    if (io->first == 0 || io->first < io->queue.len / 2)
+        return;
+    io->queue.len -= io->first;
+    memmove(io->queue.data, io->queue.data + io->first, io->queue.len);
+    io->first = 0;
+    if (io->queue.cap > 4 * (io->queue.len + READ_AHEAD)) {
+        must_append(&rest, buf_bytes(&io->queue));
+        buf_free(&io->queue);
+        io->queue = rest;
+    }
+}
+
 void redis_conn_settle(struct redis_conn *c)
 {
     struct node_redis *r = c->owner;
-    struct redis_io *io = &c->io;
-    if (c->is_advancing)
-        return;
-    if (c->state == REDIS_CLOSED && !c->is_busy) {
+    bool is_in_use = c->is_advancing; /* a running command points into its buffers */
+    if (c->state == REDIS_CLOSED && !c->is_busy && !is_in_use) {
         conn_free(c);
         return;
     }
-    if (c->state < REDIS_CLOSING)
+    if (c->state < REDIS_CLOSING && !is_in_use) {
+        compact_queue(&c->io);
         flush(c);
+    }
     if (c->state >= REDIS_CLOSING)
         return;
-    if (io->first > 0 && io->first >= io->queue.len / 2) {
-        struct buf rest = { 0 };
-        io->queue.len -= io->first;
-        memmove(io->queue.data, io->queue.data + io->first, io->queue.len);
-        io->first = 0;
-        if (io->queue.cap > 4 * (io->queue.len + READ_AHEAD)) {
-            must_append(&rest, buf_bytes(&io->queue));
-            buf_free(&io->queue);
-            io->queue = rest;
-        }
-    }
-    set_counted(c, r->memory.per_conn + c->subscriber.bytes + sum_buffers(c, trim_buffer));
+    set_counted(c, r->memory.per_conn + c->subscriber.bytes +
+                       sum_buffers(c, is_in_use ? capacity_of : trim_buffer));
     if (c->state == REDIS_ENDING || may_read(c))
-        env_stream_resume(io->stream);
+        env_stream_resume(c->io.stream);
     else
-        env_stream_pause(io->stream);
+        env_stream_pause(c->io.stream);
     while (r->stats.memory_bytes > r->memory.max && r->stats.connections > 0)
         evict(r);
     if (r->state == REDIS_DRAINING)
@@ -259,9 +301,10 @@ void redis_conn_settle(struct redis_conn *c)
 
 static struct env_room give_room(void *conn, size_t suggested)
 {
-    const struct redis_conn *c = conn;
+    const struct node_redis *r = ((const struct redis_conn *)conn)->owner;
     (void)suggested;
-    return (struct env_room){ c->owner->conns.room, REDIS_LARGE };
+    return (struct env_room){ r->conns.room,
+                              r->memory.favoured == conn ? REDIS_LARGE : large_input(r) };
 }
 
 /* Returns false if the client may not stay. Who it is shows only with its first bytes. */

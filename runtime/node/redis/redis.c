@@ -105,7 +105,6 @@ void redis_check_end(struct node_redis *r)
     map_free(&r->topics.subscriptions);
     for (int kind = 0; kind < REDIS_TOPIC_KINDS; kind++)
         map_free(&r->topics.by_name[kind]);
-    buf_free(&r->unheard);
     free(r->command_memory);
     free(r->conns.room);
     free(r);

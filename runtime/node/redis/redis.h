@@ -16,7 +16,6 @@ struct node_logins;
 struct node_procedures;
 struct node_redis;
 
-/* `logins` NULL: there are no passwords. */
 struct node_redis *node_redis_new(struct node *n, struct node_procedures *procedures,
                                   struct node_logins *logins);
 /* Accepts clients at the option redis.address. Errors as for env_listen(). */

@@ -43,8 +43,9 @@ struct node_redis {
     } conns;
     struct {
         uint64_t max, per_conn;
-        struct list starved;         /* connections that do not read because memory is short */
-        struct redis_conn *favoured; /* may complete its large command all the same */
+        struct list starved;         /* connections that wait for memory */
+        struct redis_conn *favoured; /* has the turn */
+        bool is_served;              /* its command has ended */
         struct env_timer wake, patience;
     } memory;
     struct {
@@ -101,6 +102,7 @@ struct redis_conn {
         uint64_t stalled;       /* env_now() since when it waits for the node; 0: it does not */
         uint64_t blocked_until; /* env_now(); 0: it is not blocked */
         bool is_unblocked_with_error;
+        bool needs_turn;   /* its reply was dropped for lack of memory */
         uint32_t database; /* FLUSHALL: the one that it empties now */
         bool
             has_outcome; /* what a command of commands.c or pubsub.c has waited for is in `outcome` */
@@ -143,10 +145,9 @@ static inline struct bytes redis_conn_queued(const struct redis_conn *c)
     size_t len = c->io.queue.len - c->io.first - c->io.parser.partial;
     return len > 0 ? bytes_from(c->io.queue.data + c->io.first, len) : BYTES("");
 }
-static inline bool redis_memory_is_short(const struct node_redis *r)
-{
-    return r->stats.memory_bytes > r->memory.max / 2;
-}
+bool redis_memory_is_short(const struct node_redis *r);
+/* Returns true if the connection may use much memory now, until its first command is answered. */
+bool redis_memory_take_turn(struct redis_conn *c);
 void redis_memory_init(struct node_redis *r);
 
 /* ---- redis.c ---- */

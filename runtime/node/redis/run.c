@@ -21,7 +21,7 @@ struct buf *redis_reply(struct redis_conn *c)
 {
     if (!c->session.is_silent && c->session.skips == 0)
         return &c->io.out;
-    buf_free(&c->owner->unheard);
+    buf_clear(&c->owner->unheard);
     return &c->owner->unheard;
 }
 
@@ -174,8 +174,9 @@ static void take_results(struct redis_conn *c, struct bytes results)
     next_token(&results);
     struct bytes replies = next_token(&results).bytes;
     uint64_t done = next_number(&results);
-    if (!c->call.writes && replies.len > REDIS_LARGE && redis_memory_is_short(r) &&
-        r->stats.memory_bytes + 2 * replies.len > r->memory.max && stall(c))
+    c->progress.needs_turn =
+        !c->call.writes && replies.len > REDIS_LARGE && !redis_memory_take_turn(c);
+    if (c->progress.needs_turn)
         return;
     if (is_in_block(c)) {
         take_block_reply(c, replies);
@@ -186,7 +187,9 @@ static void take_results(struct redis_conn *c, struct bytes results)
         must_append(redis_reply(c), replies);
         finish(c, done < c->call_count ? (uint32_t)done : c->call_count);
     }
-    c->call_max = c->call_max < CALL_COMMANDS ? c->call_max + 1 : CALL_COMMANDS;
+    /* Lua ends a pipeline early at a key of another region. It would not help to send much more next time. */
+    if (done < c->call_count || done == c->call_max)
+        c->call_max = done < CALL_COMMANDS / 2 ? 2 * (uint32_t)done + 2 : CALL_COMMANDS;
     if (results.len > 0)
         take_more(c, results);
 }
@@ -211,8 +214,10 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
     } else if (rc == ERR_UNAVAILABLE) {
         fail_call(c, "TRYAGAIN nothing was done within redis.timeout_ms: ",
                   result.len > 0 ? result : BYTES("the keys have no leader"));
+        redis_conn_end(
+            c); /* so that no later command overtakes these, and the client tries another node */
     } else if (rc != ERR_CALL_WAITS && c->call_count > 1) {
-        c->call_max = c->call_count / 2;
+        c->call_max = 1; /* to find the command that has failed */
     } else if (rc != ERR_CALL_WAITS) {
         fail_call(c, is_in_block(c) ? "EXECABORT Transaction discarded because of: " : "ERR ",
                   result);
@@ -368,6 +373,7 @@ static void answer_block(struct redis_conn *c)
             return;
         m->commands_done += args.encoded.len;
         c->progress.has_outcome = false;
+        redis_conn_settle(c);
     }
     redis_end_multi(c);
     finish(c, 1);
@@ -424,7 +430,9 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
     if (rc != ERR_OK && !list_linked(&c->stranger))
         return err_set(e, ERR_CLOSED, "NOAUTH the user was removed, or its password has changed");
     if (rc != ERR_OK && (command->flags & REDIS_BEFORE_LOGIN) == 0)
-        return err_set(e, rc, "NOAUTH Authentication required.");
+        return err_set(
+            e, rc,
+            "NOAUTH Authentication required. Send AUTH with the name and password of a user, or show a user's certificate");
     if (rc == ERR_OK && list_linked(&c->stranger)) {
         if (r->conns.members >= r->conns.max) {
             r->stats.refused++;
@@ -449,7 +457,7 @@ static void refuse(struct redis_conn *c, struct resp_command args, const struct 
     if (c->multi.state != REDIS_NO_MULTI && resp_is(resp_argument(args, 0), "exec")) {
         resp_put_error(redis_reply(c), "EXECABORT Transaction discarded because of: %s", e->msg);
         redis_end_multi(c);
-    } else if (e->msg[0] != '\0') {
+    } else {
         resp_put_error(redis_reply(c), "%s", e->msg);
     }
     if (c->multi.state == REDIS_QUEUING)
@@ -516,11 +524,16 @@ void redis_advance(struct redis_conn *c)
             redis_conn_end(c);
         } else if (queued.len > 0 &&
                    unread < (redis_memory_is_short(r) ? REDIS_LARGE : UNREAD_MAX)) {
+            if (c->progress.needs_turn && !redis_memory_take_turn(c))
+                break;
+            c->progress.needs_turn = false;
             step(c, queued);
         } else {
             break;
         }
     }
     c->is_advancing = false;
+    if (r->unheard.cap > 0)
+        buf_free(&r->unheard);
     redis_conn_settle(c);
 }

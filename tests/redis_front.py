@@ -1,0 +1,350 @@
+"""Tests what the Redis front end does with connections. tests/redis_front.sh starts the nodes.
+
+usage: redis_front.py PROGRAM FOLDER PID,PID,PID [TEST...]
+"""
+
+import json
+import os
+import re
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+PROGRAM, FOLDER, PIDS = sys.argv[1], Path(sys.argv[2]), [int(pid) for pid in sys.argv[3].split(",")]
+OTHER_MACHINE = "10.99.0.1"
+GATEWAY = 4  # gives up after a second
+CLOSED = "(closed)"
+
+
+def port_of(node: int, service: str = "redis") -> int:
+    return int(re.findall(service + r" on [\d.]+:(\d+)", (FOLDER / f"{node}.ready").read_text())[0])
+
+
+def encode(*words: object) -> bytes:
+    parts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts)
+
+
+class Client:
+    """Replies are texts, numbers, None and lists. An error keeps its "-", and a push its ">"."""
+
+    def __init__(
+        self, node: int = 1, host: str = "127.0.0.1", tls: bool = False, user: str = ""
+    ) -> None:
+        self.socket = socket.create_connection((host, port_of(node)), timeout=60)
+        if tls or user:
+            context = ssl.create_default_context(cafile=FOLDER / "ca/ca.crt")
+            context.check_hostname = False
+            if user:
+                context.load_cert_chain(FOLDER / user / "user.crt", FOLDER / user / "user.key")
+            self.socket = context.wrap_socket(self.socket)
+        self.input = self.socket.makefile("rb")
+
+    def send(self, *commands: str) -> None:
+        self.socket.sendall(b"".join(encode(*command.split()) for command in commands))
+
+    def read(self) -> Any:
+        try:
+            line = self.input.readline().decode()
+        except ConnectionError:
+            return CLOSED
+        if not line:
+            return CLOSED
+        kind, text = line[:1], line[1:-2]
+        if kind == "_" or (kind in "$*" and text == "-1"):
+            return None
+        if kind == "$":
+            return self.input.read(int(text) + 2)[:-2].decode()
+        if kind in ("*", ">", "%"):
+            items = [self.read() for _ in range(int(text) * (2 if kind == "%" else 1))]
+            return [">", *items] if kind == ">" else items
+        return int(text) if kind == ":" else text if kind == "+" else kind + text
+
+    def __call__(self, *words: object) -> Any:
+        self.socket.sendall(encode(*(str(words[0]).split() + list(words[1:]))))
+        return self.read()
+
+    def pipeline(self, *commands: str) -> list[Any]:
+        self.send(*commands)
+        return [self.read() for _ in commands]
+
+    def info(self, name: str) -> int:
+        return int(re.findall(name + r":(\d+)", self("INFO"))[0])
+
+    def close(self) -> None:
+        self.input.close()
+        self.socket.close()
+
+
+def same(have: object, want: object) -> None:
+    assert have == want, f"{str(have)[:500]} is not {str(want)[:500]}"
+
+
+def has(text: object, part: str) -> None:
+    assert part in str(text), f"{str(text)[:500]} lacks {part}"
+
+
+def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, "the condition is still false"
+        time.sleep(0.02)
+
+
+def flotilla(*words: str) -> str:
+    return subprocess.run([PROGRAM, *words], stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def leader() -> int:
+    """Returns the store that leads the keys of database 0 before "m"."""
+    return int(json.loads(flotilla("region", "find", "a", "-n", "one", "-o", "json"))["leader"])
+
+
+def test_pipelines_keep_their_order_on_every_node() -> None:
+    until(lambda: all(Client(node)("SET n 0") == "OK" for node in (1, 2, 3)))
+    flotilla("-n", "one", "region", "split", "m")
+    for node in (1, 2, 3):
+        c = Client(node)
+        same(c("DEL a z"), 0 if node == 1 else 2)
+        replies = c.pipeline(*["INCR a", "INCR a", "PING", "INCR z", "NONE", "GET a"] * 20)
+        unknown = "-ERR unknown command 'NONE', with args beginning with: "
+        rounds = [(2 * i - 1, 2 * i, "PONG", i, unknown, str(2 * i)) for i in range(1, 21)]
+        same(replies, [reply for each in rounds for reply in each])
+    same(c.pipeline(*["INCR b"] * 3000), list(range(1, 3001)))
+
+
+def test_a_command_that_fails_its_call_leaves_the_others_alone() -> None:
+    replies = Client().pipeline("INCR c", f"SET {'k' * 5000} v", "INCR c")
+    same(replies[::2], [1, 2])
+    has(replies[1], "-ERR")
+
+
+def test_databases() -> None:
+    c = Client()
+    same(c.pipeline("SET d 0", "SELECT 1", "GET d"), ["OK", "OK", None])
+    same(c.pipeline("SET d 1", "WATCH d", "SELECT 0"), ["OK"] * 3)
+    has(c.pipeline("MULTI", "GET d", "EXEC")[2], "one database")
+    has(c("SELECT 3"), "out of range")
+    has(c.pipeline("SELECT 2", "GET d")[1], "flotilla namespace create missing --mode redis")
+    flotilla("namespace", "create", "missing", "--mode", "redis")
+    until(lambda: c("GET d") is None)
+    same(c("FLUSHALL"), "OK")
+    same(c.pipeline("SELECT 0", "GET d", "SELECT 1", "GET d"), ["OK", None] * 2)
+
+
+def test_multi_merges_the_replies_of_both_sides() -> None:
+    c, other = Client(), Client(2)
+    c("HELLO 3")
+    same(c("SUBSCRIBE room"), [">", "subscribe", "room", 1])
+    same(other("SUBSCRIBE room"), ["subscribe", "room", 1])
+    block = ["RPUSH l a b", "PUBLISH room x", "LRANGE l 0 -1", "PING", "INCR l"]
+    replies = c.pipeline("MULTI", *block, "EXEC")
+    same(replies[-1][:4], [2, 2, ["a", "b"], "PONG"])
+    has(replies[-1][4], "-WRONGTYPE")
+    same(c.read(), [">", "message", "room", "x"])
+    same(c("WATCH w"), "OK")
+    same(Client(3)("SET w 1"), "OK")
+    same(c.pipeline("MULTI", "CLIENT SETNAME lost", "EXEC"), ["OK", "QUEUED", None])
+    same(c("CLIENT GETNAME"), None)
+    has(c.pipeline("MULTI", *["INCR many"] * 4000, "EXEC")[-2:], "at most 3999 commands")
+    same(c("GET many"), None)
+
+
+def test_blocked_clients() -> None:
+    for node in (1, 2, 3):  # the leader, and the others
+        c, gone, first, second = (Client(node) for _ in range(4))
+        second_id = second("CLIENT ID")
+        for count, waiter in enumerate((gone, first, second), 1):
+            waiter.send("BLPOP q 0", "PING")
+            until(lambda: c.info("blocked_clients") == count)
+        gone.close()
+        until(lambda: c.info("blocked_clients") == 2)
+        same(c("RPUSH q x"), 1)
+        same([first.read(), first.read()], [["q", "x"], "PONG"])
+        same(c("CLIENT UNBLOCK", second_id, "ERROR"), 1)
+        has(second.read(), "-UNBLOCKED")
+        same(c("BLPOP q 0.05"), None)
+        same(c.info("blocked_clients"), 0)
+
+
+def test_messages_reach_all_nodes_in_order() -> None:
+    c, exact, pattern = Client(1), Client(2), Client(3)
+    exact("SUBSCRIBE jobs:1")
+    pattern("PSUBSCRIBE jobs:*")
+    has(exact("GET a"), "only (P|S)SUBSCRIBE")
+    same(c.pipeline(*[f"PUBLISH jobs:1 {i}" for i in range(50)]), [2] * 50)
+    for subscriber in (exact, pattern):
+        same([int(subscriber.read()[-1]) for _ in range(50)], list(range(50)))
+    same(c("EVAL", "redis.call('PUBLISH', 'jobs:2', 'from a script')", 0), None)
+    same(pattern.read(), ["pmessage", "jobs:*", "jobs:2", "from a script"])
+    same(c.pipeline("PUBSUB CHANNELS j*", "PUBSUB NUMPAT"), [["jobs:1"], 1])
+    same(c("PUBSUB NUMSUB jobs:1 x"), ["jobs:1", 1, "x", 0])
+    exact.close()
+    until(lambda: c("PUBLISH jobs:1 x") == 1)
+
+
+def test_scripts_are_cached_within_a_limit() -> None:
+    c = Client()
+    name = c("SCRIPT LOAD", "return 7")
+    same(c.pipeline(f"EVALSHA {name} 0", f"EVALSHA {name.upper()} 0"), [7, 7])
+    for i in range(5):
+        same(c("EVAL", f"return {i} --" + "x" * 500_000, 0), i)
+    has(c("EVALSHA", name, 0), "-NOSCRIPT")
+    same(c("SCRIPT FLUSH"), "OK")
+
+
+def test_sentinel_names_the_node_that_is_asked() -> None:
+    c = Client(2)
+    same(c("SENTINEL get-master-addr-by-name mymaster"), ["127.0.0.1", str(port_of(2))])
+    same(c("SENTINEL get-master-addr-by-name other"), None)
+    same(c("SENTINEL masters")[0][:2], ["name", "mymaster"])
+    same(c("ROLE")[0], "master")
+
+
+def test_a_gateway_serves_all_but_subscribers() -> None:
+    until(lambda: Client(GATEWAY)("SET g 1") == "OK")
+    subscriber = Client(2)
+    subscriber("SUBSCRIBE through")
+    until(lambda: Client(GATEWAY)("PUBLISH through x") == 1)
+    has(Client(GATEWAY)("SUBSCRIBE through"), "subscribe at a store")
+
+
+def test_bad_input() -> None:
+    errors = {b"*1\r\n$x\r\n": "invalid bulk length", b"POST / HTTP/1.1\r\n": "not HTTP"}
+    for text, error in errors.items():
+        c = Client()
+        c.socket.sendall(b"SET before 1\r\n" + text + b"SET after 1\r\n")
+        same(c.read(), "OK")
+        has(c.read(), error)
+        same(c.read(), CLOSED)
+    c = Client()
+    has(c("SET after", b"x" * (3 << 20)), "a command has at most 2097152 bytes")
+    c.send("INCR before", "GET after")
+    c.socket.shutdown(socket.SHUT_WR)
+    same([c.read(), c.read(), c.read()], [2, None, CLOSED])
+
+
+def test_memory_is_shared_by_waiting() -> None:
+    c, value, results = Client(), "v" * 600_000, []
+
+    def set_and_get(i: int) -> None:
+        own = Client()
+        results.append([own(f"SET large:{i}", value), own(f"GET large:{i}") == value])
+
+    threads = [threading.Thread(target=set_and_get, args=(i,)) for i in range(24)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    same(results, [["OK", True]] * 24)
+    same(c.pipeline(*["GET large:0"] * 30), [value] * 30)
+    same(c.info("evicted_clients"), 0)
+
+
+def test_a_subscriber_that_does_not_read_is_disconnected() -> None:
+    c, deaf = Client(), Client()
+    deaf("SUBSCRIBE noise")
+    assert any(c("PUBLISH noise", "x" * 500_000) == 0 for _ in range(200))
+    same(c.info("evicted_clients"), 1)
+    metrics = f"http://127.0.0.1:{port_of(1, 'http')}/metrics"
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    counted = b'flotilla_redis_disconnects_total{reason="memory"} 1'
+    until(lambda: counted in opener.open(metrics).read())
+
+
+def test_the_number_of_clients_has_a_limit() -> None:
+    first = Client(3)
+    until(lambda: first.info("connected_clients") == 1)
+    silent = [Client(3) for _ in range(100)]
+    others = [Client(3) for _ in range(60)]
+    same([c("PING") for c in others], ["PONG"] * 59 + ["-ERR max number of clients reached"])
+    same(silent[0].read(), CLOSED)
+
+
+def test_other_machines_need_tls_and_rights() -> None:
+    has(Client(host=OTHER_MACHINE)("PING"), "-DENIED")
+    has(Client(host=OTHER_MACHINE, tls=True)("GET a"), "-NOAUTH")
+    flotilla("user", "create", "anna")
+    flotilla("user", "create", "bob")
+    flotilla("user", "grant", "bob", "read", "-n", "one", "--prefix", "r:")
+    flotilla("user", "grant", "bob", "write", "-n", "one", "--prefix", "w:")
+    (FOLDER / "password").write_text("secret\n")
+    flotilla("user", "password", "bob", "--file", str(FOLDER / "password"))
+    until(lambda: "NOPERM" in str(Client(host=OTHER_MACHINE, user="bob")("GET a")))
+    until(lambda: Client(host=OTHER_MACHINE, user="bob")("SET w:1 v") == "OK")
+
+    c = Client(host=OTHER_MACHINE, tls=True)
+    has(c("HELLO 3"), "-NOAUTH")
+    has(c("AUTH bob wrong"), "-WRONGPASS")
+    until(lambda: c("AUTH bob secret") == "OK")
+    same(c.pipeline("GET r:1", "GET w:1", "ACL WHOAMI"), [None, "v", "bob"])
+    for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other"):
+        has(c(denied), "-NOPERM")
+    has(c("EVAL", "return redis.call('GET', 'a')", 0), "NOPERM")
+    admin = Client(host=OTHER_MACHINE, user="anna")
+    same(c("CLIENT KILL ID", admin("CLIENT ID")), 0)
+    c("PSUBSCRIBE *")
+    same(admin.pipeline("PUBLISH other x", "PUBLISH r:c y"), [0, 1])
+    same(c.read()[3], "y")
+    has(Client()("AUTH bob secret"), "only accepted over TLS")
+
+    eager = Client(host=OTHER_MACHINE, tls=True)
+    same(eager.pipeline("HELLO 2 AUTH bob secret", "SET w:2 " + "x" * 200_000)[1], "OK")
+    stranger = Client(host=OTHER_MACHINE, tls=True)
+    has(stranger("SET w:2", "x" * 200_000), "unauthenticated")
+    flotilla("user", "password", "bob", "--remove")
+    until(lambda: "NOAUTH" in eager("PING"))
+    same(eager.read(), CLOSED)
+
+
+def test_commands_are_done_once_while_nodes_die() -> None:
+    victim = leader()
+    survivors = [node for node in (1, 2, 3) if node != victim]
+    numbers: list[Any] = []
+    stops = threading.Event()
+
+    def count(node: int) -> None:
+        c = Client(node)
+        while not stops.is_set():
+            numbers.extend(c.pipeline("INCR count", "INCR count"))
+
+    waiter = Client(survivors[0])
+    waiter.send("BLPOP awaited 0")
+    threads = [threading.Thread(target=count, args=(node,), daemon=True) for node in survivors * 8]
+    for thread in threads:
+        thread.start()
+    until(lambda: len(numbers) > 500)
+    os.kill(PIDS[victim - 1], signal.SIGKILL)
+    enough = len(numbers) + 500
+    until(lambda: len(numbers) > enough)
+    stops.set()
+    for thread in threads:
+        thread.join()
+    same(sorted(numbers), list(range(1, len(numbers) + 1)))
+    same(Client(survivors[1])("RPUSH awaited x"), 1)
+    same(waiter.read(), ["awaited", "x"])
+
+    waiter.send("BLPOP awaited 0")
+    until(lambda: Client(survivors[0]).info("blocked_clients") == 1)
+    os.kill(PIDS[survivors[0] - 1], signal.SIGTERM)
+    same(waiter.read(), CLOSED)
+    until(lambda: "stopped" in (FOLDER / f"{survivors[0]}.log").read_text())
+
+    c = Client(GATEWAY)  # no majority is left
+    has(c.pipeline("GET count", "PING"), "-TRYAGAIN nothing was done")
+    same(c.read(), CLOSED)
+
+
+for test_name, test in list(globals().items()):
+    if test_name.startswith("test_") and (len(sys.argv) == 4 or test_name in sys.argv[4:]):
+        began = time.monotonic()
+        test()
+        print(f"{test_name}: {time.monotonic() - began:.1f} s", flush=True)
