@@ -107,7 +107,7 @@ class Job:
 
 
 class Engine:
-    """Other threads and finalizers may call only post(), leave(), release() and stop()."""
+    """Other threads and finalizers may call only the methods "for any thread"."""
 
     def __init__(self, options: _c.Options) -> None:
         self.pid, self.is_closed = os.getpid(), False
@@ -160,6 +160,9 @@ class Engine:
         if not job.is_abandoned:
             job.is_abandoned = True
             self.post(lambda: self._interrupt(job))
+
+    def interrupt(self, slot: Slot) -> None:
+        self.post(lambda: self._interrupt(slot.running) if slot.running else None)
 
     def release(self, slot: Slot) -> None:
         """Frees a C object after the jobs that it has by now."""
@@ -313,7 +316,10 @@ class Engine:
         self.is_closed = self._is_ending = True
         while self._running:
             lib.flotilla_end_tasks(self.db)
+            self._has_submitted = False
             self._deliver()
+            if not self._has_submitted:  # the exception of a signal handler has broken off the rest
+                break
         while self._slots:
             self._slots.popitem()[0].free()
         lib.flotilla_queue_close(self._queue)

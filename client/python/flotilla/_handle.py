@@ -2,6 +2,7 @@
 
 import functools
 import os
+import threading
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
@@ -21,6 +22,7 @@ class Handle:
     def __init__(self, kind: type[Engine], options: _c.Options) -> None:
         self._kind, self._options = kind, options
         self.kept: set[object] = set()  # what must not end just because nobody refers to it
+        self._starting: dict[int, threading.RLock] = {}  # by pid: a child cannot use its parent's
         self._start()
 
     def _start(self) -> None:
@@ -29,10 +31,12 @@ class Handle:
 
     @property
     def engine(self) -> Engine:
-        if self._engine.pid != os.getpid():
+        if self._engine.pid != (pid := os.getpid()):
             if self._engine.is_closed:
                 raise ValueError("the client is closed")
-            self._start()  # fork() copies no threads, and the C handle may be inside a call
+            with self._starting.setdefault(pid, threading.RLock()):
+                if self._engine.pid != pid:
+                    self._start()  # fork() copies no threads, and the C handle may be inside a call
         return self._engine
 
     def stop(self) -> None:
@@ -112,6 +116,10 @@ class Object:
         """Starts a job for which nobody waits."""
         engine, job = self._engine, Job(steps, self.scope.settings, self._slot)
         engine.post(lambda: engine.start(job))
+
+    def interrupt(self) -> None:
+        """Makes the job that is running end soon."""
+        self._engine.interrupt(self._slot)
 
     def _job(self, steps: Steps[object], must_run: bool = False) -> Job:
         if self._engine.pid != os.getpid():

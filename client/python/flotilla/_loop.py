@@ -7,9 +7,12 @@ from typing import Any
 
 from . import _c
 from ._engine import Engine, Job
+from .errors import Error
 
 
 class LoopEngine(Engine):
+    _is_woken: bool  # a call of _turn() is scheduled
+
     def __init__(self, options: _c.Options) -> None:
         super().__init__(options)
         self._attach(asyncio.get_running_loop())
@@ -28,7 +31,9 @@ class LoopEngine(Engine):
             self._wake()
         try:
             return await future
-        except BaseException:
+        except BaseException as error:
+            if not isinstance(error, Error):  # Ctrl-C may have hit _turn() before it has begun
+                self._is_woken = False
             self.leave(job)
             del future  # the traceback of its exception refers to this frame
             raise
@@ -45,6 +50,8 @@ class LoopEngine(Engine):
         if not self._has_ended and self.pid == os.getpid():
             if asyncio.get_running_loop() is not self._loop:
                 self._change_loop()
+            self._is_woken = False  # as in run()
+            self._wake()
             await self._ended.wait()
 
     def _attach(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -96,7 +103,7 @@ class LoopEngine(Engine):
     def _turn_by(self, due: float) -> None:
         """Keeps a timer that is early: most turns then need no new one."""
         if self._timer:
-            if self._timer_at <= due + 0.001:
+            if self._loop.time() < self._timer_at <= due + 0.001:
                 return
             self._timer.cancel()
         self._timer, self._timer_at = self._loop.call_at(due, self._time_is_over), due

@@ -10,6 +10,7 @@ import functools
 import inspect
 import os
 import select
+import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
@@ -93,6 +94,15 @@ class ThreadEngine(Engine):
             pass
 
     def _serve(self) -> None:
+        while True:
+            try:
+                return self._work_until_end()
+            except (KeyboardInterrupt, SystemExit) as error:  # signal handlers run in any greenlet
+                if "gevent" not in sys.modules:
+                    raise
+                sys.modules["gevent"].get_hub().handle_system_error(type(error), error)
+
+    def _work_until_end(self) -> None:
         poll = select.poll()
         poll.register(self._woken, select.POLLIN)
         poll.register(self._fd, select.POLLIN)

@@ -1,5 +1,7 @@
 """The changes of a range of keys."""
 
+import contextlib
+import math
 import time
 from collections import deque
 from typing import Literal, NamedTuple
@@ -10,6 +12,7 @@ from ._convert import copy, wait_ms
 from ._engine import Steps, Task
 from ._handle import Object, Scope
 from ._thread import blocking, finish
+from .errors import Error
 
 Kind = Literal["put", "delete", "expire"]
 _KINDS: dict[int, Kind] = {
@@ -43,6 +46,7 @@ class AsyncWatch:
     def __init__(self, scope: Scope) -> None:
         self._object = Object(scope, "watch", lib.flotilla_watch_close)
         self._fetched: deque[tuple[Event, int]] = deque()  # each with the mark after it
+        self._ends: list[float] = []  # the deadlines of the callers that wait
         self.mark = 0
 
     async def __aenter__(self) -> "AsyncWatch":
@@ -61,17 +65,19 @@ class AsyncWatch:
 
     async def next(self, timeout: float | None = None) -> Event | None:
         """Returns the next event, or None after `timeout` seconds."""
-        end = None if timeout is None else time.monotonic() + timeout
-        while True:
-            idle_mark = await self._object.run(self._fetch(end))
-            if idle_mark is not None:
-                self.mark = idle_mark
-                return None
-            try:
-                event, self.mark = self._fetched.popleft()
-                return event
-            except IndexError:  # another caller has taken it
-                pass
+        end = math.inf if timeout is None else time.monotonic() + timeout
+        try:
+            self._ends.append(end)
+            if timeout is not None and len(self._ends) > 1:
+                self._object.interrupt()  # the wait of another caller may end too late
+            while (idle_mark := await self._object.run(self._fetch(end))) is None:
+                with contextlib.suppress(IndexError):  # there is none, or another caller has it
+                    event, self.mark = self._fetched.popleft()
+                    return event
+            self.mark = idle_mark
+            return None
+        finally:
+            self._ends.remove(end)
 
     async def close(self) -> None:
         self._object.close()
@@ -96,16 +102,24 @@ class AsyncWatch:
                 return None
             raise
 
-    def _fetch(self, end: float | None) -> Steps[int | None]:
-        """Leaves an event in `_fetched`, where it outlasts the caller; else returns the mark."""
+    def _fetch(self, end: float) -> Steps[int | None]:
+        """Waits until the time of any caller is over. Returns the mark if `end` has passed.
+
+        Leaves an event in `_fetched`, where it outlasts the caller.
+        """
         if self._fetched:
             return None
         watch, event = self._object.address, _c.Event()
-        left_ms = wait_ms(None if end is None else end - time.monotonic())
-        found = (yield Task("watch_next", watch, left_ms, event)).found
+        left_ms = wait_ms(min([end, *self._ends]) - time.monotonic())
+        try:
+            found = (yield Task("watch_next", watch, left_ms, event)).found
+        except Error as error:
+            if error.code != "CANCELLED":
+                raise
+            return None
         mark: int = lib.flotilla_watch_mark(watch)
         if not found:
-            return mark
+            return mark if time.monotonic() >= end else None
         self._fetched.append((event_of(event), mark))
         return None
 

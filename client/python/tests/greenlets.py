@@ -1,9 +1,11 @@
 """Uses the client under gevent. test_process.py runs it, because gevent changes a whole process."""
 
+import contextlib
 import importlib
 import os
 import sys
 import time
+from types import FrameType
 
 try:
     importlib.import_module("gevent.monkey").patch_all()
@@ -42,4 +44,17 @@ event, lock, *_ = (wait.get(timeout=fixture.PATIENCE) for wait in waits)
 assert event.value == b"of the child"
 lock.revoke()
 db.lock("lock", wait=fixture.PATIENCE)
+
+
+def interrupt(frame: FrameType, event: str, _: object) -> None:
+    """Raises where a signal handler may: in the client's own greenlet."""
+    if event == "call" and frame.f_code.co_name == "_deliver":
+        raise KeyboardInterrupt  # that also removes this hook
+
+
+with contextlib.suppress(KeyboardInterrupt), gevent.Timeout(fixture.PATIENCE):
+    sys.setprofile(interrupt)
+    db.get("k")
+    sys.exit("Ctrl-C was lost")
+assert db.get("k") == b"of the child"
 db.close()

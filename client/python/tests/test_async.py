@@ -3,9 +3,11 @@
 import asyncio
 import gc
 import os
+import sys
 import threading
 import unittest
 from collections.abc import Callable, Coroutine
+from types import FrameType
 from typing import Any
 
 import fixture
@@ -182,6 +184,23 @@ class Loops(fixture.Case):
             asyncio.run(in_thread(lambda: db.get("k")))
         self.assertEqual(asyncio.run(db.get("k")), b"v")
         asyncio.run(db.close())
+
+    def test_a_signal_handler_may_raise_inside_the_client(self) -> None:
+        async def work(function: str) -> None:
+            def interrupt(frame: FrameType, event: str, _: object) -> None:
+                if event == "call" and frame.f_code.co_name == function:
+                    raise KeyboardInterrupt  # that also removes this hook
+
+            async with flotilla.connect_async(namespace=self.name) as db, db.lock("lock", ttl=3600):
+                await asyncio.sleep(0.01)
+                read = asyncio.create_task(db.get("k"))
+                await asyncio.sleep(0)
+                sys.setprofile(interrupt)
+                await asyncio.gather(read, asyncio.sleep(PATIENCE))
+
+        for function in "_turn", "_advance":
+            self.assertRaises(KeyboardInterrupt, asyncio.run, work(function))
+            self.assertIsNone(self.db.get("lock"))
 
     def test_garbage_leaves_no_descriptors(self) -> None:
         async def forget() -> None:

@@ -82,6 +82,18 @@ class Process(fixture.Case):
             child.join()
         self.assertEqual(self.db.get("child"), b"0.0")
 
+    def test_the_threads_of_a_child_share_one_handle(self) -> None:
+        def in_child() -> None:
+            together = threading.Barrier(8)
+            with ThreadPoolExecutor(8) as pool:
+                list(pool.map(lambda _: (together.wait(), self.db.increment("n")), range(8)))
+            self.assertEqual([t.name for t in threading.enumerate()].count("flotilla"), 1)
+
+        child = multiprocessing.get_context("fork").Process(target=in_child)
+        child.start()
+        child.join()
+        self.assertEqual((child.exitcode, self.db.get("n")), (0, b"8"))
+
     def test_a_closed_client_raises(self) -> None:
         rows = self.db.scan()
         self.db.close()

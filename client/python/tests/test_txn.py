@@ -189,6 +189,15 @@ class Watches(fixture.Case):
         with self.db.watch("k", mark=watch.mark) as resumed:
             self.assertIn(("expire", b"k", None), (event[:3] for event in resumed))
 
+    def test_each_caller_has_its_own_timeout(self) -> None:
+        with ThreadPoolExecutor(3) as pool, self.db.watch() as watch:
+            endless = pool.submit(watch.next)
+            time.sleep(0.05)
+            for hasty in [pool.submit(watch.next, timeout) for timeout in (0.1, 0.05)]:
+                self.assertIsNone(hasty.result(PATIENCE))
+            self.db.put("k", "v")
+            self.assertEqual((endless.result(PATIENCE) or [None, None])[1], b"k")
+
     def test_wrong_marks(self) -> None:
         self.db.put("k", "v")
         self.assertRaises(flotilla.ChangesMissed, self.db.watch, mark=1)
