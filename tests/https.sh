@@ -242,6 +242,15 @@ url=http://127.0.0.1:7780 data_row nobody 403 403 403 403 403 403 403
 for user in writer:1 admin:2 writer:1; do
     until_says "{\"sum\":\"${user#*:}\"}" as "${user%:*}" "$url/v1/txn?namespace=app" --json '{"writes":[{"add":"a/n"}]}' -H 'Idempotency-Key: k'
 done
+run 0 admin user grant writer write -n '*' --prefix k
+until_says 200 code_of writer "$url/v1/keys/k" -X PUT
+out="$(code_of writer "$url/v1/keys?namespace=http-idempotency&prefix=k") "
+out+=$(code_of writer "$url/v1/keys/k?namespace=http-idempotency" -X PUT)
+is '403 403'
+run 0 code_of reader "$url/v1/txn?namespace=app" --json '{"reads":[{"key":"a/n"}]}' -H 'Idempotency-Key: r'
+is 200
+run 0 as admin "$url/v1/keys?namespace=http-idempotency&prefix=r" # who may only read stores nothing
+says '"rows":[]'
 run 0 code_of writer "$url/v1/txn?namespace=app" --json '{"reads":[{"key":"b"}]}'
 is 403
 run 0 code_of reader "$url/v1/keys?namespace=app&prefix=a/" -X DELETE

@@ -191,8 +191,13 @@ static err_t refuse_malformed(const struct refusal *r)
 /* ---- Checks ------------------------------------------------------------------------------- */
 
 /* Returns true if the user has the right to read or write these keys, as `need` says. */
-static bool may_use(const struct pd_user *user, enum node_need need, const struct target *t)
+static bool may_use(const struct node *n, const struct pd_user *user, enum node_need need,
+                    const struct target *t)
 {
+    /* A right for a prefix in all namespaces would give the results of whoever chooses such a key. */
+    if (!pd_user_may_use_all(user, t->ns, need == NEEDS_WRITE_KEY) &&
+        strcmp(namespace_name(n, t->ns), NODE_IDEMPOTENCY_NAMESPACE) == 0)
+        return false;
     switch (need) {
     case NEEDS_READ_KEY:
     case NEEDS_WRITE_KEY:
@@ -210,7 +215,7 @@ static bool may_use(const struct pd_user *user, enum node_need need, const struc
 static err_t check_target(const struct refusal *r, const struct pd_user *user, enum node_need need,
                           const struct target *t)
 {
-    return may_use(user, need, t) ? ERR_OK : refuse_keys(r, user, need, t->ns);
+    return may_use(r->node, user, need, t) ? ERR_OK : refuse_keys(r, user, need, t->ns);
 }
 
 /* Checks all keys of a transaction. It is decoded as its handler does it, so both see the same keys. */
@@ -254,7 +259,7 @@ static err_t check_batch(const struct refusal *r, const struct pd_user *user, st
         while (pb_next(&command.bytes, &f)) {
             if (f.type != PB_BYTES || !read_target(f.bytes, PB_KEY_REQUEST_KEY, &t))
                 return refuse_malformed(r);
-            if (!may_use(user, NEEDS_WRITE_KEY, &t))
+            if (!may_use(r->node, user, NEEDS_WRITE_KEY, &t))
                 return refuse_keys(r, user, NEEDS_WRITE_BATCH, t.ns);
         }
         if (command.bytes.len != 0)

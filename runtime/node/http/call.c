@@ -17,6 +17,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "access/access.h"
 #include "base/base64.h"
 #include "base/container.h"
 #include "base/duration.h"
@@ -441,7 +442,7 @@ static err_t check_access(struct http_call *call, struct storage_namespace *ns, 
     if (rc == ERR_OK && call->endpoint == (call->state == ASKED ? HTTP_ASSERTIONS : HTTP_DATA))
         rc = http_access_find_namespace(n, call->namespace_name, ns, e);
     if (rc == ERR_OK && call->steps.record_key.len > 0)
-        rc = http_access_find_own_namespace(n, HTTP_STEPS_NAMESPACE,
+        rc = http_access_find_own_namespace(n, NODE_IDEMPOTENCY_NAMESPACE,
                                             /* may_create */ call->retries % 50 == 0,
                                             &call->steps.record_ns, e);
     return rc;

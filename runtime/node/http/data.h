@@ -54,6 +54,7 @@ struct http_data {
     enum net_method method;
     uint32_t wait_ms; /* how long a watch or call may wait; not in its message */
     bool raw, keys_only, has_add, deletes_ranges;
+    bool only_reads; /* a transaction without writes */
     uint64_t snapshot;
     uint32_t check_count; /* that the client has given */
     struct buf reads;     /* TxnReadRequests that must come before the message */

@@ -371,6 +371,7 @@ static void make_txn(struct http_data *d, const struct fields *url, struct bytes
     read_list(d, &f, "checks", TXN_CHECKS_MAX, read_check, q);
     read_list(d, &f, "reads", READS_MAX, read_read, q);
     read_list(d, &f, "writes", TXN_WRITES_MAX, read_write, q);
+    d->only_reads = q->n_writes == 0 && !d->deletes_ranges;
     d->read_method = NET_TXN_READ;
     d->method = NET_TXN;
     PB_ENCODE(out, q);

@@ -367,7 +367,8 @@ static err_t read_idempotency_key(struct http_call *call, struct err *e)
 {
     enum { KEY_MAX = 255 };
     const char *key = http_header(call->connection, "Idempotency-Key");
-    if (key == NULL || !http_data_writes(call->data.op))
+    /* Storing the results of reads would let a user who may only read fill the disks. */
+    if (key == NULL || !http_data_writes(call->data.op) || call->data.only_reads)
         return ERR_OK;
     if (key[0] == '\0' || strlen(key) > KEY_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT,

@@ -1,5 +1,6 @@
 #include "steps.h"
 
+#include "access/access.h"
 #include "base/digest.h"
 #include "base/must.h"
 #include "base/pb.h"
@@ -379,7 +380,7 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
     if (rc != ERR_OK) {
         wrap_error(
             s, rc == ERR_TOO_LARGE || rc == ERR_DISK_FULL ? rc : ERR_UNAVAILABLE,
-            "could not store the Idempotency-Key, with what the request has read, in the namespace " HTTP_STEPS_NAMESPACE
+            "could not store the Idempotency-Key, with what the request has read, in the namespace " NODE_IDEMPOTENCY_NAMESPACE
             "; this attempt did nothing",
             response);
         return HTTP_STEP_DONE;

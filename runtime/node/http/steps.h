@@ -7,7 +7,8 @@
  *     '-- it has a number: -----------------------------------------> CLAIM --'
  *
  * Most requests have only SEND. LOOK, FIND_HOME, CLAIM and RECORD are for writes with an idempotency key. Its *record*
- * is a row of HTTP_STEPS_NAMESPACE. It has the number of an exactly-once write (storage/sessions.h), then the result.
+ * is a row of NODE_IDEMPOTENCY_NAMESPACE, with the number of an exactly-once write (storage/sessions.h), then the
+ * result.
  *
  * 1. A write is sent only with the number, and the keys that were read, that are in the record. So all copies of it are
  *    equal, and its region does one of them.
@@ -19,8 +20,6 @@
 #include "base/arena.h"
 #include "base/map.h"
 #include "data.h"
-
-#define HTTP_STEPS_NAMESPACE "http-idempotency"
 
 /* Numbers for exactly-once writes, shared by all requests of a node. */
 struct http_numbers {
