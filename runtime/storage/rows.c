@@ -381,6 +381,12 @@ err_t storage_import_check(const struct storage_range *range, struct bytes chunk
     return rc;
 }
 
+bool storage_chunk_is_history(struct bytes chunk)
+{
+    struct row first;
+    return take_row(&chunk, &first) && first.family == ENGINE_HISTORY;
+}
+
 err_t storage_import(struct storage *store, const struct storage_range *range, struct bytes chunk,
                      struct err *e)
 {

@@ -46,6 +46,8 @@ MUST_USE err_t storage_delete_range(struct storage *store, const struct storage_
  * ERR_NOMEM. */
 MUST_USE err_t storage_import_check(const struct storage_range *range, struct bytes chunk,
                                     struct err *e);
+/* True if this chunk and all later ones have only history. A replica may do without them (history.h). */
+bool storage_chunk_is_history(struct bytes chunk);
 /* BULK lane. Writes the rows of a chunk from storage_export_next(). If the chunk is malformed or has a key outside
  * of the range, writes nothing and returns ERR_CORRUPTION; storage_health() then still returns ERR_OK. After any other
  * error the store has failed. */

@@ -18,15 +18,40 @@ static void command_done(void *rc, err_t result, const char *error, struct value
     value_free(value);
 }
 
-static err_t alter(const char *command, uint64_t history_s)
+static err_t run_command(const char *command, struct value *arguments)
 {
     err_t rc = ERR_SHORT;
-    struct value *arguments = value_new(VALUE_MAP);
     value_set_text(arguments, "name", "tested");
-    value_set_u64(arguments, "history_s", history_s);
     node_command_run(sim_cluster_node(cluster, GATEWAY), command, arguments, command_done, &rc);
     sim_cluster_run(cluster, 2 * SECOND);
     return rc;
+}
+
+static err_t alter(const char *command, uint64_t history_s)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_u64(arguments, "history_s", history_s);
+    return run_command(command, arguments);
+}
+
+static void set_replicas(unsigned replicas)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_number(arguments, "replicas", replicas);
+    CHECK_EQ(run_command("namespace.alter", arguments), ERR_OK);
+}
+
+static void start_with_single_replicas(void)
+{
+    struct region_info low, high;
+    start();
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2", 4)));
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\3", 4)));
+    set_replicas(1);
+    sim_cluster_run(cluster, 5 * SECOND);
+    CHECK(leader_of(cluster, bytes_from("\0\0\0\2a", 5), &low) !=
+          leader_of(cluster, bytes_from("\0\0\0\2m", 5), &high));
+    CHECK_EQ(low.peer_count + high.peer_count, 2);
 }
 
 static void start_with_history(uint64_t history_s)
@@ -325,6 +350,40 @@ TEST(a_write_that_began_without_history_leaves_a_gap_and_no_wrong_answer)
     check_text(history_of("a"), "3 2 ");
     CHECK(ASK(NET_HISTORY, History, KEY("a"))->since > stamp);
     end_with("a=3 ");
+}
+
+TEST(a_copy_of_a_region_leaves_out_the_history_that_would_fill_the_disk)
+{
+    enum { ROW_BYTES = 32 << 10, WRITES = 512, FREE_BYTES = WRITES * ROW_BYTES * 3 / 4 };
+    const struct bytes key = bytes_from("\0\0\0\2a", 5);
+    struct region_info info;
+    start_with_single_replicas();
+    CHECK_EQ(alter("namespace.history", 30), ERR_OK);
+    PbTxnRequest *put =
+        TXN(WRITE(PUT, "a", .value = { ROW_BYTES, arena_zalloc(&arena, 1, ROW_BYTES) }));
+    uint64_t first = commit(put, ERR_OK)->hlc, last = 0;
+    for (int i = 0; i < WRITES; i++)
+        last = commit(put, ERR_OK)->hlc;
+    commit(TXN(PUT("a", "1")), ERR_OK);
+    unsigned source = leader_of(cluster, key, &info), target = (source + 1) % STORES;
+    uint64_t available, total;
+    must(env_disk_free(sim_world_env(sim_cluster_world(cluster, target)), "/", &available, &total,
+                       NULL));
+    sim_disk_set_capacity(sim_cluster_disk(cluster, target), total - available + FREE_BYTES);
+    set_replicas(STORES);
+    sim_cluster_run(cluster, 8 * SECOND);
+    CHECK(history_bytes(target) > FREE_BYTES / 8 && history_bytes(target) < FREE_BYTES / 2);
+    CHECK_EQ(history_bytes((target + 1) % STORES), history_bytes(source));
+
+    CHECK_EQ(leader_of(cluster, key, &info), source);
+    must(region_transfer(node_regions(sim_cluster_node(cluster, source)), info.id, target + 1,
+                         NULL));
+    sim_cluster_run(cluster, SECOND);
+    CHECK_EQ(leader_of(cluster, key, &info), target);
+    CHECK_EQ(ASK(NET_TXN_READ, TxnRead, KEY("a"), .snapshot = first)->n_rows, 1);
+    check_text(content_at(last), "SNAPSHOT_EXPIRED");
+    check_text(content_at(fresh()), "a=1 ");
+    end_with("a=1 ");
 }
 
 TEST(the_history_follows_splits_merges_and_copies_of_regions)

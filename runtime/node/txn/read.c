@@ -193,7 +193,8 @@ static void rows_taken(struct txn_read *r, err_t rc, uint64_t applied, struct er
         rc = err_set(
             e, ERR_SNAPSHOT_EXPIRED,
             "the history of a key does not reach back to the snapshot, because the namespace's "
-            "--history has just been set, or a clock has jumped: begin a new snapshot");
+            "--history has just been set, a store had no room for it, or a clock has jumped: begin a "
+            "new snapshot");
     r->stamp = r->snapshot != 0 ? r->snapshot : applied > r->stamp ? applied : r->stamp;
     if ((rc == ERR_OK && applied < r->reach) ||
         (rc == ERR_HLC_REFUSED && r->snapshot > r->context.hlc))

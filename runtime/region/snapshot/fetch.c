@@ -38,6 +38,7 @@ struct region_fetch {
     uint64_t retry_ticks;  /* ticks after the last request until the part is requested again */
     unsigned retries;      /* number of repeated requests for the next part */
     bool last;             /* `rows` is the last part */
+    bool is_cut;           /* the rest of the history is left out */
     bool busy, given_up;   /* busy: a job runs */
     struct buf rows;       /* the newest part */
     struct env_timer pace; /* runs while the rate limit delays the next request */
@@ -228,8 +229,25 @@ static void install_fetched(struct region_fetch *f)
         give_up(f);
         return;
     }
+    if (f->is_cut)
+        logger_warn(f->rs->log,
+                    "the disk has no room for the whole history of a region, so reads of its past "
+                    "may fail here: add disk space, or shorten the namespace's --history",
+                    logger_u64("region", f->offer.meta.id));
     region_install_begin(f->rs, &f->offer);
     fetch_free(f);
+}
+
+/* The history counts for no region's size, so nobody has checked that it fits. The file takes at most a third of the
+ * room for writes: the installation needs as much again, and the other regions go on writing. */
+static bool has_room_for_history(const struct region_fetch *f)
+{
+    const struct region_store *rs = f->rs;
+    uint64_t available, total;
+    return env_disk_free(rs->env, rs->config.path, &available, &total, NULL) != ERR_OK ||
+           total == 0 ||
+           available >= total / 100 * rs->config.disk_reserve_percent + 2 * f->offer.file.size +
+                            3 * f->rows.len;
 }
 
 /* Checks the rows of the part that has arrived, and appends them to the file. */
@@ -238,6 +256,8 @@ static void write_part_run(struct env_job *job)
     struct region_fetch *f = container_of(job, struct region_fetch, job);
     struct storage_range keys = region_meta_keys(&f->offer.meta);
     f->rc = storage_import_check(&keys, buf_bytes(&f->rows), &f->error);
+    if (!f->last && storage_chunk_is_history(buf_bytes(&f->rows)) && !has_room_for_history(f))
+        f->last = f->is_cut = true;
     if (f->rc == ERR_OK)
         f->rc =
             region_snapshot_file_append(&f->offer.file, buf_bytes(&f->rows), f->last, &f->error);
