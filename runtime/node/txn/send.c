@@ -7,6 +7,7 @@
 #include "queues.h"
 #include "recheck.h"
 #include "reserve.h"
+#include "script/app.h"
 
 enum { SMALL_MESSAGE = 1024 }; /* bytes on the stack, in which most messages are decoded */
 
@@ -44,11 +45,19 @@ struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count)
     return ops;
 }
 
+/* The timers of the Redis commands delete the elements of deleted keys, so a full disk must take them. */
+static bool is_new_work(const struct txn_timer *timer)
+{
+    struct bytes procedure, arguments;
+    return timer->id != 0 && timer->failures == 0 &&
+           !(txn_timer_call(timer, &procedure, &arguments) && script_app_is_builtin(procedure));
+}
+
 bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
         if (ops[i].write == TXN_WRITE_PUT || ops[i].write == TXN_WRITE_ADD ||
-            (ops[i].timer.id != 0 && ops[i].timer.failures == 0))
+            is_new_work(&ops[i].timer))
             return true;
     return false;
 }
