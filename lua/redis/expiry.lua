@@ -32,7 +32,7 @@ expiry.UNITS = {
 function expiry.time(call, name, text, unit, min)
   local number = parse.integer(text)
   local ms = number * unit.ms + (unit.is_relative and call.tx.now or 0)
-  local overflows = ms ~= number and math.abs(ms) >= 2 ^ 63
+  local overflows = unit.ms > 1 and math.abs(number * unit.ms) >= 2 ^ 63 or unit.is_relative and ms >= 2 ^ 63
   if overflows or min and number < min then resp.fail(("ERR invalid expire time in '%s' command"):format(name:lower())) end
   return math.max(1, math.min(ms, 2 ^ 53))
 end

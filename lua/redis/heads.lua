@@ -39,6 +39,7 @@ local FEW, FEW_BYTES, FEW_KEYS = 32, 16 * 1024, 16 -- so many elements are delet
 local STEP = 500 -- rows that a timer deletes at once
 
 heads.MARK = MARK
+heads.ROW_MAX = 4096 -- bytes of a row's key
 heads.WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
 heads.DELAY_MAX = 9 * 365 * 86400 * 1000 -- a row's expiry and a timer reach ten years ahead
 
@@ -201,28 +202,55 @@ heads.garbage = {}
 ---@return string
 function heads.marker(row, generation) return row .. generation end
 
+--- Deletes a page of the garbage of a generation, and sets the timer for the next one. That begins where this one ends,
+--- since a scan pays for each deleted row that it passes.
+---@param call redis.Call
+---@param head redis.Head without a type if the generation has ended
+---@param ranges flotilla.TxRange[]
+---@param position string after the head's prefix: there is no garbage before it
+---@return boolean is_done
+local function sweep(call, head, ranges, position)
+  local tx, from = call.tx, head.prefix .. position
+  for _, range in ipairs(ranges) do
+    range.prefix = range.prefix or head.prefix
+    range.from = range.from or range.prefix
+  end
+  table.sort(ranges, function(a, b) return a.from < b.from end)
+  for i, range in ipairs(ranges) do
+    if range.from < from then range.from = from end
+    local page, is_last = rows.page(tx, range, STEP)
+    for _, row in ipairs(page) do tx:delete(row.key) end
+    if page[1] and not (is_last and i == #ranges) then
+      local reached = sub(page[#page].key, #head.prefix + 1)
+      tx:schedule(head.prefix, 0, '.redis', 'reclaim', head.row, head.generation, reached, head.type ~= nil)
+      return false
+    end
+  end
+  return true
+end
+
 --- The timer of a generation. It may run at any time, because it looks at the head to see what is garbage.
 ---@param call redis.Call
 ---@param row string
 ---@param generation string
-function heads.reclaim(call, row, generation)
-  local tx = call.tx
+---@param position? string where the step before has ended
+---@param was_alive? boolean the generation, in that step
+function heads.reclaim(call, row, generation, position, was_alive)
+  local tx, marker = call.tx, heads.marker(row, generation)
   local text = tx:get(row)
   local head = text and decode(row, text)
   if head and head.generation == generation then
     if head.expires == 0 or head.expires > tx.now then
-      for _, range in ipairs(heads.garbage[head.type] and heads.garbage[head.type](head, call) or {}) do
-        if not rows.delete_page(tx, range, STEP) then return heads.reclaim_in(call, head, 0) end
-      end
-      if head.expires ~= 0 then heads.reclaim_in(call, head, head.expires - tx.now) end
+      local garbage = heads.garbage[head.type]
+      local is_done = sweep(call, head, garbage and garbage(head, call) or {}, position or '')
+      if is_done and head.expires ~= 0 then heads.reclaim_in(call, head, head.expires - tx.now) end
       return
     end
     tx:delete(row)
   end
-  local marker = heads.marker(row, generation)
   if tx:get(marker) then tx:delete(marker) end
-  local dead = { row = row, generation = generation, prefix = marker .. ':' }
-  if not rows.delete_page(tx, { prefix = dead.prefix }, STEP) then heads.reclaim_in(call, dead, 0) end
+  local ended = { row = row, generation = generation, prefix = marker .. ':' }
+  sweep(call, ended, { {} }, not was_alive and position or '')
 end
 
 --- Returns a text that changes whenever the key does. The call must not have written the key.

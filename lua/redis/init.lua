@@ -6,7 +6,7 @@
 -- A command is a list of strings, its name first. `replies` is one string of RESP. `done` counts the commands that have
 -- ended: the front end sends the others again. `more` is usually nil. A call that fails has written nothing.
 --
--- A timer calls with ('reclaim', row, generation) instead: see heads.lua.
+-- A timer calls with ('reclaim', row, generation, ...) instead: see heads.lua.
 local commands = require 'redis.catalog'
 local heads = require 'redis.heads'
 local resp = require 'redis.resp'
@@ -34,6 +34,7 @@ local concat, select = table.concat, select
 ---@field session redis.Session
 ---@field is_first? boolean no command has run before this one in the call
 ---@field is_atomic? boolean in MULTI or a script, where a command can neither block nor go on in another call
+---@field is_script? boolean
 ---@field resumed? string[] see commands.resume()
 ---@field more? redis.More
 ---@field discarded? integer how many collections it has deleted
@@ -76,7 +77,7 @@ end
 ---@param tx flotilla.Tx
 ---@param session? redis.Session|'reclaim'
 return function(tx, session, ...)
-  if session == 'reclaim' then return heads.reclaim({ tx = tx }, ...) end
+  if session == 'reclaim' then return heads.reclaim({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
   session = session or NO_SESSION
   local call = { tx = tx, resp = resp[session.protocol or 2], session = session, is_first = true }
   local count = select('#', ...)

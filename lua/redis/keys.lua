@@ -3,6 +3,7 @@
 local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
+local rows = require 'redis.rows'
 local stage = require 'redis.stage'
 local texts = require 'redis.texts'
 local commands = require 'redis.commands'
@@ -52,6 +53,26 @@ command('object', { arity = -2, flags = 'readonly', keys = { 2, 2, 1 } }, functi
   return question == 'encoding' and resp.bulk(ENCODINGS[head.type]) or resp.ONE
 end)
 
+--- Returns about how many bytes the rows of a key have, judging by its first elements.
+---@param call redis.Call
+---@param head redis.Head
+---@return integer
+local function size_of(call, head)
+  if head.type == 'string' then return #head.row + texts.length(head) end
+  local page, is_last = rows.page(call.tx, { prefix = head.prefix }, 100)
+  local bytes, rows_each = 0, (head.type == 'set' or head.type == 'zset') and 2 or 1
+  for _, row in ipairs(page) do bytes = bytes + #row.key + #row.value end
+  return #head.prefix + #head.extra + (is_last and bytes or math.ceil(bytes / #page * head.count * rows_each))
+end
+
+command('memory', { arity = -2, flags = 'readonly', keys = { 2, 2, 1 } }, function(call, args)
+  if args[2]:lower() ~= 'usage' then resp.fail 'ERR MEMORY supports only USAGE: see INFO, or the metrics of the node' end
+  if #args < 3 then resp.fail(resp.wrong_arity 'memory|usage') end
+  if args[4] and (#args ~= 5 or args[4]:lower() ~= 'samples' or parse.integer(args[5]) < 0) then resp.fail(parse.SYNTAX) end
+  local head = heads.find(call, args[3])
+  return head and resp.integer(size_of(call, head)) or call.resp.null
+end)
+
 -- ---- Copies ----
 
 --- A key's rows are placed by its name, so a new name costs a copy of them.
@@ -93,13 +114,14 @@ command('copy', { arity = -3, flags = 'write denyoom', keys = { 1, 2, 1, written
       parse.integer(args[i + 1])
       resp.fail 'ERR COPY with DB is not supported: each database is a namespace, and a command uses only one'
     end
-    may_replace = word == 'replace' or resp.fail(parse.SYNTAX)
+    if word ~= 'replace' then resp.fail(parse.SYNTAX) end
+    may_replace = true
   end
   if args[2] == args[3] then resp.fail 'ERR source and destination objects are the same' end
   local source = heads.find(call, args[2])
   if not source or not may_replace and heads.find(call, args[3]) then return resp.ZERO end
   local is_done, unfinished = copy(call, args, source)
-  return is_done and resp.ONE, unfinished
+  return is_done and resp.ONE or nil, unfinished
 end)
 
 -- ---- Transactions ----

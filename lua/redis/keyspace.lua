@@ -88,10 +88,12 @@ command('randomkey', { arity = 1, flags = 'readonly', keys = NO_KEYS }, function
   local row, keys = rows.random(call.tx, ''), {}
   local function collect(key) keys[#keys + 1] = key end
   -- The row may be an element, or have expired. So take one of the next keys, or else of the first ones.
-  for _, from in ipairs { row and row.key or '', '' } do
+  for _, start in ipairs { row and row.key or '', '' } do
+    local from = step(call, '', start, 32, collect)
     while from and not keys[1] do from = step(call, '', from, 32, collect) end
+    if keys[1] then return resp.bulk(keys[math.random(#keys)]) end
   end
-  return keys[1] and resp.bulk(keys[math.random(#keys)]) or call.resp.null
+  return call.resp.null
 end)
 
 ---@type redis.Run

@@ -51,9 +51,9 @@ local function runs_of(a, b)
 end
 
 ---@param args string[]
----@return { len?: boolean, idx?: boolean, withmatchlen?: boolean, minmatchlen: integer }
+---@return { len?: boolean, idx?: boolean, withmatchlen?: boolean, minmatchlen?: integer }
 local function read_options(args)
-  local options, i = { minmatchlen = 0 }, 4
+  local options, i = {}, 4
   while args[i] do
     local word = args[i]:lower()
     if word == 'minmatchlen' and args[i + 1] then
@@ -85,7 +85,7 @@ command('lcs', { arity = -3, flags = 'readonly', keys = { 1, 2, 1 } }, function(
   for i, run in ipairs(runs) do
     local function span(first) return resp.array { resp.integer(first), resp.integer(first + run.length - 1) } end
     parts[i] = a:sub(run.a + 1, run.a + run.length):reverse()
-    if run.length >= options.minmatchlen then
+    if run.length >= (options.minmatchlen or 0) then
       matches[#matches + 1] = resp.array { span(run.a), span(run.b), options.withmatchlen and resp.integer(run.length) or nil }
     end
   end

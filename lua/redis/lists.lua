@@ -17,7 +17,7 @@ local DELETES_MAX = 4000 -- to remove more rows from a list, a command writes th
 local function side_of(word)
   local side = SIDES[word:lower()]
   if side == nil then resp.fail(parse.SYNTAX) end
-  return side
+  return side == RIGHT
 end
 
 --- Replaces the elements of the list args[2].
@@ -144,8 +144,8 @@ end)
 local function move(call, args, from, to, timeout)
   local timeout_ms = timeout and parse.timeout(timeout)
   local source = commands.find_awaited(call, args[2], 'list')
-  if not source and (not timeout_ms or call.is_atomic) then return call.resp.null end
-  if not source then return commands.block(call, timeout_ms, call.resp.null_array) end
+  if not source and timeout_ms and not call.is_atomic then return commands.block(call, timeout_ms, call.resp.null_array) end
+  if not source then return call.resp.null end
   local target = args[3] == args[2] and source or heads.open(call, args[3], 'list')
   local value = deque.pop(call, source, from)
   deque.push(call, target, to, { value }, 1)

@@ -19,17 +19,6 @@ function rows.page(tx, range, limit, bytes)
   return page, #page < limit and not is_cut
 end
 
---- Deletes a page of a range.
----@param tx flotilla.Tx
----@param range flotilla.TxRange
----@param limit integer
----@return boolean is_empty
-function rows.delete_page(tx, range, limit)
-  local page, is_last = rows.page(tx, range, limit)
-  for i = 1, #page do tx:delete(page[i].key) end
-  return is_last
-end
-
 --- Iterates over the rows of a range. The pages begin small, because most loops end early.
 ---@param tx flotilla.Tx
 ---@param range flotilla.TxRange is changed

@@ -6,8 +6,10 @@ local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
+local sets = require 'redis.sets'
 local stage = require 'redis.stage'
 local texts = require 'redis.texts'
+local zsets = require 'redis.zsets'
 local command = require('redis.commands').group 'generic'
 
 ---@class redis.Sort
@@ -34,8 +36,10 @@ local function read_options(args, may_store)
       sort.offset, sort.count, i = math.max(parse.integer(value), 0), parse.integer(args[i + 2]), i + 2
     elseif value and word == 'get' then
       sort.gets[#sort.gets + 1], i = value, i + 1
-    elseif value and (word == 'by' or word == 'store' and may_store) then
-      sort[word], i = value, i + 1
+    elseif value and word == 'by' then
+      sort.by, i = value, i + 1
+    elseif value and word == 'store' and may_store then
+      sort.store, i = value, i + 1
     else
       resp.fail(parse.SYNTAX)
     end
@@ -56,7 +60,7 @@ local function look_up(call, pattern, element)
   local rest, field = after:match '^(.-)%->(.+)'
   local key = before .. element .. (rest or after)
   if call.session.rights and not rights.cover(call.session.rights.read, key) then resp.fail(rights.DENIED) end
-  local head = heads.find(call, key)
+  local head = #heads.row(key) <= heads.ROW_MAX and heads.find(call, key)
   if not head or head.type ~= (field and 'hash' or 'string') then return nil end
   if field then return hashes.get(call, head, field) end
   return texts.read(call, head)
@@ -71,7 +75,7 @@ local function elements_of(call, key)
   if not head then return {} end
   if head.type == 'list' then return deque.values(call, head, 0, head.count - 1), head.type end
   if head.type ~= 'set' and head.type ~= 'zset' then resp.fail(heads.WRONG_TYPE) end
-  return require(head.type == 'set' and 'redis.sets' or 'redis.zsets').members(call, head), head.type
+  return (head.type == 'set' and sets or zsets).members(call, head), head.type
 end
 
 --- Sorts in ascending order. Equal weights leave the order to the elements.

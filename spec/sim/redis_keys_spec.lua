@@ -72,6 +72,13 @@ describe('the rows of a key', function()
     assert.same({ 'kept' }, r('KEYS', '*'))
   end)
 
+  it('are all removed if it expires while the timer is busy with a part of them', function()
+    fill('l', 5000)
+    r('PEXPIRE', 'l', 3)
+    r('LTRIM', 'l', 0, 9)
+    assert.equal(0, r:rows())
+  end)
+
   it('can expire later than a row can', function()
     r('SET', 'a', '1', 'EXAT', 9999999999)
     r('INCR', 'a')
@@ -257,6 +264,12 @@ describe('going through all keys', function()
       assert.same(keys, r('KEYS', pattern), pattern)
     end
   end)
+end)
+
+it('tells about how large a key is', function()
+  fill('l', 1000)
+  assert.near(45000, r('MEMORY', 'USAGE', 'l'), 5000)
+  assert.is_false(r('MEMORY', 'USAGE', 'none'))
 end)
 
 it('draws different fields from a large hash, and each of them in time', function()
