@@ -25,6 +25,7 @@
 #include "script/shard.h"
 #include "show.h"
 #include "sim_replay/replay.h"
+#include "stream.h"
 
 extern const struct embedded_file cli_scripts[];
 extern const size_t cli_scripts_count;
@@ -37,6 +38,7 @@ struct run {
     struct cli_option options[CLI_OPTIONS_MAX + 1];
     struct cli guess; /* the options with which connect_early() has opened cli->db */
     struct progress progress;
+    struct stream streams[2];
     struct sim_replay *replay;          /* NULL: none is open */
     volatile sig_atomic_t *interrupted; /* NULL: Ctrl-C ends the process */
     struct value texts;                 /* a list that owns the results of text_of() */
@@ -468,6 +470,55 @@ PRIMITIVE(parse_json)
     return CLI_OK;
 }
 
+/* ---- Other servers ---- */
+
+/* Returns --user and --certs, if they are given. */
+PRIMITIVE(describe_login)
+{
+    (void)in;
+    value_put_map(ret);
+    if (r->cli->user != NULL && r->cli->user[0] != '\0')
+        value_set_text(ret, "user", r->cli->user);
+    if (r->cli->certs != NULL && r->cli->certs[0] != '\0')
+        value_set_text(ret, "certs", r->cli->certs);
+    return CLI_OK;
+}
+
+/* Returns the password in `file`, else that in the environment's `variable`, or nil. Without both, that of --user. */
+PRIMITIVE(read_password)
+{
+    const char *file = field(r, in, "file"), *variable = field(r, in, "variable");
+    char password[PASSWORD_MAX + 1] = "";
+    int code = file != NULL       ? password_to_set(r->cli, file, password)
+               : variable == NULL ? password_to_log_in(r->cli, password)
+                                  : CLI_OK;
+    const char *text = file == NULL && variable != NULL ? getenv(variable) : password;
+    if (code == CLI_OK && text != NULL && text[0] != '\0')
+        value_put_text(ret, text);
+    return code;
+}
+
+/* From now on, Ctrl-C makes exchange() fail. */
+PRIMITIVE(open_stream)
+{
+    struct stream *s = &r->streams[value_get_u64(in, "stream", 0)];
+    const struct tls_foreign_config tls = { field(r, in, "host"), field(r, in, "certs"),
+                                            value_get_bool(in, "is_anonymous", false) };
+    bool is_encrypted = tls.certs != NULL || value_get_bool(in, "is_encrypted", false);
+    r->interrupted = r->cli->catch_interrupts(/* and_sigterm */ true);
+    *s = (struct stream){ .cli = r->cli,
+                          .interrupted = r->interrupted,
+                          .name = field(r, in, "name") };
+    return stream_open(s, tls.host, field(r, in, "port"), is_encrypted ? &tls : NULL);
+}
+
+PRIMITIVE(exchange)
+{
+    value_put_text(ret, "");
+    return stream_exchange(&r->streams[value_get_u64(in, "stream", 0)],
+                           value_get_bytes(in, "request", BYTES("")), &ret->bytes);
+}
+
 /* ---- Captures ---- */
 
 PRIMITIVE(read_capture)
@@ -530,6 +581,10 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "find_namespace", find_namespace },
         { "check_namespace", check_namespace },
         { "create_namespace", create_namespace },
+        { "login", describe_login },
+        { "read_password", read_password },
+        { "open_stream", open_stream },
+        { "exchange", exchange },
         { "read_capture", read_capture },
         { "write_capture", write_capture },
         { "open_replay", open_replay },
@@ -584,6 +639,8 @@ int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
                    : cli_fail(cli, CLI_FAILED, "%s", e.msg);
     cli->command = NULL;
     sim_replay_close(r.replay);
+    for (size_t i = 0; i < sizeof r.streams / sizeof *r.streams; i++)
+        stream_close(&r.streams[i]);
     value_free(result);
     value_put_nil(&line);
     value_put_nil(&r.texts);

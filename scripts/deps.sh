@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that Flotilla needs and prints their names. Downloads nothing else.
+# Installs the Debian packages that Flotilla needs and prints their names. Only the group npm downloads anything else:
+# the programs for Redis that Debian lacks, into build/npm.
 #
-#   scripts/deps.sh [build|test|package|bench]...      default: build test
+#   scripts/deps.sh [build|test|package|bench|npm]...      default: build test
 #
 # Run it as root or with the right to use sudo. If all packages are installed, it does nothing and needs no network.
 # On a machine without apt it only looks for the build tools; cmake/packages.cmake then looks for the libraries.
@@ -19,12 +20,26 @@ test=(
     clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem luarocks shellcheck
     git curl jq openssl strace e2fsprogs mount util-linux procps
     python3 python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
+    redis-server redis-tools ruby-sidekiq python3-celery python3-rq python3-django-redis # for the Redis protocol
     dpkg-dev file lintian # for make package, and to check the packages
     iproute2 # for tests in which a node can send to another one, but not receive from it
     chromium chromium-driver # tests/web.sh looks at the web page; without them it skips that part
 )
 package=(dpkg-dev file)
 bench=(jq redis-server redis-tools etcd-server golang-go golang-etcd-server-dev tarantool linux-perf)
+npm=(bullmq@6.9.0 ioredis@6.2.0 redlock@4.2.0)
+
+install_from_npm() {
+    local folder
+    folder=$(dirname "$0")/../build/npm
+    [ "$(cat "$folder/installed" 2>/dev/null)" != "${npm[*]}" ] || return 0
+    echo "deps: installing ${npm[*]} into build/npm"
+    npm install --silent --ignore-scripts --no-audit --omit=optional --save-exact --prefix "$folder" "${npm[@]}" || {
+        echo "deps: npm could not install them" >&2
+        exit 1
+    }
+    echo "${npm[*]}" >"$folder/installed"
+}
 
 groups=("$@")
 [ ${#groups[@]} -gt 0 ] || groups=(build test)
@@ -35,12 +50,18 @@ for group in "${groups[@]}"; do
     test) wanted+=("${test[@]}") ;;
     package) wanted+=("${package[@]}") ;;
     bench) wanted+=("${bench[@]}") ;;
+    npm) command -v npm >/dev/null || wanted+=(nodejs npm) ;;
     *)
-        echo "deps: unknown group \"$group\" (build, test, package, bench)" >&2
+        echo "deps: unknown group \"$group\" (build, test, package, bench, npm)" >&2
         exit 2
         ;;
     esac
 done
+
+finish() {
+    [[ " ${groups[*]} " != *" npm "* ]] || install_from_npm
+    exit 0
+}
 
 missing=()
 if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
@@ -52,7 +73,7 @@ if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
         exit 1
     fi
     echo "deps: there is no apt here, so nothing is installed; scripts/deps.sh lists the packages by Debian's names"
-    exit 0
+    finish
 fi
 
 for package in "${wanted[@]}"; do
@@ -60,8 +81,8 @@ for package in "${wanted[@]}"; do
     [ "${state:0:2}" = ii ] || missing+=("$package") # ii: installed
 done
 if [ ${#missing[@]} -eq 0 ]; then
-    echo "deps: all ${#wanted[@]} packages are installed"
-    exit 0
+    [ ${#wanted[@]} -eq 0 ] || echo "deps: all ${#wanted[@]} packages are installed"
+    finish
 fi
 
 as_root=()
@@ -75,7 +96,7 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 echo "deps: installing ${missing[*]}"
 
-# The databases of the group bench must not start when they are installed, because the benchmarks start them. Debian
+# Databases must not start when they are installed, because the tests and benchmarks start their own. Debian
 # runs policy-rc.d before it starts a daemon; exit code 101 forbids the start.
 policy=/usr/sbin/policy-rc.d
 made_policy=no
@@ -100,3 +121,4 @@ if ! "${as_root[@]}" "${apt[@]}" install -y --no-install-recommends "${missing[@
     exit 1
 fi
 echo "deps: done"
+finish

@@ -52,6 +52,31 @@ A value that is valid JSON is sent as JSON, any other as text.
 }
 
 commands.add {
+  name = 'redis import', arguments = 'HOST:PORT', summary = 'copy the keys of a running Redis, with their expiry',
+  detail = [[
+Copies each database into the database with the same number, through the Redis port of the node.
+A key that exists is replaced. The copy is no snapshot: stop the programs that write first.
+Exits with 1 if it has skipped a key, and names the reason.
+]],
+  options = {
+    { name = 'db', argument = 'N', doc = 'copy only this database' },
+    { name = 'to-db', argument = 'N', doc = 'with --db: its number in Flotilla' },
+    { name = 'match', argument = 'PATTERN', doc = 'copy only the keys that match, as in SCAN' },
+    { name = 'to', argument = 'HOST:PORT', doc = "a node's redis.address (default: that of the node at --endpoint)" },
+    { name = 'from-user', argument = 'NAME', doc = 'the user in Redis' },
+    { name = 'from-password-file', argument = 'FILE', doc = 'has the password for Redis (default: $REDISCLI_AUTH)' },
+    { name = 'from-tls', doc = "connect to Redis with TLS, and trust the system's authorities" },
+    { name = 'from-certs', argument = 'DIR', doc = 'the same, but trust DIR/ca.crt, and show DIR/user.crt if it exists' },
+  },
+  examples = {
+    'flotilla redis import 10.0.0.5:6379',
+    "flotilla redis import cache.example.org:6380 --from-tls --db 3 --to-db 0 --match 'session:*'",
+  },
+  fields = {}, least = 1, most = 1, formats = true, connects = true,
+  run = function(_, given, words) return require('redis_import').run(given, words[1]) end,
+}
+
+commands.add {
   name = 'help', arguments = '[COMMAND]', summary = 'show what a command does, with examples',
   detail = "If a node answers within a second, the help also has the verbs of that node's scripts.\n",
   options = {

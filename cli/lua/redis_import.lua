@@ -1,0 +1,279 @@
+-- `flotilla redis import`: a client of two servers.
+--
+--   Redis --SCAN; the types of a batch of keys; their first pages and expiry--> here --one pipeline--> a node's Redis port
+
+local cli = require 'cli'
+local client = require 'redis_client'
+local types = require 'redis_types'
+
+local import = {}
+
+local FAILED = 3
+local SOURCE, TARGET = 0, 1 -- numbers of streams
+local SCAN_KEYS, BATCH_KEYS = 2000, 100
+local PIPELINE_COMMANDS, PIPELINE_BYTES = 1000, 1024 * 1024
+local REFUSED_MAX = 20
+
+---@class kv.RedisImport
+---@field source kv.RedisClient
+---@field target kv.RedisClient
+---@field has_expiry_time boolean the source has PEXPIRETIME
+---@field written { key: string, is_last: boolean? }[] for each command whose reply is outstanding
+---@field refusal? string the first error of the key whose replies are being read
+---@field refused string[] keys that the target has only in part
+---@field foreign table<string, boolean> types of modules that were met
+---@field keys integer
+---@field bytes integer
+---@field skipped integer
+
+---@param key string
+---@return string
+local function quoted(key)
+  local text = key:sub(1, 100):gsub('[%c"\\]', function(c) return ('\\x%02x'):format(c:byte()) end)
+  return '"' .. text .. (#key > 100 and '..."' or '"')
+end
+
+---@param run kv.RedisImport
+local function skip(run, ...)
+  cli.progress()
+  cli.warn(...)
+  run.skipped = run.skipped + 1
+end
+
+-- ---- Copying ----
+
+--- Sends the pipeline, and reads its replies.
+---@param run kv.RedisImport
+local function flush(run)
+  run.bytes = run.bytes + run.target.output_bytes
+  for _, command in ipairs(run.written) do
+    local refusal = client.error_of(run.target:receive())
+    run.refusal = run.refusal or refusal
+    if command.is_last and run.refusal then
+      skip(run, '%s is not copied: %s', quoted(command.key), run.refusal)
+      run.refused[#run.refused + 1], run.refusal = command.key, nil
+    elseif command.is_last then
+      run.keys = run.keys + 1
+    end
+  end
+  run.written = {}
+  cli.progress(run.keys, run.bytes)
+end
+
+--- Replaces a key of the target.
+---@param run kv.RedisImport
+---@param found { key: string, type: kv.RedisType, page: any, expires: string? }
+local function copy_key(run, found)
+  local key = found.key
+  local function write(words)
+    if #run.written >= PIPELINE_COMMANDS or run.target.output_bytes >= PIPELINE_BYTES then flush(run) end
+    run.target:send(words)
+    run.written[#run.written + 1] = { key = key }
+  end
+  local function read(words) return run.source:check(words[1] .. ' for ' .. quoted(key), run.source:ask(words)) end
+  write { 'DEL', key }
+  found.type.copy({ key = key, read = read, write = write }, found.page)
+  if found.expires then write { 'PEXPIREAT', key, found.expires } end
+  run.written[#run.written].is_last = true
+end
+
+--- Returns the keys that exist and have one of Redis's own types, with their types.
+---@param run kv.RedisImport
+---@param keys string[]
+---@return table[]
+local function find_types(run, keys)
+  local found = {}
+  for _, key in ipairs(keys) do run.source:send { 'TYPE', key } end
+  for _, key in ipairs(keys) do
+    local name = run.source:check('TYPE for ' .. quoted(key), run.source:receive())
+    if types[name] then
+      found[#found + 1] = { key = key, type = types[name] }
+    elseif run.foreign[name] then
+      run.skipped = run.skipped + 1
+    elseif name ~= 'none' then
+      run.foreign[name] = true
+      skip(run, 'keys of the type %s, such as %s, are not copied: Flotilla has no modules', quoted(name), quoted(key))
+    end
+  end
+  return found
+end
+
+---@param run kv.RedisImport
+---@param keys string[]
+local function copy_batch(run, keys)
+  local source, batch, now_ms = run.source, find_types(run, keys), nil
+  if not run.has_expiry_time then
+    local time = source:call { 'TIME' }
+    now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
+  end
+  for _, found in ipairs(batch) do
+    source:send(found.type.first(found.key))
+    source:send { now_ms and 'PTTL' or 'PEXPIRETIME', found.key }
+  end
+  for _, found in ipairs(batch) do
+    found.page = source:check('to read ' .. quoted(found.key), source:receive())
+    local ms = source:check('to tell the expiry of ' .. quoted(found.key), source:receive())
+    found.is_gone = ms == '-2'
+    if ms:sub(1, 1) ~= '-' then found.expires = now_ms and ('%d'):format(now_ms + ms) or ms end
+  end
+  for _, found in ipairs(batch) do
+    if not found.is_gone then copy_key(run, found) end
+  end
+end
+
+--- Copies the selected database of the source into that of the target.
+---@param run kv.RedisImport
+---@param pattern string
+local function copy_database(run, pattern)
+  local cursor = '0'
+  repeat
+    local page = run.source:call { 'SCAN', cursor, 'MATCH', pattern, 'COUNT', SCAN_KEYS }
+    local keys = page[2]
+    table.sort(keys) -- neighbours in one region share a commit
+    for first = 1, #keys, BATCH_KEYS do
+      copy_batch(run, { unpack(keys, first, math.min(first + BATCH_KEYS - 1, #keys)) })
+      if #run.refused >= REFUSED_MAX then break end
+    end
+    flush(run)
+    for _, key in ipairs(run.refused) do run.target:ask { 'DEL', key } end
+    if #run.refused >= REFUSED_MAX then cli.fail(FAILED, 'too many keys are refused; --match chooses the others') end
+    cursor, run.refused = page[1], {}
+  until cursor == '0'
+end
+
+-- ---- The two servers ----
+
+---@param what string
+---@param address string
+---@return string
+local function checked(what, address)
+  if not client.split(address) then cli.usage('%s must be HOST:PORT, such as 127.0.0.1:6379', what) end -- a URL may have a password
+  return address
+end
+
+--- Connects, and makes sure that the server speaks the protocol before it gets a password.
+---@param address string
+---@param options table
+---@param tls_options string
+---@return kv.RedisClient
+local function open(address, options, tls_options)
+  local server = client.open(address, options)
+  local code = cli.attempt(function() server:ask { 'PING' } end)
+  if code == cli.INTERRUPTED then cli.fail(code, 'interrupted: nothing was copied') end
+  if code ~= cli.OK then cli.fail(code, 'check the port of %s, and whether it needs TLS (%s)', address, tls_options) end
+  return server
+end
+
+--- Returns INFO's text.
+---@param server kv.RedisClient
+---@param advice string for a server that wants a login
+---@return string
+local function info_of(server, advice)
+  local reply = server:ask { 'INFO' }
+  if (client.error_of(reply) or ''):find '^NOAUTH' then cli.fail(FAILED, '%s wants a login: %s', server.address, advice) end
+  if type(server:check('INFO', reply)) ~= 'string' then server:refuse() end
+  return reply
+end
+
+---@param address string
+---@param given table
+---@return kv.RedisClient
+---@return string info
+local function open_source(address, given)
+  local password = cli.primitive('read_password', { file = given.from_password_file, variable = 'REDISCLI_AUTH' })
+  local advice = 'give its password with --from-password-file or $REDISCLI_AUTH'
+  if given.from_user and not password then cli.usage('--from-user needs a password: %s', advice) end
+  local source = open(address, { stream = SOURCE, is_encrypted = given.from_tls, certs = given.from_certs }, '--from-tls, --from-certs')
+  if password then source:call(given.from_user and { 'AUTH', given.from_user, password } or { 'AUTH', password }) end
+  local info = info_of(source, advice)
+  if info:find '\nflotilla_version:' then
+    cli.fail(FAILED, '%s is Flotilla, not Redis: name the Redis to read from. `flotilla backup` copies a namespace', address)
+  end
+  if info:find '\nredis_mode:sentinel' then cli.fail(FAILED, '%s is a Sentinel, and has no keys: name its master', address) end
+  if info:find '\nredis_mode:cluster' then cli.warn('%s is a node of a Redis Cluster: import each master', address) end
+  return source, info
+end
+
+--- Asks the node at --endpoint where it serves the Redis protocol.
+---@return string
+local function find_target()
+  cli.connect()
+  local config = cli.ask 'config.show'
+  local address = config and config.redis and config.redis.address
+  if address == '' then cli.fail(FAILED, 'the node does not serve the Redis protocol: set redis.address in its config, and restart it') end
+  local host, port = client.split(address or '')
+  if not host then cli.usage("the node has not told its Redis port: name it with --to HOST:PORT") end
+  local is_relative = host == '0.0.0.0' or host == '::' or host == '::1' or host == '127.0.0.1' or host == 'localhost'
+  local node = is_relative and cli.endpoint:match '^([^,]+):%d+'
+  return node and node .. ':' .. port or address
+end
+
+---@param address string
+---@param login { user: string?, certs: string? }
+---@return kv.RedisClient
+local function open_target(address, login)
+  local password = login.user and cli.primitive('read_password', {})
+  local target = open(address, { stream = TARGET, certs = login.certs, is_anonymous = login.user ~= nil }, '--certs')
+  if password then target:call { 'AUTH', login.user, password } end
+  if not info_of(target, 'give --certs, and --user for a password'):find '\nflotilla_version:' then
+    cli.fail(FAILED, '%s is not Flotilla, so nothing is written to it: --to names the redis.address of a node', address)
+  end
+  return target
+end
+
+--- Returns the databases of the source that are copied, each with its number in the target.
+---@param given table
+---@param info string
+---@return { from: string, to: string }[]
+local function choose_databases(given, info)
+  if given.db then return { { from = given.db, to = given.to_db or given.db } } end
+  local databases = {}
+  for number in info:gmatch '\ndb(%d+):keys=' do databases[#databases + 1] = { from = number, to = number } end
+  return databases
+end
+
+---@param given table
+---@param address string
+---@return integer? exit_code
+function import.run(given, address)
+  local login = cli.primitive 'login'
+  checked('the argument', address)
+  if given.db then cli.number('--db', given.db, 2 ^ 31 - 1) end
+  if given.to_db then cli.number('--to-db', given.to_db, 2 ^ 31 - 1) end
+  if given.to_db and not given.db then cli.usage '--to-db needs --db' end
+  if login.user and not login.certs then cli.usage 'a password is only sent over TLS: name a directory with ca.crt with --certs' end
+  if login.user and not given.to then cli.usage "--user needs --to HOST:PORT, a node's redis.address" end
+  local target = open_target(given.to and checked('--to', given.to) or find_target(), login)
+  local source, info = open_source(address, given)
+  local databases = choose_databases(given, info)
+  for _, database in ipairs(databases) do
+    source:call { 'SELECT', database.from }
+    local refusal = client.error_of(target:ask { 'SELECT', database.to }) or client.error_of(target:ask { 'TIME' })
+    if refusal then
+      cli.fail(FAILED, '%s cannot take database %s, so nothing was copied: %s\n--db and --to-db choose a database and its number here',
+        target.address, database.from, refusal)
+    end
+  end
+
+  ---@type kv.RedisImport
+  local run = {
+    source = source, target = target, has_expiry_time = (tonumber(info:match 'redis_version:(%d+)') or 0) >= 7,
+    written = {}, refused = {}, foreign = {}, keys = 0, bytes = 0, skipped = 0,
+  }
+  local code = cli.attempt(function()
+    for _, database in ipairs(databases) do
+      source:call { 'SELECT', database.from }
+      target:call { 'SELECT', database.to }
+      copy_database(run, given.match or '*')
+    end
+  end)
+  cli.progress()
+  if code ~= cli.OK then
+    cli.fail(code, '%s after %d keys. Further keys may be incomplete, or lack their expiry: the same command replaces them',
+      code == cli.INTERRUPTED and 'interrupted' or 'stopped', run.keys)
+  end
+  cli.show(cli.record('keys skipped databases', { keys = run.keys, skipped = run.skipped, databases = #databases }))
+  return run.skipped > 0 and cli.NO or cli.OK
+end
+
+return import

@@ -1,0 +1,143 @@
+-- How `flotilla redis import` copies a key of each type: in pages, with ordinary commands.
+
+---@alias kv.RedisWords (string|integer)[]
+
+---@class kv.RedisCopy
+---@field key string
+---@field read fun(words: kv.RedisWords): any asks the source
+---@field write fun(words: kv.RedisWords) adds to the pipeline of the target
+
+---@class kv.RedisType
+---@field first fun(key: string): kv.RedisWords reads the first page; these commands of many keys are sent together
+---@field copy fun(c: kv.RedisCopy, page: any) writes that page, and the rest
+
+local PAGE = 200 -- elements
+local SHORT_STRING_BYTES, WRITE_BYTES = 16 * 1024, 512 * 1024
+
+---@type table<string, kv.RedisType>
+local types = {}
+
+--- Writes `items` with as many commands as their size needs. An element consists of `width` items.
+---@param c kv.RedisCopy
+---@param name string
+---@param items string[]
+---@param width integer
+local function write_elements(c, name, items, width)
+  local words, bytes = { name, c.key }, 0
+  for i, item in ipairs(items) do
+    words[#words + 1], bytes = item, bytes + #item
+    if i == #items or i % width == 0 and (bytes >= WRITE_BYTES or #words >= 2 * PAGE) then
+      c.write(words)
+      words, bytes = { name, c.key }, 0
+    end
+  end
+end
+
+types.string = {
+  first = function(key) return { 'GETRANGE', key, 0, SHORT_STRING_BYTES - 1 } end,
+  copy = function(c, value)
+    if #value == SHORT_STRING_BYTES then value = c.read { 'GET', c.key } end -- pages could mix two values
+    if not value then return end
+    c.write { 'SET', c.key, value:sub(1, WRITE_BYTES) }
+    for at = WRITE_BYTES + 1, #value, WRITE_BYTES do c.write { 'APPEND', c.key, value:sub(at, at + WRITE_BYTES - 1) } end
+  end,
+}
+
+types.list = {
+  first = function(key) return { 'LRANGE', key, 0, PAGE - 1 } end,
+  copy = function(c, page)
+    local copied = 0
+    while true do
+      write_elements(c, 'RPUSH', page, 1)
+      if #page < PAGE then return end
+      copied = copied + PAGE
+      page = c.read { 'LRANGE', c.key, copied, copied + PAGE - 1 }
+    end
+  end,
+}
+
+---@param scan string
+---@param write fun(c: kv.RedisCopy, items: string[])
+---@return kv.RedisType
+local function scanned(scan, write)
+  return {
+    first = function(key) return { scan, key, 0, 'COUNT', PAGE } end,
+    copy = function(c, page)
+      while true do
+        write(c, page[2])
+        if page[1] == '0' then return end
+        page = c.read { scan, c.key, page[1], 'COUNT', PAGE }
+      end
+    end,
+  }
+end
+
+types.hash = scanned('HSCAN', function(c, items) write_elements(c, 'HSET', items, 2) end)
+types.set = scanned('SSCAN', function(c, items) write_elements(c, 'SADD', items, 1) end)
+types.zset = scanned('ZSCAN', function(c, items)
+  for i = 1, #items, 2 do items[i], items[i + 1] = items[i + 1], items[i] end
+  write_elements(c, 'ZADD', items, 2)
+end)
+
+-- ---- Streams ----
+
+---@param list any[] name, value, name, value ...
+---@return table<string, any>
+local function fields_of(list)
+  local fields = {}
+  for i = 1, #list, 2 do fields[list[i]] = list[i + 1] end
+  return fields
+end
+
+--- Visits the rows of a command that lists them by their ids. Before Redis 6.2, a range cannot exclude its start.
+---@param page any[][]
+---@param read_from fun(id: string): any[][]
+---@param visit fun(row: any[])
+local function each_by_id(page, read_from, visit)
+  local last
+  while true do
+    for _, row in ipairs(page) do
+      if row[1] ~= last then visit(row) end
+    end
+    if #page < PAGE then return end
+    last = page[#page][1]
+    page = read_from(last)
+  end
+end
+
+---@param c kv.RedisCopy
+---@param group table<string, any> from XINFO GROUPS
+local function copy_group(c, group)
+  local read = group['entries-read']
+  c.write { 'XGROUP', 'CREATE', c.key, group.name, group['last-delivered-id'], 'ENTRIESREAD', read or -1 }
+  for _, consumer in ipairs(c.read { 'XINFO', 'CONSUMERS', c.key, group.name }) do
+    c.write { 'XGROUP', 'CREATECONSUMER', c.key, group.name, fields_of(consumer).name }
+  end
+  local function pending_from(id) return c.read { 'XPENDING', c.key, group.name, id, '+', PAGE } end
+  each_by_id(pending_from '-', pending_from, function(pending)
+    local id, consumer, idle_ms, deliveries = unpack(pending)
+    c.write { 'XCLAIM', c.key, group.name, consumer, 0, id, 'IDLE', idle_ms, 'RETRYCOUNT', deliveries, 'FORCE', 'JUSTID' }
+  end)
+end
+
+types.stream = {
+  first = function(key) return { 'XRANGE', key, '-', '+', 'COUNT', PAGE } end,
+  copy = function(c, page)
+    c.write { 'XGROUP', 'CREATE', c.key, '', 0, 'MKSTREAM' } -- the stream may have no entries
+    c.write { 'XGROUP', 'DESTROY', c.key, '' }
+    each_by_id(page, function(id) return c.read { 'XRANGE', c.key, id, '+', 'COUNT', PAGE } end, function(entry)
+      local words = { 'XADD', c.key, entry[1] }
+      for i, word in ipairs(entry[2]) do words[i + 3] = word end
+      c.write(words)
+    end)
+    local stream = fields_of(c.read { 'XINFO', 'STREAM', c.key })
+    local words = { 'XSETID', c.key, stream['last-generated-id'] }
+    if stream['entries-added'] then -- since Redis 7
+      words = { 'XSETID', c.key, words[3], 'ENTRIESADDED', stream['entries-added'], 'MAXDELETEDID', stream['max-deleted-entry-id'] }
+    end
+    c.write(words)
+    for _, group in ipairs(c.read { 'XINFO', 'GROUPS', c.key }) do copy_group(c, fields_of(group)) end
+  end,
+}
+
+return types
