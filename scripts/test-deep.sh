@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds queue-rounds
-    fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
+    redis-programs fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -34,6 +34,7 @@ rm -f $logs/*.all.log
 failed=0
 declare -A rounds=() skipped=() void=()
 
+[[ " $kinds " != *" redis-programs "* ]] || scripts/deps.sh npm || exit
 for preset in release fuzz dev; do
     echo "deep: building preset $preset"
     { cmake --preset $preset && cmake --build --preset $preset -j"$jobs"; } >"$logs/build-$preset.log" 2>&1 || {
@@ -119,6 +120,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind shards 1 tests/shards.sh limited
     run_kind bank-rounds 6 env BANK_ROUNDS=6 BANK_PAUSE=0 BANK_SEED="$seed" BANK_ACCOUNTS=$((seed / 1000 % 2 ? 100000 : 32)) tests/bank.sh
     run_kind queue-rounds 6 env QUEUE_ROUNDS=6 QUEUE_PAUSE=0.001 QUEUE_SEED="$seed" tests/work_queue.sh
+    run_kind redis-programs 3 env PROGRAMS_ROUNDS=3 PROGRAMS_SEED="$seed" tests/redis/programs.sh
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/gate-upgrade.sh
     run_kind upgrades 1 tests/gate-upgrade-users.sh
