@@ -352,6 +352,31 @@ TEST(a_write_that_began_without_history_leaves_a_gap_and_no_wrong_answer)
     end_with("a=3 ");
 }
 
+/* The two regions share no store, so only a heartbeat of region 1 could pass the stamp on: in one run at most. */
+TEST(an_attempt_that_began_without_history_stays_before_later_writes_into_its_range)
+{
+    for (uint64_t pause_ms = 0; pause_ms <= 37; pause_ms += 37) {
+        start_with_single_replicas();
+        commit(TXN(PUT("a", "1")), ERR_OK);
+        trap = (struct trap){ .kind = TXN_LOCK, .key = "a" };
+        struct bytes *response =
+            begin(NET_TXN, TXN(WHEN(RANGE, "m", .read_stamp = now()), PUT("a", "2")));
+        CHECK_EQ(alter("namespace.history", 30), ERR_OK);
+        sim_cluster_run(cluster, pause_ms * MS);
+        uint64_t ahead = now() + hlc_pack(200, 0);
+        PbTxnReadResponse *m = ASK(NET_TXN_READ, TxnRead, KEY("a"), .snapshot = ahead);
+        CHECK(m->n_rows == 1 && m->rows[0]->value.data[0] == '1');
+        pass_step();
+        CHECK_EQ(code_of(response), ERR_OK);
+        commit(TXN(PUT("m", "1")), ERR_OK);
+        m = ASK(NET_TXN_READ, TxnRead, KEY("m"), .snapshot = ahead);
+        CHECK_CODE(m, ERR_OK);
+        CHECK_EQ(m->n_rows, 0);
+        set_replicas(STORES);
+        end_with("a=2 m=1 ");
+    }
+}
+
 TEST(a_copy_of_a_region_leaves_out_the_history_that_would_fill_the_disk)
 {
     enum { ROW_BYTES = 32 << 10, WRITES = 512, FREE_BYTES = WRITES * ROW_BYTES * 3 / 4 };

@@ -299,6 +299,8 @@ static bool note_locked(struct txn_send *s, const struct fan_out_part *part,
     struct attempt *a = attempt_of(s);
     if (!note_result(s, part, r))
         return false;
+    /* Even if the lock keeps no history, a snapshot may have read its key before it. */
+    a->keeps_history = a->keeps_history || r->has_history;
     a->version = r->number > a->version ? r->number : a->version;
     for (uint32_t i = 0; i < part->count; i++)
         if (&s->ops[part->items[i]] == a->last_add && r->value.len == sizeof a->sum)
