@@ -32,6 +32,17 @@ run 0 app kv get ada --at -0s
 run 0 app kv dump --at "$first"
 says '"eA=="'
 
+case_of 'a dump has the leases of its snapshot'
+run 0 app lease grant session --ttl 1h
+run 0 app kv put worker up --lease session
+leased=$(newest_stamp worker)
+run 0 app kv dump --prefix session --at "$leased"
+expiry=$(jq .expires_ms <<<"$out")
+run 0 app txn delete worker delete session
+run 0 app kv dump --prefix worker --at "$leased"
+out=$(jq .expires_ms <<<"$out")
+is "$expiry"
+
 case_of 'kv history'
 run 0 app kv history gone -o raw
 out=$(cut -f3,5 <<<"$out")

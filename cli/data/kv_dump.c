@@ -5,6 +5,7 @@
 
 #include "at.h"
 #include "base/hlc.h"
+#include "base/keys.h"
 #include "base/must.h"
 #include "client/call.h"
 #include "expiry.h"
@@ -12,7 +13,7 @@
 #include "jsonl.h"
 #include "progress.h"
 
-enum { FLUSH_BYTES = 64 << 10 };
+enum { FLUSH_BYTES = 64 << 10, LEASE_HOPS_MAX = 1000 };
 
 /* Writes `out` to standard output, and empties it. False: an error was printed, and `*code` is the exit code. */
 static bool flush_out(struct cli *cli, struct buf *out, int *code)
@@ -33,31 +34,60 @@ struct lease {
     bool has_warned;
 };
 
-/* A lease does not outlast a dump, because its version changes. So its keys get its present expiry. */
-static int read_lease(struct cli *cli, struct flotilla_bytes key, struct lease *l)
+/* A lease may have a lease. If one has ended, its keys are about to go: they expire at the snapshot. */
+static int expiry_at(struct cli *cli, uint64_t snapshot, struct bytes lease, uint64_t *ms,
+                     struct flotilla_error *error)
 {
-    struct flotilla_error error;
+    uint8_t key[KEYS_LEN_MAX], after[KEYS_LEN_MAX];
+    *ms = hlc_physical(snapshot);
+    for (int hops = 0; lease.len > 0 && lease.len <= sizeof key && hops < LEASE_HOPS_MAX; hops++) {
+        struct flotilla_scan *scan;
+        struct flotilla_item row = { 0 };
+        struct bytes end = keys_after(lease, after);
+        struct flotilla_range range = { .start = flotilla_bytes(lease.data, lease.len),
+                                        .end = flotilla_bytes(end.data, end.len) };
+        if (flotilla_snapshot_scan(cli->db, cli->ns, snapshot, &range, /* reverse */ false, &scan,
+                                   error) != FLOTILLA_OK)
+            break;
+        if (flotilla_scan_next_item(scan, &row, error) && row.lease.len == 0)
+            *ms = hlc_physical(row.expires);
+        lease = bytes_from(key, row.lease.len);
+        if (lease.len > 0 && lease.len <= sizeof key)
+            memcpy(key, row.lease.data, lease.len);
+        flotilla_scan_close(scan);
+    }
+    return error->code;
+}
+
+/* A lease does not outlast a dump, because its version changes. So its keys get its expiry: that in the snapshot, or
+ * else the present one. */
+static int read_lease(struct cli *cli, uint64_t snapshot, struct flotilla_bytes key,
+                      struct lease *l)
+{
+    struct flotilla_error error = { 0 };
     uint64_t ms = FLOTILLA_TTL_NEVER;
     if (bytes_equal(buf_bytes(&l->key), bytes_from(key.data, key.len)))
         return CLI_OK;
     buf_clear(&l->key);
     must_append(&l->key, bytes_from(key.data, key.len));
-    int code = l->clock_ms == 0 ? expiry_clock(cli, &l->clock_ms) : CLI_OK;
+    int code = snapshot == 0 && l->clock_ms == 0 ? expiry_clock(cli, &l->clock_ms) : CLI_OK;
     if (code != CLI_OK)
         return code;
-    int rc = flotilla_ttl(cli->db, cli->ns, key, &ms, &error);
+    int rc = snapshot != 0 ? expiry_at(cli, snapshot, buf_bytes(&l->key), &l->expires_ms, &error)
+                           : flotilla_ttl(cli->db, cli->ns, key, &ms, &error);
     if (rc != FLOTILLA_OK && rc != FLOTILLA_PERMISSION_DENIED)
         return cli_error(cli, &error);
     if (rc != FLOTILLA_OK && !l->has_warned)
         cli_warn(cli, "keys whose lease cannot be read are dumped without an expiry: %s",
                  error.message);
     l->has_warned = l->has_warned || rc != FLOTILLA_OK;
-    l->expires_ms = ms != FLOTILLA_TTL_NEVER ? l->clock_ms + progress_now() + ms : 0;
+    if (snapshot == 0 || rc != FLOTILLA_OK)
+        l->expires_ms = ms != FLOTILLA_TTL_NEVER ? l->clock_ms + progress_now() + ms : 0;
     return CLI_OK;
 }
 
 /* Writes the rows of a scan to standard output. Returns the exit code. */
-static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
+static int dump_rows(struct cli *cli, struct flotilla_scan *scan, uint64_t snapshot, bool cas)
 {
     struct flotilla_error error = { 0 };
     struct flotilla_item row;
@@ -71,7 +101,7 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
     progress_begin(&progress, cli->err, /* total */ 0);
     while (code == CLI_OK && !*interrupted && flotilla_scan_next_item(scan, &row, &error)) {
         size_t before = out.len;
-        if (row.lease.len > 0 && (code = read_lease(cli, row.lease, &lease)) != CLI_OK)
+        if (row.lease.len > 0 && (code = read_lease(cli, snapshot, row.lease, &lease)) != CLI_OK)
             break;
         if (jsonl_write(bytes_from(row.key.data, row.key.len),
                         bytes_from(row.value.data, row.value.len), cas, row.version,
@@ -138,7 +168,7 @@ static int run_dump(struct cli *cli, int argc, char **argv)
                                      : flotilla_scan)(cli->db, cli->ns, &range, &scan, &error);
     if (rc != FLOTILLA_OK)
         return cli_error(cli, &error);
-    code = dump_rows(cli, scan, cas);
+    code = dump_rows(cli, scan, snapshot, cas);
     flotilla_scan_close(scan);
     return code;
 }
@@ -161,7 +191,7 @@ const struct cli_command cli_kv_dump_commands[] = {
           "  {\"key\":\"azE=\",\"value\":\"djE=\"}                raw, both in base64\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\",\"version\":3}    versioned (--cas)\n"
           "A dump that was loaded into an empty namespace dumps again as the same bytes, except for the versions.\n"
-          "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the present expiry of its lease.\n"
+          "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the expiry of its lease.\n"
           "Only with --at all rows are of one moment. That needs a namespace with --history.\n",
       .examples = "flotilla kv dump > all.jsonl\n"
                   "flotilla kv dump --prefix user/ > users.jsonl\n"
