@@ -157,20 +157,45 @@ static bool is_date(const struct tm *t)
     return timegm(&date) != -1 && date.tm_mday == t->tm_mday;
 }
 
-/* Parses a time such as "2026-01-02T03:04:05", with or without milliseconds and Z. */
+/* Parses the end of a time: nothing or Z for UTC, or an offset such as +01:00. */
+static bool parse_zone(const char *text, long *seconds_east)
+{
+    struct tm tm = { 0 };
+    const char *end = text;
+    if (*text != '\0' && (strlen(text) == strlen("+01:00") || *text == 'Z'))
+        end = strptime(text, "%z", &tm);
+    *seconds_east = tm.tm_gmtoff;
+    return end != NULL && *end == '\0';
+}
+
+/* Parses a time such as "2026-01-02T03:04:05", with or without a fraction of three or more digits and a zone. */
 static bool parse_time(const char *text, uint64_t *ms)
 {
     struct tm tm = { 0 };
     const char *at = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
     unsigned milliseconds = 0;
-    int used = 0;
-    if (at == NULL || tm.tm_year < 70 || !is_date(&tm))
+    long seconds_east;
+    if (at == NULL || !is_date(&tm))
         return false;
-    if (*at == '.' && (sscanf(at, ".%3u%n", &milliseconds, &used) != 1 || used != 4))
-        return false; /* the dot needs three digits after it */
-    at += used;
-    *ms = (uint64_t)timegm(&tm) * 1000 + milliseconds;
-    return *at == '\0' || strcmp(at, "Z") == 0;
+    if (*at == '.') {
+        size_t digits = strspn(++at, "0123456789");
+        if (digits < 3)
+            return false;
+        for (size_t i = 0; i < 3; i++)
+            milliseconds = milliseconds * 10 + (unsigned)(at[i] - '0');
+        at += digits;
+    }
+    if (!parse_zone(at, &seconds_east) || timegm(&tm) < seconds_east)
+        return false;
+    *ms = (uint64_t)(timegm(&tm) - seconds_east) * 1000 + milliseconds;
+    return true;
+}
+
+void text_time(uint64_t ms, char out[UNITS_TEXT_MAX])
+{
+    units_print_time((int64_t)ms, out);
+    size_t zone = strlen(out) - 1;
+    snprintf(out + zone, UNITS_TEXT_MAX - zone, ".%03uZ", (unsigned)(ms % 1000));
 }
 
 bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret)
@@ -180,7 +205,9 @@ bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret)
     errno = 0;
     uint64_t n = strtoull(text, &end, 10);
     if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && errno == 0) {
-        /* a number in this range is milliseconds since 1970: read as a stamp, it would be from the year 1970 */
+        /* a number in these ranges is seconds or milliseconds since 1970: as a stamp, it would be from that year */
+        if (n >= YEAR_2000_MS / 1000 && n <= (now_ms + DAY_MS) / 1000)
+            n *= 1000;
         if (n >= YEAR_2000_MS && n <= now_ms + DAY_MS) {
             *ret = hlc_pack(n, 0);
             return true;

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "base/buf.h"
+#include "base/units.h"
 #include "cli.h"
 
 enum cli_coding { CLI_TEXT, CLI_HEX, CLI_BASE64 };
@@ -34,12 +35,14 @@ void text_print(FILE *out, struct bytes text);
 /* Appends bytes in a coding. CLI_TEXT: like text_escape() without a limit. */
 void text_encode(struct bytes in, enum cli_coding coding, struct buf *out);
 /* Converts text to a stamp, a value of the hybrid logical clock. The text may be a stamp that a write has returned, a
- * TSO timestamp (`flotilla tso`), a time in UTC as `flotilla tso` shows it, or milliseconds since 1970. False: it is
+ * TSO timestamp (`flotilla tso`), a time in UTC or with an offset, or seconds or milliseconds since 1970. False: it is
  * none of these.
  *
  * The logical counter of a stamp has 16 bits, that of a TSO timestamp 18. So a TSO timestamp that is read as a stamp
  * is far after `now_ms`, the present time. This tells the two apart. */
 bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret);
+/* Prints milliseconds since 1970 as a time that text_stamp() reads: 2026-01-02T03:04:05.678Z. */
+void text_time(uint64_t ms, char out[UNITS_TEXT_MAX]);
 /* Returns how many characters fit into a line of `out`; 0: it is not a terminal. */
 unsigned text_terminal_width(FILE *out);
 /* Returns the width of UTF-8 text on a terminal, in columns. */

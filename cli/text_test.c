@@ -109,7 +109,19 @@ TEST(text_stamp_reads_numbers_of_writes_and_tso_and_times)
     CHECK_EQ(stamp, now << 16);
     CHECK(text_stamp("2026-01-02T03:04:05", now, &stamp));
     CHECK_EQ(stamp, (now - 678) << 16);
+    /* as from `date +%s`, `date -Iseconds` and Python's isoformat() */
+    static const char *const whole[] = { "1767323045", "2026-01-02T03:04:05+00:00",
+                                         "2026-01-01T23:34:05.000999-03:30" };
+    for (size_t i = 0; i < sizeof whole / sizeof *whole; i++) {
+        stamp = 0;
+        CHECK(text_stamp(whole[i], now, &stamp));
+        CHECK_EQ(stamp, (now - 678) << 16);
+    }
     static const char *const invalid[] = { "",
+                                           "1970-01-01T00:00:00+01:00",
+                                           "1969-12-31T23:59:59Z",
+                                           "2026-01-02T03:04:05+01:60",
+                                           "2026-01-02T03:04:05Z+01",
                                            "now",
                                            "-5",
                                            "12s",

@@ -26,6 +26,8 @@ run 0 app kv scan --at now --reverse --keys-only -o raw
 is $'zoe\nnew\nada'
 run 0 app kv get zoe --at "$(newest_stamp ada)"
 is 30
+run 0 app kv get zoe --at "$(app kv history ada --limit 1 -o raw 2>/dev/null | cut -f2)"
+is 30
 run 1 app kv get new --at "$first"
 run 1 app kv get ada --at $((first - 1))
 run 0 app kv get ada --at -0s
@@ -138,6 +140,7 @@ run 0 "$f" backup create "$tmp/backup"
 run 0 "$f" restore "$tmp/backup" --namespace app --as copy
 run 3 "$f" -n copy kv get ada --at "$first"
 errs 'older than the history'
+errs ' s ago, at the stamp'
 stamp=$("$f" -n copy kv put other 1 --stamp)
 run 0 "$f" -n copy txn put ada 1 put zoe 1
 run 0 "$f" -n copy kv get ada --at "$stamp"

@@ -567,7 +567,8 @@ static int run_scan(struct cli *cli, int argc, char **argv)
 static void add_change(struct value *v, const struct flotilla_event *change)
 {
     char time[UNITS_TEXT_MAX];
-    units_print_time((int64_t)hlc_physical(change->stamp), time);
+    /* rounded up, so that --at with this time has the change */
+    text_time(hlc_physical(change->stamp + HLC_LOGICAL_MAX), time);
     value_set_u64(v, "stamp", change->stamp);
     value_set_text(v, "time", time);
     value_set_text(v, "kind",

@@ -1,8 +1,8 @@
 /* flotilla tso: gets unique timestamps from the timestamp oracle. */
 #include <stdlib.h>
-#include <time.h>
 
 #include "show.h"
+#include "text.h"
 
 /* TIMESTAMPS_PER_REQUEST: the most that one request gets. LOGICAL_BITS: bits of the counter in a timestamp. */
 enum { COUNT_MAX = 1000000, TIMESTAMPS_PER_REQUEST = 10000, LOGICAL_BITS = 18 };
@@ -15,12 +15,8 @@ static void show_timestamp(struct show_rows *rows, uint64_t stamp)
     value_put_u64(value_set(row, "stamp"), stamp);
     if (rows->cli->format == CLI_RAW)
         return;
-    char seconds_text[40], time_text[64];
-    time_t s = (time_t)(ms / 1000);
-    struct tm tm;
-    gmtime_r(&s, &tm);
-    strftime(seconds_text, sizeof seconds_text, "%Y-%m-%dT%H:%M:%S", &tm);
-    snprintf(time_text, sizeof time_text, "%s.%03uZ", seconds_text, (unsigned)(ms % 1000));
+    char time_text[UNITS_TEXT_MAX];
+    text_time(ms, time_text);
     value_put_text(value_set(row, "time"), time_text);
     value_put_u64(value_set(row, "counter"), stamp & ((1u << LOGICAL_BITS) - 1));
 }

@@ -73,12 +73,15 @@ static err_t check_kept(const struct node_txn *t, uint32_t id, uint64_t stamp, e
                        "namespace \"%s\" keeps no history, so it has no snapshots: turn it on with "
                        "flotilla namespace alter %s --history %" PRIu32 "s",
                        ns->name, ns->name, retention_s < 300 ? retention_s : 300);
+    uint64_t now = region_hlc(t->node->regions);
+    uint64_t age_s = now > floor ? hlc_physical(now - floor) / 1000 : 0;
     return err_set(e, too_old,
                    "the %s older than the history of namespace \"%s\", which is kept for %" PRIu32
-                   " s and now begins at the stamp %" PRIu64 ": %s, or keep more with flotilla "
-                   "namespace alter %s --history TIME (at most its retention, %" PRIu32 " s)",
+                   " s and begins %" PRIu64 " s ago, at the stamp %" PRIu64 ": %s, or keep more "
+                   "from now on with flotilla namespace alter %s --history TIME (at most its "
+                   "retention, %" PRIu32 " s)",
                    too_old == ERR_STAMP_TOO_OLD ? "stamp is" : "snapshot has become", ns->name,
-                   ns->mode.history_s, floor,
+                   ns->mode.history_s, age_s, floor,
                    too_old == ERR_STAMP_TOO_OLD ? "choose a later one" : "begin a new one",
                    ns->name, retention_s);
 }
