@@ -300,9 +300,10 @@ static void check_http(const struct config *c, struct config_report *report)
                           "leaves none of the %" PRIu32 " connections for other requests: raise "
                           "http.connections_max",
                           connections);
-    if (strpbrk(c->http.host_names, ":/") != NULL)
+    if (strpbrk(c->http.host_names, ":/;{}'\"") != NULL)
         config_report_add(report, "http.host_names",
-                          "has more than names: write 'kv.example.com', without scheme and port");
+                          "has more than names: write 'kv.example.com, *.internal', without scheme "
+                          "and port");
 }
 
 static void check_sizes(const struct config *c, struct config_report *report)

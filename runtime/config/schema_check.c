@@ -397,7 +397,9 @@ static bool check_text(struct checker *c, const char *path, const struct value *
     char shown[160];
     describe_value(v, shown, sizeof shown);
     if (v->kind != VALUE_BYTES) {
-        config_report_add(c->report, path, "%s is not a string; put it in quotes", shown);
+        config_report_add(c->report, path, "%s is not a string; %s", shown,
+                          v->kind == VALUE_LIST ? "write one, with commas between several items"
+                                                : "put it in quotes");
         return false;
     }
     struct bytes text = buf_bytes(&v->bytes);
