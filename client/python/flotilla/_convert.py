@@ -38,6 +38,8 @@ def c_text(what: str, text: str | bytes) -> bytes:
 
 
 def integer(what: str, number: int, least: int = 0, most: int = 2**64 - 1) -> int:
+    if not hasattr(number, "__index__"):
+        raise TypeError(f"{what} must be an int, not {number!r}")
     if not least <= operator.index(number) <= most:
         raise ValueError(f"{what} must be from {least} to {most}, not {number}")
     return operator.index(number)
@@ -47,8 +49,14 @@ def signed(what: str, number: int) -> int:
     return integer(what, number, -2**63, 2**63 - 1)
 
 
+def _check_seconds(what: str, seconds: float) -> None:
+    if not hasattr(seconds, "__float__"):
+        raise TypeError(f"{what} must be a number of seconds, not {seconds!r}")
+
+
 def milliseconds(what: str, seconds: float, most_ms: int = 2**32 - 1) -> int:
     """Rounds up and refuses 0, which selects a default in C."""
+    _check_seconds(what, seconds)
     if not seconds > 0:
         raise ValueError(f"{what} must be above 0 seconds, not {seconds}")
     if seconds * 1000 > most_ms:
@@ -63,7 +71,10 @@ def seconds_left(ttl_ms: int) -> float | None:
 
 def wait_ms(seconds: float | None) -> int:
     """Returns -1, no limit, also for a time that does not fit into an int: 24 days."""
-    if seconds is None or seconds * 1000 >= 2**31 - 1:
+    if seconds is None:
+        return -1
+    _check_seconds("wait", seconds)
+    if seconds * 1000 >= 2**31 - 1:
         return -1
     return math.ceil(max(seconds, 0) * 1000)
 

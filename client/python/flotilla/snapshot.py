@@ -82,6 +82,8 @@ def take_stamp(ns: int, at: int | datetime | None, ago: float | None) -> Steps[i
         raise TypeError("snapshot() takes either at or ago")
     if isinstance(at, datetime):
         at = int(at.timestamp() * 1000) * _STAMPS_PER_MS
+    elif isinstance(at, float):
+        raise TypeError("at must be a stamp or a datetime: use datetime.fromtimestamp()")
     done = yield _c.Op(_c.OP_SNAPSHOT, ns, expected=0 if at is None else integer("at", at, 1),
                        count=milliseconds("ago", ago) if ago else 0)
     stamp: int = done.hlc

@@ -55,6 +55,11 @@ class Snapshots(fixture.Case):
         self.assertRaises(flotilla.StampInFuture, db.snapshot, at=datetime.now() + timedelta(1))
         self.assertRaises(TypeError, db.snapshot, at=1, ago=1)
         self.assertRaises(ValueError, db.snapshot, at=0)
+        self.assertRaisesRegex(TypeError, "fromtimestamp", db.snapshot, at=time.time())
+        self.assertRaisesRegex(TypeError, "at must be an int", db.snapshot, at="1")
+        self.assertRaisesRegex(TypeError, "ago .* of seconds", db.snapshot, ago=timedelta(1))
+        self.assertRaisesRegex(TypeError, "ttl .* of seconds", db.put, "k", "v", ttl="5s")
+        self.assertRaisesRegex(TypeError, "wait .* of seconds", db.lock, "k", wait="5s")
 
     def test_without_a_history_or_beyond_it(self) -> None:
         def has_expired() -> bool:
