@@ -8,7 +8,10 @@ local glob = require 'redis.glob'
 
 local bulk, concat, fail = resp.bulk, table.concat, resp.fail
 
---- `session.node`: facts about the node that has the connection. Only INFO, CONFIG and SENTINEL get them.
+---@class redis.Session
+---@field node? redis.Node only for INFO, CONFIG and SENTINEL
+
+--- Facts about the node that has the connection.
 ---@class redis.Node
 ---@field redis_version string
 ---@field version string of Flotilla
@@ -221,10 +224,22 @@ container(command, 'config', { get = { -3, config_get }, set = { -4, config_set 
 local function command_names()
   local names = {}
   for _, each in ipairs(commands.list) do
-    if each.name:sub(1, 1) ~= '.' and not each.is_unsupported then names[#names + 1] = each.name end
+    if each.name:sub(1, 1) ~= '.' and each.group ~= 'unsupported' then names[#names + 1] = each.name end
   end
   table.sort(names)
   return names
+end
+
+---@param it redis.Command
+---@return string
+local function describe_one(it)
+  local flags = {}
+  for flag in it.flags:gmatch '%S+' do flags[#flags + 1] = resp.status(flag) end
+  return resp.array {
+    bulk(it.name), resp.integer(it.arity), resp.array(flags),
+    resp.integer(it.keys[1] or 0), resp.integer(it.keys[2] or 0), resp.integer(it.keys[3] or 0),
+    resp.EMPTY, resp.EMPTY, resp.EMPTY, resp.EMPTY, -- categories, tips, key specifications, subcommands
+  }
 end
 
 ---@param call redis.Call
@@ -233,13 +248,8 @@ end
 local function describe(call, names)
   local replies = {}
   for i, name in ipairs(names) do
-    local it, flags = name:sub(1, 1) ~= '.' and commands.by_name[name], {}
-    for flag in (it and it.flags or ''):gmatch '%S+' do flags[#flags + 1] = resp.status(flag) end
-    replies[i] = not it and call.resp.null or resp.array {
-      bulk(it.name), resp.integer(it.arity), resp.array(flags),
-      resp.integer(it.keys[1] or 0), resp.integer(it.keys[2] or 0), resp.integer(it.keys[3] or 0),
-      resp.EMPTY, resp.EMPTY, resp.EMPTY, resp.EMPTY, -- categories, tips, key specifications, subcommands
-    }
+    local it = name:sub(1, 1) ~= '.' and commands.by_name[name]
+    replies[i] = it and describe_one(it) or call.resp.null
   end
   return resp.array(replies)
 end

@@ -244,6 +244,10 @@ void redis_call_start(struct redis_caller *caller, struct redis_call *c)
 {
     size_t len = c->body.len - 1 - LENGTH_BYTES;
     uint64_t pause_ns = c->pause_ns;
+    if (len > SCRIPT_APP_REDIS_VALUES_MAX) {
+        end(c, ERR_TOO_LARGE, BYTES("with its scripts and watched keys it has more than 15 MiB"));
+        return;
+    }
     for (unsigned i = 1; i <= LENGTH_BYTES; i++, len >>= 7)
         c->body.data[i] = (uint8_t)((len & 0x7f) | (i < LENGTH_BYTES ? 0x80 : 0));
     c->caller = caller;

@@ -342,10 +342,9 @@ static void received(void *conn, size_t len, err_t rc)
     struct redis_conn *c = conn;
     c->used = env_now(c->owner->env);
     c->io.has_ended = c->io.has_ended || len == 0;
-    if (rc == ERR_PERMISSION_DENIED) /* its certificate was revoked */
+    bool is_revoked = rc == ERR_PERMISSION_DENIED; /* its certificate */
+    if (is_revoked || (len == 0 && c->progress.blocked_until != 0))
         redis_conn_close(c);
-    else if (len == 0 && c->progress.blocked_until != 0)
-        redis_call_end_wait(&c->call);
     else if (len > 0 && c->state == REDIS_OPEN && c->io.last_error == NULL &&
              (c->io.has_peer || meet(c)))
         parse(c, bytes_from(c->owner->conns.room, len));
