@@ -154,8 +154,10 @@ def test_multi_merges_the_replies_of_both_sides() -> None:
     same(Client(3)("SET w 1"), "OK")
     same(c.pipeline("MULTI", "CLIENT SETNAME lost", "EXEC"), ["OK", "QUEUED", None])
     same(c("CLIENT GETNAME"), None)
-    has(c.pipeline("MULTI", *["INCR many"] * 4000, "EXEC")[-2:], "at most 3999 commands")
+    has(c.pipeline("MULTI", *["INCR many"] * 50001, "EXEC")[-2:], "at most 50000 commands")
     same(c("GET many"), None)
+    same(len(c.pipeline("MULTI", *["XADD many * a b"] * 10000, "EXEC")[-1]), 10000)
+    same(c("DEL many"), 1)
 
 
 def test_blocked_clients() -> None:

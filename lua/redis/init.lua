@@ -16,7 +16,7 @@ local concat, select = table.concat, select
 
 ---@class redis.Session nil stands for an empty one
 ---@field protocol? 2|3 by default 2
----@field multi? boolean the commands are a MULTI block, and `replies` is the reply of EXEC
+---@field multi? boolean the only other argument is the list of a MULTI block's commands, and `replies` is the reply of EXEC
 ---@field watched? string[] with `multi`: key, token, key, token ..., as WATCH has returned them
 ---@field may_wait? boolean the only command has asked to block
 ---@field timed_out? boolean the first command has blocked for long enough
@@ -80,10 +80,9 @@ return function(tx, session, ...)
   if session == 'reclaim' then return heads.reclaim({ tx = tx, resp = resp[2], session = NO_SESSION }, ...) end
   session = session or NO_SESSION
   local call = { tx = tx, resp = resp[session.protocol or 2], session = session, is_first = true }
-  local count = select('#', ...)
-  if session.multi then return exec(call, { ... }), count, call.more end
+  local args, count = ..., select('#', ...)
+  if session.multi then return exec(call, args), #args, call.more end
 
-  local args = ...
   local reply, unfinished = execute(call, commands[args[1]], args)
   if not reply then
     if session.may_wait and unfinished and unfinished.wait_ms then return tx:wait() end

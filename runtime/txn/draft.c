@@ -71,13 +71,14 @@ struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM])
 /* ---- Writes ---- */
 
 static err_t check_room(const struct txn_draft *d, const struct txn_op *op, bool is_new,
-                        size_t bytes, struct err *e)
+                        size_t write_bytes, struct err *e)
 {
-    if (is_new && d->edit_count == TXN_DRAFT_KEYS_MAX)
+    uint32_t keys_max = d->call.is_wide ? TXN_DRAFT_WIDE_KEYS_MAX : TXN_DRAFT_KEYS_MAX;
+    if (is_new && d->edit_count >= keys_max)
         return err_set(e, ERR_TOO_LARGE,
-                       "too many %s: a call writes at most %d keys and timers; continue in "
+                       "too many %s: a call writes at most %u keys and timers; continue in "
                        "another call",
-                       op->sets_timer ? "timers" : "writes", TXN_DRAFT_KEYS_MAX);
+                       op->sets_timer ? "timers" : "writes", keys_max);
     size_t largest = op->value.len > d->used.largest_value ? op->value.len : d->used.largest_value;
     if (d->used.key_bytes + (is_new ? op->key.len + TXN_KEY_OVERHEAD : 0) + largest >
         TXN_DRAFT_KEY_BYTES_MAX)
@@ -85,7 +86,7 @@ static err_t check_room(const struct txn_draft *d, const struct txn_op *op, bool
             e, ERR_TOO_LARGE,
             "the written keys and the largest value have more than %d bytes together: write fewer in one call",
             TXN_DRAFT_KEY_BYTES_MAX);
-    if (d->used.write_bytes + bytes > d->call.write_bytes_max)
+    if (write_bytes > d->call.write_bytes_max)
         return err_set(e, ERR_TOO_LARGE,
                        "the call writes more than %zu bytes: continue in another call",
                        d->call.write_bytes_max);
@@ -103,9 +104,16 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     bool is_new = entry->edit == 0, was_seen = entry->is_known;
     size_t bytes = op->value.len + op->lease.key.len + op->timer.call.len +
                    (is_new ? OP_BYTES + op->key.len : 0);
+    /* A value that the call overwrites itself takes memory, but no room in the log. */
+    bool overwrites = d->call.is_wide && !is_new && op->write < TXN_WRITE_TOUCH &&
+                      d->edits[entry->edit - 1].write == TXN_WRITE_PUT;
+    size_t dropped = overwrites ? entry->row.value.len : 0,
+           total = d->used.write_bytes + bytes - dropped;
     struct txn_op write = *op;
     write.key = entry->key;
-    rc = check_room(d, op, is_new, bytes, e);
+    rc = check_room(d, op, is_new, total, e);
+    if (rc == ERR_OK && overwrites)
+        rc = txn_draft_charge_bytes(d, dropped, e);
     if (rc == ERR_OK && d->source.will_write != NULL)
         rc = d->source.will_write(d->source.self, d, &write, entry->is_whole, e);
     else if (rc == ERR_OK && d->source.load == NULL)
@@ -127,7 +135,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     }
     if (op->value.len > d->used.largest_value)
         d->used.largest_value = op->value.len;
-    d->used.write_bytes += bytes;
+    d->used.write_bytes = total;
     struct txn_edit *edit = &d->edits[entry->edit - 1];
     edit->sets_timer = edit->sets_timer || op->sets_timer;
     if (op->write < TXN_WRITE_TOUCH || edit->write == TXN_WRITE_KEEP)

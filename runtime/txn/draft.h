@@ -13,6 +13,8 @@
 
 enum {
     TXN_DRAFT_KEYS_MAX = TXN_WRITES_MAX, /* that a call writes, with those of its timers */
+    TXN_DRAFT_WIDE_KEYS_MAX =
+        12000, /* with two ops for each, and its reads, they fit into a step */
     /* Of these keys and the largest value. An attempt also locks the home. */
     TXN_DRAFT_KEY_BYTES_MAX = TXN_KEY_BYTES_MAX - (5 << 10),
     TXN_DRAFT_BYTES_MAX = 2 << 20, /* that it writes: half of the largest log entry */
@@ -55,7 +57,8 @@ struct txn_draft_call {
     bool is_wide; /* set by txn_draft_widen() */
 };
 void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call);
-/* Lets this call read at least so much. Then only the rows limit its gets and scans. */
+/* Lets this call read at least so much. Then only the rows limit its gets and scans, and it may write
+ * TXN_DRAFT_WIDE_KEYS_MAX keys. Values that it overwrites itself count as read, not as written. */
 void txn_draft_widen(struct txn_draft *d, uint32_t rows, size_t bytes);
 const struct txn_draft_call *txn_draft_call(const struct txn_draft *d); /* `number` grows */
 

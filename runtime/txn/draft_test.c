@@ -343,6 +343,22 @@ TEST(values_that_writes_load_count_as_read)
     txn_draft_free(d);
 }
 
+TEST(values_that_a_wide_call_overwrites_count_as_read)
+{
+    static const uint8_t value[1000];
+    struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .write_bytes_max = 2000 });
+    txn_draft_widen(d, 0, 5000);
+    for (int i = 0; i < 7; i++)
+        CHECK_EQ(txn_draft_put(d, key_of(0), bytes_from(value, sizeof value),
+                               &(struct txn_expiry){ 0 }, NULL),
+                 i < 6 ? ERR_OK : ERR_CALL_OVER_BUDGET);
+    CHECK_EQ(txn_draft_put(d, key_of(1), bytes_from(value, sizeof value), &(struct txn_expiry){ 0 },
+                           NULL),
+             ERR_TOO_LARGE);
+    txn_draft_free(d);
+}
+
 TEST(key_with_the_last_version_cannot_be_written)
 {
     struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });

@@ -40,7 +40,7 @@ end
 function client:__call(...) return self:finish { ... } end
 
 function client:exec(watched, ...)
-  return (decode(self.app:call('.redis', { multi = true, watched = watched }, ...), 1))
+  return (decode(self.app:call('.redis', { multi = true, watched = watched }, { ... }), 1))
 end
 
 -- Lets the timers work, and counts the rows that are left.

@@ -157,7 +157,7 @@ describe('a procedure in a namespace of the mode redis', function()
     local function set(ending) return { 'FCALL', 'set', '1', 'k', 'new', ending } end
     assert.same({ '+OK\r\n', 1 }, { app:call('.redis', nil, { 'SET', 'k', 'old' }, set 'refuse') })
     assert.equal('-REFUSED not today $3 old', send(nil, set 'refuse', { 'GET', 'k' }))
-    fails('has refused: not today', send, { multi = true }, { 'DEL', 'k' }, set 'refuse')
+    fails('has refused: not today', send, { multi = true }, { { 'DEL', 'k' }, set 'refuse' })
     fails('procedures/set.lua:4: WRONGTYPE', send, nil, set 'fail')
     fails('write with redis.call()', send, nil, set 'raw')
     fails('FCALL cannot wait', send, nil, set 'wait')

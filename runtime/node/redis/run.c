@@ -11,8 +11,8 @@ enum {
     CALL_COMMANDS =
         256, /* of a pipeline in one call; more would hold up the region's other clients */
     CALL_BYTES = 256 << 10, /* of these */
-    BLOCK_COMMANDS = 3999,  /* a call has 4,000 arguments */
-    UNREAD_MAX = 4 << 20,   /* bytes of replies after which commands wait */
+    BLOCK_COMMANDS = 50000,
+    UNREAD_MAX = 4 << 20, /* bytes of replies after which commands wait */
     ROUND_MS = 3000, /* of a wait; then the call needs a new number, and rights are checked again */
 };
 #define STALL_NS (20 * MS)
@@ -288,8 +288,10 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     if (call->home.len == 0)
         must_append(&call->home, bytes_from("", 1));
     struct buf *out = redis_call_arguments(call);
-    resp_begin_command(out, 1 + b->count);
+    resp_begin_command(out, is_in_block(c) ? 2 : 1 + b->count);
     redis_put_session(c, commands, b->flags, out);
+    if (is_in_block(c)) /* one list, because a call has at most 4,000 arguments */
+        resp_begin_command(out, b->count);
     must_append(out, commands);
     c->is_busy = true;
     r->stats.calls++;
