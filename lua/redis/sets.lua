@@ -9,17 +9,18 @@
 local cursors = require 'redis.cursors'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
+local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
 local stage = require 'redis.stage'
 local command = require('redis.commands').group 'set'
 
-local format, name_of, random = string.format, elements.name, math.random
+local format, name_of = string.format, elements.name
 
 local sets = {}
 
-local REMOVALS_MAX = 2000 -- one call cannot write the rows of many more
+local FEW = 100 -- so many members are always popped in one call
 
 ---@param slot integer
 ---@return string suffix of its row. These are in the order of the slots
@@ -99,9 +100,41 @@ local function remove(tx, head, member)
   return true
 end
 
+---@param texts string[]
+---@param first integer
+---@return integer bytes of the texts from this one on
+local function bytes_of(texts, first)
+  local bytes = 0
+  for i = first, #texts do bytes = bytes + #texts[i] end
+  return bytes
+end
+
+--- Returns the members of a set, but not these.
+---@param call redis.Call
+---@param head redis.Head
+---@param unwanted string[]
+---@param first integer where they begin
+---@return string[]
+local function members_without(call, head, unwanted, first)
+  local is_unwanted, members = {}, {}
+  for i = first, #unwanted do is_unwanted[unwanted[i]] = true end
+  for _, member in ipairs(sets.members(call, head)) do
+    if not is_unwanted[member] then members[#members + 1] = member end
+  end
+  return members
+end
+
 command('sadd', { arity = -3, flags = 'write denyoom fast' }, function(call, args)
   local head = heads.open(call, args[2], 'set')
   local before = head.count
+  if stage.is_needed(call, head, 2 * #args, 2 * bytes_of(args, 3), before + #args) then
+    local members, is_added = members_without(call, head, args, 3), {}
+    for i = 3, #args do
+      if not is_added[args[i]] then members[#members + 1], is_added[args[i]] = args[i], true end
+    end
+    if #members == before then return resp.ZERO end
+    return sets.store(call, args, args[2], members, resp.integer(#members - before), head.expires)
+  end
   for i = 3, #args do add(call.tx, head, args[i]) end
   if head.count > before then heads.save(call, head) end
   return resp.integer(head.count - before)
@@ -111,6 +144,11 @@ command('srem', { arity = -3, flags = 'write fast' }, function(call, args)
   local head = heads.find(call, args[2], 'set')
   if not head then return resp.ZERO end
   local before = head.count
+  if stage.is_needed(call, head, 4 * #args, 3 * bytes_of(args, 3), before) then
+    local rest = members_without(call, head, args, 3)
+    if #rest == before then return resp.ZERO end
+    return sets.store(call, args, args[2], rest, resp.integer(before - #rest), head.expires)
+  end
   for i = 3, #args do remove(call.tx, head, args[i]) end
   if head.count < before then heads.save(call, head) end
   return resp.integer(before - head.count)
@@ -166,8 +204,9 @@ end)
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param count integer
+---@param random fun(min: integer, max: integer): integer
 ---@return string[]
-local function draw(call, head, count)
+local function draw(call, head, count, random)
   local size = head.count
   if count >= size then return sets.members(call, head) end
   local wanted = math.abs(count)
@@ -187,29 +226,39 @@ end
 command('srandmember', { arity = -2, flags = 'readonly' }, function(call, args)
   local count = args[3] and elements.random_count(args)
   local head = heads.find(call, args[2], 'set')
-  if count then return resp.bulks(head and draw(call, head, count) or {}) end
-  return head and resp.bulk(draw(call, head, 1)[1]) or call.resp.null
+  if count then return resp.bulks(head and draw(call, head, count, math.random) or {}) end
+  return head and resp.bulk(draw(call, head, 1, math.random)[1]) or call.resp.null
 end)
+
+--- Like math.random(), but its numbers are the same for as long as the set keeps its generation and size. A large SPOP
+--- runs in several calls, which must all choose the same members.
+---@param head redis.Head
+---@return fun(min: integer, max: integer): integer
+local function steady_random(head)
+  local a, b, c = native.digest(head.generation .. head.count):byte(1, 3)
+  local state = 1 + (a * 256 + b) * 256 + c
+  return function(min, max)
+    state = state * 48271 % 2147483647 -- Lehmer's generator
+    return min + state % (max - min + 1)
+  end
+end
 
 command('spop', { arity = -2, flags = 'write fast' }, function(call, args)
   if #args > 3 then resp.fail(parse.SYNTAX) end
   local count = args[3] and parse.count(args[3])
   local head = heads.find(call, args[2], 'set')
   if not head or count == 0 then return count and call.resp.bulk_set {} or call.resp.null end
-  if count and count > REMOVALS_MAX and count < head.count then
-    -- Storing the rest may take several calls, which must all choose the same members.
-    local rest = read_slots(call, head, 1, head.count - count)
-    local reply = call.resp.bulk_set(read_slots(call, head, #rest + 1, head.count))
-    return sets.store(call, args, args[2], rest, reply, head.expires)
-  end
-  local popped = draw(call, head, count or 1)
-  if #popped == head.count then
+  local popped = draw(call, head, count or 1, count and count > FEW and steady_random(head) or math.random)
+  local reply, kept = count and call.resp.bulk_set(popped) or resp.bulk(popped[1]), head.count - #popped
+  if kept == 0 then
     heads.delete(call, head)
+  elseif #popped > FEW and stage.is_needed(call, head, 4 * #popped, 3 * bytes_of(popped, 1), kept) then
+    return sets.store(call, args, args[2], members_without(call, head, popped, 1), reply, head.expires)
   else
     for _, member in ipairs(popped) do remove(call.tx, head, member) end
     heads.save(call, head)
   end
-  return count and call.resp.bulk_set(popped) or resp.bulk(popped[1])
+  return reply
 end)
 
 return sets

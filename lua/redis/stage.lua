@@ -17,6 +17,8 @@ local rows = require 'redis.rows'
 local stage = {}
 
 local STEP_ROWS, STEP_BYTES = 4000, 700 * 1024
+local CALL_ROWS, CALL_BYTES = 9000, 900 * 1024 -- a call cannot write many more
+local REWRITE_MAX = 50000 -- elements; each step reads them all again
 local ABANDONED_MS = 60 * 1000
 local ATTEMPTS = 3
 
@@ -56,6 +58,18 @@ local function continue_later(call, args, staged, position, fingerprint)
   call.tx:put(heads.marker(head.row, head.generation), '')
   heads.reclaim_in(call, head, ABANDONED_MS)
   return commands.resume(args, head.generation, position, fingerprint, tostring(staged.attempt))
+end
+
+--- Whether a command had better store the whole collection anew, because one call cannot write its change.
+---@param call redis.Call
+---@param head redis.Head
+---@param row_count integer that the change writes or deletes
+---@param bytes integer of these rows, without the head's prefix
+---@param kept integer how many elements the collection will have, at most
+---@return boolean
+function stage.is_needed(call, head, row_count, bytes, kept)
+  if row_count <= CALL_ROWS and bytes + row_count * #head.prefix <= CALL_BYTES then return false end
+  return kept <= (call.is_atomic and row_count / 4 or REWRITE_MAX)
 end
 
 --- Replaces a key of any type with a new head and its rows. The command must not have written anything.

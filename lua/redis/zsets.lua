@@ -6,14 +6,13 @@ local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local ranking = require 'redis.ranking'
 local resp = require 'redis.resp'
+local stage = require 'redis.stage'
 local command = commands.group 'sorted-set'
 
 local bulk, fail, lower, huge = resp.bulk, resp.fail, string.lower, math.huge
 local decode, encode = ranking.decode, ranking.encode
 
 local zsets = {}
-
-local REMOVALS_MAX = 4000 -- one call cannot write the rows of many more
 
 ---@param call redis.Call
 ---@param head redis.Head
@@ -49,36 +48,70 @@ end
 local ADD_OPTIONS = { nx = true, xx = true, gt = true, lt = true, ch = true, incr = true }
 local NO_OPTIONS = {}
 
+--- Returns the score that ZADD gives a member, or nil if its options rule that out.
+---@param options table<string, boolean>
+---@param score number
+---@param old? string the code of the member's score
+---@return number?
+local function new_score(options, score, old)
+  if options[old and 'nx' or 'xx'] then return nil end
+  if not old then return score end
+  local current = decode(old)
+  if options.incr then score = score + current end
+  if score ~= score then fail 'ERR resulting score is not a number (NaN)' end
+  if options.gt and score <= current or options.lt and score >= current then return nil end
+  return score
+end
+
+--- A ZADD with more members than one call can write. It makes the result in memory, and stores that.
+---@param call redis.Call
+---@param args string[]
+---@param zset redis.Zset
+---@param scores table<integer, number> by the index of their argument
+---@param start integer
+---@param options table<string, boolean>
+---@return string?, redis.More?
+local function add_many(call, args, zset, scores, start, options)
+  local list, index, changed = ranking.list(call, zset, {}), {}, 0
+  for at, element in ipairs(list) do index[element.member] = at end
+  for i = start, #args, 2 do
+    local member = args[i + 1]
+    local at = index[member] or #list + 1
+    local old = list[at] and list[at].place
+    local score = new_score(options, scores[i], old)
+    local place = score and encode(score) .. elements.name(member)
+    if place and place ~= old then list[at], index[member], changed = { member = member, place = place }, at, changed + 1 end
+  end
+  local reply = resp.integer(options.ch and changed or #list - zset.count)
+  if changed == 0 then return reply end
+  return ranking.store(call, args, args[2], list, reply, zset.expires)
+end
+
 --- ZADD and ZINCRBY. Scores and members begin at args[start].
 ---@param call redis.Call
 ---@param args string[]
 ---@param start integer
 ---@param options table<string, boolean>
----@return string
+---@return string?, redis.More?
 local function add(call, args, start, options)
-  local scores = {}
-  for i = start, #args, 2 do scores[#scores + 1] = parse.float(args[i]) end
+  local scores, bytes = {}, 0
+  for i = start, #args, 2 do scores[i], bytes = parse.float(args[i]), bytes + #args[i + 1] end
   local zset = ranking.of(heads.open(call, args[2], 'zset'))
-  local before, changed, result = zset.count, 0, nil
-  for i = 1, #scores do
-    local score, member = scores[i], args[start + 2 * i - 1]
-    local old = ranking.code(call, zset, member)
-    local is_wanted = not options[old and 'nx' or 'xx']
-    if is_wanted and old and options.incr then
-      score = score + decode(old)
-      if score ~= score then fail 'ERR resulting score is not a number (NaN)' end
-    end
-    local code = encode(score)
-    if is_wanted and not (old and (options.gt and code <= old or options.lt and code >= old)) then
-      result = score
-      if code ~= old then
-        ranking.put(call, zset, member, code, old)
-        changed = changed + 1
-      end
+  local before, changed, score = zset.count, 0, nil
+  if #args > start + 1 and stage.is_needed(call, zset, #args * (before > 0 and 1.5 or 1), 3 * bytes, before + #args / 2) then
+    return add_many(call, args, zset, scores, start, options)
+  end
+  for i = start, #args, 2 do
+    local old = ranking.code(call, zset, args[i + 1])
+    score = options == NO_OPTIONS and scores[i] or new_score(options, scores[i], old)
+    local code = score and encode(score)
+    if code and code ~= old then
+      ranking.put(call, zset, args[i + 1], code, old)
+      changed = changed + 1
     end
   end
   if changed > 0 then ranking.save(call, zset) end
-  if options.incr then return result and call.resp.double(result) or call.resp.null end
+  if options.incr then return score and call.resp.double(score) or call.resp.null end
   return resp.integer(options.ch and changed or zset.count - before)
 end
 
@@ -103,16 +136,37 @@ command('zincrby', { arity = 4, flags = 'write denyoom fast' }, function(call, a
   return add(call, args, 3, { incr = true })
 end)
 
-command('zrem', { arity = -3, flags = 'write fast' }, function(call, args)
-  local zset = ranking.find(call, args[2])
-  if not zset then return resp.ZERO end
-  local before = zset.count
-  for i = 3, #args do
-    local code = ranking.code(call, zset, args[i])
-    if code then ranking.remove(call, zset, code .. elements.name(args[i])) end
+--- Removes elements, and ends the command with `reply`. If they are too many, it stores the others instead.
+---@param call redis.Call
+---@param args string[]
+---@param key string
+---@param zset redis.Zset
+---@param list redis.Element[]
+---@param reply string
+---@return string?, redis.More?
+local function remove(call, args, key, zset, list, reply)
+  local bytes = 0
+  for i = 1, #list do bytes = bytes + #list[i].place end
+  if stage.is_needed(call, zset, 2 * #list, 2 * bytes, zset.count - #list) then
+    local is_removed = {}
+    for _, element in ipairs(list) do is_removed[element.member] = true end
+    local others = { accepts = function(member) return not is_removed[member] end }
+    return ranking.store(call, args, key, ranking.list(call, zset, others), reply, zset.expires)
   end
-  if zset.count < before then ranking.save(call, zset) end
-  return resp.integer(before - zset.count)
+  for i = 1, #list do ranking.remove(call, zset, list[i].place) end
+  if #list > 0 then ranking.save(call, zset) end
+  return reply
+end
+
+command('zrem', { arity = -3, flags = 'write fast' }, function(call, args)
+  local zset, list, is_listed = ranking.find(call, args[2]), {}, {}
+  if not zset then return resp.ZERO end
+  for i = 3, #args do
+    local member = args[i]
+    local code = not is_listed[member] and ranking.code(call, zset, member)
+    if code then list[#list + 1], is_listed[member] = { member = member, place = code .. elements.name(member) }, true end
+  end
+  return remove(call, args, args[2], zset, list, resp.integer(#list))
 end)
 
 command('zcard', { arity = 2, flags = 'readonly fast' }, function(call, args)
@@ -308,26 +362,6 @@ command('zcount', { arity = 4, flags = 'readonly fast' }, count_range 'score')
 command('zlexcount', { arity = 4, flags = 'readonly fast' }, count_range 'lex')
 
 -- Removing ranges -----------------------------------------------------------------------------------------------------
-
---- Removes elements, and ends the command with `reply`. If they are too many, it stores the others instead.
----@param call redis.Call
----@param args string[]
----@param key string
----@param zset redis.Zset
----@param list redis.Element[]
----@param reply string
----@return string?, redis.More?
-local function remove(call, args, key, zset, list, reply)
-  if #list <= REMOVALS_MAX then
-    for i = 1, #list do ranking.remove(call, zset, list[i].place) end
-    if #list > 0 then ranking.save(call, zset) end
-    return reply
-  end
-  local is_removed = {}
-  for _, element in ipairs(list) do is_removed[element.member] = true end
-  local others = { accepts = function(member) return not is_removed[member] end }
-  return ranking.store(call, args, key, ranking.list(call, zset, others), reply, zset.expires)
-end
 
 ---@param call redis.Call
 ---@param zset redis.Zset
