@@ -211,6 +211,23 @@ def test_sentinel_names_the_node_that_is_asked() -> None:
     same(c("ROLE")[0], "master")
 
 
+def test_what_clients_ask_at_the_start() -> None:
+    c = Client()
+    same(c("HELLO 3 AUTH default any SETNAME me")[:2], ["server", "redis"])
+    same(c("CLIENT GETNAME"), "me")
+    has(c("HELLO 4"), "-NOPROTO")
+    has(c("AUTH any"), "without any password configured")
+    same(c("INFO replication"), "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n")
+    same(c("COMMAND INFO mset")[0][:6], ["mset", -3, ["write", "denyoom"], 1, -1, 2])
+    same(c("COMMAND GETKEYS EVAL text 2 a b c"), ["a", "b"])
+    same(c("COMMAND COUNT"), len(c("COMMAND")))
+    same(c("CONFIG GET maxmemory-*"), ["maxmemory-policy", "noeviction"])
+    same(c("CONFIG SET list-max-ziplist-size 5"), "OK")
+    has(c("CONFIG SET maxmemory 1"), "-ERR CONFIG SET failed")
+    c.send("CLIENT REPLY SKIP", "ECHO unheard")
+    same(c.pipeline("ECHO heard", "RESET", "CLIENT GETNAME"), ["heard", "RESET", None])
+
+
 def test_a_gateway_serves_all_but_subscribers() -> None:
     until(lambda: Client(GATEWAY)("SET g 1") == "OK")
     subscriber = Client(2)
@@ -290,6 +307,8 @@ def test_other_machines_need_tls_and_rights() -> None:
     same(c.pipeline("GET r:1", "GET w:1", "ACL WHOAMI"), [None, "v", "bob"])
     for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other"):
         has(c(denied), "-NOPERM")
+    has(c.pipeline("MULTI", "SET w:1 half", "SET r:1 half", "EXEC")[-1], "-EXECABORT")
+    same(c("GET w:1"), "v")
     has(c("EVAL", "return redis.call('GET', 'a')", 0), "NOPERM")
     admin = Client(host=OTHER_MACHINE, user="anna")
     same(c("CLIENT KILL ID", admin("CLIENT ID")), 0)

@@ -10,7 +10,8 @@
 local commands = require 'redis.catalog'
 local heads = require 'redis.heads'
 local resp = require 'redis.resp'
-local execute = require('redis.commands').execute
+local rights = require 'redis.rights'
+local execute, keys_of = require('redis.commands').execute, require('redis.commands').keys_of
 
 local concat, select = table.concat, select
 
@@ -47,6 +48,13 @@ local REPLY_BYTES = 32 * 1024 -- a call takes no further command once its replie
 ---@param block string[][]
 ---@return string
 local function exec(call, block)
+  local granted = call.session.rights
+  for i = 1, granted and #block or 0 do -- a user who lacks a right for one command runs none
+    local command = commands[block[i][1]]
+    if command and not rights.allow(assert(granted), command, keys_of(command, block[i])) then
+      return resp.error('EXECABORT Transaction discarded because of: ' .. rights.DENIED)
+    end
+  end
   if heads.have_changed(call, call.session.watched or {}) then return call.resp.null_array end
   local replies = {}
   call.is_atomic = true

@@ -141,7 +141,7 @@ end
 command('info', { arity = -1, flags = 'noscript loading stale', keys = {} }, function(call, args)
   local wanted, texts = { all = #args == 1 }, {}
   for i = 2, #args do wanted[args[i]:lower()] = true end
-  for _, section in ipairs(sections_of(call.session.node)) do
+  for _, section in ipairs(sections_of(assert(call.session.node))) do
     if wanted.all or wanted.default or wanted.everything or wanted[section[1]:lower()] then
       local lines = { '# ' .. section[1] }
       for i = 2, #section, 2 do lines[#lines + 1] = section[i] .. ':' .. section[i + 1] end
@@ -189,7 +189,7 @@ end
 
 ---@type redis.Run
 local function config_get(call, args)
-  local options, found, names, texts = options_of(call.session.node), {}, {}, {}
+  local options, found, names, texts = options_of(assert(call.session.node)), {}, {}, {}
   for i = 3, #args do
     local matches = glob.compile(args[i]:lower())
     for name in pairs(options) do
@@ -204,7 +204,7 @@ end
 ---@type redis.Run
 local function config_set(call, args)
   if #args % 2 ~= 0 then fail(parse.SYNTAX) end
-  local options = options_of(call.session.node)
+  local options = options_of(assert(call.session.node))
   for i = 3, #args, 2 do
     local name = args[i]:lower()
     if not ENCODINGS[name] and options[name] ~= args[i + 1] then
@@ -305,7 +305,7 @@ end)
 ---@param call redis.Call
 ---@return string
 local function master(call)
-  local node = call.session.node
+  local node = assert(call.session.node)
   local host, port = host_and_port(node)
   return call.resp.bulk_map {
     'name', node.master_name, 'ip', host, 'port', port, 'runid', run_id(node), 'flags', 'master',
@@ -319,7 +319,7 @@ local function about_master(run)
   return {
     3,
     function(call, args)
-      if args[3] ~= call.session.node.master_name then fail 'ERR No such master with that name' end
+      if args[3] ~= assert(call.session.node).master_name then fail 'ERR No such master with that name' end
       return run(call, args)
     end,
   }
@@ -327,7 +327,7 @@ end
 
 ---@type redis.Run
 local function master_address(call, args)
-  local node = call.session.node
+  local node = assert(call.session.node)
   return args[3] == node.master_name and resp.bulks { host_and_port(node) } or call.resp.null_array
 end
 
