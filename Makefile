@@ -21,7 +21,7 @@ deps:
 deps-test:
 	@scripts/deps.sh build test
 deps-bench:
-	@scripts/deps.sh build test bench
+	@scripts/deps.sh build test bench npm
 
 build: deps
 	@cmake --preset release >/dev/null

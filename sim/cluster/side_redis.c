@@ -20,7 +20,7 @@ enum { CONNECTIONS = 5, PIPELINE_MAX = 3 };
     "return { redis.call('INCR', 'm'), redis.call('RPUSH', 'a', ARGV[1]), "                        \
     "redis.call('RPUSH', 'z', ARGV[1]) }"
 
-enum round { PUSH, BLOCK, EVAL, MOVE, POP, LOOK, LIST_ALL };
+enum round { PUSH, BLOCK, EVAL, MOVE, POP, LOOK, GET, LIST_ALL };
 
 struct job {
     uint32_t first_of_pipeline;
@@ -179,6 +179,8 @@ static void check_reply(struct connection *c, const struct reply *r)
         mark_once(s, &job_of(s, last)->is_popped, last, "popped");
     else if (c->round == LOOK)
         check_m(c, n[1] < 0 ? 0 : n[1], last);
+    else if (c->round == GET)
+        check_m(c, last < 0 ? 0 : last, last < 0 ? 0 : last);
     else if (c->round == LIST_ALL)
         check_lists(c, n + 1);
 }
@@ -233,6 +235,7 @@ static void put_commands(struct connection *c, struct buf *out)
             [MOVE] = variant > 0 ? "BLMOVE a t LEFT RIGHT 0.5\n" : "LMOVE a t LEFT RIGHT\n",
             [POP] = variant > 0 ? "BLPOP y t 0.2\n" : "LPOP t\n",
             [LOOK] = "MULTI\nGET m\nLLEN z\nEXEC\n",
+            [GET] = "GET m\n",
             [LIST_ALL] = "MULTI\nLRANGE t 0 -1\nLRANGE a 0 -1\nLRANGE z 0 -1\nGET m\nEXEC\n"
         };
         must_append(out, BYTES(commands[c->round]));

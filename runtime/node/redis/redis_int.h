@@ -107,7 +107,15 @@ struct redis_conn {
         bool
             has_outcome; /* what a command of commands.c or pubsub.c has waited for is in `outcome` */
         struct buf outcome;
+        enum {
+            REDIS_GET_UNTRIED,
+            REDIS_GET_UNUSUAL,
+            REDIS_GET_READING,
+            REDIS_GET_ABSENT,
+            REDIS_GET_FOUND
+        } get;
     } progress;
+    bool reads_slowly; /* its last plain read had to wait */
     struct redis_call call;
     uint32_t call_count, call_max; /* commands in this call; in the next one at most */
 
@@ -172,8 +180,15 @@ static inline void redis_reply_ok(struct redis_conn *c)
 }
 /* Returns the connection's user, valid during this turn; NULL: it has none. */
 const struct pd_user *redis_user(struct redis_conn *c);
+/* Sets `home` to the row of a key's head; empty: the key is too long. */
+void redis_set_home(struct buf *home, struct bytes key);
 void redis_end_multi(struct redis_conn *c); /* also forgets the watched keys */
 void redis_exec(struct redis_conn *c, struct resp_command args);
+
+/* ---- get.c ---- */
+
+/* Like the `run` of a command. False: a call must do it. `is_last`: no command is queued behind it. */
+bool redis_get(struct redis_conn *c, struct resp_command args, bool is_last);
 
 /* ---- commands.c ---- */
 
@@ -190,6 +205,7 @@ enum redis_flag {
     REDIS_HAS_SHA1 = 256,
     REDIS_ALL_DATABASES = 512,
     REDIS_WATCHES = 1024,
+    REDIS_IS_GET = 1 << 15,
 };
 struct redis_command {
     const char *name;

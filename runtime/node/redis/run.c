@@ -237,7 +237,7 @@ struct batch {
 };
 
 /* The home is the head of the first key (lua/redis/heads.lua). */
-static void set_home(struct buf *home, struct bytes key)
+void redis_set_home(struct buf *home, struct bytes key)
 {
     uint8_t *at = key.len <= COMMAND_KEY_MAX ? must_have(buf_reserve(home, 2 * key.len + 2)) : NULL;
     if (at == NULL)
@@ -259,7 +259,7 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
     b->flags |= command->flags;
     b->writes = b->writes || (command->flags & REDIS_READS) == 0;
     if (c->call.home.len == 0 && command->first_key != 0 && command->first_key < args.count)
-        set_home(&c->call.home, resp_argument(args, command->first_key));
+        redis_set_home(&c->call.home, resp_argument(args, command->first_key));
     if ((command->flags & REDIS_HAS_SOURCE) != 0)
         redis_script_add(c->owner, resp_argument(args, command->first_key != 0 ? 1 : 2));
 }
@@ -498,8 +498,10 @@ static void step(struct redis_conn *c, struct bytes queued)
     } else if (c->progress.is_unblocked_with_error) {
         resp_put_error(redis_reply(c), "UNBLOCKED client unblocked via CLIENT UNBLOCK");
     } else if (command->run == NULL) {
-        call_pipeline(c, command, args, queued);
-        return;
+        if ((command->flags & REDIS_IS_GET) == 0 || !redis_get(c, args, queued.len == 0)) {
+            call_pipeline(c, command, args, queued);
+            return;
+        }
     } else {
         command->run(c, args);
     }

@@ -83,6 +83,7 @@ void script_app_push_rows(lua_State *L, const struct txn_item *items, size_t cou
 struct packer {
     struct msgpack_writer w;
     size_t bytes_max;
+    void (*put_string)(struct msgpack_writer *w, struct bytes x);
     const void *tables[MSGPACK_DEPTH_MAX]; /* around the current value */
 };
 
@@ -146,7 +147,7 @@ static void pack(lua_State *L, struct packer *p, int index, int depth)
     size_t len = type == LUA_TSTRING ? lua_objlen(L, index) : 0;
     script_limit_charge(L, VALUE_COST + len / 8);
     if (type == LUA_TSTRING && len <= p->bytes_max)
-        msgpack_put_string(&p->w, script_app_bytes(L, index));
+        p->put_string(&p->w, script_app_bytes(L, index));
     else if (type == LUA_TTABLE)
         pack_table(L, p, index, depth);
     else if (type == LUA_TBOOLEAN)
@@ -168,8 +169,10 @@ void script_app_pack(lua_State *L, int first, int count, struct buf *out)
 {
     struct packer p;
     p.w = (struct msgpack_writer){ .out = out };
-    p.bytes_max =
-        script_app_of(L)->run.is_trusted ? SCRIPT_APP_REDIS_VALUES_MAX : SCRIPT_APP_VALUES_MAX;
+    bool is_trusted =
+        script_app_of(L)->run.is_trusted; /* no client needs to know which strings are UTF-8 */
+    p.put_string = is_trusted ? msgpack_put_bin : msgpack_put_string;
+    p.bytes_max = is_trusted ? SCRIPT_APP_REDIS_VALUES_MAX : SCRIPT_APP_VALUES_MAX;
     buf_clear(out);
     luaL_checkstack(L, 8, "a value");
     msgpack_put_list(&p.w, (size_t)count);

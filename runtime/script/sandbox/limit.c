@@ -46,9 +46,15 @@ static void set_hook(struct script_state *s, int count)
     lua_sethook(s->L, check_limits, LUA_MASKCOUNT, count);
 }
 
+/* A run that may take a second need not notice its end within milliseconds. */
+static bool needs_close_watch(const struct script_state *s)
+{
+    return s->heavy && s->clock.cpu_max_ns < SECOND;
+}
+
 static int hook_interval(const struct script_state *s)
 {
-    return s->heavy ? HOOK_INTERVAL_HEAVY : HOOK_INTERVAL;
+    return needs_close_watch(s) ? HOOK_INTERVAL_HEAVY : HOOK_INTERVAL;
 }
 
 /* ---- Memory -------------------------------------------------------------------------------- */
@@ -130,7 +136,7 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
 static bool is_out_of_time(struct script_state *s)
 {
     struct script_clock *c = &s->clock;
-    if (c->env == NULL || (!s->heavy && s->instructions < c->next_look + LOOK_INTERVAL))
+    if (c->env == NULL || (!needs_close_watch(s) && s->instructions < c->next_look + LOOK_INTERVAL))
         return false;
     c->next_look = s->instructions;
     uint64_t now = env_now(c->env), due = c->next_reading;
