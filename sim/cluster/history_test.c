@@ -58,6 +58,7 @@ static void start_with_history(uint64_t history_s)
 {
     start();
     CHECK_EQ(alter("namespace.history", history_s), ERR_OK);
+    sim_cluster_run(cluster, 2 * SECOND); /* until snapshots can be read */
 }
 
 static uint64_t now(void)
@@ -305,6 +306,22 @@ TEST(a_commit_stamp_is_above_what_was_read_and_below_what_replaces_that)
     }
 }
 
+TEST(a_slow_check_does_not_raise_the_commit_stamp_above_a_write_that_follows_another)
+{
+    start_with_history(30);
+    uint64_t read = now();
+    trap = (struct trap){ .kind = TXN_COMMIT, .key = "b" };
+    struct bytes *response =
+        begin(NET_TXN, TXN(WHEN(UNCHANGED, "b", .read_stamp = read),
+                           WHEN(UNCHANGED, "m", .read_stamp = read), PUT("a", "1")));
+    uint64_t written = commit(TXN(PUT("m", "1")), ERR_OK)->hlc;
+    sim_cluster_run(cluster, 100 * MS);
+    pass_step();
+    CHECK_EQ(code_of(response), ERR_OK);
+    check_text(content_at(written), "a=1 m=1 ");
+    end_with("a=1 m=1 ");
+}
+
 TEST(each_stamp_without_a_snapshot_has_its_error)
 {
     start();
@@ -352,29 +369,82 @@ TEST(a_write_that_began_without_history_leaves_a_gap_and_no_wrong_answer)
     end_with("a=3 ");
 }
 
-/* The two regions share no store, so only a heartbeat of region 1 could pass the stamp on: in one run at most. */
-TEST(an_attempt_that_began_without_history_stays_before_later_writes_into_its_range)
+/* Ends an attempt whose LOCK of "a" is trapped. Returns true if the region of its range has then logged a later stamp:
+ * otherwise a snapshot that has read "a" before the lock could see a later write into the range. */
+static bool range_passes_lock(const struct bytes *response)
 {
-    for (uint64_t pause_ms = 0; pause_ms <= 37; pause_ms += 37) {
-        start_with_single_replicas();
-        commit(TXN(PUT("a", "1")), ERR_OK);
-        trap = (struct trap){ .kind = TXN_LOCK, .key = "a" };
-        struct bytes *response =
-            begin(NET_TXN, TXN(WHEN(RANGE, "m", .read_stamp = now()), PUT("a", "2")));
-        CHECK_EQ(alter("namespace.history", 30), ERR_OK);
-        sim_cluster_run(cluster, pause_ms * MS);
-        uint64_t ahead = now() + hlc_pack(200, 0);
-        PbTxnReadResponse *m = ASK(NET_TXN_READ, TxnRead, KEY("a"), .snapshot = ahead);
-        CHECK(m->n_rows == 1 && m->rows[0]->value.data[0] == '1');
+    pass_step();
+    trap = (struct trap){ .kind = TXN_TICK, .key = "m" };
+    sim_cluster_run(cluster, 100 * MS);
+    bool ticks = trap.write != NULL;
+    if (ticks)
         pass_step();
-        CHECK_EQ(code_of(response), ERR_OK);
-        commit(TXN(PUT("m", "1")), ERR_OK);
-        m = ASK(NET_TXN_READ, TxnRead, KEY("m"), .snapshot = ahead);
-        CHECK_CODE(m, ERR_OK);
-        CHECK_EQ(m->n_rows, 0);
-        set_replicas(STORES);
-        end_with("a=2 m=1 ");
+    trap = (struct trap){ 0 };
+    CHECK_EQ(code_of(response), ERR_OK);
+    return ticks;
+}
+
+static struct bytes *begin_with_range(void)
+{
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "a" };
+    return begin(NET_TXN, TXN(WHEN(RANGE, "m", .read_stamp = now()), PUT("a", "1")));
+}
+
+TEST(only_a_namespace_that_never_had_a_history_saves_the_tick_of_a_range)
+{
+    start();
+    for (int i = 0; i < 12; i++) /* at any time between two heartbeats */
+        CHECK(!range_passes_lock(begin_with_range()));
+    struct bytes *response = begin_with_range();
+    CHECK_EQ(alter("namespace.history", 30), ERR_OK);
+    CHECK(range_passes_lock(response));
+    CHECK_EQ(alter("namespace.history", 0), ERR_OK); /* a store may not have heard of that */
+    CHECK(range_passes_lock(begin_with_range()));
+    end_with("a=1 ");
+}
+
+static void lead_with(const char *key, unsigned node)
+{
+    struct region_info info;
+    unsigned leader = leader_of(cluster, bytes_from(key, 5), &info);
+    if (leader != node)
+        must(region_transfer(node_regions(sim_cluster_node(cluster, leader)), info.id, node + 1,
+                             NULL));
+    sim_cluster_run(cluster, SECOND);
+    CHECK_EQ(leader_of(cluster, bytes_from(key, 5), &info), node);
+}
+
+TEST(a_store_that_has_not_heard_of_the_history_ticks_once_another_has_read_a_snapshot)
+{
+    unsigned pd;
+    start();
+    CHECK(replicas_split_at(cluster, bytes_from("\0\0\0\2", 4)));
+    sim_cluster_run(cluster, 2 * SECOND);
+    CHECK(replicas_find_system_leader(cluster, &pd));
+    unsigned unaware = (pd + 1) % STORES, aware = (pd + 2) % STORES;
+    lead_with("\0\0\0\2a", unaware);
+    lead_with("\0\0\0\2m", aware);
+    struct bytes *response = begin_with_range();
+    sim_cluster_cut_link(cluster, pd, unaware);
+    sim_cluster_cut_link(cluster, unaware, pd);
+    err_t rc = ERR_SHORT;
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_u64(arguments, "history_s", 30);
+    value_set_text(arguments, "name", "tested");
+    node_command_run(sim_cluster_node(cluster, pd), "namespace.history", arguments, command_done,
+                     &rc);
+    sim_cluster_run(cluster, 200 * MS);
+    CHECK_EQ(rc, ERR_OK);
+    uint64_t stamp = region_hlc(node_regions(sim_cluster_node(cluster, pd)));
+    rc = ERR_NO_HISTORY; /* until the gateway has heard of it */
+    for (int tries = 0; rc != ERR_OK && tries < 20; tries++) {
+        rc = (err_t)ASK(NET_TXN_READ, TxnRead, KEY("z"), .snapshot = stamp)->status->code;
+        sim_cluster_run(cluster, 50 * MS);
     }
+    CHECK_EQ(rc, ERR_OK);
+    CHECK(range_passes_lock(response));
+    sim_cluster_free(cluster);
+    arena_free(&arena);
 }
 
 TEST(a_copy_of_a_region_leaves_out_the_history_that_would_fill_the_disk)

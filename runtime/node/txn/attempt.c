@@ -40,6 +40,7 @@ struct attempt {
     uint64_t version, sum;
     bool keeps_history;
     uint64_t committed;            /* its commit stamp, once it has its locks; 0: it needs none */
+    uint64_t reach;                /* the stamp that the regions of its ranges must log; 0: none */
     const struct txn_op *last_add; /* in `written`; its result is `sum` */
     uint64_t deadline;             /* env_now() by which the checks must have ended */
     uint32_t range_index;          /* in the request's checks */
@@ -279,7 +280,7 @@ static void validate_ranges(struct attempt *a)
                                    .read_stamp = check->read_stamp,
                                    .stamp_of_read = check->version == TXN_STAMP_OF_READ,
                                    .attempt = a->lock.attempt,
-                                   .committed = a->committed,
+                                   .committed = a->reach,
                                    .deadline = a->deadline,
                                    .done = range_validated };
     txn_range_check(a->commit->txn, &a->range);
@@ -299,8 +300,6 @@ static bool note_locked(struct txn_send *s, const struct fan_out_part *part,
     struct attempt *a = attempt_of(s);
     if (!note_result(s, part, r))
         return false;
-    /* Even if the lock keeps no history, a snapshot may have read its key before it. */
-    a->keeps_history = a->keeps_history || r->has_history;
     a->version = r->number > a->version ? r->number : a->version;
     for (uint32_t i = 0; i < part->count; i++)
         if (&s->ops[part->items[i]] == a->last_add && r->value.len == sizeof a->sum)
@@ -326,6 +325,8 @@ static void locked(struct txn_send *s, err_t rc)
         return;
     if (a->keeps_history && a->keys.len > 0)
         choose_commit_stamp(a);
+    if (a->keys.len > 0 && txn_may_have_snapshots(a->commit->txn, s->ns))
+        a->reach = a->commit->newest;
     s = step(a, TXN_COMMIT, a->unwritten, keys_validated);
     s->step.number = a->committed;
     txn_send(a->commit->txn, s);

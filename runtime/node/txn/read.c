@@ -233,9 +233,25 @@ static void scanned(struct region_scan *s)
     rows_taken(r, s->rc, s->applied_hlc, &s->error, s->hint);
 }
 
+static void wait_for_onset(struct txn_read *r)
+{
+    struct err e;
+    err_t rc = txn_pause(r->txn, &r->pause, r->deadline, &e);
+    if (rc == ERR_SERVER_IS_BUSY)
+        err_set(&e, rc,
+                "the namespace's history was just turned on, or the store has just started: try "
+                "again in a few seconds");
+    if (rc != ERR_OK)
+        end(r, rc, &e, (struct region_hint){ 0 });
+}
+
 static void start(struct txn_read *r)
 {
     struct region_store *regions = r->txn->node->regions;
+    if (r->snapshot != 0 && !txn_onset_is_over(r->txn, r->args.ns)) {
+        wait_for_onset(r);
+        return;
+    }
     r->stamp = r->passed = r->live = r->overdue = 0;
     r->bytes = 0;
     r->now = region_hlc_certain(regions);

@@ -105,7 +105,6 @@ static void proposed_ended(struct region_write *w)
     if (r != NULL) {
         NODE_ANSWER(&p->call, TxnStepResponse, .hlc = w->hlc, .code = err_to_wire(r->rc),
                     .number = r->version, .committed = r->committed, .is_repeat = r->is_repeat,
-                    .has_history = node_txn_history_s(p->txn, p->command.namespace_id) != 0,
                     .value = to_pb(buf_bytes(&r->value)));
     } else if (w->rc == ERR_KEY_LOCKED) {
         NODE_ANSWER(&p->call, TxnStepResponse, .code = ERR_KEY_LOCKED);
@@ -232,8 +231,8 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     bool is_valid = m != NULL && err_is_wire(m->code);
     fan_out_record(part, is_valid ? ERR_OK : ERR_UNDETERMINED);
     if (is_valid && s->applied != NULL) {
-        struct txn_result r = { (err_t)m->code, m->number,    m->committed,  from_pb(m->value),
-                                m->hlc,         m->is_repeat, m->has_history };
+        struct txn_result r = { (err_t)m->code,    m->number, m->committed,
+                                from_pb(m->value), m->hlc,    m->is_repeat };
         s->is_needless = !s->applied(s, part, &r) || s->is_needless;
     }
     arena_free(&arena);

@@ -16,7 +16,6 @@ struct txn_result {
     struct bytes value;
     uint64_t hlc; /* stamp of the log entry */
     bool is_repeat;
-    bool has_history; /* the namespace has one, as far as the leader knows after the step */
 };
 
 /* The caller owns it, and all that it points to, until `done`. */

@@ -12,6 +12,7 @@
 #include "answer.h"
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/must.h"
 #include "cluster/routes.h"
@@ -101,6 +102,54 @@ err_t txn_check_reached(const struct node_txn *t, uint64_t stamp, struct err *e)
                    " ms ahead of the node's clock: use one that this cluster "
                    "has returned, or a time before now, such as --at -30s",
                    hlc_physical(stamp) - now_ms);
+}
+
+/* ---- The onset of a history --------------------------------------------------------------- */
+
+/* A write without history leaves a gap, so later reads of its key fail. An attempt with a range needs more: a snapshot
+ * may have read its key before the lock, and must then not see a later write into the range. That costs a log entry.
+ * An attempt saves it only while its store has a lease: a recent response of the PD leader, by which the namespace has
+ * never had a history. A store reads no snapshot until all such leases have ended. */
+#define LEASE_NS (2 * SECOND) /* two heartbeats */
+#define ONSET_NS                                                                                   \
+    (LEASE_NS + SECOND) /* a PD leader may outlast its successor's election by a second */
+
+enum { SINCE_CREATION = 1 }; /* the `history_since` of a namespace that never was without */
+
+struct onset {
+    uint32_t ns;
+    uint64_t over; /* env_now() */
+};
+
+bool txn_may_have_snapshots(const struct node_txn *t, uint32_t ns)
+{
+    const struct node_pd_client *pd = t->node->pd_client;
+    bool has_lease = node_pd_client_version(pd) != 0 && node_pd_client_heartbeat_age(pd) < LEASE_NS;
+    return !has_lease || find_namespace(t, ns)->mode.history_since != 0;
+}
+
+/* Only the PD leader's responses count, because the store's own replica of region 1 may be ahead of them. */
+void txn_onsets_tick(struct node_txn *t)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(t->node->pd_client);
+    for (size_t i = 0; i < m->namespace_count; i++) {
+        const struct storage_namespace *ns = &m->namespaces[i];
+        if (ns->mode.history_since == 0 ||
+            map_get(&t->onsets, bytes_from(&ns->id, sizeof ns->id)) != NULL)
+            continue;
+        struct onset *o = must_malloc(sizeof *o);
+        *o = (struct onset){ .ns = ns->id };
+        if (ns->mode.history_since != SINCE_CREATION)
+            o->over = env_now(t->node->env) + ONSET_NS;
+        must(map_put(&t->onsets, bytes_from(&o->ns, sizeof o->ns), o, NULL));
+    }
+}
+
+bool txn_onset_is_over(const struct node_txn *t, uint32_t ns)
+{
+    const struct onset *o = map_get(&t->onsets, bytes_from(&ns, sizeof ns));
+    return o != NULL ? env_now(t->node->env) >= o->over
+                     : find_namespace(t, ns)->mode.history_since == SINCE_CREATION;
 }
 
 /* ---- The leader of a region --------------------------------------------------------------- */

@@ -464,6 +464,7 @@ static void tick(struct env_timer *timer)
     if (env_now(env) >= s->looked_at + pause_ns(s) / 2) {
         look_at_regions(s);
         txn_trim_tick(&s->trim);
+        txn_onsets_tick(s->txn);
     }
     s->now = region_hlc(s->node->regions);
     read_leases(s);

@@ -175,6 +175,7 @@ struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refus
     list_init(&t->finishing);
     list_init(&t->reservations);
     txn_queues_init(t);
+    map_init(&t->onsets, /* seed: clients do not choose the keys */ 0);
     NODE_CALLS_ADD(&n->calls, methods, t);
     return t;
 }
@@ -200,6 +201,9 @@ void node_txn_free(struct node_txn *t)
         return;
     assert(list_empty(&t->pauses) && list_empty(&t->fan_outs));
     txn_queues_free(t);
+    map_for_each(entry, &t->onsets)
+        free(entry->value);
+    map_free(&t->onsets);
     free(t);
 }
 

@@ -20,6 +20,7 @@ struct node_txn {
     struct list finishing;            /* of finish.c: this node's own attempts */
     void (*finished)(struct node *n); /* of node_txn_is_finishing() */
     struct map waiters, turns;        /* of queues.c */
+    struct map onsets;                /* of snapshot.c */
     struct region_observer observer;
     const struct agenda *agenda; /* set by the sweeper */
     /* Set by procedure/: runs the key's timer if that is due, which may fail silently. Copies `key`. False: too many
@@ -69,6 +70,13 @@ MUST_USE err_t txn_pause_long(struct node_txn *t, struct txn_pause *p, uint64_t 
 uint64_t txn_history_floor(const struct node_txn *t, uint32_t ns);
 /* ERR_STAMP_IN_FUTURE: no store's clock can have reached this stamp. */
 MUST_USE err_t txn_check_reached(const struct node_txn *t, uint64_t stamp, struct err *e);
+
+/* False: no store can have read a snapshot of the namespace yet. */
+bool txn_may_have_snapshots(const struct node_txn *t, uint32_t ns);
+/* Notes the namespaces that have got their first history. Call it at least once a second. */
+void txn_onsets_tick(struct node_txn *t);
+/* False: txn_may_have_snapshots() may still be false on some store, so this one must not read a snapshot. */
+bool txn_onset_is_over(const struct node_txn *t, uint32_t ns);
 
 void txn_handle_snapshot(void *self, const struct node_call *call);
 void txn_handle_stamp(void *self, const struct node_call *call);
