@@ -255,6 +255,7 @@ static void draw_transactions(struct storm *s)
         d->txn.history_s =
             (uint32_t)storm_random(s, 1 + d->txn.retention_s / 2, d->txn.retention_s);
         d->txn.readers = (unsigned)storm_random(s, 1, SIM_TXN_READERS_MAX);
+        d->txn.switches_history = s->seed / 21 % 3 == 1;
     }
     d->txn.think_max_ns = storm_random_scaled(s, 2 * MS, 30 * MS);
     d->txn.watch_page_bytes = (uint32_t)storm_random_scaled(s, 16, 4096);

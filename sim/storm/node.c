@@ -4,9 +4,7 @@
  * takes the route of a key that it has no replica of from another store, which may lag behind. */
 #include "storm_int.h"
 
-#include "base/pb.h"
 #include "config/config.h"
-#include "fields/pdpb.h"
 #include "node/bare.h"
 #include "sim_storm/limits.h"
 
@@ -42,9 +40,7 @@ void storm_node_open(struct storm_machine *m)
 {
     struct storm *s = m->storm;
     struct config config;
-    struct buf ns = { 0 }, records = { 0 };
     struct err e = { 0 };
-    char mode[16];
     struct node_bare_options options = { .node = { .env = m->env,
                                                    .log = m->log,
                                                    .config = &config,
@@ -64,16 +60,8 @@ void storm_node_open(struct storm_machine *m)
     m->txn_limits.sweep.pause_ms = (uint32_t)storm_random_scaled(s, 30, 1000);
     if (node_bare_open(&options, &m->node, &e) != ERR_OK)
         storm_fail(s, "the node of store %u does not start: %s", (unsigned)m->id, e.msg);
-    snprintf(mode, sizeof mode, s->draw.txn.history_s != 0 ? "txn:%u+%u" : "txn:%u",
-             s->draw.txn.retention_s, s->draw.txn.history_s);
-    pb_append_u64(&ns, PB_NAMESPACE_ID, STORM_TXN_NS);
-    pb_append_bytes(&ns, PB_NAMESPACE_NAME, BYTES("txn"));
-    pb_append_bytes(&ns, PB_NAMESPACE_MODE, BYTES(mode));
-    pb_append_item(&records, PB_STORE_HEARTBEAT_RESPONSE_NAMESPACES, buf_bytes(&ns));
-    node_bare_heartbeat(m->node, buf_bytes(&records));
+    storm_txns_heartbeat(m);
     storm_txns_push(m);
-    buf_free(&ns);
-    buf_free(&records);
     m->cut_links = 0;
     for (unsigned i = 0; i < s->draw.stores; i++)
         s->machines[i].cut_links &= ~(1u << m->id);

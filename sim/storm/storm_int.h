@@ -119,6 +119,7 @@ struct storm_draw {
         unsigned values;            /* as in sim_txn_clients_new() */
         unsigned readers;           /* of snapshots; 0 without a history */
         uint32_t retention_s, history_s;
+        bool switches_history;     /* it is off at first, and is turned on and off */
         uint32_t watch_page_bytes; /* the same on all nodes (limits.h) */
         uint64_t think_max_ns, timeout_max_ns;
     } txn;
@@ -128,6 +129,7 @@ struct storm_machine {
     struct storm *storm;
     uint64_t id;                  /* of its store, from 1 */
     struct sim_disk *disk;        /* outlives the processes */
+    uint64_t heartbeat_ns;        /* when its node next learns the mode of the txn namespace */
     struct storage_config config; /* each store has its own */
     uint64_t behind_max;          /* as in region_config */
     struct sim_world *world;      /* NULL: the machine is down */
@@ -492,6 +494,8 @@ void storm_nodes_update(struct storm *s);
 void storm_txns_begin(struct storm *s);
 /* Gives the machine's node the newest revision of the app. */
 void storm_txns_push(struct storm_machine *m);
+/* Tells the node the present mode of the namespace, as the response to a heartbeat would. */
+void storm_txns_heartbeat(struct storm_machine *m);
 /* Makes a store report the changes that it applies. */
 void storm_txns_observe(struct storm *s, struct storage_config *config);
 /* Ends the load, and checks it. All faults must have ended. */

@@ -9,8 +9,11 @@
 
 #include "base/container.h"
 #include "base/hlc.h"
+#include "base/mode.h"
 #include "base/must.h"
+#include "base/pb.h"
 #include "base/value.h"
+#include "fields/pdpb.h"
 #include "net/status.h"
 #include "node/bare.h"
 #include "sim_storm/limits.h"
@@ -30,8 +33,10 @@ struct storm_txns {
     uint64_t wake_ns[SIM_TXN_CLIENTS_MAX], watcher_wake_ns[SIM_TXN_WATCHERS_MAX];
     uint64_t caller_wake_ns[SIM_TXN_CLIENTS_MAX], reader_wake_ns[SIM_TXN_READERS_MAX];
     uint64_t focus_until_ns;
-    uint64_t revision; /* the newest one of the app */
-    unsigned requests; /* that their senders wait for */
+    struct mode mode;   /* of the namespace; nodes may still have an earlier one */
+    uint64_t switch_ns; /* when the history is next turned on or off */
+    uint64_t revision;  /* the newest one of the app */
+    unsigned requests;  /* that their senders wait for */
 };
 
 struct request {
@@ -202,6 +207,43 @@ static void change_revisions(struct storm *s)
         storm_txns_push(m);
 }
 
+/* ---- The mode of the namespace ---- */
+
+void storm_txns_heartbeat(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    struct buf mode = { 0 }, ns = { 0 }, records = { 0 };
+    must(mode_put_stored(&s->txns->mode, BYTES(""), &mode));
+    pb_append_u64(&ns, PB_NAMESPACE_ID, STORM_TXN_NS);
+    pb_append_bytes(&ns, PB_NAMESPACE_NAME, BYTES("txn"));
+    pb_append_bytes(&ns, PB_NAMESPACE_MODE, buf_bytes(&mode));
+    pb_append_item(&records, PB_STORE_HEARTBEAT_RESPONSE_NAMESPACES, buf_bytes(&ns));
+    node_bare_heartbeat(m->node, buf_bytes(&records));
+    buf_free(&mode);
+    buf_free(&ns);
+    buf_free(&records);
+    bool is_cut_off = !s->calm && storm_chance(s, 15 * PERCENT);
+    m->heartbeat_ns = storm_now(s) + storm_random(s, 0, is_cut_off ? 15 * SECOND : SECOND);
+}
+
+/* After the faults the history stays on. */
+static void change_modes(struct storm_txns *t)
+{
+    struct storm *s = t->storm;
+    struct storm_machine *m = storm_machine_random(s);
+    bool is_on = t->mode.history_s != 0;
+    if (m == NULL)
+        return;
+    if (s->draw.txn.switches_history && (s->calm ? !is_on : storm_now(s) >= t->switch_ns)) {
+        t->mode = mode_with_history(&t->mode, is_on ? 0 : s->draw.txn.history_s,
+                                    region_hlc_certain(m->regions));
+        t->switch_ns = storm_now(s) + storm_random(s, 0, is_on ? 4 * SECOND : 12 * SECOND);
+        storm_trace(s, "txn", "the history is turned %s", is_on ? "off" : "on");
+    }
+    if (storm_now(s) >= m->heartbeat_ns)
+        storm_txns_heartbeat(m);
+}
+
 /* ---- The load -------------------------------------------------------------------------------- */
 
 static void check_tracker(const struct storm_txns *t)
@@ -241,6 +283,7 @@ static void tick(struct env_timer *timer)
     bool acts = !s->calm && !s->quiet;
     check_tracker(t);
     storm_nodes_update(s);
+    change_modes(t);
     if (acts && storm_now(s) >= t->focus_until_ns)
         choose_keys(t);
     for (unsigned i = 0; acts && i < s->draw.txn.clients; i++)
@@ -279,12 +322,18 @@ void storm_txns_begin(struct storm *s)
     net.reset_per_million = s->draw.wire.loss_ppm / 20;
     sim_world_set_net(s->home, &net);
     t->storm = s;
+    t->mode = mode_make_txn(s->draw.txn.retention_s);
+    if (s->draw.txn.switches_history)
+        t->switch_ns = storm_now(s) + storm_random(s, 2 * SECOND, 8 * SECOND);
+    else if (s->draw.txn.history_s != 0)
+        t->mode = mode_with_history(&t->mode, s->draw.txn.history_s, /* from its creation */ 0);
     tracker_init(&t->tracker);
     t->client_host = (struct sim_txn_host){ .tracker = &t->tracker,
                                             .prng = &s->prng,
                                             .ns = STORM_TXN_NS,
                                             .retention_s = s->draw.txn.retention_s,
                                             .history_s = s->draw.txn.history_s,
+                                            .switches_history = s->draw.txn.switches_history,
                                             .send = client_sends,
                                             .clock = latest_stamp,
                                             .trace = s->trace != NULL ? trace : NULL,

@@ -27,6 +27,6 @@ bool sim_txn_is_change(const PbWatchEvent *event, const struct tracker_state *s)
 /* True if no node can take this stamp for older than the history. */
 static inline bool sim_txn_is_in_history(const struct sim_txn_host *host, uint64_t stamp)
 {
-    return host->clock != NULL && host->history_s != 0 &&
+    return host->clock != NULL && host->history_s != 0 && !host->switches_history &&
            stamp > txn_floor(host->clock(host->self), host->history_s);
 }

@@ -263,7 +263,7 @@ static void check_refusal(struct sim_txn_readers *t, struct reader *r, uint16_t 
                                               : 0;
     bool is_too_old = rc == ERR_STAMP_TOO_OLD || rc == ERR_SNAPSHOT_EXPIRED;
     if (rc == ERR_INVALID_ARGUMENT || rc == ERR_KEY_LOCKED || rc == ERR_CALL_FAILED ||
-        (rc == ERR_NO_HISTORY && t->host->history_s != 0) ||
+        (rc == ERR_NO_HISTORY && t->host->history_s != 0 && !t->host->switches_history) ||
         (is_too_old && sim_txn_is_in_history(t->host, stamp)))
         tracker_fail(t->tracker, "method 0x%04x at %" PRIu64 " gets %s without a cause", method,
                      stamp, err_name(rc));
