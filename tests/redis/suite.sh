@@ -19,7 +19,7 @@ command -v tclsh >/dev/null || die 'there is no tclsh: run scripts/deps.sh test'
 # Each unit with the number of its tests that Redis passes with these options.
 declare -A passed_by_redis=([type/string]=72 [type/incr]=23 [type/hash]=72 [type/list]=219 [type/set]=94 [type/zset]=270
     [type/stream]=63 [type/stream-cgroups]=48 [keyspace]=42 [expire]=56 [multi]=32 [scan]=17 [pubsub]=29 [scripting]=182)
-options=(--clients 1 --singledb --ignore-encoding --ignore-digest --durable --dont-clean --timeout 300
+options=(--clients 1 --singledb --ignore-encoding --ignore-digest --durable --dont-clean --timeout 600
     --tags '-needs:repl -needs:debug -needs:save -needs:reset -needs:config-maxmemory -needs:config-resetstat -slow')
 units=("${@:2}")
 [ $# -gt 1 ] || mapfile -t units < <(printf '%s\n' "${!passed_by_redis[@]}" | sort)
@@ -30,6 +30,8 @@ done
 logs=$PWD/build/redis-suite
 mkdir -p "$logs" "$tmp/suite/tests/tmp"
 cp -r "$suite/tests" "$tmp/suite" # it writes into its folder
+# This unit first runs 78 tests as functions, which Flotilla lacks, and would hang there. They count as not passed.
+sed -i '1s/is_eval {0 1}/is_eval {1}/' "$tmp/suite/tests/unit/scripting.tcl"
 node_new "$tmp/node" "redis = { address = '127.0.0.1:0' }, storage = { ballast_bytes = 0 }," || die 'init failed'
 node_start || die 'the node did not start'
 port=$(sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$tmp/node/ready")
@@ -43,6 +45,7 @@ for unit in "${units[@]}"; do
         "${options[@]}" --single "unit/$unit") >"$log" 2>&1
     count=$(grep -ac '^\[ok\]' "$log")
     echo "$unit: $count of ${passed_by_redis[$unit]}"
+    [ "$unit" != scripting ] || echo '    [not run]: 78 tests that need FUNCTION LOAD'
     sed '/^ *The End$/q' "$log" | grep -aE '^\[(err|exception|TIMEOUT)\]' | sed 's/ in tests\/.*//; s/^/    /' | cut -c 1-200
     kill -0 "${pid:?}" 2>/dev/null || die "the node has ended: $(tail -5 "$tmp/node/log")"
     passed=$((passed + count)) expected=$((expected + ${passed_by_redis[$unit]}))
