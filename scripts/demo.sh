@@ -14,6 +14,7 @@ rule=$dir/policy/rules/europe.lua
 zones=/usr/share/zoneinfo/zone.tab
 [ -r $zones ] || die "there is no $zones to load: install the package tzdata"
 command -v luajit >/dev/null || die 'the tour needs the program luajit: install the package luajit'
+command -v redis-cli >/dev/null || die 'the tour needs the program redis-cli: install the package redis-tools'
 export PATH=${flotilla%/*}:$PATH
 
 bold='' plain='' readers=''
@@ -39,7 +40,7 @@ step "1. Five nodes on this machine, labelled as if they were in America and Eur
 labels=('' 'area=us,zone=nyc' 'area=us,zone=sfo' 'area=eu,zone=fra' 'area=eu,zone=par' 'area=eu,zone=dub')
 # The policies wait seconds here, not minutes, and split even tiny regions. They move no replicas only to even out
 # their counts: that would distract from the tour. And no store counts as slow: all share one disk.
-config="memory_bytes = '256MiB', storage = { segment_bytes = '16MiB' },
+config="memory_bytes = '256MiB', storage = { segment_bytes = '16MiB' }, redis = { address = '127.0.0.1:0' },
   policy = { lua_dir = '$dir/policy', interval_ms = '1s', params = {
     pd = { cooldown_ms = 2000 }, prefer = { lasting_ms = 1000 }, load = { lasting_ms = 2000 }, slow = { sync_ms = 10000 },
     split = { min_bytes = 0 }, placement = { weigh_ops = 250 }, balance = { moves_max = 0, lead_tolerance = 1 },
@@ -85,7 +86,12 @@ stop_readers
 watch map
 
 step "5. kill -9 of Frankfurt: the others continue, and nothing is lost"
+redis_port() { sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$dir/$1.ready"; }
+flotilla namespace create redis --mode redis >/dev/null || die "no namespace was made"
+echo "  Every node also speaks the Redis protocol. Frankfurt takes a job, and is killed; Paris hands the job out."
+show redis-cli -p "$(redis_port 3)" lpush jobs send-mail
 cluster_kill 3
+show redis-cli -p "$(redis_port 4)" rpop jobs
 show flotilla kv get Europe/Berlin || die "no read without store 3"
 [ "$(flotilla kv dump | sha256sum)" = "$digest" ] || die "the data has changed"
 echo "    all $(wc -l <"$dir/zones.jsonl") rows are as they were loaded. Store 3 starts again"

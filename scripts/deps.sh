@@ -12,7 +12,7 @@ build=(
     gcc libc6-dev make cmake ninja-build pkg-config
     libluajit-5.1-dev librocksdb-dev libuv1-dev libprotobuf-c-dev protobuf-c-compiler libsodium-dev libssl-dev
     libmicrohttpd-dev libjansson-dev libedit-dev libcsv-dev libxxhash-dev liblz4-dev libzstd-dev libjemalloc-dev libcmocka-dev
-    luajit # for the tour, make demo
+    luajit redis-tools # for the table of Redis commands, and the tour, make demo
 )
 # For the tests: clang, the linters, busted for the Lua specs, and programs that the tests call.
 test=(
@@ -20,7 +20,7 @@ test=(
     clang clang-format clang-tidy libclang-rt-14-dev lld lua-busted lua-check lua-filesystem luarocks shellcheck
     git curl jq openssl strace e2fsprogs mount util-linux procps
     python3 python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
-    redis-server redis-tools ruby-sidekiq python3-celery python3-rq python3-django-redis # for the Redis protocol
+    redis-server ruby-sidekiq python3-celery python3-rq python3-django-redis # for the Redis protocol
     dpkg-dev file lintian # for make package, and to check the packages
     iproute2 # for tests in which a node can send to another one, but not receive from it
     chromium chromium-driver # tests/web.sh looks at the web page; without them it skips that part

@@ -12,6 +12,7 @@ says '██████████ 100%'
 says 'has a load of'
 [ "$(grep -c 'store 2 is forbidden by rule' "$tmp/out")" = 1 ] || failed "it shows a decision twice: $out"
 says 'rules/europe.lua:3: a rule has no field "may_hodl"'
+says $'rpop jobs\n    send-mail'
 says 'tickets at 10'
 says 'tickets at 12'
 says 'exactly what the buyers have paid'
