@@ -8,6 +8,7 @@
 --   docs/command-line.md    `flotilla help --markdown`
 --   docs/configuration.md   config/schema.lua
 --   docs/wire.md            the messages of clients in proto/*.proto
+--   docs/redis.md           the commands that lua/redis declares
 local program, check = arg[1], arg[2] == '--check'
 local root = arg[0]:match('^(.*)/tools/[^/]*$') or '.'
 assert(program, 'usage: luajit tools/manual.lua PROGRAM [--check]')
@@ -19,7 +20,7 @@ local function read(path)
   return text
 end
 
--- Each of the functions commands(), configuration() and messages() returns the generated part of one page.
+-- Each of the functions commands(), configuration(), messages() and redis() returns the generated part of one page.
 local function commands()
   local pipe = assert(io.popen(("'%s' help --markdown"):format(program)))
   local text = pipe:read '*a'
@@ -33,6 +34,7 @@ end
 local units = { size = 'bytes', duration = 'time' }
 
 local function default_text(value, option)
+  if option.type == 'names' then return ('`%s`'):format(table.concat(value, '`, `')) end
   if type(value) == 'table' then return 'empty' end
   if value == '' then return option.empty or 'empty' end
   return ('`%s`'):format(tostring(value))
@@ -106,10 +108,30 @@ local function messages()
   return table.concat(lines, '\n') .. '\n'
 end
 
+-- ---- Redis commands ----------------------------------------------------------------------------------------------
+
+local function redis()
+  package.path = root .. '/lua/?.lua'
+  package.loaded['redis.native'] = {} -- only a node has it, and no declaration needs it
+  require 'redis.catalog'
+  local groups, names = {}, {}
+  for _, command in ipairs(require('redis.commands').list) do
+    if not names[command.group] then groups[#groups + 1], names[command.group] = command.group, {} end
+    if command.name:sub(1, 1) ~= '.' then table.insert(names[command.group], command.name:upper()) end
+  end
+  table.sort(groups)
+  local lines = { '| group | commands |', '|---|---|' }
+  for _, group in ipairs(groups) do
+    table.sort(names[group])
+    lines[#lines + 1] = ('| %s | %s |'):format(group, table.concat(names[group], ', '))
+  end
+  return table.concat(lines, '\n') .. '\n'
+end
+
 -- ---- Pages -------------------------------------------------------------------------------------------------------
 
 local stale = 0
-for page, make in pairs { ['command-line'] = commands, configuration = configuration, wire = messages } do
+for page, make in pairs { ['command-line'] = commands, configuration = configuration, wire = messages, redis = redis } do
   local path = ('%s/docs/%s.md'):format(root, page)
   local text = read(path)
   local _, first = text:find '<!%-%- generated[^\n]*\n'
