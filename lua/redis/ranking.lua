@@ -17,7 +17,7 @@ local stage = require 'redis.stage'
 
 local byte, char, sub = string.byte, string.char, string.sub
 local floor, frexp, ldexp, huge = math.floor, math.frexp, math.ldexp, math.huge
-local band, bnot, bor, rshift = bit.band, bit.bnot, bit.bor, bit.rshift
+local rshift = bit.rshift
 local name_of, NAME_MAX = elements.name, elements.NAME_MAX
 
 local ranking = {}
@@ -57,8 +57,8 @@ function ranking.encode(score)
   else
     fraction, exponent = (fraction - 0.5) * 2 ^ 53, exponent + 1022
   end
-  local high, low = bor(0x80000000, exponent * 2 ^ 20 + floor(fraction / 2 ^ 32)), fraction % 2 ^ 32
-  if score < 0 then high, low = bnot(high), bnot(low) end
+  local high, low = 2 ^ 31 + exponent * 2 ^ 20 + floor(fraction / 2 ^ 32), fraction % 2 ^ 32
+  if score < 0 then high, low = 0xffffffff - high, 0xffffffff - low end
   return char(rshift(high, 24), rshift(high, 16) % 256, rshift(high, 8) % 256, high % 256,
     rshift(low, 24), rshift(low, 16) % 256, rshift(low, 8) % 256, low % 256)
 end
@@ -70,7 +70,7 @@ function ranking.decode(code)
   local a, b, c, d, e, f, g, h = byte(code, 1, CODE_BYTES)
   local high, low, sign = ((a * 256 + b) * 256 + c) * 256 + d, ((e * 256 + f) * 256 + g) * 256 + h, 1
   if a < 128 then high, low, sign = 0xffffffff - high, 0xffffffff - low, -1 end
-  local exponent, fraction = band(rshift(high, 20), 2047), high % 2 ^ 20 * 2 ^ 32 + low
+  local exponent, fraction = rshift(high, 20) % 2048, high % 2 ^ 20 * 2 ^ 32 + low
   if exponent == 0 then return sign * ldexp(fraction, -1074) end
   return sign * ldexp(fraction + 2 ^ 52, exponent - 1075) -- infinite for the exponent 2047
 end

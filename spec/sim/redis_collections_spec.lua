@@ -119,6 +119,24 @@ describe('a sorted set', function()
   end)
 end)
 
+describe('a change with more bytes than a call can write', function()
+  for _, letter in ipairs { 'S', 'Z' } do
+    it('is made by ' .. letter .. 'ADD and ' .. letter .. 'REM', function()
+      local add, remove = { letter .. 'ADD', 'k' }, { letter .. 'REM', 'k', 'absent' }
+      for i = 1, 1700 do
+        local member = i % 1600 .. ('x'):rep(300)
+        if letter == 'Z' then add[#add + 1] = i end
+        add[#add + 1], remove[#remove + 1] = member, member
+      end
+      fill(add[1], 'k', 2)
+      r('EXPIRE', 'k', 1000)
+      assert.same({ 1600, 1602 }, { r:finish(add), r(letter .. 'CARD', 'k') })
+      assert.same({ 1600, 1000 }, { r:finish(remove), r('TTL', 'k') })
+      assert.equal(1 + 2 * 2, r:rows(90))
+    end)
+  end
+end)
+
 describe('a stream', function()
   it('hides trimmed entries at once, and their rows go later', function()
     append('x', 1, 1000)
