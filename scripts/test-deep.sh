@@ -15,7 +15,8 @@ cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards bank-rounds queue-rounds
-    redis-programs fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
+    redis-programs redis-seeds redis-million
+    fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -121,6 +122,8 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind bank-rounds 6 env BANK_ROUNDS=6 BANK_PAUSE=0 BANK_SEED="$seed" BANK_ACCOUNTS=$((seed / 1000 % 2 ? 100000 : 32)) tests/bank.sh
     run_kind queue-rounds 6 env QUEUE_ROUNDS=6 QUEUE_PAUSE=0.001 QUEUE_SEED="$seed" tests/work_queue.sh
     run_kind redis-programs 3 env PROGRAMS_ROUNDS=3 PROGRAMS_SEED="$seed" tests/redis/programs.sh
+    run_kind redis-seeds 3 tests/redis_compare.sh 500 0 "$seed" $((seed + 1))
+    [ -n "${rounds[redis-million]:-}" ] || run_kind redis-million 1 tests/redis_million.sh
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/gate-upgrade.sh
     run_kind upgrades 1 tests/gate-upgrade-users.sh
