@@ -23,6 +23,19 @@ function elements.name(member)
   return sub(member, 1, NAME_MAX) .. native.digest(member)
 end
 
+--- A call over regions runs again for each row that it has to fetch. So this fetches the rows of many members at once.
+---@param tx flotilla.Tx
+---@param prefix string of the rows, before the names
+---@param args string[]
+---@param first integer the index of the first member
+---@param step integer
+function elements.prefetch(tx, prefix, args, first, step)
+  if not args[first + step] or tx:is_near(prefix) then return end
+  local wanted = {}
+  for i = first, #args, step do wanted[#wanted + 1] = prefix .. elements.name(args[i]) end
+  tx:get_many(wanted)
+end
+
 --- HSCAN, SSCAN and ZSCAN.
 ---@param call redis.Call
 ---@param args string[]

@@ -7,10 +7,20 @@ local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
+local stage = require 'redis.stage'
 local sums = require 'redis.sums'
 local command = require('redis.commands').group 'hash'
 
 local NAME_MAX, name_of, sub = elements.NAME_MAX, elements.name, string.sub
+
+---@param field string
+---@param value string
+---@return string name
+---@return string stored
+local function encode(field, value)
+  if #field <= NAME_MAX then return field, value end
+  return name_of(field), #field .. ':' .. field .. value
+end
 
 ---@param name string
 ---@param stored string
@@ -38,43 +48,72 @@ end
 ---@param field string
 ---@param value string
 local function set(tx, head, field, value)
-  if #field > NAME_MAX then field, value = name_of(field), #field .. ':' .. field .. value end
-  local row = head.prefix .. field
+  local name, stored = encode(field, value)
+  local row = head.prefix .. name
   if head.count == 0 or not tx:get(row) then head.count = head.count + 1 end
-  tx:put(row, value)
+  tx:put(row, stored)
 end
 
 -- ---- Writing ----
 
 ---@param call redis.Call
 ---@param args string[]
----@return integer added
-local function set_all(call, args)
+---@param head redis.Head
+---@return boolean
+local function needs_steps(call, args, head)
+  local count, bytes = #args / 2 - 1, 0
+  for i = 3, #args do bytes = bytes + #args[i] end
+  return stage.is_needed(call, head, count, bytes, head.count + count)
+end
+
+--- Sets more fields than one call can write, by storing the whole hash.
+---@param call redis.Call
+---@param args string[]
+---@param old redis.Head
+---@param reply? string by default the number of new fields
+---@return string?, redis.More?
+local function set_in_steps(call, args, old, reply)
+  local head, names, values, index_of = heads.new(call, args[2], 'hash'), {}, {}, {}
+  local function put(name, stored)
+    local index = index_of[name] or #names + 1
+    index_of[name], names[index], values[index] = index, name, stored
+  end
+  for _, row in ipairs(old.count > 0 and call.tx:scan { prefix = old.prefix } or {}) do put(sub(row.key, #old.prefix + 1), row.value) end
+  for i = 3, #args, 2 do put(encode(args[i], args[i + 1])) end
+  head.count, head.expires = #names, old.expires
+  return stage.store(call, args, args[2], head, names, values, reply or resp.integer(head.count - old.count))
+end
+
+---@param call redis.Call
+---@param args string[]
+---@param reply? string by default the number of new fields
+---@return string?, redis.More?
+local function set_all(call, args, reply)
   if #args % 2 == 1 then resp.fail(resp.wrong_arity(args[1])) end
   local head = heads.open(call, args[2], 'hash')
+  if args[5] and needs_steps(call, args, head) then return set_in_steps(call, args, head, reply) end
+  if args[5] then elements.prefetch(call.tx, head.prefix, args, 3, 2) end
   local before = head.count
   for i = 3, #args, 2 do set(call.tx, head, args[i], args[i + 1]) end
   heads.save(call, head)
-  return head.count - before
+  return reply or resp.integer(head.count - before)
 end
 
-command('hset', { arity = -4, flags = 'write denyoom fast' }, function(call, args)
-  return resp.integer(set_all(call, args))
-end)
+command('hset', { arity = -4, flags = 'write denyoom fast' }, set_all)
 
 command('hmset', { arity = -4, flags = 'write denyoom fast' }, function(call, args)
-  set_all(call, args)
-  return resp.OK
+  return set_all(call, args, resp.OK)
 end)
 
 command('hsetnx', { arity = 4, flags = 'write denyoom fast' }, function(call, args)
   if get(call, heads.find(call, args[2], 'hash'), args[3]) then return resp.ZERO end
-  return resp.integer(set_all(call, args))
+  return set_all(call, args)
 end)
 
 command('hdel', { arity = -3, flags = 'write fast' }, function(call, args)
   local tx, head = call.tx, heads.find(call, args[2], 'hash')
   if not head then return resp.ZERO end
+  elements.prefetch(tx, head.prefix, args, 3, 1)
   local before = head.count
   for i = 3, #args do
     local row = head.prefix .. name_of(args[i])
@@ -119,6 +158,7 @@ end)
 
 command('hmget', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'hash'), {}
+  if head then elements.prefetch(call.tx, head.prefix, args, 3, 1) end
   for i = 3, #args do
     local value = get(call, head, args[i])
     replies[i - 2] = value and resp.bulk(value) or call.resp.null
@@ -193,4 +233,4 @@ command('hrandfield', { arity = -2, flags = 'readonly' }, function(call, args)
   return resp.array(replies)
 end)
 
-return { get = get }
+return { decode = decode }

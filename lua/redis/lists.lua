@@ -35,6 +35,22 @@ end
 
 -- ---- Pushing and popping ----
 
+--- Pushes more than one call can write, by storing the whole list. Returns false if there is no need, or it is too long.
+---@param call redis.Call
+---@param args string[]
+---@param head redis.Head
+---@param side boolean
+---@return string|false|nil, redis.More?
+local function push_in_steps(call, args, head, side)
+  local count, bytes, values = #args - 2, 0, {}
+  for i = 3, #args do bytes = bytes + 16 + #args[i] end
+  if not stage.is_needed(call, head, count, bytes, head.count + count) then return false end
+  for i = 1, side == LEFT and count or 0 do values[i] = args[#args + 1 - i] end
+  for _, value in ipairs(deque.values(call, head, 0, head.count - 1)) do values[#values + 1] = value end
+  for i = 1, side == RIGHT and count or 0 do values[head.count + i] = args[i + 2] end
+  return rewrite(call, args, head, values, resp.integer(#values))
+end
+
 ---@param side boolean
 ---@param find fun(call: redis.Call, key: string, type: redis.Type): redis.Head?
 ---@return redis.Run
@@ -42,6 +58,10 @@ local function push(side, find)
   return function(call, args)
     local head = find(call, args[2], 'list')
     if not head then return resp.ZERO end
+    if args[4] then
+      local reply, unfinished = push_in_steps(call, args, head, side)
+      if reply ~= false then return reply, unfinished end
+    end
     deque.push(call, head, side, args, 3)
     heads.save(call, head)
     return resp.integer(head.count)

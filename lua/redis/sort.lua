@@ -1,6 +1,7 @@
 -- flotilla: redis/sort.lua
 -- SORT: the elements of a list, set or sorted set, ordered by themselves or by the keys that they name.
 local deque = require 'redis.deque'
+local name_of = require('redis.elements').name
 local hashes = require 'redis.hashes'
 local heads = require 'redis.heads'
 local parse = require 'redis.parse'
@@ -48,22 +49,35 @@ local function read_options(args, may_store)
   return sort
 end
 
---- Returns what a pattern names for an element: # itself, weight:* a string, and user:*->age a field of a hash.
+--- Returns what a pattern names for each element: # itself, weight:* a string, and user:*->age a field of a hash. The
+--- rows are read together, because they may be in other regions.
 ---@param call redis.Call
 ---@param pattern string
----@param element string
----@return string?
-local function look_up(call, pattern, element)
-  if pattern == '#' then return element end
-  local before, after = pattern:match '^([^*]*)%*(.*)'
-  if not before then return nil end
+---@param elements string[]
+---@return table<string, string> by element
+local function look_up(call, pattern, elements)
+  local found, before, after = {}, pattern:match '^([^*]*)%*(.*)'
+  if not before then
+    for _, element in ipairs(pattern == '#' and elements or {}) do found[element] = element end
+    return found
+  end
   local rest, field = after:match '^(.-)%->(.+)'
-  local key = before .. element .. (rest or after)
-  if call.session.rights and not rights.cover(call.session.rights.read, key) then resp.fail(rights.DENIED) end
-  local head = #heads.row(key) <= heads.ROW_MAX and heads.find(call, key)
-  if not head or head.type ~= (field and 'hash' or 'string') then return nil end
-  if field then return hashes.get(call, head, field) end
-  return texts.read(call, head)
+  local keys, owners, field_rows, owner_of = {}, {}, {}, {}
+  for _, element in ipairs(elements) do
+    local key = before .. element .. (rest or after)
+    if call.session.rights and not rights.cover(call.session.rights.read, key) then resp.fail(rights.DENIED) end
+    if #heads.row(key) <= heads.ROW_MAX then keys[#keys + 1], owners[#keys + 1] = key, element end
+  end
+  for i, head in ipairs(heads.find_all(call, keys, 1, 1)) do
+    if head and head.type == 'string' and not field then
+      found[owners[i]] = texts.read(call, head)
+    elseif head and head.type == 'hash' and field then
+      field_rows[#field_rows + 1], owner_of[#field_rows + 1] = head.prefix .. name_of(field), owners[i]
+    end
+  end
+  local stored = call.tx:get_many(field_rows)
+  for i, row in ipairs(field_rows) do found[owner_of[i]] = stored[row] and select(2, hashes.decode(name_of(field), stored[row])) end
+  return found
 end
 
 ---@param call redis.Call
@@ -83,9 +97,9 @@ end
 ---@param sort redis.Sort
 ---@param elements string[]
 local function order(call, sort, elements)
-  local weights = {}
+  local weights, named = {}, look_up(call, sort.by or '#', elements)
   for _, element in ipairs(elements) do
-    local text = look_up(call, sort.by or '#', element)
+    local text = named[element]
     if sort.is_alpha then
       weights[element] = text and '+' .. text or '' -- what is missing comes before the empty string
     else
@@ -112,10 +126,14 @@ local function run(may_store)
     if is_sorted then order(call, sort, elements) end
     local is_reversed = sort.is_descending and (is_sorted or type ~= 'set')
 
-    local results, gets = {}, sort.gets[1] and sort.gets or { '#' }
+    local chosen, columns, results = {}, {}, {}
     for i = sort.offset + 1, sort.count < 0 and #elements or math.min(sort.offset + sort.count, #elements) do
-      for _, pattern in ipairs(gets) do
-        local text = look_up(call, pattern, elements[is_reversed and #elements + 1 - i or i])
+      chosen[#chosen + 1] = elements[is_reversed and #elements + 1 - i or i]
+    end
+    for i, pattern in ipairs(sort.gets[1] and sort.gets or { '#' }) do columns[i] = look_up(call, pattern, chosen) end
+    for _, element in ipairs(chosen) do
+      for _, column in ipairs(columns) do
+        local text = column[element]
         results[#results + 1] = sort.store and (text or '') or text and resp.bulk(text) or call.resp.null
       end
     end

@@ -231,21 +231,20 @@ command('getrange', { arity = 4, flags = 'readonly' }, get_range)
 command('substr', { arity = 4, flags = 'readonly' }, get_range)
 
 ---@param call redis.Call
----@param key string
+---@param args string[]
 ---@param head? redis.Head
 ---@param offset integer
 ---@param part string
----@return string reply
-local function overwrite(call, key, head, offset, part)
+---@return string?, redis.More?
+local function overwrite(call, args, head, offset, part)
   if offset + #part > LENGTH_MAX then resp.fail 'ERR string exceeds maximum allowed size (proto-max-bulk-len)' end
   local length = math.max(texts.length(head), offset + #part)
-  texts.overwrite(call, key, head, offset, part)
-  return resp.integer(length)
+  return texts.overwrite(call, args, head, offset, part, resp.integer(length))
 end
 
 command('append', { arity = 3, flags = 'write denyoom fast' }, function(call, args)
   local head = heads.find(call, args[2], 'string')
-  return overwrite(call, args[2], head, texts.length(head), args[3])
+  return overwrite(call, args, head, texts.length(head), args[3])
 end)
 
 command('setrange', { arity = 4, flags = 'write denyoom' }, function(call, args)
@@ -253,7 +252,7 @@ command('setrange', { arity = 4, flags = 'write denyoom' }, function(call, args)
   if offset < 0 then resp.fail 'ERR offset is out of range' end
   local head = heads.find(call, args[2], 'string')
   if args[4] == '' then return resp.integer(texts.length(head)) end
-  return overwrite(call, args[2], head, offset, args[4])
+  return overwrite(call, args, head, offset, args[4])
 end)
 
 return {}

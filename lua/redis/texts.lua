@@ -109,24 +109,32 @@ local function write_chunks(call, head, offset, part)
   head.count = math.max(head.count, offset + #part)
 end
 
---- Writes a part of a string, which keeps its expiry. Of a large string, only the chunks with that part are touched.
+--- Writes a part of the string args[2], which keeps its expiry. Of a large string only the chunks with that part are
+--- touched, unless they are too many for one call.
 ---@param call redis.Call
----@param key string
+---@param args string[]
 ---@param head? redis.Head
 ---@param offset integer
 ---@param part string
-function texts.overwrite(call, key, head, offset, part)
-  if head and not head.value and head.count > 0 then
+---@param reply string
+---@return string?, redis.More?
+function texts.overwrite(call, args, head, offset, part, reply)
+  local is_short = #part <= 2 * WHOLE_MAX
+  if is_short and head and not head.value and head.count > 0 then
     write_chunks(call, head, offset, part)
-    return heads.save(call, head)
+    heads.save(call, head)
+    return reply
   end
-  local value, expires = head and texts.read(call, head) or '', heads.expiry(call, head)
-  if offset + #part <= WHOLE_MAX then return texts.put(call, key, head, overwritten(value, offset, part), expires) end
+  local key, value, expires = args[2], head and texts.read(call, head) or '', heads.expiry(call, head)
+  if offset + #part <= WHOLE_MAX or not is_short then
+    return texts.store(call, args, key, head, overwritten(value, offset, part), expires, reply)
+  end
   local large = heads.new(call, key, 'string')
   large.expires = expires
   write_chunks(call, large, 0, value)
   write_chunks(call, large, offset, part)
   heads.replace(call, head, large)
+  return reply
 end
 
 return texts

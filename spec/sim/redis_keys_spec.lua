@@ -112,8 +112,22 @@ describe('a write that is too large for one call', function()
   it('leaves nothing if its client goes away, and begins anew if that comes back', function()
     local _, command = r:step { 'SET', 'a', large }
     assert.equal(0, r:rows(61))
+    _, command = r:step(command)
+    assert.equal(0, r:rows())
     assert.equal('OK', r:finish(command))
     assert(r('GET', 'a') == large)
+  end)
+
+  it('may add to a key that exists', function()
+    local push, set = { 'LPUSH', 'l' }, { 'HSET', 'h' }
+    for i = 1, 11000 do push[i + 2], set[2 * i + 1], set[2 * i + 2] = i, i % 10500, i end
+    r('RPUSH', 'l', 'old')
+    r('HSET', 'h', 'old', 'kept', 1, 'replaced')
+    r('SET', 'a', 'old', 'EX', 100)
+    assert.same({ 11001, 10499, #large + 3 }, { r:finish(push), r:finish(set), r('APPEND', 'a', large) })
+    assert.same({ '1', 'old' }, r('LRANGE', 'l', -2, -1))
+    assert.same({ 'kept', '10501' }, r('HMGET', 'h', 'old', 1))
+    assert(r('GET', 'a') == 'old' .. large and r('TTL', 'a') == 100)
   end)
 
   it('writes nothing in MULTI', function()
