@@ -282,6 +282,10 @@ until_says 200 code_of reader "$url/metrics"
 run 1 eval "read -r -t 5 <&${stalled[0]}"
 for fd in "${stalled[@]}"; do exec {fd}>&-; done
 
+case_of 'a slow handshake outlasts those that have not begun'
+run 0 python3 tests/https-slow.py 10.99.0.1 7780 "$tmp/admin/ca.crt"
+is 'HTTP/1.1 200 OK'
+
 case_of 'changes hold on open connections'
 connect plain
 until_says ' 200 ' ask

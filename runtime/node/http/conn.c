@@ -6,7 +6,8 @@
  * 1. Without a free place the request gets 503. Probes, metrics and the page need none, and open_max is above
  *    places_max, so they are served beside any number of clients.
  * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. It gets 503 too,
- *    in case a request is on its way.
+ *    in case a request is on its way. A client in a handshake cannot get that 503, and one with many connections may
+ *    need long for them all. So after a TLS hello only http.idle_s limits the wait for the first request.
  * 3. While places are short, each connection ends after its response, so that all clients get a turn. */
 #include "http_int.h"
 
@@ -70,14 +71,22 @@ void http_conns_accept_late(int listener)
     (void)setsockopt(listener, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
 }
 
-/* Returns true if the client begins a TLS handshake, or has sent nothing yet, which is rare
+enum opening { PLAIN, MAYBE_TLS, TLS_HELLO };
+
+/* MAYBE_TLS: the client has sent only the first bytes of a handshake, or nothing, which is rare
  * (http_conns_accept_late()). A wrong guess is harmless: the TLS proxy (http/tunnel.h) forwards plain HTTP too. */
-static bool may_be_tls(int fd)
+static enum opening peek_opening(int fd)
 {
-    enum { TLS_HANDSHAKE = 0x16 }; /* the type of the first record */
-    uint8_t first;
-    ssize_t len = recv(fd, &first, 1, MSG_PEEK | MSG_DONTWAIT);
-    return len < 0 ? errno == EAGAIN : len == 1 && first == TLS_HANDSHAKE;
+    /* A record begins with its type, version and length. */
+    enum { TLS_HANDSHAKE = 0x16, HEADER = 5 };
+    uint8_t first[512]; /* of a longer hello, one TCP segment has this much */
+    ssize_t len = recv(fd, first, sizeof first, MSG_PEEK | MSG_DONTWAIT);
+    if (len < 0 && errno == EAGAIN)
+        return MAYBE_TLS;
+    if (len <= 0 || first[0] != TLS_HANDSHAKE)
+        return PLAIN;
+    bool is_whole = len > HEADER && len >= HEADER + (first[3] << 8 | first[4]);
+    return is_whole || len == sizeof first ? TLS_HELLO : MAYBE_TLS;
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
@@ -188,11 +197,12 @@ static struct http_conn *conn_new(struct node_http *h, struct MHD_Connection *c)
     conn->fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     conn->is_local = is_from_this_machine(
         h, conn->fd, MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr);
-    if (h->tunnels != NULL && may_be_tls(conn->fd) &&
-        (conn->tunnel = http_tunnel_open(h->tunnels, conn->fd)) == NULL)
+    enum opening opening = h->tunnels != NULL ? peek_opening(conn->fd) : PLAIN;
+    if (opening != PLAIN && (conn->tunnel = http_tunnel_open(h->tunnels, conn->fd)) == NULL)
         shutdown(conn->fd, SHUT_RDWR);
     list_init(&conn->link);
-    http_conn_mark_used(conn);
+    if (opening != TLS_HELLO)
+        http_conn_mark_used(conn);
     h->counts->connections = ++h->conns.open;
     return conn;
 }

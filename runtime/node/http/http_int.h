@@ -29,7 +29,7 @@ enum { BODY_MAX = 2 << 20, TXN_BODY_MAX = VALUE_TEXT_MAX, DISCARDED_MAX = 8 << 2
 struct http_conns { /* conn.c has the picture */
     unsigned places_max, open_max, idle_s;
     unsigned places, open; /* without evicted connections */
-    /* Connections that are neither suspended nor evicted, the least recently used first. */
+    /* Connections that are not suspended, evicted, or between TLS hello and request; the least recently used first. */
     struct list placed, placeless;
     uint64_t crowded_until; /* env_now(); a request has found no place lately */
 };
