@@ -153,6 +153,7 @@ is '{"results":[1]}'
 
 case_of 'expiry'
 ttl_is() { gets 200 "keys/rate/anna?namespace=app" && picks "$1" && is true; }
+gets 200 'keys/rate/anna?namespace=app&ttl=1m' -X PUT -d 1 # that of the manual may have expired
 gets 200 'keys/rate/anna?namespace=app&keep&ttl=1h' -X PUT -d 5
 ttl_is '.ttl_ms <= 60000 and .value == "5"'
 gets 200 'txn?namespace=app' --json '{"writes":[{"expire":"rate/anna"}]}'
@@ -163,6 +164,11 @@ gets 400 "snapshot?$n"
 says --history
 gets 400 'keys/k?snapshot=1'
 gets 400 'keys/k?namespace=app&snapshot=0'
+gets 400 'keys/k?namespace=app&snapshot=now'
+says 'GET /v1/snapshot'
+gets 400 'snapshot?namespace=app&at=-30s'
+says 'ago=30s'
+gets 200 'snapshot?namespace=app&at=now'
 gets 410 'keys?namespace=app&snapshot=1'
 gets 410 'snapshot?namespace=app&ago=1h'
 gets 400 'snapshot?namespace=app&at=18000000000000000000'
@@ -217,6 +223,7 @@ case_of 'pages of other origins'
 for header in 'Origin: null' 'Sec-Fetch-Site: cross-site' 'Sec-Fetch-Site: same-site' 'Host: other.invalid'; do
     gets 403 "keys/bad?$n" -X PUT -H "$header"
     gets 403 "keys/d?$n" -H "$header" -H 'Sec-Fetch-Mode: navigate'
+    says '."}' # no line end in the message
 done
 gets 200 "keys/d?$n" -H 'Host: kv.example.com:443'
 gets 415 "txn?$n" -d '{"writes":[{"put":"bad","value":""}]}'

@@ -193,12 +193,22 @@ static struct range read_range(const struct fields *f)
     return (struct range){ start, end.len > 0 ? from_pb(pb_copy(f->arena, end)) : end };
 }
 
-static uint64_t read_stamp(const struct fields *f, const char *name)
+/* `advice` ends the message of an error. */
+static uint64_t read_stamp(const struct fields *f, const char *name, const char *advice)
 {
-    uint64_t stamp = read_u64(f, name);
-    if (has(f, name) && stamp == 0)
-        FAIL(f, "\"%s\" must be a stamp that this cluster has returned", name);
+    uint64_t stamp = 0;
+    if (has(f, name) &&
+        (!units_decimal(value_get_bytes(f->map, name, BYTES("")), &stamp) || stamp == 0))
+        FAIL(
+            f,
+            "\"%s\" must be a stamp that this cluster has returned, as a string of decimal digits%s",
+            name, advice);
     return stamp;
+}
+
+static uint64_t read_snapshot(const struct fields *f)
+{
+    return read_stamp(f, "snapshot", ": GET /v1/snapshot returns one of the present");
 }
 
 static PbTxnReadRequest *read_of_range(const struct http_data *d, const struct fields *f,
@@ -384,7 +394,7 @@ static void make_get(struct http_data *d, const struct fields *f, struct bytes k
 {
     bool cas = read_flag(f, "cas");
     d->raw = read_flag(f, "raw");
-    d->snapshot = read_stamp(f, "snapshot");
+    d->snapshot = read_snapshot(f);
     d->method = d->is_txn_mode || d->snapshot != 0 ? NET_TXN_READ : cas ? NET_CAS_GET : NET_RAW_GET;
     PB_ENCODE(
         out, PB(TxnReadRequest, .namespace_id = d->ns, .key = to_pb(key), .snapshot = d->snapshot));
@@ -442,7 +452,7 @@ static void make_scan(struct http_data *d, const struct fields *f, struct buf *o
     struct range range = read_range(f);
     continue_at_cursor(f, reverse, &range);
     d->keys_only = read_flag(f, "keys_only");
-    d->snapshot = read_stamp(f, "snapshot");
+    d->snapshot = read_snapshot(f);
     d->method = d->is_txn_mode || d->snapshot != 0 ? NET_TXN_READ : methods[cas][reverse];
     PbTxnReadRequest *q = read_of_range(d, f, range);
     q->limit = limit <= UINT32_MAX ? (uint32_t)limit : 0;
@@ -463,8 +473,10 @@ static void make_snapshot(struct http_data *d, const struct fields *f, struct bu
 {
     if (has(f, "at") && has(f, "ago"))
         FAIL(f, "\"at\" and \"ago\" exclude each other");
+    bool is_now = bytes_equal(value_get_bytes(f->map, "at", BYTES("")), BYTES("now"));
+    uint64_t at = is_now ? 0 : read_stamp(f, "at", ", or now; for an age give ago=30s");
     d->method = NET_SNAPSHOT;
-    PB_ENCODE(out, PB(SnapshotRequest, .namespace_id = d->ns, .at = read_stamp(f, "at"),
+    PB_ENCODE(out, PB(SnapshotRequest, .namespace_id = d->ns, .at = at,
                       .ago_ms = has(f, "ago") ? read_ms(f, "ago") : 0));
 }
 

@@ -164,12 +164,12 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
     if (is_page && !head->is_encrypted && !head->is_local && !h->pages.allow_remote)
         return "The page shows keys, so other machines see it only over https://, if this node "
                "encrypts, or if http.allow_remote_page is set.\nOr use a tunnel: ssh -L "
-               "7780:ADDRESS:PORT MACHINE, and then http://localhost:7780/\n";
+               "7780:ADDRESS:PORT MACHINE, and then http://localhost:7780/";
     if (!is_name_allowed(h, c, head))
         return "The host name in the URL is not one of this node's names. Use localhost or an IP "
-               "address, or add the name to http.host_names in the node's config.\n";
+               "address, or add the name to http.host_names in the node's config.";
     if ((is_page || is_data || head->is_encrypted) && web_is_from_other_site(&origin))
-        return "Cross-site requests are not allowed.\n";
+        return "Cross-site requests are not allowed.";
     return NULL;
 }
 
@@ -470,8 +470,11 @@ static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection 
     if (head.endpoint == HTTP_HEALTH)
         return answer_monitor(h, c, head.path);
     const char *why = why_forbidden(h, c, &head);
-    if (why != NULL)
-        return answer(c, MHD_HTTP_FORBIDDEN, plain_text, BYTES(why));
+    if (why != NULL) {
+        char line[256];
+        snprintf(line, sizeof line, "%s\n", why);
+        return answer(c, MHD_HTTP_FORBIDDEN, plain_text, BYTES(line));
+    }
     if (head.endpoint == HTTP_METRICS && !head.is_encrypted)
         return answer_monitor(h, c, head.path);
     return begin_call(c, &head, call);
