@@ -36,6 +36,12 @@ case_of 'JSON Lines, and whole records'
 printf '{"count":1, "id":"u1"}\n{"id":\n\n{"id":7,"a":[1.10]}\n' >"$tmp/lines"
 run 3 "$f" kv load "$tmp/lines" --format dump
 errs 'give --key'
+for options in '--format dump' '--key id' '--key name --record'; do
+    # shellcheck disable=SC2086
+    run 3 "$f" kv load $options "$tmp/lines"
+    errs 'correct the options'
+    [[ $err != *--skip* ]] || failed "--skip does not help: $err"
+done
 run 3 "$f" kv load --key id --record "$tmp/lines"
 errs 'line 2 cannot be loaded'
 errs "kv load --skip 2 --key id --record $tmp/lines"

@@ -668,7 +668,7 @@ static void print_resume_command(struct loader *l, uint64_t skip, const char *na
 }
 
 /* Prints how many rows were loaded. After an error or Ctrl-C, also prints the commands that continue the load. */
-static void print_summary(struct loader *l, const char *name, uint64_t ms)
+static void print_summary(struct loader *l, const char *name, uint64_t skipped, uint64_t ms)
 {
     struct cli *cli = l->cli;
     fprintf(cli->err, "flotilla kv load: %" PRIu64 " rows in %.1f s, %.0f rows/s\n", l->done_rows,
@@ -688,6 +688,15 @@ static void print_summary(struct loader *l, const char *name, uint64_t ms)
         fputs("flotilla kv load: each line must be a JSON object with a key and a value, such as "
               "{\"key_text\":\"k\",\"value_text\":\"v\"}: see flotilla kv load --help\n",
               cli->err);
+    /* Without one good row, an option is likely missing: then --skip would only lead to the next error. */
+    if (l->bad_line != 0 && l->failed_line == 0 &&
+        skipped + l->done_rows + l->conflicts + l->expired + l->refused == 0) {
+        fprintf(
+            cli->err,
+            "flotilla kv load: nothing was stored; correct the options or that %s, and load the file again\n",
+            l->unit);
+        return;
+    }
     bool at_bad_line = l->bad_line != 0 && l->bad_line == l->done_line + 1;
     fprintf(cli->err,
             "flotilla kv load: everything up to %s %" PRIu64 " is stored; to go on%s%s: ", l->unit,
@@ -764,7 +773,7 @@ static int load_file(struct cli *cli, const char *name, int fd,
     uint64_t ms = progress_end(&l->progress);
     if (l->code == CLI_OK && was_interrupted)
         l->code = cli_fail(cli, CLI_INTERRUPTED, "interrupted");
-    print_summary(l, name, ms);
+    print_summary(l, name, options->skip, ms);
     code = l->code;
     if (code == CLI_OK && (l->conflicts > 0 || l->refused > 0))
         code = l->refused > 0 ? CLI_FAILED : CLI_NO;
