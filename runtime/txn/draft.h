@@ -18,7 +18,7 @@ enum {
     /* Of these keys and the largest value. An attempt also locks the home. */
     TXN_DRAFT_KEY_BYTES_MAX = TXN_KEY_BYTES_MAX - (5 << 10),
     TXN_DRAFT_BYTES_MAX = 2 << 20, /* that it writes: half of the largest log entry */
-    TXN_DRAFT_READS_MAX = 2000,    /* different keys that a call gets, and its scans */
+    TXN_DRAFT_READS_MAX = 10000,   /* different keys that a call gets, and its scans */
 };
 
 struct txn_draft;

@@ -22,9 +22,8 @@
 #include "txn/reserve.h"
 
 enum {
-    FETCHES_MAX =
-        TXN_DRAFT_READS_MAX + 64, /* with the writes and their timers, they fit into a step */
-    AT_ONCE_MAX = 64,             /* keys that are fetched together; polls of one call */
+    FETCHES_MAX = 2064, /* with the writes and their timers, they fit into a step */
+    AT_ONCE_MAX = 64,   /* keys that are fetched together; polls of one call */
     POLL_MS = 1000,
 };
 #define PAUSE_NS (100 * MS) /* before a waiter without polls looks again */
@@ -583,7 +582,12 @@ static void ran(struct procedure_job *job)
             fetch(s, &s->missing[i]);
         fetch_ended(s);
     } else if (rc == ERR_CALL_ELSEWHERE) {
-        exceed(s, ERR_CALL_OVER_BUDGET, "the call has fetched too many pages: nothing was done");
+        struct err e;
+        err_set(
+            &e, ERR_CALL_OVER_BUDGET,
+            "the call needs more than %d keys and pages of scans, the limit over several regions or in a snapshot: nothing was done; scan neighbouring keys, or continue in another call",
+            FETCHES_MAX);
+        exceed(s, e.code, e.msg);
     } else if (rc == ERR_CALL_WAITS && env_now(c->owner->node->env) < c->wait.until) {
         bool may_be_repeat = c->id[0] != 0 && c->home.len > 0 && !c->last.is_read_only;
         (may_be_repeat && !c->wait.is_probed ? probe : wait_for_change)(s);

@@ -239,6 +239,9 @@ TEST(keys_expire_or_belong_to_leases)
     fails(&f, "tx:put('b', '', { ttl_ms = 1, expires_ms = 1 })", "only one of");
     fails(&f, "tx:put('b', '', { ttl_ms = 0 })", "above 0");
     fails(&f, "tx:expire('none')", "absent");
+    fails(&f, "tx:add('n', 1, { ttl_ms = math.huge })", "whole number");
+    ok(&f, "tx:put('i', '', { ttl_ms = 5 }) tx:put('i', '', { ttl_ms = math.huge })\n"
+           "assert(tx:ttl('i') == math.huge) tx:delete('i')");
     fails(&f, "tx:expire('l', { keep = true })", "leave out keep");
     ok(&f,
        "assert(tx:ttl('b') == 70 and tx:ttl('none') == nil)\n"
@@ -257,6 +260,9 @@ TEST(a_call_writes_ten_thousand_keys_within_the_default_budget)
     struct fixture f = { 0 };
     ok(&f, "local value = ('v'):rep(64)\n"
            "for i = 1, 10000 do tx:put(('%064d'):format(i), value) end");
+    CHECK_EQ(f.writes, 10000);
+    ok(&f,
+       "for i = 1, 10000 do local key = 'account/' .. i tx:put(key, (tx:get(key) or 0) + 1) end");
     CHECK_EQ(f.writes, 10000);
     expect(&f, "for i = 0, 10000 do tx:delete('' .. i) end", ERR_TOO_LARGE, "too many writes");
     expect(
@@ -451,7 +457,7 @@ TEST(a_call_over_its_budget_does_not_harm_the_next)
         { "local function f() return 1 + f() end f()", "without end" },
         { "local s = 'x' while true do s = s .. s end", "memory" },
         { "local t = {} for i = 1, 1e9 do t[i] = {} end", "memory" },
-        { "tx:put('a', '') while true do pcall(tx.scan, tx) end", "gets and scans" },
+        { "tx:put('a', '') while true do pcall(tx.scan, tx) end", "10000 rows" },
     };
     struct fixture f = { 0 };
     struct buf text = { 0 };

@@ -224,7 +224,7 @@ static int l_get_many(lua_State *L)
     lua_settop(L, KEYS);
     lua_newtable(L);
     for (int i = 1, count = (int)lua_objlen(L, KEYS); i <= count; i++) {
-        script_limit_charge(L, METHOD_COST);
+        script_limit_charge(L, METHOD_COST / 4); /* the budget of rows limits these reads too */
         lua_rawgeti(L, KEYS, i);
         struct bytes key = text_at(L, KEY, "key");
         struct txn_item item;
@@ -366,7 +366,10 @@ static struct txn_expiry expiry_at(lua_State *L, struct script_app *app, int ind
     struct txn_expiry expiry = { .is_kept = lua_toboolean(L, keep) };
     if (count - !lua_isnil(L, keep) > 1)
         script_app_raise(L, "%s takes only one of ttl_ms, expires_ms and lease", method);
-    if (!lua_isnil(L, ttl))
+    /* math.huge, as from tx:ttl(), is no expiry. But an addition without one would keep that of its key. */
+    bool is_endless =
+        lua_tonumber(L, ttl) == HUGE_VAL && (expiry.is_kept || strcmp(method, "add") != 0);
+    if (!lua_isnil(L, ttl) && !is_endless)
         expiry.ttl_ms = ttl_at(L, ttl);
     if (!lua_isnil(L, lease))
         expiry.lease = lease_at(L, lease);
