@@ -20,7 +20,7 @@ from ._handle import Scope, opening
 from ._keys import read_many, read_value, read_versioned, write_versioned
 from .batch import AsyncBatch
 from .errors import Conflict, Refused
-from .lease import AnyLease, AsyncLease, c_expiry, required_expiry
+from .lease import AnyLease, AsyncLease, addition_expiry, c_expiry, required_expiry
 from .scan import CHANGES, ROWS, VERSIONED_ROWS, Row, Rows, VersionedRow
 from .snapshot import AsyncSnapshot, take_stamp
 from .txn import AsyncTransaction
@@ -202,8 +202,8 @@ class AsyncClient:
         only if it is new.
         """
         total = c_int64()
-        await self._on_key("increment_expiring", key, signed("delta", delta), c_expiry(ttl, lease),
-                           bool(keep), total)
+        await self._on_key("increment_expiring", key, signed("delta", delta),
+                           addition_expiry(ttl, lease, keep), bool(keep), total)
         return total.value
 
     async def ttl(self, key: Data) -> float | None:

@@ -1,5 +1,7 @@
 """Leases. A lock is a lease with a name that others wait for."""
 
+import math
+
 from . import _c
 from ._c import lib
 from ._convert import c_bytes, copy, milliseconds
@@ -97,14 +99,23 @@ AnyLease = Lease | AsyncLease
 
 
 def c_expiry(ttl: float | None, lease: AnyLease | None) -> _c.Expiry | None:
+    """A ttl of inf, as from ttl(), is no expiry."""
     if lease is None:
-        return None if ttl is None else _c.Expiry(milliseconds("ttl", ttl, 2**63))
+        if ttl is None or ttl == math.inf:
+            return None
+        return _c.Expiry(milliseconds("ttl", ttl, 2**63))
     if ttl is not None:
         raise ValueError("a key has either a ttl or a lease, not both")
     return _c.Expiry(0, c_bytes("lease", lease.key), lease.token)
 
 
-def required_expiry(ttl: float | None, lease: AnyLease | None) -> _c.Expiry:
-    if expiry := c_expiry(ttl, lease):
-        return expiry
-    raise TypeError("expire() takes a ttl or a lease; persist() removes them")
+def addition_expiry(ttl: float | None, lease: AnyLease | None, keep: bool) -> _c.Expiry | None:
+    if ttl == math.inf and not keep:  # without an expiry, the key would keep its own
+        raise ValueError("an addition cannot remove an expiry: leave out ttl, and call persist()")
+    return c_expiry(ttl, lease)
+
+
+def required_expiry(ttl: float | None, lease: AnyLease | None) -> _c.Expiry | None:
+    if ttl is None and lease is None:
+        raise TypeError("expire() takes a ttl or a lease; persist() removes them")
+    return c_expiry(ttl, lease)

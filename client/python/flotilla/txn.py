@@ -14,7 +14,7 @@ from ._engine import Steps, Task
 from ._handle import Object, Scope
 from ._thread import blocking, finish, forwarded
 from .errors import checked
-from .lease import AnyLease, c_expiry, required_expiry
+from .lease import AnyLease, addition_expiry, c_expiry, required_expiry
 from .scan import Row
 
 T = TypeVar("T")
@@ -96,7 +96,7 @@ class AsyncTransaction:
             lease: AnyLease | None = None, keep: bool = False) -> None:
         """Like increment(), without reading the number, so concurrent additions do not conflict."""
         self._call(lib.flotilla_txn_add_expiring, key, signed("delta", delta),
-                   c_expiry(ttl, lease), keep)
+                   addition_expiry(ttl, lease, keep), keep)
 
     def expire(self, key: Data, ttl: float | None = None, *, lease: AnyLease | None = None) -> None:
         """Sets a key's expiry, also an earlier one. The commit raises NotFound if it is absent."""

@@ -106,6 +106,39 @@ class Expiry(fixture.Case):
             self.db.expire("k", lease=lease)
             self.lasts("k", 500)
 
+    def test_a_ttl_of_inf_is_no_expiry(self) -> None:
+        self.db.put("a", "1", ttl=1000)
+        self.db.put("b", "1", ttl=1000)
+        self.assertRaisesRegex(ValueError, "persist", self.db.increment, "a", ttl=math.inf)
+        self.db.put("a", "2", ttl=math.inf)
+        self.db.expire("b", math.inf)
+        self.db.cas_put("c", 0, "1", ttl=self.db.ttl("a"))
+        self.db.increment("d", ttl=math.inf, keep=True)
+        self.assertEqual([self.db.ttl(key) for key in "abcd"], [math.inf] * 4)
+
+    def test_in_a_batch(self) -> None:
+        with self.db.batch() as batch:
+            for i in range(2500):
+                batch.put(f"k{i}", "v", ttl=1000 if i % 2 else math.inf)
+            batch.delete("k1")
+            batch.put("k1", "again", ttl=5000)
+            batch.put("k3", "plain")
+            batch.put("k4", "v", ttl=3000)
+            batch.cas_put("new", 0, "v")
+        self.assertEqual(batch.results, [0] * 2504 + [self.db.cas_get("new")[1]])
+        self.assertEqual([self.db.ttl("k0"), self.db.ttl("k3")], [math.inf] * 2)
+        for key, seconds in ("k1", 5000), ("k4", 3000), ("k2499", 1000):
+            self.lasts(key, seconds)
+
+    def test_a_batch_tells_which_writes_were_done(self) -> None:
+        batch = self.db.namespace("default").batch()
+        batch.put(self.name, "v")
+        batch.put(self.name, "v", ttl=1)
+        batch.delete(self.name)
+        self.assertRaisesRegex(flotilla.Error, "txn", batch.commit)
+        self.assertEqual([getattr(result, "code", result) for result in batch.results],
+                         [0, "MODE_MISMATCH", "CANCELLED"])
+
     def test_a_counter_gets_its_ttl_always_or_only_if_new(self) -> None:
         self.assertEqual(self.db.increment("n", ttl=1000, keep=True), 1)
         self.assertEqual(self.db.increment("n", ttl=9000, keep=True), 2)
