@@ -239,6 +239,49 @@ int flotilla_snapshot_get(struct flotilla *f, uint32_t ns, uint64_t stamp,
     return run_blocking(f, &op, &(struct call){ .value = ret }, error);
 }
 
+/* Waits for a get of the queue, whose tag is its index in `values`. */
+static int take_value(struct flotilla_queue *queue, struct flotilla_value *values,
+                      struct flotilla_error *error)
+{
+    struct flotilla_completion c;
+    if (!flotilla_queue_next(queue, /* no limit */ -1, &c))
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT, "a callback cannot wait for keys");
+    if (c.code != FLOTILLA_OK)
+        return client_error(error, c.code, "%s", c.message);
+    void *copy = c.found ? calloc(1, c.value.len + 1) : NULL;
+    if (c.found && copy == NULL)
+        return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a value");
+    if (c.found && c.value.len > 0)
+        memcpy(copy, c.value.data, c.value.len);
+    values[c.tag] = (struct flotilla_value){ c.found, c.version, copy, c.value.len };
+    return FLOTILLA_OK;
+}
+
+int flotilla_snapshot_get_many(struct flotilla *f, uint32_t ns, uint64_t stamp,
+                               const struct flotilla_bytes *keys, size_t count,
+                               struct flotilla_value *ret, struct flotilla_error *error)
+{
+    enum { AT_ONCE = 64 };
+    struct flotilla_queue *queue = NULL;
+    struct flotilla_op op = { .kind = FLOTILLA_OP_SNAPSHOT_GET, .ns = ns, .expected = stamp };
+    for (size_t i = 0; i < count; i++)
+        ret[i] = (struct flotilla_value){ 0 };
+    int rc = flotilla_queue_open(f, &queue, error);
+    for (size_t sent = 0, taken = 0; rc == FLOTILLA_OK && taken < count;) {
+        if (sent < count && sent - taken < AT_ONCE) {
+            op.key = keys[sent];
+            rc = flotilla_queue_submit(queue, &op, sent++, error);
+        } else {
+            rc = take_value(queue, ret, error);
+            taken++;
+        }
+    }
+    flotilla_queue_close(queue);
+    for (size_t i = 0; i < count && rc != FLOTILLA_OK; i++)
+        flotilla_value_free(&ret[i]);
+    return rc;
+}
+
 int flotilla_batch_commit(struct flotilla *f, struct flotilla_batch *batch,
                           struct flotilla_error *error)
 {

@@ -92,6 +92,30 @@ run 0 console "$program"
 says '100 100 nil delete zoe=0 gone=x'
 run 0 lua "$program"
 is '100 0 nil delete zoe=30 new=y'
+program="local keys = { 'ada', 'empty', 'ada' }
+    for i = 4, 200 do keys[i] = 'absent' .. i end
+    db:put('empty', '', { ttl_ms = db:ttl 'zoe' })
+    local s = db:snapshot()
+    db:put('ada', '1')
+    local got, count = s:get_many(keys), 0
+    for _ in pairs(got) do count = count + 1 end
+    print(table.concat({ count, got.ada, #got.empty, tostring(db:ttl 'empty'), tostring(next(s:get_many {})) }, ' '))
+    db:put('ada', '70') db:delete 'empty'"
+for client in console lua; do
+    run 0 $client "$program"
+    says '2 70 0 inf nil'
+done
+run 0 lua "print(select(2, db:snapshot(function(s) s:get_many { 'ada', ('k'):rep(5000) } end)).code)"
+is TOO_LARGE
+run 0 lua "assert(assert(handle:create_namespace('long', 'txn', { history = 900 })):snapshot())
+    print(select(2, pcall(handle.create_namespace, handle, 'bad', nil, { history = 1 })))
+    print(select(2, pcall(handle.create_namespace, handle, 'bad', 'txn', { histroy = 1 })))
+    print(select(2, pcall(function() db:batch():put('k', 'v', { ttl_ms = 1 }) end)))"
+says "a history needs the mode 'txn'"
+says 'no option "histroy"'
+says 'a batch cannot give a key an expiry'
+run 0 "$f" namespace list -o raw
+says $'long\ttxn:900'
 run 1 console "db:snapshot { at = 'noon' }"
 errs STAMP_TOO_OLD
 run 1 console "db:snapshot { ago_ms = '30s' }"

@@ -268,8 +268,7 @@ local OK, CANCELLED, RESOURCE_EXHAUSTED, CONFLICT, TOO_LARGE = 0, 1, 8, 18, 19
 
 local value_t = ffi.typeof 'flotilla_value_t'
 local op_t = ffi.typeof 'flotilla_op_t'
-local u64_box = ffi.typeof 'uint64_t[1]'
-local u32_box = ffi.typeof 'uint32_t[1]'
+local u64_box, u32_box = ffi.typeof 'uint64_t[1]', ffi.typeof 'uint32_t[1]'
 
 -- Returns the value as a string and frees it. Returns nil if there is none, for example after a conflict with a deleted
 -- key.
@@ -385,8 +384,9 @@ function handle_index:namespace(name)
   return handle_of(self.shared, id[0])
 end
 
---- Creates a namespace and returns a handle for it. `mode` nil: 'strong'.
-function handle_index:create_namespace(name, mode)
+--- Creates a namespace and returns a handle for it. `mode` nil: 'strong'. `options` (may be nil): { history = seconds }.
+function handle_index:create_namespace(name, mode, options)
+  if options ~= nil then mode = require('flotilla.snapshot').mode_with(mode, options) end
   local id, e = u32_box(), self.shared.error
   if lib.flotilla_namespace_create(c_handle(self), text('name', name), mode, id, e) ~= OK then return nil, error_from(e) end
   return handle_of(self.shared, id[0])
@@ -689,7 +689,8 @@ local function write_result(rc, key, value)
   return nil, new_error(rc, rc == TOO_LARGE and 'the batch is full: commit it first' or 'the write was not added')
 end
 
-function batch_index:put(key, value)
+function batch_index:put(key, value, expiry)
+  if type(expiry) == 'table' then error('a batch cannot give a key an expiry: use tx:put in db:transaction', 2) end
   local rc = lib.flotilla_batch_put(self.wire, self.db.ns, bytes('key', key), bytes('value', value))
   return write_result(rc, key, value)
 end

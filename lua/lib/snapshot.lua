@@ -30,7 +30,7 @@ function snapshot.take(call, body, given)
     arguments.snapshot = stamp
     return call(name, arguments)
   end
-  for _, name in ipairs { 'get', 'cas_get', 'scan' } do
+  for _, name in ipairs { 'get', 'get_many', 'cas_get', 'scan' } do
     s[name] = function(self, what)
       if self ~= s then error(('write s:%s, with a colon'):format(name), 0) end
       return select(2, txn.run(read, function(tx) return tx[name](tx, what) end))

@@ -194,6 +194,8 @@ local function with_expiry(write, given)
   local expiry = txn.options(given, write.kind == EXPIRE and 'ttl_ms lease' or 'ttl_ms lease keep')
   local lease = expiry.lease and as_lease(expiry.lease) or {}
   write.ttl_ms, write.lease_key, write.lease_version = expiry.ttl_ms, lease.key, lease.token
+  -- math.huge, as from ttl(), is no expiry. But an addition without one would keep that of its key.
+  if write.ttl_ms == math.huge and (expiry.keep or write.kind ~= ADD) then write.ttl_ms = nil end
   write.keeps = (expiry.keep or write.kind == ADD and not (expiry.ttl_ms or expiry.lease)) and true or nil
   return write
 end

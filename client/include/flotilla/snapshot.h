@@ -32,6 +32,12 @@ FLOTILLA_API int flotilla_snapshot(struct flotilla *db, uint32_t ns, uint64_t at
 FLOTILLA_API int flotilla_snapshot_get(struct flotilla *db, uint32_t ns, uint64_t stamp,
                                        struct flotilla_bytes key, struct flotilla_value *ret,
                                        struct flotilla_error *error);
+/* Like a flotilla_snapshot_get() of each key, but the requests are under way together. `ret` has room for `count`
+ * values, each for flotilla_value_free(). After an error they are all {0}. */
+FLOTILLA_API int flotilla_snapshot_get_many(struct flotilla *db, uint32_t ns, uint64_t stamp,
+                                            const struct flotilla_bytes *keys, size_t count,
+                                            struct flotilla_value *ret,
+                                            struct flotilla_error *error);
 /* Like flotilla_cas_scan() and flotilla_cas_scan_reverse(), but all pages show the same moment. */
 FLOTILLA_API int flotilla_snapshot_scan(struct flotilla *db, uint32_t ns, uint64_t stamp,
                                         const struct flotilla_range *range, bool reverse,

@@ -112,6 +112,8 @@ function M.lock(db, key, options) return M.elect(db, key, '', options) end
 ---@return ffi.cdata*?
 function M.c_expiry(method, expiry)
   local o = core.options_of(method, expiry, { ttl_ms = true, lease = true, keep = method ~= 'expire' or nil }, 4)
+  -- math.huge, as from db:ttl(), is no expiry. But an addition without one would keep that of its key.
+  if o.ttl_ms == math.huge and o.lease == nil and (o.keep or method ~= 'add' and method ~= 'increment') then return nil end
   if o.lease == nil then return o.ttl_ms and ffi.new('flotilla_expiry_t', core.u64('ttl_ms', o.ttl_ms, 4)) end
   if getmetatable(o.lease) ~= lease_meta then error('lease must be a result of db:lease() or db:lock()', 3) end
   if o.ttl_ms then error('a key has either ttl_ms or a lease, not both', 3) end

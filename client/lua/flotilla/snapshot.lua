@@ -7,6 +7,8 @@ ffi.cdef [[
 int flotilla_snapshot(flotilla_t *db, uint32_t ns, uint64_t at, uint32_t ago_ms, uint64_t *stamp, flotilla_error_t *error);
 int flotilla_snapshot_get(flotilla_t *db, uint32_t ns, uint64_t stamp, flotilla_bytes_t key, flotilla_value_t *ret,
                           flotilla_error_t *error);
+int flotilla_snapshot_get_many(flotilla_t *db, uint32_t ns, uint64_t stamp, const flotilla_bytes_t *keys, size_t count,
+                               flotilla_value_t *ret, flotilla_error_t *error);
 int flotilla_snapshot_scan(flotilla_t *db, uint32_t ns, uint64_t stamp, const flotilla_range_t *range, bool reverse,
                            flotilla_scan_t **ret, flotilla_error_t *error);
 int flotilla_history(flotilla_t *db, uint32_t ns, flotilla_bytes_t key, uint64_t limit, flotilla_scan_t **ret, flotilla_error_t *error);
@@ -15,6 +17,7 @@ bool flotilla_history_next(flotilla_scan_t *scan, flotilla_event_t *change, flot
 
 local lib = core.lib
 local OK = 0
+local RETENTION_S = 600 -- of the mode 'txn' without a number
 local KINDS = { 'put', 'delete', 'expire' }
 local SCAN_OPTIONS = { prefix = true, from = true, to = true, limit = true, page = true, keys_only = true, reverse = true }
 
@@ -44,6 +47,24 @@ end
 ---@param key string
 ---@return string?
 function Snapshot:get(key) return (self:cas_get(key)) end
+
+--- Like a get of each key, but the requests are under way together.
+---@param keys string[]
+---@return table<string, string> values by key; absent keys are left out
+function Snapshot:get_many(keys)
+  if type(keys) ~= 'table' then error('get_many takes a list of keys, not a ' .. type(keys), 2) end
+  local db, values = self.db, {}
+  local c_keys, c_values = ffi.new('flotilla_bytes_t[?]', #keys), ffi.new('flotilla_value_t[?]', #keys)
+  for i = 1, #keys do c_keys[i - 1] = core.bytes('key', keys[i]) end
+  if lib.flotilla_snapshot_get_many(core.c_handle(db), db.ns, self.stamp, c_keys, #keys, c_values, db.shared.error) ~= OK then
+    error(core.error_from(db.shared.error))
+  end
+  for i = 1, #keys do
+    values[keys[i]] = core.string_of(c_values[i - 1])
+    lib.flotilla_value_free(c_values[i - 1])
+  end
+  return values
+end
 
 --- Iterates over a range, with one page in memory.
 ---@param range table? the options of db:scan()
@@ -88,6 +109,18 @@ local function conclude(returned, ...)
 end
 
 local M = {}
+
+--- Returns the mode of a new namespace, with the history that the options of db:create_namespace() ask for.
+---@param mode string?
+---@param options { history: number? } in seconds
+---@return string?
+function M.mode_with(mode, options)
+  local seconds = core.u32('history (seconds)', core.options_of('create_namespace', options, { history = true }, 4).history, 4)
+  if seconds == 0 then return mode end
+  if mode == 'txn' then mode = 'txn:' .. math.max(seconds, RETENTION_S) end
+  if not tostring(mode):find '^txn:%d+$' then error(("a history needs the mode 'txn', not '%s'"):format(mode or 'strong'), 3) end
+  return mode .. '+' .. seconds
+end
 
 --- Calls `body` once with a snapshot, and returns its results. Without `body` it returns the snapshot.
 ---@param db table
