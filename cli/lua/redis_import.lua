@@ -17,7 +17,7 @@ local REFUSED_MAX = 20
 ---@class kv.RedisImport
 ---@field source kv.RedisClient
 ---@field target kv.RedisClient
----@field has_expiry_time boolean the source has PEXPIRETIME
+---@field has_expiry_time boolean the source has PEXPIRETIME, as Redis has since 7.0
 ---@field written { key: string, is_last: boolean? }[] for each command whose reply is outstanding
 ---@field refusal? string the first error of the key whose replies are being read
 ---@field refused string[] keys that the target has only in part
@@ -257,7 +257,7 @@ function import.run(given, address)
 
   ---@type kv.RedisImport
   local run = {
-    source = source, target = target, has_expiry_time = (tonumber(info:match 'redis_version:(%d+)') or 0) >= 7,
+    source = source, target = target, has_expiry_time = not client.error_of(source:ask { 'PEXPIRETIME', '' }),
     written = {}, refused = {}, foreign = {}, keys = 0, bytes = 0, skipped = 0,
   }
   local code = cli.attempt(function()

@@ -48,6 +48,12 @@ says '"keys": 11'
 run 0 new -n 1 get small:999
 is 999
 
+case_of 'a source without PEXPIRETIME'
+run 0 old acl setuser default -pexpiretime
+run 0 import "$from" --db 0 --to-db 1 --match 'small:[13]'
+run 0 test "$(new -n 1 ttl small:1)" -gt 3000 -a "$(new -n 1 ttl small:1)" -le 3600 -a "$(new -n 1 ttl small:3)" = -1
+run 0 old acl setuser default +pexpiretime
+
 case_of 'a key that cannot be copied'
 run 0 old -n 5 mset "$(printf %05000d 0)" long short 1
 run 1 import "$from" --db 5 --to-db 1
