@@ -1,6 +1,7 @@
 -- flotilla: redis/consumers.lua
 -- The commands of a stream's consumers: reading, alone or in a group, acknowledging, and claiming what others have left.
 local commands = require 'redis.commands'
+local elements = require 'redis.elements'
 local groups = require 'redis.groups'
 local ids = require 'redis.ids'
 local parse = require 'redis.parse'
@@ -202,6 +203,7 @@ command('xack', { arity = -4, flags = 'write fast' }, function(call, args)
   local group, list = groups.find(call, streams.find(call, args[2]), args[3]), {}
   if not group then return resp.ZERO end
   for i = 4, #args do list[i - 3] = ids.parse(args[i]) end
+  elements.prefetch(call.tx, group.prefix .. 'p', list, 1, 1)
   local before = group.pending
   for _, id in ipairs(list) do
     local pending = groups.find_pending(call, group, id)

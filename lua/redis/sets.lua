@@ -135,6 +135,7 @@ command('sadd', { arity = -3, flags = 'write denyoom fast' }, function(call, arg
     if #members == before then return resp.ZERO end
     return sets.store(call, args, args[2], members, resp.integer(#members - before), head.expires)
   end
+  if args[4] then elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1) end
   for i = 3, #args do add(call.tx, head, args[i]) end
   if head.count > before then heads.save(call, head) end
   return resp.integer(head.count - before)
@@ -149,6 +150,7 @@ command('srem', { arity = -3, flags = 'write fast' }, function(call, args)
     if #rest == before then return resp.ZERO end
     return sets.store(call, args, args[2], rest, resp.integer(before - #rest), head.expires)
   end
+  elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1)
   for i = 3, #args do remove(call.tx, head, args[i]) end
   if head.count < before then heads.save(call, head) end
   return resp.integer(before - head.count)
@@ -176,6 +178,7 @@ end)
 
 command('smismember', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'set'), {}
+  if head then elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1) end
   for i = 3, #args do replies[i - 2] = sets.has(call, head, args[i]) and resp.ONE or resp.ZERO end
   return resp.array(replies)
 end)

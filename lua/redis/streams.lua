@@ -4,6 +4,7 @@
 --   e ID   ->  the entry's fields and values, as the RESP array that every reply has
 --
 -- Only the entries from the head's `first` on count. So one write trims any number, and the timer deletes their rows.
+local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local ids = require 'redis.ids'
 local parse = require 'redis.parse'
@@ -292,6 +293,7 @@ command('xdel', { arity = -3, flags = 'write fast' }, function(call, args)
   local stream, list = streams.find(call, args[2]), {}
   if not stream then return resp.ZERO end
   for i = 3, #args do list[i - 2] = ids.parse(args[i]) end
+  elements.prefetch(call.tx, stream.prefix .. 'e', list, 1, 1)
   local before, lost_first = stream.count, false
   for _, id in ipairs(list) do
     if streams.entry(call, stream, id).fields then

@@ -101,6 +101,7 @@ local function add(call, args, start, options)
   if #args > start + 1 and stage.is_needed(call, zset, #args * (before > 0 and 1.5 or 1), 3 * bytes, before + #args / 2) then
     return add_many(call, args, zset, scores, start, options)
   end
+  if #args > start + 1 then elements.prefetch(call.tx, zset.prefix .. 'm', args, start + 1, 2) end
   for i = start, #args, 2 do
     local old = ranking.code(call, zset, args[i + 1])
     score = options == NO_OPTIONS and scores[i] or new_score(options, scores[i], old)
@@ -161,6 +162,7 @@ end
 command('zrem', { arity = -3, flags = 'write fast' }, function(call, args)
   local zset, list, is_listed = ranking.find(call, args[2]), {}, {}
   if not zset then return resp.ZERO end
+  elements.prefetch(call.tx, zset.prefix .. 'm', args, 3, 1)
   for i = 3, #args do
     local member = args[i]
     local code = not is_listed[member] and ranking.code(call, zset, member)
@@ -189,6 +191,7 @@ end)
 
 command('zmscore', { arity = -3, flags = 'readonly fast' }, function(call, args)
   local head, replies = heads.find(call, args[2], 'zset'), {}
+  if head then elements.prefetch(call.tx, head.prefix .. 'm', args, 3, 1) end
   for i = 3, #args do replies[i - 2] = score_reply(call, head, args[i]) end
   return resp.array(replies)
 end)
