@@ -201,10 +201,11 @@ static bool may_read(struct redis_conn *c)
     struct node_redis *r = c->owner;
     size_t queued = redis_conn_queued(c).len;
     bool is_blocked = c->progress.blocked_until != 0 && c->is_busy;
-    bool is_large = queued + c->io.parser.partial >= large_input(r) && redis_memory_is_short(r);
+    /* A blocked client is always read from. Otherwise it could take an element after it has left. */
+    bool is_large =
+        !is_blocked && queued + c->io.parser.partial >= large_input(r) && redis_memory_is_short(r);
     if (is_blocked || (r->memory.is_served && c->io.out.len + c->io.sending.len < REDIS_LARGE))
         end_favour(c);
-    /* A blocked client is read from, so that its end is noticed. */
     bool is_ahead = c->is_busy && !is_blocked &&
                     (is_large || queued >= READ_AHEAD || list_linked(&c->stranger));
     bool is_starved = c->progress.needs_turn ||
