@@ -187,6 +187,7 @@ def test_messages_reach_all_nodes_in_order() -> None:
         same([int(subscriber.read()[-1]) for _ in range(50)], list(range(50)))
     same(c("EVAL", "redis.call('PUBLISH', 'jobs:2', 'from a script')", 0), None)
     same(pattern.read(), ["pmessage", "jobs:*", "jobs:2", "from a script"])
+    has(c("EVAL", "redis.call('PUBLISH', ARGV[1], '')", 0, "x" * 4097), "at most 4096 bytes")
     same(c.pipeline("PUBSUB CHANNELS j*", "PUBSUB NUMPAT"), [["jobs:1"], 1])
     same(c("PUBSUB NUMSUB jobs:1 x"), ["jobs:1", 1, "x", 0])
     exact.close()
@@ -279,6 +280,25 @@ def test_a_subscriber_that_does_not_read_is_disconnected() -> None:
     until(lambda: counted in opener.open(metrics).read())
 
 
+def test_a_blocked_client_is_read_while_memory_is_short() -> None:
+    c, gone = Client(), Client()
+    evicted = c.info("evicted_clients")
+    gone.send("BLPOP scarce 0")
+    until(lambda: c.info("blocked_clients") == 1)
+    gone.send(*["ECHO " + "x" * 100_000] * 25)
+    gone.close()
+    until(lambda: c.info("blocked_clients") == 0)
+    same(c.info("evicted_clients"), evicted)
+    same(c.pipeline("RPUSH scarce x", "LPOP scarce"), [1, "x"])
+
+
+def test_a_call_has_a_limit() -> None:
+    c, padding = Client(GATEWAY), "x" * (8 << 20)
+    name = c("SCRIPT LOAD", "return redis.call('INCR', 'limited') --" + padding)
+    has(c("EVALSHA", name, 0, padding), "more than 15 MiB")
+    same(c("EVALSHA", name, 0), 1)
+
+
 def test_the_number_of_clients_has_a_limit() -> None:
     first = Client(3)
     until(lambda: first.info("connected_clients") == 1)
@@ -310,7 +330,12 @@ def test_other_machines_need_tls_and_rights() -> None:
     has(c.pipeline("MULTI", "SET w:1 half", "SET r:1 half", "EXEC")[-1], "-EXECABORT")
     same(c("GET w:1"), "v")
     has(c("EVAL", "return redis.call('GET', 'a')", 0), "NOPERM")
+    has(c("EVAL", "return redis.call('PUBLISH', 'r:c', 'x')", 0), "NOPERM")
+    same(c("EVAL", "return redis.call('PUBLISH', 'w:c', 'x')", 0), 0)
+    has(c.pipeline("SELECT 1", "EVAL return 0", "SELECT 0")[1], "-NOPERM")
     admin = Client(host=OTHER_MACHINE, user="anna")
+    same(admin("MSET", *(word for i in range(300) for word in (f"hidden:{i}", i))), "OK")
+    same(c.pipeline("SCAN 0 MATCH hidden:*", "SCAN 0"), [["0", []], ["0", ["w:1"]]])
     same(c("CLIENT KILL ID", admin("CLIENT ID")), 0)
     c("PSUBSCRIBE *")
     same(admin.pipeline("PUBLISH other x", "PUBLISH r:c y"), [0, 1])
@@ -324,6 +349,20 @@ def test_other_machines_need_tls_and_rights() -> None:
     flotilla("user", "password", "bob", "--remove")
     until(lambda: "NOAUTH" in eager("PING"))
     same(eager.read(), CLOSED)
+
+
+def test_an_unknown_outcome_closes_the_connection() -> None:
+    c = Client(GATEWAY)
+    until(lambda: c("SET doubt 0") == "OK")
+    try:
+        for pid in PIDS:
+            os.kill(pid, signal.SIGSTOP)
+        same(c.pipeline("INCR doubt", "PING"), [CLOSED, CLOSED])
+    finally:
+        for pid in PIDS:
+            os.kill(pid, signal.SIGCONT)
+    has((FOLDER / f"{GATEWAY}.log").read_text(), "the outcome of its command is not known")
+    assert Client()("GET doubt") in ("0", "1")
 
 
 def test_commands_are_done_once_while_nodes_die() -> None:

@@ -28,7 +28,7 @@ return {
   role = 'gateway', data_dir = '$tmp/4', address = '127.0.0.1:0', http = { address = '' },
   cluster = { join = '$FLOTILLA_ENDPOINT' },
   tls = { cert_file = '$tmp/gateway/node.crt', key_file = '$tmp/gateway/node.key', ca_file = '$tmp/gateway/ca.crt' },
-  redis = { address = '127.0.0.1:0', databases = { 'one' }, timeout_ms = '1s' },
+  redis = { address = '127.0.0.1:0', databases = { 'one' }, timeout_ms = '1s', memory_bytes = '64MiB' },
 }
 LUA
 cluster_start 4 || die 'the gateway did not start'

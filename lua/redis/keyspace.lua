@@ -18,6 +18,23 @@ local STEP_BYTES = 512 * 1024
 local CURSORS = '\0\1cursor:'
 local NO_KEYS = {}
 
+--- Returns where the user's keys with a prefix are. Other rows are never read, because a cursor would tell of them.
+---@param call redis.Call
+---@param prefix string
+---@return string[] prefixes of rows, in their order. None includes another
+local function readable(call, prefix)
+  local granted, parts, starts = call.session.rights, {}, {}
+  if not granted or rights.cover(granted.read, prefix) then return { heads.row(prefix):sub(1, -3) } end
+  for _, each in ipairs(granted.read) do
+    if each:sub(1, #prefix) == prefix then parts[#parts + 1] = heads.row(each):sub(1, -3) end
+  end
+  table.sort(parts)
+  for _, part in ipairs(parts) do
+    if not rights.cover(starts, part) then starts[#starts + 1] = part end
+  end
+  return starts
+end
+
 --- Visits the keys of one step. A page that ends among the elements of a key goes on behind that key.
 ---@param call redis.Call
 ---@param prefix string of the keys
@@ -26,23 +43,26 @@ local NO_KEYS = {}
 ---@param visit fun(key: string, head: redis.Head)
 ---@return string? from for the next step; nil: there is none
 local function step(call, prefix, from, budget, visit)
-  local range, granted = { prefix = heads.row(prefix):sub(1, -3) }, call.session.rights
   local limit, scan_cost, bytes = budget, math.ceil(budget / 32), 0
-  while budget > 0 and bytes < STEP_BYTES do
-    range.from = from
-    local page, is_last = rows.page(call.tx, range, math.min(limit, budget))
-    local count = 0
-    for _, row in ipairs(page) do
-      local key
-      key, from = heads.key_of(row.key)
-      local head = key and heads.decode(call, row.key, row.value)
-      if key and head and (not granted or rights.cover(granted.read, key)) then visit(key, head) end
-      count, bytes = count + (key and 1 or 0), bytes + #row.key + #row.value
+  for _, start in ipairs(readable(call, prefix)) do
+    if from < start then from = start end
+    local is_last = from:sub(1, #start) ~= start
+    while not is_last do
+      if budget <= 0 or bytes >= STEP_BYTES then return from end
+      local page
+      page, is_last = rows.page(call.tx, { prefix = start, from = from }, math.min(limit, budget))
+      local count = 0
+      for _, row in ipairs(page) do
+        local key
+        key, from = heads.key_of(row.key)
+        local head = key and heads.decode(call, row.key, row.value)
+        if key and head then visit(key, head) end
+        count, bytes = count + (key and 1 or 0), bytes + #row.key + #row.value
+      end
+      budget, limit = budget - math.max(#page, scan_cost), 4 * count + 4 -- short pages among large collections
     end
-    if is_last then return nil end
-    budget, limit = budget - math.max(#page, scan_cost), 4 * count + 4 -- short pages among large collections
   end
-  return from
+  return nil
 end
 
 --- Like step(), but to the end if the command cannot go on in another call.

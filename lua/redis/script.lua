@@ -67,6 +67,9 @@ end
 
 -- ---- Scripts ----
 
+---@param name string of a command
+local function deny(name) fail(("NOPERM this user has no permissions to run the '%s' command"):format(name)) end
+
 ---@param args string[] of EVAL or FCALL
 ---@return integer
 local function count_keys(args)
@@ -92,6 +95,8 @@ end
 local function declare_eval(name, is_read_only, find_source)
   local flags = (is_read_only and 'readonly ' or '') .. 'noscript stale no_mandatory_keys movablekeys'
   command(name, { arity = -3, flags = flags, keys = { count = 2 } }, function(call, args)
+    local granted = call.session.rights
+    if granted and not granted.read[1] then deny(name) end -- a script holds up the users of its region
     local last_key = 3 + count_keys(args)
     local source = find_source(call, args[2])
     local entry = compile(source)
@@ -147,7 +152,7 @@ for name, is_read_only in pairs { fcall = false, fcall_ro = true } do
   command(name, { arity = -3, flags = flags, keys = { count = 2 } }, function(call, args)
     count_keys(args)
     local granted = call.session.rights
-    if granted and not granted.call then fail(("NOPERM this user has no permissions to run the '%s' command"):format(name)) end
+    if granted and not granted.call then deny(name) end
     if not call.is_first then return nil end -- so that a refusal undoes no other command
     return (conclude(call, native.procedure(args[2], is_read_only, slice(args, 4, #args))))
   end)

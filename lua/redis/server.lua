@@ -4,12 +4,16 @@
 local commands = require 'redis.commands'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
+local rights = require 'redis.rights'
 local glob = require 'redis.glob'
 
 local bulk, concat, fail = resp.bulk, table.concat, resp.fail
 
+local CHANNEL_MAX = 4096 -- bytes
+
 ---@class redis.Session
 ---@field node? redis.Node only for INFO, CONFIG and SENTINEL
+---@field channels? string[] only for scripts: the prefixes to which the user may publish; nil: all
 
 --- Facts about the node that has the connection.
 ---@class redis.Node
@@ -86,6 +90,10 @@ connection('echo', { arity = 2, flags = 'fast', keys = {} }, function(_, args) r
 
 -- The message leaves after the commit, so its receivers cannot be counted here.
 commands.group 'pubsub'('publish', { arity = 3, flags = 'pubsub fast may_replicate', keys = {} }, function(call, args)
+  if #args[2] > CHANNEL_MAX then fail(('ERR a channel has at most %d bytes'):format(CHANNEL_MAX)) end
+  if call.session.channels and not rights.cover(call.session.channels, args[2]) then
+    fail 'NOPERM this user has no permissions to access one of the channels used as arguments'
+  end
   call.more = call.more or {}
   local messages = call.more.publish or {}
   messages[#messages + 1], messages[#messages + 2] = args[2], args[3]

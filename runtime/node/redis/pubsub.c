@@ -367,8 +367,6 @@ void redis_publish_for_script(struct redis_conn *c, struct bytes strings, uint32
     struct msgpack_token channel, message;
     for (; count >= 2 && msgpack_next(&strings, &channel) && msgpack_next(&strings, &message);
          count -= 2) {
-        if (channel.bytes.len > TOPIC_NAME_MAX || !may_use(c, channel.bytes, /* write */ true))
-            continue;
         pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, channel.bytes);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_MESSAGES, message.bytes);
     }

@@ -50,6 +50,16 @@ static void put_rights(struct group *session, const struct pd_user *user, uint32
     msgpack_put_bool(add_entry(&rights, "call"), may_call);
 }
 
+/* What a script may publish to. pubsub.c has the rule. */
+static void put_channels(struct group *session, struct node_redis *r, const struct pd_user *user)
+{
+    uint32_t ns = 0;
+    if ((user->rights & PD_RIGHT_ADMIN) == 0)
+        (void)!redis_find_database(r, 0, &ns, &(struct err){ 0 });
+    if (!pd_user_may_use_all(user, ns, /* write */ true))
+        put_prefixes(add_entry(session, "channels"), user, ns, /* write */ true);
+}
+
 static void put_scripts(struct msgpack_writer *w, struct node_redis *r, struct bytes commands)
 {
     struct group scripts = begin_group(w, MAP_32);
@@ -116,6 +126,8 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     if (c->progress.blocked_until != 0)
         msgpack_put_bool(add_entry(&session, c->call.wait_ms > 0 ? "may_wait" : "timed_out"), true);
     put_rights(&session, redis_user(c), c->call.ns);
+    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1)) != 0)
+        put_channels(&session, c->owner, redis_user(c));
     if ((flags & REDIS_HAS_SHA1) != 0)
         put_scripts(add_entry(&session, "scripts"), c->owner, commands);
     if ((flags & REDIS_NEEDS_FACTS) != 0)
