@@ -134,8 +134,12 @@ def test_databases() -> None:
     has(c.pipeline("MULTI", "GET d", "EXEC")[2], "one database")
     has(c("SELECT 3"), "out of range")
     has(c.pipeline("SELECT 2", "GET d")[1], "flotilla namespace create missing --mode redis")
+    has(c("FLUSHALL"), "does not exist")
+    same(Client()("GET d"), "0")
     flotilla("namespace", "create", "missing", "--mode", "redis")
     until(lambda: c("GET d") is None)
+    has(c.pipeline("MULTI", "FLUSHALL", "EXEC")[2], "use FLUSHDB")
+    has(c("EVAL", "redis.call('FLUSHALL')", 0), "use FLUSHDB")
     same(c("FLUSHALL"), "OK")
     same(c.pipeline("SELECT 0", "GET d", "SELECT 1", "GET d"), ["OK", None] * 2)
 
@@ -280,6 +284,14 @@ def test_a_subscriber_that_does_not_read_is_disconnected() -> None:
     until(lambda: counted in opener.open(metrics).read())
 
 
+def test_the_copies_of_a_message_stay_within_the_memory() -> None:
+    c, subscribers = Client(), [Client() for _ in range(40)]
+    for subscriber in subscribers:
+        subscriber("SUBSCRIBE crowd")
+    copies = c("PUBLISH crowd", "x" * 900_000)
+    assert 2 <= copies <= 9, copies
+
+
 def test_a_blocked_client_is_read_while_memory_is_short() -> None:
     c, gone = Client(), Client()
     evicted = c.info("evicted_clients")
@@ -328,6 +340,7 @@ def test_other_machines_need_tls_and_rights() -> None:
     for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other"):
         has(c(denied), "-NOPERM")
     has(c.pipeline("MULTI", "SET w:1 half", "SET r:1 half", "EXEC")[-1], "-EXECABORT")
+    has(c.pipeline("MULTI", "SET w:1 half", "PUBLISH r:c x", "EXEC")[-1], "-EXECABORT")
     same(c("GET w:1"), "v")
     has(c("EVAL", "return redis.call('GET', 'a')", 0), "NOPERM")
     has(c("EVAL", "return redis.call('PUBLISH', 'r:c', 'x')", 0), "NOPERM")
@@ -346,6 +359,12 @@ def test_other_machines_need_tls_and_rights() -> None:
     same(eager.pipeline("HELLO 2 AUTH bob secret", "SET w:2 " + "x" * 200_000)[1], "OK")
     stranger = Client(host=OTHER_MACHINE, tls=True)
     has(stranger("SET w:2", "x" * 200_000), "unauthenticated")
+    stranger = Client(host=OTHER_MACHINE, tls=True)
+    same(stranger.pipeline(*["PING"] * 1000)[-1], CLOSED)
+    flotilla("user", "grant", "bob", "write", "-n", "one")
+    until(lambda: eager("SET r:1 kept") == "OK")
+    has(eager("FLUSHALL"), "-NOPERM")
+    same(eager("GET r:1"), "kept")
     flotilla("user", "password", "bob", "--remove")
     until(lambda: "NOAUTH" in eager("PING"))
     same(eager.read(), CLOSED)

@@ -13,6 +13,9 @@ local rights = require 'redis.rights'
 local rows = require 'redis.rows'
 local command, server_command = commands.group 'generic', commands.group 'server'
 
+---@class redis.Session
+---@field other_databases? boolean only for scripts and FLUSHALL: the node has more than one
+
 local READ_STEP, DELETE_STEP = 5000, 1000 -- rows
 local STEP_BYTES = 512 * 1024
 local CURSORS = '\0\1cursor:'
@@ -122,6 +125,9 @@ local function flush(call, args)
   if #args > 2 or mode ~= 'sync' and mode ~= 'async' then resp.fail(parse.SYNTAX) end
   if call.session.rights and not rights.cover(call.session.rights.write, '') then
     resp.fail(("NOPERM this user has no permissions to run the '%s' command"):format(args[1]:lower()))
+  end
+  if call.is_atomic and call.session.other_databases and args[1]:lower() == 'flushall' then
+    resp.fail 'ERR a transaction or script stays in one database: use FLUSHDB'
   end
   local from = walk(call, '', DELETE_STEP, function(_, head) heads.delete(call, head) end)
   if from then return commands.resume(args, from) end

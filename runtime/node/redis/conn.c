@@ -13,8 +13,7 @@
 #include "script/app.h"
 
 enum {
-    READ_AHEAD = 256 << 10,    /* bytes of commands that may wait behind a running one */
-    STRANGER_BYTES = 16 << 10, /* of a command before the login */
+    READ_AHEAD = 256 << 10, /* bytes of commands that may wait behind a running one */
     SPARE_CONNS =
         32, /* above the limit: whether a client may stay shows only when it has sent something */
     KEPT_BYTES = 256,          /* of an empty buffer */
@@ -106,6 +105,18 @@ static void conn_free(struct redis_conn *c)
 
 /* ---- Memory ---- */
 
+static void disconnect(struct redis_conn *c)
+{
+    struct node_redis *r = c->owner;
+    logger_warn(r->node->log,
+                "a Redis client was disconnected to free memory: it should read its replies and "
+                "send less at once, or raise redis.memory_bytes",
+                logger_text("client", c->session.peer.address), logger_u64("bytes", c->counted));
+    r->stats.evicted++;
+    r->memory.has_evicted = true;
+    redis_conn_close(c);
+}
+
 static void evict(struct node_redis *r)
 {
     struct redis_conn *worst = NULL;
@@ -117,13 +128,16 @@ static void evict(struct node_redis *r)
         worst = weight > most ? c : worst;
         most = weight > most ? weight : most;
     }
-    logger_warn(r->node->log,
-                "a Redis client was disconnected to free memory: it should read its replies and "
-                "send less at once, or raise redis.memory_bytes",
-                logger_text("client", worst->session.peer.address),
-                logger_u64("bytes", worst->counted));
-    r->stats.evicted++;
-    redis_conn_close(worst);
+    disconnect(worst);
+}
+
+/* One message can have thousands of subscribers. Evicting them one by one would free nothing before it has them all. */
+bool redis_memory_admit(struct redis_conn *c, size_t bytes)
+{
+    const struct node_redis *r = c->owner;
+    if (r->memory.has_evicted && r->stats.memory_bytes + 2 * bytes > r->memory.max)
+        disconnect(c);
+    return c->state == REDIS_OPEN;
 }
 
 /* Returns true if buffers use more than so many eighths of what idle connections and scripts leave. */
@@ -280,6 +294,10 @@ void redis_conn_settle(struct redis_conn *c)
         conn_free(c);
         return;
     }
+    if (c->state == REDIS_ENDING && !is_in_use) { /* its other commands will never run */
+        c->io.first = c->io.queue.len;
+        c->io.parser.partial = 0;
+    }
     if (c->state < REDIS_CLOSING && !is_in_use) {
         compact_queue(&c->io);
         flush(c);
@@ -329,7 +347,7 @@ static void parse(struct redis_conn *c, struct bytes in)
     struct err e;
     err_t rc = resp_parse(&io->parser, in, &io->queue, &e);
     if (rc == ERR_OK && list_linked(&c->stranger) && redis_conn_queued(c).len == 0 &&
-        io->parser.partial + io->parser.line.len > STRANGER_BYTES && redis_user(c) == NULL)
+        io->parser.partial + io->parser.line.len > REDIS_STRANGER_BYTES && redis_user(c) == NULL)
         rc = err_set(&e, ERR_INVALID_ARGUMENT, "unauthenticated bulk length");
     if (rc != ERR_OK) {
         c->owner->stats.malformed++;
@@ -356,6 +374,7 @@ static void closed(void *conn)
 {
     struct redis_conn *c = conn;
     c->state = REDIS_CLOSED;
+    c->owner->memory.has_evicted = false;
     redis_conn_settle(c);
 }
 

@@ -44,18 +44,32 @@ static bool may_use(struct redis_conn *c, struct bytes channel, bool write)
     return user != NULL && pd_user_may_use_key(user, ns, channel, write);
 }
 
-/* False: the error is replied. */
-static bool check_name(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name,
-                       bool write)
+static err_t check_name(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name,
+                        bool write, struct err *e)
 {
     if (name.len > TOPIC_NAME_MAX)
-        resp_put_error(redis_reply(c), "ERR a channel or a pattern has at most %d bytes",
+        return err_set(e, ERR_TOO_LARGE, "ERR a channel or a pattern has at most %d bytes",
                        TOPIC_NAME_MAX);
-    else if (kind != REDIS_PATTERN && !may_use(c, name, write))
-        resp_put_error(redis_reply(c), "NOPERM this user has no permissions to access one of the "
-                                       "channels used as arguments");
-    else
+    if (kind != REDIS_PATTERN && !may_use(c, name, write))
+        return err_set(e, ERR_PERMISSION_DENIED,
+                       "NOPERM this user has no permissions to access one of the channels used as "
+                       "arguments");
+    return ERR_OK;
+}
+
+err_t redis_check_publish(struct redis_conn *c, struct resp_command args, struct err *e)
+{
+    return check_name(c, REDIS_CHANNEL, resp_argument(args, 1), /* write */ true, e);
+}
+
+/* False: the error is replied. */
+static bool accept_name(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name,
+                        bool write)
+{
+    struct err e;
+    if (check_name(c, kind, name, write, &e) == ERR_OK)
         return true;
+    resp_put_error(redis_reply(c), "%s", e.msg);
     return false;
 }
 
@@ -160,7 +174,7 @@ void redis_subscribe(struct redis_conn *c, struct resp_command args)
         return;
     }
     for (struct bytes names = resp_arguments(args, 1); names.len > 0;)
-        if (!check_name(c, kind, resp_take_argument(&names), /* write */ false))
+        if (!accept_name(c, kind, resp_take_argument(&names), /* write */ false))
             return;
     for (struct bytes names = resp_arguments(args, 1); names.len > 0;) {
         struct bytes name = resp_take_argument(&names);
@@ -199,7 +213,8 @@ static uint64_t deliver_to(const struct topic *t, enum redis_topic_kind kind, st
     uint64_t receivers = 0;
     list_for_each(node, &t->subscriptions) {
         struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
-        if (c->state != REDIS_OPEN || !may_use(c, channel, /* write */ false))
+        if (c->state != REDIS_OPEN || !may_use(c, channel, /* write */ false) ||
+            !redis_memory_admit(c, message.len))
             continue;
         struct buf *out = begin_push(c, kind == REDIS_PATTERN ? 4 : 3, kind, "message");
         if (kind == REDIS_PATTERN)
@@ -347,7 +362,7 @@ void redis_publish(struct redis_conn *c, struct resp_command args)
     enum redis_topic_kind kind = kind_of(args, "publish");
     uint64_t receivers = 0;
     if (!c->progress.has_outcome) {
-        if (!check_name(c, kind, resp_argument(args, 1), /* write */ true))
+        if (!accept_name(c, kind, resp_argument(args, 1), /* write */ true))
             return;
         struct buf request = begin_request(c, kind);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, resp_argument(args, 1));
@@ -404,7 +419,7 @@ void redis_pubsub(struct redis_conn *c, struct resp_command args)
                                                                 : REDIS_CHANNEL;
     if (!c->progress.has_outcome) {
         struct bytes pattern = !counts && args.count > 2 ? resp_argument(args, 2) : BYTES("*");
-        if (!check_name(c, REDIS_PATTERN, pattern, /* write */ false))
+        if (!accept_name(c, REDIS_PATTERN, pattern, /* write */ false))
             return;
         struct buf request = begin_request(c, kind);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_PATTERNS, pattern);

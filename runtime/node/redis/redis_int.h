@@ -12,8 +12,9 @@
 #define REDIS_VERSION "7.0.15" /* whose commands these are */
 
 enum {
-    REDIS_LARGE = 64 << 10,   /* bytes of input or output that wait while memory is short */
-    REDIS_DATABASES_MAX = 256 /* more than the option has room for */
+    REDIS_LARGE = 64 << 10,          /* bytes of input or output that wait while memory is short */
+    REDIS_STRANGER_BYTES = 16 << 10, /* of a command, and of unread replies, before the login */
+    REDIS_DATABASES_MAX = 256        /* more than the option has room for */
 };
 enum redis_topic_kind { REDIS_CHANNEL, REDIS_PATTERN, REDIS_SHARD_CHANNEL, REDIS_TOPIC_KINDS };
 
@@ -46,6 +47,7 @@ struct node_redis {
         struct list starved;         /* connections that wait for memory */
         struct redis_conn *favoured; /* has the turn */
         bool is_served;              /* its command has ended */
+        bool has_evicted;            /* a connection that no longer counts, but is not freed yet */
         struct env_timer wake, patience;
     } memory;
     struct {
@@ -156,6 +158,8 @@ static inline struct bytes redis_conn_queued(const struct redis_conn *c)
 bool redis_memory_is_short(const struct node_redis *r);
 /* Returns true if the connection may use much memory now, until its first command is answered. */
 bool redis_memory_take_turn(struct redis_conn *c);
+/* Call it before a message is copied to a subscriber. False: there is no room, and the connection is closed. */
+bool redis_memory_admit(struct redis_conn *c, size_t bytes);
 void redis_memory_init(struct node_redis *r);
 
 /* ---- redis.c ---- */
@@ -205,6 +209,7 @@ enum redis_flag {
     REDIS_HAS_SHA1 = 256,
     REDIS_ALL_DATABASES = 512,
     REDIS_WATCHES = 1024,
+    REDIS_IN_PARTS = 2048, /* each of its calls has an effect that others see */
     REDIS_IS_GET = 1 << 15,
 };
 struct redis_command {
@@ -265,6 +270,8 @@ void redis_subscribe(struct redis_conn *c,
 void redis_unsubscribe(struct redis_conn *c, struct resp_command args); /* likewise */
 void redis_unsubscribe_all(struct redis_conn *c);
 void redis_publish(struct redis_conn *c, struct resp_command args);
+/* Checks the channel of PUBLISH or SPUBLISH. `e` gets the error reply. */
+MUST_USE err_t redis_check_publish(struct redis_conn *c, struct resp_command args, struct err *e);
 /* Publishes `count` MessagePack strings: channel, message, ... May leave the connection busy. */
 void redis_publish_for_script(struct redis_conn *c, struct bytes strings, uint32_t count);
 void redis_pubsub(struct redis_conn *c, struct resp_command args);

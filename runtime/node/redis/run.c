@@ -1,7 +1,10 @@
 /* Runs the commands of a connection in their order. lua/redis/init.lua describes a call's arguments and results.
  *
  * A command stays in the queue until it has ended. Whatever it waits for, the connection afterwards begins with it
- * again, and `progress` says how far it has come. */
+ * again, and `progress` says how far it has come.
+ *
+ * If the node gives up on a command (TRYAGAIN), the connection ends. Otherwise the commands behind it would run without
+ * it, which may be their SELECT, WATCH or MULTI. */
 #include "redis_int.h"
 
 #include "access/access.h"
@@ -84,6 +87,9 @@ static bool is_in_block(const struct redis_conn *c)
 /* Answers the commands of the call with one error each. */
 static void fail_call(struct redis_conn *c, const char *code, struct bytes message)
 {
+    if ((c->session.last->flags & REDIS_IN_PARTS) != 0 &&
+        (c->progress.again.len > 0 || c->progress.database > 0))
+        code = "ERR only a part of the keys is deleted: repeat the command. For the others: ";
     for (uint32_t i = 0; i < c->call_count; i++)
         resp_put_error(redis_reply(c), "%s%.*s", code, (int)message.len,
                        (const char *)message.data);
@@ -214,8 +220,7 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
     } else if (rc == ERR_UNAVAILABLE) {
         fail_call(c, "TRYAGAIN nothing was done within redis.timeout_ms: ",
                   result.len > 0 ? result : BYTES("the keys have no leader"));
-        redis_conn_end(
-            c); /* so that no later command overtakes these, and the client tries another node */
+        redis_conn_end(c);
     } else if (rc != ERR_CALL_WAITS && c->call_count > 1) {
         c->call_max = 1; /* to find the command that has failed */
     } else if (rc != ERR_CALL_WAITS) {
@@ -264,6 +269,21 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
         redis_script_add(c->owner, resp_argument(args, command->first_key != 0 ? 1 : 2));
 }
 
+/* FLUSHALL begins only if it may empty all databases. */
+static err_t check_all_databases(struct redis_conn *c, struct err *e)
+{
+    for (uint32_t i = 0, ns; i < c->owner->database_count; i++) {
+        err_t rc = redis_find_database(c->owner, i, &ns, e);
+        if (rc != ERR_OK)
+            return rc;
+        if (!pd_user_may_use_all(redis_user(c), ns, /* write */ true))
+            return err_set(e, ERR_PERMISSION_DENIED,
+                           "NOPERM this user may not write all keys of database %u: use FLUSHDB",
+                           i);
+    }
+    return ERR_OK;
+}
+
 static void start_call(struct redis_conn *c, const struct batch *b, struct bytes commands)
 {
     struct node_redis *r = c->owner;
@@ -274,9 +294,14 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     c->call_count = is_in_block(c) ? 1 : b->count;
     err_t rc = redis_find_database(r, is_everywhere ? c->progress.database : c->session.database,
                                    &call->ns, &e);
+    if (rc == ERR_OK && is_everywhere)
+        rc = check_all_databases(c, &e);
     if (rc != ERR_OK) {
-        if (rc != ERR_SERVER_IS_BUSY || !stall(c))
-            fail_call(c, "", BYTES(e.msg));
+        if (rc == ERR_SERVER_IS_BUSY && stall(c))
+            return;
+        fail_call(c, "", BYTES(e.msg));
+        if (rc == ERR_SERVER_IS_BUSY)
+            redis_conn_end(c);
         return;
     }
     call->wait_ms = until <= now                  ? 0
@@ -340,6 +365,8 @@ static err_t enqueue(struct redis_conn *c, const struct redis_command *command,
     struct redis_multi *m = &c->multi;
     if ((command->flags & REDIS_NOT_IN_MULTI) != 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "ERR Command not allowed inside a transaction");
+    if (command->run == redis_publish && redis_check_publish(c, args, e) != ERR_OK)
+        return e->code;
     if (m->lua_count == BLOCK_COMMANDS ||
         m->commands.len + m->watched.len + args.encoded.len > c->io.parser.command_max)
         return err_set(e, ERR_TOO_LARGE,
@@ -465,7 +492,7 @@ static void refuse(struct redis_conn *c, struct resp_command args, const struct 
     if (c->multi.state == REDIS_QUEUING)
         c->multi.state = REDIS_SPOILED;
     finish(c, 1);
-    if (e->code == ERR_CLOSED)
+    if (e->code == ERR_CLOSED || e->code == ERR_SERVER_IS_BUSY)
         redis_conn_end(c);
 }
 
@@ -519,12 +546,14 @@ void redis_advance(struct redis_conn *c)
         struct bytes queued = redis_conn_queued(c);
         bool has_left = c->io.has_ended && (queued.len == 0 || c->progress.blocked_until != 0);
         size_t unread = c->io.out.len + c->io.sending.len;
+        bool is_unwanted =
+            list_linked(&c->stranger) && unread > REDIS_STRANGER_BYTES && redis_user(c) == NULL;
         if (c->multi.state == REDIS_ANSWERING) {
             answer_block(c);
         } else if (queued.len == 0 && c->io.last_error != NULL) {
             resp_put_error(&c->io.out, "%s", c->io.last_error);
             redis_conn_end(c);
-        } else if (has_left || r->state != REDIS_SERVING) {
+        } else if (has_left || is_unwanted || r->state != REDIS_SERVING) {
             redis_conn_end(c);
         } else if (queued.len > 0 &&
                    unread < (redis_memory_is_short(r) ? REDIS_LARGE : UNREAD_MAX)) {

@@ -128,6 +128,9 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     put_rights(&session, redis_user(c), c->call.ns);
     if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1)) != 0)
         put_channels(&session, c->owner, redis_user(c));
+    if ((flags & (REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_ALL_DATABASES)) != 0 &&
+        c->owner->database_count > 1)
+        msgpack_put_bool(add_entry(&session, "other_databases"), true);
     if ((flags & REDIS_HAS_SHA1) != 0)
         put_scripts(add_entry(&session, "scripts"), c->owner, commands);
     if ((flags & REDIS_NEEDS_FACTS) != 0)
