@@ -332,4 +332,14 @@ it('keeps a user to the keys of their rights', function()
   end
   assert.equal(1, r('COPY', 'shared:a', 'mine:b'))
   assert.same({ 'mine:a', 'mine:b', 'shared:a', 'shared:list' }, r('KEYS', '*'))
+
+  local read, found, cursor = { 'shared:', 'mine:a', 'mine:' }, {}, '0'
+  for i = 1, 60 do read[#read + 1] = 'none:' .. i end -- more ranges than one step reads
+  r.session = { rights = { read = read, write = {} } }
+  repeat
+    local reply = r('SCAN', cursor)
+    cursor = reply[1]
+    for _, key in ipairs(reply[2]) do found[#found + 1] = key end
+  until cursor == '0'
+  assert.same({ 'mine:a', 'mine:b', 'shared:a', 'shared:list' }, found)
 end)
