@@ -36,6 +36,7 @@ local MARK = 255 -- the first byte of every head but a plain string's
 local TAGS = { string = 's', hash = 'h', list = 'l', set = 'e', zset = 'z', stream = 'x' }
 local TYPES = { s = 'string', h = 'hash', l = 'list', e = 'set', z = 'zset', x = 'stream' }
 local FEW, FEW_BYTES, FEW_KEYS = 32, 16 * 1024, 16 -- so many elements are deleted with their head, for so many keys
+local STRING_KEY_MAX, KEY_MAX = 4000, 3700 -- bytes, escaped. The rest of a row is for a generation and an element
 local STEP = 500 -- rows that a timer deletes at once
 
 heads.MARK = MARK
@@ -120,6 +121,8 @@ end
 ---@return redis.Head
 function heads.new(call, key, type)
   local row, generation = row_of(key), call.tx:unique()
+  local max = type == 'string' and STRING_KEY_MAX or KEY_MAX
+  if #row - 2 > max then error(format('the key of a %s has %d bytes: at most %d', type, #row - 2, max), 0) end
   return { row = row, type = type, generation = generation, prefix = row .. generation .. ':', expires = 0, count = 0, extra = '' }
 end
 
@@ -168,9 +171,11 @@ end
 ---@param head redis.Head
 function heads.discard(call, head)
   if head.value then return end
-  call.discarded = (call.discarded or 0) + 1
-  local is_cheap = head.count <= FEW and call.discarded <= FEW_KEYS
-  if not (is_cheap and delete_few(call.tx, head.prefix)) then return heads.reclaim_in(call, head, 0) end
+  if head.type ~= 'string' or head.count > 0 then -- else it has no elements
+    call.discarded = (call.discarded or 0) + 1
+    local is_cheap = head.count <= FEW and call.discarded <= FEW_KEYS
+    if not (is_cheap and delete_few(call.tx, head.prefix)) then return heads.reclaim_in(call, head, 0) end
+  end
   if head.expires ~= 0 then call.tx:cancel(head.prefix) end
 end
 
@@ -253,14 +258,15 @@ function heads.reclaim(call, row, generation, position, was_alive)
   sweep(call, ended, { {} }, not was_alive and position or '')
 end
 
---- Returns a text that changes whenever the key does. The call must not have written the key.
+--- Returns a text that changes whenever the key does: the version of its head, or a minus and that of its tombstone or
+--- expired head. The call must not have written the key.
 ---@param call redis.Call
 ---@param row string of its head
 ---@return string
 function heads.token(call, row)
   local text, version = call.tx:cas_get(row)
-  if not heads.decode(call, row, text) then return '' end
-  return type(version) == 'number' and format('%d', version) or tostring(version)
+  local digits = type(version) == 'number' and format('%d', version) or tostring(version)
+  return heads.decode(call, row, text) and digits or '-' .. digits
 end
 
 ---@param call redis.Call
@@ -268,7 +274,9 @@ end
 ---@return boolean
 function heads.have_changed(call, watched)
   for i = 1, #watched, 2 do
-    if heads.token(call, row_of(watched[i])) ~= watched[i + 1] then return true end
+    local before, now = watched[i + 1], heads.token(call, row_of(watched[i]))
+    local is_swept = now == '-0' and sub(before, 1, 1) == '-' -- an old tombstone
+    if now ~= before and not is_swept then return true end
   end
   return false
 end

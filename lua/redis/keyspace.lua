@@ -17,7 +17,8 @@ local command, server_command = commands.group 'generic', commands.group 'server
 ---@field other_databases? boolean only for scripts and FLUSHALL: the node has more than one
 
 local READ_STEP, DELETE_STEP = 5000, 1000 -- rows
-local STEP_BYTES = 512 * 1024
+local STEP_BYTES = 400 * 1024 -- FLUSHDB may write two keys for each row
+local FIRST_PAGE = 16 -- rows
 local CURSORS = '\0\1cursor:'
 local NO_KEYS = {}
 
@@ -46,14 +47,14 @@ end
 ---@param visit fun(key: string, head: redis.Head)
 ---@return string? from for the next step; nil: there is none
 local function step(call, prefix, from, budget, visit)
-  local limit, scan_cost, bytes = budget, math.ceil(budget / 32), 0
+  local limit, scan_cost, bytes = FIRST_PAGE, math.ceil(budget / 32), 0
   for _, start in ipairs(readable(call, prefix)) do
     if from < start then from = start end
     local is_last = from:sub(1, #start) ~= start
     while not is_last do
       if budget <= 0 or bytes >= STEP_BYTES then return from end
       local page
-      page, is_last = rows.page(call.tx, { prefix = start, from = from }, math.min(limit, budget))
+      page, is_last = rows.page(call.tx, { prefix = start, from = from }, math.min(limit, budget), STEP_BYTES - bytes)
       local count = 0
       for _, row in ipairs(page) do
         local key

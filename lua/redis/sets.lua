@@ -128,7 +128,8 @@ command('sadd', { arity = -3, flags = 'write denyoom fast' }, function(call, arg
   local head = heads.open(call, args[2], 'set')
   local before = head.count
   if stage.is_needed(call, head, 2 * #args, 2 * bytes_of(args, 3), before + #args) then
-    local members, is_added = members_without(call, head, args, 3), {}
+    local members, is_added = sets.members(call, head), {} -- they keep their slots, for the cursors
+    for _, member in ipairs(members) do is_added[member] = true end
     for i = 3, #args do
       if not is_added[args[i]] then members[#members + 1], is_added[args[i]] = args[i], true end
     end

@@ -85,6 +85,9 @@ MUST_USE err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before,
  * the lease's expiry. */
 MUST_USE err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret,
                                 struct err *e);
+/* Returns the version of the key's value or tombstone before the call's own writes; 0: it has neither. */
+MUST_USE err_t txn_draft_last_version(struct txn_draft *d, struct bytes key, uint64_t *ret,
+                                      struct err *e);
 /* The array is valid until the next scan. */
 MUST_USE err_t txn_draft_scan(struct txn_draft *d, const struct txn_span *range,
                               const struct txn_item **ret, size_t *count, struct err *e);

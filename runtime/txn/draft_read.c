@@ -158,6 +158,17 @@ err_t txn_draft_get(struct txn_draft *d, struct bytes key, bool before, struct t
     return rc;
 }
 
+err_t txn_draft_last_version(struct txn_draft *d, struct bytes key, uint64_t *ret, struct err *e)
+{
+    struct txn_entry *entry;
+    err_t rc = txn_draft_read(d, key, /* whole */ false, &entry, e);
+    if (rc == ERR_OK && !entry->is_whole) /* a scan passes tombstones */
+        rc = txn_draft_read(d, key, /* whole */ true, &entry, e);
+    if (rc == ERR_OK)
+        *ret = entry->row.version;
+    return rc;
+}
+
 /* The budget of rows ends a chain of leases. */
 err_t txn_draft_expiry(struct txn_draft *d, struct bytes key, uint64_t *ret, struct err *e)
 {

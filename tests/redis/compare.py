@@ -122,6 +122,8 @@ def draw(patterns: List[List[str]], way: str) -> Command:
     if is_safe and rng.random() < 0.1:
         at = rng.randint(1, len(command))
         command[at:at + rng.randint(0, 1)] = [rng.choice(WRONG).encode()][:rng.randint(0, 1)]
+        if command[:2] == [b'XINFO', b'stream\0']:  # in some runs, Redis takes this for STREAM
+            command[1] = b'x'
     return command
 
 
@@ -279,6 +281,15 @@ def compare_large(servers: Servers) -> None:
         'XGROUP DESTROY y g', 'XGROUP CREATE y g 0', 'XINFO STREAM y FULL', 'DEL z s t u x y')
 
 
+def compare_watch(servers: Servers) -> None:
+    """Watches an absent key, alone and with one that may be in another region."""
+    for watch in [b'WATCH', b'zz'], [b'WATCH', b'aa', b'zz']:
+        for change in [b'SET', b'zz', b'1'], [b'SADD', b'zz', b'1'], [b'SUNIONSTORE', b'zz', b'aa']:
+            for command in watch, change, [b'DEL', b'zz']:
+                servers.compare([command])
+            servers.compare([[b'MULTI'], [b'DEL', b'aa'], [b'EXEC']])
+
+
 def main() -> None:
     flotilla_port, redis_port, seed, rounds = map(int, sys.argv[1:5])
     patterns = read_patterns(sys.argv[5] if len(sys.argv) > 5 else '')
@@ -292,6 +303,7 @@ def main() -> None:
         servers.compare([draw(patterns, way) for _ in range(rng.randint(1, 12))], way)
         if number % 50 == 0 or number == rounds:
             servers.compare_contents()
+    compare_watch(servers)
     if seed == 0:
         compare_large(servers)
     print(f'seed {seed}: {len(servers.history)} replies agree, {servers.errors} of them errors')

@@ -195,9 +195,16 @@ static int l_get(lua_State *L)
     return 1;
 }
 
+/* For WATCH, lua/redis also gets the version of a tombstone. */
 static int l_cas_get(lua_State *L)
 {
-    script_integer_push(L, push_value(L).version);
+    struct script_app *app = script_app_of(L);
+    struct txn_item item = push_value(L);
+    if (!item.found && app->run.is_trusted)
+        raise_unless_ok(L, app,
+                        txn_draft_last_version(draft_of(app), script_app_bytes(L, 2), &item.version,
+                                               &app->error));
+    script_integer_push(L, item.version);
     return 2;
 }
 

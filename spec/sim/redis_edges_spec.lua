@@ -1,0 +1,71 @@
+-- The Redis commands with very long names, very many rows, and changes between two commands.
+local connect = dofile 'spec/sim/redis_client.lua'
+
+local r
+before_each(function() r = connect() end)
+
+local function with_numbers(command, first, last, value)
+  for i = first, last, first < last and 1 or -1 do
+    command[#command + 1] = i
+    command[#command + 1] = value
+  end
+  return r:finish(command)
+end
+
+it('reads and deletes each key that it has written, however long its name is', function()
+  for length = 3700, 4094 do
+    local key = ('k'):rep(length)
+    for _, pair in ipairs {
+      { { 'SET', key, '\255' }, { 'GET', key } },
+      { { 'XADD', key, '*', 'f', 'v' }, { 'XRANGE', key, '-', '+' } },
+      { { 'ZADD', key, 1, 'm' }, { 'ZPOPMAX', key } },
+    } do
+      local is_written, why = pcall(r.finish, r, pair[1])
+      assert(is_written or length > 3700 and why:find 'at most', why)
+      if is_written then assert(r:finish(pair[2]) and r('DEL', key)) end
+    end
+  end
+  assert.equal(0, r:rows())
+end)
+
+it('deletes as many strings that look like heads as others', function()
+  with_numbers({ 'MSET' }, 1, 8000, '\255')
+  assert.equal(8000, with_numbers({ 'DEL' }, 1, 8000))
+  assert.same({}, r.app:timers())
+end)
+
+it('misses no member in a scan of a set that a large SADD stores anew', function()
+  with_numbers({ 'SADD', 's' }, 1, 300)
+  local reply, seen = r('SSCAN', 's', '0'), {}
+  assert.equal(4700, with_numbers({ 'SADD', 's' }, 5000, 1))
+  for _, page in ipairs { reply, r('SSCAN', 's', reply[1], 'COUNT', 1000) } do
+    for _, member in ipairs(page[2]) do seen[member] = true end
+  end
+  for i = 1, 300 do assert(seen[tostring(i)], i) end
+end)
+
+it('counts keys without reading their elements', function()
+  for i = 1, 51 do with_numbers({ 'RPUSH', 'list' .. i }, 1, 5000) end
+  assert.same({ 51 }, r:exec(nil, { 'DBSIZE' }))
+end)
+
+it('flushes keys with long names', function()
+  for i = 1, 400 do r('XADD', ('k'):rep(3697) .. i, 'MAXLEN', 0, '*', 'f', 'v') end
+  assert.equal('OK', r('FLUSHDB'))
+  assert.equal(0, r:rows())
+end)
+
+it('notices that a watched key has come and gone', function()
+  for _, changes in ipairs {
+    { { 'SET', 'a', '1' }, { 'DEL', 'a' } },
+    { { 'RPUSH', 'a', '1' }, { 'LPOP', 'a' } },
+    { { 'SET', 'a', '1', 'PX', 5 } },
+    { { 'DEL', 'a' }, is_harmless = true },
+  } do
+    r('WATCH', 'a')
+    local watched = r.more.watch
+    for _, change in ipairs(changes) do r:finish(change) end
+    r.app:run(0.01)
+    assert.same(changes.is_harmless and { 0 } or false, r:exec(watched, { 'EXISTS', 'a' }), changes[1][1])
+  end
+end)
