@@ -50,7 +50,7 @@ it('counts keys without reading their elements', function()
 end)
 
 it('flushes keys with long names', function()
-  for i = 1, 400 do r('XADD', ('k'):rep(3697) .. i, 'MAXLEN', 0, '*', 'f', 'v') end
+  for i = 1, 400 do r('SET', ('k'):rep(3997) .. i, '\255', 'EX', 100) end
   assert.equal('OK', r('FLUSHDB'))
   assert.equal(0, r:rows())
 end)
