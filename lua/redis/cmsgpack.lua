@@ -5,7 +5,7 @@ local native = require 'redis.native'
 local struct = require 'redis.struct'
 
 local byte, char, sub, next, type = string.byte, string.char, string.sub, native.next, type
-local integer_bytes, read_integer = struct.integer_bytes, struct.read_integer
+local floor, integer_bytes, read_integer = math.floor, struct.integer_bytes, struct.read_integer
 
 local cmsgpack = {}
 
@@ -15,10 +15,15 @@ local function raise(message) error(native.place() .. message, 0) end
 
 -- ---- Packing ----
 
+local LIMITS = { [1] = 2 ^ 8, [2] = 2 ^ 16, [4] = 2 ^ 32 }
+
 --- Writes `n` in the first of 1, 2, 4 and 8 bytes that it fits into, from `size` on. Their tags follow each other.
 local function tagged(tag, size, n)
-  while size < 8 and (n >= 256 ^ size or n < -256 ^ size / 2) do tag, size = tag + 1, 2 * size end
-  return char(tag) .. integer_bytes(n, size)
+  while size < 8 and (n >= LIMITS[size] or n < -LIMITS[size] / 2) do tag, size = tag + 1, 2 * size end
+  if size == 8 then return char(tag) .. integer_bytes(n, size) end
+  local low, second = n % 256, floor(n / 256) % 256 -- the usual sizes make only one string, which is most of their cost
+  if size == 4 then return char(tag, floor(n / 2 ^ 24) % 256, floor(n / 2 ^ 16) % 256, second, low) end
+  return size == 2 and char(tag, second, low) or char(tag, low)
 end
 
 local function number_bytes(x)
@@ -29,12 +34,16 @@ local function number_bytes(x)
   return struct.read_float(short, 1, 4) == x and '\202' .. short or '\203' .. struct.float_bytes(x, 8)
 end
 
-local function pack(value, parts, depth)
+--- Adds the parts of a value behind `parts[last]`, and returns the index of the last one.
+local function pack(value, parts, last, depth)
   local kind = type(value)
-  if kind ~= 'table' or depth == DEPTH_MAX then
-    parts[#parts + 1] = kind == 'string' and (#value < 32 and char(0xa0 + #value) or tagged(0xd9, 1, #value)) .. value
-      or kind == 'number' and number_bytes(value) or value == true and '\195' or value == false and '\194' or '\192'
-    return
+  last = last + 1
+  if kind == 'string' then
+    parts[last], parts[last + 1] = #value < 32 and char(0xa0 + #value) or tagged(0xd9, 1, #value), value
+    return last + 1
+  elseif kind ~= 'table' or depth == DEPTH_MAX then
+    parts[last] = kind == 'number' and number_bytes(value) or value == true and '\195' or value == false and '\194' or '\192'
+    return last
   end
   local count, highest = 0, 0
   for key in next, value do
@@ -42,21 +51,19 @@ local function pack(value, parts, depth)
     highest = (type(key) ~= 'number' or key < 1 or key % 1 ~= 0) and math.huge or key > highest and key or highest
   end
   if highest == count then
-    parts[#parts + 1] = count < 16 and char(0x90 + count) or tagged(0xdc, 2, count)
-    for i = 1, count do pack(value[i], parts, depth + 1) end
-    return
+    parts[last] = count < 16 and char(0x90 + count) or tagged(0xdc, 2, count)
+    for i = 1, count do last = pack(value[i], parts, last, depth + 1) end
+  else
+    parts[last] = count < 16 and char(0x80 + count) or tagged(0xde, 2, count)
+    for key, item in convert.pairs(value) do last = pack(item, parts, pack(key, parts, last, depth + 1), depth + 1) end
   end
-  parts[#parts + 1] = count < 16 and char(0x80 + count) or tagged(0xde, 2, count)
-  for key, item in convert.pairs(value) do
-    pack(key, parts, depth + 1)
-    pack(item, parts, depth + 1)
-  end
+  return last
 end
 
 function cmsgpack.pack(...)
-  local values, parts = { ... }, {}
+  local values, parts, last = { ... }, {}, 0
   if select('#', ...) == 0 then raise 'MessagePack pack needs input.' end
-  for i = 1, select('#', ...) do pack(values[i], parts, 0) end
+  for i = 1, select('#', ...) do last = pack(values[i], parts, last, 0) end
   return table.concat(parts)
 end
 

@@ -43,6 +43,7 @@ local concat, select = table.concat, select
 
 local NO_SESSION = {}
 local REPLY_BYTES = 32 * 1024 -- a call takes no further command once its replies are this long
+local SCATTERED_MIN, SCATTERED_MAX = 32, 64 -- commands: see fetch_scattered()
 
 ---@param call redis.Call
 ---@param block string[][]
@@ -82,6 +83,25 @@ local function is_far(tx, command, args)
   return key ~= nil and not tx:is_near(heads.row(key))
 end
 
+--- But each call takes a write to the disk. So a long pipeline whose keys are scattered, as in a bulk load, becomes one
+--- transaction over regions after all. Fetches the heads of its first commands, and returns the number of these; or 0.
+---@param tx flotilla.Tx
+---@param pipeline string[][]
+---@return integer
+local function fetch_scattered(tx, pipeline)
+  local rows, is_scattered = {}, false
+  for i = 1, math.min(#pipeline, SCATTERED_MAX) do
+    local command, key = commands[pipeline[i][1]], pipeline[i][2]
+    if not (command and key and command.keys[1] == 1 and command.keys[2] == 1) or command.is.blocking then break end
+    rows[i] = heads.row(key)
+    is_scattered = is_scattered or not tx:is_near(rows[i])
+    if i == SCATTERED_MIN / 4 and not is_scattered then return 0 end
+  end
+  if #rows < SCATTERED_MIN then return 0 end
+  tx:get_many(rows)
+  return #rows
+end
+
 ---@param tx flotilla.Tx
 ---@param session? redis.Session|'reclaim'
 return function(tx, session, ...)
@@ -91,6 +111,7 @@ return function(tx, session, ...)
   local args, count = ..., select('#', ...)
   if session.multi then return exec(call, args), #args, call.more end
 
+  local fetched = count >= SCATTERED_MIN and fetch_scattered(tx, { ... }) or 0
   local reply, unfinished = execute(call, commands[args[1]], args)
   if not reply then
     if session.may_wait and unfinished and unfinished.wait_ms then return tx:wait() end
@@ -100,10 +121,10 @@ return function(tx, session, ...)
 
   local pipeline, replies, bytes = { ... }, { reply }, #reply
   call.is_first = false
-  for i = 2, count do
+  for i = 2, fetched > 0 and fetched or count do
     args = pipeline[i]
     local command = commands[args[1]]
-    if bytes >= REPLY_BYTES or command and is_far(tx, command, args) then break end
+    if bytes >= REPLY_BYTES or fetched == 0 and command and is_far(tx, command, args) then break end
     reply, unfinished = execute(call, command, args)
     if not reply then break end
     replies[i], bytes = reply, bytes + #reply
