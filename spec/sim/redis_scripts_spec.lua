@@ -166,6 +166,20 @@ describe('a procedure in a namespace of the mode redis', function()
     assert.equal('$3 old', send(nil, { 'GET', 'k' }))
   end)
 
+  it('cannot write rows after a redis.call() that was nested too deep', function()
+    local _, _, app = open { ['procedures/dive.lua'] = [[return function(tx)
+      local deepest
+      local function dive(depth, bottom)
+        deepest = depth
+        if depth == bottom then redis.call('GET', 'k') else pcall(dive, depth + 1, bottom) end
+      end
+      dive(0)
+      dive(0, deepest)
+      tx:put('k', 'raw')
+    end]] }
+    fails('write with redis.call()', app.call, app, 'dive')
+  end)
+
   it('has no commands in another mode', function()
     local app = sim.app(FILES)
     fails('namespace of the mode redis', app.call, app, 'set', 'k', 'v')

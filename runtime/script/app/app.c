@@ -254,13 +254,17 @@ static int l_describe(lua_State *L)
     return 1;
 }
 
-void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count)
+void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count,
+                              bool is_trusted)
 {
+    bool was_trusted = app->run.is_trusted;
     int handler = lua_gettop(L) - argument_count;
     script_limit_check_depth(L);
     lua_pushcfunction(L, l_locate);
     lua_insert(L, handler);
+    app->run.is_trusted = is_trusted; /* after all that can raise an error */
     int status = lua_pcall(L, argument_count, LUA_MULTRET, handler);
+    app->run.is_trusted = was_trusted;
     lua_remove(L, handler);
     if (status == 0)
         return;

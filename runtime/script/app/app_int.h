@@ -56,8 +56,10 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
-/* Like lua_call() with all results, but an error ends the call: pcall() cannot catch it. */
-void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count);
+/* Like lua_call() with all results, but an error ends the call: pcall() cannot catch it. `is_trusted` holds only
+ * while the function runs. */
+void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument_count,
+                              bool is_trusted);
 
 /* ---- redis.c ---- */
 

@@ -139,9 +139,7 @@ static int l_procedure(lua_State *L)
     for (int i = 1; i <= count; i++)
         lua_rawgeti(L, ARGUMENTS, i);
     outer->is_read_only = inner.is_read_only;
-    app->run.is_trusted = false;
-    script_app_call_or_leave(L, app, count + 1);
-    app->run.is_trusted = true;
+    script_app_call_or_leave(L, app, count + 1, /* is_trusted */ false);
     outer->is_read_only = false;
     if (app->run.waits)
         script_app_leave(
@@ -169,9 +167,7 @@ static int l_redis(lua_State *L)
     lua_pushboolean(L, app->run.call->is_read_only);
     for (int i = 0; i < 4; i++)
         lua_insert(L, 1);
-    app->run.is_trusted = true;
-    script_app_call_or_leave(L, app, lua_gettop(L) - 1);
-    app->run.is_trusted = false;
+    script_app_call_or_leave(L, app, lua_gettop(L) - 1, /* is_trusted */ true);
     if (!lua_isnoneornil(L, 2))
         script_app_raise(L, "%s", lua_tostring(L, 2));
     lua_settop(L, 1);
