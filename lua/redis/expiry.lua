@@ -49,7 +49,9 @@ function expiry.set(call, key, head, expires)
   head.expires = expires
   heads.save(call, head)
   -- A timer that comes too early sets itself again. So a session that is extended all the time writes only its head.
-  if expires ~= 0 and (before == 0 or expires < before) then heads.reclaim_in(call, head, expires - now) end
+  if expires == 0 or before ~= 0 and expires >= before then return end
+  local may_be_sweeping = heads.garbage[head.type] and call.tx:cancel(head.prefix) -- trimmed rows must not wait
+  heads.reclaim_in(call, head, may_be_sweeping and 0 or expires - now)
 end
 
 ---@param args string[]

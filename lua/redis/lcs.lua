@@ -10,20 +10,20 @@ local byte = string.byte
 
 local CELLS_MAX = 1000000 -- of the table, which has to fit into the memory of a call
 
---- Returns the table whose [i][j] is the length of the answer for the first i bytes of `a` and the first j of `b`.
+--- Returns the list whose [i * (#b + 1) + j] is the length of the answer for the first i bytes of `a` and the first j of `b`.
 ---@param a string
 ---@param b string
----@return integer[][]
+---@return integer[]
 local function lengths_of(a, b)
-  local codes, lengths = {}, { [0] = { [0] = 0 } }
-  for j = 1, #b do codes[j], lengths[0][j] = byte(b, j), 0 end
+  local codes, lengths, width = {}, { [0] = 0 }, #b + 1
+  for j = 1, #b do codes[j], lengths[j] = byte(b, j), 0 end
   for i = 1, #a do
-    local above, line, code = lengths[i - 1], { [0] = 0 }, byte(a, i)
+    local line, above, code = i * width, (i - 1) * width, byte(a, i)
+    lengths[line] = 0
     for j = 1, #b do
-      local up, left = above[j], line[j - 1]
-      line[j] = code == codes[j] and above[j - 1] + 1 or up > left and up or left
+      local up, left = lengths[above + j], lengths[line + j - 1]
+      lengths[line + j] = code == codes[j] and lengths[above + j - 1] + 1 or up > left and up or left
     end
-    lengths[i] = line
   end
   return lengths
 end
@@ -33,7 +33,8 @@ end
 ---@param b string
 ---@return { a: integer, b: integer, length: integer }[]
 local function runs_of(a, b)
-  local lengths, runs, i, j = lengths_of(a, b), {}, #a, #b
+  if a == '' or b == '' then return {} end -- the other one may have any length
+  local lengths, runs, i, j, width = lengths_of(a, b), {}, #a, #b, #b + 1
   while i > 0 and j > 0 do
     if byte(a, i) == byte(b, j) then
       local run = runs[#runs]
@@ -41,7 +42,7 @@ local function runs_of(a, b)
       if run.length == 0 then runs[#runs + 1] = run end
       i, j = i - 1, j - 1
       run.a, run.b, run.length = i, j, run.length + 1
-    elseif lengths[i - 1][j] > lengths[i][j - 1] then
+    elseif lengths[(i - 1) * width + j] > lengths[i * width + j - 1] then
       i = i - 1
     else
       j = j - 1

@@ -24,7 +24,8 @@ end
 ---@param text string
 ---@return boolean
 function sums.is_float(text)
-  return #text < 5 * 1024 and (parse.to_float(text) or parse.to_float((text:gsub('([eE][+-]?)[1-4]?%d%d%d$', '%10')))) ~= nil
+  if #text >= 5 * 1024 then return false end
+  return (parse.to_float(text) or text:find '^%-?%d+$' or parse.to_float((text:gsub('([eE][+-]?)[1-4]?%d%d%d$', '%10')))) ~= nil
 end
 
 --- Adds two texts that sums.is_float() has accepted.

@@ -69,3 +69,33 @@ it('notices that a watched key has come and gone', function()
     assert.same(changes.is_harmless and { 0 } or false, r:exec(watched, { 'EXISTS', 'a' }), changes[1][1])
   end
 end)
+
+it('removes trimmed rows at once, even if the key then gets an expiry', function()
+  with_numbers({ 'RPUSH', 'list' }, 1, 1000)
+  for i = 1, 300 do r('XADD', 'stream', i, 'f', 'v') end
+  r:exec(nil, { 'LTRIM', 'list', '0', '0' }, { 'EXPIRE', 'list', '100' })
+  r:exec(nil, { 'EXPIRE', 'stream', '200' }, { 'XTRIM', 'stream', 'MAXLEN', '1' }, { 'EXPIRE', 'stream', '100' })
+  assert.equal(4, r:rows())
+  assert.equal(0, r:rows(100))
+end)
+
+it('compares a long string with a very short one', function()
+  r('SETRANGE', 'long', 999999, 'x')
+  r('SETRANGE', 'longer', 20e6, 'x')
+  r('SET', 'short', 'x')
+  assert.same({ 'x', 'x' }, { r('LCS', 'long', 'short'), r('LCS', 'short', 'long') })
+  assert.same({ '', '' }, { r('LCS', 'longer', 'absent'), r('LCS', 'absent', 'longer') })
+  r('MSET', 'a', 'a long river', 'b', 'along the rim')
+  assert.equal('along er', r('LCS', 'a', 'b'))
+end)
+
+it('adds to each sum that it has written', function()
+  assert.equal(401, #r('INCRBYFLOAT', 'sum', '2e400'))
+  assert.equal('0', r('INCRBYFLOAT', 'sum', '-2e400'))
+end)
+
+it('counts with all 64 bits of an id', function()
+  for _, id in ipairs { '1-99999999999999', '1-*', '1-18446744073709551614', '1-*' } do r('XADD', 's', id, 'f', 'v') end
+  assert.equal('1-99999999999999', r('XREVRANGE', 's', '(1-100000000000000', '-')[1][1])
+  assert.equal(4, r('XTRIM', 's', 'MINID', '2'))
+end)
