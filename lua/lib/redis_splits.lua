@@ -1,6 +1,7 @@
 -- flotilla: lib/redis_splits.lua
 -- Where a namespace of the mode redis may be split. All rows of a key begin with the key and \0\0 (redis/heads.lua). A
--- command on a key that lies in two regions needs a transaction, so only a key that outgrows a region is divided.
+-- command on a key that lies in two regions needs a transaction, which costs tens of times as much. So only a key that
+-- has outgrown several regions is divided.
 --
 --   rows       jobs\0\0   jobs\0\0 1   jobs\0\0 2   jobs\0\0 3   lock\0\0
 --   split at   jobs, the first choice               ^ proposed   jobs\0\1, the second

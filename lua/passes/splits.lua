@@ -11,6 +11,7 @@ local split = require 'split'
 local pass = { name = 'splits', params = split.params }
 
 local REGIONS_PER_PROPOSAL = 4 -- so many are considered for each proposal that a plan may make: some cannot be split now
+local REDIS_KEY_REGIONS = 8 -- a key of Redis stays whole up to so many times max_bytes: a sorted set of three million members
 
 --- Splits regions at the keys that rules name with `split_at`.
 ---@param round kv.Round
@@ -35,7 +36,8 @@ local function split_if_needed(round, region)
   local rules = round.stores.rules
   if round.result:has(region) or region.straddles or rules:at(region).prefs.split == false then return end
   local limits = round:limits(region)
-  local key, why = split.decide(region, limits, function(each) return rules:split_key(region, each, region.bytes > limits.max_bytes) end)
+  local is_huge = region.bytes > REDIS_KEY_REGIONS * limits.max_bytes
+  local key, why = split.decide(region, limits, function(each) return rules:split_key(region, each, is_huge) end)
   round:take(region, key and { kind = 'split', key = key, reason = why }, why)
 end
 

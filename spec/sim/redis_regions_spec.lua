@@ -9,17 +9,20 @@ local function open(options)
   return c, c:app(FILES, 'jobs')
 end
 
-local function fill(app, key, fields)
-  for i = 1, fields, 2 do app:call('redis', 'HSET', key, i, ('x'):rep(200), i + 1, ('y'):rep(200)) end
+local function fill(app, key, fields, bytes)
+  local value = ('x'):rep(bytes or 200)
+  for i = 1, fields, 2 do app:call('redis', 'HSET', key, i, value, i + 1, value) end
 end
 
 describe('a namespace of the mode redis', function()
-  it('is split between keys, and inside one only if that outgrows a region', function()
+  it('is split between keys, and inside one only if that outgrows several regions', function()
     local c, app = open { stores = 3 }
     finally(function() c:close() end)
     for i = 1, 8 do fill(app, 'small' .. i, 30) end
-    fill(app, 'large', 200)
+    fill(app, 'medium', 60, 1000)
+    fill(app, 'large', 200, 1000)
     c:wait(function() return #c:regions('large', 'jobs') > 1 and #c:regions('small', 'jobs') > 2 end, 300, 'the regions are split')
+    c:run(60)
     for _, region in ipairs(c:regions(nil, 'jobs')) do
       local divided = region.start_key:sub(5):match '^(.-)%z%z'
       assert(not divided or divided == 'large', divided)
