@@ -58,4 +58,10 @@ run 0 new lrange order 0 -1
 is "$(seq 1000)"
 run 0 new get z
 is 1000
+
+case_of 'CLIENT INFO has the numbers that redis-py reads'
+run 0 new client info
+for field in id age idle db sub psub multi qbuf qbuf-free obl argv-mem oll omem tot-mem; do
+    [[ " $out" =~ \ $field=-?[0-9]+\  ]] || failed "it lacks $field"
+done
 finish

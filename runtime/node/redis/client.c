@@ -105,18 +105,20 @@ static int passes(const struct redis_conn *c, const struct redis_conn *other, st
     return passes_all && !(skips_me && other == c);
 }
 
+/* Appends a line of CLIENT LIST. Clients expect all fields of Redis, so those without a meaning here are constant. */
 static void describe(const struct redis_conn *c, struct buf *out)
 {
     const struct redis_session *s = &c->session;
     const uint32_t *subscribed = c->subscriber.counts;
     uint64_t now = env_now(c->owner->env);
     bool is_multi = c->multi.state != REDIS_NO_MULTI;
-    must_printf(out, "id=%llu addr=%s laddr=%s name=", (unsigned long long)c->id, s->peer.address,
-                c->owner->address);
+    must_printf(out, "id=%llu addr=%s laddr=%s fd=-1 name=", (unsigned long long)c->id,
+                s->peer.address, c->owner->address);
     must_append(out, buf_bytes(&s->name));
     must_printf(out,
                 " age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d qbuf=%zu "
-                "omem=%zu tot-mem=%llu cmd=%s user=%s resp=%d\n",
+                "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%llu "
+                "events=r cmd=%s user=%s redir=-1 resp=%d\n",
                 (unsigned long long)((now - c->opened) / SECOND),
                 (unsigned long long)((now - c->used) / SECOND),
                 c->progress.blocked_until != 0 ? "b"
