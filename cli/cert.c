@@ -142,9 +142,12 @@ static int create_signed(struct cli *cli, const char *authority_dir, char *dir,
     int code;
     if (!parse_days(cli, DAYS, &days, &code))
         return code;
-    code = read_authority_file(cli, authority_dir, "ca.crt",
-                               "; make an authority: flotilla cert authority DIR",
-                               &authority.certificate);
+    code = read_authority_file(
+        cli, authority_dir, "ca.crt",
+        "; name the directory of the authority as the first argument. If the cluster has none yet, "
+        "run `flotilla cert authority tls`, copy tls/ into the data directory of every store, and "
+        "restart the stores",
+        &authority.certificate);
     if (code == CLI_OK)
         code = read_authority_file(
             cli, authority_dir, "ca.key",

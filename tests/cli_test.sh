@@ -515,6 +515,10 @@ errs 'the endpoint comes from $FLOTILLA_ENDPOINT'
 run 0 "$f" --version
 says 'flotilla 0.'
 
+case_of 'a certificate without an authority'
+run 2 "$f" cert user "$tmp/no-authority" "$tmp/nobody"
+errs 'copy tls/ into the data directory of every store'
+
 case_of 'the certificate of a node that listens on all addresses has the one that others use'
 # The data directory has no store. So the node ends right after it has made its certificate.
 mkdir -p "$tmp/all/data"
