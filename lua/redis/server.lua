@@ -217,7 +217,7 @@ local function config_set(call, args)
     local name = args[i]:lower()
     if not ENCODINGS[name] and options[name] ~= args[i + 1] then
       fail(("ERR CONFIG SET failed (possibly related to argument '%s') - %s"):format(name:sub(1, 128),
-        name == 'notify-keyspace-events' and 'keyspace notifications are not supported; use flotilla watch'
+        name == 'notify-keyspace-events' and 'keyspace notifications are not supported; PUBLISH the changes'
           or "Flotilla's options are in its config file"))
     end
   end
