@@ -387,9 +387,11 @@ uint64_t region_clock_ms(const struct region_store *rs)
     return stamp_clock_ms(rs);
 }
 
+/* A store that is cut off trusts its clock after COMPARE_NS, so that a region with one voter can go on. If it leads
+ * nothing, a stamp would help nobody, and a wrong one would make the others refuse its messages. */
 bool region_hlc_next(struct region_store *rs, uint64_t *ret)
 {
-    return region_clock_stamp(rs, ret);
+    return (rs->clock.confirmed || rs->stats.leaders > 0) && region_clock_stamp(rs, ret);
 }
 
 uint64_t region_hlc(const struct region_store *rs)

@@ -502,6 +502,27 @@ TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_when_the_first_other_store
     cluster_free(c);
 }
 
+/* A call of a procedure asks any store for a stamp, also one that leads nothing. */
+TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_on_a_follower_that_is_cut_off)
+{
+    struct cluster *c = cluster_of(22, /* stores */ 3, /* behind_max */ 0);
+    uint64_t stamp;
+    CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
+    struct machine *wrong = follower(c, 1);
+    CHECK(region_hlc_next(wrong->regions, &stamp));
+    wrong->isolated = true;
+    restart_with_clock(wrong, (int64_t)(3600 * SECOND));
+    run_for(c, 6 * SECOND);
+    CHECK(!region_hlc_next(wrong->regions, &stamp));
+    step_clock(wrong, -(int64_t)(3600 * SECOND));
+    wrong->isolated = false;
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(put_now(c, leader(c), "k", "w"), ERR_OK);
+    run_for(c, SECOND);
+    check_has(wrong, "k", "w");
+    cluster_free(c);
+}
+
 /* A client sends stamps that are max_offset_ms ahead of the leader's clock. The clocks of the other stores are a little
  * behind. If these stamps raised the leader's clock, the other stores would refuse its messages, and all writes would
  * stop. */
