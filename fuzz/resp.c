@@ -37,7 +37,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         uint32_t count;
         FUZZ_CHECK(msgpack_check_list(command.encoded, &count, NULL) == ERR_OK);
         FUZZ_CHECK(count == command.count);
-        (void)resp_matches(resp_argument(command, 1), resp_argument(command, 2));
+        (void)resp_matches(resp_argument(command, 1), resp_argument(command, 2),
+                           &(int64_t){ 1 << 20 });
     }
     size_t taken = resp_take_reply(&rest).len;
     FUZZ_CHECK(taken + rest.len == len);

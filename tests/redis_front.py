@@ -1,6 +1,6 @@
 """Tests what the Redis front end does with connections. tests/redis_front.sh starts the nodes.
 
-usage: redis_front.py PROGRAM FOLDER PID,PID,PID [TEST...]
+usage: redis_front.py PROGRAM FOLDER PID,PID,PID,GATEWAY_PID [TEST...]
 """
 
 import json
@@ -18,7 +18,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-PROGRAM, FOLDER, PIDS = sys.argv[1], Path(sys.argv[2]), [int(pid) for pid in sys.argv[3].split(",")]
+PROGRAM, FOLDER = sys.argv[1], Path(sys.argv[2])
+*PIDS, GATEWAY_PID = (int(pid) for pid in sys.argv[3].split(","))
 OTHER_MACHINE = "10.99.0.1"
 GATEWAY = 4  # gives up after a second
 CLOSED = "(closed)"
@@ -101,6 +102,13 @@ def until(condition: Callable[[], object]) -> None:
 
 def flotilla(*words: str) -> str:
     return subprocess.run([PROGRAM, *words], stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def has_ended(pid: int) -> bool:
+    try:
+        return "State:\tZ" in Path(f"/proc/{pid}/status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
 
 
 def leader() -> int:
@@ -198,6 +206,25 @@ def test_messages_reach_all_nodes_in_order() -> None:
     until(lambda: c("PUBLISH jobs:1 x") == 1)
 
 
+def test_patterns_have_a_budget() -> None:
+    c, costly, cheap, channel = Client(1), Client(2), Client(2), "a" * 4000
+    for i in range(20):
+        costly("PSUBSCRIBE", "*" + "a" * 2000 + str(i))
+    cheap("PSUBSCRIBE *a")
+    same(c("PUBLISH", channel, "x"), 1)
+    same(cheap.read()[-1], "x")
+    costly.send("PING")
+    same(costly.read(), CLOSED)
+    c("EVAL", "for i = 1, 9 do redis.call('PUBLISH', 'a', i) end", 0)
+    same([int(cheap.read()[-1]) for _ in range(9)], list(range(1, 10)))
+    for i in range(5):
+        cheap("SUBSCRIBE", channel + str(i))
+    for node in (1, 2):
+        has(Client(node)("PUBSUB CHANNELS", "*" + "a" * 2000 + "b"), "too long to match")
+    cheap.close()
+    until(lambda: c("PUBSUB NUMPAT") == 0)
+
+
 def test_scripts_are_cached_within_a_limit() -> None:
     c = Client()
     name = c("SCRIPT LOAD", "return 7")
@@ -273,6 +300,12 @@ def test_memory_is_shared_by_waiting() -> None:
     same(c.info("evicted_clients"), 0)
 
 
+def test_plain_reads_wait_for_memory() -> None:
+    c, value = Client(leader()), "v" * 60_000
+    same(c("SET filled", value), "OK")
+    same(c.pipeline(*["GET filled"] * 300), [value] * 300)
+
+
 def test_a_subscriber_that_does_not_read_is_disconnected() -> None:
     c, deaf = Client(), Client()
     deaf("SUBSCRIBE noise")
@@ -337,15 +370,18 @@ def test_other_machines_need_tls_and_rights() -> None:
     has(c("AUTH bob wrong"), "-WRONGPASS")
     until(lambda: c("AUTH bob secret") == "OK")
     same(c.pipeline("GET r:1", "GET w:1", "ACL WHOAMI"), [None, "v", "bob"])
-    for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other"):
+    for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other", "SCRIPT FLUSH"):
         has(c(denied), "-NOPERM")
-    has(c.pipeline("MULTI", "SET w:1 half", "SET r:1 half", "EXEC")[-1], "-EXECABORT")
-    has(c.pipeline("MULTI", "SET w:1 half", "PUBLISH r:c x", "EXEC")[-1], "-EXECABORT")
+    for denied in ("FLUSHDB", "FCALL f 0", "SET r:1 half", "PUBLISH r:c x", "SCRIPT FLUSH"):
+        has(c.pipeline("MULTI", "SET w:1 half", denied, "EXEC")[-1], "-EXECABORT")
     same(c("GET w:1"), "v")
     has(c("EVAL", "return redis.call('GET', 'a')", 0), "NOPERM")
     has(c("EVAL", "return redis.call('PUBLISH', 'r:c', 'x')", 0), "NOPERM")
     same(c("EVAL", "return redis.call('PUBLISH', 'w:c', 'x')", 0), 0)
     has(c.pipeline("SELECT 1", "EVAL return 0", "SELECT 0")[1], "-NOPERM")
+    scripts = c.info("number_of_cached_scripts")
+    has(c.pipeline("SELECT 1", "SCRIPT LOAD return(1)", "SELECT 0")[1], "-NOPERM")
+    same(c.info("number_of_cached_scripts"), scripts)
     admin = Client(host=OTHER_MACHINE, user="anna")
     same(admin("MSET", *(word for i in range(300) for word in (f"hidden:{i}", i))), "OK")
     same(c.pipeline("SCAN 0 MATCH hidden:*", "SCAN 0"), [["0", []], ["0", ["w:1"]]])
@@ -420,6 +456,34 @@ def test_commands_are_done_once_while_nodes_die() -> None:
     c = Client(GATEWAY)  # no majority is left
     has(c.pipeline("GET count", "PING"), "-TRYAGAIN nothing was done")
     same(c.read(), CLOSED)
+
+
+def test_nothing_runs_after_a_command_that_lacks_metadata() -> None:
+    until(lambda: Client(GATEWAY)("PING") == "PONG")
+    for pid in PIDS:
+        if not has_ended(pid):
+            os.kill(pid, signal.SIGKILL)
+    until(lambda: all(has_ended(pid) for pid in PIDS))
+    replies = Client(GATEWAY).pipeline("SELECT 1", "WATCH k", "MULTI")
+    has(replies[1], "-TRYAGAIN this node does not know the namespace")
+    same(replies[2], CLOSED)
+
+    os.kill(GATEWAY_PID, signal.SIGKILL)
+    until(lambda: has_ended(GATEWAY_PID))
+    (FOLDER / f"{GATEWAY}/STORES").unlink()  # has the users
+    ready, log = FOLDER / f"{GATEWAY}.ready", FOLDER / f"{GATEWAY}.log"
+    with ready.open("w") as out, log.open("a") as errors:
+        command = [PROGRAM, "start", "--config", str(FOLDER / f"{GATEWAY}.lua")]
+        gateway = subprocess.Popen(command, stdout=out, stderr=errors)
+    try:
+        until(lambda: "redis on" in ready.read_text())
+        for first in ("SELECT 1", "MULTI"):
+            replies = Client(GATEWAY, OTHER_MACHINE, user="anna").pipeline(first, "SET k v")
+            has(replies[0], "-TRYAGAIN this node has not received the list of users")
+            same(replies[1], CLOSED)
+    finally:
+        gateway.kill()
+        gateway.wait()
 
 
 for test_name, test in list(globals().items()):

@@ -28,11 +28,11 @@ return {
   role = 'gateway', data_dir = '$tmp/4', address = '127.0.0.1:0', http = { address = '' },
   cluster = { join = '$FLOTILLA_ENDPOINT' },
   tls = { cert_file = '$tmp/gateway/node.crt', key_file = '$tmp/gateway/node.key', ca_file = '$tmp/gateway/ca.crt' },
-  redis = { address = '127.0.0.1:0', databases = { 'one' }, timeout_ms = '1s', memory_bytes = '64MiB' },
+  redis = { address = '0.0.0.0:0', databases = { 'one', 'never' }, timeout_ms = '1s', memory_bytes = '64MiB' },
 }
 LUA
 cluster_start 4 || die 'the gateway did not start'
 
-run 0 python3 tests/redis_front.py "$f" "$tmp" "${cluster_pids[1]},${cluster_pids[2]},${cluster_pids[3]}" "$@"
+run 0 python3 tests/redis_front.py "$f" "$tmp" "${cluster_pids[1]},${cluster_pids[2]},${cluster_pids[3]},${cluster_pids[4]}" "$@"
 echo "$out"
 finish

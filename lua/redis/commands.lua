@@ -32,6 +32,7 @@ local commands = {}
 ---@field arity integer the number of arguments with the name; negative: at least so many
 ---@field flags string as in the reply of COMMAND
 ---@field keys? redis.Keys by default { 1, 1, 1 }
+---@field needs? fun(granted: redis.Rights): boolean? what its user must have besides the rights to its keys
 ---@field has_cursor? boolean it is `readonly` for its user, but may write a cursor's row
 
 ---@class redis.Command: redis.Declaration
@@ -88,9 +89,8 @@ function commands.execute(call, command, args)
   if not command then return resp.error(("ERR unknown command '%s'"):format(args[1]:sub(1, 128))) end
   local arity = command.arity
   if #args ~= arity and (arity > 0 or #args < -arity) then return resp.error(resp.wrong_arity(command.name)) end
-  if call.session.rights and not rights.allow(call.session.rights, command, commands.keys_of(command, args)) then
-    return resp.error(rights.DENIED)
-  end
+  local refusal = call.session.rights and rights.refusal(call.session.rights, command, commands.keys_of(command, args))
+  if refusal then return resp.error(refusal) end
   local ok, reply, unfinished = pcall(command.run, call, args)
   if not ok and (type(reply) ~= 'string' or byte(reply) ~= 45) then call.failure = call.failure or reply end -- 45: '-'
   if call.failure then error(call.failure, 0) end

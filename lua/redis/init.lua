@@ -52,9 +52,8 @@ local function exec(call, block)
   local granted = call.session.rights
   for i = 1, granted and #block or 0 do -- a user who lacks a right for one command runs none
     local command = commands[block[i][1]]
-    if command and not rights.allow(assert(granted), command, keys_of(command, block[i])) then
-      return resp.error('EXECABORT Transaction discarded because of: ' .. rights.DENIED)
-    end
+    local refusal = command and rights.refusal(assert(granted), command, keys_of(command, block[i]))
+    if refusal then return resp.error('EXECABORT Transaction discarded because of: ' .. refusal) end
   end
   if heads.have_changed(call, call.session.watched or {}) then return call.resp.null_array end
   local replies = {}

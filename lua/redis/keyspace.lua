@@ -124,9 +124,6 @@ end)
 local function flush(call, args)
   local mode = (args[2] or 'sync'):lower()
   if #args > 2 or mode ~= 'sync' and mode ~= 'async' then resp.fail(parse.SYNTAX) end
-  if call.session.rights and not rights.cover(call.session.rights.write, '') then
-    resp.fail(("NOPERM this user has no permissions to run the '%s' command"):format(args[1]:lower()))
-  end
   if call.is_atomic and call.session.other_databases and args[1]:lower() == 'flushall' then
     resp.fail 'ERR a transaction or script stays in one database: use FLUSHDB'
   end
@@ -135,7 +132,11 @@ local function flush(call, args)
   return resp.OK
 end
 
-server_command('flushdb', { arity = -1, flags = 'write', keys = NO_KEYS }, flush)
-server_command('flushall', { arity = -1, flags = 'write', keys = NO_KEYS }, flush) -- the front end sends it to each database
+---@param granted redis.Rights
+local function may_write_all(granted) return rights.cover(granted.write, '') end
+
+-- The front end sends FLUSHALL to each database.
+server_command('flushdb', { arity = -1, flags = 'write', keys = NO_KEYS, needs = may_write_all }, flush)
+server_command('flushall', { arity = -1, flags = 'write', keys = NO_KEYS, needs = may_write_all }, flush)
 
 return {}

@@ -23,14 +23,17 @@ end
 ---@param granted redis.Rights
 ---@param command redis.Command
 ---@param keys string[]
----@return boolean
-function rights.allow(granted, command, keys)
+---@return string? error nil: the command is allowed
+function rights.refusal(granted, command, keys)
+  if command.needs and not command.needs(granted) then
+    return ("NOPERM this user has no permissions to run the '%s' command"):format(command.name)
+  end
   local written = command.keys.written
   for i, key in ipairs(keys) do
-    if not rights.cover(granted.read, key) then return false end
-    if command.is.write and (written or i) == i and not rights.cover(granted.write, key) then return false end
+    if not rights.cover(granted.read, key) then return rights.DENIED end
+    if command.is.write and (written or i) == i and not rights.cover(granted.write, key) then return rights.DENIED end
   end
-  return true
+  return nil
 end
 
 return rights

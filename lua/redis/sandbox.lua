@@ -65,7 +65,7 @@ function redis.acl_check_cmd(...)
   local args, granted = { ... }, running.call.session.rights
   local command = convert.command(select('#', ...), args)
   if not command then return raise_reply 'ERR Invalid command passed to redis.acl_check_cmd()' end
-  return not granted or rights.allow(granted, command, commands.keys_of(command, args))
+  return not granted or not rights.refusal(granted, command, commands.keys_of(command, args))
 end
 
 function redis.status_reply(text)

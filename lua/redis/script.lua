@@ -67,8 +67,12 @@ end
 
 -- ---- Scripts ----
 
----@param name string of a command
-local function deny(name) fail(("NOPERM this user has no permissions to run the '%s' command"):format(name)) end
+--- A script holds up the users of its region.
+---@param granted redis.Rights
+local function has_keys(granted) return granted.read[1] ~= nil end
+
+---@param granted redis.Rights
+local function may_call(granted) return granted.call end
 
 ---@param args string[] of EVAL or FCALL
 ---@return integer
@@ -94,9 +98,7 @@ end
 ---@param find_source fun(call: redis.Call, given: string): string
 local function declare_eval(name, is_read_only, find_source)
   local flags = (is_read_only and 'readonly ' or '') .. 'noscript stale no_mandatory_keys movablekeys'
-  command(name, { arity = -3, flags = flags, keys = { count = 2 } }, function(call, args)
-    local granted = call.session.rights
-    if granted and not granted.read[1] then deny(name) end -- a script holds up the users of its region
+  command(name, { arity = -3, flags = flags, keys = { count = 2 }, needs = has_keys }, function(call, args)
     local last_key = 3 + count_keys(args)
     local source = find_source(call, args[2])
     local entry = compile(source)
@@ -119,7 +121,7 @@ declare_eval('evalsha', false, by_sha1)
 declare_eval('evalsha_ro', true, by_sha1)
 
 -- The front end keeps the sources, and answers the other subcommands.
-command('script', { arity = -2, flags = 'noscript', keys = {} }, function(_, args)
+command('script', { arity = -2, flags = 'noscript', keys = {}, needs = has_keys }, function(_, args)
   if args[2]:lower() ~= 'load' or #args ~= 3 then fail(parse.SYNTAX) end
   compile(args[3])
   return resp.bulk(native.sha1(args[3]))
@@ -149,10 +151,8 @@ end
 
 for name, is_read_only in pairs { fcall = false, fcall_ro = true } do
   local flags = (is_read_only and 'readonly ' or '') .. 'noscript stale no_mandatory_keys movablekeys'
-  command(name, { arity = -3, flags = flags, keys = { count = 2 } }, function(call, args)
+  command(name, { arity = -3, flags = flags, keys = { count = 2 }, needs = may_call }, function(call, args)
     count_keys(args)
-    local granted = call.session.rights
-    if granted and not granted.call then deny(name) end
     if not call.is_first then return nil end -- so that a refusal undoes no other command
     return (conclude(call, native.procedure(args[2], is_read_only, slice(args, 4, #args))))
   end)

@@ -83,7 +83,8 @@ static uint64_t sum_buffers(struct redis_conn *c, size_t (*each)(struct buf *b))
     return each(&c->io.queue) + each(&c->io.parser.line) + each(&c->io.out) + each(&c->io.sending) +
            each(&c->session.name) + each(&c->progress.again) + each(&c->progress.outcome) +
            each(&c->call.body) + each(&c->call.home) + each(&c->multi.commands) +
-           each(&c->multi.replies) + each(&c->multi.watched) + each(&c->multi.pushes);
+           each(&c->multi.replies) + each(&c->multi.watched) + each(&c->multi.pushes) +
+           each(&c->unpublished.strings);
 }
 
 static size_t free_buffer(struct buf *b)

@@ -25,6 +25,7 @@ static void was_read(struct region_read *q)
     bool is_plain = q->rc == ERR_OK && value->len <= REDIS_LARGE &&
                     (value->len == 0 || value->data[0] != HEAD_MARK);
     c->progress.get = is_absent ? REDIS_GET_ABSENT : is_plain ? REDIS_GET_FOUND : REDIS_GET_UNUSUAL;
+    buf_free(&c->progress.outcome);
     if (is_plain)
         c->progress.outcome = buf_take(value);
     buf_free(value);

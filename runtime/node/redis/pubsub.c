@@ -6,7 +6,9 @@
  *    each subscriber at most once. Those of a node that cannot be reached miss it.
  * 2. A publisher waits for the responses, so its messages arrive in their order, and no faster than they are handled.
  * 3. As in Redis, all databases share the channels. A user has the rights to a channel that it has to the key of that
- *    name in database 0. */
+ *    name in database 0.
+ * 4. Patterns are matched on the loop thread, and one match can take the product of two lengths. So a node's patterns
+ *    share MESSAGE_STEPS for each message, and publishers pause when matching has had its share of the time. */
 #include "redis_int.h"
 
 #include <ctype.h>
@@ -18,7 +20,13 @@
 enum {
     TOPIC_NAME_MAX = COMMAND_KEY_MAX,
     SUBSCRIPTION_BYTES = 384, /* with a topic and the entries of maps, without the name */
+    PATTERNS_MAX = 1 << 15,
+    MESSAGE_STEPS = 128 * PATTERNS_MAX, /* of resp_matches() */
+    REQUEST_MESSAGES = 4,
+    REQUEST_STEPS = REQUEST_MESSAGES * MESSAGE_STEPS,
+    STEP_NS = 8, /* about twice what a step takes */
 };
+#define CREDIT_NS (20 * MS)
 #define ANSWER_NS (2 * SECOND)
 
 struct topic { /* a channel or a pattern */
@@ -173,6 +181,12 @@ void redis_subscribe(struct redis_conn *c, struct resp_command args)
         resp_put_error(redis_reply(c), "ERR too many subscriptions: raise redis.memory_bytes");
         return;
     }
+    if (kind == REDIS_PATTERN && r->topics.by_name[kind].count + args.count - 1 > PATTERNS_MAX) {
+        resp_put_error(redis_reply(c),
+                       "ERR a node has at most %d patterns: use SUBSCRIBE, or another node",
+                       PATTERNS_MAX);
+        return;
+    }
     for (struct bytes names = resp_arguments(args, 1); names.len > 0;)
         if (!accept_name(c, kind, resp_take_argument(&names), /* write */ false))
             return;
@@ -227,20 +241,75 @@ static uint64_t deliver_to(const struct topic *t, enum redis_topic_kind kind, st
     return receivers;
 }
 
+static void pay(struct node_redis *r, int64_t steps)
+{
+    uint64_t now = env_now(r->env), *until = &r->topics.paid_until;
+    *until = (*until > now ? *until : now) + (uint64_t)steps * STEP_NS;
+}
+
+/* The subscribers of a pattern that has run out of steps may have missed the message. Only a close tells them. */
+static void disconnect_subscribers(const struct topic *t, struct bytes channel)
+{
+    list_for_each(node, &t->subscriptions) {
+        struct redis_conn *c = container_of(node, struct subscription, of_topic)->key.conn;
+        if (c->state != REDIS_OPEN || !may_use(c, channel, /* write */ false))
+            continue;
+        logger_warn(
+            c->owner->node->log,
+            "a Redis client was disconnected because its pattern takes too long to match: it should "
+            "use fewer patterns, with less text after a *",
+            logger_text("client", c->session.peer.address));
+        redis_conn_close(c);
+    }
+}
+
+/* Each pattern gets an equal share of the steps that are left, so costly ones cannot take those of the others. */
+static uint64_t deliver_to_patterns(struct node_redis *r, struct bytes channel,
+                                    struct bytes message)
+{
+    int64_t left = MESSAGE_STEPS, patterns = (int64_t)r->topics.by_name[REDIS_PATTERN].count;
+    uint64_t receivers = 0;
+    list_for_each(node, &r->topics.of_kind[REDIS_PATTERN]) {
+        const struct topic *t = container_of(node, struct topic, link);
+        int64_t share = left / patterns--, steps = share;
+        if (resp_matches(t->name, channel, &steps))
+            receivers += deliver_to(t, REDIS_PATTERN, channel, message);
+        else if (steps < 0)
+            disconnect_subscribers(t, channel);
+        left -= steps < 0 ? share : share - steps;
+    }
+    pay(r, MESSAGE_STEPS - left);
+    return receivers;
+}
+
 static uint64_t deliver(struct node_redis *r, enum redis_topic_kind kind, struct bytes channel,
                         struct bytes message)
 {
     const struct topic *t = map_get(&r->topics.by_name[kind], channel);
     uint64_t receivers = t != NULL ? deliver_to(t, kind, channel, message) : 0;
-    if (kind == REDIS_CHANNEL) {
-        list_for_each(node, &r->topics.of_kind[REDIS_PATTERN]) {
-            t = container_of(node, struct topic, link);
-            if (resp_matches(t->name, channel))
-                receivers += deliver_to(t, REDIS_PATTERN, channel, message);
-        }
-    }
+    if (kind == REDIS_CHANNEL)
+        receivers += deliver_to_patterns(r, channel, message);
     r->stats.messages += receivers;
     return receivers;
+}
+
+static void list_topics(struct node_redis *r, enum redis_topic_kind kind, struct bytes pattern,
+                        struct buf *response)
+{
+    int64_t steps = REQUEST_STEPS;
+    list_for_each(node, &r->topics.of_kind[kind]) {
+        const struct topic *t = container_of(node, struct topic, link);
+        if (steps < 0 || !resp_matches(pattern, t->name, &steps))
+            continue;
+        pb_append_item(response, PB_PUB_SUB_RESPONSE_NAMES, t->name);
+        pb_append_u64(response, PB_PUB_SUB_RESPONSE_SUBSCRIBERS, t->count);
+    }
+    pay(r, REQUEST_STEPS - steps);
+    if (steps >= 0)
+        return;
+    buf_clear(response);
+    node_put_status(response, PB_PUB_SUB_RESPONSE_STATUS, ERR_TOO_LARGE, BYTES(""),
+                    /* backoff_ms */ 0);
 }
 
 /* Takes the fields in the order in which they are written. */
@@ -260,13 +329,7 @@ static void handle_request(struct node_redis *r, struct bytes request, struct bu
         } else if (f.number == PB_PUB_SUB_REQUEST_MESSAGES) {
             receivers += deliver(r, kind, channel, f.bytes);
         } else if (f.number == PB_PUB_SUB_REQUEST_PATTERNS) {
-            list_for_each(node, &r->topics.of_kind[kind]) {
-                const struct topic *t = container_of(node, struct topic, link);
-                if (!resp_matches(f.bytes, t->name))
-                    continue;
-                pb_append_item(response, PB_PUB_SUB_RESPONSE_NAMES, t->name);
-                pb_append_u64(response, PB_PUB_SUB_RESPONSE_SUBSCRIBERS, t->count);
-            }
+            list_topics(r, kind, f.bytes, response);
         }
     }
     pb_append_u64(response, PB_PUB_SUB_RESPONSE_RECEIVERS, receivers);
@@ -318,6 +381,15 @@ static void store_answered(struct net_peer_call *peer, err_t rc, struct bytes re
     redis_resume(c);
 }
 
+/* Returns true if the connection has to wait before it asks, and is busy. */
+static bool waits_for_credit(struct redis_conn *c)
+{
+    uint64_t until = c->owner->topics.paid_until, now = env_now(c->owner->env);
+    if (until > now + CREDIT_NS)
+        redis_pause(c, until - now - CREDIT_NS / 2);
+    return c->is_busy;
+}
+
 static struct buf begin_request(const struct redis_conn *c, enum redis_topic_kind kind)
 {
     struct buf request = { 0 };
@@ -362,7 +434,7 @@ void redis_publish(struct redis_conn *c, struct resp_command args)
     enum redis_topic_kind kind = kind_of(args, "publish");
     uint64_t receivers = 0;
     if (!c->progress.has_outcome) {
-        if (!accept_name(c, kind, resp_argument(args, 1), /* write */ true))
+        if (!accept_name(c, kind, resp_argument(args, 1), /* write */ true) || waits_for_credit(c))
             return;
         struct buf request = begin_request(c, kind);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, resp_argument(args, 1));
@@ -376,15 +448,25 @@ void redis_publish(struct redis_conn *c, struct resp_command args)
         resp_put_number(redis_reply(c), ':', (int64_t)receivers);
 }
 
-void redis_publish_for_script(struct redis_conn *c, struct bytes strings, uint32_t count)
+void redis_publish_for_script(struct redis_conn *c)
 {
+    if (waits_for_credit(c))
+        return;
+    struct buf *all = &c->unpublished.strings;
+    struct bytes strings =
+        bytes_from(all->data + c->unpublished.done, all->len - c->unpublished.done);
     struct buf request = begin_request(c, REDIS_CHANNEL);
     struct msgpack_token channel, message;
-    for (; count >= 2 && msgpack_next(&strings, &channel) && msgpack_next(&strings, &message);
-         count -= 2) {
+    int count = 0;
+    for (; count < REQUEST_MESSAGES && msgpack_next(&strings, &channel) &&
+           msgpack_next(&strings, &message);
+         count++) {
         pb_append_item(&request, PB_PUB_SUB_REQUEST_CHANNELS, channel.bytes);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_MESSAGES, message.bytes);
     }
+    c->unpublished.done = count == REQUEST_MESSAGES && strings.len > 0 ? all->len - strings.len : 0;
+    if (c->unpublished.done == 0)
+        buf_free(all);
     ask_all(c, &request, /* keeps_responses */ false);
 }
 
@@ -410,6 +492,17 @@ static struct map merge_topics(struct redis_conn *c, struct buf *names)
     return sums;
 }
 
+static bool has_run_out_of_steps(struct bytes responses)
+{
+    struct bytes rest = responses;
+    for (struct pb_field f; pb_next(&rest, &f); responses = rest)
+        if (f.number == PB_PUB_SUB_RESPONSE_STATUS &&
+            net_status_of(bytes_from(responses.data, responses.len - rest.len)).code ==
+                ERR_TOO_LARGE)
+            return true;
+    return false;
+}
+
 void redis_pubsub(struct redis_conn *c, struct resp_command args)
 {
     struct bytes what = resp_argument(args, 1), rest = resp_arguments(args, 2);
@@ -419,7 +512,7 @@ void redis_pubsub(struct redis_conn *c, struct resp_command args)
                                                                 : REDIS_CHANNEL;
     if (!c->progress.has_outcome) {
         struct bytes pattern = !counts && args.count > 2 ? resp_argument(args, 2) : BYTES("*");
-        if (!accept_name(c, REDIS_PATTERN, pattern, /* write */ false))
+        if (!accept_name(c, REDIS_PATTERN, pattern, /* write */ false) || waits_for_credit(c))
             return;
         struct buf request = begin_request(c, kind);
         pb_append_item(&request, PB_PUB_SUB_REQUEST_PATTERNS, pattern);
@@ -427,6 +520,11 @@ void redis_pubsub(struct redis_conn *c, struct resp_command args)
     }
     if (c->is_busy)
         return;
+    if (has_run_out_of_steps(buf_bytes(&c->progress.outcome))) {
+        resp_put_error(redis_reply(c),
+                       "ERR the pattern takes too long to match: use less text after a *");
+        return;
+    }
     struct buf names = { 0 }, *out = redis_reply(c);
     struct map sums = merge_topics(c, &names);
     resp_put_number(out, kind == REDIS_PATTERN ? ':' : '*',

@@ -58,6 +58,8 @@ struct node_redis {
     struct {
         struct map by_name[REDIS_TOPIC_KINDS], subscriptions;
         struct list of_kind[REDIS_TOPIC_KINDS];
+        uint64_t
+            paid_until; /* env_now() at which the matching so far has had its share of the time */
     } topics;
     struct buf unheard; /* takes the replies that CLIENT REPLY has turned off */
 };
@@ -137,6 +139,11 @@ struct redis_conn {
         uint32_t counts[REDIS_TOPIC_KINDS];
         uint64_t bytes;
     } subscriber;
+
+    struct {
+        struct buf strings; /* of MessagePack: channel, message, ... */
+        size_t done;
+    } unpublished; /* what its scripts have published. It is sent before the next command runs */
 };
 
 /* ---- conn.c ---- */
@@ -176,6 +183,8 @@ MUST_USE err_t redis_find_database(struct node_redis *r, uint32_t number, uint32
 void redis_advance(struct redis_conn *c);
 /* Ends `is_busy`, and advances. */
 void redis_resume(struct redis_conn *c);
+/* Keeps the connection busy for a while. */
+void redis_pause(struct redis_conn *c, uint64_t ns);
 /* Returns the buffer for the reply to the running command. */
 struct buf *redis_reply(struct redis_conn *c);
 static inline void redis_reply_ok(struct redis_conn *c)
@@ -260,6 +269,8 @@ void redis_script_add(struct node_redis *r, struct bytes source);
 bool redis_script_put(struct node_redis *r, struct bytes sha1, uint64_t mark, struct buf *out);
 void redis_scripts_clear(struct node_redis *r);
 void redis_script_exists(struct redis_conn *c, struct resp_command args);
+/* Checks the right to SCRIPT FLUSH. `e` gets the error reply. */
+MUST_USE err_t redis_check_script_flush(struct redis_conn *c, struct err *e);
 void redis_script_flush(struct redis_conn *c, struct resp_command args);
 
 /* ---- pubsub.c ---- */
@@ -272,8 +283,8 @@ void redis_unsubscribe_all(struct redis_conn *c);
 void redis_publish(struct redis_conn *c, struct resp_command args);
 /* Checks the channel of PUBLISH or SPUBLISH. `e` gets the error reply. */
 MUST_USE err_t redis_check_publish(struct redis_conn *c, struct resp_command args, struct err *e);
-/* Publishes `count` MessagePack strings: channel, message, ... May leave the connection busy. */
-void redis_publish_for_script(struct redis_conn *c, struct bytes strings, uint32_t count);
+/* Publishes the next few messages of `unpublished`. May leave the connection busy. */
+void redis_publish_for_script(struct redis_conn *c);
 void redis_pubsub(struct redis_conn *c, struct resp_command args);
 static inline bool redis_is_subscribed(const struct redis_conn *c)
 {

@@ -240,15 +240,23 @@ static bool take_item(struct bytes *pattern, uint8_t byte)
     return has_byte != is_negated;
 }
 
-bool resp_matches(struct bytes pattern, struct bytes text)
+bool resp_matches(struct bytes pattern, struct bytes text, int64_t *steps)
 {
     /* After a mismatch only the last * takes another byte, so the time is at most the product of the lengths. */
     struct bytes after_star = { 0 }, star_end = { 0 };
     while (text.len > 0) {
-        if (take_if(&pattern, '*')) {
+        size_t before = pattern.len;
+        bool is_star = take_if(&pattern, '*');
+        bool is_same = !is_star && pattern.len > 0 && take_item(&pattern, text.data[0]);
+        *steps -= before > 0 ? (int64_t)(before - pattern.len) : 1;
+        if (*steps < 0)
+            return false;
+        if (is_star && pattern.len == 0)
+            return true;
+        if (is_star) {
             after_star = pattern;
             star_end = text;
-        } else if (pattern.len > 0 && take_item(&pattern, text.data[0])) {
+        } else if (is_same) {
             take(&text, 1);
         } else if (star_end.len > 0) {
             take(&star_end, 1);
@@ -258,9 +266,9 @@ bool resp_matches(struct bytes pattern, struct bytes text)
             return false;
         }
     }
-    while (take_if(&pattern, '*'))
+    while (take_if(&pattern, '*') && --*steps >= 0)
         continue;
-    return pattern.len == 0;
+    return pattern.len == 0 && *steps >= 0;
 }
 
 /* ---- Replies ---- */

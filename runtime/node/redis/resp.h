@@ -50,8 +50,9 @@ void resp_begin_command(struct buf *out, uint32_t count);
 void resp_add_argument(struct buf *out, struct bytes argument);
 /* Compares an argument, in any case, with a word in lower case. */
 bool resp_is(struct bytes argument, const char *word);
-/* Returns true if `text` matches a pattern with *, ?, [a-z], [^a] and \. */
-bool resp_matches(struct bytes pattern, struct bytes text);
+/* Returns true if `text` matches a pattern with *, ?, [a-z], [^a] and \. Each look at a byte of the pattern costs
+ * one of `*steps`. If they end below 0, the answer is not known, and false is returned. */
+bool resp_matches(struct bytes pattern, struct bytes text, int64_t *steps);
 
 /* ---- Replies ---- */
 

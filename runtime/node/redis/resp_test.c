@@ -95,9 +95,17 @@ TEST(patterns_match_as_in_redis)
         { "a*a*a*a*a*a*a*a*a*a*a*a*b", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa" },
     };
     for (size_t i = 0; i < sizeof matching / sizeof *matching; i++)
-        CHECK(resp_matches(BYTES(matching[i][0]), BYTES(matching[i][1])));
+        CHECK(resp_matches(BYTES(matching[i][0]), BYTES(matching[i][1]), &(int64_t){ 1000 }));
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
-        CHECK(!resp_matches(BYTES(others[i][0]), BYTES(others[i][1])));
+        CHECK(!resp_matches(BYTES(others[i][0]), BYTES(others[i][1]), &(int64_t){ 1000 }));
+}
+
+TEST(a_match_ends_with_its_steps)
+{
+    int64_t steps = 3;
+    CHECK(resp_matches(BYTES("ab*"), BYTES("abcdefgh"), &steps) && steps == 0);
+    steps = 10;
+    CHECK(!resp_matches(BYTES("*[abcdefg]"), BYTES("xxa"), &steps) && steps < 0);
 }
 
 TEST(a_reply_is_taken_whole)

@@ -40,9 +40,16 @@ void redis_resume(struct redis_conn *c)
     redis_advance(c);
 }
 
-static void stall_ended(struct env_timer *timer)
+static void pause_ended(struct env_timer *timer)
 {
     redis_resume(container_of(timer, struct redis_conn, timer));
+}
+
+void redis_pause(struct redis_conn *c, uint64_t ns)
+{
+    c->is_busy = true;
+    c->timer.fire = pause_ended;
+    env_timer_start(c->owner->env, &c->timer, ns);
 }
 
 /* Lets the first command begin again soon. False: it has waited for long enough. */
@@ -53,9 +60,7 @@ static bool stall(struct redis_conn *c)
     c->progress.stalled = c->progress.stalled != 0 ? c->progress.stalled : now;
     if (now - c->progress.stalled > r->node->config.redis.timeout_ms * MS)
         return false;
-    c->is_busy = true;
-    c->timer.fire = stall_ended;
-    env_timer_start(r->env, &c->timer, STALL_NS);
+    redis_pause(c, STALL_NS);
     return true;
 }
 
@@ -153,8 +158,8 @@ static void take_more(struct redis_conn *c, struct bytes more)
         must_append(&c->multi.watched, value);
     }
     if (find_entry(more, "publish", &value)) {
-        uint32_t count = next_token(&value).count;
-        redis_publish_for_script(c, value, count);
+        next_token(&value);
+        must_append(&c->unpublished.strings, value);
     }
 }
 
@@ -255,6 +260,16 @@ void redis_set_home(struct buf *home, struct bytes key)
     home->len = len <= COMMAND_KEY_MAX ? len : 0;
 }
 
+/* A user who may run no script must not push those of others out of the cache. */
+static bool may_add_script(struct redis_conn *c)
+{
+    const struct pd_user *user = redis_user(c);
+    uint32_t ns;
+    return user != NULL &&
+           redis_find_database(c->owner, c->session.database, &ns, &(struct err){ 0 }) == ERR_OK &&
+           pd_user_may_use_some(user, ns);
+}
+
 static void add_to_batch(struct redis_conn *c, struct batch *b, const struct redis_command *command,
                          struct resp_command args)
 {
@@ -265,7 +280,7 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
     b->writes = b->writes || (command->flags & REDIS_READS) == 0;
     if (c->call.home.len == 0 && command->first_key != 0 && command->first_key < args.count)
         redis_set_home(&c->call.home, resp_argument(args, command->first_key));
-    if ((command->flags & REDIS_HAS_SOURCE) != 0)
+    if ((command->flags & REDIS_HAS_SOURCE) != 0 && may_add_script(c))
         redis_script_add(c->owner, resp_argument(args, command->first_key != 0 ? 1 : 2));
 }
 
@@ -366,6 +381,8 @@ static err_t enqueue(struct redis_conn *c, const struct redis_command *command,
     if ((command->flags & REDIS_NOT_IN_MULTI) != 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "ERR Command not allowed inside a transaction");
     if (command->run == redis_publish && redis_check_publish(c, args, e) != ERR_OK)
+        return e->code;
+    if (command->run == redis_script_flush && redis_check_script_flush(c, e) != ERR_OK)
         return e->code;
     if (m->lua_count == BLOCK_COMMANDS ||
         m->commands.len + m->watched.len + args.encoded.len > c->io.parser.command_max)
@@ -548,7 +565,9 @@ void redis_advance(struct redis_conn *c)
         size_t unread = c->io.out.len + c->io.sending.len;
         bool is_unwanted =
             list_linked(&c->stranger) && unread > REDIS_STRANGER_BYTES && redis_user(c) == NULL;
-        if (c->multi.state == REDIS_ANSWERING) {
+        if (c->unpublished.strings.len > 0) {
+            redis_publish_for_script(c);
+        } else if (c->multi.state == REDIS_ANSWERING) {
             answer_block(c);
         } else if (queued.len == 0 && c->io.last_error != NULL) {
             resp_put_error(&c->io.out, "%s", c->io.last_error);
@@ -561,6 +580,8 @@ void redis_advance(struct redis_conn *c)
                 break;
             c->progress.needs_turn = false;
             step(c, queued);
+            if (c->io.out.len >= REDIS_LARGE) /* these replies may have made memory short */
+                redis_conn_settle(c);
         } else {
             break;
         }

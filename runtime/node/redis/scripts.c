@@ -83,11 +83,27 @@ void redis_script_exists(struct redis_conn *c, struct resp_command args)
         resp_put_number(out, ':', find(c->owner, resp_take_argument(&names)) != NULL);
 }
 
+/* All users and databases of the node share the scripts. */
+err_t redis_check_script_flush(struct redis_conn *c, struct err *e)
+{
+    const struct pd_user *user = redis_user(c);
+    if (user != NULL && (user->rights & (PD_RIGHT_ADMIN | PD_RIGHT_OPERATE)) != 0)
+        return ERR_OK;
+    return err_set(
+        e, ERR_PERMISSION_DENIED,
+        "NOPERM SCRIPT FLUSH removes the scripts of all users, so it needs the right operate");
+}
+
 void redis_script_flush(struct redis_conn *c, struct resp_command args)
 {
     struct bytes mode = resp_argument(args, 2);
     if (args.count > 3 || (args.count == 3 && !resp_is(mode, "sync") && !resp_is(mode, "async"))) {
         resp_put_error(redis_reply(c), "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+        return;
+    }
+    struct err e;
+    if (redis_check_script_flush(c, &e) != ERR_OK) {
+        resp_put_error(redis_reply(c), "%s", e.msg);
         return;
     }
     redis_scripts_clear(c->owner);
