@@ -13,7 +13,8 @@
 enum {
     CALL_COMMANDS =
         256, /* of a pipeline in one call; more would hold up the region's other clients */
-    CALL_BYTES = 256 << 10, /* of these */
+    CALL_BYTES = 256 << 10,  /* of these */
+    SCATTERED_COMMANDS = 32, /* Lua must see so many to make them one call over regions */
     BLOCK_COMMANDS = 50000,
     UNREAD_MAX = 4 << 20, /* bytes of replies after which commands wait */
     ROUND_MS = 3000, /* of a wait; then the call needs a new number, and rights are checked again */
@@ -201,6 +202,8 @@ static void take_results(struct redis_conn *c, struct bytes results)
     /* Lua ends a pipeline early at a key of another region. It would not help to send much more next time. */
     if (done < c->call_count || done == c->call_max)
         c->call_max = done < CALL_COMMANDS / 2 ? 2 * (uint32_t)done + 2 : CALL_COMMANDS;
+    if (done < c->call_count && c->call_max < SCATTERED_COMMANDS)
+        c->call_max = SCATTERED_COMMANDS;
     if (results.len > 0)
         take_more(c, results);
 }
