@@ -16,6 +16,8 @@ local MISSING = {
   { 'module', 'Flotilla has no modules; push an app, and call its procedures with FCALL' },
   { 'cluster asking readonly readwrite', 'every node answers for every key; connect as to a single server' },
   { 'replicaof slaveof sync psync replconf failover', 'Flotilla replicates by itself' },
+  { 'save bgsave bgrewriteaof lastsave', 'every write is on disk when it is answered; `flotilla backup create` makes a copy' },
+  { 'monitor slowlog latency', 'see `flotilla app status` and the metrics' },
 }
 
 for _, missing in ipairs(MISSING) do

@@ -64,4 +64,8 @@ run 0 new client info
 for field in id age idle db sub psub multi qbuf qbuf-free obl argv-mem oll omem tot-mem; do
     [[ " $out" =~ \ $field=-?[0-9]+\  ]] || failed "it lacks $field"
 done
+
+case_of 'a command for the files of Redis names what to use instead'
+run 0 new bgsave
+says 'flotilla backup create'
 finish

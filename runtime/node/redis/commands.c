@@ -148,9 +148,10 @@ static void select_database(struct redis_conn *c, struct resp_command args)
     if (!decimal_parse(resp_argument(args, 1), &number)) {
         resp_put_error(redis_reply(c), "ERR value is not an integer or out of range");
     } else if (number < 0 || number >= c->owner->database_count) {
-        resp_put_error(redis_reply(c),
-                       "ERR DB index is out of range: the option redis.databases names %u",
-                       c->owner->database_count);
+        resp_put_error(
+            redis_reply(c),
+            "ERR DB index is out of range: add a namespace to the option redis.databases, which has %u",
+            c->owner->database_count);
     } else {
         c->session.database = (uint32_t)number;
         redis_reply_ok(c);
