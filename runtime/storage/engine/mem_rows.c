@@ -31,6 +31,7 @@ struct node {
 struct mem_rows {
     struct node *heads[ENGINE_FAMILIES];
     struct node *stale;           /* list of the nodes that mem_rows_prune() must visit */
+    uint64_t useful_floor;        /* a lower floor frees nothing */
     uint64_t height_state, bytes; /* random state of draw_height(); result of mem_rows_bytes() */
 };
 
@@ -177,6 +178,8 @@ err_t mem_rows_set(struct mem_rows *rows, enum engine_family family, struct byte
         free(previous);
     }
     node->newest = version;
+    if (n < rows->useful_floor)
+        rows->useful_floor = n;
     node->cold = false;
     if (version->older != NULL || version->deleted)
         mark_stale(rows, node);
@@ -283,6 +286,10 @@ static void prune_node(struct mem_rows *rows, struct node *node, uint64_t floor)
 
 void mem_rows_prune(struct mem_rows *rows, uint64_t floor)
 {
+    /* While an old reader holds the floor, the list grows, and each short reader that ends calls this. */
+    if (floor < rows->useful_floor)
+        return;
+    rows->useful_floor = floor + 1;
     struct node *list = rows->stale;
     rows->stale = NULL;
     while (list != NULL) {
