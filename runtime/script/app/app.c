@@ -303,6 +303,13 @@ static const char *part_without_line(const struct script_app *app, int status)
     return app->run.has_begun && status != LUA_ERRMEM ? "in a return statement: " : "";
 }
 
+/* Such an error, as that of a full disk, says nothing about the line that has met it. */
+static bool is_error_of_store(err_t rc)
+{
+    return txn_draft_must_leave(rc) && rc != ERR_CONFLICT && rc != ERR_CALL_FAILED &&
+           rc != ERR_CALL_OVER_BUDGET;
+}
+
 /* Sets the message of a call that has not returned, or has exceeded a limit. The error is on top of the stack. */
 static err_t explain(struct script_app *app, int status)
 {
@@ -333,9 +340,10 @@ static err_t explain(struct script_app *app, int status)
         advice = ": does a function call itself without end?";
     }
     buf_clear(call->result);
-    if (!has_place(text) && app->place[0] != '\0' && !bytes_starts_with(text, BYTES(app->place)))
+    bool needs_place = !has_place(text) && !(app->run.has_left && is_error_of_store(rc));
+    if (needs_place && app->place[0] != '\0' && !bytes_starts_with(text, BYTES(app->place)))
         must_append(call->result, BYTES(app->place));
-    else if (!has_place(text) && call->is_known && !app->run.is_builtin)
+    else if (needs_place && call->is_known && !app->run.is_builtin)
         must_printf(call->result, "%s%.*s%s:%d: %s", PROCEDURES, (int)call->procedure.len,
                     (const char *)call->procedure.data, SUFFIX, app->run.line,
                     part_without_line(app, status));

@@ -28,6 +28,7 @@ struct fixture {
     struct script_app_call call;
     uint64_t calls;
     uint32_t writes;
+    bool is_redis;
 };
 
 /* `texts`: names and contents, up to a NULL. */
@@ -89,7 +90,8 @@ static err_t call(struct fixture *f, const char *procedure, struct bytes argumen
                                         .draft = f->draft,
                                         .seed = 7,
                                         .result = &f->result,
-                                        .log = &f->log };
+                                        .log = &f->log,
+                                        .is_redis = f->is_redis };
     err_t rc = script_app_call(f->app, &f->call);
     if (rc != ERR_OK)
         txn_draft_undo(f->draft);
@@ -327,6 +329,38 @@ TEST(pcall_cannot_catch_a_missing_row)
     expect(&f, "coroutine.resume(coroutine.create(tx.get), tx, 'a') tx:get('b')",
            ERR_CALL_ELSEWHERE, "another region");
     CHECK_EQ(loads, 3);
+    finish(&f);
+}
+
+static err_t refuse_write(void *self, struct txn_draft *d, const struct txn_op *op, bool is_loaded,
+                          struct err *e)
+{
+    (void)self, (void)d, (void)op, (void)is_loaded;
+    return err_set(e, ERR_DISK_FULL, "no room");
+}
+
+TEST(error_of_the_store_names_no_place_in_the_code)
+{
+    struct fixture f = { .draft = txn_draft_new((struct txn_source){ NULL, refuse_write, NULL }) };
+    CHECK_EQ(run_with(&f, "tx:put('a', '1')", BYTES("")), ERR_DISK_FULL);
+    CHECK_STR(text_of(&f.result), "no room");
+    f.is_redis = true;
+    CHECK_EQ(run_with(&f, "redis.pcall('INCR', 'a')", BYTES("")), ERR_DISK_FULL);
+    CHECK_STR(text_of(&f.result), "no room");
+    const struct bytes commands[] = {
+        /* each after a nil for the session */
+        RAW("\x92\xc0\x92\xa4incr\xa1k"),
+        RAW("\x92\xc0\x93\xa4"
+            "eval\xb6redis.call('INCR','k')\xa1"
+            "0"),
+        RAW("\x92\xc0\x93\xa5"
+            "fcall\xa1p\xa1"
+            "0"),
+    };
+    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+        CHECK_EQ(call(&f, ".redis", commands[i]), ERR_DISK_FULL);
+        CHECK_STR(text_of(&f.result), "no room");
+    }
     finish(&f);
 }
 
