@@ -437,7 +437,8 @@ void sim_txn_readers_check(struct sim_txn_readers *t)
                 serial_read(serial, txn, key, s->of[key].state);
             }
     }
-    if (tr->error.code == ERR_OK)
+    /* a namespace that never has a history has no commit stamps */
+    if (tr->error.code == ERR_OK && t->host->history_s != 0)
         check_bounds(t, vertices, writers + 1);
     if (!serial_check(serial, &why))
         tracker_fail(tr, "with snapshots, which are numbered from %zu, %.*s", writers + 1,
