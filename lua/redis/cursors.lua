@@ -4,6 +4,8 @@
 -- A scan goes on at a row, but clients expect a number of at most 53 bits, and may bring it to another node. So the
 -- cursor is a hash of the position, and names a row that holds the position for an hour. A cursor without a row begins
 -- the scan anew, which repeats elements but misses none, as Redis allows.
+--
+-- A read-only procedure cannot write that row. Its cursor is `@` and the position itself.
 local glob = require 'redis.glob'
 local native = require 'redis.native'
 local parse = require 'redis.parse'
@@ -21,8 +23,10 @@ local COUNT_MIN, COUNT_MAX = 100, 10000 -- COUNT is a hint, and each cursor cost
 ---@field type? string
 
 ---@param text string
+---@param may_be_position? boolean
 ---@return integer
-function cursors.check(text)
+function cursors.check(text, may_be_position)
+  if may_be_position and text:sub(1, 1) == '@' then return 0 end
   local number = text == '' and 0 or text:find '^[+-]?%d+$' and tonumber(text)
   if not number or number > 2 ^ 64 then resp.fail 'ERR invalid cursor' end
   return number --[[@as integer]]
@@ -56,6 +60,7 @@ end
 ---@param cursor string
 ---@return string position empty at the beginning
 function cursors.position(call, place, cursor)
+  if cursor:sub(1, 1) == '@' then return cursor:sub(2) end
   return cursor ~= '0' and #cursor <= 16 and call.tx:get(place .. cursor) or ''
 end
 
@@ -66,7 +71,9 @@ end
 ---@return string reply
 function cursors.reply(call, place, position, found)
   local cursor = '0'
-  if position then
+  if position and call.cannot_write then
+    cursor = '@' .. position
+  elseif position then
     local number = 1
     for _, code in ipairs { native.digest(position):byte(1, 6) } do number = number * 256 + code end
     cursor = ('%d'):format(number)

@@ -44,7 +44,7 @@ end
 ---@param decode fun(name: string, value: string): string, string? returns the member, and what follows it in the reply
 ---@return string reply
 function elements.scan(call, args, head, prefix, decode)
-  cursors.check(args[3])
+  cursors.check(args[3], call.cannot_write)
   if not head then return cursors.reply(call, '', nil, {}) end
   local scan, place, found = cursors.options(args, 4), head.row .. '~', {}
   local range = { prefix = prefix .. sub(scan.prefix, 1, NAME_MAX), from = prefix .. cursors.position(call, place, args[3]) }

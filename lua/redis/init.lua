@@ -36,6 +36,7 @@ local concat, select = table.concat, select
 ---@field is_first? boolean no command has run before this one in the call
 ---@field is_atomic? boolean in MULTI or a script, where a command can neither block nor go on in another call
 ---@field is_script? boolean
+---@field cannot_write? boolean in a read-only procedure, where `tx` refuses even a cursor's row
 ---@field resumed? string[] see commands.resume()
 ---@field more? redis.More
 ---@field discarded? integer how many collections it has deleted

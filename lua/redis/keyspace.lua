@@ -82,7 +82,7 @@ local function walk(call, prefix, budget, visit)
 end
 
 command('scan', { arity = -2, flags = 'readonly', keys = NO_KEYS, has_cursor = true }, function(call, args)
-  cursors.check(args[2])
+  cursors.check(args[2], call.cannot_write)
   local scan, found = cursors.options(args, 3, true), {}
   local from = step(call, scan.prefix, cursors.position(call, CURSORS, args[2]), scan.count, function(key, head)
     if (scan.type or head.type) == head.type and scan.matches(key) then found[#found + 1] = key end

@@ -166,6 +166,21 @@ describe('a procedure in a namespace of the mode redis', function()
     assert.equal('$3 old', send(nil, { 'GET', 'k' }))
   end)
 
+  it('scans in pages although it is read-only', function()
+    local send, _, app = open { ['procedures/count.lua'] = [[return { read_only = true, run = function(_, name, key)
+      local cursor, count = '0', 0
+      repeat
+        local page = key and redis.call(name, key, cursor) or redis.call(name, cursor)
+        cursor, count = page[1], count + #page[2]
+      until cursor == '0'
+      return count
+    end }]] }
+    send(nil, { 'EVAL', "for i = 1, 300 do redis.call('SET', i, i) redis.call('HSET', 'h', i, i) end", '0' })
+    assert.equal(301, app:call('count', 'SCAN'))
+    assert.equal(':600', send(nil, { 'FCALL_RO', 'count', '0', 'HSCAN', 'h' }))
+    assert.equal('-ERR invalid cursor', send(nil, { 'SCAN', '@1' }))
+  end)
+
   it('cannot write rows after a redis.call() that was nested too deep', function()
     local _, _, app = open { ['procedures/dive.lua'] = [[return function(tx)
       local deepest
