@@ -83,6 +83,7 @@ function client:parse(depth)
   if kind == '$' then
     self:fill(count + 2)
     self.at = self.at + count + 2
+    if self.input:sub(self.at - 2, self.at - 1) ~= '\r\n' then self:refuse() end
     return self.input:sub(self.at - count - 2, self.at - 3)
   end
   local list = {}

@@ -13,6 +13,7 @@ local SOURCE, TARGET = 0, 1 -- numbers of streams
 local SCAN_KEYS, BATCH_KEYS = 2000, 100
 local PIPELINE_COMMANDS, PIPELINE_BYTES = 1000, 1024 * 1024
 local REFUSED_MAX = 20
+local GONE = {} -- raised for a key that has expired while it was read
 
 ---@class kv.RedisImport
 ---@field source kv.RedisClient
@@ -70,10 +71,20 @@ local function copy_key(run, found)
     run.target:send(words)
     run.written[#run.written + 1] = { key = key }
   end
-  local function read(words) return run.source:check(words[1] .. ' for ' .. quoted(key), run.source:ask(words)) end
+  local function read(words)
+    local reply = run.source:ask(words)
+    if client.error_of(reply) and run.source:ask { 'EXISTS', key } == '0' then error(GONE) end
+    return run.source:check(words[1] .. ' for ' .. quoted(key), reply)
+  end
   write { 'DEL', key }
-  found.type.copy({ key = key, read = read, write = write }, found.page)
-  if found.expires then write { 'PEXPIREAT', key, found.expires } end
+  local is_copied, why = pcall(found.type.copy, { key = key, read = read, write = write }, found.page)
+  if why == GONE then
+    write { 'DEL', key }
+  elseif not is_copied then
+    error(why, 0)
+  elseif found.expires then
+    write { 'PEXPIREAT', key, found.expires }
+  end
   run.written[#run.written].is_last = true
 end
 
@@ -191,6 +202,9 @@ local function open_source(address, given)
   end
   if info:find '\nredis_mode:sentinel' then cli.fail(FAILED, '%s is a Sentinel, and has no keys: name its master', address) end
   if info:find '\nredis_mode:cluster' then cli.warn('%s is a node of a Redis Cluster: import each master', address) end
+  if info:find ',subexpiry=[1-9]' or info:find ',keys_with_volatile_items=[1-9]' then -- Redis; Valkey
+    cli.warn('%s has fields of hashes with their own expiry: their copies never expire, so delete them yourself', address)
+  end
   return source, info
 end
 
