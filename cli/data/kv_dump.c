@@ -160,6 +160,12 @@ static int run_dump(struct cli *cli, int argc, char **argv)
     if ((code = at_snapshot(cli, /* or_later */ false, &snapshot)) != CLI_OK)
         return code;
     int rc = cli_has_mode(cli, "txn", &is_txn, &error);
+    if (cli_is_outage(rc)) { /* other regions, and eventual namespaces, work without region 1 */
+        fputs("flotilla kv dump: warning: region 1 does not tell the namespace's mode; if that is "
+              "txn, this dump lacks the expiry of its keys\n",
+              cli->err);
+        rc = FLOTILLA_OK;
+    }
     if (rc == FLOTILLA_OK)
         rc = snapshot != 0 ? flotilla_snapshot_scan(cli->db, cli->ns, snapshot, &range,
                                                     /* reverse */ false, &scan, &error)
