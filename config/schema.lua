@@ -113,23 +113,6 @@ return {
       doc = 'An idle connection is closed after this time. Set it above the idle timeout of a load balancer.' },
   } },
 
-  { name = 'redis', type = 'table', doc = 'The Redis protocol, for namespaces of the mode redis.', options = {
-    { name = 'address', type = 'address', default = '', empty = 'off',
-      doc = "Where Redis clients connect: '127.0.0.1:6379'. Other machines must use TLS, unless allow_remote is set." },
-    { name = 'databases', type = 'names', default = { 'redis' },
-      doc = 'The namespaces that SELECT 0, SELECT 1, ... choose.' },
-    { name = 'advertise_address', type = 'address', default = '', empty = 'redis.address',
-      doc = "The address of the master in this node's answers to Sentinel clients. Set it with a port mapping." },
-    { name = 'master_name', type = 'text', default = 'mymaster',
-      doc = 'The name under which Sentinel clients ask for the master.' },
-    { name = 'connections_max', type = 'integer', default = 10000, min = 1, max = 1000000,
-      doc = 'Further clients are refused. Fewer fit if redis.memory_bytes or the limit of open files is low.' },
-    { name = 'memory_bytes', type = 'size', default = 0, min = 0, max = '1TiB',
-      doc = 'The part of memory_bytes for connections, their commands and replies, and cached scripts. 0: an eighth.' },
-    { name = 'timeout_ms', type = 'duration', default = '30s', min = 100, max = '10m',
-      doc = 'How long a command is tried again while its keys have no leader.' },
-  } },
-
   { name = 'log', type = 'table', doc = 'The log of the node.', options = {
     { name = 'level', type = 'text', default = 'info', choices = { 'debug', 'info', 'warn', 'error' },
       doc = 'The lowest level that is written. `flotilla log level` changes it at run time.' },
@@ -250,5 +233,22 @@ return {
       doc = 'Maximum calls that are in tx:wait() on this node.' },
     { name = 'threads', type = 'integer', default = 2, min = 1, max = 64,
       doc = 'Threads that run procedures. The calls of one region use one at a time.' },
+  } },
+
+  { name = 'redis', type = 'table', doc = 'The Redis protocol, for namespaces of the mode redis.', options = {
+    { name = 'address', type = 'address', default = '', empty = 'off',
+      doc = "Where Redis clients connect: '127.0.0.1:6379'. Other machines must use TLS, unless allow_remote is set." },
+    { name = 'databases', type = 'names', default = { 'redis' },
+      doc = 'The namespaces that SELECT 0, SELECT 1, ... choose.' },
+    { name = 'advertise_address', type = 'address', default = '', empty = 'redis.address',
+      doc = "The address of the master in this node's answers to Sentinel clients. Set it with a port mapping." },
+    { name = 'master_name', type = 'text', default = 'mymaster',
+      doc = 'The name under which Sentinel clients ask for the master.' },
+    { name = 'connections_max', type = 'integer', default = 10000, min = 1, max = 1000000,
+      doc = 'Further clients are refused. Fewer fit if redis.memory_bytes or the limit of open files is low.' },
+    { name = 'memory_bytes', type = 'size', default = 0, min = 0, max = '1TiB',
+      doc = 'The part of memory_bytes for connections, their commands and replies, and cached scripts. 0: an eighth.' },
+    { name = 'timeout_ms', type = 'duration', default = '30s', min = 100, max = '10m',
+      doc = 'How long a command is tried again while its keys have no leader.' },
   } },
 }
