@@ -477,7 +477,7 @@ static void make_handlers(struct node *n)
     p->apps = node_apps_new(n);
     p->procedure_stats = procedure_stats_new(n);
     p->procedures = node_procedures_new(n, p->txn, p->apps, p->procedure_stats);
-    p->redis = node_redis_new(n, p->procedures, p->logins);
+    p->redis = node_redis_new(n, p->txn, p->procedures, p->logins);
     p->modes = node_modes(n, p->hashed, p->eventual, p->txn);
     p->backups = node_backups_new(n, p->eventual, p->drops);
     node_eventual_serve(p->eventual);

@@ -4,7 +4,6 @@
  * key's leader. In all other cases, and after any error, the command becomes a call like the others. */
 #include "redis_int.h"
 
-#include "parts.h"
 #include "txn/txn.h"
 
 enum { HEAD_MARK = 255 }; /* the first byte of other heads */
@@ -55,7 +54,7 @@ static void read_head(struct redis_conn *c, struct bytes key)
     redis_set_home(&g->row, key);
     g->read.key = buf_bytes(&g->row);
     c->progress.get = REDIS_GET_READING;
-    node_txn_get(n->parts->txn, &g->read);
+    node_txn_get(c->owner->txn, &g->read);
     c->is_busy = c->reads_slowly = c->progress.get == REDIS_GET_READING;
 }
 

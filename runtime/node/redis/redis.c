@@ -2,10 +2,11 @@
 
 #include "config/budget.h"
 
-struct node_redis *node_redis_new(struct node *n, struct node_procedures *procedures,
-                                  struct node_logins *logins)
+struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
+                                  struct node_procedures *procedures, struct node_logins *logins)
 {
     struct node_redis *r = must_calloc(1, sizeof *r);
+    r->txn = txn;
     r->node = n;
     r->env = n->env;
     r->logins = logins;

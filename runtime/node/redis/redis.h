@@ -14,10 +14,11 @@
 struct node;
 struct node_logins;
 struct node_procedures;
+struct node_txn;
 struct node_redis;
 
-struct node_redis *node_redis_new(struct node *n, struct node_procedures *procedures,
-                                  struct node_logins *logins);
+struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
+                                  struct node_procedures *procedures, struct node_logins *logins);
 /* Accepts clients at the option redis.address. Errors as for env_listen(). */
 MUST_USE err_t node_redis_listen(struct node_redis *r, struct err *e);
 const char *node_redis_address(const struct node_redis *r); /* "": it does not listen */

@@ -21,6 +21,7 @@ enum redis_topic_kind { REDIS_CHANNEL, REDIS_PATTERN, REDIS_SHARD_CHANNEL, REDIS
 struct node_redis {
     struct node *node; /* not after node_redis_free() */
     struct env *env;
+    struct node_txn *txn;
     struct node_logins *logins;
     struct env_listener *listener;
     char address[CONFIG_ADDRESS_MAX];
