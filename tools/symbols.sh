@@ -32,6 +32,7 @@ for layer in $layers; do
         case $layer/$object/$name in
         node/http.c.o/*) ;;            # libmicrohttpd has a thread of its own, outside of env
         node/conn.c.o/recv) ;;         # peeks at libmicrohttpd's sockets
+        node/conn.c.o/send) ;;         # refuses a request on one of them
         node/main.c.o/*) ;;            # handles signals and other matters of the whole process
         base/logger.c.o/write) ;;      # writes the log to standard error by default
         storage/engine_rocks.c.o/*) ;; # RocksDB uses the system directly

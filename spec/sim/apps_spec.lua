@@ -129,7 +129,7 @@ end)
 it('has the limits of the manual', function()
   for _, case in ipairs {
     { 'local t = {}; for i = 1, 40 do t[i] = ("x"):rep(1024 + i):rep(1024) end', 'CALL_OVER_BUDGET' },
-    { 'for i = 1, 2001 do tx:get("k" .. i) end', 'CALL_OVER_BUDGET: .* 2000 ' },
+    { 'for i = 1, 10001 do tx:get("k" .. i) end', 'CALL_OVER_BUDGET: .* 10000 ' },
     { 'for i = 1, 500 do tx:put("k" .. i, "") end; for _ = 1, 21 do tx:scan() end', 'CALL_OVER_BUDGET: .* 10000 rows' },
     { 'for i = 1, 10001 do tx:put("k" .. i, "") end', 'TOO_LARGE: .* 10000 ' },
     { 'local k = ("k"):rep(4000); for i = 1, 254 do tx:put(k .. i, "") end', 'TOO_LARGE: .* 1012736 ' },
