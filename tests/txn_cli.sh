@@ -74,7 +74,10 @@ run 0 app kv expire a/stays --never
 
 case_of 'a dump keeps expiry'
 until_does "$f" namespace create copy --mode txn
-app kv dump --prefix a/ >"$tmp/dump"
+run 0 app kv dump --prefix a/
+errs '--expiry keeps their expiry'
+[[ $out != *expires_ms* ]] || failed 'a plain dump must stay as release 0.3 writes it'
+app kv dump --expiry --prefix a/ >"$tmp/dump"
 echo '{"key_text":"a/past","value_text":"","expires_ms":1}' >>"$tmp/dump"
 run 0 "$f" -n copy kv load "$tmp/dump"
 errs '1 rows had expired'
@@ -92,7 +95,7 @@ for ((i = 0; i < 1200; i++)); do
     ((i % 3 == 0)) && echo '}' || echo ",\"expires_ms\":$((EPOCHSECONDS + 3600))000}"
 done >"$tmp/mixed"
 run 0 "$f" -n copy kv load "$tmp/mixed"
-run 0 jq -sc '[length, (map(.value | @base64d | tonumber) | min), (map(select(.expires_ms)) | length)]' <("$f" -n copy kv dump --prefix k)
+run 0 jq -sc '[length, (map(.value | @base64d | tonumber) | min), (map(select(.expires_ms)) | length)]' <("$f" -n copy kv dump --expiry --prefix k)
 is '[601,599,401]'
 echo '{"key_text":"far","value_text":"","expires_ms":9000000000000000}' >"$tmp/far"
 run 3 "$f" -n copy kv load "$tmp/far"

@@ -97,10 +97,18 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, uint64_t snaps
     struct progress progress;
     uint64_t rows = 0, bytes = 0;
     int code = CLI_OK;
+    bool keeps_expiry = snapshot != 0 || cli_given(cli, "expiry") != NULL;
     volatile sig_atomic_t *interrupted = cli->catch_interrupts(/* and_sigterm */ false);
     progress_begin(&progress, cli->err, /* total */ 0);
     while (code == CLI_OK && !*interrupted && flotilla_scan_next_item(scan, &row, &error)) {
         size_t before = out.len;
+        if (!keeps_expiry && (row.expires != 0 || row.lease.len > 0)) {
+            if (!lease.has_warned)
+                cli_warn(cli, "keys with a time to live or a lease become permanent when this dump "
+                              "is loaded: --expiry keeps their expiry");
+            lease.has_warned = true;
+            row.expires = row.lease.len = 0;
+        }
         if (row.lease.len > 0 && (code = read_lease(cli, snapshot, row.lease, &lease)) != CLI_OK)
             break;
         if (jsonl_write(bytes_from(row.key.data, row.key.len),
@@ -160,7 +168,8 @@ static int run_dump(struct cli *cli, int argc, char **argv)
     if ((code = at_snapshot(cli, /* or_later */ false, &snapshot)) != CLI_OK)
         return code;
     int rc = cli_has_mode(cli, "txn", &is_txn, &error);
-    if (cli_is_outage(rc)) { /* other regions, and eventual namespaces, work without region 1 */
+    /* other regions, and eventual namespaces, work without region 1 */
+    if (cli_is_outage(rc) && cli_given(cli, "expiry") == NULL) {
         fputs("flotilla kv dump: warning: region 1 does not tell the namespace's mode; if that is "
               "txn, this dump lacks the expiry of its keys\n",
               cli->err);
@@ -184,6 +193,7 @@ static const struct cli_option dump_options[] = {
     { "from", 0, "KEY", "the first key" },
     { "to", 0, "KEY", "stop before this key" },
     { "prefix", 0, "PREFIX", "only keys that begin with this" },
+    { "expiry", 0, NULL, "keep the expiry of keys; --at implies it. Release 0.3 cannot load that" },
     AT_OPTION,
     { 0 },
 };
@@ -197,7 +207,7 @@ const struct cli_command cli_kv_dump_commands[] = {
           "  {\"key\":\"azE=\",\"value\":\"djE=\"}                raw, both in base64\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\",\"version\":3}    versioned (--cas)\n"
           "A dump that was loaded into an empty namespace dumps again as the same bytes, except for the versions.\n"
-          "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the expiry of its lease.\n"
+          "With --expiry a key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the expiry of its lease.\n"
           "Only with --at all rows are of one moment. That needs a namespace with --history.\n",
       .examples = "flotilla kv dump > all.jsonl\n"
                   "flotilla kv dump --prefix user/ > users.jsonl\n"
