@@ -113,10 +113,14 @@ check 'regions that moved twice' "$(moved | sort | uniq -d | wc -l)" -le 1
 
 case_of 'a hot prefix that grows'
 until_true 'it has a region of its own' "$f" region split hot/ >"$tmp/out" 2>&1
+# Until it is measured, it has half the size of its parent. With the writes below, that could pass for too large.
+until_true 'its size is known' is_measured
 rows hot/ 2000 1 6 >"$tmp/rows"
 run 0 "$f" kv load "$tmp/rows"
 until_true 'it is split because of its load' has_parts 2
-grep -h 'msg=proposal' "$tmp"/*.log | grep -q 'operations per second' || failed 'no region was split for its load'
+# Either limit of load may be reached first: max_ops, or what another store could take.
+grep -h 'msg=proposal by=policies kind=split .*hot/' "$tmp"/*.log >"$tmp/splits"
+grep -qE 'over max_ops|too busy for another store' "$tmp/splits" || failed "it was not split for its load: $(cat "$tmp/splits")"
 rows hot/ 6000 1000 1 >"$tmp/rows"
 run 0 "$f" kv load "$tmp/rows"
 until_true 'it is split because of its size' has_parts 4
