@@ -277,6 +277,7 @@ struct flotilla {
     struct client_conn *pd_leader;
     struct client_region **regions; /* sorted by start key; no two overlap */
     size_t region_count, region_cap;
+    size_t eviction_index;      /* where the search for the next region to evict begins */
     unsigned lookups;           /* number of running GetRegion requests */
     struct list lookup_waiters; /* batches that wait for one of the `lookups` */
     bool lookup_paused;         /* GetRegion has failed, and is not sent before `lookup_retry_at` */
@@ -491,6 +492,7 @@ struct client_region {
     /* Eventual namespaces: a server has redirected a request, because it has no replica of this region. So requests go
      * to the leader, not to the current server. */
     bool is_elsewhere;
+    bool was_used; /* since the search for a region to evict passed it last */
     uint32_t start_len, end_len;
     uint8_t keys[]; /* start key, then end key, each with its namespace (u32_be) in front */
 };

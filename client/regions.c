@@ -51,7 +51,10 @@ struct client_region *client_regions_find(struct flotilla *f, uint32_t ns, struc
             high = middle;
     }
     struct client_region *r = low > 0 ? f->regions[low - 1] : NULL;
-    return r != NULL && client_regions_holds(r, ns, key) ? r : NULL;
+    if (r == NULL || !client_regions_holds(r, ns, key))
+        return NULL;
+    r->was_used = true;
+    return r;
 }
 
 void client_regions_free(struct flotilla *f)
@@ -70,15 +73,31 @@ void client_regions_forget_leader(struct flotilla *f, const struct client_conn *
             f->regions[i]->leader = NULL;
 }
 
+static void remove_at(struct flotilla *f, size_t i)
+{
+    free(f->regions[i]);
+    memmove(f->regions + i, f->regions + i + 1,
+            (--f->region_count - i) * sizeof(struct client_region *));
+}
+
 void client_regions_forget(struct flotilla *f, const struct client_region *r)
 {
     for (size_t i = 0; i < f->region_count; i++)
         if (f->regions[i] == r) {
-            free(f->regions[i]);
-            memmove(f->regions + i, f->regions + i + 1,
-                    (--f->region_count - i) * sizeof(struct client_region *));
+            remove_at(f, i);
             return;
         }
+}
+
+/* Removes a region that has not been used lately, but not `kept`. This is the clock algorithm: the search goes round
+ * the cache, and spares a region once for having been used. */
+static void evict(struct flotilla *f, const struct client_region *kept)
+{
+    size_t i = f->eviction_index % f->region_count;
+    for (; f->regions[i]->was_used || f->regions[i] == kept; i = (i + 1) % f->region_count)
+        f->regions[i]->was_used = false;
+    remove_at(f, i);
+    f->eviction_index = i;
 }
 
 /* ---- Adding regions ---- */
@@ -178,11 +197,9 @@ static struct client_region *region_new(const struct new_region *received,
     return r;
 }
 
-/* Makes room for one more region. A full cache is emptied. False: no memory. */
+/* Makes room for one more region. False: no memory. */
 static bool make_room(struct flotilla *f)
 {
-    if (f->region_count == CLIENT_REGIONS_MAX)
-        client_regions_free(f);
     if (f->region_count < f->region_cap)
         return true;
     size_t cap = f->region_cap == 0 ? 16 : f->region_cap * 2;
@@ -223,5 +240,8 @@ bool client_regions_learn(struct flotilla *f, struct bytes message, struct clien
             (f->region_count - first - overlapping) * sizeof(struct client_region *));
     f->regions[first] = r;
     f->region_count += 1 - overlapping;
+    f->eviction_index += first <= f->eviction_index && overlapping == 0;
+    if (f->region_count > CLIENT_REGIONS_MAX)
+        evict(f, r);
     return true;
 }

@@ -205,17 +205,34 @@ TEST(regions_random_history_agrees_with_a_map_of_every_key)
     }
 }
 
-TEST(regions_are_all_dropped_when_there_are_too_many)
+/* Learns region `i` + 1, and returns its start key in `start`. */
+static void learn_numbered(struct flotilla *f, unsigned i, char start[16])
 {
+    char end[16];
+    snprintf(start, 16, "%07u", i);
+    snprintf(end, sizeof end, "%07u", i + 1);
+    CHECK(learn(f, i + 1, start, end, 1, 1));
+}
+
+TEST(regions_that_are_not_used_leave_a_full_cache_one_by_one)
+{
+    enum { USED = 1000, MORE = 300 };
     struct flotilla *f = open_handle();
-    char start[16], end[16];
-    for (unsigned i = 0; i <= CLIENT_REGIONS_MAX; i++) {
-        snprintf(start, sizeof start, "%07u", i);
-        snprintf(end, sizeof end, "%07u", i + 1);
-        CHECK(learn(f, i + 1, start, end, 1, 1));
+    char start[16];
+    for (unsigned i = 0; i < CLIENT_REGIONS_MAX; i++) {
+        learn_numbered(f, i, start);
+        if (i < USED && i % 2 == 0)
+            CHECK_EQ(region_at(f, 1, start), i + 1);
     }
-    CHECK_EQ(f->region_count, 1);
-    CHECK_EQ(region_at(f, 1, start), CLIENT_REGIONS_MAX + 1);
+    for (unsigned i = CLIENT_REGIONS_MAX; i < CLIENT_REGIONS_MAX + MORE; i++) {
+        learn_numbered(f, i, start);
+        CHECK_EQ(f->region_count, CLIENT_REGIONS_MAX);
+        CHECK_EQ(region_at(f, 1, start), i + 1);
+    }
+    for (unsigned i = 0; i < USED; i++) {
+        snprintf(start, sizeof start, "%07u", i);
+        CHECK_EQ(region_at(f, 1, start), i % 2 == 1 && i < 2 * MORE ? 0 : i + 1);
+    }
     flotilla_close(f);
 }
 
