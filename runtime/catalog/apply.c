@@ -8,10 +8,13 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/map.h"
+#include "base/must.h"
 #include "catalog/error.h"
 #include "catalog/hash.h"
 #include "engine_int.h"
+#include "pieces.h"
 
 /* Checks that `received`, the identity of a snapshot or delta, belongs to the same catalog as `have`, the identity of
  * the current table. Sets `newer` to true if `received` has a higher version, and to false if both have the same one.
@@ -72,8 +75,8 @@ static err_t table_from_snapshot(const struct catalog_snapshot *s, struct catalo
     /* a snapshot that was not read from a catalog has no hash */
     if (rc == ERR_OK && !catalog_hash_known(&identity.hash))
         identity.hash = catalog_hash_of(routes, list->count);
-    if (rc == ERR_OK && (*ret = catalog_table_new(routes, list->count, &identity)) == NULL)
-        rc = err_set(e, ERR_NOMEM, "no memory for a table of %zu routes", list->count);
+    if (rc == ERR_OK)
+        *ret = catalog_table_new(routes, list->count, &identity);
     free(routes);
     return rc;
 }
@@ -125,17 +128,115 @@ err_t catalog_engine_apply(struct catalog_engine *en, const struct catalog_snaps
     return rc == ERR_OK && table != NULL ? catalog_engine_commit(en, table, e) : rc;
 }
 
+/* Checks that `next` may follow `last`, which may be NULL. */
+static err_t check_follows(const struct route *last, const struct route *next, struct err *e)
+{
+    if (last == NULL)
+        return ERR_OK;
+    if (by_start(last, next) > 0)
+        return err_set(e, ERR_CORRUPTION, "its routes are not sorted");
+    return route_check_order((struct route[]){ *last, *next }, 2, e);
+}
+
+/* Appends routes to a table, unless they are out of order or overlap. */
+static err_t append_checked(struct catalog_table *t, const struct route *routes, size_t count,
+                            struct err *e)
+{
+    err_t rc = ERR_OK;
+    for (size_t i = 0; i < count && rc == ERR_OK; i++)
+        rc = check_follows(i > 0 ? &routes[i - 1] : catalog_table_last(t), &routes[i], e);
+    if (rc == ERR_OK)
+        catalog_table_append(t, routes, count);
+    return rc;
+}
+
+/* ---- Snapshots in parts ---- */
+
+void catalog_parts_free(struct catalog_parts *parts)
+{
+    catalog_table_free(parts->table);
+    buf_free(&parts->rest);
+    *parts = (struct catalog_parts){ 0 };
+}
+
+static bool has_whole_route(struct bytes in)
+{
+    uint32_t len;
+    return take_u32(&in, &len) && len <= in.len;
+}
+
+/* Moves what is complete from the start of `in` into parts->table. */
+static err_t take_part(struct catalog_parts *parts, struct bytes *in, struct err *e)
+{
+    struct catalog_snapshot head;
+    if (parts->table == NULL) {
+        if (in->len < CATALOG_SNAPSHOT_HEAD_SIZE)
+            return ERR_OK;
+        if (!catalog_snapshot_take_head(in, &head, &parts->count))
+            return err_set(e, ERR_CORRUPTION, "the bytes are not a catalog");
+        parts->table = catalog_table_new(NULL, 0, &head.identity);
+        parts->hash = catalog_hash_empty();
+    }
+    struct route *routes = NULL;
+    size_t count = 0, cap = 0;
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && has_whole_route(*in)) {
+        must_grow(routes, cap, count + 1);
+        if ((rc = pieces_take_route(in, &routes[count], e)) == ERR_OK)
+            catalog_hash_add(&parts->hash, &routes[count++]);
+    }
+    if (rc == ERR_OK)
+        rc = append_checked(parts->table, routes, count, e);
+    free(routes);
+    return rc;
+}
+
+static err_t commit_parts(struct catalog_engine *en, struct catalog_parts *parts, struct err *e)
+{
+    struct catalog_table *table = parts->table;
+    if (table == NULL || table->count != parts->count || parts->rest.len > 0)
+        return err_set(e, ERR_CORRUPTION, "the parts are not a whole catalog");
+    struct catalog_identity named = table->identity;
+    table->identity.hash = parts->hash;
+    err_t rc = catalog_identity_check(&named, &table->identity, e);
+    if (rc != ERR_OK)
+        return rc;
+    parts->table = NULL;
+    return catalog_engine_commit(en, table, e);
+}
+
+err_t catalog_engine_apply_part(struct catalog_engine *en, struct catalog_parts *parts,
+                                struct bytes part, bool is_last, struct err *e)
+{
+    must_append(&parts->rest, part);
+    struct bytes in = buf_bytes(&parts->rest);
+    err_t rc = take_part(parts, &in, e);
+    if (in.len > 0)
+        memmove(parts->rest.data, in.data, in.len);
+    parts->rest.len = in.len;
+    if (rc == ERR_OK && is_last)
+        rc = commit_parts(en, parts, e);
+    if (rc != ERR_OK || is_last)
+        catalog_parts_free(parts);
+    return rc;
+}
+
 /* ---- Deltas ---- */
 
-/* Merges the old routes and those of a delta, both sorted by start, into one array. */
+/* Merges the old routes and those of a delta, both sorted by start, into a new table. */
 struct merge {
     const struct catalog_table *old;
+    size_t
+        page_count; /* of `old`; 0 if its routes were never saved in a catalog, and are dropped */
     const struct catalog_delta *delta;
+    struct route *put; /* delta->put, sorted */
+    size_t put_done;
     /* a set: the ids of the routes that the delta removes or puts. The values only have to differ from NULL. */
     struct map changed;
-    struct digest hash; /* of `routes` */
-    struct route *routes;
-    size_t count;
+    bool *is_affected;    /* for each page */
+    struct digest hash;   /* of the new table */
+    struct route *routes; /* merged, and not yet in the new table */
+    size_t count, cap;
 };
 
 /* Fills m->changed. Also checks each route that the delta puts, and that the delta does not remove it too. */
@@ -157,50 +258,116 @@ static err_t collect_changed_ids(struct merge *m, struct err *e)
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "no memory for the ids of a delta");
 }
 
-/* Fills m->routes with the old routes that the delta does not change, and with `put`, the routes that it puts. Both
- * inputs are sorted by start, and so is the result. Also updates m->hash. */
-static void merge_routes(struct merge *m, const struct route *put)
+/* Marks the pages that the routes of the delta overlap. */
+static void mark_by_range(struct merge *m)
 {
-    size_t k = 0, put_count = m->delta->put_count;
-    /* version 0: the old routes were never saved in a catalog, and are dropped */
-    size_t old_count = m->old->identity.version == 0 ? 0 : m->old->count;
-    for (size_t i = 0; i < old_count; i++) {
-        const struct route *r = &m->old->routes[i];
+    for (size_t k = 0; k < m->delta->put_count; k++) {
+        const struct route *r = &m->put[k];
+        size_t end = r->end_unbounded ? m->page_count : catalog_table_page_of(m->old, r->end) + 1;
+        for (size_t i = catalog_table_page_of(m->old, r->start); i < end; i++)
+            m->is_affected[i] = true;
+    }
+}
+
+/* Marks the pages that have an id of the delta. This reads all routes. */
+static void mark_by_id(struct merge *m)
+{
+    for (size_t i = 0; i < m->page_count; i++) {
+        const struct catalog_page *page = m->old->slots[i].page;
+        for (size_t k = 0; k < page->count && !m->is_affected[i]; k++)
+            m->is_affected[i] = map_get_u64(&m->changed, page->entries[k].route.id) != NULL;
+    }
+}
+
+static void add_route(struct merge *m, const struct route *r, uint64_t load)
+{
+    must_grow(m->routes, m->cap, m->count + 1);
+    m->routes[m->count] = *r;
+    m->routes[m->count++].load = load;
+}
+
+/* Adds the routes of the delta that start before `next`; NULL: all that are left. */
+static void add_put_routes(struct merge *m, const struct route *next)
+{
+    for (; m->put_done < m->delta->put_count &&
+           (next == NULL || by_start(&m->put[m->put_done], next) < 0);
+         m->put_done++) {
+        add_route(m, &m->put[m->put_done], /* load */ 0);
+        catalog_hash_add(&m->hash, &m->put[m->put_done]);
+    }
+}
+
+static void merge_page(struct merge *m, const struct catalog_page *page)
+{
+    for (size_t i = 0; i < page->count; i++) {
+        const struct route *r = &page->entries[i].route;
         if (map_get_u64(&m->changed, r->id) != NULL) {
             catalog_hash_remove(&m->hash, r);
             continue;
         }
-        while (k < put_count && bytes_compare(put[k].start, r->start) < 0)
-            m->routes[m->count++] = put[k++];
-        m->routes[m->count] = *r;
-        m->routes[m->count++].load = catalog_table_accesses(m->old, r);
+        add_put_routes(m, r);
+        add_route(m, r, catalog_table_accesses(r));
     }
-    while (k < put_count)
-        m->routes[m->count++] = put[k++];
-    for (k = 0; k < put_count; k++)
-        catalog_hash_add(&m->hash, &put[k]);
 }
 
-/* Makes the table that follows from the old one and the delta. */
+/* Appends m->routes to the table, and then `page` unless it is NULL. Keeps the first error in `*rc`. */
+static void flush(struct merge *m, struct catalog_table *t, struct catalog_page *page, err_t *rc,
+                  struct err *e)
+{
+    add_put_routes(m, page != NULL ? &page->entries[0].route : NULL);
+    if (*rc == ERR_OK)
+        *rc = append_checked(t, m->routes, m->count, e);
+    if (*rc == ERR_OK && page != NULL && m->count > 0)
+        *rc = check_follows(catalog_table_last(t), &page->entries[0].route, e);
+    if (page != NULL)
+        catalog_table_append_page(t, page);
+    m->count = 0;
+}
+
+/* Makes a table in which the affected pages are merged with the delta. It shares the others with the old table. */
+static err_t merge_pages(struct merge *m, struct catalog_table **ret, struct err *e)
+{
+    struct catalog_table *t = catalog_table_new(NULL, 0, &m->delta->identity);
+    err_t rc = ERR_OK;
+    m->hash = m->old->identity.version > 0 ? m->old->identity.hash : catalog_hash_empty();
+    m->put_done = 0;
+    for (size_t i = 0; i < m->page_count; i++) {
+        bool would_be_small = m->count > 0 && m->count < CATALOG_PAGE_ROUTES / 4;
+        if (m->is_affected[i] || would_be_small)
+            merge_page(m, m->old->slots[i].page);
+        else
+            flush(m, t, m->old->slots[i].page, &rc, e);
+    }
+    flush(m, t, NULL, &rc, e);
+    /* the merged routes must have the hash that the delta names */
+    struct catalog_identity computed = m->delta->identity;
+    computed.hash = m->hash;
+    err_t hash_rc = catalog_identity_check(&m->delta->identity, &computed, e);
+    rc = hash_rc != ERR_OK ? hash_rc : rc;
+    if (rc == ERR_OK)
+        *ret = t;
+    else
+        catalog_table_free(t);
+    return rc;
+}
+
+/* Makes the table that follows from the old one and the delta. A table has no index of ids. It needs none: after a
+ * split or a merge the new routes overlap those that they replace, and the hash proves that no other one had to go. */
 static err_t table_from_delta(struct merge *m, struct catalog_table **ret, struct err *e)
 {
-    struct route *put = sorted_copy(m->delta->put, m->delta->put_count);
-    m->routes = malloc((m->old->count + m->delta->put_count + 1) * sizeof *m->routes);
-    err_t rc = put == NULL || m->routes == NULL ? err_set(e, ERR_NOMEM, "no memory for a merge")
-                                                : collect_changed_ids(m, e);
+    m->put = must_have(sorted_copy(m->delta->put, m->delta->put_count));
+    m->page_count = m->old->identity.version > 0 ? m->old->page_count : 0;
+    m->is_affected = must_calloc(m->old->page_count + 1, sizeof *m->is_affected);
+    err_t rc = collect_changed_ids(m, e);
     if (rc == ERR_OK) {
-        /* the merged routes must have the hash that the delta names */
-        struct catalog_identity computed = m->delta->identity;
-        merge_routes(m, put);
-        computed.hash = m->hash;
-        rc = catalog_identity_check(&m->delta->identity, &computed, e);
+        mark_by_range(m);
+        if (!catalog_hash_known(&m->delta->identity.hash) || merge_pages(m, ret, NULL) != ERR_OK) {
+            mark_by_id(m);
+            rc = merge_pages(m, ret, e);
+        }
     }
-    if (rc == ERR_OK)
-        rc = route_check_order(m->routes, m->count, e);
-    if (rc == ERR_OK &&
-        (*ret = catalog_table_new(m->routes, m->count, &m->delta->identity)) == NULL)
-        rc = err_set(e, ERR_NOMEM, "no memory for a table of %zu routes", m->count);
-    free(put);
+    free(m->put);
+    free(m->is_affected);
     free(m->routes);
     return rc;
 }
@@ -209,14 +376,14 @@ static err_t table_from_delta(struct merge *m, struct catalog_table **ret, struc
 static err_t apply_delta(struct catalog_engine *en, const struct catalog_delta *delta,
                          struct err *e)
 {
-    struct catalog_table *old = catalog_engine_current(en), *table;
-    struct merge m = { .old = old, .delta = delta, .hash = old->identity.hash };
+    struct catalog_table *old = catalog_engine_current(en), *table = NULL;
+    struct merge m = { .old = old, .delta = delta };
     bool newer;
     err_t rc = check_identity(&old->identity, &delta->identity, &newer, e);
     if (rc != ERR_OK || !newer)
         return rc;
     /* The table must be exactly one version behind the delta. It must also have no ephemeral routes (routes that were
-     * never saved in the catalog), except at version 0, where merge_routes() drops them. */
+     * never saved in the catalog), except at version 0, where they are dropped. */
     if (old->identity.version != delta->identity.version - 1 ||
         (old->ephemeral && old->identity.version > 0))
         return catalog_error(e, ERR_CATALOG_VERSION_MISMATCH,
@@ -224,8 +391,6 @@ static err_t apply_delta(struct catalog_engine *en, const struct catalog_delta *
                              "%" PRIu64 "%s",
                              delta->identity.version, old->identity.version,
                              old->ephemeral ? " with routes that were never saved" : "");
-    if (old->identity.version == 0)
-        m.hash = catalog_hash_empty();
     map_init(&m.changed, /* seed */ delta->identity.version);
     rc = table_from_delta(&m, &table, e);
     map_free(&m.changed);

@@ -2,6 +2,7 @@
 #include "testing/engine_fixture.h"
 
 #include "base/prng.h"
+#include "catalog/hash.h"
 
 static struct engine_fixture new_engine(void)
 {
@@ -412,6 +413,174 @@ TEST(a_delta_keeps_the_loads_of_unchanged_routes)
     CHECK_EQ(have.load, 1);
     route_free(&have);
     engine_fixture_free(&g);
+}
+
+/* ---- Tables of many pages ---- */
+
+enum { CELLS = 6000 };
+/* The plain model of a table: key i is the number i, and belongs to route ids[i]; 0: to none. */
+struct model {
+    uint64_t ids[CELLS], last_id;
+    char keys[CELLS + 1][8];
+    struct route routes[CELLS];
+    size_t count;
+    struct catalog_identity identity;
+};
+
+/* Makes the routes and the identity of the next version from `ids`. */
+static void model_update(struct model *m)
+{
+    m->count = 0;
+    for (size_t i = 0, end; i < CELLS; i = end) {
+        for (end = i + 1; end < CELLS && m->ids[end] == m->ids[i];)
+            end++;
+        if (m->ids[i] != 0)
+            m->routes[m->count++] =
+                catalog_fixture_route(m->ids[i], m->keys[i], m->keys[end], m->ids[i]);
+    }
+    m->identity.version++;
+    m->identity.hash = catalog_hash_of(m->routes, m->count);
+}
+
+static struct model *model_new(void)
+{
+    struct model *m = calloc(1, sizeof *m);
+    for (unsigned i = 0; i <= CELLS; i++)
+        snprintf(m->keys[i], sizeof m->keys[i], "%05u", i);
+    for (size_t i = 0; i < CELLS; i++)
+        m->ids[i] = i / 2 + 1;
+    m->last_id = CELLS;
+    m->identity.incarnation.bytes[0] = 1;
+    model_update(m);
+    return m;
+}
+
+static void check_model(struct engine_fixture *g, const struct model *m)
+{
+    const struct catalog_table *t = catalog_reader_enter(g->reader);
+    CHECK_EQ(catalog_table_count(t), m->count);
+    for (size_t i = 0; i < m->count; i++)
+        CHECK_EQ(route_compare(catalog_table_at(t, i), &m->routes[i]), 0);
+    for (size_t i = 0; i < CELLS; i++) {
+        const struct route *r = catalog_table_find(t, BYTES(m->keys[i]));
+        CHECK_EQ(r != NULL ? r->id : 0, m->ids[i]);
+    }
+    catalog_reader_leave(g->reader);
+}
+
+/* Gives `count` keys to route `id`, which leaves its former keys, or to none. Applies that as a delta. */
+static void assign(struct engine_fixture *g, struct model *m, size_t from, size_t count,
+                   uint64_t id)
+{
+    static struct route before[CELLS], put[CELLS];
+    static uint64_t removed[CELLS];
+    static const struct route *by_id[2 * CELLS];
+    struct catalog_delta delta = { .removed = removed, .put = put };
+    struct err e = { 0 };
+    size_t end = from + count < CELLS ? from + count : CELLS;
+    memcpy(before, m->routes, sizeof before);
+    for (size_t i = 0; i < m->count; i++)
+        by_id[before[i].id] = &before[i];
+    uint64_t cut = m->ids[end - 1], rest = ++m->last_id;
+    for (size_t i = 0; i < CELLS; i++)
+        m->ids[i] = i >= from && i < end                       ? id
+                    : i >= end && cut != 0 && m->ids[i] == cut ? rest
+                    : m->ids[i] == id                          ? 0
+                                                               : m->ids[i];
+    model_update(m);
+    for (size_t i = 0; i < m->count; i++) {
+        const struct route *r = &m->routes[i];
+        if (by_id[r->id] == NULL || route_compare(by_id[r->id], r) != 0)
+            put[delta.put_count++] = *r;
+        by_id[r->id] = NULL;
+    }
+    for (size_t i = 0; i <= m->last_id; by_id[i++] = NULL)
+        if (by_id[i] != NULL)
+            removed[delta.removed_count++] = i;
+    delta.identity = m->identity;
+    CHECK_OK(catalog_engine_apply_delta(g->engine, &delta, &e), e);
+}
+
+/* Applies the snapshot of the model in parts of random sizes. Flips a bit of byte `damaged`, if there is one. */
+static err_t apply_in_parts(struct engine_fixture *g, struct model *m, struct prng *p,
+                            size_t damaged)
+{
+    struct catalog_snapshot s = { m->identity,
+                                  .routes = { .items = m->routes, .count = m->count } };
+    struct catalog_parts parts = { 0 };
+    struct buf all = { 0 };
+    struct err e = { 0 };
+    err_t rc = ERR_OK;
+    CHECK_OK(catalog_snapshot_encode(&s, &all, &e), e);
+    if (damaged < all.len)
+        all.data[damaged] ^= 1;
+    for (size_t at = 0, n; at < all.len && rc == ERR_OK; at += n) {
+        n = 1 + prng_below(p, prng_chance(p, 1, 2) ? 60 : 60000);
+        n = n < all.len - at ? n : all.len - at;
+        rc = catalog_engine_apply_part(g->engine, &parts, bytes_from(all.data + at, n),
+                                       at + n == all.len, &e);
+    }
+    CHECK(parts.table == NULL && parts.rest.data == NULL);
+    buf_free(&all);
+    return rc;
+}
+
+TEST(random_deltas_give_a_table_of_many_pages_the_routes_of_a_model)
+{
+    struct engine_fixture g = new_engine();
+    struct model *m = model_new();
+    struct prng p;
+    prng_seed(&p, 1);
+    CHECK_EQ(apply_in_parts(&g, m, &p, SIZE_MAX), ERR_OK);
+    for (int i = 0; i < 100; i++) {
+        /* a new route, one that changes its range or moves far away, or a gap */
+        size_t from = prng_below(&p, CELLS);
+        uint64_t ids[] = { ++m->last_id, m->ids[from], m->ids[prng_below(&p, CELLS)], 0 };
+        assign(&g, m, from, 1 + prng_below(&p, i % 20 == 19 ? 1200 : 4), ids[prng_below(&p, 4)]);
+        check_model(&g, m);
+    }
+    engine_fixture_free(&g);
+    free(m);
+}
+
+TEST(a_split_leaves_the_routes_that_are_far_from_it_in_their_memory)
+{
+    struct engine_fixture g = new_engine();
+    struct model *m = model_new();
+    struct err e = { 0 };
+    CHECK_OK(engine_fixture_apply(&g, 1, m->routes, m->count, &e), e);
+    struct catalog_table *old = catalog_reader_enter(g.reader);
+    catalog_table_ref(old);
+    catalog_reader_leave(g.reader);
+    assign(&g, m, CELLS / 2 + 1, 1, ++m->last_id);
+    const struct catalog_table *t = catalog_reader_enter(g.reader);
+    size_t copied = 0;
+    for (size_t i = 0; i < CELLS; i++)
+        copied +=
+            catalog_table_find(t, BYTES(m->keys[i])) != catalog_table_find(old, BYTES(m->keys[i]));
+    CHECK(copied > 0 && copied <= CELLS / 3);
+    CHECK_EQ(catalog_table_count(old) + 1, catalog_table_count(t));
+    catalog_reader_leave(g.reader);
+    catalog_table_unref(old);
+    engine_fixture_free(&g);
+    free(m);
+}
+
+TEST(a_damaged_snapshot_in_parts_changes_nothing)
+{
+    struct engine_fixture g = new_engine();
+    struct model *m = model_new();
+    struct prng p;
+    prng_seed(&p, 2);
+    for (size_t i = 0; i < 60; i++) {
+        size_t damaged = CATALOG_SNAPSHOT_HEAD_SIZE - 4 + i + (i < 4 ? 0 : 70000);
+        CHECK(apply_in_parts(&g, m, &p, damaged) != ERR_OK);
+        CHECK_EQ(catalog_engine_version(g.engine), 0);
+    }
+    CHECK_EQ(apply_in_parts(&g, m, &p, SIZE_MAX), ERR_OK);
+    check_model(&g, m);
+    engine_fixture_free(&g);
+    free(m);
 }
 
 TEST_MAIN()

@@ -18,8 +18,8 @@ err_t catalog_engine_new(struct env *env, const struct catalog_engine_config *co
     struct catalog_engine *en = calloc(1, sizeof *en);
     struct catalog_table *table =
         catalog_table_new(&all, /* count */ config->default_route ? 1 : 0, &no_identity);
-    err_t rc = en == NULL || table == NULL ? err_set(e, ERR_NOMEM, "no memory for a routing engine")
-                                           : env_lock_new(env, &en->lock, e);
+    err_t rc = en == NULL ? err_set(e, ERR_NOMEM, "no memory for a routing engine")
+                          : env_lock_new(env, &en->lock, e);
     if (rc != ERR_OK) {
         catalog_table_free(table);
         free(en);
@@ -150,10 +150,10 @@ void catalog_engine_reclaim(struct catalog_engine *en)
 /* ---- Copies ---- */
 
 /* Returns a copy of `r` with its load. The keys still belong to the table. */
-static struct route with_load(const struct catalog_table *t, const struct route *r)
+static struct route with_load(const struct route *r)
 {
     struct route copy = *r;
-    copy.load = catalog_table_accesses(t, r);
+    copy.load = catalog_table_accesses(r);
     return copy;
 }
 
@@ -164,7 +164,7 @@ err_t catalog_engine_get_route(struct catalog_reader *r, struct bytes key, struc
     const struct route *found = catalog_table_find(t, key);
     err_t rc = ERR_NOT_FOUND;
     if (found != NULL) {
-        struct route copy = with_load(t, found);
+        struct route copy = with_load(found);
         rc = route_clone(&copy, ret);
     }
     catalog_reader_leave(r);
@@ -179,13 +179,13 @@ static err_t copy_routes(const struct catalog_table *t, struct bytes start, cons
 {
     struct route_list list = { 0 };
     for (size_t index = catalog_table_seek(t, start); index < t->count; index++) {
-        const struct route *r = &t->routes[index];
+        const struct route *r = catalog_table_at(t, index);
         if (end != NULL && bytes_compare(r->start, *end) >= 0)
             break;
         /* catalog_engine_update_route() can add overlapping routes, so even a later one may end before `start` */
         if (!r->end_unbounded && bytes_compare(r->end, start) <= 0)
             continue;
-        struct route copy = with_load(t, r);
+        struct route copy = with_load(r);
         if (route_list_add(&list, &copy) != ERR_OK) {
             route_list_free(&list);
             return err_set(e, ERR_NOMEM, "no memory for %zu routes", t->count);
@@ -252,19 +252,15 @@ static struct route *copy_current_routes(const struct catalog_table *t, size_t s
 {
     struct route *routes = malloc((t->count + spare) * sizeof *routes);
     for (size_t i = 0; routes != NULL && i < t->count; i++)
-        routes[i] = with_load(t, &t->routes[i]);
+        routes[i] = with_load(catalog_table_at(t, i));
     return routes;
 }
 
-/* Makes a table of these routes the current one, with the identity of the old table. False: there is no memory. The
- * caller holds the lock. */
-static bool swap_routes(struct catalog_engine *en, const struct route *routes, size_t count)
+/* Makes a table of these routes the current one, with the identity of the old table. The caller holds the lock. */
+static void swap_routes(struct catalog_engine *en, const struct route *routes, size_t count)
 {
-    struct catalog_table *table =
-        catalog_table_new(routes, count, &catalog_engine_current(en)->identity);
-    if (table != NULL)
-        catalog_engine_swap(en, table);
-    return table != NULL;
+    catalog_engine_swap(en,
+                        catalog_table_new(routes, count, &catalog_engine_current(en)->identity));
 }
 
 /* Returns the index at which `r` belongs in `routes`: after all routes that start at or before it. But if
@@ -298,13 +294,13 @@ err_t catalog_engine_update_route(struct catalog_engine *en, struct bytes start,
     env_lock_enter(en->lock);
     size_t count = catalog_engine_current(en)->count, index;
     struct route *routes = copy_current_routes(catalog_engine_current(en), /* spare */ 1);
-    bool replaces, done = false;
+    bool replaces, done = routes != NULL;
     if (routes != NULL) {
         index = index_for(en, routes, count, &r, &replaces);
         if (!replaces)
             memmove(routes + index + 1, routes + index, (count++ - index) * sizeof *routes);
         routes[index] = r;
-        done = swap_routes(en, routes, count);
+        swap_routes(en, routes, count);
     }
     free(routes);
     env_lock_leave(en->lock);
@@ -325,17 +321,18 @@ static void split_hot_route(struct catalog_engine *en, const struct catalog_tabl
         buf_append(&split_key, bytes_from("", 1)) == ERR_OK &&
         bytes_compare(buf_bytes(&split_key), r->end) < 0)
         routes = copy_current_routes(t, /* spare */ 1);
-    size_t index = (size_t)(r - t->routes);
+    size_t index = catalog_table_floor(t, r->start);
     if (routes != NULL) {
         memmove(routes + index + 1, routes + index, (t->count - index) * sizeof *routes);
         struct route *left = &routes[index], *right = left + 1;
         *left = *right =
             (struct route){ .group_id = r->group_id, .start = r->start, .end = r->end };
         left->end = right->start = buf_bytes(&split_key);
+        swap_routes(en, routes, t->count + 1);
     }
     /* If the route is not split, its load restarts at 0. The split is tried again when the route is hot again. */
-    if (routes == NULL || !swap_routes(en, routes, t->count + 1))
-        catalog_table_reset_load(t, r);
+    if (routes == NULL)
+        catalog_table_reset_load(r);
     free(routes);
     buf_free(&split_key);
 }
@@ -348,15 +345,14 @@ static void handle_hot_route(struct catalog_engine *en, struct bytes key)
     env_lock_enter(en->lock);
     struct catalog_table *t = catalog_engine_current(en);
     const struct route *r = catalog_table_find(t, key);
-    bool still_hot = r != NULL && catalog_table_accesses(t, r) >= en->config.threshold,
-         notify = false;
+    bool still_hot = r != NULL && catalog_table_accesses(r) >= en->config.threshold, notify = false;
     if (still_hot && en->config.hot == NULL) {
         split_hot_route(en, t, r);
     } else if (still_hot) {
         /* The callback gets a deep copy, because the table may be freed once the lock is released. */
-        hot = with_load(t, r);
+        hot = with_load(r);
         notify = route_clone(&hot, &hot) == ERR_OK;
-        catalog_table_reset_load(t, r);
+        catalog_table_reset_load(r);
     }
     env_lock_leave(en->lock);
     if (notify) {
@@ -371,7 +367,7 @@ void catalog_engine_record_access(struct catalog_reader *r, struct bytes key)
     struct catalog_engine *en = r->engine;
     const struct catalog_table *t = catalog_reader_enter(r);
     const struct route *found = catalog_table_find(t, key);
-    bool hot = found != NULL && catalog_table_count_access(t, found) >= en->config.threshold &&
+    bool hot = found != NULL && catalog_table_count_access(found) >= en->config.threshold &&
                en->config.threshold > 0;
     catalog_reader_leave(r);
     if (hot)

@@ -1,7 +1,7 @@
 /* The routing engine: finds the Raft group that serves a key. Readers never wait.
  *
  *   writers (one at a time)             engine                         readers (one for each thread)
- *   build a whole new table  -- swap --> [current table] <-- enter --  find, find, find ... leave
+ *   build a new table        -- swap --> [current table] <-- enter --  find, find, find ... leave
  *                                        [retired][retired]  freed when no reader and no reference uses them
  *
  * A reader publishes the address of the table that it uses (its hazard pointer), then checks that this table is still
@@ -82,6 +82,22 @@ uint64_t catalog_engine_next_timestamp_volatile(struct catalog_engine *en);
  * error nothing changes. */
 MUST_USE err_t catalog_engine_apply(struct catalog_engine *en,
                                     const struct catalog_snapshot *snapshot, struct err *e);
+
+/* A snapshot that is arriving in parts. {0}: none is. */
+struct catalog_parts {
+    struct catalog_table
+        *table;         /* of the routes so far; NULL: the head of the snapshot is not complete */
+    struct digest hash; /* of these routes */
+    uint32_t count;     /* of all routes */
+    struct buf rest;    /* bytes that are not decoded yet */
+};
+/* Takes the next bytes of an encoded snapshot (snapshot.h), in a time that is proportional to their number. After the
+ * last ones, applies it. Errors: as for catalog_snapshot_decode() and catalog_engine_apply(), but the ids are not
+ * checked for duplicates. After an error and after the last part, `parts` is {0}. */
+MUST_USE err_t catalog_engine_apply_part(struct catalog_engine *en, struct catalog_parts *parts,
+                                         struct bytes part, bool is_last, struct err *e);
+void catalog_parts_free(struct catalog_parts *parts);
+
 /* Applies a delta; loads of unchanged routes are kept. If the table already has the version of the delta, nothing
  * changes. Routes that were never saved are dropped if the engine has no catalog yet.
  * ERR_CATALOG_VERSION_MISMATCH: deltas are missing before this one, or the table has a saved version and also routes

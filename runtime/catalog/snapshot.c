@@ -7,8 +7,7 @@
 #include "catalog/hash.h"
 #include "pieces.h"
 
-/* HEAD_SIZE: the format, the identity, the read timestamp, and the number of routes */
-enum { FORMAT = 1, HEAD_SIZE = 1 + PIECES_IDENTITY_SIZE + 8 + 4 };
+enum { FORMAT = 1 };
 
 void catalog_snapshot_free(struct catalog_snapshot *s)
 {
@@ -21,14 +20,14 @@ void catalog_snapshot_free(struct catalog_snapshot *s)
 err_t catalog_snapshot_encode(const struct catalog_snapshot *s, struct buf *out, struct err *e)
 {
     size_t before = out->len;
-    uint8_t *at = buf_reserve(out, HEAD_SIZE);
+    uint8_t *at = buf_reserve(out, CATALOG_SNAPSHOT_HEAD_SIZE);
     if (at == NULL || s->routes.count > UINT32_MAX)
         return err_set(e, ERR_NOMEM, "no memory for a snapshot of %zu routes", s->routes.count);
     put_u8(&at, FORMAT);
     pieces_put_identity(&at, &s->identity);
     put_u64(&at, s->read_ts);
     put_u32(&at, (uint32_t)s->routes.count);
-    out->len += HEAD_SIZE;
+    out->len += CATALOG_SNAPSHOT_HEAD_SIZE;
     err_t rc = ERR_OK;
     for (size_t i = 0; i < s->routes.count && rc == ERR_OK; i++)
         rc = pieces_append_route(out, &s->routes.items[i], e);
@@ -62,13 +61,18 @@ static err_t check_hash(const struct catalog_snapshot *s, struct err *e)
     return catalog_identity_check(&s->identity, &found, e);
 }
 
+bool catalog_snapshot_take_head(struct bytes *in, struct catalog_snapshot *s, uint32_t *count)
+{
+    uint8_t format;
+    return take_u8(in, &format) && format == FORMAT && pieces_take_identity(in, &s->identity) &&
+           take_u64(in, &s->read_ts) && take_u32(in, count);
+}
+
 err_t catalog_snapshot_decode(struct bytes in, struct catalog_snapshot *ret, struct err *e)
 {
     struct catalog_snapshot s = { 0 };
-    uint8_t format;
     uint32_t count;
-    if (!take_u8(&in, &format) || format != FORMAT || !pieces_take_identity(&in, &s.identity) ||
-        !take_u64(&in, &s.read_ts) || !take_u32(&in, &count) || count > in.len / PIECES_ROUTE_MIN)
+    if (!catalog_snapshot_take_head(&in, &s, &count) || count > in.len / PIECES_ROUTE_MIN)
         return err_set(e, ERR_CORRUPTION, "the bytes are not a catalog");
     err_t rc = take_routes(&in, count, &s.routes, e);
     if (rc == ERR_OK)

@@ -24,3 +24,10 @@ MUST_USE err_t catalog_snapshot_encode(const struct catalog_snapshot *s, struct 
  * length of `in`. */
 MUST_USE err_t catalog_snapshot_decode(struct bytes in, struct catalog_snapshot *ret,
                                        struct err *e);
+
+enum {
+    CATALOG_SNAPSHOT_HEAD_SIZE = 1 + 8 + 16 + DIGEST_SIZE + 8 + 4
+}; /* bytes before the routes */
+/* Reads the head of a snapshot from the start of `in`. `count`: of its routes. False: it is malformed. */
+MUST_USE bool catalog_snapshot_take_head(struct bytes *in, struct catalog_snapshot *s,
+                                         uint32_t *count);

@@ -2,6 +2,8 @@
 #include <stdlib.h>
 
 #include "base/codec.h"
+#include "base/container.h"
+#include "base/must.h"
 #include "table_int.h"
 
 /* Returns the head of a key: its 8 bytes after the first `skip` ones, as a number that sorts like them. Missing bytes
@@ -40,61 +42,97 @@ static struct bytes copy_key(uint8_t **at, struct bytes key)
     return copy;
 }
 
-/* Copies the routes, their loads and their keys into the table, and sets `disjoint` and `ephemeral`. `keys` is the
- * table's memory for keys. */
-static void fill_table(struct catalog_table *t, const struct route *routes, uint8_t *keys)
+static bool overlap(const struct route *left, const struct route *right)
 {
-    t->disjoint = true;
-    for (size_t i = 0; i < t->count; i++) {
-        struct route *r = &t->routes[i];
+    return left->end_unbounded || bytes_compare(left->end, right->start) > 0;
+}
+
+/* Copies the routes, their loads and their keys into the page, and sets `disjoint` and `ephemeral`. `keys` is the
+ * page's memory for keys. */
+static void fill_page(struct catalog_page *p, const struct route *routes, uint8_t *keys)
+{
+    p->disjoint = true;
+    for (size_t i = 0; i < p->count; i++) {
+        struct route *r = &p->entries[i].route;
         *r = routes[i];
         r->load = 0;
-        r->start =
-            shares_bound(routes, i) ? t->routes[i - 1].end : copy_key(&keys, routes[i].start);
+        r->start = shares_bound(routes, i) ? p->entries[i - 1].route.end
+                                           : copy_key(&keys, routes[i].start);
         r->end = copy_key(&keys, routes[i].end);
-        atomic_init(&t->loads[i], routes[i].load);
-        t->ephemeral = t->ephemeral || r->id == 0;
-        if (i > 0 && (r[-1].end_unbounded || bytes_compare(r[-1].end, r->start) > 0))
-            t->disjoint = false;
+        atomic_init(&p->entries[i].load, routes[i].load);
+        p->ephemeral = p->ephemeral || r->id == 0;
+        p->disjoint = p->disjoint && (i == 0 || !overlap(&routes[i - 1], r));
     }
 }
 
 /* Returns the length of the prefix that all start keys but the first one share (the first is often the empty key). The
  * keys are sorted, so only the second and the last one are compared. */
-static size_t shared_prefix_len(const struct catalog_table *t)
+static size_t shared_prefix_len(const struct route *routes, size_t count)
 {
-    if (t->count < 3)
+    if (count < 3)
         return 0;
-    struct bytes a = t->routes[1].start, b = t->routes[t->count - 1].start;
+    struct bytes a = routes[1].start, b = routes[count - 1].start;
     size_t n = 0;
     while (n < a.len && n < b.len && a.data[n] == b.data[n])
         n++;
     return n;
 }
 
+static struct catalog_page *page_new(const struct route *routes, size_t count)
+{
+    size_t per_route = sizeof(struct catalog_entry) + sizeof(uint64_t);
+    size_t bytes = sizeof(struct catalog_page) + count * per_route + key_bytes(routes, count);
+    struct catalog_page *p = must_malloc(bytes);
+    *p = (struct catalog_page){ .count = count,
+                                .bytes = bytes,
+                                .shared = shared_prefix_len(routes, count),
+                                .heads = (uint64_t *)(p->entries + count) };
+    fill_page(p, routes, (uint8_t *)(p->heads + count));
+    for (size_t i = 0; i < count; i++)
+        p->heads[i] = head_of(routes[i].start, p->shared);
+    return p;
+}
+
+void catalog_table_append_page(struct catalog_table *t, struct catalog_page *page)
+{
+    const struct route *last = catalog_table_last(t), *first = &page->entries[0].route;
+    t->disjoint = t->disjoint && page->disjoint && (last == NULL || !overlap(last, first));
+    t->ephemeral = t->ephemeral || page->ephemeral;
+    must_grow(t->slots, t->page_cap, t->page_count + 1);
+    t->slots[t->page_count++] = (struct catalog_slot){ page, t->count, first->start };
+    t->count += page->count;
+    t->bytes += page->bytes;
+    atomic_fetch_add(&page->tables, 1);
+}
+
+void catalog_table_append(struct catalog_table *t, const struct route *routes, size_t count)
+{
+    /* pages of equal size: a full one that gets one more route becomes two halves */
+    size_t pages = (count + CATALOG_PAGE_ROUTES - 1) / CATALOG_PAGE_ROUTES;
+    for (size_t done = 0; pages > 0; pages--) {
+        size_t n = (count - done) / pages;
+        catalog_table_append_page(t, page_new(routes + done, n));
+        done += n;
+    }
+}
+
 struct catalog_table *catalog_table_new(const struct route *routes, size_t count,
                                         const struct catalog_identity *identity)
 {
-    size_t keys_size = key_bytes(routes, count);
-    size_t per_route = sizeof(uint64_t) + sizeof(struct route) + sizeof(_Atomic uint64_t);
-    size_t bytes = sizeof(struct catalog_table) + count * per_route + keys_size;
-    struct catalog_table *t = malloc(bytes);
-    if (t == NULL)
-        return NULL;
-    *t = (struct catalog_table){ .identity = *identity, .count = count, .bytes = bytes };
-    /* one block of memory: the struct, then the routes, heads, loads and keys */
-    t->routes = (struct route *)(t + 1);
-    t->heads = (uint64_t *)(t->routes + count);
-    t->loads = (_Atomic uint64_t *)(t->heads + count);
-    fill_table(t, routes, (uint8_t *)t + bytes - keys_size);
-    t->shared = shared_prefix_len(t);
-    for (size_t i = 0; i < count; i++)
-        t->heads[i] = head_of(t->routes[i].start, t->shared);
+    struct catalog_table *t = must_malloc(sizeof *t);
+    *t = (struct catalog_table){ .identity = *identity, .bytes = sizeof *t, .disjoint = true };
+    catalog_table_append(t, routes, count);
     return t;
 }
 
 void catalog_table_free(struct catalog_table *t)
 {
+    if (t == NULL)
+        return;
+    for (size_t i = 0; i < t->page_count; i++)
+        if (atomic_fetch_sub(&t->slots[i].page->tables, 1) == 1)
+            free(t->slots[i].page);
+    free(t->slots);
     free(t);
 }
 
@@ -102,15 +140,16 @@ void catalog_table_free(struct catalog_table *t)
 
 /* Returns the index of the last route in [low, high) that starts at or before `key`; there must be one. The binary
  * search compares 8 bytes of each key as a number (head_of()). It compares whole keys only if these bytes are equal. */
-static size_t last_start_up_to(const struct catalog_table *t, struct bytes key, size_t low,
+static size_t last_start_up_to(const struct catalog_page *t, struct bytes key, size_t low,
                                size_t high)
 {
     uint64_t head = head_of(key, t->shared);
     while (high - low > 1) {
         size_t middle = low + (high - low) / 2;
         uint64_t middle_head = t->heads[middle];
-        bool at_or_before = middle_head != head ? middle_head < head
-                                                : bytes_compare(t->routes[middle].start, key) <= 0;
+        const struct route *r = &t->entries[middle].route;
+        bool at_or_before =
+            middle_head != head ? middle_head < head : bytes_compare(r->start, key) <= 0;
         low = at_or_before ? middle : low;
         high = at_or_before ? high : middle;
     }
@@ -118,15 +157,15 @@ static size_t last_start_up_to(const struct catalog_table *t, struct bytes key, 
 }
 
 /* Returns the index of the last route that starts at or before `key`; the number of routes if there is none. */
-static size_t floor_index(const struct catalog_table *t, struct bytes key)
+static size_t floor_index(const struct catalog_page *t, struct bytes key)
 {
-    if (t->count == 0 || bytes_compare(key, t->routes[0].start) < 0)
+    if (bytes_compare(key, t->entries[0].route.start) < 0)
         return t->count;
     if (t->count == 1)
         return 0;
     /* All start keys except the first have a common prefix of t->shared bytes, which t->heads leaves out. So `key` is
      * compared with that prefix here. If it is less, the answer is the first route; if greater, the last route. */
-    struct bytes shared = bytes_from(t->routes[1].start.data, t->shared);
+    struct bytes shared = bytes_from(t->entries[1].route.start.data, t->shared);
     int order =
         bytes_compare(bytes_from(key.data, key.len < t->shared ? key.len : t->shared), shared);
     if (order < 0)
@@ -134,16 +173,39 @@ static size_t floor_index(const struct catalog_table *t, struct bytes key)
     return order > 0 ? t->count - 1 : last_start_up_to(t, key, 0, t->count);
 }
 
+size_t catalog_table_page_of(const struct catalog_table *t, struct bytes key)
+{
+    size_t low = 0, high = t->page_count;
+    while (high - low > 1) {
+        size_t middle = low + (high - low) / 2;
+        *(bytes_compare(t->slots[middle].start, key) <= 0 ? &low : &high) = middle;
+    }
+    return low;
+}
+
+size_t catalog_table_floor(const struct catalog_table *t, struct bytes key)
+{
+    if (t->count == 0)
+        return 0;
+    const struct catalog_slot *slot = &t->slots[catalog_table_page_of(t, key)];
+    size_t index = floor_index(slot->page, key);
+    return index < slot->page->count ? slot->first + index : t->count;
+}
+
 const struct route *catalog_table_find(const struct catalog_table *t, struct bytes key)
 {
-    size_t index = floor_index(t, key);
-    if (index == t->count)
+    if (t->count == 0)
         return NULL;
-    const struct route *r = &t->routes[index];
+    const struct catalog_page *p = t->slots[catalog_table_page_of(t, key)].page;
+    size_t index = floor_index(p, key);
+    if (index == p->count)
+        return NULL;
+    const struct route *r = &p->entries[index].route;
     /* `key` is less than the start of the next route. So if `r` ends exactly there, `r` has the key. The table stores
      * such a shared bound only once, so comparing the two pointers detects this case. That saves reading the end key,
      * which would probably be a cache miss. */
-    if (r->end_unbounded || (index + 1 < t->count && r[1].start.data == r->end.data))
+    if (r->end_unbounded ||
+        (index + 1 < p->count && p->entries[index + 1].route.start.data == r->end.data))
         return r;
     return bytes_compare(key, r->end) < 0 ? r : NULL;
 }
@@ -158,11 +220,11 @@ size_t catalog_table_seek(const struct catalog_table *t, struct bytes start)
     /* Binary search works only for disjoint routes. If routes overlap, the loop below checks them from the first. */
     size_t index = 0;
     if (t->disjoint) {
-        index = floor_index(t, start);
+        index = catalog_table_floor(t, start);
         if (index == t->count)
             index = 0; /* all starts are greater than `start` */
     }
-    while (index < t->count && !ends_after(&t->routes[index], start))
+    while (index < t->count && !ends_after(catalog_table_at(t, index), start))
         index++;
     return index;
 }
@@ -177,7 +239,18 @@ size_t catalog_table_count(const struct catalog_table *t)
 const struct route *catalog_table_at(const struct catalog_table *t, size_t index)
 {
     assert(index < t->count);
-    return &t->routes[index];
+    size_t low = 0, high = t->page_count;
+    while (high - low > 1) {
+        size_t middle = low + (high - low) / 2;
+        *(t->slots[middle].first <= index ? &low : &high) = middle;
+    }
+    return &t->slots[low].page->entries[index - t->slots[low].first].route;
+}
+
+const struct route *catalog_table_last(const struct catalog_table *t)
+{
+    const struct catalog_page *p = t->count > 0 ? t->slots[t->page_count - 1].page : NULL;
+    return p != NULL ? &p->entries[p->count - 1].route : NULL;
 }
 
 const struct catalog_identity *catalog_table_identity(const struct catalog_table *t)
@@ -185,25 +258,24 @@ const struct catalog_identity *catalog_table_identity(const struct catalog_table
     return &t->identity;
 }
 
-static _Atomic uint64_t *load_of(const struct catalog_table *t, const struct route *r)
+static _Atomic uint64_t *load_of(const struct route *r)
 {
-    assert(r >= t->routes && r < t->routes + t->count);
-    return &t->loads[r - t->routes];
+    return &container_of((struct route *)(uintptr_t)r, struct catalog_entry, route)->load;
 }
 
-uint64_t catalog_table_accesses(const struct catalog_table *t, const struct route *r)
+uint64_t catalog_table_accesses(const struct route *r)
 {
-    return atomic_load_explicit(load_of(t, r), memory_order_relaxed);
+    return atomic_load_explicit(load_of(r), memory_order_relaxed);
 }
 
-uint64_t catalog_table_count_access(const struct catalog_table *t, const struct route *r)
+uint64_t catalog_table_count_access(const struct route *r)
 {
-    return atomic_fetch_add_explicit(load_of(t, r), 1, memory_order_relaxed) + 1;
+    return atomic_fetch_add_explicit(load_of(r), 1, memory_order_relaxed) + 1;
 }
 
-void catalog_table_reset_load(const struct catalog_table *t, const struct route *r)
+void catalog_table_reset_load(const struct route *r)
 {
-    atomic_store_explicit(load_of(t, r), 0, memory_order_relaxed);
+    atomic_store_explicit(load_of(r), 0, memory_order_relaxed);
 }
 
 void catalog_table_ref(struct catalog_table *t)
