@@ -63,11 +63,43 @@ uint32_t crc32c_portable(uint32_t crc, struct bytes more)
 }
 
 #if defined(__x86_64__)
-__attribute__((target("sse4.2"))) static uint32_t by_instruction(uint32_t crc, struct bytes more)
+#include <wmmintrin.h>
+
+#define WITH_INSTRUCTIONS __attribute__((target("sse4.2,pclmul")))
+
+enum { STRIPE = 336 }; /* bytes */
+/* x^(8 * n - 33) modulo the polynomial, for n = STRIPE and 2 * STRIPE */
+static const uint32_t one_stripe = 0xa60ce07b, two_stripes = 0xcec3662e;
+
+/* Returns the CRC register after the n zero bytes that `factor` stands for. */
+WITH_INSTRUCTIONS static uint64_t after_zeros(uint64_t crc, uint32_t factor)
+{
+    __m128i product =
+        _mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)crc), _mm_cvtsi64_si128(factor), 0);
+    return __builtin_ia32_crc32di(0, (uint64_t)_mm_cvtsi128_si64(product));
+}
+
+/* The instruction takes three cycles, but one can begin in each cycle. So three stripes are computed side by side. */
+WITH_INSTRUCTIONS static uint64_t three_stripes(uint64_t first, const uint8_t *at)
+{
+    uint64_t second = 0, third = 0;
+    for (const uint8_t *end = at + STRIPE; at < end; at += 8) {
+        first = __builtin_ia32_crc32di(first, load_u64(at));
+        second = __builtin_ia32_crc32di(second, load_u64(at + STRIPE));
+        third = __builtin_ia32_crc32di(third, load_u64(at + 2 * STRIPE));
+    }
+    return after_zeros(first, two_stripes) ^ after_zeros(second, one_stripe) ^ third;
+}
+
+WITH_INSTRUCTIONS static uint32_t by_instruction(uint32_t crc, struct bytes more)
 {
     const uint8_t *at = more.data;
     size_t left = more.len;
     uint64_t wide = (uint32_t)~crc;
+    for (; left >= 3 * STRIPE && __builtin_cpu_supports("pclmul"); left -= 3 * STRIPE) {
+        wide = three_stripes(wide, at);
+        at += 3 * STRIPE;
+    }
     for (; left >= 8; at += 8, left -= 8)
         wide = __builtin_ia32_crc32di(wide, load_u64(at));
     crc = (uint32_t)wide;

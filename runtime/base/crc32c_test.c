@@ -44,7 +44,7 @@ TEST(crc32c_passes_the_vectors_at_every_split)
 
 TEST(crc32c_implementations_agree_with_the_definition)
 {
-    uint8_t bytes[300];
+    uint8_t bytes[2200]; /* more than twice three stripes */
     struct prng p;
     prng_seed(&p, 5);
     prng_fill(&p, bytes, sizeof bytes);
