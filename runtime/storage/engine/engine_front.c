@@ -2,7 +2,6 @@
 
 #include <assert.h>
 
-#include "base/must.h"
 #include "engine_int.h"
 
 static const struct engine_front *front_of(const struct engine *engine)
@@ -17,27 +16,27 @@ static struct engine_front_batch *keys_of(struct engine_batch *batch)
 
 void engine_front_batch_clear(struct engine_batch *batch)
 {
-    keys_of(batch)->count = 0;
+    row_cache_write_clear(&keys_of(batch)->write);
     keys_of(batch)->back->batch_clear(batch);
 }
 
-static void add_key(struct engine_front_batch *keys, enum engine_family family, struct bytes key)
+static void add_key(struct engine_front_batch *keys, enum engine_family family, struct bytes key,
+                    struct bytes value)
 {
     assert((unsigned)family < ENGINE_FAMILIES);
-    must_grow(keys->hashes, keys->cap, keys->count + 1);
-    keys->hashes[keys->count++] = row_cache_hash(family, key);
+    row_cache_write_add(&keys->write, family, key, value);
 }
 
 void engine_front_put(struct engine_batch *batch, enum engine_family family, struct bytes key,
                       struct bytes value)
 {
-    add_key(keys_of(batch), family, key);
+    add_key(keys_of(batch), family, key, value);
     keys_of(batch)->back->put(batch, family, key, value);
 }
 
 void engine_front_del(struct engine_batch *batch, enum engine_family family, struct bytes key)
 {
-    add_key(keys_of(batch), family, key);
+    add_key(keys_of(batch), family, key, BYTES(""));
     keys_of(batch)->back->del(batch, family, key);
 }
 
@@ -48,9 +47,9 @@ err_t engine_front_write(struct engine *engine, struct engine_batch *batch, uint
     uint8_t number[8];
     engine_tick_encode(n, number);
     engine_front_put(batch, ENGINE_TICK, engine_tick_key(), bytes_from(number, sizeof number));
-    row_cache_begin_write(front->rows, keys_of(batch)->hashes, keys_of(batch)->count);
+    row_cache_begin_write(front->rows, &keys_of(batch)->write);
     err_t rc = front->back->write(engine, batch, n, e);
-    row_cache_end_write(front->rows);
+    row_cache_end_write(front->rows, &keys_of(batch)->write, rc == ERR_OK);
     return rc;
 }
 

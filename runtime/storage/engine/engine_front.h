@@ -27,11 +27,10 @@ struct engine_front {
     struct row_cache *rows;
 };
 
-/* The first field of each struct engine_batch. The engine sets `back`, and frees `hashes`. */
+/* The first field of each struct engine_batch. The engine sets `back`, and frees `write`. */
 struct engine_front_batch {
     const struct engine_back *back;
-    uint64_t *hashes; /* of its keys */
-    size_t count, cap;
+    struct row_cache_write write;
 };
 
 /* As in struct engine_ops. */

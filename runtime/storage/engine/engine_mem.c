@@ -107,7 +107,7 @@ static void mem_batch_free(struct engine_batch *batch)
     if (batch == NULL)
         return;
     buf_free(&batch->rows);
-    free(batch->front.hashes);
+    row_cache_write_free(&batch->front.write);
     free(batch);
 }
 

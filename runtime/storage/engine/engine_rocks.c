@@ -350,7 +350,7 @@ static void rocks_batch_free(struct engine_batch *batch)
     if (batch == NULL)
         return;
     rocksdb_writebatch_destroy(batch->rows);
-    free(batch->front.hashes);
+    row_cache_write_free(&batch->front.write);
     free(batch);
 }
 

@@ -24,6 +24,12 @@ struct slot {
     struct row *row; /* NULL: free */
 };
 
+struct row_cache_change {
+    uint64_t hash;
+    uint16_t key_len, value_len; /* in `kept`; 0: the row is only dropped */
+    bool was_cached, was_read;
+};
+
 struct row_cache {
     struct env_lock *lock; /* for all that changes */
     struct slot *slots;
@@ -160,39 +166,98 @@ bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, st
     return found;
 }
 
+/* The cache must have room, and no row with this hash. */
+static struct row *insert(struct row_cache *cache, uint64_t hash, struct bytes key,
+                          struct bytes value)
+{
+    struct row *row = must_malloc(sizeof *row + key.len + value.len);
+    uint8_t *at = row->data;
+    *row = (struct row){ .key_len = (uint16_t)key.len, .value_len = (uint16_t)value.len };
+    put_bytes(&at, key);
+    put_bytes(&at, value);
+    *free_slot(cache, hash) = (struct slot){ hash, row };
+    cache->bytes += cost(key.len + value.len);
+    return row;
+}
+
 void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *lookup,
                    struct bytes value)
 {
-    size_t len = lookup->key.len + value.len;
-    if (lookup->ticket == 0 || len > cache->row_max)
+    if (lookup->ticket == 0 || lookup->key.len + value.len > cache->row_max)
         return;
     env_lock_enter(cache->lock);
     if (lookup->ticket == cache->generation && !cache->is_writing &&
-        slot_with(cache, lookup->hash) == NULL && make_room(cache, lookup->hash)) {
-        struct row *row = must_malloc(sizeof *row + len);
-        uint8_t *at = row->data;
-        *row =
-            (struct row){ .key_len = (uint16_t)lookup->key.len, .value_len = (uint16_t)value.len };
-        put_bytes(&at, lookup->key);
-        put_bytes(&at, value);
-        *free_slot(cache, lookup->hash) = (struct slot){ lookup->hash, row };
-        cache->bytes += cost(len);
+        slot_with(cache, lookup->hash) == NULL && make_room(cache, lookup->hash))
+        insert(cache, lookup->hash, lookup->key, value);
+    env_lock_leave(cache->lock);
+}
+
+/* ---- Writes ---- */
+
+/* Only versioned rows keep their values, because each write of one reads it first. For other rows, and for large ones,
+ * the copies would cost more than they save. */
+void row_cache_write_add(struct row_cache_write *write, enum engine_family family, struct bytes key,
+                         struct bytes value)
+{
+    enum { KEPT_ROW_MAX = 1024, KEPT_BYTES_MAX = 256 << 10 };
+    must_grow(write->changes, write->cap, write->count + 1);
+    struct row_cache_change *change = &write->changes[write->count++];
+    *change = (struct row_cache_change){ .hash = row_cache_hash(family, key) };
+    if (family != ENGINE_CAS || value.len == 0 || key.len + value.len > KEPT_ROW_MAX ||
+        write->kept.len > KEPT_BYTES_MAX)
+        return;
+    change->key_len = (uint16_t)key.len;
+    change->value_len = (uint16_t)value.len;
+    must_append(&write->kept, key);
+    must_append(&write->kept, value);
+}
+
+void row_cache_write_clear(struct row_cache_write *write)
+{
+    write->count = 0;
+    buf_clear(&write->kept);
+}
+
+void row_cache_write_free(struct row_cache_write *write)
+{
+    free(write->changes);
+    buf_free(&write->kept);
+}
+
+void row_cache_begin_write(struct row_cache *cache, struct row_cache_write *write)
+{
+    env_lock_enter(cache->lock);
+    cache->is_writing = true;
+    for (size_t i = 0; i < write->count; i++) {
+        struct row_cache_change *change = &write->changes[i];
+        struct slot *s = slot_with(cache, change->hash);
+        change->was_cached = s != NULL;
+        change->was_read = s != NULL && s->row->was_read;
+        drop(cache, s);
     }
     env_lock_leave(cache->lock);
 }
 
-void row_cache_begin_write(struct row_cache *cache, const uint64_t *hashes, size_t count)
+static void add_new_values(struct row_cache *cache, const struct row_cache_write *write)
 {
-    env_lock_enter(cache->lock);
-    cache->is_writing = true;
-    for (size_t i = 0; i < count; i++)
-        drop(cache, slot_with(cache, hashes[i]));
-    env_lock_leave(cache->lock);
+    const uint8_t *at = write->kept.data;
+    for (size_t i = 0; i < write->count; i++) {
+        const struct row_cache_change *change = &write->changes[i];
+        struct bytes key = bytes_from(at, change->key_len),
+                     value = bytes_from(at + key.len, change->value_len);
+        at += key.len + value.len;
+        drop(cache, slot_with(cache, change->hash)); /* an earlier value from this write */
+        if (change->was_cached && value.len > 0 && key.len + value.len <= cache->row_max &&
+            make_room(cache, change->hash))
+            insert(cache, change->hash, key, value)->was_read = change->was_read;
+    }
 }
 
-void row_cache_end_write(struct row_cache *cache)
+void row_cache_end_write(struct row_cache *cache, const struct row_cache_write *write, bool is_done)
 {
     env_lock_enter(cache->lock);
+    if (is_done && write->kept.len > 0)
+        add_new_values(cache, write);
     cache->is_writing = false;
     cache->generation++;
     env_lock_leave(cache->lock);

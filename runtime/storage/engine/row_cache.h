@@ -1,7 +1,7 @@
 /* A cache of small rows that gets have found. Any thread may read; one thread at a time writes.
  *
  *   reader   find: a miss ----- reads the engine ----> add         ignored if any write has overlapped this time
- *   writer          begin_write: drops its rows ----- writes the engine ----> end_write
+ *   writer          begin_write: drops its rows ----- writes the engine ----> end_write: adds their new values
  *
  * So the cache never returns an outdated value. When it is full, it takes only a sample of the missed rows:
  * popular rows soon get in, and reads of all others cost little. RocksDB's own row cache takes every row, which makes
@@ -36,6 +36,20 @@ bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, st
 void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *lookup,
                    struct bytes value);
 
-/* Called before and after the engine changes the rows with these hashes. */
-void row_cache_begin_write(struct row_cache *cache, const uint64_t *hashes, size_t count);
-void row_cache_end_write(struct row_cache *cache);
+/* The rows that one write changes, in their order; {0}: none. */
+struct row_cache_write {
+    struct row_cache_change *changes;
+    size_t count, cap;
+    struct buf kept; /* keys and new values */
+};
+
+/* Adds a row to the write. If the row is cached then, `value` may replace it; an empty one never does. */
+void row_cache_write_add(struct row_cache_write *write, enum engine_family family, struct bytes key,
+                         struct bytes value);
+void row_cache_write_clear(struct row_cache_write *write);
+void row_cache_write_free(struct row_cache_write *write);
+
+/* Called before and after the engine changes the rows. `is_done`: it has not failed. */
+void row_cache_begin_write(struct row_cache *cache, struct row_cache_write *write);
+void row_cache_end_write(struct row_cache *cache, const struct row_cache_write *write,
+                         bool is_done);

@@ -64,19 +64,54 @@ TEST(only_a_value_read_after_a_write_stays)
         for (int add = miss; add <= 2; add++) {
             struct row_cache *cache = cache_new();
             struct row_cache_lookup k = lookup_of(ENGINE_DEFAULT, BYTES("k"));
+            struct row_cache_write write = { 0 };
+            row_cache_write_add(&write, ENGINE_DEFAULT, k.key, BYTES("w"));
             for (int step = 0; step <= 2; step++) {
                 if (step == 1)
-                    row_cache_begin_write(cache, &k.hash, 1);
+                    row_cache_begin_write(cache, &write);
                 if (step == 2)
-                    row_cache_end_write(cache);
+                    row_cache_end_write(cache, &write, true);
                 if (step == miss)
                     CHECK(!has(cache, &k));
                 for (int reader = 0; step == add && reader < 2; reader++)
                     row_cache_add(cache, &k, BYTES("v"));
             }
             CHECK_EQ(has(cache, &k), miss == 2);
+            row_cache_write_free(&write);
             row_cache_free(cache);
         }
+}
+
+TEST(write_replaces_a_cached_versioned_row_or_drops_it)
+{
+    static const struct {
+        bool is_cached, is_done;
+        const char *values[2]; /* of one key in one write; "": a delete */
+        const char *found;     /* "": a miss */
+    } cases[] = {
+        { true, true, { "new" }, "new" },  { true, false, { "new" }, "" },
+        { false, true, { "new" }, "" },    { true, true, { "" }, "" },
+        { true, true, { "new", "" }, "" }, { true, true, { "new", "newer" }, "" },
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct row_cache *cache = cache_new();
+        struct row_cache_lookup k = lookup_of(ENGINE_CAS, BYTES("k"));
+        struct row_cache_write write = { 0 };
+        struct buf found = { 0 };
+        if (!has(cache, &k) && cases[i].is_cached)
+            row_cache_add(cache, &k, BYTES("old"));
+        row_cache_write_add(&write, ENGINE_CAS, BYTES("other"), BYTES("value"));
+        for (size_t n = 0; n < 2 && cases[i].values[n] != NULL; n++)
+            row_cache_write_add(&write, ENGINE_CAS, k.key, BYTES(cases[i].values[n]));
+        row_cache_begin_write(cache, &write);
+        CHECK(!has(cache, &k));
+        row_cache_end_write(cache, &write, cases[i].is_done);
+        row_cache_find(cache, &k, &found);
+        CHECK(bytes_equal(buf_bytes(&found), BYTES(cases[i].found)));
+        buf_free(&found);
+        row_cache_write_free(&write);
+        row_cache_free(cache);
+    }
 }
 
 TEST(large_row_is_not_cached)
@@ -121,7 +156,7 @@ static void *read_counter(void *argument)
     struct counter *c = argument;
     struct buf found = { 0 };
     while (!c->stop) {
-        struct row_cache_lookup k = lookup_of(ENGINE_DEFAULT, BYTES("k"));
+        struct row_cache_lookup k = lookup_of(ENGINE_CAS, BYTES("k"));
         uint64_t before = c->value, value;
         buf_clear(&found);
         if (row_cache_find(c->cache, &k, &found)) {
@@ -141,15 +176,19 @@ static void *read_counter(void *argument)
 TEST(readers_beside_a_writer_get_no_old_value)
 {
     struct counter c = { .cache = cache_new() };
-    uint64_t hash = row_cache_hash(ENGINE_DEFAULT, BYTES("k"));
+    struct row_cache_write write = { 0 };
     pthread_t threads[2];
     for (int i = 0; i < 2; i++)
         CHECK_EQ(pthread_create(&threads[i], NULL, read_counter, &c), 0);
     while (c.value < 20000 || c.hits < 20000) {
-        row_cache_begin_write(c.cache, &hash, 1);
-        c.value++;
-        row_cache_end_write(c.cache);
+        uint64_t next = c.value + 1;
+        row_cache_write_clear(&write);
+        row_cache_write_add(&write, ENGINE_CAS, BYTES("k"), bytes_from(&next, sizeof next));
+        row_cache_begin_write(c.cache, &write);
+        c.value = next;
+        row_cache_end_write(c.cache, &write, true);
     }
+    row_cache_write_free(&write);
     c.stop = true;
     for (int i = 0; i < 2; i++)
         pthread_join(threads[i], NULL);
