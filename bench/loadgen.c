@@ -68,13 +68,14 @@ struct load {
     bool brief, fill, once, fresh; /* options, see the usage text */
     int64_t snapshot_ago_ms;       /* below 0: scans read the present */
     uint64_t snapshot;             /* its stamp */
-    struct flotilla *db[CONNECTIONS_MAX]; /* the connections */
-    struct caller *all;                   /* the callers */
-    uint32_t *versions;                   /* last known version of each CAS key */
-    uint8_t *values;                      /* random bytes: see VALUES_SIZE */
-    uint64_t fresh_keys;                  /* number of fresh keys that were written (--fresh) */
-    uint64_t random;                      /* state of random_u64() */
-    uint64_t next_start_ns;               /* with --rate: planned start of the next operation */
+    struct flotilla *db[CONNECTIONS_MAX];  /* the connections */
+    struct pollfd polled[CONNECTIONS_MAX]; /* their events in the last wait */
+    struct caller *all;                    /* the callers */
+    uint32_t *versions;                    /* last known version of each CAS key */
+    uint8_t *values;                       /* random bytes: see VALUES_SIZE */
+    uint64_t fresh_keys;                   /* number of fresh keys that were written (--fresh) */
+    uint64_t random;                       /* state of random_u64() */
+    uint64_t next_start_ns;                /* with --rate: planned start of the next operation */
     bool measuring, stopping;
     struct latencies latencies[KINDS];
     uint64_t errors, conflicts;
@@ -320,14 +321,15 @@ static void read_watches(struct load *l)
     }
 }
 
-/* Processes all connections. Then sleeps, for at most `wait_ns` (negative: no limit), until a connection has work or
- * the next operation is due. */
+/* Processes the connections that have work: for any other, that would be a read without a result. Then sleeps, for at
+ * most `wait_ns` (negative: no limit), until a connection has work or the next operation is due. */
 static void process_connections(struct load *l, int64_t wait_ns)
 {
-    struct pollfd p[CONNECTIONS_MAX];
+    struct pollfd *p = l->polled;
     read_watches(l);
     for (unsigned i = 0; i < l->connections; i++) {
-        flotilla_process(l->db[i]);
+        if (p[i].revents != 0 || flotilla_timeout(l->db[i]) == 0)
+            flotilla_process(l->db[i]);
         p[i] = (struct pollfd){ flotilla_fd(l->db[i]), flotilla_events(l->db[i]), 0 };
         int timeout_ms = flotilla_timeout(l->db[i]);
         if (timeout_ms >= 0 && (wait_ns < 0 || timeout_ms < wait_ns / 1000000))

@@ -16,91 +16,15 @@ each=${SECONDS_EACH:-3}
 parts=("$@")
 [ ${#parts[@]} -gt 0 ] || parts=(storage rows node assertions cluster applications history procedures redis scale regions script load raft route pd)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-redis_pid='' redis_port=''
 clean_up() {
-    node_kill
     cluster_kill_all
-    if [ -n "$redis_pid" ]; then kill "$redis_pid" 2>/dev/null; fi
     rm -rf "$dir"
 }
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-# redis_start FSYNC: starts Redis with an append-only file on a free port. Returns only when the log of Redis says that
-# it listens, so that no client connects to another program on this port.
-redis_start() {
-    if [ -n "$redis_pid" ]; then
-        kill "$redis_pid"
-        wait "$redis_pid" 2>/dev/null
-    fi
-    mkdir -p "$dir/redis"
-    rm -rf "$dir/redis"/*
-    redis_port=$(free_port) || die 'there is no free port'
-    redis-server --port "$redis_port" --bind 127.0.0.1 --dir "$dir/redis" --appendonly yes --appendfsync "$1" --save '' \
-        --daemonize no >"$dir/redis.log" 2>&1 &
-    redis_pid=$!
-    local i
-    for ((i = 0; i < 100; i++)); do
-        grep -q 'eady to accept connections' "$dir/redis.log" && return 0
-        kill -0 "$redis_pid" 2>/dev/null || break
-        sleep 0.05
-    done
-    die "redis-server does not listen; see its output: $(tail -1 "$dir/redis.log")"
-}
-
 # cpu PID: prints the CPU seconds that a process has used so far. Fields 14 and 15: user and system time, in 1/100 s.
 cpu() { awk '{ print ($14 + $15) / 100 }' "/proc/$1/stat"; }
-
-# redis_run TEST CALLERS: prints the same columns as loadgen --brief: requests per second; p50, p99 and p99.9 in ms; CPU
-# time per request in us. redis-benchmark does not report p99.9, so this column is "-".
-redis_run() {
-    local count before after line
-    count=$((each * 20000))
-    [ "$2" -gt 1 ] || count=$((each * 5000))
-    before=$(cpu $redis_pid)
-    line=$(redis-benchmark -p "$redis_port" -t "$1" -c "$2" -n "$count" -d 128 -r 100000 --csv -q 2>/dev/null | tail -1 | tr -d '"')
-    after=$(cpu $redis_pid)
-    # CSV columns: $2 is requests per second, $5 is p50, $7 is p99
-    awk -F, -v before="$before" -v after="$after" -v count="$count" '{
-        printf "%.0f %s %s - %.1f\n", $2, $5, $7, (after - before) / count * 1e6 }' <<<"$line"
-}
-
-# Measures puts and gets, alternately of one node and of Redis.
-node_part() {
-    local have_redis=yes callers rep
-    command -v redis-server >/dev/null || {
-        have_redis=no
-        echo "bench: Redis is not installed (make deps-bench): only the node is measured"
-    }
-    node_new "$dir/node" && node_start || die "the node did not start"
-    # The loop writes to a file, not into a pipe: with a pipe it would run in a subshell, and clean_up() would not know
-    # the process id of Redis.
-    for fsync in always everysec; do
-        echo "bench: Redis with appendfsync $fsync in turn with the node" >&2
-        [ $have_redis = no ] || redis_start $fsync
-        for test in set get; do
-            for callers in 1 16 64 256; do
-                for ((rep = 0; rep < reps; rep++)); do
-                    local op=put
-                    [ $test = set ] || op=get
-                    echo "flotilla synced $op $callers $("$bin/loadgen" --endpoint "$endpoint" --op $op --callers "$callers" \
-                        --connections $((callers < 4 ? callers : 4)) --seconds "$each" --value 128 --keys 100000 --pid "$pid" --brief)"
-                    [ $have_redis = no ] || echo "redis $fsync $op $callers $(redis_run $test "$callers")"
-                done
-            done
-        done
-        [ $have_redis = yes ] || break
-    done >"$dir/node.rows"
-    printf '\n%-9s %-9s %-4s %7s %12s %9s %9s %9s %10s\n' system sync op callers 'ops/s' 'p50 ms' 'p99 ms' 'p99.9 ms' 'cpu us/op'
-    # Rows with the same system, sync, op and callers (columns 1 to 4) are repetitions of one measurement. For each
-    # measurement, prints the row with the median throughput (column 5).
-    sort -k1,4 -k5n "$dir/node.rows" | awk '
-        { k = $1 " " $2 " " $3 " " $4; n[k]++; for (i = 5; i <= 9; i++) v[k, n[k], i] = $i; keys[k] = 1 }
-        END { for (k in keys) { m = int((n[k] + 1) / 2); print k, v[k, m, 5], v[k, m, 6], v[k, m, 7], v[k, m, 8], v[k, m, 9] } }' |
-        sort -k3,3 -k4n -k1,2 | awk '{ printf "%-9s %-9s %-4s %7s %12s %9s %9s %9s %10s\n", $1, $2, $3, $4, $5, $6, $7, $8, $9 }'
-    echo "(medians of $reps; peak memory of the node: $(awk '/VmHWM/ { print int($2 / 1024) " MiB" }' "/proc/$pid/status"))"
-    node_stop
-}
 
 # split_regions COUNT UNTIL: splits regions until there are COUNT, at keys such as r00500. Each pass splits every region
 # once, in the middle, because a region accepts one split at a time. Stops early when the shell's $SECONDS reaches
@@ -208,7 +132,7 @@ for part in "${parts[@]}"; do
         ;;
     node)
         printf '\n== node and Redis\n'
-        node_part
+        bench/node.sh || die "bench/node.sh failed"
         ;;
     assertions)
         printf '\n== signed assertions and bare signature checks\n'
