@@ -14,6 +14,7 @@
 -- an administrator.
 
 local choose = require 'lib.choose'
+local machines = require 'lib.machines'
 local placement = require 'placement'
 
 local move = {
@@ -82,6 +83,7 @@ local function next_step(region, stores)
     local new_leader, rank = choose.leader(stores, region, region.from)
     local why = ('store %s leads the region and gives its replica away'):format(tostring(region.from))
     local newcomer_is_better = new_leader and to_lacks_vote
+      and not machines.are_shared(stores.by_id[region.from], stores.by_id[region.to])
       and placement.compare(placement.leader_rank(stores, region, stores.by_id[region.to]), rank) < 0
     if new_leader and not newcomer_is_better then return step('transfer_leader', nil, new_leader.id, why) end
     if not to_lacks_vote then return nil, 'no other replica can lead it' end

@@ -6,6 +6,7 @@
 --
 -- Parameters: those of repair.lua.
 
+local machines = require 'lib.machines'
 local repair = require 'repair'
 
 local pass = { name = 'repairs', params = repair.params }
@@ -73,6 +74,9 @@ function pass.run(round, params, state)
   end
   -- replicas that do not answer their leader, although their stores are up
   repair_each(round, params, lost, { silent = true, limit = next(lost) and per_pass or 0 })
+  if stores.share_machines then
+    repair_each(round, params, lost, { crowded = machines.LABEL, lost = stores.lost, sampled = true, limit = params.moves_max })
+  end
   if stores.rules.hard then
     repair_each(round, params, lost, { misplaced = true, sampled = true, limit = MISPLACED_PER_MOVE * params.moves_max })
   end

@@ -78,9 +78,20 @@ local function list_stores(stores, zones)
   return list
 end
 
+-- Returns how many of the first stores found the cluster. Each has a replica of region 1, so they share no machine.
+local function count_founders(stores)
+  local seen = {}
+  for i = 1, math.min(#stores, FOUNDERS) do
+    local machine = type(stores[i]) == 'table' and stores[i].machine and tostring(stores[i].machine) or i
+    if seen[machine] then return i - 1 end
+    seen[machine] = true
+  end
+  return math.min(#stores, FOUNDERS)
+end
+
 -- Starts the stores, and waits until the cluster is ready.
 local function start(self, stores)
-  local founders = math.min(#stores, FOUNDERS)
+  local founders = count_founders(stores)
   for id = 1, founders do
     self.nodes[id] = self:_start_new_node(stores[id])
     local refusal = self:_refusal()
@@ -121,7 +132,7 @@ function sim.cluster(options)
     return self
   end
   -- all nodes exist from the start, and are down; those after the founders join when c:add() starts them
-  self.core = core.new(self.seed, core.nodes_max, core.nodes_max - math.min(#stores, FOUNDERS), o.log)
+  self.core = core.new(self.seed, core.nodes_max, core.nodes_max - count_founders(stores), o.log)
   local now, wall = self.core:now()
   self.began = wall - now + self.clock_offset
   local ok, why = pcall(start, self, stores)

@@ -20,7 +20,7 @@ unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id)
     return of_namespace != 0 ? of_namespace : pd_default_replicas(n->pd);
 }
 
-/* Returns the number of stores that can have replicas. */
+/* Returns the number of machines that can have replicas. */
 static unsigned count_usable_stores(struct node *n)
 {
     struct pd_view view = { 0 };
@@ -37,8 +37,10 @@ static void put_replicas(struct node *n, unsigned replicas, struct value *ret)
     char note[160] = "";
     value_put_number(value_set(ret, "replicas"), replicas);
     if (stores < replicas)
-        snprintf(note, sizeof note,
-                 "there are only %u stores: further replicas follow when stores join", stores);
+        snprintf(
+            note, sizeof note,
+            "there are only %u stores on different machines: further replicas follow when more join",
+            stores);
     else if (replicas == 1)
         snprintf(note, sizeof note, "without a second replica the keys are lost with their store");
     else if (replicas % 2 == 0)

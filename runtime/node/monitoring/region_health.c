@@ -1,15 +1,16 @@
 #include "region_health.h"
 
 #include "pd/check_proposal.h"
+#include "pd/machines.h"
 
 struct region_health_cluster region_health_cluster_of(const struct pd_store_view *stores,
                                                       size_t store_count, unsigned configured)
 {
-    unsigned usable = 0;
+    struct pd_machines usable = { 0 };
     for (size_t i = 0; i < store_count; i++)
-        usable +=
-            strcmp(stores[i].state, "removed") != 0 && strcmp(stores[i].state, "gateway") != 0;
-    return (struct region_health_cluster){ stores, store_count, usable, configured };
+        if (strcmp(stores[i].state, "removed") != 0 && strcmp(stores[i].state, "gateway") != 0)
+            pd_machines_add(&usable, &stores[i]);
+    return (struct region_health_cluster){ stores, store_count, usable.count, configured };
 }
 
 unsigned region_health_wanted(const struct pd_region_view *region,
@@ -17,7 +18,7 @@ unsigned region_health_wanted(const struct pd_region_view *region,
 {
     unsigned wanted = region->replicas != 0 ? region->replicas : cluster->configured,
              usable = cluster->usable;
-    /* with too few stores: the number of stores, rounded down to an odd number */
+    /* with too few machines: their number, rounded down to an odd number */
     return usable < wanted ? usable - (usable > 0 && usable % 2 == 0) : wanted;
 }
 
@@ -40,11 +41,12 @@ bool region_health_cannot_leave(const struct pd_region_view *region,
                                 const struct region_health_cluster *cluster, uint64_t store)
 {
     unsigned wanted = region->replicas != 0 ? region->replicas : cluster->configured;
-    unsigned voters = 0,
-             places = 0; /* places: other stores that keep their voter, or can get one */
+    struct pd_machines others = { 0 }; /* that keep their voter, or can get one */
     bool is_there = false;
-    for (size_t i = 0; i < cluster->store_count; i++)
-        places += cluster->stores[i].id != store && strcmp(cluster->stores[i].state, "up") == 0;
+    for (size_t i = 0; i < cluster->store_count && others.count < wanted; i++)
+        if (cluster->stores[i].id != store && strcmp(cluster->stores[i].state, "up") == 0)
+            pd_machines_add(&others, &cluster->stores[i]);
+    unsigned voters = 0, places = others.count;
     for (size_t i = 0; i < region->peer_count; i++) {
         const struct pd_peer_view *peer = &region->peers[i];
         voters += !peer->learner;

@@ -5,17 +5,18 @@
 
 /* What region_health_of() needs to know of the cluster. */
 struct region_health_cluster {
-    const struct pd_store_view *stores; /* only `id`, `state` and `maintenance_ms` are used */
+    const struct pd_store_view
+        *stores; /* only `id`, `state`, `labels` and `maintenance_ms` are used */
     size_t store_count;
-    unsigned usable;     /* number of stores, without gateways and removed ones */
+    unsigned usable;     /* number of machines with stores, without gateways and removed ones */
     unsigned configured; /* replicas of a region, unless its namespace sets another number */
 };
 /* `configured`: the result of pd_default_replicas(). */
 struct region_health_cluster region_health_cluster_of(const struct pd_store_view *stores,
                                                       size_t store_count, unsigned configured);
 
-/* Returns how many replicas the region should have. If the cluster has too few stores for that, returns the number of
- * stores, rounded down to an odd number: 4 replicas tolerate no more failures than 3. */
+/* Returns how many replicas the region should have. If the cluster has too few machines for that, returns their
+ * number, rounded down to an odd number: 4 replicas tolerate no more failures than 3. */
 unsigned region_health_wanted(const struct pd_region_view *region,
                               const struct region_health_cluster *cluster);
 

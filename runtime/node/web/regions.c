@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "pd/check_proposal.h"
 #include "pd/heartbeat.h"
+#include "pd/machines.h"
 #include "web_int.h"
 
 enum { LIMIT_DEFAULT = 100, LIMIT_MAX = 1000, BAD_REQUEST = 400, OK = 200 };
@@ -51,12 +52,24 @@ struct pd_store_view *web_regions_stores(const struct web_view *view,
     const struct value *list =
         value_get(view->cluster != NULL ? view->cluster : view->node, "stores");
     size_t count = list != NULL ? list->count : 0;
-    struct pd_store_view *stores = must_calloc(count + 1, sizeof *stores);
-    for (size_t i = 0; i < count; i++)
+    struct machine {
+        struct pd_label label;
+        char id[24];
+    } * machines;
+    struct pd_store_view *stores = must_calloc(count + 1, sizeof *stores + sizeof *machines);
+    machines = (void *)(stores + count);
+    for (size_t i = 0; i < count; i++) {
+        struct bytes id =
+            value_get_bytes(value_get(&list->items[i], "labels"), PD_MACHINE_LABEL, BYTES(""));
+        snprintf(machines[i].id, sizeof machines[i].id, "%.*s", (int)id.len, (const char *)id.data);
+        machines[i].label = (struct pd_label){ PD_MACHINE_LABEL, machines[i].id };
         stores[i] = (struct pd_store_view){ .id = value_get_u64(&list->items[i], "id", 0),
+                                            .labels = &machines[i].label,
+                                            .label_count = id.len > 0,
                                             .state = state_of(&list->items[i]),
                                             .maintenance_ms = value_get_u64(&list->items[i],
                                                                             "maintenance_ms", 0) };
+    }
     *ret = region_health_cluster_of(
         stores, count, (unsigned)value_get_number(view->cluster, "configured_replicas", 0));
     return stores;

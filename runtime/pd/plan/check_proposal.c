@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "pd/machines.h"
 #include "region/meta.h"
 
 #define ID(x) ((unsigned long long)(x))
@@ -163,31 +164,34 @@ static err_t check_room(const struct pd_view *view, const struct pd_region_view 
 
 /* ---- The number of replicas ---------------------------------------------------------------- */
 
-/* Counts the stores that can have replicas, including those that are down for less than `down_ms`. */
-static unsigned count_stores(const struct pd_view *view, uint64_t down_ms)
+/* Counts the machines that can have replicas, including those that are down for less than `down_ms`. */
+static unsigned count_machines(const struct pd_view *view, uint64_t down_ms)
 {
-    unsigned count = 0;
+    struct pd_machines machines = { 0 };
     for (size_t i = 0; i < view->store_count; i++) {
         const struct pd_store_view *s = &view->stores[i];
         bool leaves = strcmp(s->state, "draining") == 0 || strcmp(s->state, "removed") == 0;
-        count += !leaves && strcmp(s->state, "gateway") != 0 && s->heartbeat_age_ms < down_ms;
+        if (!leaves && strcmp(s->state, "gateway") != 0 && s->heartbeat_age_ms < down_ms)
+            pd_machines_add(&machines, s);
     }
-    return count;
+    return machines.count;
 }
 
 /* Checks that the replica on `from` may be removed, or stop voting, without a replacement. The remaining voters must be
- * at least as many as the region should have, or the number of stores if that is smaller. If the replica on `from` is
- * alive, dead voters are not counted: otherwise a healthy voter could be removed while a dead one stays. A learner may
- * always be removed. */
+ * at least as many as the region should have, or the number of machines if that is smaller. If the replica on `from`
+ * is alive, dead voters are not counted: otherwise a healthy voter could be removed while a dead one stays. A learner
+ * may always be removed, and so may the second voter on a machine. */
 static err_t check_voter_count(const struct pd_view *view, const struct pd_region_view *r,
                                uint64_t from, const struct pd_repair_config *config, struct err *e)
 {
     const struct pd_peer_view *leaving = pd_check_find_peer(r, from);
     bool leaving_is_alive = leaving->alive || leaving->leader;
-    unsigned voters_left = 0, stores = count_stores(view, config->down_ms);
+    unsigned voters_left = 0, machines = count_machines(view, config->down_ms);
     unsigned replicas = pd_repair_wanted_replicas(r, config);
-    unsigned required = stores < replicas ? stores : replicas;
-    if (leaving->learner)
+    unsigned required = machines < replicas ? machines : replicas;
+    const struct pd_peer_view *twin = pd_machine_find_peer(view, r, from, /* leaving */ 0);
+    if (leaving->learner ||
+        (twin != NULL && !twin->learner && (twin->alive || twin->leader || !leaving_is_alive)))
         return ERR_OK;
     for (size_t i = 0; i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
@@ -201,9 +205,10 @@ static err_t check_voter_count(const struct pd_view *view, const struct pd_regio
                    voters_left, required);
 }
 
-/* Checks that store `to` can get a replica, or that the learner there can become a voter. */
-static err_t check_target(const struct pd_view *view, const struct pd_region_view *r, uint64_t to,
-                          double free_min, struct err *e)
+/* Checks that store `to` can get a replica, or that the learner there can become a voter, instead of that on `from`
+ * (0: none). */
+static err_t check_target(const struct pd_view *view, const struct pd_region_view *r, uint64_t from,
+                          uint64_t to, double free_min, struct err *e)
 {
     err_t rc = check_store_is_up(view, to, e);
     if (rc != ERR_OK)
@@ -214,6 +219,12 @@ static err_t check_target(const struct pd_view *view, const struct pd_region_vie
     if (peer == NULL && r->peer_count == RAFT_MAX_PEERS)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the region already has the maximum of %d replicas", RAFT_MAX_PEERS);
+    const struct pd_peer_view *twin = pd_machine_find_peer(view, r, to, from);
+    if (twin != NULL)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "store %llu is on the machine of store %llu, which has a replica: move that "
+                       "one, or choose another machine",
+                       ID(to), ID(twin->store));
     return check_room(view, r, to, free_min, e);
 }
 
@@ -237,7 +248,7 @@ static err_t check_move(const struct pd_view *view, const struct pd_region_view 
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "a learner that stays needs a rule with `learners` and a store without a "
                        "replica, and replaces only a learner");
-    err_t rc = to != 0 ? check_target(view, r, to, config->free_min, e)
+    err_t rc = to != 0 ? check_target(view, r, from, to, config->free_min, e)
                        : check_majority(r, from, /* to */ 0, e);
     if (rc == ERR_OK && to == 0 && !p->forced)
         rc = check_voter_count(view, r, from, config, e);
@@ -252,7 +263,25 @@ static err_t check_add(const struct pd_view *view, const struct pd_region_view *
 {
     if (pd_check_find_peer(r, to) != NULL)
         return err_set(e, ERR_ALREADY_EXISTS, "store %llu has a replica already", ID(to));
-    return check_target(view, r, to, free_min, e);
+    return check_target(view, r, r->from, to, free_min, e);
+}
+
+/* A leader cannot become a learner. If no other voter can lead, its replacement on `to` votes beside it for a moment.
+ * Only then may two voters be on one machine. */
+static err_t check_second_vote(const struct pd_view *view, const struct pd_region_view *r,
+                               uint64_t from, uint64_t to, struct err *e)
+{
+    const struct pd_peer_view *twin = pd_machine_find_peer(view, r, to, from);
+    if (twin == NULL || twin->learner)
+        return ERR_OK;
+    bool is_needed = twin->store == r->from && twin->leader;
+    for (size_t i = 0; i < r->peer_count; i++)
+        is_needed = is_needed && check_transfer(view, r, r->peers[i].store, NULL) != ERR_OK;
+    return is_needed ? ERR_OK
+                     : err_set(e, ERR_FAILED_PRECONDITION,
+                               "stores %llu and %llu are on one machine, and must not both vote: "
+                               "transfer the leadership, then swap their votes in one step",
+                               ID(twin->store), ID(to));
 }
 
 /* Checks an exchange of votes: the learner on `to` becomes a voter, and the voter on `from` a learner. One of the
@@ -278,6 +307,8 @@ static err_t check_swap(const struct pd_view *view, const struct pd_region_view 
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "store %llu leads the region: transfer its leadership first", ID(from));
     err_t rc = check_majority(r, from, to, e);
+    if (rc == ERR_OK && to != 0)
+        rc = check_second_vote(view, r, from, to, e);
     /* The voters need not be counted if this step promotes a learner, or if the directive's target is a voter already.
      * Nor if the directive has no target: check_move() has checked that removal. In the remaining case `from` would
      * stop voting before its replacement votes, so enough other voters must be left. */

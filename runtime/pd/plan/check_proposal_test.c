@@ -2,6 +2,7 @@
 #include "pd/check_proposal.h"
 
 #include "base/test.h"
+#include "pd/machines.h"
 
 static struct pd_store_view stores[] = {
     { .id = 1, .state = "up", .capacity_bytes = 1000, .available_bytes = 900 },
@@ -275,6 +276,31 @@ TEST(check_steps_belong_to_a_directive_and_come_in_order)
     expect(&r, proposal(PD_REMOVE, NO_STORE, NO_STORE), ERR_INVALID_ARGUMENT, "directive is from");
     r.from = r.to = 0; /* the directive has ended */
     expect(&r, proposal(PD_CANCEL, NO_STORE, NO_STORE), ERR_NOT_FOUND, "no directive");
+}
+
+/* Store 4 is on the machine of store 1, which has no label. */
+TEST(check_keeps_two_replicas_off_one_machine)
+{
+    static const struct pd_label machine = { PD_MACHINE_LABEL, "1" };
+    stores[3].labels = &machine, stores[3].label_count = 1;
+    struct pd_region_view r = fresh_region();
+    struct pd_proposal forced = proposal(PD_MOVE, 2, 4);
+    forced.forced = true;
+    expect(&r, forced, ERR_FAILED_PRECONDITION, "store 4 is on the machine of store 1");
+    expect(&r, proposal(PD_MOVE, NO_STORE, 4), ERR_FAILED_PRECONDITION, "on the machine");
+    expect(&r, proposal(PD_MOVE, 1, 4), ERR_OK, "");
+    r.from = 1, r.to = 4;
+    expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_OK, "");
+    r.peer_count = 4;
+    expect(&r, proposal(PD_SWAP, NO_STORE, 4), ERR_FAILED_PRECONDITION, "must not both vote");
+    peers[1] = peers[3]; /* the only voter can leave in no other way */
+    r.peer_count = 2;
+    expect(&r, proposal(PD_SWAP, NO_STORE, 4), ERR_OK, "");
+    peers[1].learner = false;
+    r.from = r.to = 0; /* cancelled halfway */
+    expect(&r, proposal(PD_MOVE, 4, NO_STORE), ERR_OK, "");
+    stores[3].label_count = 0;
+    expect(&r, proposal(PD_MOVE, 4, NO_STORE), ERR_FAILED_PRECONDITION, "would be left");
 }
 
 TEST_MAIN()

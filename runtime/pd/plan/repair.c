@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "pd/check_proposal.h"
+#include "pd/machines.h"
 #include "pd/rules.h"
 #include "pd/store_record.h"
 
@@ -108,7 +109,8 @@ static struct pd_store_view *best_store(const struct pd_view *view, struct pd_st
         if (!is_up(s) || (there != NULL && !(there->learner && there->alive)) ||
             !pd_repair_has_room(s, r, free_min) ||
             s->incoming + s->outgoing >= 2 * PD_STORE_MOVES_MAX || s->maintenance_ms > 0 ||
-            pd_rules_allow(view->rules, r, PD_AS_VOTER, s->id, from, NULL) != ERR_OK)
+            pd_rules_allow(view->rules, r, PD_AS_VOTER, s->id, from, NULL) != ERR_OK ||
+            pd_machine_find_peer(view, r, s->id, from) != NULL)
             continue;
         uint64_t is_spare = !pd_rules_need(view->rules, r, s->id, from);
         uint64_t shared = is_spare << 32 | shared_with_peers(view, r, s, from);
@@ -252,6 +254,7 @@ struct health { /* of one region's replicas */
     /* Ids of stores; 0: none. `learner` has a learner, `lost` has a voter that must be replaced, and `surplus` has the
      * voter to remove if there are too many. */
     uint64_t learner, lost, surplus;
+    uint64_t twin;   /* has a follower that votes beside a live voter on the same machine */
     const char *why; /* why the voter on `lost` must be replaced */
 };
 
@@ -275,6 +278,9 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
             continue;
         }
         h.voters++;
+        const struct pd_peer_view *twin = pd_machine_find_peer(view, r, p->store, NO_STORE);
+        if (twin != NULL && !twin->learner && twin->alive && !p->leader)
+            h.twin = p->store;
         /* a replica on a draining store still works, so one on a lost store is replaced first */
         if (why != NULL && (h.lost == 0 || strcmp(h.why, "draining") == 0))
             h.lost = p->store, h.why = why;
@@ -289,18 +295,17 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
     return h;
 }
 
-/* Returns how many voters the region should have: `replicas`, or, if there are fewer stores, the greatest odd number
+/* Returns how many voters the region should have: `replicas`, or, if there are fewer machines, the greatest odd number
  * of voters that they can hold. Four voters tolerate no more failures than three. */
 static unsigned wanted_voters(const struct pd_view *view, const struct pd_region_view *r,
                               unsigned replicas)
 {
-    unsigned usable_stores = 0;
-    for (size_t i = 0; i < view->store_count; i++)
-        usable_stores +=
-            is_up(&view->stores[i]) || pd_check_find_peer(r, view->stores[i].id) != NULL;
-    return usable_stores >= replicas
-               ? replicas
-               : usable_stores - (usable_stores % 2 == 0 && usable_stores > 0);
+    struct pd_machines usable = { 0 };
+    for (size_t i = 0; i < view->store_count && usable.count < replicas; i++)
+        if (is_up(&view->stores[i]) || pd_check_find_peer(r, view->stores[i].id) != NULL)
+            pd_machines_add(&usable, &view->stores[i]);
+    return usable.count >= replicas ? replicas
+                                    : usable.count - (usable.count % 2 == 0 && usable.count > 0);
 }
 
 /* Sets `ret` to the proposal that moves the replica on store h->lost to another store. If the region has enough other
@@ -337,6 +342,12 @@ static bool repair_region(const struct pd_view *view, struct pd_store_view *stor
     }
     if (h.lost != 0)
         return replace_or_remove(view, stores, r, &h, config, ret);
+    if (h.twin != 0) {
+        *ret = make_proposal(r, PD_MOVE, h.twin, NO_STORE);
+        snprintf(ret->reason, sizeof ret->reason, "store %llu is on the machine of another replica",
+                 ID(h.twin));
+        return true;
+    }
     if (h.voters < wanted_voters(view, r, replicas)) {
         struct pd_store_view *to = best_store(view, stores, r, NO_STORE, config->free_min);
         if (to == NULL)

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "base/test.h"
 #include "pd/check_proposal.h"
+#include "pd/machines.h"
 #include "raft/raft.h"
 
 enum { STORES = 8, REGIONS = 30, PROPOSALS = 64, ROUNDS = 500 };
@@ -129,7 +130,8 @@ static void carry_out(struct model *m, const struct pd_proposal *p)
             peer_of(m, r, p->from_store)->learner = true;
         break;
     case PD_REMOVE:
-        *peer_of(m, r, p->from_store) = peers[--r->peer_count];
+        *peer_of(m, r, p->from_store) = peers[r->peer_count - 1];
+        r->peer_count--;
         break;
     default:
         fail_msg("%s is not for repairs", pd_kind_name(p->kind));
@@ -428,6 +430,32 @@ TEST(repair_settles_whatever_happens_to_stores)
         check_replicas(m, 3, /* except */ 0);
         free(m);
     }
+}
+
+TEST(repair_puts_one_replica_on_each_machine)
+{
+    static const struct pd_label machines[] = { { PD_MACHINE_LABEL, "1" },
+                                                { PD_MACHINE_LABEL, "4" } };
+    struct model *m = model_new(/* stores */ 1, REGIONS, /* replicas */ 1);
+    add_store(m, &machines[0]);
+    add_store(m, &machines[0]);
+    m->region_count--;
+    add_region(m, (const uint64_t[]){ 1, 2 }, 2); /* a move that has ended halfway */
+    settle(m);
+    check_replicas(m, 1, /* except */ 2);
+    store_of(m, 1)->state = "draining";
+    settle(m);
+    check_replicas(m, 1, /* except */ 1);
+    add_store(m, &machines[1]);
+    add_store(m, &machines[1]);
+    add_store(m, NULL);
+    settle(m);
+    lose_store(m, 4);
+    settle(m);
+    check_replicas(m, 3, /* except */ 4);
+    for (const struct pd_region_view *r = m->regions; r < m->regions + m->region_count; r++)
+        CHECK(pd_check_find_peer(r, 5) != NULL && pd_check_find_peer(r, 6) != NULL);
+    free(m);
 }
 
 TEST_MAIN()

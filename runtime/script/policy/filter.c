@@ -2,6 +2,7 @@
 
 #include "sandbox/limit.h"
 #include "pd/check_proposal.h"
+#include "pd/machines.h"
 #include "view_objects.h"
 #include "sandbox/u64.h"
 
@@ -27,7 +28,8 @@ struct region_iterator {
     enum { ANY, MOVING, NOT_MOVING } moving;
     enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
     bool silent, mixed, misplaced, misled;
-    unsigned usable_stores; /* number of stores that are not lost */
+    unsigned usable_stores;   /* number of stores that are not lost */
+    unsigned usable_machines; /* and of their machines */
     unsigned level; /* with `unhealthy`: the urgency of the regions that are being returned */
     double per_level, of_level; /* how many regions of one level may be returned, and have been */
     uint8_t *urgency; /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
@@ -136,7 +138,7 @@ static int next_region(lua_State *L)
  *   HEALTHY     `wanted` good voters, the learners that it should have, and no other replica
  *   1, 2, ...   too few good voters: their number plus 1, so 1 is the most urgent
  *   UNTIDY      enough good voters, but replicas that should be removed, or missing learners
- *   HOPELESS    too few good voters, but every usable store that the rules allow has one already */
+ *   HOPELESS    too few good voters, but every usable machine that the rules allow has one already */
 static uint8_t urgency_of(const struct region_iterator *it, const struct pd_region_view *r,
                           const uint32_t *store_indexes, unsigned wanted)
 {
@@ -149,8 +151,9 @@ static uint8_t urgency_of(const struct region_iterator *it, const struct pd_regi
     if (r->peer_count == 0) /* no report yet */
         return HEALTHY;
     if (good < wanted)
-        return good < it->usable_stores && (!r->is_short || good < r->places) ? (uint8_t)(good + 1)
-                                                                              : HOPELESS;
+        return good < it->usable_machines && (!r->is_short || good < r->places)
+                   ? (uint8_t)(good + 1)
+                   : HOPELESS;
     return good > wanted || others > 0 || learners != r->learners ? UNTIDY : HEALTHY;
 }
 
@@ -258,7 +261,7 @@ static uint64_t store_option(lua_State *L, const char *name)
     return id;
 }
 
-/* Reads the option `lost`, and fills `marks` and `usable_stores`. */
+/* Reads the option `lost`, and fills `marks`, `usable_stores` and `usable_machines`. */
 static void mark_stores(lua_State *L, struct region_iterator *it, struct view *view)
 {
     const struct pd_view *v = script_view_pd(view);
@@ -278,8 +281,13 @@ static void mark_stores(lua_State *L, struct region_iterator *it, struct view *v
         lua_pop(L, 1);
     }
     lua_pop(L, 1);
+    struct pd_machines machines = { 0 };
     for (size_t i = 0; i < v->store_count; i++)
-        it->usable_stores += (it->marks[i] & LOST) == 0;
+        if ((it->marks[i] & LOST) == 0) {
+            it->usable_stores++;
+            pd_machines_add(&machines, &v->stores[i]);
+        }
+    it->usable_machines = machines.count;
 }
 
 /* Reads all options except `unhealthy`, `lost`, `crowded` and `sampled`. */

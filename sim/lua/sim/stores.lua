@@ -8,10 +8,24 @@ local cluster = require 'flotilla.sim.cluster'
 ---@class Sim.Store
 ---@field zone? string                    the label `zone`
 ---@field host? string                    the label `host`; default: one that no other store has
+---@field machine? string                 stores with the same name run on one machine, and share the default `host`
 ---@field labels? table<string, string>   any labels: { area = 'eu' }
 ---@field capacity? number                of its disk, in bytes; default: 1 TiB
 
-cluster.STORE_OPTIONS = { zone = 'string or number', host = 'string or number', labels = 'table', capacity = 'number' }
+cluster.STORE_OPTIONS = {
+  zone = 'string or number', host = 'string or number', machine = 'string or number', labels = 'table', capacity = 'number',
+}
+
+local FIRST_MACHINE = 1000000000 -- above the ids of stores: a store without the label is the machine with its own id
+
+-- Returns the value of the label `_machine` for the option `machine` of a store; nil if that is not set.
+function cluster:_machine_of(store)
+  if not store.machine then return nil end
+  local name = tostring(store.machine)
+  self.machines = self.machines or {}
+  self.machines[name] = self.machines[name] or tostring(FIRST_MACHINE + self.count)
+  return self.machines[name]
+end
 
 local function node_of(self, store)
   return self.nodes[store] or error(('there is no store %s'):format(tostring(store)), 3)
@@ -27,11 +41,12 @@ function cluster:_running_nodes()
 end
 
 -- Returns the labels of a store as a config has them: 'zone=a,host=a1,area=eu'.
-local function labels_text(store, node)
+local function labels_text(store, node, machine)
   local labels = store.labels or {}
   local zone = store.zone or labels.zone
   local list = { zone and 'zone=' .. zone }
-  list[#list + 1] = 'host=' .. (store.host or labels.host or (zone or 'host') .. node)
+  list[#list + 1] = 'host=' .. (store.host or labels.host or store.machine or (zone or 'host') .. node)
+  list[#list + 1] = machine and '_machine=' .. machine
   for _, name in ipairs(tables.sorted_keys(labels)) do
     if name ~= 'zone' and name ~= 'host' then list[#list + 1] = name .. '=' .. tostring(labels[name]) end
   end
@@ -61,7 +76,7 @@ function cluster:_start_new_node(store, join)
   local node = self.count + 1
   self.count = node
   self.core:configure(node, {
-    labels = labels_text(store, node), capacity = store.capacity, join = join, lua_dir = cluster.LUA_DIR,
+    labels = labels_text(store, node, self:_machine_of(store)), capacity = store.capacity, join = join, lua_dir = cluster.LUA_DIR,
     script_bytes = script_bytes(self),
     params = self.params, instructions = self.limits.instructions, memory_bytes = self.limits.memory_bytes,
   })

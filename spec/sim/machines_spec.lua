@@ -1,0 +1,72 @@
+-- Several stores on a machine, in a simulated cluster with the policies in lua/.
+local small = require 'spec.sim.small'
+
+describe('machines with several stores', function()
+  local c
+
+  -- Fails unless every region has `count` replicas, each on a machine of its own.
+  local function assert_apart(count)
+    local machine_of = {}
+    for _, store in ipairs(c:stores()) do machine_of[store.id] = store.labels._machine end
+    for _, region in ipairs(c:regions()) do
+      local seen = {}
+      for _, peer in ipairs(region.peers) do
+        assert.is_nil(seen[machine_of[peer.store]], c:describe())
+        seen[machine_of[peer.store]] = true
+      end
+      assert.equal(count, #region.peers, c:describe())
+    end
+  end
+
+  -- Without `placement.labels`, nothing but the rule for machines keeps replicas apart.
+  local function start(machines, params)
+    local stores = {}
+    for name in machines:gmatch '.' do stores[#stores + 1] = { machine = name } end
+    c = small { stores = stores, params = params or { placement = { labels = '' } } }
+    c:load { keys = 1000, seconds = 10 }
+    c:settle()
+  end
+
+  after_each(function() c:close() end)
+
+  it('keep one replica on a single machine, and spread the regions', function()
+    start 'aa'
+    assert_apart(1)
+    assert.is_true(#c:regions_on(1) >= 2 and #c:regions_on(2) >= 2, c:describe())
+    c:add { machine = 'b' }
+    c:add { machine = 'c' }
+    c:settle()
+    assert_apart(3)
+  end)
+
+  it('replace a lost store on its own machine, and a lost machine not at all', function()
+    start 'abcabc'
+    assert_apart(3)
+    assert.is_true(#c:regions_on(4) >= 2, c:describe())
+    c:kill(1)
+    c:wait(function() return #c:regions_on(1) == 0 and c:is_healthy() end, 200, 'store 4 has all regions')
+    assert_apart(3)
+    c:kill(4)
+    c:run(60)
+    assert_apart(3)
+  end)
+
+  it('remove the second voter that a cancelled move leaves on a machine', function()
+    start('aa', { balance = { moves_max = 0 } })
+    local id = c:regions()[2].id
+    c:ask('region.move', { id = id, from = 1, to = 2 })
+    local function voters()
+      local count = 0
+      for _, peer in ipairs(c:ask('region.show', { id = id }).peers) do count = count + (peer.role == 'voter' and 1 or 0) end
+      return count
+    end
+    for _ = 1, 5000 do
+      if voters() == 2 then break end
+      c:run(0.002)
+    end
+    c:ask('region.cancel', { id = id })
+    assert.equal(2, voters())
+    c:settle()
+    assert_apart(1)
+  end)
+end)
