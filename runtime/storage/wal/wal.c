@@ -89,8 +89,15 @@ err_t wal_preallocate(struct wal *wal, bool *more, struct err *e)
     if (!wal->preparing && wal->spare_count < wal->config.spares && !wal_broken(wal))
         rc = make_spare(wal, e);
     *more = rc == ERR_OK && wal->spare_count < wal->config.spares && !wal_broken(wal);
+    bool has_surplus = rc == ERR_OK && wal->freed_count > 0 && !wal_broken(wal) &&
+                       !wal_segment_keeps_freed(wal, wal->freed_count);
+    uint64_t surplus = has_surplus ? wal->freed[--wal->freed_count] : 0;
     env_lock_leave(wal->lock);
-    return rc;
+    if (!has_surplus)
+        return rc;
+    *more = true;
+    rc = wal_segment_remove_freed(wal, surplus, e);
+    return rc == ERR_OK ? ERR_OK : wal_fail(wal, rc);
 }
 
 size_t wal_spares(struct wal *wal)
@@ -188,6 +195,7 @@ static err_t rotate(struct wal *wal, uint64_t bytes, struct err *e)
     }
     wal_segment_push(wal, next);
     wal->end = WAL_BLOCK;
+    wal->rotated_at = env_now(wal->env);
     env_lock_leave(wal->lock);
     return ERR_OK;
 }

@@ -103,6 +103,6 @@ void wal_allow_last_spare(struct wal *wal, bool allowed);
 /* Frees the oldest segment, durably. It must not be the segment that is being written. Waits until no cursor reads it.
  * ERR_DISK_FULL: a shortage; the segment is still the oldest one, but cursors may get ERR_NOT_FOUND for it. */
 MUST_USE err_t wal_free_oldest(struct wal *wal, struct err *e);
-/* Creates a spare segment if there are fewer than wal_config.spares. `*more`: another call would create one more.
- * ERR_DISK_FULL: a shortage. */
+/* Creates a spare segment if there are fewer than wal_config.spares, and removes a freed file that is no longer
+ * needed. `*more`: another call may do more. ERR_DISK_FULL: a shortage. */
 MUST_USE err_t wal_preallocate(struct wal *wal, bool *more, struct err *e);

@@ -39,6 +39,7 @@ struct wal {
     bool last_spare_allowed; /* set by wal_allow_last_spare(); only the writer uses it */
     uint64_t *freed;         /* numbers of .free files */
     size_t freed_count, freed_cap;
+    uint64_t rotated_at;   /* env_now() when the writer last began a segment */
     uint64_t next_segment; /* number of the next segment that will be created */
     bool preparing;        /* a thread is creating a spare segment; only one may */
     _Atomic bool broken;
@@ -62,6 +63,10 @@ MUST_USE err_t wal_segment_make(struct wal *wal, uint64_t number, uint64_t from,
                                 struct wal_segment *ret, struct err *e);
 /* Renames a segment's file to .free, durably, and closes it. ERR_DISK_FULL: a shortage; repeat the call. */
 MUST_USE err_t wal_segment_free(struct wal *wal, struct wal_segment *segment, struct err *e);
+/* Returns true if the log should keep `count` freed files for reuse. Call it with the lock held. */
+bool wal_segment_keeps_freed(const struct wal *wal, size_t count);
+/* Removes a freed file that is not in `freed`. */
+MUST_USE err_t wal_segment_remove_freed(struct wal *wal, uint64_t number, struct err *e);
 void wal_segment_push(struct wal *wal, struct wal_segment segment); /* adds it to `live` */
 void wal_segment_push_freed(struct wal *wal, uint64_t number);      /* adds it to `freed` */
 

@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/duration.h"
 #include "base/must.h"
 
 enum {
@@ -28,7 +29,9 @@ enum {
      * log may have to wait until these bytes are on disk. */
     FILL_SYNC = 4 << 20,
     NUMBER_DIGITS = 16, /* hexadecimal digits of the segment number in a file name */
+    BUSY_FREED_MAX = 8, /* files that a busy log keeps for reuse */
 };
+#define BUSY_NS (5 * SECOND) /* a log is busy for this long after it has begun a segment */
 
 void wal_segment_path(const struct wal *wal, uint64_t number, const char *suffix, char *out)
 {
@@ -295,6 +298,29 @@ err_t wal_segment_free(struct wal *wal, struct wal_segment *segment, struct err 
     return rc == ERR_OK ? ERR_OK : err_wrap(e, rc, "could not free log segment \"%s\"", name);
 }
 
+/* A busy log frees several segments at once, and needs as many soon after. To fill new ones with zeros would double its
+ * writes. */
+bool wal_segment_keeps_freed(const struct wal *wal, size_t count)
+{
+    uint64_t available;
+    return count + wal->spare_count <= (size_t)wal->config.spares + 1 ||
+           (count <= BUSY_FREED_MAX && wal->rotated_at != 0 &&
+            env_now(wal->env) - wal->rotated_at < BUSY_NS &&
+            !env_disk_lacks(wal->env, wal->dir, 2 * BUSY_FREED_MAX * wal->config.segment_bytes,
+                            &available));
+}
+
+err_t wal_segment_remove_freed(struct wal *wal, uint64_t number, struct err *e)
+{
+    char path[WAL_NAME_MAX];
+    wal_segment_path(wal, number, "free", path);
+    err_t rc = env_remove(wal->env, path, e);
+    /* After a shortage the next start finds the file and reuses it. ERR_NOT_FOUND: `freed` may have had this number
+     * twice, once from a spare segment that a start has freed because of its size. Then another thread may have
+     * recycled the file. */
+    return err_is_shortage(rc) || rc == ERR_NOT_FOUND ? ERR_OK : rc;
+}
+
 /* If `freeing` is true, refuses new cursors on the oldest segment, and waits until no cursor uses it. If it is false,
  * allows them again. */
 static void set_freeing(struct wal *wal, bool freeing)
@@ -322,22 +348,12 @@ err_t wal_free_oldest(struct wal *wal, struct err *e)
         env_lock_enter(wal->lock);
         wal->live_count--;
         memmove(wal->live, wal->live + 1, wal->live_count * sizeof wal->live[0]);
-        /* the file is recycled later, unless there are enough freed and spare ones */
-        bool keep = wal->freed_count + wal->spare_count < (size_t)wal->config.spares + 1;
+        bool keep = wal_segment_keeps_freed(wal, wal->freed_count + 1);
         if (keep)
             wal_segment_push_freed(wal, oldest);
         env_lock_leave(wal->lock);
-        if (!keep) {
-            char path[WAL_NAME_MAX];
-            wal_segment_path(wal, oldest, "free", path);
-            rc = env_remove(wal->env, path, e);
-            if (err_is_shortage(rc))
-                rc = ERR_OK; /* the next start finds the file and reuses it */
-            /* `freed` may have had this number already, from a spare segment that a start has freed because of its
-             * size. Then another thread may have recycled the file since the rename. */
-            if (rc == ERR_NOT_FOUND)
-                rc = ERR_OK;
-        }
+        if (!keep)
+            rc = wal_segment_remove_freed(wal, oldest, e);
     }
     return rc == ERR_OK ? ERR_OK : wal_fail(wal, rc);
 }

@@ -3,6 +3,7 @@
 #include "testing/fixture.h"
 
 #include "base/crc32c.h"
+#include "base/duration.h"
 #include "base/prng.h"
 #include "env/env_ops.h"
 #include "wal_int.h"
@@ -430,6 +431,29 @@ TEST(an_oversized_segment_is_not_recycled_while_it_is_freed)
     CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
     write_until_segment(model, 8);
     model_crash(model, SIM_CRASH_LOSE);
+    model_free(model);
+}
+
+TEST(a_busy_log_keeps_freed_files_for_reuse_and_a_quiet_one_removes_them)
+{
+    struct model *model = model_new(7, FIXTURE_SEGMENT);
+    struct err e = { 0 };
+    struct buf file = { 0 };
+    write_until_segment(model, 12);
+    while (wal_oldest(model->wal) < 12)
+        CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    CHECK_EQ(model->wal->freed_count, 8);
+    for (bool more = true; more;)
+        CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_EQ(model->wal->freed_count + wal_spares(model->wal), 8);
+    CHECK_EQ(sim_disk_read_file(model->disk, "/wal/0000000000000002.free", &file), ERR_OK);
+    sim_world_run_for(model->world, 10 * SECOND);
+    for (bool more = true; more;)
+        CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_EQ(model->wal->freed_count + wal_spares(model->wal), model->config.spares + 1);
+    CHECK_EQ(sim_disk_read_file(model->disk, "/wal/0000000000000002.free", &file), ERR_NOT_FOUND);
+    model_crash(model, SIM_CRASH_LOSE);
+    buf_free(&file);
     model_free(model);
 }
 
