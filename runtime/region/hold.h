@@ -25,6 +25,10 @@ struct region_hold {
 };
 
 void region_hold(struct region_store *rs, uint64_t region, struct region_hold *h);
+/* Holds the region as the proposed commands of `earlier` will leave it, to compute the next ones meanwhile.
+ * `granted` is not called: the hold counts as granted once `earlier` has ended with ERR_OK, and must be released
+ * after any other end. False, and no `done`: another write is between the two, or the region has changed. */
+MUST_USE bool region_hold_behind(struct region_hold *h, const struct region_hold *earlier);
 /* These two end a granted hold whose `done` was not called. The caller sets the commands of `write` for the first; all
  * their keys must be in the region. The second returns false if the hold was broken. */
 void region_hold_propose(struct region_hold *h);

@@ -75,6 +75,29 @@ TEST(hold_begins_after_earlier_writes_and_keeps_later_ones_waiting)
     cluster_free(c);
 }
 
+static bool hold_behind(struct holder *h, const struct holder *earlier)
+{
+    *h = (struct holder){ .machine = earlier->machine };
+    h->hold.write = (struct region_write){ .deadline = UINT64_MAX, .done = ended };
+    return region_hold_behind(&h->hold, &earlier->hold);
+}
+
+TEST(hold_behind_another_gets_the_next_entry_unless_a_write_is_between)
+{
+    struct cluster *c = cluster_new(1);
+    struct holder first, second, third;
+    struct put between;
+    hold_now(c, &first);
+    CHECK(hold_behind(&second, &first));
+    put_start(leader(c), &between, "k", "between", 60 * SECOND);
+    CHECK(!hold_behind(&third, &second));
+    CHECK_EQ(propose(c, &first), ERR_OK);
+    CHECK(!between.done);
+    CHECK_EQ(propose(c, &second), ERR_OK);
+    CHECK_STR(get_now(c, leader(c), "k"), "between");
+    cluster_free(c);
+}
+
 TEST(hold_that_is_released_adds_no_entry)
 {
     struct cluster *c = cluster_new(2);

@@ -46,6 +46,11 @@ static const char *const app[][2] = {
                               "end" },
     { "procedures/later.lua",
       "return function(tx, key) tx:schedule(key, '2s', 'ring', key) return 'set' end" },
+    { "procedures/brief.lua", "return function(tx, key)\n"
+                              "  if tx:get(key) then return 'present' end\n"
+                              "  tx:put(key, 'x', { ttl_ms = 500 })\n"
+                              "  return 'absent'\n"
+                              "end" },
     { "procedures/ring.lua", "return function(tx, key) tx:add(key, 1) end" },
 };
 enum { FILES = sizeof app / sizeof *app };
@@ -237,6 +242,44 @@ TEST(repeat_gets_its_result_after_a_push_has_made_the_procedure_read_only)
         CHECK_RESULT(begin(NET_CALL, calls[i]), "1");
     }
     end_with("c=1 d=1 z=1 ");
+}
+
+/* The entry of this call is not applied for two seconds. */
+static struct bytes *send_slowly(unsigned leader, const PbCallRequest *q)
+{
+    sim_world_stall_lane(sim_cluster_world(cluster, leader), ENV_LANE_APPLY, 2 * SECOND);
+    struct bytes *response = send_to(leader, q);
+    sim_cluster_run(cluster, 100 * MS);
+    CHECK(response->len == 0);
+    return response;
+}
+
+TEST(batch_that_has_run_ahead_of_a_repeat_runs_again)
+{
+    struct region_info info;
+    start_with_app();
+    unsigned leader = leader_at('c', &info);
+    PbCallRequest *old = request("count", "c", 1);
+    CHECK_RESULT(send_to(leader, old), "1");
+    struct bytes *repeat = send_slowly(leader, old);
+    CHECK_RESULT(send_to(leader, request("count", "c", 2)), "2");
+    CHECK_RESULT(repeat, "1");
+    end_with("c=2 ");
+}
+
+TEST(batch_runs_ahead_until_a_row_of_its_draft_expires)
+{
+    struct region_info info;
+    start_with_app();
+    unsigned leader = leader_at('c', &info);
+    struct bytes *first = send_slowly(leader, request("brief", "c", 1));
+    struct bytes *early = send_to(leader, request("brief", "c", 2));
+    sim_cluster_run(cluster, SECOND);
+    CHECK_RESULT(send_to(leader, request("brief", "c", 3)), "absent");
+    CHECK_RESULT(first, "absent");
+    CHECK_RESULT(early, "present");
+    sim_cluster_run(cluster, SECOND);
+    end_with("");
 }
 
 TEST(stream_of_repeats_does_not_starve_a_new_call)

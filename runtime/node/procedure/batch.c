@@ -15,28 +15,41 @@ void procedure_batch_init(struct procedure_batch *b, struct procedure_waiters *w
                           const struct txn_limits *limits)
 {
     *b = (struct procedure_batch){ .waiters = waiters, .limits = limits };
-    list_init(&b->ran);
     list_init(&b->left);
     map_init(&b->by_id, waiters->by_prefix.seed);
 }
 
-void procedure_batch_reset(struct procedure_batch *b)
+void procedure_batch_begin(struct procedure_batch *b, struct procedure_entry *entry)
+{
+    b->entry = entry;
+    b->used = (struct procedure_batch_use){ 0 };
+    map_clear(&b->by_id);
+}
+
+void procedure_batch_close(struct procedure_batch *b)
 {
     procedure_stage_close(&b->stage);
     procedure_rows_close(&b->rows);
-    while (b->count > 0)
-        buf_free(&b->encoded[--b->count]);
-    b->bytes = 0;
 }
 
 void procedure_batch_free(struct procedure_batch *b)
 {
-    procedure_batch_reset(b);
+    procedure_batch_close(b);
     map_free(&b->by_id);
     buf_free(&b->ops);
-    free(b->commands);
-    free(b->bodies);
-    free(b->encoded);
+}
+
+void procedure_entry_clear(struct procedure_entry *entry)
+{
+    while (entry->count > 0)
+        buf_free(&entry->encoded[--entry->count]);
+}
+
+void procedure_entry_free(struct procedure_entry *entry)
+{
+    free(entry->commands);
+    free(entry->bodies);
+    free(entry->encoded);
 }
 
 /* ---- Commands ---- */
@@ -49,14 +62,15 @@ static struct bytes id_of(const struct procedure_call *c)
 /* `step` gets the ops in `b->ops`. `c` NULL: it is of no call. */
 static void add_command(struct procedure_batch *b, struct procedure_call *c, struct txn_step step)
 {
-    if (b->count == b->cap) {
-        b->cap = 2 * b->cap + 4;
-        b->commands = must_realloc(b->commands, b->cap * sizeof *b->commands);
-        b->bodies = must_realloc(b->bodies, b->cap * sizeof *b->bodies);
-        b->encoded = must_realloc(b->encoded, b->cap * sizeof *b->encoded);
+    struct procedure_entry *entry = b->entry;
+    if (entry->count == entry->cap) {
+        entry->cap = 2 * entry->cap + 4;
+        entry->commands = must_realloc(entry->commands, entry->cap * sizeof *entry->commands);
+        entry->bodies = must_realloc(entry->bodies, entry->cap * sizeof *entry->bodies);
+        entry->encoded = must_realloc(entry->encoded, entry->cap * sizeof *entry->encoded);
     }
-    struct command *command = &b->commands[b->count];
-    struct buf *encoded = &b->encoded[b->count];
+    struct command *command = &entry->commands[entry->count];
+    struct buf *encoded = &entry->encoded[entry->count];
     *command = (struct command){ .namespace_id = b->rows.ns };
     *encoded = (struct buf){ 0 };
     if (c != NULL && c->id[0] != 0) {
@@ -71,10 +85,10 @@ static void add_command(struct procedure_batch *b, struct procedure_call *c, str
     step.number = b->stage.limits.now;
     step.ops = buf_bytes(&b->ops);
     must(command_make_txn(command, &step, encoded, NULL));
-    b->bodies[b->count++] = buf_bytes(encoded);
-    b->bytes += STORAGE_COMMAND_HEADER + encoded->len;
+    entry->bodies[entry->count++] = buf_bytes(encoded);
+    b->used.bytes += STORAGE_COMMAND_HEADER + encoded->len;
     if (c != NULL)
-        c->command = b->count;
+        c->command = entry->count;
 }
 
 /* Encodes the ops of a command. False: the entry has no room for it. */
@@ -84,7 +98,7 @@ static bool prepare(struct procedure_batch *b, const struct txn_op *ops, uint32_
     buf_clear(&b->ops);
     for (uint32_t i = 0; i < count; i++)
         txn_put_op(&b->ops, &ops[i]);
-    return b->bytes + COMMAND_BYTES + ops[0].key.len + b->ops.len + result.len <= b->bytes_max;
+    return b->used.bytes + COMMAND_BYTES + ops[0].key.len + b->ops.len + result.len <= b->bytes_max;
 }
 
 /* Adds the command with the call's result, and keeps its writes. False: there is no room. */
@@ -100,8 +114,10 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
     if (count > 0)
         step.version = txn_draft_keep(b->stage.draft);
     add_command(b, c, step);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
+        procedure_rows_note_expiry(&b->rows, ops[i].expires);
         procedure_waiters_wake(b->waiters, ops[i].key);
+    }
     return true;
 }
 
@@ -110,7 +126,7 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
 static bool expire_overdue(struct procedure_batch *b)
 {
     uint32_t found, count;
-    size_t bytes = b->bytes + COMMAND_BYTES + KEYS_LEN_MAX;
+    size_t bytes = b->used.bytes + COMMAND_BYTES + KEYS_LEN_MAX;
     if (b->rows.overdue.len == 0)
         return true;
     struct txn_op *ops = txn_ops_of_keys(buf_bytes(&b->rows.overdue), &found);
@@ -186,7 +202,7 @@ static bool take_turn(struct procedure_batch *b, struct procedure_call *c, uint6
     bool sleeps = c->last.rc == ERR_CALL_WAITS && b->began < c->wait.until;
     *present = sleeps ? fall_asleep(b, c) : 0;
     if (!sleeps && procedure_is_result(c->last.rc) && !record(b, c)) {
-        if (b->count > 0)
+        if (b->entry->count > 0)
             return false;
         procedure_set_error(c, ERR_RESOURCE_EXHAUSTED,
                             "the call does not fit into a log entry: nothing was done");
@@ -198,27 +214,27 @@ static bool take_turn(struct procedure_batch *b, struct procedure_call *c, uint6
         heap_remove(b->waiters->turns, &c->turn); /* its own writes may have woken it */
         c->wait.digest = 0;
     }
-    move_to(procedure_is_result(c->last.rc) ? &b->ran : &b->left, c);
+    move_to(procedure_is_result(c->last.rc) ? &b->entry->ran : &b->left, c);
     return true;
 }
 
-static bool has_room(const struct procedure_batch *b, uint32_t runs, uint64_t instructions,
-                     size_t result_bytes)
+static bool has_room(const struct procedure_batch *b)
 {
-    size_t memory_bytes = txn_draft_bytes(b->stage.draft) + result_bytes;
-    return runs == 0 || (runs < b->limits->call.batch_calls &&
-                         instructions < b->limits->call.batch_instructions &&
-                         b->bytes < b->limits->call.batch_entry_bytes &&
-                         memory_bytes < b->limits->call.batch_memory_bytes);
+    const struct procedure_batch_use *used = &b->used;
+    size_t memory_bytes = txn_draft_bytes(b->stage.draft) + used->result_bytes;
+    return used->runs == 0 || (used->runs < b->limits->call.batch_calls &&
+                               used->instructions < b->limits->call.batch_instructions &&
+                               used->bytes < b->limits->call.batch_entry_bytes &&
+                               memory_bytes < b->limits->call.batch_memory_bytes);
 }
 
 void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
 {
     struct heap *turns = b->waiters->turns;
-    uint64_t instructions = 0, present = 0;
-    size_t result_bytes = 0;
-    b->stage.draft = txn_draft_new(procedure_rows_source(&b->rows));
-    for (uint32_t runs = 0; turns->count > 0 && has_room(b, runs, instructions, result_bytes);) {
+    uint64_t present = 0;
+    if (b->stage.draft == NULL)
+        b->stage.draft = txn_draft_new(procedure_rows_source(&b->rows));
+    while (turns->count > 0 && has_room(b)) {
         struct procedure_call *c = container_of(heap_top(turns), struct procedure_call, turn);
         const struct procedure_call *twin = c->id[0] != 0 ? map_get(&b->by_id, id_of(c)) : NULL;
         if (twin != NULL && twin != c)
@@ -227,7 +243,7 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
         /* Of many waiters for one item, only the first two run: the second shows that it is gone again. */
         if (present != 0 && c->wait.digest == present)
             continue;
-        runs++;
+        b->used.runs++;
         b->rows.call = c;
         b->rows.has_met_reservation = false;
         if (c->deadline <= b->began) {
@@ -236,8 +252,8 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
         } else if (!txn_span_has(&b->rows.range, c->home)) {
             procedure_set_error(c, ERR_EPOCH_NOT_MATCH, "the region was split");
         } else {
-            instructions += procedure_run(w, &b->stage, c);
-            result_bytes += c->last.result.len;
+            b->used.instructions += procedure_run(w, &b->stage, c);
+            b->used.result_bytes += c->last.result.len;
             b->stage.limits.number = txn_draft_call(b->stage.draft)->number;
         }
         if (!expire_overdue(b) || !take_turn(b, c, &present)) {
@@ -247,5 +263,4 @@ void procedure_batch_run(struct procedure_batch *b, struct procedure_worker *w)
             break;
         }
     }
-    map_clear(&b->by_id);
 }

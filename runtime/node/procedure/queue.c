@@ -1,10 +1,11 @@
-/* The calls of one namespace in one region, and their one batch at a time.
+/* The calls of one namespace in one region. One batch gathers and runs, while the one before may be committed.
  *
- *   IDLE --> HOLDING --granted--> RUNNING --commands--> COMMITTING --> IDLE     the next calls gather meanwhile
- *                                    '-----none-------> CONFIRMING -->          by a barrier, as for a read
+ *   IDLE --> HOLDING --granted--> RUNNING --> AHEAD --the batch before has ended--> commands: `sent`, and IDLE
+ *     '---a batch is `sent`---------^  ^--------'  more calls                   '-> none: CONFIRMING, as for a read
  *
- * No call is answered before the last step, because it may have read what earlier calls of its batch have written. If
- * the batch comes to nothing, so does all that its calls have seen: they run again, and so do all waiters. */
+ * A batch that runs ahead has the draft of the one before, and is proposed only when that has taken effect. No call is
+ * answered before the end of its batch, because it may have read what earlier calls have written. If a batch comes to
+ * nothing, so does all that its calls and later ones have seen: they run again, and so do all waiters. */
 #include "batch.h"
 
 #include "base/container.h"
@@ -19,11 +20,19 @@
 #define TICK_NS                                                                                    \
     (100 * MS) /* after which waiters notice splits, new leaders, new revisions and a stop */
 
+enum { DRAFT_BYTES_MAX = 512 << 10 }; /* a larger one is not passed on to the next batch */
+
+struct commit {
+    struct procedure_queue *queue;
+    struct region_hold hold;
+    struct procedure_entry entry;
+};
+
 struct procedure_queue {
     struct node_procedures *owner;
     struct list link;
-    uint64_t id[2]; /* region, namespace */
-    enum { IDLE, HOLDING, RUNNING, COMMITTING, CONFIRMING } state;
+    uint64_t id[2];                                           /* region, namespace */
+    enum { IDLE, HOLDING, RUNNING, AHEAD, CONFIRMING } state; /* of `next` */
     uint32_t calls;
     struct list
         arrivals; /* get their turn when the next batch begins: new calls, and waiters whose time is over */
@@ -34,14 +43,23 @@ struct procedure_queue {
     } basis;
 
     struct procedure_batch batch;
-    struct region_hold hold;
-    bool is_held;
-    bool runs_again; /* the last batch has come to nothing; new calls could ruin the next one too */
+    struct commit commits[2], *next, *sent; /* the last is NULL if no batch is being committed */
+    bool is_held;                           /* by `next` */
+    bool may_run_ahead;
+    bool has_failed;   /* a batch has come to nothing, and the turns do not show it yet */
+    struct list again; /* its calls */
+    bool runs_again;   /* they have their turns; new calls could ruin the next batch too */
+    struct env_timer turn_end;
     struct procedure_job job;
     struct region_barrier barrier;
 };
 
 static void advance(struct procedure_queue *q);
+
+static bool is_idle(const struct procedure_queue *q)
+{
+    return q->state == IDLE && q->sent == NULL;
+}
 
 static struct procedure_queue *find(struct node_procedures *p, uint64_t region, uint32_t ns)
 {
@@ -162,14 +180,15 @@ static void wait_ended(struct env_timer *timer)
 
 static void end_batch(struct procedure_queue *q)
 {
-    procedure_batch_reset(&q->batch);
+    procedure_entry_clear(&q->next->entry);
     q->state = IDLE;
     advance(q);
 }
 
-static void succeed(struct procedure_queue *q, uint64_t hlc)
+/* During this and the next function a worker may have the turns and the waiters. None of `ran` is among them. */
+static void succeed(struct list *ran, uint64_t hlc)
 {
-    for (struct procedure_call *c; (c = first_of(&q->batch.ran)) != NULL;) {
+    for (struct procedure_call *c; (c = first_of(ran)) != NULL;) {
         list_remove(&c->link);
         c->wait.is_probed = c->wait.is_probed || c->command != 0;
         c->command = 0;
@@ -178,15 +197,15 @@ static void succeed(struct procedure_queue *q, uint64_t hlc)
         else if (!procedure_begin_wait(c, wait_ended))
             procedure_answer(take_out(c), /* hlc */ 0);
     }
-    end_batch(q);
 }
 
 /* `w`: what has become of the commands. */
-static void come_to_nothing(struct procedure_queue *q, const struct region_write *w)
+static void come_to_nothing(struct procedure_queue *q, struct list *ran,
+                            const struct region_write *w)
 {
     bool is_applied = w->rc == ERR_OK, runs_again = is_applied || w->rc == ERR_EPOCH_NOT_MATCH;
-    procedure_waiters_wake_all(&q->waiters);
-    for (struct procedure_call *c; (c = first_of(&q->batch.ran)) != NULL;) {
+    q->has_failed = true;
+    for (struct procedure_call *c; (c = first_of(ran)) != NULL;) {
         const struct storage_result *r =
             is_applied && c->command != 0 ? region_write_result(w, c->command - 1) : NULL;
         bool is_innocent = w->rc == ERR_UNDETERMINED && (c->command == 0 || c->wait.places != NULL);
@@ -194,50 +213,77 @@ static void come_to_nothing(struct procedure_queue *q, const struct region_write
             procedure_answer_repeat(take_out(c), r->rc, buf_bytes(&r->value), w->hlc);
         } else if (runs_again || is_innocent) {
             list_remove(&c->link);
+            list_push_back(&q->again, &c->link);
             c->command = 0;
-            give_turn(c);
-            q->runs_again = true;
         } else {
             procedure_refuse(take_out(c), w->rc, w->error.msg, w->hint);
         }
     }
+}
+
+static void recover(struct procedure_queue *q)
+{
+    procedure_waiters_wake_all(&q->waiters);
+    for (struct procedure_call *c; (c = first_of(&q->again)) != NULL;) {
+        list_remove(&c->link);
+        give_turn(c);
+        q->runs_again = true;
+    }
+    q->has_failed = false;
+}
+
+static void run_again(struct procedure_queue *q)
+{
+    come_to_nothing(q, &q->next->entry.ran, &(struct region_write){ .rc = ERR_EPOCH_NOT_MATCH });
     end_batch(q);
 }
 
-static void hold_ended(struct region_write *w)
+static void sent_ended(struct procedure_queue *q, const struct region_write *w)
 {
-    struct procedure_queue *q = container_of(w, struct procedure_queue, hold.write);
+    struct procedure_entry *entry = &q->sent->entry;
     bool has_effect = w->rc == ERR_OK;
-    q->is_held = false;
-    if (q->state == RUNNING)
-        return; /* ran() goes on */
-    if (q->state == HOLDING && w->rc != ERR_EPOCH_NOT_MATCH)
-        refuse_all(q, &w->error, w->hint);
     for (uint32_t i = 0; has_effect && i < w->count; i++) {
         const struct storage_result *r = region_write_result(w, i);
         has_effect = !r->is_repeat && r->rc != ERR_KEY_LOCKED;
     }
     if (has_effect)
-        succeed(q, w->hlc);
+        succeed(&entry->ran, w->hlc);
     else
-        come_to_nothing(q, w);
+        come_to_nothing(q, &entry->ran, w);
+    procedure_entry_clear(entry);
+    q->sent = NULL;
+    advance(q);
 }
 
-static void run_again(struct procedure_queue *q)
+static void hold_ended(struct region_write *w)
 {
-    come_to_nothing(q, &(struct region_write){ .rc = ERR_EPOCH_NOT_MATCH });
+    struct commit *commit = container_of(w, struct commit, hold.write);
+    struct procedure_queue *q = commit->queue;
+    if (commit == q->sent) {
+        sent_ended(q, w);
+        return;
+    }
+    q->is_held = q->may_run_ahead = false;
+    if (q->state != HOLDING) {
+        advance(q);
+        return;
+    }
+    if (w->rc != ERR_EPOCH_NOT_MATCH)
+        refuse_all(q, &w->error, w->hint);
+    run_again(q);
 }
 
 static void confirmed(struct region_barrier *b)
 {
     struct procedure_queue *q = container_of(b, struct procedure_queue, barrier);
-    struct region_write refused = { .rc = b->rc, .hint = b->hint, .error = b->error };
-    if (b->rc != ERR_OK)
-        come_to_nothing(q, &refused);
-    else if (b->term == q->basis.term)
-        succeed(q, q->batch.stage.limits.now);
+    struct region_write refused = { .rc = b->rc != ERR_OK ? b->rc : ERR_EPOCH_NOT_MATCH,
+                                    .hint = b->hint,
+                                    .error = b->error };
+    if (b->rc == ERR_OK && b->term == q->basis.term)
+        succeed(&q->next->entry.ran, q->batch.stage.limits.now);
     else
-        run_again(q);
+        come_to_nothing(q, &q->next->entry.ran, &refused);
+    end_batch(q);
 }
 
 /* ---- A batch ---- */
@@ -252,7 +298,7 @@ static bool hold_results(struct procedure_queue *q)
 {
     bool is_intact = true;
     struct err e;
-    list_for_each_safe(node, &q->batch.ran) {
+    list_for_each_safe(node, &q->next->entry.ran) {
         struct procedure_call *c = container_of(node, struct procedure_call, link);
         if (procedure_hold_memory(c, /* bytes */ 0, &e) == ERR_OK)
             continue;
@@ -262,40 +308,74 @@ static bool hold_results(struct procedure_queue *q)
     return is_intact;
 }
 
-static void ran(struct procedure_job *job)
+/* A waiter of the batch could be woken by the next one, and would then be in both. */
+static bool may_pass_draft_on(const struct procedure_queue *q)
 {
-    struct procedure_queue *q = container_of(job, struct procedure_queue, job);
-    struct procedure_batch *b = &q->batch;
+    const struct procedure_batch *b = &q->batch;
+    size_t bytes = txn_draft_bytes(b->stage.draft);
+    list_for_each(node, &b->entry->ran)
+        if (container_of(node, struct procedure_call, link)->wait.places != NULL)
+            return false;
+    return bytes < DRAFT_BYTES_MAX && bytes < b->limits->call.batch_memory_bytes;
+}
+
+static void propose(struct procedure_queue *q)
+{
+    struct commit *commit = q->next;
+    struct region_write *w = &commit->hold.write;
+    w->commands = commit->entry.commands;
+    w->bodies = commit->entry.bodies;
+    w->count = commit->entry.count;
+    w->deadline = env_now(q->owner->node->env) + HOLD_NS;
+    q->sent = commit;
+    q->next = &q->commits[commit == &q->commits[0]];
+    q->is_held = false;
+    q->state = IDLE;
+    advance(q);
+    region_hold_propose(&commit->hold); /* may end the batch, and free the queue */
+}
+
+/* The batch has run, and the one before has ended. */
+static void conclude(struct procedure_queue *q)
+{
+    struct procedure_entry *entry = &q->next->entry;
     struct node *n = q->owner->node;
-    struct region_write *w = &q->hold.write;
-    for (struct procedure_call *c; (c = first_of(&b->left)) != NULL;)
+    q->state = RUNNING; /* nothing else begins meanwhile */
+    for (struct procedure_call *c; (c = first_of(&q->batch.left)) != NULL;)
         send_on(take_out(c));
-    list_for_each(node, &b->ran) {
+    list_for_each(node, &entry->ran) {
         struct txn_pause *pause = &container_of(node, struct procedure_call, link)->pause;
         txn_waiter_remove(q->owner->txn, pause);
         *pause = (struct txn_pause){ 0 }; /* a waiter's next lock gets the whole time again */
     }
-    if (!hold_results(q) && q->is_held) {
-        region_hold_release(&q->hold);
-        q->is_held = false;
+    bool is_intact = !q->has_failed && hold_results(q) && q->is_held;
+    q->may_run_ahead = is_intact && !q->runs_again && may_pass_draft_on(q);
+    q->runs_again = false;
+    if (is_intact && entry->count > 0) {
+        propose(q);
+        return;
     }
-    q->state = b->count > 0 ? COMMITTING : CONFIRMING;
-    if (q->is_held && b->count > 0) {
-        w->commands = b->commands;
-        w->bodies = b->bodies;
-        w->count = b->count;
-        w->deadline = env_now(n->env) + HOLD_NS;
-        region_hold_propose(&q->hold);
-    } else if (!q->is_held || !region_hold_release(&q->hold)) {
+    is_intact = q->is_held && region_hold_release(&q->next->hold) && is_intact;
+    q->is_held = false;
+    if (!is_intact) {
         run_again(q);
-    } else if (list_empty(&b->ran)) {
+    } else if (list_empty(&entry->ran)) {
         end_batch(q);
     } else {
+        q->state = CONFIRMING;
         q->barrier = (struct region_barrier){ .region_id = q->id[0],
                                               .deadline = env_now(n->env) + HOLD_NS,
                                               .done = confirmed };
         region_barrier(n->regions, &q->barrier);
     }
+}
+
+static void ran(struct procedure_job *job)
+{
+    struct procedure_queue *q = container_of(job, struct procedure_queue, job);
+    q->state = AHEAD;
+    q->may_run_ahead = q->may_run_ahead && q->turns.count == 0;
+    q->sent == NULL ? conclude(q) : advance(q);
 }
 
 /* Wakes all waiters if what they have read may have changed unnoticed. */
@@ -321,42 +401,130 @@ static bool has_namespace(const struct region_info *region, uint32_t ns)
            (region->end_unbounded || storage_key_compare(ns, BYTES(""), region->end) < 0);
 }
 
-static void granted(struct region_hold *h)
+/* Gives the batch a new stamp and the present app, for a round on its draft. ERR_EPOCH_NOT_MATCH: a row of that draft
+ * has expired by now. */
+static err_t renew_stage(struct procedure_queue *q, struct err *e)
 {
-    struct procedure_queue *q = container_of(h, struct procedure_queue, hold);
+    struct node_procedures *p = q->owner;
+    struct procedure_batch *b = &q->batch;
+    struct procedure_stage stage;
+    uint32_t ns = (uint32_t)q->id[1];
+    b->keeps_history = node_txn_history_s(p->txn, ns) != 0;
+    if (node_txn_check_namespace(p->txn, ns, &b->retention_s, e) != ERR_OK ||
+        procedure_stage_open(p, ns, &stage, e) != ERR_OK)
+        return e->code;
+    if (b->rows.first_expiry != 0 && b->rows.first_expiry <= stage.limits.now) {
+        procedure_stage_close(&stage);
+        return err_set(e, ERR_EPOCH_NOT_MATCH, "a value has expired");
+    }
+    stage.draft = b->stage.draft;
+    b->stage.draft = NULL;
+    procedure_stage_close(&b->stage);
+    b->stage = stage;
+    return ERR_OK;
+}
+
+static void begin_round(struct procedure_queue *q)
+{
     struct node_procedures *p = q->owner;
     struct procedure_batch *b = &q->batch;
     uint32_t ns = (uint32_t)q->id[1];
     struct region_info region;
-    struct err e;
-    b->keeps_history = node_txn_history_s(p->txn, ns) != 0;
-    if (node_txn_check_namespace(p->txn, ns, &b->retention_s, &e) != ERR_OK ||
-        procedure_stage_open(p, ns, &b->stage, &e) != ERR_OK) {
-        region_hold_release(h);
-        refuse_all(q, &e, (struct region_hint){ 0 });
-        end_batch(q);
-        return;
-    }
+    q->state = RUNNING;
     if (!q->runs_again)
         admit_arrivals(q);
-    q->runs_again = false;
     check_basis(q, &region);
     procedure_rows_open(&b->rows, p->txn, ns, &region, b->stage.limits.now);
     if (!has_namespace(&region, ns))
         b->rows.range = (struct txn_span){ PROCEDURE_FIRST_HOME, .end = PROCEDURE_FIRST_HOME };
     b->stage.region = &b->rows.range;
-    b->bytes_max = h->bytes_max;
+    b->bytes_max = q->next->hold.bytes_max;
     b->began = env_now(p->node->env);
-    q->state = RUNNING;
     procedure_work(&p->workers, &q->job);
 }
 
-/* Begins the next batch if that is possible and needed. May free the queue. */
+static void granted(struct region_hold *h)
+{
+    struct procedure_queue *q = container_of(h, struct commit, hold)->queue;
+    struct err e;
+    if (renew_stage(q, &e) == ERR_OK) {
+        begin_round(q);
+        return;
+    }
+    region_hold_release(h);
+    q->is_held = false;
+    refuse_all(q, &e, (struct region_hint){ 0 });
+    end_batch(q);
+}
+
+static struct region_hold *begin_batch(struct procedure_queue *q)
+{
+    struct region_hold *h = &q->next->hold;
+    procedure_batch_begin(&q->batch, &q->next->entry);
+    h->granted = granted;
+    h->write = (struct region_write){ .deadline = env_now(q->owner->node->env) + HOLD_NS,
+                                      .when_full = true, /* rows.c decides for each call */
+                                      .done = hold_ended };
+    return h;
+}
+
+static bool has_work(const struct procedure_queue *q)
+{
+    return q->turns.count > 0 || !list_empty(&q->arrivals);
+}
+
+/* The wait of a call may have ended after it has run. It gets no other turn before the end of its batch. */
+static bool has_arrival_that_ran(const struct procedure_queue *q)
+{
+    list_for_each(node, &q->arrivals)
+        if (list_linked(&container_of(node, struct procedure_call, arrival)->link))
+            return true;
+    return false;
+}
+
+static void run_ahead(struct procedure_queue *q)
+{
+    struct err e;
+    q->may_run_ahead = !has_arrival_that_ran(q) && renew_stage(q, &e) == ERR_OK &&
+                       (q->state == AHEAD || region_hold_behind(begin_batch(q), &q->sent->hold));
+    if (!q->may_run_ahead)
+        return;
+    q->is_held = true;
+    begin_round(q);
+}
+
+static bool wants_to_run_ahead(const struct procedure_queue *q)
+{
+    return q->sent != NULL && q->may_run_ahead && (q->state == IDLE || q->state == AHEAD) &&
+           has_work(q);
+}
+
+/* A round takes all calls of a turn of the loop. And a hold is not ended inside the `done` of another one. */
+static void turn_ended(struct env_timer *timer)
+{
+    struct procedure_queue *q = container_of(timer, struct procedure_queue, turn_end);
+    if (wants_to_run_ahead(q))
+        run_ahead(q);
+    else if (q->state == AHEAD && q->sent == NULL)
+        conclude(q);
+}
+
+/* Takes the next step if that is possible and needed. May free the queue. */
 static void advance(struct procedure_queue *q)
 {
     struct node_procedures *p = q->owner;
-    if (q->state != IDLE)
+    bool is_due = q->state == AHEAD && q->sent == NULL;
+    if (is_due && !q->is_held) {
+        conclude(q);
         return;
+    }
+    if ((is_due || wants_to_run_ahead(q)) && !env_timer_active(&q->turn_end))
+        env_timer_start(p->node->env, &q->turn_end, 0);
+    if (!is_idle(q))
+        return;
+    procedure_batch_close(&q->batch);
+    if (q->has_failed)
+        recover(q);
     if (p->stopped) {
         q->state = HOLDING;
         refuse_all(q, &(struct err){ ERR_UNAVAILABLE, "the node is stopping: try another" },
@@ -365,18 +533,17 @@ static void advance(struct procedure_queue *q)
     if (q->calls == 0) {
         map_remove(&p->queues, bytes_from(q->id, sizeof q->id));
         list_remove(&q->link);
+        env_timer_stop(p->node->env, &q->turn_end);
+        procedure_entry_free(&q->commits[0].entry);
+        procedure_entry_free(&q->commits[1].entry);
         procedure_batch_free(&q->batch);
         procedure_waiters_free(&q->waiters);
         heap_free(&q->turns);
         free(q);
-    } else if (q->turns.count > 0 || !list_empty(&q->arrivals)) {
+    } else if (has_work(q)) {
         q->state = HOLDING;
         q->is_held = true;
-        q->hold.granted = granted;
-        q->hold.write = (struct region_write){ .deadline = env_now(p->node->env) + HOLD_NS,
-                                               .when_full = true, /* rows.c decides for each call */
-                                               .done = hold_ended };
-        region_hold(p->node->regions, q->id[0], &q->hold);
+        region_hold(p->node->regions, q->id[0], begin_batch(q));
     } else if (!env_timer_active(&p->tick)) {
         env_timer_start(p->node->env, &p->tick, TICK_NS);
     }
@@ -389,7 +556,14 @@ static struct procedure_queue *queue_new(struct node_procedures *p, uint64_t reg
     struct procedure_queue *q = must_malloc(sizeof *q);
     *q = (struct procedure_queue){ .owner = p,
                                    .id = { region, ns },
-                                   .job = { .run = run, .done = ran } };
+                                   .job = { .run = run, .done = ran },
+                                   .next = q->commits,
+                                   .turn_end.fire = turn_ended };
+    for (struct commit *commit = q->commits; commit < q->commits + 2; commit++) {
+        commit->queue = q;
+        list_init(&commit->entry.ran);
+    }
+    list_init(&q->again);
     list_init(&q->arrivals);
     list_init(&q->link);
     list_push_back(&p->queue_order, &q->link);
@@ -445,7 +619,7 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
     if (q == NULL || q->state == RUNNING)
         return;
     procedure_waiters_wake(&q->waiters, change->key);
-    if (q->turns.count > 0 && q->state == IDLE)
+    if (q->turns.count > 0 && is_idle(q))
         env_timer_start(p->node->env, &p->tick, 0);
 }
 
@@ -467,9 +641,9 @@ static void tick(struct env_timer *timer)
         struct procedure_queue *q =
             container_of(list_pop_front(&queues), struct procedure_queue, link);
         list_push_back(&p->queue_order, &q->link);
-        if (q->state == IDLE && p->node->state != NODE_SERVING)
+        if (is_idle(q) && p->node->state != NODE_SERVING)
             end_waits(q);
-        else if (q->state == IDLE)
+        else if (is_idle(q))
             check_basis(q, &region);
         advance(q);
     }

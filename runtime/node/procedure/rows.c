@@ -28,15 +28,14 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
     struct txn_span range = { .start = boundary_in(region->start, ns) };
     if (!region->end_unbounded)
         range.end = boundary_in(region->end, ns);
-    *rows = (struct procedure_rows){
-        .store = t->node->store,
-        .ns = ns,
-        .now = now,
-        .applied = region->applied_hlc,
-        .limits = t->limits,
-        .is_disk_full = region_stats(t->node->regions)->disk_full,
-        .has_many_leases = t->agenda->leases.count >= t->limits->store_leases,
-    };
+    rows->store = t->node->store;
+    rows->ns = ns;
+    rows->now = now;
+    rows->applied = region->applied_hlc;
+    rows->limits = t->limits;
+    rows->is_disk_full = region_stats(t->node->regions)->disk_full;
+    rows->has_many_leases = t->agenda->leases.count >= t->limits->store_leases;
+    arena_free(&rows->memory);
     arena_init(&rows->memory, SIZE_MAX, NULL, 0);
     rows->range = copy_span(rows, &range);
     list_init(&rows->reservations);
@@ -83,6 +82,7 @@ static err_t add_row(void *user, struct bytes key, uint64_t version, struct byte
     if (!txn_row_decode(version, stored, &row))
         return err_set(l->error, ERR_CORRUPTION,
                        "the stored row of a key is damaged: restore it from a backup");
+    procedure_rows_note_expiry(l->rows, row.expires);
     if (row.lock.attempt == 0 && txn_row_is_overdue(&row, l->rows->now)) {
         txn_put_key(&l->rows->overdue, key);
         row = (struct txn_row){ .version = version < l->rows->now ? l->rows->now : version + 1,

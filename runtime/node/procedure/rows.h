@@ -12,6 +12,7 @@ struct procedure_rows {
     uint32_t ns;
     struct txn_span range; /* the keys of the namespace that the region has */
     uint64_t now, applied; /* stamps */
+    uint64_t first_expiry; /* of the draft's rows; 0: none. From then on the draft is wrong */
     const struct txn_limits *limits;
     uint32_t page_rows;   /* of the last page */
     struct buf page_edge; /* where that has ended */
@@ -25,8 +26,13 @@ struct procedure_rows {
     struct buf overdue; /* keys whose values were not shown (txn_put_key()); the batch empties it */
 };
 
-/* On the loop, while the region is held. */
+/* On the loop, while the region is held. It may be opened again, for further calls on the same draft. */
 void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32_t ns,
                          const struct region_info *region, uint64_t now);
 void procedure_rows_close(struct procedure_rows *rows); /* {0} is allowed */
+static inline void procedure_rows_note_expiry(struct procedure_rows *rows, uint64_t expires)
+{
+    if (expires != 0 && (rows->first_expiry == 0 || expires < rows->first_expiry))
+        rows->first_expiry = expires;
+}
 struct txn_source procedure_rows_source(struct procedure_rows *rows);
