@@ -1,13 +1,18 @@
 #!/usr/bin/env bash
 # Gives Flotilla and Redis the load of redis-benchmark and of BullMQ, in turn. docs/benchmarks.md has the method.
 #
-#   bench/redis.sh [commands|pipelines|bullmq]...      default: all, in about five minutes
+#   bench/redis.sh [PART[:ROW,...]]...      default: all, in about three minutes
 #
-# REPS (3) runs of REQUESTS (60000; four times as many in pipelines) or JOBS (10000) for each row, on CONNECTIONS (64).
-# TESTS ("set get incr lpush lpop hset zadd"). SYSTEMS ("redis one three follower"). PROFILE=FILE: perf records the
+#   one         single commands on one node: the goals. Its rows are set, get, incr, lpush, lpop, hset and zadd
+#   three       the same on three nodes, through the leader and through a follower
+#   pipelines   of 16 commands; by default set, get and lpush
+#   bullmq      jobs
+#
+# A row has REPS runs (3 in `one`, else 1) of REQUESTS (40000; four times as many in pipelines) or JOBS (5000), on
+# CONNECTIONS (64). SYSTEMS replaces those of the parts: any of "redis one three follower". PROFILE=FILE: perf records the
 # nodes during each run, and FILE keeps the last.
 #
-#   REPS=1 TESTS=get SYSTEMS='redis one' bench/redis.sh commands
+#   REPS=1 bench/redis.sh one:set,get
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -18,9 +23,11 @@ cd "$(dirname "$0")/.." || exit 2
 . bench/peers/start.sh
 need_program
 command -v redis-benchmark >/dev/null || { echo 'bench: Redis is not installed (make deps-bench)'; exit 77; }
-reps=${REPS:-3} requests=${REQUESTS:-60000} parts=("$@")
-[ $# -gt 0 ] || parts=(commands pipelines bullmq)
-read -ra systems <<<"${SYSTEMS:-redis one three follower}"
+requests=${REQUESTS:-40000} cases=("$@")
+[ $# -gt 0 ] || cases=(one three pipelines bullmq)
+commands=set,get,incr,lpush,lpop,hset,zadd
+declare -A rows_of=([one]=$commands [three]=$commands [pipelines]='set,get,lpush' [bullmq]=jobs)
+declare -A systems_of=([one]='redis one' [three]='redis three follower')
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A pids=() port=() # of each system
 
@@ -73,68 +80,73 @@ cpu_us() {
     for one in ${pids[$1]//,/ }; do cat "/proc/$one/stat"; done | awk '{ sum += $14 + $15 } END { printf "%.0f\n", sum * 1e4 }'
 }
 
-# measure PART ROW SYSTEM COUNT COMMAND...: the command does so many operations, and prints their rate and p99.
-measure() {
-    local before result perf=()
-    [[ -z ${PROFILE:-} || $3 = redis ]] || perf=(perf record -q -e cpu-clock -F 1999 --call-graph fp -p "${pids[$3]}" -o "$PROFILE" --)
-    before=$(cpu_us "$3")
-    result=$("${perf[@]}" "${@:5}") || die "the load has failed: $1, $2, $3"
-    echo "$1 $2 $3 $(tail -1 <<<"$result" | tr -d '"' | awk -F, '{ print $2, $7 }') $((($(cpu_us "$3") - before) * 10 / $4))" |
-        tee -a "$dir/rows" | sed 's/^/bench: /' >&2
-}
-
-# benchmark PART PIPELINE COUNT
-benchmark() {
-    local test rep system
-    for test in ${TESTS:-set get incr lpush lpop hset zadd}; do
-        for ((rep = 0; rep < reps; rep++)); do
-            for system in "${systems[@]}"; do
-                measure "$1" "$test" "$system" "$3" redis-benchmark -h 127.0.0.1 -p "${port[$system]}" -t "$test" -P "$2" -n "$3" \
-                    -c "${CONNECTIONS:-64}" -d 128 -r 100000 --csv
-            done
-        done
-    done
-}
-commands_part() { benchmark commands 1 "$requests"; }
-pipelines_part() { benchmark pipelines 16 $((4 * requests)); }
-
-bullmq_part() {
-    local rep system jobs=${JOBS:-10000}
-    [ -d build/npm/node_modules/bullmq ] || { echo 'bench: BullMQ is not installed (scripts/deps.sh npm): measured without it'; return; }
-    for ((rep = 0; rep < reps; rep++)); do
-        for system in "${systems[@]}"; do
-            measure bullmq jobs "$system" "$jobs" env NODE_PATH=build/npm/node_modules node bench/peers/bullmq.cjs "${port[$system]}" "$jobs"
-        done
-    done
-}
-
-for part in "${parts[@]}"; do
-    declare -F "${part}_part" >/dev/null || die "unknown part \"$part\" (commands, pipelines, bullmq)"
-done
-for system in "${systems[@]}"; do
-    case $system in
+start_system() {
+    [ -z "${port[$1]:-}" ] || return 0
+    case $1 in
     redis)
         redis_start 1 || die 'Redis does not answer'
         port[redis]=$redis_port
         ;;
     one) start_nodes one 1 ;;
-    three | follower) [ -n "${port[three]:-}" ] || start_nodes three 3 ;;
-    *) die "unknown system \"$system\" (redis, one, three, follower)" ;;
+    three | follower) start_nodes three 3 ;;
+    *) die "unknown system \"$1\" (redis, one, three, follower)" ;;
     esac
-done
-for part in "${parts[@]}"; do "${part}_part"; done
+}
 
-# Each row is the run with the median rate; of two the slower.
-sort -s -k4,4g "$dir/rows" | awk -v reps="$reps" '
-    NR == FNR { if (++seen[$1, $2, $3] == int((reps + 1) / 2)) { rate[$1, $2, $3] = $4; p99[$1, $2, $3] = $5; cpu[$1, $2, $3] = $6 / 10 } next }
-    FNR == 1 { printf "\n%-10s %-6s %-9s %9s %8s %10s %11s\n", "part", "row", "system", "ops/s", "p99 ms", "cpu us/op", "over Redis" }
-    !shown[$1, $2, $3]++ {
-        key = $1 SUBSEP $2 SUBSEP $3
-        printf "%-10s %-6s %-9s %9d %8.2f %10.1f", $1, $2, $3, rate[key], p99[key], cpu[key]
-        ratio = $3 != "redis" && rate[$1, $2, "redis"] ? rate[key] / rate[$1, $2, "redis"] : 0
-        goal = $2 ~ /^(set|get|incr)$/ ? 1 : 0.7
-        if (ratio) printf " %11.2f", ratio
-        if (ratio && $1 == "commands" && $3 == "one") printf "   at least %.1f: %s", goal, (ratio >= goal ? "met" : "MISSED")
-        print ""
-    }' - "$dir/rows"
-echo "(medians of $reps runs; CPU is of all servers of a system)"
+# measure PART ROW SYSTEM: one run. Prints the system, its rate, p99 and CPU time per operation.
+measure() {
+    local before result perf=() count=$requests depth=1
+    [ "$1" != pipelines ] || count=$((4 * requests)) depth=16
+    local load=(redis-benchmark -h 127.0.0.1 -p "${port[$3]}" -n "$count" -c "${CONNECTIONS:-64}" -d 128 -r 100000 --csv)
+    if [[ $2 = lpop && $(redis-cli -h 127.0.0.1 -p "${port[$3]}" llen mylist) -lt $count ]]; then
+        "${load[@]}" -t lpush -P 16 >/dev/null
+    fi
+    load+=(-t "$2" -P "$depth")
+    if [ "$1" = bullmq ]; then
+        count=${JOBS:-5000}
+        load=(env NODE_PATH=build/npm/node_modules node bench/peers/bullmq.cjs "${port[$3]}" "$count")
+    fi
+    [[ -z ${PROFILE:-} || $3 = redis ]] || perf=(perf record -q -e cpu-clock -F 1999 --call-graph fp -p "${pids[$3]}" -o "$PROFILE" --)
+    before=$(cpu_us "$3")
+    result=$("${perf[@]}" "${load[@]}") || die "the load has failed: $1, $2, $3"
+    tail -1 <<<"$result" | tr -d '"' | awk -F, -v name="$3" -v us=$(($(cpu_us "$3") - before)) -v count="$count" '{ print name, $2, $7, us / count }'
+}
+
+# row PART ROW: for each system, prints the run with the median rate; of two the slower.
+row() {
+    local rep system reps=${REPS:-1} systems=${SYSTEMS:-${systems_of[$1]:-redis one three follower}}
+    [ "$1" != one ] || reps=${REPS:-3}
+    for system in $systems; do start_system "$system"; done
+    for ((rep = 0; rep < reps; rep++)); do
+        for system in $systems; do measure "$1" "$2" "$system"; done
+    done >"$dir/runs"
+    sort -k2,2g "$dir/runs" | awk -v part="$1" -v row="$2" -v reps="$reps" -v systems="$systems" '
+        ++seen[$1] == int((reps + 1) / 2) { rate[$1] = $2; p99[$1] = $3; cpu[$1] = $4 }
+        END {
+            goal = row ~ /^(set|get|incr)$/ ? 1 : 0.7
+            for (i = 1; i <= split(systems, names); i++) {
+                name = names[i]
+                printf "%-10s %-6s %-9s %9d %8.2f %10.1f", part, row, name, rate[name], p99[name], cpu[name]
+                ratio = name != "redis" && rate["redis"] ? rate[name] / rate["redis"] : 0
+                if (ratio) printf " %11.2f", ratio
+                if (ratio && part == "one" && name == "one") printf "   at least %.1f: %s", goal, (ratio >= goal ? "met" : "MISSED")
+                print ""
+            }
+        }'
+}
+
+for case in "${cases[@]}"; do
+    [[ $case =~ ^((one|three|pipelines)(:(${commands//,/|})(,(${commands//,/|}))*)?|bullmq)$ ]] ||
+        die "unknown case \"$case\": give bullmq, or one, three or pipelines, perhaps with a colon and some of $commands"
+done
+printf '%-10s %-6s %-9s %9s %8s %10s %11s\n' part row system ops/s 'p99 ms' 'cpu us/op' 'over Redis'
+for case in "${cases[@]}"; do
+    if [[ $case = bullmq && ! -d build/npm/node_modules/bullmq ]]; then
+        echo 'bench: BullMQ is not installed (scripts/deps.sh npm): measured without it'
+        continue
+    fi
+    [[ $case = *:* ]] || case+=:${rows_of[$case]}
+    IFS=, read -ra rows <<<"${case#*:}"
+    for name in "${rows[@]}"; do row "${case%%:*}" "$name"; done
+done
+echo '(CPU is of all servers of a system)'
