@@ -156,7 +156,7 @@ static bool row_after(const struct txn_row *old, const struct txn_op *op, uint64
         ret->expires = old->expires;
         ret->lease = old->lease;
     }
-    if (op->write == TXN_WRITE_DELETE && old->live) {
+    if (op->write == TXN_WRITE_DELETE && (old->live || op->leaves_tombstone)) {
         *ret = (struct txn_row){ .version = version };
     } else if (op->write == TXN_WRITE_TOUCH && old->expires != 0) {
         *ret = *old;

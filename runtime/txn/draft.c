@@ -138,6 +138,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
     d->used.write_bytes = total;
     struct txn_edit *edit = &d->edits[entry->edit - 1];
     edit->sets_timer = edit->sets_timer || op->sets_timer;
+    edit->was_put = edit->was_put || (d->call.is_wide && op->write == TXN_WRITE_PUT);
     if (op->write < TXN_WRITE_TOUCH || edit->write == TXN_WRITE_KEEP)
         edit->write = op->write;
     return ERR_OK;
@@ -353,6 +354,7 @@ const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)
                              .value = puts ? row->value : BYTES(""),
                              .lease = puts ? row->lease : (struct txn_lease){ 0 },
                              .expires = edit->write != TXN_WRITE_KEEP ? row->expires : 0,
+                             .leaves_tombstone = edit->was_put && !puts,
                              .sets_timer = edit->sets_timer,
                              .timer = edit->sets_timer ? row->timer : (struct txn_timer){ 0 } };
     }

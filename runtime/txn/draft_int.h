@@ -9,6 +9,8 @@ struct txn_edit {
     struct txn_entry *entry;
     struct txn_row before;
     bool was_known, sets_timer;
+    bool
+        was_put; /* by a wide call. WATCH of Redis must notice that, even if the key is deleted again */
     enum txn_write_kind write;
 };
 

@@ -4,12 +4,13 @@
 
 /* in the kind of a step or write: the fields of cluster version 4 follow the others */
 enum { IS_LONG = 0x40 };
-enum { KEEPS_HISTORY = 0x20, KIND_BITS = KEEPS_HISTORY - 1 }; /* in the kind of a step */
-enum { SETS_TIMER = 1, KEEPS_EXPIRY = 2 };                    /* the flags of a long write */
+enum { KEEPS_HISTORY = 0x20, KIND_BITS = KEEPS_HISTORY - 1 };    /* in the kind of a step */
+enum { SETS_TIMER = 1, KEEPS_EXPIRY = 2, LEAVES_TOMBSTONE = 4 }; /* the flags of a long write */
 
 void txn_put_op(struct buf *ops, const struct txn_op *op)
 {
-    unsigned flags = (op->sets_timer ? SETS_TIMER : 0) | (op->keeps_expiry ? KEEPS_EXPIRY : 0);
+    unsigned flags = (op->sets_timer ? SETS_TIMER : 0) | (op->keeps_expiry ? KEEPS_EXPIRY : 0) |
+                     (op->leaves_tombstone ? LEAVES_TOMBSTONE : 0);
     bool is_long = op->write != 0 && (op->expires != 0 || flags != 0);
     txn_put_sized(ops, op->key);
     txn_put_number(ops, op->index);
@@ -53,6 +54,7 @@ bool txn_take_op(struct bytes *ops, struct txn_op *ret)
         return false;
     ret->sets_timer = (flags & SETS_TIMER) != 0;
     ret->keeps_expiry = (flags & KEEPS_EXPIRY) != 0;
+    ret->leaves_tombstone = (flags & LEAVES_TOMBSTONE) != 0;
     ret->index = (uint32_t)index;
     ret->check = check;
     ret->write = write & (IS_LONG - 1);

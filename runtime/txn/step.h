@@ -84,6 +84,7 @@ struct txn_op {
     uint64_t expires; /* a stamp, instead of `ttl_ms` */
     bool
         keeps_expiry; /* a key with a value keeps expiry and lease; those of the op are for a new key */
+    bool leaves_tombstone; /* a DELETE, also of a key that is absent */
     bool sets_timer;
     struct txn_timer timer;
 };

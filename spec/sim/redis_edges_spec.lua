@@ -59,14 +59,17 @@ it('notices that a watched key has come and gone', function()
   for _, changes in ipairs {
     { { 'SET', 'a', '1' }, { 'DEL', 'a' } },
     { { 'RPUSH', 'a', '1' }, { 'LPOP', 'a' } },
-    { { 'SET', 'a', '1', 'PX', 5 } },
+    { { 'SET', 'a', '1', 'PX', '5' } },
     { { 'DEL', 'a' }, is_harmless = true },
   } do
-    r('WATCH', 'a')
-    local watched = r.more.watch
-    for _, change in ipairs(changes) do r:finish(change) end
-    r.app:run(0.01)
-    assert.same(changes.is_harmless and { 0 } or false, r:exec(watched, { 'EXISTS', 'a' }), changes[1][1])
+    for _, is_block in ipairs { true, false } do
+      r('WATCH', 'a')
+      local watched = r.more.watch
+      if is_block then r:exec(nil, unpack(changes)) end
+      for _, change in ipairs(is_block and {} or changes) do r:finish(change) end
+      r.app:run(0.01)
+      assert.same(changes.is_harmless and { 0 } or false, r:exec(watched, { 'EXISTS', 'a' }), changes[1][1])
+    end
   end
 end)
 
