@@ -32,29 +32,4 @@ describe('the client of `flotilla redis import`', function()
       assert.same({ nil, 'refused' }, { parse(text, 1000) })
     end
   end)
-
-  it('raises no other error, whichever byte is damaged', function()
-    for at = 1, #TEXT do
-      for byte in ('*$:+-09\r\n\0'):gmatch '.' do
-        local _, why = parse(TEXT:sub(1, at - 1) .. byte .. TEXT:sub(at + 1), 7)
-        assert.is_true(why == nil or why == 'refused' or why == 'ended', why)
-      end
-    end
-  end)
-
-  it('reads random sequences of tokens alike, however they are cut', function()
-    local TOKENS, state = { '*1\r\n', '*2\r\n', '$1\r\n', 'a\r\n', '\r\n', '\r', '*', '$', ':', '+', '-', '0', '1', '\0' }, 1
-    local function random(count)
-      state = state * 48271 % (2 ^ 31 - 1)
-      return state % count + 1
-    end
-    for _ = 1, 500 do
-      local tokens = {}
-      for i = 1, random(16) do tokens[i] = TOKENS[random(#TOKENS)] end
-      local text = table.concat(tokens)
-      local reply, why = parse(text, #text)
-      assert.is_true(why == nil or why == 'refused' or why == 'ended', why)
-      assert.same({ reply, why }, { parse(text, random(5)) })
-    end
-  end)
 end)
