@@ -116,6 +116,16 @@ commands.group 'generic'('.resume', { arity = -3, flags = '', keys = {} }, funct
   return reply, unfinished
 end)
 
+--- Returns the function of a command that counts the elements of a key.
+---@param wanted redis.Type
+---@return redis.Run
+function commands.length(wanted)
+  return function(call, args)
+    local head = heads.find(call, args[2], wanted)
+    return resp.integer(head and head.count or 0)
+  end
+end
+
 --- Whether the running command has found nothing before, and waits.
 ---@param call redis.Call
 ---@return boolean?

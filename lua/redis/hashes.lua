@@ -3,13 +3,14 @@
 --
 --   PREFIX field              value
 --   PREFIX name of a field    LENGTH : field value         if the field is long: see elements.name()
+local commands = require 'redis.commands'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local stage = require 'redis.stage'
 local sums = require 'redis.sums'
-local command = require('redis.commands').group 'hash'
+local command = commands.group 'hash'
 
 local NAME_MAX, name_of, sub = elements.NAME_MAX, elements.name, string.sub
 
@@ -174,10 +175,7 @@ command('hstrlen', { arity = 3, flags = 'readonly fast' }, function(call, args)
   return resp.integer(#(get(call, heads.find(call, args[2], 'hash'), args[3]) or ''))
 end)
 
-command('hlen', { arity = 2, flags = 'readonly fast' }, function(call, args)
-  local head = heads.find(call, args[2], 'hash')
-  return resp.integer(head and head.count or 0)
-end)
+command('hlen', { arity = 2, flags = 'readonly fast' }, commands.length 'hash')
 
 ---@param head redis.Head
 ---@param rows flotilla.TxRow[]

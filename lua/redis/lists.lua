@@ -194,10 +194,7 @@ end)
 
 -- ---- By index ----
 
-command('llen', { arity = 2, flags = 'readonly fast' }, function(call, args)
-  local head = heads.find(call, args[2], 'list')
-  return resp.integer(head and head.count or 0)
-end)
+command('llen', { arity = 2, flags = 'readonly fast' }, commands.length 'list')
 
 ---@param call redis.Call
 ---@param head redis.Head

@@ -6,6 +6,7 @@
 --
 -- The member of the last slot moves into the gap that another one leaves. So a random member costs one read, whatever
 -- the set's size. And members only move down, so a cursor that goes down misses none.
+local commands = require 'redis.commands'
 local cursors = require 'redis.cursors'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
@@ -14,7 +15,7 @@ local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
 local stage = require 'redis.stage'
-local command = require('redis.commands').group 'set'
+local command = commands.group 'set'
 
 local format, name_of = string.format, elements.name
 
@@ -168,10 +169,7 @@ command('smove', { arity = 4, flags = 'write fast', keys = { 1, 2, 1 } }, functi
   return resp.ONE
 end)
 
-command('scard', { arity = 2, flags = 'readonly fast' }, function(call, args)
-  local head = heads.find(call, args[2], 'set')
-  return resp.integer(head and head.count or 0)
-end)
+command('scard', { arity = 2, flags = 'readonly fast' }, commands.length 'set')
 
 command('sismember', { arity = 3, flags = 'readonly fast' }, function(call, args)
   return sets.has(call, heads.find(call, args[2], 'set'), args[3]) and resp.ONE or resp.ZERO

@@ -171,10 +171,7 @@ command('zrem', { arity = -3, flags = 'write fast' }, function(call, args)
   return remove(call, args, args[2], zset, list, resp.integer(#list))
 end)
 
-command('zcard', { arity = 2, flags = 'readonly fast' }, function(call, args)
-  local head = heads.find(call, args[2], 'zset')
-  return resp.integer(head and head.count or 0)
-end)
+command('zcard', { arity = 2, flags = 'readonly fast' }, commands.length 'zset')
 
 ---@param call redis.Call
 ---@param head? redis.Head
