@@ -260,12 +260,50 @@ def test_what_clients_ask_at_the_start() -> None:
     same(c.pipeline("ECHO heard", "RESET", "CLIENT GETNAME"), ["heard", "RESET", None])
 
 
-def test_a_gateway_serves_all_but_subscribers() -> None:
+def test_commands_and_errors_are_counted() -> None:
+    c = Client(3)
+    c.pipeline("SET counted x", "CONFIG RESETSTAT")
+    c.pipeline("INCR counted", "STRLEN counted", "LLEN counted", "INCR", "MULTI", "SAVE", "EXEC")
+    has(c("INFO commandstats"), "cmdstat_strlen:calls=1,")
+    assert re.search(r"cmdstat_llen:calls=1,.*,failed_calls=1\r", c("INFO all"))
+    errors = ["ERR:count=3", "WRONGTYPE:count=1", "EXECABORT:count=1"]
+    same(re.findall(r"errorstat_(\S+)", c("INFO")), errors)
+    for i in range(200):
+        c("EVAL", f"return redis.error_reply('E{i} text')", 0)
+    same([c("INFO").count("errorstat_"), c.info("total_error_replies")], [128, 205])
+
+
+def test_the_blocks_of_streams_can_be_set() -> None:
+    c = Client(3)
+    c.pipeline(*["XADD blocks * a b"] * 25)
+    has(c("CONFIG SET stream-node-max-entries -1"), "from 0 to")
+    for size, removed in ((0, 0), (10, 20), (0, 0)):
+        same(c("CONFIG SET stream-node-max-entries", size), "OK")
+        same(c("XTRIM blocks MAXLEN ~ 1"), removed)
+
+
+def test_a_gateway_serves_subscribers() -> None:
     until(lambda: Client(GATEWAY)("SET g 1") == "OK")
     subscriber = Client(2)
     subscriber("SUBSCRIBE through")
     until(lambda: Client(GATEWAY)("PUBLISH through x") == 1)
-    has(Client(GATEWAY)("SUBSCRIBE through"), "subscribe at a store")
+    inside, publishers = Client(GATEWAY), [Client(node) for node in (1, 2, 3, GATEWAY)]
+    until(lambda: inside("PSUBSCRIBE thr*") == ["psubscribe", "thr*", 1])
+    for i in range(200):
+        publishers[i % 4]("PUBLISH three", f"{i:20000}" if i % 2 else i)
+        if i % 50 == 49:
+            same([int(inside.read()[-1]) for _ in range(50)], list(range(i - 49, i + 1)))
+    os.kill(GATEWAY_PID, signal.SIGSTOP)  # it falls behind, and must not hide the gap
+    try:
+        for _ in range(8):
+            publishers[0]("PUBLISH three", "x" * 500_000)
+    finally:
+        os.kill(GATEWAY_PID, signal.SIGCONT)
+    until(lambda: inside.read() == CLOSED)
+    inside = Client(GATEWAY)
+    until(lambda: inside("SUBSCRIBE three") == ["subscribe", "three", 1])
+    publishers[1]("PUBLISH three again")
+    same(inside.read(), ["message", "three", "again"])
 
 
 def test_bad_input() -> None:
@@ -370,7 +408,7 @@ def test_other_machines_need_tls_and_rights() -> None:
     has(c("AUTH bob wrong"), "-WRONGPASS")
     until(lambda: c("AUTH bob secret") == "OK")
     same(c.pipeline("GET r:1", "GET w:1", "ACL WHOAMI"), [None, "v", "bob"])
-    for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other", "SCRIPT FLUSH"):
+    for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other", "SCRIPT FLUSH", "CONFIG RESETSTAT"):
         has(c(denied), "-NOPERM")
     for denied in ("FLUSHDB", "FCALL f 0", "SET r:1 half", "PUBLISH r:c x", "SCRIPT FLUSH"):
         has(c.pipeline("MULTI", "SET w:1 half", denied, "EXEC")[-1], "-EXECABORT")

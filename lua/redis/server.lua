@@ -6,6 +6,7 @@ local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
 local glob = require 'redis.glob'
+local streams = require 'redis.streams'
 
 local bulk, concat, fail = resp.bulk, table.concat, resp.fail
 
@@ -14,6 +15,11 @@ local CHANNEL_MAX = 4096 -- bytes
 ---@class redis.Session
 ---@field node? redis.Node only for INFO, CONFIG and SENTINEL
 ---@field channels? string[] only for scripts: the prefixes to which the user may publish; nil: all
+---@field stream_block? integer as CONFIG SET has left it on the node
+
+---@class redis.More
+---@field stream_block? integer for the node to keep; 0: the default
+---@field reset_counts? boolean those of INFO commandstats and errorstats
 
 --- Facts about the node that has the connection.
 ---@class redis.Node
@@ -34,6 +40,11 @@ local CHANNEL_MAX = 4096 -- bytes
 ---@field commands integer
 ---@field memory_bytes integer of its connections and scripts
 ---@field scripts integer
+---@field allocator string
+---@field errors integer replies, since CONFIG RESETSTAT; likewise the next two
+---@field command_lines string of INFO
+---@field error_lines string
+---@field may_operate 0|1 the connection's user
 
 ---@param args string[]
 local function unknown_subcommand(args)
@@ -119,7 +130,7 @@ end
 local function run_id(node) return ('%040x'):format(node.id) end
 
 ---@param node redis.Node
----@return any[][] sections the title, then name, value, name, value ...
+---@return table[] sections the title, then name, value, name, value ...; and finished `lines`
 local function sections_of(node)
   return {
     {
@@ -134,26 +145,30 @@ local function sections_of(node)
     {
       'Memory', 'used_memory', node.memory_bytes, 'used_memory_human', ('%.2fM'):format(node.memory_bytes / 2 ^ 20),
       'number_of_cached_scripts', node.scripts, 'maxmemory', 0, 'maxmemory_policy', 'noeviction',
+      'mem_allocator', node.allocator,
     },
     { 'Persistence', 'loading', 0, 'rdb_bgsave_in_progress', 0, 'aof_enabled', 1, 'aof_rewrite_in_progress', 0 },
     {
       'Stats', 'total_connections_received', node.accepted, 'total_commands_processed', node.commands,
       'rejected_connections', node.refused, 'evicted_keys', 0, 'evicted_clients', node.evicted,
+      'total_error_replies', node.errors,
     },
     { 'Replication', 'role', 'master', 'connected_slaves', 0 },
+    { 'Commandstats', lines = node.command_lines, is_long = true },
+    { 'Errorstats', lines = node.error_lines },
     { 'Cluster', 'cluster_enabled', 0 },
     { 'Keyspace' }, -- only a scan could count the keys
   }
 end
 
 command('info', { arity = -1, flags = 'noscript loading stale', keys = {} }, function(call, args)
-  local wanted, texts = { all = #args == 1 }, {}
+  local wanted, texts = { default = #args == 1 }, {}
   for i = 2, #args do wanted[args[i]:lower()] = true end
   for _, section in ipairs(sections_of(assert(call.session.node))) do
-    if wanted.all or wanted.default or wanted.everything or wanted[section[1]:lower()] then
+    if wanted.all or wanted.default and not section.is_long or wanted.everything or wanted[section[1]:lower()] then
       local lines = { '# ' .. section[1] }
       for i = 2, #section, 2 do lines[#lines + 1] = section[i] .. ':' .. section[i + 1] end
-      texts[#texts + 1] = concat(lines, '\r\n') .. '\r\n'
+      texts[#texts + 1] = concat(lines, '\r\n') .. '\r\n' .. (section.lines or '')
     end
   end
   return bulk(concat(texts, '\r\n'))
@@ -169,35 +184,40 @@ command('role', { arity = 1, flags = 'noscript loading stale fast', keys = {} },
 
 -- ---- CONFIG ----
 
---- Redis's options for its encodings, with their defaults. Setting one is accepted, and has no effect.
-local ENCODINGS = {
-  ['list-compress-depth'] = '0', ['set-max-intset-entries'] = '512',
-  ['stream-node-max-entries'] = '100', ['stream-node-max-bytes'] = '4096',
+--- Redis's options for its encodings and for its reply BUSY, with their defaults. Flotilla has neither, so setting one is
+--- accepted, and has no effect.
+local IGNORED = {
+  ['list-compress-depth'] = '0', ['set-max-intset-entries'] = '512', ['stream-node-max-bytes'] = '4096',
+  ['lua-time-limit'] = '5000', ['busy-reply-threshold'] = '5000',
 }
 for _, encoding in ipairs { 'listpack', 'ziplist' } do
   for pattern, default in pairs {
     ['hash-max-%s-entries'] = '512', ['hash-max-%s-value'] = '64', ['list-max-%s-size'] = '-2',
     ['zset-max-%s-entries'] = '128', ['zset-max-%s-value'] = '64',
   } do
-    ENCODINGS[pattern:format(encoding)] = default
+    IGNORED[pattern:format(encoding)] = default
   end
 end
 
----@param node redis.Node
+local STREAM_BLOCK = 'stream-node-max-entries'
+
+---@param call redis.Call
 ---@return table<string, string>
-local function options_of(node)
+local function options_of(call)
+  local node = assert(call.session.node)
   local options = {
     appendonly = 'yes', appendfsync = 'always', save = '', timeout = '0', maxmemory = '0',
     ['maxmemory-policy'] = 'noeviction', ['notify-keyspace-events'] = '', ['cluster-enabled'] = 'no',
     databases = tostring(node.databases), maxclients = tostring(node.connections_max),
+    [STREAM_BLOCK] = tostring(streams.block(call)),
   }
-  for name, default in pairs(ENCODINGS) do options[name] = default end
+  for name, default in pairs(IGNORED) do options[name] = default end
   return options
 end
 
 ---@type redis.Run
 local function config_get(call, args)
-  local options, found, names, texts = options_of(assert(call.session.node)), {}, {}, {}
+  local options, found, names, texts = options_of(call), {}, {}, {}
   for i = 3, #args do
     local matches = glob.compile(args[i]:lower())
     for name in pairs(options) do
@@ -209,22 +229,42 @@ local function config_get(call, args)
   return call.resp.bulk_map(texts)
 end
 
+--- Returns where a command notes a change of its node, which all users share.
+---@param call redis.Call
+---@return redis.More
+local function change_node(call)
+  if assert(call.session.node).may_operate == 0 then fail 'NOPERM this changes the node for all users, so it needs the right operate' end
+  call.more = call.more or {}
+  return call.more
+end
+
 ---@type redis.Run
 local function config_set(call, args)
   if #args % 2 ~= 0 then fail(parse.SYNTAX) end
-  local options = options_of(assert(call.session.node))
+  local options, block = options_of(call), nil
   for i = 3, #args, 2 do
     local name = args[i]:lower()
-    if not ENCODINGS[name] and options[name] ~= args[i + 1] then
+    if name == STREAM_BLOCK then
+      local why = ("ERR CONFIG SET failed (possibly related to argument '%s') - it must be from 0 to 1000000"):format(name)
+      block = parse.integer(args[i + 1], why)
+      if block < 0 or block > 1000000 then fail(why) end
+    elseif not IGNORED[name] and options[name] ~= args[i + 1] then
       fail(("ERR CONFIG SET failed (possibly related to argument '%s') - %s"):format(name:sub(1, 128),
         name == 'notify-keyspace-events' and 'keyspace notifications are not supported; PUBLISH the changes'
           or "Flotilla's options are in its config file"))
     end
   end
+  if block then change_node(call).stream_block = block end
   return resp.OK
 end
 
-container(command, 'config', { get = { -3, config_get }, set = { -4, config_set } })
+---@type redis.Run
+local function config_resetstat(call)
+  change_node(call).reset_counts = true
+  return resp.OK
+end
+
+container(command, 'config', { get = { -3, config_get }, set = { -4, config_set }, resetstat = { 2, config_resetstat } })
 
 -- ---- COMMAND ----
 

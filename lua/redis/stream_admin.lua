@@ -208,7 +208,7 @@ end
 local function show_stream(call, args)
   local stream = stream_to_show(call, args)
   if args[4] and (lower(args[4]) ~= 'full' or args[5] and (#args ~= 6 or lower(args[5]) ~= 'count')) then fail_usage(args) end
-  local blocks = integer(math.ceil(stream.count / streams.BLOCK)) -- Redis's tree has a key for each
+  local blocks = integer(math.ceil(stream.count / streams.block(call))) -- Redis's tree has a key for each
   local common = {
     'length', integer(stream.count),
     'radix-tree-keys', blocks,

@@ -4,21 +4,27 @@
 --   e ID   ->  the entry's fields and values, as the RESP array that every reply has
 --
 -- Only the entries from the head's `first` on count. So one write trims any number, and the timer deletes their rows.
+local commands = require 'redis.commands'
 local elements = require 'redis.elements'
 local heads = require 'redis.heads'
 local ids = require 'redis.ids'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rows = require 'redis.rows'
-local command = require('redis.commands').group 'stream'
+local command = commands.group 'stream'
 
 local fail, format, lower, sub, huge = resp.fail, string.format, string.lower, string.sub, math.huge
 
 local streams = {}
 
-streams.BLOCK = 100 -- trimming with `~` removes entries in blocks of this size, and so reads nothing for most XADDs
-local TRIM_LIMIT = 100 * streams.BLOCK -- of trimming with `~`, unless it has a LIMIT
-local DELETES_MAX = 2 * streams.BLOCK -- the rows of more entries are left to the timer
+local BLOCK = 100 -- entries, unless CONFIG SET has changed it
+local TRIM_BLOCKS = 100 -- the most that trimming with `~` removes, unless it has a LIMIT
+local DELETES_MAX = 2 * BLOCK -- the rows of more entries are left to the timer
+
+--- Trimming with `~` removes entries in blocks of this size, and so reads nothing for most XADDs.
+---@param call redis.Call
+---@return integer
+function streams.block(call) return call.session.stream_block or BLOCK end
 
 ---@class redis.Stream: redis.Head
 ---@field first redis.Id of its first entry; 0-0 if it is empty
@@ -146,10 +152,7 @@ end
 command('xrange', { arity = -4, flags = 'readonly' }, range(false))
 command('xrevrange', { arity = -4, flags = 'readonly' }, range(true))
 
-command('xlen', { arity = 2, flags = 'readonly fast' }, function(call, args)
-  local head = heads.find(call, args[2], 'stream')
-  return resp.integer(head and head.count or 0)
-end)
+command('xlen', { arity = 2, flags = 'readonly fast' }, commands.length 'stream')
 
 -- Trimming ------------------------------------------------------------------------------------------------------------
 
@@ -204,7 +207,7 @@ end
 ---@param options redis.Trim
 ---@return integer
 local function excess(call, stream, options)
-  local limit = options.is_rough and options.limit ~= 0 and (options.limit or TRIM_LIMIT) or huge
+  local limit = options.is_rough and options.limit ~= 0 and (options.limit or TRIM_BLOCKS * streams.block(call)) or huge
   local count = options.maxlen and stream.count - options.maxlen or 0
   if options.minid and options.minid > stream.last then
     count = stream.count
@@ -213,7 +216,7 @@ local function excess(call, stream, options)
   end
   count = math.min(count, limit)
   if options.is_rough and count < stream.count then
-    count = count - (stream.added - stream.count + count) % streams.BLOCK -- back to where a block begins
+    count = count - (stream.added - stream.count + count) % streams.block(call) -- back to where a block begins
   end
   return math.max(count, 0)
 end

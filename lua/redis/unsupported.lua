@@ -4,6 +4,8 @@ local commands = require 'redis.commands'
 local resp = require 'redis.resp'
 local command = commands.group 'unsupported'
 
+local ADMIN = 'readonly admin noscript'
+
 local MISSING = {
   { 'setbit getbit bitcount bitpos bitop bitfield bitfield_ro', 'Flotilla has no bitmaps; use a set' },
   { 'pfadd pfcount pfmerge pfdebug pfselftest', 'Flotilla has no HyperLogLog; use a set, which may be larger than memory' },
@@ -13,17 +15,18 @@ local MISSING = {
   },
   { 'dump restore restore-asking migrate', 'use `flotilla redis import` or `flotilla backup`' },
   { 'move swapdb', 'each database is a namespace, and a command uses only one' },
-  { 'module', 'Flotilla has no modules; push an app, and call its procedures with FCALL' },
-  { 'cluster asking readonly readwrite', 'every node answers for every key; connect as to a single server' },
-  { 'replicaof slaveof sync psync replconf failover', 'Flotilla replicates by itself' },
-  { 'save bgsave bgrewriteaof lastsave', 'every write is on disk when it is answered; `flotilla backup create` makes a copy' },
-  { 'monitor slowlog latency', 'see `flotilla app status` and the metrics' },
+  { 'module', 'Flotilla has no modules; push an app, and call its procedures with FCALL', ADMIN },
+  { 'cluster asking readonly readwrite', 'every node answers for every key; connect as to a single server', ADMIN },
+  { 'replicaof slaveof sync psync replconf failover', 'Flotilla replicates by itself', ADMIN },
+  { 'save bgsave bgrewriteaof lastsave', 'every write is on disk when it is answered; `flotilla backup create` makes a copy', ADMIN },
+  { 'shutdown', 'send SIGTERM to the node', ADMIN },
+  { 'monitor slowlog latency', 'see `flotilla app status` and the metrics', ADMIN },
 }
 
 for _, missing in ipairs(MISSING) do
   for name in missing[1]:gmatch '%S+' do
     local reply = resp.error(('ERR %s is not supported: %s'):format(name:upper(), missing[2]))
-    command(name, { arity = -1, flags = 'readonly', keys = {} }, function() return reply end)
+    command(name, { arity = -1, flags = missing[3] or 'readonly', keys = {} }, function() return reply end)
   end
 end
 

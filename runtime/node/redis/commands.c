@@ -282,6 +282,8 @@ static const struct redis_command own[] = {
     OWN("pubsub|numpat", 2, 0, redis_pubsub),
     OWN("flushdb", 0, REDIS_IN_PARTS, NULL),
     OWN("flushall", 0, REDIS_IN_PARTS | REDIS_ALL_DATABASES, NULL),
+    OWN("save", 0, REDIS_NOT_IN_MULTI, NULL),
+    OWN("shutdown", 0, REDIS_NOT_IN_MULTI, NULL),
     OWN("info", 0, ABOUT_NODE, NULL),
     OWN("config", 0, ABOUT_NODE, NULL),
     OWN("sentinel", 0, ABOUT_NODE, NULL),
@@ -300,7 +302,8 @@ void redis_commands_init(struct node_redis *r)
     struct redis_command *all = r->command_memory = must_malloc(sizeof declared + sizeof own);
     memcpy(all, declared, sizeof declared);
     memcpy(all + count, own, sizeof own);
-    for (struct redis_command *c = all; c < all + count + sizeof own / sizeof *own; c++) {
+    r->command_count = count + sizeof own / sizeof *own;
+    for (struct redis_command *c = all; c < all + r->command_count; c++) {
         struct redis_command *earlier = map_get(&r->commands, BYTES(c->name));
         if (c->arity != 0)
             must(map_put(&r->commands, BYTES(c->name), c, NULL));

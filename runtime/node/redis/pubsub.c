@@ -4,6 +4,7 @@
  *
  * 1. A node knows only its own subscribers. So a subscription counts as soon as it is confirmed, and a message reaches
  *    each subscriber at most once. Those of a node that cannot be reached miss it.
+ *    A gateway gets the messages from a store (feed.c).
  * 2. A publisher waits for the responses, so its messages arrive in their order, and no faster than they are handled.
  * 3. As in Redis, all databases share the channels. A user has the rights to a channel that it has to the key of that
  *    name in database 0.
@@ -173,8 +174,9 @@ void redis_subscribe(struct redis_conn *c, struct resp_command args)
 {
     struct node_redis *r = c->owner;
     enum redis_topic_kind kind = kind_of(args, "subscribe");
-    if (config_is_gateway(&r->node->config)) {
-        resp_put_error(redis_reply(c), "ERR a gateway gets no messages: subscribe at a store");
+    if (config_is_gateway(&r->node->config) && !redis_feed_open(r)) {
+        if (!redis_stall(c))
+            resp_put_error(redis_reply(c), "TRYAGAIN no store gives this gateway its messages");
         return;
     }
     if (c->subscriber.bytes + (uint64_t)args.count * SUBSCRIPTION_BYTES > r->memory.max / 2) {
@@ -313,7 +315,7 @@ static void list_topics(struct node_redis *r, enum redis_topic_kind kind, struct
 }
 
 /* Takes the fields in the order in which they are written. */
-static void handle_request(struct node_redis *r, struct bytes request, struct buf *response)
+void redis_handle_request(struct node_redis *r, struct bytes request, struct buf *response)
 {
     enum redis_topic_kind kind = REDIS_CHANNEL;
     struct bytes channel = BYTES("");
@@ -335,11 +337,35 @@ static void handle_request(struct node_redis *r, struct bytes request, struct bu
     pb_append_u64(response, PB_PUB_SUB_RESPONSE_RECEIVERS, receivers);
 }
 
+/* Returns the first field with this number; if there is none, a varint of 0. */
+static struct pb_field find_field(struct bytes request, uint32_t number)
+{
+    for (struct pb_field f; pb_next(&request, &f);)
+        if (f.number == number)
+            return f;
+    return (struct pb_field){ 0 };
+}
+
+static void receive(struct node_redis *r, struct bytes request, struct buf *response)
+{
+    if (find_field(request, PB_PUB_SUB_REQUEST_MESSAGES).type == PB_BYTES) {
+        if (config_is_gateway(&r->node->config)) /* its own messages come back with the others */
+            return;
+        redis_feed_add(r, request);
+    }
+    redis_handle_request(r, request, response);
+}
+
 static void handle_pubsub(void *redis, const struct node_call *call)
 {
     struct buf response = { 0 };
+    uint64_t position = find_field(call->request->body, PB_PUB_SUB_REQUEST_POSITION).value;
+    if (position != 0) {
+        redis_feed_serve(redis, call, position);
+        return;
+    }
     node_put_status(&response, PB_PUB_SUB_RESPONSE_STATUS, ERR_OK, BYTES(""), /* backoff_ms */ 0);
-    handle_request(redis, call->request->body, &response);
+    receive(redis, call->request->body, &response);
     node_call_reply(call, ERR_OK, &response);
     buf_free(&response);
 }
@@ -421,7 +447,7 @@ static void ask_all(struct redis_conn *c, struct buf *request, bool keeps_respon
     if (!c->is_busy)
         free(round);
     buf_clear(&c->progress.outcome);
-    handle_request(c->owner, buf_bytes(request), &c->progress.outcome);
+    receive(c->owner, buf_bytes(request), &c->progress.outcome);
     c->progress.has_outcome = keeps_responses;
     if (!keeps_responses)
         buf_clear(&c->progress.outcome);

@@ -37,6 +37,7 @@ err_t node_redis_listen(struct node_redis *r, struct err *e)
     snprintf(r->address, sizeof r->address, "%s", env_listener_address(r->listener));
     r->conns.room = must_malloc(REDIS_LARGE);
     redis_commands_init(r);
+    redis_reset_counts(r);
     logger_info(r->node->log, "serving the Redis protocol", logger_text("address", r->address),
                 logger_text("databases", config->redis.databases),
                 logger_u64("connections_max", r->conns.max));
@@ -101,6 +102,7 @@ void redis_check_end(struct node_redis *r)
     if (r->state != REDIS_FREED || !list_empty(&r->conns.all))
         return;
     redis_scripts_clear(r);
+    free(r->counts);
     map_free(&r->scripts.by_name);
     map_free(&r->commands);
     map_free(&r->topics.subscriptions);
@@ -140,6 +142,7 @@ void node_redis_stop(struct node_redis *r)
     list_for_each(node, &r->conns.all) {
         redis_conn_close(container_of(node, struct redis_conn, link));
     }
+    redis_feed_stop(r);
     env_timer_stop(r->env, &r->memory.wake);
     env_timer_stop(r->env, &r->memory.patience);
 }

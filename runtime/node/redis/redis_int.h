@@ -36,6 +36,9 @@ struct node_redis {
     uint32_t database_count;
     struct map commands; /* struct redis_command, by name */
     struct redis_command *command_memory;
+    size_t command_count;
+    struct redis_counts *counts;
+    uint32_t stream_block; /* of CONFIG SET; 0: the default */
     struct redis_caller caller;
 
     struct {
@@ -62,6 +65,16 @@ struct node_redis {
         uint64_t
             paid_until; /* env_now() at which the matching so far has had its share of the time */
     } topics;
+    struct redis_feed {
+        uint64_t wanted_until; /* env_now() */
+        uint64_t
+            position; /* where `backlog` begins, less 1; on a gateway: its next one, 0: none yet */
+        struct buf backlog, waiting; /* of a store: PubSubResponse.requests; struct node_call */
+        struct env_timer tick;
+        struct net_peer_call poll; /* of a gateway, to `store` */
+        uint64_t store;
+        bool is_polling;
+    } feed;
     struct buf unheard; /* takes the replies that CLIENT REPLY has turned off */
 };
 
@@ -102,8 +115,11 @@ struct redis_conn {
         const struct redis_command *last;
     } session;
 
-    struct redis_progress {     /* of the first command in the queue */
-        struct buf again;       /* a command that Lua has put in its place */
+    struct redis_progress { /* of the first command in the queue */
+        struct buf again;   /* a command that Lua has put in its place */
+        uint64_t began;     /* env_now() */
+        size_t reply_at;    /* 1 + where its reply begins in io.out; 0: nowhere */
+        bool is_rejected;
         uint64_t stalled;       /* env_now() since when it waits for the node; 0: it does not */
         uint64_t blocked_until; /* env_now(); 0: it is not blocked */
         bool is_unblocked_with_error;
@@ -186,6 +202,8 @@ void redis_advance(struct redis_conn *c);
 void redis_resume(struct redis_conn *c);
 /* Keeps the connection busy for a while. */
 void redis_pause(struct redis_conn *c, uint64_t ns);
+/* Lets the first command begin again soon. False: it has waited for long enough. */
+bool redis_stall(struct redis_conn *c);
 /* Returns the buffer for the reply to the running command. */
 struct buf *redis_reply(struct redis_conn *c);
 static inline void redis_reply_ok(struct redis_conn *c)
@@ -262,6 +280,14 @@ static inline void redis_put_null(const struct redis_conn *c, struct buf *out)
 void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags,
                        struct buf *out);
 
+/* ---- counts.c ---- */
+
+/* Counts the first `count` of the parsed commands, which have just ended. Returns those behind them. */
+struct bytes redis_count(struct redis_conn *c, struct bytes commands, uint32_t count);
+/* Appends the lines of INFO commandstats and errorstats. Returns the number of error replies. */
+uint64_t redis_print_counts(const struct node_redis *r, struct buf *commands, struct buf *errors);
+void redis_reset_counts(struct node_redis *r);
+
 /* ---- scripts.c ---- */
 
 void redis_script_add(struct node_redis *r, struct bytes source);
@@ -287,7 +313,18 @@ MUST_USE err_t redis_check_publish(struct redis_conn *c, struct resp_command arg
 /* Publishes the next few messages of `unpublished`. May leave the connection busy. */
 void redis_publish_for_script(struct redis_conn *c);
 void redis_pubsub(struct redis_conn *c, struct resp_command args);
+/* Does what a PubSubRequest asks of this node's subscribers. */
+void redis_handle_request(struct node_redis *r, struct bytes request, struct buf *response);
 static inline bool redis_is_subscribed(const struct redis_conn *c)
 {
     return c->subscriber.bytes > 0;
 }
+
+/* ---- feed.c ---- */
+
+/* On a store: passes a PubSubRequest with messages on to the gateways. */
+void redis_feed_add(struct node_redis *r, struct bytes request);
+void redis_feed_serve(struct node_redis *r, const struct node_call *call, uint64_t position);
+/* On a gateway: returns true if it gets all messages from now on. Otherwise ask again soon. */
+bool redis_feed_open(struct node_redis *r);
+void redis_feed_stop(struct node_redis *r);

@@ -23,8 +23,10 @@ enum {
 
 struct buf *redis_reply(struct redis_conn *c)
 {
-    if (!c->session.is_silent && c->session.skips == 0)
+    if (!c->session.is_silent && c->session.skips == 0) {
+        c->progress.reply_at = c->io.out.len + 1;
         return &c->io.out;
+    }
     buf_clear(&c->owner->unheard);
     return &c->owner->unheard;
 }
@@ -53,8 +55,7 @@ void redis_pause(struct redis_conn *c, uint64_t ns)
     env_timer_start(c->owner->env, &c->timer, ns);
 }
 
-/* Lets the first command begin again soon. False: it has waited for long enough. */
-static bool stall(struct redis_conn *c)
+bool redis_stall(struct redis_conn *c)
 {
     struct node_redis *r = c->owner;
     uint64_t now = env_now(r->env);
@@ -68,12 +69,10 @@ static bool stall(struct redis_conn *c)
 /* Removes the first `count` commands from the queue. */
 static void finish(struct redis_conn *c, uint32_t count)
 {
-    struct bytes queued = redis_conn_queued(c), rest = queued;
+    struct bytes queued = redis_conn_queued(c);
     if (count == 0 || c->state >= REDIS_CLOSING)
         return;
-    for (uint32_t i = 0; i < count; i++)
-        resp_take_command(&rest);
-    redis_conn_consume(c, queued.len - rest.len);
+    redis_conn_consume(c, queued.len - redis_count(c, queued, count).len);
     c->owner->stats.commands += count;
     c->owner->stats.blocked -= c->progress.blocked_until != 0;
     c->session.skips -= c->session.skips > 0;
@@ -96,9 +95,9 @@ static void fail_call(struct redis_conn *c, const char *code, struct bytes messa
     if ((c->session.last->flags & REDIS_IN_PARTS) != 0 &&
         (c->progress.again.len > 0 || c->progress.database > 0))
         code = "ERR only a part of the keys is deleted: repeat the command. For the others: ";
+    struct buf *out = redis_reply(c);
     for (uint32_t i = 0; i < c->call_count; i++)
-        resp_put_error(redis_reply(c), "%s%.*s", code, (int)message.len,
-                       (const char *)message.data);
+        resp_put_error(out, "%s%.*s", code, (int)message.len, (const char *)message.data);
     if (is_in_block(c))
         redis_end_multi(c);
     finish(c, c->call_count);
@@ -158,6 +157,10 @@ static void take_more(struct redis_conn *c, struct bytes more)
         c->multi.watched_count += next_token(&value).count;
         must_append(&c->multi.watched, value);
     }
+    if (find_entry(more, "stream_block", &value))
+        c->owner->stream_block = (uint32_t)next_number(&value);
+    if (find_entry(more, "reset_counts", &value))
+        redis_reset_counts(c->owner);
     if (find_entry(more, "publish", &value)) {
         next_token(&value);
         must_append(&c->unpublished.strings, value);
@@ -315,7 +318,7 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     if (rc == ERR_OK && is_everywhere)
         rc = check_all_databases(c, &e);
     if (rc != ERR_OK) {
-        if (rc == ERR_SERVER_IS_BUSY && stall(c))
+        if (rc == ERR_SERVER_IS_BUSY && redis_stall(c))
             return;
         fail_call(c, "", BYTES(e.msg));
         if (rc == ERR_SERVER_IS_BUSY)
@@ -425,6 +428,7 @@ static void answer_block(struct redis_conn *c)
         redis_conn_settle(c);
     }
     redis_end_multi(c);
+    c->progress.reply_at = 0; /* it is an array, and may be sent in part */
     finish(c, 1);
 }
 
@@ -501,7 +505,7 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
 
 static void refuse(struct redis_conn *c, struct resp_command args, const struct err *e)
 {
-    if (e->code == ERR_SERVER_IS_BUSY && stall(c))
+    if (e->code == ERR_SERVER_IS_BUSY && redis_stall(c))
         return;
     if (c->multi.state != REDIS_NO_MULTI && resp_is(resp_argument(args, 0), "exec")) {
         resp_put_error(redis_reply(c), "EXECABORT Transaction discarded because of: %s", e->msg);
@@ -511,6 +515,7 @@ static void refuse(struct redis_conn *c, struct resp_command args, const struct 
     }
     if (c->multi.state == REDIS_QUEUING)
         c->multi.state = REDIS_SPOILED;
+    c->progress.is_rejected = true;
     finish(c, 1);
     if (e->code == ERR_CLOSED || e->code == ERR_SERVER_IS_BUSY)
         redis_conn_end(c);
@@ -521,6 +526,7 @@ static void step(struct redis_conn *c, struct bytes queued)
     struct redis_multi *m = &c->multi;
     struct resp_command args = resp_take_command(&queued);
     struct err e;
+    c->progress.began = env_now(c->owner->env);
     if (args.count == 0)
         err_set(&e, ERR_TOO_LARGE, "ERR a command has at most %zu bytes: divide its data",
                 c->io.parser.command_max);

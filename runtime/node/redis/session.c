@@ -1,8 +1,12 @@
 /* The first argument of a call: what Lua must know about the connection, its user and this node. */
 #include "redis_int.h"
 
+#include <jemalloc/jemalloc.h>
+
 #include "base/codec.h"
 #include "base/msgpack.h"
+
+#pragma weak mallctl /* NULL in tests, and with sanitizers */
 
 /* A list or a map whose count is known only at its end. */
 struct group {
@@ -74,8 +78,13 @@ static void put_scripts(struct msgpack_writer *w, struct node_redis *r, struct b
 }
 
 /* lua/redis/server.lua describes them. */
-static void put_facts(struct msgpack_writer *w, const struct node_redis *r)
+static void put_facts(struct msgpack_writer *w, const struct node_redis *r,
+                      const struct pd_user *user)
 {
+    struct buf commands = { 0 }, errors = { 0 };
+    uint64_t error_count = redis_print_counts(r, &commands, &errors);
+    must_append(&commands, bytes_from("", 1));
+    must_append(&errors, bytes_from("", 1));
     const struct node *n = r->node;
     const char *configured = n->config.redis.advertise_address;
     const struct {
@@ -99,6 +108,11 @@ static void put_facts(struct msgpack_writer *w, const struct node_redis *r)
         { "commands", .number = r->stats.commands },
         { "memory_bytes", .number = r->stats.memory_bytes },
         { "scripts", .number = r->scripts.by_name.count },
+        { "allocator", .text = mallctl != NULL ? "jemalloc" : "libc" },
+        { "errors", .number = error_count },
+        { "command_lines", .text = (const char *)commands.data },
+        { "error_lines", .text = (const char *)errors.data },
+        { "may_operate", .number = (user->rights & (PD_RIGHT_ADMIN | PD_RIGHT_OPERATE)) != 0 },
     };
     msgpack_put_map(w, sizeof all / sizeof *all);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
@@ -108,6 +122,8 @@ static void put_facts(struct msgpack_writer *w, const struct node_redis *r)
         else
             msgpack_put_uint(w, all[i].number);
     }
+    buf_free(&commands);
+    buf_free(&errors);
 }
 
 void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags, struct buf *out)
@@ -134,7 +150,9 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     if ((flags & REDIS_HAS_SHA1) != 0)
         put_scripts(add_entry(&session, "scripts"), c->owner, commands);
     if ((flags & REDIS_NEEDS_FACTS) != 0)
-        put_facts(add_entry(&session, "node"), c->owner);
+        put_facts(add_entry(&session, "node"), c->owner, redis_user(c));
+    if (c->owner->stream_block != 0)
+        msgpack_put_uint(add_entry(&session, "stream_block"), c->owner->stream_block);
     if (session.count == 0) { /* saves Lua a table */
         out->len = start;
         msgpack_put_nil(&w);
