@@ -79,6 +79,8 @@ static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache
     rocksdb_block_based_table_options_t *table = must_have(rocksdb_block_based_options_create());
     rocksdb_block_based_options_set_block_cache(table, cache);
     rocksdb_block_based_options_set_block_size(table, BLOCK_BYTES);
+    /* A block that is half full ends before a row that does not fit: a get of a large value reads no second one. */
+    rocksdb_block_based_options_set_block_size_deviation(table, 50 /* % */);
     rocksdb_block_based_options_set_format_version(table, 5);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS));

@@ -10,7 +10,8 @@
 
 #include "storage/engine.h"
 
-enum { ROW_CACHE_ROW_MAX = 4096 }; /* bytes of key and value; also at most an eighth of the cache */
+/* bytes of key and value; also at most an eighth of the cache */
+enum { ROW_CACHE_ROW_MAX = 16 << 10 };
 
 struct row_cache;
 
