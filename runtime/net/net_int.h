@@ -28,7 +28,7 @@ enum {
     NET_OUT_FIRST = 4096,
     NET_OUT_PIECE_MAX = 64 * 1024,
     /* Response bodies up to this size are copied. The connection takes over the buffer of a larger one. */
-    NET_REPLY_COPY_MAX = 2048,
+    NET_REPLY_COPY_MAX = 8192,
     NET_BUSY_BACKOFF_MS = 50, /* how long a client should wait after SERVER_IS_BUSY */
     NET_LINGER_MS = 1000,     /* how long a connection may stay in NET_CONN_LINGER */
     /* Limit of connections in NET_CONN_LINGER, because each still has a file descriptor. */
