@@ -2,9 +2,9 @@
 # Compares clusters of Flotilla, etcd and Tarantool. Each has three nodes on this machine. The clusters run at the same
 # time, but only one has load. `bench/run.sh cluster` calls this script.
 #
-#   REPS=1 SECONDS_EACH=10 SUSTAINED=60 VALUES="128 1024" LOADS="put:256 scan:16" bench/cluster.sh
+#   REPS=1 KEYS=100000 SECONDS_EACH=10 SUSTAINED=60 VALUES="128 1024" LOADS="put:256 scan:16" bench/cluster.sh
 #
-# Measures LOADS, each an operation of loadgen and its callers, on 100,000 keys of 16 bytes with values of VALUES bytes,
+# Measures LOADS, each an operation of loadgen and its callers, on KEYS keys of 16 bytes with values of VALUES bytes,
 # on at most 4 connections. Then measures puts of new keys for SUSTAINED seconds (0 skips this). Flotilla and etcd
 # acknowledge a put when a majority has synced it, Tarantool when its master has. Progress is printed to stderr; the
 # results stay in build/release/bench-cluster.rows. The other systems, PEERS, are optional (make deps-bench).
@@ -17,6 +17,7 @@ need_program
 bin=$(dirname "$flotilla")
 [ -x "$bin/loadgen" ] || die "there is no $bin/loadgen: run make build-all first"
 reps=${REPS:-1}
+export KEYS=${KEYS:-100000}
 each=${SECONDS_EACH:-10}
 sustained=${SUSTAINED:-60}
 read -ra values <<<"${VALUES:-128 1024}"
@@ -89,11 +90,11 @@ load() {
         [ "$2" != watch ] || op=(--op put --watchers 100 --namespace 2)
         [ "$2" != fill ] || op=(--op get) # loadgen writes all keys before it reads
         "$bin/loadgen" "${op[@]}" --value "$3" --callers "$4" --connections $connections --seconds "$5" --warm 0.5 \
-            --keys 100000 --pid "${pids[$1]}" --brief
+            --keys "$KEYS" --pid "${pids[$1]}" --brief
         ;;
     etcd)
         "$dir/etcdload" -endpoints "$etcd_endpoints" -op "${2%-2}" -value "$3" -callers "$4" -connections $connections -seconds "$5" \
-            -pid "${pids[$1]}"
+            -keys "$KEYS" -pid "${pids[$1]}"
         ;;
     tarantool)
         tarantool bench/peers/tarantoolload.lua "$tarantool_port" "$2" "$4" $connections "$5" "$3" "${pids[$1]}"
@@ -109,6 +110,7 @@ measure() {
     for system in "${systems[@]}"; do
         for one in ${pids[$system]//,/ }; do echo 5 2>/dev/null >"/proc/$one/clear_refs"; done # resets the peak memory
         row=$(load "$system" "$1" "$2" "$3" "$4") || die "the load on $system failed ($1, $2 bytes, $3 callers)"
+        echo "bench: $system: ${row%% *} a second, ${row##* } us of CPU each" >&2
         echo "$system $1 $2 $3 $row $(for one in ${pids[$system]//,/ }; do cat "/proc/$one/status"; done |
             awk '/VmHWM/ { sum += $2 } END { printf "%.0f", sum / 1024 }')"
     done
@@ -135,7 +137,7 @@ fi
 
 for size in "${values[@]}"; do
     for system in "${systems[@]}"; do
-        echo "bench: 100,000 keys with values of $size bytes are written to $system" >&2
+        echo "bench: $KEYS keys with values of $size bytes are written to $system" >&2
         load "$system" fill "$size" 128 1 >/dev/null || die "$system could not be filled"
     done
     for one in "${loads[@]}"; do

@@ -55,6 +55,8 @@ END {
         compare("p50 of puts of one caller, " size " bytes, over etcd's", "put " size " 1", 2, "etcd", 0, i == 1 ? 0.35 : 1)
         compare("CPU of a put, 256 callers, " size " bytes, over etcd's", "put " size " 256", 5, "etcd", 0, 1 / 3)
     }
+    compare("puts per second of 64 callers, 4 KiB, over etcd's", "put 4096 64", 1, "etcd", 6)
+    compare("puts per second of 64 callers, 32 KiB, over etcd's", "put 32768 64", 1, "etcd", 6)
     compare("transactions per second in one region, over etcd's", "txn 128 256", 1, "etcd", 4)
     compare("transactions per second in two regions, over etcd's", "txn-2 128 256", 1, "etcd", 1)
     compare("events per second to 100 watchers, over etcd's", "watch 128 256", 1, "etcd", 2)

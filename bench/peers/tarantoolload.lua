@@ -5,7 +5,8 @@
 local port, op, pids = arg[1], arg[2], arg[7] or ''
 local callers, connections, seconds, size = tonumber(arg[3]), tonumber(arg[4]), tonumber(arg[5]), tonumber(arg[6])
 local netbox, fiber, clock = require 'net.box', require 'fiber', require 'clock'
-local keys, rows, warm = 100000, 100, 0.5 -- number of keys, rows of a scan, seconds before the measurement
+local keys = tonumber(os.getenv('KEYS')) or 100000
+local rows, warm = 100, 0.5 -- rows of a scan, seconds before the measurement
 
 -- CPU seconds of all servers so far: fields 14 and 15 of /proc/PID/stat, in hundredths of a second.
 local function cpu()
