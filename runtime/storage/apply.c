@@ -319,38 +319,46 @@ err_t apply_reload(struct apply *apply, struct err *e)
 
 /* ---- Versioned keys ---- */
 
+err_t apply_read_row(const struct engine_ops *ops, struct engine *engine, enum engine_family family,
+                     uint32_t ns, struct bytes key, bool cached_only, struct buf *ret,
+                     struct err *e)
+{
+    uint8_t room[256];
+    bool fits = LAYOUT_TOMBSTONE_HEAD + key.len <= sizeof room; /* then `encoded` never grows */
+    struct buf encoded = { .data = fits ? room : NULL, .cap = fits ? sizeof room : 0 };
+    err_t rc = (family == ENGINE_META ? layout_tombstone_key : layout_key)(ns, key, &encoded);
+    if (rc == ERR_OK)
+        rc = ops->get(engine, family, buf_bytes(&encoded), cached_only, ret, e);
+    if (!fits)
+        buf_free(&encoded);
+    return rc;
+}
+
 err_t apply_read(const struct engine_ops *ops, struct engine *engine, uint32_t ns, struct bytes key,
                  bool cached_only, bool *live, uint64_t *version, struct buf *ret, struct err *e)
 {
-    struct buf encoded_key = { 0 }, record = { 0 };
+    struct buf unwanted = { 0 }, *to = ret != NULL ? ret : &unwanted;
     struct bytes value = { 0 };
+    size_t len_before = to->len, cap_before = to->cap;
     uint64_t found_version = 0;
-    bool exists = false, is_well_formed = true;
-    err_t rc = layout_key(ns, key, &encoded_key);
-    if (rc == ERR_OK)
-        rc = ops->get(engine, ENGINE_CAS, buf_bytes(&encoded_key), cached_only, &record, e);
+    err_t rc = apply_read_row(ops, engine, ENGINE_CAS, ns, key, cached_only, to, e);
+    bool exists = rc == ERR_OK;
+    if (rc == ERR_NOT_FOUND) /* the key has no value, but may have a tombstone */
+        rc = apply_read_row(ops, engine, ENGINE_META, ns, key, cached_only, to, e);
     if (rc == ERR_OK) {
-        exists = true;
-        rc = layout_take_cas_value(buf_bytes(&record), &found_version, &value);
-        is_well_formed = rc == ERR_OK;
-    } else if (rc == ERR_NOT_FOUND) { /* the key has no value, but may have a tombstone */
-        buf_clear(&encoded_key);
-        rc = layout_tombstone_key(ns, key, &encoded_key);
-        if (rc == ERR_OK)
-            rc = ops->get(engine, ENGINE_META, buf_bytes(&encoded_key), cached_only, &record, e);
-        if (rc == ERR_OK) {
-            rc = layout_take_tombstone(buf_bytes(&record), &found_version);
-            is_well_formed = rc == ERR_OK;
-        } else if (rc == ERR_NOT_FOUND) {
-            rc = ERR_OK;
-        }
+        struct bytes record = bytes_from(to->data + len_before, to->len - len_before);
+        rc = exists ? layout_take_cas_value(record, &found_version, &value)
+                    : layout_take_tombstone(record, &found_version);
+        if (rc != ERR_OK)
+            err_set(e, rc, "the record of a versioned key is damaged (%zu bytes)", record.len);
+    } else if (rc == ERR_NOT_FOUND) {
+        rc = ERR_OK;
     }
-    if (!is_well_formed)
-        err_set(e, rc, "the record of a versioned key is damaged (%zu bytes)", record.len);
-    if (rc == ERR_OK && exists && ret != NULL)
-        rc = buf_append(ret, value);
-    buf_free(&encoded_key);
-    buf_free(&record);
+    if (value.len > 0) /* the value replaces its record */
+        memmove(to->data + len_before, value.data, value.len);
+    to->len = len_before + value.len;
+    if (ret == NULL || (cap_before == 0 && !(exists && rc == ERR_OK)))
+        buf_free(to);
     if (rc != ERR_OK)
         return rc;
     *live = exists;

@@ -96,6 +96,10 @@ uint64_t apply_number(const struct apply *apply);
 /* The end of the applied TSO window, in milliseconds: the timestamp oracle gives no timestamp above it. Any thread. */
 uint64_t apply_tso_window_end(const struct apply *apply);
 
+/* Like the engine's `get`, for the row of a user's key; in ENGINE_META that is its tombstone. Any thread. */
+MUST_USE err_t apply_read_row(const struct engine_ops *ops, struct engine *engine,
+                              enum engine_family family, uint32_t ns, struct bytes key,
+                              bool cached_only, struct buf *ret, struct err *e);
 /* Reads a versioned key from the engine. `*version` gets the version of its value or tombstone, or 0. `*live`: the key
  * has a value, which is appended to `ret` unless `ret` is NULL. Any thread: value and tombstone are two separate
  * reads, but layout.h explains why a concurrent write does no harm. ERR_CORRUPTION: the key's row or a block of the

@@ -4,6 +4,9 @@
 #include "base/must.h"
 #include "txn/step.h"
 
+/* Usually enough for the fields besides key, value and ops. With this room a buffer is allocated only once. */
+enum { OTHER_FIELDS = 48 };
+
 err_t command_check_step(struct command *command, struct err *e)
 {
     struct bytes first;
@@ -20,6 +23,7 @@ err_t command_make_txn(struct command *command, const struct txn_step *step, str
     struct buf encoded = { 0 };
     struct bytes ops = step->ops;
     struct txn_op first;
+    must_have(buf_reserve(&encoded, ops.len + OTHER_FIELDS));
     txn_step_encode(step, &encoded);
     made.kind = COMMAND_TXN;
     made.key = txn_take_op(&ops, &first) ? first.key : BYTES("");
@@ -50,6 +54,7 @@ err_t command_to_txn(struct command *command, uint32_t retention_s, bool keeps_h
                          .value = command->value };
     if (kind == COMMAND_CAS || command->conditional)
         op.check = op.number != 0 ? TXN_CHECK_VERSION : TXN_CHECK_ABSENT;
+    must_have(buf_reserve(&ops, op.key.len + op.value.len + OTHER_FIELDS));
     txn_put_op(&ops, &op);
     struct txn_step step = { .kind = is_raw ? TXN_RAW : TXN_CAS,
                              .retention_s = retention_s,

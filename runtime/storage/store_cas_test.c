@@ -286,6 +286,30 @@ TEST(d52_raw_and_versioned_keys_are_disjoint)
     fixture_free(&fixture);
 }
 
+/* A read encodes a short key on the stack, and a long one in allocated memory. */
+TEST(get_appends_only_the_value_for_keys_of_any_length)
+{
+    static const uint8_t zeros[300];
+    struct fixture fixture = fixture_ready(5);
+    struct err e = { 0 };
+    struct storage_result result;
+    struct buf got = { 0 };
+    for (size_t len = 248; len <= 256; len++) {
+        struct bytes key = bytes_from(zeros, len);
+        uint64_t version;
+        CHECK_OK(storage_cas(fixture.store, 1, key, 0, BYTES("value"), false, &result, &e), e);
+        for (int again = 0; again < 2; again++)
+            CHECK_OK(storage_get_cas(fixture.store, 1, key, &version, &got, &e), e);
+        CHECK_EQ(version, result.version);
+        CHECK_OK(storage_delete_cas(fixture.store, 1, key, false, 0, &result, &e), e);
+        CHECK_EQ(storage_get_cas(fixture.store, 1, key, &version, &got, &e), ERR_NOT_FOUND);
+        CHECK_EQ(version, result.version);
+        CHECK(bytes_equal(buf_bytes(&got), BYTES("valuevalue")));
+        buf_free(&got);
+    }
+    fixture_free(&fixture);
+}
+
 TEST(empty_values_binary_keys_and_limits)
 {
     struct fixture fixture = fixture_ready(5);

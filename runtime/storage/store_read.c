@@ -3,18 +3,6 @@
 
 #include "store_int.h"
 
-static err_t read_raw(struct storage *store, uint32_t ns, struct bytes key, bool cached_only,
-                      struct buf *ret, struct err *e)
-{
-    struct buf encoded_key = { 0 };
-    err_t rc = layout_key(ns, key, &encoded_key);
-    if (rc == ERR_OK)
-        rc = store->ops->get(store->engine, ENGINE_DEFAULT, buf_bytes(&encoded_key), cached_only,
-                             ret, e);
-    buf_free(&encoded_key);
-    return rc;
-}
-
 err_t storage_read(struct storage *store, bool cas, uint32_t ns, struct bytes key, bool cached_only,
                    uint64_t *version, struct buf *ret, struct err *e)
 {
@@ -26,7 +14,8 @@ err_t storage_read(struct storage *store, bool cas, uint32_t ns, struct bytes ke
     if (rc != ERR_OK)
         return rc;
     if (!cas) {
-        rc = read_raw(store, ns, key, cached_only, ret, e);
+        rc =
+            apply_read_row(store->ops, store->engine, ENGINE_DEFAULT, ns, key, cached_only, ret, e);
         return rc == ERR_NOT_FOUND ? err_set(e, rc, "the key is absent") : rc;
     }
     bool live;
