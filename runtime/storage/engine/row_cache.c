@@ -8,7 +8,7 @@
 #include "base/must.h"
 
 enum {
-    WAYS = 4,             /* the slots in which a row may be */
+    WAYS = 8,             /* the slots in which a row may be */
     BYTES_PER_SLOT = 160, /* so the table takes a tenth of the memory */
     SAMPLE = 17, /* a full cache takes one of this many misses; odd, because a get may miss twice */
 };
