@@ -135,6 +135,27 @@ def test_a_command_that_fails_its_call_leaves_the_others_alone() -> None:
     has(replies[1], "-ERR")
 
 
+def test_connections_that_share_a_call_get_their_own_replies() -> None:
+    node = leader() % 3 + 1
+    clients = [Client(node) for _ in range(10)]
+    same([c("PING") for c in clients], ["PONG"] * 10)
+    clients[0]("HELLO 3")
+    for first in ("INCR g0", f"HSET {'k' * 3800} f v", "SETRANGE glong 3000000 x"):
+        commands = ["ZINCRBY g1 1.5 m", "SET g2 x", first, "INCRBY g0 x", "LPOP g4", "INCR zg"]
+        commands += ["INCR g3"] * 4
+        os.kill(PIDS[node - 1], signal.SIGSTOP)  # so it reads all in one turn
+        for c, command in zip(clients, commands, strict=True):
+            c.send(command)
+        os.kill(PIDS[node - 1], signal.SIGCONT)
+        replies = [c.read() for c in clients]
+        has(replies[2], {"I": "1", "H": "at most 3700", "S": "3000001"}[first[0]])
+        has(replies[3], "not an integer")
+        same(replies[:2] + replies[4:6] + sorted(replies[6:]), [",1.5", "OK", None, 1, 1, 2, 3, 4])
+        clients[0]("DEL g0 g1 g2 g3 zg glong")
+    for c in clients:
+        c.close()
+
+
 def test_databases() -> None:
     c = Client()
     same(c.pipeline("SET d 0", "SELECT 1", "GET d"), ["OK", "OK", None])
@@ -468,6 +489,7 @@ def test_commands_are_done_once_while_nodes_die() -> None:
         c = Client(node)
         while not stops.is_set():
             numbers.extend(c.pipeline("INCR count", "INCR count"))
+            numbers.append(c("INCR count"))
 
     waiter = Client(survivors[0])
     waiter.send("BLPOP awaited 0")

@@ -101,6 +101,7 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(&p, &ret->call.timers, 1, 4);
     draw(&p, &ret->call.retry_ms, 4, 1000);
     draw(&p, &ret->call.worker_apps, 1, 2);
+    draw(&p, &ret->call.gather_ms, 1, 200);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)

@@ -4,13 +4,16 @@
 #include "base/pb.h"
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"
+#include "group.h"
 #include "node_int.h"
 #include "procedure/procedures.h"
 #include "script/app.h"
+#include "txn/limits.h"
 
 enum {
     WINDOW = 200,
-    LENGTH_BYTES = 4, /* of the length of the arguments, which is padded because it is known last */
+    /* of the length of the arguments, which is padded because it is known last */
+    LENGTH_BYTES = REDIS_CALL_HEAD_BYTES - 1,
 };
 #define PAUSE_MAX_NS (200 * MS)
 
@@ -22,8 +25,10 @@ void redis_caller_init(struct redis_caller *caller, struct node *n,
     *caller = (struct redis_caller){
         .node = n,
         .procedures = procedures,
+        .gather_ns = n->options.txn_limits != NULL ? n->options.txn_limits->call.gather_ms * MS : 0,
         .as_node = { .peer = &this_node, .store = n->node_id, .response_max = SIZE_MAX }
     };
+    list_init(&caller->gathered);
     for (size_t i = 0; i < REDIS_CLIENT_IDS; i++)
         list_init(&caller->ids[i].pending);
 }
@@ -107,6 +112,8 @@ static void try_again(struct redis_call *c, const struct net_status *status, boo
         drop_number(c);
     if (c->is_abandoned || env_now(c->caller->node->env) + pause_ns >= c->deadline)
         end(c, c->is_in_doubt ? ERR_UNDETERMINED : ERR_UNAVAILABLE, status->message);
+    else if (c->tries_once && !c->is_in_doubt)
+        end(c, ERR_ABORTED, status->message);
     else
         attempt_after(c, pause_ns);
 }
@@ -173,21 +180,27 @@ static void remote_done(struct leader_call *call, const struct net_status *statu
 
 /* ---- Attempts ---- */
 
-/* Returns the store that leads the home. If that is not known, this store is asked, which also wakes its replica. */
-static uint64_t leader_of(const struct redis_call *c)
+bool redis_call_route(const struct redis_call *c, struct kv_route *ret)
 {
     struct node *n = c->caller->node;
     uint8_t key[REGION_KEY_MAX], *at = key;
     struct region_info region;
-    struct kv_route route;
     put_u32_be(&at, c->ns);
     put_bytes(&at, buf_bytes(&c->home));
     struct bytes encoded = bytes_from(key, (size_t)(at - key));
-    if (region_info_at(n->regions, encoded, &region) == ERR_OK && region.leader_store != 0)
-        return region.leader_store;
-    return node_routes_find(n->routes, encoded, &route) && route.leader_store != 0
-               ? route.leader_store
-               : n->node_id;
+    if (region_info_at(n->regions, encoded, &region) != ERR_OK || region.leader_store == 0)
+        return node_routes_find(n->routes, encoded, ret) && ret->leader_store != 0;
+    *ret = (struct kv_route){ .leader_store = region.leader_store,
+                              .start = region.start,
+                              .end = region.end_unbounded ? BYTES("") : region.end };
+    return true;
+}
+
+/* Returns the store that leads the home. If that is not known, this store is asked, which also wakes its replica. */
+static uint64_t leader_of(const struct redis_call *c)
+{
+    struct kv_route route;
+    return redis_call_route(c, &route) ? route.leader_store : c->caller->node->node_id;
 }
 
 static void attempt(struct env_timer *pause)
@@ -242,6 +255,11 @@ struct buf *redis_call_arguments(struct redis_call *c)
 
 void redis_call_start(struct redis_caller *caller, struct redis_call *c)
 {
+    redis_call_start_at(caller, c, env_now(caller->node->env));
+}
+
+void redis_call_start_at(struct redis_caller *caller, struct redis_call *c, uint64_t began)
+{
     size_t len = c->body.len - 1 - LENGTH_BYTES;
     uint64_t pause_ns = c->pause_ns;
     if (len > SCRIPT_APP_REDIS_VALUES_MAX) {
@@ -252,7 +270,7 @@ void redis_call_start(struct redis_caller *caller, struct redis_call *c)
         c->body.data[i] = (uint8_t)((len & 0x7f) | (i < LENGTH_BYTES ? 0x80 : 0));
     c->caller = caller;
     c->arguments_end = c->body.len;
-    c->began = env_now(caller->node->env);
+    c->began = began;
     c->deadline = c->began + ((uint64_t)c->wait_ms + caller->node->config.redis.timeout_ms) * MS;
     c->pause_ns = c->leader = c->attempts = 0;
     c->home_is_final = c->is_in_doubt = false;
@@ -274,10 +292,12 @@ void redis_call_end_wait(struct redis_call *c)
 void redis_call_abandon(struct redis_call *c)
 {
     c->is_abandoned = true;
-    if (c->state != REDIS_CALL_PAUSED) {
+    if (c->state == REDIS_CALL_JOINED) {
+        redis_group_abandon(c);
+    } else if (c->state == REDIS_CALL_PAUSED) {
+        env_timer_stop(c->caller->node->env, &c->pause);
+        end(c, ERR_UNDETERMINED, BYTES(""));
+    } else {
         redis_call_end_wait(c);
-        return;
     }
-    env_timer_stop(c->caller->node->env, &c->pause);
-    end(c, ERR_UNDETERMINED, BYTES(""));
 }

@@ -13,8 +13,9 @@
 #include "calls.h"
 #include "leader_call.h"
 
-enum { REDIS_CLIENT_IDS = 128 };
+enum { REDIS_CLIENT_IDS = 128, REDIS_CALL_HEAD_BYTES = 5 /* of `body`, before the arguments */ };
 
+struct kv_route;
 struct node;
 struct node_procedures;
 
@@ -29,12 +30,16 @@ struct redis_caller {
         struct list pending; /* struct redis_call, the oldest first */
         uint64_t calls;
     } ids[REDIS_CLIENT_IDS];
+    struct list gathered; /* the rest is of group.c */
+    uint64_t gather_ns;
+    struct env_timer turn_end;
 };
 
 struct redis_call {
     /* Set before redis_call_start(). */
     uint32_t ns, wait_ms;
-    bool writes; /* false: it may be done twice */
+    bool writes;     /* false: it may be done twice */
+    bool tries_once; /* an attempt that was not done ends it, with ERR_ABORTED */
     struct buf home;
     const char *user;
     uint64_t place; /* in the line of waiters; 0: none yet */
@@ -56,7 +61,18 @@ struct redis_call {
         struct redis_client_id *id;
         uint64_t index, client, seq;
     } number;
-    enum { REDIS_CALL_IDLE, REDIS_CALL_PAUSED, REDIS_CALL_LOCAL, REDIS_CALL_REMOTE } state;
+    enum {
+        REDIS_CALL_IDLE,
+        REDIS_CALL_PAUSED,
+        REDIS_CALL_LOCAL,
+        REDIS_CALL_REMOTE,
+        REDIS_CALL_JOINED
+    } state;
+    struct { /* while it is JOINED */
+        struct list link;
+        struct redis_group *group; /* NULL: it is only gathered */
+        size_t command_bytes;
+    } member;
     struct env_timer pause;
     struct net_request request;
     struct procedure_call *local;
@@ -69,6 +85,10 @@ void redis_caller_init(struct redis_caller *caller, struct node *n,
 /* Returns the buffer to which the arguments of the next start are appended. */
 struct buf *redis_call_arguments(struct redis_call *call);
 void redis_call_start(struct redis_caller *caller, struct redis_call *call);
+/* The same for a call whose time has begun earlier. */
+void redis_call_start_at(struct redis_caller *caller, struct redis_call *call, uint64_t began);
+/* Finds the range and the leader of the region of its home. False: they are not known. */
+bool redis_call_route(const struct redis_call *call, struct kv_route *ret);
 /* Lets a running call end with ERR_CALL_WAITS soon, unless it finds what it waits for. */
 void redis_call_end_wait(struct redis_call *call);
 /* Ends a running call soon, whatever its outcome. */

@@ -228,8 +228,9 @@ enum {
     }
 
 static const struct redis_command declared[] = {
-#define REDIS_COMMAND(name, arity, first_key, may_write)                                           \
-    { name, arity, (may_write) ? 0 : REDIS_READS, /* run */ NULL, first_key },
+#define REDIS_COMMAND(name, arity, first_key, may_write, may_share)                                \
+    { name, arity, ((may_write) ? 0 : REDIS_READS) | ((may_share) ? REDIS_MAY_SHARE : 0),          \
+      /* run */ NULL, first_key },
 #include "redis_commands.inc"
 };
 

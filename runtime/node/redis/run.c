@@ -9,6 +9,7 @@
 
 #include "access/access.h"
 #include "base/msgpack.h"
+#include "group.h"
 
 enum {
     CALL_COMMANDS =
@@ -341,7 +342,11 @@ static void start_call(struct redis_conn *c, const struct batch *b, struct bytes
     must_append(out, commands);
     c->is_busy = true;
     r->stats.calls++;
-    redis_call_start(&r->caller, call);
+    if (b->count == 1 && (b->flags & REDIS_MAY_SHARE) != 0 && !is_in_block(c) &&
+        c->progress.again.len == 0)
+        redis_group_join(&r->caller, call, commands.len);
+    else
+        redis_call_start(&r->caller, call);
 }
 
 /* Makes one call of the first command, and of as many as possible behind it. */
