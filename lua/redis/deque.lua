@@ -9,10 +9,11 @@
 -- Rows outside of the two ends are garbage. They never have a fraction, so a push overwrites them.
 --
 -- The functions here change the head, and their caller saves it.
+-- luacheck: read globals bit
 local heads = require 'redis.heads'
 local rows = require 'redis.rows'
 
-local format, sub, tonumber = string.format, string.sub, tonumber
+local sub, tohex, tonumber = string.sub, bit.tohex, tonumber
 
 local deque = {}
 
@@ -22,7 +23,10 @@ local DROP_AT_ONCE = 256 -- more elements are left to the timer, if the list is 
 
 ---@param position integer
 ---@return string
-local function name(position) return format('%013x', position) end
+local function name(position)
+  local low = position % 2 ^ 32
+  return tohex((position - low) / 2 ^ 32, DIGITS - 8) .. tohex(low) -- format() is slow
+end
 
 ---@param head redis.Head
 ---@return integer first no element has a lower position

@@ -38,6 +38,7 @@ local TYPES = { s = 'string', h = 'hash', l = 'list', e = 'set', z = 'zset', x =
 local FEW, FEW_BYTES, FEW_KEYS = 32, 16 * 1024, 16 -- so many elements are deleted with their head, for so many keys
 local STRING_KEY_MAX, KEY_MAX = 4000, 3700 -- bytes, escaped. The rest of a row is for a generation and an element
 local STEP = 500 -- rows that a timer deletes at once
+local SAVED_MAX = 1024 -- bytes of a head that is remembered
 
 heads.MARK = MARK
 heads.ROW_MAX = 4096 -- bytes of a row's key
@@ -52,11 +53,19 @@ function heads.row(key)
 end
 local row_of = heads.row
 
+-- The head that was saved last, because the next command of a busy key needs it. `saved.text` is set only while the
+-- other fields belong to it.
+local saved = {}
+
 --- Returns the head that is stored as `text`, even if it has expired.
 ---@param row string
 ---@param text string
 ---@return redis.Head
 local function decode(row, text)
+  if text == saved.text and row == saved.row then
+    return { row = row, type = saved.type, generation = saved.generation, prefix = saved.prefix, expires = 0,
+      count = saved.count, extra = saved.extra }
+  end
   if byte(text) ~= MARK then return { row = row, type = 'string', value = text } end
   local tag, generation, expires, count, extra = match(text, '^.(.)(%x+) (%d+) (%d+) (.*)')
   return {
@@ -149,7 +158,14 @@ function heads.save(call, head)
   local type, expires = head.type, head.expires
   if head.count > 0 or type == 'stream' or type == 'string' then
     local when = expires == 0 and ' 0 ' or format(' %d ', expires)
-    return call.tx:put(head.row, '\255' .. TAGS[type] .. head.generation .. when .. head.count .. ' ' .. head.extra)
+    local row, generation, count, extra = head.row, head.generation, head.count, head.extra
+    local text = '\255' .. TAGS[type] .. generation .. when .. count .. ' ' .. extra
+    if expires == 0 and #text <= SAVED_MAX then
+      saved.text = nil
+      saved.row, saved.type, saved.generation, saved.prefix, saved.count, saved.extra = row, type, generation, head.prefix, count, extra
+      saved.text = text
+    end
+    return call.tx:put(row, text)
   end
   call.tx:delete(head.row)
   if expires ~= 0 then heads.reclaim_in(call, head, 0) end

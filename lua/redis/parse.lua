@@ -61,6 +61,7 @@ function parse.count(text) return parse.at_least(text, 0, 'ERR value is out of r
 ---@return number?
 function parse.to_float(text)
   local x = tonumber(text)
+  if x and #text < 300 and find(text, '^[%d.]*$') then return x end -- the usual case
   if not x or x ~= x or find(text, '[%s%z]') or find(text, '^[+-]?0[bB]') then return nil end
   if (x == huge or x == -huge) and find(text, '%d') then return nil end -- too large
   if x == 0 and find(text, '^[^eEpP]*[1-9]') then return nil end -- too small

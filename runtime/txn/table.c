@@ -47,6 +47,9 @@ static void move_gap(struct txn_table *t, size_t to)
 
 size_t txn_table_place(struct txn_table *t, struct bytes key)
 {
+    /* A new key is usually loaded and written next. */
+    if (t->gap > 0 && bytes_equal(t->items[t->gap - 1]->key, key))
+        return t->gap - 1;
     size_t at = txn_table_find(t, key);
     if (at < t->count && bytes_equal(txn_table_at(t, at)->key, key))
         return at;
