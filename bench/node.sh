@@ -66,7 +66,7 @@ start() {
         ;;
     strong | txn)
         [ -d "$dir/node" ] || { node_new "$dir/node" && node_start && "$flotilla" namespace create t --mode txn >/dev/null; } &&
-            "$bin/loadgen" --endpoint "$endpoint" --namespace "${namespace[$1]}" --op get --callers 256 --warm 0 --seconds 1 >/dev/null
+            "$bin/loadgen" --endpoint "$endpoint" --namespace "${namespace[$1]}" --op get --callers 256 --warm 0 --seconds 2 >/dev/null
         ;;
     *) die "unknown system \"$1\" (redis, everysec, strong, txn, floor)" ;;
     esac
