@@ -5,7 +5,7 @@
 
 #include "config_file.h"
 #include "local_node.h"
-#include "node/main.h"
+#include "node/machine.h"
 
 #define DEFAULT_PORT ":7700"
 
@@ -88,7 +88,7 @@ static int create_data_directory(struct cli *cli, const char *join)
         code = read_token(cli, &config);
     if (code == CLI_OK)
         code = check_reachable(cli, path, &config);
-    return code == CLI_OK ? node_init_main(&config, cli->out) : code;
+    return code == CLI_OK ? node_machine_init(&config, cli->out) : code;
 }
 
 static int run_init(struct cli *cli, int argc, char **argv)
@@ -112,7 +112,7 @@ static int run_start(struct cli *cli, int argc, char **argv)
     config.accept_panic = cli_given(cli, "accept-panic") != NULL;
     if (code != CLI_OK)
         return code;
-    return node_main(&config, cli->commit, cli->out);
+    return node_machine_main(&config, cli->commit, cli->out);
 }
 
 static const struct cli_option init_options[] = {
@@ -139,7 +139,8 @@ const struct cli_command cli_node_commands[] = {
       .summary = "create a node's data directory",
       .detail =
           "It refuses a directory that already holds a store. `flotilla start` never creates one, so a missing disk is\n"
-          "never mistaken for an empty store.\n"
+          "never mistaken for an empty store. With machine.stores it also prepares the directories of the further stores that\n"
+          "lack one; they join the cluster at the next start.\n"
           "\n"
           "With --join (or cluster.join in the config) the store joins a running cluster: the cluster gives it its number,\n"
           "and replicas follow when it is started. A cluster that encrypts with its own certificates needs --token too.\n",
@@ -166,6 +167,7 @@ const struct cli_command cli_node_commands[] = {
           "The data directory must exist (`flotilla init` makes it), except for a gateway (role = 'gateway' in the config).\n"
           "One line on standard output says when the node serves, and where. The log goes to standard error.\n"
           "SIGTERM and Ctrl-C stop the node cleanly. SIGHUP reloads the policies and opens the log file again.\n"
+          "With machine.stores each store runs in a process of its own, prints its line, and is restarted if it fails.\n"
           "\n"
           "A failed write or sync stops the node at once, because nobody knows what the disk holds then. It leaves the file\n"
           "PANIC, and the next start refuses. Check the disk first, then use --accept-panic.\n"

@@ -49,6 +49,16 @@ return {
   -- After SIGTERM, requests under way get this much time to finish. It must be less than 5 s.
   drain_ms = '3s',
 
+  -- Several stores on this machine, for its many cores. A region never has two replicas on them.
+  machine = {
+    -- How many stores run here: about one for every two cores. They share memory_bytes. Each further store listens on
+    -- the next ports: 7701 and 7781, and so on. After raising the number, run `flotilla init` again.
+    stores = 1,
+    -- The directories of the second and the following stores, such as '/mnt/b/flotilla,/mnt/c/flotilla'. The stores
+    -- that are not listed have store-2, store-3, ... in data_dir.
+    data_dirs = '',
+  },
+
   -- The identity of a new data directory, read by `flotilla init`.
   init = {
     -- The number of this store in its cluster, from 1.

@@ -120,6 +120,20 @@ free_port() {
     return 1
 }
 
+# free_ports COUNT: prints the first of so many free ports in a row, for the stores of a machine.
+free_ports() {
+    local tries first port
+    for ((tries = 0; tries < 50; tries++)); do
+        first=$(free_port) || return 1
+        for ((port = first + 1; port < first + $1; port++)); do
+            ! grep -qs ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6 || continue 2
+        done
+        echo "$first"
+        return 0
+    done
+    return 1
+}
+
 cluster_new() {
     local dir=$1 count=$2 extra=${3:-} i stores='' id
     cluster_dir=$dir

@@ -22,6 +22,7 @@ enum {
     CONFIG_ADDRESS_MAX = 113,
     /* items of cluster.stores; equal to RAFT_MAX_PEERS, because each of these stores gets a replica of region 1 */
     CONFIG_STORES_MAX = 16,
+    CONFIG_MACHINE_STORES_MAX = 64, /* of machine.stores */
     CONFIG_PARAMS_MAX = 64,
     CONFIG_PARAM_NAME_MAX = 32, /* bytes of a parameter's or a script's name, with the NUL */
     CONFIG_PARAM_TEXT_MAX = 128,
@@ -45,6 +46,15 @@ struct config_param {
 struct config_params {
     uint32_t count;
     struct config_param items[CONFIG_PARAMS_MAX];
+};
+
+/* What a store knows as one of several on a machine (node/machine.h). {0} for any other node. */
+struct config_member {
+    char name[24];        /* in each line of its log */
+    uint32_t disk_stores; /* how many stores share its disk */
+    uint32_t watchdog_s;  /* as in struct node_supervised */
+    bool joins;           /* it has no id yet, and must get one from the cluster `cluster_id` */
+    uint8_t cluster_id[16];
 };
 
 #include "config/options.h" /* struct config */

@@ -181,6 +181,7 @@ int main(int argc, char **argv)
     print_struct(out, 4, schema, defaults);
     fprintf(
         out,
+        "    struct config_member member; /* no option */\n"
         "    /* These two are flags of the command line, not options of a config file. */\n"
         "    bool accept_panic; /* `flotilla start` starts despite a panic mark */\n"
         "    char join_token[128]; /* `flotilla init` joins a cluster with this token; \"\": there "

@@ -8,6 +8,7 @@
 
 #include "base/embed.h"
 #include "config/budget.h"
+#include "config/machine.h"
 #include "lines.h"
 #include "schema_check.h"
 #include "script/script.h"
@@ -340,18 +341,43 @@ static void check_sizes(const struct config *c, struct config_report *report)
                           c->limits.hello_ms);
 }
 
-/* Runs config_check(), and adds its error to the report. If the message begins with the name of an option, the report
- * also says in which line the file sets that option. */
-static void run_config_check(const struct config *c, struct config_report *report)
+/* Runs a check, and adds its error to the report. If the message begins with the name of an option, the report also
+ * says in which line the file sets that option. */
+static void run_check(err_t (*check)(const struct config *c, struct err *e), const struct config *c,
+                      struct config_report *report)
 {
     struct err e = { 0 };
-    if (config_check(c, &e) == ERR_OK)
+    if (check(c, &e) == ERR_OK)
         return;
     char path[CONFIG_NAME_MAX];
     size_t len = strcspn(e.msg, " ");
     snprintf(path, sizeof path, "%.*s", (int)len, e.msg);
     bool named = e.msg[len] == ' ' && (find_field(path) != NULL || strcmp(path, stores_path) == 0);
     config_report_add(report, named ? path : "", "%s", named ? e.msg + len + 1 : e.msg);
+}
+
+/* Checks the rules between options, as each store of the machine has them. */
+static void check_stores(const struct config *c, struct config_report *report)
+{
+    static const char *const names[] = { "address", "http.address", "redis.address" };
+    struct config first, other;
+    config_machine_store(c, 0, &first);
+    const char *const ours[] = { first.address, first.http.address, first.redis.address },
+                      *const theirs[] = { other.address, other.http.address, other.redis.address };
+    for (unsigned i = 0; i < c->machine.stores && report->count == 0; i++) {
+        config_machine_store(c, i, &other);
+        check_addresses(&other, report);
+        check_http(&other, report);
+        check_sizes(&other, report);
+        run_check(config_check, &other, report);
+        for (unsigned a = 0; i > 0 && a < 3; a++)
+            for (unsigned b = 0; b < 3; b++)
+                if (collide(ours[a], theirs[b]))
+                    config_report_add(report, names[a],
+                                      "\"%s\" is also the %s of store number %u on this machine; "
+                                      "choose ports that are at least %u apart",
+                                      ours[a], names[b], i + 1, c->machine.stores);
+    }
 }
 
 /* ---- Loading ------------------------------------------------------------------------------------------------ */
@@ -383,12 +409,10 @@ static err_t check_all(const struct value *given, struct config_report *report, 
     config_defaults(&config);
     fill("", checked, &config, report);
     value_free(checked);
-    if (report->count == 0) {
-        check_addresses(&config, report);
-        check_http(&config, report);
-        check_sizes(&config, report);
-        run_config_check(&config, report);
-    }
+    if (report->count == 0)
+        run_check(config_machine_check, &config, report);
+    if (report->count == 0)
+        check_stores(&config, report);
     if (report->count > 0) {
         size_t first_line_len = strcspn((const char *)report->text.data, "\n");
         return err_set(e, ERR_INVALID_ARGUMENT, "%.*s", (int)first_line_len,

@@ -377,7 +377,7 @@ static const struct {
       "n.lua:3: cluster.stores[2].adress: there is no such option; did you mean \"address\"?" },
     { "return { cluster = { stores = { { id = 1, address = 'b c:7701' } } } }",
       "cluster.stores[1].address: \"b c:7701\" has no IP address or host name before the port" },
-    { "return { stores = {} }", "there is no such option here; it belongs in cluster" },
+    { "return { stores = {} }", "there is no such option here; it belongs in cluster or machine" },
     { "return { init = { store_id = 3 },\n cluster = {\n stores = { { id = 1, address = "
       "'127.0.0.1:7700' } } } }",
       "n.lua:3: cluster.stores: has no store 3, which is this node's init.store_id" },

@@ -125,21 +125,21 @@ static const char *join_names(const struct names *n, char *out, size_t cap)
     return out;
 }
 
-/* Returns where an option with this name belongs: "limits", "the top of the file". NULL: there is no such option. */
+/* Returns where an option with this name belongs: "limits or redis", "the top of the file". NULL: nowhere. */
 static const char *group_of_option(const struct value *schema, struct bytes name, char *out,
                                    size_t cap)
 {
     if (find_option(schema, name) != NULL)
         return "the top of the file";
-    for (size_t i = 0; i < schema->count; i++) {
+    size_t len = 0;
+    for (size_t i = 0; i < schema->count && len < cap; i++) {
         const struct value *options = value_get(&schema->items[i], "options");
-        if (options != NULL && find_option(options, name) != NULL) {
-            struct bytes table = name_of(&schema->items[i]);
-            snprintf(out, cap, "%.*s", (int)table.len, (const char *)table.data);
-            return out;
-        }
+        struct bytes table = name_of(&schema->items[i]);
+        if (options != NULL && find_option(options, name) != NULL)
+            len += (size_t)snprintf(out + len, cap - len, "%s%.*s", len > 0 ? " or " : "",
+                                    (int)table.len, (const char *)table.data);
     }
-    return NULL;
+    return len > 0 ? out : NULL;
 }
 
 /* ---- Describing values in messages -------------------------------------------------------------------------- */

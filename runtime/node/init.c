@@ -126,8 +126,7 @@ err_t node_init_check(struct env *env, const char *data_dir, struct err *e)
                                   data_dir);
 }
 
-/* Makes a directory and its missing parents. */
-static err_t make_directories(struct env *env, const char *path, struct err *e)
+err_t node_init_make_directories(struct env *env, const char *path, struct err *e)
 {
     char part[CONFIG_PATH_MAX], parent[CONFIG_PATH_MAX];
     err_t rc = ERR_OK;
@@ -153,7 +152,7 @@ static err_t prepare_certificates(const struct node_join_init *j, struct err *e)
     const char *data_dir = j->options.config->data_dir;
     err_t rc = node_init_check(j->options.env, data_dir, e);
     if (rc == ERR_OK)
-        rc = make_directories(j->options.env, data_dir, e);
+        rc = node_init_make_directories(j->options.env, data_dir, e);
     return rc == ERR_OK ? save_certificates(j, e) : rc;
 }
 
@@ -196,6 +195,8 @@ void node_init_join(struct node_join_init *j)
     j->join = join;
     const struct config *c = j->options.config;
     *join = (struct node_join){ .addresses = c->cluster.join,
+                                .expected_cluster = c->member.joins ? c->member.cluster_id : NULL,
+                                .shares_machine = c->member.joins,
                                 .token = j->token,
                                 .name = c->advertise_address[0] != 0 ? c->advertise_address
                                                                      : c->address,

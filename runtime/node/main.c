@@ -1,5 +1,5 @@
-/* The process of a node: env, log, signals, exit codes. This is the only file of the runtime that chooses libuv and
- * RocksDB. */
+/* The process of a node: env, log, signals, exit codes. In the runtime only this file chooses RocksDB, and only it and
+ * machine.c choose libuv. */
 #include "node/main.h"
 
 #include <dirent.h>
@@ -10,15 +10,12 @@
 #include <poll.h>
 #include <pwd.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -28,6 +25,7 @@
 #include "base/hlc.h"
 #include "node/node.h"
 #include "region/region.h"
+#include "service.h"
 #include "tls/own_certificate.h"
 #include "tls/tls.h"
 #include "tls/token.h"
@@ -66,21 +64,6 @@ struct process {
 };
 
 /* ---- The log ------------------------------------------------------------------------------ */
-
-enum { READER_MS = 1000 }; /* how long a process that ends waits for the reader of its last lines */
-
-/* Like fprintf(), but does not wait long for a reader. */
-PRINTF_LIKE(2, 3) static void print(FILE *to, const char *format, ...)
-{
-    struct output o;
-    va_list args;
-    if (output_open(fcntl(fileno(to), F_DUPFD_CLOEXEC, 3), &o, NULL) != ERR_OK)
-        o = (struct output){ fcntl(fileno(to), F_DUPFD_CLOEXEC, 3), /* ended */ -1 };
-    va_start(args, format);
-    vdprintf(o.fd, format, args);
-    va_end(args);
-    output_close(&o, READER_MS);
-}
 
 static uint64_t log_wall(void *user)
 {
@@ -135,8 +118,9 @@ static err_t log_open(struct process *p, struct err *e)
                            "the log \"%s\" is a named pipe without a reader: start one, and send "
                            "SIGHUP again",
                            path);
-        print(stderr, "flotilla start: the log \"%s\" is a named pipe: waiting for its reader\n",
-              path);
+        node_service_print(
+            stderr, "flotilla start: the log \"%s\" is a named pipe: waiting for its reader\n",
+            path);
         fd = open(path, flags);
     }
     if (fd < 0 && errno == ENOENT) {
@@ -175,6 +159,7 @@ static err_t log_start(struct process *p, struct err *e)
         .wall = log_wall,
         .write = log_write,
         .user = p,
+        .name = p->config->member.name[0] != '\0' ? p->config->member.name : NULL,
         .burst = 50,
         .ring = 256,
     });
@@ -253,12 +238,13 @@ static int fail(struct process *p, enum node_exit code, const struct err *e)
 static void print_failure(const struct err *e)
 {
     if (geteuid() != 0 && strstr(e->msg, strerror(EACCES)) != NULL)
-        print(stderr,
-              "flotilla: %s\nif root has created the node's files, give them to this user: sudo "
-              "chown -R %u DATA_DIR\n",
-              e->msg, (unsigned)geteuid());
+        node_service_print(
+            stderr,
+            "flotilla: %s\nif root has created the node's files, give them to this user: sudo "
+            "chown -R %u DATA_DIR\n",
+            e->msg, (unsigned)geteuid());
     else if (e->msg[0] != '\0')
-        print(stderr, "flotilla: %s\n", e->msg);
+        node_service_print(stderr, "flotilla: %s\n", e->msg);
 }
 
 /* ---- Memory ------------------------------------------------------------------------------- */
@@ -304,6 +290,7 @@ static uint64_t raise_descriptor_limit(void)
 
 static struct node_options make_options(struct process *p)
 {
+    unsigned stores = p->config->machine.stores, cores = (unsigned)sysconf(_SC_NPROCESSORS_ONLN);
     return (struct node_options){ .env = p->env,
                                   .log = p->log,
                                   .log_lines_dropped = &p->lines.dropped,
@@ -313,41 +300,13 @@ static struct node_options make_options(struct process *p)
                                   .commit = p->commit,
                                   .descriptors = p->descriptors,
                                   .tls = p->tls,
-                                  .cores = (unsigned)sysconf(_SC_NPROCESSORS_ONLN),
+                                  .cores = (cores + stores - 1) / stores,
                                   .numeric = world_numeric_address,
                                   .stopped = on_stopped,
                                   .user = p };
 }
 
 /* ---- systemd ------------------------------------------------------------------------------ */
-
-/* Sends a message, if systemd has started the process (Type=notify). `flags`: as for send(). */
-static void notify_systemd(const char *message, int flags)
-{
-    struct sockaddr_un to = { .sun_family = AF_UNIX };
-    const char *path = getenv("NOTIFY_SOCKET");
-    size_t len = path != NULL ? strlen(path) : 0;
-    int fd =
-        len > 0 && len < sizeof to.sun_path ? socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
-    if (fd < 0)
-        return;
-    memcpy(to.sun_path, path, len);
-    if (path[0] == '@') /* an abstract socket, which is no file */
-        to.sun_path[0] = '\0';
-    socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
-    ssize_t n = sendto(fd, message, strlen(message), flags | MSG_NOSIGNAL,
-                       (const struct sockaddr *)&to, size);
-    (void)n;
-    close(fd);
-}
-
-/* Returns the time of WatchdogSec; 0: the process has no watchdog. */
-static uint64_t watchdog_us(void)
-{
-    const char *us = getenv("WATCHDOG_USEC"), *pid = getenv("WATCHDOG_PID");
-    return us != NULL && (pid == NULL || strtol(pid, NULL, 10) == getpid()) ? strtoull(us, NULL, 10)
-                                                                            : 0;
-}
 
 /* The watchdog runs only with the loop: a node that is opened again after a recovery may take long. */
 static void set_watchdog(const struct process *p, bool runs)
@@ -356,7 +315,9 @@ static void set_watchdog(const struct process *p, bool runs)
     snprintf(message, sizeof message, "WATCHDOG_USEC=%llu",
              runs ? (unsigned long long)p->watchdog_us : 0);
     if (p->watchdog_us != 0)
-        notify_systemd(message, MSG_DONTWAIT);
+        node_service_notify(message, MSG_DONTWAIT);
+    if (!runs && p->config->member.watchdog_s != 0)
+        alarm(0);
 }
 
 static void each_second(struct env_timer *timer)
@@ -364,7 +325,9 @@ static void each_second(struct env_timer *timer)
     struct process *p = container_of(timer, struct process, second_timer);
     bool is_sooner = p->watchdog_us != 0 && p->watchdog_us < 4 * SECOND / 1000;
     if (p->watchdog_us != 0)
-        notify_systemd("WATCHDOG=1", MSG_DONTWAIT);
+        node_service_notify("WATCHDOG=1", MSG_DONTWAIT);
+    if (p->config->member.watchdog_s != 0)
+        alarm(p->config->member.watchdog_s + 1);
     log_dropped_lines(p);
     env_timer_start(p->env, timer, is_sooner ? p->watchdog_us * 1000 / 4 : SECOND);
 }
@@ -375,10 +338,11 @@ static void print_ready(const struct process *p, FILE *ready)
     const char *console = node_console_listen_address(p->node),
                *http = node_http_listen_address(p->node),
                *redis = node_redis_listen_address(p->node);
-    print(ready, "ready: listening on %s, console %s%s%s%s, http %s%s\n", node_address(p->node),
-          console[0] != 0 ? "at " : "off", console, redis[0] != 0 ? ", redis on " : "", redis,
-          http[0] != 0 ? "on " : "off", http);
-    notify_systemd("READY=1", /* flags */ 0);
+    node_service_print(ready, "ready: listening on %s, console %s%s%s%s, http %s%s\n",
+                       node_address(p->node), console[0] != 0 ? "at " : "off", console,
+                       redis[0] != 0 ? ", redis on " : "", redis, http[0] != 0 ? "on " : "off",
+                       http);
+    node_service_notify("READY=1", /* flags */ 0);
 }
 
 /* ---- Certificates -------------------------------------------------------------------------- */
@@ -517,11 +481,11 @@ static err_t check_encryption(const struct process *p, struct err *e)
 static void warn_about_memory_limit(const struct process *p)
 {
     uint64_t machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    if (p->config->memory_bytes > machine_bytes)
-        logger_warn(p->log,
-                    "memory_bytes is more than this machine has: the OOM killer may kill the node",
-                    logger_u64("memory_bytes", p->config->memory_bytes),
-                    logger_u64("machine_bytes", machine_bytes));
+    uint64_t memory_bytes = p->config->memory_bytes * p->config->machine.stores;
+    if (memory_bytes > machine_bytes)
+        logger_warn(
+            p->log, "memory_bytes is more than this machine has: the OOM killer may kill the node",
+            logger_u64("memory_bytes", memory_bytes), logger_u64("machine_bytes", machine_bytes));
 }
 
 /* Takes away the permission of other users to read RocksDB's files. Earlier versions gave it, and some of these files
@@ -587,7 +551,7 @@ static int run(struct process *p, FILE *ready)
     print_ready(p, ready);
     p->idle_timer.fire = return_memory;
     env_timer_start(p->env, &p->idle_timer, IDLE_CHECK_NS);
-    p->watchdog_us = watchdog_us();
+    p->watchdog_us = node_service_watchdog_us();
     set_watchdog(p, /* runs */ true);
     p->second_timer.fire = each_second;
     each_second(&p->second_timer);
@@ -604,9 +568,8 @@ static int run(struct process *p, FILE *ready)
     return starts_again && p->code == NODE_EXIT_CLEAN ? START_AGAIN : (int)p->code;
 }
 
-/* Refuses to run as root on the store of another user. That user could not open the files that root creates.
- * If root has run the store last, as earlier versions allowed, it may go on: each start replaces db/CURRENT. */
-static err_t check_owner(const struct config *c, struct err *e)
+/* If root has run the store last, as earlier versions allowed, it may go on: each start replaces db/CURRENT. */
+err_t node_main_check_owner(const struct config *c, struct err *e)
 {
     char path[CONFIG_PATH_MAX + 16], user[64];
     struct stat ident, current;
@@ -633,7 +596,7 @@ static int run_in_world(struct process *p, int (*body)(struct process *p, FILE *
     const struct config *config = p->config;
     struct err e = { 0 };
     struct tls_token token;
-    if (config_check(config, &e) != ERR_OK || check_owner(config, &e) != ERR_OK ||
+    if (config_check(config, &e) != ERR_OK || node_main_check_owner(config, &e) != ERR_OK ||
         (config->join_token[0] != 0 && tls_token_read(config->join_token, &token, &e) != ERR_OK))
         return fail(p, NODE_EXIT_USAGE, &e);
     err_t rc = digest_init();
@@ -677,7 +640,7 @@ static int with_world(const struct config *config, const char *commit,
     if (code == START_AGAIN && p.must_end)
         code = NODE_EXIT_CLEAN;
     logger_free(p.log);
-    output_close(&p.lines.output, READER_MS);
+    output_close(&p.lines.output, NODE_SERVICE_READER_MS);
     print_failure(&p.failure);
     umask(p.umask);
     return code;
@@ -717,11 +680,15 @@ static int init_joining(struct process *p, FILE *out)
     if (j.rc == ERR_PERMISSION_DENIED && p->tls != NULL && tls_refusal(p->tls)[0] != '\0')
         err_set(&j.init.error, j.rc, "could not join at \"%s\": %s", p->config->cluster.join,
                 tls_refusal(p->tls));
+    /* A further store of a machine joins at its start, when the cluster may have no majority yet. */
+    if (j.rc != ERR_OK && p->config->member.joins && j.rc != ERR_UPGRADE_REQUIRED &&
+        j.rc != ERR_ALREADY_EXISTS)
+        return fail(p, NODE_EXIT_FAILED, &j.init.error);
     if (j.rc != ERR_OK)
         return fail(p, j.rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : NODE_EXIT_STORE,
                     &j.init.error);
-    print(out, "created store %llu of the cluster in %s\n", (unsigned long long)j.init.store_id,
-          p->config->data_dir);
+    node_service_print(out, "created store %llu of the cluster in %s\n",
+                       (unsigned long long)j.init.store_id, p->config->data_dir);
     return NODE_EXIT_CLEAN;
 }
 

@@ -24,6 +24,8 @@ enum node_exit {
  * is ignored. node_main() does this itself. If a program does other work before node_main(), it calls this function
  * before that work. */
 void node_main_signals(void);
+/* Refuses to run as root on the store of another user. That user could not open the files that root creates. */
+MUST_USE err_t node_main_check_owner(const struct config *config, struct err *e);
 /* Creates the store's directory, and returns the exit code. Prints the result to `out`, errors to standard error. */
 int node_init_main(const struct config *config, FILE *out);
 /* Runs a node until SIGTERM or SIGINT, and returns the exit code. When the node serves, prints one line to `ready`:

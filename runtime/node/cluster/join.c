@@ -6,6 +6,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "decode/message.h"
+#include "pd/machines.h"
 #include "proto/pdpb.h"
 
 #define SEARCH_NS  (30 * SECOND) /* for the whole search */
@@ -84,6 +85,8 @@ static err_t take_answer(struct node_join *j, const PbJoinResponse *m)
     if (j->expected_cluster != NULL &&
         memcmp(m->cluster_id.data, j->expected_cluster, sizeof j->cluster_id) != 0)
         return ERR_FAILED_PRECONDITION;
+    if (j->shares_machine && m->version < PD_MACHINES_VERSION) /* it has ignored `needs_version` */
+        return ERR_UPGRADE_REQUIRED;
     memcpy(j->cluster_id, m->cluster_id.data, sizeof j->cluster_id);
     j->store_id = j->store_id != 0 ? j->store_id : m->store_id;
     j->version = m->version;
@@ -133,6 +136,13 @@ static void handle_answer(struct node_join *j, struct bytes body, struct arena *
     /* the node has accepted the request, but take_answer() has found the wrong cluster id */
     if (rc == ERR_FAILED_PRECONDITION && status->code == ERR_OK) {
         retry_or_fail(j, rc, "this node belongs to another cluster");
+        return;
+    }
+    if (rc == ERR_UPGRADE_REQUIRED && j->shares_machine) {
+        end_search(j, err_set(&j->error, rc,
+                              "a further store on a machine needs cluster version %d: upgrade all "
+                              "stores, run flotilla cluster finalize, then send SIGHUP here",
+                              PD_MACHINES_VERSION));
         return;
     }
     /* These errors end the search, because other addresses would give the same result. A token is refused by the PD

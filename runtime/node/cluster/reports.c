@@ -82,6 +82,11 @@ struct pd_heartbeat node_reports_store(const struct node *n)
                                       .write_bytes_per_s = s->write_bytes_per_s,
                                       .cpu = s->cpu,
                                       .sync_ms = s->sync_ms };
+    /* Stores that share a disk report equal parts of it, so that the PD leader counts its space once. */
+    if (n->config.member.disk_stores > 1) {
+        heartbeat.capacity /= n->config.member.disk_stores;
+        heartbeat.available /= n->config.member.disk_stores;
+    }
     n->hooks->failing_timers(n, &heartbeat.timers);
     heartbeat.store.id = n->node_id;
     heartbeat.store.incarnation = storage_ident(n->store)->incarnation;

@@ -1,0 +1,26 @@
+/* Runs each store of a machine in a child process, so that a crash or a broken disk ends only one of them.
+ *
+ *   waiting --fork--> running --exit code 2 or 3--> refused --SIGHUP--> waiting
+ *      ^                 |
+ *      +-- after 1 s ----+ any other end
+ *
+ * 1. The machine is ready when one store is, and every other one is ready or has ended once.
+ * 2. Until then, a mistake in the config or an address in use stops all stores.
+ * 3. SIGTERM, SIGINT and SIGHUP are passed on. The stores do not outlive the supervisor, nor it the last of them. */
+#pragma once
+
+#include "node/main.h"
+
+struct node_supervised {
+    unsigned index; /* from 0 */
+    bool is_restart;
+    /* The process must call alarm() with this time again and again, or it is aborted. 0: there is no watchdog. */
+    uint32_t watchdog_s;
+    FILE *ready; /* as for node_main() */
+};
+
+/* Calls `run` in a child process for each of config->machine.stores; it returns the exit code. The calling process must
+ * have no other threads. Returns the exit code of the machine. */
+int node_supervisor_run(const struct config *config,
+                        int (*run)(void *user, const struct node_supervised *child), void *user,
+                        FILE *ready);
