@@ -60,10 +60,13 @@ err_t engine_front_get(struct engine *engine, enum engine_family family, struct 
     size_t len_before = ret->len;
     struct row_cache_lookup lookup = { .key = key, .hash = row_cache_hash(family, key) };
     if (row_cache_find(front->rows, &lookup, ret))
-        return ERR_OK;
+        return ret->len > len_before ? ERR_OK : ERR_NOT_FOUND;
     err_t rc = front->back->get(engine, family, key, cached_only, ret, e);
     if (rc == ERR_OK && ret->len > len_before)
         row_cache_add(front->rows, &lookup,
                       bytes_from(ret->data + len_before, ret->len - len_before));
+    /* A call reads a new key before it writes it, and apply does so again. Plain reads try the memory first. */
+    if (rc == ERR_NOT_FOUND && family == ENGINE_CAS && !cached_only)
+        row_cache_add(front->rows, &lookup, BYTES(""));
     return rc;
 }

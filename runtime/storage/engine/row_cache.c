@@ -11,6 +11,7 @@ enum {
     WAYS = 8,             /* the slots in which a row may be */
     BYTES_PER_SLOT = 160, /* so the table takes a tenth of the memory */
     SAMPLE = 17, /* a full cache takes one of this many misses; odd, because a get may miss twice */
+    STRIPES = 1024,
 };
 
 struct row {
@@ -37,7 +38,8 @@ struct row_cache {
     uint64_t bytes_max, row_max, misses;
     _Atomic uint64_t bytes;
     uint64_t generation; /* 1 + the number of ended writes */
-    bool is_writing;
+    /* By hash: the generation from which no write, not even a running one, changes these rows. */
+    uint64_t settled[STRIPES];
 };
 
 err_t row_cache_new(struct env *env, uint64_t bytes_max, struct row_cache **ret, struct err *e)
@@ -186,7 +188,7 @@ void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *looku
     if (lookup->ticket == 0 || lookup->key.len + value.len > cache->row_max)
         return;
     env_lock_enter(cache->lock);
-    if (lookup->ticket == cache->generation && !cache->is_writing &&
+    if (lookup->ticket >= cache->settled[lookup->hash % STRIPES] &&
         slot_with(cache, lookup->hash) == NULL && make_room(cache, lookup->hash))
         insert(cache, lookup->hash, lookup->key, value);
     env_lock_leave(cache->lock);
@@ -227,12 +229,12 @@ void row_cache_write_free(struct row_cache_write *write)
 void row_cache_begin_write(struct row_cache *cache, struct row_cache_write *write)
 {
     env_lock_enter(cache->lock);
-    cache->is_writing = true;
     for (size_t i = 0; i < write->count; i++) {
         struct row_cache_change *change = &write->changes[i];
         struct slot *s = slot_with(cache, change->hash);
         change->was_cached = s != NULL;
         change->was_read = s != NULL && s->row->was_read;
+        cache->settled[change->hash % STRIPES] = cache->generation + 1;
         drop(cache, s);
     }
     env_lock_leave(cache->lock);
@@ -258,7 +260,6 @@ void row_cache_end_write(struct row_cache *cache, const struct row_cache_write *
     env_lock_enter(cache->lock);
     if (is_done && write->kept.len > 0)
         add_new_values(cache, write);
-    cache->is_writing = false;
     cache->generation++;
     env_lock_leave(cache->lock);
 }

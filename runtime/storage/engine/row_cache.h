@@ -1,6 +1,6 @@
 /* A cache of small rows that gets have found. Any thread may read; one thread at a time writes.
  *
- *   reader   find: a miss ----- reads the engine ----> add         ignored if any write has overlapped this time
+ *   reader   find: a miss ----- reads the engine ----> add         ignored if the row may have changed meanwhile
  *   writer          begin_write: drops its rows ----- writes the engine ----> end_write: adds their new values
  *
  * So the cache never returns an outdated value. When it is full, it takes only a sample of the missed rows:
@@ -33,7 +33,7 @@ uint64_t row_cache_hash(enum engine_family family, struct bytes key);
 
 /* Appends the value to `ret`. False: the row is not cached, or `ret` cannot grow. */
 bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, struct buf *ret);
-/* Offers the value that the engine has returned after row_cache_find(). */
+/* Offers the value that the engine has returned after row_cache_find(). An empty one stands for no row. */
 void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *lookup,
                    struct bytes value);
 

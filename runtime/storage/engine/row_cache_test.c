@@ -82,6 +82,19 @@ TEST(only_a_value_read_after_a_write_stays)
         }
 }
 
+TEST(row_read_beside_a_write_of_another_stays)
+{
+    struct row_cache *cache = cache_new();
+    struct row_cache_write write = { 0 };
+    row_cache_write_add(&write, ENGINE_DEFAULT, BYTES("other"), BYTES("w"));
+    row_cache_begin_write(cache, &write);
+    CHECK(!get(cache, 1, 10));
+    row_cache_end_write(cache, &write, true);
+    CHECK(get(cache, 1, 10));
+    row_cache_write_free(&write);
+    row_cache_free(cache);
+}
+
 TEST(write_replaces_a_cached_versioned_row_or_drops_it)
 {
     static const struct {
