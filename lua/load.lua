@@ -24,7 +24,7 @@ local load = {
       doc = 'a store is overloaded if its load exceeds the mean by this fraction' },
     lasting_ms = { type = 'number', default = 30000, min = 0, doc = 'a store must be overloaded for this long before anything moves' },
     bytes_per_op = { type = 'number', default = 16384, min = 1, doc = 'this many bytes, read or written, count as one more operation' },
-    moves_max = { type = 'integer', default = 4, min = 0, max = 1000,
+    moves_max = { type = 'integer', default = 4, min = 0, max = 1000, per_stores = 16,
       doc = 'no replica is moved for its load while this many moves are in progress' },
   },
 }

@@ -6,8 +6,8 @@
 --
 -- Parameters: `moves_max` of repair.lua. No state.
 
+local limits_of = require 'lib.limits'
 local repair = require 'repair'
-local values_of = require 'lib.values'
 
 local pass = { name = 'hand_over' }
 
@@ -15,7 +15,7 @@ local pass = { name = 'hand_over' }
 ---@param round kv.Round
 ---@param filter table
 local function hand_over_each(round, filter)
-  local moves_max = values_of(repair.params).moves_max
+  local moves_max = limits_of(repair.params, round.stores).moves_max
   filter.moving, filter.quorum, filter.sampled, filter.limit = false, true, true, round.result.max
   for region in round.view:regions(filter) do
     if round:is_full() then return end

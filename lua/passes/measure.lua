@@ -6,6 +6,7 @@
 --
 -- Parameters: those of load.lua and slow.lua.
 
+local limits_of = require 'lib.limits'
 local load = require 'load'
 local scatter = require 'lib.scatter'
 local slow = require 'slow'
@@ -22,7 +23,7 @@ local pass = { name = 'measure' }
 function pass.run(round, _, state)
   state.load, state.slow = state.load or { over = {}, leads = {} }, state.slow or {}
   slow.measure(round.view, round.stores, values_of(slow.params), state.slow)
-  load.measure(round.view, round.stores, values_of(load.params), state.load)
+  load.measure(round.view, round.stores, limits_of(load.params, round.stores), state.load)
   scatter.count_heirs(round)
   round.slowness = state.slow
 end

@@ -8,11 +8,11 @@
 -- Parameters: those of prefer.lua, and `moves_max` of balance.lua.
 
 local balance = require 'balance'
+local limits_of = require 'lib.limits'
 local load = require 'load'
 local parting = require 'lib.parting'
 local prefer = require 'prefer'
 local scatter = require 'lib.scatter'
-local values_of = require 'lib.values'
 
 local pass = { name = 'preferences', params = prefer.params }
 
@@ -46,7 +46,7 @@ local function pass_leaders_on(round, params, state)
   local rule = rules[math.random(#rules)]
   local link, reason = scatter.chain(round, rule)
   local region, vote
-  if not link and round.directives < values_of(balance.params).moves_max then region, vote = scatter.vote(round, rule) end
+  if not link and round.directives < limits_of(balance.params, round.stores).moves_max then region, vote = scatter.vote(round, rule) end
   chained[rule.name] = (vote or link and link.before) and (chained[rule.name] or now)
   if now - (chained[rule.name] or math.huge) < params.lasting_ms then return end
   if region and round:take(region, vote) then chained[rule.name] = nil end
@@ -57,7 +57,7 @@ end
 ---@param params table
 ---@param state kv.PreferencesState
 function pass.run(round, params, state)
-  local now, since, moves_max = round.view.now, state.since or {}, values_of(balance.params).moves_max
+  local now, since, moves_max = round.view.now, state.since or {}, limits_of(balance.params, round.stores).moves_max
   state.since = since
   local regions = {}
   for region in prefer.regions(round.view, round.stores, params, since) do regions[#regions + 1] = region end

@@ -187,6 +187,8 @@ function view:region(id) end
 ---@field max? number
 ---@field doc string
 ---@field alias? string its name in earlier versions, which configs may still use
+---@field per_stores? integer the default counts once for so many stores (lib/limits.lua)
+---@field grows_to? integer how far it grows that way
 
 ---@class kv.Policy
 ---@field api 1

@@ -16,6 +16,12 @@ const char *pd_kind_name(enum pd_kind kind)
 
 const struct pd_store_view *pd_check_find_store(const struct pd_view *view, uint64_t id)
 {
+    /* The views of the PD leader are sorted by id. Others need not be. */
+    size_t low = 0;
+    for (size_t n = view->store_count; n > 1; n -= n / 2)
+        low += view->stores[low + n / 2].id <= id ? n / 2 : 0;
+    if (view->store_count > 0 && view->stores[low].id == id)
+        return &view->stores[low];
     for (size_t i = 0; i < view->store_count; i++)
         if (view->stores[i].id == id)
             return &view->stores[i];
@@ -126,11 +132,12 @@ static bool is_lost(const struct pd_store_view *s)
 static err_t check_quota(const struct pd_view *view, uint64_t from, uint64_t to, struct err *e)
 {
     bool repairs = from == 0 || is_lost(pd_check_find_store(view, from));
-    unsigned factor = repairs ? 2 : 1, incoming = 0, outgoing = 0;
+    unsigned factor = repairs ? 2 : 1, incoming = 0, outgoing = 0, up = 0;
     for (size_t i = 0; i < view->store_count; i++) {
         const struct pd_store_view *s = &view->stores[i];
         /* The limit of a store applies to the target, and to the source unless the move is a repair. */
         bool takes_part = s->id == to || (s->id == from && !repairs);
+        up += strcmp(s->state, "up") == 0;
         incoming += s->incoming;
         outgoing += s->outgoing;
         if (takes_part && s->incoming + s->outgoing >= factor * PD_STORE_MOVES_MAX)
@@ -140,7 +147,7 @@ static err_t check_quota(const struct pd_view *view, uint64_t from, uint64_t to,
     }
     /* The sum would count a move between two stores twice, so the greater number is used. */
     unsigned all = incoming > outgoing ? incoming : outgoing;
-    if (all >= factor * PD_CLUSTER_MOVES_MAX)
+    if (all >= factor * (up > PD_CLUSTER_MOVES_MAX ? up : PD_CLUSTER_MOVES_MAX))
         return err_set(e, ERR_SERVER_IS_BUSY, "%u replicas are already moving: try again later",
                        all);
     return ERR_OK;

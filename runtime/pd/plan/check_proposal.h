@@ -10,8 +10,8 @@ enum {
     PD_BEHIND_MAX = 1024, /* the most log entries that a caught-up replica may lack */
     /* If a region's leader is on a store that has sent no heartbeat for this long, the region is not changed. */
     PD_REPORT_AGE_MAX_MS = 30000,
-    /* How many replicas may move at the same time: to and from one store, and in the cluster. Repairs have twice these
-     * limits. */
+    /* How many replicas may move at the same time: to and from one store, and in the cluster. A cluster with more
+     * stores that are up may move one for each of them. Repairs have twice these limits. */
     PD_STORE_MOVES_MAX = 4,
     PD_CLUSTER_MOVES_MAX = 64,
 };

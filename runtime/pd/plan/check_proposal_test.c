@@ -237,6 +237,23 @@ TEST(check_d77_repairs_have_their_own_limit)
     stores[5].incoming = stores[4].outgoing = 0;
 }
 
+TEST(check_allows_a_move_for_each_store_of_a_large_cluster)
+{
+    struct pd_store_view many[200];
+    const struct pd_view large = { .stores = many, .store_count = 200 };
+    struct pd_region_view r = fresh_region();
+    struct pd_proposal move = proposal(PD_MOVE, 1, 4);
+    struct err e = { 0 };
+    for (size_t i = 0; i < 200; i++) {
+        many[i] = stores[0];
+        many[i].id = i + 1;
+        many[i].incoming = i > 0;
+    }
+    CHECK_OK(pd_check(&large, &r, &move, &config, &e), e);
+    many[199].state = "down";
+    CHECK_EQ(pd_check(&large, &r, &move, &config, &e), ERR_SERVER_IS_BUSY);
+}
+
 TEST(check_steps_belong_to_a_directive_and_come_in_order)
 {
     struct pd_region_view r = fresh_region();
