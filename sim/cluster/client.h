@@ -15,7 +15,7 @@
 #include "base/prng.h"
 #include "env/env.h"
 
-enum { SIM_CLIENT_ENDPOINTS_MAX = 64, SIM_CLIENT_ADDRESS_MAX = 64 };
+enum { SIM_CLIENT_ENDPOINTS_MAX = 250, SIM_CLIENT_ADDRESS_MAX = 64 };
 
 enum sim_client_kind {
     SIM_CLIENT_PUT,

@@ -33,6 +33,7 @@ for _, subject in ipairs { 'time', 'stores', 'regions', 'scripts', 'decisions', 
 end
 
 local FOUNDING = 'founding.lua'
+local FEW_MACHINES = 64
 local FOUNDERS = 3 -- stores that found the cluster; the others join it
 
 local sim = {}
@@ -132,7 +133,9 @@ function sim.cluster(options)
     return self
   end
   -- all nodes exist from the start, and are down; those after the founders join when c:add() starts them
-  self.core = core.new(self.seed, core.nodes_max, core.nodes_max - count_founders(stores), o.log)
+  -- The number of machines is part of what a seed decides, so a small cluster has only a few of them.
+  self.machines = #stores <= FEW_MACHINES and FEW_MACHINES or core.nodes_max
+  self.core = core.new(self.seed, self.machines, self.machines - count_founders(stores), o.log)
   local now, wall = self.core:now()
   self.began = wall - now + self.clock_offset
   local ok, why = pcall(start, self, stores)

@@ -94,7 +94,7 @@ describe('a mistake in the options', function()
   for _, case in ipairs {
     { { polices = 'lua' }, "sim.cluster: there is no option 'polices'; use: capture, limits, log, params, policies" },
     { { stores = '3' }, 'stores must be a number or table, not a string' },
-    { { stores = 65 }, 'a cluster must have 1 to 64 stores' },
+    { { stores = 251 }, 'a cluster must have 1 to 250 stores' },
     { { stores = { { area = 'eu' } } }, "a store: there is no option 'area'; use: capacity, host, labels, zone" },
     { { limits = { memory = 1 } }, "limits: there is no option 'memory'" },
     { { time_of_day = '24:00' }, "time_of_day must be like '08:30'" },

@@ -73,6 +73,9 @@ end
 function cluster:_start_new_node(store, join)
   tables.check_options('a store', store, cluster.STORE_OPTIONS)
   if self.count == core.nodes_max then error(('a cluster has at most %d stores'):format(core.nodes_max), 0) end
+  if self.count == self.machines then
+    error(('a cluster has at most %d stores unless it begins with more: raise the option stores'):format(self.machines), 0)
+  end
   local node = self.count + 1
   self.count = node
   self.core:configure(node, {
