@@ -78,7 +78,8 @@ endforeach()
 target_link_libraries(rows_bench PRIVATE layer_storage layer_uv Threads::Threads)
 
 # The placement driver of a large cluster, in memory.
-add_executable(pd_bench pd_bench.c)
+add_executable(pd_bench pd_bench.c ../runtime/node/monitoring/region_health.c)
+target_include_directories(pd_bench PRIVATE ../runtime/node/monitoring)
 foreach(below base env raft mvcc catalog storage region pd script sim_world)
   get_target_property(face layer_${below} FACES)
   target_include_directories(pd_bench PRIVATE ${face})

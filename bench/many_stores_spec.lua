@@ -1,6 +1,7 @@
 -- A simulated cluster of 200 stores: it spreads its regions, loses a store, and then its PD leader.
 --
 --   busted --run=sim bench/many_stores_spec.lua        STORES (200), REGIONS (100)
+-- luacheck: globals it
 local sim = require 'flotilla.sim'
 
 local STORES, REGIONS = tonumber(os.getenv 'STORES') or 200, tonumber(os.getenv 'REGIONS') or 100

@@ -2,14 +2,9 @@
  *
  *   pd_bench [REGIONS [STORES]]     default: 100,000 regions with three replicas each, on 50 stores
  *
- *   heartbeats   reports of new regions, and of known ones
- *   save         saving all new regions in region 1 (the PD's storage), then saving one changed region
- *   metadata     sending all routes and stores to a new store
- *   policy       making a view of the cluster, and running the built-in policy on it
- *   scripts      a whole pass of the shipped scripts with 100 rules, while they have work to do
- *   load         start of the next PD leader
- *
- * The clock is simulated, so the process never waits. All results are CPU times of its only thread. */
+ * Each step shows the CPU time of the event loop, its longest pause, and the CPU time of other threads. The clock is
+ * simulated, so the process never waits, and its only thread also runs the jobs of the others. A million regions on
+ * 1,000 stores take 4 GB of memory. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,9 +12,12 @@
 
 #include "base/container.h"
 #include "base/hlc.h"
+#include "base/must.h"
+#include "env/env_ops.h"
 #include "mvcc/history.h"
 #include "pd/metadata.h"
 #include "pd/pd.h"
+#include "region_health.h"
 #include "script/script.h"
 #include "sim_world/world.h"
 #include "storage/store.h"
@@ -33,13 +31,19 @@ struct bench {
     struct mvcc rows;
     struct env_timer timer;
     struct pd_write *write;
-    /* time spent on applying rows; not counted as time of the PD leader, because in a node the storage does this */
-    double apply_seconds;
-    uint64_t writes, bytes;
+    struct env_ops ops; /* of `env`, with work() replaced */
+    const struct env_ops *sim_ops;
+    /* CPU seconds of the present step: of the loop, its longest turn, and what other threads would do in a node */
+    double loop, longest, elsewhere;
+    double worst;           /* of all steps */
+    uint64_t writes, bytes; /* `bytes`: of the responses */
     raft_term term;
     struct pd *pd;
     size_t regions, stores;
     struct pd_metadata metadata; /* of the cluster, as a store caches it */
+    struct pd_cursor cursor;     /* of the next heartbeats */
+    uint64_t *versions;          /* of each region */
+    raft_term leader_term;       /* of the regions that store 1 leads */
     struct pd_policy scripts;
     uint64_t rules_digest, plans, proposals;
     void (*plan_done)(void *user, const struct pd_plan *plan); /* of the PD leader */
@@ -60,9 +64,74 @@ static double cpu_seconds(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static void print_row(const char *what, double value, const char *unit)
+/* ---- Turns of the event loop ---- */
+
+/* The environment has the operations that are part of the bench. */
+static struct bench *bench_of(struct env *env)
 {
-    printf("  %-44s %10.3f %s\n", what, value, unit);
+    return container_of((struct env_ops *)(uintptr_t)env->ops, struct bench, ops);
+}
+
+struct timed_job {
+    struct env_job job, *inner;
+    struct bench *b;
+};
+
+static void run_timed(struct env_job *job)
+{
+    struct timed_job *j = container_of(job, struct timed_job, job);
+    double t = cpu_seconds();
+    j->inner->run(j->inner);
+    j->b->elsewhere += cpu_seconds() - t;
+}
+
+static void timed_ended(struct env_job *job)
+{
+    struct timed_job *j = container_of(job, struct timed_job, job);
+    j->inner->done(j->inner);
+    free(j);
+}
+
+/* Replaces env_work(), so that the time of jobs does not count for the loop. */
+static void work(struct env_lane *lane, struct env_job *job)
+{
+    struct timed_job *j = must_malloc(sizeof *j);
+    *j = (struct timed_job){ { .run = run_timed, .done = timed_ended }, job, bench_of(lane->env) };
+    j->b->sim_ops->work(lane, &j->job);
+}
+
+static double loop_seconds(const struct bench *b)
+{
+    return cpu_seconds() - b->elsewhere;
+}
+
+/* `began`: loop_seconds() at the start of the turn. */
+static void end_turn(struct bench *b, double began)
+{
+    double t = loop_seconds(b) - began;
+    b->loop += t;
+    b->longest = t > b->longest ? t : b->longest;
+}
+
+/* Lets simulated time pass. All events of one millisecond count as one turn. */
+static void run_for(struct bench *b, unsigned ms)
+{
+    while (ms-- > 0) {
+        double t = loop_seconds(b);
+        sim_world_run_for(b->world, 1000000);
+        end_turn(b, t);
+    }
+}
+
+/* Prints the step that has ended, and begins the next one. */
+static void end_step(struct bench *b, const char *what)
+{
+    printf("  %-56s %9.1f %9.1f %9.1f %9.3f\n", what, b->loop * 1e3, b->longest * 1e3,
+           b->elsewhere * 1e3, (double)b->bytes / 1e6);
+    fflush(stdout);
+    b->worst = b->longest > b->worst ? b->longest : b->worst;
+    b->loop = b->longest = b->elsewhere = 0;
+    b->bytes = 0;
 }
 
 /* ---- Region 1, which stores the rows of the PD: the functions of struct pd_system ---- */
@@ -95,8 +164,7 @@ static void finish_write(struct env_timer *timer)
     check_ok(mvcc_mem_apply(b->mem, &batch, NULL, &w->error), &w->error);
     arena_free(&arena);
     b->writes++;
-    b->bytes += w->batch.len;
-    b->apply_seconds += cpu_seconds() - t;
+    b->elsewhere += cpu_seconds() - t;
     w->rc = ERR_OK;
     w->done(w);
 }
@@ -130,6 +198,15 @@ static void each_namespace(void *self, void (*each)(void *user, const struct sto
                    .id = 0x30303030, .name = "default", .mode = mode_parse(BYTES("strong")) });
 }
 
+/* A policy without proposals: a plan is only its view. */
+static void plan_nothing(void *self, const struct pd_view *view,
+                         void (*done)(void *user, const struct pd_plan *plan), void *user)
+{
+    (void)view;
+    ((struct bench *)self)->plans++;
+    done(user, &(struct pd_plan){ 0 });
+}
+
 /* Creates the placement driver in a new term of region 1, as after a change of the leader. */
 static void start_pd(struct bench *b)
 {
@@ -143,7 +220,7 @@ static void start_pd(struct bench *b)
                                 .self = b };
     struct pd_config config = { .repair = { .replicas = REPLICAS, .down_ms = 300000 } };
     b->term++;
-    b->pd = pd_new(b->env, NULL, &system, NULL, &config);
+    b->pd = pd_new(b->env, NULL, &system, &(struct pd_policy){ plan_nothing, b }, &config);
 }
 
 /* ---- Stores ---- */
@@ -157,17 +234,19 @@ static uint64_t region_id(const struct bench *b, size_t i)
 }
 
 /* Appends a report on the region with the i-th range of keys to a heartbeat. */
-static void put_region(const struct bench *b, size_t i, uint64_t version, struct buf *out)
+static void put_region(const struct bench *b, size_t i, struct buf *out)
 {
-    char start_key[KEY_SIZE + 1], end_key[KEY_SIZE + 1];
+    char start_key[KEY_SIZE + 1], end_key[KEY_SIZE + 2];
     /* The peers of region i get the ids 4i + 1 to 4i + 3. The first peer is the leader. */
-    struct pd_report r = { .term = 1, .peer = 4 * i + 1, .measured = true };
+    struct pd_report r = { .term = i % b->stores == 0 ? b->leader_term : 1,
+                           .peer = 4 * i + 1,
+                           .measured = true };
     snprintf(start_key, sizeof start_key, "%016zu", i);
     snprintf(end_key, sizeof end_key, "%016zu", i + 1);
     r.region = (struct pd_region_view){
         .id = region_id(b, i),
         .conf_ver = 1,
-        .version = version,
+        .version = b->versions[i] + 1,
         .start_key = bytes_from(start_key, i == 0 ? 0 : KEY_SIZE),
         .end_key = bytes_from(end_key, KEY_SIZE),
         .end_unbounded = i + 1 == b->regions,
@@ -181,6 +260,8 @@ static void put_region(const struct bench *b, size_t i, uint64_t version, struct
         .peers = r.peers,
         .peer_count = REPLICAS
     };
+    if (b->versions[i] % 2 == 1) /* it has lost the second half of its keys */
+        r.region.end_key = bytes_from(strcat(strcpy(end_key, start_key), "5"), KEY_SIZE + 1);
     if (r.region.end_unbounded)
         r.region.end_key.len = 0;
     for (size_t k = 0; k < REPLICAS; k++)
@@ -190,14 +271,13 @@ static void put_region(const struct bench *b, size_t i, uint64_t version, struct
     pd_report_put(out, PD_HEARTBEAT_REPORT, &r);
 }
 
-/* Passes a heartbeat to the PD leader. Returns the CPU seconds that it takes to answer. */
-static double send_heartbeat(struct bench *b, struct buf *heartbeat, struct buf *answer)
+static void send_heartbeat(struct bench *b, struct buf *heartbeat, struct buf *answer)
 {
     struct err e = { 0 };
-    double t = cpu_seconds();
+    double t = loop_seconds(b);
     buf_clear(answer);
     check_ok(pd_handle_heartbeat(b->pd, buf_bytes(heartbeat), answer, &e), &e);
-    return cpu_seconds() - t;
+    end_turn(b, t);
 }
 
 /* Replaces the content of `out` with a heartbeat that has no reports on regions yet: put_region() appends them. */
@@ -209,132 +289,166 @@ static void begin_heartbeat(const struct bench *b, size_t store, struct buf *out
                                       .version = STORAGE_VERSION,
                                       .min_version = STORAGE_VERSION,
                                       .rules_digest = b->rules_digest,
-                                      .cursor = pd_metadata_cursor(&b->metadata) };
-    snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "10.0.0.%zu:7700", store + 1);
+                                      .cursor = b->cursor };
+    snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "10.0.%zu.%zu:7700",
+             store / 250, store % 250 + 1);
     heartbeat.store.label_count = 1;
     heartbeat.store.labels[0] = (struct pd_store_label){ "zone", { (char)('a' + store % 5) } };
     buf_clear(out);
     pd_heartbeat_put(out, &heartbeat);
 }
 
-/* Every store reports all regions that it leads. Returns the CPU seconds of the PD leader. */
-static double report_all_regions(struct bench *b)
+/* A store reports the regions with the indexes `first`, `first` + the number of stores, ..., below `end`. */
+static void report(struct bench *b, size_t first, size_t end)
 {
     struct buf out = { 0 }, answer = { 0 };
-    double sum = 0;
-    for (size_t s = 0; s < b->stores; s++) {
-        size_t n = 0;
-        begin_heartbeat(b, s, &out);
-        for (size_t i = s; i < b->regions; i += b->stores) {
-            put_region(b, i, /* version */ 1, &out);
-            if (++n % REPORTS_PER_HEARTBEAT != 0)
-                continue;
-            sum += send_heartbeat(b, &out, &answer);
-            begin_heartbeat(b, s, &out);
-        }
-        sum += send_heartbeat(b, &out, &answer);
-    }
+    size_t i = first;
+    do {
+        begin_heartbeat(b, first % b->stores, &out);
+        for (size_t n = 0; n < REPORTS_PER_HEARTBEAT && i < end; n++, i += b->stores)
+            put_region(b, i, &out);
+        send_heartbeat(b, &out, &answer);
+    } while (i < end);
     buf_free(&out);
     buf_free(&answer);
-    return sum;
 }
 
-/* Measures the CPU time that the PD leader and a new store need until the store has the metadata of the whole cluster.
- * The metadata comes in the responses to several heartbeats. */
-static void send_all_metadata(struct bench *b)
+/* Every store reports those of the regions [first, end) that it leads. */
+static void report_all(struct bench *b, size_t first, size_t end)
 {
-    struct buf out = { 0 }, encoded_answer = { 0 };
+    for (size_t s = 0; s < b->stores; s++)
+        report(b, first + s, end);
+}
+
+/* Lets store 1 send heartbeats until its metadata is up to date. `is_store`: the turns of that store are measured, not
+ * those of the PD leader. */
+static void follow(struct bench *b, struct pd_metadata *m, bool is_store)
+{
+    struct buf out = { 0 }, encoded = { 0 };
     struct pd_response answer = { .more = true };
+    struct pd_stats stats;
     struct err e = { 0 };
-    double leader_seconds = 0, store_seconds = 0, bytes = 0;
-    bool stores_changed;
-    while (answer.more) {
+    bool changed;
+    pd_stats(b->pd, &stats);
+    while (answer.more || pd_metadata_cursor(m).catalog.version < stats.catalog_version) {
+        double loop = b->loop, longest = b->longest, elsewhere = b->elsewhere;
+        run_for(b, answer.more ? 0 : 100);
+        b->cursor = pd_metadata_cursor(m);
         begin_heartbeat(b, /* store */ 0, &out);
-        leader_seconds += send_heartbeat(b, &out, &encoded_answer);
-        bytes += (double)encoded_answer.len;
-        double t = cpu_seconds();
-        check_ok(pd_metadata_apply(&b->metadata, buf_bytes(&encoded_answer), &answer,
-                                   &stores_changed, &e),
-                 &e);
-        store_seconds += cpu_seconds() - t;
+        send_heartbeat(b, &out, &encoded);
+        b->bytes += encoded.len;
+        if (is_store)
+            b->loop = loop, b->longest = longest, b->elsewhere = elsewhere;
+        double t = loop_seconds(b);
+        check_ok(pd_metadata_apply(m, buf_bytes(&encoded), &answer, &changed, &e), &e);
+        if (is_store)
+            end_turn(b, t);
     }
-    print_row("a store receives all metadata: PD leader", leader_seconds * 1e3, "ms");
-    print_row("  store", store_seconds * 1e3, "ms");
-    print_row("  all responses", bytes / 1e6, "MB");
+    b->cursor = pd_metadata_cursor(&b->metadata);
     buf_free(&out);
-    buf_free(&encoded_answer);
+    buf_free(&encoded);
 }
 
 /* ---- Measurements ---- */
 
-/* Runs the simulation in steps of 2 ms, until the PD leader has written nothing for 2,000 steps. Returns the CPU
- * seconds of the PD leader. Sets `*longest_pause` to the CPU seconds of the slowest step, during which the event loop
- * of a real node would be blocked. */
-static double run_until_saved(struct bench *b, double *longest_pause)
+/* Runs until the PD leader has written nothing for 150 ms. */
+static void run_until_saved(struct bench *b)
 {
-    double sum = 0;
-    *longest_pause = 0;
-    b->writes = b->bytes = 0;
-    for (unsigned idle_steps = 0; idle_steps < 2000; idle_steps++) {
-        uint64_t writes = b->writes;
-        b->apply_seconds = 0;
-        double t = cpu_seconds();
-        sim_world_run_for(b->world, 2000000);
-        t = cpu_seconds() - t - b->apply_seconds;
-        sum += t;
-        *longest_pause = t > *longest_pause ? t : *longest_pause;
-        idle_steps = b->writes != writes ? 0 : idle_steps;
+    for (uint64_t writes = b->writes - 1; writes != b->writes; run_for(b, 150))
+        writes = b->writes;
+}
+
+static void run_plan(struct bench *b)
+{
+    check_ok(pd_adopt_rules(b->pd, NULL), &(struct err){ 0 }); /* asks for a plan */
+    for (uint64_t plans = b->plans; b->plans == plans;)
+        run_for(b, 1);
+}
+
+/* The cluster grows by some thousand regions at a time. Store 1 follows. */
+static void grow(struct bench *b)
+{
+    size_t step = b->stores * (1 + 2000 / b->stores);
+    for (size_t first = 0; first < b->regions; first += step) {
+        b->cursor.locations =
+            UINT64_MAX; /* to send each location to every store would take minutes */
+        report_all(b, first, first + step < b->regions ? first + step : b->regions);
+        run_until_saved(b);
+        follow(b, &b->metadata, /* is_store */ false);
     }
-    return sum;
+    b->bytes = 0;
+    end_step(b, "the cluster grows: heartbeats and saves");
 }
 
-/* Measures how long the PD leader takes to save all regions that were reported. */
-static void save_all(struct bench *b)
+static void start_store(struct bench *b, bool is_store, const char *what)
 {
-    double longest_pause, sum = run_until_saved(b, &longest_pause);
-    print_row("saving all regions: PD leader", sum * 1e3, "ms");
-    print_row("  the longest pause of the loop", longest_pause * 1e3, "ms");
-    print_row("  writes", (double)b->writes, "");
-    print_row("  together", (double)b->bytes / 1e6, "MB");
+    struct pd_metadata m;
+    struct err e = { 0 };
+    check_ok(pd_metadata_open(&m, b->env, &e), &e);
+    follow(b, &m, is_store);
+    end_step(b, what);
+    pd_metadata_close(&m);
 }
 
-/* Reports a new epoch of one region, and measures the longest pause of the event loop while the PD leader saves it. */
-static void save_one(struct bench *b)
+/* Changes the ranges of `count` regions of store 1, and lets the PD leader save that. */
+static void change_routes(struct bench *b, size_t count)
 {
-    struct buf out = { 0 }, answer = { 0 };
-    double longest_pause;
-    size_t i = b->regions / 2;
-    begin_heartbeat(b, i % b->stores, &out);
-    put_region(b, i, /* version */ 2, &out);
-    (void)send_heartbeat(b, &out, &answer);
-    (void)run_until_saved(b, &longest_pause);
-    print_row("saving one region: longest pause", longest_pause * 1e3, "ms");
-    buf_free(&out);
-    buf_free(&answer);
+    for (size_t k = 0; k < count; k++) {
+        size_t i = (2 * k + 1) * b->regions / (2 * count) / b->stores * b->stores;
+        b->versions[i] += i > 0 && i + 1 < b->regions;
+    }
+    report(b, /* first */ 0, b->regions);
+    run_until_saved(b);
 }
 
-/* Measures how long it takes to make a view of the cluster, and to run the built-in policy on it. */
-static void run_policy(struct bench *b)
+/* What the PD leader does for metrics, for a page of `region list`, and for the checks of a plan. */
+static void run_queries(struct bench *b)
 {
     struct pd_view view;
     struct err e = { 0 };
-    enum { PROPOSALS_MAX = 64, RUNS = 10 };
-    static struct pd_proposal proposals[PROPOSALS_MAX];
-    struct pd_repair_config config = { .replicas = REPLICAS, .down_ms = 300000 };
-    double t = cpu_seconds();
-    for (int i = 0; i < RUNS; i++)
-        check_ok(pd_get_view(b->pd, &view, &e), &e);
-    print_row("a view", (cpu_seconds() - t) * 1e3 / RUNS, "ms");
-    /* pd_repair() modifies its array of stores, so pass a copy */
-    struct pd_store_view *stores = malloc(view.store_count * sizeof *stores);
-    if (stores == NULL)
-        abort();
-    memcpy(stores, view.stores, view.store_count * sizeof *stores);
-    t = cpu_seconds();
-    for (int i = 0; i < RUNS; i++)
-        (void)pd_repair(&view, stores, &config, proposals, PROPOSALS_MAX);
-    free(stores);
-    print_row("the built-in policy", (cpu_seconds() - t) * 1e3 / RUNS, "ms");
+    double t = loop_seconds(b);
+    check_ok(pd_get_recent_view(b->pd, &view, &e), &e);
+    (void)region_health_count(&view, REPLICAS);
+    end_turn(b, t);
+    end_step(b, "regions with problems are counted for the metrics");
+    t = loop_seconds(b);
+    check_ok(pd_get_partial_view(b->pd, BYTES("0000000000005000"), 10000, &view, &e), &e);
+    end_turn(b, t);
+    end_step(b, "the view for a page of 10,000 regions");
+    t = loop_seconds(b);
+    for (size_t i = 0; i < 128 && i < b->regions; i++) {
+        struct pd_proposal move = { .kind = PD_MOVE,
+                                    .region_id = region_id(b, i),
+                                    .from_store = (i + 1) % b->stores + 1,
+                                    .to_store = (i + REPLICAS) % b->stores + 1,
+                                    .conf_ver = 1,
+                                    .version = 1,
+                                    .reason = "bench" };
+        (void)!pd_propose(b->pd, &move, "bench", &e); /* a small cluster refuses most of them */
+    }
+    end_turn(b, t);
+    end_step(b, "128 moves are checked and begun");
+}
+
+/* Store 1 lacks the last changes of routes when the PD leader changes, and its own regions have had elections. */
+static void change_pd_leader(struct bench *b)
+{
+    change_routes(b, 16);
+    b->loop = b->longest = b->elsewhere = 0;
+    b->term++;
+    b->leader_term++;
+    for (bool leads = false; !leads; run_for(b, 1)) {
+        double t = loop_seconds(b);
+        leads = pd_is_leader(b->pd);
+        end_turn(b, t);
+    }
+    run_until_saved(b);
+    end_step(b, "a PD session ends, and the next one begins");
+    report_all(b, /* first */ 0, b->regions);
+    run_until_saved(b);
+    end_step(b, "  all stores report their regions");
+    follow(b, &b->metadata, /* is_store */ true);
+    end_step(b, "  a store catches up");
 }
 
 /* 100 rules of five kinds, for 1,000 regions each. Most regions are not as their rule wants them. */
@@ -377,34 +491,24 @@ static void plan_and_drop(void *self, const struct pd_view *view,
     b->scripts.plan(b->scripts.self, view, drop_proposals, b);
 }
 
-/* Lets all stores send a heartbeat, and the PD leader make a plan. Returns the CPU seconds of the plan. */
-static double run_pass(struct bench *b)
+/* Lets all stores send a heartbeat, and the PD leader make a plan. */
+static void run_pass(struct bench *b)
 {
-    struct buf out = { 0 }, answer = { 0 };
-    struct err e = { 0 };
     sim_world_run_for(b->world, 4000000000);
-    for (size_t s = 0; s < b->stores; s++) {
-        begin_heartbeat(b, s, &out);
-        (void)send_heartbeat(b, &out, &answer);
-    }
-    buf_free(&out);
-    buf_free(&answer);
-    check_ok(pd_adopt_rules(b->pd, &e), &e); /* also asks for a plan */
-    double t = cpu_seconds();
-    for (uint64_t plans = b->plans; b->plans == plans;)
-        sim_world_run_for(b->world, 10000000);
-    return cpu_seconds() - t;
+    double loop = b->loop;
+    report_all(b, /* first */ 0, /* end */ 0);
+    b->loop = loop;
+    run_plan(b);
 }
 
 /* Measures whole passes: the view, its copy, the table of hard rules, and the shipped scripts. */
 static void run_scripts(struct bench *b)
 {
-    enum { PASSES = 30 };
+    enum { PASSES = 10 };
     const struct script_limits limits = { 64 << 20, 50000000, 10000 }; /* the defaults of a node */
     const struct script_config config = { .lua_dir = "/lua", .policy = limits, .session = limits };
     struct script_host *host;
     struct err e = { 0 };
-    double sum = 0, longest = 0;
     check_ok(env_mkdir(b->env, "/lua", &e), &e);
     check_ok(env_mkdir(b->env, "/lua/rules", &e), &e);
     check_ok(env_write_file(b->env, "/lua/rules/all.lua", BYTES(RULES), &e), &e);
@@ -412,22 +516,24 @@ static void run_scripts(struct bench *b)
     script_host_policy(host, &b->scripts);
     pd_set_policy(b->pd, &(struct pd_policy){ plan_and_drop, b });
     b->rules_digest = script_host_rules_digest(host);
-    print_row("a pass of the scripts that makes the table", run_pass(b) * 1e3, "ms");
+    run_pass(b);
+    end_step(b, "a pass of the scripts that makes the table of rules");
     b->proposals = b->plans = 0;
-    for (int i = 0; i < PASSES; i++) {
-        double seconds = run_pass(b);
-        sum += seconds;
-        longest = seconds > longest ? seconds : longest;
-    }
-    print_row("a pass of the scripts with 100 rules: mean", sum * 1e3 / PASSES, "ms");
-    print_row("  longest", longest * 1e3, "ms");
-    print_row("  proposals", (double)b->proposals / (double)b->plans, "");
+    for (int i = 0; i < PASSES; i++)
+        run_pass(b);
+    b->loop /= PASSES;
+    b->elsewhere /= PASSES;
+    char what[80];
+    snprintf(what, sizeof what, "a pass of the scripts with 100 rules: %.0f proposals",
+             (double)b->proposals / (double)b->plans);
+    end_step(b, what);
+    pd_set_policy(b->pd, &(struct pd_policy){ plan_nothing, b });
     script_host_close(host);
 }
 
 int main(int argc, char **argv)
 {
-    struct bench b = { .timer.fire = finish_write };
+    struct bench b = { .timer.fire = finish_write, .leader_term = 1 };
     b.regions = argc > 1 ? strtoul(argv[1], NULL, 10) : 100000;
     b.stores = argc > 2 ? strtoul(argv[2], NULL, 10) : 50;
     if (b.regions < 1 || b.stores < REPLICAS) {
@@ -436,28 +542,36 @@ int main(int argc, char **argv)
     }
     b.world = sim_world_new(1, NULL);
     b.env = sim_world_env(b.world);
+    b.sim_ops = b.env->ops;
+    b.ops = *b.sim_ops;
+    b.ops.work = work;
+    b.env->ops = &b.ops;
+    b.versions = must_calloc(b.regions, sizeof *b.versions);
     b.mem = mvcc_mem_new();
     b.rows = mvcc_mem_interface(b.mem);
     struct err e = { 0 };
     check_ok(pd_metadata_open(&b.metadata, b.env, &e), &e);
     start_pd(&b);
     printf("pd_bench: %zu regions on %zu stores\n", b.regions, b.stores);
-    print_row("a report of a region, new", report_all_regions(&b) * 1e6 / (double)b.regions, "us");
-    save_all(&b);
-    send_all_metadata(&b);
-    print_row("a report of a region, unchanged", report_all_regions(&b) * 1e6 / (double)b.regions,
-              "us");
-    save_one(&b);
-    run_policy(&b);
+    printf("  %-56s %9s %9s %9s %9s\n", "", "loop, ms", "longest", "threads", "MB sent");
+    grow(&b);
+    report_all(&b, /* first */ 0, b.regions);
+    end_step(&b, "all stores report their regions, unchanged");
+    change_routes(&b, 1);
+    end_step(&b, "a route changes: PD leader");
+    follow(&b, &b.metadata, /* is_store */ true);
+    end_step(&b, "  store");
+    start_store(&b, /* is_store */ false, "a store starts with no routes: PD leader");
+    start_store(&b, /* is_store */ true, "  store");
+    run_plan(&b);
+    end_step(&b, "the view for a plan");
     run_scripts(&b);
+    run_queries(&b);
+    change_pd_leader(&b);
+    printf("the longest pause of the loop: %.1f ms\n", b.worst * 1e3);
     pd_stop(b.pd);
     pd_close(b.pd);
-    start_pd(&b);
-    double t = cpu_seconds();
-    (void)pd_is_leader(b.pd); /* begins the PD session, which reads all rows */
-    print_row("start of the next PD leader", (cpu_seconds() - t) * 1e3, "ms");
-    pd_stop(b.pd);
-    pd_close(b.pd);
+    free(b.versions);
     pd_metadata_close(&b.metadata);
     mvcc_mem_free(b.mem);
     sim_world_close(b.world);

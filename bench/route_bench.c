@@ -2,7 +2,8 @@
  *
  *   route_bench [ROUTES]     default: 100,000
  *
- *   catalog   saves, reads and applies all routes; then saves and applies a change of one
+ *   catalog   saves, reads and applies all routes; then saves and applies a change of one. The event loop of a node
+ *             does only what is marked with "loop"
  *   store     encodes and decodes the rows of the catalog
  *   memory    memory of the lookup table, per route
  *   lookups   finds the routes of random keys of 20 bytes, each in its own read-side critical section. Measured with
@@ -134,7 +135,31 @@ static double measure_lookups(struct bench *b, unsigned readers, bool swapping)
 
 static void print_row(const char *what, double value, const char *unit)
 {
-    printf("%-44s %12.1f %s\n", what, value, unit);
+    printf("%-44s %12.2f %s\n", what, value, unit);
+}
+
+/* Applies a snapshot as a store does that starts with no routes: in parts of 1 MiB. */
+static void apply_in_parts(struct bench *b, const struct catalog_snapshot *s)
+{
+    struct catalog_parts parts = { 0 };
+    struct buf all = { 0 };
+    struct err e = { 0 };
+    double began = cpu_seconds(), longest = 0;
+    check_ok(catalog_snapshot_encode(s, &all, &e), &e);
+    print_row("encoding of a snapshot", (cpu_seconds() - began) * 1e3, "ms");
+    began = cpu_seconds();
+    for (size_t at = 0, n; at < all.len; at += n) {
+        double t = cpu_seconds();
+        n = all.len - at < (1 << 20) ? all.len - at : 1 << 20;
+        check_ok(catalog_engine_apply_part(b->engine, &parts, bytes_from(all.data + at, n),
+                                           at + n == all.len, &e),
+                 &e);
+        t = cpu_seconds() - t;
+        longest = t > longest ? t : longest;
+    }
+    print_row("apply of a snapshot", (cpu_seconds() - began) * 1e3, "ms");
+    print_row("loop: its longest part", longest * 1e3, "ms");
+    buf_free(&all);
 }
 
 /* Measures how long it takes to save all routes in the catalog, to read them, and to put them into the lookup table.
@@ -150,22 +175,21 @@ static void bench_catalog(struct bench *b)
     t = cpu_seconds();
     check_ok(catalog_snapshot(&b->catalog, &s, &e), &e);
     print_row("read of a snapshot", (cpu_seconds() - t) * 1e3, "ms");
-    t = cpu_seconds();
-    check_ok(catalog_engine_apply(b->engine, &s, &e), &e);
-    print_row("apply of a snapshot", (cpu_seconds() - t) * 1e3, "ms");
+    apply_in_parts(b, &s);
     catalog_snapshot_free(&s);
     struct catalog_plan plan;
     b->routes[b->count / 2].state = ROUTE_WRITE_FENCED;
     t = cpu_seconds();
-    check_ok(catalog_plan(&b->catalog, /* expected version */ 1, b->routes, b->count, &plan, &e),
+    check_ok(catalog_plan_part(&b->catalog, /* expected version */ 1, /* removed */ NULL, 0,
+                               &b->routes[b->count / 2], 1, &plan, &e),
              &e);
-    print_row("plan of a save that changes one route", (cpu_seconds() - t) * 1e3, "ms");
+    print_row("loop: plan of a save that changes one route", (cpu_seconds() - t) * 1e3, "ms");
     t = cpu_seconds();
     check_ok(b->rows.apply(b->rows.self, &plan.batch, &e), &e);
     print_row("its batch, applied to the store", (cpu_seconds() - t) * 1e3, "ms");
     t = cpu_seconds();
     check_ok(catalog_engine_apply_delta(b->engine, &plan.delta, &e), &e);
-    print_row("apply of its delta", (cpu_seconds() - t) * 1e3, "ms");
+    print_row("loop: apply of its delta", (cpu_seconds() - t) * 1e3, "ms");
     catalog_plan_free(&plan);
 }
 

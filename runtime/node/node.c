@@ -278,11 +278,11 @@ static void count_region_problems(struct node *n)
     if (now - n->parts->problems_counted < COUNT_PROBLEMS_NS)
         return;
     n->parts->region_problems = (struct region_health_counts){ 0 };
-    if (n->pd != NULL && pd_get_view(n->pd, &view, &e) == ERR_OK) {
-        if (view.session_ms < PD_REPORTS_MS)
-            return; /* a new PD leader still lacks reports; the next call is a second later */
+    err_t rc = n->pd != NULL ? pd_get_recent_view(n->pd, &view, &e) : ERR_NOT_LEADER;
+    if (rc == ERR_SERVER_IS_BUSY || (rc == ERR_OK && view.session_ms < PD_REPORTS_MS))
+        return; /* a new PD leader still lacks reports; the next call is a second later */
+    if (rc == ERR_OK)
         n->parts->region_problems = region_health_count(&view, pd_default_replicas(n->pd));
-    }
     n->parts->problems_counted = now;
 }
 

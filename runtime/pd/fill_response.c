@@ -9,11 +9,12 @@
  *                         so a lost response does no harm */
 #include "pd_int.h"
 
+#include "base/must.h"
 #include "base/pb.h"
 #include "codec.h"
 
 /* Limits in bytes. If a response reaches one, its `more` is true, and the store requests the rest at once. */
-enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 4 << 20 };
+enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 1 << 20 };
 /* Stores of earlier versions cannot receive a snapshot in parts. This is the largest snapshot that they get in one
  * piece; it must fit into a frame of 16 MiB. */
 enum { WHOLE_SNAPSHOT_MAX = 14 << 20 };
@@ -43,35 +44,86 @@ static size_t part_bytes(const struct pd *pd)
     return pd->config.part_bytes != 0 ? pd->config.part_bytes : PART_BYTES;
 }
 
-/* Returns true if pd->snapshot, the catalog as it was encoded last, can still be sent. A snapshot that fits into one
- * part must have the newest version. A longer one may be older, so that stores which have received some of its parts
- * can get the others; but the journal must still have the deltas that follow it. */
+static bool has_many_routes(const struct pd *pd)
+{
+    return pd->regions.count > pd_slice_regions(pd);
+}
+
+/* Returns true if pd->snapshot, the catalog as it was encoded last, can still be sent. A short snapshot must have the
+ * newest version. A long one may be older, because it takes time to encode, and so that stores which have received some
+ * of its parts can get the others; but the journal must still have the deltas that follow it. */
 static bool snapshot_is_usable(struct pd *pd)
 {
     enum catalog_resume how;
     struct err e = { 0 };
     uint64_t version = pd->snapshot_identity.version; /* 0: there is no snapshot */
-    bool has_parts = version != 0 && pd->snapshot.len > part_bytes(pd);
-    if (!has_parts || version == pd->head.version)
+    bool is_long = version != 0 && (pd->snapshot.len > part_bytes(pd) || has_many_routes(pd));
+    if (!is_long || version == pd->head.version)
         return version == pd->head.version;
     return catalog_journal_resume(pd->journal, &pd->snapshot_identity, &how, &e) == ERR_OK &&
            how != CATALOG_RESUME_SNAPSHOT;
 }
 
-/* Encodes the catalog again, unless pd->snapshot can still be sent. */
-static err_t update_snapshot(struct pd *pd, struct err *e)
+struct encoding { /* of the newest catalog */
+    struct env_job job;
+    struct pd *pd;
+    uint64_t session;
+    struct buf bytes;
+    struct catalog_identity identity;
+    err_t rc;
+    struct err error;
+};
+
+static void run_encoding(struct env_job *job)
 {
-    struct catalog_snapshot s;
-    if (snapshot_is_usable(pd))
-        return ERR_OK;
-    err_t rc = catalog_snapshot(&pd->catalog, &s, e);
-    if (rc != ERR_OK)
-        return rc;
-    buf_clear(&pd->snapshot);
-    rc = catalog_snapshot_encode(&s, &pd->snapshot, e);
-    pd->snapshot_identity = rc == ERR_OK ? s.identity : (struct catalog_identity){ 0 };
+    struct encoding *n = container_of(job, struct encoding, job);
+    struct catalog_snapshot s = { 0 };
+    n->rc = catalog_snapshot(&(struct catalog){ .store = n->pd->system.rows }, &s, &n->error);
+    if (n->rc == ERR_OK)
+        n->rc = catalog_snapshot_encode(&s, &n->bytes, &n->error);
+    n->identity = s.identity;
     catalog_snapshot_free(&s);
-    return rc;
+}
+
+static void encoding_ended(struct env_job *job)
+{
+    struct encoding *n = container_of(job, struct encoding, job);
+    struct pd *pd = n->pd;
+    pd->encodes_snapshot = false;
+    if (n->rc != ERR_OK)
+        logger_warn(pd->log, "could not send route catalog updates to a store",
+                    logger_err(&n->error));
+    if (n->rc == ERR_OK && n->session == pd->session) {
+        buf_free(&pd->snapshot);
+        pd->snapshot = n->bytes;
+        pd->snapshot_identity = n->identity;
+    } else {
+        buf_free(&n->bytes);
+    }
+    free(n);
+}
+
+/* Encodes the catalog again, unless pd->snapshot can still be sent. False: there is nothing to send yet. A large
+ * catalog is encoded on another thread, and the store gets it after a later heartbeat. */
+static bool update_snapshot(struct pd *pd)
+{
+    if (snapshot_is_usable(pd))
+        return true;
+    if (pd->encodes_snapshot)
+        return false;
+    struct encoding *n = must_malloc(sizeof *n);
+    *n = (struct encoding){ .job = { .run = run_encoding, .done = encoding_ended },
+                            .pd = pd,
+                            .session = pd->session };
+    pd->encodes_snapshot = true;
+    if (has_many_routes(pd)) {
+        pd_work(pd, &n->job);
+        return false;
+    }
+    run_encoding(&n->job);
+    bool is_encoded = n->rc == ERR_OK;
+    encoding_ended(&n->job);
+    return is_encoded;
 }
 
 /* Appends the snapshot of the catalog, or the part of it that the store needs next. */
@@ -118,7 +170,7 @@ static void put_catalog(struct pd *pd, const struct pd_cursor *store_cursor,
     err_t rc = catalog_journal_resume(pd->journal, &store_cursor->catalog, &how, &e);
     if (rc == ERR_OK && how == CATALOG_RESUME_DELTAS)
         put_deltas(pd, &cursor, response, out);
-    if (rc == ERR_OK && how == CATALOG_RESUME_SNAPSHOT && (rc = update_snapshot(pd, &e)) == ERR_OK)
+    if (rc == ERR_OK && how == CATALOG_RESUME_SNAPSHOT && update_snapshot(pd))
         put_snapshot(pd, store_cursor, response, out);
     /* ERR_CATALOG_CURSOR_AHEAD is harmless. It means that this node is no longer the PD leader, but has not noticed
      * yet. The store that sent the heartbeat has a newer catalog from the new PD leader, and ignores this response. */
@@ -128,33 +180,25 @@ static void put_catalog(struct pd *pd, const struct pd_cursor *store_cursor,
 
 /* ---- Locations ---------------------------------------------------------------------------- */
 
-/* Returns the first element of t->changes with a greater change number than `seen`; &t->changes: there is none.
- * Searches from the end, because most stores are almost up to date. */
-static struct list *first_change_after(struct pd_regions *t, uint64_t seen)
-{
-    struct list *node = &t->changes;
-    while (node->prev != &t->changes &&
-           container_of(node->prev, struct pd_region, changes_node)->change > seen)
-        node = node->prev;
-    return node;
-}
-
 /* Appends the locations of the regions that have changed after change number `seen`, up to a limit. */
 static void put_locations(struct pd *pd, uint64_t seen, struct pd_response *response,
                           struct buf *out)
 {
     struct buf region = { 0 };
     size_t len_before = out->len;
-    for (struct list *node = first_change_after(&pd->regions, seen); node != &pd->regions.changes;
-         node = node->next) {
-        const struct pd_region *r = container_of(node, struct pd_region, changes_node);
+    const struct pd_regions *t = &pd->regions;
+    for (size_t i = pd_regions_first_change_after(t, seen); i < t->change_count; i++) {
+        const struct pd_region *r = t->changes[i].region;
+        if (r == NULL)
+            continue;
         if (out->len - len_before > LOCATIONS_BYTES) {
             response->more = true;
             break;
         }
         buf_clear(&region);
         pd_report_put_region(&region, &r->view);
-        pd_response_put_location(out, buf_bytes(&region), r->view.leader_store);
+        pd_response_put_location(out, buf_bytes(&region),
+                                 r->row_leader != 0 ? r->row_leader : r->view.leader_store);
         response->cursor.locations = r->change;
     }
     buf_free(&region);
@@ -181,7 +225,8 @@ static void put_operators(struct pd *pd, uint64_t store, struct buf *out)
 void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cursor,
                       struct buf *out)
 {
-    bool new_session = cursor->session != pd->session;
+    /* A number from another session counts, unless that session had a clock that was far ahead. */
+    bool is_void = cursor->session != pd->session && cursor->locations >= pd->regions.first_change;
     struct pd_response response = { .term = pd->term,
                                     .cursor = { .session = pd->session },
                                     .hlc = pd->system.stamp(pd->system.self),
@@ -189,7 +234,7 @@ void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cur
                                     .require_version = pd_version_to_require(pd, store) };
     response.policy_error = BYTES(pd->plan_error);
     pd_records_send(pd, cursor, &response.cursor, out);
-    response.cursor.locations = new_session ? 0 : cursor->locations;
+    response.cursor.locations = is_void ? 0 : cursor->locations;
     put_locations(pd, response.cursor.locations, &response, out);
     put_catalog(pd, cursor, &response, out);
     put_operators(pd, store, out);

@@ -13,8 +13,8 @@
 #include "pd/store_record.h"
 #include "storage/start_history.h"
 
-/* Which metadata a store has received so far. `locations` counts changes within one PD session. A store that names
- * another session receives all locations again. */
+/* Which metadata a store has received so far. A PD leader of an earlier version sends all locations again to a store
+ * that names another session. */
 struct pd_cursor {
     uint64_t session, locations;       /* id of the PD session; pd_regions.change */
     uint64_t records[PD_RECORD_COUNT]; /* the version of each record that is sent; 0: none */

@@ -10,6 +10,7 @@
 
 /* Stale locations are dropped when there are more than 2 * regions + LOCATIONS_SPARE locations. */
 enum { LOCATIONS_SPARE = 100 };
+enum { LOCATIONS_CHECKED = 4096 }; /* for one response; rounded up to whole shards */
 
 struct location { /* of a region */
     uint64_t leader_store;
@@ -20,19 +21,23 @@ struct location { /* of a region */
 err_t pd_metadata_open(struct pd_metadata *m, struct env *env, struct err *e)
 {
     *m = (struct pd_metadata){ 0 };
-    map_init(&m->locations, env_random_u64(env));
+    uint64_t seed = env_random_u64(env);
+    for (size_t i = 0; i < PD_SHARDS; i++)
+        map_init(&m->locations[i], seed);
     err_t rc = catalog_engine_new(env, &(struct catalog_engine_config){ 0 }, &m->catalog, e);
     return rc == ERR_OK ? catalog_reader_open(m->catalog, &m->reader, e) : rc;
 }
 
 void pd_metadata_close(struct pd_metadata *m)
 {
-    map_for_each(entry, &m->locations)
-        free(entry->value);
-    map_free(&m->locations);
+    for (size_t i = 0; i < PD_SHARDS; i++) {
+        map_for_each(entry, &m->locations[i])
+            free(entry->value);
+        map_free(&m->locations[i]);
+    }
     catalog_reader_close(m->reader);
     catalog_engine_free(m->catalog);
-    buf_free(&m->parts);
+    catalog_parts_free(&m->parts);
     for (size_t i = 0; i < PD_RECORD_COUNT; i++)
         if (pd_records[i]->field != 0)
             pd_records[i]->free_cached(m);
@@ -44,7 +49,7 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m)
     struct pd_cursor c = m->cursor;
     catalog_engine_identity(m->catalog, &c.catalog);
     c.part_version = m->parts_version;
-    c.part_bytes_plus_one = m->parts.len + 1; /* plus 1, because 0 means "cannot receive parts" */
+    c.part_bytes_plus_one = m->parts_bytes + 1; /* plus 1, because 0 means "cannot receive parts" */
     for (size_t i = 0; i < PD_RECORD_COUNT; i++)
         if (pd_records[i]->cached_version != NULL)
             c.records[i] = pd_records[i]->cached_version(m);
@@ -164,8 +169,8 @@ err_t pd_metadata_read(struct pd_metadata *m, struct bytes in, struct err *e)
 /* Drops the received parts of a catalog snapshot. */
 static void drop_parts(struct pd_metadata *m)
 {
-    buf_free(&m->parts);
-    m->parts_version = 0;
+    catalog_parts_free(&m->parts);
+    m->parts_version = m->parts_bytes = 0;
 }
 
 static err_t apply_snapshot(struct pd_metadata *m, struct bytes in, struct err *e)
@@ -188,18 +193,14 @@ static err_t add_part(struct pd_metadata *m, const PbSnapshotPart *part, struct 
         return err_set(e, ERR_INVALID_ARGUMENT, "a part of a catalog snapshot is malformed");
     if (part->offset == 0)
         drop_parts(m);
-    else if (part->version != m->parts_version || part->offset != m->parts.len)
+    else if (part->version != m->parts_version || part->offset != m->parts_bytes)
         return ERR_OK;
-    if (buf_append(&m->parts, from_pb(part->bytes)) != ERR_OK) {
-        drop_parts(m);
-        return err_set(e, ERR_NOMEM, "no memory for a catalog of %llu bytes",
-                       (unsigned long long)part->size);
-    }
     m->parts_version = part->version;
-    if (m->parts.len < part->size)
-        return ERR_OK;
-    err_t rc = apply_snapshot(m, buf_bytes(&m->parts), e);
-    drop_parts(m);
+    m->parts_bytes += part->bytes.len;
+    bool is_last = m->parts_bytes == part->size;
+    err_t rc = catalog_engine_apply_part(m->catalog, &m->parts, from_pb(part->bytes), is_last, e);
+    if (rc != ERR_OK || is_last)
+        drop_parts(m);
     return rc;
 }
 
@@ -249,7 +250,8 @@ static void update_locations(struct pd_metadata *m, struct bytes in)
             return; /* harmless: without a location, clients try another store */
         *p = (struct location){ leader, region.len };
         memcpy(p->region, region.data, region.len);
-        if (map_put_u64(&m->locations, region_id(region), p, &old) != ERR_OK)
+        uint64_t id = region_id(region);
+        if (map_put_u64(&m->locations[pd_shard_of(id)], id, p, &old) != ERR_OK)
             old = p; /* `p` was not added: free it instead */
         free(old);
     }
@@ -273,24 +275,32 @@ static bool was_merged(const struct pd_metadata *m, const struct location *p)
     return has_key && other.region.version > own.region.version;
 }
 
-/* Drops the locations of merged regions. Does nothing until the locations far outnumber the regions. */
+static void drop_merged(const struct pd_metadata *m, struct map *shard)
+{
+    uint64_t *stale = must_calloc(shard->count, sizeof *stale);
+    size_t count = 0;
+    map_for_each(entry, shard)
+        if (was_merged(m, entry->value))
+            stale[count++] = entry->id;
+    while (count > 0)
+        free(map_remove_u64(shard, stale[--count]));
+    free(stale);
+}
+
+/* Drops locations of merged regions. Does nothing until the locations far outnumber the regions. */
 static void drop_stale_locations(struct pd_metadata *m)
 {
     size_t region_count = catalog_table_count(catalog_reader_enter(m->reader)), count = 0;
     catalog_reader_leave(m->reader);
-    if (m->locations.count <= 2 * region_count + LOCATIONS_SPARE)
+    for (size_t i = 0; i < PD_SHARDS; i++)
+        count += m->locations[i].count;
+    if (region_count == 0 || count <= 2 * region_count + LOCATIONS_SPARE)
         return;
-    uint64_t *stale = calloc(m->locations.count, sizeof *stale);
-    if (stale == NULL)
-        return; /* tried again after the next response */
-    map_for_each(entry, &m->locations) {
-        const struct location *p = entry->value;
-        if (was_merged(m, p))
-            stale[count++] = region_id(bytes_from(p->region, p->len));
+    for (size_t i = 0, checked = 0; i < PD_SHARDS && checked < LOCATIONS_CHECKED; i++) {
+        struct map *shard = &m->locations[m->next_shard++ % PD_SHARDS];
+        checked += shard->count;
+        drop_merged(m, shard);
     }
-    while (count > 0)
-        free(map_remove_u64(&m->locations, stale[--count]));
-    free(stale);
 }
 
 bool pd_metadata_locate(const struct pd_metadata *m, struct bytes key,
@@ -298,7 +308,9 @@ bool pd_metadata_locate(const struct pd_metadata *m, struct bytes key,
 {
     const struct catalog_table *table = catalog_reader_enter(m->reader);
     const struct route *route = catalog_table_find(table, key);
-    const struct location *p = route != NULL ? map_get_u64(&m->locations, route->group_id) : NULL;
+    const struct location *p =
+        route != NULL ? map_get_u64(&m->locations[pd_shard_of(route->group_id)], route->group_id)
+                      : NULL;
     if (p != NULL)
         *ret = (struct pd_region_location){ route->group_id, p->leader_store,
                                             bytes_from(p->region, p->len) };

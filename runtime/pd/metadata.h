@@ -18,6 +18,7 @@
 
 #include "base/map.h"
 #include "catalog/engine.h"
+#include "pd/regions.h"
 #include "pd/response.h"
 #include "pd/revoked.h"
 #include "pd/user_record.h"
@@ -48,11 +49,12 @@ struct pd_metadata {
     uint64_t apps_stamp; /* the version of `apps`: no `since` is larger */
     /* `apps_stamp` when the node last had all their files. While the two differ, every response has the list. */
     uint64_t loaded_apps_stamp;
-    struct map locations; /* by region id */
+    struct map locations[PD_SHARDS]; /* by region id */
+    size_t next_shard;               /* where the next search for stale locations begins */
     struct catalog_engine *catalog;
-    struct catalog_reader *reader; /* the event loop's handle for reading `catalog` */
-    struct buf parts;              /* parts of a long catalog snapshot received so far */
-    uint64_t parts_version;        /* version of that snapshot */
+    struct catalog_reader *reader;       /* the event loop's handle for reading `catalog` */
+    struct catalog_parts parts;          /* of a long catalog snapshot, received so far */
+    uint64_t parts_version, parts_bytes; /* version of that snapshot; how much of it they are */
 };
 
 MUST_USE err_t pd_metadata_open(struct pd_metadata *m, struct env *env, struct err *e);

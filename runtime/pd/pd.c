@@ -11,6 +11,17 @@
 /* limits of the journal of the catalog */
 enum { DELTAS_MAX = 1000, DELTAS_BYTES_MAX = 4 << 20 };
 
+void pd_work(struct pd *pd, struct env_job *job)
+{
+    if (pd->lane != NULL ||
+        env_lane_open(pd->env, ENV_LANE_READ, "pd", &pd->lane, &(struct err){ 0 }) == ERR_OK) {
+        env_work(pd->lane, job);
+        return;
+    }
+    job->run(job);
+    job->done(job);
+}
+
 /* ---- Beginning a session ------------------------------------------------------------------ */
 
 /* Adds the stores of the config before their first heartbeat, so that no new store gets one of their ids. */
@@ -46,6 +57,9 @@ static void skip_lost_ids(struct pd *pd)
 static void begin_session(struct pd *pd, raft_term term)
 {
     struct err e = { 0 };
+    err_t rc = pd_load_regions(pd, term, &e);
+    if (rc == ERR_SERVER_IS_BUSY)
+        return;
     pd->session = pd->system.stamp(pd->system.self);
     pd->session_began = env_now(pd->env);
     pd->term = term;
@@ -53,11 +67,10 @@ static void begin_session(struct pd *pd, raft_term term)
     pd_operators_init(&pd->operators);
     pd_damping_init(&pd->damping, pd->session);
     pd->catalog = (struct catalog){ .store = pd->system.rows };
-    pd->catalog_compared = false;
     env_random(pd->env, pd->catalog.first_incarnation.bytes,
                sizeof pd->catalog.first_incarnation.bytes);
     const struct mvcc *rows = pd->system.rows;
-    if (pd_records_load(pd, &e) != ERR_OK ||
+    if (pd_records_load(pd, &e) != ERR_OK || rc != ERR_OK ||
         catalog_identity_at(&pd->catalog, rows->last_commit_ts(rows->self), &pd->head, &e) !=
             ERR_OK) {
         logger_error(pd->log, "the placement driver could not read its rows", logger_err(&e));
@@ -69,7 +82,7 @@ static void begin_session(struct pd *pd, raft_term term)
         pd->config.removed_stores(pd->config.user, add_removed_store, pd);
     skip_lost_ids(pd);
     pd_decisions_adopt_directives(pd);
-    catalog_journal_reset(pd->journal, &pd->head);
+    pd_load_journal(pd);
     logger_info(pd->log, "this store is the PD leader", logger_u64("term", term),
                 logger_u64("stores", pd->stores.count), logger_u64("regions", pd->regions.count),
                 logger_u64("directives", pd->directives.count),
@@ -92,6 +105,7 @@ void pd_step_down(struct pd *pd, err_t rc)
     pd_records_end(pd);
     pd_operators_free(&pd->operators);
     pd_damping_free(&pd->damping);
+    pd->recent_view = pd->unfinished_view = NULL;
     buf_free(&pd->snapshot);
     pd->snapshot_identity = (struct catalog_identity){ 0 };
     pd_complete_waits(&pd->waits, rc);
@@ -154,15 +168,13 @@ void pd_close(struct pd *pd)
     if (pd == NULL)
         return;
     assert(pd->stopped && !pd->save.under_way);
+    env_lane_close(pd->lane);
     catalog_journal_free(pd->journal);
     catalog_plan_free(&pd->save.plan);
     buf_free(&pd->save.bytes);
     pd_decisions_free(pd);
     free(pd->config_stores);
-    free(pd->store_views);
-    free(pd->region_views.items);
-    free(pd->spare_region_views.items);
-    free(pd->namespace_views);
+    pd_views_free(pd);
     free(pd);
 }
 

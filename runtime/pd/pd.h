@@ -42,7 +42,9 @@ struct pd_config {
      * even the store. NULL: the node knows of no removed store. */
     void (*removed_stores)(void *user, void (*add)(struct pd *pd, const struct pd_store *store),
                            struct pd *pd);
-    uint32_t part_bytes; /* a longer catalog snapshot is sent in parts of this size. 0: 4 MiB */
+    uint32_t part_bytes; /* a longer catalog snapshot is sent in parts of this size. 0: 1 MiB */
+    /* With more regions than this, work on all is done in slices of this size, or on another thread. 0: 8,192 */
+    uint32_t slice_regions;
     /* Asks a store for a heartbeat at once: there is an operator for it, or its last heartbeat is some seconds old.
      * NULL is allowed: every store sends a heartbeat each second anyway. */
     void (*wake)(void *user, uint64_t store);
@@ -171,6 +173,15 @@ MUST_USE err_t pd_check_removal(struct pd *pd, uint64_t store, struct err *e);
 /* Returns all stores, also gateways, and all regions. The result is valid until the next turn, or until pd_propose() is
  * called. ERR_NOT_LEADER. */
 MUST_USE err_t pd_get_view(struct pd *pd, struct pd_view *ret, struct err *e);
+/* Like pd_get_view(), which takes long in a large cluster, with at most `max` regions. The first one has the encoded
+ * key `from`, or follows it. */
+MUST_USE err_t pd_get_partial_view(struct pd *pd, struct bytes from, size_t max,
+                                   struct pd_view *ret, struct err *e);
+/* Like pd_get_view(), without regions. */
+MUST_USE err_t pd_get_stores(struct pd *pd, struct pd_view *ret, struct err *e);
+/* Like pd_get_view(). In a large cluster the regions and `session_ms` are as the last plan has seen them, some seconds
+ * ago, which costs nothing. ERR_SERVER_IS_BUSY: this PD leader has begun no plan yet. */
+MUST_USE err_t pd_get_recent_view(struct pd *pd, struct pd_view *ret, struct err *e);
 /* Finds a region by its id, or by an encoded key. False: no such region is known, or another store is the PD leader. */
 bool pd_find_region(struct pd *pd, uint64_t id, struct pd_region_view *ret);
 bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret);

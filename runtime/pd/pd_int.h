@@ -93,6 +93,27 @@ struct pd_decisions {
     uint64_t paid_at; /* env_now() at which the rate limit has made up for all writes */
 };
 
+/* The regions of a large cluster, which are read from their rows before a PD session can begin (region_record.c). */
+struct pd_loading {
+    struct env_job job;
+    bool is_running, is_done;
+    raft_term term;
+    uint64_t now, stamp; /* at its start */
+    size_t rows_left;    /* that may be read on the loop thread */
+    struct pd_regions regions;
+    err_t rc;
+    struct err error;
+};
+
+/* The views of all regions of a large cluster, made slice by slice (view.c). It owns what they point to. */
+struct pd_sliced_view {
+    struct pd_region_view *items;
+    size_t count, cap;
+    struct buf *memory; /* for each slice; kept for the next view */
+    size_t slices, memory_count;
+    uint64_t began; /* env_now() */
+};
+
 struct pd {
     struct env *env;
     struct logger *log;
@@ -101,6 +122,10 @@ struct pd {
     bool has_policy, stopped;
     struct pd_config config;
     struct pd_store *config_stores; /* copy of config.stores */
+
+    struct env_lane *lane; /* for work on all regions of a large cluster; NULL: not needed yet */
+    struct pd_loading loading;
+    bool encodes_snapshot; /* on that lane */
 
     /* The state of the PD session, valid only while `leads` is true: */
     bool leads;
@@ -148,6 +173,8 @@ struct pd {
         struct pd_region_view *items;
         size_t cap;
     } region_views, spare_region_views; /* the first is lent to the policy while `planning` */
+    /* `recent` is complete, and `unfinished` has some slices. Each is NULL or one of the two. */
+    struct pd_sliced_view sliced_views[2], *recent_view, *unfinished_view;
     struct pd_namespace_view *namespace_views;
     size_t store_cap, namespace_cap, namespace_count;
 
@@ -161,6 +188,13 @@ static inline uint64_t pd_now_ms(const struct pd *pd)
     return hlc_physical(pd->system.stamp(pd->system.self));
 }
 
+static inline size_t pd_slice_regions(const struct pd *pd)
+{
+    return pd->config.slice_regions != 0 ? pd->config.slice_regions : 8192;
+}
+
+/* pd.c: runs a job on another thread; at once, with its `done`, if no thread can be started. */
+void pd_work(struct pd *pd, struct env_job *job);
 /* pd.c: ends the PD session and frees its state. Waiting callers get `rc`. */
 void pd_step_down(struct pd *pd, err_t rc);
 
@@ -174,7 +208,15 @@ void pd_records_end(struct pd *pd);
 void pd_records_send(struct pd *pd, const struct pd_cursor *known, struct pd_cursor *sent,
                      struct buf *out);
 
+/* region_record.c: fills pd->regions for a session in `term`. ERR_SERVER_IS_BUSY: there are many, and another thread
+ * reads them. It calls pd_is_leader() when it has ended. */
+MUST_USE err_t pd_load_regions(struct pd *pd, raft_term term, struct err *e);
+
 /* save.c */
+/* Fills the journal with the saved deltas that lead to pd->head. */
+void pd_load_journal(struct pd *pd);
+/* Notes the routes of `t` that differ from the stored catalog. Any thread. */
+MUST_USE err_t pd_compare_routes(const struct mvcc *rows, struct pd_regions *t, struct err *e);
 void pd_save_init(struct pd *pd);
 /* Starts the timer of the next write if there is anything to write or a caller waits. */
 void pd_schedule_save(struct pd *pd);
@@ -204,8 +246,17 @@ void pd_drop_invalid_split_keys(struct pd *pd, struct pd_report *report);
 void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cursor,
                       struct buf *out);
 
-/* plan.c: returns the view for a plan. It is valid as that of pd_get_view(). */
+/* view.c: whether a view has the gateways; whether its stores have `incoming` and `outgoing`. */
+enum { WITHOUT_GATEWAYS = false, WITH_GATEWAYS = true, WITH_MOVES = true };
+/* Returns a view with only what checks need: the stores and the rules. */
+struct pd_view pd_view_of_stores(struct pd *pd, bool with_gateways, bool with_moves);
+/* Returns the present view for a policy. It is valid as that of pd_get_view(). */
 struct pd_view pd_view_for_policy(struct pd *pd);
+/* In a large cluster, adds a slice to the view for the next plan. False: it needs more of them. */
+bool pd_view_prepare(struct pd *pd);
+/* Returns the view for a plan, after pd_view_prepare() has returned true. */
+struct pd_view pd_view_for_plan(struct pd *pd);
+void pd_views_free(struct pd *pd);
 
 /* revision_record.c: returns the history of an app, or of the policy; an empty one if there is none. */
 const struct pd_history *pd_history_of(const struct pd *pd, uint32_t app);

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -35,23 +36,23 @@ static void change_loads(struct pd_regions *t, const struct pd_region_view *r, i
     }
 }
 
-/* Replaces the region's view by a copy of `from` with everything that it points to, in one piece of memory. */
-static void replace_view(struct pd_regions *t, struct pd_region *r,
-                         const struct pd_region_view *from)
+size_t pd_regions_view_bytes(const struct pd_region_view *v)
 {
-    bool load_changed = r->memory == NULL || r->view.conf_ver != from->conf_ver ||
-                        r->view.leader_store != from->leader_store;
+    size_t size = v->peer_count * sizeof *v->peers + v->sample_count * sizeof *v->samples +
+                  v->zone_count * sizeof *v->zones + v->start_key.len + v->end_key.len +
+                  v->middle_key.len;
+    for (size_t i = 0; i < v->sample_count; i++)
+        size += v->samples[i].len;
+    for (size_t i = 0; i < v->zone_count; i++)
+        size += v->zones[i].name.len;
+    return (size + 7) / 8 * 8;
+}
+
+struct pd_region_view pd_regions_copy_view(const struct pd_region_view *from, void *memory)
+{
     size_t peers_size = from->peer_count * sizeof *from->peers;
-    size_t samples_size = from->sample_count * sizeof *from->samples;
     size_t zones_size = from->zone_count * sizeof *from->zones;
-    size_t size = peers_size + samples_size + zones_size + from->start_key.len + from->end_key.len +
-                  from->middle_key.len;
-    for (size_t i = 0; i < from->sample_count; i++)
-        size += from->samples[i].len;
-    for (size_t i = 0; i < from->zone_count; i++)
-        size += from->zones[i].name.len;
     /* layout: the peers, the array of samples, the zones, the bytes of all keys and names */
-    struct pd_peer_view *memory = must_malloc(size);
     struct bytes *sample_keys = (struct bytes *)(void *)((uint8_t *)memory + peers_size);
     struct pd_zone_share *zones =
         (struct pd_zone_share *)(void *)(sample_keys + from->sample_count);
@@ -62,17 +63,27 @@ static void replace_view(struct pd_regions *t, struct pd_region *r,
     for (size_t i = 0; i < from->zone_count; i++)
         zones[i] =
             (struct pd_zone_share){ copy_bytes(&at, from->zones[i].name), from->zones[i].share };
+    struct pd_region_view to = *from;
+    to.peers = memory;
+    to.samples = sample_keys;
+    to.zones = zones;
+    to.start_key = copy_bytes(&at, from->start_key);
+    to.end_key = copy_bytes(&at, from->end_key);
+    to.middle_key = copy_bytes(&at, from->middle_key);
+    return to;
+}
+
+/* Replaces the region's view by a copy of `from` with everything that it points to, in one piece of memory. */
+static void replace_view(struct pd_regions *t, struct pd_region *r,
+                         const struct pd_region_view *from)
+{
+    bool load_changed = r->memory == NULL || r->view.conf_ver != from->conf_ver ||
+                        r->view.leader_store != from->leader_store;
     if (load_changed)
         change_loads(t, &r->view, -1);
     void *old = r->memory; /* `from` may still point into it */
-    r->memory = memory;
-    r->view = *from;
-    r->view.peers = memory;
-    r->view.samples = sample_keys;
-    r->view.zones = zones;
-    r->view.start_key = copy_bytes(&at, from->start_key);
-    r->view.end_key = copy_bytes(&at, from->end_key);
-    r->view.middle_key = copy_bytes(&at, from->middle_key);
+    r->memory = must_malloc(pd_regions_view_bytes(from));
+    r->view = pd_regions_copy_view(from, r->memory);
     free(old);
     if (load_changed)
         change_loads(t, &r->view, 1);
@@ -82,10 +93,79 @@ static void replace_view(struct pd_regions *t, struct pd_region *r,
 static struct pd_region *region_new(struct pd_regions *t, uint64_t id)
 {
     struct pd_region *r = must_calloc(1, sizeof *r);
-    must(map_put_u64(&t->by_id, id, r, NULL));
-    list_init(&r->changes_node);
+    must(map_put_u64(&t->by_id[pd_shard_of(id)], id, r, NULL));
+    list_init(&r->unsaved_node);
     r->saved = true; /* it has no epoch yet, so there is nothing to save */
     return r;
+}
+
+/* ---- Changes ------------------------------------------------------------------------------ */
+
+static void mark_unsaved(struct pd_regions *t, struct pd_region *r)
+{
+    if (!r->saved)
+        return;
+    r->saved = false;
+    t->unsaved++;
+    list_push_back(&t->unsaved_regions, &r->unsaved_node);
+}
+
+struct pd_region *pd_regions_take_unsaved(struct pd_regions *t)
+{
+    if (t->unsaved == 0)
+        return NULL;
+    struct pd_region *r =
+        container_of(list_pop_front(&t->unsaved_regions), struct pd_region, unsaved_node);
+    r->saved = true;
+    t->unsaved--;
+    return r;
+}
+
+size_t pd_regions_first_change_after(const struct pd_regions *t, uint64_t seen)
+{
+    size_t low = 0, high = t->change_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (t->changes[middle].number <= seen)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* Removes the region's entry from t->changes, if it has one. Closes the holes when they outnumber the entries. */
+static void drop_change(struct pd_regions *t, const struct pd_region *r)
+{
+    size_t after = pd_regions_first_change_after(t, r->change), kept = 0;
+    if (after == 0 || t->changes[after - 1].region != r)
+        return;
+    t->changes[after - 1].region = NULL;
+    if (++t->void_changes <= t->change_count / 2)
+        return;
+    for (size_t i = 0; i < t->change_count; i++)
+        if (t->changes[i].region != NULL)
+            t->changes[kept++] = t->changes[i];
+    t->change_count = kept;
+    t->void_changes = 0;
+}
+
+static void append_change(struct pd_regions *t, struct pd_region *r)
+{
+    must_grow(t->changes, t->change_cap, t->change_count + 1);
+    t->changes[t->change_count++] = (struct pd_location_change){ r->change, r };
+}
+
+/* Records that the region's epoch or leader has changed. The change gets the next sequence number. Heartbeat responses
+ * pass the changes on to the stores in this order. */
+static void record_change(struct pd_regions *t, struct pd_region *r)
+{
+    drop_change(t, r);
+    r->change = ++t->change;
+    r->row_leader = 0;
+    append_change(t, r);
+    if (t->saves_changes)
+        mark_unsaved(t, r);
 }
 
 /* ---- Ranges ------------------------------------------------------------------------------- */
@@ -96,8 +176,7 @@ static bool ends_before(const struct pd_region_view *r, struct bytes key)
     return !r->end_unbounded && bytes_compare(r->end_key, key) <= 0;
 }
 
-/* Returns the index of the first region whose end key is greater than `key`. */
-static size_t first_ending_after(const struct pd_regions *t, struct bytes key)
+size_t pd_regions_seek(const struct pd_regions *t, struct bytes key)
 {
     size_t low = 0, high = t->count;
     while (low < high) {
@@ -119,7 +198,7 @@ static bool begins_before_end(const struct pd_region *r, const struct pd_region_
 /* Returns true if another region with the same or a greater version overlaps the range. */
 static bool overlaps_newer_region(const struct pd_regions *t, const struct pd_region_view *range)
 {
-    for (size_t i = first_ending_after(t, range->start_key);
+    for (size_t i = pd_regions_seek(t, range->start_key);
          i < t->count && begins_before_end(t->items[i], range); i++)
         if (t->items[i]->view.id != range->id && t->items[i]->view.version >= range->version)
             return true;
@@ -128,7 +207,7 @@ static bool overlaps_newer_region(const struct pd_regions *t, const struct pd_re
 
 size_t pd_regions_index(const struct pd_regions *t, const struct pd_region *r)
 {
-    size_t at = first_ending_after(t, r->view.start_key);
+    size_t at = pd_regions_seek(t, r->view.start_key);
     assert(r->has_range && t->items[at] == r);
     return at;
 }
@@ -161,8 +240,9 @@ static void remove_merged(struct pd_regions *t, struct pd_region *r)
 {
     must_grow(t->merged, t->merged_cap, t->merged_count + 1);
     t->merged[t->merged_count++] = r->view.id;
-    (void)map_remove_u64(&t->by_id, r->view.id);
-    list_remove(&r->changes_node);
+    (void)map_remove_u64(&t->by_id[pd_shard_of(r->view.id)], r->view.id);
+    drop_change(t, r);
+    list_remove(&r->unsaved_node);
     t->unsaved -= !r->saved;
     change_loads(t, &r->view, -1);
     free(r->memory);
@@ -173,7 +253,7 @@ static void remove_merged(struct pd_regions *t, struct pd_region *r)
  * removed from the whole table. */
 static void displace_others(struct pd_regions *t, const struct pd_region_view *range)
 {
-    size_t at = first_ending_after(t, range->start_key), n = 0;
+    size_t at = pd_regions_seek(t, range->start_key), n = 0;
     while (at + n < t->count && begins_before_end(t->items[at + n], range))
         n++;
     for (size_t i = at; i < at + n; i++) {
@@ -193,7 +273,7 @@ static void displace_others(struct pd_regions *t, const struct pd_region_view *r
 static void add_range(struct pd_regions *t, struct pd_region *r)
 {
     displace_others(t, &r->view);
-    size_t at = first_ending_after(t, r->view.start_key);
+    size_t at = pd_regions_seek(t, r->view.start_key);
     must_grow(t->items, t->cap, t->count + 1);
     memmove(t->items + at + 1, t->items + at, (t->count - at) * sizeof(struct pd_region *));
     t->items[at] = r;
@@ -204,7 +284,7 @@ static void add_range(struct pd_regions *t, struct pd_region *r)
 
 struct pd_region *pd_regions_find_by_key(const struct pd_regions *t, struct bytes key)
 {
-    size_t at = first_ending_after(t, key);
+    size_t at = pd_regions_seek(t, key);
     bool covered = at < t->count && bytes_compare(t->items[at]->view.start_key, key) <= 0;
     return covered ? t->items[at] : NULL;
 }
@@ -223,15 +303,6 @@ static bool has_peer(const struct pd_region_view *r, uint64_t peer)
         if (r->peers[i].id == peer)
             return true;
     return false;
-}
-
-/* Records that the region's epoch or leader has changed. The change gets the next sequence number. Heartbeat responses
- * pass the changes on to the stores in this order. */
-static void record_change(struct pd_regions *t, struct pd_region *r)
-{
-    r->change = ++t->change;
-    list_remove(&r->changes_node);
-    list_push_back(&t->changes, &r->changes_node);
 }
 
 /* Adds to the rates in `view` the part that only former leaders have counted. It decays exponentially, to 37% in a
@@ -264,7 +335,7 @@ static void change_leader(struct pd_region *r, const struct pd_region_view *repo
 static void divide_former_rates(const struct pd_regions *t, struct pd_region *r,
                                 struct pd_region_view *half)
 {
-    size_t at = first_ending_after(t, half->start_key);
+    size_t at = pd_regions_seek(t, half->start_key);
     const struct pd_region *from =
         r->memory != NULL ? r : pd_regions_find_by_key(t, half->start_key);
     if (from == NULL && at > 0 && t->items[at - 1]->view.version == half->version)
@@ -327,8 +398,7 @@ static void apply_epoch(struct pd_regions *t, struct pd_region *r, const struct 
     apply_statistics(t, r, &guessed);
     if (!r->has_range)
         add_range(t, r);
-    t->unsaved += r->saved; /* adds 0 if the region is unsaved already */
-    r->saved = false;
+    mark_unsaved(t, r);
     record_change(t, r);
 }
 
@@ -413,7 +483,8 @@ static enum pd_report_effect handle_leader_report(struct pd_regions *t, struct p
         apply_statistics(t, r, report);
         if (!r->has_range)
             add_range(t, r);
-        if (new_leader)
+        /* In a later term the same store is a change too: the stores may have heard of another leader in between. */
+        if (new_leader && (reported->leader_store != r->row_leader || report->term != r->row_term))
             record_change(t, r);
     }
     r->term = report->term;
@@ -440,7 +511,6 @@ void pd_regions_restore(struct pd_regions *t, const struct pd_report *report, ui
     row.leader_store = 0;
     replace_view(t, r, &row);
     r->last_report = r->created = now;
-    record_change(t, r);
 }
 
 /* Sorts by start key. Of regions with the same start key, the one with the greater version comes first. */
@@ -462,17 +532,41 @@ static void resolve_overlap(struct pd_regions *t, struct pd_region *loser,
         remove_merged(t, loser);
 }
 
+static int compare_changes(const void *a, const void *b)
+{
+    return array_compare_u64(&((const struct pd_location_change *)a)->number,
+                             &((const struct pd_location_change *)b)->number);
+}
+
+/* Fills t->changes with the first `count` regions in t->items. */
+static void restore_changes(struct pd_regions *t, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        t->change = t->items[i]->change > t->change ? t->items[i]->change : t->change;
+    t->first_change = t->change + 1;
+    for (size_t i = 0; i < count; i++) {
+        if (t->items[i]->change == 0)
+            t->items[i]->change = ++t->change;
+        append_change(t, t->items[i]);
+    }
+    if (count > 0)
+        qsort(t->changes, count, sizeof *t->changes, compare_changes);
+}
+
 /* Fills `items` with the restored regions that cover the key space. Sorts all regions by start key, then goes through
  * them once, and moves those that keep their range to the beginning of `items`. Where two regions overlap, the one with
  * the greater version keeps its range. */
 void pd_regions_build_index(struct pd_regions *t)
 {
     size_t count = 0;
-    t->cap = t->by_id.count;
+    for (size_t i = 0; i < PD_SHARDS; i++)
+        t->cap += t->by_id[i].count;
     t->items = must_calloc(t->cap + 1, sizeof(struct pd_region *));
-    map_for_each(entry, &t->by_id)
-        t->items[count++] = entry->value;
+    for (size_t i = 0; i < PD_SHARDS; i++)
+        map_for_each(entry, &t->by_id[i])
+            t->items[count++] = entry->value;
     qsort((void *)t->items, count, sizeof *t->items, compare_ranges);
+    restore_changes(t, count);
     for (size_t i = 0; i < count; i++) {
         struct pd_region *r = t->items[i], *last_kept;
         bool wins = true;
@@ -495,8 +589,7 @@ void pd_regions_build_index(struct pd_regions *t)
 void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint64_t now)
 {
     r->admin_moved_at = now;
-    t->unsaved += r->saved; /* adds 0 if the region is unsaved already */
-    r->saved = false;
+    mark_unsaved(t, r);
 }
 
 void pd_regions_release(struct pd_regions *t, struct pd_region *r)
@@ -517,21 +610,25 @@ uint64_t pd_regions_cooldown_ms(const struct pd_region *r, uint64_t now)
 void pd_regions_init(struct pd_regions *t, uint64_t seed)
 {
     *t = (struct pd_regions){ 0 };
-    map_init(&t->by_id, seed);
+    for (size_t i = 0; i < PD_SHARDS; i++)
+        map_init(&t->by_id[i], seed);
     map_init(&t->loads, seed);
-    list_init(&t->changes);
+    list_init(&t->unsaved_regions);
 }
 
 void pd_regions_free(struct pd_regions *t)
 {
-    map_for_each(entry, &t->by_id) {
-        struct pd_region *r = entry->value;
-        free(r->memory);
-        free(r);
+    for (size_t i = 0; i < PD_SHARDS; i++) {
+        map_for_each(entry, &t->by_id[i]) {
+            struct pd_region *r = entry->value;
+            free(r->memory);
+            free(r);
+        }
+        map_free(&t->by_id[i]);
     }
     map_for_each(entry, &t->loads)
         free(entry->value);
-    map_free(&t->by_id);
+    free(t->changes);
     map_free(&t->loads);
     free(t->items);
     free(t->merged);
@@ -541,7 +638,7 @@ void pd_regions_free(struct pd_regions *t)
 
 struct pd_region *pd_regions_find(const struct pd_regions *t, uint64_t id)
 {
-    return map_get_u64(&t->by_id, id);
+    return map_get_u64(&t->by_id[pd_shard_of(id)], id);
 }
 
 uint64_t pd_regions_pause_ms(const struct pd_region *r, uint64_t now)

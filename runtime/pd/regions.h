@@ -20,6 +20,14 @@ enum { PD_COOLDOWN_MS = 600000 };
 /* A region that was split off is `starting` for this long: enough for an election and the report after it. */
 enum { PD_STARTING_MS = 5000 };
 
+/* A map by region id, in shards. A map that grows moves all its entries, which for a million takes too long. */
+enum { PD_SHARDS = 64 };
+static inline size_t pd_shard_of(uint64_t region)
+{
+    return region / 4096 %
+           PD_SHARDS; /* runs of ids, so that the shards do not all grow at the same time */
+}
+
 struct pd_region {
     struct pd_region_view view; /* its pointers lead into `memory` */
     void *memory;
@@ -52,7 +60,10 @@ struct pd_region {
     bool saved;             /* its row is up to date, or will be after the write under way */
     /* pd_regions.change when its epoch or leader changed last */
     uint64_t change;
-    struct list changes_node;
+    /* The leader and its term according to the row, until the next change. The stores may have this location. */
+    uint64_t row_leader;
+    raft_term row_term;
+    struct list unsaved_node;
 };
 
 /* How many replicas a store has, and how many of them lead, according to the reports of region leaders. */
@@ -61,14 +72,22 @@ struct pd_store_load {
 };
 
 struct pd_regions {
-    struct map by_id;
+    struct map by_id[PD_SHARDS];
     struct map loads;         /* struct pd_store_load, by store */
     struct pd_region **items; /* the regions that cover the key space, in the order of their keys */
     size_t count, cap;
-    struct list changes; /* struct pd_region.changes_node; the last change is at the end */
-    /* counts the changes of epochs and leaders of all regions */
-    uint64_t change;
-    uint64_t unsaved; /* number of regions whose `saved` is false */
+    /* The last change of each region's epoch or leader, by ascending number. The numbers go on from one PD session to
+     * the next, so a new PD leader sends a store only the locations that have changed. */
+    struct pd_location_change {
+        uint64_t number;
+        struct pd_region *region; /* NULL: it has changed again, or was merged */
+    } * changes;
+    size_t change_count, change_cap, void_changes;
+    uint64_t change;       /* the number of the last one */
+    uint64_t first_change; /* earlier PD sessions have used only lower numbers */
+    bool saves_changes;    /* the rows have these numbers, so a new leader makes a region unsaved */
+    uint64_t unsaved;      /* number of regions whose `saved` is false */
+    struct list unsaved_regions; /* their unsaved_node */
     /* ids of regions whose range or fence may differ from the catalog; an id may occur several times */
     uint64_t *changed_routes;
     size_t changed_routes_count, changed_routes_cap;
@@ -97,9 +116,14 @@ enum pd_report_effect {
 enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struct pd_report *report,
                                                uint64_t now);
 /* Adds a region from its row. Of `report`, only the region's id, epoch, range and peers are set. After the last region,
- * pd_regions_build_index() finds out which regions cover the key space. */
+ * pd_regions_build_index() finds out which regions cover the key space. Before that the caller may set `change` of the
+ * regions, and of the table. A region without one counts as changed. */
 void pd_regions_restore(struct pd_regions *t, const struct pd_report *report, uint64_t now);
 void pd_regions_build_index(struct pd_regions *t);
+/* Returns the index in `changes` of the first one with a greater number than `seen`. */
+size_t pd_regions_first_change_after(const struct pd_regions *t, uint64_t seen);
+/* Returns a region that is not saved, and marks it as saved; NULL: there is none. */
+struct pd_region *pd_regions_take_unsaved(struct pd_regions *t);
 /* Records that the region's route must be compared with the catalog. */
 void pd_regions_note_route_change(struct pd_regions *t, uint64_t id);
 /* Records that an administrator has moved a replica or the leader. The region's row keeps this for the next PD
@@ -116,6 +140,12 @@ uint64_t pd_regions_pause_ms(const struct pd_region *r, uint64_t now);
 struct pd_store_load pd_regions_store_load(const struct pd_regions *t, uint64_t store);
 /* Returns the region as policies see it, without its directive and operator. */
 struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now);
+/* Returns the size of all that a view points to, a multiple of 8. pd_regions_copy_view() copies that to `memory`, and
+ * returns a view that points there. */
+size_t pd_regions_view_bytes(const struct pd_region_view *view);
+struct pd_region_view pd_regions_copy_view(const struct pd_region_view *from, void *memory);
+/* Returns the index in `items` of the first region whose end key is greater than `key`. */
+size_t pd_regions_seek(const struct pd_regions *t, struct bytes key);
 /* For a walk over `items` that is at `index`: lets the CPU load the regions that come soon. */
 void pd_regions_prefetch(const struct pd_regions *t, size_t index);
 /* Returns the index in `items` of a region that has a range. */

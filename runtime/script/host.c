@@ -112,6 +112,10 @@ struct plan_task {
     struct script_task task;
     struct script_bundle *bundle;
     struct view *view;
+    /* If the regions are stable, the loop copies only the rest, to `head`, and the policy thread makes `view`. */
+    struct view *head;
+    const struct pd_region_view *regions;
+    size_t region_count;
     struct script_plan plan;
     uint64_t memory_bytes;
     uint64_t revision;         /* its stamp */
@@ -125,6 +129,13 @@ static void plan_run(struct script_task *task)
 {
     struct plan_task *p = container_of(task, struct plan_task, task);
     uint64_t begin = env_now(task->host->env);
+    if (p->head != NULL) {
+        struct pd_view whole = *script_view_pd(p->head);
+        whole.regions = p->regions;
+        whole.region_count = p->region_count;
+        must(script_view_copy(&whole, &p->view));
+        script_view_free(p->head);
+    }
     if (p->refusal.code != ERR_OK)
         p->plan.pd =
             (struct pd_plan){ .rc = p->refusal.code, .error = p->refusal.msg, .notes = "" };
@@ -185,7 +196,15 @@ static void plan(void *self, const struct pd_view *view,
     struct plan_task *p = must_calloc(1, sizeof *p);
     p->view = host->spare;
     host->spare = NULL;
-    must(script_view_copy(view, &p->view));
+    if (view->has_stable_regions && view->trial == NULL) {
+        struct pd_view head = *view;
+        head.region_count = 0;
+        p->regions = view->regions;
+        p->region_count = view->region_count;
+        must(script_view_copy(&head, &p->head));
+    } else {
+        must(script_view_copy(view, &p->view));
+    }
     p->bundle = host->active;
     p->revision = host->tried_stamp;
     if (host->active->revision_stamp != host->tried_stamp)

@@ -30,6 +30,18 @@ TEST(host_runs_the_embedded_policies)
     close_host(&f);
 }
 
+TEST(host_plans_with_stable_regions_as_with_copied_ones)
+{
+    struct fixture f = open_host(NULL, UNWATCHED);
+    struct pd_view view = large_region_view();
+    view.has_stable_regions = true;
+    struct planned p = plan(&f, &view);
+    CHECK_STR(p.error, "");
+    CHECK(p.count == 1 && p.first.kind == PD_SPLIT && p.first.region_id == 1);
+    CHECK_STR(p.key, "k");
+    close_host(&f);
+}
+
 static void put_region(void *user, size_t i, struct value *ret)
 {
     (void)user, (void)i;

@@ -117,7 +117,7 @@ static bool is_removed(const struct node *n, uint64_t store)
 {
     struct pd_view view;
     struct err e = { 0 };
-    if (pd_get_view(n->pd, &view, &e) != ERR_OK)
+    if (pd_get_stores(n->pd, &view, &e) != ERR_OK)
         return false;
     const struct pd_store_view *s = pd_check_find_store(&view, store);
     return s != NULL && strcmp(s->state, "removed") == 0;
@@ -278,7 +278,7 @@ static const char *find_moved_gateway_name(const struct node *n, const char *add
     const struct node_revoked *revoked = n->revoked;
     struct pd_view view;
     struct err e = { 0 };
-    if (pd_get_view(n->pd, &view, &e) != ERR_OK)
+    if (pd_get_stores(n->pd, &view, &e) != ERR_OK)
         return NULL;
     for (size_t i = 0; i < view.store_count; i++)
         for (size_t k = 0; is_name_of(address, view.stores[i].address) && k < revoked->count; k++)

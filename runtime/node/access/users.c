@@ -175,7 +175,7 @@ static err_t check_node_versions(struct node *n, struct err *e)
     struct pd_view view;
     err_t rc = pd_check_version(n->pd, PD_VERSION_USERS, e);
     if (rc == ERR_OK)
-        rc = pd_get_view(n->pd, &view, e);
+        rc = pd_get_stores(n->pd, &view, e);
     for (size_t i = 0; rc == ERR_OK && i < view.store_count; i++) {
         const struct pd_store_view *s = &view.stores[i];
         if (strcmp(s->state, "gateway") == 0 && s->version < PD_VERSION_USERS)

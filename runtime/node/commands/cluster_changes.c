@@ -25,7 +25,7 @@ static unsigned count_usable_stores(struct node *n)
 {
     struct pd_view view = { 0 };
     struct err e = { 0 };
-    if (pd_get_view(n->pd, &view, &e) != ERR_OK)
+    if (pd_get_stores(n->pd, &view, &e) != ERR_OK)
         return 0;
     return region_health_cluster_of(view.stores, view.store_count, pd_default_replicas(n->pd))
         .usable;

@@ -85,7 +85,7 @@ NODE_CLUSTER_COMMAND(overview)
     struct pd_view view;
     struct buf regions = { 0 };
     const struct value *after = value_get(arguments, "after");
-    err_t rc = pd_get_view(n->pd, &view, e);
+    err_t rc = pd_get_recent_view(n->pd, &view, e);
     if (rc != ERR_OK)
         return rc;
     value_put_map(ret);

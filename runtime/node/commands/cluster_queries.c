@@ -157,7 +157,7 @@ NODE_CLUSTER_COMMAND(stores)
 {
     struct pd_view view;
     (void)arguments, (void)durable;
-    err_t rc = pd_get_view(n->pd, &view, e);
+    err_t rc = pd_get_stores(n->pd, &view, e);
     if (rc != ERR_OK)
         return rc;
     value_put_list(ret);
@@ -253,12 +253,13 @@ NODE_CLUSTER_COMMAND(regions)
 {
     struct pd_view view;
     (void)durable;
-    err_t rc = pd_get_view(n->pd, &view, e);
-    if (rc != ERR_OK)
-        return rc;
     struct page page = page_of(n, arguments);
-    value_put_list(ret);
-    for (size_t i = 0; i < view.region_count && page.rows > 0; i++) {
+    /* + 1: the first region may be the last row of the previous page */
+    err_t rc = pd_get_partial_view(n->pd, page.is_first ? BYTES("") : buf_bytes(&page.after),
+                                   page.rows + 1, &view, e);
+    if (rc == ERR_OK)
+        value_put_list(ret);
+    for (size_t i = 0; rc == ERR_OK && i < view.region_count && page.rows > 0; i++) {
         const struct pd_region_view *r = &view.regions[i];
         if (was_in_earlier_page(&page, r->start_key))
             continue;
@@ -266,7 +267,7 @@ NODE_CLUSTER_COMMAND(regions)
         take_room(&page, r->start_key, r->end_key, REGION_VALUES + PEER_VALUES * r->peer_count);
     }
     buf_free(&page.after);
-    return ERR_OK;
+    return rc;
 }
 
 /* Like put_region(), with the fields that only the answer for a single region has. */

@@ -148,7 +148,7 @@ static void add_column_if_due(struct node_heat *h)
     if (h->count > 0 && now_ms / HEAT_STEP_MS <= newest(h)->at_ms / HEAT_STEP_MS)
         return;
     /* a new PD leader first waits for the reports of all stores */
-    if (pd_get_view(h->node->pd, &view, &e) == ERR_OK && view.session_ms >= PD_REPORTS_MS)
+    if (pd_get_recent_view(h->node->pd, &view, &e) == ERR_OK && view.session_ms >= PD_REPORTS_MS)
         add_column(h, now_ms, bands, make_bands(&view, bands));
 }
 

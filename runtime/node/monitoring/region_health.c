@@ -7,10 +7,16 @@ struct region_health_cluster region_health_cluster_of(const struct pd_store_view
                                                       size_t store_count, unsigned configured)
 {
     struct pd_machines usable = { 0 };
+    bool has_down = false, has_draining = false;
+    for (size_t i = 0; i < store_count; i++) {
+        has_down = has_down || strcmp(stores[i].state, "down") == 0;
+        has_draining = has_draining || strcmp(stores[i].state, "draining") == 0;
+    }
     for (size_t i = 0; i < store_count; i++)
         if (strcmp(stores[i].state, "removed") != 0 && strcmp(stores[i].state, "gateway") != 0)
             pd_machines_add(&usable, &stores[i]);
-    return (struct region_health_cluster){ stores, store_count, usable.count, configured };
+    return (struct region_health_cluster){ stores,     store_count, usable.count,
+                                           configured, has_down,    has_draining };
 }
 
 unsigned region_health_wanted(const struct pd_region_view *region,
@@ -22,19 +28,25 @@ unsigned region_health_wanted(const struct pd_region_view *region,
     return usable < wanted ? usable - (usable > 0 && usable % 2 == 0) : wanted;
 }
 
-static bool is_state(const struct region_health_cluster *cluster, uint64_t store, const char *state)
+const struct pd_store_view *region_health_find_store(const struct region_health_cluster *cluster,
+                                                     uint64_t id)
 {
-    for (size_t i = 0; i < cluster->store_count; i++)
-        if (cluster->stores[i].id == store)
-            return strcmp(cluster->stores[i].state, state) == 0;
-    return false;
+    const struct pd_view view = { .stores = cluster->stores, .store_count = cluster->store_count };
+    return id != 0 ? pd_check_find_store(&view, id) : NULL;
+}
+
+static bool is_down(const struct region_health_cluster *cluster, uint64_t store)
+{
+    const struct pd_store_view *s =
+        cluster->has_down ? region_health_find_store(cluster, store) : NULL;
+    return s != NULL && strcmp(s->state, "down") == 0;
 }
 
 bool region_health_is_awaited(const struct pd_region_view *region, const struct pd_peer_view *peer,
                               const struct region_health_cluster *cluster)
 {
     bool has_answered = region->leader_store != 0 && peer->behind != PD_BEHIND_ALL;
-    return region->starting && !has_answered && !is_state(cluster, peer->store, "down");
+    return region->starting && !has_answered && !is_down(cluster, peer->store);
 }
 
 bool region_health_cannot_leave(const struct pd_region_view *region,
@@ -59,10 +71,8 @@ bool region_health_cannot_leave(const struct pd_region_view *region,
 
 static bool is_in_maintenance(const struct region_health_cluster *cluster, uint64_t store)
 {
-    for (size_t i = 0; i < cluster->store_count; i++)
-        if (cluster->stores[i].id == store)
-            return cluster->stores[i].maintenance_ms > 0;
-    return false;
+    const struct pd_store_view *s = region_health_find_store(cluster, store);
+    return s != NULL && s->maintenance_ms > 0;
 }
 
 /* If the last known leader of a region is on a store that is down, the region has no leader. A store counts as down
@@ -71,7 +81,7 @@ struct region_health region_health_of(const struct pd_region_view *region,
                                       const struct region_health_cluster *cluster)
 {
     struct region_health h = { .no_leader = (region->leader_store == 0 && !region->starting) ||
-                                            is_state(cluster, region->leader_store, "down"),
+                                            is_down(cluster, region->leader_store),
                                .differs = region->differing > 0 };
     unsigned in_maintenance = 0; /* voters that are not caught up */
     for (size_t i = 0; i < region->peer_count; i++) {

@@ -10,10 +10,14 @@ struct region_health_cluster {
     size_t store_count;
     unsigned usable;     /* number of machines with stores, without gateways and removed ones */
     unsigned configured; /* replicas of a region, unless its namespace sets another number */
+    bool has_down, has_draining; /* stores; if not, no region needs to look for them */
 };
 /* `configured`: the result of pd_default_replicas(). */
 struct region_health_cluster region_health_cluster_of(const struct pd_store_view *stores,
                                                       size_t store_count, unsigned configured);
+/* Returns NULL for an unknown store. */
+const struct pd_store_view *region_health_find_store(const struct region_health_cluster *cluster,
+                                                     uint64_t id);
 
 /* Returns how many replicas the region should have. If the cluster has too few machines for that, returns their
  * number, rounded down to an odd number: 4 replicas tolerate no more failures than 3. */

@@ -30,9 +30,11 @@ static bool check_region(void *user, const struct pd_region_view *r)
         [DEGRADED] = h.degraded && !h.expected,
         [GAPS] = !bytes_equal(r->start_key, buf_bytes(&all->end)) && !r->starting,
     };
-    for (size_t i = 0; i < all->cluster.store_count && !has[STUCK]; i++)
-        has[STUCK] = strcmp(all->cluster.stores[i].state, "draining") == 0 &&
-                     region_health_cannot_leave(r, &all->cluster, all->cluster.stores[i].id);
+    for (size_t i = 0; all->cluster.has_draining && i < r->peer_count && !has[STUCK]; i++) {
+        const struct pd_store_view *s = region_health_find_store(&all->cluster, r->peers[i].store);
+        has[STUCK] = s != NULL && strcmp(s->state, "draining") == 0 &&
+                     region_health_cannot_leave(r, &all->cluster, s->id);
+    }
     for (size_t p = 0; p < PROBLEMS; p++)
         if (has[p] && all->with[p].count++ < IDS_SHOWN)
             all->with[p].ids[all->with[p].count - 1] = r->id;

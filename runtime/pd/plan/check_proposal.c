@@ -132,7 +132,8 @@ static bool is_lost(const struct pd_store_view *s)
 static err_t check_quota(const struct pd_view *view, uint64_t from, uint64_t to, struct err *e)
 {
     bool repairs = from == 0 || is_lost(pd_check_find_store(view, from));
-    unsigned factor = repairs ? 2 : 1, incoming = 0, outgoing = 0, up = 0;
+    unsigned factor = repairs ? 2 : 1, incoming = 0, outgoing = 0;
+    unsigned up = 0;
     for (size_t i = 0; i < view->store_count; i++) {
         const struct pd_store_view *s = &view->stores[i];
         /* The limit of a store applies to the target, and to the source unless the move is a repair. */

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "codec.h"
 #include "pd/check_proposal.h"
@@ -63,15 +64,20 @@ bool pd_directives_is_done(const struct pd_directive *directive, const struct pd
     return arrived && (directive->from == 0 || pd_check_find_peer(r, directive->from) == NULL);
 }
 
-void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *s)
+_Static_assert(offsetof(struct pd_store_view, id) == 0, "stores are compared like their ids");
+
+void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *stores,
+                               size_t count)
 {
-    s->incoming = s->outgoing = 0;
     list_for_each(node, &t->items) {
         const struct pd_directive *m = container_of(node, struct pd_directive, node);
-        if (m->state == PD_DIRECTIVE_ENDED)
+        struct pd_store_view *s;
+        if (m->state == PD_DIRECTIVE_ENDED || count == 0)
             continue;
-        s->incoming += m->to == s->id;
-        s->outgoing += m->from == s->id;
+        if ((s = bsearch(&m->to, stores, count, sizeof *s, array_compare_u64)) != NULL)
+            s->incoming++;
+        if ((s = bsearch(&m->from, stores, count, sizeof *s, array_compare_u64)) != NULL)
+            s->outgoing++;
     }
 }
 

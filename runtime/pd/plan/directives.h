@@ -53,8 +53,10 @@ void pd_directives_remove(struct pd_directives *t, struct pd_directive *directiv
 /* Returns true if the region's replicas have changed as the directive requests. */
 bool pd_directives_is_done(const struct pd_directive *directive,
                            const struct pd_region_view *region);
-/* Sets `incoming` and `outgoing` of a store: how many replicas the directives move to it, and away from it. */
-void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *store);
+/* Adds to `incoming` and `outgoing` of stores, which are sorted by id, how many replicas the directives move to each,
+ * and away from it. */
+void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *stores,
+                               size_t count);
 
 /* Decodes a pd.Directive. */
 MUST_USE err_t pd_directives_read(struct bytes in, struct pd_directive *ret, struct err *e);

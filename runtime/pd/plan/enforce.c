@@ -306,6 +306,21 @@ static bool is_in_scope(const struct pd_rules *t, const struct pd_rule *rule,
     return pd_rules_cover(t, rule, first, pd_rules_end(t, first, r));
 }
 
+/* Returns the index of the first region of the view whose end key is greater than `key`. */
+static size_t first_ending_after(const struct pd_view *view, struct bytes key)
+{
+    size_t low = 0, high = view->region_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        const struct pd_region_view *r = &view->regions[middle];
+        if (!r->end_unbounded && bytes_compare(r->end_key, key) <= 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
 /* Describes a rule, with the number of regions that break it, and the first of them. `losses`: what each
  * region survives. */
 static void describe_rule(const struct pd *pd, const struct pd_view *view, const uint8_t *losses,
@@ -319,7 +334,7 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view, const
     uint64_t example = first != NULL && rule->end > 0 ? first->view.id : 0;
     size_t broken = 0, forced = 0;
     enum pd_loss survives = PD_LOSS_UNKNOWN;
-    for (size_t i = first != NULL ? pd_regions_index(&pd->regions, first) : 0;
+    for (size_t i = first_ending_after(view, t->segments[rule->first].from);
          rule->end > 0 && i < view->region_count; i++) {
         const struct pd_region_view *r = &view->regions[i];
         if (rule->end < t->segment_count &&

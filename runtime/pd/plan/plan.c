@@ -18,9 +18,11 @@
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
 #include "pd/dry_run.h"
+#include "pd/machines.h"
 #include "storage/store.h"
 
-#define SOON_NS (100 * MS) /* delay from a change to the next plan */
+#define SLICE_PAUSE_NS (2 * MS)   /* between two slices of a view */
+#define SOON_NS        (100 * MS) /* delay from a change to the next plan */
 /* A store without a heartbeat for this long gets a request to send one (pd_config.wake). */
 #define SILENT_NS (3000 * MS)
 /* A directive that has had no operator for this long is continued by the built-in policy. */
@@ -31,186 +33,6 @@ enum { BUILT_IN_MAX = 64 }; /* limit for the proposals in one plan of the built-
 
 /* Whether damping.h applies to a proposal. */
 enum { NOT_DAMPED = false, DAMPED = true };
-
-/* Whether a view has the gateways. */
-enum { WITHOUT_GATEWAYS = false, WITH_GATEWAYS = true };
-
-/* Whether its stores have `incoming` and `outgoing`, which take a walk over all directives. */
-enum { WITH_MOVES = true };
-
-/* ---- Views -------------------------------------------------------------------------------- */
-
-/* Fills pd.store_views and returns the number of stores. Policies get them without gateways, which
- * cannot have replicas. */
-static size_t view_stores(struct pd *pd, bool with_gateways, bool with_moves)
-{
-    size_t n = 0;
-    must_grow(pd->store_views, pd->store_cap, pd->stores.count);
-    for (size_t i = 0; i < pd->stores.count; i++) {
-        if (pd->stores.items[i]->store.gateway && !with_gateways)
-            continue;
-        struct pd_store_view *v = &pd->store_views[n++];
-        *v = pd_stores_view(pd->stores.items[i], env_now(pd->env));
-        pd_flags_view(pd, &pd->stores.items[i]->saved_flags, v);
-        struct pd_store_load load = pd_regions_store_load(&pd->regions, v->id);
-        v->region_count = load.regions;
-        v->leader_count = load.leaders;
-        if (with_moves)
-            pd_directives_count_moves(&pd->directives, v);
-    }
-    return n;
-}
-
-/* Adds a directive or an operator to the view of its region. NULL: there is none to add. A new directive makes the
- * region busy until its row is saved. */
-static void add_progress(struct pd_region_view *r, const struct pd_directive *directive,
-                         const struct pd_running_operator *running)
-{
-    if (directive != NULL) {
-        r->from = directive->from;
-        r->to = directive->to;
-        r->to_learner = directive->learner;
-    }
-    r->busy =
-        r->busy || running != NULL || (directive != NULL && directive->state == PD_DIRECTIVE_NEW);
-}
-
-/* Sets `ret` to the view of a region, without its rules, directive and operator. Stores report only changes, so
- * `report_age_ms` counts from the last heartbeat of the leader's store, not from the region's last report. */
-static void view_reported(const struct pd *pd, const struct pd_region *r, uint64_t now,
-                          struct pd_region_view *ret)
-{
-    const struct pd_store_status *leader = pd_stores_find(&pd->stores, r->view.leader_store);
-    *ret = pd_regions_view(r, now);
-    if (leader != NULL)
-        ret->report_age_ms = (now - leader->last_heartbeat) / MS;
-    pd_replicas_of_region(&pd->replicas, pd->config.repair.replicas, ret);
-}
-
-struct pd_region_view pd_view_region(const struct pd *pd, const struct pd_region *r)
-{
-    struct pd_region_view view;
-    view_reported(pd, r, env_now(pd->env), &view);
-    pd_rules_of_region(pd->rules.table, &view);
-    add_progress(&view, pd_directives_find(&pd->directives, view.id),
-                 pd_operators_find(&pd->operators, view.id));
-    view.busy = view.busy || pd_operators_merges_away(&pd->operators, view.id);
-    return view;
-}
-
-/* Returns the views of all regions. Directives and operators are few, so each is added to its region afterwards,
- * instead of searching them for every region. */
-static struct pd_region_view *view_regions(struct pd *pd)
-{
-    const struct pd_regions *t = &pd->regions;
-    uint64_t now = env_now(pd->env);
-    struct pd_region_views *views = pd->planning ? &pd->spare_region_views : &pd->region_views;
-    must_grow(views->items, views->cap, t->count);
-    for (size_t i = 0, segment = 0; i < t->count; i++) {
-        pd_regions_prefetch(t, i);
-        view_reported(pd, t->items[i], now, &views->items[i]);
-        pd_rules_of_next_region(pd->rules.table, &segment, &views->items[i]);
-    }
-    list_for_each(node, &pd->directives.items) {
-        const struct pd_directive *directive = container_of(node, struct pd_directive, node);
-        const struct pd_region *r = pd_regions_find(t, directive->region);
-        if (directive->state != PD_DIRECTIVE_ENDED && r != NULL && r->has_range)
-            add_progress(&views->items[pd_regions_index(t, r)], directive, NULL);
-    }
-    list_for_each(node, &pd->operators.items) {
-        const struct pd_running_operator *running =
-            container_of(node, struct pd_running_operator, node);
-        const struct pd_region *r = pd_regions_find(t, running->op.region);
-        const struct pd_region *right =
-            running->kind == PD_MERGE ? pd_regions_find(t, running->op.right) : NULL;
-        if (r->has_range)
-            add_progress(&views->items[pd_regions_index(t, r)], NULL, running);
-        if (right != NULL && right->has_range)
-            views->items[pd_regions_index(t, right)].busy = true;
-    }
-    return views->items;
-}
-
-static void view_namespace(void *user, const struct storage_namespace *ns)
-{
-    struct pd *pd = user;
-    uint32_t own = pd_replicas_get(&pd->replicas, ns->id);
-    must_grow(pd->namespace_views, pd->namespace_cap, pd->namespace_count + 1);
-    struct pd_namespace_view *v = &pd->namespace_views[pd->namespace_count++];
-    *v = (struct pd_namespace_view){ .id = ns->id,
-                                     .replicas = own != 0 ? own : pd->config.repair.replicas };
-    snprintf(v->name, sizeof v->name, "%s", ns->name);
-    v->mode = ns->mode;
-}
-
-/* Returns a view with only what checks need: the stores and the rules. */
-static struct pd_view make_view_of_stores(struct pd *pd, bool with_gateways, bool with_moves)
-{
-    size_t stores = view_stores(pd, with_gateways, with_moves);
-    return (struct pd_view){ .stores = pd->store_views,
-                             .store_count = stores,
-                             .rules = pd->rules.table };
-}
-
-static struct pd_view make_view(struct pd *pd, bool with_gateways)
-{
-    const struct pd_rules *rules = pd->rules.table;
-    size_t stores = view_stores(pd, with_gateways, WITH_MOVES);
-    const struct pd_region_view *regions = view_regions(pd);
-    pd->namespace_count = 0;
-    if (pd->system.each_namespace != NULL)
-        pd->system.each_namespace(pd->system.self, view_namespace, pd);
-    return (struct pd_view){ .now_ms = pd_now_ms(pd),
-                             .decision_id = pd->plan_id,
-                             .stores = pd->store_views,
-                             .store_count = stores,
-                             .regions = regions,
-                             .region_count = pd->regions.count,
-                             .session_ms = (env_now(pd->env) - pd->session_began) / MS,
-                             .cluster_version = pd->version.saved,
-                             .max_down_ms = pd->config.repair.down_ms,
-                             .pause_ms = pd_pause_left_ms(pd),
-                             .namespaces = pd->namespace_views,
-                             .namespace_count = pd->namespace_count,
-                             .rules = rules,
-                             .rules_row =
-                                 rules != NULL ? buf_bytes(&rules->row) : (struct bytes){ 0 },
-                             .rules_id = rules != NULL ? rules->id : 0 };
-}
-
-struct pd_view pd_view_for_policy(struct pd *pd)
-{
-    return make_view(pd, WITHOUT_GATEWAYS);
-}
-
-err_t pd_get_view(struct pd *pd, struct pd_view *ret, struct err *e)
-{
-    if (!pd_is_leader(pd))
-        return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
-    *ret = make_view(pd, WITH_GATEWAYS);
-    return ERR_OK;
-}
-
-bool pd_find_region(struct pd *pd, uint64_t id, struct pd_region_view *ret)
-{
-    const struct pd_region *r = pd_is_leader(pd) ? pd_regions_find(&pd->regions, id) : NULL;
-    if (r != NULL)
-        *ret = pd_view_region(pd, r);
-    return r != NULL;
-}
-
-bool pd_may_lack_regions(const struct pd *pd)
-{
-    return env_now(pd->env) - pd->session_began < 2 * SECOND;
-}
-
-bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret)
-{
-    const struct pd_region *r = pd_is_leader(pd) ? pd_regions_find_by_key(&pd->regions, key) : NULL;
-    if (r != NULL)
-        *ret = pd_view_region(pd, r);
-    return r != NULL;
-}
 
 /* ---- Beginning a proposal ----------------------------------------------------------------- */
 
@@ -303,7 +125,7 @@ static err_t check_aligned(struct pd *pd, const struct pd_proposal *p,
     const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     struct pd_region_view region = { 0 }, right = { 0 };
     bool has_quota = !pd->config.repair.has_no_quota; /* no other check reads the moves */
-    struct pd_view view = make_view_of_stores(pd, WITH_GATEWAYS, has_quota);
+    struct pd_view view = pd_view_of_stores(pd, WITH_GATEWAYS, has_quota);
     e->msg[0] = '\0';
     if (r != NULL)
         region = pd_view_region(pd, r);
@@ -519,7 +341,8 @@ void pd_schedule_plan(struct pd *pd)
         return;
     bool due_soon =
         env_timer_active(&pd->timer) && pd->timer.node.due <= env_now(pd->env) + SOON_NS;
-    pd->plan_again = pd->planning; /* during a plan, schedule_next_plan() starts the timer */
+    /* during a plan, schedule_next_plan() starts the timer */
+    pd->plan_again = pd->planning || pd->unfinished_view != NULL;
     if (!due_soon)
         start_timer(pd, SOON_NS);
 }
@@ -540,7 +363,7 @@ static void run_built_in_policy(struct pd *pd, struct pd_decision *d, bool fallb
 {
     struct pd_proposal proposals[BUILT_IN_MAX];
     struct pd_repair_config config = pd->config.repair;
-    struct pd_view view = make_view(pd, WITHOUT_GATEWAYS);
+    struct pd_view view = pd_view_for_plan(pd);
     struct err e = { 0 };
     config.fallback = fallback;
     size_t n = pd_repair(&view, pd->store_views, &config, proposals, BUILT_IN_MAX);
@@ -567,7 +390,7 @@ static void continue_idle_directives(struct pd *pd, struct pd_decision *d)
         directive->last_step = env_now(pd->env);
         /* Rebuild the view of the stores in each iteration: handle_proposal() overwrites pd->store_views with a list
          * that includes the gateways. */
-        struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS, WITH_MOVES);
+        struct pd_view view = pd_view_of_stores(pd, WITHOUT_GATEWAYS, WITH_MOVES);
         if (!region.busy && pd_repair_step(&view, &region, &pd->config.repair, &step))
             (void)handle_proposal(pd, d, &step, NOT_DAMPED, &e);
     }
@@ -595,14 +418,17 @@ static void repair_instead(struct pd *pd, struct pd_decision *d, const struct pd
     if (r == NULL || refused->kind != PD_MOVE)
         return;
     struct pd_region_view region = pd_view_region(pd, r);
-    struct pd_view view = make_view_of_stores(pd, WITHOUT_GATEWAYS, WITH_MOVES);
+    struct pd_view view = pd_view_of_stores(pd, WITHOUT_GATEWAYS, WITH_MOVES);
     struct pd_repair_config config = pd->config.repair;
     struct pd_proposal repair;
     struct err e = { 0 };
     view.regions = &region;
     view.region_count = 1;
     config.fallback = true;
-    if (pd_enforce_check(pd, &view, &region, refused, &e) != ERR_OK &&
+    bool shares_machine =
+        refused->to_store != 0 &&
+        pd_machine_find_peer(&view, &region, refused->to_store, refused->from_store) != NULL;
+    if ((shares_machine || pd_enforce_check(pd, &view, &region, refused, &e) != ERR_OK) &&
         pd_repair(&view, pd->store_views, &config, &repair, 1) > 0)
         (void)handle_automatic(pd, d, &repair, NOT_DAMPED, &e);
 }
@@ -683,14 +509,19 @@ void pd_run_policy(struct env_timer *timer)
     struct pd *pd = container_of(timer, struct pd, timer);
     if (!pd_is_leader(pd) || pd->planning)
         return;
-    end_timed_out_operators(pd);
+    if (pd->unfinished_view == NULL)
+        end_timed_out_operators(pd);
+    if (!pd_view_prepare(pd)) {
+        start_timer(pd, SLICE_PAUSE_NS);
+        return;
+    }
     pd_damping_expire(pd);
     wake_silent_stores(pd);
     pd->plan_id = pd->system.stamp(pd->system.self);
     pd->stats.plans++;
     if (pd->has_policy) {
-        struct pd_view view = pd_view_for_policy(pd);
-        view.lent_regions = pd->region_views.items;
+        struct pd_view view = pd_view_for_plan(pd);
+        view.lent_regions = view.has_stable_regions ? NULL : pd->region_views.items;
         pd->planning = true;
         pd->policy.plan(pd->policy.self, &view, plan_done, pd);
         return;
@@ -741,7 +572,7 @@ err_t pd_check_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_s
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     const struct pd_store_status *store = pd_stores_find(&pd->stores, store_id);
     size_t replicas = 0;
-    for (size_t i = 0; store != NULL && i < pd->regions.count; i++)
+    for (size_t i = 0; state == PD_STORE_REMOVED && store != NULL && i < pd->regions.count; i++)
         replicas += pd_check_find_peer(&pd->regions.items[i]->view, store_id) != NULL;
     /* A store that is up is removed only if it holds nothing any more. The next four checks are for that case. */
     if (state == PD_STORE_REMOVED && replicas > 0 && pd_stores_is_up(store, env_now(pd->env)))

@@ -161,6 +161,9 @@ struct pd_view {
     /* `regions` again, if the policy may keep and change this array until it calls `done`; else NULL. What the regions
      * point to is not lent. */
     struct pd_region_view *lent_regions;
+    /* `regions` and all that they point to stay as they are until the policy calls `done`, and any thread may read
+     * them. */
+    bool has_stable_regions;
     uint64_t pause_ms; /* time left of a pause of the policies (pause.h); 0: none */
     /* If not NULL, the plan is only a trial of this revision (revisions.h), which lives until `done` is called. */
     const struct value *trial;

@@ -24,7 +24,7 @@ err_t pd_records_load(struct pd *pd, struct err *e)
         if (pd_records[i]->begin != NULL)
             pd_records[i]->begin(pd);
     for (size_t i = 0; rc == ERR_OK && i < PD_RECORD_COUNT; i++)
-        if (pd_records[i]->row != NULL)
+        if (pd_records[i]->load != NULL)
             rc = pd_rows_each(pd->system.rows, pd_records[i]->row, load_row,
                               &(struct loading){ pd, pd_records[i] }, e);
     for (size_t i = 0; rc == ERR_OK && i < PD_RECORD_COUNT; i++)

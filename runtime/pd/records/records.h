@@ -29,6 +29,8 @@
     X(PD_RECORD_APPS, pd_app_record)                                                               \
     X(PD_RECORD_REGIONS, pd_region_record)
 
+#define PD_ROW_DELTA "!pd|delta|" /* the latest changes of the route catalog (save.c) */
+
 struct pd;
 struct pd_metadata;
 struct pd_rows;
@@ -40,7 +42,8 @@ struct pd_record {
     const char *row; /* the key of its rows (rows.h); NULL: the PD session does not save it */
     /* Optional: a PD session begins, and no row is loaded yet. */
     void (*begin)(struct pd *pd);
-    /* Reads one of its rows. After an error this store does not become the PD leader. */
+    /* Reads one of its rows. After an error this store does not become the PD leader. NULL for the regions,
+     * which are read before all others. */
     err_t (*load)(struct pd *pd, uint64_t id, struct bytes row, struct err *e);
     /* Optional: the rows of all records are loaded. */
     void (*loaded)(struct pd *pd);

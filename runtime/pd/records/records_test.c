@@ -11,8 +11,8 @@ TEST(every_record_has_the_functions_of_its_groups)
         bool is_saved = r->row != NULL, is_sent = r->field != 0;
         CHECK(is_saved || is_sent);
         CHECK((r->cursor_field != 0) == is_sent);
-        CHECK((r->load != NULL) == is_saved && (r->is_unsaved != NULL) == is_saved &&
-              (r->save != NULL) == is_saved);
+        CHECK((r->load != NULL) == (is_saved && i != PD_RECORD_REGIONS));
+        CHECK((r->is_unsaved != NULL) == is_saved && (r->save != NULL) == is_saved);
         CHECK((r->send != NULL) == is_sent && (r->receive != NULL) == is_sent &&
               (r->put_cached != NULL) == is_sent && (r->free_cached != NULL) == is_sent);
         for (size_t k = 0; is_sent && k < i; k++)
@@ -25,8 +25,9 @@ TEST(every_record_has_the_functions_of_its_groups)
 /* Rows are loaded by a scan of their prefix, which would also find those of the other kind. */
 TEST(no_key_begins_with_another_one)
 {
-    const char *keys[PD_RECORD_COUNT + 3] = { PD_ROW_USERS, PD_ROW_AUDIT_LOG, PD_ROW_AUDIT_RECORD };
-    size_t count = 3;
+    const char *keys[PD_RECORD_COUNT + 4] = { PD_ROW_USERS, PD_ROW_AUDIT_LOG, PD_ROW_AUDIT_RECORD,
+                                              PD_ROW_DELTA };
+    size_t count = 4;
     for (size_t i = 0; i < PD_RECORD_COUNT; i++)
         if (pd_records[i]->row != NULL)
             keys[count++] = pd_records[i]->row;

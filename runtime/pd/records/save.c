@@ -12,10 +12,14 @@
 #include "base/array.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "catalog/hash.h"
 
 #define SAVE_DELAY_NS (100 * MS)
 /* A write has at most this many bytes of the catalog's routes. They are added first, and leave room for regions. */
 enum { ROUTES_BYTES = PD_REGIONS_BYTES / 2 };
+/* The latest deltas of the catalog have rows, from which the next PD leader fills its journal. Otherwise a store that
+ * lacks one version would need the whole catalog. The id of a row is the version modulo DELTA_ROWS. */
+enum { DELTA_ROWS = 128, DELTA_BYTES_MAX = 32 << 10 };
 
 void pd_complete_waits(struct list *waits, err_t rc)
 {
@@ -64,6 +68,25 @@ static err_t plan_all_routes(struct pd *pd, struct catalog_plan *ret, struct err
     return rc;
 }
 
+err_t pd_compare_routes(const struct mvcc *rows, struct pd_regions *t, struct err *e)
+{
+    struct catalog_snapshot s;
+    err_t rc = catalog_snapshot(&(struct catalog){ .store = rows }, &s, e);
+    if (rc != ERR_OK)
+        return rc;
+    for (size_t i = 0, k = 0; i < t->count || k < s.routes.count;) {
+        struct route own = i < t->count ? route_of(&t->items[i]->view) : (struct route){ 0 };
+        const struct route *stored = k < s.routes.count ? &s.routes.items[k] : NULL;
+        int order = stored == NULL ? -1 : i == t->count ? 1 : route_compare(&own, stored);
+        if (order != 0 || own.state != stored->state)
+            pd_regions_note_route_change(t, order > 0 ? stored->id : own.id);
+        i += order <= 0;
+        k += order >= 0;
+    }
+    catalog_snapshot_free(&s);
+    return ERR_OK;
+}
+
 /* Like plan_all_routes(), but only for the regions in t->changed_routes. Their routes need no check for overlaps:
  * the known ranges of regions never overlap. Overwrites the beginning of t->changed_routes with the ids of the routes
  * to remove. */
@@ -91,28 +114,36 @@ static err_t plan_changed_routes(struct pd *pd, struct catalog_plan *ret, struct
     return rc;
 }
 
-/* Plans to remove the stored routes of regions that have another start key by now, up to ROUTES_BYTES. Only a recovery
- * changes a start key. ERR_NOT_FOUND: there is no such route. */
-static err_t plan_removal_of_moved_routes(struct pd *pd, struct catalog_plan *ret, struct err *e)
+/* Plans to remove the stored routes that `all` gives another start key, up to ROUTES_BYTES. Only a recovery changes a
+ * start key. ERR_NOT_FOUND: there is no such route. */
+static err_t plan_removal_of_moved_routes(struct pd *pd, const struct catalog_delta *all,
+                                          struct catalog_plan *ret, struct err *e)
 {
-    struct catalog_snapshot stored;
+    const struct mvcc *rows = pd->system.rows;
+    uint64_t *ids = must_calloc(all->put_count, sizeof *ids), ts = rows->last_commit_ts(rows->self);
+    struct buf row = { 0 };
     size_t count = 0;
-    err_t rc = catalog_snapshot(&pd->catalog, &stored, e);
-    if (rc != ERR_OK)
-        return rc;
-    uint64_t *ids = must_calloc(stored.routes.count + 1, sizeof *ids);
-    for (size_t i = 0; i < stored.routes.count && count * RECORD_ROUTE_KEY_SIZE < ROUTES_BYTES;
-         i++) {
-        const struct route *route = &stored.routes.items[i];
-        const struct pd_region *r = pd_regions_find(&pd->regions, route->id);
-        if (r != NULL && !bytes_equal(r->view.start_key, route->start))
-            ids[count++] = route->id;
+    err_t rc = ERR_OK;
+    for (size_t i = 0;
+         rc == ERR_OK && i < all->put_count && count * RECORD_ROUTE_KEY_SIZE < ROUTES_BYTES; i++) {
+        uint8_t key[RECORD_ROUTE_KEY_SIZE];
+        struct route stored = all->put[i];
+        record_route_key(stored.id, key);
+        buf_clear(&row);
+        rc = rows->get_at(rows->self, bytes_from(key, sizeof key), ts, &row, e);
+        rc = rc == ERR_OK          ? route_decode(buf_bytes(&row), &stored, e)
+             : rc == ERR_NOT_FOUND ? ERR_OK
+                                   : rc;
+        if (!bytes_equal(stored.start, all->put[i].start))
+            ids[count++] = stored.id;
     }
-    rc = count == 0 ? ERR_NOT_FOUND
-                    : catalog_plan_part(&pd->catalog, pd->head.version, ids, count,
-                                        /* routes */ NULL, 0, ret, e);
+    qsort(ids, count, sizeof *ids, array_compare_u64);
+    if (rc == ERR_OK)
+        rc = count == 0 ? ERR_NOT_FOUND
+                        : catalog_plan_part(&pd->catalog, pd->head.version, ids, count,
+                                            /* routes */ NULL, 0, ret, e);
     free(ids);
-    catalog_snapshot_free(&stored);
+    buf_free(&row);
     return rc;
 }
 
@@ -133,7 +164,7 @@ static err_t shorten_plan(struct pd *pd, struct catalog_plan *plan, struct err *
     struct catalog_plan part = { 0 };
     err_t rc = pd->head.version == 0
                    ? catalog_plan(&pd->catalog, /* expected */ 0, all->put, put, &part, e)
-                   : plan_removal_of_moved_routes(pd, &part, e);
+                   : plan_removal_of_moved_routes(pd, all, &part, e);
     if (rc == ERR_NOT_FOUND)
         rc = catalog_plan_part(&pd->catalog, pd->head.version, all->removed, removed, all->put, put,
                                &part, e);
@@ -145,6 +176,40 @@ static err_t shorten_plan(struct pd *pd, struct catalog_plan *plan, struct err *
     catalog_plan_free(plan);
     *plan = part;
     return rc;
+}
+
+static void add_delta_row(const struct catalog_delta *delta, struct pd_rows *rows)
+{
+    struct buf row = { 0 };
+    if (catalog_delta_encode(delta, &row, NULL) == ERR_OK && row.len <= DELTA_BYTES_MAX)
+        pd_rows_put(rows, PD_ROW_DELTA, delta->identity.version % DELTA_ROWS, buf_bytes(&row));
+    buf_free(&row);
+}
+
+void pd_load_journal(struct pd *pd)
+{
+    struct catalog_identity floor = pd->head;
+    struct catalog_delta deltas[DELTA_ROWS]; /* the newest first */
+    struct buf rows[DELTA_ROWS] = { 0 };
+    struct arena arena = { .cap = SIZE_MAX };
+    size_t n = 0;
+    while (n < DELTA_ROWS && floor.version > 1 &&
+           pd_rows_get(pd->system.rows, PD_ROW_DELTA, floor.version % DELTA_ROWS, &rows[n], NULL) ==
+               ERR_OK &&
+           catalog_delta_decode(buf_bytes(&rows[n]), &arena, &deltas[n], NULL) == ERR_OK &&
+           deltas[n].identity.version == floor.version &&
+           catalog_identity_check(&floor, &deltas[n].identity, NULL) == ERR_OK) {
+        /* The hash of the version before is not known. A store checks the result of each delta. */
+        floor = (struct catalog_identity){ .version = floor.version - 1,
+                                           .incarnation = floor.incarnation };
+        n++;
+    }
+    catalog_journal_reset(pd->journal, &floor);
+    while (n > 0)
+        must(catalog_journal_add(pd->journal, &deltas[--n], NULL));
+    for (size_t i = 0; i < DELTA_ROWS; i++)
+        buf_free(&rows[i]);
+    arena_free(&arena);
 }
 
 /* Adds the changed rows of the route catalog. The first save of a PD session compares all routes with the stored ones;
@@ -163,10 +228,13 @@ static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
     rc = shorten_plan(pd, plan, e);
     if (rc != ERR_OK)
         return rc;
-    if (plan->delta.put_count + plan->delta.removed_count > 0)
-        pd_rows_add_borrowed(rows, plan->batch.mutations, plan->batch.count);
-    else
+    if (plan->delta.put_count + plan->delta.removed_count == 0) {
         catalog_plan_free(plan); /* nothing has changed */
+        return ERR_OK;
+    }
+    pd_rows_add_borrowed(rows, plan->batch.mutations, plan->batch.count);
+    if (pd->version.saved >= PD_VERSION_CHANGES)
+        add_delta_row(&plan->delta, rows);
     return ERR_OK;
 }
 

@@ -42,6 +42,7 @@ enum {
     PD_VERSION_REQUESTS = 3, /* log entries say which of their commands are one request */
     PD_VERSION_PROCEDURES = 4, /* apps, the steps of calls, timers and recorded results */
     PD_VERSION_HISTORY = 4,    /* modes, steps and rows with a history */
+    PD_VERSION_CHANGES = 4,    /* rows with the latest changes of locations and routes */
     PD_VERSION_REDIS = 4,      /* namespaces of the mode "redis" */
     PD_VERSION_COUNTS = 4, /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
 };
