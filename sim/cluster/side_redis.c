@@ -42,6 +42,7 @@ struct redis {
 struct connection {
     struct redis *owner; /* NULL: it is closing */
     unsigned number, rounds_left;
+    bool is_in_burst; /* its round is one push, which may share a call with those of the others */
     struct env *env;
     struct env_connect connect;
     struct env_stream *stream;
@@ -221,7 +222,7 @@ static uint32_t add_job(struct redis *s, uint32_t first_of_pipeline)
 static void put_commands(struct connection *c, struct buf *out)
 {
     struct redis *s = c->owner;
-    unsigned variant = (unsigned)prng_below(&s->load.prng, PIPELINE_MAX);
+    unsigned variant = c->is_in_burst ? 0 : (unsigned)prng_below(&s->load.prng, PIPELINE_MAX);
     c->job = c->round <= EVAL ? add_job(s, (uint32_t)s->job_count) : 0;
     if (c->round == PUSH) {
         for (unsigned i = 0; i <= variant; i++)
@@ -250,9 +251,10 @@ static void begin_round(struct connection *c)
         return;
     }
     struct sending *sending = must_calloc(1, sizeof *sending);
-    if (c->round != LIST_ALL)
+    if (c->round != LIST_ALL && !c->is_in_burst)
         c->round = (enum round)prng_below(&s->load.prng, LIST_ALL);
     put_commands(c, &sending->bytes);
+    c->is_in_burst = false;
     c->highest_m = s->highest_m;
     c->sent = c->answered = 0;
     for (size_t i = 0; i < sending->bytes.len; i++)
@@ -326,11 +328,12 @@ static void timed_out(struct env_timer *timer)
     end(container_of(timer, struct connection, timer));
 }
 
-static void open_connection(struct redis *s, unsigned number, enum round round, unsigned rounds)
+static struct connection *open_connection(struct redis *s, unsigned number, unsigned node,
+                                          enum round round, unsigned rounds)
 {
     struct sim_cluster *cluster = s->load.cluster;
     unsigned client = (unsigned)prng_below(&s->load.prng, sim_cluster_config(cluster)->clients);
-    const struct config *config = sim_cluster_node_config(cluster, side_random_node(&s->load));
+    const struct config *config = sim_cluster_node_config(cluster, node);
     struct connection *c = s->connections[number] = must_malloc(sizeof *c);
     *c = (struct connection){ .owner = s,
                               .number = number,
@@ -344,6 +347,7 @@ static void open_connection(struct redis *s, unsigned number, enum round round, 
     s->load.running++;
     must(env_connect(c->env, config->redis.address, &c->connect, NULL));
     env_timer_start(c->env, &c->timer, 5 * SECOND);
+    return c;
 }
 
 /* ---- The load ---- */
@@ -364,16 +368,20 @@ static void act(struct side_load *load)
     uint8_t room[16];
     if (prng_chance(&load->prng, 1, 20))
         (void)replicas_split_at(load->cluster, side_redis_split_key(&load->prng, room));
-    for (unsigned i = 0; i < (load->all->is_dense ? CONNECTIONS : 2); i++)
+    bool is_burst = prng_chance(&load->prng, 1, 2);
+    unsigned node = side_random_node(load);
+    for (unsigned i = 0; i < (load->all->is_dense ? CONNECTIONS : 2); i++) {
+        unsigned rounds = (unsigned)prng_range(&load->prng, 1, load->all->is_dense ? 24 : 4);
+        node = is_burst ? node : side_random_node(load);
         if (s->connections[i] == NULL)
-            open_connection(s, i, PUSH,
-                            (unsigned)prng_range(&load->prng, 1, load->all->is_dense ? 24 : 4));
+            open_connection(s, i, node, PUSH, rounds)->is_in_burst = is_burst;
+    }
 }
 
 static void list_all(struct side_load *load, size_t item)
 {
     (void)item;
-    open_connection(redis_of(load), 0, LIST_ALL, 1);
+    open_connection(redis_of(load), 0, side_random_node(load), LIST_ALL, 1);
 }
 
 static void finish(struct side_load *load)
