@@ -7,7 +7,7 @@
 # id and rights in it. Where the machine allows no namespaces, the command uses the machine's loopback interface.
 #
 # It also gets a session of its own. Linux then shares the CPU between tests instead of threads (sched(7), autogroup).
-# Otherwise a busy test would leave no CPU time for the scripts of other tests' nodes, which run at idle priority.
+# Otherwise a busy test would leave little CPU time for the scripts of other tests' nodes, which run at low priority.
 set -u
 network=(unshare --net)
 ((EUID == 0)) || network+=(--map-current-user --keep-caps)

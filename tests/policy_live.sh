@@ -19,7 +19,7 @@ work() {
         "$f" kv put round $round 2>>"$tmp/load.err" || echo "round $round: kv put exits with $?" >>"$tmp/load.failed"
         [ "$("$f" kv get round -o raw 2>>"$tmp/load.err")" = $round ] || echo "round $round: the value is not read back" >>"$tmp/load.failed"
         echo $round >"$tmp/load.round"
-        sleep 0.1 # leaves CPU time for the scripts, which run at idle priority
+        sleep 0.1 # leaves CPU time for the scripts, which run at low priority
     done
 }
 # edit LINE...: replaces the pd.lua of all nodes. The new one is the shipped file with these lines at the beginning of

@@ -70,6 +70,9 @@ static err_t write_target(void *user, struct bytes bytes, struct err *e)
             return err_errno(e, errno, "could not write the backup");
         bytes = bytes_from(bytes.data + n, bytes.len - (size_t)n);
     }
+    /* One long sync at the end would delay the log of a node on the same disk. That sync reports any error. */
+    if (t->partial != NULL)
+        (void)sync_file_range(t->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     return ERR_OK;
 }
 
@@ -751,6 +754,7 @@ static int run_create(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
     struct backup *b = must_calloc(1, sizeof *b);
+    (void)!nice(10); /* a node on the same machine comes first */
     b->cli = cli;
     b->target = (struct target){ .name = argv[0], .fd = -1 };
     b->code = read_previous(b);

@@ -110,19 +110,26 @@ void env_stop(struct env *env)
     env->ops->stop(env);
 }
 
-struct env_pace env_pace_begin(struct env *env)
+unsigned env_budget_slowdown(const struct env_budget *budget, unsigned most)
 {
-    return (struct env_pace){ .end_slice = env->ops->end_slice };
+    unsigned slowdown = budget->slowdown;
+    slowdown = slowdown < most ? slowdown : most;
+    return slowdown > 1 ? slowdown : 1;
 }
 
-void env_pace(struct env_pace *pace, size_t row_bytes, unsigned slowdown)
+struct env_pace env_pace_begin(struct env *env, struct env_budget *budget)
+{
+    return (struct env_pace){ .end_slice = env->ops->end_slice, .budget = budget };
+}
+
+void env_pace(struct env_pace *pace, size_t row_bytes, unsigned most)
 {
     enum { ROW_WORK = 256, SLICE_WORK = 256 << 10 }; /* a byte is 1 */
     pace->work += ROW_WORK + row_bytes;
-    if (pace->work < SLICE_WORK || pace->end_slice == NULL)
+    if ((pace->work < SLICE_WORK && pace->began != 0) || pace->end_slice == NULL)
         return;
     pace->work = 0;
-    pace->end_slice(pace, slowdown);
+    pace->end_slice(pace, env_budget_slowdown(pace->budget, most));
 }
 
 err_t env_lock_new(struct env *env, struct env_lock **ret, struct err *e)

@@ -85,8 +85,8 @@ struct env_job {
 };
 
 /* A lane is a queue of jobs with one thread that runs them in order. In the simulator there is no
- * thread, and the duration of each job depends on the seed. If the machine allows it, the thread of a BULK
- * lane has a low priority, and that of a SCRIPT lane has idle priority (SCHED_IDLE). */
+ * thread, and the duration of each job depends on the seed. If the machine allows it, the threads of BULK
+ * and SCRIPT lanes have a low priority. */
 enum env_lane_kind { ENV_LANE_LOG, ENV_LANE_APPLY, ENV_LANE_READ, ENV_LANE_BULK, ENV_LANE_SCRIPT };
 struct env_lane;
 
@@ -105,17 +105,27 @@ void env_lane_close(struct env_lane *lane);
 /* Lets the loop thread call job->done soon. Jobs are called in the order in which they were posted. Any thread. */
 void env_post(struct env *env, struct env_job *job);
 
+/* What all background work of a store shares with its governor (region/governor.h). Any thread. */
+struct env_budget {
+    _Atomic unsigned slowdown;  /* work takes this many times as long as it could; 0 counts as 1 */
+    _Atomic uint64_t worked_ns; /* without the pauses */
+};
+/* Limits of the slowdown. URGENT is for work that others wait for, or that must keep up with writes. */
+enum { ENV_SLOWDOWN_URGENT = 2, ENV_SLOWDOWN_MAX = 8 };
+/* Returns the budget's slowdown, but at most `most` and at least 1. */
+unsigned env_budget_slowdown(const struct env_budget *budget, unsigned most);
+
 /* The state of env_pace() for one piece of work in one thread. Private. It may outlive the environment. */
 struct env_pace {
     void (*end_slice)(struct env_pace *pace, unsigned slowdown);
-    uint64_t work;                       /* in this slice, which takes about a millisecond */
-    uint64_t began, cpu_ns, preemptions; /* at its start */
-    unsigned pauses;                     /* how many more slices end with one */
+    struct env_budget *budget;
+    uint64_t work;          /* in this slice, which takes less than a millisecond */
+    uint64_t began, cpu_ns; /* at its start; 0: not known */
 };
-struct env_pace env_pace_begin(struct env *env);
-/* Long background work calls this for each row, without holding a lock. While other threads compete for its core, it
- * pauses now and then, so that the work takes up to `slowdown` times its CPU time. The simulator never pauses. */
-void env_pace(struct env_pace *pace, size_t row_bytes, unsigned slowdown);
+struct env_pace env_pace_begin(struct env *env, struct env_budget *budget);
+/* Background work calls this for each row, without holding a lock. It pauses now and then, so that the work takes its
+ * CPU time times the budget's slowdown, or times `most` if that is less. The simulator never pauses. */
+void env_pace(struct env_pace *pace, size_t row_bytes, unsigned most);
 /* Ends the event loop after this turn. Any thread; also allowed in a signal handler. */
 void env_stop(struct env *env);
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "env/env.h"
+#include "governor.h"
 #include "region/region.h"
 
 struct region;
@@ -19,6 +20,9 @@ struct region_maintenance {
 
     uint64_t flushed_seen;           /* storage.flushed when idle.c last read it */
     uint64_t next_length_warning_ns; /* env_now() from which a long log is reported again */
+
+    struct governor governor;
+    struct governor_requests background_writes; /* region_background_written() */
 };
 
 /* The job that creates log segments in advance, in the BULK lane. */
@@ -34,6 +38,8 @@ struct region_preallocation {
 
 void region_maintenance_start(struct region_store *rs);
 void region_maintenance_stop(struct region_store *rs);
+/* Called at each tick: sets the slowdown of background work (background.c). */
+void region_background_tick(struct region_store *rs);
 
 /* Called when a region gets work. From now on the store checks the region every second, until nothing is left to do. */
 void region_mark_busy(struct region *r);

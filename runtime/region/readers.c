@@ -44,11 +44,14 @@ static void end_batch(struct env_job *job)
     struct region_read_batch *b = container_of(job, struct region_read_batch, job);
     struct region_readers *all = b->reader->all;
     struct env_job *ended = b->first, *rest = b->rest;
-    b->reader->busy_since = env_now(all->env);
+    uint64_t now = env_now(all->env);
+    all->busy_ns += now - b->reader->busy_since;
+    b->reader->busy_since = now;
     start_batch(b);
     while (ended != rest) {
         struct env_job *next = ended->next;
         all->jobs--;
+        all->ended++;
         ended->done(ended);
         ended = next;
     }

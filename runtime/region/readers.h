@@ -27,6 +27,7 @@ struct region_readers {
     struct env *env;
     struct env_job *first, *last; /* the waiting jobs */
     unsigned jobs;                /* whose `done` was not called yet */
+    uint64_t ended, busy_ns;      /* jobs, and the time that the threads took for them */
     struct region_reader readers[REGION_READERS];
     struct region_read_batch batches[2 * REGION_READERS];
 };

@@ -240,7 +240,7 @@ TEST(change_halves_of_a_large_region_need_no_measurement)
     struct cluster *c = cluster_new(102);
     struct machine *m = leader(c);
     plant_large_rows(c, m);
-    m->regions->measure_spent_ns = 1000 * SECOND; /* no further measurement */
+    m->regions->measure_after = UINT64_MAX; /* no further measurement */
     check_size(m, 1, LARGE_ROWS, "k064");
     split_at(c, 1, "k064", 20);
     check_size(m, 1, 64, "k033");

@@ -13,8 +13,7 @@
  *   - after CHECK_NS and writes of half its size, because they may add more rows than the estimate assumes;
  *   - once when it has become quiet after many writes, because the estimate ignores deletes.
  *
- * A store measures only the regions that it leads, one at a time, in the BULK lane. On average this takes at most
- * BUDGET_NS_PER_S of each second. */
+ * A store measures only the regions that it leads, one at a time, in a lane of its own. */
 #include "region_int.h"
 
 #include <stdlib.h>
@@ -23,9 +22,8 @@
 #include "base/duration.h"
 #include "storage/rows.h"
 
-#define BUDGET_NS_PER_S (SECOND / 5) /* time that measuring may take in each second */
-#define CHECK_NS        (15 * SECOND)
-#define SHORTAGE_S      10 /* seconds without measurements after a shortage */
+#define CHECK_NS    (15 * SECOND)
+#define SHORTAGE_NS (10 * SECOND) /* without measurements after a shortage */
 /* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least limits.growth_bytes */
 enum { GROWTH_DIVISOR = 8 };
 static const double RATE_MIN = 0.01;   /* requests per second; lower rates are treated as 0 */
@@ -79,9 +77,7 @@ static void measure_run(struct env_job *job)
     struct region_measurement *m = container_of(job, struct region_measurement, job);
     struct storage_range range = { buf_bytes(&m->start), buf_bytes(&m->end), m->end_unbounded,
                                    /* region */ 0 };
-    uint64_t began = env_now(m->rs->env);
     m->rc = storage_measure(m->rs->store, &range, &m->size, &m->error);
-    m->took = env_now(m->rs->env) - began;
 }
 
 static void save_measurement(struct region *r, struct region_measurement *m)
@@ -111,8 +107,7 @@ static void measurement_failed(struct region_measurement *m)
     }
     logger_warn(rs->log, "could not measure the size of a region: trying again later",
                 logger_u64("region", m->region->meta.id), logger_err(&m->error));
-    /* Uses up the time budget of SHORTAGE_S seconds, so that nothing is measured for that long. */
-    m->took = SHORTAGE_S * BUDGET_NS_PER_S;
+    rs->measure_after = env_now(rs->env) + SHORTAGE_NS;
     region_mark_busy(m->region);
 }
 
@@ -129,7 +124,6 @@ static void measure_done(struct env_job *job)
     } else if (!m->rs->closing)
         measurement_failed(m);
     struct region_store *rs = m->rs;
-    rs->measure_spent_ns += m->took;
     storage_size_free(&m->size);
     buf_free(&m->start);
     buf_free(&m->end);
@@ -157,14 +151,13 @@ static void start_measurement(struct region *r)
     }
     r->reads.running++;
     m->job = (struct env_job){ .run = measure_run, .done = measure_done };
-    env_work(r->rs->lanes.bulk, &m->job);
+    env_work(r->rs->lanes.measure, &m->job);
 }
 
-/* Starts to measure the next region in rs->unmeasured, unless another measurement runs, or measurements have used up
- * their time budget (rs->measure_spent_ns). */
+/* Starts to measure the next region in rs->unmeasured, unless another measurement runs. */
 static void measure_next(struct region_store *rs)
 {
-    while (rs->measure.region == NULL && rs->measure_spent_ns < BUDGET_NS_PER_S &&
+    while (rs->measure.region == NULL && env_now(rs->env) >= rs->measure_after &&
            !list_empty(&rs->unmeasured)) {
         struct region *r = container_of(list_pop_front(&rs->unmeasured), struct region, unmeasured);
         if (needs_measurement(r) || size_may_be_wrong(r))
@@ -187,9 +180,6 @@ void region_load_tick(struct region_store *rs)
     add_unmeasured(rs, needs_measurement);
     if (list_empty(&rs->unmeasured))
         add_unmeasured(rs, size_may_be_wrong);
-    /* a new second adds to the time budget: the time used goes down, but not below 0 */
-    rs->measure_spent_ns -=
-        rs->measure_spent_ns < BUDGET_NS_PER_S ? rs->measure_spent_ns : BUDGET_NS_PER_S;
     measure_next(rs);
 }
 

@@ -30,7 +30,6 @@ struct region_measurement {
     bool end_unbounded;
     /* the region's version, load.grown and load.changed when the measurement began */
     uint64_t version, grown, changed;
-    uint64_t took; /* duration in ns */
     struct storage_size size;
     struct env_job job;
     err_t rc;

@@ -150,6 +150,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     struct engine_iter *iter;
     struct bytes start = bounds->start, key, value;
     struct buf resume_key = { 0 };
+    struct env_pace pace = store_pace(backup->store);
     /* parts[1] has the bounds of the range in family `cas` (range.h) */
     struct cas_cursor lookup = { .backup = backup, .end = range->parts[1].end };
     err_t rc = ERR_OK;
@@ -170,6 +171,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     while (rc == ERR_OK && !*full && ops->iter_next(iter, &key, &value)) {
         struct backup_row row;
         bool has_value = false;
+        env_pace(&pace, key.len + value.len, ENV_SLOWDOWN_MAX);
         /* Rows of family `meta` are tombstones here. A tombstone stays when its key is created again (layout.h).
          * Skip such an outdated tombstone, so that the backup has only the value. */
         if (bounds->family == ENGINE_META)

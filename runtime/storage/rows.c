@@ -26,6 +26,7 @@ struct row {
 /* ---- Exporting ---- */
 
 struct storage_export {
+    struct env_pace pace; /* each call begins with a copy */
     const struct engine_ops *ops;
     struct range range;
     struct engine_iter *iters[RANGE_PARTS];
@@ -40,6 +41,7 @@ err_t storage_export_open(struct storage *store, const struct storage_range *ran
 {
     struct storage_export *export = must_calloc(1, sizeof *export);
     export->ops = store->ops;
+    export->pace = store_pace(store);
     digest_begin(&export->digest);
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK)
@@ -118,6 +120,7 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
                           bool *end, struct err *e)
 {
     size_t before = out->len;
+    struct env_pace pace = export->pace;
     bool ended = false;
     err_t rc = ERR_OK;
     for (;;) {
@@ -131,6 +134,7 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
             chunk_bytes > 0 && (chunk_bytes >= max_bytes || row_bytes > max_bytes - chunk_bytes);
         if (export->has_leftover)
             break;
+        env_pace(&pace, row_bytes, ENV_SLOWDOWN_URGENT);
         rc = put_row(out, &export->last_row);
         if (rc != ERR_OK) {
             err_set(e, rc, "no memory for rows of a region");
@@ -176,6 +180,7 @@ struct row_writer {
     struct storage *store;
     uint64_t region;
     struct engine_batch *batch;
+    struct env_pace pace;
     unsigned rows;
     struct buf cas_keys; /* that it puts, for stretches_begin_write() */
 };
@@ -184,11 +189,15 @@ static struct row_writer row_writer_begin(struct storage *store, uint64_t region
 {
     return (struct row_writer){ .store = store,
                                 .region = region,
+                                .pace = store_pace(store),
                                 .batch = store->ops->batch_new(store->engine) };
 }
 
-static bool row_writer_is_full(const struct row_writer *writer)
+/* Counts a row that was added to the batch. Returns true if the batch is full. */
+static bool row_writer_added(struct row_writer *writer, size_t bytes)
 {
+    env_pace(&writer->pace, bytes, ENV_SLOWDOWN_URGENT);
+    writer->rows++;
     return writer->rows >= writer->store->config.limits.batch_rows ||
            writer->store->ops->batch_bytes(writer->batch) >= BATCH_BYTES;
 }
@@ -232,8 +241,7 @@ static err_t delete_some(struct row_writer *writer, const struct range_part *par
     for (unsigned n = 0;
          n < rows_max && rc == ERR_OK && (more = ops->iter_next(iter, &key, &value)); n++) {
         ops->del(writer->batch, part->family, key);
-        writer->rows++;
-        if (row_writer_is_full(writer))
+        if (row_writer_added(writer, key.len))
             rc = row_writer_flush(writer, e);
     }
     if (!more) {
@@ -299,8 +307,7 @@ err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t stamp, s
         if (layout_history_stamp(key) > stamp)
             continue;
         ops->del(writer.batch, ENGINE_HISTORY, key);
-        writer.rows++;
-        if (row_writer_is_full(&writer))
+        if (row_writer_added(&writer, key.len))
             rc = row_writer_flush(&writer, e);
     }
     buf_clear(from);
@@ -399,8 +406,7 @@ err_t storage_import(struct storage *store, const struct storage_range *range, s
         store->ops->put(writer.batch, row.family, row.key, row.value);
         if (row.family == ENGINE_CAS)
             stretches_put_key(&writer.cas_keys, row.key);
-        writer.rows++;
-        if (row_writer_is_full(&writer))
+        if (row_writer_added(&writer, row.key.len + row.value.len))
             rc = row_writer_flush(&writer, e);
     }
     if (rc == ERR_OK)

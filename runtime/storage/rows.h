@@ -66,6 +66,8 @@ void storage_release_history(struct storage *store, uint32_t ns, uint64_t stamp)
 MUST_USE err_t storage_trim_history(struct storage *store, uint32_t ns, uint64_t stamp,
                                     size_t bytes, struct buf *from, struct err *e);
 
+/* Returns the budget that compactions, backups, and the functions of this file follow. Any thread. */
+struct env_budget *storage_budget(struct storage *store);
 /* BULK lane, about once a second. Starts the engine's compactions that free the space of deleted rows. */
 void storage_reclaim(struct storage *store, bool disk_full);
 /* Any thread. Requests a full compaction (engine.h), which the next calls of storage_reclaim() carry out. */

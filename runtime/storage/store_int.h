@@ -90,7 +90,8 @@ struct storage {
         /* calls of storage_compact(), and how many of them were carried out */
         _Atomic uint64_t requested, ended;
         _Atomic uint64_t lacks_bytes;
-    } space; /* store_space.c */
+    } space;                  /* store_space.c */
+    struct env_budget budget; /* if the engine has none */
 
     struct env_lock *failure_lock;
     _Atomic bool failed;
@@ -200,3 +201,8 @@ void store_groups_free(struct storage *store);
 /* ERR_NOT_FOUND: there is no such namespace. If the store is used with Raft, returns ERR_OK without a check, because
  * the node has checked the namespace. */
 MUST_USE err_t store_namespace_check(const struct storage *store, uint32_t ns, struct err *e);
+
+/* ---- store_space.c ---- */
+
+/* Begins a piece of background work in the calling thread. */
+struct env_pace store_pace(struct storage *store);

@@ -188,6 +188,7 @@ static err_t measure_rows(struct storage *store, const struct range *range, stru
                           struct storage_size *sum, struct err *e)
 {
     struct reader reader;
+    struct env_pace pace = store_pace(store);
     struct key_size key_size = { 0 };
     struct buf key = { 0 };
     bool end = false;
@@ -199,6 +200,7 @@ static err_t measure_rows(struct storage *store, const struct range *range, stru
             break;
         if (add_sample(samples, key_size.key, sum) != ERR_OK)
             rc = err_set(e, ERR_NOMEM, "no memory for a key");
+        env_pace(&pace, key_size.bytes, ENV_SLOWDOWN_MAX);
         sum->bytes += key_size.bytes;
         sum->keys += key_size.rows;
     }

@@ -27,6 +27,16 @@ void storage_reclaim(struct storage *store, bool disk_full)
         atomic_store(&store->space.ended, store->space.begun);
 }
 
+struct env_budget *storage_budget(struct storage *store)
+{
+    return store->ops->budget != NULL ? store->ops->budget(store->engine) : &store->budget;
+}
+
+struct env_pace store_pace(struct storage *store)
+{
+    return env_pace_begin(store->env, storage_budget(store));
+}
+
 void storage_release_history(struct storage *store, uint32_t ns, uint64_t stamp)
 {
     if (store->ops->release_history != NULL)

@@ -6,8 +6,7 @@
  * queues `added` and `finished` have no locks.
  *
  * Every commit waits for the LOG and APPLY lanes, so their threads may spin for the next job before they sleep. BULK
- * has a high nice value and the lowest I/O priority. SCRIPT runs only when no other thread needs the CPU
- * (SCHED_IDLE). */
+ * and SCRIPT have a high nice value and the lowest I/O priority. SCHED_IDLE would starve them on a busy machine. */
 #include "world_int.h"
 
 #include <assert.h>
@@ -125,28 +124,23 @@ static void publish_result(struct lane *lane, struct env_job *job)
     world_wake(lane->world);
 }
 
-/* Lowers the priority of the calling thread, if it serves a BULK or SCRIPT lane. If a sandbox refuses that, the thread
- * keeps the priority of the process. A nice value above BULK_NICE is kept too, because only root could lower it. */
-static void lower_priority(enum env_lane_kind kind)
+/* Lowers the priority of the calling thread. If a sandbox refuses that, the thread keeps the priority of the process. A
+ * nice value above BULK_NICE is kept too, because only root could lower it. */
+static void lower_priority(void)
 {
-    if (kind == ENV_LANE_SCRIPT) {
-        struct sched_param none = { 0 };
-        (void)sched_setscheduler(0, SCHED_IDLE, &none);
-    }
-    if (kind == ENV_LANE_BULK) {
-        id_t self = (id_t)syscall(SYS_gettid);
-        if (getpriority(PRIO_PROCESS, self) < BULK_NICE)
-            (void)setpriority(PRIO_PROCESS, self, BULK_NICE);
-        /* 0: the calling thread. The I/O class is stored from bit 13 up, the level below it: see ioprio_set(2). */
-        (void)syscall(SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, IOPRIO_CLASS_BE << 13 | IOPRIO_LOWEST);
-    }
+    id_t self = (id_t)syscall(SYS_gettid);
+    if (getpriority(PRIO_PROCESS, self) < BULK_NICE)
+        (void)setpriority(PRIO_PROCESS, self, BULK_NICE);
+    /* 0: the calling thread. The I/O class is stored from bit 13 up, the level below it: see ioprio_set(2). */
+    (void)syscall(SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, IOPRIO_CLASS_BE << 13 | IOPRIO_LOWEST);
 }
 
 static void *run_lane(void *arg)
 {
     struct lane *lane = arg;
     struct env_job *jobs;
-    lower_priority(lane->kind);
+    if (lane->kind == ENV_LANE_BULK || lane->kind == ENV_LANE_SCRIPT)
+        lower_priority();
     while ((jobs = wait_for_jobs(lane)) != NULL) {
         while (jobs != NULL) {
             struct env_job *next = jobs->next;

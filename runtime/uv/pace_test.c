@@ -1,21 +1,13 @@
 /* When background work pauses, and for how long. The functions below take the place of the system's. */
 #include "base/test.h"
 
-#include <sys/resource.h>
 #include <time.h>
 
 #include "uv/world.h"
 
 static struct thread {
-    long now_ms, cpu_ms, preemptions, slept_ms;
+    long now_ms, cpu_ms, slept_ms;
 } thread;
-
-int getrusage(__rusage_who_t who, struct rusage *usage)
-{
-    CHECK_EQ(who, RUSAGE_THREAD);
-    usage->ru_nivcsw = thread.preemptions;
-    return 0;
-}
 
 int clock_gettime(clockid_t clock, struct timespec *ret)
 {
@@ -33,9 +25,8 @@ int nanosleep(const struct timespec *time, struct timespec *rest)
 }
 
 struct work {
-    unsigned slowdown;
+    unsigned slowdown, most;
     long cpu_ms, waits_ms; /* of each slice */
-    bool is_preempted;     /* once */
 };
 
 /* Returns how long ten slices pause. */
@@ -43,48 +34,39 @@ static long paused_ms(struct work work)
 {
     struct world *world;
     struct err e = { 0 };
-    thread = (struct thread){ .preemptions = 99 };
+    struct env_budget budget = { .slowdown = work.slowdown };
+    thread = (struct thread){ .now_ms = 1, .cpu_ms = 99 };
     CHECK_OK(world_open(NULL, &world, &e), e);
-    struct env_pace pace = env_pace_begin(world_env(world));
+    struct env_pace pace = env_pace_begin(world_env(world), &budget);
     world_close(world);
+    env_pace(&pace, 0, work.most);
     for (int slice = 0; slice < 10; slice++) {
         thread.cpu_ms += work.cpu_ms;
         thread.now_ms += work.cpu_ms + work.waits_ms;
-        thread.preemptions += work.is_preempted && slice == 2;
         for (int row = 0; row < 1024; row++)
-            env_pace(&pace, 0, work.slowdown);
+            env_pace(&pace, 0, work.most);
     }
+    CHECK_EQ(budget.worked_ns, 10 * work.cpu_ms * 1000000);
     return thread.slept_ms;
 }
 
-static const struct work preempted = { .slowdown = 8, .cpu_ms = 1, .is_preempted = true };
-
-TEST(preempted_work_pauses_after_four_slices)
+TEST(work_follows_the_budget_up_to_its_own_limit)
 {
-    CHECK_EQ(paused_ms(preempted), 4 * 7);
-}
-
-TEST(work_with_a_core_of_its_own_does_not_pause)
-{
-    struct work work = preempted;
-    work.is_preempted = false;
-    CHECK_EQ(paused_ms(work), 0);
+    CHECK_EQ(paused_ms((struct work){ .slowdown = 8, .most = 8, .cpu_ms = 1 }), 10 * 7);
+    CHECK_EQ(paused_ms((struct work){ .slowdown = 8, .most = 2, .cpu_ms = 1 }), 10);
+    CHECK_EQ(paused_ms((struct work){ .slowdown = 1, .most = 8, .cpu_ms = 1 }), 0);
+    CHECK_EQ(paused_ms((struct work){ .slowdown = 0, .most = 8, .cpu_ms = 1 }), 0);
 }
 
 TEST(waiting_counts_as_a_pause)
 {
-    struct work work = preempted;
-    work.waits_ms = 5;
-    CHECK_EQ(paused_ms(work), 4 * 2);
-    work.waits_ms = 50;
-    CHECK_EQ(paused_ms(work), 0);
+    CHECK_EQ(paused_ms((struct work){ 8, 8, .cpu_ms = 1, .waits_ms = 5 }), 10 * 2);
+    CHECK_EQ(paused_ms((struct work){ 8, 8, .cpu_ms = 1, .waits_ms = 50 }), 0);
 }
 
 TEST(pause_after_a_long_slice_is_limited)
 {
-    struct work work = preempted;
-    work.cpu_ms = 900;
-    CHECK_EQ(paused_ms(work), 4 * 20);
+    CHECK_EQ(paused_ms((struct work){ 8, 8, .cpu_ms = 900 }), 10 * 20);
 }
 
 TEST_MAIN()

@@ -102,7 +102,7 @@ struct env_job *world_queue_take(world_queue *queue)
 }
 
 /* While the loop sleeps, every caller writes to wake_fd. Letting the first caller clear `asleep`, to save the writes of
- * the others, would risk a priority inversion: a thread of idle priority could be preempted between clearing the flag
+ * the others, would risk a priority inversion: a thread of low priority could be preempted between clearing the flag
  * and writing, and nobody would wake the loop for a long time. uv_async_send() is avoided for a similar reason: the
  * loop may have to wait for a thread that was preempted inside that function. */
 void world_wake(struct world *world)

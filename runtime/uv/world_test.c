@@ -130,7 +130,8 @@ TEST(lane_threads_have_their_priority)
     CHECK_EQ(thread.policy, SCHED_OTHER);
     CHECK(thread.nice >= 10);
     thread = thread_state_of(env, ENV_LANE_SCRIPT);
-    CHECK_EQ(thread.policy, SCHED_IDLE);
+    CHECK_EQ(thread.policy, SCHED_OTHER); /* with SCHED_IDLE, scripts starve on a busy machine */
+    CHECK(thread.nice >= 10);
     CHECK_EQ(getpriority(PRIO_PROCESS, 0), own_nice); /* the loop's thread keeps its own priority */
     CHECK_EQ(sched_getscheduler(0), SCHED_OTHER);
     machine_close(&machine);
@@ -154,7 +155,7 @@ static atomic_bool stands_still, may_continue, loop_has_waited;
 
 /* Signal handler, called after each instruction of the lane's thread. After `steps` instructions it stops the thread
  * until the loop has queued another job. If that takes about two seconds, the loop has waited for the thread, which it
- * must never do. On a busy machine, the system interrupts threads of idle priority in the same way. */
+ * must never do. On a busy machine, the system interrupts threads of low priority in the same way. */
 static void take_step(int signum, siginfo_t *info, void *context)
 {
     greg_t *flags = &((ucontext_t *)context)->uc_mcontext.gregs[REG_EFL];
@@ -231,7 +232,7 @@ TEST(lanes_start_in_an_ordinary_process_of_low_priority)
         CHECK(geteuid() != 0 || setresuid(65534, 65534, 65534) == 0);
         CHECK(world_open(NULL, &world, NULL) == ERR_OK);
         CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_BULK).nice, 15);
-        CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_SCRIPT).policy, SCHED_IDLE);
+        CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_SCRIPT).nice, 15);
         world_close(world);
         _exit(0);
     }

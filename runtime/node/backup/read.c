@@ -13,7 +13,8 @@
 #include "proto/backuppb.h"
 
 enum {
-    ROWS_BYTES = 1 << 20,  /* limit for the rows in a response */
+    ROWS_BYTES =
+        256 << 10, /* limit for the rows in a response: other requests wait while it is sent */
     OTHER_BYTES = 8 << 10, /* bytes that a response needs for its other fields */
 };
 

@@ -8,6 +8,7 @@
 #include "base/must.h"
 #include "eventual/eventual.h"
 #include "node_int.h"
+#include "region/background.h"
 #include "storage/rows.h"
 
 #define TICK_NS    SECOND
@@ -26,7 +27,8 @@ struct purge_range {
 struct node_purge {
     struct node *node;
     struct node_eventual *eventual;
-    struct env_timer timer;
+    struct env_timer timer, pause /* between two batches */;
+    unsigned slowdown; /* of the batch */
     bool stopped;
     unsigned ticks; /* since the last round began */
     size_t dropped; /* how many namespaces were dropped then */
@@ -109,7 +111,8 @@ static void next_batch(struct node_purge *p, bool goes_on)
 {
     /* A store never accepts a batch above region.uncommitted_max. Half of that is left to clients. */
     uint32_t fitting = p->node->config.region.uncommitted_max / 2;
-    p->count_max = fitting < BATCH_COMMANDS ? fitting : BATCH_COMMANDS;
+    p->slowdown = region_background_slowdown(p->node->regions, ENV_SLOWDOWN_MAX);
+    p->count_max = (fitting < BATCH_COMMANDS ? fitting : BATCH_COMMANDS) / p->slowdown;
     if (!goes_on)
         range_free(first_range(p));
     if (!p->stopped && !list_empty(&p->ranges))
@@ -126,7 +129,16 @@ static void batch_written(struct region_write *w)
     store_u32_be(key, last->namespace_id);
     memcpy(key + 4, last->key.data, last->key.len);
     set_key(&first_range(p)->start, bytes_from(key, 4 + last->key.len));
-    next_batch(p, w->rc == ERR_OK);
+    if (w->rc == ERR_OK && !p->stopped)
+        env_timer_start(p->node->env, &p->pause,
+                        region_background_written(p->node->regions, w, p->slowdown));
+    else
+        next_batch(p, /* goes_on */ false);
+}
+
+static void pause_ended(struct env_timer *timer)
+{
+    next_batch(container_of(timer, struct node_purge, pause), /* goes_on */ true);
 }
 
 static void keys_read(struct env_job *job)
@@ -219,6 +231,7 @@ struct node_purge *node_purge_new(struct node *n, struct node_eventual *eventual
     p->node = n;
     p->eventual = eventual;
     p->timer.fire = tick;
+    p->pause.fire = pause_ended;
     p->job = (struct env_job){ .run = read_keys, .done = keys_read };
     list_init(&p->ranges);
     env_timer_start(n->env, &p->timer, TICK_NS);
@@ -231,6 +244,7 @@ void node_purge_stop(struct node_purge *p)
         return;
     p->stopped = true;
     env_timer_stop(p->node->env, &p->timer);
+    env_timer_stop(p->node->env, &p->pause);
     env_lane_close(p->lane);
 }
 

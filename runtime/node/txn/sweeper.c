@@ -12,6 +12,7 @@
 #include "decode/message.h"
 #include "node_int.h"
 #include "proto/txnpb.h"
+#include "region/background.h"
 #include "region/changes.h"
 #include "timers.h"
 #include "trim.h"
@@ -19,10 +20,10 @@
 #include "txn_int.h"
 
 #define TIMEOUT_NS (3 * SECOND)
-#define REST_NS    (3 * SECOND / 10) /* of each second: must_rest() */
 enum {
     OP_BYTES = 20, /* of an op, besides its key */
     RESOLVE_AGAIN_MS = 500,
+    LATE_MS = 60000, /* each time that a range is so much further behind, it slows down less */
 };
 
 /* The keys of one namespace in one region, while term and epoch stay the same. */
@@ -53,7 +54,8 @@ struct task {
     bool more;
     struct command command;
     struct bytes body;
-    uint64_t began;            /* a stamp */
+    uint64_t began; /* a stamp */
+    unsigned slowdown;
     struct region_write write; /* its `rc` and `error` are also those of a page */
 };
 
@@ -62,7 +64,8 @@ struct node_sweeper {
     struct node_txn *txn;
     struct region_observer observer;
     struct env_timer timer;
-    struct env_lane *lane; /* NULL until there is a range */
+    struct env_timer pause; /* while it runs, ranges that are behind wait */
+    struct env_lane *lane;  /* NULL until there is a range */
     struct agenda agenda;
     struct txn_timers timers;
     struct txn_trim trim;
@@ -202,10 +205,20 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
 
 /* ---- Tasks ---- */
 
+static unsigned slowdown_of(const struct range *r)
+{
+    const struct node_sweeper *s = r->sweeper;
+    uint64_t late =
+        r->is_behind && s->now > r->until ? hlc_physical(s->now - r->until) / LATE_MS : 0;
+    return region_background_slowdown(
+        s->node->regions, late < ENV_SLOWDOWN_MAX ? ENV_SLOWDOWN_MAX - (unsigned)late : 1);
+}
+
 static struct task *task_new(struct range *r)
 {
     struct task *t = must_calloc(1, sizeof *t);
     t->range = r;
+    t->slowdown = slowdown_of(r);
     r->busy = true;
     r->sweeper->busy++;
     list_remove(&r->link);
@@ -265,7 +278,8 @@ static void read_page(struct env_job *job)
                                  .start = buf_bytes(&r->next),
                                  .end = r->end.len > 0 ? buf_bytes(&r->end) : (struct bytes){ 0 },
                                  .limit = UINT32_MAX,
-                                 .limit_bytes = r->sweeper->txn->limits->sweep.page_bytes };
+                                 .limit_bytes =
+                                     r->sweeper->txn->limits->sweep.page_bytes / t->slowdown + 1 };
     t->write.rc = storage_scan(r->sweeper->node->store, &scan, add_to_page, t, &t->more, &t->next,
                                &t->write.error);
 }
@@ -342,6 +356,12 @@ static void scan_if_needed(struct range *r, uint64_t now)
 static void swept(struct region_write *w)
 {
     struct task *t = container_of(w, struct task, write);
+    struct node_sweeper *s = t->range->sweeper;
+    if (w->rc == ERR_OK && !s->stopped) {
+        uint64_t pause = region_background_written(s->node->regions, w, t->slowdown);
+        if (t->range->is_behind && !env_timer_active(&s->pause))
+            env_timer_start(s->node->env, &s->pause, pause);
+    }
     task_end(t, w->rc == ERR_OK && w->hlc >= t->began);
 }
 
@@ -384,11 +404,9 @@ static void sweep(struct range *r, struct agenda_entry **entries, size_t count, 
     region_propose(n->regions, &t->write);
 }
 
-/* A leader does not wait until followers have applied a sweep. Without pauses the slowest store would fall ever further
- * behind, and with it the regions that it leads. The wall clock makes all stores pause together. */
-static bool must_rest(const struct range *r)
+static void pause_ended(struct env_timer *timer)
 {
-    return r->is_behind && env_wall(r->sweeper->node->env) % SECOND < REST_NS;
+    work_all(container_of(timer, struct node_sweeper, pause));
 }
 
 /* Sweeps what is due, and otherwise scans. `until` stands still until all that is due at it is done, so that keys which
@@ -399,9 +417,11 @@ static void work(struct range *r)
     struct agenda_entry *batch[TXN_SWEEP_KEYS_MAX], *entry;
     const struct txn_limits *limits = s->txn->limits;
     size_t count = 0, bytes = 0;
-    if (must_rest(r))
+    unsigned slowdown = slowdown_of(r);
+    if (r->is_behind && (env_timer_active(&s->pause) || s->busy * slowdown >= limits->sweep.busy))
         return;
-    while (count < limits->sweep.batch_keys && bytes < limits->sweep.batch_bytes &&
+    while (count * slowdown < limits->sweep.batch_keys &&
+           bytes * slowdown < limits->sweep.batch_bytes &&
            (entry = agenda_due(&r->agenda, r->until)) != NULL) {
         if (entry->action == AGENDA_RESOLVE) {
             agenda_postpone(entry, r->until + hlc_pack(RESOLVE_AGAIN_MS, 0));
@@ -413,7 +433,8 @@ static void work(struct range *r)
             batch[count++] = agenda_take(entry);
         }
     }
-    r->is_behind = count == limits->sweep.batch_keys || bytes >= limits->sweep.batch_bytes;
+    r->is_behind = count * slowdown >= limits->sweep.batch_keys ||
+                   bytes * slowdown >= limits->sweep.batch_bytes;
     if (count > 0) {
         sweep(r, batch, count, r->until);
         return;
@@ -476,9 +497,11 @@ struct node_sweeper *node_sweeper_new(struct node *n, struct node_txn *txn)
 {
     struct node_sweeper *s = must_malloc(sizeof *s);
     uint64_t seed = storage_ident(n->store)->incarnation; /* unknown to clients */
-    *s = (struct node_sweeper){
-        .node = n, .txn = txn, .observer.changed = changed, .timer.fire = tick
-    };
+    *s = (struct node_sweeper){ .node = n,
+                                .txn = txn,
+                                .observer.changed = changed,
+                                .timer.fire = tick,
+                                .pause.fire = pause_ended };
     agenda_init(&s->agenda, seed, txn->limits->sweep.agenda_bytes, txn->limits->sweep.soon_ms);
     txn->agenda = &s->agenda;
     txn_timers_init(&s->timers, txn, seed);
@@ -496,6 +519,7 @@ void node_sweeper_stop(struct node_sweeper *s)
         return;
     s->stopped = true;
     env_timer_stop(s->node->env, &s->timer);
+    env_timer_stop(s->node->env, &s->pause);
     list_for_each_safe(node, &s->ranges)
         range_end(container_of(node, struct range, link));
     txn_trim_stop(&s->trim);

@@ -77,7 +77,9 @@ struct engine_reclaim {
 };
 
 struct engine_ops {
-    const char *name;           /* "rocks", "mem" */
+    const char *name; /* "rocks", "mem" */
+    /* Returns the budget of the engine's own background work. NULL instead of a function: it has none. */
+    struct env_budget *(*budget)(struct engine *engine);
     bool flushes_beside_writes; /* another thread may call write while flush runs */
     /* Opens the database. With `create`, creates it if there is none; then the caller must sync the parent directory.
      * Adds missing families, and keeps unknown ones. ERR_NOT_FOUND: no directory; ERR_DATA_LOSS: the file CURRENT is

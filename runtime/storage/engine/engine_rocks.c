@@ -727,6 +727,7 @@ static const struct engine_back back = { rocks_batch_clear, rocks_put, rocks_del
 
 const struct engine_ops engine_rocks = {
     .name = "rocks",
+    .budget = engine_rocks_budget,
     .flushes_beside_writes = true,
     .open = rocks_open,
     .close = rocks_close,

@@ -17,7 +17,6 @@ struct rocks_space {
     /* calls since a memtable of the family began to hide rows in files; 0: it hides none */
     unsigned hiding_for[ENGINE_FAMILIES];
     bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
-    atomic_bool reads_wait; /* for the compactions of merge_for_reads(), so these do not pause */
     /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
     enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
     uint64_t level_bytes[ENGINE_FAMILIES]; /* ROCKS_LEVEL_BYTES, or more while room is short */
@@ -67,9 +66,10 @@ struct engine {
     _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
     /* how much was read of each family since its files were merged for that reason: merge_for_reads() */
     _Atomic uint64_t read_bytes[ENGINE_FAMILIES];
-    /* each compaction begins with a copy, because after an error it may outlive `env` */
-    struct env_pace pace;
-    _Atomic unsigned slowdown; /* of compactions, for env_pace() */
+    /* After an error, a compaction may outlive `env` and the store. So the budget is here. */
+    struct env_budget budget;
+    struct env_pace pace;          /* each compaction begins with a copy */
+    _Atomic unsigned slowdown_max; /* of compactions */
     char *path;
     struct rocks_caches caches;
     struct rocks_space space;
@@ -128,15 +128,16 @@ static inline bool engine_rocks_has_user_rows(enum engine_family family)
 
 /* ---- engine_rocks_pace.c ---- */
 
-/* Gives compactions the priority of a BULK lane, so that requests come first. Call it before RocksDB is opened. */
+/* Gives flushes and compactions the priority of a BULK lane. Call it before RocksDB is opened. */
 MUST_USE err_t engine_rocks_start_compaction_threads(struct env *env,
                                                      const struct engine_config *config,
                                                      struct err *e);
 /* Lets the compactions of the families with these options pause, from the first engine_rocks_pace_update() on. */
 void engine_rocks_pace_open(struct engine *engine, const struct rocks_options *all);
+struct env_budget *engine_rocks_budget(struct engine *engine);
 void engine_rocks_release_history(struct engine *engine, uint32_t ns, uint64_t stamp);
 /* Called about every second, with the most files that a family has in level 0. Any thread. */
-void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files);
+void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files, bool stalled);
 
 /* ---- engine_rocks_space.c ---- */
 

@@ -1,5 +1,5 @@
-/* Makes compactions yield the CPU to requests: by a low priority, and by pauses (env_pace()). The same filter
- * drops old history. */
+/* Makes flushes and compactions yield to requests: both by a low priority, compactions also by pauses (env_pace()).
+ * The same filter drops old history. */
 #include <rocksdb/c.h>
 
 #include "base/codec.h"
@@ -9,7 +9,6 @@
 #include "layout.h"
 
 enum {
-    SLOWDOWN_MAX = 8,
     /* The pauses get shorter as level 0 grows, and end at this many files. RocksDB delays writes at 20. */
     LEVEL0_URGENT = 16,
 };
@@ -24,8 +23,10 @@ struct thread_start {
 static void start_threads(struct env_job *job)
 {
     rocksdb_env_t *pools = must_have(rocksdb_create_default_env());
-    rocksdb_env_set_low_priority_background_threads(
-        pools, container_of(job, struct thread_start, job)->count);
+    int jobs = container_of(job, struct thread_start, job)->count;
+    int flushes = jobs > 4 ? jobs / 4 : 1; /* as RocksDB divides them */
+    rocksdb_env_set_high_priority_background_threads(pools, flushes);
+    rocksdb_env_set_low_priority_background_threads(pools, jobs - flushes);
     rocksdb_env_destroy(pools); /* only the handle: the pools belong to the process */
 }
 
@@ -39,7 +40,7 @@ err_t engine_rocks_start_compaction_threads(struct env *env, const struct engine
                                             struct err *e)
 {
     struct thread_start start = { .job = { .run = start_threads, .done = threads_started },
-                                  .count = engine_rocks_jobs(config) - 1 /* one job flushes */ };
+                                  .count = engine_rocks_jobs(config) };
     struct env_lane *lane;
     err_t rc = env_lane_open(env, ENV_LANE_BULK, "compact", &lane, e);
     if (rc != ERR_OK)
@@ -64,7 +65,7 @@ static unsigned char pace_row(void *user, int level, const char *key, size_t key
     struct compaction *c = user;
     (void)level, (void)key, (void)value;
     *new_value = NULL, *new_len = 0, *is_changed = false;
-    env_pace(&c->pace, key_len + value_len, c->engine->space.reads_wait ? 1 : c->engine->slowdown);
+    env_pace(&c->pace, key_len + value_len, c->engine->slowdown_max);
     return false;
 }
 
@@ -141,7 +142,7 @@ static void keep_engine(void *engine)
 
 void engine_rocks_pace_open(struct engine *engine, const struct rocks_options *all)
 {
-    engine->pace = env_pace_begin(engine->env);
+    engine->pace = env_pace_begin(engine->env, &engine->budget);
     rocksdb_options_set_compaction_filter_factory(
         all->filtered, must_have(rocksdb_compactionfilterfactory_create(engine, keep_engine,
                                                                         filter_new, filter_name)));
@@ -150,8 +151,13 @@ void engine_rocks_pace_open(struct engine *engine, const struct rocks_options *a
                           engine, keep_engine, history_filter_new, filter_name)));
 }
 
-void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files)
+struct env_budget *engine_rocks_budget(struct engine *engine)
 {
-    uint64_t room = level0_files < LEVEL0_URGENT ? LEVEL0_URGENT - level0_files : 0;
-    engine->slowdown = room < SLOWDOWN_MAX ? (unsigned)room + 1 : SLOWDOWN_MAX;
+    return &engine->budget;
+}
+
+void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files, bool stalled)
+{
+    engine->slowdown_max =
+        stalled || level0_files >= LEVEL0_URGENT ? 1 : LEVEL0_URGENT + 1 - (unsigned)level0_files;
 }

@@ -89,7 +89,6 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
         for (int level = 1; level < ROCKS_LEVELS; level++)
             files += count_files(engine, i, level);
     }
-    engine_rocks_pace_update(engine, most_in_level0);
     *ret = (struct engine_stats){
         .history_bytes = family_property(engine, ENGINE_HISTORY, FILES_BYTES) +
                          family_property(engine, ENGINE_HISTORY, MEMTABLES_BYTES),
@@ -106,6 +105,7 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
     /* The size of all files. RocksDB's estimate of live data would be too low: it leaves out overlapping files of level
      * 0, and most files of a new store are such files. */
     ret->approximate_bytes = engine_rocks_property_sum(engine, FILES_BYTES) + ret->memtable_bytes;
+    engine_rocks_pace_update(engine, most_in_level0, ret->stalled);
 }
 
 /* ---- Files ---- */
@@ -475,7 +475,6 @@ static bool merge_for_reads(struct family *f)
         atomic_store(&engine->read_bytes[f->id], 0);
         *merging = false;
     } else if (*merging) {
-        engine->space.reads_wait = true;
         *merging = family_property(engine, f->id, "rocksdb.num-immutable-mem-table") > 0;
         if (!*merging && largest != NULL)
             (void)compact(f, largest);
@@ -577,8 +576,6 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     bool moves_files = r->full == ENGINE_FULL_RUNNING && !flush;
     struct survey surveyed = survey(engine);
     const rocksdb_livefiles_t *all = surveyed.files;
-    if (surveyed.promised == 0) /* no compaction runs */
-        s->reads_wait = false;
     s->pause = (unsigned)rocksdb_livefiles_count(all) / FILES_PER_PAUSE;
     r->lacks_bytes = 0;
     if (moves_files && s->full.newest == 0)

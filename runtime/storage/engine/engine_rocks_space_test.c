@@ -149,15 +149,21 @@ TEST(deleted_and_shrunk_rows_free_their_space_in_any_level)
         }
 }
 
+static void set_option(struct db *db, const char *name, const char *value)
+{
+    char *error = NULL;
+    rocksdb_set_options(db->engine->db, 1, &name, &value, &error);
+    CHECK(error == NULL);
+}
+
 TEST(rows_free_their_space_through_a_level_above_the_last)
 {
     struct db db = db_new();
-    char *error = NULL;
+    set_option(&db, "level0_file_num_compaction_trigger", "1"); /* no file stays in level 0 */
     fill(&db, ROCKS_LEVEL0_FILES);
+    set_option(&db, "level0_file_num_compaction_trigger", "8");
     /* as in a large store: the last level exceeds this size, so level 0 goes to the one above */
-    rocksdb_set_options(db.engine->db, 1, (const char *const[]){ "max_bytes_for_level_base" },
-                        (const char *const[]){ "4194304" }, &error);
-    CHECK(error == NULL);
+    set_option(&db, "max_bytes_for_level_base", "4194304");
     CHECK_EQ(engine_rocks_property(db.engine, "rocksdb.base-level"), ROCKS_LEVELS - 2);
     write_keys(&db, 0, 16 * ROCKS_LEVEL0_FILES, 1, /* len */ 0);
     flush(&db);
@@ -490,10 +496,11 @@ static void note_slowdown(struct env_pace *pace, unsigned slowdown)
 }
 
 /* Returns the slowdown that a compaction of this many files allows. A full disk lets the files collect. */
-static unsigned slowdown_at(unsigned level0_files)
+static unsigned slowdown_at(unsigned level0_files, unsigned budget)
 {
     struct db db = db_new();
     db.engine->pace.end_slice = note_slowdown;
+    engine_rocks.budget(db.engine)->slowdown = budget;
     free_bytes = 0;
     run_seconds(&db, 1);
     free_bytes = UINT64_C(1) << 40;
@@ -508,28 +515,12 @@ static unsigned slowdown_at(unsigned level0_files)
     return last_slowdown;
 }
 
-TEST(compactions_pause_less_as_level_0_grows)
+TEST(compactions_follow_the_budget_but_pause_less_as_level_0_grows)
 {
-    CHECK_EQ(slowdown_at(8), 8);
-    CHECK_EQ(slowdown_at(13), 4);
-    CHECK_EQ(slowdown_at(17), 1);
-}
-
-TEST(compaction_for_which_reads_wait_does_not_pause)
-{
-    struct db db = db_new();
-    db.engine->pace.end_slice = note_slowdown;
-    for (int i = 0; i < 3; i++)
-        fill(&db, 1);
-    engine_rocks.stats(db.engine, &(struct engine_stats){ 0 });
-    last_slowdown = 0;
-    scan_all(&db, 20, /* in_background */ false);
-    run_seconds(&db, 3);
-    CHECK_EQ(last_slowdown, 1);
-    for (int i = 0; i < ROCKS_LEVEL0_FILES; i++)
-        fill(&db, 1);
-    CHECK_EQ(last_slowdown, 8);
-    db_free(&db);
+    CHECK_EQ(slowdown_at(8, 8), 8);
+    CHECK_EQ(slowdown_at(8, 3), 3);
+    CHECK_EQ(slowdown_at(13, 8), 4);
+    CHECK_EQ(slowdown_at(17, 8), 1);
 }
 
 TEST(compactions_drop_exactly_the_released_history)
