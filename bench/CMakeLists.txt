@@ -25,7 +25,7 @@ get_target_property(face layer_client FACES)
 target_include_directories(callgen PRIVATE ${face})
 target_link_libraries(callgen PRIVATE layer_client m)
 
-# Keys that expire together, for bench/expiry.sh.
+# Keys that expire together, for bench/background.sh.
 add_executable(expiry_bench expiry_bench.c)
 get_target_property(face layer_client FACES)
 target_include_directories(expiry_bench PRIVATE ${face})

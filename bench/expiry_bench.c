@@ -1,5 +1,5 @@
 /* Writes keys that all expire at the same moment, and waits until they are gone. It learns that from a watch, because a
- * read would make them expire. Prints "due" at that moment, and the result at the end. For bench/expiry.sh.
+ * read would make them expire. Prints "due" at that moment, and the result at the end. For bench/background.sh.
  *
  *   expiry_bench ENDPOINT NAMESPACE KEYS */
 #include <stdio.h>

@@ -145,8 +145,8 @@ for part in "${parts[@]}"; do
     applications)
         printf '\n== transactions and watches: Flotilla and etcd\n'
         bench/applications.sh || die "bench/applications.sh failed"
-        printf '\n== keys that expire together\n'
-        bench/expiry.sh || die "bench/expiry.sh failed"
+        printf '\n== latency during background work\n'
+        bench/background.sh || die "bench/background.sh failed"
         printf '\n== the Python client\n'
         bench/python.sh || die "bench/python.sh failed"
         ;;

@@ -1,14 +1,12 @@
 #!/usr/bin/env bash
-# Measures what many regions, much data and background work cost, in this version and in the last release.
+# Measures what many regions and much data cost, in this version and in the last release.
 #
-#   REPS=2 SECONDS_EACH=10 REGIONS='1 64 1000' KEYS=10000000 bench/scale.sh [regions|data|latency]...
+#   REPS=2 SECONDS_EACH=10 REGIONS='1 64 1000' KEYS=10000000 bench/scale.sh [regions|data]...
 #
 #   regions   three nodes, a million keys in each number of REGIONS, with the leaders spread
 #   data      one node with the default config, with 100,000 keys and with KEYS; its memory, disk and restart
-#   latency   three nodes: puts at half the peak rate (or RATE), when calm and during flushes, splits and a move
 #
-# The speed of a shared machine changes, so the clusters take REPS turns (A B B A). A row has their means; `latency`
-# prints each turn.
+# The speed of a shared machine changes, so the clusters take REPS turns (A B B A). A row has their means.
 #
 # Values have 128 bytes, every key exists, and the policies run. RELEASED names the program of the last release; without
 # it, that is built from the history. VERSIONS=now measures only this version.
@@ -21,8 +19,8 @@ need_program
 current=$flotilla released=${RELEASED:-} each=${SECONDS_EACH:-10} reps=${REPS:-2}
 loadgen=$(dirname "$current")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
-[ $# -gt 0 ] || set -- regions data latency
-for part; do [[ $part =~ ^(regions|data|latency)$ ]] || die "unknown part \"$part\" (regions, data, latency)"; done
+[ $# -gt 0 ] || set -- regions data
+for part; do [[ $part =~ ^(regions|data)$ ]] || die "unknown part \"$part\" (regions, data)"; done
 read -ra versions <<<"${VERSIONS:-48b6aeb3 now}"
 [[ -n $released || ${versions[*]} = now ]] || build_released 48b6aeb3
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
@@ -125,55 +123,6 @@ measure_data() {
     for version in "${versions[@]}"; do on "$version/${KEYS:-10000000}" wait_until_idle 15; done
     for op in get put; do rows $op load --op $op --callers 64 --warm 5; done
     for name in "${names[@]}"; do on "$name" print_resources "$name"; done
-}
-
-table_files() { find "$cluster_dir" -name '*.sst' -printf '%p %s\n' 2>/dev/null; }
-
-# calm_load OPTION...: makes short runs. Of those in which no node has flushed or compacted, prints the one with the median p99.
-calm_load() {
-    local i before figures
-    for ((i = 0; i < 4 * each; i++)); do
-        before=$(table_files)
-        figures=$(load "$@" --seconds 0.25 --warm 0.05) || exit 1
-        [ "$(table_files)" != "$before" ] || echo "$figures"
-    done | sort -gk3 | awk '{ runs[NR] = $0 } END { print runs[int(NR / 2) + 1]; exit NR == 0 }' || die 'no run was calm'
-}
-
-# Splits the keys into four regions, and moves a replica of the last one to the newest store.
-change_regions() {
-    local quarter store
-    store=$("$flotilla" store list -o json | grep -o '"id": *[0-9]*' | tr -dc '0-9\n' | sort -n | tail -1)
-    for quarter in 1 2 3; do sleep 1 && "$flotilla" region split "$(key_at $quarter 4)" || return; done
-    "$flotilla" admin region.move id="$(region_ids | tail -1)" from=3 to="$store"
-}
-
-# disturbed_load OPTION...: a load during change_regions, long enough for the whole move.
-disturbed_load() {
-    { cluster_join "$cluster_dir" 4 "$fixed_regions" && cluster_start 4; } || die 'node 4 did not join'
-    wait_until_idle 1
-    change_regions >/dev/null &
-    load "$@" --seconds $((2 * each))
-    wait $! || die 'the regions were not changed'
-    grep -q 'a directive is done' "$cluster_dir"/*.log || echo 'bench: the move did not end during the load' >&2
-}
-
-measure_latency_of() {
-    local keys=1000000 names=() reps=1 peak half
-    start "$1" $keys 3 "$fixed_regions"
-    peak=$(load --op put --seconds $((2 * each))) || exit 1 # long enough to include compactions
-    half=(--op put --rate "${RATE:-$((${peak%% *} / 2))}")
-    wait_until_idle 1
-    rows 'put, calm' calm_load "${half[@]}"
-    rows 'put, flushes' load "${half[@]}"
-    rows 'put, flushes, splits and a move' disturbed_load "${half[@]}"
-    kill_clusters
-}
-
-measure_latency() {
-    local rep version
-    for ((rep = 0; rep < reps; rep++)); do
-        for version in $(in_turn $rep "${versions[@]}"); do measure_latency_of "$version"; done
-    done
 }
 
 for part; do
