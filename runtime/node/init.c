@@ -196,7 +196,7 @@ void node_init_join(struct node_join_init *j)
     const struct config *c = j->options.config;
     *join = (struct node_join){ .addresses = c->cluster.join,
                                 .expected_cluster = c->member.joins ? c->member.cluster_id : NULL,
-                                .shares_machine = c->member.joins,
+                                .needs_version = c->member.joins ? PD_VERSION_MACHINES : 0,
                                 .token = j->token,
                                 .name = c->advertise_address[0] != 0 ? c->advertise_address
                                                                      : c->address,

@@ -68,6 +68,8 @@ static void handle_join(void *user, const struct node_call *call)
     uint64_t id = m != NULL ? m->store_id : 0;
     err_t rc = m == NULL ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
                          : node_check_peer(n, call->request->caller->peer, /* is_node */ true, &e);
+    if (rc == ERR_OK && m->needs_version != 0)
+        rc = pd_check_version(n->pd, m->needs_version, &e);
     /* A store that already has an id requests only the list of stores, which any store can send. */
     if (rc == ERR_OK && id == 0)
         rc = pd_allocate_store_id(n->pd, m->version != 0 ? m->version : PD_VERSION_FIRST, &id, &e);

@@ -6,7 +6,6 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "decode/message.h"
-#include "pd/machines.h"
 #include "proto/pdpb.h"
 
 #define SEARCH_NS  (30 * SECOND) /* for the whole search */
@@ -85,7 +84,7 @@ static err_t take_answer(struct node_join *j, const PbJoinResponse *m)
     if (j->expected_cluster != NULL &&
         memcmp(m->cluster_id.data, j->expected_cluster, sizeof j->cluster_id) != 0)
         return ERR_FAILED_PRECONDITION;
-    if (j->shares_machine && m->version < PD_MACHINES_VERSION) /* it has ignored `needs_version` */
+    if (m->version < j->needs_version) /* an earlier PD leader ignores that field */
         return ERR_UPGRADE_REQUIRED;
     memcpy(j->cluster_id, m->cluster_id.data, sizeof j->cluster_id);
     j->store_id = j->store_id != 0 ? j->store_id : m->store_id;
@@ -138,11 +137,11 @@ static void handle_answer(struct node_join *j, struct bytes body, struct arena *
         retry_or_fail(j, rc, "this node belongs to another cluster");
         return;
     }
-    if (rc == ERR_UPGRADE_REQUIRED && j->shares_machine) {
+    if (rc == ERR_UPGRADE_REQUIRED && j->needs_version != 0) {
         end_search(j, err_set(&j->error, rc,
-                              "a further store on a machine needs cluster version %d: upgrade all "
+                              "a further store on a machine needs cluster version %u: upgrade all "
                               "stores, run flotilla cluster finalize, then send SIGHUP here",
-                              PD_MACHINES_VERSION));
+                              j->needs_version));
         return;
     }
     /* These errors end the search, because other addresses would give the same result. A token is refused by the PD
@@ -183,7 +182,8 @@ static void put_request(const struct node_join *j, struct buf *out)
 {
     buf_clear(out);
     if (j->token == NULL)
-        PB_ENCODE(out, PB(JoinRequest, .store_id = j->store_id, .version = STORAGE_VERSION));
+        PB_ENCODE(out, PB(JoinRequest, .store_id = j->store_id, .version = STORAGE_VERSION,
+                          .needs_version = j->needs_version));
     else
         PB_ENCODE(out,
                   PB(JoinByTokenRequest,

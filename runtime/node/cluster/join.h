@@ -20,8 +20,8 @@ struct node_join {
     uint64_t store_id;
     /* STORAGE_CLUSTER_ID bytes: the id of the cluster to find; NULL: any cluster */
     const uint8_t *expected_cluster;
-    bool
-        shares_machine; /* ERR_UPGRADE_REQUIRED if a PD leader might not know the rule of pd/machines.h */
+    /* For a further store of a machine: ERR_UPGRADE_REQUIRED while the cluster's version is lower. 0: any. */
+    uint32_t needs_version;
     /* The token (enroll.h) of a node that has no certificate yet. The node gets a certificate for the key in `request`,
      * with the name `name`. The caller makes `request` with tls_make_request() before the search, and frees it
      * afterwards. `token` NULL: the node joins without one, and the next three fields are not used. */

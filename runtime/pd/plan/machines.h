@@ -10,7 +10,6 @@
 #include "pd/policy.h"
 
 #define PD_MACHINE_LABEL "_machine"
-enum { PD_MACHINES_VERSION = 4 }; /* of the cluster: earlier PD leaders do not know the rule */
 
 uint64_t pd_machine_of(const struct pd_store_view *store);
 /* Returns a replica of the region on another store of the machine of `store`; NULL: there is none. The replica on the

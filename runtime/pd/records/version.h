@@ -44,6 +44,7 @@ enum {
     PD_VERSION_HISTORY = 4,    /* modes, steps and rows with a history */
     PD_VERSION_CHANGES = 4,    /* rows with the latest changes of locations and routes */
     PD_VERSION_REDIS = 4,      /* namespaces of the mode "redis" */
+    PD_VERSION_MACHINES = 4,   /* earlier PD leaders put replicas of a region on one machine */
     PD_VERSION_COUNTS = 4, /* earlier PD leaders ignore `min_per`, `gaps` and the like in rules */
 };
 
