@@ -429,7 +429,8 @@ def test_other_machines_need_tls_and_rights() -> None:
     has(c("AUTH bob wrong"), "-WRONGPASS")
     until(lambda: c("AUTH bob secret") == "OK")
     same(c.pipeline("GET r:1", "GET w:1", "ACL WHOAMI"), [None, "v", "bob"])
-    for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other", "SCRIPT FLUSH", "CONFIG RESETSTAT"):
+    has(c("CONFIG RESETSTAT"), "-NOPERM")
+    for denied in ("SET r:1 v", "PUBLISH r:c x", "SUBSCRIBE other", "SCRIPT FLUSH"):
         has(c(denied), "-NOPERM")
     for denied in ("FLUSHDB", "FCALL f 0", "SET r:1 half", "PUBLISH r:c x", "SCRIPT FLUSH"):
         has(c.pipeline("MULTI", "SET w:1 half", denied, "EXEC")[-1], "-EXECABORT")
