@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -488,6 +489,13 @@ static void warn_about_memory_limit(const struct process *p)
             logger_u64("memory_bytes", memory_bytes), logger_u64("machine_bytes", machine_bytes));
 }
 
+/* Huge pages that are used only in part cost about 25 MiB, for which a small node has no room. */
+static void choose_page_size(const struct config *c)
+{
+    if (c->memory_bytes < 256 << 20)
+        (void)prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L);
+}
+
 /* Takes away the permission of other users to read RocksDB's files. Earlier versions gave it, and some of these files
  * are never replaced. */
 static void make_database_private(const struct config *c)
@@ -528,6 +536,7 @@ static int run(struct process *p, FILE *ready)
 {
     struct err e = { 0 };
     warn_about_memory_limit(p);
+    choose_page_size(p->config);
     if (check_encryption(p, &e) != ERR_OK)
         return fail(p, e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED : NODE_EXIT_USAGE, &e);
     make_database_private(p->config);
