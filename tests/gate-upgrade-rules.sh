@@ -3,6 +3,7 @@
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - Rules of the release can be pushed at every step. Those that need version 4 are refused until the upgrade is final.
 #     So are a history, larger transactions, and the writes for expiry that the release cannot apply.
+#   - Upgraded nodes have a Redis port. Pub/sub works at once; keys are refused until the upgrade is final.
 #   - Then 2+2+1 holds, serves through the loss of each zone, and holds again.
 #
 #   tests/gate-upgrade-rules.sh [RELEASED_PROGRAM]     default: builds commit 8ff4508a from the project's history, once
@@ -44,9 +45,22 @@ refuses_newer_writes() {
 }
 has_an_hour() { "$current" -n app kv ttl brief | grep -E '^3[0-6]..\.'; }
 
+# redis_says PATTERN NODE ARGUMENT...
+redis_says() {
+    redis-cli -p "$(sed 's/.*redis on [^:]*:\([0-9]*\).*/\1/' "$gate_dir/$2.ready")" "${@:3}" >"$gate_dir/reply" 2>&1
+    cat "$gate_dir/reply" && grep -qE "$1" "$gate_dir/reply"
+}
+
 # step PROGRAM NODE NAME
 step() {
+    sed -i '/^redis = /d' "$gate_dir/$2.lua" # the release refuses this option
+    [ "$1" = "$released" ] || sed -i "/^return {/a redis = { address = '127.0.0.1:0' }," "$gate_dir/$2.lua"
     replace "$@"
+    if [ "$1" = "$current" ]; then
+        gate_until 'a Redis client is told what is missing' redis_says 'namespace create redis --mode redis' "$2" set k v
+        gate_until 'and so is who follows that' refuses 'cluster finalize|not a valid mode' namespace create redis --mode redis
+        gate_until 'a message is published' redis_says '^0$' "$2" publish step "$3"
+    fi
     gate_until 'a rule of the release is pushed' push "scope = { prefix = '$3/' }, isolate = 'zone'"
     gate_until 'it holds' rule_holds
     gate_until 'min_per is refused' refuses_counts 'needs cluster version 4.*cluster finalize|no field "min_per"'
@@ -63,6 +77,8 @@ gate_until 'so does that of newer writes' refuses_newer_writes 'cluster finalize
 gate_until 'and that of a history' refuses 'cluster finalize' namespace alter app --history 1m
 gate_until 'also for a new namespace' refuses 'cluster finalize' namespace create kept --mode txn --history 1m
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
+gate_until 'a namespace for Redis' "$flotilla" namespace create redis --mode redis
+for i in 1 2 3 4 5; do gate_until "node $i serves Redis" redis_says '^1$' "$i" rpush "list$i" v; done
 gate_until 'a history is turned on' "$flotilla" namespace alter app --history 1m
 gate_until 'a snapshot has the keys of the release' "$flotilla" -n app kv get brief --at now
 gate_until 'a large transaction commits' "$flotilla" -n app txn "${large[@]}"
@@ -85,6 +101,7 @@ upgrade_compare_replicas
 upgrade_check_logs "$gate_dir"/?.log
 
 cluster_kill 1
+sed -i '/^redis = /d' "$gate_dir/1.lua"
 "$released" start --config "$gate_dir/1.lua" >"$gate_dir/said" 2>&1
 grep -q 'needs storage version 4' "$gate_dir/said" || die "the released program does not refuse the data: $(cat "$gate_dir/said")"
 cluster_start 1 || die 'node 1 did not start again'
