@@ -22,9 +22,9 @@ local FIRST_MACHINE = 1000000000 -- above the ids of stores: a store without the
 function cluster:_machine_of(store)
   if not store.machine then return nil end
   local name = tostring(store.machine)
-  self.machines = self.machines or {}
-  self.machines[name] = self.machines[name] or tostring(FIRST_MACHINE + self.count)
-  return self.machines[name]
+  self.machine_ids = self.machine_ids or {}
+  self.machine_ids[name] = self.machine_ids[name] or tostring(FIRST_MACHINE + self.count)
+  return self.machine_ids[name]
 end
 
 local function node_of(self, store)
