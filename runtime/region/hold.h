@@ -22,6 +22,7 @@ struct region_hold {
     struct list link;      /* until it is granted */
     raft_index last;
     raft_term term;
+    bool shares_entry; /* with later writes. One that has timed out is still in it */
 };
 
 void region_hold(struct region_store *rs, uint64_t region, struct region_hold *h);

@@ -51,6 +51,8 @@ static const char *const app[][2] = {
                               "  tx:put(key, 'x', { ttl_ms = 500 })\n"
                               "  return 'absent'\n"
                               "end" },
+    { "procedures/look.lua",
+      "return { read_only = true, run = function(tx, key) return (tx:get(key)) end }" },
     { "procedures/ring.lua", "return function(tx, key) tx:add(key, 1) end" },
 };
 enum { FILES = sizeof app / sizeof *app };
@@ -280,6 +282,47 @@ TEST(batch_runs_ahead_until_a_row_of_its_draft_expires)
     CHECK_RESULT(early, "present");
     sim_cluster_run(cluster, SECOND);
     end_with("");
+}
+
+TEST(no_batch_runs_ahead_of_a_write_that_has_timed_out_in_the_entry_before)
+{
+    struct bytes *responses[2];
+    struct region_info info;
+    unsigned leader = begin_slow_batch(responses, &info);
+    struct sim_world *world = sim_cluster_world(cluster, leader);
+    sim_world_stall_lane(world, ENV_LANE_APPLY, 5 * SECOND);
+    trap = (struct trap){ .kind = TXN_COMMIT, .key = "c" };
+    struct bytes *add = begin(NET_TXN, TXN(ADD("c", 10)));
+    CHECK(trap.write != NULL);
+    trap.write->deadline = env_now(sim_world_env(world)) + 2 * SECOND;
+    __real_region_propose(trap.store, trap.write);
+    CHECK_EQ(code_of(add), ERR_UNDETERMINED);
+    CHECK(responses[0]->len == 0);
+    CHECK_RESULT(send_to(leader, request("count", "c", 4)), "13");
+    CHECK_RESULT(responses[0], "2");
+    end_with("c=13 k=1 ");
+}
+
+static uint64_t stamp_of(const struct bytes *response)
+{
+    return PB_DECODE(CallResponse, wait_for(response), &arena, NULL)->hlc;
+}
+
+/* While the log is synced, a batch that is proposed gets no stamp yet. */
+TEST(call_that_only_reads_has_no_older_stamp_than_what_it_has_read)
+{
+    struct region_info info;
+    start_with_app();
+    unsigned leader = leader_at('c', &info), other = leader_at('z', &info);
+    CHECK_RESULT(send_to(leader, request("count", "c", 1)), "1");
+    sim_world_stall_lane(sim_cluster_world(cluster, leader), ENV_LANE_LOG, 300 * MS);
+    CHECK_RESULT(send_to(other, request("count", "z", 2)), "1");
+    struct bytes *write = send_to(leader, request("count", "c", 3));
+    sim_cluster_run(cluster, 20 * MS);
+    struct bytes *read = send_to(leader, request("look", "c", 0));
+    CHECK_RESULT(read, "2");
+    CHECK(stamp_of(read) >= stamp_of(write));
+    end_with("c=2 z=1 ");
 }
 
 TEST(stream_of_repeats_does_not_starve_a_new_call)

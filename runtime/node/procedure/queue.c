@@ -45,6 +45,7 @@ struct procedure_queue {
     struct procedure_batch batch;
     struct commit commits[2], *next, *sent; /* the last is NULL if no batch is being committed */
     bool is_held;                           /* by `next` */
+    uint64_t committed;                     /* the stamp of the last entry that has taken effect */
     bool may_run_ahead;
     bool has_failed;   /* a batch has come to nothing, and the turns do not show it yet */
     struct list again; /* its calls */
@@ -246,10 +247,12 @@ static void sent_ended(struct procedure_queue *q, const struct region_write *w)
         const struct storage_result *r = region_write_result(w, i);
         has_effect = !r->is_repeat && r->rc != ERR_KEY_LOCKED;
     }
-    if (has_effect)
+    if (has_effect) {
+        q->committed = w->hlc;
         succeed(&entry->ran, w->hlc);
-    else
+    } else {
         come_to_nothing(q, &entry->ran, w);
+    }
     procedure_entry_clear(entry);
     q->sent = NULL;
     advance(q);
@@ -279,8 +282,9 @@ static void confirmed(struct region_barrier *b)
     struct region_write refused = { .rc = b->rc != ERR_OK ? b->rc : ERR_EPOCH_NOT_MATCH,
                                     .hint = b->hint,
                                     .error = b->error };
+    uint64_t now = q->batch.stage.limits.now; /* may be from before the entry that it has read */
     if (b->rc == ERR_OK && b->term == q->basis.term)
-        succeed(&q->next->entry.ran, q->batch.stage.limits.now);
+        succeed(&q->next->entry.ran, now > q->committed ? now : q->committed);
     else
         come_to_nothing(q, &q->next->entry.ran, &refused);
     end_batch(q);
